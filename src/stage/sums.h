@@ -9,6 +9,7 @@
 #ifndef ZC_STAGE_SUMS_H
 #define ZC_STAGE_SUMS_H
 
+#include "backend/backend.h"
 #include "backend/s3/sum.h"
 #include "cache/cache.h"
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decoders of what S3's headers and XML say. */
+#include "backend/s3/error.h"
 #include "backend/s3/text.h"
 #include "backend/s3/xml.h"
 
@@ -72,7 +73,7 @@ static void ranges(void **state)
 
 static void versions(void **state)
 {
-    char v[ZC_VERSION_MAX + 1], w[ZC_VERSION_MAX + 1], big[400];
+    char v[S3_VERSION_MAX + 1], w[S3_VERSION_MAX + 1], big[400];
     const char *etag;
     int64_t s;
     uint64_t n;
@@ -96,8 +97,8 @@ static void versions(void **state)
     assert_string_equal(v, "t1:1");
     s3_text_version("a\r\nX: y", 7, ZC_NS_PER_S, 1, v);
     assert_string_equal(v, "t1:1");
-    s3_text_version(big, ZC_VERSION_MAX - 3, ZC_NS_PER_S, 1, v);
-    assert_int_equal(strlen(v), ZC_VERSION_MAX);
+    s3_text_version(big, S3_VERSION_MAX - 3, ZC_NS_PER_S, 1, v);
+    assert_int_equal(strlen(v), S3_VERSION_MAX);
     static const char *const bad[] = {"",    "e",     "x",   "t",    "t1",
                                       "t1:", "t1:2x", "t:2", "tx:2", "t-1:2"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(bad); i++)

@@ -10,7 +10,6 @@
  */
 #include "backend/s3/cred_internal.h"
 #include "backend/s3/text.h"
-#include "backend/s3/xml.h"
 #include "base/text.h"
 #include "base/xml.h"
 

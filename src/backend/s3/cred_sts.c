@@ -10,7 +10,7 @@
  */
 #include "backend/s3/cred_internal.h"
 #include "backend/s3/region.h"
-#include "backend/s3/xml.h"
+#include "backend/s3/error.h"
 #include "base/log.h"
 #include "base/release.h"
 #include "base/units.h"

@@ -12,6 +12,7 @@
 #include "backend/s3/s3.h"
 #include "backend/s3/bucket.h"
 #include "backend/s3/cred.h"
+#include "backend/s3/error.h"
 #include "backend/s3/etag.h"
 #include "backend/s3/sum.h"
 #include "backend/s3/text.h"
@@ -20,6 +21,9 @@
 
 #include <stdatomic.h>
 #include <string.h>
+
+_Static_assert(S3_VERSION_MAX == ZC_VERSION_MAX && S3_CRC32C_TEXT == ZC_CRC32C_BYTES,
+               "the module aws fills in the fields of requests");
 
 #define S3_HEADERS 128
 #define S3_ERROR_BODY ((size_t)64 << 10)

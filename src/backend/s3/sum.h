@@ -3,7 +3,7 @@
 #ifndef ZC_BACKEND_S3_SUM_H
 #define ZC_BACKEND_S3_SUM_H
 
-#include "backend/backend.h"
+#include "base/base.h"
 
 #define S3_SUM_MAX 64 /* bytes: SHA-512 */
 
@@ -34,7 +34,7 @@ bool s3_sum_fits(struct s3_sum *s);
 void s3_sum_free(struct s3_sum *s);
 
 /* The CRC32C of bytes that are sent: begun, and as the header has it, after all of them. */
-#define S3_CRC32C_TEXT ZC_CRC32C_BYTES
+#define S3_CRC32C_TEXT 9
 void s3_sum_crc32c(struct s3_sum *s);
 void s3_sum_text(const struct s3_sum *s, char out[S3_CRC32C_TEXT]);
 

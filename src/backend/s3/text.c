@@ -176,7 +176,7 @@ void s3_text_etag(const char **etag, size_t *n)
 
 static bool text_etag_ok(const char *s, size_t n)
 {
-    if (n == 0 || n > ZC_VERSION_MAX - 3)
+    if (n == 0 || n > S3_VERSION_MAX - 3)
         return false;
     for (size_t i = 0; i < n; i++)
         if ((unsigned char)s[i] < 0x21 || s[i] == 0x7f)
@@ -185,13 +185,13 @@ static bool text_etag_ok(const char *s, size_t n)
 }
 
 void s3_text_version(const char *etag, size_t n, int64_t mtime_ns, uint64_t size,
-                     char out[ZC_VERSION_MAX + 1])
+                     char out[S3_VERSION_MAX + 1])
 {
     s3_text_etag(&etag, &n);
     if (text_etag_ok(etag, n)) {
-        snprintf(out, ZC_VERSION_MAX + 1, "e\"%.*s\"", (int)n, etag);
+        snprintf(out, S3_VERSION_MAX + 1, "e\"%.*s\"", (int)n, etag);
     } else if (mtime_ns > 0) {
-        snprintf(out, ZC_VERSION_MAX + 1, "t%" PRId64 ":%" PRIu64, mtime_ns / ZC_NS_PER_S, size);
+        snprintf(out, S3_VERSION_MAX + 1, "t%" PRId64 ":%" PRIu64, mtime_ns / ZC_NS_PER_S, size);
     } else {
         out[0] = '\0';
     }

@@ -4,7 +4,9 @@
 #ifndef ZC_BACKEND_S3_TEXT_H
 #define ZC_BACKEND_S3_TEXT_H
 
-#include "backend/backend.h"
+#include "base/base.h"
+
+#define S3_VERSION_MAX 255 /* bytes of a version token */
 
 /* "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110's preferred form) or "1994-11-06T08:49:37.123Z" ->
    nanoseconds since the epoch. -EINVAL. */
@@ -21,7 +23,7 @@ void s3_text_etag(const char **etag, size_t *n);
    (etag_len 0).
    "" when there is neither. The same for listings (quotes may be missing), HEAD and GET. */
 void s3_text_version(const char *etag, size_t etag_len, int64_t mtime_ns, uint64_t size,
-                     char out[ZC_VERSION_MAX + 1]);
+                     char out[S3_VERSION_MAX + 1]);
 /* The other way round: the ETag that proves it (with quotes), or NULL and the time and size.
  * -EINVAL. */
 int s3_text_version_parse(const char *version, const char **etag, int64_t *mtime_s, uint64_t *size);

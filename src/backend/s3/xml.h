@@ -60,15 +60,4 @@ char *s3_xml_token(const struct s3_xml_list *l);
 int s3_xml_next_token(const struct s3_xml_list *l, char **token);
 void s3_xml_list_free(struct s3_xml_list *l);
 
-/* What an <Error> says; "" for what it does not. One line each. */
-struct s3_xml_error {
-    char code[64];
-    char message[300];
-    char region[64];
-    char endpoint[200];
-};
-
-/* 0, or -EBADMSG when there is no error code in it. *out is set in any case. */
-int s3_xml_error_parse(const void *p, size_t n, struct s3_xml_error *out);
-
 #endif

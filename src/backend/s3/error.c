@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "backend/s3/error.h"
+
+#include "base/xml.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+/* The first of each name counts. */
+static int xml_error_element(void *user, const char *path, const char *text)
+{
+    struct s3_xml_error *e = user;
+    const struct {
+        const char *name;
+        char *field;
+        size_t size;
+    } fields[] = {
+        {"/Code", e->code, sizeof(e->code)},
+        {"/Message", e->message, sizeof(e->message)},
+        {"/Region", e->region, sizeof(e->region)},
+        {"/Endpoint", e->endpoint, sizeof(e->endpoint)},
+    };
+    const char *name = strrchr(path, '/');
+    for (size_t i = 0; name && i < ZC_ARRAY_SIZE(fields); i++) {
+        char *to = fields[i].field;
+        if (strcmp(name, fields[i].name) != 0 || *to)
+            continue;
+        snprintf(to, fields[i].size, "%s", text);
+        for (; *to; to++)
+            if ((unsigned char)*to < 0x20 || *to == 0x7f)
+                *to = ' ';
+    }
+    return 0;
+}
+
+int s3_xml_error_parse(const void *body, size_t n, struct s3_xml_error *out)
+{
+    *out = (struct s3_xml_error){0};
+    zc_xml_read(body, ZC_MIN(n, ZC_MIB), xml_error_element,
+                out); /* of a broken one, what there is */
+    return out->code[0] ? 0 : -EBADMSG;
+}

@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The XML in which S3 and STS explain a refusal. */
+#ifndef ZC_BACKEND_S3_ERROR_H
+#define ZC_BACKEND_S3_ERROR_H
+
+#include "base/base.h"
+
+/* What an <Error> says; "" for what it does not. One line each. */
+struct s3_xml_error {
+    char code[64];
+    char message[300];
+    char region[64];
+    char endpoint[200];
+};
+
+/* 0, or -EBADMSG when there is no error code in it. *out is set in any case. */
+int s3_xml_error_parse(const void *p, size_t n, struct s3_xml_error *out);
+
+#endif
