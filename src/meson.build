@@ -2,6 +2,7 @@
 subdir('base')
 subdir('net')
 subdir('http')
+subdir('aws')
 subdir('backend')
 subdir('member')
 subdir('ring')

@@ -6,7 +6,7 @@
  */
 #include "gate/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/digest.h"
 
 #include <errno.h>

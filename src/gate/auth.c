@@ -8,8 +8,8 @@
  */
 #include "gate/internal.h"
 
-#include "backend/s3/sign.h"
-#include "backend/s3/text.h"
+#include "aws/sign.h"
+#include "aws/text.h"
 
 #include <errno.h>
 #include <openssl/crypto.h>

@@ -6,7 +6,7 @@
  */
 #include "gate/internal.h"
 
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 #include "cache/cache.h"
 
 #include <errno.h>

@@ -5,7 +5,7 @@
  */
 #include "gate/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 
 #include <errno.h>
 #include <fcntl.h>

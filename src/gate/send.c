@@ -2,7 +2,7 @@
 /* Requests to the store, sent by a thread that waits for them: changes, and looks at an object. */
 #include "gate/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/log.h"
 
 #include <errno.h>

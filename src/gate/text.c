@@ -2,7 +2,7 @@
 /* What requests and answers are made of. Pure. */
 #include "gate/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/digest.h"
 
 #include <errno.h>

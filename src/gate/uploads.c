@@ -8,7 +8,7 @@
  */
 #include "gate/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/xml.h"
 
 #include <errno.h>

@@ -2,7 +2,7 @@
 /* Bytes of files: OPEN, the nodes that have them, and their checksum. */
 #include "gate/webhdfs.h"
 
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 
 #include <endian.h>
 #include <errno.h>

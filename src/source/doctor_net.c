@@ -3,7 +3,7 @@
  * answers. */
 #include "source/doctor.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/release.h"
 
 #include <errno.h>

@@ -10,7 +10,7 @@
 #define ZC_STAGE_SUMS_H
 
 #include "backend/backend.h"
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 #include "cache/cache.h"
 
 struct stage_sums {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* STS's XML. */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include <errno.h>
 #include <string.h>

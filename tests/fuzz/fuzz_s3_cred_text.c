@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What stands in variables and profiles: times, command lines, addresses of credentials services.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 #include "net/check.h"
 
 #include <string.h>

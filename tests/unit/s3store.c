@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "s3store.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "backend/s3/write.h"
 #include "base/buf.h"
 

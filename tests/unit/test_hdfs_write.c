@@ -4,7 +4,7 @@
 #include "unit.h"
 
 #include "backend/hdfs/hdfs.h"
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "backend/wrap.h"
 #include "base/buf.h"
 #include "httptest.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Credentials, and renewing them. */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/profile.h"
+#include "aws/provider.h"
+#include "aws/profile.h"
 
 #include "unit.h"
 

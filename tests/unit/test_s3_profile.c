@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The files and variables that AWS's tools share, and times as they write them. */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include "unit.h"
 

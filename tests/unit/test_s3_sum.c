@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 
 #include "unit.h"
 

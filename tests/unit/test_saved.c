@@ -5,7 +5,7 @@
  * user guide of AWS's command line and in Hadoop's page on HDFS with several NameNodes.
  */
 #include "backend/hdfs/conf.h"
-#include "backend/s3/profile.h"
+#include "aws/profile.h"
 #include "source/plan.h"
 #include "unit.h"
 

@@ -2,7 +2,7 @@
 /* Files that are written, from the first byte to the cached object. */
 #include "stage/stage.h"
 
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 #include "base/log.h"
 #include "stagetest.h"
 #include "unit.h"

@@ -14,7 +14,7 @@
  */
 #include "backend/hdfs/internal.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -5,7 +5,7 @@
  * keys for five minutes. Requests use these while there are some, and ordinary keys at the beginning
  * and when no session can be had: so nothing waits for one.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 #include "backend/s3/internal.h"
 #include "base/release.h"
 

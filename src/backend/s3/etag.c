@@ -16,7 +16,7 @@
  */
 #include "backend/s3/etag.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/digest.h"
 
 #include <pthread.h>

@@ -11,11 +11,11 @@
 
 #include "backend/s3/s3.h"
 #include "backend/s3/bucket.h"
-#include "backend/s3/cred.h"
-#include "backend/s3/error.h"
+#include "aws/cred.h"
+#include "aws/error.h"
 #include "backend/s3/etag.h"
-#include "backend/s3/sum.h"
-#include "backend/s3/text.h"
+#include "aws/sum.h"
+#include "aws/text.h"
 #include "backend/s3/xml.h"
 #include "net/net.h"
 

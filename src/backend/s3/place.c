@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Where requests go: a host, a style and a region. */
 #include "backend/s3/internal.h"
-#include "backend/s3/region.h"
+#include "aws/region.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>

@@ -10,7 +10,7 @@
 #include "backend/s3/meta.h"
 #include "backend/s3/write.h"
 
-#include "backend/s3/profile.h"
+#include "aws/profile.h"
 #include "base/errtext.h"
 #include "base/log.h"
 #include "base/text.h"

@@ -8,7 +8,7 @@
  * HEAD knows nothing of times, so that a name is looked up by lists, too. S3 tells folders without
  * times: one is shown as soon as anything was ever below it, and may be empty.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 #include "backend/s3/internal.h"
 
 #include <errno.h>

@@ -6,7 +6,7 @@
  */
 #include "backend/s3/xml.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 
 #include <errno.h>
 #include <expat.h>

@@ -4,7 +4,7 @@
 #ifndef ZC_BACKEND_S3_XML_H
 #define ZC_BACKEND_S3_XML_H
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/base.h"
 #include "base/buf.h"
 

@@ -6,8 +6,8 @@
  * 9449). The file is written back as the command would do it. Several may renew one login, since the
  * service gives all of them the same answer.
  */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/region.h"
+#include "aws/provider.h"
+#include "aws/region.h"
 #include "base/errtext.h"
 #include "base/hex.h"
 #include "base/log.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The list of providers, the keys of the moment, and renewing them. */
-#include "backend/s3/cred.h"
+#include "aws/cred.h"
 
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/thread.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What AWS's services are called in a region. */
-#ifndef ZC_BACKEND_S3_REGION_H
-#define ZC_BACKEND_S3_REGION_H
+#ifndef ZC_AWS_REGION_H
+#define ZC_AWS_REGION_H
 
 #include "base/base.h"
 

@@ -3,8 +3,8 @@
  * The files that AWS's tools share: credentials and config, with profiles.
  * https://docs.aws.amazon.com/sdkref/latest/guide/file-format.html
  */
-#ifndef ZC_BACKEND_S3_PROFILE_H
-#define ZC_BACKEND_S3_PROFILE_H
+#ifndef ZC_AWS_PROFILE_H
+#define ZC_AWS_PROFILE_H
 
 #include "base/base.h"
 #include "base/error.h"

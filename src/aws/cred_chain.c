@@ -9,7 +9,7 @@
  * profiles that lead in a circle are refused. Files are read again at each load, so that what they
  * say now is what counts.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include "base/text.h"
 

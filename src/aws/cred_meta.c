@@ -10,7 +10,7 @@
  * https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/configuring-instance-metadata-service.html
  * https://docs.aws.amazon.com/sdkref/latest/guide/feature-container-credentials.html
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 #include "base/units.h"
 
 #include <errno.h>

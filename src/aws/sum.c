@@ -8,7 +8,7 @@
  * of x, reduced, and added to the block that stands so many bits behind it. (Gopal and others, "Fast
  * CRC Computation for Generic Polynomials Using PCLMULQDQ Instruction".)
  */
-#include "backend/s3/sum.h"
+#include "aws/sum.h"
 
 #include "net/net.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checksums that S3 keeps beside objects, as x-amz-checksum-* headers tell them. */
-#ifndef ZC_BACKEND_S3_SUM_H
-#define ZC_BACKEND_S3_SUM_H
+#ifndef ZC_AWS_SUM_H
+#define ZC_AWS_SUM_H
 
 #include "base/base.h"
 

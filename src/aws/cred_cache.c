@@ -4,7 +4,7 @@
  * line also keeps the sessions of roles there, and so asks for a code (mfa_serial) once an hour or
  * less. A mount cannot ask for one and reads that session, again whenever it is about to end.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include "base/hex.h"
 

@@ -5,7 +5,7 @@
  * `date -R`, the date of an HTTP header, a number of seconds. A time without its zone is none: it may be
  * hours off.
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include <ctype.h>
 #include <errno.h>

@@ -8,9 +8,9 @@
  * the regions that were there before regional endpoints, at the one for all, whose tokens do not
  * count in regions that an account must switch on.
  */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/region.h"
-#include "backend/s3/error.h"
+#include "aws/provider.h"
+#include "aws/region.h"
+#include "aws/error.h"
 #include "base/log.h"
 #include "base/release.h"
 #include "base/units.h"

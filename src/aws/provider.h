@@ -9,11 +9,11 @@
  * an error with words: -ENOENT: this source is not set up here; -EAGAIN: it does not answer for
  * now; others: it is set up and does not work. Words never hold a secret or a token.
  */
-#ifndef ZC_BACKEND_S3_CRED_INTERNAL_H
-#define ZC_BACKEND_S3_CRED_INTERNAL_H
+#ifndef ZC_AWS_PROVIDER_H
+#define ZC_AWS_PROVIDER_H
 
-#include "backend/s3/cred.h"
-#include "backend/s3/profile.h"
+#include "aws/cred.h"
+#include "aws/profile.h"
 #include "base/buf.h"
 #include "net/net.h"
 

@@ -8,10 +8,10 @@
  * request whose keys have expired, or were refused as such, waits for newer ones. There is one
  * renewal at a time, and it asks the provider that gave the keys.
  */
-#ifndef ZC_BACKEND_S3_CRED_H
-#define ZC_BACKEND_S3_CRED_H
+#ifndef ZC_AWS_CRED_H
+#define ZC_AWS_CRED_H
 
-#include "backend/s3/sign.h"
+#include "aws/sign.h"
 #include "base/base.h"
 #include "base/error.h"
 

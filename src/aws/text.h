@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What stands in S3's headers and answers: dates, ranges, ETags, names. Pure decoders of foreign
  * bytes. */
-#ifndef ZC_BACKEND_S3_TEXT_H
-#define ZC_BACKEND_S3_TEXT_H
+#ifndef ZC_AWS_TEXT_H
+#define ZC_AWS_TEXT_H
 
 #include "base/base.h"
 

@@ -3,9 +3,9 @@
  * Read by a parser of our own: the files have one level of nesting, and session tokens are longer
  * than the lines that common INI libraries take.
  */
-#include "backend/s3/profile.h"
+#include "aws/profile.h"
 
-#include "backend/s3/text.h"
+#include "aws/text.h"
 #include "base/errtext.h"
 #include "base/buf.h"
 #include "base/text.h"

@@ -9,8 +9,8 @@
  * which may come a moment later than the refusal.
  * https://docs.aws.amazon.com/sdkref/latest/guide/feature-sso-credentials.html
  */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/region.h"
+#include "aws/provider.h"
+#include "aws/region.h"
 #include "base/log.h"
 #include "base/release.h"
 

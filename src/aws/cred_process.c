@@ -6,7 +6,7 @@
  * goes nowhere else; the last line of what it says on stderr is shown when it fails.
  * https://docs.aws.amazon.com/sdkref/latest/guide/feature-process-credentials.html
  */
-#include "backend/s3/cred_internal.h"
+#include "aws/provider.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -8,8 +8,8 @@
  * credentials); EC2 user guide (instance metadata); SSO portal API reference (GetRoleCredentials);
  * SSO OIDC API reference (CreateToken).
  */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/text.h"
+#include "aws/provider.h"
+#include "aws/text.h"
 #include "base/text.h"
 #include "base/xml.h"
 

@@ -3,8 +3,8 @@
  * One question over HTTP, asked on the loops of the net room and waited for here, so that it can be
  * ended early: an unmount does not wait for a service that does not answer.
  */
-#include "backend/s3/cred_internal.h"
-#include "backend/s3/text.h"
+#include "aws/provider.h"
+#include "aws/text.h"
 
 #include "base/errtext.h"
 #include "base/text.h"

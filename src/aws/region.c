@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Partitions as the AWS SDKs know them, told by how the names of their regions begin. */
-#include "backend/s3/region.h"
+#include "aws/region.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The XML in which S3 and STS explain a refusal. */
-#ifndef ZC_BACKEND_S3_ERROR_H
-#define ZC_BACKEND_S3_ERROR_H
+#ifndef ZC_AWS_ERROR_H
+#define ZC_AWS_ERROR_H
 
 #include "base/base.h"
 

@@ -3,8 +3,8 @@
  * AWS Signature Version 4. Pure: no clock, no network, no state.
  * https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html
  */
-#ifndef ZC_BACKEND_S3_SIGN_H
-#define ZC_BACKEND_S3_SIGN_H
+#ifndef ZC_AWS_SIGN_H
+#define ZC_AWS_SIGN_H
 
 #include "base/base.h"
 #include "base/buf.h"

@@ -4,7 +4,7 @@
  * the public key only. The private key is a number that an access key and its secret give: HMACs
  * over a counter until one of them fits below the order of the curve (P-256).
  */
-#include "backend/s3/sign.h"
+#include "aws/sign.h"
 
 #include <errno.h>
 #include <openssl/bn.h>

@@ -6,7 +6,7 @@
  * Listings tell the time with milliseconds and headers without, so that seconds are all that can be
  * compared; a second overwrite within one second that keeps the size goes unseen there.
  */
-#include "backend/s3/text.h"
+#include "aws/text.h"
 
 #include <errno.h>
 #include <inttypes.h>

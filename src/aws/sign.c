@@ -4,7 +4,7 @@
  * the versions that systems have today. A signature costs two hashes over less than a kilobyte: the
  * four-fold HMAC for the day's key is the caller's to keep.
  */
-#include "backend/s3/sign.h"
+#include "aws/sign.h"
 
 #include "base/hex.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "backend/s3/error.h"
+#include "aws/error.h"
 
 #include "base/xml.h"
 
