@@ -1,63 +1,134 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Starts to fetch files before they are read: a queue of them, and so many in flight at a time.
+ * The engine that fetches files before they are read:
  *
- * The owner says how a file is started and what becomes of it; read-ahead over files (prefetch.c)
- * and `zcache warm` are such owners. Files are started on one thread, which begins with the first
- * of them, since opening a file may wait for the cache disk.
+ *     paths --(walkers)--> queue --(worker)--> in flight --> closed, or held until it is released
+ *
+ * Its owners (prefetch.c, warm.c, follow.c) say which files come next and how long each is held.
+ * Files start in the order in which they were given. A path keeps its place in the queue while it is
+ * looked up, so several walkers may wait for listings at the same time. One worker opens the files,
+ * since that may wait for the cache disk.
+ *
+ * All engines of a vfs share one lock, zc_vfs.ahead_lock, which owners use for their own state, too.
+ * Functions are called without it, unless they say otherwise.
  */
 #ifndef ZC_VFS_AHEAD_H
 #define ZC_VFS_AHEAD_H
 
 #include "base/worker.h"
+#include "vfs/vfs.h"
 
+#define AHEAD_PARALLEL 64u /* files in flight, unless the user says otherwise */
+#define AHEAD_WALKERS 8u
+
+struct vfs_ahead;
 struct vfs_dir;
-struct zc_vfs;
 
-/* Entries of a directory, in a row. */
+/* Entries of a directory in a row, which wait in the queue. */
 struct ahead_run {
-    struct vfs_dir *d; /* pinned while it is queued */
+    struct zc_list link;
+    struct vfs_dir *d; /* pinned while it is queued; NULL: the place of a path */
     uint32_t from, to;
-    uint64_t bytes; /* the owner's */
+    uint64_t number; /* of the path that has brought it, from 1 on */
+    uint64_t bytes;  /* fetched of a file at most */
+};
+
+/* A file that was started. An owner may make it the first member of a larger struct. */
+struct ahead_file {
+    struct zc_list link; /* vfs_ahead.held, or .released */
+    struct vfs_ahead *a;
+    struct vfs_dir *d; /* pinned */
+    uint32_t index;
+    uint64_t number, bytes; /* of its run */
+    struct zc_object *o;
+    struct zc_objid id; /* needed with vfs_ahead.part only */
+    /* The engine's. */
+    struct zc_waiter waiter;
+    uint64_t pos, wanted; /* the piece that is waited for */
+    bool in_flight;
+};
+
+enum ahead_turn { AHEAD_START, AHEAD_WAIT, AHEAD_SKIP };
+
+struct ahead_ops {
+    const char *name; /* of the threads */
+    size_t file_size; /* of the owner's struct for a file */
+    enum zc_prio prio;
+    unsigned walkers; /* at most AHEAD_WALKERS */
+    bool holds;       /* files stay open until ahead_release */
+    /* A walker has found a file, whose size is in run->bytes. False: it is not to be queued. */
+    bool (*found)(struct vfs_ahead *a, struct ahead_run *run);
+    /* What becomes of the first file of the queue, for now. Under the lock. */
+    enum ahead_turn (*turn)(struct vfs_ahead *a, struct ahead_run *run);
+    /* Sets f->o. 1: nothing is to be fetched, and `ended` is not called. May shorten the run. */
+    int (*open)(struct ahead_file *f, struct ahead_run *run);
+    /* A piece of the file has come. */
+    void (*came)(struct ahead_file *f, uint64_t bytes);
+    /* All has come; or the file has failed, perhaps in `open`. */
+    void (*ended)(struct ahead_file *f, int err);
+    void (*close)(struct zc_object *o);
+    /* These entries were dropped from the queue. */
+    void (*dropped)(const struct ahead_run *run);
+    /* found, turn, came and dropped may be NULL. */
 };
 
 struct vfs_ahead {
     /* Filled by the owner. */
     struct zc_vfs *v;
-    unsigned parallel; /* files in flight */
-    unsigned cap;      /* runs in the queue */
-    /* Starts the run's first file, and calls ahead_began if it is in flight then. False: the rest of the run
-       is passed over. Without locks. */
-    bool (*start)(struct vfs_ahead *a, struct ahead_run *run);
-    /* These entries were passed over. Without locks. May be NULL. */
-    void (*left)(struct vfs_ahead *a, const struct ahead_run *run);
+    const struct ahead_ops *ops;
+    unsigned parallel;        /* files in flight */
+    unsigned cap;             /* runs in the queue */
+    struct zc_warm_part part; /* the pieces that are fetched; mine NULL: all */
 
-    pthread_mutex_t lock;   /* may guard what the owner has besides */
-    pthread_cond_t changed; /* the queue is half empty, or all is done */
-    struct ahead_run *runs; /* a ring: `queued` from `head` on */
-    unsigned head, queued, in_flight;
-    unsigned drops; /* calls that want the queue to be passed over */
+    /* Under the lock. */
+    int64_t until_ns;       /* it cancels itself then, unless the owner puts that off; 0: never */
+    pthread_cond_t changed; /* a path was walked, the queue has space, or all is done */
+    struct zc_list paths;   /* struct ahead_path that no walker has taken yet */
+    struct zc_list queue;   /* struct ahead_run */
+    struct zc_list held;    /* struct ahead_file, in the order in which they were started */
+    struct zc_list released;
+    uint64_t numbers; /* paths so far */
+    unsigned walking; /* of these, not walked to their ends yet */
+    unsigned queued, in_flight, held_n;
+    uint64_t held_bytes;
+    bool cancelled;
+    unsigned drops; /* calls that want the queue to be dropped */
+    uint64_t failed;
+    char error[300]; /* the first failure */
+
     struct zc_worker worker;
     struct zc_job job;
+    pthread_t walkers[AHEAD_WALKERS];
+    unsigned walkers_n;
 };
 
-/* name: of the thread. 0 or -ENOMEM. */
-int ahead_init(struct vfs_ahead *a, const char *name);
-/* Queues them. False: the queue is full, or takes nothing. wait: until it is half empty. Under the lock. */
-bool ahead_add(struct vfs_ahead *a, const struct ahead_run *run, bool wait);
-/* Nothing more is started, and nobody waits in ahead_add. Under the lock. */
-void ahead_cancel(struct vfs_ahead *a);
-/* A file is in flight; it is not any more. The second may be the last that the caller does with `a`. */
-void ahead_began(struct vfs_ahead *a);
-void ahead_ended(struct vfs_ahead *a);
-/* Is nothing queued or in flight? Under the lock. */
-static inline bool ahead_idle(const struct vfs_ahead *a)
+void ahead_init(struct vfs_ahead *a);
+/* Queues all files at these paths and below. -ENOMEM, -EAGAIN: there is no thread. Under the lock. */
+int ahead_add_paths(struct vfs_ahead *a, const char *const *paths, size_t n);
+/* Queues a copy of the run. False: the queue is full, or takes nothing. */
+bool ahead_add(struct vfs_ahead *a, const struct ahead_run *run);
+/* A file that is held is closed, as soon as it is not in flight. Under the lock. */
+void ahead_release(struct ahead_file *f);
+/* Counts a file that has failed, and keeps the message if it is the first one. */
+void ahead_fail(struct vfs_ahead *a, const struct vfs_dir *d, uint32_t index, const char *why);
+/* The message for a file that has ended with this error. */
+const char *ahead_why(const struct vfs_ahead *a, int err);
+
+/* Is this piece of an object to be fetched? */
+static inline bool ahead_is_mine(const struct vfs_ahead *a, struct zc_objid id, uint64_t off)
 {
-    return a->queued + a->in_flight == 0;
+    return !a->part.mine || a->part.mine(a->part.user, id, off);
 }
-/* Passes over what is queued, and waits for what is in flight until a time. */
+/* Is nothing being walked, queued or in flight? Under the lock. */
+static inline bool ahead_is_idle(const struct vfs_ahead *a)
+{
+    return a->walking + a->queued + a->in_flight == 0;
+}
+/* Nothing more is started or held. Under the lock. */
+void ahead_cancel(struct vfs_ahead *a);
+/* Drops what is queued, and waits for what is in flight until a time. */
 void ahead_drop(struct vfs_ahead *a, int64_t until_ns);
-/* The same without a limit; nothing is taken any more. May be called again. */
+/* The same for good and without a limit; closes all files. May be called again. */
 void ahead_end(struct vfs_ahead *a);
 void ahead_free(struct vfs_ahead *a); /* after ahead_end */
 

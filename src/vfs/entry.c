@@ -1,8 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* From an entry of a directory to the object that it stands for. */
+/* From an entry of a directory to its path, and to the object that it stands for. */
 #include "vfs/internal.h"
 
-#include <errno.h>
+#include <string.h>
+
+char *zc_vfs_path(struct zc_vfs *v, uint64_t node)
+{
+    uint32_t index;
+    if (node == ZC_NODE_ROOT)
+        return strdup("");
+    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
+    if (!d)
+        return NULL;
+    pthread_mutex_lock(&d->lock);
+    char *path = index < d->n ? vfs_mount_path(d, vfs_entry_text(d, &d->entries[index])) : NULL;
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+    return path;
+}
 
 /* What names an entry's object. */
 struct vfs_name {

@@ -1,249 +1,253 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The jobs of zc_vfs_follow. Some threads look the names up, since each folder that is not known yet
-   costs a listing. */
-#include "vfs/follow.h"
-
+/*
+ * Read-ahead in the reader's own order: the jobs of zc_vfs_follow. Each has an engine (ahead.h) that
+ * holds a window of files open, so that the cache keeps them until they are read.
+ *
+ * An open of the reader takes a file out of the window, and the next one comes in. Readers with
+ * several processes do not keep to the order: a file that nobody reads leaves when the reader is
+ * FOLLOW_PASSED files further. What a reader opens before the job has come to it is remembered for a
+ * while, so that the job passes over it.
+ */
 #include "base/thread.h"
+#include "vfs/internal.h"
 
-#include <errno.h>
 #include <string.h>
+#include <sys/resource.h>
 
-#define FOLLOW_PARALLEL 64u
-#define FOLLOW_QUEUE 4096u /* paths that wait to be looked up; with more the caller waits */
+#define FOLLOW_PATHS 4096u  /* that wait to be looked up; with more the caller waits */
+#define FOLLOW_QUEUE 256u   /* files that are looked up, and wait for a place in the window */
+#define FOLLOW_FILES 4096u  /* of all windows */
+#define FOLLOW_BYTES ZC_GIB /* likewise */
+#define FOLLOW_CACHE 4u     /* and at most one part in so many of the cache */
+#define FOLLOW_LARGE 4u     /* of one file at most one part in so many of the window */
+#define FOLLOW_PASSED 4096u
+#define FOLLOW_OPENED_S 30u
+#define FOLLOW_SILENCE_NS (10 * ZC_NS_PER_S)
 #define FOLLOW_IDLE_NS (60 * ZC_NS_PER_S)
 
-struct follow_path {
-    struct zc_list link;
-    uint64_t number;
-    char path[];
+/* Under zc_vfs.ahead_lock. */
+struct follow_job {
+    struct vfs_ahead a;
+    struct zc_list link; /* vfs_follows.jobs */
+    unsigned id;
+    unsigned calls;         /* of zc_vfs_follow that wait for it */
+    uint64_t fetched, read; /* files */
+    uint64_t furthest;      /* number of the last path that was read */
+    int64_t reached_ns;     /* when the reader opened one of the files, or the list ended */
+    bool last;              /* no more paths come */
 };
 
-/* ------------------------------------------------------------------ a job's threads */
-
-struct follow_walk {
-    struct follow_job *job;
-    uint64_t number;
-};
-
-static int walk_found(void *user, struct vfs_dir *d, uint32_t index, uint64_t size)
+static struct follow_job *job_of(struct vfs_ahead *a)
 {
-    struct follow_walk *w = user;
-    return follow_window_add(w->job, w->number, d, index, size);
+    return zc_container_of(a, struct follow_job, a);
 }
 
-static void walk_failed(void *user, const char *path, int err)
-{
-    struct follow_job *j = ((struct follow_walk *)user)->job;
-    pthread_mutex_lock(&j->all->lock);
-    follow_window_failed(j, path, err);
-    pthread_mutex_unlock(&j->all->lock);
-}
+/* ------------------------------------------------------------------ the reader */
 
-static void *follow_main(void *arg)
+/* The reader has come to this place of the list. Under the lock, as all that a job has. */
+static void job_reached(struct follow_job *j, uint64_t number)
 {
-    static const struct vfs_walk_ops ops = {.file = walk_found, .failed = walk_failed};
-    struct follow_job *j = arg;
-    struct vfs_follows *all = j->all;
-    pthread_setname_np(pthread_self(), "zc-follow");
-    pthread_mutex_lock(&all->lock);
-    while (!j->ended) {
-        struct zc_list *it = zc_list_pop_front(&j->paths);
-        if (!it) {
-            follow_window_wait(j);
-            continue;
-        }
-        struct follow_path *p = zc_list_entry(it, struct follow_path, link);
-        j->queued--;
-        j->looking++;
-        pthread_mutex_unlock(&all->lock);
-        struct follow_walk w = {.job = j, .number = p->number};
-        vfs_walk(all->v, (const char *const[]){p->path}, 1, &ops, &w);
-        free(p);
-        pthread_mutex_lock(&all->lock);
-        j->looking--;
-        pthread_cond_broadcast(&all->changed);
+    j->read++;
+    j->reached_ns = zc_now_ns();
+    j->furthest = ZC_MAX(j->furthest, number);
+    zc_list_for_each_safe (it, tmp, &j->a.held) {
+        struct ahead_file *f = zc_list_entry(it, struct ahead_file, link);
+        if (f->number + FOLLOW_PASSED >= j->furthest)
+            break;
+        ahead_release(f);
     }
-    pthread_mutex_unlock(&all->lock);
-    follow_window_clear(j); /* the last thread to end leaves nothing */
-    return NULL;
+    if (j->last && j->a.held_n == 0)
+        pthread_cond_broadcast(&j->a.changed);
 }
+
+/* False: the window does not have the file. */
+static bool job_opened(struct follow_job *j, const struct vfs_dir *d, uint32_t index)
+{
+    zc_list_for_each (it, &j->a.held) {
+        struct ahead_file *f = zc_list_entry(it, struct ahead_file, link);
+        if (f->d == d && f->index == index) {
+            ahead_release(f);
+            job_reached(j, f->number);
+            return true;
+        }
+    }
+    return false;
+}
+
+void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+{
+    struct vfs_follows *all = &v->follows;
+    uint64_t node = vfs_node(d->id, index);
+    bool found = false;
+    if (atomic_load(&all->n) == 0)
+        return;
+    pthread_mutex_lock(&v->ahead_lock);
+    zc_list_for_each (it, &all->jobs)
+        found = job_opened(zc_list_entry(it, struct follow_job, link), d, index) || found;
+    if (!found)
+        all->opened[node % FOLLOW_OPENED] = (struct follow_open){node, vfs_now_s(v)};
+    pthread_mutex_unlock(&v->ahead_lock);
+}
+
+/* ------------------------------------------------------------------ the window */
+
+static enum ahead_turn follow_turn(struct vfs_ahead *a, struct ahead_run *run)
+{
+    struct vfs_follows *all = &a->v->follows;
+    uint64_t node = vfs_node(run->d->id, run->from);
+    struct follow_open *opened = &all->opened[node % FOLLOW_OPENED];
+    if (opened->node == node && vfs_now_s(a->v) - opened->at_s <= FOLLOW_OPENED_S) {
+        opened->node = 0;
+        job_reached(job_of(a), run->number);
+        return AHEAD_SKIP;
+    }
+    unsigned jobs = ZC_MAX(atomic_load(&all->n), 1u);
+    run->bytes = ZC_MIN(run->bytes, all->bytes / jobs / FOLLOW_LARGE);
+    bool fits = a->held_n < all->files / jobs && a->held_bytes + run->bytes <= all->bytes / jobs;
+    return fits || a->held_n == 0 ? AHEAD_START : AHEAD_WAIT;
+}
+
+static int follow_open(struct ahead_file *f, struct ahead_run *run)
+{
+    int r = vfs_entry_open(f->a->v, f->d, f->index, VFS_WARM, &f->o);
+    return r == -ESTALE || r == -EBUSY ? 1 : r; /* it was replaced, or is being written */
+}
+
+static void follow_ended(struct ahead_file *f, int err)
+{
+    struct vfs_ahead *a = f->a;
+    if (err < 0 && err != -ECANCELED)
+        ahead_fail(a, f->d, f->index, ahead_why(a, err));
+    pthread_mutex_lock(&a->v->ahead_lock);
+    job_of(a)->fetched += err == 0;
+    pthread_mutex_unlock(&a->v->ahead_lock);
+}
+
+static const struct ahead_ops follow_ops = {
+    .name = "zc-follow",
+    .file_size = sizeof(struct ahead_file),
+    .prio = ZC_PRIO_AHEAD,
+    .walkers = AHEAD_WALKERS, /* each folder that is not known yet costs a listing */
+    .holds = true,
+    .turn = follow_turn,
+    .open = follow_open,
+    .ended = follow_ended,
+    .close = zc_object_close,
+};
 
 /* ------------------------------------------------------------------ jobs; under the lock */
 
-static struct follow_job *job_find(struct vfs_follows *all, unsigned id)
+static struct follow_job *job_new(struct zc_vfs *v, unsigned parallel)
 {
-    zc_list_for_each (it, &all->jobs) {
+    struct follow_job *j = calloc(1, sizeof(*j));
+    if (!j)
+        return NULL;
+    j->a = (struct vfs_ahead){.v = v,
+                              .ops = &follow_ops,
+                              .parallel = parallel ? parallel : AHEAD_PARALLEL,
+                              .cap = FOLLOW_QUEUE};
+    ahead_init(&j->a);
+    j->id = ++v->follows.ids;
+    zc_list_push_back(&v->follows.jobs, &j->link);
+    atomic_fetch_add(&v->follows.n, 1);
+    return j;
+}
+
+static struct follow_job *job_find(struct zc_vfs *v, unsigned id)
+{
+    zc_list_for_each (it, &v->follows.jobs) {
         struct follow_job *j = zc_list_entry(it, struct follow_job, link);
-        if (j->id == id && !j->ended)
+        if (j->id == id)
             return j;
     }
     return NULL;
 }
 
-/* Ends a job and frees it. Leaves the lock meanwhile. */
-static void job_end(struct follow_job *j)
+/* Ends and frees the jobs that are cancelled. Leaves the lock meanwhile. */
+static void jobs_reap(struct zc_vfs *v)
 {
-    struct vfs_follows *all = j->all;
-    struct zc_list *it;
-    zc_list_del(&j->link);
-    all->n_jobs--;
-    j->ended = true;
-    pthread_cond_broadcast(&all->changed);
-    pthread_mutex_unlock(&all->lock);
-    for (unsigned i = 0; i < j->n_threads; i++)
-        pthread_join(j->threads[i], NULL);
-    pthread_mutex_lock(&all->lock);
-    while (j->in_flight || j->calls)
-        pthread_cond_wait(&all->changed, &all->lock);
-    while ((it = zc_list_pop_front(&j->paths)))
-        free(zc_list_entry(it, struct follow_path, link));
-    free(j);
-}
-
-/* Ends the jobs that nobody has called for long; or all. */
-static void jobs_end(struct vfs_follows *all, bool every)
-{
-    for (;;) {
-        struct follow_job *found = NULL;
-        zc_list_for_each (it, &all->jobs) {
-            struct follow_job *j = zc_list_entry(it, struct follow_job, link);
-            found = j->ended || every ? j : found;
-        }
-        if (!found)
-            return;
-        job_end(found);
+    struct zc_list *it = v->follows.jobs.next;
+    while (it != &v->follows.jobs) {
+        struct follow_job *j = zc_list_entry(it, struct follow_job, link);
+        it = it->next;
+        if (!j->a.cancelled)
+            continue;
+        zc_list_del(&j->link);
+        atomic_fetch_sub(&v->follows.n, 1);
+        while (j->calls)
+            pthread_cond_wait(&j->a.changed, &v->ahead_lock);
+        pthread_mutex_unlock(&v->ahead_lock);
+        ahead_end(&j->a);
+        ahead_free(&j->a);
+        free(j);
+        pthread_mutex_lock(&v->ahead_lock);
+        it = v->follows.jobs.next;
     }
 }
 
-static struct follow_job *job_new(struct vfs_follows *all, unsigned parallel)
+/* Has the reader come to the end? One that passes files over may have, too. */
+static bool job_is_finished(const struct follow_job *j)
 {
-    struct follow_job *j = calloc(1, sizeof(*j));
-    if (!j)
-        return NULL;
-    j->all = all;
-    j->id = ++all->ids;
-    j->parallel = parallel ? parallel : FOLLOW_PARALLEL;
-    j->asked_ns = j->reached_ns = zc_now_ns();
-    zc_list_init(&j->paths);
-    zc_list_init(&j->files);
-    zc_list_init(&j->entering);
-    zc_list_push_back(&all->jobs, &j->link);
-    all->n_jobs++;
-    while (j->n_threads < FOLLOW_THREADS &&
-           pthread_create(&j->threads[j->n_threads], NULL, follow_main, j) == 0)
-        j->n_threads++;
-    if (j->n_threads)
-        return j;
-    job_end(j);
-    return NULL;
+    return j->a.cancelled || (j->last && j->a.walking + j->a.queued == 0 &&
+                              (j->a.held_n == 0 || zc_now_ns() - j->reached_ns > FOLLOW_IDLE_NS));
 }
 
-static int job_add(struct follow_job *j, const struct zc_follow_request *req)
+static int job_call(struct follow_job *j, const struct zc_follow_request *req, int timeout_ms,
+                    struct zc_follow_stats *out)
 {
-    for (size_t i = 0; i < req->n; i++) {
-        size_t n = strlen(req->paths[i]) + 1;
-        struct follow_path *p = malloc(sizeof(*p) + n);
-        if (!p)
-            return -ENOMEM;
-        p->number = ++j->numbers;
-        memcpy(p->path, req->paths[i], n);
-        zc_list_push_back(&j->paths, &p->link);
-        j->queued++;
-        j->stats.listed++;
-    }
+    struct vfs_ahead *a = &j->a;
+    int64_t until = zc_now_ns() + timeout_ms * ZC_NS_PER_MS;
+    a->until_ns = until + FOLLOW_SILENCE_NS;
+    int r = ahead_add_paths(a, req->paths, req->n);
     if (req->last && !j->last) {
         j->last = true;
         j->reached_ns = zc_now_ns();
     }
-    pthread_cond_broadcast(&j->all->changed);
-    return 0;
-}
-
-/* Has the reader come to the end? One that passes files over may have, too. */
-static bool job_finished(const struct follow_job *j)
-{
-    return j->last && j->queued + j->looking == 0 &&
-           (j->in_window == 0 || zc_now_ns() - j->reached_ns > FOLLOW_IDLE_NS);
-}
-
-/* ------------------------------------------------------------------ */
-
-static struct vfs_follows *follows_get(struct zc_vfs *v)
-{
-    struct vfs_follows *all = atomic_load(&v->follows), *none = NULL;
-    if (all)
-        return all;
-    all = calloc(1, sizeof(*all));
-    if (!all)
-        return NULL;
-    all->v = v;
-    zc_list_init(&all->jobs);
-    pthread_mutex_init(&all->lock, NULL);
-    pthread_cond_init(&all->changed, NULL);
-    if (atomic_compare_exchange_strong(&v->follows, &none, all))
-        return all;
-    free(all); /* another thread was first */
-    return none;
-}
-
-static void follow_wait(struct follow_job *j, int timeout_ms)
-{
-    int64_t at = zc_now_ns() + timeout_ms * ZC_NS_PER_MS;
-    while (!j->ended && !job_finished(j) && (j->last || j->queued >= FOLLOW_QUEUE)) {
-        if (!zc_cond_wait_until(&j->all->changed, &j->all->lock, at))
-            return;
+    j->calls++;
+    while (r == 0 && !job_is_finished(j) && (j->last || a->walking >= FOLLOW_PATHS) &&
+           zc_cond_wait_until(&a->changed, &a->v->ahead_lock, until)) {
     }
+    j->calls--;
+    *out = (struct zc_follow_stats){.job = j->id,
+                                    .listed = a->numbers,
+                                    .fetched = j->fetched,
+                                    .read = j->read,
+                                    .failed = a->failed,
+                                    .waiting = a->walking,
+                                    .finished = job_is_finished(j)};
+    memcpy(out->error, a->error, sizeof(out->error));
+    if (out->finished || r < 0)
+        ahead_cancel(a);
+    return r;
 }
 
 int zc_vfs_follow(struct zc_vfs *v, const struct zc_follow_request *req, int timeout_ms,
                   struct zc_follow_stats *out)
 {
-    struct vfs_follows *all = follows_get(v);
-    if (!all)
-        return -ENOMEM;
-    pthread_mutex_lock(&all->lock);
-    jobs_end(all, false);
-    int r = atomic_load(&v->ending) ? -ESHUTDOWN : 0;
-    struct follow_job *j = r < 0      ? NULL
-                           : req->job ? job_find(all, req->job)
-                                      : job_new(all, req->parallel);
-    if (!j) {
-        pthread_mutex_unlock(&all->lock);
-        return r < 0 ? r : req->job ? -ESRCH : -ENOMEM;
+    struct zc_cache_stats cache;
+    struct rlimit limit; /* each open file takes a descriptor */
+    zc_cache_get_stats(v->cache, &cache);
+    rlim_t files = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur / 4 : 256;
+
+    pthread_mutex_lock(&v->ahead_lock);
+    v->follows.bytes = ZC_MIN(cache.capacity_bytes / FOLLOW_CACHE, FOLLOW_BYTES);
+    v->follows.files = (unsigned)ZC_MIN(files, (rlim_t)FOLLOW_FILES);
+    jobs_reap(v);
+    int r = -ESHUTDOWN;
+    if (!atomic_load(&v->ending)) {
+        struct follow_job *j = req->job ? job_find(v, req->job) : job_new(v, req->parallel);
+        r = j ? job_call(j, req, timeout_ms, out) : req->job ? -ESRCH : -ENOMEM;
+        jobs_reap(v);
     }
-    j->calls++;
-    r = job_add(j, req);
-    if (r == 0)
-        follow_wait(j, timeout_ms);
-    *out = j->stats;
-    out->job = j->id;
-    out->waiting = j->queued;
-    out->finished = j->ended || job_finished(j);
-    j->asked_ns = zc_now_ns();
-    j->calls--;
-    if (out->finished && !j->ended)
-        job_end(j);
-    pthread_cond_broadcast(&all->changed);
-    pthread_mutex_unlock(&all->lock);
+    pthread_mutex_unlock(&v->ahead_lock);
     return r;
 }
 
 void vfs_follow_end(struct zc_vfs *v)
 {
-    struct vfs_follows *all = atomic_load(&v->follows);
-    if (!all)
-        return;
-    pthread_mutex_lock(&all->lock);
-    jobs_end(all, true);
-    pthread_mutex_unlock(&all->lock);
-}
-
-void vfs_follow_free(struct zc_vfs *v)
-{
-    struct vfs_follows *all = atomic_load(&v->follows);
-    if (!all)
-        return;
-    pthread_mutex_destroy(&all->lock);
-    pthread_cond_destroy(&all->changed);
-    free(all);
+    pthread_mutex_lock(&v->ahead_lock);
+    zc_list_for_each (it, &v->follows.jobs)
+        ahead_cancel(&zc_list_entry(it, struct follow_job, link)->a);
+    jobs_reap(v);
+    pthread_mutex_unlock(&v->ahead_lock);
 }

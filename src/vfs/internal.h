@@ -211,6 +211,20 @@ struct vfs_moves {
     _Atomic uint32_t n;
 };
 
+/* follow.c: all jobs. Under zc_vfs.ahead_lock. */
+#define FOLLOW_OPENED 4096u
+struct vfs_follows {
+    struct zc_list jobs;
+    _Atomic unsigned n; /* of them */
+    unsigned ids;
+    unsigned files; /* that all windows together may have ... */
+    uint64_t bytes; /* ... and their bytes */
+    struct follow_open {
+        uint64_t node;
+        uint32_t at_s;
+    } opened[FOLLOW_OPENED]; /* what readers opened before a job came to it */
+};
+
 struct zc_vfs {
     struct zc_vfs_config cfg;
     uint64_t serials;       /* under lock */
@@ -257,9 +271,10 @@ struct zc_vfs {
     pthread_cond_t ops_idle;
     struct zc_list ops; /* struct vfs_op */
     _Atomic bool ending;
+    struct vfs_folders *folders; /* NULL until one is emptied; made under ops_lock */
+    pthread_mutex_t ahead_lock;  /* ahead.h; a leaf but for the locks of workers */
     struct vfs_ahead prefetch;
-    struct vfs_folders *folders;         /* NULL until one is emptied; made under ops_lock */
-    struct vfs_follows *_Atomic follows; /* NULL until somebody calls zc_vfs_follow */
+    struct vfs_follows follows;
     struct zc_worker trimmer;
     struct zc_job trim;
     uint64_t keep;          /* entries; with more in memory unused ones are given back */
@@ -656,20 +671,20 @@ static inline void vfs_dir_use(struct zc_vfs *v, struct vfs_dir *d)
 /* sources.c */
 void vfs_sources_free(struct zc_vfs *v);
 
-/* walk.c: files below paths, for warm and free. */
+/* walk.c: the files below a path. */
+/* A file: entry `index` of d, which is pinned during the call. Non-zero ends the walk. */
+typedef int vfs_walk_file_fn(void *user, struct vfs_dir *d, uint32_t index, uint64_t size);
 struct vfs_walk_ops {
     /* A directory that is listed, pinned during the call. Non-zero ends the walk. May be NULL. */
     int (*dir)(void *user, struct vfs_dir *d);
-    /* A file: entry `index` of d, which is pinned during the call. Non-zero ends the walk. */
-    int (*file)(void *user, struct vfs_dir *d, uint32_t index, uint64_t size);
+    vfs_walk_file_fn *file;
     void (*failed)(void *user, const char *path, int err); /* a path that cannot be walked */
     /* Is a directory to be listed, or taken as far as it is known? NULL: to be listed. */
     bool (*lists)(void *user, struct vfs_dir *d);
 };
 /* Blocks. Lists what is not listed, several directories at a time. 0, or what file() returned, or
  * -ENOMEM. */
-int vfs_walk(struct zc_vfs *v, const char *const *paths, size_t n, const struct vfs_walk_ops *ops,
-             void *user);
+int vfs_walk(struct zc_vfs *v, const char *path, const struct vfs_walk_ops *ops, void *user);
 /* The node at a path of the mount, for zc_vfs_forget. Waits for the store. */
 int vfs_path_node(struct zc_vfs *v, const char *path, struct zc_node *node);
 /* recover.c: before anybody uses the source. Waits for the store. */
@@ -689,7 +704,7 @@ int vfs_entry_open_aside(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, ui
                          struct zc_object **out);
 
 /* prefetch.c: read-ahead over files. zc_vfs.prefetch is to be ended with `ending` set, after zc_fetch_shutdown. */
-int vfs_prefetch_init(struct zc_vfs *v);
+void vfs_prefetch_init(struct zc_vfs *v);
 /* An entry was opened; miss: the cache did not have it. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
 /* It was taken from the cache on purpose: who reads it again begins anew. */
@@ -697,13 +712,11 @@ void vfs_prefetch_left(struct vfs_dir *d, uint32_t index);
 /* What was to be fetched is not; waits up to a second for what is in flight. */
 void vfs_prefetch_forget(struct zc_vfs *v);
 
-/* follow.c, follow_window.c: read-ahead in the reader's order. */
+/* follow.c: read-ahead in the reader's order. */
 /* An entry was opened. */
 void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* With v->ending set, after zc_fetch_shutdown. */
 void vfs_follow_end(struct zc_vfs *v);
-/* When nobody can be in a call any more. */
-void vfs_follow_free(struct zc_vfs *v);
 
 /* pages.c: listings as they are kept. */
 typedef int vfs_page_fn(void *user, uint32_t page, const void *p, size_t n);

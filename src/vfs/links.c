@@ -168,7 +168,7 @@ int zc_vfs_link(struct zc_vfs *v, int dir, const _Atomic bool *stop, struct zc_v
         .dir = links_dir, .file = links_file, .failed = links_failed, .lists = links_lists};
     struct links l = {.v = v, .root = dir, .dir = -1, .stop = stop, .out = out};
     *out = (struct zc_vfs_links){0};
-    int r = vfs_walk(v, (const char *const[]){""}, 1, &ops, &l);
+    int r = vfs_walk(v, "", &ops, &l);
     links_leave(&l);
     vfs_root_node(v, &out->root);
     return r < 0 ? r : l.err;

@@ -36,13 +36,6 @@ struct vfs_group {
                          and what is behind it, too */
 };
 
-struct prefetch_file {
-    struct zc_waiter waiter;
-    struct zc_vfs *v;
-    struct zc_vfs_source *s;
-    struct zc_object *o;
-};
-
 static bool prefetch_quiet(struct zc_vfs *v, const struct zc_vfs_source *s)
 {
     uint32_t until = atomic_load_explicit(&s->quiet_s, memory_order_relaxed);
@@ -51,47 +44,8 @@ static bool prefetch_quiet(struct zc_vfs *v, const struct zc_vfs_source *s)
 
 /* ------------------------------------------------------------------ one file */
 
-static void prefetch_arrived(struct zc_waiter *waiter, int err)
-{
-    struct prefetch_file *f = zc_container_of(waiter, struct prefetch_file, waiter);
-    struct zc_vfs *v = f->v;
-    if (err == 0)
-        zc_stat_count(&v->stats.prefetched, 1);
-    else if (zc_retry_useful(err))
-        atomic_store(&f->s->quiet_s, vfs_now_s(v) + PREFETCH_QUIET_S);
-    zc_object_close_aside(f->o);
-    free(f);
-    ahead_ended(&v->prefetch);
-}
-
-static bool prefetch_start(struct vfs_ahead *a, struct ahead_run *run)
-{
-    struct zc_vfs_source *s = run->d->src;
-    if (prefetch_quiet(a->v, s))
-        return false;
-    struct prefetch_file *f = calloc(1, sizeof(*f));
-    int r = f ? vfs_entry_open_aside(a->v, run->d, run->from, run->bytes, &f->o) : -ENOMEM;
-    if (r == 0 && zc_object_fd(f->o) < 0) { /* the cache did not take it */
-        zc_object_close_aside(f->o);
-        r = -ENOSPC;
-    }
-    if (r < 0) {
-        free(f);
-        return r != -ENOSPC && r != -ENOMEM;
-    }
-    run->bytes -= zc_object_size(f->o);
-    f->v = a->v;
-    f->s = s;
-    f->waiter.done = prefetch_arrived;
-    ahead_began(a);
-    r = zc_object_want(f->o, 0, zc_object_size(f->o), false, ZC_PRIO_AHEAD, &f->waiter);
-    if (r != 0)
-        prefetch_arrived(&f->waiter, r < 0 ? r : 0);
-    return true;
-}
-
 /* These entries are not fetched after all. */
-static void prefetch_left(struct vfs_ahead *a, const struct ahead_run *run)
+static void prefetch_left(const struct ahead_run *run)
 {
     struct vfs_dir *d = run->d;
     pthread_mutex_lock(&d->lock);
@@ -100,19 +54,51 @@ static void prefetch_left(struct vfs_ahead *a, const struct ahead_run *run)
     pthread_mutex_unlock(&d->lock);
 }
 
-int vfs_prefetch_init(struct zc_vfs *v)
+static int prefetch_open(struct ahead_file *f, struct ahead_run *run)
 {
-    v->prefetch = (struct vfs_ahead){.v = v,
-                                     .parallel = PREFETCH_PARALLEL,
-                                     .cap = PREFETCH_RUNS,
-                                     .start = prefetch_start,
-                                     .left = prefetch_left};
-    return ahead_init(&v->prefetch, "zc-prefetch");
+    struct zc_vfs *v = f->a->v;
+    int r = prefetch_quiet(v, f->d->src)
+                ? -ENOSPC
+                : vfs_entry_open_aside(v, f->d, f->index, run->bytes, &f->o);
+    if (r == 0 && zc_object_fd(f->o) < 0) /* the cache did not take it */
+        r = -ENOSPC;
+    if (r == 0)
+        run->bytes -= zc_object_size(f->o);
+    if (r == -ENOSPC || r == -ENOMEM) { /* the rest would fare no better */
+        prefetch_left(run);
+        run->to = run->from;
+    }
+    return r < 0;
+}
+
+static void prefetch_ended(struct ahead_file *f, int err)
+{
+    struct zc_vfs *v = f->a->v;
+    if (err == 0)
+        zc_stat_count(&v->stats.prefetched, 1);
+    else if (zc_retry_useful(err))
+        atomic_store(&f->d->src->quiet_s, vfs_now_s(v) + PREFETCH_QUIET_S);
+}
+
+void vfs_prefetch_init(struct zc_vfs *v)
+{
+    static const struct ahead_ops ops = {
+        .name = "zc-prefetch",
+        .file_size = sizeof(struct ahead_file),
+        .prio = ZC_PRIO_AHEAD,
+        .open = prefetch_open,
+        .ended = prefetch_ended,
+        .close = zc_object_close_aside,
+        .dropped = prefetch_left,
+    };
+    v->prefetch = (struct vfs_ahead){
+        .v = v, .ops = &ops, .parallel = PREFETCH_PARALLEL, .cap = PREFETCH_RUNS};
+    ahead_init(&v->prefetch);
 }
 
 void vfs_prefetch_left(struct vfs_dir *d, uint32_t index)
 {
-    prefetch_left(NULL, &(struct ahead_run){.d = d, .from = index, .to = index + 1});
+    prefetch_left(&(struct ahead_run){.d = d, .from = index, .to = index + 1});
 }
 
 void vfs_prefetch_forget(struct zc_vfs *v)
@@ -184,18 +170,13 @@ static bool group_note(struct vfs_dir *d, uint32_t index, bool miss, struct ahea
 
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss)
 {
-    struct vfs_ahead *a = &v->prefetch;
     struct ahead_run run = {.d = d, .bytes = RUN_BYTES};
     pthread_mutex_lock(&d->lock);
     bool more = group_note(d, index, miss, &run);
     pthread_mutex_unlock(&d->lock);
     if (!more)
         return;
-    bool takes =
-        !prefetch_quiet(v, d->src) && zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch));
-    pthread_mutex_lock(&a->lock);
-    takes = takes && ahead_add(a, &run, false);
-    pthread_mutex_unlock(&a->lock);
-    if (!takes)
-        prefetch_left(a, &run);
+    if (prefetch_quiet(v, d->src) || !zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch)) ||
+        !ahead_add(&v->prefetch, &run))
+        prefetch_left(&run);
 }

@@ -62,7 +62,7 @@ int zc_vfs_snapshot(struct zc_vfs *v, FILE *to, struct zc_error *err)
     struct snapshot s = {.v = v, .err = err, .summary = {.made_ns = zc_wall_ns()}};
     *err = (struct zc_error){0};
     s.w = zc_snapshot_writer_new(to);
-    int r = s.w ? vfs_walk(v, (const char *const[]){""}, 1, &ops, &s) : -ENOMEM;
+    int r = s.w ? vfs_walk(v, "", &ops, &s) : -ENOMEM;
     if (r == 0)
         r = err->code;
     if (r == 0) {

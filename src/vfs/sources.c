@@ -230,6 +230,25 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
     return r;
 }
 
+int zc_vfs_sources_of(struct zc_vfs *v, const char *path,
+                      int (*fn)(void *user, const char *path, const char *source), void *user)
+{
+    size_t n = strlen(path);
+    int r = 0;
+    pthread_mutex_lock(&v->sources_lock);
+    zc_list_for_each (it, &v->sources) {
+        const struct zc_vfs_source *s = zc_list_entry(it, struct zc_vfs_source, link);
+        size_t at = strlen(s->at);
+        bool below = n <= at && memcmp(s->at, path, n) == 0 && (!n || !s->at[n] || s->at[n] == '/');
+        if (r == 0 && below)
+            r = fn(user, s->at, s->identity);
+        else if (r == 0 && n > at && memcmp(path, s->at, at) == 0 && (!at || path[at] == '/'))
+            r = fn(user, path, s->identity);
+    }
+    pthread_mutex_unlock(&v->sources_lock);
+    return r;
+}
+
 const struct zc_stat_table zc_vfs_source_stat_table = ZC_STAT_TABLE(ZC_VFS_SOURCE_STATS);
 
 void zc_vfs_source_get_stats(struct zc_vfs_source *s, struct zc_vfs_source_stats *out)

@@ -40,8 +40,10 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
         v->owners[0] = (struct vfs_owner){ZC_ID_UNSET, ZC_ID_UNSET, ZC_ID_UNSET, 0};
         v->owners_n = 1;
     }
-    int r = vfs_prefetch_init(v);
-    if (r < 0 || !v->owners || vfs_dirs_init(v) < 0) {
+    pthread_mutex_init(&v->ahead_lock, NULL);
+    zc_list_init(&v->follows.jobs);
+    vfs_prefetch_init(v);
+    if (!v->owners || vfs_dirs_init(v) < 0) {
         zc_vfs_free(v);
         return -ENOMEM;
     }
@@ -64,7 +66,7 @@ void zc_vfs_free(struct zc_vfs *v)
     pthread_mutex_destroy(&v->holds_lock);
     pthread_mutex_destroy(&v->sources_lock);
     pthread_rwlock_destroy(&v->lock);
-    vfs_follow_free(v);
+    pthread_mutex_destroy(&v->ahead_lock);
     pthread_mutex_destroy(&v->ops_lock);
     pthread_cond_destroy(&v->ops_idle);
     pthread_mutex_destroy(&v->owners_lock);
@@ -84,21 +86,6 @@ void zc_vfs_shutdown(struct zc_vfs *v)
     zc_worker_end(&v->trimmer);
     vfs_folders_end(v);
     vfs_ops_wait(v, NULL);
-}
-
-char *zc_vfs_path(struct zc_vfs *v, uint64_t node)
-{
-    uint32_t index;
-    if (node == ZC_NODE_ROOT)
-        return strdup("");
-    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
-    if (!d)
-        return NULL;
-    pthread_mutex_lock(&d->lock);
-    char *path = index < d->n ? vfs_mount_path(d, vfs_entry_text(d, &d->entries[index])) : NULL;
-    pthread_mutex_unlock(&d->lock);
-    vfs_dir_unpin(v, d);
-    return path;
 }
 
 /* ------------------------------------------------------------------ files */
@@ -177,7 +164,7 @@ int zc_vfs_open_quick(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
 {
     uint32_t index;
-    struct vfs_dir *d = atomic_load(&v->follows) ? vfs_dir_holding(v, node, &index) : NULL;
+    struct vfs_dir *d = atomic_load(&v->follows.n) ? vfs_dir_holding(v, node, &index) : NULL;
     if (!d)
         return;
     vfs_follow_note(v, d, index);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Walks all files below some paths, with several directories being listed at a time, since a
+ * Walks all files below a path, with several directories being listed at a time, since a
  * listing costs a round trip and a data set has thousands of them. Depth first, so that few
  * directories are held.
  */
@@ -142,7 +142,7 @@ static int walk_run(struct walk *k)
     return r;
 }
 
-/* ------------------------------------------------------------------ the paths */
+/* ------------------------------------------------------------------ the path */
 
 struct walk_lookup {
     pthread_mutex_t lock;
@@ -195,47 +195,30 @@ int vfs_path_node(struct zc_vfs *v, const char *path, struct zc_node *node)
     return r;
 }
 
-static int walk_path(struct walk *k, const char *path)
-{
-    struct zc_node node;
-    int r = vfs_path_node(k->v, path, &node);
-    if (r < 0) {
-        k->ops->failed(k->user, path, r);
-        return 0;
-    }
-    if (node.kind == ZC_KIND_DIR) {
-        r = walk_push(k, node.id);
-    } else {
-        uint32_t index;
-        struct vfs_dir *d = vfs_dir_holding(k->v, node.id, &index);
-        r = d ? k->ops->file(k->user, d, index, node.size) : -ESTALE;
-        if (d)
-            vfs_dir_unpin(k->v, d);
-    }
-    zc_vfs_forget(k->v, node.id, 1);
-    return r;
-}
-
-int vfs_walk(struct zc_vfs *v, const char *const *paths, size_t n, const struct vfs_walk_ops *ops,
-             void *user)
+int vfs_walk(struct zc_vfs *v, const char *path, const struct vfs_walk_ops *ops, void *user)
 {
     struct walk k = {.v = v,
                      .ops = ops,
                      .user = user,
                      .lock = PTHREAD_MUTEX_INITIALIZER,
-                     .cond = PTHREAD_COND_INITIALIZER};
-    zc_list_init(&k.todo);
-    zc_list_init(&k.ready);
-    int r = 0;
-    for (size_t i = 0; i < n && r == 0; i++) {
-        r = walk_path(&k, paths[i]);
-        if (r == 0)
-            r = walk_run(&k);
-    }
+                     .cond = PTHREAD_COND_INITIALIZER,
+                     .todo = ZC_LIST_INIT(k.todo),
+                     .ready = ZC_LIST_INIT(k.ready)};
+    struct zc_node node;
+    int r = vfs_path_node(v, path, &node);
     if (r < 0) {
-        struct zc_list *it;
-        while ((it = zc_list_pop_front(&k.todo)))
-            walk_drop(&k, zc_list_entry(it, struct walk_dir, link));
+        ops->failed(user, path, r);
+        return 0;
     }
-    return r;
+    if (node.kind == ZC_KIND_DIR) {
+        r = walk_push(&k, node.id);
+    } else {
+        uint32_t index;
+        struct vfs_dir *d = vfs_dir_holding(v, node.id, &index);
+        r = d ? ops->file(user, d, index, node.size) : -ESTALE;
+        if (d)
+            vfs_dir_unpin(v, d);
+    }
+    zc_vfs_forget(v, node.id, 1);
+    return r == 0 ? walk_run(&k) : r;
 }

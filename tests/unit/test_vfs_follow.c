@@ -6,6 +6,7 @@
 #include "vfstest.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -13,6 +14,9 @@
 #define FILES 1500u
 #define SIZE CT_CHUNK
 #define WINDOW 256u /* a quarter of ct_config's cache */
+
+/* Of the folder "slow": it is answered when it is submitted a second time. */
+static struct zc_req *_Atomic slow_listing;
 
 static int folder_probe(struct zc_backend *be, struct zc_error *err)
 {
@@ -22,15 +26,18 @@ static int folder_probe(struct zc_backend *be, struct zc_error *err)
 static void folder_submit(struct zc_backend *be, struct zc_req *req)
 {
     static const uint8_t zeros[SIZE];
-    if (req->op == ZC_OP_LIST) {
-        char(*names)[12] = calloc(FILES, sizeof(*names));
-        struct zc_entry *e = calloc(FILES, sizeof(*e));
+    if (req->op == ZC_OP_LIST && *req->path && !atomic_load(&slow_listing)) {
+        atomic_store(&slow_listing, req);
+    } else if (req->op == ZC_OP_LIST) {
+        char(*names)[12] = calloc(FILES + 1, sizeof(*names));
+        struct zc_entry *e = calloc(FILES + 1, sizeof(*e));
+        e[FILES] = (struct zc_entry){.name = "slow", .attr = {.kind = ZC_KIND_DIR, .version = ""}};
         for (unsigned i = 0; i < FILES; i++) {
             snprintf(names[i], sizeof(names[i]), "%05u", i);
             e[i] = (struct zc_entry){.name = names[i],
                                      .attr = {.kind = ZC_KIND_FILE, .size = SIZE, .version = "v"}};
         }
-        req->result = (struct zc_result){.entries = e, .n = FILES};
+        req->result = (struct zc_result){.entries = e, .n = FILES + !*req->path};
         req->done(req, 0);
         free(e);
         free(names);
@@ -216,11 +223,30 @@ static void the_window_stays(void **state)
         assert_true(ct_put_all(t->w.cache, i, SIZE) >= 0 || zc_cache_has(t->w.cache, id));
     }
     assert_true(ct_stats(t->w.cache).evictions > 0);
-    /* Some threads look names up, so that a few files may have changed places. */
     unsigned hits = 0;
     for (unsigned i = 0; i < WINDOW; i++)
         hits += reads(t, files[i]);
-    assert_in_range(hits, WINDOW - 8, WINDOW);
+    assert_int_equal(hits, WINDOW);
+}
+
+/* Files whose names are known do not take the window from one that comes before them. */
+static void a_slow_listing_keeps_its_place(void **state)
+{
+    struct reading *t = *state;
+    struct zc_follow_request req = {.paths = (const char *const[]){"slow"}, .n = 1};
+    struct zc_follow_stats s;
+    unsigned files[FILES];
+    assert_int_equal(zc_vfs_follow(t->w.v, &req, 0, &s), 0);
+    t->job = s.job;
+    shuffle(files, 0);
+    follow(t, files, FILES, false);
+    while (!atomic_load(&slow_listing) || follow(t, NULL, 0, false).waiting > FILES - WINDOW + 1)
+        nanosleep(&(struct timespec){.tv_nsec = ZC_NS_PER_MS}, NULL);
+    assert_int_equal(follow(t, NULL, 0, false).fetched, 0);
+    folder_submit(&t->be, atomic_load(&slow_listing));
+    has_fetched(t, WINDOW);
+    assert_true(zc_cache_has(t->w.cache, zc_objid_of("folder", "slow/00255", "v", SIZE)));
+    assert_false(reads(t, files[0]));
 }
 
 /* A reader that is faster than the job is not followed but overtaken, and one that leaves files out does
@@ -281,7 +307,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         READING_TEST(a_reader_finds_each_file),       READING_TEST(the_window_stays),
         READING_TEST(a_reader_goes_its_way),          READING_TEST(opens_from_memory_count),
-        READING_TEST(what_cannot_be_read_is_counted),
+        READING_TEST(what_cannot_be_read_is_counted), READING_TEST(a_slow_listing_keeps_its_place),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
