@@ -62,18 +62,18 @@ endif
 
 inc = include_directories('src', 'include')
 subdir('src')
+subdir('man')
 
 # The program's main lives in src/cli, which names its sources (zcache_main) and what it links
-# (cli_dep); it is declared here so that the binary is BUILD/zcache.
+# (cli_dep); it is declared here so that the binary is BUILD/zcache. scripts/install needs its page with it.
 if is_variable('zcache_main')
-  zcache_exe = executable('zcache', zcache_main, dependencies: cli_dep, install: true)
+  zcache_exe = executable('zcache', zcache_main, dependencies: cli_dep, link_depends: status_page, install: true)
   # mount(8) and umount(8) look for the helpers of a type in /sbin; the program knows itself by these names.
   foreach helper : ['mount.zcache', 'umount.zcache', 'umount.fuse.zcache']
     install_symlink(helper, install_dir: get_option('sbindir'),
       pointing_to: get_option('prefix') / get_option('bindir') / 'zcache')
   endforeach
 endif
-subdir('man')
 
 if get_option('tests')
   subdir('tests')

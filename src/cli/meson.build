@@ -6,9 +6,6 @@ cli_lib = static_library('zc_cli', 'ask.c', 'cli.c', 'cluster_check.c', 'cmd_cac
 
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [daemon_dep, source_dep, options_dep, client_dep, snapshot_dep, curl_dep,
   jansson_dep, thread_dep])
-# For the test that holds the man pages against the tables of options.
-cli_man_dep = declare_dependency(dependencies: cli_dep,
-  compile_args: '-DZC_MAN_DIR="@0@"'.format(meson.project_source_root() / 'man'))
 # Only main.c is compiled again after each commit.
 zcache_main = [files('main.c'), vcs_tag(input: 'commit.h.in', output: 'commit.h', fallback: '',
   command: [find_program('../../scripts/commit')]),

@@ -146,11 +146,11 @@ def test_json_is_described(zc, tree):
     printed = names_in(m.status())
     printed |= names_in(json.loads(zc.ok("status", "--cluster", "--cached", "--json", m.path).stdout))
     printed |= names_in(json.loads(zc.ok("status", "--json", m.join("many/0/f0000.bin")).stdout))
-    root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-    with open(root + "/man/zcache-status.1", encoding="ascii") as f:
+    with open(os.path.dirname(zc.binary) + "/man/zcache-status.1", encoding="ascii") as f:
         text = f.read()
     page = text[text.index(".SH JSON"):text.index(".SH SEE ALSO")]
     lines = [line for line in page.splitlines() if re.match(r"\.(B|BR|RB|BI) ", line)]
+    lines += [".B " + words for words in re.findall(r"\\fB(.*?)\\fR", page)]
     bold = {w for line in lines for w in re.findall(r"(?<![\\\w(-])[a-z]\w*(?![\w(]|\\-)", line[3:])}
     # Values, commands, joining words, and what there is only when something failed or a large file is loading.
     other = {"on", "in", "alive", "suspect", "dead", "left", "zcache", "free", "warm", "and", "since_s", "error",
@@ -244,6 +244,7 @@ def test_scripts_install(zc, work):
     for name in ("scripts", "man", "completions", "deploy"):
         os.symlink(f"{root}/{name}", f"{copy}/{name}")
     shutil.copy(zc.binary, copy + "/build/zcache")
+    shutil.copytree(os.path.dirname(zc.binary) + "/man", copy + "/build/man")
 
     def install(*args):
         subprocess.run(["bash", "-c", 'cd "$0" && scripts/install "$@"', copy, *args], check=True, timeout=60,
@@ -254,7 +255,7 @@ def test_scripts_install(zc, work):
         found = install()
         assert {"usr/local/bin/zcache", "usr/local/share/man/man1/zcache.1", "sbin/mount.zcache", "sbin/umount.zcache",
                 "sbin/umount.fuse.zcache", "usr/local/share/bash-completion/completions/zcache",
-                "usr/local/lib/systemd/system/zcache@.service"} <= found
+                "usr/local/share/man/man1/zcache-status.1", "usr/local/lib/systemd/system/zcache@.service"} <= found
     assert install("--remove") == set()
 
 
@@ -305,7 +306,7 @@ def test_install(zc, work):
                 where["include"] + "/zcache/control.h", where["doc"] + "/LICENSE",
                 where["zsh"] + "/site-functions/_zcache", where["fish"] + "/vendor_completions.d/zcache.fish",
                 *(f"{where['systemd']}/{s}.service" for s in ("zcache@", "zcache-keeper", "zcache-metrics"))}
-    for page in glob.glob(root + "/man/*.[1-9]"):
+    for page in [*glob.glob(root + "/man/*.[1-9]"), "zcache-status.1"]:
         name = os.path.basename(page)
         expected.add(f"{where['man']}/man{name[-1]}/{name}")
     for licence in os.listdir(root + "/LICENSES"):

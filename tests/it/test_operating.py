@@ -270,6 +270,7 @@ def test_two_installations(zc, work):
     os.makedirs(tree + "/build")
     subprocess.run(["cp", "-r", "scripts", "man", "completions", "deploy", tree], cwd=ROOT, check=True)
     shutil.copy(zc.binary, tree + "/build/zcache")
+    shutil.copytree(os.path.dirname(zc.binary) + "/man", tree + "/build/man")
 
     def install(*words):
         subprocess.run([tree + "/scripts/install", *words], env={**zc.env, "DESTDIR": root}, check=True,

@@ -1,4 +1,9 @@
 # One entry a test: its sources beside test_<name>.c (if any), and the rooms that it links.
+# For the test that holds the man pages against the tables of options and counters.
+cli_man_dep = declare_dependency(dependencies: cli_dep, sources: status_page,
+  compile_args: ['-DZC_MAN_DIR="@0@"'.format(meson.project_source_root() / 'man'),
+    '-DZC_STATUS_PAGE="@0@"'.format(status_page.full_path())])
+
 unit_tests = [
   ['buf', [], [base_dep]],
   ['units', [], [base_dep]],
@@ -84,8 +89,8 @@ unit_tests = [
   ['loans', ['cachetest.c'], [cache_dep]],
   ['file', ['cachetest.c', 'vfstest.c'], [file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['warm', ['cachetest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
-  ['cluster_warm', ['cachetest.c'], [cli_man_dep]],
-  ['cluster_contacts', [], [cli_man_dep]],
+  ['cluster_warm', ['cachetest.c'], [cli_dep]],
+  ['cluster_contacts', [], [cli_dep]],
   ['member_wire', [], [member_dep]],
   ['member_frame', [], [member_dep]],
   ['member', [], [member_dep]],

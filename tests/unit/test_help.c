@@ -16,7 +16,7 @@ static char *page(const char *name)
 {
     char path[512];
     snprintf(path, sizeof(path), ZC_MAN_DIR "/%s", name);
-    FILE *f = fopen(path, "r");
+    FILE *f = fopen(strcmp(name, "zcache-status.1") == 0 ? ZC_STATUS_PAGE : path, "r");
     if (!f)
         fail_msg("%s is missing", path);
     char *raw = calloc(1, 1 << 20), *out = calloc(1, 1 << 20), *w = out;
@@ -158,7 +158,7 @@ static void defaults_are_true(void **state)
     assert_int_equal(looked, 14);
 }
 
-/* The declaration of a number is what its page says of it. */
+/* The page that the build makes has each number of the compiled tables, in its object. */
 static void every_number_is_described(void **state)
 {
     zc_autofree char *man = page("zcache-status.1");
