@@ -2,7 +2,7 @@
 /* See cluster_check.h. Nodes of earlier versions say less of themselves: what is missing is no
    fault. */
 #include "cli/cluster_check.h"
-#include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -10,39 +10,33 @@
 
 #define CHECK_SPLIT_S 30
 
-static const char *text(const json_t *v, const char *name)
-{
-    const char *s = json_string_value(json_object_get(v, name));
-    return s ? s : "";
-}
-
 static void add(json_t *out, const json_t *m, const char *fmt, ...) ZC_PRINTF(3, 4);
 static void add(json_t *out, const json_t *m, const char *fmt, ...)
 {
     char line[800];
-    const char *name = *text(m, "node") ? text(m, "node") : text(m, "name");
-    int n = snprintf(line, sizeof(line), "%.100s (%.100s) ", name, text(m, "address"));
+    const char *name = *zc_json_text(m, "node") ? zc_json_text(m, "node") : zc_json_text(m, "name");
+    int n = snprintf(line, sizeof(line), "%.100s (%.100s) ", name, zc_json_text(m, "address"));
     va_list ap;
     va_start(ap, fmt);
     vsnprintf(line + n, sizeof(line) - (size_t)n, fmt, ap);
     va_end(ap);
-    json_array_append_new(out, zc_ctl_text(line));
+    json_array_append_new(out, zc_json_string(line));
 }
 
 static bool is_in(const json_t *m)
 {
-    return strcmp(text(m, "standing"), "in") == 0;
+    return zc_json_is(m, "standing", "in");
 }
 
 static bool is_loopback(const json_t *m)
 {
-    const char *a = text(m, "address");
+    const char *a = zc_json_text(m, "address");
     return strncmp(a, "127.", 4) == 0 || strncmp(a, "[::1]", 5) == 0;
 }
 
 static bool is_same(const json_t *a, const json_t *b, const char *name)
 {
-    return *text(a, name) && strcmp(text(a, name), text(b, name)) == 0;
+    return *zc_json_text(a, name) && strcmp(zc_json_text(a, name), zc_json_text(b, name)) == 0;
 }
 
 /* The id lies beside the cache: a node that lost its cache, as a pod does, has a new one. It is known by its
@@ -51,19 +45,19 @@ static bool is_one_node(const json_t *m, const json_t *other)
 {
     return is_same(m, other, "id") ||
            (is_same(m, other, "node") &&
-            (is_same(m, other, "address") || strcmp(text(m, "state"), "left") == 0));
+            (is_same(m, other, "address") || zc_json_is(m, "state", "left")));
 }
 
 bool zc_cluster_is_former(const json_t *members, const json_t *m)
 {
     size_t i;
     const json_t *other;
-    double since = json_number_value(json_object_get(m, "since_s"));
+    double since = zc_json_real(m, "since_s");
     if (is_in(m))
         return false;
     json_array_foreach(members, i, other)
     {
-        bool later = is_in(other) || json_number_value(json_object_get(other, "since_s")) < since;
+        bool later = is_in(other) || zc_json_real(other, "since_s") < since;
         if (other != m && later && is_one_node(m, other))
             return true;
     }
@@ -73,21 +67,16 @@ bool zc_cluster_is_former(const json_t *members, const json_t *m)
 /* The first source of `list` that the other list lacks, or NULL. */
 static const char *missing(const json_t *list, const json_t *in)
 {
-    size_t i, k;
-    const json_t *a, *b;
-    json_array_foreach(list, i, a)
-    {
-        bool there = false;
-        json_array_foreach(in, k, b) there = there || json_equal(a, b);
-        if (!there)
-            return json_string_value(a);
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (!zc_json_has(in, json_array_get(list, i)))
+            return json_string_value(json_array_get(list, i));
     }
     return NULL;
 }
 
 static void check_view(json_t *out, const json_t *v, const json_t *m)
 {
-    const json_t *sees = json_object_get(json_object_get(m, "status"), "sees");
+    const json_t *sees = zc_json_at(m, "status.sees");
     const json_t *theirs = json_object_get(sees, "sources"), *ours = json_object_get(v, "shows");
     if (!sees)
         return;
@@ -97,14 +86,14 @@ static void check_view(json_t *out, const json_t *v, const json_t *m)
     else if (other || lacks)
         add(out, m, other ? "shows one more source: %.300s" : "does not show %.300s",
             other ? other : lacks);
-    const char *unreached = text(json_object_get(sees, "unreached"), text(v, "id"));
+    const char *unreached = zc_json_text(json_object_get(sees, "unreached"), zc_json_text(v, "id"));
     if (*unreached)
         add(out, m, "cannot reach this node for data: %.300s", unreached);
     json_int_t nodes = json_integer_value(json_object_get(sees, "nodes"));
     json_int_t own = json_integer_value(json_object_get(v, "nodes"));
     if (nodes != own)
         add(out, m, "sees %d nodes, and this one %d", (int)nodes, (int)own);
-    else if (strcmp(text(sees, "ring"), text(v, "ring")) != 0)
+    else if (strcmp(zc_json_text(sees, "ring"), zc_json_text(v, "ring")) != 0)
         add(out, m, "sees another ring: a node is joining or leaving");
 }
 
@@ -112,9 +101,7 @@ static void check_view(json_t *out, const json_t *v, const json_t *m)
    disagree with it. */
 static void check_self(json_t *out, const json_t *v, const json_t *self)
 {
-    size_t i;
-    json_t *line;
-    json_array_foreach(json_object_get(v, "trouble"), i, line) json_array_append(out, line);
+    json_array_extend(out, json_object_get(v, "trouble"));
     if (json_integer_value(json_object_get(v, "nodes")) <= 1)
         add(out, self, "is alone: it sees no other node, and reads everything from the store");
 }
@@ -122,10 +109,10 @@ static void check_self(json_t *out, const json_t *v, const json_t *self)
 /* One that is not there: has it gone by itself? */
 static void check_absent(json_t *out, const json_t *m)
 {
-    const char *standing = text(m, "standing");
+    const char *standing = zc_json_text(m, "standing");
     if (strncmp(standing, "another", 7) == 0)
         add(out, m, "is %s, and shares nothing", standing);
-    else if (strcmp(text(m, "state"), "dead") == 0)
+    else if (zc_json_is(m, "state", "dead"))
         add(out, m,
             "does not answer any more and counts as dead: it was stopped, or the network does not "
             "lead there");
@@ -139,16 +126,15 @@ static int check_silent(const json_t *members)
     int most = 0;
     json_array_foreach(members, i, m)
     {
-        double since = json_number_value(json_object_get(m, "since_s"));
+        double since = zc_json_real(m, "since_s");
         int n = 0;
         json_array_foreach(members, k, other)
         {
-            double at = json_number_value(json_object_get(other, "since_s"));
-            n += strcmp(text(other, "state"), "dead") == 0 &&
-                 !zc_cluster_is_former(members, other) && at >= since &&
-                 at - since <= CHECK_SPLIT_S;
+            double at = zc_json_real(other, "since_s");
+            n += zc_json_is(other, "state", "dead") && !zc_cluster_is_former(members, other) &&
+                 at >= since && at - since <= CHECK_SPLIT_S;
         }
-        most = strcmp(text(m, "state"), "dead") == 0 && n > most ? n : most;
+        most = zc_json_is(m, "state", "dead") && n > most ? n : most;
     }
     return most > 1 ? most : 0;
 }
@@ -169,7 +155,7 @@ json_t *zc_cluster_check(const json_t *v)
     json_t *out = json_array();
     json_array_foreach(members, i, m)
     {
-        if (json_is_true(json_object_get(m, "self")))
+        if (zc_json_flag(m, "self"))
             self = m;
     }
     check_self(out, v, self);
@@ -185,8 +171,9 @@ json_t *zc_cluster_check(const json_t *v)
         if (loopback != own)
             add(out, loopback ? m : self,
                 "is known by an address of its own machine: start it with --advertise");
-        const char *error = text(m, "error"), *words = strstr(error, ": "); /* after its name */
-        const char *trouble = text(m, "trouble");
+        const char *error = zc_json_text(m, "error"),
+                   *words = strstr(error, ": "); /* after its name */
+        const char *trouble = zc_json_text(m, "trouble");
         if (*error)
             add(out, m, "does not answer: %.300s", words ? words + 2 : error);
         else if (*trouble && !json_object_get(m, "status"))
@@ -201,7 +188,7 @@ json_t *zc_cluster_check(const json_t *v)
             "%d nodes fell silent at the same time: the network is split, or they were stopped "
             "together. If they run, they say the same of this side",
             silent);
-        json_array_append_new(out, zc_ctl_text(line));
+        json_array_append_new(out, zc_json_string(line));
     }
     return out;
 }

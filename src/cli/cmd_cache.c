@@ -5,10 +5,10 @@
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "client/place.h"
-#include "daemon/ctl_body.h"
 #include "daemon/daemon.h"
 #include "daemon/status.h"
 
+#include "base/json.h"
 #include "base/units.h"
 
 #include <errno.h>
@@ -50,7 +50,7 @@ static const char *cache_mountpoint(const struct zc_mounted_list *l, const char 
 {
     for (size_t i = 0; i < l->n; i++) {
         const struct zc_mounted *m = &l->m[i];
-        const char *dir = json_string_value(json_object_get(json_object_get(m->v, "cache"), "dir"));
+        const char *dir = json_string_value(zc_json_at(m->v, "cache.dir"));
         if (dir && strcmp(dir, folder) == 0 && (!m->socket || strcmp(m->at, m->socket) != 0))
             return m->at;
     }
@@ -59,7 +59,7 @@ static const char *cache_mountpoint(const struct zc_mounted_list *l, const char 
 
 static double cache_idle(const json_t *v)
 {
-    return json_real_value(json_object_get(v, "idle_s"));
+    return zc_json_real(v, "idle_s");
 }
 
 static int cache_add(void *user, const struct zc_cache_folder *f)
@@ -69,13 +69,13 @@ static int cache_add(void *user, const struct zc_cache_folder *f)
     const char *point = f->in_use ? cache_mountpoint(&l->mounts, f->path) : NULL;
     double idle = f->in_use ? 0 : (double)(zc_wall_ns() - f->used_ns) / 1e9;
     json_t *v = json_pack("{s:s s:o s:o s:I s:I s:f s:b s:b}", "name", f->name, "path",
-                          zc_ctl_text(f->path), "source", zc_ctl_text(f->identity), "bytes",
+                          zc_json_string(f->path), "source", zc_json_string(f->identity), "bytes",
                           (json_int_t)f->bytes, "files", (json_int_t)f->objects, "idle_s",
                           ZC_MAX(idle, 0.0), "kept", f->keep, "in_use", f->in_use);
     if (!v)
         return -ENOMEM;
     if (point)
-        json_object_set_new(v, "mountpoint", zc_ctl_text(point));
+        json_object_set_new(v, "mountpoint", zc_json_string(point));
     if (f->in_use)
         json_object_set_new(v, "pid", json_integer(f->pid));
     size_t at = 0;
@@ -84,28 +84,21 @@ static int cache_add(void *user, const struct zc_cache_folder *f)
     return json_array_insert_new(list, at, v) < 0 ? -ENOMEM : 0;
 }
 
-static const char *cache_text(const json_t *v, const char *name)
-{
-    const char *s = json_string_value(json_object_get(v, name));
-    return s ? s : "";
-}
-
 static void cache_print(const json_t *v)
 {
     char size[24], files[32], idle[32];
-    uint64_t n = (uint64_t)json_integer_value(json_object_get(v, "files"));
-    printf("%s  %s, %s file%s, ", cache_text(v, "name"),
-           zc_format_size((uint64_t)json_integer_value(json_object_get(v, "bytes")), size,
-                          sizeof(size)),
+    uint64_t n = zc_json_count(v, "files");
+    printf("%s  %s, %s file%s, ", zc_json_text(v, "name"),
+           zc_format_size(zc_json_count(v, "bytes"), size, sizeof(size)),
            zc_format_count(n, files, sizeof(files)), n == 1 ? "" : "s");
     if (json_object_get(v, "mountpoint"))
-        printf("in use at %s\n", cache_text(v, "mountpoint"));
-    else if (json_is_true(json_object_get(v, "in_use")))
+        printf("in use at %s\n", zc_json_text(v, "mountpoint"));
+    else if (zc_json_flag(v, "in_use"))
         printf("in use by process %lld\n", json_integer_value(json_object_get(v, "pid")));
     else
         printf("last used %s ago%s\n", zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)),
-               json_is_true(json_object_get(v, "kept")) ? "" : "; the next mount removes it");
-    printf("  %s\n", *cache_text(v, "source") ? cache_text(v, "source") : "(source unknown)");
+               zc_json_flag(v, "kept") ? "" : "; the next mount removes it");
+    printf("  %s\n", *zc_json_text(v, "source") ? zc_json_text(v, "source") : "(source unknown)");
 }
 
 static int cache_list(const char *dir, bool json)
@@ -125,8 +118,8 @@ static int cache_list(const char *dir, bool json)
     zc_mounted_free(&l.mounts);
     zc_mnts_free(&mnts);
     if (r == 0 && json) {
-        json_t *all =
-            json_pack("{s:o s:O s:O}", "dir", zc_ctl_text(dir), "caches", list, "unsent", unsent);
+        json_t *all = json_pack("{s:o s:O s:O}", "dir", zc_json_string(dir), "caches", list,
+                                "unsent", unsent);
         zc_autofree char *text = json_dumps(all, JSON_INDENT(2));
         puts(text ? text : "");
         json_decref(all);

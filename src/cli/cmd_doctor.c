@@ -9,8 +9,8 @@
 #include "client/target.h"
 #include "source/plan.h"
 
+#include "base/json.h"
 #include "base/log.h"
-#include "daemon/ctl_body.h"
 #include "daemon/status.h"
 
 #include <errno.h>
@@ -57,9 +57,9 @@ static void doctor_collect(void *user, const struct zc_doc_step *s)
     json_object_set_new(o, "group", json_string(s->group));
     json_object_set_new(o, "step", json_string(s->name));
     json_object_set_new(o, "result", json_string(results[s->result]));
-    json_object_set_new(o, "text", zc_ctl_text(s->text));
+    json_object_set_new(o, "text", zc_json_string(s->text));
     if (s->fix)
-        json_object_set_new(o, "fix", zc_ctl_text(s->fix));
+        json_object_set_new(o, "fix", zc_json_string(s->fix));
     if (s->ms >= 0)
         json_object_set_new(o, "ms", json_real((double)(int64_t)(s->ms * 1000) / 1000));
     json_array_append_new(out->steps, o);
@@ -69,7 +69,7 @@ static void doctor_collect(void *user, const struct zc_doc_step *s)
 static void doctor_end_json(const struct zc_doctor *d, const char *source, json_t *steps)
 {
     json_t *o = json_object();
-    json_object_set_new(o, "source", zc_ctl_text(source));
+    json_object_set_new(o, "source", zc_json_string(source));
     json_object_set_new(o, "version", json_string(zc_daemon_release()));
     json_object_set_new(o, "ok", json_boolean(d->failed == 0));
     json_object_set_new(o, "failed", json_integer(d->failed));

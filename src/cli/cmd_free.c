@@ -3,6 +3,7 @@
 #include "client/client.h"
 #include "cli/paths.h"
 
+#include "base/json.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -20,12 +21,6 @@ static const struct zc_opt free_rows[] = {
 };
 const struct zc_opt_table zc_free_table = {free_rows, ZC_ARRAY_SIZE(free_rows)};
 
-static uint64_t free_number(const json_t *v, const char *name)
-{
-    json_int_t i = json_integer_value(json_object_get(v, name));
-    return i > 0 ? (uint64_t)i : 0;
-}
-
 static int free_run(struct zc_paths *p, struct zc_error *err)
 {
     uint64_t files = 0, bytes = 0, busy = 0;
@@ -41,9 +36,9 @@ static int free_run(struct zc_paths *p, struct zc_error *err)
                 zc_error_set(&one, -EIO, "%s", words);
             if (r == 0 && (r = one.code) < 0)
                 *err = one;
-            files += free_number(v, "files");
-            bytes += free_number(v, "bytes");
-            busy += free_number(v, "busy");
+            files += zc_json_count(v, "files");
+            bytes += zc_json_count(v, "bytes");
+            busy += zc_json_count(v, "busy");
             json_decref(v);
         }
     }

@@ -2,6 +2,7 @@
 /* `zcache staged`: files that programs wrote and the store does not have yet. */
 #include "cli/cli.h"
 
+#include "base/json.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -21,23 +22,15 @@ static const struct zc_opt staged_rows[] = {
 };
 const struct zc_opt_table zc_staged_table = {staged_rows, ZC_ARRAY_SIZE(staged_rows)};
 
-static const char *staged_text(const json_t *file, const char *key)
-{
-    const char *s = json_string_value(json_object_get(file, key));
-    return s ? s : "";
-}
-
 void zc_staged_print(const json_t *file)
 {
     char size[24], age[24];
-    const char *error = staged_text(file, "error");
-    zc_format_size((uint64_t)json_integer_value(json_object_get(file, "size")), size, sizeof(size));
-    snprintf(age, sizeof(age), "%.0f s", json_real_value(json_object_get(file, "age_s")));
-    printf("%s  %9s  %8s  %s%s%s%s%s\n", staged_text(file, "id"), size, age,
-           staged_text(file, "path"),
-           json_is_true(json_object_get(file, "writing")) ? " (open)" : "",
-           json_is_true(json_object_get(file, "left")) ? " (of an earlier mount)" : "",
-           *error ? ": " : "", error);
+    const char *error = zc_json_text(file, "error");
+    zc_format_size(zc_json_count(file, "size"), size, sizeof(size));
+    snprintf(age, sizeof(age), "%.0f s", zc_json_real(file, "age_s"));
+    printf("%s  %9s  %8s  %s%s%s%s%s\n", zc_json_text(file, "id"), size, age,
+           zc_json_text(file, "path"), zc_json_flag(file, "writing") ? " (open)" : "",
+           zc_json_flag(file, "left") ? " (of an earlier mount)" : "", *error ? ": " : "", error);
 }
 
 void zc_unsent_print(const json_t *files)
@@ -49,7 +42,7 @@ void zc_unsent_print(const json_t *files)
     json_array_foreach(files, i, file)
     {
         zc_staged_print(file);
-        printf("  of %s, in %s\n", staged_text(file, "source"), staged_text(file, "file"));
+        printf("  of %s, in %s\n", zc_json_text(file, "source"), zc_json_text(file, "file"));
     }
 }
 
@@ -117,19 +110,19 @@ static int staged_save(const char *mount, const char *id, const char *to)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
     json_array_foreach(json_object_get(v, "files"), i, file)
     {
-        if (strcmp(staged_text(file, "id"), id) != 0)
+        if (strcmp(zc_json_text(file, "id"), id) != 0)
             continue;
         if (json_integer_value(json_object_get(file, "away")) > 0) {
             status = zc_cli_fail(ZC_EXIT_FAIL,
                                  "%s is not whole: the rest of the file is in the store only; "
                                  "'zcache staged retry %s %s' sends what has changed",
-                                 staged_text(file, "file"), mount, id);
+                                 zc_json_text(file, "file"), mount, id);
             continue;
         }
-        int r = staged_copy(staged_text(file, "file"), to);
+        int r = staged_copy(zc_json_text(file, "file"), to);
         status = r == 0 ? ZC_EXIT_OK
                         : zc_cli_fail(ZC_EXIT_FAIL, "cannot copy %s to '%s': %s",
-                                      staged_text(file, "file"), to, strerror(-r));
+                                      zc_json_text(file, "file"), to, strerror(-r));
     }
     json_decref(v);
     return status >= 0

@@ -10,6 +10,7 @@
 #include "client/target.h"
 #include "daemon/status.h"
 
+#include "base/json.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -37,46 +38,30 @@ const struct zc_opt_table zc_status_table = {status_rows, ZC_ARRAY_SIZE(status_r
 
 /* ------------------------------------------------------------------ for a person */
 
-static uint64_t num(const json_t *v, const char *room, const char *name)
-{
-    json_int_t i = json_integer_value(json_object_get(json_object_get(v, room), name));
-    return i > 0 ? (uint64_t)i : 0;
-}
-
-static bool flag(const json_t *v, const char *room, const char *name)
-{
-    return json_is_true(json_object_get(json_object_get(v, room), name));
-}
-
-static const char *text(const json_t *v, const char *name)
-{
-    const char *s = json_string_value(json_object_get(v, name));
-    return s ? s : "";
-}
-
 #define STATUS_FROZEN_S 86400 /* without a change */
 #define ROW "  %-14s"
-#define COUNT(v, room, name, buf) zc_format_count(num(v, room, name), buf, sizeof(buf))
-#define SIZE(v, room, name, buf) zc_format_size(num(v, room, name), buf, sizeof(buf))
+#define COUNT(v, path, buf) zc_format_count(zc_json_count(v, path), buf, sizeof(buf))
+#define SIZE(v, path, buf) zc_format_size(zc_json_count(v, path), buf, sizeof(buf))
 
 static void status_cache_rows(const json_t *v)
 {
     char a[32], b[32];
-    uint64_t capacity = num(v, "cache", "capacity_bytes"), used = num(v, "cache", "used_bytes");
-    uint64_t hits = num(v, "fetch", "hits"), misses = num(v, "fetch", "misses");
+    uint64_t capacity = zc_json_count(v, "cache.capacity_bytes"),
+             used = zc_json_count(v, "cache.used_bytes");
+    uint64_t hits = zc_json_count(v, "fetch.hits"), misses = zc_json_count(v, "fetch.misses");
 
-    printf(ROW "%s%s\n", "cache", text(json_object_get(v, "cache"), "dir"),
-           flag(v, "cache", "keep") ? ", kept when unmounted" : "");
-    printf(ROW "%s of %s (%.1f%%)", "", SIZE(v, "cache", "used_bytes", a),
-           SIZE(v, "cache", "capacity_bytes", b),
+    printf(ROW "%s%s\n", "cache", zc_json_text(v, "cache.dir"),
+           zc_json_flag(v, "cache.keep") ? ", kept when unmounted" : "");
+    printf(ROW "%s of %s (%.1f%%)", "", SIZE(v, "cache.used_bytes", a),
+           SIZE(v, "cache.capacity_bytes", b),
            capacity ? 100.0 * (double)used / (double)capacity : 0.0);
-    if (num(v, "cache", "objects"))
-        printf(", %s objects, %s of them complete", COUNT(v, "cache", "objects", a),
-               COUNT(v, "cache", "complete", b));
+    if (zc_json_count(v, "cache.objects"))
+        printf(", %s objects, %s of them complete", COUNT(v, "cache.objects", a),
+               COUNT(v, "cache.complete", b));
     putchar('\n');
-    if (num(v, "cache", "evictions"))
-        printf(ROW "%s objects, %s\n", "evicted", COUNT(v, "cache", "evictions", a),
-               SIZE(v, "cache", "evicted_bytes", b));
+    if (zc_json_count(v, "cache.evictions"))
+        printf(ROW "%s objects, %s\n", "evicted", COUNT(v, "cache.evictions", a),
+               SIZE(v, "cache.evicted_bytes", b));
     if (hits + misses)
         printf(ROW "%.1f%% of opens (%s hits, %s misses)\n", "hit ratio",
                100.0 * (double)hits / (double)(hits + misses), zc_format_count(hits, a, sizeof(a)),
@@ -87,12 +72,12 @@ static void status_cache_rows(const json_t *v)
 static void status_stage_row(const json_t *v)
 {
     char a[32], b[32], c[32];
-    double age = json_number_value(json_object_get(json_object_get(v, "stage"), "oldest_unsent_s"));
-    if (num(v, "stage", "unsent"))
+    double age = zc_json_real(v, "stage.oldest_unsent_s");
+    if (zc_json_count(v, "stage.unsent"))
         printf(ROW "%s files, %s, on the local disk alone, the oldest for %s; see 'zcache staged "
                    "list %s'\n",
-               "unsent", COUNT(v, "stage", "unsent", a), SIZE(v, "stage", "unsent_bytes", b),
-               zc_format_time((uint64_t)age, c, sizeof(c)), text(v, "mountpoint"));
+               "unsent", COUNT(v, "stage.unsent", a), SIZE(v, "stage.unsent_bytes", b),
+               zc_format_time((uint64_t)age, c, sizeof(c)), zc_json_text(v, "mountpoint"));
 }
 
 static void status_gate_row(const json_t *v)
@@ -100,8 +85,8 @@ static void status_gate_row(const json_t *v)
     char a[32], b[32], c[32];
     if (json_object_get(v, "gate"))
         printf(ROW "%s requests; %s sent from the cache, %s while it came from elsewhere\n",
-               "gateways", COUNT(v, "gate", "requests", a), SIZE(v, "gate", "cached_bytes", b),
-               SIZE(v, "gate", "fetched_bytes", c));
+               "gateways", COUNT(v, "gate.requests", a), SIZE(v, "gate.cached_bytes", b),
+               SIZE(v, "gate.fetched_bytes", c));
 }
 
 /* Each number of an object that should be 0 and is not. */
@@ -111,13 +96,13 @@ static void status_trouble(const json_t *v)
     for (const struct zc_status_group *g = zc_status_groups; g->name; g++) {
         for (size_t i = 0; i < g->table->n; i++) {
             const struct zc_stat *s = &g->table->rows[i];
-            uint64_t n = num(v, g->name, s->name);
+            uint64_t n = zc_json_count(json_object_get(v, g->name), s->name);
             if (s->kind == ZC_STAT_ERRORS && n)
                 printf(ROW "%s %s\n", "trouble",
                        s->unit == ZC_STAT_BYTES ? zc_format_size(n, a, sizeof(a))
                                                 : zc_format_count(n, a, sizeof(a)),
                        s->help);
-            if (s->kind == ZC_STAT_ALARM && flag(v, g->name, s->name))
+            if (s->kind == ZC_STAT_ALARM && zc_json_flag(json_object_get(v, g->name), s->name))
                 printf(ROW "%s\n", "trouble", s->help);
         }
     }
@@ -127,7 +112,7 @@ static void status_trouble(const json_t *v)
 static bool status_is_single(const json_t *sources)
 {
     return json_array_size(sources) == 1 &&
-           strcmp(text(json_array_get(sources, 0), "path"), "/") == 0;
+           strcmp(zc_json_text(json_array_get(sources, 0), "path"), "/") == 0;
 }
 
 /* What was asked of a store; the caller ends the second line. */
@@ -135,25 +120,25 @@ static void status_requests(const char *label, const json_t *v)
 {
     char a[32], b[32], c[32], d[32];
     printf(ROW "%s received; requests: %s get, %s list, %s head, %s other\n", label,
-           SIZE(v, "backend", "bytes", a), COUNT(v, "backend", "gets", b),
-           COUNT(v, "backend", "lists", c), COUNT(v, "backend", "heads", d),
-           zc_format_count(num(v, "backend", "others"), (char[32]){0}, 32));
-    printf(ROW "%s retries, %s errors, %s in flight", "", COUNT(v, "backend", "retries", a),
-           COUNT(v, "backend", "errors", b), COUNT(v, "backend", "in_flight", c));
+           SIZE(v, "backend.bytes", a), COUNT(v, "backend.gets", b), COUNT(v, "backend.lists", c),
+           COUNT(v, "backend.heads", d),
+           zc_format_count(zc_json_count(v, "backend.others"), (char[32]){0}, 32));
+    printf(ROW "%s retries, %s errors, %s in flight", "", COUNT(v, "backend.retries", a),
+           COUNT(v, "backend.errors", b), COUNT(v, "backend.in_flight", c));
 }
 
 /* Requests and data for which the store may charge: only stores of S3 do. */
 static void status_cost_row(const json_t *s, bool named)
 {
     char a[32], b[32], c[32];
-    if (strcmp(text(s, "kind"), "s3") != 0 || !json_object_get(s, "cost"))
+    if (strcmp(zc_json_text(s, "kind"), "s3") != 0 || !json_object_get(s, "cost"))
         return;
     printf(ROW "%s%s writes and listings, %s reads, %s out", named ? "" : "cost",
-           named ? "cost: " : "", COUNT(s, "cost", "writes", a), COUNT(s, "cost", "reads", b),
-           SIZE(s, "cost", "out_bytes", c));
-    if (num(s, "cost", "saved_reads"))
-        printf("; the cache saved at least %s reads, %s", COUNT(s, "cost", "saved_reads", a),
-               SIZE(s, "cost", "saved_bytes", b));
+           named ? "cost: " : "", COUNT(s, "cost.writes", a), COUNT(s, "cost.reads", b),
+           SIZE(s, "cost.out_bytes", c));
+    if (zc_json_count(s, "cost.saved_reads"))
+        printf("; the cache saved at least %s reads, %s", COUNT(s, "cost.saved_reads", a),
+               SIZE(s, "cost.saved_bytes", b));
     putchar('\n');
 }
 
@@ -161,23 +146,22 @@ void zc_status_source_rows(const json_t *s, bool named)
 {
     char a[32], b[32], c[32];
     const json_t *health = json_object_get(s, "health");
-    uint64_t hits = num(s, "fetch", "hits"), misses = num(s, "fetch", "misses");
+    uint64_t hits = zc_json_count(s, "fetch.hits"), misses = zc_json_count(s, "fetch.misses");
     if (named)
-        printf(ROW "%s\n", text(s, "path"), text(s, "source"));
-    if (named && json_is_true(json_object_get(health, "ok")))
+        printf(ROW "%s\n", zc_json_text(s, "path"), zc_json_text(s, "source"));
+    if (named && zc_json_flag(health, "ok"))
         printf(ROW "healthy\n", "");
-    else if (!json_is_true(json_object_get(health, "ok")))
+    else if (!zc_json_flag(health, "ok"))
         printf(ROW "not answering for %s, %s failures: %s\n", named ? "" : "health",
-               zc_format_time((uint64_t)json_real_value(json_object_get(health, "since_s")), a,
-                              sizeof(a)),
-               COUNT(s, "health", "failures", b), text(health, "error"));
+               zc_format_time((uint64_t)zc_json_real(health, "since_s"), a, sizeof(a)),
+               COUNT(s, "health.failures", b), zc_json_text(health, "error"));
     if (!named) {
         status_cost_row(s, false);
         return;
     }
     status_requests("", s);
     printf("; %s hits, %s misses, %s files open\n", zc_format_count(hits, a, sizeof(a)),
-           zc_format_count(misses, b, sizeof(b)), COUNT(s, "fetch", "open", c));
+           zc_format_count(misses, b, sizeof(b)), COUNT(s, "fetch.open", c));
     status_cost_row(s, true);
 }
 
@@ -186,10 +170,10 @@ void zc_status_source_rows(const json_t *s, bool named)
 static void status_suggest_frozen(const json_t *v)
 {
     char a[32];
-    uint64_t unchanged = num(v, "vfs", "unchanged_s");
-    bool may = strstr(text(v, "kernel_view"), "names may change") ||
-               strstr(text(v, "kernel_view"), "(--kernel-view on)");
-    if (may && unchanged >= STATUS_FROZEN_S && json_is_true(json_object_get(v, "read_only")))
+    uint64_t unchanged = zc_json_count(v, "vfs.unchanged_s");
+    bool may = strstr(zc_json_text(v, "kernel_view"), "names may change") ||
+               strstr(zc_json_text(v, "kernel_view"), "(--kernel-view on)");
+    if (may && unchanged >= STATUS_FROZEN_S && zc_json_flag(v, "read_only"))
         printf(ROW "nothing has changed for %s: if it never does, --frozen makes reading faster\n",
                "suggestion", zc_format_time(unchanged, a, sizeof(a)));
 }
@@ -199,10 +183,9 @@ static void status_file_row(const json_t *x)
 {
     char a[32], b[32];
     const json_t *per_s = json_object_get(x, "bytes_per_s"), *left_s = json_object_get(x, "left_s");
-    printf(ROW "%s: %s of %s", per_s ? "loading" : "cached", text(x, "path"),
-           zc_format_size((uint64_t)json_integer_value(json_object_get(x, "cached_bytes")), a,
-                          sizeof(a)),
-           zc_format_size((uint64_t)json_integer_value(json_object_get(x, "bytes")), b, sizeof(b)));
+    printf(ROW "%s: %s of %s", per_s ? "loading" : "cached", zc_json_text(x, "path"),
+           zc_format_size(zc_json_count(x, "cached_bytes"), a, sizeof(a)),
+           zc_format_size(zc_json_count(x, "bytes"), b, sizeof(b)));
     if (per_s)
         printf(", %s/s", zc_format_size((uint64_t)json_number_value(per_s), a, sizeof(a)));
     if (left_s)
@@ -223,63 +206,61 @@ void zc_status_loading_print(const json_t *v)
 static void status_print(const json_t *v)
 {
     char a[32], b[32], c[32], d[32];
-    double up = json_real_value(json_object_get(v, "uptime_s"));
+    double up = zc_json_real(v, "uptime_s");
     const json_t *cpu = json_object_get(v, "cpu");
 
     const json_t *sources = json_object_get(v, "sources"), *file = json_object_get(v, "file");
     bool several = json_is_array(sources) && !status_is_single(sources);
     if (several)
-        printf("%zu sources at %s\n", json_array_size(sources), text(v, "mountpoint"));
+        printf("%zu sources at %s\n", json_array_size(sources), zc_json_text(v, "mountpoint"));
     else
-        printf("%s at %s\n", text(v, "source"), text(v, "mountpoint"));
+        printf("%s at %s\n", zc_json_text(v, "source"), zc_json_text(v, "mountpoint"));
     if (file) {
         status_file_row(file);
         return;
     }
-    const char *commit = text(v, "commit");
+    const char *commit = zc_json_text(v, "commit");
     json_int_t taken = json_integer_value(json_object_get(v, "taken_over"));
     if (taken)
         snprintf(b, sizeof(b), ", taken over %lld times", (long long)taken);
-    printf(ROW "zcache %s%s%s%s, process %d, up %s%s\n", "daemon", text(v, "version"),
+    printf(ROW "zcache %s%s%s%s, process %d, up %s%s\n", "daemon", zc_json_text(v, "version"),
            *commit ? " (" : "", commit, *commit ? ")" : "",
            (int)json_integer_value(json_object_get(v, "pid")),
            zc_format_time((uint64_t)up, a, sizeof(a)), taken ? b : "");
     size_t i;
     json_t *s;
-    if (json_is_true(json_object_get(v, "keeper")))
+    if (zc_json_flag(v, "keeper"))
         printf(ROW "holds the mount when the daemon ends\n", "keeper");
-    printf(ROW "%s\n", "passthrough", text(v, "passthrough"));
-    printf(ROW "%s\n", "kernel view", text(v, "kernel_view"));
+    printf(ROW "%s\n", "passthrough", zc_json_text(v, "passthrough"));
+    printf(ROW "%s\n", "kernel view", zc_json_text(v, "kernel_view"));
     status_suggest_frozen(v);
     status_cache_rows(v);
     zc_status_loading_print(v);
     status_stage_row(v);
     status_gate_row(v);
     const json_t *cluster = json_object_get(v, "cluster");
-    if (cluster && num(v, "cluster", "nodes") == 1 && *text(json_object_get(v, "options"), "join"))
+    if (cluster && zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
         printf(ROW "this node, %s, alone: no other one is in sight\n", "cluster",
-               text(cluster, "node"));
+               zc_json_text(cluster, "node"));
     else if (cluster)
         printf(ROW "%d nodes; this one, %s, owns %.1f%%\n", "cluster",
-               (int)json_integer_value(json_object_get(cluster, "nodes")), text(cluster, "node"),
-               json_number_value(json_object_get(cluster, "share_percent")));
-    if (num(v, "fuse", "opens"))
+               (int)json_integer_value(json_object_get(cluster, "nodes")),
+               zc_json_text(cluster, "node"), zc_json_real(cluster, "share_percent"));
+    if (zc_json_count(v, "fuse.opens"))
         printf(ROW "%s, %s passed through; daemon answered %s reads, %s\n", "opens",
-               COUNT(v, "fuse", "opens", a), COUNT(v, "fuse", "opens_passthrough", b),
-               COUNT(v, "fuse", "reads", c), SIZE(v, "fuse", "read_bytes", d));
+               COUNT(v, "fuse.opens", a), COUNT(v, "fuse.opens_passthrough", b),
+               COUNT(v, "fuse.reads", c), SIZE(v, "fuse.read_bytes", d));
     status_requests("from source", v);
     printf("\n");
-    if (num(v, "vfs", "prefetched"))
+    if (zc_json_count(v, "vfs.prefetched"))
         printf(ROW "%s files, after others of their folders\n", "prefetched",
-               COUNT(v, "vfs", "prefetched", a));
+               COUNT(v, "vfs.prefetched", a));
     printf(ROW "%s folders and %s names in memory, %s listings\n", "metadata",
-           COUNT(v, "vfs", "dirs", a), COUNT(v, "vfs", "entries", b),
-           COUNT(v, "vfs", "listings", c));
-    printf(ROW "%s, at most %s\n", "memory", SIZE(v, "memory", "rss_bytes", a),
-           SIZE(v, "memory", "peak_rss_bytes", b));
-    printf(ROW "%.2f s user, %.2f s system\n", "cpu",
-           json_real_value(json_object_get(cpu, "user_s")),
-           json_real_value(json_object_get(cpu, "system_s")));
+           COUNT(v, "vfs.dirs", a), COUNT(v, "vfs.entries", b), COUNT(v, "vfs.listings", c));
+    printf(ROW "%s, at most %s\n", "memory", SIZE(v, "memory.rss_bytes", a),
+           SIZE(v, "memory.peak_rss_bytes", b));
+    printf(ROW "%.2f s user, %.2f s system\n", "cpu", zc_json_real(cpu, "user_s"),
+           zc_json_real(cpu, "system_s"));
     status_trouble(v);
     status_trouble(cluster); /* which has "peer" */
     json_array_foreach(sources, i, s) zc_status_source_rows(s, several);
@@ -381,7 +362,7 @@ static int status_one(const struct zc_mnts *mnts, const char *path, bool json)
 static bool status_has(const struct zc_mounted_list *all, const char *file)
 {
     for (size_t i = 0; i < all->n; i++) {
-        const char *dir = text(json_object_get(all->m[i].v, "cache"), "dir");
+        const char *dir = zc_json_text(all->m[i].v, "cache.dir");
         if (*dir && strncmp(file, dir, strlen(dir)) == 0 && file[strlen(dir)] == '.')
             return true;
     }
@@ -397,7 +378,7 @@ static void status_unsent(const struct zc_mounted_list *all)
     if (zc_place_cache_default(&dir, &err) == 0)
         zc_left_add_all(dir, files);
     for (size_t i = json_array_size(files); i-- > 0;)
-        if (status_has(all, text(json_array_get(files, i), "file")))
+        if (status_has(all, zc_json_text(json_array_get(files, i), "file")))
             json_array_remove(files, i);
     if (all->n && json_array_size(files))
         putchar('\n');

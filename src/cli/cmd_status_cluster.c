@@ -4,36 +4,20 @@
 #include "cli/cmd_status.h"
 #include "cli/progress.h"
 
+#include "base/json.h"
 #include "base/units.h"
 
 #include <stdio.h>
 #include <string.h>
 
-static uint64_t num(const json_t *v, const char *room, const char *name)
+static const char *size(const json_t *v, const char *path, char buf[32])
 {
-    json_int_t i = json_integer_value(json_object_get(room ? json_object_get(v, room) : v, name));
-    return i > 0 ? (uint64_t)i : 0;
-}
-
-static double real(const json_t *v, const char *name)
-{
-    return json_number_value(json_object_get(v, name));
-}
-
-static const char *text(const json_t *v, const char *name)
-{
-    const char *s = json_string_value(json_object_get(v, name));
-    return s ? s : "";
-}
-
-static const char *size(const json_t *v, const char *room, const char *name, char buf[32])
-{
-    return zc_format_size(num(v, room, name), buf, 32);
+    return zc_format_size(zc_json_count(v, path), buf, 32);
 }
 
 static const char *ratio(const json_t *v, char buf[32])
 {
-    uint64_t hits = num(v, "opens", "hits"), all = hits + num(v, "opens", "misses");
+    uint64_t hits = zc_json_count(v, "opens.hits"), all = hits + zc_json_count(v, "opens.misses");
     snprintf(buf, 32, all ? "%.1f%%" : "-", 100.0 * (double)hits / (double)(all ? all : 1));
     return buf;
 }
@@ -45,26 +29,28 @@ static void figures(const char *name, const char *address, const char *state, co
                     const json_t *s)
 {
     char a[32], b[32], c[80], d[32], e[32], f[32], g[32];
-    snprintf(c, sizeof(c), "%s of %s", size(s, "cache", "used_bytes", a),
-             size(s, "cache", "capacity_bytes", b));
-    printf(ROW, name, address, state, share, c, ratio(s, d), size(s, "bytes", "disk", e),
-           size(s, "bytes", "peer", f), size(s, "bytes", "store", g));
+    snprintf(c, sizeof(c), "%s of %s", size(s, "cache.used_bytes", a),
+             size(s, "cache.capacity_bytes", b));
+    printf(ROW, name, address, state, share, c, ratio(s, d), size(s, "bytes.disk", e),
+           size(s, "bytes.peer", f), size(s, "bytes.store", g));
 }
 
 static void member(const json_t *m)
 {
     const json_t *status = json_object_get(m, "status");
-    const char *standing = text(m, "standing"), *name = text(m, "node");
+    const char *standing = zc_json_text(m, "standing"), *name = zc_json_text(m, "node");
     char share[32], shown[96];
-    snprintf(share, sizeof(share), "%.1f%%", real(m, "share_percent"));
-    snprintf(shown, sizeof(shown), "%s%s", *name ? name : text(m, "name"),
-             json_is_true(json_object_get(m, "self")) ? " *" : "");
+    snprintf(share, sizeof(share), "%.1f%%", zc_json_real(m, "share_percent"));
+    snprintf(shown, sizeof(shown), "%s%s", *name ? name : zc_json_text(m, "name"),
+             zc_json_flag(m, "self") ? " *" : "");
     if (status)
-        figures(shown, text(m, "address"), text(m, "state"), share, status);
+        figures(shown, zc_json_text(m, "address"), zc_json_text(m, "state"), share, status);
     else if (strcmp(standing, "in") == 0)
-        printf(HEAD "%s\n", shown, text(m, "address"), text(m, "state"), share, text(m, "error"));
+        printf(HEAD "%s\n", shown, zc_json_text(m, "address"), zc_json_text(m, "state"), share,
+               zc_json_text(m, "error"));
     else
-        printf(HEAD "%s\n", shown, text(m, "address"), text(m, "state"), "-", standing);
+        printf(HEAD "%s\n", shown, zc_json_text(m, "address"), zc_json_text(m, "state"), "-",
+               standing);
 }
 
 /* What does not fit comes last, where it is read. */
@@ -82,7 +68,7 @@ void zc_status_cluster_print(const json_t *v, const json_t *wrong)
     size_t i;
     const json_t *m, *members = json_object_get(v, "members");
     char a[32], b[32], c[32];
-    printf("%u nodes, ring %s\n", (unsigned)num(v, NULL, "nodes"), text(v, "ring"));
+    printf("%u nodes, ring %s\n", (unsigned)zc_json_count(v, "nodes"), zc_json_text(v, "ring"));
     printf(ROW, "node", "address", "state", "share", "cache", "hits", "disk", "peers", "store");
     json_array_foreach(members, i, m)
     {
@@ -91,11 +77,11 @@ void zc_status_cluster_print(const json_t *v, const json_t *wrong)
     }
     figures("all", "", "", "", json_object_get(v, "total"));
     json_array_foreach(json_object_get(v, "sources"), i, m)
-        printf("  %-18s %s: %s cached by owners, %s in copies\n", text(m, "path"),
-               text(m, "source"), size(m, NULL, "kept_bytes", a), size(m, NULL, "copy_bytes", b));
+        printf("  %-18s %s: %s cached by owners, %s in copies\n", zc_json_text(m, "path"),
+               zc_json_text(m, "source"), size(m, "kept_bytes", a), size(m, "copy_bytes", b));
     json_array_foreach(json_object_get(v, "paths"), i, m)
-        printf("  %-18s %.1f%% cached: %s of %s in %s files\n", text(m, "path"),
-               real(m, "cached_percent"), size(m, NULL, "kept_bytes", a), size(m, NULL, "bytes", b),
-               zc_format_count(num(m, NULL, "files"), c, sizeof(c)));
+        printf("  %-18s %.1f%% cached: %s of %s in %s files\n", zc_json_text(m, "path"),
+               zc_json_real(m, "cached_percent"), size(m, "kept_bytes", a), size(m, "bytes", b),
+               zc_format_count(zc_json_count(m, "files"), c, sizeof(c)));
     checks(wrong);
 }

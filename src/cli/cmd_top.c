@@ -4,6 +4,7 @@
 #include "cli/cmd_status.h"
 #include "cli/mounts.h"
 
+#include "base/json.h"
 #include "base/units.h"
 
 #include <errno.h>
@@ -32,21 +33,16 @@ const struct zc_opt_table zc_top_table = {top_rows, ZC_ARRAY_SIZE(top_rows)};
 /* The counters that are shown as rates. */
 enum top_what { TOP_OPENS, TOP_HITS, TOP_DISK, TOP_PEER, TOP_STORE, TOP_REQUESTS, TOP_N };
 
-static double top_number(const json_t *v, const char *room, const char *name)
-{
-    return json_number_value(json_object_get(json_object_get(v, room), name));
-}
-
 static void top_read(const json_t *v, double out[TOP_N])
 {
-    out[TOP_HITS] = top_number(v, "fetch", "hits");
-    out[TOP_OPENS] = out[TOP_HITS] + top_number(v, "fetch", "misses");
-    out[TOP_DISK] = top_number(v, "fetch", "hit_bytes");
-    out[TOP_PEER] = top_number(json_object_get(v, "cluster"), "peer", "bytes_in");
-    out[TOP_STORE] = top_number(v, "backend", "bytes");
-    out[TOP_REQUESTS] = top_number(v, "backend", "gets") + top_number(v, "backend", "lists") +
-                        top_number(v, "backend", "heads") + top_number(v, "backend", "puts") +
-                        top_number(v, "backend", "others");
+    out[TOP_HITS] = zc_json_real(v, "fetch.hits");
+    out[TOP_OPENS] = out[TOP_HITS] + zc_json_real(v, "fetch.misses");
+    out[TOP_DISK] = zc_json_real(v, "fetch.hit_bytes");
+    out[TOP_PEER] = zc_json_real(v, "cluster.peer.bytes_in");
+    out[TOP_STORE] = zc_json_real(v, "backend.bytes");
+    out[TOP_REQUESTS] = zc_json_real(v, "backend.gets") + zc_json_real(v, "backend.lists") +
+                        zc_json_real(v, "backend.heads") + zc_json_real(v, "backend.puts") +
+                        zc_json_real(v, "backend.others");
 }
 
 /* The mount as it was at the look before; NULL: it is new, or another daemon serves it now. */
@@ -88,7 +84,7 @@ static void top_row(const struct zc_mounted *m, const double d[TOP_N])
         "%9.0f %5s %12s %12s %12s %9.0f %10s %7d  %s\n", d[TOP_OPENS], hits,
         top_bytes(d[TOP_DISK], disk), top_bytes(d[TOP_PEER], peer), top_bytes(d[TOP_STORE], store),
         d[TOP_REQUESTS],
-        zc_format_size((uint64_t)top_number(m->v, "memory", "rss_bytes"), memory, sizeof(memory)),
+        zc_format_size((uint64_t)zc_json_real(m->v, "memory.rss_bytes"), memory, sizeof(memory)),
         (int)m->pid, m->at);
 }
 
@@ -116,7 +112,7 @@ static void top_json(const struct zc_mounted_list *now, const struct zc_mounted_
                       "pid", (int)m->pid, "opens_per_s", d[TOP_OPENS], "hits_per_s", d[TOP_HITS],
                       "disk_bytes_per_s", d[TOP_DISK], "peer_bytes_per_s", d[TOP_PEER],
                       "store_bytes_per_s", d[TOP_STORE], "requests_per_s", d[TOP_REQUESTS],
-                      "memory_bytes", (json_int_t)top_number(m->v, "memory", "rss_bytes"),
+                      "memory_bytes", (json_int_t)zc_json_real(m->v, "memory.rss_bytes"),
                       "loading", top_loading(m->v)));
     }
     zc_autofree char *text = json_dumps(list, JSON_COMPACT);

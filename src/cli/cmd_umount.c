@@ -13,6 +13,7 @@
 #include "client/target.h"
 #include "daemon/status.h"
 
+#include "base/json.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -105,11 +106,11 @@ static bool umount_unsent(const char *sock, int64_t now, int64_t *told)
     json_t *v = sock ? zc_client_json(sock, ZCACHE_CONTROL_STAGED, NULL, &err) : NULL;
     json_array_foreach(json_object_get(v, "files"), i, file)
     {
-        if (json_is_true(json_object_get(file, "left")) || json_object_get(file, "error"))
+        if (zc_json_flag(file, "left") || json_object_get(file, "error"))
             continue; /* these wait for a person */
         n++;
-        bytes += (uint64_t)json_integer_value(json_object_get(file, "size"));
-        sent += (uint64_t)json_integer_value(json_object_get(file, "sent"));
+        bytes += zc_json_count(file, "size");
+        sent += zc_json_count(file, "sent");
     }
     json_decref(v);
     if (n && now - *told >= UMOUNT_TELL_NS) {
@@ -232,7 +233,7 @@ static bool umount_moved(const char *sock, pid_t pid)
     struct zc_error err;
     int64_t until = zc_now_ns() + UMOUNT_UPGRADE_NS;
     json_t *v = sock ? zc_client_json(sock, ZCACHE_CONTROL_STATUS, NULL, &err) : NULL;
-    bool given = json_is_true(json_object_get(json_object_get(v, "cache"), "given"));
+    bool given = zc_json_flag(v, "cache.given");
     pid_t now = pid;
     json_decref(v);
     while (given && (now == 0 || now == pid) && zc_now_ns() < until) {
@@ -245,7 +246,7 @@ static bool umount_moved(const char *sock, pid_t pid)
 /* The folder of the daemon's cache, if programs may write to the mount; else NULL. */
 static char *umount_written(const json_t *v)
 {
-    const char *dir = json_string_value(json_object_get(json_object_get(v, "cache"), "dir"));
+    const char *dir = json_string_value(zc_json_at(v, "cache.dir"));
     return dir && json_object_get(v, "stage") ? strdup(dir) : NULL;
 }
 

@@ -9,6 +9,7 @@
 #include "client/client.h"
 #include "client/place.h"
 #include "client/target.h"
+#include "base/json.h"
 
 #include <zcache/control.h>
 
@@ -102,7 +103,7 @@ static int upgrade_ask(const struct zc_mounted *m, const struct upgrade_opts *o,
                             "this release cannot be replaced while it is mounted: unmount and "
                             "mount again");
     bool cut = !v && err->code == -ECONNRESET && upgrade_other(m);
-    int r = v || cut ? !json_is_true(json_object_get(v, "current")) : err->code;
+    int r = v || cut ? !zc_json_flag(v, "current") : err->code;
     json_decref(v);
     return r;
 }

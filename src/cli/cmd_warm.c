@@ -9,6 +9,7 @@
 #include "cli/progress.h"
 
 #include "daemon/ctl_body.h"
+#include "base/json.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -72,12 +73,6 @@ static void warm_interrupted(int sig)
     warm_stop = 1;
 }
 
-static uint64_t warm_number(const json_t *v, const char *name)
-{
-    json_int_t i = json_integer_value(json_object_get(v, name));
-    return i > 0 ? (uint64_t)i : 0;
-}
-
 static void warm_line(struct zc_call *c, const char *line, size_t n)
 {
     struct warm_job *j = c->user;
@@ -85,18 +80,18 @@ static void warm_line(struct zc_call *c, const char *line, size_t n)
     if (!v)
         return;
     j->now = (struct zc_progress){
-        .files_found = warm_number(v, "files_found"),
-        .bytes_found = warm_number(v, "bytes_found"),
-        .files_done = warm_number(v, "files_done"),
-        .bytes_done = warm_number(v, "bytes_done"),
-        .files_hit = warm_number(v, "files_hit"),
-        .bytes_hit = warm_number(v, "bytes_hit"),
-        .failed = warm_number(v, "failed"),
-        .gone = warm_number(v, "gone"),
-        .listed = json_is_true(json_object_get(v, "listed")),
+        .files_found = zc_json_count(v, "files_found"),
+        .bytes_found = zc_json_count(v, "bytes_found"),
+        .files_done = zc_json_count(v, "files_done"),
+        .bytes_done = zc_json_count(v, "bytes_done"),
+        .files_hit = zc_json_count(v, "files_hit"),
+        .bytes_hit = zc_json_count(v, "bytes_hit"),
+        .failed = zc_json_count(v, "failed"),
+        .gone = zc_json_count(v, "gone"),
+        .listed = zc_json_flag(v, "listed"),
     };
-    j->mark = warm_number(v, "mark");
-    j->finished = json_is_true(json_object_get(v, "finished"));
+    j->mark = zc_json_count(v, "mark");
+    j->finished = zc_json_flag(v, "finished");
     const char *words = json_string_value(json_object_get(v, "error"));
     if (words && *words && !j->error[0])
         snprintf(j->error, sizeof(j->error), "%s", words);

@@ -7,6 +7,7 @@
 #include "cli/paths.h"
 #include "client/client.h"
 #include "client/target.h"
+#include "base/json.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -130,7 +131,7 @@ static int follow_call(struct follow *f, struct follow_mount *m, bool last, stru
     m->fetched = json_integer_value(json_object_get(v, "fetched"));
     m->read = json_integer_value(json_object_get(v, "read"));
     m->failed = json_integer_value(json_object_get(v, "failed"));
-    m->finished = json_is_true(json_object_get(v, "finished"));
+    m->finished = zc_json_flag(v, "finished");
     const char *error = json_string_value(json_object_get(v, "error"));
     snprintf(m->error, sizeof(m->error), "%s", error ? error : "");
     json_decref(v);

@@ -11,19 +11,13 @@
  * that the kernel reads by itself it sees no reads.
  */
 #include "cli/metrics.h"
-#include "daemon/ctl_body.h"
 #include "daemon/status.h"
+#include "base/json.h"
 
 #include <stdio.h>
 #include <string.h>
 
 /* ------------------------------------------------------------------ samples */
-
-static const char *text(const json_t *v, const char *name)
-{
-    const char *s = json_string_value(json_object_get(v, name));
-    return s ? s : "";
-}
 
 /* A label's value: what would end it is escaped. */
 static void add_value(struct zc_buf *out, const char *s)
@@ -59,7 +53,7 @@ static void labels_make(json_t *v, const char *first, const char *one, const cha
     zc_buf_addc(&b, '"');
     if (second)
         add_label(&b, second, other);
-    json_object_set_new(v, LABELS, zc_ctl_text(b.p ? b.p : ""));
+    json_object_set_new(v, LABELS, zc_json_string(b.p ? b.p : ""));
 }
 
 static void labels_all(const struct zc_mounted_list *l)
@@ -69,7 +63,7 @@ static void labels_all(const struct zc_mounted_list *l)
     for (size_t i = 0; i < l->n; i++) {
         labels_make(l->m[i].v, "mountpoint", l->m[i].at, NULL, NULL);
         json_array_foreach(json_object_get(l->m[i].v, "sources"), k, s)
-            labels_make(s, "source", text(s, "source"), "path", text(s, "path"));
+            labels_make(s, "source", zc_json_text(s, "source"), "path", zc_json_text(s, "path"));
     }
 }
 
@@ -79,10 +73,10 @@ static void add_name(struct zc_buf *out, const char *name, const struct zc_mount
 {
     zc_buf_adds(out, name);
     zc_buf_addc(out, '{');
-    zc_buf_adds(out, text(m->v, LABELS));
+    zc_buf_adds(out, zc_json_text(m->v, LABELS));
     if (source) {
         zc_buf_addc(out, ',');
-        zc_buf_adds(out, text(source, LABELS));
+        zc_buf_adds(out, zc_json_text(source, LABELS));
     }
 }
 
@@ -146,7 +140,7 @@ static bool is_of_reads(const char *group, const char *name)
 
 static bool is_hidden(const json_t *v, const char *group, const char *name)
 {
-    return strncmp(text(v, "kernel_view"), "on", 2) == 0 && is_of_reads(group, name);
+    return strncmp(zc_json_text(v, "kernel_view"), "on", 2) == 0 && is_of_reads(group, name);
 }
 
 static void add_stat(struct zc_buf *out, const char *metric, const struct zc_mounted *m,
@@ -249,8 +243,8 @@ static void add_up(struct zc_buf *out, const struct zc_mounted_list *l)
         if (!has_counters(&l->m[i]))
             continue;
         add_name(out, "zcache_build_info", &l->m[i], NULL);
-        add_label(out, "version", text(l->m[i].v, "version"));
-        add_label(out, "commit", text(l->m[i].v, "commit"));
+        add_label(out, "version", zc_json_text(l->m[i].v, "version"));
+        add_label(out, "commit", zc_json_text(l->m[i].v, "commit"));
         add_number(out, 1);
     }
 }
@@ -262,8 +256,8 @@ static void add_health(struct zc_buf *out, const struct zc_mounted_list *l)
     add_head(out, "zcache_source_up", "gauge", "1 while the store answers, 0 since it does not");
     for (size_t i = 0; i < l->n; i++) {
         json_array_foreach(has_counters(&l->m[i]) ? json_object_get(l->m[i].v, "sources") : NULL, k,
-                           s) add_stat(out, "zcache_source_up", &l->m[i], s,
-                                       json_object_get(json_object_get(s, "health"), "ok"));
+                           s)
+            add_stat(out, "zcache_source_up", &l->m[i], s, zc_json_at(s, "health.ok"));
     }
 }
 
@@ -292,11 +286,10 @@ static void add_origins(struct zc_buf *out, const struct zc_mounted_list *l)
         json_array_foreach(json_object_get(m->v, "sources"), k, s)
         {
             if (!is_hidden(m->v, "source", "hit_bytes"))
-                add_origin(out, m, s, "disk",
-                           json_object_get(json_object_get(s, "fetch"), "hit_bytes"));
-            add_origin(out, m, s, "store", json_object_get(json_object_get(s, "backend"), "bytes"));
+                add_origin(out, m, s, "disk", zc_json_at(s, "fetch.hit_bytes"));
+            add_origin(out, m, s, "store", zc_json_at(s, "backend.bytes"));
         }
-        const json_t *peer = json_object_get(json_object_get(m->v, "cluster"), "peer");
+        const json_t *peer = zc_json_at(m->v, "cluster.peer");
         add_origin(out, m, NULL, "peer", json_object_get(peer, "bytes_in"));
     }
 }
@@ -328,7 +321,7 @@ static void add_hist(struct zc_buf *out, const char *name, const struct zc_mount
         snprintf(metric, sizeof(metric), "%s_%s", name, i ? "sum" : "count");
         add_name(out, metric, m, source);
         add_label(out, "op", op);
-        add_number(out, i ? json_number_value(json_object_get(h, "sum_s")) : (double)sum);
+        add_number(out, i ? zc_json_real(h, "sum_s") : (double)sum);
     }
 }
 

@@ -4,10 +4,10 @@
 #include "client/client.h"
 #include "client/ctl_path.h"
 #include "client/target.h"
-#include "daemon/ctl_body.h"
 #include "daemon/status.h"
 
 #include "base/buf.h"
+#include "base/json.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -61,12 +61,12 @@ static bool pid_is_frozen(pid_t pid)
 /* All that a daemon says, with zeros: a program that reads the list needs no case of its own. */
 static json_t *stub_new(const char *at, const char *source, pid_t pid)
 {
-    json_t *v =
-        json_pack("{s:s s:s s:i s:o s:o s:f s:i s:b s:b s:s s:s s:s s:{} s:{} s:{} s:[]}",
-                  "version", "", "commit", "", "pid", (int)ZC_MAX(pid, 0), "source",
-                  zc_ctl_text(source), "mountpoint", zc_ctl_text(at), "uptime_s", 0.0, "taken_over",
-                  0, "keeper", false, "read_only", false, "passthrough", "unknown", "io_uring",
-                  "unknown", "kernel_view", "unknown", "memory", "cpu", "options", "sources");
+    json_t *v = json_pack("{s:s s:s s:i s:o s:o s:f s:i s:b s:b s:s s:s s:s s:{} s:{} s:{} s:[]}",
+                          "version", "", "commit", "", "pid", (int)ZC_MAX(pid, 0), "source",
+                          zc_json_string(source), "mountpoint", zc_json_string(at), "uptime_s", 0.0,
+                          "taken_over", 0, "keeper", false, "read_only", false, "passthrough",
+                          "unknown", "io_uring", "unknown", "kernel_view", "unknown", "memory",
+                          "cpu", "options", "sources");
     for (const struct zc_status_group *g = zc_status_groups; v && g->name; g++) {
         if (strcmp(g->name, "sources") == 0 || strcmp(g->name, "peer") == 0)
             continue; /* these are in others */
@@ -83,7 +83,7 @@ static void mounted_fail(struct zc_mounted *m, enum zc_mount_state state, const 
     m->state = state;
     if (!m->v)
         m->v = stub_new(m->at, source, m->pid);
-    json_object_set_new(m->v, "error", zc_ctl_text(m->err.text));
+    json_object_set_new(m->v, "error", zc_json_string(m->err.text));
 }
 
 /* ------------------------------------------------------------------ asking */

@@ -20,6 +20,7 @@
 #include "daemon/status.h"
 #include "daemon/ctl_body.h"
 
+#include "base/json.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -114,7 +115,7 @@ json_t *zc_daemon_freed(const struct zc_free_stats *s, int r, const struct zc_er
     if (r < 0 && !s->files && !s->busy)
         return NULL;
     return json_pack("{s:I s:I s:I s:o*}", "files", N(s->files), "bytes", N(s->bytes), "busy",
-                     N(s->busy), "error", r < 0 ? zc_ctl_text(err->text) : NULL);
+                     N(s->busy), "error", r < 0 ? zc_json_string(err->text) : NULL);
 }
 
 int zc_daemon_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_free_stats *s,
@@ -203,7 +204,7 @@ int zc_daemon_answer(struct zc_daemon *d, const char *op, const char *body, size
     json_t *v = answer(d, op, body, n, &err);
     int r = v ? 0 : err.code ? err.code : -ENOMEM;
     if (!v)
-        v = json_pack("{s:o}", "error", zc_ctl_text(err.text[0] ? err.text : strerror(-r)));
+        v = json_pack("{s:o}", "error", zc_json_string(err.text[0] ? err.text : strerror(-r)));
     zc_autofree char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
     json_decref(v);
     return text && zc_buf_adds(reply, text) == 0 ? r : -ENOMEM;
@@ -219,8 +220,8 @@ struct wanted {
 
 static int wanted_add(struct wanted *w, const char *identity, const char *prefix)
 {
-    return json_array_append_new(w->kept, json_pack("{s:o s:o}", "source", zc_ctl_text(identity),
-                                                    "prefix", zc_ctl_text(prefix)));
+    return json_array_append_new(w->kept, json_pack("{s:o s:o}", "source", zc_json_string(identity),
+                                                    "prefix", zc_json_string(prefix)));
 }
 
 /* A path of the mount: in one source, or above several. */
@@ -252,7 +253,7 @@ static int wanted_count(struct zc_daemon *d, struct wanted *w, const char *path,
     wanted_path(d, w, path);
     snprintf(shown, sizeof(shown), "/%s", path);
     json_array_append_new(w->rows,
-                          json_pack("{s:o s:I s:I s:I s:I}", "path", zc_ctl_text(shown), "files",
+                          json_pack("{s:o s:I s:I s:I s:I}", "path", zc_json_string(shown), "files",
                                     N(files), "bytes", N(bytes), "first", N(first), "count",
                                     N(json_array_size(w->kept) - first)));
     return 0;
@@ -300,8 +301,8 @@ static void wanted_sources(struct zc_daemon *d, struct wanted *w)
     zc_list_for_each (it, &d->sources) {
         const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
         snprintf(at, sizeof(at), "/%s", s->plan->at);
-        json_array_append_new(w->rows, json_pack("{s:o s:o s:I s:I}", "path", zc_ctl_text(at),
-                                                 "source", zc_ctl_text(s->be->url), "first",
+        json_array_append_new(w->rows, json_pack("{s:o s:o s:I s:I}", "path", zc_json_string(at),
+                                                 "source", zc_json_string(s->be->url), "first",
                                                  N(json_array_size(w->kept)), "count", N(1)));
         wanted_add(w, s->identity, "");
     }
@@ -381,9 +382,9 @@ int zc_daemon_free_others(struct zc_daemon *d, const struct zc_ctl_body *req,
     for (size_t i = 0; i < n; i++) {
         if (asked && !asked[i])
             continue; /* it shows other sources there */
-        s->files += (uint64_t)zc_cluster_figure(to[i].reply, NULL, "files");
-        s->bytes += (uint64_t)zc_cluster_figure(to[i].reply, NULL, "bytes");
-        s->busy += (uint64_t)zc_cluster_figure(to[i].reply, NULL, "busy");
+        s->files += zc_json_count(to[i].reply, "files");
+        s->bytes += zc_json_count(to[i].reply, "bytes");
+        s->busy += zc_json_count(to[i].reply, "busy");
         if (r < 0)
             continue; /* the first failure is told */
         if (!to[i].reply) {

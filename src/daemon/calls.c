@@ -2,7 +2,7 @@
 /* See calls.h. Threads live as long as one round of questions: these are seldom, and each may wait.
  */
 #include "daemon/calls.h"
-#include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -101,7 +101,7 @@ static void call_name_error(struct zc_call_to *to)
     if (!words || !*words)
         return;
     snprintf(text, sizeof(text), "node %s: %s", to->node.name, words);
-    json_object_set_new(to->reply, "error", zc_ctl_text(text));
+    json_object_set_new(to->reply, "error", zc_json_string(text));
 }
 
 static void calls_one(struct round *r, struct zc_call_to *to)

@@ -10,9 +10,9 @@
 #include "daemon/cluster_contacts.h"
 #include "daemon/cluster_leave.h"
 #include "daemon/cluster_trouble.h"
-#include "daemon/ctl_body.h"
 #include "daemon/status.h"
 
+#include "base/json.h"
 #include "base/log.h"
 #include "cluster/desc.h"
 #include "ring/ring.h"
@@ -90,7 +90,7 @@ static json_t *cluster_view(void *user)
     pthread_mutex_lock(&d->sources_lock);
     zc_list_for_each (it, &d->sources)
         json_array_append_new(
-            sources, zc_ctl_text(zc_list_entry(it, struct zc_daemon_source, link)->identity));
+            sources, zc_json_string(zc_list_entry(it, struct zc_daemon_source, link)->identity));
     pthread_mutex_unlock(&d->sources_lock);
     snprintf(ring, sizeof(ring), "%016llx", (unsigned long long)zc_cluster_digest(d->cluster));
     return json_pack("{s:i s:s s:o}", "nodes", (int)zc_cluster_count(d->cluster), "ring", ring,
@@ -484,14 +484,15 @@ static json_t *cluster_member(struct zc_daemon *d, const struct zc_cluster_membe
     zc_digest_hex(id, zc_digest_load(m->node.id));
 #define N(v) ((json_int_t)(v))
     return json_pack(
-        "{s:o s:s s:s s:s s:b s:s s:s s:f s:I s:I s:f s:I s:i s:o}", "name", zc_ctl_text(m->name),
-        "node", m->node.name, "id", id, "address", zc_sockaddr_text(&a, address, sizeof(address)),
-        "self", m->node.is_self, "state", states[m->state], "standing", standings[m->standing],
-        "since_s", (double)(zc_now_ns() - m->since_ns) / 1e9, "weight_bytes",
+        "{s:o s:s s:s s:s s:b s:s s:s s:f s:I s:I s:f s:I s:i s:o}", "name",
+        zc_json_string(m->name), "node", m->node.name, "id", id, "address",
+        zc_sockaddr_text(&a, address, sizeof(address)), "self", m->node.is_self, "state",
+        states[m->state], "standing", standings[m->standing], "since_s",
+        (double)(zc_now_ns() - m->since_ns) / 1e9, "weight_bytes",
         N(zc_ring_weight_bytes(m->node.weight)), "nominal_bytes",
         N(zc_ring_weight_bytes(m->node.nominal)), "share_percent", 100 * m->share, "used_bytes",
         N(m->used_bytes), "gossip_port", (int)m->gossip_port, "trouble",
-        zc_ctl_text(d->contacts ? zc_contacts_trouble(d->contacts, m->node.id, why) : ""));
+        zc_json_string(d->contacts ? zc_contacts_trouble(d->contacts, m->node.id, why) : ""));
 #undef N
 }
 

@@ -5,9 +5,9 @@
  * is still alive.
  */
 #include "daemon/cluster_contacts.h"
+#include "base/json.h"
 #include "base/log.h"
 #include "base/worker.h"
-#include "daemon/ctl_body.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -88,18 +88,6 @@ static void contact_update(struct zc_contacts *r, const struct zc_cluster_node *
 
 /* ------------------------------------------------------------------ what they answer */
 
-static bool contact_has(const json_t *list, const char *text)
-{
-    size_t i;
-    const json_t *v;
-    json_array_foreach(list, i, v)
-    {
-        if (json_is_string(v) && strcmp(json_string_value(v), text) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* A source of `theirs` that this node does not show, if they have none in common. */
 static const char *contact_other_source(const json_t *theirs, const json_t *ours)
 {
@@ -107,7 +95,7 @@ static const char *contact_other_source(const json_t *theirs, const json_t *ours
     const json_t *v;
     json_array_foreach(theirs, i, v)
     {
-        if (json_is_string(v) && contact_has(ours, json_string_value(v)))
+        if (zc_json_has(ours, v))
             return NULL;
     }
     return json_array_size(ours) ? json_string_value(json_array_get(theirs, 0)) : NULL;
@@ -265,7 +253,7 @@ json_t *zc_contacts_unreached(struct zc_contacts *r)
             continue;
         out = out ? out : json_object();
         zc_digest_hex(id, zc_digest_load(r->nodes[i].id));
-        json_object_set_new(out, id, zc_ctl_text(r->nodes[i].why));
+        json_object_set_new(out, id, zc_json_string(r->nodes[i].why));
     }
     pthread_mutex_unlock(&r->lock);
     return out;

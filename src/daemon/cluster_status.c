@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* See cluster_status.h. */
 #include "daemon/cluster_status.h"
-#include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <errno.h>
 #include <string.h>
@@ -51,16 +51,10 @@ json_t *zc_kept_json(const struct zc_kept_of *of, size_t n)
 
 /* ------------------------------------------------------------------ the node that asks */
 
-json_int_t zc_cluster_figure(const json_t *v, const char *room, const char *name)
-{
-    json_int_t i = json_integer_value(json_object_get(room ? json_object_get(v, room) : v, name));
-    return ZC_MAX(i, (json_int_t)0);
-}
-
-static void sums_add(json_t *to, const char *name, json_int_t n)
+static void sums_add(json_t *to, const char *name, uint64_t n)
 {
     json_int_t sum; /* of what other nodes say, which may be anything */
-    if (__builtin_add_overflow(zc_cluster_figure(to, NULL, name), n, &sum))
+    if (__builtin_add_overflow(zc_json_count(to, name), n, &sum))
         return;
     json_object_set_new(to, name, json_integer(sum));
 }
@@ -73,12 +67,11 @@ static void sums_rows(json_t *rows, const json_t *status)
     const json_t *kept = json_object_get(status, "kept");
     json_array_foreach(rows, i, row)
     {
-        size_t first = (size_t)zc_cluster_figure(row, NULL, "first"),
-               end = first + (size_t)zc_cluster_figure(row, NULL, "count");
+        size_t first = zc_json_count(row, "first"), end = first + zc_json_count(row, "count");
         for (size_t k = first; k < end; k++) {
             const json_t *one = json_array_get(kept, k);
-            sums_add(row, "kept_bytes", zc_cluster_figure(one, NULL, "bytes"));
-            sums_add(row, "copy_bytes", zc_cluster_figure(one, NULL, "copy_bytes"));
+            sums_add(row, "kept_bytes", zc_json_count(one, "bytes"));
+            sums_add(row, "copy_bytes", zc_json_count(one, "copy_bytes"));
         }
     }
 }
@@ -96,7 +89,8 @@ static void sums_total(json_t *total, const json_t *status)
             room = json_object();
             json_object_set_new(total, names[i][0], room);
         }
-        sums_add(room, names[i][1], zc_cluster_figure(status, names[i][0], names[i][1]));
+        sums_add(room, names[i][1],
+                 zc_json_count(json_object_get(status, names[i][0]), names[i][1]));
     }
 }
 
@@ -107,14 +101,12 @@ static void sums_member(json_t *members, const char *id, json_t *status, const c
     json_t *m;
     json_array_foreach(members, i, m)
     {
-        const char *mine = json_string_value(json_object_get(m, "id"));
-        const char *standing = json_string_value(json_object_get(m, "standing"));
-        if (!mine || strcmp(mine, id) != 0 || !standing || strcmp(standing, "in") != 0)
+        if (!zc_json_is(m, "id", id) || !zc_json_is(m, "standing", "in"))
             continue;
         if (status)
             json_object_set(m, "status", status);
         else
-            json_object_set_new(m, "error", zc_ctl_text(error));
+            json_object_set_new(m, "error", zc_json_string(error));
     }
 }
 
@@ -136,7 +128,7 @@ void zc_cluster_rows_split(json_t *rows, json_t *sources, json_t *paths)
     {
         const json_t *bytes = json_object_get(row, "bytes");
         double all = (double)json_integer_value(bytes),
-               kept = (double)zc_cluster_figure(row, NULL, "kept_bytes");
+               kept = (double)zc_json_count(row, "kept_bytes");
         json_object_del(row, "first");
         json_object_del(row, "count");
         if (bytes)

@@ -46,7 +46,5 @@ void zc_cluster_sums_add(struct zc_cluster_sums *s, const char *id, json_t *stat
 /* After the last answer: rows of sources, and of paths that were counted ("bytes"), with the part
    that is kept. */
 void zc_cluster_rows_split(json_t *rows, json_t *sources, json_t *paths);
-/* A figure of an answer, below `room` unless that is NULL; 0 when it is none, or negative. */
-json_int_t zc_cluster_figure(const json_t *v, const char *room, const char *name);
 
 #endif

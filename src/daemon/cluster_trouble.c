@@ -2,7 +2,7 @@
 /* See cluster_trouble.h. The log has the same, but only once, and maybe weeks ago. */
 #include "daemon/cluster_trouble.h"
 #include "daemon/cluster_place.h"
-#include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <stdio.h>
 
@@ -14,7 +14,7 @@ json_t *zc_cluster_trouble_json(struct zc_daemon *d)
     json_t *out = json_array();
     unsigned n = zc_cluster_trouble(d->cluster, lines, TROUBLE_LINES);
     for (unsigned i = 0; i < n; i++)
-        json_array_append_new(out, zc_ctl_text(lines[i]));
+        json_array_append_new(out, zc_json_string(lines[i]));
     return out;
 }
 
@@ -28,5 +28,5 @@ void zc_cluster_trouble_join(const struct zc_daemon *d, json_t *list)
         line, sizeof(line),
         "--join names no other machine than this one: %.200s; name the addresses of other nodes",
         join);
-    json_array_append_new(list, zc_ctl_text(line));
+    json_array_append_new(list, zc_json_string(line));
 }

@@ -7,8 +7,8 @@
    the part of a node whose daemon was upgraded meanwhile: the new one does not know the job. */
 #include "daemon/cluster_warm.h"
 #include "daemon/shown.h"
-#include "daemon/ctl_body.h"
 
+#include "base/json.h"
 #include "base/list.h"
 
 #include <errno.h>
@@ -42,29 +42,23 @@ json_t *zc_warm_json(const struct zc_warm_stats *s)
                      N(s->files_done), "bytes_done", N(s->bytes_done), "files_hit", N(s->files_hit),
                      "bytes_hit", N(s->bytes_hit), "failed", N(s->failed), "gone", N(s->gone),
                      "mark", N(s->mark), "listed", s->listed, "finished", s->finished, "error",
-                     zc_ctl_text(s->error));
+                     zc_json_string(s->error));
 #undef N
-}
-
-static uint64_t warm_number(const json_t *v, const char *name)
-{
-    json_int_t i = json_integer_value(json_object_get(v, name));
-    return i > 0 ? (uint64_t)i : 0;
 }
 
 void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
 {
     const char *error = json_string_value(json_object_get(v, "error"));
-    *out = (struct zc_warm_stats){.files_found = warm_number(v, "files_found"),
-                                  .bytes_found = warm_number(v, "bytes_found"),
-                                  .files_done = warm_number(v, "files_done"),
-                                  .bytes_done = warm_number(v, "bytes_done"),
-                                  .files_hit = warm_number(v, "files_hit"),
-                                  .bytes_hit = warm_number(v, "bytes_hit"),
-                                  .failed = warm_number(v, "failed"),
-                                  .gone = warm_number(v, "gone"),
-                                  .listed = json_is_true(json_object_get(v, "listed")),
-                                  .finished = json_is_true(json_object_get(v, "finished"))};
+    *out = (struct zc_warm_stats){.files_found = zc_json_count(v, "files_found"),
+                                  .bytes_found = zc_json_count(v, "bytes_found"),
+                                  .files_done = zc_json_count(v, "files_done"),
+                                  .bytes_done = zc_json_count(v, "bytes_done"),
+                                  .files_hit = zc_json_count(v, "files_hit"),
+                                  .bytes_hit = zc_json_count(v, "bytes_hit"),
+                                  .failed = zc_json_count(v, "failed"),
+                                  .gone = zc_json_count(v, "gone"),
+                                  .listed = zc_json_flag(v, "listed"),
+                                  .finished = zc_json_flag(v, "finished")};
     snprintf(out->error, sizeof(out->error), "%s", error ? error : "");
 }
 

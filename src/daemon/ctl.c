@@ -3,6 +3,7 @@
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
 #include "daemon/status.h"
+#include "base/json.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -168,7 +169,8 @@ static json_t *ctl_follow(void *user, const struct zc_ctl_body *req, int timeout
     return json_pack("{s:I,s:I,s:I,s:I,s:I,s:I,s:b,s:o}", "job", (json_int_t)s.job, "listed",
                      (json_int_t)s.listed, "fetched", (json_int_t)s.fetched, "read",
                      (json_int_t)s.read, "failed", (json_int_t)s.failed, "waiting",
-                     (json_int_t)s.waiting, "finished", s.finished, "error", zc_ctl_text(s.error));
+                     (json_int_t)s.waiting, "finished", s.finished, "error",
+                     zc_json_string(s.error));
 }
 
 static json_t *ctl_free(void *user, const struct zc_ctl_body *req, struct zc_error *err)

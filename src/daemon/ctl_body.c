@@ -236,20 +236,3 @@ void zc_ctl_source_free(struct zc_ctl_source *s)
     json_decref(s->root);
     memset(s, 0, sizeof(*s));
 }
-
-json_t *zc_ctl_text(const char *s)
-{
-    json_t *v = json_string(s);
-    if (v)
-        return v;
-    char *t = strdup(s);
-    if (!t)
-        return NULL;
-    for (char *c = t; *c; c++) {
-        if ((unsigned char)*c >= 0x80)
-            *c = '?';
-    }
-    v = json_string(t);
-    free(t);
-    return v;
-}

@@ -6,7 +6,7 @@
 
 #include "base/base.h"
 #include "base/error.h"
-#include <jansson.h>
+#include "base/json.h"
 
 struct zc_ctl_body {
     const char *
@@ -50,9 +50,5 @@ struct zc_ctl_source {
 int zc_ctl_source_parse(const char *p, size_t n, bool add, struct zc_ctl_source *out,
                         struct zc_error *err);
 void zc_ctl_source_free(struct zc_ctl_source *s);
-
-/* A JSON string of any bytes: those that are not UTF-8 are shown as '?'. New reference; NULL
- * without memory. */
-json_t *zc_ctl_text(const char *s);
 
 #endif

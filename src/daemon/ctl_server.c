@@ -9,6 +9,7 @@
  */
 #include "daemon/ctl_server.h"
 
+#include "base/json.h"
 #include "base/log.h"
 #include "client/client.h"
 #include "client/ctl_path.h"
@@ -62,7 +63,7 @@ static void ctl_reply(struct zc_server_req *q, unsigned status, json_t *take)
 
 static void ctl_fail(struct zc_server_req *q, unsigned status, const char *text)
 {
-    ctl_reply(q, status, json_pack("{s:o}", "error", zc_ctl_text(text)));
+    ctl_reply(q, status, json_pack("{s:o}", "error", zc_json_string(text)));
 }
 
 static void ctl_fail_err(struct zc_server_req *q, const struct zc_error *err)
@@ -169,7 +170,7 @@ static ssize_t ctl_warm_read(void *arg, uint64_t pos, char *buf, size_t max)
             json_decref(v);
             return ctl_warm_held(j);
         }
-        j->last = json_is_true(json_object_get(v, "finished"));
+        j->last = zc_json_flag(v, "finished");
         j->line = json_dumps(v, JSON_COMPACT);
         json_decref(v);
         if (!j->line)
@@ -236,7 +237,7 @@ static void ctl_source_list(struct zc_ctl *c, struct zc_server_req *q, const cha
 {
     json_t *v = c->ops->source_list(c->user);
     if (v && *note)
-        json_object_set_new(v, "note", zc_ctl_text(note));
+        json_object_set_new(v, "note", zc_json_string(note));
     ctl_result(q, v, &(struct zc_error){.code = -ENOMEM});
 }
 
@@ -351,7 +352,7 @@ static void ctl_upgrade_run(struct zc_ctl *c, struct zc_server_req *q, const cha
     json_t *v = c->ops->upgrade(c->user, program, timeout_ns, &err);
     unsigned status = v ? 200 : 500;
     if (!v)
-        v = json_pack("{s:o}", "error", zc_ctl_text(err.text));
+        v = json_pack("{s:o}", "error", zc_json_string(err.text));
     struct ctl_last_words *w = calloc(1, sizeof(*w));
     char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
     json_decref(v);

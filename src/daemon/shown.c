@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "daemon/shown.h"
-#include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <errno.h>
 #include <string.h>
@@ -16,15 +16,15 @@ struct shown {
 static int shown_path(void *user, const char *path, const char *source)
 {
     const struct shown *s = user;
-    return json_array_append_new(
-        s->paths, json_pack("{s:o s:o}", "path", zc_ctl_text(path), "source", zc_ctl_text(source)));
+    return json_array_append_new(s->paths, json_pack("{s:o s:o}", "path", zc_json_string(path),
+                                                     "source", zc_json_string(source)));
 }
 
 static int shown_source(void *user, const char *at, const char *source)
 {
     const struct shown *s = user;
-    return json_array_append_new(
-        s->sources, json_pack("{s:o s:o}", "at", zc_ctl_text(at), "source", zc_ctl_text(source)));
+    return json_array_append_new(s->sources, json_pack("{s:o s:o}", "at", zc_json_string(at),
+                                                       "source", zc_json_string(source)));
 }
 
 /* Does the node show this source, by its answer? */
@@ -92,12 +92,7 @@ json_t *zc_shown_answer(struct zc_vfs *v, const json_t *req, struct zc_error *er
     size_t i;
     int r = zc_vfs_sources_of(v, "", shown_source, &own);
     json_array_foreach(list, i, one)
-    {
-        bool found = false;
-        for (size_t k = 0; k < json_array_size(own.sources) && !found; k++)
-            found = json_equal(one, json_array_get(own.sources, k));
-        json_array_append_new(shows, json_boolean(found));
-    }
+        json_array_append_new(shows, json_boolean(zc_json_has(own.sources, one)));
     json_decref(own.sources);
     if (r == 0)
         return json_pack("{s:o}", "shows", shows);

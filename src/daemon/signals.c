@@ -12,6 +12,7 @@
 #include "daemon/status.h"
 
 #include "base/buf.h"
+#include "base/json.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -50,10 +51,10 @@ static void stats_log(struct zc_daemon *d)
         return;
     }
     zc_log_write(ZC_LOG_INFO, "statistics: %s at %s, up %.0f s", d->name, d->cfg->mountpoint,
-                 json_real_value(json_object_get(v, "uptime_s")));
+                 zc_json_real(v, "uptime_s"));
     for (size_t i = 0; i < ZC_ARRAY_SIZE(parts); i++)
         stats_part(parts[i], json_object_get(v, parts[i]));
-    stats_part("peer", json_object_get(json_object_get(v, "cluster"), "peer"));
+    stats_part("peer", zc_json_at(v, "cluster.peer"));
     json_decref(v);
 }
 

@@ -2,6 +2,7 @@
 /* Files that programs wrote and the store does not have yet, for the control socket. */
 #include "daemon/internal.h"
 #include "daemon/status.h"
+#include "base/json.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -15,10 +16,10 @@ static int staged_row(void *user, const struct zc_staged_info *i)
     return json_array_append_new(
         list,
         json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:o*}", "id", i->id, "path",
-                  zc_ctl_text(i->path), "source", zc_ctl_text(i->source), "file",
-                  zc_ctl_text(i->file), "size", (json_int_t)i->size, "sent", (json_int_t)i->sent,
+                  zc_json_string(i->path), "source", zc_json_string(i->source), "file",
+                  zc_json_string(i->file), "size", (json_int_t)i->size, "sent", (json_int_t)i->sent,
                   "away", (json_int_t)i->away, "age_s", age > 0 ? age : 0, "writing", i->writing,
-                  "left", i->left, "error", *i->error ? zc_ctl_text(i->error) : NULL));
+                  "left", i->left, "error", *i->error ? zc_json_string(i->error) : NULL));
 }
 
 json_t *zc_daemon_staged_json(struct zc_daemon *d)

@@ -4,12 +4,12 @@
 
 #include "daemon/cluster.h"
 #include "daemon/cost.h"
-#include "daemon/ctl_body.h"
 #include "daemon/meter.h"
 #include "options/clusteropts.h"
 
 #include "backend/wrap.h"
 #include "base/at.h"
+#include "base/json.h"
 #include "base/release.h"
 
 #include <limits.h>
@@ -102,7 +102,7 @@ static json_t *status_cache(struct zc_daemon *d)
 {
     struct zc_cache_stats s;
     zc_cache_get_stats(d->cache, &s);
-    json_t *out = json_pack("{s:o?}", "dir", s.dir ? zc_ctl_text(s.dir) : NULL);
+    json_t *out = json_pack("{s:o?}", "dir", s.dir ? zc_json_string(s.dir) : NULL);
     status_more(out, &zc_cache_stat_table, &s);
     json_object_set_new(out, "keep", json_boolean(d->cfg->plan->o.keep_cache));
     return out;
@@ -164,7 +164,7 @@ static json_t *status_option(const struct zc_opt *t, const void *at)
         return json_boolean(*(const bool *)at);
     case ZC_OPT_STRING:
     case ZC_OPT_PATH:
-        return *(char *const *)at ? zc_ctl_text(*(char *const *)at) : NULL;
+        return *(char *const *)at ? zc_json_string(*(char *const *)at) : NULL;
     case ZC_OPT_SIZE:
     case ZC_OPT_UINT:
         /* 0 is a value where it may be given, and else says that there is none. */
@@ -225,7 +225,7 @@ static json_t *status_options(struct zc_daemon *d)
     json_object_set_new(all, "log-level", json_string(levels[p->o.log_level]));
     if (zc_cluster_wanted(&p->o))
         json_object_set_new(all, "replicate", json_string(replicate[p->o.replicate]));
-    json_object_set_new(all, "cache-dir", zc_ctl_text(d->cfg->cache_dir));
+    json_object_set_new(all, "cache-dir", zc_json_string(d->cfg->cache_dir));
     json_object_set_new(all, "read-only", json_boolean(!d->stage));
     return all;
 }
@@ -242,7 +242,7 @@ static void status_loads(void *user, const struct zc_loading *x)
     const struct status_loading *to = user;
     char path[PATH_MAX];
     snprintf(path, sizeof(path), "%s%s%s", to->at, to->at[1] ? "/" : "", x->path);
-    json_t *v = json_pack("{s:o s:I s:I}", "path", zc_ctl_text(path), "bytes", N(x->size),
+    json_t *v = json_pack("{s:o s:I s:I}", "path", zc_json_string(path), "bytes", N(x->size),
                           "cached_bytes", N(x->here));
     if (x->comes)
         json_object_set_new(v, "bytes_per_s", json_real(x->per_s));
@@ -275,7 +275,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
     json_t *health = json_pack("{s:b s:I}", "ok", h.failures == 0, "failures", N(h.failures));
     if (health && h.failures) {
         json_object_set_new(health, "since_s", json_real((double)(zc_now_ns() - h.since_ns) / 1e9));
-        json_object_set_new(health, "error", zc_ctl_text(h.text));
+        json_object_set_new(health, "error", zc_json_string(h.text));
     }
     struct status_loading loading = {json_array(), at};
     zc_vfs_source_loading(s->vfs, status_loads, &loading);
@@ -283,8 +283,8 @@ static json_t *status_source(const struct zc_daemon_source *s)
     json_t *backend = zc_status_numbers(&zc_backend_stat_table, s->be->stats);
     status_more(fetch, &zc_vfs_source_stat_table, &v);
     status_more(backend, &zc_meter_stat_table, zc_meter_stats(s->meter));
-    return json_pack("{s:o s:o s:s s:f s:o s:o s:o s:o s:o s:o s:o}", "path", zc_ctl_text(at),
-                     "source", zc_ctl_text(s->be->url), "kind", s->plan->src.kind->scheme,
+    return json_pack("{s:o s:o s:s s:f s:o s:o s:o s:o s:o s:o s:o}", "path", zc_json_string(at),
+                     "source", zc_json_string(s->be->url), "kind", s->plan->src.kind->scheme,
                      "uptime_s", (double)(zc_now_ns() - s->since_ns) / 1e9, "health", health,
                      "backend", backend, "cost", zc_status_numbers(&zc_cost_stat_table, &cost),
                      "latency", zc_meter_latency(s->meter), "fetch", fetch, "loading", loading.list,
@@ -366,9 +366,9 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
         "{s:s s:s s:i s:o s:o s:f s:i s:b s:b s:s s:s s:s s:o s:o s:o s:o s:o s:o s:o s:o "
         "s:o s:o s:o s:o* s:o* s:o*}", //
         "version", zc_daemon_release(), "commit", zc_daemon_commit(), "pid", (int)getpid(),
-        "source", zc_ctl_text(d->name), "mountpoint", zc_ctl_text(d->cfg->mountpoint), "uptime_s",
-        (double)(zc_now_ns() - d->started_ns) / 1e9, "taken_over", (int)d->taken, "keeper",
-        zc_keeper_holds(d), "read_only", !d->stage, "passthrough",
+        "source", zc_json_string(d->name), "mountpoint", zc_json_string(d->cfg->mountpoint),
+        "uptime_s", (double)(zc_now_ns() - d->started_ns) / 1e9, "taken_over", (int)d->taken,
+        "keeper", zc_keeper_holds(d), "read_only", !d->stage, "passthrough",
         s.passthrough ? s.passthrough : "unknown", "io_uring", s.io_uring ? s.io_uring : "unknown",
         "kernel_view", zc_view_state(d->view), "cache", status_cache(d), "fetch", status_fetch(d),
         "vfs", status_vfs(d), "fuse", zc_status_numbers(&zc_fuse_stat_table, &s), "backend",

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "daemon/ctl_body.h"
+#include "base/json.h"
 
 #include <string.h>
 
@@ -27,7 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct zc_ctl_body b;
     struct zc_error err = {0};
     if (zc_ctl_body_parse((const char *)data, size, &b, &err) < 0) {
-        json_decref(zc_ctl_text(err.text));
+        json_decref(zc_json_string(err.text));
         return 0;
     }
     for (size_t i = 0; i < b.n; i++) {

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/json.h"
+
+#include <string.h>
+
+json_t *zc_json_at(const json_t *v, const char *path)
+{
+    for (const char *dot; (dot = strchr(path, '.')); path = dot + 1)
+        v = json_object_getn(v, path, (size_t)(dot - path));
+    return json_object_get(v, path);
+}
+
+const char *zc_json_text(const json_t *v, const char *path)
+{
+    const char *s = json_string_value(zc_json_at(v, path));
+    return s ? s : "";
+}
+
+uint64_t zc_json_count(const json_t *v, const char *path)
+{
+    json_int_t i = json_integer_value(zc_json_at(v, path));
+    return i > 0 ? (uint64_t)i : 0;
+}
+
+double zc_json_real(const json_t *v, const char *path)
+{
+    return json_number_value(zc_json_at(v, path));
+}
+
+bool zc_json_flag(const json_t *v, const char *path)
+{
+    return json_is_true(zc_json_at(v, path));
+}
+
+bool zc_json_is(const json_t *v, const char *path, const char *text)
+{
+    return strcmp(zc_json_text(v, path), text) == 0;
+}
+
+bool zc_json_has(const json_t *array, const json_t *element)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        if (json_equal(json_array_get(array, i), element))
+            return true;
+    }
+    return false;
+}
+
+json_t *zc_json_string(const char *s)
+{
+    json_t *v = json_string(s);
+    if (v)
+        return v;
+    char *t = strdup(s);
+    if (!t)
+        return NULL;
+    for (char *c = t; *c; c++) {
+        if ((unsigned char)*c >= 0x80)
+            *c = '?';
+    }
+    v = json_string(t);
+    free(t);
+    return v;
+}
+
+char *zc_json_line(json_t *take)
+{
+    json_auto_t *v = take;
+    return v ? json_dumps(v, JSON_COMPACT) : NULL;
+}
