@@ -2,6 +2,7 @@
 #include "base/text.h"
 
 #include "base/buf.h"
+#include <stdio.h>
 
 char *zc_text_expand(const char *s)
 {
@@ -49,4 +50,14 @@ void zc_text_bare(const char **s, size_t *n)
         text_trim_lines(s, n);
         return;
     }
+}
+
+char *zc_text_format(const char *fmt, ...)
+{
+    char *text;
+    va_list ap;
+    va_start(ap, fmt);
+    int n = vasprintf(&text, fmt, ap);
+    va_end(ap);
+    return n < 0 ? NULL : text;
 }

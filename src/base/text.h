@@ -31,6 +31,9 @@ static inline size_t zc_text_line(const char *s, size_t n, size_t *next)
     return len;
 }
 
+/* As asprintf(3), but returns the text; NULL without memory. Caller frees. */
+char *zc_text_format(const char *fmt, ...) ZC_PRINTF(1, 2);
+
 /* Puts in $NAME and ${NAME}, as AWS's tools do for a path that no shell has seen. Variables that are not
    set stay. NULL without memory. Caller frees. */
 char *zc_text_expand(const char *s);

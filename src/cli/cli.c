@@ -19,7 +19,7 @@ const struct zc_command zc_commands[] = {
      "OPT[,OPT=VALUE...] takes the same options as "
      "mount(8) writes them. Each option also has a variable: ZCACHE_CACHE_SIZE=100G stands for "
      "--cache-size 100G, and the command line comes before it.",
-     &zc_mount_table, zc_cmd_mount},
+     &zc_mount_table, zc_cmd_mount, .parses = true},
     {"umount", "[OPTIONS] MOUNTPOINT... | --all", "unmount, and wait until the cache is dropped",
      "Returns when the daemon has ended: its cache is then gone, unless the mount was made with "
      "--keep-cache. A large cache is removed in the background.",
@@ -61,7 +61,7 @@ const struct zc_command zc_commands[] = {
      "'source add [OPTIONS] MOUNTPOINT /PATH=SOURCE' shows another source at a path of a running "
      "mount; it takes the options that 'zcache mount' has for sources. 'source remove [--force] "
      "MOUNTPOINT /PATH' takes one away. 'source list [--json] MOUNTPOINT' lists them.",
-     &zc_source_cmd_table, zc_cmd_source},
+     &zc_source_cmd_table, zc_cmd_source, .parses = true},
     {"cache", "list | remove NAME... | prune", "list and remove caches on the local disk",
      "'cache list' shows the caches of running mounts and those that earlier ones kept "
      "(--keep-cache): size, last use and source. 'cache remove' removes some by their names. "
@@ -85,29 +85,15 @@ const struct zc_command zc_commands[] = {
      "takes, so that 'doctor' can replace 'mount' in a command that failed; mounts nothing and "
      "changes "
      "nothing.",
-     &zc_doctor_table, zc_cmd_doctor},
+     &zc_doctor_table, zc_cmd_doctor, .parses = true},
     {NULL},
 };
 
 void zc_cli_help_text(const struct zc_command *c, struct zc_buf *out)
 {
     zc_buf_addf(out, "Usage: zcache %s %s\n\n", c->name, c->usage);
-    size_t column = 0;
-    for (const char *s = c->detail; *s;) {
-        size_t n = strcspn(s, " ");
-        if (column && column + 1 + n > 100) {
-            zc_buf_addc(out, '\n');
-            column = 0;
-        } else if (column) {
-            zc_buf_addc(out, ' ');
-            column++;
-        }
-        zc_buf_add(out, s, n);
-        column += n;
-        s += n;
-        s += strspn(s, " ");
-    }
-    zc_buf_adds(out, "\n\nOptions:\n");
+    zc_opt_wrap(out, c->detail, 0);
+    zc_buf_adds(out, "\nOptions:\n");
     zc_opt_help(*c->table, out);
 }
 
@@ -216,6 +202,30 @@ static bool cli_is_version(const char *word)
     return false;
 }
 
+static int cli_run(const struct zc_command *cmd, int argc, char **argv)
+{
+    struct zc_cli c = {.argc = argc, .argv = argv, .timeout = 60 * ZC_NS_PER_S};
+    int status = ZC_EXIT_USAGE;
+    if (cmd->parses || zc_opt_parse(*cmd->table, false, argc, argv, &c, &c.args, &c.err) == 0)
+        status = c.args.help ? ZC_EXIT_OK : cmd->run(&c);
+    if (status == ZC_EXIT_USAGE)
+        fprintf(stderr, "zcache: %s\nTry 'zcache %s --help'.\n", c.err.text, cmd->name);
+    else if (status < 0)
+        status = zc_cli_fail(ZC_EXIT_FAIL, "%s", c.err.text[0] ? c.err.text : strerror(-status));
+    else if (c.args.help)
+        cli_help(cmd);
+    zc_opt_args_free(&c.args);
+    return status;
+}
+
+/* mount(8) and umount(8) hand the status of their helpers on, and have other numbers than our commands. */
+static int cli_helper(const char *name, int (*run)(struct zc_cli *c), int argc, char **argv)
+{
+    int status =
+        cli_run(&(struct zc_command){.name = name, .run = run, .parses = true}, argc, argv);
+    return status == ZC_EXIT_USAGE ? 1 : status == ZC_EXIT_FAIL ? 32 : status;
+}
+
 int zc_cli_main(int argc, char **argv)
 {
     cli_open_missing();
@@ -223,9 +233,9 @@ int zc_cli_main(int argc, char **argv)
     const char *self = argc ? argv[0] : "zcache";
     const char *slash = strrchr(self, '/'), *name = slash ? slash + 1 : self;
     if (strcmp(name, "mount.zcache") == 0)
-        return zc_cmd_mount_helper(argc, argv);
+        return cli_helper("mount", zc_cmd_mount_helper, argc, argv);
     if (strcmp(name, "umount.zcache") == 0 || strcmp(name, "umount.fuse.zcache") == 0)
-        return zc_cmd_umount_helper(argc, argv);
+        return cli_helper("umount", zc_cmd_umount_helper, argc, argv);
     if (argc < 2) {
         cli_overview(stderr);
         return ZC_EXIT_USAGE;
@@ -246,10 +256,9 @@ int zc_cli_main(int argc, char **argv)
         return ZC_EXIT_OK;
     }
     const struct zc_command *c = cli_find(word);
-    if (c) {
-        int status = c->run(argc - 1, argv + 1);
-        return status == ZC_EXIT_HELP ? cli_help(c) : status;
-    }
+    if (c)
+        return cli_run(c, argc - 1, argv + 1);
     bool source = strstr(word, "://") || strcmp(word, "zcache") == 0 || strcmp(word, "none") == 0;
-    return source && argc > 2 ? zc_cmd_mount_fuse(argc, argv) : cli_unknown(word);
+    return source && argc > 2 ? cli_helper("mount", zc_cmd_mount_fuse, argc, argv)
+                              : cli_unknown(word);
 }

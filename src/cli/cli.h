@@ -1,22 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands. Each is one file and one function; argv[0] is its name. They return the exit
- * status, or ZC_EXIT_HELP. */
+/* The commands. Each is one file with one function and a table of options. */
 #ifndef ZC_CLI_H
 #define ZC_CLI_H
 
-#include "options/opt.h"
+#include "base/json.h"
 #include "cli/progress.h"
-#include <jansson.h>
+#include "options/opt.h"
+
+#include <signal.h>
+#include <stdio.h>
 
 #define ZC_EXIT_OK 0
 #define ZC_EXIT_FAIL 1  /* it was tried and did not work */
 #define ZC_EXIT_USAGE 2 /* it was not understood */
 #define ZC_EXIT_SIGINT 130
-#define ZC_EXIT_HELP                                                                               \
-    (-1) /* no status of the process: zc_cli_main prints the command's help, and 0 */
 
-struct zc_mnt;
 struct zc_plan;
+#define zc_autoplan __attribute__((cleanup(zc_plan_free)))
+
+/* One call of a command. */
+struct zc_cli {
+    int argc; /* argv[0] is the command's name */
+    char **argv;
+    struct zc_opt_args args;
+    struct zc_error err;
+    /* Values of options. A command's table says which ones it takes. */
+    bool json, cluster, cached, all, force, lazy, drain, follow, dry_run;
+    const char *cache_dir, *list, *output, *listen, *program;
+    int64_t timeout, interval, limit, max_age;
+    uint64_t max_size, count, parallel;
+};
+#define ZC_CLI(field) offsetof(struct zc_cli, field)
 
 struct zc_command {
     const char *name;
@@ -24,7 +38,10 @@ struct zc_command {
     const char *summary; /* one line */
     const char *detail;  /* a paragraph for --help */
     const struct zc_opt_table *table;
-    int (*run)(int argc, char **argv);
+    /* Returns the exit status, or negative errno. For that and for ZC_EXIT_USAGE the message in c->err
+       is printed. */
+    int (*run)(struct zc_cli *c);
+    bool parses; /* `run` reads c->argv itself, and sets c->args.help for --help */
 };
 
 /* NULL name at the end. */
@@ -32,28 +49,31 @@ extern const struct zc_command zc_commands[];
 
 int zc_cli_main(int argc, char **argv);
 
-int zc_cmd_mount(int argc, char **argv);
+int zc_cmd_mount(struct zc_cli *c);
+int zc_cmd_umount(struct zc_cli *c);
+int zc_cmd_upgrade(struct zc_cli *c);
+int zc_cmd_keep(struct zc_cli *c);
+int zc_cmd_warm(struct zc_cli *c);
+int zc_cmd_free(struct zc_cli *c);
+int zc_cmd_status(struct zc_cli *c);
+int zc_cmd_doctor(struct zc_cli *c);
+int zc_cmd_source(struct zc_cli *c);
+int zc_cmd_cache(struct zc_cli *c);
+int zc_cmd_staged(struct zc_cli *c);
+int zc_cmd_snapshot(struct zc_cli *c);
+int zc_cmd_metrics(struct zc_cli *c);
+int zc_cmd_list(struct zc_cli *c);
+int zc_cmd_top(struct zc_cli *c);
 /* As mount(8) calls it: mount.zcache SOURCE DIR [-sfnv] [-o OPTIONS]. */
-int zc_cmd_mount_helper(int argc, char **argv);
+int zc_cmd_mount_helper(struct zc_cli *c);
 /* As mount.fuse calls it for the type "fuse.zcache": zcache SOURCE DIR -o OPTIONS. It adds "dev"
    and "suid" to them, unless told otherwise, which mean nothing here. */
-int zc_cmd_mount_fuse(int argc, char **argv);
-int zc_cmd_umount(int argc, char **argv);
+int zc_cmd_mount_fuse(struct zc_cli *c);
 /* As umount(8) calls it: umount.fuse.zcache DIR [-flnrv] [-N NAMESPACE] [-t TYPE]. */
-int zc_cmd_umount_helper(int argc, char **argv);
-int zc_cmd_upgrade(int argc, char **argv);
-int zc_cmd_keep(int argc, char **argv);
-int zc_cmd_warm(int argc, char **argv);
-int zc_cmd_free(int argc, char **argv);
-int zc_cmd_status(int argc, char **argv);
-int zc_cmd_doctor(int argc, char **argv);
-int zc_cmd_source(int argc, char **argv);
-int zc_cmd_cache(int argc, char **argv);
-int zc_cmd_staged(int argc, char **argv);
-int zc_cmd_snapshot(int argc, char **argv);
-int zc_cmd_metrics(int argc, char **argv);
-int zc_cmd_list(int argc, char **argv);
-int zc_cmd_top(int argc, char **argv);
+int zc_cmd_umount_helper(struct zc_cli *c);
+/* `zcache warm --follow`: hands the paths of a list to the daemons of their mounts while they come, until
+   the reader has come to the end. */
+int zc_cmd_follow(struct zc_cli *c);
 
 extern const struct zc_opt_table zc_umount_table, zc_warm_table, zc_free_table, zc_status_table,
     zc_source_cmd_table, zc_cache_table, zc_staged_table, zc_snapshot_table, zc_doctor_table,
@@ -62,19 +82,19 @@ extern const struct zc_opt_table zc_umount_table, zc_warm_table, zc_free_table, 
 /* Goes into the mount namespace that mount(8) or umount(8) was told to work in (-N). */
 int zc_cli_enter(const char *namespace, struct zc_error *err);
 
-/* Says why a path names no mount of zcache. in: the mount that it lies in, NULL: none. -EINVAL. */
-int zc_cli_no_mount(const char *path, const struct zc_mnt *in, struct zc_error *err);
 /* The control socket of a mount, named by its mount point. NULL with a message. Caller frees. */
 char *zc_cli_socket(const char *mount, struct zc_error *err);
-/* Asks its daemon. body: posted; NULL: a GET. New reference, or
-   NULL with a message. */
-json_t *zc_cli_ask(const char *mount, const char *route, const json_t *body, struct zc_error *err);
+/* Ask its daemon, as zc_client_json and zc_client_post do. */
+json_t *zc_cli_get(const char *mount, const char *route, struct zc_error *err);
+json_t *zc_cli_post(const char *mount, const char *route, json_t *take, struct zc_error *err);
 
+/* Prints what GET /v1/cluster gives, and what is wrong with it: from zc_cluster_check. */
+void zc_status_cluster_print(const json_t *v, const json_t *wrong);
+/* Prints a line for each large file that the mount is fetching. */
+void zc_status_loading_print(const json_t *v);
 /* Lines of `zcache status` for one of its sources. named: with its path, and all figures. */
 void zc_status_source_rows(const json_t *source, bool named);
 
-/* One line of `zcache staged list`. */
-void zc_staged_print(const json_t *file);
 /* Files of any mount, each with its source and the local file; nothing for an empty list. */
 void zc_unsent_print(const json_t *files);
 
@@ -90,8 +110,16 @@ void zc_cli_explain(const struct zc_plan *p, struct zc_error *err);
 
 /* "zcache: words" to stderr. Returns the status it was given. */
 int zc_cli_fail(int status, const char *fmt, ...) ZC_PRINTF(2, 3);
-/* The same for a wrong call, with where to read on. */
-int zc_cli_usage(const char *command, const struct zc_error *err);
+/* Sets the message of a wrong call, and returns ZC_EXIT_USAGE. */
+int zc_cli_usage(struct zc_cli *c, const char *fmt, ...) ZC_PRINTF(2, 3);
+/* From now on SIGINT and SIGTERM set this, once: the next one ends the process. */
+const volatile sig_atomic_t *zc_cli_catch(void);
+/* Prints JSON for people and programs. */
+void zc_cli_json(const json_t *v);
+/* Has `fill` write a file that then takes the place of `path` as a whole. -errno with a message. */
+int zc_cli_replace(const char *path, mode_t mode,
+                   int (*fill)(void *user, FILE *to, struct zc_error *err), void *user,
+                   struct zc_error *err);
 /* The verb of "source", "cache" and "staged" that a word stands for, as people know it from a
    shell: "ls" is "list", "rm" is "remove". Others are returned as they are. */
 const char *zc_cli_verb(const char *word);

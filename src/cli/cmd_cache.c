@@ -5,7 +5,6 @@
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "client/place.h"
-#include "daemon/daemon.h"
 #include "daemon/status.h"
 
 #include "base/json.h"
@@ -17,23 +16,15 @@
 
 #define CACHE_ASK_MS 3000
 
-struct cache_opts {
-    const char *cache_dir;
-    bool json, dry_run;
-    int64_t max_age;
-    uint64_t max_size;
-};
-
 static const struct zc_opt cache_rows[] = {
-    {"cache-dir", 0, ZC_OPT_PATH, offsetof(struct cache_opts, cache_dir), "DIR",
+    {"cache-dir", 0, ZC_OPT_PATH, ZC_CLI(cache_dir), "DIR",
      "The folder of the caches, as 'zcache mount' was given it. Default: as there."},
-    {"json", 0, ZC_OPT_FLAG, offsetof(struct cache_opts, json), NULL,
-     "list: print one JSON object."},
-    {"max-age", 0, ZC_OPT_DURATION, offsetof(struct cache_opts, max_age), "TIME",
+    {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
+    {"max-age", 0, ZC_OPT_DURATION, ZC_CLI(max_age), "TIME",
      "prune: remove caches that nobody has used for so long."},
-    {"max-size", 0, ZC_OPT_SIZE, offsetof(struct cache_opts, max_size), "SIZE",
+    {"max-size", 0, ZC_OPT_SIZE, ZC_CLI(max_size), "SIZE",
      "prune: remove caches until all together, those in use included, take at most so much."},
-    {"dry-run", 'n', ZC_OPT_FLAG, offsetof(struct cache_opts, dry_run), NULL,
+    {"dry-run", 'n', ZC_OPT_FLAG, ZC_CLI(dry_run), NULL,
      "prune: say what would go, and remove nothing."},
 };
 const struct zc_opt_table zc_cache_table = {cache_rows, ZC_ARRAY_SIZE(cache_rows)};
@@ -41,18 +32,16 @@ const struct zc_opt_table zc_cache_table = {cache_rows, ZC_ARRAY_SIZE(cache_rows
 /* ------------------------------------------------------------------ list */
 
 struct cache_listing {
-    json_t *caches;                /* those that were used last come first */
-    struct zc_mounted_list mounts; /* all that can be asked */
+    json_t *caches;                       /* those that were used last come first */
+    const struct zc_mounted_list *mounts; /* all that can be asked */
 };
 
 /* The mount whose daemon has its cache in this folder; NULL: none that is seen from here. */
 static const char *cache_mountpoint(const struct zc_mounted_list *l, const char *folder)
 {
     for (size_t i = 0; i < l->n; i++) {
-        const struct zc_mounted *m = &l->m[i];
-        const char *dir = json_string_value(zc_json_at(m->v, "cache.dir"));
-        if (dir && strcmp(dir, folder) == 0 && (!m->socket || strcmp(m->at, m->socket) != 0))
-            return m->at;
+        if (zc_json_is(l->m[i].v, "cache.dir", folder) && l->m[i].at != l->m[i].socket)
+            return l->m[i].at;
     }
     return NULL;
 }
@@ -66,7 +55,7 @@ static int cache_add(void *user, const struct zc_cache_folder *f)
 {
     struct cache_listing *l = user;
     json_t *list = l->caches;
-    const char *point = f->in_use ? cache_mountpoint(&l->mounts, f->path) : NULL;
+    const char *point = f->in_use ? cache_mountpoint(l->mounts, f->path) : NULL;
     double idle = f->in_use ? 0 : (double)(zc_wall_ns() - f->used_ns) / 1e9;
     json_t *v = json_pack("{s:s s:o s:o s:I s:I s:f s:b s:b}", "name", f->name, "path",
                           zc_json_string(f->path), "source", zc_json_string(f->identity), "bytes",
@@ -84,6 +73,11 @@ static int cache_add(void *user, const struct zc_cache_folder *f)
     return json_array_insert_new(list, at, v) < 0 ? -ENOMEM : 0;
 }
 
+static const char *cache_source(const json_t *v)
+{
+    return *zc_json_text(v, "source") ? zc_json_text(v, "source") : "(source unknown)";
+}
+
 static void cache_print(const json_t *v)
 {
     char size[24], files[32], idle[32];
@@ -98,41 +92,30 @@ static void cache_print(const json_t *v)
     else
         printf("last used %s ago%s\n", zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)),
                zc_json_flag(v, "kept") ? "" : "; the next mount removes it");
-    printf("  %s\n", *zc_json_text(v, "source") ? zc_json_text(v, "source") : "(source unknown)");
+    printf("  %s\n", cache_source(v));
 }
 
-static int cache_list(const char *dir, bool json)
+static int cache_list(struct zc_cli *c, const char *dir)
 {
-    struct zc_error err = {0};
-    struct zc_mnts mnts = {0};
-    json_t *list = json_array(), *unsent = json_array(), *v;
-    struct cache_listing l = {.caches = list};
-    size_t i;
-    int r = zc_mnts_read(&mnts, &err);
+    zc_autolist struct zc_mounted_list mounts = {0};
+    json_auto_t *list = json_array(), *unsent = json_array();
+    int r = zc_mounted_ask(CACHE_ASK_MS, &mounts, &c->err);
     if (r == 0)
-        r = zc_mounted_ask(&mnts, CACHE_ASK_MS, &l.mounts, &err);
-    if (r == 0)
-        r = zc_cache_folders(dir, cache_add, &l, &err);
+        r = zc_cache_folders(dir, cache_add, &(struct cache_listing){list, &mounts}, &c->err);
     if (r == 0)
         r = zc_left_add_all(dir, unsent);
-    zc_mounted_free(&l.mounts);
-    zc_mnts_free(&mnts);
-    if (r == 0 && json) {
-        json_t *all = json_pack("{s:o s:O s:O}", "dir", zc_json_string(dir), "caches", list,
-                                "unsent", unsent);
-        zc_autofree char *text = json_dumps(all, JSON_INDENT(2));
-        puts(text ? text : "");
-        json_decref(all);
+    if (r == 0 && c->json) {
+        json_auto_t *all = json_pack("{s:o s:O s:O}", "dir", zc_json_string(dir), "caches", list,
+                                     "unsent", unsent);
+        zc_cli_json(all);
     } else if (r == 0) {
-        json_array_foreach(list, i, v) cache_print(v);
+        for (size_t i = 0; i < json_array_size(list); i++)
+            cache_print(json_array_get(list, i));
         if (json_array_size(list) == 0)
             printf("there are no caches in %s\n", dir);
         zc_unsent_print(unsent);
     }
-    json_decref(unsent);
-    json_decref(list);
-    return r < 0 ? zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text[0] ? err.text : strerror(-r))
-                 : ZC_EXIT_OK;
+    return r;
 }
 
 /* ------------------------------------------------------------------ remove */
@@ -193,38 +176,39 @@ static int cache_remove(const char *dir, char *word)
 
 /* ------------------------------------------------------------------ prune */
 
-struct cache_pruned {
-    const char *word;
-    size_t n;
-};
-
-static void cache_pruned(void *user, const char *name, const char *source, uint64_t bytes,
-                         int64_t age_ns)
+/* Removes kept caches that are too old, then others until the size fits, the longest idle first. Caches in
+   use count, and stay. */
+static int cache_prune(struct zc_cli *c, const char *dir, bool by_age, bool by_size)
 {
-    struct cache_pruned *p = user;
+    json_auto_t *list = json_array();
+    const struct zc_mounted_list none = {0};
+    struct cache_listing l = {list, &none};
+    uint64_t all = 0, removed = 0;
     char size[24], idle[32];
-    printf("%s %s  %s, last used %s ago\n  %s\n", p->word, name,
-           zc_format_size(bytes, size, sizeof(size)),
-           zc_format_time((uint64_t)ZC_MAX(age_ns / ZC_NS_PER_S, (int64_t)0), idle, sizeof(idle)),
-           *source ? source : "(source unknown)");
-    p->n++;
-}
-
-static int cache_prune(const char *dir, const struct cache_opts *o)
-{
-    struct cache_pruned p = {.word = o->dry_run ? "would remove" : "removed"};
-    struct zc_error err = {0};
-    struct zc_kept_rules rules = {.dir = dir,
-                                  .max_age_ns = o->max_age,
-                                  .max_bytes = o->max_size,
-                                  .dry_run = o->dry_run,
-                                  .removed = cache_pruned,
-                                  .user = &p};
-    if (zc_kept_prune(&rules, &err) < 0)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    if (p.n == 0)
+    int r = zc_cache_folders(dir, cache_add, &l, &c->err);
+    for (size_t i = 0; i < json_array_size(list); i++)
+        all += zc_json_count(json_array_get(list, i), "bytes");
+    for (size_t i = json_array_size(list); r == 0 && i-- > 0;) {
+        const json_t *v = json_array_get(list, i);
+        bool old = by_age && cache_idle(v) * 1e9 >= (double)c->max_age,
+             much = by_size && all > c->max_size;
+        if (!zc_json_flag(v, "kept") || zc_json_flag(v, "in_use") || (!old && !much))
+            continue;
+        r = c->dry_run ? 0 : zc_cache_folder_remove(dir, zc_json_text(v, "name"), &c->err);
+        if (r < 0) {
+            r = r == -EBUSY ? 0 : r; /* a mount has just taken it */
+            continue;
+        }
+        printf("%s %s  %s, last used %s ago\n  %s\n", c->dry_run ? "would remove" : "removed",
+               zc_json_text(v, "name"),
+               zc_format_size(zc_json_count(v, "bytes"), size, sizeof(size)),
+               zc_format_time((uint64_t)cache_idle(v), idle, sizeof(idle)), cache_source(v));
+        all -= zc_json_count(v, "bytes");
+        removed++;
+    }
+    if (r == 0 && removed == 0)
         puts("there is nothing to remove");
-    return ZC_EXIT_OK;
+    return r;
 }
 
 /* ------------------------------------------------------------------ the command */
@@ -232,83 +216,47 @@ static int cache_prune(const char *dir, const struct cache_opts *o)
 enum cache_verb { CACHE_LIST, CACHE_REMOVE, CACHE_PRUNE, CACHE_VERBS };
 
 /* Why this call makes no sense, or NULL. */
-static const char *cache_wrong(const struct cache_opts *o, enum cache_verb verb, size_t n_pos)
+static const char *cache_wrong(const struct zc_cli *c, enum cache_verb verb, bool prunes)
 {
-    bool prunes = o->max_age || o->max_size;
-    if (verb != CACHE_LIST && o->json)
+    bool names = c->args.n_pos > 1;
+    if (verb != CACHE_LIST && c->json)
         return "--json is an option of 'cache list'";
-    if (verb == CACHE_REMOVE && n_pos == 0)
+    if (verb == CACHE_REMOVE && !names)
         return "cache remove takes the NAMEs that 'zcache cache list' shows";
-    if (verb == CACHE_LIST && n_pos)
+    if (verb == CACHE_LIST && names)
         return "cache list takes no arguments; --cache-dir names another folder";
-    if (verb == CACHE_PRUNE && (n_pos || !prunes))
+    if (verb == CACHE_PRUNE && (names || !prunes))
         return "cache prune takes --max-age, --max-size or both, and no names";
-    if (verb != CACHE_PRUNE && (prunes || o->dry_run))
+    if (verb != CACHE_PRUNE && (prunes || c->dry_run))
         return "--max-age, --max-size and --dry-run are options of 'cache prune'";
     return NULL;
 }
 
-static int cache_run(const struct cache_opts *o, const struct zc_opt_args *args,
-                     enum cache_verb verb)
+int zc_cmd_cache(struct zc_cli *c)
 {
-    struct zc_error err = {0};
-    zc_autofree char *dir = NULL;
-    int status = ZC_EXIT_OK, r = o->cache_dir ? zc_place_absolute(o->cache_dir, &dir, &err)
-                                              : zc_place_cache_default(&dir, &err);
-    if (r < 0)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    if (verb == CACHE_LIST)
-        return cache_list(dir, o->json);
-    if (verb == CACHE_PRUNE)
-        return cache_prune(dir, o);
-    for (size_t i = 0; i < args->n_pos; i++) {
-        int s = cache_remove(dir, args->pos[i]);
-        status = s ? s : status;
-    }
-    return status;
-}
-
-/* 0 stands for all that can go, and no rule at all is 0, too. */
-static void cache_limits(struct cache_opts *o, const struct zc_opt_args *args)
-{
-    if (zc_opt_given(zc_cache_table, args, "max-age"))
-        o->max_age = ZC_MAX(o->max_age, (int64_t)1);
-    if (zc_opt_given(zc_cache_table, args, "max-size"))
-        o->max_size = ZC_MAX(o->max_size, (uint64_t)1);
-}
-
-int zc_cmd_cache(int argc, char **argv)
-{
-    struct cache_opts o = {0};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
     static const char *const verbs[] = {"list", "remove", "prune"};
-    const char *word = zc_cli_verb(argc > 1 ? argv[1] : ""), *wrong;
+    bool by_age = zc_opt_given(zc_cache_table, &c->args, "max-age");
+    bool by_size = zc_opt_given(zc_cache_table, &c->args, "max-size");
+    zc_autofree char *dir = NULL;
     enum cache_verb verb = 0;
-    int status;
-    while (verb < CACHE_VERBS && strcmp(word, verbs[verb]) != 0)
+    if (c->args.n_pos == 0)
+        return zc_cli_usage(c, "cache needs one of list, remove and prune");
+    while (verb < CACHE_VERBS && strcmp(zc_cli_verb(c->args.pos[0]), verbs[verb]) != 0)
         verb++;
-    if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0)
-        return ZC_EXIT_HELP;
-    if (verb == CACHE_VERBS) {
-        zc_error_set(&err, -EINVAL,
-                     *word ? "cache has no '%.100s': there are list, remove and prune"
-                           : "cache needs one of list, remove and prune%s",
-                     word);
-        return zc_cli_usage("cache", &err);
-    }
-    int r = zc_opt_parse(zc_cache_table, false, argc - 1, argv + 1, &o, &args, &err);
-    cache_limits(&o, &args);
-    if (r < 0) {
-        status = zc_cli_usage("cache", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if ((wrong = cache_wrong(&o, verb, args.n_pos))) {
-        zc_error_set(&err, -EINVAL, "%s", wrong);
-        status = zc_cli_usage("cache", &err);
-    } else {
-        status = cache_run(&o, &args, verb);
-    }
-    zc_opt_args_free(&args);
+    if (verb == CACHE_VERBS)
+        return zc_cli_usage(c, "cache has no '%.100s': there are list, remove and prune",
+                            c->args.pos[0]);
+    const char *wrong = cache_wrong(c, verb, by_age || by_size);
+    if (wrong)
+        return zc_cli_usage(c, "%s", wrong);
+    int status = zc_place_cache(c->cache_dir, &dir, &c->err);
+    if (status < 0)
+        return status;
+    if (verb == CACHE_LIST)
+        return cache_list(c, dir);
+    if (verb == CACHE_PRUNE)
+        return cache_prune(c, dir, by_age, by_size);
+    for (size_t i = 1; i < c->args.n_pos; i++)
+        status = ZC_MAX(status, cache_remove(dir, c->args.pos[i]));
     return status;
 }

@@ -53,13 +53,9 @@ static void doctor_collect(void *user, const struct zc_doc_step *s)
 {
     static const char *const results[] = {"ok", "note", "warning", "failed"};
     struct doctor_output *out = user;
-    json_t *o = json_object();
-    json_object_set_new(o, "group", json_string(s->group));
-    json_object_set_new(o, "step", json_string(s->name));
-    json_object_set_new(o, "result", json_string(results[s->result]));
-    json_object_set_new(o, "text", zc_json_string(s->text));
-    if (s->fix)
-        json_object_set_new(o, "fix", zc_json_string(s->fix));
+    json_t *o = json_pack("{s:s s:s s:s s:o s:o*}", "group", s->group, "step", s->name, "result",
+                          results[s->result], "text", zc_json_string(s->text), "fix",
+                          s->fix ? zc_json_string(s->fix) : NULL);
     if (s->ms >= 0)
         json_object_set_new(o, "ms", json_real((double)(int64_t)(s->ms * 1000) / 1000));
     json_array_append_new(out->steps, o);
@@ -68,17 +64,10 @@ static void doctor_collect(void *user, const struct zc_doc_step *s)
 /* Takes the steps over. */
 static void doctor_end_json(const struct zc_doctor *d, const char *source, json_t *steps)
 {
-    json_t *o = json_object();
-    json_object_set_new(o, "source", zc_json_string(source));
-    json_object_set_new(o, "version", json_string(zc_daemon_release()));
-    json_object_set_new(o, "ok", json_boolean(d->failed == 0));
-    json_object_set_new(o, "failed", json_integer(d->failed));
-    json_object_set_new(o, "warnings", json_integer(d->warnings));
-    json_object_set_new(o, "steps", steps);
-    char *s = json_dumps(o, JSON_INDENT(2));
-    puts(s ? s : "");
-    free(s);
-    json_decref(o);
+    json_auto_t *o = json_pack("{s:o s:s s:b s:i s:i s:o}", "source", zc_json_string(source),
+                               "version", zc_daemon_release(), "ok", d->failed == 0, "failed",
+                               (int)d->failed, "warnings", (int)d->warnings, "steps", steps);
+    zc_cli_json(o);
 }
 
 static void doctor_end_text(const struct zc_doctor *d)
@@ -144,21 +133,13 @@ static bool doctor_named(const struct zc_plan_source *s, char *const *names, siz
 /* People name the mount that troubles them. */
 static int doctor_mounted(const char *word, struct zc_error *err)
 {
-    struct zc_mnts mnts = {0};
-    int r = 0;
-    zc_autofree char *point = NULL;
-    if (strstr(word, "://") || zc_target_point(word, &point, NULL) < 0 ||
-        zc_mnts_read(&mnts, NULL) < 0)
+    zc_automnts struct zc_mnts mnts = {0};
+    if (strstr(word, "://") || zc_mnts_read(&mnts, NULL) < 0 || !zc_target_mount(&mnts, word, NULL))
         return 0;
-    const struct zc_mnt *m = zc_mnts_at(&mnts, point);
-    if (m && zc_mnt_is_ours(m))
-        r = zc_error_set(
-            err, -EINVAL,
-            "'%.300s' is a mount: 'zcache status %.300s' tells how it is; doctor takes "
-            "the SOURCE and options that 'zcache mount' was given",
-            word, word);
-    zc_mnts_free(&mnts);
-    return r;
+    return zc_error_set(err, -EINVAL,
+                        "'%.300s' is a mount: 'zcache status %.300s' tells how it is; doctor takes "
+                        "the SOURCE and options that 'zcache mount' was given",
+                        word, word);
 }
 
 /* The words are sources, or with a file the paths of some of it; the last may be a mount point. *n
@@ -209,31 +190,34 @@ static int doctor_all(const struct doctor_call *c, size_t n)
     return status;
 }
 
-int zc_cmd_doctor(int argc, char **argv)
+static int doctor_parse(struct zc_cli *c, struct doctor_call *call)
 {
-    struct doctor_call c = {0};
-    struct zc_error err = {0};
-    int status, words = 0;
-
-    zc_plan_init(&c.plan);
-    struct zc_opt_args *args = &c.plan.args;
-    for (int i = 0; i < argc; i++) { /* its own option goes, and mount's remain */
-        if (strcmp(argv[i], "--json") == 0)
-            c.json = true;
+    struct zc_opt_args *args = &call->plan.args;
+    int words = 0;
+    for (int i = 0; i < c->argc; i++) { /* its own option goes, and mount's remain */
+        if (strcmp(c->argv[i], "--json") == 0)
+            call->json = true;
         else
-            argv[words++] = argv[i];
+            c->argv[words++] = c->argv[i];
     }
-    size_t n = 0;
-    int r = zc_opt_parse(zc_mount_table, true, words, argv, &c.plan.o, args, &err);
-    if (r == 0 && !args->help)
-        r = zc_cli_variables(&c.plan, args->pos, args->n_pos, false, &err);
-    if (r == 0 && !args->help) {
-        n = args->n_pos;
-        r = doctor_understand(&c, &n, &err);
-        if (r < 0)
-            zc_cli_explain(&c.plan, &err);
-    }
-    status = r < 0 ? zc_cli_usage("doctor", &err) : args->help ? ZC_EXIT_HELP : doctor_all(&c, n);
-    zc_plan_free(&c.plan);
+    if (zc_opt_parse(zc_mount_table, true, words, c->argv, &call->plan.o, args, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    if ((c->args.help = args->help))
+        return ZC_EXIT_OK;
+    if (zc_cli_variables(&call->plan, args->pos, args->n_pos, false, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    size_t n = args->n_pos;
+    if (doctor_understand(call, &n, &c->err) == 0)
+        return doctor_all(call, n);
+    zc_cli_explain(&call->plan, &c->err);
+    return ZC_EXIT_USAGE;
+}
+
+int zc_cmd_doctor(struct zc_cli *c)
+{
+    struct doctor_call call = {0};
+    zc_plan_init(&call.plan);
+    int status = doctor_parse(c, &call);
+    zc_plan_free(&call.plan);
     return status;
 }

@@ -9,73 +9,51 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <string.h>
-
-struct free_opts {
-    bool cluster;
-};
 
 static const struct zc_opt free_rows[] = {
-    {"cluster", 0, ZC_OPT_FLAG, offsetof(struct free_opts, cluster), NULL,
-     "On all nodes of the cluster."},
+    {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL, "On all nodes of the cluster."},
 };
 const struct zc_opt_table zc_free_table = {free_rows, ZC_ARRAY_SIZE(free_rows)};
 
-static int free_run(struct zc_paths *p, struct zc_error *err)
+struct free_sum {
+    uint64_t files, bytes, busy;
+};
+
+/* Sends the group's next request. The first failure stays in c->err. True: another one follows. */
+static bool free_ask(struct zc_cli *c, struct zc_path_group *g, struct free_sum *sum)
 {
-    uint64_t files = 0, bytes = 0, busy = 0;
-    char a[32], b[24], c[32];
-    int r = 0;
-    for (size_t i = 0; i < p->n; i++) {
-        for (size_t k = 0; k < p->groups[i].n_bodies; k++) {
-            struct zc_error one = {0};
-            json_t *v = zc_client_json(p->groups[i].socket, ZCACHE_CONTROL_FREE,
-                                       p->groups[i].bodies[k], &one);
-            const char *words = json_string_value(json_object_get(v, "error"));
-            if (words)
-                zc_error_set(&one, -EIO, "%s", words);
-            if (r == 0 && (r = one.code) < 0)
-                *err = one;
-            files += zc_json_count(v, "files");
-            bytes += zc_json_count(v, "bytes");
-            busy += zc_json_count(v, "busy");
-            json_decref(v);
-        }
-    }
-    printf("freed %s files, %s", zc_format_count(files, a, sizeof(a)),
-           zc_format_size(bytes, b, sizeof(b)));
-    if (busy)
-        printf("; %s left, because they are open", zc_format_count(busy, c, sizeof(c)));
-    putchar('\n');
-    return r;
+    struct zc_error one = {.code = -ENOMEM};
+    zc_autofree char *body =
+        zc_paths_request(g, json_pack("{s:o*}", "cluster", c->cluster ? json_true() : NULL));
+    json_auto_t *v = body ? zc_client_json(g->socket, ZCACHE_CONTROL_FREE, body, &one) : NULL;
+    if (!v && !c->err.code)
+        c->err = one;
+    if (json_object_get(v, "error") && !c->err.code)
+        zc_error_set(&c->err, -EIO, "%s", zc_json_text(v, "error"));
+    sum->files += zc_json_count(v, "files");
+    sum->bytes += zc_json_count(v, "bytes");
+    sum->busy += zc_json_count(v, "busy");
+    return body && g->sent < g->list.len;
 }
 
-int zc_cmd_free(int argc, char **argv)
+int zc_cmd_free(struct zc_cli *c)
 {
-    struct free_opts o = {0};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
-    int status = ZC_EXIT_OK, r = 0;
-    if (zc_opt_parse(zc_free_table, false, argc, argv, &o, &args, &err) < 0) {
-        status = zc_cli_usage("free", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (args.n_pos == 0) {
-        zc_error_set(&err, -EINVAL, "free takes PATHs");
-        status = zc_cli_usage("free", &err);
-    } else {
-        struct zc_paths p = {0};
-        r = zc_paths_init(&p, 0, o.cluster, &err);
-        for (size_t i = 0; i < args.n_pos && r == 0; i++)
-            r = zc_paths_add(&p, args.pos[i], &err);
-        if (r == 0)
-            r = zc_paths_finish(&p, &err);
-        if (r == 0)
-            r = free_run(&p, &err);
-        if (r < 0)
-            status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-        zc_paths_free(&p);
+    zc_autopaths struct zc_paths p = {0};
+    struct free_sum sum = {0};
+    char count[32], size[24];
+    if (c->args.n_pos == 0)
+        return zc_cli_usage(c, "free takes PATHs");
+    int r = zc_paths_init(&p, &c->args, &c->err);
+    if (r < 0)
+        return r;
+    for (size_t i = 0; i < p.n; i++) {
+        while (free_ask(c, &p.groups[i], &sum))
+            ;
     }
-    zc_opt_args_free(&args);
-    return status;
+    printf("freed %s files, %s", zc_format_count(sum.files, count, sizeof(count)),
+           zc_format_size(sum.bytes, size, sizeof(size)));
+    if (sum.busy)
+        printf("; %s left, because they are open", zc_format_count(sum.busy, count, sizeof(count)));
+    putchar('\n');
+    return c->err.code;
 }

@@ -42,14 +42,11 @@
 #define KEEP_KILLS 5  /* so many within the next time, and a mount is given up: each */
 #define KEEP_KILLS_NS (600 * ZC_NS_PER_S) /* daemon may die of the same request */
 #define KEEP_SEND_S 5                     /* for a daemon that does not listen */
+#define KEEP_LIMIT_NS (120 * ZC_NS_PER_S)
 #define KEEP_WORDS (PATH_MAX + 120)
 
-struct keep_opts {
-    int64_t limit;
-};
-
 static const struct zc_opt keep_rows[] = {
-    {"limit", 0, ZC_OPT_DURATION, offsetof(struct keep_opts, limit), "TIME",
+    {"limit", 0, ZC_OPT_DURATION, ZC_CLI(limit), "TIME",
      "How long programs wait for the next daemon. Then the mount is taken away, and their calls "
      "fail. "
      "Default: 2m.",
@@ -110,10 +107,9 @@ static void keep_free(struct keep_mount *m)
 
 static bool keep_is_seen(const struct keep_mount *m)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     const struct zc_mnt *at = zc_mnts_read(&mnts, NULL) == 0 ? zc_mnts_at(&mnts, m->path) : NULL;
     bool seen = at && at->major == m->major && at->minor == m->minor;
-    zc_mnts_free(&mnts);
     return seen;
 }
 
@@ -402,9 +398,12 @@ static int keep_listen(const char *path, struct zc_error *err)
     return err->code;
 }
 
-static int keep_run(const struct keep_opts *o, const char *path, struct zc_error *err)
+int zc_cmd_keep(struct zc_cli *c)
 {
-    struct keeper k = {.n = 2, .limit = o->limit};
+    if (c->args.n_pos > 1)
+        return zc_cli_usage(c, "keep takes one SOCKET at most");
+    const char *path = c->args.n_pos ? c->args.pos[0] : ZC_KEEPER_SOCKET;
+    struct keeper k = {.n = 2, .limit = c->limit ? c->limit : KEEP_LIMIT_NS};
     struct rlimit files;
     sigset_t set;
     zc_list_init(&k.mounts);
@@ -417,7 +416,7 @@ static int keep_run(const struct keep_opts *o, const char *path, struct zc_error
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     sigprocmask(SIG_BLOCK, &set, NULL);
-    int fd = keep_listen(path, err);
+    int fd = keep_listen(path, &c->err);
     if (fd < 0)
         return fd;
     k.of[0] = (struct pollfd){.fd = signalfd(-1, &set, SFD_CLOEXEC), .events = POLLIN};
@@ -427,24 +426,4 @@ static int keep_run(const struct keep_opts *o, const char *path, struct zc_error
     keep_serve(&k);
     unlink(path);
     return 0;
-}
-
-int zc_cmd_keep(int argc, char **argv)
-{
-    struct keep_opts o = {.limit = 120 * ZC_NS_PER_S};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
-    int status = ZC_EXIT_OK;
-    if (zc_opt_parse(zc_keep_table, false, argc, argv, &o, &args, &err) < 0) {
-        status = zc_cli_usage("keep", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (args.n_pos > 1) {
-        zc_error_set(&err, -EINVAL, "keep takes one SOCKET at most");
-        status = zc_cli_usage("keep", &err);
-    } else if (keep_run(&o, args.n_pos ? args.pos[0] : ZC_KEEPER_SOCKET, &err) < 0) {
-        status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    }
-    zc_opt_args_free(&args);
-    return status;
 }

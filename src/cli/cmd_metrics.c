@@ -2,99 +2,109 @@
 /* `zcache metrics`: prints what all daemons say for Prometheus, writes it to a file, or answers scrapes. */
 #include "cli/cli.h"
 #include "cli/metrics.h"
+#include "http/server.h"
+#include "options/gateopts.h"
 
 #include <errno.h>
-#include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 
-struct metrics_opts {
-    const char *output, *listen;
-};
+#define METRICS_WAIT_MS 3000 /* for a daemon; Prometheus gives up after ten seconds as a rule */
+#define METRICS_CONNECTIONS 16
+#define METRICS_TYPE "text/plain; version=0.0.4; charset=utf-8"
 
 static const struct zc_opt metrics_rows[] = {
-    {"output", 0, ZC_OPT_PATH, offsetof(struct metrics_opts, output), "FILE",
+    {"output", 0, ZC_OPT_PATH, ZC_CLI(output), "FILE",
      "Write them to FILE, which is replaced as a whole: for node_exporter's textfile collector."},
-    {"listen", 0, ZC_OPT_STRING, offsetof(struct metrics_opts, listen), "[ADDRESS:]PORT",
+    {"listen", 0, ZC_OPT_STRING, ZC_CLI(listen), "[ADDRESS:]PORT",
      "Answer Prometheus at /metrics until stopped. Without ADDRESS only this machine gets an "
      "answer."},
 };
 const struct zc_opt_table zc_metrics_table = {metrics_rows, ZC_ARRAY_SIZE(metrics_rows)};
 
-static int write_all(int fd, const char *p, size_t n)
+static int metrics_collect(struct zc_buf *out, struct zc_error *err)
 {
-    while (n) {
-        ssize_t w = write(fd, p, n);
-        if (w < 0 && errno == EINTR)
-            continue;
-        if (w < 0)
-            return -errno;
-        p += w;
-        n -= (size_t)w;
-    }
-    return 0;
+    zc_autolist struct zc_mounted_list l = {0};
+    int r = zc_mounted_ask(METRICS_WAIT_MS, &l, err);
+    if (r == 0)
+        zc_metrics_text(&l, out);
+    return r == 0 && out->failed ? zc_error_set(err, -ENOMEM, "no memory") : r;
 }
 
-/* The file appears as a whole: a collector may read it at any moment. The name that it has before does not
-   end in .prom, so that the collector passes it over. */
-static int metrics_write(const char *path, const struct zc_buf *b, struct zc_error *err)
-{
-    zc_autofree char *tmp = NULL;
-    if (asprintf(&tmp, "%s.%d.tmp", path, (int)getpid()) < 0) {
-        tmp = NULL;
-        return zc_error_set(err, -ENOMEM, "no memory");
-    }
-    int fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0644);
-    if (fd < 0)
-        return zc_error_set(err, -errno, "cannot write %s: %s", path, strerror(errno));
-    int r = write_all(fd, b->p, b->len);
-    if (r == 0 && fchmod(fd, 0644) < 0) /* the collector is another user */
-        r = -errno;
-    if (close(fd) < 0 && r == 0)
-        r = -errno;
-    if (r == 0 && rename(tmp, path) < 0)
-        r = -errno;
-    if (r < 0)
-        unlink(tmp);
-    return r < 0 ? zc_error_set(err, r, "cannot write %s: %s", path, strerror(-r)) : 0;
-}
-
-static int metrics_run(const struct metrics_opts *o, struct zc_error *err)
+static int metrics_write(void *user, FILE *to, struct zc_error *err)
 {
     zc_autobuf struct zc_buf b = {0};
-    if (o->listen)
-        return zc_metrics_serve(o->listen, err);
-    int r = zc_metrics_collect(&b, err);
-    if (r == 0 && o->output)
-        return metrics_write(o->output, &b, err);
+    int r = metrics_collect(&b, err);
     if (r == 0)
-        fwrite(b.p, 1, b.len, stdout);
+        fwrite(b.p, 1, b.len, to);
     return r;
 }
 
-int zc_cmd_metrics(int argc, char **argv)
+/* Each scrape asks all daemons again, on a thread of its own. */
+static void serve_metrics(void *user, struct zc_server_req *q)
 {
-    struct metrics_opts o = {0};
-    struct zc_opt_args args = {0};
+    struct zc_buf b = {0};
     struct zc_error err = {0};
-    int status = ZC_EXIT_OK;
-    if (zc_opt_parse(zc_metrics_table, false, argc, argv, &o, &args, &err) < 0) {
-        status = zc_cli_usage("metrics", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (args.n_pos > 0 || (o.output && o.listen)) {
-        zc_error_set(&err, -EINVAL,
-                     args.n_pos ? "metrics takes no arguments: it tells of all mounts"
-                                : "--output and --listen exclude each other");
-        status = zc_cli_usage("metrics", &err);
-    } else {
-        int r = metrics_run(&o, &err);
-        if (r == -EINVAL)
-            status = zc_cli_usage("metrics", &err);
-        else if (r < 0)
-            status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+    if (metrics_collect(&b, &err) < 0) {
+        zc_buf_free(&b);
+        zc_server_text(q, 500, err.text);
+        return;
     }
-    zc_opt_args_free(&args);
-    return status;
+    size_t n = b.len;
+    zc_server_bytes(q, 200, METRICS_TYPE, zc_buf_steal(&b), n);
+}
+
+static void serve_refuse(void *user, struct zc_server_req *q, unsigned status)
+{
+    zc_server_text(q, status, "zcache: the metrics are at /metrics\n");
+}
+
+static const struct zc_server_route serve_routes[] = {
+    {.method = "GET", .path = "/metrics", .answer = serve_metrics},
+    {0},
+};
+
+/* Until SIGTERM or SIGINT. */
+static int metrics_serve(struct zc_cli *c)
+{
+    union zc_sockaddr bind;
+    struct zc_server *server;
+    sigset_t set;
+    int sig;
+    if (zc_gate_bind(c->listen, &bind) < 0)
+        return zc_cli_usage(c,
+                            "--listen takes PORT, or ADDRESS:PORT to be reached by other machines "
+                            "(0.0.0.0:PORT: at all addresses), not '%.200s'",
+                            c->listen);
+    sigemptyset(&set);
+    sigaddset(&set, SIGTERM);
+    sigaddset(&set, SIGINT);
+    pthread_sigmask(SIG_BLOCK, &set, NULL); /* before there are threads */
+    struct zc_server_config cfg = {
+        .name = "Prometheus",
+        .bind = &bind.sa,
+        .routes = serve_routes,
+        .refuse = serve_refuse,
+        .connections = METRICS_CONNECTIONS,
+    };
+    int r = zc_server_new(&cfg, &server, &c->err);
+    if (r < 0)
+        return r;
+    sigwait(&set, &sig);
+    zc_server_free(server);
+    return 0;
+}
+
+int zc_cmd_metrics(struct zc_cli *c)
+{
+    if (c->args.n_pos)
+        return zc_cli_usage(c, "metrics takes no arguments: it tells of all mounts");
+    if (c->output && c->listen)
+        return zc_cli_usage(c, "--output and --listen exclude each other");
+    if (c->listen)
+        return metrics_serve(c);
+    /* A collector may read the file at any moment, and is another user. */
+    return c->output ? zc_cli_replace(c->output, 0644, metrics_write, NULL, &c->err)
+                     : metrics_write(NULL, stdout, &c->err);
 }

@@ -27,6 +27,9 @@
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
 
+#define MOUNT_TAKES                                                                                \
+    "mount takes a SOURCE (or several as /PATH=SOURCE, or --config FILE) and a MOUNTPOINT"
+
 /* All that the daemon is told, and what of it has to be freed. */
 struct mount_job {
     struct zc_plan plan;
@@ -176,7 +179,7 @@ static int mount_environment(struct zc_error *err)
 /* Where the device is mounted, if that can be seen from here; the kernel tells it since 6.16. */
 static char *mount_handed_point(int device)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     char path[40], line[80], *point = NULL;
     unsigned minor = 0;
     snprintf(path, sizeof(path), "/proc/self/fdinfo/%d", device);
@@ -190,7 +193,6 @@ static char *mount_handed_point(int device)
             if (mnts.m[i].major == 0 && mnts.m[i].minor == minor)
                 point = strdup(mnts.m[i].point);
         }
-        zc_mnts_free(&mnts);
     }
     return point;
 }
@@ -283,8 +285,7 @@ static int mount_prepare(struct mount_job *j, const char *point, struct zc_error
     int r = mount_point(j, point, err);
     if (r < 0)
         return r;
-    r = o->cache_dir ? zc_place_absolute(o->cache_dir, &j->cache_dir, err)
-                     : zc_place_cache_default(&j->cache_dir, err);
+    r = zc_place_cache(o->cache_dir, &j->cache_dir, err);
     if (r < 0)
         return r;
     if (o->log_directory && (r = mount_log_file(j, err)) < 0)
@@ -525,12 +526,12 @@ static int mount_fork(struct mount_job *j)
     return status;
 }
 
-static int mount_run(struct mount_job *j, const char *point)
+static int mount_run(struct mount_job *j, const char *point, struct zc_error *err)
 {
-    struct zc_error err = {0};
-    if (mount_prepare(j, point, &err) < 0) {
-        zc_cli_explain(&j->plan, &err);
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+    int r = mount_prepare(j, point, err);
+    if (r < 0) {
+        zc_cli_explain(&j->plan, err);
+        return r;
     }
     mount_note_timeout(&j->plan);
     if (getpid() == 1 && !j->plan.o.foreground) {
@@ -541,11 +542,8 @@ static int mount_run(struct mount_job *j, const char *point)
     }
     if (!j->plan.o.foreground)
         return mount_fork(j);
-    int r = mount_open_log(j, &err);
-    if (r == 0)
-        r = zc_daemon_run(&j->cfg, mount_ready_foreground, j, &err);
-    return r < 0 ? zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text[0] ? err.text : strerror(-r))
-                 : ZC_EXIT_OK;
+    r = mount_open_log(j, err);
+    return r < 0 ? r : zc_daemon_run(&j->cfg, mount_ready_foreground, j, err);
 }
 
 /* ------------------------------------------------------------------ the two ways to call it */
@@ -559,10 +557,7 @@ static int mount_understand(struct mount_job *j, char *const *words, size_t n, s
     if (r == 0 && j->plan.o.config)
         r = zc_plan_read(&j->plan, j->plan.o.config, err);
     if (r == 0 && j->plan.n == 0)
-        r = zc_error_set(
-            err, -EINVAL,
-            "mount takes a SOURCE (or several as /PATH=SOURCE, or --config FILE) and a "
-            "MOUNTPOINT");
+        r = zc_error_set(err, -EINVAL, MOUNT_TAKES);
     if (r == 0 && j->plan.args.ro && zc_plan_read_only(&j->plan))
         fputs("zcache: note: mounted read-only, as 'ro' stands beside 'writable'\n", stderr);
     if (r == 0)
@@ -580,43 +575,28 @@ static void mount_note_rw(const struct mount_job *j)
               stderr);
 }
 
-int zc_cmd_mount(int argc, char **argv)
+int zc_cmd_mount(struct zc_cli *c)
 {
-    struct mount_job j = {0};
-    struct zc_error err = {0};
-    int status;
-
-    zc_plan_init(&j.plan);
+    __attribute__((cleanup(mount_job_free))) struct mount_job j = {0};
     struct zc_opt_args *args = &j.plan.args;
-    int r = zc_opt_parse(zc_mount_table, true, argc, argv, &j.plan.o, args, &err);
+    zc_plan_init(&j.plan);
+    int r = zc_opt_parse(zc_mount_table, true, c->argc, c->argv, &j.plan.o, args, &c->err);
+    if (r == 0 && (c->args.help = args->help))
+        return ZC_EXIT_OK;
     if (r == 0 && args->rw && !j.plan.o.read_only)
-        r = zc_opt_set(zc_mount_table, "writable", NULL, &j.plan.o, args, &err);
-    if (r == 0 && !args->help)
-        r = zc_cli_variables(&j.plan, args->pos, args->n_pos, false, &err);
-    if (r < 0) {
-        status = zc_cli_usage("mount", &err);
-    } else if (args->help) {
-        status = ZC_EXIT_HELP;
-    } else if (args->n_pos < (j.plan.o.config ? 1 : 2)) {
-        zc_error_set(&err, -EINVAL,
-                     "mount takes a SOURCE (or several as /PATH=SOURCE, or --config FILE) and a "
-                     "MOUNTPOINT, %zu given",
-                     args->n_pos);
-        status = zc_cli_usage("mount", &err);
-    } else if (strstr(args->pos[args->n_pos - 1], "://")) {
-        zc_error_set(&err, -EINVAL, "'%.300s' is a source; the MOUNTPOINT comes last",
-                     args->pos[args->n_pos - 1]);
-        status = zc_cli_usage("mount", &err);
-    } else if (args->rw && j.plan.o.read_only) {
-        zc_error_set(&err, -EINVAL, "-o rw and --read-only exclude each other");
-        status = zc_cli_usage("mount", &err);
-    } else if (mount_understand(&j, args->pos, args->n_pos - 1, &err) < 0) {
-        status = zc_cli_usage("mount", &err);
-    } else {
-        status = mount_run(&j, args->pos[args->n_pos - 1]);
-    }
-    mount_job_free(&j);
-    return status;
+        r = zc_opt_set(zc_mount_table, "writable", NULL, &j.plan.o, args, &c->err);
+    if (r < 0 || zc_cli_variables(&j.plan, args->pos, args->n_pos, false, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    if (args->n_pos < (j.plan.o.config ? 1 : 2))
+        return zc_cli_usage(c, MOUNT_TAKES ", %zu given", args->n_pos);
+    const char *point = args->pos[args->n_pos - 1];
+    if (strstr(point, "://"))
+        return zc_cli_usage(c, "'%.300s' is a source; the MOUNTPOINT comes last", point);
+    if (args->rw && j.plan.o.read_only)
+        return zc_cli_usage(c, "-o rw and --read-only exclude each other");
+    if (mount_understand(&j, args->pos, args->n_pos - 1, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    return mount_run(&j, point, &c->err);
 }
 
 /* A group of the flags that mount(8) passes on: sloppy, fake, no mtab, verbose. */
@@ -640,12 +620,6 @@ static int mount_helper_understand(struct mount_job *j, char *source, struct zc_
     return mount_understand(j, &source, j->plan.o.config ? 0 : 1, err);
 }
 
-/* mount(8) hands the status of its helper on, and has other numbers than our commands. */
-static int mount_helper_status(int status)
-{
-    return status == ZC_EXIT_USAGE ? 1 : status == ZC_EXIT_FAIL ? 32 : status;
-}
-
 /* Takes the word off the end of a list of options. */
 static void mount_cut(char *list, const char *word)
 {
@@ -658,10 +632,11 @@ static void mount_cut(char *list, const char *word)
 
 /* FUSE's helper hands on what is for itself: words that it adds at the end, and the name of a mount that it
    has made already. */
-int zc_cmd_mount_fuse(int argc, char **argv)
+int zc_cmd_mount_fuse(struct zc_cli *c)
 {
-    bool handed = argc > 2 && zc_path_fd(argv[2]) >= 0;
-    for (int i = 1; i + 1 < argc; i++) {
+    char **argv = c->argv;
+    bool handed = zc_path_fd(argv[2]) >= 0;
+    for (int i = 1; i + 1 < c->argc; i++) {
         if (strcmp(argv[i], "-o") != 0)
             continue;
         mount_cut(argv[i + 1], "suid");
@@ -673,63 +648,59 @@ int zc_cmd_mount_fuse(int argc, char **argv)
             memmove(name, name + n, strlen(name + n) + 1);
         }
     }
-    return zc_cmd_mount_helper(argc, argv);
+    return zc_cmd_mount_helper(c);
 }
 
 /* mount(8) says "rw" unless it was told "ro", also for "defaults"; so it is noted and not refused.
  */
-int zc_cmd_mount_helper(int argc, char **argv)
+int zc_cmd_mount_helper(struct zc_cli *c)
 {
-    struct mount_job j = {0};
-    struct zc_error err = {0};
+    __attribute__((cleanup(mount_job_free))) struct mount_job j = {0};
+    char **argv = c->argv;
     char *pos[2] = {NULL, NULL};
     size_t n_pos = 0;
     bool sloppy = false, fake = false;
-    int status, r = 0;
+    int r = 0;
 
     zc_plan_init(&j.plan);
     struct zc_opt_args *args = &j.plan.args;
     /* -s counts wherever it stands. */
-    for (int i = 1; i < argc; i++)
+    for (int i = 1; i < c->argc; i++)
         sloppy |= mount_helper_flags(argv[i]) && strchr(argv[i], 's');
-    for (int i = 1; i < argc && r == 0; i++) {
+    for (int i = 1; i < c->argc && r == 0; i++) {
         char *a = argv[i];
-        bool has_value = i + 1 < argc;
+        bool has_value = i + 1 < c->argc;
         if (a[0] != '-' && n_pos < 2)
             pos[n_pos++] = a;
         else if (strcmp(a, "-o") == 0 && has_value)
-            r = zc_opt_parse_o(zc_mount_table, argv[++i], sloppy, &j.plan.o, args, &err);
+            r = zc_opt_parse_o(zc_mount_table, argv[++i], sloppy, &j.plan.o, args, &c->err);
         else if (strcmp(a, "-t") == 0 && has_value)
             i++;
         else if (strcmp(a, "-N") == 0 && has_value)
-            r = zc_cli_enter(argv[++i], &err);
+            r = zc_cli_enter(argv[++i], &c->err);
         else if (mount_helper_flags(a))
             fake |= strchr(a, 'f') != NULL;
         else if (strcmp(a, "--help") == 0 || strcmp(a, "-h") == 0)
             args->help = true;
         else
-            r = zc_error_set(&err, -EINVAL,
+            r = zc_error_set(&c->err, -EINVAL,
                              "mount.zcache: '%s' is not understood; it is called by mount(8)", a);
     }
-    if (r == 0 && !args->help)
-        r = zc_cli_variables(&j.plan, pos, n_pos, true, &err);
     if (args->help) {
         puts("Usage: mount.zcache SOURCE MOUNTPOINT [-sfnv] [-N NAMESPACE] [-o "
              "OPTION[,OPTION=VALUE...]]\n"
              "Called by mount(8) for file systems of type zcache. The options are those of 'zcache "
              "mount --help'; with config=FILE the SOURCE is 'none'.");
-        status = ZC_EXIT_OK;
-    } else if (r == 0 && n_pos != 2) {
-        zc_error_set(&err, -EINVAL, "mount.zcache takes a source and a mount point");
-        status = zc_cli_usage("mount", &err);
-    } else if (r < 0 || mount_helper_understand(&j, pos[0], &err) < 0) {
-        status = zc_cli_usage("mount", &err);
-    } else if (fake) {
-        status = ZC_EXIT_OK;
-    } else {
-        mount_note_rw(&j);
-        status = mount_run(&j, pos[1]);
+        return ZC_EXIT_OK;
     }
-    mount_job_free(&j);
-    return mount_helper_status(status);
+    if (r < 0 || zc_cli_variables(&j.plan, pos, n_pos, true, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    if (n_pos != 2)
+        return zc_cli_usage(c, "mount.zcache takes a source and a mount point");
+    if (mount_helper_understand(&j, pos[0], &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    if (fake)
+        return ZC_EXIT_OK;
+    mount_note_rw(&j);
+    return mount_run(&j, pos[1], &c->err);
 }

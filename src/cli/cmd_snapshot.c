@@ -8,19 +8,14 @@
 #include <zcache/control.h>
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-struct snapshot_opts {
-    bool json;
-};
-
 static const struct zc_opt snapshot_rows[] = {
-    {"json", 0, ZC_OPT_FLAG, offsetof(struct snapshot_opts, json), NULL, "Print one JSON object."},
+    {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "Print one JSON object."},
 };
 const struct zc_opt_table zc_snapshot_table = {snapshot_rows, ZC_ARRAY_SIZE(snapshot_rows)};
 
@@ -43,23 +38,21 @@ static void snapshot_json(const struct zc_snapshot_summary *s)
     json_t *sources = json_array();
     for (const char *p = s->sources; p < s->sources + s->len; p += strlen(p) + 1)
         json_array_append_new(sources, json_string(p));
-    json_t *v = json_pack("{s:f s:I s:I s:I s:o}", "made", (double)s->made_ns / 1e9, "files",
-                          (json_int_t)s->files, "folders", (json_int_t)s->dirs, "bytes",
-                          (json_int_t)s->bytes, "sources", sources);
-    zc_autofree char *text = json_dumps(v, JSON_INDENT(2));
-    puts(text ? text : "");
-    json_decref(v);
+    json_auto_t *v = json_pack("{s:f s:I s:I s:I s:o}", "made", (double)s->made_ns / 1e9, "files",
+                               (json_int_t)s->files, "folders", (json_int_t)s->dirs, "bytes",
+                               (json_int_t)s->bytes, "sources", sources);
+    zc_cli_json(v);
 }
 
-static int snapshot_show(const char *file, bool json)
+static int snapshot_show(struct zc_cli *c, const char *file)
 {
-    struct zc_error err = {0};
     struct zc_snapshot *s;
-    if (zc_snapshot_open(file, &s, &err) < 0)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    (json ? snapshot_json : snapshot_print)(zc_snapshot_summary(s));
+    int r = zc_snapshot_open(file, &s, &c->err);
+    if (r < 0)
+        return r;
+    (c->json ? snapshot_json : snapshot_print)(zc_snapshot_summary(s));
     zc_snapshot_close(s);
-    return ZC_EXIT_OK;
+    return 0;
 }
 
 static int snapshot_bytes(struct zc_call *c, const void *p, size_t n)
@@ -68,7 +61,7 @@ static int snapshot_bytes(struct zc_call *c, const void *p, size_t n)
 }
 
 /* Asks for the snapshot and writes it to the file. */
-static int snapshot_fetch(const char *mount, FILE *to, struct zc_error *err)
+static int snapshot_fetch(void *mount, FILE *to, struct zc_error *err)
 {
     zc_autofree char *sock = zc_cli_socket(mount, err);
     if (!sock)
@@ -82,57 +75,19 @@ static int snapshot_fetch(const char *mount, FILE *to, struct zc_error *err)
     return c.result;
 }
 
-/* The file appears, or is replaced, when the snapshot is there as a whole. */
-static int snapshot_save(const char *file, const char *mount, bool json)
+int zc_cmd_snapshot(struct zc_cli *c)
 {
-    struct zc_error err = {0};
-    zc_autofree char *temp = NULL;
-    if (asprintf(&temp, "%s.XXXXXX", file) < 0)
-        return zc_cli_fail(ZC_EXIT_FAIL, "no memory");
-    int fd = mkostemp(temp, O_CLOEXEC);
-    FILE *to = fd >= 0 ? fdopen(fd, "w") : NULL;
-    if (!to)
-        return zc_cli_fail(ZC_EXIT_FAIL, "cannot write '%s': %s", file, strerror(errno));
+    char **pos = c->args.pos;
+    struct stat st;
+    if (c->args.n_pos == 2 && strcmp(pos[0], "show") == 0)
+        return snapshot_show(c, pos[1]);
+    if (c->args.n_pos != 3 || strcmp(pos[0], "save") != 0)
+        return zc_cli_usage(c, "snapshot takes 'save FILE MOUNTPOINT' or 'show FILE'");
+    if (stat(pos[1], &st) == 0 && S_ISDIR(st.st_mode))
+        return zc_cli_usage(c, "'%.300s' is a folder: the FILE comes first, then the MOUNTPOINT",
+                            pos[1]);
     mode_t mask = umask(0);
     umask(mask);
-    fchmod(fd, 0666 & ~mask);
-    int r = snapshot_fetch(mount, to, &err);
-    fclose(to);
-    if (r == 0 && rename(temp, file) < 0)
-        r = zc_error_set(&err, -errno, "cannot write '%s': %s", file, strerror(errno));
-    if (r == 0)
-        return snapshot_show(file, json);
-    unlink(temp);
-    return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-}
-
-int zc_cmd_snapshot(int argc, char **argv)
-{
-    struct snapshot_opts o = {0};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
-    int status;
-    int r = zc_opt_parse(zc_snapshot_table, false, argc, argv, &o, &args, &err);
-    const char *word = args.n_pos ? args.pos[0] : "";
-    struct stat st;
-    if (r < 0) {
-        status = zc_cli_usage("snapshot", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (strcmp(word, "save") == 0 && args.n_pos == 3 && stat(args.pos[1], &st) == 0 &&
-               S_ISDIR(st.st_mode)) {
-        zc_error_set(&err, -EINVAL,
-                     "'%.300s' is a folder: the FILE comes first, then the MOUNTPOINT",
-                     args.pos[1]);
-        status = zc_cli_usage("snapshot", &err);
-    } else if (strcmp(word, "save") == 0 && args.n_pos == 3) {
-        status = snapshot_save(args.pos[1], args.pos[2], o.json);
-    } else if (strcmp(word, "show") == 0 && args.n_pos == 2) {
-        status = snapshot_show(args.pos[1], o.json);
-    } else {
-        zc_error_set(&err, -EINVAL, "snapshot takes 'save FILE MOUNTPOINT' or 'show FILE'");
-        status = zc_cli_usage("snapshot", &err);
-    }
-    zc_opt_args_free(&args);
-    return status;
+    int r = zc_cli_replace(pos[1], 0666 & ~mask, snapshot_fetch, pos[2], &c->err);
+    return r < 0 ? r : snapshot_show(c, pos[1]);
 }

@@ -11,35 +11,15 @@
 #include <stdio.h>
 #include <string.h>
 
-struct source_opts {
-    bool force, json;
-};
-
-static const struct zc_opt remove_rows[] = {
-    {"force", 0, ZC_OPT_FLAG, offsetof(struct source_opts, force), NULL,
-     "Remove it although files of it are open: what is not cached of them fails with ESTALE."},
-};
-static const struct zc_opt list_rows[] = {
-    {"json", 0, ZC_OPT_FLAG, offsetof(struct source_opts, json), NULL, "Print one JSON object."},
-};
-/* For --help: what its parts have of their own; add has zc_source_table. */
+/* One for remove, and one for list; add has zc_source_table. */
 static const struct zc_opt source_rows[] = {
-    {"force", 0, ZC_OPT_FLAG, 0, NULL,
+    {"force", 0, ZC_OPT_FLAG, ZC_CLI(force), NULL,
      "remove: although files of it are open; what is not cached of them fails with ESTALE."},
-    {"json", 0, ZC_OPT_FLAG, 0, NULL, "list: print one JSON object."},
+    {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
 };
 const struct zc_opt_table zc_source_cmd_table = {source_rows, ZC_ARRAY_SIZE(source_rows)};
-
-static const struct zc_opt_table remove_table = {remove_rows, ZC_ARRAY_SIZE(remove_rows)};
-static const struct zc_opt_table list_table = {list_rows, ZC_ARRAY_SIZE(list_rows)};
-
-static int source_fail(json_t *v, const struct zc_error *err)
-{
-    if (!v)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err->text);
-    json_decref(v);
-    return ZC_EXIT_OK;
-}
+static const struct zc_opt_table remove_table = {&source_rows[0], 1},
+                                 list_table = {&source_rows[1], 1};
 
 /* ------------------------------------------------------------------ add */
 
@@ -59,37 +39,32 @@ static json_t *add_options(const struct zc_plan_source *s, const struct zc_opt_a
     return all;
 }
 
-static int add_run(const struct zc_mount_opts *o, const struct zc_opt_args *args,
-                   struct zc_error *err)
+static int add_run(struct zc_cli *c, struct zc_plan *p)
 {
-    struct zc_plan p;
-    zc_plan_init(&p);
-    int status = ZC_EXIT_USAGE, r = zc_plan_add_word(&p, args->pos[1], err);
-    if (r == 0 && !*p.s[0]->at)
-        r = zc_error_set(err, -EINVAL, "'%.300s' names no path: write /PATH=SOURCE", args->pos[1]);
-    if (r == 0) {
-        /* The daemon checks how they go together: it knows the mount's own options. */
-        p.s[0]->o = *o;
-        r = zc_source_opts_fit(args->given, p.s[0]->src.kind, err);
-    }
-    if (r < 0) {
-        status = zc_cli_usage("source", err);
-    } else if (zc_plan_source_resolve(p.s[0], err) < 0) {
-        status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err->text);
-    } else {
-        json_t *body = json_pack("{s:s s:s s:o}", "path", p.s[0]->at, "source", p.s[0]->text,
-                                 "options", add_options(p.s[0], args));
-        if (!body)
-            zc_error_set(err, -EILSEQ, "'%.300s' is not UTF-8", args->pos[1]);
-        json_t *v = body ? zc_cli_ask(args->pos[0], ZCACHE_CONTROL_SOURCE_ADD, body, err) : NULL;
-        json_decref(body);
-        const char *note = json_string_value(json_object_get(v, "note"));
-        if (note)
-            fprintf(stderr, "zcache: %s\n", note);
-        status = source_fail(v, err);
-    }
-    zc_plan_free(&p);
-    return status;
+    char **pos = c->args.pos;
+    if (c->args.n_pos != 2)
+        return zc_cli_usage(c, "source add takes a MOUNTPOINT and /PATH=SOURCE, %zu given",
+                            c->args.n_pos);
+    if (strstr(pos[0], "://"))
+        return zc_cli_usage(c, "'%.300s' is a source; the MOUNTPOINT comes first", pos[0]);
+    if (zc_plan_add_word(p, pos[1], &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    struct zc_plan_source *s = p->s[0];
+    if (!*s->at)
+        return zc_cli_usage(c, "'%.300s' names no path: write /PATH=SOURCE", pos[1]);
+    /* The daemon checks how they go together: it knows the mount's own options. */
+    s->o = p->o;
+    if (zc_source_opts_fit(c->args.given, s->src.kind, &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    int r = zc_plan_source_resolve(s, &c->err);
+    if (r < 0)
+        return r;
+    json_t *body = json_pack("{s:s s:s s:o}", "path", s->at, "source", s->text, "options",
+                             add_options(s, &c->args));
+    json_auto_t *v = zc_cli_post(pos[0], ZCACHE_CONTROL_SOURCE_ADD, body, &c->err);
+    if (*zc_json_text(v, "note"))
+        fprintf(stderr, "zcache: %s\n", zc_json_text(v, "note"));
+    return v ? 0 : c->err.code;
 }
 
 /* An option of the mount is known, but not for a source: that is another mistake than a wrong word.
@@ -110,97 +85,61 @@ static void add_not_here(int argc, char **argv, struct zc_error *err)
     }
 }
 
-static int source_add(int argc, char **argv, struct zc_opt_args *args)
+static int source_add(struct zc_cli *c)
 {
-    struct zc_mount_opts o;
-    struct zc_error err = {0};
-    zc_mount_opts_init(&o);
-    if (zc_opt_parse(zc_source_table, false, argc, argv, &o, args, &err) < 0) {
-        add_not_here(argc, argv, &err);
-        return zc_cli_usage("source", &err);
-    }
-    if (args->help)
-        return ZC_EXIT_HELP;
-    if (args->n_pos != 2) {
-        zc_error_set(&err, -EINVAL, "source add takes a MOUNTPOINT and /PATH=SOURCE, %zu given",
-                     args->n_pos);
-        return zc_cli_usage("source", &err);
-    }
-    if (strstr(args->pos[0], "://")) {
-        zc_error_set(&err, -EINVAL, "'%.300s' is a source; the MOUNTPOINT comes first",
-                     args->pos[0]);
-        return zc_cli_usage("source", &err);
-    }
-    return add_run(&o, args, &err);
+    zc_autoplan struct zc_plan p;
+    zc_plan_init(&p);
+    if (zc_opt_parse(zc_source_table, false, c->argc, c->argv, &p.o, &c->args, &c->err) == 0)
+        return c->args.help ? 0 : add_run(c, &p);
+    add_not_here(c->argc, c->argv, &c->err);
+    return ZC_EXIT_USAGE;
 }
 
 /* ------------------------------------------------------------------ remove and list */
 
-static int source_remove(int argc, char **argv, struct zc_opt_args *args)
+static int source_remove(struct zc_cli *c)
 {
-    struct source_opts o = {0};
-    struct zc_error err = {0};
-    if (zc_opt_parse(remove_table, false, argc, argv, &o, args, &err) < 0)
-        return zc_cli_usage("source", &err);
-    if (args->help)
-        return ZC_EXIT_HELP;
-    if (args->n_pos != 2 || args->pos[1][0] != '/') {
-        zc_error_set(&err, -EINVAL,
-                     "source remove takes a MOUNTPOINT and the /PATH in it where the source is");
-        return zc_cli_usage("source", &err);
-    }
-    json_t *body = json_pack("{s:s s:b}", "path", args->pos[1], "force", o.force);
-    if (!body)
-        zc_error_set(&err, -EILSEQ, "'%.300s' is not UTF-8", args->pos[1]);
-    json_t *v = body ? zc_cli_ask(args->pos[0], ZCACHE_CONTROL_SOURCE_REMOVE, body, &err) : NULL;
-    json_decref(body);
-    return source_fail(v, &err);
+    char **pos = c->args.pos;
+    if (c->args.n_pos != 2 || pos[1][0] != '/')
+        return zc_cli_usage(
+            c, "source remove takes a MOUNTPOINT and the /PATH in it where the source is");
+    json_t *body = json_pack("{s:s s:b}", "path", pos[1], "force", c->force);
+    json_auto_t *v = zc_cli_post(pos[0], ZCACHE_CONTROL_SOURCE_REMOVE, body, &c->err);
+    return v ? 0 : c->err.code;
 }
 
-static int source_list(int argc, char **argv, struct zc_opt_args *args)
+static int source_list(struct zc_cli *c)
 {
-    struct source_opts o = {0};
-    struct zc_error err = {0};
-    if (zc_opt_parse(list_table, false, argc, argv, &o, args, &err) < 0)
-        return zc_cli_usage("source", &err);
-    if (args->help)
-        return ZC_EXIT_HELP;
-    if (args->n_pos != 1) {
-        zc_error_set(&err, -EINVAL, "source list takes one MOUNTPOINT");
-        return zc_cli_usage("source", &err);
-    }
-    json_t *v = zc_cli_ask(args->pos[0], ZCACHE_CONTROL_SOURCES, NULL, &err), *s;
+    json_t *s;
     size_t i;
-    if (v && o.json) {
-        zc_autofree char *text = json_dumps(v, JSON_INDENT(2));
-        puts(text ? text : "");
-    } else if (v) {
+    if (c->args.n_pos != 1)
+        return zc_cli_usage(c, "source list takes one MOUNTPOINT");
+    json_auto_t *v = zc_cli_get(c->args.pos[0], ZCACHE_CONTROL_SOURCES, &c->err);
+    if (v && c->json)
+        zc_cli_json(v);
+    else
         json_array_foreach(json_object_get(v, "sources"), i, s) zc_status_source_rows(s, true);
-    }
-    return source_fail(v, &err);
+    return v ? 0 : c->err.code;
 }
 
-int zc_cmd_source(int argc, char **argv)
+int zc_cmd_source(struct zc_cli *c)
 {
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
-    const char *word = zc_cli_verb(argc > 1 ? argv[1] : "");
-    int status;
-    if (strcmp(word, "add") == 0) {
-        status = source_add(argc - 1, argv + 1, &args);
-    } else if (strcmp(word, "remove") == 0) {
-        status = source_remove(argc - 1, argv + 1, &args);
-    } else if (strcmp(word, "list") == 0) {
-        status = source_list(argc - 1, argv + 1, &args);
-    } else if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0) {
-        status = ZC_EXIT_HELP;
-    } else {
-        zc_error_set(&err, -EINVAL,
-                     *word ? "source has no '%.100s': there are add, remove and list"
-                           : "source needs one of add, remove and list%s",
-                     word);
-        status = zc_cli_usage("source", &err);
-    }
-    zc_opt_args_free(&args);
-    return status;
+    if (c->argc < 2)
+        return zc_cli_usage(c, "source needs one of add, remove and list");
+    c->argc--;
+    c->argv++;
+    const char *word = zc_cli_verb(c->argv[0]);
+    bool removes = strcmp(word, "remove") == 0;
+    c->args.help = strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
+    if (strcmp(word, "add") == 0)
+        return source_add(c);
+    if (!removes && strcmp(word, "list") != 0)
+        return c->args.help
+                   ? 0
+                   : zc_cli_usage(c, "source has no '%.100s': there are add, remove and list",
+                                  word);
+    if (zc_opt_parse(removes ? remove_table : list_table, false, c->argc, c->argv, c, &c->args,
+                     &c->err) < 0)
+        return ZC_EXIT_USAGE;
+    return c->args.help ? 0 : removes ? source_remove(c) : source_list(c);
 }

@@ -12,17 +12,12 @@
 #include <string.h>
 #include <unistd.h>
 
-struct staged_opts {
-    bool json;
-};
-
 static const struct zc_opt staged_rows[] = {
-    {"json", 0, ZC_OPT_FLAG, offsetof(struct staged_opts, json), NULL,
-     "list: print one JSON object."},
+    {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
 };
 const struct zc_opt_table zc_staged_table = {staged_rows, ZC_ARRAY_SIZE(staged_rows)};
 
-void zc_staged_print(const json_t *file)
+static void staged_print(const json_t *file)
 {
     char size[24], age[24];
     const char *error = zc_json_text(file, "error");
@@ -41,42 +36,31 @@ void zc_unsent_print(const json_t *files)
         printf("%zu file%s that the store does not have:\n", n, n == 1 ? "" : "s");
     json_array_foreach(files, i, file)
     {
-        zc_staged_print(file);
+        staged_print(file);
         printf("  of %s, in %s\n", zc_json_text(file, "source"), zc_json_text(file, "file"));
     }
 }
 
-static int staged_list(const char *mount, bool json)
+static int staged_list(struct zc_cli *c, const char *mount)
 {
-    struct zc_error err = {0};
-    const json_t *file;
+    json_auto_t *v = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, &c->err);
+    const json_t *files = json_object_get(v, "files"), *file;
     size_t i;
-    json_t *v = zc_cli_ask(mount, ZCACHE_CONTROL_STAGED, NULL, &err);
     if (!v)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    if (json) {
-        zc_autofree char *text = json_dumps(v, JSON_INDENT(2));
-        puts(text ? text : "");
-    } else {
-        json_array_foreach(json_object_get(v, "files"), i, file) zc_staged_print(file);
-        if (json_array_size(json_object_get(v, "files")) == 0)
-            puts("the store has all files that programs wrote");
-    }
-    json_decref(v);
-    return ZC_EXIT_OK;
+        return c->err.code;
+    if (c->json)
+        zc_cli_json(v);
+    else if (json_array_size(files) == 0)
+        puts("the store has all files that programs wrote");
+    else
+        json_array_foreach(files, i, file) staged_print(file);
+    return 0;
 }
 
 static int staged_act(const char *mount, const char *route, const char *id)
 {
     struct zc_error err = {0};
-    json_t *body = json_pack("{s:s}", "id", id);
-    json_t *v = NULL;
-    if (body)
-        v = zc_cli_ask(mount, route, body, &err);
-    else
-        zc_error_set(&err, -EILSEQ, "'%.60s' is not UTF-8", id);
-    json_decref(body);
-    json_decref(v);
+    json_auto_t *v = zc_cli_post(mount, route, json_pack("{s:s}", "id", id), &err);
     return v ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
 }
 
@@ -99,67 +83,50 @@ static int staged_copy(const char *from, const char *to)
     return n < 0 || fsync(out) < 0 ? -errno : 0;
 }
 
-static int staged_save(const char *mount, const char *id, const char *to)
+static int staged_save(const char *mount, const char *id, const char *to, struct zc_error *err)
 {
-    struct zc_error err = {0};
+    json_auto_t *v = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, err);
     const json_t *file;
     size_t i;
-    int status = -1;
-    json_t *v = zc_cli_ask(mount, ZCACHE_CONTROL_STAGED, NULL, &err);
     if (!v)
-        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+        return err->code;
     json_array_foreach(json_object_get(v, "files"), i, file)
     {
-        if (strcmp(zc_json_text(file, "id"), id) != 0)
+        const char *from = zc_json_text(file, "file");
+        if (!zc_json_is(file, "id", id))
             continue;
-        if (json_integer_value(json_object_get(file, "away")) > 0) {
-            status = zc_cli_fail(ZC_EXIT_FAIL,
-                                 "%s is not whole: the rest of the file is in the store only; "
-                                 "'zcache staged retry %s %s' sends what has changed",
-                                 zc_json_text(file, "file"), mount, id);
-            continue;
-        }
-        int r = staged_copy(zc_json_text(file, "file"), to);
-        status = r == 0 ? ZC_EXIT_OK
-                        : zc_cli_fail(ZC_EXIT_FAIL, "cannot copy %s to '%s': %s",
-                                      zc_json_text(file, "file"), to, strerror(-r));
+        if (zc_json_count(file, "away"))
+            return zc_error_set(err, -ENODATA,
+                                "%s is not whole: the rest of the file is in the store only; "
+                                "'zcache staged retry %s %s' sends what has changed",
+                                from, mount, id);
+        int r = staged_copy(from, to);
+        return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r))
+                     : 0;
     }
-    json_decref(v);
-    return status >= 0
-               ? status
-               : zc_cli_fail(ZC_EXIT_FAIL,
-                             "no unsent file has the id '%s'; 'zcache staged list %s' names "
-                             "those that there are",
-                             id, mount);
+    return zc_error_set(
+        err, -ENOENT,
+        "no unsent file has the id '%s'; 'zcache staged list %s' names those that there are", id,
+        mount);
 }
 
-int zc_cmd_staged(int argc, char **argv)
+int zc_cmd_staged(struct zc_cli *c)
 {
-    struct staged_opts o = {0};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
+    char **pos = c->args.pos;
+    size_t n = c->args.n_pos;
+    const char *word = zc_cli_verb(n ? pos[0] : "");
+    bool retry = strcmp(word, "retry") == 0;
     int status = ZC_EXIT_OK;
-    int r = zc_opt_parse(zc_staged_table, false, argc, argv, &o, &args, &err);
-    const char *word = zc_cli_verb(args.n_pos ? args.pos[0] : "");
-    if (r < 0) {
-        status = zc_cli_usage("staged", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (strcmp(word, "list") == 0 && args.n_pos == 2) {
-        status = staged_list(args.pos[1], o.json);
-    } else if (strcmp(word, "save") == 0 && args.n_pos == 4) {
-        status = staged_save(args.pos[1], args.pos[2], args.pos[3]);
-    } else if ((strcmp(word, "retry") == 0 || strcmp(word, "drop") == 0) && args.n_pos > 2) {
-        const char *route =
-            word[0] == 'r' ? ZCACHE_CONTROL_STAGED_RETRY : ZCACHE_CONTROL_STAGED_DROP;
-        for (size_t i = 2; i < args.n_pos; i++)
-            status = ZC_MAX(status, staged_act(args.pos[1], route, args.pos[i]));
-    } else {
-        zc_error_set(&err, -EINVAL,
-                     "staged takes 'list MOUNTPOINT', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
-                     "ID FILE' or 'drop MOUNTPOINT ID...'");
-        status = zc_cli_usage("staged", &err);
-    }
-    zc_opt_args_free(&args);
+    if (strcmp(word, "list") == 0 && n == 2)
+        return staged_list(c, pos[1]);
+    if (strcmp(word, "save") == 0 && n == 4)
+        return staged_save(pos[1], pos[2], pos[3], &c->err);
+    if ((!retry && strcmp(word, "drop") != 0) || n < 3)
+        return zc_cli_usage(
+            c, "staged takes 'list MOUNTPOINT', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
+               "ID FILE' or 'drop MOUNTPOINT ID...'");
+    const char *route = retry ? ZCACHE_CONTROL_STAGED_RETRY : ZCACHE_CONTROL_STAGED_DROP;
+    for (size_t i = 2; i < n; i++)
+        status = ZC_MAX(status, staged_act(pos[1], route, pos[i]));
     return status;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `zcache status --cluster`: what the daemon found out from all nodes, laid out for a person. */
+#include "cli/cli.h"
 #include "cli/cluster_check.h"
-#include "cli/cmd_status.h"
 #include "cli/progress.h"
 
 #include "base/json.h"

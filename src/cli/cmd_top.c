@@ -1,31 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `zcache top`: what all mounts do at the moment, from the difference of two looks at their counters. */
 #include "cli/cli.h"
-#include "cli/cmd_status.h"
 #include "cli/mounts.h"
 
 #include "base/json.h"
 #include "base/units.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #define TOP_WAIT_MS 2000
-
-struct top_opts {
-    int64_t interval;
-    uint64_t count;
-    bool json;
-};
+#define TOP_INTERVAL_NS (2 * ZC_NS_PER_S)
 
 static const struct zc_opt top_rows[] = {
-    {"interval", 'i', ZC_OPT_DURATION, offsetof(struct top_opts, interval), "TIME",
+    {"interval", 'i', ZC_OPT_DURATION, ZC_CLI(interval), "TIME",
      "Time between two looks. Default: 2s.", 100 * (uint64_t)ZC_NS_PER_MS,
      3600 * (uint64_t)ZC_NS_PER_S},
-    {"count", 'n', ZC_OPT_UINT, offsetof(struct top_opts, count), "N",
-     "End after N looks. Default: when interrupted.", 1, UINT32_MAX},
-    {"json", 0, ZC_OPT_FLAG, offsetof(struct top_opts, json), NULL,
+    {"count", 'n', ZC_OPT_UINT, ZC_CLI(count), "N", "End after N looks. Default: when interrupted.",
+     1, UINT32_MAX},
+    {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL,
      "Print one line of JSON for each look: a list of the mounts."},
 };
 const struct zc_opt_table zc_top_table = {top_rows, ZC_ARRAY_SIZE(top_rows)};
@@ -80,12 +73,11 @@ static void top_row(const struct zc_mounted *m, const double d[TOP_N])
     char disk[32], peer[32], store[32], hits[16] = "-", memory[24];
     if (d[TOP_OPENS] > 0)
         snprintf(hits, sizeof(hits), "%.0f%%", 100 * d[TOP_HITS] / d[TOP_OPENS]);
-    printf(
-        "%9.0f %5s %12s %12s %12s %9.0f %10s %7d  %s\n", d[TOP_OPENS], hits,
-        top_bytes(d[TOP_DISK], disk), top_bytes(d[TOP_PEER], peer), top_bytes(d[TOP_STORE], store),
-        d[TOP_REQUESTS],
-        zc_format_size((uint64_t)zc_json_real(m->v, "memory.rss_bytes"), memory, sizeof(memory)),
-        (int)m->pid, m->at);
+    printf("%9.0f %5s %12s %12s %12s %9.0f %10s %7d  %s\n", d[TOP_OPENS], hits,
+           top_bytes(d[TOP_DISK], disk), top_bytes(d[TOP_PEER], peer),
+           top_bytes(d[TOP_STORE], store), d[TOP_REQUESTS],
+           zc_format_size((uint64_t)zc_json_real(m->v, "memory.rss_bytes"), memory, sizeof(memory)),
+           (int)m->pid, m->at);
 }
 
 static json_t *top_loading(const json_t *v)
@@ -112,13 +104,11 @@ static void top_json(const struct zc_mounted_list *now, const struct zc_mounted_
                       "pid", (int)m->pid, "opens_per_s", d[TOP_OPENS], "hits_per_s", d[TOP_HITS],
                       "disk_bytes_per_s", d[TOP_DISK], "peer_bytes_per_s", d[TOP_PEER],
                       "store_bytes_per_s", d[TOP_STORE], "requests_per_s", d[TOP_REQUESTS],
-                      "memory_bytes", (json_int_t)zc_json_real(m->v, "memory.rss_bytes"),
-                      "loading", top_loading(m->v)));
+                      "memory_bytes", (json_int_t)zc_json_real(m->v, "memory.rss_bytes"), "loading",
+                      top_loading(m->v)));
     }
-    zc_autofree char *text = json_dumps(list, JSON_COMPACT);
-    json_decref(list);
+    zc_autofree char *text = zc_json_line(list);
     puts(text ? text : "");
-    fflush(stdout);
 }
 
 static void top_print(const struct zc_mounted_list *now, const struct zc_mounted_list *before,
@@ -140,58 +130,26 @@ static void top_print(const struct zc_mounted_list *now, const struct zc_mounted
     }
     if (!now->n)
         puts("nothing is mounted by zcache");
-    fflush(stdout);
 }
 
-static int top_look(struct zc_mounted_list *out, struct zc_error *err)
+int zc_cmd_top(struct zc_cli *c)
 {
-    struct zc_mnts mnts = {0};
-    int r = zc_mnts_read(&mnts, err);
-    if (r == 0)
-        r = zc_mounted_ask(&mnts, TOP_WAIT_MS, out, err);
-    zc_mnts_free(&mnts);
-    return r;
-}
-
-static int top_run(const struct top_opts *o, struct zc_error *err)
-{
-    struct zc_mounted_list before = {0}, now = {0};
-    struct timespec pause = {.tv_sec = o->interval / ZC_NS_PER_S,
-                             .tv_nsec = o->interval % ZC_NS_PER_S};
+    zc_autolist struct zc_mounted_list before = {0};
+    if (c->args.n_pos)
+        return zc_cli_usage(c, "top takes no arguments: it shows all mounts");
     int64_t at = zc_now_ns();
-    int r = top_look(&before, err);
-    for (uint64_t i = 0; r == 0 && (!o->count || i < o->count); i++) {
-        nanosleep(&pause, NULL);
+    int r = zc_mounted_ask(TOP_WAIT_MS, &before, &c->err);
+    for (uint64_t i = 0; r == 0 && (!c->count || i < c->count); i++) {
+        struct zc_mounted_list now = {0};
+        usleep((useconds_t)((c->interval ? c->interval : TOP_INTERVAL_NS) / 1000));
         int64_t was = at;
         at = zc_now_ns();
-        r = top_look(&now, err);
-        if (r < 0)
-            break;
-        (o->json ? top_json : top_print)(&now, &before, (double)(at - was) / 1e9);
+        r = zc_mounted_ask(TOP_WAIT_MS, &now, &c->err);
+        if (r == 0)
+            (c->json ? top_json : top_print)(&now, &before, (double)(at - was) / 1e9);
+        fflush(stdout);
         zc_mounted_free(&before);
         before = now;
-        now = (struct zc_mounted_list){0};
     }
-    zc_mounted_free(&before);
     return r;
-}
-
-int zc_cmd_top(int argc, char **argv)
-{
-    struct top_opts o = {.interval = 2 * ZC_NS_PER_S};
-    struct zc_opt_args args = {0};
-    struct zc_error err = {0};
-    int status = ZC_EXIT_OK;
-    if (zc_opt_parse(zc_top_table, false, argc, argv, &o, &args, &err) < 0) {
-        status = zc_cli_usage("top", &err);
-    } else if (args.help) {
-        status = ZC_EXIT_HELP;
-    } else if (args.n_pos) {
-        zc_error_set(&err, -EINVAL, "top takes no arguments: it shows all mounts");
-        status = zc_cli_usage("top", &err);
-    } else if (top_run(&o, &err) < 0) {
-        status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    }
-    zc_opt_args_free(&args);
-    return status;
 }

@@ -173,8 +173,7 @@ static void local_cache(struct zc_doctor *d)
     struct zc_error err = {0};
     struct stat st;
     struct zc_fs fs;
-    int r = d->o->cache_dir ? zc_place_absolute(d->o->cache_dir, &want, &err)
-                            : zc_place_cache_default(&want, &err);
+    int r = zc_place_cache(d->o->cache_dir, &want, &err);
     if (r < 0) {
         zc_doc_step(d, "cache", ZC_DOC_FAILED, -1, "pass --cache-dir", "%s", err.text);
         return;
@@ -256,16 +255,16 @@ static void local_updatedb(struct zc_doctor *d)
 
 static void local_point(struct zc_doctor *d, const char *path)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     struct stat st;
     zc_autofree char *clean = zc_path_clean(path);
     zc_mnts_read(&mnts, NULL);
     const struct zc_mnt *m = clean ? zc_mnts_at(&mnts, clean) : NULL;
-    zc_autofree char *sock = m && zc_mnt_is_ours(m) ? zc_target_socket(&mnts, m, NULL) : NULL;
+    zc_autofree char *sock = zc_mnt_is_ours(m) ? zc_target_socket(&mnts, m, NULL) : NULL;
     if (sock && zc_client_pid(sock, NULL))
         zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "unmount it, or name another folder",
                     "%.300s is a mount of zcache already", path);
-    else if (m && zc_mnt_is_ours(m)) /* not to be looked at */
+    else if (zc_mnt_is_ours(m)) /* not to be looked at */
         zc_doc_step(
             d, "mount point", ZC_DOC_NOTE, -1, NULL,
             "%.300s has a mount of zcache whose daemon does not answer; a new mount takes the "
@@ -278,7 +277,6 @@ static void local_point(struct zc_doctor *d, const char *path)
         zc_doc_step(d, "mount point", S_ISDIR(st.st_mode) ? ZC_DOC_OK : ZC_DOC_FAILED, -1,
                     "name a folder", S_ISDIR(st.st_mode) ? "%.300s" : "%.300s is not a folder",
                     path);
-    zc_mnts_free(&mnts);
 }
 
 /* Would the mount hide what its daemon reads or writes? */
@@ -289,8 +287,7 @@ static void local_overlap(struct zc_doctor *d, const char *path)
     zc_autofree char *point = NULL, *cache = NULL, *log = NULL;
     int r = zc_target_point(path, &point, NULL);
     if (r == 0)
-        r = o->cache_dir ? zc_place_absolute(o->cache_dir, &cache, NULL)
-                         : zc_place_cache_default(&cache, &err);
+        r = zc_place_cache(o->cache_dir, &cache, &err);
     if (r == 0 && o->log_directory)
         r = zc_place_absolute(o->log_directory, &log, NULL);
     if (r == 0 && zc_place_overlap(point, cache, d->src->path, log, &err) < 0)

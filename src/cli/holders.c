@@ -137,7 +137,7 @@ static bool holder_sees(const char *pid, const struct zc_mnts *mnts, const char 
 size_t zc_holders(const char *point, size_t max, struct zc_buf *out)
 {
     size_t count = 0;
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     zc_mnts_read(&mnts, NULL);
     DIR *d = opendir("/proc");
     for (struct dirent *e; d && (e = readdir(d));) {
@@ -153,7 +153,6 @@ size_t zc_holders(const char *point, size_t max, struct zc_buf *out)
     }
     if (d)
         closedir(d);
-    zc_mnts_free(&mnts);
     return count;
 }
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* See mounts.h. */
+#include "cli/cli.h"
 #include "cli/mounts.h"
 #include "client/client.h"
 #include "client/ctl_path.h"
 #include "client/target.h"
 #include "daemon/status.h"
 
-#include "base/buf.h"
 #include "base/json.h"
 #include <zcache/control.h>
 
@@ -78,149 +78,92 @@ static json_t *stub_new(const char *at, const char *source, pid_t pid)
     return v;
 }
 
-static void mounted_fail(struct zc_mounted *m, enum zc_mount_state state, const char *source)
-{
-    m->state = state;
-    if (!m->v)
-        m->v = stub_new(m->at, source, m->pid);
-    json_object_set_new(m->v, "error", zc_json_string(m->err.text));
-}
-
 /* ------------------------------------------------------------------ asking */
 
-static void mounted_line(struct zc_call *c, const char *line, size_t n)
+/* What is known before the daemon is asked. ZC_MOUNT_SERVING: it is worth a question. */
+static enum zc_mount_state mounted_look(struct zc_mounted *m)
 {
-    zc_buf_add(c->user, line, n);
-    zc_buf_addc(c->user, '\n');
-}
-
-/* What is known before the daemon is asked. True: it is worth a question. */
-static bool mounted_look(struct zc_mounted *m, const char *source)
-{
-    if (!m->socket) {
-        mounted_fail(m, ZC_MOUNT_UNKNOWN, source);
-        return false;
-    }
+    if (!m->socket)
+        return ZC_MOUNT_UNKNOWN;
     m->pid = zc_client_pid(m->socket, NULL);
-    if (m->pid == 0) {
-        zc_error_set(&m->err, -ENOTCONN,
-                     "the daemon is gone (nobody listens on '%s'); 'zcache umount' or a new mount "
-                     "cleans up",
-                     m->socket);
-        mounted_fail(m, ZC_MOUNT_DEAD, source);
-        return false;
-    }
     if (!pid_is_frozen(m->pid))
-        return true;
+        return ZC_MOUNT_SERVING;
     zc_error_set(&m->err, -ETIMEDOUT, "the daemon (process %d) does not answer: it is stopped",
                  (int)m->pid);
-    mounted_fail(m, ZC_MOUNT_FROZEN, source);
-    return false;
+    return ZC_MOUNT_FROZEN;
 }
 
-static void mounted_take(struct zc_mounted *m, const struct zc_call *c, const char *source)
+static void mounted_take(struct zc_mounted *m, const struct zc_call *c)
 {
-    const struct zc_buf *b = c->user;
-    if (c->result == 0 && b->p)
-        m->v = json_loadb(b->p, b->len, 0, NULL);
-    if (c->result == 0 && !m->v)
-        zc_error_set(&m->err, -EBADMSG, "the daemon's answer is not a JSON object");
-    else if (c->result < 0)
+    m->v = c->reply;
+    if (c->result < 0) {
         m->err = c->err;
-    if (!m->v)
-        mounted_fail(m, c->result == -ENOTCONN ? ZC_MOUNT_DEAD : ZC_MOUNT_SILENT, source);
+        m->state = c->result == -ENOTCONN ? ZC_MOUNT_DEAD : ZC_MOUNT_SILENT;
+    }
+    if (!m->v) {
+        m->v = stub_new(m->at, m->source, m->pid);
+        json_object_set_new(m->v, "error", zc_json_string(m->err.text));
+    }
+    json_object_set_new(m->v, "state", json_string(zc_mount_states[m->state]));
 }
 
-/* sources: of each mount, as the kernel knows it. */
-static int mounted_run(struct zc_mounted *m, const char *const *sources, size_t n, long timeout_ms)
+static int mounted_run(struct zc_mounted *m, size_t n, long timeout_ms, struct zc_error *err)
 {
     zc_autofree struct zc_call *calls = calloc(n + 1, sizeof(*calls));
-    zc_autofree struct zc_buf *texts = calloc(n + 1, sizeof(*texts));
-    zc_autofree size_t *which = calloc(n + 1, sizeof(*which));
-    size_t k = 0;
-    if (!calls || !texts || !which)
-        return -ENOMEM;
+    if (!calls)
+        return zc_error_set(err, -ENOMEM, "no memory");
     for (size_t i = 0; i < n; i++) {
-        if (!mounted_look(&m[i], sources[i]))
-            continue;
-        calls[k] = (struct zc_call){.socket = m[i].socket,
-                                    .path = ZCACHE_CONTROL_STATUS,
-                                    .timeout_ms = timeout_ms,
-                                    .line = mounted_line,
-                                    .user = &texts[k]};
-        which[k++] = i;
+        m[i].state = mounted_look(&m[i]);
+        if (m[i].state == ZC_MOUNT_SERVING)
+            calls[i] = (struct zc_call){
+                .socket = m[i].socket, .path = ZCACHE_CONTROL_STATUS, .timeout_ms = timeout_ms};
     }
-    if (k)
-        zc_client_run(calls, k, NULL, NULL);
-    for (size_t i = 0; i < k; i++) {
-        mounted_take(&m[which[i]], &calls[i], sources[which[i]]);
-        zc_buf_free(&texts[i]);
-    }
+    zc_client_run(calls, n, NULL, NULL);
     for (size_t i = 0; i < n; i++)
-        json_object_set_new(m[i].v, "state", json_string(zc_mount_states[m[i].state]));
+        mounted_take(&m[i], &calls[i]);
     return 0;
 }
 
 /* ------------------------------------------------------------------ which there are */
 
-struct finding {
-    struct zc_mounted_list *l;
-    const char **sources;
-    bool failed; /* no memory */
-};
-
-/* Takes the socket. */
-static struct zc_mounted *finding_add(struct finding *f, const char *at, char *take_socket,
-                                      const char *source)
+/* Takes the socket over. */
+static int mounted_add(struct zc_mounted_list *l, struct zc_mounted m)
 {
-    struct zc_mounted_list *l = f->l;
-    zc_autofree char *socket = take_socket;
-    struct zc_mounted *m = reallocarray(l->m, l->n + 1, sizeof(*m));
-    if (m)
-        l->m = m;
-    const char **s = reallocarray(f->sources, l->n + 1, sizeof(*s));
-    if (s)
-        f->sources = s;
-    char *copy = strdup(at);
-    if (!m || !s || !copy) {
-        free(copy);
-        f->failed = true;
-        return NULL;
+    struct zc_mounted *all = reallocarray(l->m, l->n + 1, sizeof(*all));
+    if (!all) {
+        free(m.socket);
+        return -ENOMEM;
     }
-    s[l->n] = source;
-    l->m[l->n] = (struct zc_mounted){.at = copy, .socket = zc_steal_ptr(&socket)};
-    return &l->m[l->n++];
+    l->m = all;
+    l->m[l->n++] = m;
+    return 0;
 }
 
-static void finding_seen(struct finding *f, const struct zc_mnts *mnts)
+/* Adds a mount that is seen from here, unless it is another user's. */
+static int mounted_seen(struct zc_mounted_list *l, const struct zc_mnt *mnt)
 {
-    for (size_t i = 0; i < mnts->n; i++) {
-        struct zc_error err = {0};
-        const struct zc_mnt *m = &mnts->m[i];
-        if (!zc_mnt_is_ours(m) || zc_mnts_at(mnts, m->point) != m || strcmp(m->root, "/") != 0)
-            continue;
-        char *socket = zc_target_socket(mnts, m, &err);
-        if (!socket && err.code == -EACCES) {
-            f->l->others++;
-            continue;
-        }
-        struct zc_mounted *added = finding_add(f, m->point, socket, m->source);
-        if (added)
-            added->err = err;
-    }
+    struct zc_mounted m = {.at = mnt->point, .source = mnt->source};
+    if (!mnt->ours || zc_mnts_at(&l->mnts, mnt->point) != mnt || strcmp(mnt->root, "/") != 0)
+        return 0;
+    m.socket = zc_target_socket(&l->mnts, mnt, &m.err);
+    if (m.socket || m.err.code != -EACCES)
+        return mounted_add(l, m);
+    l->others++;
+    return 0;
 }
 
-/* A daemon whose mount is not seen from here: a helper mounted it in another container, or it was
+/* Adds a daemon whose mount is not seen from here: a helper mounted it in another container, or it was
    unmounted while programs read it. */
-static void finding_unseen(void *user, const char *path)
+static void mounted_unseen(void *user, const char *path)
 {
-    struct finding *f = user;
-    for (size_t i = 0; i < f->l->n; i++) {
-        if (f->l->m[i].socket && strcmp(f->l->m[i].socket, path) == 0)
+    struct zc_mounted_list *l = user;
+    for (size_t i = 0; i < l->n; i++) {
+        if (l->m[i].socket && strcmp(l->m[i].socket, path) == 0)
             return;
     }
-    if (zc_client_pid(path, NULL))
-        finding_add(f, path, strdup(path), "");
+    char *socket = zc_client_pid(path, NULL) ? strdup(path) : NULL;
+    if (socket)
+        mounted_add(l, (struct zc_mounted){.at = socket, .source = "", .socket = socket});
 }
 
 /* Of a mount that was bound to other places, too, one stays: its daemon has one set of counters. If it
@@ -246,36 +189,34 @@ static void mounted_unite(struct zc_mounted_list *l)
     l->n = n;
 }
 
-int zc_mounted_ask(const struct zc_mnts *mnts, long timeout_ms, struct zc_mounted_list *out,
-                   struct zc_error *err)
+int zc_mounted_ask(long timeout_ms, struct zc_mounted_list *out, struct zc_error *err)
 {
-    struct finding f = {.l = out};
-    *out = (struct zc_mounted_list){0};
-    finding_seen(&f, mnts);
-    zc_ctl_each(finding_unseen, &f);
-    int r = f.failed ? -ENOMEM : mounted_run(out->m, f.sources, out->n, timeout_ms);
-    free(f.sources);
+    int r = zc_mnts_read(&out->mnts, err);
+    for (size_t i = 0; i < out->mnts.n && r == 0; i++) {
+        if (mounted_seen(out, &out->mnts.m[i]) < 0)
+            r = zc_error_set(err, -ENOMEM, "no memory");
+    }
     if (r < 0)
-        zc_mounted_free(out);
-    else
-        mounted_unite(out);
-    return r < 0 ? zc_error_set(err, r, "no memory") : 0;
+        return r;
+    zc_ctl_each(mounted_unseen, out);
+    r = mounted_run(out->m, out->n, timeout_ms, err);
+    mounted_unite(out);
+    return r;
 }
 
 int zc_mounted_ask_one(const struct zc_mnts *mnts, const struct zc_mnt *mnt, long timeout_ms,
                        struct zc_mounted *m)
 {
-    *m = (struct zc_mounted){.at = strdup(mnt->point)};
+    *m = (struct zc_mounted){.at = mnt->point, .source = mnt->source};
     m->socket = zc_target_socket(mnts, mnt, &m->err);
-    return m->at ? mounted_run(m, (const char *const *)&mnt->source, 1, timeout_ms) : -ENOMEM;
+    int r = mounted_run(m, 1, timeout_ms, &m->err);
+    return r == 0 && m->state != ZC_MOUNT_SERVING ? m->err.code : r;
 }
 
 void zc_mounted_clear(struct zc_mounted *m)
 {
-    free(m->at);
     free(m->socket);
     json_decref(m->v);
-    *m = (struct zc_mounted){0};
 }
 
 void zc_mounted_free(struct zc_mounted_list *l)
@@ -283,5 +224,20 @@ void zc_mounted_free(struct zc_mounted_list *l)
     for (size_t i = 0; i < l->n; i++)
         zc_mounted_clear(&l->m[i]);
     free(l->m);
+    zc_mnts_free(&l->mnts);
     *l = (struct zc_mounted_list){0};
+}
+
+void zc_mounted_json(const struct zc_mounted_list *l)
+{
+    json_auto_t *all = json_array();
+    for (size_t i = 0; i < l->n; i++)
+        json_array_append(all, l->m[i].v);
+    zc_cli_json(all);
+}
+
+void zc_mounted_none(size_t others)
+{
+    puts(others ? "all mounts of zcache here belong to other users"
+                : "nothing is mounted by zcache");
 }

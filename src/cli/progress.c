@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/progress.h"
+#include "vfs/vfs.h"
 
 #include "base/units.h"
 
@@ -57,12 +58,12 @@ const char *zc_format_time(uint64_t seconds, char *buf, size_t n)
     return buf;
 }
 
-static uint64_t progress_left(const struct zc_progress *p, uint64_t rate)
+static uint64_t progress_left(const struct zc_warm_stats *p, uint64_t rate)
 {
     return rate && p->bytes_found > p->bytes_done ? (p->bytes_found - p->bytes_done) / rate : 0;
 }
 
-void zc_progress_line(const struct zc_progress *p, const struct zc_rate *r, struct zc_buf *out)
+void zc_progress_line(const struct zc_warm_stats *p, const struct zc_rate *r, struct zc_buf *out)
 {
     char a[32], b[32], c[24], d[24], e[24], t[24];
     uint64_t rate = zc_rate_now(r);
@@ -80,7 +81,7 @@ void zc_progress_line(const struct zc_progress *p, const struct zc_rate *r, stru
         zc_buf_addf(out, ", %s failed", zc_format_count(p->failed, a, sizeof(a)));
 }
 
-void zc_progress_bar(const struct zc_progress *p, const struct zc_rate *r, unsigned columns,
+void zc_progress_bar(const struct zc_warm_stats *p, const struct zc_rate *r, unsigned columns,
                      struct zc_buf *out)
 {
     zc_autobuf struct zc_buf text = {0};
@@ -102,7 +103,7 @@ void zc_progress_bar(const struct zc_progress *p, const struct zc_rate *r, unsig
     zc_buf_add(out, text.p, columns ? ZC_MIN(text.len, (size_t)columns - 1) : text.len);
 }
 
-void zc_progress_summary(const struct zc_progress *p, int64_t took_ns, bool cancelled,
+void zc_progress_summary(const struct zc_warm_stats *p, int64_t took_ns, bool cancelled,
                          struct zc_buf *out)
 {
     char a[32], b[32], c[24], d[24], e[24];

@@ -6,14 +6,7 @@
 #include "base/base.h"
 #include "base/buf.h"
 
-/* Sums over all jobs. */
-struct zc_progress {
-    uint64_t files_found, bytes_found;
-    uint64_t files_done, bytes_done;
-    uint64_t files_hit, bytes_hit;
-    uint64_t failed, gone;
-    bool listed;
-};
+struct zc_warm_stats;
 
 /* Rate over the last few seconds, from samples that are given as they come. */
 struct zc_rate {
@@ -32,10 +25,10 @@ const char *zc_format_count(uint64_t n, char *buf, size_t size);
 /* "3:07", "2:03:07", or from two days on "41 days". */
 const char *zc_format_time(uint64_t seconds, char *buf, size_t n);
 /* One line without a newline, at most `columns` wide with bar. */
-void zc_progress_bar(const struct zc_progress *p, const struct zc_rate *r, unsigned columns,
+void zc_progress_bar(const struct zc_warm_stats *p, const struct zc_rate *r, unsigned columns,
                      struct zc_buf *out);
-void zc_progress_line(const struct zc_progress *p, const struct zc_rate *r, struct zc_buf *out);
-void zc_progress_summary(const struct zc_progress *p, int64_t took_ns, bool cancelled,
+void zc_progress_line(const struct zc_warm_stats *p, const struct zc_rate *r, struct zc_buf *out);
+void zc_progress_summary(const struct zc_warm_stats *p, int64_t took_ns, bool cancelled,
                          struct zc_buf *out);
 
 #endif

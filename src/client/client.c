@@ -24,7 +24,7 @@
 struct client_priv {
     CURL *easy;
     struct curl_slist *headers;
-    struct zc_buf in; /* an answer's unfinished line, or all of a failure */
+    struct zc_buf in; /* an answer's unfinished line, or all of the answer */
     long status;
     int64_t heard_ns; /* when something last came, or the daemon answered another call */
     bool done;
@@ -37,12 +37,11 @@ static void client_lines(struct zc_call *c, bool end)
     size_t left = p->in.len;
     while (left && (nl = memchr(s, '\n', left))) {
         *nl = 0;
-        if (c->line)
-            c->line(c, s, (size_t)(nl - s));
+        c->line(c, s, (size_t)(nl - s));
         left -= (size_t)(nl - s) + 1;
         s = nl + 1;
     }
-    if (end && left && c->line)
+    if (end && left)
         c->line(c, s, left);
     if (p->in.p)
         memmove(p->in.p, s, left);
@@ -62,7 +61,7 @@ static size_t client_body(char *data, size_t size, size_t n, void *user)
     }
     if (zc_buf_add(&p->in, data, size * n) < 0)
         return 0;
-    if (p->status == 200)
+    if (p->status == 200 && c->line)
         client_lines(c, false);
     return size * n;
 }
@@ -74,7 +73,7 @@ static int client_start(CURLM *multi, struct zc_call *c)
         return -ENOMEM;
     c->priv = p;
     p->heard_ns = zc_now_ns();
-    p->in.max = CLIENT_LINE_MAX;
+    p->in.max = c->line ? CLIENT_LINE_MAX : 0;
     p->easy = curl_easy_init();
     p->headers = curl_slist_append(NULL, "Expect:");
     char url[256];
@@ -107,23 +106,33 @@ static int client_silent(struct zc_call *c, pid_t pid)
     return zc_error_set(&c->err, -ETIMEDOUT, "the daemon%s does not answer", who);
 }
 
+/* All of the answer has come. */
+static int client_answered(struct zc_call *c)
+{
+    struct client_priv *p = c->priv;
+    if (p->status == 200 && c->line)
+        client_lines(c, true);
+    if (p->status == 200 && (c->line || c->bytes))
+        return 0;
+    json_auto_t *v = p->in.p ? json_loadb(p->in.p, p->in.len, 0, NULL) : NULL;
+    const char *message = zc_json_text(v, "error");
+    if (p->status != 200) /* ENOSYS: a daemon of an earlier release */
+        return zc_error_set(&c->err, p->status == 404 ? -ENOSYS : -EIO, "%s",
+                            *message ? message : "the daemon refused without a reason");
+    if (!json_is_object(v))
+        return zc_error_set(&c->err, -EBADMSG, "the daemon's answer is not a JSON object");
+    c->reply = zc_steal_ptr(&v);
+    return 0;
+}
+
 static void client_finish(struct zc_call *c, CURLcode code)
 {
     struct client_priv *p = c->priv;
     p->done = true;
     if (!p->status)
         curl_easy_getinfo(p->easy, CURLINFO_RESPONSE_CODE, &p->status);
-    if (p->status != 0 && p->status != 200 && code == CURLE_OK) {
-        json_t *v = p->in.p ? json_loadb(p->in.p, p->in.len, 0, NULL) : NULL;
-        const char *words = json_string_value(json_object_get(v, "error"));
-        /* ENOSYS: a daemon of an earlier release */
-        c->result = zc_error_set(&c->err, p->status == 404 ? -ENOSYS : -EIO, "%s",
-                                 words ? words : "the daemon refused without a reason");
-        json_decref(v);
-        return;
-    }
     if (code == CURLE_OK) {
-        client_lines(c, true);
+        c->result = client_answered(c);
         return;
     }
     if (c->result < 0) { /* what the caller's bytes() returned */
@@ -203,7 +212,8 @@ void zc_client_run(struct zc_call *calls, size_t n, bool (*tick)(void *user), vo
     bool stop = false;
     for (size_t i = 0; i < n; i++) {
         calls[i].result = 0;
-        int r = multi ? client_start(multi, &calls[i]) : -ENOMEM;
+        calls[i].reply = NULL;
+        int r = !calls[i].socket ? 0 : multi ? client_start(multi, &calls[i]) : -ENOMEM;
         if (r < 0) {
             calls[i].result = zc_error_set(&calls[i].err, r, "no memory");
             client_drop(multi, &calls[i]);
@@ -227,70 +237,39 @@ void zc_client_run(struct zc_call *calls, size_t n, bool (*tick)(void *user), vo
     curl_multi_cleanup(multi);
 }
 
-static void client_gather(struct zc_call *c, const char *line, size_t n)
+static json_t *client_one(struct zc_call *c, struct zc_error *err)
 {
-    struct zc_buf *b = c->user;
-    zc_buf_add(b, line, n);
-    zc_buf_addc(b, '\n');
-}
-
-/* The object that was gathered. */
-static json_t *client_object(const struct zc_call *c, struct zc_error *err)
-{
-    const struct zc_buf *b = c->user;
-    if (c->result < 0) {
+    zc_client_run(c, 1, NULL, NULL);
+    if (c->result < 0 && err)
         *err = c->err;
-        return NULL;
-    }
-    json_t *v = b->p ? json_loadb(b->p, b->len, 0, NULL) : NULL;
-    if (!json_is_object(v)) {
-        json_decref(v);
-        zc_error_set(err, -EBADMSG, "the daemon's answer is not a JSON object");
-        return NULL;
-    }
-    return v;
+    return c->reply;
 }
 
 json_t *zc_client_json(const char *socket, const char *path, const char *body, struct zc_error *err)
 {
-    zc_autobuf struct zc_buf b = {0};
-    struct zc_call c = {
-        .socket = socket, .path = path, .body = body, .line = client_gather, .user = &b};
-    zc_client_run(&c, 1, NULL, NULL);
-    return client_object(&c, err);
+    return client_one(&(struct zc_call){.socket = socket, .path = path, .body = body}, err);
 }
 
-void zc_client_statuses(struct zc_client_status *all, size_t n)
+json_t *zc_client_post(const char *socket, const char *path, json_t *take, struct zc_error *err)
 {
-    struct zc_call *calls = calloc(n, sizeof(*calls));
-    struct zc_buf *texts = calloc(n, sizeof(*texts));
-    for (size_t i = 0; i < n && calls && texts; i++)
-        calls[i] = (struct zc_call){.socket = all[i].socket,
-                                    .path = ZCACHE_CONTROL_STATUS,
-                                    .timeout_ms = CLIENT_STATUS_MS,
-                                    .line = client_gather,
-                                    .user = &texts[i]};
-    if (calls && texts)
-        zc_client_run(calls, n, NULL, NULL);
-    for (size_t i = 0; i < n; i++) {
-        if (calls && texts) {
-            all[i].v = client_object(&calls[i], &all[i].err);
-            zc_buf_free(&texts[i]);
-        } else {
-            zc_error_set(&all[i].err, -ENOMEM, "no memory");
-        }
-    }
-    free(calls);
-    free(texts);
+    zc_autofree char *body = zc_json_line(take);
+    if (!body)
+        zc_error_set(err, -EILSEQ, "an argument is not UTF-8");
+    return body ? zc_client_json(socket, path, body, err) : NULL;
+}
+
+json_t *zc_client_status(const char *socket, struct zc_error *err)
+{
+    struct zc_call c = {
+        .socket = socket, .path = ZCACHE_CONTROL_STATUS, .timeout_ms = CLIENT_STATUS_MS};
+    return client_one(&c, err);
 }
 
 bool zc_client_answers(const char *socket)
 {
-    struct zc_client_status s = {.socket = socket};
-    zc_client_statuses(&s, 1);
-    bool silent = !s.v && s.err.code == -ETIMEDOUT;
-    json_decref(s.v);
-    return !silent;
+    struct zc_error err = {0};
+    json_decref(zc_client_status(socket, &err));
+    return err.code != -ETIMEDOUT;
 }
 
 pid_t zc_client_pid(const char *path, int *pidfd)

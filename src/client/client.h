@@ -5,23 +5,24 @@
 
 #include "base/base.h"
 #include "base/error.h"
-#include <jansson.h>
+#include "base/json.h"
 #include <sys/types.h>
 
 /* One request. Filled by the caller, then run with others. */
 struct zc_call {
-    const char *socket;
-    const char *path; /* "/v1/status" */
-    const char *body; /* posted; NULL: a GET */
+    const char *socket; /* NULL: nobody is asked, and there is no reply */
+    const char *path;   /* "/v1/status" */
+    const char *body;   /* posted; NULL: a GET */
     /* For all of the answer. 0: it may take any time, while the daemon answers others. */
     long timeout_ms;
-    /* A line of a successful answer, without its newline; may be NULL, then lines are dropped. */
+    /* Gets each line of a successful answer, without its newline; may be NULL. */
     void (*line)(struct zc_call *, const char *line, size_t n);
     /* Or its bytes, as they come. Negative errno ends the request, and is its result. */
     int (*bytes)(struct zc_call *, const void *p, size_t n);
     void *user;
     /* the outcome */
-    int result; /* 0, or negative errno */
+    int result;    /* 0, or negative errno */
+    json_t *reply; /* without `line` and `bytes`: the answer, an object, which is the caller's */
     struct zc_error err;
     void *priv;
 };
@@ -34,14 +35,12 @@ void zc_client_run(struct zc_call *calls, size_t n, bool (*tick)(void *user), vo
 json_t *zc_client_json(const char *socket, const char *path, const char *body,
                        struct zc_error *err);
 
-/* What daemons say of themselves, asked at the same time. One that does not answer within a few
-   seconds, stopped or without a free descriptor, is an error. */
-struct zc_client_status {
-    const char *socket;
-    json_t *v; /* the answer, a new reference; or NULL with a message in err */
-    struct zc_error err;
-};
-void zc_client_statuses(struct zc_client_status *all, size_t n);
+/* The same with a body that is taken over. NULL, as from a json_pack that has failed, is an error. */
+json_t *zc_client_post(const char *socket, const char *path, json_t *take, struct zc_error *err);
+
+/* The daemon's status. One that does not answer within a few seconds, because it is stopped or has no
+   free descriptor, is an error. */
+json_t *zc_client_status(const char *socket, struct zc_error *err);
 
 /* Does the daemon behind a socket answer within a few seconds? Also true when there is none: then a
    call fails by itself. */

@@ -29,11 +29,10 @@ static void enter_run(const char *source, const char *point)
 
 void zc_place_enter(const char *point)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     if (zc_mnts_read(&mnts, NULL) < 0)
         return;
     const struct zc_mnt *m = zc_mnts_at(&mnts, point);
-    if (m && zc_mnt_is_ours(m))
+    if (zc_mnt_is_ours(m))
         enter_run(m->source, point);
-    zc_mnts_free(&mnts);
 }

@@ -199,5 +199,5 @@ const struct zc_mnt *zc_mnts_of(const struct zc_mnts *m, const char *path)
 
 bool zc_mnt_is_ours(const struct zc_mnt *m)
 {
-    return m->ours;
+    return m && m->ours;
 }

@@ -31,12 +31,13 @@ struct zc_mnts {
 int zc_mnts_parse(const char *text, struct zc_mnts *out);
 int zc_mnts_read(struct zc_mnts *out, struct zc_error *err);
 void zc_mnts_free(struct zc_mnts *m);
+#define zc_automnts __attribute__((cleanup(zc_mnts_free)))
 
 /* The mount that is seen at exactly this absolute path, or NULL. */
 const struct zc_mnt *zc_mnts_at(const struct zc_mnts *m, const char *path);
 /* The mount that this absolute path (no "..", ".", or double slashes) lies in, or NULL. */
 const struct zc_mnt *zc_mnts_of(const struct zc_mnts *m, const char *path);
-bool zc_mnt_is_ours(const struct zc_mnt *m);
+bool zc_mnt_is_ours(const struct zc_mnt *m); /* NULL is not */
 
 /* Is `path` the folder `dir` or below it? Both absolute and clean. */
 bool zc_path_below(const char *path, const char *dir);

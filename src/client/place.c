@@ -170,14 +170,12 @@ int zc_place_check(const char *point, pid_t *earlier, struct zc_error *err)
     struct stat st;
     bool dead = false;
     for (;;) {
-        struct zc_mnts mnts = {0};
+        zc_automnts struct zc_mnts mnts = {0};
         int r = zc_mnts_read(&mnts, err);
         if (r < 0)
             return r;
         const struct zc_mnt *m = zc_mnts_at(&mnts, point);
-        r = m && zc_mnt_is_ours(m) ? place_ours(&mnts, m, point, err)
-                                   : place_hidden(&mnts, point, err);
-        zc_mnts_free(&mnts);
+        r = zc_mnt_is_ours(m) ? place_ours(&mnts, m, point, err) : place_hidden(&mnts, point, err);
         if (r < 0)
             return r;
         if (r == 0)
@@ -274,8 +272,10 @@ int zc_place_absolute(const char *path, char **out, struct zc_error *err)
     return 0;
 }
 
-int zc_place_cache_default(char **out, struct zc_error *err)
+int zc_place_cache(const char *given, char **out, struct zc_error *err)
 {
+    if (given)
+        return zc_place_absolute(given, out, err);
     const char *xdg = getenv("XDG_CACHE_HOME"), *home = getenv("HOME");
     char *path = NULL;
     int n;

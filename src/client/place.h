@@ -39,7 +39,7 @@ int64_t zc_place_request_timeout(const char **name);
 /* Absolute path of a folder that may not exist yet. Caller frees. */
 int zc_place_absolute(const char *path, char **out, struct zc_error *err);
 
-/* The cache's folder when none was named. Makes the folders above it. Caller frees. */
-int zc_place_cache_default(char **out, struct zc_error *err);
+/* The same for the folder of the caches. given NULL: the default one; the folders above it are made. */
+int zc_place_cache(const char *given, char **out, struct zc_error *err);
 
 #endif

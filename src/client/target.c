@@ -46,7 +46,7 @@ char *zc_path_clean(const char *path)
 static int target_missing(const char *path, int e, struct zc_error *err)
 {
     const char *scheme = strstr(path, "://");
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     if (!scheme || e != ENOENT)
         return zc_error_set(err, -e, "'%s': %s", path, strerror(e));
     const struct zc_mnt *at = NULL;
@@ -73,7 +73,6 @@ static int target_missing(const char *path, int e, struct zc_error *err)
             "'%s' is a source, and a path in a mount is expected; 'zcache status' lists the "
             "mounts",
             path);
-    zc_mnts_free(&mnts);
     return -ENOENT;
 }
 
@@ -88,12 +87,11 @@ static bool target_stalls(const struct zc_mnts *mnts, const struct zc_mnt *m)
    lstat(2) would wait for the daemon. */
 static bool target_by_text(const char *path)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     if (zc_mnts_read(&mnts, NULL) < 0)
         return false;
     const struct zc_mnt *m = zc_mnts_of(&mnts, path);
-    bool text = m && zc_mnt_is_ours(m) && (strcmp(m->point, path) == 0 || target_stalls(&mnts, m));
-    zc_mnts_free(&mnts);
+    bool text = zc_mnt_is_ours(m) && (strcmp(m->point, path) == 0 || target_stalls(&mnts, m));
     return text;
 }
 
@@ -137,10 +135,27 @@ int zc_target_point(const char *path, char **out, struct zc_error *err)
     return *out ? 0 : target_missing(path, errno, err);
 }
 
+const struct zc_mnt *zc_target_mount(const struct zc_mnts *mnts, const char *path,
+                                     struct zc_error *err)
+{
+    zc_autofree char *point = NULL;
+    if (zc_target_point(path, &point, err) < 0)
+        return NULL;
+    const struct zc_mnt *m = zc_mnts_of(mnts, point);
+    if (!zc_mnt_is_ours(m))
+        zc_error_set(err, -EINVAL, "'%s' is not a mount of zcache", point);
+    else if (strcmp(m->point, point) != 0)
+        zc_error_set(err, -EINVAL, "'%s' is not a mount point, but lies in one: '%s'", point,
+                     m->point);
+    else
+        return m;
+    return NULL;
+}
+
 static bool target_set(const struct zc_mnts *mnts, const char *path, struct zc_target *out)
 {
     const struct zc_mnt *m = zc_mnts_of(mnts, path);
-    if (!m || !zc_mnt_is_ours(m))
+    if (!zc_mnt_is_ours(m))
         return false;
     const char *rest = path + strlen(m->point);
     while (*rest == '/')

@@ -14,6 +14,10 @@ char *zc_path_clean(const char *path);
    a dead mount that cannot be looked at. Caller frees. */
 int zc_target_point(const char *path, char **out, struct zc_error *err);
 
+/* The mount of ours whose mount point `path` names. NULL with a message; -EINVAL: there is none. */
+const struct zc_mnt *zc_target_mount(const struct zc_mnts *mnts, const char *path,
+                                     struct zc_error *err);
+
 struct zc_target {
     const struct zc_mnt *mnt; /* points into the zc_mnts that was given */
     char *rel;                /* path below the mount, "" for all of it */

@@ -5,25 +5,12 @@
 #include "client/client.h"
 #include "client/target.h"
 
-#include "base/buf.h"
-
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <zcache/control.h>
 
-#define PORT_ASK_NS (2 * ZC_NS_PER_S)
-
-static void port_line(struct zc_call *c, const char *line, size_t n)
-{
-    zc_buf_add(c->user, line, n);
-    zc_buf_addc(c->user, '\n');
-}
-
-static bool port_late(void *user)
-{
-    return zc_now_ns() > *(int64_t *)user;
-}
+#define PORT_ASK_MS 2000
 
 /* Is the daemon in the network of this process? One in another network has other ports. */
 static bool port_is_near(const char *socket)
@@ -66,53 +53,36 @@ static bool port_pairs_clash(const struct port_pair *a, const struct port_pair *
 }
 
 /* Does the daemon with this status listen where `own` wants to? */
-static bool port_has(const struct zc_buf *status, const struct port_pair *own)
+static bool port_has(const json_t *status, const struct port_pair *own)
 {
-    json_t *v = status->p ? json_loadb(status->p, status->len, 0, NULL) : NULL;
-    const json_t *options = json_object_get(v, "options");
-    struct zc_mount_opts o = {
-        .bind = (char *)json_string_value(json_object_get(options, "bind")),
-        .peer_port = (uint64_t)json_integer_value(json_object_get(options, "peer-port")),
-    };
+    struct zc_mount_opts o = {.bind = json_string_value(zc_json_at(status, "options.bind")),
+                              .peer_port = zc_json_count(status, "options.peer-port")};
     struct port_pair its = port_pair_of(&o);
-    bool has = json_is_object(json_object_get(v, "cluster")) && port_pairs_clash(&its, own);
-    json_decref(v);
-    return has;
+    return json_object_get(status, "cluster") && port_pairs_clash(&its, own);
 }
 
 /* The mount point, or NULL. */
-static char *port_holder(const struct zc_mnts *mnts, const struct port_pair *own)
+static const char *port_holder(const struct zc_mnts *mnts, const struct port_pair *own)
 {
-    int64_t until = zc_now_ns() + PORT_ASK_NS;
-    size_t n = 0;
-    char *found = NULL;
+    const char *found = NULL;
     zc_autofree struct zc_call *calls = calloc(mnts->n + 1, sizeof(*calls));
-    zc_autofree struct zc_buf *answers = calloc(mnts->n + 1, sizeof(*answers));
-    zc_autofree const char **points = calloc(mnts->n + 1, sizeof(*points));
-    for (size_t i = 0; calls && answers && points && i < mnts->n; i++) {
-        struct zc_error ignored = {0};
+    if (!calls)
+        return NULL;
+    for (size_t i = 0; i < mnts->n; i++) {
         const struct zc_mnt *m = &mnts->m[i];
-        char *socket = zc_mnt_is_ours(m) && strcmp(m->root, "/") == 0
-                           ? zc_target_socket(mnts, m, &ignored)
-                           : NULL;
-        if (!socket || !port_is_near(socket)) {
-            free(socket);
-            continue;
-        }
-        points[n] = m->point;
-        calls[n] = (struct zc_call){.socket = socket,
-                                    .path = ZCACHE_CONTROL_STATUS,
-                                    .line = port_line,
-                                    .user = &answers[n]};
-        n++;
+        zc_autofree char *socket =
+            m->ours && strcmp(m->root, "/") == 0 ? zc_target_socket(mnts, m, NULL) : NULL;
+        if (socket && port_is_near(socket))
+            calls[i] = (struct zc_call){.socket = zc_steal_ptr(&socket),
+                                        .path = ZCACHE_CONTROL_STATUS,
+                                        .timeout_ms = PORT_ASK_MS};
     }
-    if (n)
-        zc_client_run(calls, n, port_late, &until);
-    for (size_t i = 0; i < n; i++) {
-        if (!found && calls[i].result == 0 && port_has(&answers[i], own))
-            found = strdup(points[i]);
+    zc_client_run(calls, mnts->n, NULL, NULL);
+    for (size_t i = 0; i < mnts->n; i++) {
+        if (!found && port_has(calls[i].reply, own))
+            found = mnts->m[i].point;
         free((char *)calls[i].socket);
-        zc_buf_free(&answers[i]);
+        json_decref(calls[i].reply);
     }
     return found;
 }
@@ -120,10 +90,9 @@ static char *port_holder(const struct zc_mnts *mnts, const struct port_pair *own
 void zc_cluster_port_taken(const struct zc_mount_opts *o, struct zc_error *err)
 {
     struct port_pair own = port_pair_of(o);
-    struct zc_mnts mnts = {0};
-    struct zc_error was = *err, ignored = {0};
-    zc_autofree char *point = zc_mnts_read(&mnts, &ignored) == 0 ? port_holder(&mnts, &own) : NULL;
-    zc_mnts_free(&mnts);
+    zc_automnts struct zc_mnts mnts = {0};
+    struct zc_error was = *err;
+    const char *point = zc_mnts_read(&mnts, NULL) == 0 ? port_holder(&mnts, &own) : NULL;
     zc_error_set(err, was.code,
                  "%.200s%s%.200s: give this mount ports of its own with --bind ADDRESS:PORT or "
                  "--peer-port",

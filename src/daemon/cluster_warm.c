@@ -48,7 +48,6 @@ json_t *zc_warm_json(const struct zc_warm_stats *s)
 
 void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
 {
-    const char *error = json_string_value(json_object_get(v, "error"));
     *out = (struct zc_warm_stats){.files_found = zc_json_count(v, "files_found"),
                                   .bytes_found = zc_json_count(v, "bytes_found"),
                                   .files_done = zc_json_count(v, "files_done"),
@@ -57,9 +56,29 @@ void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
                                   .bytes_hit = zc_json_count(v, "bytes_hit"),
                                   .failed = zc_json_count(v, "failed"),
                                   .gone = zc_json_count(v, "gone"),
+                                  .mark = (unsigned)zc_json_count(v, "mark"),
                                   .listed = zc_json_flag(v, "listed"),
                                   .finished = zc_json_flag(v, "finished")};
-    snprintf(out->error, sizeof(out->error), "%s", error ? error : "");
+    snprintf(out->error, sizeof(out->error), "%s", zc_json_text(v, "error"));
+}
+
+static void warm_add_failed(const struct zc_warm_stats *s, struct zc_warm_stats *out)
+{
+    out->failed += s->failed;
+    if (!out->error[0])
+        memcpy(out->error, s->error, sizeof(out->error));
+}
+
+void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s)
+{
+    to->files_found += s->files_found;
+    to->bytes_found += s->bytes_found;
+    to->files_done += s->files_done;
+    to->bytes_done += s->bytes_done;
+    to->files_hit += s->files_hit;
+    to->bytes_hit += s->bytes_hit;
+    to->gone += s->gone;
+    warm_add_failed(s, to);
 }
 
 /* ------------------------------------------------------------------ the asking side */
@@ -220,29 +239,18 @@ static void warm_ask(struct zc_cluster_warm *w)
     w->asked_ns = zc_now_ns();
 }
 
-static void warm_add_failed(const struct zc_warm_stats *s, struct zc_warm_stats *out)
-{
-    out->failed += s->failed;
-    if (!out->error[0])
-        memcpy(out->error, s->error, sizeof(out->error));
-}
-
 static void warm_sum(const struct zc_cluster_warm *w, struct zc_warm_stats *out)
 {
     zc_warm_poll(w->own, 0, out);
     for (size_t i = 0; i < w->n; i++) {
-        const struct zc_warm_stats *s = &w->remotes[i].stats;
-        out->files_found += s->files_found;
-        out->bytes_found += s->bytes_found;
-        out->files_done += s->files_done;
-        out->bytes_done += s->bytes_done;
-        out->files_hit += s->files_hit;
-        out->bytes_hit += s->bytes_hit;
-        out->gone += s->gone;
-        out->listed &= s->listed;
-        out->finished &= s->finished;
-        if (!w->remotes[i].lost_ns)
-            warm_add_failed(s, out);
+        struct zc_warm_stats s = w->remotes[i].stats;
+        if (w->remotes[i].lost_ns) { /* see warm_sum_lost */
+            s.failed = 0;
+            s.error[0] = 0;
+        }
+        zc_warm_add(out, &s);
+        out->listed &= s.listed;
+        out->finished &= s.finished;
     }
 }
 

@@ -25,6 +25,8 @@ int zc_cluster_warm_start(const struct zc_calls *calls, struct zc_warm *take_own
 void zc_cluster_warm_poll(struct zc_cluster_warm *w, int timeout_ms, struct zc_warm_stats *out);
 void zc_cluster_warm_end(struct zc_cluster_warm *w);
 
+/* Adds the counters of a job to those of others; the first error stays. */
+void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s);
 /* The figures as JSON and back. */
 json_t *zc_warm_json(const struct zc_warm_stats *s);
 void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out);

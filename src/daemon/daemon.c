@@ -369,6 +369,21 @@ static void daemon_doubt(struct zc_error *words, const char *line)
         words->text[n] = 0;
 }
 
+struct daemon_idle {
+    size_t n;
+    uint64_t bytes;
+};
+
+static int daemon_idle_cache(void *user, const struct zc_cache_folder *f)
+{
+    struct daemon_idle *idle = user;
+    if (f->keep && !f->in_use) {
+        idle->n++;
+        idle->bytes += f->bytes;
+    }
+    return 0;
+}
+
 /* Kept caches that nobody uses may leave little space for this one. They are only looked at when it is
    small, since that takes a while. */
 static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *cache,
@@ -376,18 +391,19 @@ static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *
 {
     struct zc_error one;
     char has[24], kept[24];
-    uint64_t bytes;
+    struct daemon_idle idle = {0};
     if (d->cfg->plan->o.cache_size || cache->capacity_bytes > cache->disk / KEPT_SHARE)
         return;
-    size_t n = zc_kept_idle(d->cfg->cache_dir, &bytes);
-    if (bytes <= cache->capacity_bytes / 2)
+    zc_cache_folders(d->cfg->cache_dir, daemon_idle_cache, &idle, &(struct zc_error){0});
+    size_t n = idle.n;
+    if (idle.bytes <= cache->capacity_bytes / 2)
         return;
     zc_error_set(
         &one, -ENOSPC,
         "the cache has space for %s only, as %zu cache%s that earlier mounts kept and nobody "
         "uses take%s %s; 'zcache cache prune --max-age 7d' removes old ones",
         zc_format_size(cache->capacity_bytes, has, sizeof(has)), n, n == 1 ? "" : "s",
-        n == 1 ? "s" : "", zc_format_size(bytes, kept, sizeof(kept)));
+        n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
     daemon_doubt(words, one.text);
 }
 

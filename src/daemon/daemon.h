@@ -40,21 +40,4 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
 /* Can the files of keys and certificates be used that the options name? -errno with a message. */
 int zc_daemon_check(const struct zc_mount_opts *o, struct zc_error *err);
 
-/* Which caches that earlier mounts kept are to go. */
-struct zc_kept_rules {
-    const char *dir;    /* of the caches */
-    int64_t max_age_ns; /* since the last use; 0: any */
-    uint64_t max_bytes; /* of all caches together, those in use included; 0: any */
-    const char *spare;  /* identity of a source whose cache stays, or NULL */
-    bool dry_run;       /* only tell */
-    /* Called for each that went. May be NULL. */
-    void (*removed)(void *user, const char *name, const char *source, uint64_t bytes,
-                    int64_t age_ns);
-    void *user;
-};
-/* Removes those that are too old, then others until the size fits, the longest idle first. Caches
-   in use stay. Looks at each cached file, so takes seconds for a million of them. -errno with a
-   message. */
-int zc_kept_prune(const struct zc_kept_rules *r, struct zc_error *err);
-
 #endif

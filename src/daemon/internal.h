@@ -158,10 +158,6 @@ int zc_successor_restored(struct zc_daemon *d, struct zc_error *err);
 /* Tells the former daemon that this one serves. */
 void zc_successor_done(struct zc_daemon *d);
 
-/* kept.c: how many caches there are in the folder that earlier mounts kept and nobody uses, and
-   their size. Looks at each cached file. */
-size_t zc_kept_idle(const char *dir, uint64_t *bytes);
-
 /* source.c */
 /* Reaches for a source, so blocks; words begin with its path. Any thread, several at a time. */
 int zc_daemon_source_open(struct zc_daemon *d, struct zc_plan_source *plan,

@@ -47,12 +47,11 @@ static void watch_log(struct zc_watch *w)
 /* Is a mount of zcache at this daemon's place? What cannot be read counts as seen. */
 static bool place_is_taken(const char *point)
 {
-    struct zc_mnts mnts = {0};
+    zc_automnts struct zc_mnts mnts = {0};
     struct zc_error err = {0};
     bool found = zc_mnts_read(&mnts, &err) < 0;
     for (size_t i = 0; i < mnts.n && !found; i++)
         found = zc_mnt_is_ours(&mnts.m[i]) && strcmp(mnts.m[i].point, point) == 0;
-    zc_mnts_free(&mnts);
     return found;
 }
 

@@ -360,14 +360,15 @@ bool zc_opt_given(struct zc_opt_table t, const struct zc_opt_args *args, const c
 
 /* ------------------------------------------------------------------ --help */
 
-static void help_wrap(struct zc_buf *out, const char *text, size_t column)
+void zc_opt_wrap(struct zc_buf *out, const char *text, size_t indent)
 {
+    size_t column = indent;
     while (*text) {
         size_t n = strcspn(text, " ");
-        if (column > OPT_INDENT && column + 1 + n > OPT_WIDTH) {
-            zc_buf_addf(out, "\n%*s", OPT_INDENT, "");
-            column = OPT_INDENT;
-        } else if (column > OPT_INDENT) {
+        if (column > indent && column + 1 + n > OPT_WIDTH) {
+            zc_buf_addf(out, "\n%*s", (int)indent, "");
+            column = indent;
+        } else if (column > indent) {
             zc_buf_addc(out, ' ');
             column++;
         }
@@ -392,7 +393,7 @@ static void help_row(struct zc_buf *out, char letter, const char *name, const ch
         zc_buf_addf(out, "\n%*s", OPT_INDENT, "");
     else
         zc_buf_addf(out, "%*s", OPT_INDENT - n, "");
-    help_wrap(out, help, OPT_INDENT);
+    zc_opt_wrap(out, help, OPT_INDENT);
 }
 
 void zc_opt_help(struct zc_opt_table t, struct zc_buf *out)

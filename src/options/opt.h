@@ -95,6 +95,8 @@ void zc_opt_args_free(struct zc_opt_args *args);
 
 /* Was this one given? */
 bool zc_opt_given(struct zc_opt_table t, const struct zc_opt_args *args, const char *name);
+/* Appends a paragraph whose lines begin in that column, where the first one stands already. */
+void zc_opt_wrap(struct zc_buf *out, const char *text, size_t indent);
 /* The part of --help that lists the table. */
 void zc_opt_help(struct zc_opt_table t, struct zc_buf *out);
 

@@ -3,7 +3,7 @@
    and the answer of one, which is added up, sent to the one who asked, and printed. */
 #include "daemon/calls.h"
 #include "daemon/cluster_status.h"
-#include "cli/cmd_status.h"
+#include "cli/cli.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -305,21 +305,22 @@ static void who_does_not_answer(void **state)
     assert_int_equal(bind(fd, (struct sockaddr *)&sa, sizeof(sa)), 0);
     assert_int_equal(listen(fd, 3), 0);
     assert_int_equal(zc_client_pid(path, NULL), getpid());
-    struct zc_client_status all[] = {{.socket = path}, {.socket = ((struct fake *)*state)->sock}};
+    struct zc_call all[] = {{.socket = path, .path = "/v1/status", .timeout_ms = 300},
+                            {.socket = ((struct fake *)*state)->sock, .path = "/v1/status"}};
     int64_t began = zc_now_ns();
-    zc_client_statuses(all, 2);
+    zc_client_run(all, 2, NULL, NULL);
     assert_true(zc_now_ns() - began < 20 * ZC_NS_PER_S);
-    assert_null(all[0].v);
+    assert_null(all[0].reply);
     assert_non_null(strstr(all[0].err.text, "does not answer"));
-    assert_int_equal(json_integer_value(json_object_get(all[1].v, "answer")), 42);
-    json_decref(all[1].v);
+    assert_int_equal(json_integer_value(json_object_get(all[1].reply, "answer")), 42);
+    json_decref(all[1].reply);
     do /* until there is no room for more calls, which would wait */
         held[n] = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
     while (connect(held[n++], (struct sockaddr *)&sa, sizeof(sa)) == 0 && n < 64);
     assert_int_equal(errno, EAGAIN);
     assert_int_equal(zc_client_pid(path, NULL), -1);
-    zc_client_statuses(all, 1);
-    assert_null(all[0].v);
+    zc_client_run(all, 1, NULL, NULL);
+    assert_null(all[0].reply);
     assert_non_null(strstr(all[0].err.text, "does not answer"));
     while (n)
         close(held[--n]);

@@ -2,6 +2,7 @@
 #include "unit.h"
 
 #include "cli/progress.h"
+#include "vfs/vfs.h"
 
 #include <string.h>
 
@@ -31,12 +32,12 @@ static void rate_of_the_last_seconds(void **state)
 
 static void a_bar_fits_its_terminal(void **state)
 {
-    struct zc_progress p = {.files_found = 20000,
-                            .bytes_found = 2 * ZC_GIB,
-                            .files_done = 10000,
-                            .bytes_done = ZC_GIB,
-                            .listed = true,
-                            .failed = 3};
+    struct zc_warm_stats p = {.files_found = 20000,
+                              .bytes_found = 2 * ZC_GIB,
+                              .files_done = 10000,
+                              .bytes_done = ZC_GIB,
+                              .listed = true,
+                              .failed = 3};
     struct zc_rate r = {.n = 2, .at = {{0, 0}, {ZC_NS_PER_S, 100 * ZC_MIB}}};
     for (unsigned columns = 1; columns < 200; columns++) {
         zc_autobuf struct zc_buf b = {0};
@@ -61,13 +62,13 @@ static void a_bar_fits_its_terminal(void **state)
 static void the_summary(void **state)
 {
     zc_autobuf struct zc_buf b = {0};
-    struct zc_progress p = {.files_found = 2,
-                            .bytes_found = 2 * ZC_MIB,
-                            .files_done = 2,
-                            .bytes_done = 2 * ZC_MIB,
-                            .files_hit = 1,
-                            .bytes_hit = ZC_MIB,
-                            .listed = true};
+    struct zc_warm_stats p = {.files_found = 2,
+                              .bytes_found = 2 * ZC_MIB,
+                              .files_done = 2,
+                              .bytes_done = 2 * ZC_MIB,
+                              .files_hit = 1,
+                              .bytes_hit = ZC_MIB,
+                              .listed = true};
     zc_progress_summary(&p, ZC_NS_PER_S, false, &b);
     assert_string_equal(
         b.p,

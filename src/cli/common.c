@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What all commands do in the same way. */
+#include "cli/cli.h"
+
+#include "base/log.h"
+#include "client/client.h"
+#include "client/target.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+int zc_cli_fail(int status, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    fputs(zc_log_is_journal() ? "<3>zcache: " : "zcache: ", stderr); /* an error's priority */
+    vfprintf(stderr, fmt, ap);
+    fputc('\n', stderr);
+    va_end(ap);
+    return status;
+}
+
+int zc_cli_usage(struct zc_cli *c, const char *fmt, ...)
+{
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(c->err.text, sizeof(c->err.text), fmt, ap);
+    va_end(ap);
+    return ZC_EXIT_USAGE;
+}
+
+static volatile sig_atomic_t cli_interrupted;
+
+static void cli_interrupt(int sig)
+{
+    cli_interrupted = 1;
+}
+
+const volatile sig_atomic_t *zc_cli_catch(void)
+{
+    struct sigaction sa = {.sa_handler = cli_interrupt, .sa_flags = SA_RESETHAND};
+    sigaction(SIGINT, &sa, NULL);
+    sigaction(SIGTERM, &sa, NULL);
+    return &cli_interrupted;
+}
+
+void zc_cli_json(const json_t *v)
+{
+    zc_autofree char *text = json_dumps(v, JSON_INDENT(2));
+    puts(text ? text : "");
+}
+
+const char *zc_cli_verb(const char *word)
+{
+    static const char *const shells[][2] = {{"ls", "list"}, {"rm", "remove"}, {"delete", "remove"}};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(shells); i++) {
+        if (strcmp(word, shells[i][0]) == 0)
+            return shells[i][1];
+    }
+    return word;
+}
+
+int zc_cli_enter(const char *namespace, struct zc_error *err)
+{
+    zc_autoclose int fd = open(namespace, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || setns(fd, CLONE_NEWNS) < 0)
+        return zc_error_set(err, -errno, "cannot enter the mount namespace '%.200s': %s", namespace,
+                            strerror(errno));
+    return 0;
+}
+
+/* The name that the file has before does not end in .prom, so that a collector of metrics passes it over. */
+int zc_cli_replace(const char *path, mode_t mode,
+                   int (*fill)(void *user, FILE *to, struct zc_error *err), void *user,
+                   struct zc_error *err)
+{
+    zc_autobuf struct zc_buf temp = {0};
+    int fd = zc_buf_addf(&temp, "%s.XXXXXX", path) < 0 ? -1 : mkostemp(temp.p, O_CLOEXEC);
+    FILE *to = fd < 0 ? NULL : fdopen(fd, "w");
+    if (!to)
+        return zc_error_set(err, -errno, "cannot write '%s': %s", path, strerror(errno));
+    fchmod(fd, mode);
+    int r = fill(user, to, err);
+    if (r == 0 && (fflush(to) != 0 || ferror(to) || rename(temp.p, path) < 0))
+        r = zc_error_set(err, -errno, "cannot write '%s': %s", path, strerror(errno));
+    fclose(to);
+    if (r < 0)
+        unlink(temp.p);
+    return r;
+}
+
+/* ------------------------------------------------------------------ asking a mount's daemon */
+
+char *zc_cli_socket(const char *mount, struct zc_error *err)
+{
+    zc_automnts struct zc_mnts mnts = {0};
+    struct zc_target t = {0};
+    if (zc_mnts_read(&mnts, err) < 0)
+        return NULL;
+    const struct zc_mnt *m = zc_target_mount(&mnts, mount, err);
+    if (m)
+        return zc_target_socket(&mnts, m, err);
+    zc_target_find(&mnts, mount, &t, err); /* for its message */
+    free(t.rel);
+    return NULL;
+}
+
+json_t *zc_cli_get(const char *mount, const char *route, struct zc_error *err)
+{
+    zc_autofree char *sock = zc_cli_socket(mount, err);
+    return sock ? zc_client_json(sock, route, NULL, err) : NULL;
+}
+
+json_t *zc_cli_post(const char *mount, const char *route, json_t *take, struct zc_error *err)
+{
+    json_auto_t *body = take;
+    zc_autofree char *sock = zc_cli_socket(mount, err);
+    return sock ? zc_client_post(sock, route, zc_steal_ptr(&body), err) : NULL;
+}
