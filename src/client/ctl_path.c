@@ -148,11 +148,6 @@ char *zc_ctl_choose(const char *mountpoint, struct zc_error *err)
     return NULL;
 }
 
-char *zc_ctl_path(const char *mountpoint)
-{
-    return zc_ctl_choose(mountpoint, NULL);
-}
-
 void zc_ctl_each(void (*found)(void *user, const char *path), void *user)
 {
     for (unsigned place = 0; place < ZC_CTL_PLACES; place++) {

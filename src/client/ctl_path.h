@@ -15,8 +15,6 @@
    $ZCACHE_RUN_DIR, /run/zcache for root or $XDG_RUNTIME_DIR/zcache for others, /tmp/zcache-UID/zcache and
    /dev/shm/zcache-UID. mountpoint: absolute, resolved. NULL with a message. Caller frees. */
 char *zc_ctl_choose(const char *mountpoint, struct zc_error *err);
-/* The same for a daemon, whose command has looked before. NULL without memory. */
-char *zc_ctl_path(const char *mountpoint);
 /* Paths of sockets that a user's daemon may have, whatever environment it was started in: place is
    0 to ZC_CTL_PLACES - 1. NULL: there is none for this place, or memory is short. */
 #define ZC_CTL_PLACES 5

@@ -134,25 +134,23 @@ int zc_daemon_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc
 
 static json_t *answer_free(struct zc_daemon *d, const char *body, size_t n, struct zc_error *err)
 {
-    struct zc_ctl_body req = {0};
+    zc_autobody struct zc_ctl_body req;
     struct zc_free_stats s = {0};
-    if (zc_ctl_body_parse(body, n, &req, err) < 0)
+    if (zc_ctl_body_parse(ZC_CTL_FREE, body, n, &req, err) < 0)
         return NULL;
     int r = zc_daemon_free(d, &req, &s, err);
-    zc_ctl_body_free(&req);
     return zc_daemon_freed(&s, r, err);
 }
 
 static json_t *answer_warm(struct zc_daemon *d, const char *body, size_t n, struct zc_error *err)
 {
-    struct zc_ctl_body req = {0};
+    zc_autobody struct zc_ctl_body req;
     struct zc_warm_part part = zc_daemon_part(d);
     struct zc_warm *w = NULL;
-    if (zc_ctl_body_parse(body, n, &req, err) < 0)
+    if (zc_ctl_body_parse(ZC_CTL_WARM, body, n, &req, err) < 0)
         return NULL;
     part.silence_ns = ZC_WARM_SILENCE_NS;
     int r = zc_warm_start(d->vfs, req.paths, req.n, req.parallel, &part, 0, &w);
-    zc_ctl_body_free(&req);
     if (r < 0) {
         zc_error_set(err, r, "cannot start warming: %s", strerror(-r));
         return NULL;
@@ -279,7 +277,7 @@ static int wanted_paths(struct zc_daemon *d, struct wanted *w, const struct zc_c
                         struct zc_error *err)
 {
     int r = 0;
-    for (size_t i = 0; r == 0 && req && i < req->n; i++) {
+    for (size_t i = 0; r == 0 && i < req->n; i++) {
         size_t k;
         const json_t *at;
         json_t *below = wanted_below(d, req->paths[i]);

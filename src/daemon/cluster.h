@@ -44,9 +44,8 @@ bool zc_daemon_spare(void *user, struct zc_objid id, uint64_t size);
 
 /* "cluster" of the status: this node and who it sees. NULL when this is no node. */
 json_t *zc_daemon_cluster_json(struct zc_daemon *d);
-/* Of all nodes; req: paths to be counted, or NULL. NULL with words. */
-json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req,
-                              struct zc_error *err);
+/* The status of all nodes, and what they have cached of the paths. */
+zc_ctl_fn zc_daemon_cluster_all;
 /* Has the others free, too, and adds what they did. -errno with words of the first that did not. */
 int zc_daemon_free_others(struct zc_daemon *d, const struct zc_ctl_body *req,
                           struct zc_free_stats *s, struct zc_error *err);

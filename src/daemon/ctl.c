@@ -6,82 +6,70 @@
 #include "base/json.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
+
+#define CTL_FOLLOW_MS 500 /* until a client that follows a reader has an answer */
 
 /* ------------------------------------------------------------------ sources */
 
-static json_t *ctl_source_list(void *user)
+static json_t *ctl_sources(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    return json_pack("{s:o}", "sources", zc_daemon_sources_json(user));
+    return json_pack("{s:o}", "sources", zc_daemon_sources_json(d));
 }
 
-/* The kernel asks nobody for the names that it serves alone. */
-static int ctl_sources_may_change(const struct zc_daemon *d, struct zc_error *err)
+static int ctl_source_add(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    return d->cfg->plan->o.kernel_view != ZC_ON
-               ? 0
-               : zc_error_set(err, -EBUSY,
-                              "a mount with --kernel-view on keeps its sources: unmount it, and "
-                              "mount again with others");
+    struct zc_plan_source *s;
+    const char *name;
+    json_t *v;
+    int r = zc_plan_source_new(req->path, req->source, &s, err);
+    if (r < 0)
+        return r;
+    json_object_foreach(req->options, name, v)
+    {
+        if (r == 0)
+            r = zc_opt_set(zc_source_table, name, json_string_value(v), &s->o, &s->args, err);
+    }
+    if (r < 0)
+        zc_plan_source_free(s);
+    return r < 0 ? r : zc_daemon_source_add(d, s, err);
 }
 
-/* An upgrade hands on the sources that it found when it began. After 0, d->changing is to be
-   unlocked. */
-static int ctl_sources_begin(struct zc_daemon *d, struct zc_error *err)
+static int ctl_sources_change(struct zc_daemon *d, const struct zc_ctl_body *req,
+                              struct zc_error *err)
 {
+    int r;
+    if (d->cfg->plan->o.kernel_view ==
+        ZC_ON) /* the kernel asks nobody for the names that it serves alone */
+        return zc_error_set(err, -EBUSY,
+                            "a mount with --kernel-view on keeps its sources: unmount it, and "
+                            "mount again with others");
+    /* An upgrade hands on the sources that it found when it began. */
     bool locked = pthread_rwlock_tryrdlock(&d->changing) == 0;
-    if (locked && !d->replaced)
-        return 0;
+    if (!locked || d->replaced)
+        r = zc_error_set(err, -EBUSY, "another daemon is taking the mount over: try again later");
+    else if (req->op == ZC_CTL_SOURCE_ADD)
+        r = ctl_source_add(d, req, err);
+    else
+        r = zc_daemon_source_remove(d, req->path, req->force, err);
     if (locked)
         pthread_rwlock_unlock(&d->changing);
-    return zc_error_set(err, -EBUSY, "another daemon is taking the mount over: try again later");
-}
-
-static int ctl_source_add(void *user, const struct zc_ctl_source *req, struct zc_error *err)
-{
-    struct zc_daemon *d = user;
-    struct zc_plan_source *s;
-    int r = ctl_sources_may_change(d, err);
-    if (r == 0)
-        r = zc_plan_source_new(req->path, req->source, &s, err);
-    if (r < 0)
-        return r;
-    for (size_t i = 0; i < req->n && r == 0; i++)
-        r = zc_opt_set(zc_source_table, req->options[i].name, req->options[i].value, &s->o,
-                       &s->args, err);
-    if (r == 0)
-        r = ctl_sources_begin(d, err);
-    if (r < 0) {
-        zc_plan_source_free(s);
-        return r;
-    }
-    r = zc_daemon_source_add(d, s, err);
-    pthread_rwlock_unlock(&d->changing);
     return r;
 }
 
-static int ctl_source_remove(void *user, const struct zc_ctl_source *req, struct zc_error *err)
+/* A message that comes with a success is a note in the answer. */
+static json_t *ctl_source(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    struct zc_daemon *d = user;
-    int r = ctl_sources_may_change(d, err);
-    if (r == 0)
-        r = ctl_sources_begin(d, err);
-    if (r < 0)
-        return r;
-    r = zc_daemon_source_remove(d, req->path, req->force, err);
-    pthread_rwlock_unlock(&d->changing);
-    return r;
+    err->code = ctl_sources_change(d, req, err);
+    json_t *v = err->code < 0 ? NULL : ctl_sources(d, req, err);
+    if (v && err->text[0])
+        json_object_set_new(v, "note", zc_json_string(err->text));
+    return v;
 }
 
-static json_t *ctl_status(void *user)
+static json_t *ctl_status(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    return zc_daemon_status_json(user);
-}
-
-static json_t *ctl_files(void *user, const struct zc_ctl_body *req)
-{
-    return zc_daemon_files_json(user, req);
+    return zc_daemon_status_json(d);
 }
 
 /* ------------------------------------------------------------------ warm and free */
@@ -92,10 +80,9 @@ struct ctl_warm {
     struct zc_cluster_warm *all;
 };
 
-static int ctl_warm_start(void *user, const struct zc_ctl_body *req, void **job,
+static int ctl_warm_start(struct zc_daemon *d, const struct zc_ctl_body *req, void **job,
                           struct zc_error *err)
 {
-    struct zc_daemon *d = user;
     struct zc_calls calls;
     struct zc_warm_part part = {0};
     struct ctl_warm *w = calloc(1, sizeof(*w));
@@ -121,7 +108,7 @@ static int ctl_warm_start(void *user, const struct zc_ctl_body *req, void **job,
 
 /* zc_warm_poll returns at each change, which is each file; a line is worth sending a few times a
  * second. */
-static json_t *ctl_warm_poll(void *user, void *job, int timeout_ms)
+static json_t *ctl_warm_poll(void *job, int timeout_ms)
 {
     struct ctl_warm *w = job;
     struct zc_warm_stats s;
@@ -140,7 +127,7 @@ static json_t *ctl_warm_poll(void *user, void *job, int timeout_ms)
     return zc_warm_json(&s);
 }
 
-static void ctl_warm_end(void *user, void *job)
+static void ctl_warm_end(void *job)
 {
     struct ctl_warm *w = job;
     if (w->all)
@@ -150,17 +137,15 @@ static void ctl_warm_end(void *user, void *job)
     free(w);
 }
 
-static json_t *ctl_follow(void *user, const struct zc_ctl_body *req, int timeout_ms,
-                          struct zc_error *err)
+static json_t *ctl_follow(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    struct zc_daemon *d = user;
     struct zc_follow_request f = {.job = req->job,
                                   .paths = req->paths,
                                   .n = req->n,
                                   .parallel = req->parallel,
                                   .last = req->last};
     struct zc_follow_stats s;
-    int r = zc_vfs_follow(d->vfs, &f, timeout_ms, &s);
+    int r = zc_vfs_follow(d->vfs, &f, CTL_FOLLOW_MS, &s);
     if (r < 0) {
         zc_error_set(err, r, "%s",
                      r == -ESRCH ? "there is no such job: it has ended" : strerror(-r));
@@ -173,12 +158,9 @@ static json_t *ctl_follow(void *user, const struct zc_ctl_body *req, int timeout
                      zc_json_string(s.error));
 }
 
-static json_t *ctl_free(void *user, const struct zc_ctl_body *req, struct zc_error *err)
+static json_t *ctl_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    struct zc_daemon *d = user;
     struct zc_free_stats s = {0};
-    if (err->code == 0)
-        err->code = -EIO;
     int r = zc_daemon_free(d, req, &s, err);
     if (req->cluster) {
         struct zc_error others = {0};
@@ -191,55 +173,34 @@ static json_t *ctl_free(void *user, const struct zc_ctl_body *req, struct zc_err
     return zc_daemon_freed(&s, r, err);
 }
 
-static json_t *ctl_cluster(void *user, const struct zc_ctl_body *req, struct zc_error *err)
+static json_t *ctl_upgrade(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    return zc_daemon_cluster_all(user, req, err);
-}
-
-static json_t *ctl_staged_list(void *user)
-{
-    return zc_daemon_staged_json(user);
-}
-
-static int ctl_staged_act(void *user, const char *id, bool retry, struct zc_error *err)
-{
-    return zc_daemon_staged_act(user, id, retry, err);
-}
-
-static int ctl_snapshot(void *user, uint64_t *len, struct zc_error *err)
-{
-    return zc_daemon_snapshot(user, len, err);
-}
-
-static json_t *ctl_upgrade(void *user, const char *program, int64_t timeout_ns,
-                           struct zc_error *err)
-{
-    struct zc_daemon *d = user;
     d->answering++;
-    return zc_daemon_upgrade(d, program, timeout_ns, err);
+    return zc_daemon_upgrade(d, req->program, req->timeout_s * ZC_NS_PER_S, err);
 }
 
-static void ctl_upgraded(void *user)
+static void ctl_upgraded(struct zc_daemon *d)
 {
-    struct zc_daemon *d = user;
     d->answering--;
 }
 
 const struct zc_ctl_ops zc_daemon_ctl_ops = {
-    .status = ctl_status,
+    .answer[ZC_CTL_STATUS] = ctl_status,
+    .answer[ZC_CTL_FILES] = zc_daemon_files_json,
+    .answer[ZC_CTL_FOLLOW] = ctl_follow,
+    .answer[ZC_CTL_FREE] = ctl_free,
+    .answer[ZC_CTL_CLUSTER] = zc_daemon_cluster_all,
+    .answer[ZC_CTL_CLUSTER_PATHS] = zc_daemon_cluster_all,
+    .answer[ZC_CTL_SOURCES] = ctl_sources,
+    .answer[ZC_CTL_SOURCE_ADD] = ctl_source,
+    .answer[ZC_CTL_SOURCE_REMOVE] = ctl_source,
+    .answer[ZC_CTL_STAGED] = zc_daemon_staged,
+    .answer[ZC_CTL_STAGED_RETRY] = zc_daemon_staged,
+    .answer[ZC_CTL_STAGED_DROP] = zc_daemon_staged,
+    .answer[ZC_CTL_UPGRADE] = ctl_upgrade,
     .warm_start = ctl_warm_start,
     .warm_poll = ctl_warm_poll,
     .warm_end = ctl_warm_end,
-    .follow = ctl_follow,
-    .free_paths = ctl_free,
-    .cluster = ctl_cluster,
-    .source_list = ctl_source_list,
-    .source_add = ctl_source_add,
-    .source_remove = ctl_source_remove,
-    .staged_list = ctl_staged_list,
-    .staged_act = ctl_staged_act,
-    .snapshot = ctl_snapshot,
-    .upgrade = ctl_upgrade,
+    .snapshot = zc_daemon_snapshot,
     .upgraded = ctl_upgraded,
-    .files = ctl_files,
 };

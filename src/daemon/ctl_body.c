@@ -8,231 +8,174 @@
 #include "daemon/ctl_body.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <string.h>
 
-/* Points into s past leading slashes, cuts trailing ones off. NULL: a component that no path below
- * the mount has. */
-static const char *body_path(char *s)
+#define BODY_OPTIONS_MAX 64
+
+enum body_type {
+    BODY_FLAG,
+    BODY_NUMBER,
+    BODY_TEXT,
+    BODY_PATH,
+    BODY_PATHS,
+    BODY_OPTIONS,
+    BODY_PROGRAM
+};
+
+#define AT(field) offsetof(struct zc_ctl_body, field)
+#define OP(name) (1U << ZC_CTL_##name)
+#define OF_PATHS (OP(FILES) | OP(WARM) | OP(FREE) | OP(CLUSTER_PATHS))
+#define OF_SOURCE (OP(SOURCE_ADD) | OP(SOURCE_REMOVE))
+
+static const struct body_member {
+    const char *name;
+    enum body_type type;
+    size_t offset;
+    unsigned needed, optional; /* by which operations */
+    unsigned min, max;         /* of a number */
+} body_members[] = {
+    {"paths", BODY_PATHS, AT(paths), OF_PATHS, OP(FOLLOW)},
+    {"parallel", BODY_NUMBER, AT(parallel), 0, OF_PATHS | OP(FOLLOW), 0, ZC_CTL_PARALLEL_MAX},
+    {"cluster", BODY_FLAG, AT(cluster), 0, OF_PATHS},
+    {"mark", BODY_NUMBER, AT(mark), 0, OF_PATHS, 0, UINT16_MAX},
+    {"job", BODY_NUMBER, AT(job), 0, OP(FOLLOW), 0, UINT32_MAX},
+    {"last", BODY_FLAG, AT(last), 0, OP(FOLLOW)},
+    {"path", BODY_PATH, AT(path), OF_SOURCE},
+    {"source", BODY_TEXT, AT(source), OP(SOURCE_ADD)},
+    {"options", BODY_OPTIONS, AT(options), 0, OP(SOURCE_ADD)},
+    {"force", BODY_FLAG, AT(force), 0, OP(SOURCE_REMOVE)},
+    {"id", BODY_TEXT, AT(id), OP(STAGED_RETRY) | OP(STAGED_DROP)},
+    {"program", BODY_PROGRAM, AT(program), 0, OP(UPGRADE)},
+    {"timeout_s", BODY_NUMBER, AT(timeout_s), OP(UPGRADE), 0, 1, INT_MAX},
+};
+
+/* Takes slashes off both ends. False: it has a component that no path below the mount has. */
+static bool body_trim(const char **path)
 {
-    while (*s == '/')
-        s++;
-    size_t n = strlen(s);
-    while (n && s[n - 1] == '/')
+    char *s = (char *)*path +
+              strspn(*path, "/"); /* the tree is ours alone, and a string only gets shorter */
+    for (size_t n = strlen(s); n && s[n - 1] == '/';)
         s[--n] = 0;
-    for (const char *c = s; *c;) {
-        size_t len = strcspn(c, "/");
-        if (len == 0 || (len == 1 && c[0] == '.') || (len == 2 && c[0] == '.' && c[1] == '.'))
-            return NULL;
-        c += len;
-        if (*c)
-            c++;
+    *path = s;
+    while (*s) {
+        size_t len = strcspn(s, "/");
+        if (len <= 2 && strspn(s, ".") == len)
+            return false;
+        s += len + (s[len] == '/');
     }
-    return s;
+    return true;
 }
 
-static int body_paths(const json_t *list, struct zc_ctl_body *b, struct zc_error *err)
+static int body_text(const struct body_member *m, const json_t *v, const char **out,
+                     struct zc_error *err)
 {
-    size_t n = json_array_size(list);
-    if (!json_is_array(list) || n == 0)
-        return zc_error_set(err, -EINVAL, "\"paths\" must be a list of one path or more");
-    b->paths = calloc(n, sizeof(*b->paths));
-    if (!b->paths)
-        return zc_error_set(err, -ENOMEM, "no memory for %zu paths", n);
-    for (size_t i = 0; i < n; i++) {
-        const json_t *v = json_array_get(list, i);
-        if (!json_is_string(v))
-            return zc_error_set(err, -EINVAL, "\"paths\" must hold strings only");
-        if (json_string_length(v) > ZC_CTL_PATH_MAX)
-            return zc_error_set(err, -EINVAL, "a path is longer than %d bytes", ZC_CTL_PATH_MAX);
-        /* The tree is ours alone, and a string only gets shorter. */
-        const char *p = body_path((char *)json_string_value(v));
-        if (!p)
-            return zc_error_set(err, -EINVAL, "path '%.200s' has an empty, '.' or '..' component",
-                                json_string_value(v));
-        b->paths[i] = p;
-    }
-    b->n = n;
+    *out = json_string_value(v);
+    if (!*out || json_string_length(v) > ZC_CTL_PATH_MAX)
+        return zc_error_set(err, -EINVAL, "\"%s\" takes strings only, of at most %d bytes", m->name,
+                            ZC_CTL_PATH_MAX);
+    if (m->type == BODY_PROGRAM && **out != '/')
+        return zc_error_set(err, -EINVAL, "\"%s\" must be the whole path", m->name);
+    if ((m->type == BODY_PATH || m->type == BODY_PATHS) && !body_trim(out))
+        return zc_error_set(err, -EINVAL, "path '%.200s' has an empty, '.' or '..' component",
+                            json_string_value(v));
     return 0;
 }
 
-/* Members that only one kind of request has. 0, 1: it is none of them; -EINVAL. */
-static int body_own(const char *key, const json_t *v, bool follow, struct zc_ctl_body *b,
-                    struct zc_error *err)
-{
-    json_int_t i = json_integer_value(v);
-    if (follow && strcmp(key, "job") == 0) {
-        if (!json_is_integer(v) || i < 0 || i > UINT32_MAX)
-            return zc_error_set(err, -EINVAL, "\"job\" must be the number of a job");
-        b->job = (unsigned)i;
-    } else if (follow && strcmp(key, "last") == 0) {
-        if (!json_is_boolean(v))
-            return zc_error_set(err, -EINVAL, "\"last\" must be true or false");
-        b->last = json_is_true(v);
-    } else if (!follow && strcmp(key, "mark") == 0) {
-        if (!json_is_integer(v) || i < 0 || i > UINT16_MAX)
-            return zc_error_set(err, -EINVAL, "\"mark\" must be a number from 0 to %d", UINT16_MAX);
-        b->mark = (unsigned)i;
-    } else if (!follow && strcmp(key, "cluster") == 0) {
-        if (!json_is_boolean(v))
-            return zc_error_set(err, -EINVAL, "\"cluster\" must be true or false");
-        b->cluster = json_is_true(v);
-    } else {
-        return 1;
-    }
-    return 0;
-}
-
-static int body_parse(const char *p, size_t n, bool follow, struct zc_ctl_body *out,
+static int body_paths(const struct body_member *m, const json_t *list, struct zc_ctl_body *b,
                       struct zc_error *err)
 {
-    struct zc_ctl_body b = {0};
-    json_error_t je;
     int r = 0;
-
-    b.root = json_loadb(p, n, JSON_REJECT_DUPLICATES, &je);
-    if (!b.root)
-        return zc_error_set(err, -EINVAL, "the request is not JSON: %s", je.text);
-    if (!json_is_object(b.root)) {
-        r = zc_error_set(err, -EINVAL, "the request must be a JSON object");
-        goto fail;
-    }
-    const char *key;
-    json_t *v;
-    json_object_foreach(b.root, key, v)
-    {
-        if (strcmp(key, "paths") == 0) {
-            r = body_paths(v, &b, err);
-        } else if (strcmp(key, "parallel") == 0) {
-            json_int_t i = json_integer_value(v);
-            if (!json_is_integer(v) || i < 0 || i > ZC_CTL_PARALLEL_MAX)
-                r = zc_error_set(err, -EINVAL, "\"parallel\" must be a number from 0 to %d",
-                                 ZC_CTL_PARALLEL_MAX);
-            else
-                b.parallel = (unsigned)i;
-        } else if ((r = body_own(key, v, follow, &b, err)) == 1) {
-            r = zc_error_set(err, -EINVAL, "the request has a member '%.100s' that is not known",
-                             key);
-        }
-        if (r < 0)
-            goto fail;
-    }
-    if (!b.paths && !follow) {
-        r = zc_error_set(err, -EINVAL, "the request names no paths");
-        goto fail;
-    }
-    *out = b;
-    return 0;
-fail:
-    zc_ctl_body_free(&b);
+    b->n = json_array_size(list);
+    if (b->n == 0)
+        return zc_error_set(err, -EINVAL, "\"paths\" must be a list of one path or more");
+    b->paths = calloc(b->n, sizeof(*b->paths));
+    if (!b->paths)
+        return zc_error_set(err, -ENOMEM, "no memory for %zu paths", b->n);
+    for (size_t i = 0; i < b->n && r == 0; i++)
+        r = body_text(m, json_array_get(list, i), &b->paths[i], err);
     return r;
 }
 
-int zc_ctl_body_parse(const char *p, size_t n, struct zc_ctl_body *out, struct zc_error *err)
+static int body_options(json_t *all, struct zc_error *err)
 {
-    return body_parse(p, n, false, out, err);
+    const char *key;
+    json_t *v;
+    if (!json_is_object(all) || json_object_size(all) > BODY_OPTIONS_MAX)
+        return zc_error_set(err, -EINVAL, "\"options\" must be an object of at most %d members",
+                            BODY_OPTIONS_MAX);
+    json_object_foreach(all, key, v)
+    {
+        if (!json_is_string(v) && !json_is_true(v))
+            return zc_error_set(err, -EINVAL, "option '%.100s' must be a string, or true", key);
+    }
+    return 0;
 }
 
-int zc_ctl_follow_parse(const char *p, size_t n, struct zc_ctl_body *out, struct zc_error *err)
+static int body_value(const struct body_member *m, json_t *v, struct zc_ctl_body *b,
+                      struct zc_error *err)
 {
-    return body_parse(p, n, true, out, err);
+    void *at = (char *)b + m->offset;
+    json_int_t number = json_integer_value(v);
+    switch (m->type) {
+    case BODY_FLAG:
+        *(bool *)at = json_is_true(v);
+        return json_is_boolean(v)
+                   ? 0
+                   : zc_error_set(err, -EINVAL, "\"%s\" must be true or false", m->name);
+    case BODY_NUMBER:
+        *(unsigned *)at = (unsigned)number;
+        if (!json_is_integer(v) || number < m->min || number > m->max)
+            return zc_error_set(err, -EINVAL, "\"%s\" must be a number from %u to %u", m->name,
+                                m->min, m->max);
+        return 0;
+    case BODY_PATHS:
+        return body_paths(m, v, b, err);
+    case BODY_OPTIONS:
+        b->options = v;
+        return body_options(v, err);
+    default:
+        return body_text(m, v, at, err);
+    }
+}
+
+static int body_member(const char *name, json_t *v, struct zc_ctl_body *b, struct zc_error *err)
+{
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(body_members); i++) {
+        const struct body_member *m = &body_members[i];
+        if ((m->needed | m->optional) >> b->op & 1 && strcmp(m->name, name) == 0)
+            return body_value(m, v, b, err);
+    }
+    return zc_error_set(err, -EINVAL, "the request has a member '%.100s' that is not known", name);
+}
+
+int zc_ctl_body_parse(enum zc_ctl_op op, const char *p, size_t n, struct zc_ctl_body *out,
+                      struct zc_error *err)
+{
+    json_error_t je;
+    const char *name;
+    json_t *v;
+    *out = (struct zc_ctl_body){.op = op,
+                                .root = json_loadb(p ? p : "", n, JSON_REJECT_DUPLICATES, &je)};
+    if (!out->root)
+        return zc_error_set(err, -EINVAL, "the request is not JSON: %s", je.text);
+    if (!json_is_object(out->root))
+        return zc_error_set(err, -EINVAL, "the request must be a JSON object");
+    json_object_foreach(out->root, name, v)
+    {
+        int r = body_member(name, v, out, err);
+        if (r < 0)
+            return r;
+    }
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(body_members); i++) {
+        if (body_members[i].needed >> op & 1 && !json_object_get(out->root, body_members[i].name))
+            return zc_error_set(err, -EINVAL, "the request names no %s", body_members[i].name);
+    }
+    return 0;
 }
 
 void zc_ctl_body_free(struct zc_ctl_body *b)
 {
     free(b->paths);
     json_decref(b->root);
-    memset(b, 0, sizeof(*b));
-}
-
-/* ------------------------------------------------------------------ sources */
-
-static int source_options(const json_t *list, struct zc_ctl_source *s, struct zc_error *err)
-{
-    size_t n = json_object_size(list);
-    const char *key;
-    json_t *v;
-    if (!json_is_object(list) || n > ZC_CTL_OPTIONS_MAX)
-        return zc_error_set(err, -EINVAL, "\"options\" must be an object of at most %d members",
-                            ZC_CTL_OPTIONS_MAX);
-    s->options = calloc(n ? n : 1, sizeof(*s->options));
-    if (!s->options)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    json_object_foreach((json_t *)list, key, v)
-    {
-        if (!json_is_string(v) && !json_is_true(v))
-            return zc_error_set(err, -EINVAL, "option '%.100s' must be a string, or true", key);
-        s->options[s->n++] = (struct zc_ctl_option){key, json_string_value(v)};
-    }
-    return 0;
-}
-
-static int source_text(const char *key, const json_t *v, const char **out, struct zc_error *err)
-{
-    if (!json_is_string(v) || json_string_length(v) > ZC_CTL_PATH_MAX)
-        return zc_error_set(err, -EINVAL, "\"%s\" must be a string of at most %d bytes", key,
-                            ZC_CTL_PATH_MAX);
-    *out = json_string_value(v);
-    return 0;
-}
-
-static int source_member(const char *key, const json_t *v, bool add, struct zc_ctl_source *s,
-                         struct zc_error *err)
-{
-    if (strcmp(key, "path") == 0) {
-        const char *text = NULL;
-        int r = source_text(key, v, &text, err);
-        if (r < 0)
-            return r;
-        s->path = body_path((char *)text); /* as above */
-        if (!s->path)
-            return zc_error_set(err, -EINVAL, "path '%.200s' has an empty, '.' or '..' component",
-                                text);
-        return 0;
-    }
-    if (add && strcmp(key, "source") == 0)
-        return source_text(key, v, &s->source, err);
-    if (add && strcmp(key, "options") == 0)
-        return source_options(v, s, err);
-    if (!add && strcmp(key, "force") == 0) {
-        if (!json_is_boolean(v))
-            return zc_error_set(err, -EINVAL, "\"force\" must be true or false");
-        s->force = json_is_true(v);
-        return 0;
-    }
-    return zc_error_set(err, -EINVAL, "the request has a member '%.100s' that is not known", key);
-}
-
-int zc_ctl_source_parse(const char *p, size_t n, bool add, struct zc_ctl_source *out,
-                        struct zc_error *err)
-{
-    struct zc_ctl_source s = {0};
-    json_error_t je;
-    const char *key;
-    json_t *v;
-    int r = 0;
-
-    s.root = json_loadb(p, n, JSON_REJECT_DUPLICATES, &je);
-    if (!s.root)
-        return zc_error_set(err, -EINVAL, "the request is not JSON: %s", je.text);
-    if (!json_is_object(s.root))
-        r = zc_error_set(err, -EINVAL, "the request must be a JSON object");
-    json_object_foreach(s.root, key, v)
-    {
-        if (r == 0)
-            r = source_member(key, v, add, &s, err);
-    }
-    if (r == 0 && (!s.path || (add && !s.source)))
-        r = zc_error_set(err, -EINVAL, "the request names no %s", s.path ? "source" : "path");
-    if (r < 0)
-        zc_ctl_source_free(&s);
-    else
-        *out = s;
-    return r;
-}
-
-void zc_ctl_source_free(struct zc_ctl_source *s)
-{
-    free(s->options);
-    json_decref(s->root);
-    memset(s, 0, sizeof(*s));
 }

@@ -28,7 +28,7 @@
 
 struct zc_ctl {
     const struct zc_ctl_ops *ops;
-    void *user;
+    struct zc_daemon *d;
     struct zc_server *server;
     struct zc_server *former; /* where the name was lost: goes on with its clients; or NULL */
     _Atomic bool stopping, held;
@@ -66,20 +66,6 @@ static void ctl_fail(struct zc_server_req *q, unsigned status, const char *text)
     ctl_reply(q, status, json_pack("{s:o}", "error", zc_json_string(text)));
 }
 
-static void ctl_fail_err(struct zc_server_req *q, const struct zc_error *err)
-{
-    ctl_fail(q, err->code == -EINVAL ? 400 : 500, err->text[0] ? err->text : strerror(-err->code));
-}
-
-/* v: NULL when it failed. */
-static void ctl_result(struct zc_server_req *q, json_t *v, const struct zc_error *err)
-{
-    if (v)
-        ctl_reply(q, 200, v);
-    else
-        ctl_fail_err(q, err);
-}
-
 static void ctl_refuse(void *user, struct zc_server_req *q, unsigned status)
 {
     ctl_fail(q, status,
@@ -88,63 +74,6 @@ static void ctl_refuse(void *user, struct zc_server_req *q, unsigned status)
              : status == 405 ? "wrong method"
              : status == 413 ? "the request is larger than 16 MiB"
                              : "the daemon is shutting down");
-}
-
-/* Decodes the body of a request that names paths. False: it was refused. */
-static bool ctl_body(struct zc_server_req *q, struct zc_ctl_body *body)
-{
-    struct zc_error err = {0};
-    if (zc_ctl_body_parse(q->body.p ? q->body.p : "", q->body.len, body, &err) == 0)
-        return true;
-    ctl_fail_err(q, &err);
-    return false;
-}
-
-/* ------------------------------------------------------------------ status, free, cluster */
-
-static void ctl_status(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    ctl_result(q, c->ops->status(c->user), &(struct zc_error){.code = -ENOMEM});
-}
-
-static void ctl_files(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    struct zc_ctl_body body = {0};
-    if (!ctl_body(q, &body))
-        return;
-    ctl_result(q, c->ops->files(c->user, &body), &(struct zc_error){.code = -ENOMEM});
-    zc_ctl_body_free(&body);
-}
-
-static void ctl_free_paths(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    struct zc_ctl_body body = {0};
-    struct zc_error err = {.code = -ENOMEM};
-    if (!ctl_body(q, &body))
-        return;
-    ctl_result(q, c->ops->free_paths(c->user, &body, &err), &err);
-    zc_ctl_body_free(&body);
-}
-
-static void ctl_cluster(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    struct zc_error err = {.code = -ENOMEM};
-    ctl_result(q, c->ops->cluster(c->user, NULL, &err), &err);
-}
-
-static void ctl_cluster_paths(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    struct zc_ctl_body body = {0};
-    struct zc_error err = {.code = -ENOMEM};
-    if (!ctl_body(q, &body))
-        return;
-    ctl_result(q, c->ops->cluster(c->user, &body, &err), &err);
-    zc_ctl_body_free(&body);
 }
 
 /* ------------------------------------------------------------------ warm */
@@ -165,14 +94,13 @@ static ssize_t ctl_warm_read(void *arg, uint64_t pos, char *buf, size_t max)
             return ZC_SERVER_END;
         if (j->c->stopping)
             return ZC_SERVER_BREAK;
-        json_t *v = j->c->ops->warm_poll(j->c->user, j->job, CTL_POLL_MS);
+        json_t *v = j->c->ops->warm_poll(j->job, CTL_POLL_MS);
         if (!v || j->c->held) {
             json_decref(v);
             return ctl_warm_held(j);
         }
         j->last = zc_json_flag(v, "finished");
-        j->line = json_dumps(v, JSON_COMPACT);
-        json_decref(v);
+        j->line = zc_json_line(v);
         if (!j->line)
             return ZC_SERVER_BREAK;
         j->len = strlen(j->line);
@@ -192,216 +120,93 @@ static ssize_t ctl_warm_read(void *arg, uint64_t pos, char *buf, size_t max)
 static void ctl_warm_free(void *arg)
 {
     struct ctl_job *j = arg;
-    j->c->ops->warm_end(j->c->user, j->job);
+    j->c->ops->warm_end(j->job);
     free(j->line);
     free(j);
 }
 
-static void ctl_warm(void *user, struct zc_server_req *q)
+static int ctl_warm(struct zc_ctl *c, struct zc_server_req *q, const struct zc_ctl_body *req,
+                    struct zc_error *err)
 {
-    struct zc_ctl *c = user;
-    struct zc_ctl_body body = {0};
-    struct zc_error err = {0};
-    if (!ctl_body(q, &body))
-        return;
     struct ctl_job *j = calloc(1, sizeof(*j));
-    int r = j ? c->ops->warm_start(c->user, &body, &j->job, &err) : -ENOMEM;
-    zc_ctl_body_free(&body);
+    int r = j ? c->ops->warm_start(c->d, req, &j->job, err) : -ENOMEM;
     if (r < 0) {
         free(j);
-        err.code = r;
-        ctl_fail_err(q, &err);
-        return;
+        return r;
     }
     j->c = c;
     if (zc_server_stream(q, 200, ZC_SERVER_OPEN, 4096, ctl_warm_read, ctl_warm_free, j) == 0)
         zc_server_header(q, "Content-Type", "application/x-ndjson");
+    return 0;
 }
 
-static void ctl_follow(void *user, struct zc_server_req *q)
+/* ------------------------------------------------------------------ all operations */
+
+static int ctl_snapshot(struct zc_ctl *c, struct zc_server_req *q, struct zc_error *err)
 {
-    struct zc_ctl *c = user;
-    struct zc_ctl_body body = {0};
-    struct zc_error err = {.code = -ENOMEM};
-    if (zc_ctl_follow_parse(q->body.p ? q->body.p : "", q->body.len, &body, &err) == 0)
-        ctl_result(q, c->ops->follow(c->user, &body, CTL_POLL_MS, &err), &err);
-    else
-        ctl_fail_err(q, &err);
-    zc_ctl_body_free(&body);
-}
-
-/* ------------------------------------------------------------------ sources */
-
-/* note: "", or a message that goes along. */
-static void ctl_source_list(struct zc_ctl *c, struct zc_server_req *q, const char *note)
-{
-    json_t *v = c->ops->source_list(c->user);
-    if (v && *note)
-        json_object_set_new(v, "note", zc_json_string(note));
-    ctl_result(q, v, &(struct zc_error){.code = -ENOMEM});
-}
-
-static void ctl_sources(void *user, struct zc_server_req *q)
-{
-    ctl_source_list(user, q, "");
-}
-
-static void ctl_source_change(struct zc_ctl *c, struct zc_server_req *q, bool add)
-{
-    struct zc_ctl_source s = {0};
-    struct zc_error err = {0};
-    int r = zc_ctl_source_parse(q->body.p ? q->body.p : "", q->body.len, add, &s, &err);
-    if (r == 0) {
-        r = (add ? c->ops->source_add : c->ops->source_remove)(c->user, &s, &err);
-        if (r < 0)
-            err.code = r;
-        zc_ctl_source_free(&s);
-    }
-    if (r < 0)
-        ctl_fail_err(q, &err);
-    else
-        ctl_source_list(c, q, err.text);
-}
-
-static void ctl_source_add(void *user, struct zc_server_req *q)
-{
-    ctl_source_change(user, q, true);
-}
-
-static void ctl_source_remove(void *user, struct zc_server_req *q)
-{
-    ctl_source_change(user, q, false);
-}
-
-/* ------------------------------------------------------------------ staged files */
-
-static void ctl_staged(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    ctl_result(q, c->ops->staged_list(c->user), &(struct zc_error){.code = -ENOMEM});
-}
-
-static void ctl_staged_act(struct zc_ctl *c, struct zc_server_req *q, bool retry)
-{
-    struct zc_error err = {0};
-    const char *id = NULL;
-    json_t *v = json_loadb(q->body.p ? q->body.p : "", q->body.len, JSON_REJECT_DUPLICATES, NULL);
-    int r = json_unpack(v, "{s:s!}", "id", &id) < 0
-                ? zc_error_set(&err, -EINVAL, "the request must be a JSON object with an \"id\"")
-                : c->ops->staged_act(c->user, id, retry, &err);
-    json_decref(v);
-    if (r < 0)
-        ctl_fail_err(q, &err);
-    else
-        ctl_staged(c, q);
-}
-
-static void ctl_staged_retry(void *user, struct zc_server_req *q)
-{
-    ctl_staged_act(user, q, true);
-}
-
-static void ctl_staged_drop(void *user, struct zc_server_req *q)
-{
-    ctl_staged_act(user, q, false);
-}
-
-/* ------------------------------------------------------------------ snapshots */
-
-static void ctl_snapshot(void *user, struct zc_server_req *q)
-{
-    struct zc_ctl *c = user;
-    struct zc_error err = {0};
     uint64_t len;
-    int fd = c->ops->snapshot(c->user, &len, &err);
-    if (fd < 0)
-        ctl_fail_err(q, &err);
-    else if (zc_server_file(q, 200, fd, 0, len) == 0)
+    int fd = c->ops->snapshot(c->d, &len, err);
+    if (fd >= 0 && zc_server_file(q, 200, fd, 0, len) == 0)
         zc_server_header(q, "Content-Type", "application/octet-stream");
+    return ZC_MIN(fd, 0);
 }
 
-/* ------------------------------------------------------------------ upgrade */
+static void ctl_upgraded(void *user, void *arg)
+{
+    struct zc_ctl *c = user;
+    c->ops->upgraded(c->d);
+}
 
-/* The daemon may end once it has answered, so it is told when the answer is out. */
-struct ctl_last_words {
-    struct zc_ctl *c;
-    char *text;
-    size_t len;
+static int ctl_json(struct zc_ctl *c, struct zc_server_req *q, const struct zc_ctl_body *req,
+                    struct zc_error *err)
+{
+    if (req->op == ZC_CTL_UPGRADE) /* the daemon may end once its answer is out */
+        zc_server_on_end(q, ctl_upgraded, NULL);
+    json_t *v = c->ops->answer[req->op](c->d, req, err);
+    if (!v)
+        return err->code ? err->code : -ENOMEM;
+    ctl_reply(q, 200, v);
+    return 0;
+}
+
+static void ctl_answer(void *user, struct zc_server_req *q);
+
+static const struct zc_server_route ctl_routes[ZC_CTL_OPS + 1] = {
+    [ZC_CTL_STATUS] = {"GET", ZCACHE_CONTROL_STATUS, ctl_answer, .shared = true},
+    [ZC_CTL_FILES] = {"POST", ZCACHE_CONTROL_STATUS, ctl_answer, .shared = true},
+    [ZC_CTL_WARM] = {"POST", ZCACHE_CONTROL_WARM, ctl_answer, .shared = true},
+    [ZC_CTL_FOLLOW] = {"POST", ZCACHE_CONTROL_FOLLOW, ctl_answer, .shared = true},
+    [ZC_CTL_FREE] = {"POST", ZCACHE_CONTROL_FREE, ctl_answer},
+    [ZC_CTL_CLUSTER] = {"GET", ZCACHE_CONTROL_CLUSTER, ctl_answer, .shared = true},
+    [ZC_CTL_CLUSTER_PATHS] = {"POST", ZCACHE_CONTROL_CLUSTER, ctl_answer, .shared = true},
+    [ZC_CTL_SOURCES] = {"GET", ZCACHE_CONTROL_SOURCES, ctl_answer, .shared = true},
+    [ZC_CTL_SOURCE_ADD] = {"POST", ZCACHE_CONTROL_SOURCE_ADD, ctl_answer},
+    [ZC_CTL_SOURCE_REMOVE] = {"POST", ZCACHE_CONTROL_SOURCE_REMOVE, ctl_answer},
+    [ZC_CTL_STAGED] = {"GET", ZCACHE_CONTROL_STAGED, ctl_answer},
+    [ZC_CTL_STAGED_RETRY] = {"POST", ZCACHE_CONTROL_STAGED_RETRY, ctl_answer},
+    [ZC_CTL_STAGED_DROP] = {"POST", ZCACHE_CONTROL_STAGED_DROP, ctl_answer},
+    [ZC_CTL_SNAPSHOT] = {"GET", ZCACHE_CONTROL_SNAPSHOT, ctl_answer},
+    [ZC_CTL_UPGRADE] = {"POST", ZCACHE_CONTROL_UPGRADE, ctl_answer},
 };
 
-static ssize_t ctl_last_read(void *arg, uint64_t pos, char *buf, size_t max)
+static void ctl_answer(void *user, struct zc_server_req *q)
 {
-    const struct ctl_last_words *w = arg;
-    size_t n = ZC_MIN(max, w->len - pos);
-    memcpy(buf, w->text + pos, n);
-    return (ssize_t)n;
-}
-
-static void ctl_last_free(void *arg)
-{
-    struct ctl_last_words *w = arg;
-    w->c->ops->upgraded(w->c->user);
-    free(w->text);
-    free(w);
-}
-
-static void ctl_upgrade_run(struct zc_ctl *c, struct zc_server_req *q, const char *program,
-                            int64_t timeout_ns)
-{
+    zc_autobody struct zc_ctl_body req = {.op = (enum zc_ctl_op)(q->route - ctl_routes)};
     struct zc_error err = {0};
-    json_t *v = c->ops->upgrade(c->user, program, timeout_ns, &err);
-    unsigned status = v ? 200 : 500;
-    if (!v)
-        v = json_pack("{s:o}", "error", zc_json_string(err.text));
-    struct ctl_last_words *w = calloc(1, sizeof(*w));
-    char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
-    json_decref(v);
-    if (!w || !text) {
-        free(w);
-        free(text);
-        c->ops->upgraded(c->user);
-        return;
-    }
-    *w = (struct ctl_last_words){.c = c, .text = text, .len = strlen(text)};
-    if (zc_server_stream(q, status, w->len, 4096, ctl_last_read, ctl_last_free, w) == 0)
-        zc_server_header(q, "Content-Type", "application/json");
-}
-
-static void ctl_upgrade(void *user, struct zc_server_req *q)
-{
-    const char *program = NULL;
-    int timeout_s = 0;
-    json_t *v = json_loadb(q->body.p ? q->body.p : "", q->body.len, JSON_REJECT_DUPLICATES, NULL);
-    if (json_unpack(v, "{s?s,s:i!}", "program", &program, "timeout_s", &timeout_s) < 0 ||
-        timeout_s < 1 || (program && *program != '/'))
-        ctl_fail(q, 400,
-                 "the request must be a JSON object with \"timeout_s\", and the whole path of a "
-                 "\"program\" if there is one");
-    else
-        ctl_upgrade_run(user, q, program, timeout_s * ZC_NS_PER_S);
-    json_decref(v);
+    int r = strcmp(q->method, "POST") == 0
+                ? zc_ctl_body_parse(req.op, q->body.p, q->body.len, &req, &err)
+                : 0;
+    if (r == 0 && req.op == ZC_CTL_WARM)
+        r = ctl_warm(user, q, &req, &err);
+    else if (r == 0 && req.op == ZC_CTL_SNAPSHOT)
+        r = ctl_snapshot(user, q, &err);
+    else if (r == 0)
+        r = ctl_json(user, q, &req, &err);
+    if (r < 0)
+        ctl_fail(q, r == -EINVAL ? 400 : 500, err.text[0] ? err.text : strerror(-r));
 }
 
 /* ------------------------------------------------------------------ beginning and end */
-
-static const struct zc_server_route ctl_routes[] = {
-    {"GET", ZCACHE_CONTROL_STATUS, ctl_status, .shared = true},
-    {"POST", ZCACHE_CONTROL_STATUS, ctl_files, .shared = true},
-    {"POST", ZCACHE_CONTROL_WARM, ctl_warm, .shared = true},
-    {"POST", ZCACHE_CONTROL_FOLLOW, ctl_follow, .shared = true},
-    {"POST", ZCACHE_CONTROL_FREE, ctl_free_paths},
-    {"GET", ZCACHE_CONTROL_CLUSTER, ctl_cluster, .shared = true},
-    {"POST", ZCACHE_CONTROL_CLUSTER, ctl_cluster_paths, .shared = true},
-    {"GET", ZCACHE_CONTROL_SOURCES, ctl_sources, .shared = true},
-    {"POST", ZCACHE_CONTROL_SOURCE_ADD, ctl_source_add},
-    {"POST", ZCACHE_CONTROL_SOURCE_REMOVE, ctl_source_remove},
-    {"GET", ZCACHE_CONTROL_STAGED, ctl_staged},
-    {"POST", ZCACHE_CONTROL_STAGED_RETRY, ctl_staged_retry},
-    {"POST", ZCACHE_CONTROL_STAGED_DROP, ctl_staged_drop},
-    {"GET", ZCACHE_CONTROL_SNAPSHOT, ctl_snapshot},
-    {"POST", ZCACHE_CONTROL_UPGRADE, ctl_upgrade},
-    {0},
-};
 
 static int ctl_listen(struct zc_ctl *c, pid_t replaces, struct zc_server **out,
                       struct zc_error *err)
@@ -423,7 +228,7 @@ static int ctl_listen(struct zc_ctl *c, pid_t replaces, struct zc_server **out,
     return r;
 }
 
-int zc_ctl_new(const struct zc_ctl_config *cfg, const struct zc_ctl_ops *ops, void *user,
+int zc_ctl_new(const struct zc_ctl_config *cfg, const struct zc_ctl_ops *ops, struct zc_daemon *d,
                struct zc_ctl **out, struct zc_error *err)
 {
     struct zc_ctl *c = calloc(1, sizeof(*c));
@@ -431,7 +236,7 @@ int zc_ctl_new(const struct zc_ctl_config *cfg, const struct zc_ctl_ops *ops, vo
         return zc_error_set(err, -ENOMEM, "no memory");
     pthread_mutex_init(&c->lock, NULL);
     c->ops = ops;
-    c->user = user;
+    c->d = d;
     c->shared = cfg->shared;
     c->path = strdup(cfg->path);
     c->place = cfg->place ? strdup(cfg->place) : NULL;
@@ -468,7 +273,7 @@ static struct zc_server *ctl_again(struct zc_ctl *c)
 {
     struct zc_error err = {0};
     struct zc_server *s, *old = NULL;
-    char *path = c->place ? zc_ctl_path(c->place) : NULL;
+    char *path = c->place ? zc_ctl_choose(c->place, NULL) : NULL;
     if (path) {
         free(c->path);
         c->path = path;

@@ -257,9 +257,9 @@ static int daemon_doors(struct zc_daemon *d, struct zc_error *err)
     char own[40];
     snprintf(own, sizeof(own), "/proc/%d/fd/%d", (int)getpid(), d->cfg->device);
     const char *place = unseen ? own : d->cfg->mountpoint;
-    zc_autofree char *path = zc_ctl_path(place);
+    zc_autofree char *path = zc_ctl_choose(place, err);
     if (!path)
-        return zc_error_set(err, -ENOMEM, "no memory");
+        return -EROFS;
     struct zc_ctl_config ctl = {
         .path = path, .place = place, .shared = o->allow_other, .replaces = d->cfg->earlier};
     int r = d->former ? 0 : zc_daemon_gate_start(d, err);

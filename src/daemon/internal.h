@@ -171,9 +171,10 @@ void zc_daemon_sources_look(struct zc_daemon *d);
 bool zc_daemon_source_doubt(const struct zc_daemon_source *s, struct zc_error *words);
 /* Shows it in the file system and the list of sources. */
 int zc_daemon_source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err);
-/* staged.c: {"files": [...]} that the store does not have yet; and what a person decides. */
-json_t *zc_daemon_staged_json(struct zc_daemon *d);
-int zc_daemon_staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc_error *err);
+/* staged.c: does what a person has decided for a file, and lists those that the store does not have yet. */
+zc_ctl_fn zc_daemon_staged;
+/* status.c: how much of some files is cached. */
+zc_ctl_fn zc_daemon_files_json;
 
 /* gate.c: the gateways, if there are to be any; and after a change of the sources. */
 int zc_daemon_gate_start(struct zc_daemon *d, struct zc_error *err);
@@ -208,6 +209,6 @@ void zc_daemon_source_close(struct zc_daemon_source *s);
 int zc_daemon_source_add(struct zc_daemon *d, struct zc_plan_source *take, struct zc_error *err);
 int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, struct zc_error *err);
 
-extern const struct zc_ctl_ops zc_daemon_ctl_ops; /* user: the struct zc_daemon */
+extern const struct zc_ctl_ops zc_daemon_ctl_ops;
 
 #endif

@@ -3,6 +3,7 @@
 #include "daemon/internal.h"
 #include "daemon/status.h"
 #include "base/json.h"
+#include "base/text.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -22,28 +23,14 @@ static int staged_row(void *user, const struct zc_staged_info *i)
                   "left", i->left, "error", *i->error ? zc_json_string(i->error) : NULL));
 }
 
-json_t *zc_daemon_staged_json(struct zc_daemon *d)
-{
-    json_t *list = json_array();
-    if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0) {
-        json_decref(list);
-        return NULL;
-    }
-    return json_pack("{s:o}", "files", list);
-}
-
 /* ------------------------------------------------------------------ without a mount */
 
 #define LEFT_SUFFIX ".staged"
 
 int zc_left_add(const char *cache, json_t *files)
 {
-    zc_autofree char *dir = NULL;
-    if (asprintf(&dir, "%s" LEFT_SUFFIX, cache) < 0) {
-        dir = NULL;
-        return -ENOMEM;
-    }
-    return zc_stage_left(dir, staged_row, files);
+    zc_autofree char *dir = zc_text_format("%s" LEFT_SUFFIX, cache);
+    return dir ? zc_stage_left(dir, staged_row, files) : -ENOMEM;
 }
 
 int zc_left_add_all(const char *cache_dir, json_t *files)
@@ -54,15 +41,10 @@ int zc_left_add_all(const char *cache_dir, json_t *files)
         return errno == ENOENT ? 0 : -errno;
     for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
         size_t n = strlen(e->d_name), suffix = strlen(LEFT_SUFFIX);
-        zc_autofree char *cache = NULL;
         if (n <= suffix || strcmp(e->d_name + n - suffix, LEFT_SUFFIX) != 0)
             continue;
-        if (asprintf(&cache, "%s/%.*s", cache_dir, (int)(n - suffix), e->d_name) < 0) {
-            cache = NULL;
-            r = -ENOMEM;
-        } else {
-            r = zc_left_add(cache, files);
-        }
+        zc_autofree char *dir = zc_text_format("%s/%s", cache_dir, e->d_name);
+        r = dir ? zc_stage_left(dir, staged_row, files) : -ENOMEM;
     }
     closedir(d);
     return r;
@@ -101,7 +83,7 @@ static int staged_retry(struct zc_daemon *d, const char *id)
     return w.err;
 }
 
-int zc_daemon_staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc_error *err)
+static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc_error *err)
 {
     int r = !d->stage ? -ENOENT : retry ? staged_retry(d, id) : zc_stage_drop(d->stage, id);
     if (r == -ENOENT)
@@ -116,4 +98,14 @@ int zc_daemon_staged_act(struct zc_daemon *d, const char *id, bool retry, struct
                                 "why, and the file stays on the local disk",
                                 id, strerror(-r))
                  : 0;
+}
+
+json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
+{
+    json_auto_t *list = json_array();
+    if (req->id && staged_act(d, req->id, req->op == ZC_CTL_STAGED_RETRY, err) < 0)
+        return NULL;
+    if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0)
+        return NULL;
+    return json_pack("{s:O}", "files", list);
 }

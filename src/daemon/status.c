@@ -251,7 +251,8 @@ static void status_loads(void *user, const struct zc_loading *x)
     json_array_append_new(to->list, v);
 }
 
-json_t *zc_daemon_files_json(struct zc_daemon *d, const struct zc_ctl_body *req)
+json_t *zc_daemon_files_json(struct zc_daemon *d, const struct zc_ctl_body *req,
+                             struct zc_error *err)
 {
     struct status_loading to = {json_array(), "/"};
     for (size_t i = 0; i < req->n; i++) {

@@ -7,7 +7,6 @@
 #include "base/stat.h"
 #include <jansson.h>
 
-struct zc_ctl_body;
 struct zc_daemon;
 
 /* All numbers that are shown, by the object that they are in. The last group has no name. */
@@ -30,7 +29,6 @@ const char *zc_daemon_release(void);
 /* New references. */
 json_t *zc_daemon_status_json(struct zc_daemon *d);
 json_t *zc_daemon_sources_json(struct zc_daemon *d); /* a list */
-json_t *zc_daemon_files_json(struct zc_daemon *d, const struct zc_ctl_body *req);
 
 /* Adds the files that programs wrote and the store does not have to a list, as the control socket shows them:
    those of one cache, by its folder, or of all caches below a directory. Mounts need not run. 0 or negative

@@ -33,13 +33,13 @@ struct zc_server_req {
     struct zc_buf body; /* of a POST; the server drops other bodies */
     void *own;          /* the route's functions may keep something here; see zc_server_on_end */
     bool may_block;     /* the function that is called has a thread of its own */
+    const struct zc_server_route *route;
     /* private */
     struct zc_server *s;
     bool begun, defers;
     bool opens; /* route->open was called, and the library has not come back since */
     /* Of the route: what a thread of its own calls. */
     void (*aside)(void *user, struct zc_server_req *q);
-    const struct zc_server_route *route;
     struct MHD_Connection *conn;
     struct MHD_Response *response;
     unsigned status; /* of the response; before: why no route gets the request, or 0 */

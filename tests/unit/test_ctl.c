@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 
-struct fake {
+struct zc_daemon {
     struct zc_ctl *ctl;
     char dir[64], sock[128];
     _Atomic int started, ended, polls;
@@ -23,15 +23,14 @@ struct fake {
     char last[256];
 };
 
-static json_t *fake_status(void *user)
+static json_t *fake_status(struct zc_daemon *f, const struct zc_ctl_body *req, struct zc_error *err)
 {
     return json_pack("{s:i}", "answer", 42);
 }
 
-static int fake_warm_start(void *user, const struct zc_ctl_body *req, void **job,
+static int fake_warm_start(struct zc_daemon *f, const struct zc_ctl_body *req, void **job,
                            struct zc_error *err)
 {
-    struct fake *f = user;
     if (strcmp(req->paths[0], "nothere") == 0)
         return zc_error_set(err, -ENOENT, "'nothere' \xff is not there");
     snprintf(f->last, sizeof(f->last), "%s %zu %u%s", req->paths[req->n - 1], req->n, req->parallel,
@@ -42,40 +41,48 @@ static int fake_warm_start(void *user, const struct zc_ctl_body *req, void **job
     return 0;
 }
 
-static json_t *fake_warm_poll(void *user, void *job, int timeout_ms)
+static json_t *fake_warm_poll(void *job, int timeout_ms)
 {
-    struct fake *f = user;
+    struct zc_daemon *f = job;
     usleep(5000);
     int i = ++f->polls;
     return json_pack("{s:i s:b}", "files_done", i, "finished", i == f->steps);
 }
 
-static void fake_warm_end(void *user, void *job)
+static void fake_warm_end(void *job)
 {
-    struct fake *f = user;
+    struct zc_daemon *f = job;
     f->ended++;
 }
 
-static json_t *fake_free(void *user, const struct zc_ctl_body *req, struct zc_error *err)
+static json_t *fake_free(struct zc_daemon *f, const struct zc_ctl_body *req, struct zc_error *err)
 {
     return json_pack("{s:i}", "files", (int)req->n);
 }
 
-static json_t *fake_cluster(void *user, const struct zc_ctl_body *req, struct zc_error *err)
+static json_t *fake_cluster(struct zc_daemon *f, const struct zc_ctl_body *req,
+                            struct zc_error *err)
 {
-    if (req && strcmp(req->paths[0], "nothere") == 0) {
+    if (req->n && strcmp(req->paths[0], "nothere") == 0) {
         zc_error_set(err, -EINVAL, "no such path");
         return NULL;
     }
-    return json_pack("{s:i}", "paths", req ? (int)req->n : -1);
+    return json_pack("{s:i}", "paths", req->n ? (int)req->n : -1);
 }
 
-static const struct zc_ctl_ops fake_ops = {fake_status,   fake_warm_start, fake_warm_poll,
-                                           fake_warm_end, fake_free,       fake_cluster};
+static const struct zc_ctl_ops fake_ops = {
+    .answer[ZC_CTL_STATUS] = fake_status,
+    .answer[ZC_CTL_FREE] = fake_free,
+    .answer[ZC_CTL_CLUSTER] = fake_cluster,
+    .answer[ZC_CTL_CLUSTER_PATHS] = fake_cluster,
+    .warm_start = fake_warm_start,
+    .warm_poll = fake_warm_poll,
+    .warm_end = fake_warm_end,
+};
 
 static int setup(void **state)
 {
-    struct fake *f = calloc(1, sizeof(*f));
+    struct zc_daemon *f = calloc(1, sizeof(*f));
     struct zc_error err = {0};
     strcpy(f->dir, "/tmp/zc-ctl-XXXXXX");
     if (!mkdtemp(f->dir))
@@ -88,7 +95,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     char run[128];
     zc_ctl_free(f->ctl);
     assert_int_equal(access(f->sock, F_OK), -1);
@@ -101,7 +108,7 @@ static int teardown(void **state)
 
 static void only_the_owner_may_connect(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct stat st;
     char run[128];
     assert_int_equal(stat(f->sock, &st), 0);
@@ -114,7 +121,7 @@ static void only_the_owner_may_connect(void **state)
 
 static void status_and_free(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_error err = {0};
     json_t *v = zc_client_json(f->sock, "/v1/status", NULL, &err);
     assert_int_equal(json_integer_value(json_object_get(v, "answer")), 42);
@@ -149,10 +156,17 @@ static void refusals_have_words(void **state)
         {"/v1/warm", "{\"paths\":[\"a\"],\"mark\":65536}", "from 0 to 65535"},
         {"/v1/warm", "{\"paths\":[\"a\"],\"cluster\":1}", "true or false"},
         {"/v1/cluster", "{\"paths\":[\"nothere\"]}", "no such path"},
+        {"/v1/follow", "{\"mark\":1}", "'mark'"},
+        {"/v1/sources/add", "{\"path\":\"a\"}", "names no source"},
+        {"/v1/sources/add", "{\"path\":\"a\",\"source\":\"b\",\"options\":{\"c\":1}}", "or true"},
+        {"/v1/sources/remove", "{\"path\":\"a/./b\"}", "component"},
+        {"/v1/staged/drop", "{}", "names no id"},
+        {"/v1/upgrade", "{\"timeout_s\":0}", "from 1 to"},
+        {"/v1/upgrade", "{\"timeout_s\":1,\"program\":\"zcache\"}", "the whole path"},
         {"/v1/cluster", "{}", "names no paths"},
         {"/v1/warm", "{\"paths\":[\"nothere\"]}", "'nothere' ? is not there"},
     };
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
         struct zc_error err = {0};
         assert_null(zc_client_json(f->sock, cases[i].path, cases[i].body, &err));
@@ -166,7 +180,7 @@ static void refusals_have_words(void **state)
 
 static void too_large_a_request(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_error err = {0};
     char *body = malloc(17 << 20);
     memset(body, ' ', 17 << 20);
@@ -193,7 +207,7 @@ static void one_line(struct zc_call *c, const char *line, size_t n)
 
 static void warm_tells_each_step(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct lines l = {0};
     struct zc_call c = {.socket = f->sock,
                         .path = "/v1/warm",
@@ -212,13 +226,13 @@ static void warm_tells_each_step(void **state)
 
 static bool hang_up(void *user)
 {
-    struct fake *f = user;
+    struct zc_daemon *f = user;
     return f->polls > 3;
 }
 
 static void hanging_up_cancels(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_call c = {.socket = f->sock, .path = "/v1/warm", .body = "{\"paths\":[\"\"]}"};
     f->steps = -1;
     zc_client_run(&c, 1, hang_up, f);
@@ -230,7 +244,7 @@ static void hanging_up_cancels(void **state)
 
 static void *run_forever(void *arg)
 {
-    struct fake *f = arg;
+    struct zc_daemon *f = arg;
     struct zc_call c = {.socket = f->sock, .path = "/v1/warm", .body = "{\"paths\":[\"\"]}"};
     zc_client_run(&c, 1, NULL, NULL);
     return (void *)(intptr_t)c.result;
@@ -238,7 +252,7 @@ static void *run_forever(void *arg)
 
 static void closing_ends_running_jobs(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     pthread_t t;
     void *result;
     f->steps = -1;
@@ -254,7 +268,7 @@ static void closing_ends_running_jobs(void **state)
 
 static void a_live_socket_is_not_taken_over(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_ctl *other = NULL;
     struct zc_error err = {0};
     struct zc_ctl_config cfg = {.path = f->sock, .replaces = getppid()};
@@ -265,7 +279,7 @@ static void a_live_socket_is_not_taken_over(void **state)
 /* The old server answers who is connected, and its end leaves the new one's socket. */
 static void a_named_process_gives_way(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_ctl *old = f->ctl;
     struct zc_error err = {0};
     struct zc_ctl_config cfg = {.path = f->sock, .replaces = getpid()};
@@ -276,7 +290,7 @@ static void a_named_process_gives_way(void **state)
 
 static void a_dead_socket_is(void **state)
 {
-    struct fake *f = *state;
+    struct zc_daemon *f = *state;
     struct zc_error err = {0};
     struct sockaddr_un sa = {.sun_family = AF_UNIX};
     zc_ctl_free(f->ctl);
@@ -306,7 +320,7 @@ static void who_does_not_answer(void **state)
     assert_int_equal(listen(fd, 3), 0);
     assert_int_equal(zc_client_pid(path, NULL), getpid());
     struct zc_call all[] = {{.socket = path, .path = "/v1/status", .timeout_ms = 300},
-                            {.socket = ((struct fake *)*state)->sock, .path = "/v1/status"}};
+                            {.socket = ((struct zc_daemon *)*state)->sock, .path = "/v1/status"}};
     int64_t began = zc_now_ns();
     zc_client_run(all, 2, NULL, NULL);
     assert_true(zc_now_ns() - began < 20 * ZC_NS_PER_S);
@@ -343,8 +357,8 @@ static void others_folders_are_not_trusted(void **state)
 
 static void sockets_have_one_name_a_mount(void **state)
 {
-    char *a = zc_ctl_path("/mnt/a"), *b = zc_ctl_path("/mnt/b");
-    char *again = zc_ctl_path("/mnt/a");
+    char *a = zc_ctl_choose("/mnt/a", NULL), *b = zc_ctl_choose("/mnt/b", NULL);
+    char *again = zc_ctl_choose("/mnt/a", NULL);
     assert_string_equal(a, again);
     assert_string_not_equal(a, b);
     assert_true(strlen(a) < sizeof(((struct sockaddr_un *)0)->sun_path));
