@@ -8,13 +8,15 @@
  *                                                 {"bytes","copy_bytes","objects"}
  *     free    {"paths": [...]}                    {"files","bytes","busy"}, "error" if some failed
  *     warm-start, warm-poll, warm-end             see cluster_warm.h
+ *     hello                                       see cluster_contacts.h
  *     shows                                       see shown.h
  *
  * Paths are those of the mount: nodes show their sources at the same places. "source" is the
  * identity of a source's data, "prefix" a path in it.
  */
+#include "daemon/cluster_contacts.h"
+#include "daemon/cluster_place.h"
 #include "daemon/cluster_status.h"
-#include "daemon/cluster_trouble.h"
 #include "daemon/cluster.h"
 #include "daemon/shown.h"
 #include "daemon/status.h"
@@ -110,36 +112,73 @@ static json_t *answer_status(struct zc_daemon *d, const json_t *req, struct zc_e
                      "kept", kept);
 }
 
-json_t *zc_daemon_freed(const struct zc_free_stats *s, int r, const struct zc_error *err)
+/* With what this node sees, for the one that compares all nodes. */
+static json_t *answer_other_status(struct zc_daemon *d, const json_t *req, struct zc_error *err)
 {
-    if (r < 0 && !s->files && !s->busy)
-        return NULL;
-    return json_pack("{s:I s:I s:I s:o*}", "files", N(s->files), "bytes", N(s->bytes), "busy",
-                     N(s->busy), "error", r < 0 ? zc_json_string(err->text) : NULL);
+    json_t *v = answer_status(d, req, err), *sees = zc_daemon_sees(d),
+           *unreached = zc_contacts_unreached(d->contacts);
+    if (unreached)
+        json_object_set_new(sees, "unreached", unreached);
+    json_object_set_new(v, "sees", sees);
+    return v;
 }
 
-int zc_daemon_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_free_stats *s,
-                   struct zc_error *err)
+/* ------------------------------------------------------------------ free */
+
+/* Has the others free, too, and adds what they did. The first failure stays in err. */
+static void free_others(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_free_stats *s,
+                        struct zc_error *err)
 {
+    struct zc_calls calls;
+    size_t n;
+    if (zc_daemon_calls(d, &calls, err->code ? NULL : err) < 0)
+        return;
+    struct zc_call_to *to = zc_calls_others(&calls, &n);
+    if (!to || zc_shown_bodies(&calls, d->vfs, req->paths, req->n, 0, to, n) < 0)
+        zc_error_set(err, -ENOMEM, "no memory");
+    zc_calls_run(&calls, "free", ANSWER_FREE_MS, to, n);
+    for (size_t i = 0; i < n; i++) { /* one that shows other sources has neither answer nor error */
+        s->files += zc_json_count(to[i].reply, "files");
+        s->bytes += zc_json_count(to[i].reply, "bytes");
+        s->busy += zc_json_count(to[i].reply, "busy");
+        if (!err->code && !to[i].reply)
+            *err = to[i].err;
+        else if (!err->code && zc_call_failed(to[i].reply, err) < 0)
+            zc_error_prefix(err, "node %s", to[i].node.name);
+    }
+    zc_calls_free(to, n);
+}
+
+json_t *zc_daemon_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
+{
+    struct zc_free_stats s = {0};
     bool all = false;
-    int r = zc_vfs_drop(d->vfs, req->paths, req->n, s, err);
+    err->code = zc_vfs_drop(d->vfs, req->paths, req->n, &s, err);
+    if (err->code && !err->text[0])
+        zc_error_set(err, err->code, "cannot free: %s", strerror(-err->code));
     for (size_t i = 0; i < req->n; i++)
         all |= !*req->paths[i];
     if (all) /* also what has no name in the mount any more */
-        zc_cache_clear(d->cache, &s->files, &s->bytes);
+        zc_cache_clear(d->cache, &s.files, &s.bytes);
     else
         zc_cache_bury(d->cache, true);
-    return r;
+    if (req->cluster)
+        free_others(d, req, &s, err);
+    if (err->code && !s.files && !s.busy)
+        return NULL;
+    return json_pack("{s:I s:I s:I s:o*}", "files", N(s.files), "bytes", N(s.bytes), "busy",
+                     N(s.busy), "error", err->code ? zc_json_string(err->text) : NULL);
 }
+
+/* ------------------------------------------------------------------ questions of other nodes */
 
 static json_t *answer_free(struct zc_daemon *d, const char *body, size_t n, struct zc_error *err)
 {
     zc_autobody struct zc_ctl_body req;
-    struct zc_free_stats s = {0};
     if (zc_ctl_body_parse(ZC_CTL_FREE, body, n, &req, err) < 0)
         return NULL;
-    int r = zc_daemon_free(d, &req, &s, err);
-    return zc_daemon_freed(&s, r, err);
+    req.cluster = false; /* the node that asks goes to all others itself */
+    return zc_daemon_free(d, &req, err);
 }
 
 static json_t *answer_warm(struct zc_daemon *d, const char *body, size_t n, struct zc_error *err)
@@ -177,34 +216,37 @@ static json_t *answer(struct zc_daemon *d, const char *op, const char *body, siz
         return answer_free(d, body, n, err);
     if (strcmp(op, "warm-start") == 0)
         return answer_ring(answer_warm(d, body, n, err), ring);
-    json_error_t je;
-    json_t *v = NULL, *req = json_loadb(body, n, JSON_REJECT_DUPLICATES, &je);
+    json_auto_t *req = json_loadb(body, n, JSON_REJECT_DUPLICATES, NULL);
     if (!json_is_object(req))
         zc_error_set(err, -EINVAL, "the question is not a JSON object");
+    else if (strcmp(op, "hello") == 0)
+        return zc_contacts_answer(d->contacts, req);
     else if (strcmp(op, "status") == 0)
-        v = answer_status(d, req, err);
+        return answer_other_status(d, req, err);
     else if (strcmp(op, "warm-poll") == 0)
-        v = answer_ring(zc_warm_jobs_poll(d->warm_jobs, req, err), ring);
+        return answer_ring(zc_warm_jobs_poll(d->warm_jobs, req, err), ring);
     else if (strcmp(op, "warm-end") == 0)
-        v = zc_warm_jobs_end(d->warm_jobs, req, err);
+        return zc_warm_jobs_end(d->warm_jobs, req, err);
     else if (strcmp(op, "shows") == 0)
-        v = zc_shown_answer(d->vfs, req, err);
+        return zc_shown_answer(d->vfs, req);
     else
         zc_error_set(err, -ENOSYS, "'%.40s' is nothing that this version answers", op);
-    json_decref(req);
-    return v;
+    return NULL;
 }
 
-int zc_daemon_answer(struct zc_daemon *d, const char *op, const char *body, size_t n,
-                     struct zc_buf *reply)
+int zc_daemon_answer(void *user, const char *op, const char *body, size_t n, struct zc_buf *reply)
 {
+    struct zc_daemon *d = user;
     struct zc_error err = {0};
-    json_t *v = answer(d, op, body, n, &err);
+    json_t *v = NULL;
+    if (d->answers)
+        v = answer(d, op, body, n, &err);
+    else
+        zc_error_set(&err, -EAGAIN, "the node is starting or ending");
     int r = v ? 0 : err.code ? err.code : -ENOMEM;
     if (!v)
         v = json_pack("{s:o}", "error", zc_json_string(err.text[0] ? err.text : strerror(-r)));
-    zc_autofree char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
-    json_decref(v);
+    zc_autofree char *text = zc_json_line(v);
     return text && zc_buf_adds(reply, text) == 0 ? r : -ENOMEM;
 }
 
@@ -280,14 +322,13 @@ static int wanted_paths(struct zc_daemon *d, struct wanted *w, const struct zc_c
     for (size_t i = 0; r == 0 && i < req->n; i++) {
         size_t k;
         const json_t *at;
-        json_t *below = wanted_below(d, req->paths[i]);
+        json_auto_t *below = wanted_below(d, req->paths[i]);
         r = wanted_count(d, w, req->paths[i], err);
         json_array_foreach(below, k, at)
         {
             if (r == 0)
                 r = wanted_count(d, w, json_string_value(at), err);
         }
-        json_decref(below);
     }
     return r;
 }
@@ -307,91 +348,53 @@ static void wanted_sources(struct zc_daemon *d, struct wanted *w)
     pthread_mutex_unlock(&d->sources_lock);
 }
 
+/* Adds that --join names nobody but this machine, if that is why the node is alone. Blocks for the name
+   service. */
+static void all_trouble(const struct zc_daemon *d, json_t *list)
+{
+    const char *join = d->cfg->plan->o.join;
+    char line[ZC_CLUSTER_LINE];
+    if (zc_cluster_count(d->cluster) > 1 || !join || !zc_cluster_joins_itself(join))
+        return;
+    snprintf(
+        line, sizeof(line),
+        "--join names no other machine than this one: %.200s; name the addresses of other nodes",
+        join);
+    json_array_append_new(list, zc_json_string(line));
+}
+
 json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req,
                               struct zc_error *err)
 {
+    json_auto_t *kept = json_array(), *rows = json_array(), *total = json_object();
+    struct wanted w = {kept, rows};
     struct zc_calls calls;
-    struct wanted w = {.kept = json_array(), .rows = json_array()};
-    json_t *out = NULL, *own = NULL, *question = NULL, *total = json_object();
-    zc_autofree char *body = NULL;
-    struct zc_call_to *to = NULL;
-    struct zc_cluster_node self;
-    size_t n = 0;
     char id[ZC_DIGEST_HEX + 1];
-    if (!zc_daemon_calls(d, &calls)) {
-        zc_error_set(err, -EINVAL, "this mount is no node of a cluster (--join)");
-        goto end;
-    }
+    size_t n;
+    if (zc_daemon_calls(d, &calls, err) < 0)
+        return NULL;
     wanted_sources(d, &w);
     if (wanted_paths(d, &w, req, err) < 0)
-        goto end;
-    question = json_pack("{s:O}", "kept", w.kept);
-    body = question ? json_dumps(question, JSON_COMPACT) : NULL;
-    own = question ? answer_status(d, question, err) : NULL;
-    to = zc_calls_others(&calls, &n);
-    if (!body || !own || !to)
-        goto end;
-    for (size_t i = 0; i < n; i++)
-        to[i].body = strdup(body);
-    zc_calls_run(&calls, "status", ANSWER_STATUS_MS, to, n);
-    out = zc_daemon_cluster_json(d);
-    zc_cluster_trouble_join(d, json_object_get(out, "trouble"));
-    json_t *sources = json_array(), *paths = json_array();
+        return NULL;
+    json_auto_t *question = json_pack("{s:O}", "kept", kept),
+                *own = answer_status(d, question, err);
+    struct zc_call_to *to = own ? zc_calls_others(&calls, &n) : NULL;
+    if (!to)
+        return NULL;
+    zc_calls_all(&calls, "status", ANSWER_STATUS_MS, json_incref(question), to, n);
+    json_t *out = zc_daemon_cluster_json(d), *sources = json_array(), *paths = json_array();
+    all_trouble(d, json_object_get(out, "trouble"));
     struct zc_cluster_sums sums = {
-        .members = json_object_get(out, "members"), .total = total, .rows = w.rows};
-    zc_cluster_self(d->cluster, &self);
-    zc_digest_hex(id, zc_digest_load(self.id));
-    zc_cluster_sums_add(&sums, id, own, NULL);
+        .members = json_object_get(out, "members"), .total = total, .rows = rows};
+    zc_cluster_sums_add(&sums, zc_json_text(out, "id"), own, NULL);
     for (size_t i = 0; i < n; i++) {
         zc_digest_hex(id, zc_digest_load(to[i].node.id));
         zc_cluster_sums_add(&sums, id, to[i].reply, to[i].err.text);
     }
-    zc_cluster_rows_split(w.rows, sources, paths);
+    zc_calls_free(to, n);
+    zc_cluster_rows_split(rows, sources, paths);
     json_object_set_new(out, "sources", sources);
     json_object_set_new(out, "paths", paths);
     json_object_set(out, "total", total);
-end:
-    zc_calls_free(to, n);
-    json_decref(own);
-    json_decref(question);
-    json_decref(total);
-    json_decref(w.kept);
-    json_decref(w.rows);
     return out;
-}
-
-int zc_daemon_free_others(struct zc_daemon *d, const struct zc_ctl_body *req,
-                          struct zc_free_stats *s, struct zc_error *err)
-{
-    struct zc_calls calls;
-    size_t n;
-    int r = 0;
-    if (!zc_daemon_calls(d, &calls))
-        return zc_error_set(err, -EINVAL, "this mount is no node of a cluster (--join)");
-    struct zc_call_to *to = zc_calls_others(&calls, &n);
-    if (!to || zc_shown_bodies(&calls, d->vfs, req->paths, req->n, 0, to, n) < 0) {
-        zc_calls_free(to, n);
-        return zc_error_set(err, -ENOMEM, "no memory");
-    }
-    zc_autofree bool *asked = calloc(n + 1, sizeof(*asked));
-    for (size_t i = 0; i < n && asked; i++)
-        asked[i] = to[i].body != NULL;
-    zc_calls_run(&calls, "free", ANSWER_FREE_MS, to, n);
-    for (size_t i = 0; i < n; i++) {
-        if (asked && !asked[i])
-            continue; /* it shows other sources there */
-        s->files += zc_json_count(to[i].reply, "files");
-        s->bytes += zc_json_count(to[i].reply, "bytes");
-        s->busy += zc_json_count(to[i].reply, "busy");
-        if (r < 0)
-            continue; /* the first failure is told */
-        if (!to[i].reply) {
-            *err = to[i].err;
-            r = err->code ? err->code : -ENOMEM;
-        } else if ((r = zc_call_failed(to[i].reply, err)) < 0) {
-            zc_error_prefix(err, "node %s", to[i].node.name);
-        }
-    }
-    zc_calls_free(to, n);
-    return r;
 }

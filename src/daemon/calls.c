@@ -97,8 +97,8 @@ int zc_call_reply(const char *p, size_t n, json_t **out, struct zc_error *err)
 static void call_name_error(struct zc_call_to *to)
 {
     char text[512];
-    const char *words = json_string_value(json_object_get(to->reply, "error"));
-    if (!words || !*words)
+    const char *words = zc_json_text(to->reply, "error");
+    if (!*words)
         return;
     snprintf(text, sizeof(text), "node %s: %s", to->node.name, words);
     json_object_set_new(to->reply, "error", zc_json_string(text));
@@ -145,4 +145,16 @@ void zc_calls_run(const struct zc_calls *c, const char *op, int timeout_ms, stru
     calls_main(&r);
     for (unsigned i = 0; i < started; i++)
         pthread_join(threads[i], NULL);
+}
+
+void zc_calls_all(const struct zc_calls *c, const char *op, int timeout_ms, json_t *take,
+                  struct zc_call_to *to, size_t n)
+{
+    zc_autofree char *body = zc_json_line(take);
+    for (size_t i = 0; i < n; i++) {
+        to[i].body = body ? strdup(body) : NULL;
+        if (!to[i].body)
+            zc_error_set(&to[i].err, -ENOMEM, "no memory");
+    }
+    zc_calls_run(c, op, timeout_ms, to, n);
 }

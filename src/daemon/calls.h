@@ -43,5 +43,8 @@ void zc_calls_free(struct zc_call_to *to, size_t n);
    freed. */
 void zc_calls_run(const struct zc_calls *c, const char *op, int timeout_ms, struct zc_call_to *to,
                   size_t n);
+/* The same with one question for all, which is taken over. */
+void zc_calls_all(const struct zc_calls *c, const char *op, int timeout_ms, json_t *take,
+                  struct zc_call_to *to, size_t n);
 
 #endif

@@ -6,14 +6,13 @@
  */
 #include "daemon/cluster.h"
 #include "daemon/cluster_place.h"
-#include "daemon/cluster_port.h"
 #include "daemon/cluster_contacts.h"
 #include "daemon/cluster_leave.h"
-#include "daemon/cluster_trouble.h"
 #include "daemon/status.h"
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "cluster/desc.h"
 #include "ring/ring.h"
 #include "member/member.h"
@@ -25,6 +24,7 @@
 
 #define CLUSTER_OWNER_ONLY 20               /* one part in so many of the cache for copies */
 #define CLUSTER_WAIT_NS (300 * ZC_NS_PER_S) /* for --wait-nodes */
+#define CLUSTER_TROUBLES 16
 #define CLUSTER_PORTS_NS (15 * ZC_NS_PER_S)
 #define CLUSTER_LOOK_NS (50 * ZC_NS_PER_MS)
 #define CLUSTER_EXPIRE_NS (20 * ZC_NS_PER_MS) /* the kernel may have to wait for a program */
@@ -47,14 +47,12 @@ static int cluster_new(struct zc_daemon *d, struct zc_error *err)
 {
     const struct zc_mount_opts *o = &d->cfg->plan->o;
     struct zc_cache_stats cache;
-    zc_autofree char *id_file = NULL;
     char name[ZC_NODE_NAME];
     zc_cache_get_stats(d->cache, &cache);
     /* Beside the cache's folder, since the folder itself goes when the cache is not to be kept. */
-    if (asprintf(&id_file, "%s.node", cache.dir) < 0) {
-        id_file = NULL;
+    zc_autofree char *id_file = zc_text_format("%s.node", cache.dir);
+    if (!id_file)
         return zc_error_set(err, -ENOMEM, "no memory");
-    }
     cluster_name(o, name);
     struct zc_cluster_config cfg = {
         .name = name,
@@ -81,8 +79,7 @@ static void cluster_cache(struct zc_daemon *d)
 
 /* ------------------------------------------------------------------ peers */
 
-/* What a node of a cluster must have in common with others: its sources, and the ring. */
-static json_t *cluster_view(void *user)
+json_t *zc_daemon_sees(void *user)
 {
     struct zc_daemon *d = user;
     char ring[17];
@@ -97,66 +94,12 @@ static json_t *cluster_view(void *user)
                      "sources", sources);
 }
 
-static int cluster_hello(struct zc_daemon *d, const char *body, size_t n, struct zc_buf *reply)
-{
-    json_t *question = json_loadb(body, n, JSON_REJECT_DUPLICATES, NULL);
-    json_t *v = zc_contacts_answer(d->contacts, question);
-    zc_autofree char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
-    json_decref(question);
-    json_decref(v);
-    return text ? zc_buf_adds(reply, text) : -ENOMEM;
-}
-
-/* Figures of this node, and what it sees, for who compares all nodes. */
-static int cluster_status(struct zc_daemon *d, const char *body, size_t n, struct zc_buf *reply)
-{
-    zc_autobuf struct zc_buf own = {.max = reply->max};
-    int r = zc_daemon_answer(d, "status", body, n, &own);
-    json_t *v = r == 0 ? json_loadb(own.p, own.len, 0, NULL) : NULL;
-    if (v) {
-        json_t *sees = cluster_view(d), *unreached = zc_contacts_unreached(d->contacts);
-        if (unreached)
-            json_object_set_new(sees, "unreached", unreached);
-        json_object_set_new(v, "sees", sees);
-    }
-    zc_autofree char *text = v ? json_dumps(v, JSON_COMPACT) : NULL;
-    json_decref(v);
-    int e = text ? zc_buf_adds(reply, text) : zc_buf_add(reply, own.p ? own.p : "", own.len);
-    return r < 0 ? r : e;
-}
-
-static bool cluster_answers(struct zc_daemon *d)
-{
-    pthread_mutex_lock(&d->lock);
-    bool answers = d->answers;
-    pthread_mutex_unlock(&d->lock);
-    return answers;
-}
-
-static int cluster_answer(void *user, const char *op, const char *body, size_t n,
-                          struct zc_buf *reply)
-{
-    struct zc_daemon *d = user;
-    bool answers = cluster_answers(d);
-    if (answers && strcmp(op, "hello") == 0)
-        return cluster_hello(d, body, n, reply);
-    if (answers && strcmp(op, "status") == 0)
-        return cluster_status(d, body, n, reply);
-    if (answers)
-        return zc_daemon_answer(d, op, body, n, reply);
-    zc_buf_adds(reply, "{\"error\":\"the node is starting or ending\"}");
-    return -EAGAIN;
-}
-
 /* Another node has changed names, and its writers wait until this one, its kernel included, has
    forgotten what it knew of them. */
 static void cluster_changed(void *user, const struct zc_peer_change *list, size_t n)
 {
     struct zc_daemon *d = user;
-    pthread_mutex_lock(&d->lock);
-    bool hears = d->hears;
-    pthread_mutex_unlock(&d->lock);
-    if (!hears)
+    if (!d->hears)
         return;
     pthread_mutex_lock(&d->sources_lock);
     zc_list_for_each (it, &d->sources) {
@@ -173,7 +116,7 @@ static void cluster_changed(void *user, const struct zc_peer_change *list, size_
 static bool cluster_settles(void *user, const char *source, const char *path)
 {
     struct zc_daemon *d = user;
-    return cluster_answers(d) && d->stage && zc_stage_settles(d->stage, source, path);
+    return d->answers && d->stage && zc_stage_settles(d->stage, source, path);
 }
 
 static int cluster_ask(void *user, const struct zc_cluster_node *to, const char *op,
@@ -248,7 +191,7 @@ static int cluster_peers(struct zc_daemon *d, const struct zc_cluster_place *pla
         .bind = &bind.sa,
         .tls = safe ? tls : NULL,
         .pace = d->cfg->plan->o.max_peer_rate,
-        .answer = cluster_answer,
+        .answer = zc_daemon_answer,
         .changed = cluster_changed,
         .settles = cluster_settles,
         .user = d,
@@ -284,14 +227,9 @@ static int cluster_wait(struct zc_daemon *d, struct zc_error *err)
 {
     unsigned wanted = (unsigned)d->cfg->plan->o.wait_nodes, n;
     int64_t until = zc_now_ns() + CLUSTER_WAIT_NS;
-    bool stop = false;
-    while ((n = zc_cluster_count(d->cluster)) < wanted && !stop && zc_now_ns() < until) {
+    while ((n = zc_cluster_count(d->cluster)) < wanted && !d->stop && zc_now_ns() < until)
         nanosleep(&(struct timespec){.tv_nsec = CLUSTER_LOOK_NS}, NULL);
-        pthread_mutex_lock(&d->lock);
-        stop = d->stop;
-        pthread_mutex_unlock(&d->lock);
-    }
-    if (n >= wanted || stop)
+    if (n >= wanted || d->stop)
         return 0;
     return zc_error_set(err, -ETIMEDOUT,
                         "%u of the %u nodes of --wait-nodes are there after 5 minutes: start the "
@@ -326,10 +264,9 @@ static int cluster_take_place(struct zc_daemon *d, const struct zc_cluster_place
         zc_cache_on_spare(d->cache, NULL, NULL, 0); /* it would ask the peers */
         pthread_mutex_lock(&d->lock);
         struct zc_peer *peer = zc_steal_ptr(&d->peer);
-        bool stop = d->stop;
         pthread_mutex_unlock(&d->lock);
         zc_peer_free(peer);
-        if (stop)
+        if (d->stop)
             return r;
         nanosleep(&(struct timespec){.tv_nsec = CLUSTER_LOOK_NS}, NULL);
     }
@@ -350,8 +287,8 @@ int zc_daemon_cluster_start(struct zc_daemon *d, struct zc_error *err)
         r = cluster_take_place(d, &place, err);
     if (r == -EADDRINUSE)
         zc_cluster_port_taken(&d->cfg->plan->o, err);
-    struct zc_contacts_config contacts = {.view = cluster_view, .user = d};
-    if (r == 0 && zc_daemon_calls(d, &contacts.calls))
+    struct zc_contacts_config contacts = {.view = zc_daemon_sees, .user = d};
+    if (r == 0 && zc_daemon_calls(d, &contacts.calls, NULL) == 0)
         d->contacts = zc_contacts_new(&contacts);
     if (r == 0 && !d->contacts)
         r = zc_error_set(err, -ENOMEM, "no memory");
@@ -362,9 +299,7 @@ void zc_daemon_cluster_succeed(struct zc_daemon *d)
 {
     if (!d->cluster)
         return;
-    pthread_mutex_lock(&d->lock);
     d->hears = true;
-    pthread_mutex_unlock(&d->lock);
     pthread_mutex_lock(&d->sources_lock);
     zc_list_for_each (it, &d->sources) {
         const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
@@ -378,17 +313,34 @@ void zc_daemon_cluster_ready(struct zc_daemon *d)
     int r = d->contacts ? zc_contacts_start(d->contacts) : 0;
     if (r < 0)
         zc_warn("cluster: cannot look whether other nodes can be reached: %s", strerror(-r));
-    pthread_mutex_lock(&d->lock);
     d->answers = d->hears = true;
-    pthread_mutex_unlock(&d->lock);
+}
+
+/* See struct zc_leave_config. Of two places of a source the first counts. */
+static json_t *cluster_places(struct zc_daemon *d)
+{
+    json_t *places = json_object();
+    pthread_mutex_lock(&d->sources_lock);
+    for (struct zc_list *it = d->sources.prev; it != &d->sources; it = it->prev) {
+        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+        json_object_set_new_nocheck(places, s->identity, json_string_nocheck(s->plan->at));
+        if (s->former)
+            json_object_set_new_nocheck(places, s->former, json_string_nocheck(s->plan->at));
+    }
+    pthread_mutex_unlock(&d->sources_lock);
+    return places;
 }
 
 bool zc_daemon_cluster_drain(struct zc_daemon *d)
 {
     if (!d->cluster || !zc_cluster_drain(d->cluster))
         return false;
-    if (!d->leave)
-        d->leave = zc_leave_start(d);
+    struct zc_leave_config leave = {
+        .cache = d->cache, .vfs = d->vfs, .part = zc_daemon_part(d), .spare = zc_daemon_spare};
+    if (!d->leave && zc_daemon_calls(d, &leave.calls, NULL) == 0) {
+        leave.places = cluster_places(d);
+        d->leave = zc_leave_start(&leave);
+    }
     return true;
 }
 
@@ -410,22 +362,15 @@ void zc_daemon_cluster_drained(struct zc_daemon *d)
 
 void zc_daemon_cluster_quit(struct zc_daemon *d)
 {
-    pthread_mutex_lock(&d->lock);
     d->answers = d->hears = false;
-    pthread_mutex_unlock(&d->lock);
     zc_cluster_quit(d->cluster);
     zc_peer_stop(d->peer);
 }
 
-void zc_daemon_cluster_hang_up(struct zc_daemon *d)
-{
-    zc_peer_hang_up(d->peer);
-}
-
 void zc_daemon_cluster_stop(struct zc_daemon *d)
 {
-    pthread_mutex_lock(&d->lock);
     d->answers = d->hears = false;
+    pthread_mutex_lock(&d->lock);
     struct zc_leave *leave = zc_steal_ptr(&d->leave);
     pthread_mutex_unlock(&d->lock);
     zc_leave_free(leave);
@@ -435,10 +380,10 @@ void zc_daemon_cluster_stop(struct zc_daemon *d)
     d->warm_jobs = NULL;
 }
 
-bool zc_daemon_calls(struct zc_daemon *d, struct zc_calls *out)
+int zc_daemon_calls(struct zc_daemon *d, struct zc_calls *out, struct zc_error *err)
 {
     *out = (struct zc_calls){.cluster = d->cluster, .ask = cluster_ask, .user = d->peer};
-    return d->peer != NULL;
+    return d->peer ? 0 : zc_error_set(err, -EINVAL, "this mount is no node of a cluster (--join)");
 }
 
 void zc_daemon_cluster_free(struct zc_daemon *d)
@@ -461,6 +406,17 @@ static json_t *cluster_peer(struct zc_daemon *d)
     struct zc_peer_stats s;
     zc_peer_get_stats(d->peer, &s);
     return zc_status_numbers(&zc_peer_stat_table, &s);
+}
+
+/* What keeps this node from sharing with others. The log has the same, but only once, and maybe weeks ago. */
+static json_t *cluster_trouble(struct zc_daemon *d)
+{
+    char lines[CLUSTER_TROUBLES][ZC_CLUSTER_LINE];
+    json_t *out = json_array();
+    unsigned n = zc_cluster_trouble(d->cluster, lines, CLUSTER_TROUBLES);
+    for (unsigned i = 0; i < n; i++)
+        json_array_append_new(out, zc_json_string(lines[i]));
+    return out;
 }
 
 static json_t *cluster_member(struct zc_daemon *d, const struct zc_cluster_member *m)
@@ -513,12 +469,9 @@ json_t *zc_daemon_cluster_json(struct zc_daemon *d)
     }
     zc_cluster_self(d->cluster, &self);
     zc_digest_hex(id, zc_digest_load(self.id));
-    json_t *view = cluster_view(d);
-    json_t *out =
-        json_pack("{s:s s:s s:O s:O s:f s:O s:o s:o s:o}", "node", self.name, "id", id, "nodes",
-                  json_object_get(view, "nodes"), "ring", json_object_get(view, "ring"),
-                  "share_percent", 100 * share, "shows", json_object_get(view, "sources"), "peer",
-                  cluster_peer(d), "members", list, "trouble", zc_cluster_trouble_json(d));
-    json_decref(view);
-    return out;
+    json_auto_t *view = zc_daemon_sees(d);
+    return json_pack("{s:s s:s s:O s:O s:f s:O s:o s:o s:o}", "node", self.name, "id", id, "nodes",
+                     json_object_get(view, "nodes"), "ring", json_object_get(view, "ring"),
+                     "share_percent", 100 * share, "shows", json_object_get(view, "sources"),
+                     "peer", cluster_peer(d), "members", list, "trouble", cluster_trouble(d));
 }

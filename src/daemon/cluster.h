@@ -23,15 +23,15 @@ bool zc_daemon_cluster_left(struct zc_daemon *d);
 void zc_daemon_cluster_drained(struct zc_daemon *d);
 /* Leaves the cluster for good and closes its ports, while the mount goes on. Blocks. */
 void zc_daemon_cluster_quit(struct zc_daemon *d);
-/* After the file system was shut down: nobody waits for the others any more. */
-void zc_daemon_cluster_hang_up(struct zc_daemon *d);
 /* The others' questions are refused, and what they had begun here ends: before the file system is
    freed. */
 void zc_daemon_cluster_stop(struct zc_daemon *d);
 void zc_daemon_cluster_free(struct zc_daemon *d);
 
-/* Who asks the others. False when this is no node. */
-bool zc_daemon_calls(struct zc_daemon *d, struct zc_calls *out);
+/* How the others are asked. -EINVAL with a message when this is no node. */
+int zc_daemon_calls(struct zc_daemon *d, struct zc_calls *out, struct zc_error *err);
+/* What a node must have in common with others: its sources, and the ring. user: the daemon. */
+json_t *zc_daemon_sees(void *user);
 /* Which pieces of files this node fetches when all share the work. */
 struct zc_warm_part zc_daemon_part(struct zc_daemon *d);
 /* Likewise, for read-ahead over files. */
@@ -46,17 +46,9 @@ bool zc_daemon_spare(void *user, struct zc_objid id, uint64_t size);
 json_t *zc_daemon_cluster_json(struct zc_daemon *d);
 /* The status of all nodes, and what they have cached of the paths. */
 zc_ctl_fn zc_daemon_cluster_all;
-/* Has the others free, too, and adds what they did. -errno with words of the first that did not. */
-int zc_daemon_free_others(struct zc_daemon *d, const struct zc_ctl_body *req,
-                          struct zc_free_stats *s, struct zc_error *err);
-/* What `zcache free` asks of this node. 0 or negative errno. */
-int zc_daemon_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_free_stats *s,
-                   struct zc_error *err);
-/* What was freed, as JSON, with err's words if r says that something else could not be. NULL:
-   nothing was. */
-json_t *zc_daemon_freed(const struct zc_free_stats *s, int r, const struct zc_error *err);
+/* `zcache free`, on this node or on all. NULL: nothing was freed, and something could not be. */
+zc_ctl_fn zc_daemon_free;
 /* What another node asks. Always leaves a JSON object in *reply; 0 or negative errno. */
-int zc_daemon_answer(struct zc_daemon *d, const char *op, const char *body, size_t n,
-                     struct zc_buf *reply);
+int zc_daemon_answer(void *user, const char *op, const char *body, size_t n, struct zc_buf *reply);
 
 #endif

@@ -172,25 +172,24 @@ void zc_contacts_round(struct zc_contacts *r, int64_t now_ns)
 {
     struct zc_cluster_node near[ZC_CONTACTS_MAX], self;
     struct zc_call_to to[ZC_CONTACTS_MAX] = {0};
-    char id[ZC_DIGEST_HEX + 1], body[80];
+    char id[ZC_DIGEST_HEX + 1];
     unsigned n = contact_neighbours(r, near), due = 0;
     contact_update(r, near, n);
     zc_cluster_self(r->cfg.calls.cluster, &self);
     zc_digest_hex(id, zc_digest_load(self.id));
-    snprintf(body, sizeof(body), "{\"from\":\"%s\"}", id);
     for (unsigned i = 0; i < n; i++) {
-        if (r->nodes[i].next_ns <= now_ns && (to[due].body = strdup(body)))
+        if (r->nodes[i].next_ns <= now_ns)
             to[due++].node = near[i];
     }
     if (due == 0)
         return;
-    zc_calls_run(&r->cfg.calls, "hello", CONTACT_TIMEOUT_MS, to, due);
-    json_t *own = r->cfg.view(r->cfg.user);
+    zc_calls_all(&r->cfg.calls, "hello", CONTACT_TIMEOUT_MS, json_pack("{s:s}", "from", id), to,
+                 due);
+    json_auto_t *own = r->cfg.view(r->cfg.user);
     for (unsigned i = 0; i < due; i++) {
         contact_take(r, &to[i], own, now_ns);
         json_decref(to[i].reply);
     }
-    json_decref(own);
 }
 
 static void contact_run(struct zc_job *job, bool ending)

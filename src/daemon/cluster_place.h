@@ -19,4 +19,8 @@ int zc_cluster_place(const struct zc_mount_opts *o, struct zc_cluster_place *out
    the name service. */
 bool zc_cluster_joins_itself(const char *join);
 
+/* err says that a port of this node is in use: adds which mount has it, as far as its daemon says
+   so within a second or two, and the options that help. Blocks that long. */
+void zc_cluster_port_taken(const struct zc_mount_opts *o, struct zc_error *err);
+
 #endif

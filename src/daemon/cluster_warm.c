@@ -10,6 +10,7 @@
 
 #include "base/json.h"
 #include "base/list.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -112,8 +113,7 @@ struct zc_cluster_warm {
 
 static char *warm_job_body(const char *job)
 {
-    char *s;
-    return asprintf(&s, "{\"job\":\"%s\"}", job) < 0 ? NULL : s;
+    return zc_text_format("{\"job\":\"%s\"}", job);
 }
 
 static void remote_failed(struct warm_remote *r, const struct zc_error *err)

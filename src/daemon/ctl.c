@@ -85,13 +85,11 @@ static int ctl_warm_start(struct zc_daemon *d, const struct zc_ctl_body *req, vo
 {
     struct zc_calls calls;
     struct zc_warm_part part = {0};
+    if (req->cluster && zc_daemon_calls(d, &calls, err) < 0)
+        return -EINVAL;
     struct ctl_warm *w = calloc(1, sizeof(*w));
     if (!w)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    if (req->cluster && !zc_daemon_calls(d, &calls)) {
-        free(w);
-        return zc_error_set(err, -EINVAL, "this mount is no node of a cluster (--join)");
-    }
+        return -ENOMEM;
     if (req->cluster)
         part = zc_daemon_part(d);
     int r = zc_warm_start(d->vfs, req->paths, req->n, req->parallel, req->cluster ? &part : NULL,
@@ -158,21 +156,6 @@ static json_t *ctl_follow(struct zc_daemon *d, const struct zc_ctl_body *req, st
                      zc_json_string(s.error));
 }
 
-static json_t *ctl_free(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
-{
-    struct zc_free_stats s = {0};
-    int r = zc_daemon_free(d, req, &s, err);
-    if (req->cluster) {
-        struct zc_error others = {0};
-        int o = zc_daemon_free_others(d, req, &s, &others);
-        if (r == 0 && (r = o) < 0)
-            *err = others;
-    }
-    if (r < 0 && !err->text[0])
-        zc_error_set(err, r, "cannot free: %s", strerror(-r));
-    return zc_daemon_freed(&s, r, err);
-}
-
 static json_t *ctl_upgrade(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
     d->answering++;
@@ -188,7 +171,7 @@ const struct zc_ctl_ops zc_daemon_ctl_ops = {
     .answer[ZC_CTL_STATUS] = ctl_status,
     .answer[ZC_CTL_FILES] = zc_daemon_files_json,
     .answer[ZC_CTL_FOLLOW] = ctl_follow,
-    .answer[ZC_CTL_FREE] = ctl_free,
+    .answer[ZC_CTL_FREE] = zc_daemon_free,
     .answer[ZC_CTL_CLUSTER] = zc_daemon_cluster_all,
     .answer[ZC_CTL_CLUSTER_PATHS] = zc_daemon_cluster_all,
     .answer[ZC_CTL_SOURCES] = ctl_sources,

@@ -290,8 +290,8 @@ static void daemon_teardown(struct zc_daemon *d)
     if (d->vfs)
         zc_vfs_shutdown(d->vfs); /* and fetch's */
     zc_daemon_gate_free(d);
-    zc_daemon_cluster_hang_up(d);
-    zc_watch_end(d->watch); /* so late, as it may wait for what zc_vfs_shutdown ends */
+    zc_peer_hang_up(d->peer); /* nobody waits for other nodes any more */
+    zc_watch_end(d->watch);   /* so late, as it may wait for what zc_vfs_shutdown ends */
     zc_ctl_free(d->ctl);
     zc_view_free(d->view);
     zc_daemon_cluster_stop(d);

@@ -86,8 +86,8 @@ struct zc_daemon {
     struct zc_cluster *cluster; /* NULL: no node of one */
     struct zc_peer *peer;
     struct zc_contacts *contacts;   /* looks whether data comes through from other nodes */
-    bool answers;                   /* other nodes' questions; under lock */
-    bool hears;                     /* of names that other nodes have changed; under lock */
+    _Atomic bool answers;           /* other nodes' questions */
+    _Atomic bool hears;             /* of names that other nodes have changed */
     struct zc_warm_jobs *warm_jobs; /* of other nodes */
     struct zc_leave *leave;         /* since this node drains; under lock */
     struct zc_watch *watch;
@@ -102,11 +102,12 @@ struct zc_daemon {
     bool has_signals;
     pthread_mutex_t
         exiting; /* held while a signal ends the mount, which may wait for the kernel; before lock */
-    pthread_mutex_t lock;      /* guards what follows */
-    struct zc_fuse *exit_fuse; /* to be ended by a signal; NULL while there is none */
-    bool stop;                 /* a signal came */
-    bool nothing_to_undo;      /* nothing was made yet that an end by _exit(2) would leave behind */
-    bool ending;               /* the thread itself must end */
+    /* Held while the next ones change, so that they stay as they are under it. A single look needs no lock. */
+    pthread_mutex_t lock;
+    struct zc_fuse *_Atomic exit_fuse; /* to be ended by a signal; NULL while there is none */
+    _Atomic bool stop;                 /* a signal came */
+    bool nothing_to_undo; /* nothing was made yet that an end by _exit(2) would leave behind */
+    _Atomic bool ending;  /* the thread itself must end */
 };
 
 /* signals.c: takes the process's signals on a thread of its own. To be called before there are

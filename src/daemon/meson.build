@@ -1,5 +1,5 @@
 daemon_lib = static_library('zc_daemon', 'answer.c', 'calls.c', 'check.c', 'cluster.c', 'cluster_contacts.c', 'cluster_place.c', 'cost.c',
-  'cluster_leave.c', 'cluster_port.c', 'cluster_status.c', 'cluster_trouble.c', 'cluster_warm.c', 'ctl.c', 'ctl_body.c', 'ctl_server.c',
+  'cluster_leave.c', 'cluster_port.c', 'cluster_status.c', 'cluster_warm.c', 'ctl.c', 'ctl_body.c', 'ctl_server.c',
   'daemon.c', 'gate.c', 'identity.c', 'keeper.c', 'meter.c', 'notify.c', 'share.c', 'shown.c', 'signals.c', 'snapshot.c', 'status.c',
   'source.c', 'staged.c', 'successor.c', 'upgrade.c', 'upgrade_call.c', 'upgrade_memory.c', 'view.c', 'watch.c',
   include_directories: inc, dependencies: [base_dep, http_dep, jansson_dep, thread_dep])

@@ -41,19 +41,16 @@ static bool shown_there(const struct shown *s, const json_t *reply, const json_t
 
 static char *shown_body(const struct shown *s, const json_t *reply, unsigned parallel)
 {
-    json_t *paths = json_array(), *body = json_object();
+    json_auto_t *paths = json_array();
     for (size_t i = 0; i < json_array_size(s->paths); i++) {
         const json_t *p = json_array_get(s->paths, i);
         if (shown_there(s, reply, json_object_get(p, "source")))
             json_array_append(paths, json_object_get(p, "path"));
     }
-    bool some = json_array_size(paths) > 0;
-    json_object_set_new(body, "paths", paths);
-    if (parallel)
-        json_object_set_new(body, "parallel", json_integer(parallel));
-    char *text = some ? json_dumps(body, JSON_COMPACT) : NULL;
-    json_decref(body);
-    return text;
+    if (json_array_size(paths) == 0)
+        return NULL;
+    return zc_json_line(json_pack("{s:O s:o*}", "paths", paths, "parallel",
+                                  parallel ? json_integer(parallel) : NULL));
 }
 
 int zc_shown_bodies(const struct zc_calls *calls, struct zc_vfs *v, const char *const *paths,
@@ -63,40 +60,31 @@ int zc_shown_bodies(const struct zc_calls *calls, struct zc_vfs *v, const char *
     int r = zc_vfs_sources_of(v, "", shown_source, &s);
     for (size_t i = 0; i < n && r == 0; i++)
         r = zc_vfs_sources_of(v, paths[i], shown_path, &s);
-    json_t *question = json_pack("{s:O}", "sources", s.sources);
-    zc_autofree char *text = question ? json_dumps(question, JSON_COMPACT) : NULL;
-    json_decref(question);
-    for (size_t i = 0; i < n_to && r == 0 && text; i++)
-        to[i].body = strdup(text);
-    if (r == 0 && text)
-        zc_calls_run(calls, "shows", SHOWN_ASK_MS, to, n_to);
+    if (r == 0)
+        zc_calls_all(calls, "shows", SHOWN_ASK_MS, json_pack("{s:O}", "sources", s.sources), to,
+                     n_to);
     for (size_t i = 0; i < n_to; i++) {
-        free(to[i].body);
-        to[i].body = r == 0 && text ? shown_body(&s, to[i].reply, parallel) : NULL;
+        to[i].body = r == 0 ? shown_body(&s, to[i].reply, parallel) : NULL;
         json_decref(to[i].reply);
         to[i].reply = NULL;
         to[i].err = (struct zc_error){0};
     }
     json_decref(s.paths);
     json_decref(s.sources);
-    return r == 0 && text ? 0 : -ENOMEM;
+    return r == 0 ? 0 : -ENOMEM;
 }
 
 /* ------------------------------------------------------------------ the asked side */
 
-json_t *zc_shown_answer(struct zc_vfs *v, const json_t *req, struct zc_error *err)
+json_t *zc_shown_answer(struct zc_vfs *v, const json_t *req)
 {
     struct shown own = {.sources = json_array()};
     const json_t *list = json_object_get(req, "sources"), *one;
-    json_t *shows = json_array();
+    json_auto_t *shows = json_array();
     size_t i;
     int r = zc_vfs_sources_of(v, "", shown_source, &own);
     json_array_foreach(list, i, one)
         json_array_append_new(shows, json_boolean(zc_json_has(own.sources, one)));
     json_decref(own.sources);
-    if (r == 0)
-        return json_pack("{s:o}", "shows", shows);
-    json_decref(shows);
-    zc_error_set(err, -ENOMEM, "no memory");
-    return NULL;
+    return r == 0 ? json_pack("{s:O}", "shows", shows) : NULL;
 }

@@ -20,7 +20,7 @@
 int zc_shown_bodies(const struct zc_calls *calls, struct zc_vfs *v, const char *const *paths,
                     size_t n, unsigned parallel, struct zc_call_to *to, size_t n_to);
 
-/* The answer of this node. NULL with words. */
-json_t *zc_shown_answer(struct zc_vfs *v, const json_t *req, struct zc_error *err);
+/* The answer of this node. NULL without memory. */
+json_t *zc_shown_answer(struct zc_vfs *v, const json_t *req);
 
 #endif

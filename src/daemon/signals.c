@@ -110,14 +110,12 @@ static int signals_wait(struct zc_daemon *d, const sigset_t *set, siginfo_t *inf
     }
 }
 
-/* Ends the mount. That may wait for a program whose request an upgrade holds, and the upgrade needs d->lock to
-   go on, as do questions of other nodes. */
+/* Ends the mount. That may wait for a program whose request an upgrade holds, so it is done without
+   d->lock. */
 static void signals_exit(struct zc_daemon *d)
 {
     pthread_mutex_lock(&d->exiting);
-    pthread_mutex_lock(&d->lock);
     struct zc_fuse *f = d->exit_fuse;
-    pthread_mutex_unlock(&d->lock);
     if (f)
         zc_fuse_exit(f);
     pthread_mutex_unlock(&d->exiting);
@@ -156,10 +154,7 @@ static void *signals_main(void *arg)
             daemon_drain(d, daemon_drain_time(d, &info), &set);
         }
         signals_exit(d);
-        pthread_mutex_lock(&d->lock);
-        ending = d->ending;
-        pthread_mutex_unlock(&d->lock);
-        if (ending)
+        if (d->ending)
             return NULL;
     }
 }

@@ -234,12 +234,9 @@ static int upgrade_why(struct upgrade *u, struct zc_error *err)
     return zc_error_set(err, -EIO, "the new program ended without a message");
 }
 
-static bool upgrade_is_serving(struct zc_daemon *d)
+static bool upgrade_is_serving(const struct zc_daemon *d)
 {
-    pthread_mutex_lock(&d->lock);
-    bool serving = d->exit_fuse != NULL;
-    pthread_mutex_unlock(&d->lock);
-    return serving;
+    return d->exit_fuse != NULL;
 }
 
 /* Waits for the next word of the new daemon. */

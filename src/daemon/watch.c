@@ -62,9 +62,7 @@ static bool place_leave(struct zc_daemon *d)
     if (pthread_mutex_trylock(&d->exiting) != 0)
         return false;
     if (pthread_mutex_trylock(&d->upgrading) == 0) {
-        pthread_mutex_lock(&d->lock);
         left = d->exit_fuse != NULL;
-        pthread_mutex_unlock(&d->lock);
         if (left)
             zc_daemon_cluster_quit(d);
         pthread_mutex_unlock(&d->upgrading);
