@@ -7,7 +7,7 @@
 #include "cli/paths.h"
 #include "cli/progress.h"
 
-#include "daemon/cluster_warm.h"
+#include "fleet/warm.h"
 #include "daemon/ctl_body.h"
 #include "base/json.h"
 #include <zcache/control.h>

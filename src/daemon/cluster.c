@@ -5,9 +5,9 @@
  * that what is announced is there.
  */
 #include "daemon/cluster.h"
-#include "daemon/cluster_place.h"
-#include "daemon/cluster_contacts.h"
-#include "daemon/cluster_leave.h"
+#include "fleet/place.h"
+#include "fleet/contacts.h"
+#include "fleet/leave.h"
 #include "daemon/status.h"
 
 #include "base/json.h"

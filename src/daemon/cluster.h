@@ -4,7 +4,7 @@
 #ifndef ZC_DAEMON_CLUSTER_H
 #define ZC_DAEMON_CLUSTER_H
 
-#include "daemon/cluster_warm.h"
+#include "fleet/warm.h"
 #include "daemon/internal.h"
 
 /* With --join or --bind; after the cache and fetch are there. */

@@ -1,11 +1,10 @@
-daemon_lib = static_library('zc_daemon', 'answer.c', 'calls.c', 'check.c', 'cluster.c', 'cluster_contacts.c', 'cluster_place.c', 'cost.c',
-  'cluster_leave.c', 'cluster_port.c', 'cluster_status.c', 'cluster_warm.c', 'ctl.c', 'ctl_body.c', 'ctl_server.c',
-  'daemon.c', 'gate.c', 'identity.c', 'keeper.c', 'meter.c', 'notify.c', 'share.c', 'shown.c', 'signals.c', 'snapshot.c', 'status.c',
+daemon_lib = static_library('zc_daemon', 'answer.c', 'check.c', 'cluster.c', 'cost.c', 'ctl.c', 'ctl_body.c', 'ctl_server.c',
+  'daemon.c', 'gate.c', 'identity.c', 'keeper.c', 'meter.c', 'notify.c', 'share.c', 'signals.c', 'snapshot.c', 'status.c',
   'source.c', 'staged.c', 'successor.c', 'upgrade.c', 'upgrade_call.c', 'upgrade_memory.c', 'view.c', 'watch.c',
   include_directories: inc, dependencies: [base_dep, http_dep, jansson_dep, thread_dep])
 # glibc loads libgcc_s when the first thread is cancelled, which libfuse does at the end, and aborts without it.
 # Named by the program, it is in every image that was made from what the program needs.
 cancel_args = cc.get_supported_link_arguments('-Wl,--push-state,--no-as-needed,-lgcc_s,--pop-state')
 daemon_dep = declare_dependency(link_with: daemon_lib, link_args: cancel_args,
-  dependencies: [source_dep, options_dep, client_dep, http_dep, gate_dep, fuse_module_dep, vfs_dep, fetch_dep, cache_dep, backend_dep, net_dep,
+  dependencies: [fleet_dep, source_dep, options_dep, client_dep, http_dep, gate_dep, fuse_module_dep, vfs_dep, fetch_dep, cache_dep, backend_dep, net_dep,
     cluster_dep, peer_dep, jansson_dep, thread_dep])

@@ -4,7 +4,7 @@
 
 #include "base/log.h"
 #include "cli/cluster_check.h"
-#include "daemon/cluster_contacts.h"
+#include "fleet/contacts.h"
 
 #include <errno.h>
 #include <stdio.h>

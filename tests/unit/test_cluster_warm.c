@@ -7,7 +7,7 @@
 
 #include "backend/dir/dir.h"
 #include "cachetest.h"
-#include "daemon/cluster_warm.h"
+#include "fleet/warm.h"
 #include "vfs/vfs.h"
 
 #include <errno.h>

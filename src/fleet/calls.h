@@ -3,8 +3,8 @@
  * Asking the other nodes' daemons to do something: JSON out, JSON back, several at a time. How it
  * travels is the peer room's business.
  */
-#ifndef ZC_DAEMON_CALLS_H
-#define ZC_DAEMON_CALLS_H
+#ifndef ZC_FLEET_CALLS_H
+#define ZC_FLEET_CALLS_H
 
 #include "base/buf.h"
 #include "base/error.h"

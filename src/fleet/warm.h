@@ -7,10 +7,10 @@
  * warm-poll {"job"} -> figures and "ring", warm-end {"job"}. A job whose asker is silent for a
  * minute is ended.
  */
-#ifndef ZC_DAEMON_CLUSTER_WARM_H
-#define ZC_DAEMON_CLUSTER_WARM_H
+#ifndef ZC_FLEET_WARM_H
+#define ZC_FLEET_WARM_H
 
-#include "daemon/calls.h"
+#include "fleet/calls.h"
 #include "vfs/vfs.h"
 
 /* ------------------------------------------------------------------ the asking side */

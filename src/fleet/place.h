@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The addresses of a node: where it listens, and by which address the others know it. */
-#ifndef ZC_DAEMON_CLUSTER_PLACE_H
-#define ZC_DAEMON_CLUSTER_PLACE_H
+#ifndef ZC_FLEET_PLACE_H
+#define ZC_FLEET_PLACE_H
 
 #include "options/clusteropts.h"
 

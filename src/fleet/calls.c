@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* See calls.h. Threads live as long as one round of questions: these are seldom, and each may wait.
  */
-#include "daemon/calls.h"
+#include "fleet/calls.h"
 #include "base/json.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* See cluster_status.h. */
-#include "daemon/cluster_status.h"
+/* See status.h. */
+#include "fleet/status.h"
 #include "base/json.h"
 
 #include <errno.h>

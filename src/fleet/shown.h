@@ -8,10 +8,10 @@
  * "source" is the identity of a source's data. A node of a version that does not know the question
  * is taken to show the same.
  */
-#ifndef ZC_DAEMON_SHOWN_H
-#define ZC_DAEMON_SHOWN_H
+#ifndef ZC_FLEET_SHOWN_H
+#define ZC_FLEET_SHOWN_H
 
-#include "daemon/calls.h"
+#include "fleet/calls.h"
 #include "vfs/vfs.h"
 
 /* Gives each of the nodes a body {"paths","parallel"} (parallel 0: without) with those paths that

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * See cluster_leave.h. The index names the files of which this node has parts that no other node
+ * See leave.h. The index names the files of which this node has parts that no other node
  * owned. They are warmed on all nodes: each node fetches what it owns from now on, and asks this
  * node first (zc_cluster_former).
  *
  * A cache may have millions of files, so they are taken in shares of some ten thousand, by their
  * ids.
  */
-#include "daemon/cluster_leave.h"
+#include "fleet/leave.h"
 
 #include "base/json.h"
 #include "base/log.h"

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* See cluster_warm.h. The others are asked for figures once a second: a poll in between has the
+/* See warm.h. The others are asked for figures once a second: a poll in between has the
    last ones.
 
    Who owns what may change while the job runs: a node joins, and takes its share step by step. What
    was then no node's part is fetched by another round, until the ring stood still during one. So is
    the part of a node whose daemon was upgraded meanwhile: the new one does not know the job. */
-#include "daemon/cluster_warm.h"
-#include "daemon/shown.h"
+#include "fleet/warm.h"
+#include "fleet/shown.h"
 
 #include "base/json.h"
 #include "base/list.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "daemon/shown.h"
+#include "fleet/shown.h"
 #include "base/json.h"
 
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which mount of this machine has the port that another one wants. All daemons are asked at the
    same time; one that does not answer soon is passed over. */
-#include "daemon/cluster_place.h"
+#include "fleet/place.h"
 #include "client/client.h"
 #include "client/target.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * See cluster_place.h. A node without --bind listens on [::], a socket that reaches IPv4 as well,
+ * See place.h. A node without --bind listens on [::], a socket that reaches IPv4 as well,
  * so that the nodes of --join may have addresses of either family.
  *
  * The node is known by the address that faces the nodes of --join. A loopback address is passed
@@ -8,7 +8,7 @@
  * there. Where both families are possible IPv4 wins, because a node with --bind 0.0.0.0 reaches no
  * other.
  */
-#include "daemon/cluster_place.h"
+#include "fleet/place.h"
 #include "base/log.h"
 
 #include <arpa/inet.h>

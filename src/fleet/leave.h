@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A node that leaves has the others fetch what it owned, so that nobody asks the store for it
    again. */
-#ifndef ZC_DAEMON_CLUSTER_LEAVE_H
-#define ZC_DAEMON_CLUSTER_LEAVE_H
+#ifndef ZC_FLEET_LEAVE_H
+#define ZC_FLEET_LEAVE_H
 
-#include "daemon/cluster_warm.h"
+#include "fleet/warm.h"
 
 struct zc_leave_config {
     struct zc_calls calls;

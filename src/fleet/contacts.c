@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * See cluster_contacts.h. A node that dies does not answer either, and gossip takes some seconds to
+ * See contacts.h. A node that dies does not answer either, and gossip takes some seconds to
  * say so. A failure therefore counts when a second question fails a few seconds later, and the node
  * is still alive.
  */
-#include "daemon/cluster_contacts.h"
+#include "fleet/contacts.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/worker.h"

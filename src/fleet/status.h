@@ -6,8 +6,8 @@
  *
  * Threads: none of this blocks or locks; a tree is used by one thread at a time.
  */
-#ifndef ZC_DAEMON_CLUSTER_STATUS_H
-#define ZC_DAEMON_CLUSTER_STATUS_H
+#ifndef ZC_FLEET_STATUS_H
+#define ZC_FLEET_STATUS_H
 
 #include "base/base.h"
 #include "base/error.h"

@@ -10,10 +10,10 @@
  * of the asker's port. A node of an earlier version refuses the question, which shows that it is
  * reached.
  */
-#ifndef ZC_DAEMON_CLUSTER_CONTACTS_H
-#define ZC_DAEMON_CLUSTER_CONTACTS_H
+#ifndef ZC_FLEET_CONTACTS_H
+#define ZC_FLEET_CONTACTS_H
 
-#include "daemon/calls.h"
+#include "fleet/calls.h"
 
 #define ZC_CONTACTS_MAX 16 /* so many others are asked by each node, and each is asked by as many */
 #define ZC_CONTACTS_TEXT 300
