@@ -140,17 +140,17 @@ def test_o_direct_does_not_tell_what_is_cached(zc, folder):
         m.warm()
 
 
-# Blocks are of 64 KiB; and where a file has pages the kernel reads up to 896 KiB ahead of each reader.
+# Blocks are of 64 KiB; and where a file has pages the kernel reads up to two requests ahead of each reader.
 @pytest.mark.parametrize("name, beyond, size", [
     *(("groups.parquet", 128 * KIB, size) for size in (64 * KIB, 512 * KIB, MIB, 3 * MIB, 16 * MIB, 64 * MIB)),
-    *(("tensors", 896 * KIB, size) for size in (MIB, 3 * MIB, 4 * MIB, 64 * MIB))])
+    *(("tensors", MIB, size) for size in (MIB, 3 * MIB, 4 * MIB, 64 * MIB))])
 def test_random_reads_get_what_they_ask_for(zc, name, beyond, size):
     """Row groups, tensors and array chunks: the kernel cuts such reads into pieces, which are no sequential reader."""
     count, rng = max(10, min(20, 128 * MIB // size)), random.Random(size)
     with OddStore({name: Pattern(4 * GIB)}) as store:
         store.etag = lambda key: '"large"'
         m = zc.mount("s3://bucket", server=store)
-        most = count * (1.3 * size + (beyond if size < 3 * MIB else 0))
+        most = count * (1.3 * size + (beyond if 0.3 * size < beyond else 0))
         for _ in range(5):  # on a busy machine pieces overtake each other, and look like other reads
             before, fd = store.sent, os.open(m.join(name), os.O_RDONLY)
             for _ in range(count):
