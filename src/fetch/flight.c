@@ -368,11 +368,11 @@ static void flight_done(struct zc_req *req, int err)
 
 /* Finds and marks the next run of absent blocks in [*off, end); false when there is none. Under
  * o->lock. */
-static bool flight_next_run(struct zc_object *o, uint64_t *off, uint64_t end, uint64_t *run)
+static bool flight_next_run(struct zc_object *o, uint64_t part, uint64_t *off, uint64_t end,
+                            uint64_t *run)
 {
     uint64_t cs = o->fetch->cfg.chunk_size, block = o->fetch->block;
-    const struct zc_fetch_src *src = atomic_load_explicit(&o->src, memory_order_acquire);
-    uint64_t part = fetch_part(src), cut = src->cut;
+    uint64_t cut = atomic_load_explicit(&o->src, memory_order_acquire)->cut;
     uint64_t at = *off - *off % block, start = 0;
     *run = 0;
     while (at < end) {
@@ -532,11 +532,12 @@ static void flight_give_up(struct zc_object *o, uint64_t off, uint64_t len, int 
 int fetch_start(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio, unsigned how)
 {
     struct fetch_run run = {.off = off, .end = off + len, .prio = prio, .how = how};
+    uint64_t part = fetch_part_of(atomic_load_explicit(&o->src, memory_order_acquire), len);
     int first_error = 0;
     for (;;) {
         bool in_memory;
         pthread_mutex_lock(&o->lock);
-        bool more = flight_next_run(o, &run.off, run.end, &run.len);
+        bool more = flight_next_run(o, part, &run.off, run.end, &run.len);
         pthread_mutex_unlock(&o->lock);
         if (!more)
             return first_error;

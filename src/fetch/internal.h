@@ -93,6 +93,7 @@ struct zc_object {
                               has failed to give it back */
     _Atomic bool stale;
     _Atomic bool described;   /* zc_about_write was called */
+    _Atomic bool head_read;   /* see streams.c; loaders open a file once more for its tensors */
     _Atomic bool bad;         /* its backing file is not what was written, and dropped */
     _Atomic uint32_t held;    /* by those who send its file: zc_object_hold */
     _Atomic uint32_t doubts;  /* chunks that are doubted; changed under the lock */
@@ -251,6 +252,8 @@ void fetch_chunks_free(struct zc_object *o);
 /* parts.c */
 /* Bytes of the next GET ahead of a reader: whole chunks. */
 uint64_t fetch_part(const struct zc_fetch_src *s);
+/* The same for each GET of a range of this length. */
+uint64_t fetch_part_of(const struct zc_fetch_src *s, uint64_t len);
 void fetch_part_init(struct zc_fetch_src *s, uint64_t least, uint64_t most);
 /* One connection brought so much in so long. From any thread. */
 void fetch_part_learn(struct zc_fetch_src *s, uint64_t bytes, int64_t ns);

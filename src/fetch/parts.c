@@ -14,6 +14,7 @@
 #include "fetch/internal.h"
 
 #define PARTS_NS (160 * ZC_NS_PER_MS)
+#define PARTS_MANY 16u /* GETs at a time fill a network: a longer range gets longer ones */
 #define PARTS_SAMPLE (8 * ZC_MIB) /* of less than that much may have waited in the socket */
 
 uint64_t fetch_part(const struct zc_fetch_src *s)
@@ -21,6 +22,11 @@ uint64_t fetch_part(const struct zc_fetch_src *s)
     uint64_t cs = s->fetch->cfg.chunk_size;
     uint64_t part = atomic_load_explicit(&s->part, memory_order_relaxed);
     return ZC_MAX((part + cs / 2) / cs * cs, cs);
+}
+
+uint64_t fetch_part_of(const struct zc_fetch_src *s, uint64_t len)
+{
+    return ZC_MAX(fetch_part(s), ZC_MIN(len / PARTS_MANY, s->part_most));
 }
 
 void fetch_part_init(struct zc_fetch_src *s, uint64_t least, uint64_t most)

@@ -10,13 +10,16 @@
  * - A run that begins with the file, or goes down, gets 8 MiB and eight times its length.
  * - A run that begins elsewhere may be a random read of many MiB (a row group, a tensor), which the
  *   kernel cuts into several requests. So it gets nothing ahead at first, and later as much as it
- *   has read. Once such a run has ended, the next ones are expected to be as long, and get that at
- *   once.
+ *   has read, or an eighth of that if its reader has looked up the file's end. Once such a run has
+ *   ended, the next ones are expected to be as long, and get that at once.
  *
  * Some programs read all of a file, but in an order of their own: tensors by name, records at
  * random. Each time such a reader starts somewhere else it waits for the store, and in that time
  * the store could have sent STREAMS_WAIT bytes. Once the waits add up to the whole file, all of it
  * is fetched ("bought"), so the reader takes about twice the time of the best choice at most.
+ * Loaders of models lose less. They take in the file's head at once, or walk from it over the heads
+ * of their tensors, or copy out of a map: the waits of such a reader count STREAMS_LIKELY times.
+ *
  * Readers of a few columns look at the file's end first, then only go forward. They will not come
  * back for what they passed over, and nothing is bought for them; nor is a file that is larger than
  * the cache.
@@ -40,12 +43,16 @@
 #define STREAMS_HEAD (96 * ZC_KIB)
 /* A run that does not begin with the file gets no more ahead than it has read, until then. */
 #define STREAMS_TRUST (64 * ZC_MIB)
+/* A column ends without a sign, and the store bills what is fetched behind it. */
+#define STREAMS_COLUMN 8u
 #define STREAMS_WAIT (32 * ZC_MIB) /* 30 ms of a store that sends 1 GB/s */
 #define STREAMS_READ 4u            /* what a byte counts for that was read meanwhile */
+#define STREAMS_LIKELY 8u          /* what a wait counts for if a loader of models waits */
 #define STREAMS_FEW 6u /* short records that anybody may look up, and that count for nothing */
 /* Signs that a reader comes back to what it has passed over. */
 #define STREAMS_SIGNS 2u
 #define STREAMS_OPENING (256 * ZC_KIB) /* loaders begin with so much of the head at once */
+#define STREAMS_DOWNS 4u               /* reads that overtake each other do not go down so often */
 #define STREAMS_LOOKS 4u               /* reads in which a reader looks up an index at the end */
 
 struct run {
@@ -64,18 +71,30 @@ struct zc_streams {
     pthread_mutex_t lock;
     uint64_t tick;
     unsigned unanswered; /* reads */
-    bool opening, tail;  /* read so far: much of the head in one piece; the end */
+    bool head, tail;     /* which end of the file the reader knew first */
+    bool copies;         /* a run has gone down */
     /* How far random reads reach: the shorter and the longer of the last two runs that ended. Some
        are short because the kernel has pages of their other bytes. 0: unknown */
     uint64_t record, record_most;
     uint64_t ended;     /* the last one's length */
-    uint64_t worth;     /* what the waits so far would have brought */
+    uint64_t read;      /* bytes */
+    unsigned waits;     /* starts that count */
     unsigned few;       /* starts with a short read */
     unsigned back;      /* sum of run_is_back */
     uint64_t bought;    /* bytes of the file that were asked for as a whole */
     uint64_t bought_at; /* where that began, to go on at the file's beginning */
     struct run r[STREAMS_MAX];
 };
+
+static bool streams_has(struct zc_object *o, uint64_t at)
+{
+    if (at >= o->size || zc_object_complete(o) || fetch_touch(o, at, 1) < 0)
+        return false;
+    pthread_mutex_lock(&o->lock);
+    bool has = fetch_coming(o, at, 1);
+    pthread_mutex_unlock(&o->lock);
+    return has;
+}
 
 struct zc_streams *zc_streams_new(struct zc_object *o)
 {
@@ -84,6 +103,9 @@ struct zc_streams *zc_streams_new(struct zc_object *o)
         return NULL;
     s->o = o;
     s->one = STREAMS_ONE;
+    /* Programs read a header or an index by another open, or find it in the kernel's pages. */
+    s->tail = streams_has(o, o->size - 1);
+    s->head = !s->tail && streams_has(o, 0);
     pthread_mutex_init(&s->lock, NULL);
     return s;
 }
@@ -114,6 +136,12 @@ void zc_streams_free(struct zc_streams *s)
 static uint64_t run_distance(const struct run *r, uint64_t off, uint64_t end)
 {
     return off > r->to ? off - r->to : r->from > end ? r->from - end : 0;
+}
+
+/* Does it begin with the file, or right behind a header? A first column does not count. */
+static bool run_is_first(const struct zc_streams *s, const struct run *r)
+{
+    return r->from < (s->head ? STREAMS_HEAD : 1) && !s->tail;
 }
 
 /* The run that the range belongs to, or NULL. */
@@ -147,7 +175,7 @@ static struct run *run_by_use(struct zc_streams *s, bool first)
 static void run_ended(struct zc_streams *s)
 {
     const struct run *last = run_by_use(s, false);
-    if (last->from == 0 || last->longest <= STREAMS_PIECE)
+    if (run_is_first(s, last) || last->longest <= STREAMS_PIECE)
         return;
     uint64_t len = last->to - last->from;
     s->record = s->ended ? ZC_MIN(s->ended, len) : len;
@@ -173,8 +201,7 @@ static struct run *run_new(struct zc_streams *s, uint64_t off, uint64_t len)
     run_ended(s);
     s->back += run_is_back(s, off);
     s->few += len <= STREAMS_PIECE;
-    if (len > STREAMS_PIECE || s->few > STREAMS_FEW)
-        s->worth += STREAMS_WAIT;
+    s->waits += off > 0 && (len > STREAMS_PIECE || s->few > STREAMS_FEW);
     struct run *r = run_by_use(s, true);
     *r = (struct run){.from = off, .to = off + len};
     return r;
@@ -223,17 +250,17 @@ static bool run_goes_down(const struct run *r)
 static uint64_t run_window(const struct zc_streams *s, const struct run *r)
 {
     uint64_t len = r->to - r->from, most = s->o->fetch->cfg.ahead;
-    if (r->downs > 1 || (r->from == 0 && len >= STREAMS_HEAD))
+    if (r->downs > 1 || (run_is_first(s, r) && len >= STREAMS_HEAD))
         return ZC_MIN(STREAMS_FIRST + STREAMS_GAIN * len, most);
-    if (r->from == 0 || len <= (r->longest <= STREAMS_PIECE ? STREAMS_RECORD
-                                : r->steps                  ? 0
-                                                            : s->one))
+    uint64_t one = r->longest <= STREAMS_PIECE ? STREAMS_RECORD : r->steps ? 0 : s->one;
+    if (run_is_first(s, r) || len <= one)
         return 0;
     uint64_t record = r->longest > STREAMS_PIECE ? s->record_most : 0;
     if (record && len <= record + STREAMS_NEAR / 2)
         return 0;
     len -= record;
-    return ZC_MIN(len + STREAMS_GAIN * (len - ZC_MIN(len, STREAMS_TRUST)), most);
+    uint64_t more = STREAMS_GAIN * (len - ZC_MIN(len, STREAMS_TRUST));
+    return ZC_MIN(len / (s->tail ? STREAMS_COLUMN : 1) + more, most);
 }
 
 struct span {
@@ -244,7 +271,7 @@ struct span {
 static struct span run_rest(const struct zc_streams *s, struct run *r)
 {
     uint64_t end = r->from + ZC_MIN(s->record, s->o->fetch->cfg.ahead);
-    if (r->from == 0 || r->up || r->longest <= STREAMS_PIECE || end <= r->to)
+    if (run_is_first(s, r) || r->up || r->longest <= STREAMS_PIECE || end <= r->to)
         return (struct span){0};
     r->up = end;
     return (struct span){r->to, end};
@@ -286,8 +313,11 @@ static struct span run_down(const struct zc_streams *s, struct run *r, uint64_t 
 /* Is the reader one that will want all of the file? */
 static bool streams_want_all(const struct zc_streams *s)
 {
-    return s->worth >= s->o->size &&
-           s->back + STREAMS_SIGNS * s->opening >= STREAMS_SIGNS * (1 + s->tail);
+    bool walks = s->head && s->back == 0 && s->read <= s->few * STREAMS_RECORD;
+    bool loads = walks || s->copies || atomic_load(&s->o->head_read);
+    uint64_t wait = STREAMS_WAIT * (loads && !s->tail ? STREAMS_LIKELY : 1);
+    return s->waits * wait + STREAMS_READ * s->read >= s->o->size &&
+           s->back + STREAMS_SIGNS * loads >= STREAMS_SIGNS * (1 + s->tail);
 }
 
 /* The next piece of a file that is bought, from where its reader is; then its beginning. */
@@ -306,19 +336,32 @@ static struct span streams_buy(struct zc_streams *s, uint64_t at)
         s->bought_at = at / cs * cs;
     }
     uint64_t from = (s->bought_at + s->bought) % size;
-    uint64_t to = ZC_MIN(from + s->o->fetch->cfg.ahead, from < s->bought_at ? s->bought_at : size);
+    uint64_t piece = 2 * s->o->fetch->cfg.ahead;
+    uint64_t to = ZC_MIN(from + piece, from < s->bought_at ? s->bought_at : size);
     s->bought += to - from;
     return (struct span){from, to};
 }
 
 /* ------------------------------------------------------------------ */
 
+static void streams_note_ends(struct zc_streams *s, uint64_t off, uint64_t len)
+{
+    if (off == 0 && len >= STREAMS_OPENING)
+        atomic_store(&s->o->head_read, true);
+    /* A short read is a look at the format, and a long one may be a first column. */
+    if (off == 0 && s->tick == 0 && (!s->tail || len <= STREAMS_PIECE)) {
+        s->head = true;
+        s->tail = false;
+    }
+    if (!s->head && off + len >= s->o->size && s->tick < STREAMS_LOOKS)
+        s->tail = true;
+}
+
 bool zc_streams_note(struct zc_streams *s, uint64_t off, uint64_t len)
 {
     pthread_mutex_lock(&s->lock);
     bool alone = s->unanswered++ == 0;
-    s->opening = s->opening || (off == 0 && len >= STREAMS_OPENING);
-    s->tail = s->tail || (off + len >= s->o->size && s->tick < STREAMS_LOOKS);
+    streams_note_ends(s, off, len);
     struct run *r = run_find(s, off, off + len);
     if (r)
         run_grow(r, off, off + len, len > STREAMS_PIECE ? s->one : STREAMS_RECORD, alone);
@@ -327,9 +370,11 @@ bool zc_streams_note(struct zc_streams *s, uint64_t off, uint64_t len)
     r->last = len;
     r->longest = ZC_MAX(r->longest, len);
     r->used = ++s->tick;
-    s->worth += STREAMS_READ * len;
+    s->read += len;
+    s->copies = s->copies || r->downs > STREAMS_DOWNS;
     run_join(s, r);
-    bool going_on = run_window(s, r) > 0;
+    /* The rest of the chunk would be more than a column is to get. */
+    bool going_on = run_window(s, r) > (s->tail ? s->o->fetch->cfg.chunk_size : 0);
     pthread_mutex_unlock(&s->lock);
     return going_on;
 }

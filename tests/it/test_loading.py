@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Programs that load all of a cold file, each in its own way: it comes in long requests, as for a plain reader."""
 
+import itertools
 import json
 import os
 import subprocess
 import threading
 
-from conftest import ROOT
+from conftest import ROOT, python_of
 from servers.oddstore import OddStore, Pattern
 from zcache import wait_for
 
@@ -39,6 +40,38 @@ def test_each_way_gets_long_requests(zc, proxy, new_bucket):
         gets[way] = m.requests()["gets"] - before
     assert len(sums) == 1
     assert max(gets.values()) <= 10 * gets["read"], gets
+    assert max(gets["read-16"], gets["read-64"]) <= 2 * gets["read"], gets
+
+
+PARQUET = """
+import sys, numpy, pyarrow, pyarrow.parquet as pq
+how, path, *columns = sys.argv[1:]
+if how == "write":
+    table = pyarrow.table({name: numpy.random.default_rng(1).random(1_600_000) for name in columns})
+    pq.write_table(table, path, row_group_size=len(table), use_dictionary=False, compression="none")
+elif how == "table":
+    print(pq.read_table(path, columns=columns).nbytes)
+else:  # as Spark and Ray: the footer by one open, the columns by another
+    print(pq.ParquetFile(path, metadata=pq.read_metadata(path)).read(columns).nbytes)
+"""
+
+
+def test_columns_cost_what_they_hold(zc, tmp_path):
+    """The first column begins where a model's header does, and a long one looks like a reader of all."""
+    def pyarrow(*words):
+        return subprocess.run([python_of("writers"), "-c", PARQUET, *words], check=True, capture_output=True).stdout
+
+    cases = {"-".join(case): case for case in itertools.product(("table", "reopen"), ("a", "ae", "d", "h"))}
+    pyarrow("write", tmp_path / "all", *"abcdefgh")
+    for name in cases:
+        os.link(tmp_path / "all", tmp_path / name)
+    m, costs = zc.mount(f"file://{tmp_path}"), {}
+    for name, (how, columns) in cases.items():
+        before = m.status()["backend"]["bytes"]
+        read = int(pyarrow(how, m.join(name), *columns))
+        by_kernel = len(columns) * MIB  # which reads so far ahead of each column
+        costs[name] = (m.status()["backend"]["bytes"] - before - by_kernel) / read
+    assert max(costs.values()) <= 1.2, costs
 
 
 class Patient(OddStore):

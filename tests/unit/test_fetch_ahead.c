@@ -23,6 +23,7 @@
 
 struct read {
     uint64_t off, len;
+    bool opens; /* it is the first of another open */
 };
 
 struct program {
@@ -85,11 +86,13 @@ static struct program *program_find(const char *name)
     struct program *p = calloc(1, sizeof(*p));
     *p = (struct program){.name = name, .size = r->size * ZC_KIB, .readers = r->readers};
     for (char *at = (char *)(uintptr_t)r->groups; *at; at++) {
+        bool opens = *at == '/';
+        at += opens;
         uint64_t off = strtoull(at, &at, 10) * ZC_KIB, len = strtoull(at + 1, &at, 10) * ZC_KIB;
         unsigned long times = *at == '*' ? strtoul(at + 1, &at, 10) : 1;
         int64_t step = times > 1 ? strtoll(at, &at, 10) * (int64_t)ZC_KIB : 0;
         for (unsigned long i = 0; i < times; i++, off += (uint64_t)step)
-            p->reads[p->n++] = (struct read){off, len};
+            p->reads[p->n++] = (struct read){off, len, opens && i == 0};
     }
     return p;
 }
@@ -154,18 +157,25 @@ static struct cost play(const struct program *p, double wait, uint64_t cache)
     struct zc_cache *c = ct_open(&cfg);
     *w = (struct world){.be = {.ops = &world_ops, .stats = &w->stats}, .wait = wait};
     w->be.traits.part_size = 16 * ZC_MIB;
+    w->be.traits.part_most = 64 * ZC_MIB;
     w->comes = calloc(p->size / BLOCK + 64, sizeof(*w->comes));
     assert_int_equal(zc_fetch_new(&fcfg, c, &fetch), 0);
     assert_int_equal(zc_fetch_src_new(fetch, &w->be, "world:", &src), 0);
     assert_int_equal(zc_object_open(fetch, src, "a", "v", p->size, &o), 0);
-    struct zc_streams *s = zc_streams_new(o);
-    zc_streams_paged(s);
+    struct zc_streams *s = NULL;
 
     double free_at[64] = {0}, end = 0;
     bool asks[64] = {0};
     uint64_t read = 0;
     for (unsigned i = 0; i < p->n; i++) {
         double *reader = &free_at[i % p->readers];
+        if (i == 0 || p->reads[i].opens) {
+            zc_streams_free(s);
+            s = zc_streams_new(o);
+            zc_streams_paged(s);
+            memset(asks, 0, sizeof(asks));
+            w->now = end;
+        }
         w->now = *reader > w->now ? *reader : w->now;
         for (unsigned k = 0; k < p->readers; k++) {
             if (asks[k] && free_at[k] <= w->now)
@@ -202,9 +212,10 @@ static void test_whole_files(void **state)
         const char *name;
         double time; /* of cat's, at most */
     } rows[] = {
-        {"st_load", 1.2},    {"st_random", 1.5}, {"pt_load", 1.2}, {"np_map", 1.2},
-        {"map32", 1.25},     {"gguf_all", 1.2},  {"threads", 1.1}, {"parquet_all", 1.2},
-        {"lmdb_epoch", 1.5}, {"h5_epoch", 1.7},
+        {"st_load", 1.2},  {"st_open", 1.2},     {"st_fast", 1.2}, {"st_random", 1.5},
+        {"pt_load", 1.2},  {"pt_map", 1.2},      {"np_map", 1.2},  {"map32", 1.2},
+        {"gguf_all", 1.2}, {"onnx", 1.2},        {"threads", 1.1}, {"lmdb_epoch", 1.5},
+        {"h5_epoch", 1.7}, {"parquet_all", 2.0}, /* its first reads are those of a few columns */
     };
     unsigned slow = 0;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(rows); i++) {
@@ -231,8 +242,8 @@ static void test_parts_of_files(void **state)
         unsigned times;
         bool large; /* than the cache */
     } rows[] = {
-        {"parquet_col", 1, false}, {"parquet_map", 1, false}, {"parquet_rg", 1, false},
-        {"lmdb_epoch", 100, true}, {"h5_epoch", 100, true},
+        {"parquet_col", 1, false},   {"parquet_map", 1, false}, {"parquet_rg", 1, false},
+        {"parquet_first", 1, false}, {"lmdb_epoch", 100, true}, {"h5_epoch", 100, true},
     };
     unsigned dear = 0;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(rows); i++) {
