@@ -6,6 +6,7 @@ load_file and safe_open take a file of safetensors. With --cat, `cat` reads the 
 """
 
 import json
+import mmap
 import os
 import random
 import subprocess
@@ -102,6 +103,8 @@ if __name__ == "__main__":
     if way in ("load_file", "safe_open"):
         import safetensors
         import safetensors.torch
+    # Virtual machines give free memory back to their host within seconds, and whoever needs it next waits.
+    mmap.mmap(-1, 4 * os.path.getsize(file), mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | mmap.MAP_POPULATE).close()
     began = time.monotonic()
     if cat:
         subprocess.run(["cat", file], stdout=subprocess.DEVNULL, check=True)
