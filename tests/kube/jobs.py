@@ -3,7 +3,7 @@
 """jobs.py JOB FOLDER: uses a folder of the mount in one way for ever. It ends with the first wrong byte, missing name
 or call that fails. Only what a killed daemon may cost is printed as "failed ..." in place of that.
 
-Each second it prints how many rounds it has made, and how many seconds the longest since the last line took."""
+Each second it prints its name, how many rounds it has made, and the seconds of the longest since the last line."""
 
 import contextlib
 import itertools
@@ -111,7 +111,7 @@ def main():
         now = time.monotonic()
         rounds, longest, began = rounds + 1, max(longest, now - began), now
         if now - said > 1:
-            print(rounds, f"{longest:.2f}", flush=True)
+            print(f"{sys.argv[1]}:{sys.argv[2]} {rounds} {longest:.2f}", flush=True)
             said, longest = now, 0.0
         time.sleep(0.01)  # leaves the processor to the daemon
 
