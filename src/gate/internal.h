@@ -347,6 +347,10 @@ struct gate_call {
         .lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER                        \
     }
 void gate_call_end(struct gate_call *c, int err);
+/* Callbacks of the vfs and of files that end the call `user`, and note what it has brought. */
+void gate_call_done(void *user, int err);
+void gate_call_found(void *user, int err, const struct zc_node *node);
+void gate_call_opened(void *user, int err, const struct zc_opened *o);
 int gate_call_wait(struct gate_call *c); /* its error */
 /* Has it ended by then (zc_now_ns)? */
 bool gate_call_wait_until(struct gate_call *c, int64_t until_ns);

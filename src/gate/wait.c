@@ -17,66 +17,36 @@
 struct gate_wait {
     atomic_uint refs; /* the request's and the callback's */
     struct zc_vfs *v;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool done, left; /* left: nobody takes the node */
-    int err;
-    struct zc_node node;
+    struct gate_call call;
     uint64_t parent;
     bool anew;
+    bool taken;               /* the request has the node's reference */
     char name[ZC_NAME_BYTES]; /* "": the parent itself, without a reference; for the root */
 };
 
-static void wait_unref(struct gate_wait *w)
+void gate_wait_end(struct gate_wait *w)
 {
-    if (atomic_fetch_sub(&w->refs, 1) != 1)
+    if (!w || atomic_fetch_sub(&w->refs, 1) != 1)
         return;
-    pthread_cond_destroy(&w->cond);
-    pthread_mutex_destroy(&w->lock);
+    if (w->call.err == 0 && *w->name && !w->taken)
+        zc_vfs_forget(w->v, w->call.node.id, 1);
     free(w);
 }
 
 static void wait_called(void *user, int err, const struct zc_node *node)
 {
     struct gate_wait *w = user;
-    pthread_mutex_lock(&w->lock);
-    w->err = err;
-    if (err == 0)
-        w->node = *node;
-    w->done = true;
-    bool forget = err == 0 && w->left;
-    pthread_cond_signal(&w->cond);
-    pthread_mutex_unlock(&w->lock);
-    if (forget)
-        zc_vfs_forget(w->v, w->node.id, 1);
-    wait_unref(w);
-}
-
-void gate_wait_end(struct gate_wait *w)
-{
-    if (!w)
-        return;
-    pthread_mutex_lock(&w->lock);
-    bool forget = w->done && w->err == 0;
-    w->left = true;
-    pthread_mutex_unlock(&w->lock);
-    if (forget)
-        zc_vfs_forget(w->v, w->node.id, 1);
-    wait_unref(w);
+    gate_call_found(&w->call, err, node);
+    gate_wait_end(w);
 }
 
 static struct gate_wait *wait_new(struct gate_req *r, uint64_t parent, const char *name, bool anew)
 {
-    struct gate_wait *w = calloc(1, sizeof(*w));
+    struct gate_wait *w = malloc(sizeof(*w));
     if (!w)
         return NULL;
-    w->refs = 2;
-    w->v = r->g->cfg.vfs;
-    w->parent = parent;
-    w->anew = anew;
+    *w = (struct gate_wait){2, r->g->cfg.vfs, GATE_CALL, parent, anew};
     strcpy(w->name, name);
-    pthread_mutex_init(&w->lock, NULL);
-    pthread_cond_init(&w->cond, NULL);
     if (*name)
         (anew ? zc_vfs_lookup_anew : zc_vfs_lookup)(w->v, parent, name, wait_called, w);
     else
@@ -94,21 +64,18 @@ int gate_lookup(struct gate_req *r, uint64_t parent, const char *name, bool anew
         w = wait_new(r, parent, name, anew);
     if (!w)
         return -ENOMEM;
-    pthread_mutex_lock(&w->lock);
-    while (!w->done && r->q->may_block)
-        pthread_cond_wait(&w->cond, &w->lock);
-    bool done = w->done;
-    pthread_mutex_unlock(&w->lock);
-    if (!done) { /* it stays for the thread that goes on */
-        r->wait = w;
+    if (!gate_call_wait_until(&w->call, r->q->may_block ? INT64_MAX : 0)) {
+        gate_wait_end(r->wait == w ? NULL : r->wait);
+        r->wait = w; /* it stays for the thread that goes on */
         return -EINPROGRESS;
     }
-    int err = w->err;
+    int err = w->call.err;
     if (err == 0)
-        *node = w->node;
+        *node = w->call.node;
+    w->taken = true;
     if (w == r->wait)
         r->wait = NULL;
-    wait_unref(w);
+    gate_wait_end(w);
     return err;
 }
 
@@ -242,6 +209,27 @@ void gate_call_end(struct gate_call *c, int err)
     pthread_mutex_unlock(&c->lock);
 }
 
+void gate_call_done(void *user, int err)
+{
+    gate_call_end(user, err);
+}
+
+void gate_call_found(void *user, int err, const struct zc_node *node)
+{
+    struct gate_call *c = user;
+    if (err == 0)
+        c->node = *node;
+    gate_call_end(c, err);
+}
+
+void gate_call_opened(void *user, int err, const struct zc_opened *o)
+{
+    struct gate_call *c = user;
+    if (err == 0)
+        c->handle = o->handle;
+    gate_call_end(c, err);
+}
+
 bool gate_call_wait_until(struct gate_call *c, int64_t until_ns)
 {
     pthread_mutex_lock(&c->lock);
@@ -258,7 +246,7 @@ int gate_call_wait(struct gate_call *c)
     return c->err;
 }
 
-static void call_opened(void *user, int err, struct zc_dirh *dh)
+static void call_listed(void *user, int err, struct zc_dirh *dh)
 {
     struct gate_call *c = user;
     c->dh = dh;
@@ -268,7 +256,7 @@ static void call_opened(void *user, int err, struct zc_dirh *dh)
 int gate_opendir(struct zc_vfs *v, uint64_t node, struct zc_dirh **out)
 {
     struct gate_call c = GATE_CALL;
-    zc_vfs_opendir(v, node, call_opened, &c);
+    zc_vfs_opendir(v, node, call_listed, &c);
     int r = gate_call_wait(&c);
     if (r == 0)
         *out = c.dh;
@@ -300,17 +288,12 @@ void gate_closedir(struct zc_gate *g, struct zc_dirh *dh, bool more)
     zc_vfs_closedir(dh);
 }
 
-static void call_more(void *user, int err)
-{
-    gate_call_end(user, err);
-}
-
 int gate_readdir(struct zc_dirh *dh, uint64_t at, char name[ZC_NAME_BYTES], struct zc_node *node)
 {
     int r;
     while ((r = zc_vfs_readdir(dh, at, false, name, node)) == -EAGAIN) {
         struct gate_call c = GATE_CALL;
-        zc_vfs_readdir_wait(dh, at, call_more, &c);
+        zc_vfs_readdir_wait(dh, at, gate_call_done, &c);
         int err = gate_call_wait(&c);
         if (err < 0)
             return err;

@@ -13,19 +13,6 @@
 
 #define CHANGE_AT_ONCE 32 /* files of a folder that are removed at the same time */
 
-static void change_told(void *user, int err, const struct zc_node *node)
-{
-    struct gate_call *c = user;
-    if (err == 0)
-        c->node = *node;
-    gate_call_end(c, err);
-}
-
-static void change_done(void *user, int err)
-{
-    gate_call_end(user, err);
-}
-
 static int change_answer(struct gate_req *r, bool yes)
 {
     struct zc_buf b = {0};
@@ -63,7 +50,7 @@ static int change_make(struct gate_req *r, const struct zc_node *dir, const char
     struct gate_call c = GATE_CALL;
     if (!gate_key_may(r->user, dir, W_OK | X_OK))
         return -EACCES;
-    zc_vfs_mkdir(r->g->cfg.vfs, dir->id, name, mode, change_told, &c);
+    zc_vfs_mkdir(r->g->cfg.vfs, dir->id, name, mode, gate_call_found, &c);
     int e = gate_call_wait(&c);
     if (e == -EEXIST) /* somebody else has made it */
         return gate_lookup(r, dir->id, name, true, out);
@@ -240,7 +227,7 @@ static int change_remove(struct gate_req *r, const struct zc_node *dir, const ch
     bool closed = e == -EACCES; /* a folder that the user may not list goes if it is empty */
     if (e < 0 && !closed)
         return e;
-    zc_vfs_remove(r->g->cfg.vfs, dir->id, name, node->kind, change_done, &c);
+    zc_vfs_remove(r->g->cfg.vfs, dir->id, name, node->kind, gate_call_done, &c);
     e = gate_call_wait(&c);
     if (e == 0)
         zc_vfs_expire(r->g->cfg.vfs, dir->id, name, folder);
@@ -340,7 +327,7 @@ static int rename_names(struct gate_req *r, const struct change_rename *c,
     if (e == 0 && (e = rename_may(r, node, &from, &to, to_name)) < 0)
         zc_vfs_forget(v, to.id, 1);
     if (e == 0) {
-        zc_vfs_rename(v, from.id, name, to.id, to_name, !c->replaces, change_done, &call);
+        zc_vfs_rename(v, from.id, name, to.id, to_name, !c->replaces, gate_call_done, &call);
         e = gate_call_wait(&call);
         zc_vfs_expire(v, from.id, name, folder);
         webhdfs_tell(r, to.id, to_name, folder);
@@ -402,7 +389,7 @@ static int change_apply(struct gate_req *r, const struct zc_node *node, const st
     struct zc_node dir;
     const char *name;
     zc_autofree char *parent = NULL;
-    zc_file_setattr(r->g->cfg.files, node->id, 0, set, size, change_told, &c);
+    zc_file_setattr(r->g->cfg.files, node->id, 0, set, size, gate_call_found, &c);
     int e = gate_call_wait(&c);
     if (e == 0 && change_split(r->key, &parent, &name) == 0 &&
         gate_walk(r, r->bucket, parent, &dir) == 0) {

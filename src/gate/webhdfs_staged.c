@@ -90,14 +90,6 @@ static void staged_free(void *arg)
     free(a);
 }
 
-static void staged_opened(void *user, int err, const struct zc_opened *o)
-{
-    struct gate_call *c = user;
-    if (err == 0)
-        c->handle = o->handle;
-    gate_call_end(c, err);
-}
-
 int webhdfs_read_staged(struct gate_req *r, const struct zc_node *node, uint64_t off, uint64_t len)
 {
     struct gate_call c = GATE_CALL;
@@ -108,7 +100,7 @@ int webhdfs_read_staged(struct gate_req *r, const struct zc_node *node, uint64_t
         zc_server_text(r->q, 200, "");
         return 0;
     }
-    zc_file_open(r->g->cfg.files, node->id, O_RDONLY | ZC_OPEN_OWN, 0, staged_opened, &c);
+    zc_file_open(r->g->cfg.files, node->id, O_RDONLY | ZC_OPEN_OWN, 0, gate_call_opened, &c);
     int e = gate_call_wait(&c);
     if (e < 0)
         return e;

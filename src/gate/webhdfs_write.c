@@ -51,14 +51,6 @@ static void write_created(void *user, int err, const struct zc_node *node,
     gate_call_end(c, err);
 }
 
-static void write_opened(void *user, int err, const struct zc_opened *o)
-{
-    struct gate_call *c = user;
-    if (err == 0)
-        c->handle = o->handle;
-    gate_call_end(c, err);
-}
-
 /* Returns what it was. */
 static bool write_made(struct webhdfs_write *w, bool made)
 {
@@ -125,7 +117,7 @@ static int write_more(struct gate_req *r, struct webhdfs_write *w, const struct 
     struct zc_files *files = r->g->cfg.files;
     if (!write_enter(w, node->id, false))
         return -EBUSY;
-    zc_file_open(files, node->id, O_WRONLY | ZC_OPEN_OWN, 0, write_opened, &c);
+    zc_file_open(files, node->id, O_WRONLY | ZC_OPEN_OWN, 0, gate_call_opened, &c);
     int e = gate_call_wait(&c);
     if (e < 0) {
         write_leave(w, false);
@@ -300,19 +292,6 @@ void webhdfs_write_end(struct webhdfs_write *w)
         write_free(w);
 }
 
-static void write_done(void *user, int err)
-{
-    gate_call_end(user, err);
-}
-
-static void write_found(void *user, int err, const struct zc_node *node)
-{
-    struct gate_call *c = user;
-    if (err == 0)
-        c->node = *node;
-    gate_call_end(c, err);
-}
-
 /* One whose body is still coming, with its references. */
 static bool write_unfinished(struct zc_gate *g, char name[ZC_NAME_BYTES], uint64_t *dir,
                              uint64_t *node)
@@ -343,10 +322,10 @@ void webhdfs_writes_end(struct zc_gate *g)
     struct zc_vfs *v = g->cfg.vfs;
     while (write_unfinished(g, name, &dir, &node)) {
         struct gate_call look = GATE_CALL, c = GATE_CALL;
-        zc_vfs_lookup(v, dir, name, write_found, &look);
+        zc_vfs_lookup(v, dir, name, gate_call_found, &look);
         bool there = gate_call_wait(&look) == 0;
         if (there && look.node.id == node) {
-            zc_vfs_remove(v, dir, name, ZC_KIND_FILE, write_done, &c);
+            zc_vfs_remove(v, dir, name, ZC_KIND_FILE, gate_call_done, &c);
             gate_call_wait(&c);
         }
         if (there)
@@ -361,7 +340,7 @@ static int write_rename(struct webhdfs_write *w)
     struct gate_call c = GATE_CALL;
     if (!*w->last)
         return 0;
-    zc_vfs_rename(w->g->cfg.vfs, w->dir, w->name, w->dir, w->last, false, write_done, &c);
+    zc_vfs_rename(w->g->cfg.vfs, w->dir, w->name, w->dir, w->last, false, gate_call_done, &c);
     int e = gate_call_wait(&c);
     zc_vfs_expire(w->g->cfg.vfs, w->dir, w->name, false);
     return e;
@@ -378,7 +357,7 @@ int webhdfs_written(struct gate_req *r)
     write_leave(w, true);
     if (w->err < 0)
         return w->err;
-    zc_file_commit(r->g->cfg.files, w->handle, ZC_COMMIT_CLOSE, 0, write_done, &c);
+    zc_file_commit(r->g->cfg.files, w->handle, ZC_COMMIT_CLOSE, 0, gate_call_done, &c);
     int e = gate_call_wait(&c);
     if (e == 0) {
         /* Closed before it is renamed, by the client if not here. */
