@@ -216,7 +216,9 @@ struct gate_req {
     struct zc_list place;   /* gate->places */
     bool placed;
     /* What the answer needs until it was sent. */
-    uint64_t node; /* a reference of it, or 0 */
+    pthread_mutex_t nodes_lock; /* DeleteObjects has several threads */
+    struct zc_buf nodes;        /* uint64_t: a reference of each node that was looked up */
+    uint64_t node;              /* the one that the request is about, or 0 */
     struct zc_object *o;
     uint64_t size;               /* of the object in which a range is not */
     bool held;                   /* o is */
@@ -311,13 +313,18 @@ enum gate_error gate_auth_check(struct gate_req *r);
 
 /* ------------------------------------------------------------------ wait.c */
 
-/* Looks a name up; *node with a reference. anew: see zc_vfs_lookup_anew. -EINPROGRESS: the store was asked,
+/* Looks a name up. The request has a reference of *node until it ends. anew: see zc_vfs_lookup_anew. -EINPROGRESS: the store was asked,
    and this thread may not wait for it: the request is to be deferred, and then to be answered from the
    beginning. */
 int gate_lookup(struct gate_req *r, uint64_t parent, const char *name, bool anew,
                 struct zc_node *node);
 void gate_wait_end(struct gate_wait *w); /* NULL is allowed */
-/* The node at a path below a bucket, with a reference; "" is the bucket's own. Checks the rights of the
+/* The request takes over a reference of a node; after -ENOMEM it is given back. */
+int gate_node_keep(struct gate_req *r, uint64_t node);
+/* The caller takes one over from the request. */
+void gate_node_take(struct gate_req *r, uint64_t node);
+void gate_nodes_end(struct gate_req *r);
+/* The node at a path below a bucket; "" is the bucket's own. Checks the rights of the
    key's user on the way. Errors as above; -ENOENT is never told from memory alone. */
 int gate_walk(struct gate_req *r, const char *bucket, const char *path, struct zc_node *node);
 /* The same for the key of an object, and the store is asked for it. */
@@ -377,7 +384,7 @@ void gate_streams_end(struct zc_gate *g);
 /* Opens the version that the store has of a node as r->o, held. -EINPROGRESS as above; -EBUSY: a program
    writes to the very file. */
 int gate_open(struct gate_req *r, uint64_t node, struct zc_stored *of);
-/* Gives back r->o and r->node. */
+/* Closes r->o. */
 void gate_close(struct gate_req *r);
 /* Waits for the first bytes of a range of r->o, which decide whether there is an answer at all; a small
    file is fetched as a whole. Then answers with the range. 0 or negative errno. */

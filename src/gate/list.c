@@ -138,7 +138,6 @@ static int list_folder(struct gate_list *l, const char *key)
     int r = path ? gate_walk_anew(l->r, l->r->bucket, path, &node) : -ENOMEM;
     if (r < 0)
         return r == -ENOENT ? 0 : r;
-    zc_vfs_forget(l->r->g->cfg.vfs, node.id, 1);
     return list_key(l, key, &(struct zc_stored){.mtime_ns = node.mtime_ns});
 }
 
@@ -205,7 +204,6 @@ int gate_list(struct gate_list *l)
     if (slash)
         zc_buf_add(&key, l->prefix, n + 1);
     r = key.failed ? -ENOMEM : dir.kind == ZC_KIND_DIR ? list_dir(l, &dir, &key) : 0;
-    zc_vfs_forget(l->r->g->cfg.vfs, dir.id, 1);
     return r < 0 ? r : 0;
 }
 

@@ -18,7 +18,7 @@
 /* ------------------------------------------------------------------ what is there */
 
 /* Looks at a name of the key: a folder, or the file itself. The mount may remember what others have removed
-   since, so the store is asked before the key is refused. *next has a reference. */
+   since, so the store is asked before the key is refused. */
 static int place_look(struct gate_req *r, uint64_t dir, const char *name, bool folder,
                       struct zc_node *next)
 {
@@ -28,7 +28,6 @@ static int place_look(struct gate_req *r, uint64_t dir, const char *name, bool f
             return e;
         if ((next->kind == ZC_KIND_DIR && !next->link) == folder)
             return 0;
-        zc_vfs_forget(r->g->cfg.vfs, next->id, 1);
     }
     return folder ? -ENOTDIR : -EISDIR;
 }
@@ -37,22 +36,12 @@ static int place_look(struct gate_req *r, uint64_t dir, const char *name, bool f
 static int place_walk(struct gate_req *r)
 {
     zc_autofree char *key = strdup(r->key);
-    struct zc_node next;
-    uint64_t at = r->node;
+    struct zc_node at = {.id = r->node};
     int e = key ? 0 : -ENOMEM;
-    for (char *name = key; e == 0 && *name;) {
-        size_t n = strcspn(name, "/");
-        bool folder = name[n] == '/';
-        name[n] = '\0';
-        e = place_look(r, at, name, folder, &next);
-        if (e == 0 && at != r->node)
-            zc_vfs_forget(r->g->cfg.vfs, at, 1);
-        if (e == 0)
-            at = next.id;
-        name += n + folder;
+    for (char *rest = key; e == 0 && rest && *rest;) {
+        const char *name = strsep(&rest, "/");
+        e = place_look(r, at.id, name, rest != NULL, &at);
     }
-    if (at != r->node)
-        zc_vfs_forget(r->g->cfg.vfs, at, 1);
     return e;
 }
 

@@ -158,8 +158,6 @@ void gate_close(struct gate_req *r)
     if (r->o)
         zc_object_close(zc_steal_ptr(&r->o));
     r->held = false;
-    if (r->node)
-        zc_vfs_forget(r->g->cfg.vfs, r->node, 1);
     r->node = 0;
 }
 

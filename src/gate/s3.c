@@ -22,12 +22,8 @@ static void req_free(void *user, void *arg)
     gate_wait_end(r->wait);
     gate_body_free(r->body);
     webhdfs_write_end(r->write);
-    if (r->held)
-        zc_object_let(r->o);
-    if (r->o)
-        zc_object_close(r->o);
-    if (r->node)
-        zc_vfs_forget(r->g->cfg.vfs, r->node, 1);
+    gate_close(r);
+    gate_nodes_end(r);
     gate_keys_unref(r->keys);
     gate_target_free(&r->target);
     free(r->asked);
@@ -63,11 +59,10 @@ static int req_parse(struct gate_req *r)
 
 struct gate_req *gate_req_new(struct zc_gate *g, struct zc_server_req *q)
 {
-    struct gate_req *r = calloc(1, sizeof(*r));
+    struct gate_req *r = malloc(sizeof(*r));
     if (!r)
         return NULL;
-    r->g = g;
-    r->q = q;
+    *r = (struct gate_req){.g = g, .q = q, .nodes_lock = PTHREAD_MUTEX_INITIALIZER};
     q->own = r;
     zc_server_on_end(q, req_free, r);
     return r;

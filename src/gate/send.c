@@ -70,8 +70,6 @@ static int send_folders(struct gate_req *r, const char *path)
         const struct zc_req req = {
             .op = ZC_OP_MKDIR, .path = copy, .set = {.mode_set = true, .mode = 0755}};
         e = gate_walk_anew(r, r->bucket, copy, &node);
-        if (e == 0)
-            zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
         if (e != -ENOENT)
             continue;
         e = send_once(r, r->node, &req, &none);
@@ -104,10 +102,8 @@ int gate_look(struct gate_req *r, const struct gate_object *of, struct gate_sent
     const struct zc_req req = {.op = ZC_OP_LOOK, .path = of->key, .version = of->stored->version};
     memset(out, 0, sizeof(*out));
     int e = gate_walk(r, of->bucket, "", &root);
-    if (e < 0)
-        return e;
-    e = send_once(r, root.id, &req, out);
-    zc_vfs_forget(r->g->cfg.vfs, root.id, 1);
+    if (e == 0)
+        e = send_once(r, root.id, &req, out);
     return e == 0 && !out->same ? -ESTALE : e;
 }
 
@@ -130,9 +126,7 @@ static int send_may(struct gate_req *r, const char *key, bool removes)
         return e;
     const char *rest = key + strlen(path) + (*path != '\0');
     zc_autofree char *name = strndup(rest, strcspn(rest, "/"));
-    e = name ? gate_may_change(r, &node, name) : -ENOMEM;
-    zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    return e;
+    return name ? gate_may_change(r, &node, name) : -ENOMEM;
 }
 
 /* Can a path of the mount have this key? Stores are never asked for one that leads out of the source. */
@@ -174,10 +168,8 @@ static enum gate_error send_match(struct gate_req *r, const char *match, struct 
     char etag[GATE_ETAG_BYTES];
     struct zc_node node;
     int e = gate_walk_anew(r, r->bucket, r->key, &node);
-    if (e == 0) {
+    if (e == 0)
         e = zc_vfs_stored(r->g->cfg.vfs, node.id, now);
-        zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    }
     if (e < 0)
         return gate_error_of(e);
     gate_etag(now->version, etag);

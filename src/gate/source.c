@@ -50,7 +50,6 @@ enum gate_error gate_source_open(struct gate_req *r, struct gate_source *s)
     if (err < 0)
         return gate_error_of(err);
     err = gate_key_may(r->user, &node, R_OK) ? gate_open(r, node.id, &s->of) : -EACCES;
-    zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
     s->same = strcmp(text, r->bucket) == 0;
     s->bucket = strdup(text);
     s->path = strdup(key);

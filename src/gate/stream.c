@@ -140,7 +140,7 @@ int gate_stream(struct gate_req *r, unsigned status, uint64_t off, uint64_t len)
     st->q = r->q;
     st->o = zc_steal_ptr(&r->o);
     st->node = r->node;
-    r->node = 0;
+    gate_node_take(r, r->node);
     r->held = false;
     st->refs = 1;
     st->pos = st->ahead = off;

@@ -3,6 +3,8 @@
  * Names are looked up while the request's thread goes on, if they are known; most are. When the store must
  * be asked, a thread that serves many connections cannot wait: the request is deferred to a thread of its
  * own, which begins anew and finds what was asked for then.
+ *
+ * A request keeps the reference of each node that it has looked up until it ends, so no caller gives one back.
  */
 #include "gate/internal.h"
 
@@ -76,7 +78,35 @@ int gate_lookup(struct gate_req *r, uint64_t parent, const char *name, bool anew
     if (w == r->wait)
         r->wait = NULL;
     gate_wait_end(w);
-    return err;
+    return err == 0 && *name ? gate_node_keep(r, node->id) : err;
+}
+
+int gate_node_keep(struct gate_req *r, uint64_t node)
+{
+    pthread_mutex_lock(&r->nodes_lock);
+    int e = zc_buf_add(&r->nodes, &node, sizeof(node));
+    pthread_mutex_unlock(&r->nodes_lock);
+    if (e < 0)
+        zc_vfs_forget(r->g->cfg.vfs, node, 1);
+    return e < 0 ? -ENOMEM : 0;
+}
+
+void gate_node_take(struct gate_req *r, uint64_t node)
+{
+    uint64_t *all = (void *)r->nodes.p;
+    size_t i = r->nodes.len / sizeof(*all);
+    while (i && all[i - 1] != node)
+        i--;
+    if (i)
+        all[i - 1] = ZC_NODE_ROOT; /* which has no references */
+}
+
+void gate_nodes_end(struct gate_req *r)
+{
+    const uint64_t *all = (void *)r->nodes.p;
+    for (size_t i = 0; i < r->nodes.len / sizeof(*all); i++)
+        zc_vfs_forget(r->g->cfg.vfs, all[i], 1);
+    zc_buf_free(&r->nodes);
 }
 
 /* ------------------------------------------------------------------ paths */
@@ -93,47 +123,36 @@ bool gate_bucket_find(struct zc_gate *g, const char *bucket, char **at)
 }
 
 /* One name further. A name that others have just made, or a committer looks for, is not missing because of
-   an old listing. */
-static int walk_step(struct gate_req *r, const char *name, struct zc_node *node)
+   an old listing. A symbolic link is no object. */
+static int walk_step(struct gate_req *r, const char *name, bool anew, struct zc_node *node)
 {
-    struct zc_node next;
     uint64_t parent = node->id;
-    if (node->kind != ZC_KIND_DIR)
+    if (node->kind != ZC_KIND_DIR || strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
         return -ENOENT;
     if (!gate_key_may(r->user, node, X_OK))
         return -EACCES;
-    int e = gate_lookup(r, parent, name, false, &next);
+    int e = anew ? -ENOENT : gate_lookup(r, parent, name, false, node);
     if (e == -ENOENT)
-        e = gate_lookup(r, parent, name, true, &next);
-    if (e == 0 && next.link) {
-        zc_vfs_forget(r->g->cfg.vfs, next.id, 1);
-        e = -ENOENT;
-    }
-    if (e < 0)
-        return e;
-    zc_vfs_forget(r->g->cfg.vfs, parent, 1);
-    *node = next;
-    return 0;
+        e = gate_lookup(r, parent, name, true, node);
+    return e == 0 && node->link ? -ENOENT : e;
 }
 
-static int walk_names(struct gate_req *r, char *path, struct zc_node *node)
+/* anew: the store is asked for the last name. */
+static int walk_names(struct gate_req *r, char *path, bool anew, struct zc_node *node)
 {
-    for (char *name; path && *path;) {
-        name = strsep(&path, "/");
-        if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
-            return -ENOENT;
-        int e = walk_step(r, name, node);
-        if (e < 0)
-            return e;
+    int e = 0;
+    while (e == 0 && path && *path) {
+        const char *name = strsep(&path, "/");
+        e = walk_step(r, name, anew && !path, node);
     }
-    return 0;
+    return e;
 }
 
-int gate_walk(struct gate_req *r, const char *bucket, const char *path, struct zc_node *node)
+static int walk(struct gate_req *r, const char *bucket, const char *path, bool anew,
+                struct zc_node *node)
 {
     zc_autofree char *at = NULL;
     zc_autofree char *copy = strdup(path);
-    struct zc_vfs *v = r->g->cfg.vfs;
     size_t n = strlen(path);
     if (!copy)
         return -ENOMEM;
@@ -142,37 +161,19 @@ int gate_walk(struct gate_req *r, const char *bucket, const char *path, struct z
     if (n && (path[0] == '/' || path[n - 1] == '/' || strstr(path, "//")))
         return -ENOENT; /* no path of a mount has empty parts */
     int e = gate_lookup(r, ZC_NODE_ROOT, "", false, node);
-    if (e < 0)
-        return e;
-    e = walk_names(r, at, node);
     if (e == 0)
-        e = walk_names(r, copy, node);
-    if (e < 0)
-        zc_vfs_forget(v, node->id, 1);
-    return e;
+        e = walk_names(r, at, false, node);
+    return e < 0 ? e : walk_names(r, copy, anew, node);
+}
+
+int gate_walk(struct gate_req *r, const char *bucket, const char *path, struct zc_node *node)
+{
+    return walk(r, bucket, path, false, node);
 }
 
 int gate_walk_anew(struct gate_req *r, const char *bucket, const char *key, struct zc_node *node)
 {
-    struct zc_node dir;
-    zc_autofree char *path = strdup(key);
-    char *slash = path ? strrchr(path, '/') : NULL;
-    if (!path)
-        return -ENOMEM;
-    if (slash == path || !(slash ? slash + 1 : path)[0])
-        return -ENOENT; /* as in gate_walk */
-    if (slash)
-        *slash = '\0';
-    int e = gate_walk(r, bucket, slash ? path : "", &dir);
-    if (e < 0)
-        return e;
-    e = gate_lookup(r, dir.id, slash ? slash + 1 : path, true, node);
-    zc_vfs_forget(r->g->cfg.vfs, dir.id, 1);
-    if (e == 0 && node->link) { /* as in walk_step */
-        zc_vfs_forget(r->g->cfg.vfs, node->id, 1);
-        e = -ENOENT;
-    }
-    return e;
+    return *key ? walk(r, bucket, key, true, node) : -ENOENT;
 }
 
 int gate_may_change(struct gate_req *r, const struct zc_node *dir, const char *name)
@@ -185,9 +186,7 @@ int gate_may_change(struct gate_req *r, const struct zc_node *dir, const char *n
     int e = gate_lookup(r, dir->id, name, false, &node);
     if (e < 0)
         return e == -ENOENT ? 0 : e;
-    bool may = gate_key_may_remove(r->user, dir, &node);
-    zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    return may ? 0 : -EACCES;
+    return gate_key_may_remove(r->user, dir, &node) ? 0 : -EACCES;
 }
 
 /* ------------------------------------------------------------------ calls that block */

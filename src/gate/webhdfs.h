@@ -64,7 +64,7 @@ void webhdfs_json_status(struct gate_req *r, struct zc_buf *b, struct webhdfs_na
 
 /* Takes out slashes that mean nothing. */
 void webhdfs_bare(char *path);
-/* What the request's path names, if its user may do `how` (R_OK, ...) with it. r->node has the reference. */
+/* What the request's path names, if its user may do `how` (R_OK, ...) with it. It becomes r->node. */
 int webhdfs_find(struct gate_req *r, int how, struct zc_node *node);
 /* Asks for a time that is a guess. */
 void webhdfs_sure(struct gate_req *r, struct zc_node *node);
@@ -92,9 +92,9 @@ int webhdfs_arrived(struct gate_req *r);
 
 /* The kernel looks a changed name up again, and has heard of it when this returns. */
 void webhdfs_tell(struct gate_req *r, uint64_t dir, const char *name, bool folder);
-/* The folder at a path, which is made if it is missing, with those above it; with a reference. */
+/* The folder at a path, which is made if it is missing, with those above it. */
 int webhdfs_folder(struct gate_req *r, const char *path, uint32_t mode, struct zc_node *out);
-/* The folder in which a path lies, with a reference, if the user may change it; *name points into the path.
+/* The folder in which a path lies, if the user may change it; *name points into the path.
    makes: as webhdfs_folder. */
 int webhdfs_parent(struct gate_req *r, const char *path, bool makes, struct zc_node *dir,
                    const char **name);

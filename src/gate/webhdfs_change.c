@@ -54,11 +54,11 @@ static int change_make(struct gate_req *r, const struct zc_node *dir, const char
     int e = gate_call_wait(&c);
     if (e == -EEXIST) /* somebody else has made it */
         return gate_lookup(r, dir->id, name, true, out);
-    if (e == 0) {
-        webhdfs_tell(r, dir->id, name, true);
-        *out = c.node;
-    }
-    return e;
+    if (e < 0)
+        return e;
+    webhdfs_tell(r, dir->id, name, true);
+    *out = c.node;
+    return gate_node_keep(r, out->id);
 }
 
 int webhdfs_folder(struct gate_req *r, const char *path, uint32_t mode, struct zc_node *out)
@@ -71,16 +71,10 @@ int webhdfs_folder(struct gate_req *r, const char *path, uint32_t mode, struct z
         e = change_split(path, &parent, &name);
         if (e == 0)
             e = webhdfs_folder(r, parent, mode, &dir);
-        if (e < 0)
-            return e;
-        e = change_make(r, &dir, name, mode, out);
-        zc_vfs_forget(r->g->cfg.vfs, dir.id, 1);
+        if (e == 0)
+            e = change_make(r, &dir, name, mode, out);
     }
-    if (e == 0 && out->kind != ZC_KIND_DIR) {
-        zc_vfs_forget(r->g->cfg.vfs, out->id, 1);
-        e = -ENOTDIR;
-    }
-    return e;
+    return e == 0 && out->kind != ZC_KIND_DIR ? -ENOTDIR : e;
 }
 
 int webhdfs_parent(struct gate_req *r, const char *path, bool makes, struct zc_node *dir,
@@ -92,12 +86,9 @@ int webhdfs_parent(struct gate_req *r, const char *path, bool makes, struct zc_n
         e = makes ? webhdfs_folder(r, parent, 0755, dir) : gate_walk(r, r->bucket, parent, dir);
     if (e < 0)
         return e;
-    e = dir->kind != ZC_KIND_DIR                   ? -ENOTDIR
-        : !gate_key_may(r->user, dir, W_OK | X_OK) ? -EACCES
-                                                   : 0;
-    if (e < 0)
-        zc_vfs_forget(r->g->cfg.vfs, dir->id, 1);
-    return e;
+    return dir->kind != ZC_KIND_DIR                  ? -ENOTDIR
+           : gate_key_may(r->user, dir, W_OK | X_OK) ? 0
+                                                     : -EACCES;
 }
 
 int webhdfs_mode(struct gate_req *r, uint32_t none, uint32_t *mode)
@@ -118,10 +109,7 @@ int webhdfs_mkdirs(struct gate_req *r)
     int e = webhdfs_mode(r, 0755, &mode);
     if (e == 0)
         e = webhdfs_folder(r, r->key, mode, &node);
-    if (e < 0)
-        return e == -ENOTDIR ? -EEXIST : e;
-    zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    return change_answer(r, true);
+    return e == 0 ? change_answer(r, true) : e == -ENOTDIR ? -EEXIST : e;
 }
 
 /* ------------------------------------------------------------------ DELETE */
@@ -269,7 +257,6 @@ int webhdfs_delete(struct gate_req *r)
         return e;
     e = change_remove(r, &dir, name, &node, all);
     webhdfs_tell(r, dir.id, name, node.kind == ZC_KIND_DIR);
-    zc_vfs_forget(r->g->cfg.vfs, dir.id, 1);
     return e < 0 ? e : change_answer(r, true);
 }
 
@@ -291,7 +278,6 @@ static int rename_into(struct gate_req *r, struct change_rename *c)
     int e = gate_walk(r, r->bucket, c->to, &node);
     if (e < 0)
         return e == -ENOENT ? 0 : e;
-    zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
     if (c->options)
         return c->replaces ? 0 : -EEXIST;
     if (node.kind != ZC_KIND_DIR)
@@ -324,16 +310,14 @@ static int rename_names(struct gate_req *r, const struct change_rename *c,
         return e;
     e = gate_key_may_remove(r->user, &from, node) ? webhdfs_parent(r, c->to, false, &to, &to_name)
                                                   : -EACCES;
-    if (e == 0 && (e = rename_may(r, node, &from, &to, to_name)) < 0)
-        zc_vfs_forget(v, to.id, 1);
-    if (e == 0) {
-        zc_vfs_rename(v, from.id, name, to.id, to_name, !c->replaces, gate_call_done, &call);
-        e = gate_call_wait(&call);
-        zc_vfs_expire(v, from.id, name, folder);
-        webhdfs_tell(r, to.id, to_name, folder);
-        zc_vfs_forget(v, to.id, 1);
-    }
-    zc_vfs_forget(v, from.id, 1);
+    if (e == 0)
+        e = rename_may(r, node, &from, &to, to_name);
+    if (e != 0)
+        return e;
+    zc_vfs_rename(v, from.id, name, to.id, to_name, !c->replaces, gate_call_done, &call);
+    e = gate_call_wait(&call);
+    zc_vfs_expire(v, from.id, name, folder);
+    webhdfs_tell(r, to.id, to_name, folder);
     return e;
 }
 
@@ -392,10 +376,8 @@ static int change_apply(struct gate_req *r, const struct zc_node *node, const st
     zc_file_setattr(r->g->cfg.files, node->id, 0, set, size, gate_call_found, &c);
     int e = gate_call_wait(&c);
     if (e == 0 && change_split(r->key, &parent, &name) == 0 &&
-        gate_walk(r, r->bucket, parent, &dir) == 0) {
+        gate_walk(r, r->bucket, parent, &dir) == 0)
         webhdfs_tell(r, dir.id, name, node->kind == ZC_KIND_DIR);
-        zc_vfs_forget(r->g->cfg.vfs, dir.id, 1);
-    }
     return e;
 }
 

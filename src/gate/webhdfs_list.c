@@ -169,12 +169,9 @@ int webhdfs_list(struct gate_req *r)
 static char *list_after(struct gate_req *r, const struct zc_node *dir, const char *name)
 {
     struct zc_node node;
-    bool folder = false;
     char *after;
-    if (*name && gate_lookup(r, dir->id, name, false, &node) == 0) {
-        folder = node.kind == ZC_KIND_DIR;
-        zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    }
+    bool folder =
+        *name && gate_lookup(r, dir->id, name, false, &node) == 0 && node.kind == ZC_KIND_DIR;
     return asprintf(&after, "%s%s", name, folder ? "/" : "") < 0 ? NULL : after;
 }
 

@@ -45,8 +45,5 @@ int webhdfs_arrived(struct gate_req *r)
     if (!version || (near_version(r, own) && strcmp(own, version) == 0))
         return 0;
     int e = gate_walk_anew(r, r->bucket, r->key, &now);
-    if (e < 0)
-        return e;
-    zc_vfs_forget(r->g->cfg.vfs, now.id, 1);
-    return 1;
+    return e < 0 ? e : 1;
 }

@@ -124,6 +124,7 @@ static int write_more(struct gate_req *r, struct webhdfs_write *w, const struct 
         return e;
     }
     w->handle = c.handle;
+    gate_node_take(r, node->id);
     w->at = zc_file_end(files, c.handle, node->size);
     return 0;
 }
@@ -161,13 +162,10 @@ static int write_once(struct gate_req *r, struct webhdfs_write *w, bool anew, bo
     }
     if (e < 0)
         return e;
-    e = node.kind == ZC_KIND_DIR || node.link || (!appends && !replaces) ? -EEXIST
-        : !gate_key_may(r->user, &node, W_OK)                            ? -EACCES
-        : appends                                                        ? write_more(r, w, &node)
-                                                                         : write_over(r, w, mode);
-    if (e < 0 || !appends) /* else w has the reference */
-        zc_vfs_forget(r->g->cfg.vfs, node.id, 1);
-    return e;
+    return node.kind == ZC_KIND_DIR || node.link || (!appends && !replaces) ? -EEXIST
+           : !gate_key_may(r->user, &node, W_OK)                            ? -EACCES
+           : appends ? write_more(r, w, &node)
+                     : write_over(r, w, mode);
 }
 
 static int write_begin(struct gate_req *r, bool appends)
@@ -181,10 +179,9 @@ static int write_begin(struct gate_req *r, bool appends)
     if (e < 0)
         return e;
     struct webhdfs_write *w = r->write = calloc(1, sizeof(*w));
-    if (!w) {
-        zc_vfs_forget(r->g->cfg.vfs, dir.id, 1);
+    if (!w)
         return -ENOMEM;
-    }
+    gate_node_take(r, dir.id); /* w may outlive the request */
     w->g = r->g;
     w->dir = dir.id;
     strcpy(w->name, name);
