@@ -270,15 +270,17 @@ void zc_daemon_gate_sources(struct zc_daemon *d)
     pthread_mutex_lock(&d->sources_lock);
     zc_list_for_each (it, &d->sources)
         n++;
-    const char **at = d->gate ? calloc(n + 1, sizeof(*at)) : NULL;
+    struct zc_gate_source *all = d->gate ? calloc(n + 1, sizeof(*all)) : NULL;
     n = 0;
-    zc_list_for_each (it, &d->sources)
-        if (at)
-            at[n++] = zc_list_entry(it, struct zc_daemon_source, link)->plan->at;
-    if (d->gate && (!at || zc_gate_set_sources(d->gate, at, n) < 0))
+    zc_list_for_each (it, &d->sources) {
+        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+        if (all)
+            all[n++] = (struct zc_gate_source){s->plan->at, s->be->traits.owned};
+    }
+    if (d->gate && (!all || zc_gate_set_sources(d->gate, all, n) < 0))
         zc_err("the S3 gateway does not know of a change of the sources: no memory");
     pthread_mutex_unlock(&d->sources_lock);
-    free(at);
+    free(all);
     gate_announce(d);
 }
 

@@ -1,11 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Which folders of directories and of HDFS stand for what S3 would have there. In S3 a prefix is gone with its
- * last key. So a folder that was made for a key goes with the last key in it, while one that programs have made
- * stays: it is not in this table.
- *
- * The table has a hash of each folder's path, and its kind in the lowest bits. A place is found by open addressing.
- * A folder that has lost its kind keeps its place until the table grows.
+ * The markers that clients have put for folders of directories and of HDFS. In S3 a prefix is gone with its last
+ * key, and a marker is a key. These stores cannot tell a folder with a marker from one without, so the gateway
+ * remembers a hash of each marked folder's path, in ascending order.
  */
 #include "gate/internal.h"
 
@@ -15,80 +12,61 @@
 #include <errno.h>
 #include <string.h>
 
-#define FOLDERS_KINDS ((uint64_t)3)
-#define FOLDERS_LEAST 1024U /* places, a power of two */
-#define FOLDERS_MOST                                                                               \
-    (1U << 20U) /* the folders behind three quarters of these count as made by programs */
+#define FOLDERS_MOST (1U << 20U) /* further markers are not remembered */
 
 static uint64_t folders_name(const struct gate_req *r, const char *path, size_t n)
 {
-    uint64_t bucket = zc_digest_of(0, r->bucket, strlen(r->bucket)).hi;
-    return (zc_digest_of(0, path, n).hi ^ bucket) & ~FOLDERS_KINDS;
+    return zc_hash64(zc_hash64(0, r->bucket, strlen(r->bucket)), path, n);
 }
 
-/* Where the folder is, or would be. There is always a free place. */
-static uint64_t *folders_place(const struct gate_folders *f, uint64_t name)
+/* Is it there? *at: where it is, or would be. Under the lock. */
+static bool folders_find(const struct gate_folders *f, uint64_t name, uint32_t *at)
 {
-    uint64_t i = name / (FOLDERS_KINDS + 1) % f->size;
-    while (f->places[i] && (f->places[i] & ~FOLDERS_KINDS) != name)
-        i = (i + 1) % f->size;
-    return &f->places[i];
+    *at = 0;
+    for (uint32_t end = f->n; *at < end;) {
+        uint32_t middle = (*at + end) / 2;
+        if (f->marked[middle] < name)
+            *at = middle + 1;
+        else
+            end = middle;
+    }
+    return *at < f->n && f->marked[*at] == name;
 }
 
-/* Makes a place for one more. False: there is no memory, or there are too many. */
-static bool folders_grow(struct gate_folders *f)
-{
-    struct gate_folders more = {.size = FOLDERS_LEAST};
-    if (f->n < f->size / 4 * 3)
-        return true;
-    for (uint32_t i = 0; i < f->size; i++)
-        more.n += (f->places[i] & FOLDERS_KINDS) != 0;
-    while (more.size < 2 * (more.n + 1))
-        more.size *= 2;
-    more.places = more.size > FOLDERS_MOST ? NULL : calloc(more.size, sizeof(*more.places));
-    if (!more.places)
-        return false;
-    for (uint32_t i = 0; i < f->size; i++)
-        if (f->places[i] & FOLDERS_KINDS)
-            *folders_place(&more, f->places[i] & ~FOLDERS_KINDS) = f->places[i];
-    free(f->places);
-    *f = more;
-    return true;
-}
-
-void gate_folder_set(struct gate_req *r, const char *path, enum gate_folder kind)
+void gate_folder_mark(struct gate_req *r, const char *path, bool marked)
 {
     struct gate_folders *f = &r->g->folders;
-    uint64_t name = folders_name(r, path, strlen(path));
+    uint64_t name = folders_name(r, path, strlen(path)), *more;
+    uint32_t at;
     pthread_mutex_lock(&r->g->lock);
-    bool known = f->size && *folders_place(f, name);
-    if (known || (kind && folders_grow(f))) { /* those of others need no place */
-        f->n += !known;
-        *folders_place(f, name) = name | kind;
+    bool was = folders_find(f, name, &at);
+    if (was && !marked) {
+        f->n--;
+        memmove(f->marked + at, f->marked + at + 1, (f->n - at) * sizeof(name));
+    } else if (!was && marked && f->n < FOLDERS_MOST &&
+               (more = reallocarray(f->marked, f->n + 1, sizeof(name)))) {
+        memmove(more + at + 1, more + at, (f->n - at) * sizeof(name));
+        more[at] = name;
+        *f = (struct gate_folders){more, f->n + 1};
     }
     pthread_mutex_unlock(&r->g->lock);
 }
 
-enum gate_folder gate_folder_get(struct gate_req *r, const char *path, size_t n)
+bool gate_folder_is_marked(struct gate_req *r, const char *path, size_t n)
 {
-    const struct gate_folders *f = &r->g->folders;
-    uint64_t name = folders_name(r, path, n);
+    uint32_t at;
     pthread_mutex_lock(&r->g->lock);
-    uint64_t kind = f->size ? *folders_place(f, name) & FOLDERS_KINDS : 0;
+    bool marked = folders_find(&r->g->folders, folders_name(r, path, n), &at);
     pthread_mutex_unlock(&r->g->lock);
-    return (enum gate_folder)kind;
+    return marked;
 }
 
 void gate_folders_state(struct gate_folders *f, struct zc_state *s)
 {
     ZC_STATE(s, f->n);
-    ZC_STATE(s, f->size);
-    if (s->loads && f->size) {
-        f->places = f->size > FOLDERS_MOST ? NULL : calloc(f->size, sizeof(*f->places));
-        if (!f->places) {
-            *f = (struct gate_folders){0};
-            zc_state_fail(s, -ENOMEM);
-        }
+    if (s->loads && f->n && !(f->marked = calloc(f->n, sizeof(*f->marked)))) {
+        f->n = 0;
+        zc_state_fail(s, -ENOMEM);
     }
-    zc_state_bytes(s, f->places, f->size * sizeof(*f->places));
+    zc_state_bytes(s, f->marked, f->n * sizeof(*f->marked));
 }

@@ -39,13 +39,14 @@ static int buckets_compare(const void *a, const void *b)
     return strcmp(((const struct gate_bucket *)a)->name, ((const struct gate_bucket *)b)->name);
 }
 
-int zc_gate_set_sources(struct zc_gate *g, const char *const *at, size_t n)
+int zc_gate_set_sources(struct zc_gate *g, const struct zc_gate_source *all, size_t n)
 {
     struct gate_bucket *b = calloc(n + 1, sizeof(*b)), *old;
     bool good = b != NULL;
     for (size_t i = 0; i < n && good; i++) {
-        b[i].at = strdup(at[i]);
-        b[i].name = strdup(*at[i] ? at[i] : "data");
+        b[i].at = strdup(all[i].at);
+        b[i].name = strdup(*all[i].at ? all[i].at : "data");
+        b[i].folders = all[i].folders;
         good = b[i].at && b[i].name;
         for (char *c = b[i].name; good && (c = strchr(c, '/'));)
             *c = '.';
@@ -160,7 +161,7 @@ int zc_gate_new(const struct zc_gate_config *cfg, struct zc_gate **out, struct z
                 ? 0
                 : zc_error_set(err, -ENOMEM, "no memory");
     if (r == 0 && cfg->hdfs) /* its paths begin at the mount's root */
-        r = zc_gate_set_sources(g, (const char *const[]){""}, 1);
+        r = zc_gate_set_sources(g, &(struct zc_gate_source){.at = ""}, 1);
     else if (r == 0)
         r = gate_keys_begin(g, err);
     if (r == 0 && cfg->cert)
@@ -239,7 +240,7 @@ void zc_gate_free(struct zc_gate *g)
         free(g->about[i].name);
         free(g->about[i].lines);
     }
-    free(g->folders.places);
+    free(g->folders.marked);
     pthread_cond_destroy(&g->place_left);
     pthread_mutex_destroy(&g->lock);
     free(g->keys_file);

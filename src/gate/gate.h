@@ -52,9 +52,13 @@ struct zc_gate_config {
 int zc_gate_check(const struct zc_gate_config *cfg, struct zc_error *err);
 /* Listens from now on. -errno with a message. */
 int zc_gate_new(const struct zc_gate_config *cfg, struct zc_gate **out, struct zc_error *err);
-/* Of the S3 API: where the sources are, without slashes at the ends. The bucket of "a/b" is "a.b", that of "" is
-   "data". 0 or -ENOMEM. */
-int zc_gate_set_sources(struct zc_gate *g, const char *const *at, size_t n);
+/* Of the S3 API: the sources are its buckets. 0 or -ENOMEM. */
+struct zc_gate_source {
+    const char
+        *at; /* without slashes at the ends. The bucket of "a/b" is "a.b", that of "" is "data" */
+    bool folders; /* its store has them */
+};
+int zc_gate_set_sources(struct zc_gate *g, const struct zc_gate_source *all, size_t n);
 /* Another daemon is to go on. Returns when all requests that have begun are answered; others wait from then on.
    -EINPROGRESS: it took too long, and the gateway goes on. */
 int zc_gate_hold(struct zc_gate *g, int64_t until_ns);

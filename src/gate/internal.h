@@ -8,7 +8,7 @@
  *     auth.c      signatures
  *     wait.c      names, looked up by threads that may wait and by those that may not
  *     stream.c    answers whose bytes are still coming
- *     folders.c   which folders stand for what S3 would have there
+ *     folders.c   the markers of folders, where the store keeps none
  *     send.c      changes, sent to the store, and looks at an object
  *     about.c     what an object has besides its bytes
  *     read.c      GetObject, HeadObject, GetObjectAttributes
@@ -205,6 +205,7 @@ struct gate_req {
     uint32_t uid;           /* of the HDFS API's client; ZC_ID_UNSET: it is on another machine */
     char *bucket;           /* "" where the request names none; freed with it */
     const char *key;        /* likewise; points into the target */
+    bool folders;           /* the store of the bucket has them */
     struct gate_keys *keys; /* a reference */
     struct gate_key *user;
     struct gate_wait *wait;
@@ -227,6 +228,7 @@ struct gate_req {
 
 struct gate_bucket {
     char *name, *at;
+    bool folders;
 };
 
 #define GATE_ABOUT 1024
@@ -240,10 +242,10 @@ struct gate_object {
     const struct zc_stored *stored;
 };
 
-/* A table of hashes: see folders.c. */
+/* See folders.c. */
 struct gate_folders {
-    uint64_t *places;
-    uint32_t size, n;
+    uint64_t *marked;
+    uint32_t n;
 };
 
 struct zc_gate {
@@ -331,8 +333,8 @@ int gate_walk(struct gate_req *r, const char *bucket, const char *path, struct z
 int gate_walk_anew(struct gate_req *r, const char *bucket, const char *key, struct zc_node *node);
 /* May the key's user make, replace or remove a name in a folder? 0, -EACCES, or as gate_lookup. */
 int gate_may_change(struct gate_req *r, const struct zc_node *dir, const char *name);
-/* Is there such a bucket? *at: where its source is; caller frees. */
-bool gate_bucket_find(struct zc_gate *g, const char *bucket, char **at);
+/* Is there the request's bucket? Sets r->folders. */
+bool gate_bucket_find(struct gate_req *r);
 
 /* Was zc_gate_stop called? */
 bool gate_is_ending(struct zc_gate *g);
@@ -418,14 +420,9 @@ void gate_body_free(struct gate_body *b); /* NULL is allowed */
 
 /* ------------------------------------------------------------------ folders.c */
 
-/* Where the store has folders, some stand for what S3 would have: */
-enum gate_folder {
-    GATE_FOLDER_OTHER,   /* others made it: it stays, and is a key while it is empty */
-    GATE_FOLDER_FOR_KEY, /* made for a key: goes with the last one in it */
-    GATE_FOLDER_KEY,     /* made by a client: a key until one removes that */
-};
-void gate_folder_set(struct gate_req *r, const char *path, enum gate_folder kind);
-enum gate_folder gate_folder_get(struct gate_req *r, const char *path, size_t n);
+/* Where the store has folders: a client has put, or deleted, the key of one. path: without the '/' at its end. */
+void gate_folder_mark(struct gate_req *r, const char *path, bool marked);
+bool gate_folder_is_marked(struct gate_req *r, const char *path, size_t n);
 /* Another daemon goes on with the table. */
 void gate_folders_state(struct gate_folders *f, struct zc_state *s);
 

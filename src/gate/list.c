@@ -9,7 +9,7 @@
  * looked for in whole keys.
  *
  * A directory has a key that ends with '/', as S3's tools make them, if S3 has one for it (its marker). In a
- * store that has folders one without names does, and one that a client has made.
+ * store that has folders one without names does, and one whose marker a client has put.
  */
 #include "gate/internal.h"
 
@@ -157,7 +157,7 @@ static int list_dir(struct gate_list *l, const struct zc_node *dir, struct zc_bu
         return r == -ENOENT || r == -ESTALE ? 0 : r;
     int64_t marker_ns = n ? zc_vfs_marker(dh) : 0;
     if (marker_ns < 0)
-        marker_ns = gate_folder_get(l->r, key->p, n - 1) == GATE_FOLDER_KEY ? dir->mtime_ns : 0;
+        marker_ns = gate_folder_is_marked(l->r, key->p, n - 1) ? dir->mtime_ns : 0;
     if (marker_ns)
         r = list_key(l, key->p, &(struct zc_stored){.mtime_ns = marker_ns});
     for (uint64_t at = gate_seek(dh, l->start, key); r == 0; at++) {

@@ -88,9 +88,6 @@ static bool s3_is_other(const struct gate_req *r)
 
 static enum gate_error s3_bucket(struct gate_req *r, bool head)
 {
-    zc_autofree char *at = NULL;
-    if (!gate_bucket_find(r->g, r->bucket, &at))
-        return GATE_NO_BUCKET;
     if (head) {
         zc_server_head(r->q, 200, 0);
         zc_server_header(r->q, "x-amz-bucket-region", GATE_REGION);
@@ -103,9 +100,6 @@ static enum gate_error s3_bucket(struct gate_req *r, bool head)
 
 static enum gate_error s3_object(struct gate_req *r)
 {
-    zc_autofree char *at = NULL;
-    if (!gate_bucket_find(r->g, r->bucket, &at))
-        return GATE_NO_BUCKET;
     if (strcmp(r->q->method, "GET") == 0 && gate_target_get(&r->target, "uploadId"))
         return r->q->may_block ? gate_parts(r) : GATE_AGAIN;
     if (gate_asks(r))
@@ -158,8 +152,7 @@ static enum gate_error s3_change_object(struct gate_req *r)
 
 static enum gate_error s3_change(struct gate_req *r)
 {
-    zc_autofree char *at = NULL;
-    bool there = gate_bucket_find(r->g, r->bucket, &at), puts = strcmp(r->q->method, "PUT") == 0;
+    bool there = gate_bucket_find(r), puts = strcmp(r->q->method, "PUT") == 0;
     if (puts && !*r->key &&
         r->target.n == 0) /* tools make sure of the bucket before they copy into it */
         return there ? GATE_ALREADY_YOURS : GATE_SOURCES;
@@ -182,6 +175,8 @@ static enum gate_error s3_answer(struct gate_req *r)
         return s3_change(r);
     if (!*r->bucket)
         return head ? GATE_METHOD : gate_list_buckets(r);
+    if (!gate_bucket_find(r))
+        return GATE_NO_BUCKET;
     return *r->key ? s3_object(r) : s3_bucket(r, head);
 }
 

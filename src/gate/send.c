@@ -44,7 +44,7 @@ static void send_called(void *user, int err, const struct zc_result *result,
         s->out->same = result->same;
         if (result->about)
             send_told(&s->out->told, result->about);
-    } else if (why && why->text[0] && err != -ENOTSUP)
+    } else if (why && why->text[0] && err != -ENOTSUP && err != -EEXIST)
         zc_info("a request of the S3 gateway failed: %s", why->text);
     gate_call_end(&s->call, err);
 }
@@ -73,8 +73,8 @@ static int send_folders(struct gate_req *r, const char *path)
         if (e != -ENOENT)
             continue;
         e = send_once(r, r->node, &req, &none);
-        if (e == 0)
-            gate_folder_set(r, copy, GATE_FOLDER_FOR_KEY);
+        if (e == 0) /* a program may have removed a marked folder of this name */
+            gate_folder_mark(r, copy, false);
     }
     return e;
 }

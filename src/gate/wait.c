@@ -111,15 +111,23 @@ void gate_nodes_end(struct gate_req *r)
 
 /* ------------------------------------------------------------------ paths */
 
-bool gate_bucket_find(struct zc_gate *g, const char *bucket, char **at)
+/* Where the source of a bucket is; caller frees. NULL: there is none. */
+static char *walk_bucket(struct zc_gate *g, const char *bucket, bool *folders)
 {
-    *at = NULL;
+    char *at = NULL;
     pthread_mutex_lock(&g->lock);
-    for (size_t i = 0; i < g->n_buckets && !*at; i++)
-        if (strcmp(g->buckets[i].name, bucket) == 0)
-            *at = strdup(g->buckets[i].at);
+    for (size_t i = 0; i < g->n_buckets && !at; i++) {
+        *folders = g->buckets[i].folders;
+        at = strcmp(g->buckets[i].name, bucket) == 0 ? strdup(g->buckets[i].at) : NULL;
+    }
     pthread_mutex_unlock(&g->lock);
-    return *at != NULL;
+    return at;
+}
+
+bool gate_bucket_find(struct gate_req *r)
+{
+    zc_autofree char *at = walk_bucket(r->g, r->bucket, &r->folders);
+    return at != NULL;
 }
 
 /* One name further. A name that others have just made, or a committer looks for, is not missing because of
@@ -151,14 +159,13 @@ static int walk_names(struct gate_req *r, char *path, bool anew, struct zc_node 
 static int walk(struct gate_req *r, const char *bucket, const char *path, bool anew,
                 struct zc_node *node)
 {
-    zc_autofree char *at = NULL;
+    bool folders;
+    zc_autofree char *at = walk_bucket(r->g, bucket, &folders);
     zc_autofree char *copy = strdup(path);
     size_t n = strlen(path);
     if (!copy)
         return -ENOMEM;
-    if (!gate_bucket_find(r->g, bucket, &at))
-        return -ENOENT;
-    if (n && (path[0] == '/' || path[n - 1] == '/' || strstr(path, "//")))
+    if (!at || (n && (path[0] == '/' || path[n - 1] == '/' || strstr(path, "//"))))
         return -ENOENT; /* no path of a mount has empty parts */
     int e = gate_lookup(r, ZC_NODE_ROOT, "", false, node);
     if (e == 0)

@@ -25,10 +25,10 @@ static enum gate_error put_folder(struct gate_req *r, uint64_t size)
     const struct zc_req req = {
         .op = ZC_OP_MKDIR, .path = path, .set = {.mode_set = true, .mode = 0755}};
     int e = gate_send(r, &req, &sent);
-    if (e == 0) {
-        gate_folder_set(r, path, GATE_FOLDER_KEY);
+    if (e == 0 && r->folders)
+        gate_folder_mark(r, path, true);
+    if (e == 0)
         zc_server_text(r->q, 200, "");
-    }
     return gate_error_of(e);
 }
 
@@ -188,51 +188,58 @@ static bool delete_is_folder(const char *key)
     return n && key[n - 1] == '/';
 }
 
-/* The folders that were made for the key, if it was the last one in them. */
-static void delete_folders(struct gate_req *r, char *path)
+/* A prefix is gone with its last key. So the folders above a key that was removed go, as far as they are empty, have no
+   marker, and the user may remove them. */
+static void delete_folders(struct gate_req *r, const char *key)
 {
     struct gate_sent sent;
-    for (char *slash; (slash = strrchr(path, '/'));) {
-        const struct zc_req req = {.op = ZC_OP_REMOVE, .path = path, .kind = ZC_KIND_DIR};
+    zc_autofree char *path = strndup(key, strlen(key) - 1);
+    const struct zc_req req = {.op = ZC_OP_REMOVE, .path = path, .kind = ZC_KIND_DIR};
+    for (char *slash; path && (slash = strrchr(path, '/'));) {
         *slash = '\0';
-        if (gate_folder_get(r, path, strlen(path)) != GATE_FOLDER_FOR_KEY ||
-            gate_send(r, &req, &sent) < 0)
+        if (gate_folder_is_marked(r, path, strlen(path)) ||
+            gate_send_begin(r, path, true) != GATE_OK || gate_send(r, &req, &sent) < 0)
             return;
-        gate_folder_set(r, path, GATE_FOLDER_OTHER);
     }
 }
 
 /* Deleting a key that is not there succeeds. A key that only is the beginning of others is none. A folder with names in it
-   stays, but its key is gone. */
-static int delete_key(struct gate_req *r, const char *key, const char *version)
+   stays, but its key is gone. *left: a folder of the store has lost a name, and delete_folders is to follow. */
+static enum gate_error delete_key(struct gate_req *r, const char *key, const char *version,
+                                  bool *left)
 {
     struct gate_sent sent;
+    struct zc_node node;
     bool folder = delete_is_folder(key);
     zc_autofree char *path = strndup(key, strlen(key) - folder);
     if (!path)
-        return -ENOMEM;
+        return GATE_INTERNAL;
     const struct zc_req req = {.op = ZC_OP_REMOVE,
                                .path = path,
                                .version = version,
                                .kind = folder ? ZC_KIND_DIR : ZC_KIND_FILE,
                                .keep = ZC_KEEP_BYTES};
-    int e = *path ? gate_send(r, &req, &sent) : 0;
-    if (folder && gate_folder_get(r, path, strlen(path)) == GATE_FOLDER_KEY)
-        gate_folder_set(r, path, e == -EEXIST ? GATE_FOLDER_FOR_KEY : GATE_FOLDER_OTHER);
-    if (e == 0)
-        delete_folders(r, path);
-    return e == -ENOENT || e == -ENOTDIR || e == -EISDIR || (folder && e == -EEXIST) ? 0 : e;
+    bool was = r->folders && strchr(path, '/') && gate_walk(r, r->bucket, path, &node) == 0;
+    int e = gate_send(r, &req, &sent);
+    bool gone = e == 0 || e == -ENOENT || e == -ENOTDIR || e == -EISDIR || (folder && e == -EEXIST);
+    if (folder && gone)
+        gate_folder_mark(r, path, false);
+    *left = was && e == 0;
+    return gone ? GATE_OK : gate_error_of_change(e);
 }
 
 enum gate_error gate_delete(struct gate_req *r)
 {
     struct zc_stored now;
     const char *version;
+    bool left = false;
     enum gate_error e = gate_send_begin(r, r->key, true);
     if (e == GATE_OK)
         e = gate_send_condition(r, &now, &version);
     if (e == GATE_OK)
-        e = gate_error_of_change(delete_key(r, r->key, version));
+        e = delete_key(r, r->key, version, &left);
+    if (left)
+        delete_folders(r, r->key);
     if (e == GATE_OK)
         zc_server_text(r->q, 204, "");
     return e;
@@ -245,10 +252,12 @@ struct deletes {
     struct delete_one {
         char *key;
         enum gate_error error;
+        bool left; /* see delete_key */
     } * all;
     unsigned n;
     bool quiet, refused; /* refused: the element names a version, or a condition */
     char *key;           /* of the element that is being read */
+    void (*step)(struct deletes *d, struct delete_one *one); /* see deletes_each */
     _Atomic unsigned next;
 };
 
@@ -277,20 +286,45 @@ static int deletes_element(void *user, const char *path, const char *text)
     return 0;
 }
 
-static void deletes_one(struct deletes *d, unsigned i, bool folder)
+static void deletes_file(struct deletes *d, struct delete_one *one)
 {
-    struct delete_one *one = &d->all[i];
-    if (one->error == GATE_OK && delete_is_folder(one->key) == folder)
-        one->error = gate_error_of_change(delete_key(d->r, one->key, NULL));
+    if (one->error == GATE_OK && !delete_is_folder(one->key))
+        one->error = delete_key(d->r, one->key, NULL, &one->left);
 }
 
-/* Each waits for the store. */
+/* Of neighbours in one folder the first looks whether it is empty. */
+static void deletes_above(struct deletes *d, struct delete_one *one)
+{
+    if (!one->left)
+        return;
+    const char *name = memrchr(one->key, '/', strlen(one->key) - 1);
+    size_t n = (size_t)(name + 1 - one->key);
+    if (one == d->all || !one[-1].left || strncmp(one[-1].key, one->key, n) != 0 ||
+        strchr(one[-1].key + n, '/'))
+        delete_folders(d->r, one->key);
+}
+
 static void *deletes_run(void *arg)
 {
     struct deletes *d = arg;
     for (unsigned i; (i = atomic_fetch_add(&d->next, 1)) < d->n;)
-        deletes_one(d, i, false);
+        d->step(d, &d->all[i]);
     return NULL;
+}
+
+/* On several threads, as each step waits for the store. */
+static void deletes_each(struct deletes *d, void (*step)(struct deletes *d, struct delete_one *one))
+{
+    pthread_t threads[WRITE_DELETES_AT_ONCE];
+    unsigned n = 0;
+    d->step = step;
+    d->next = 0;
+    while (n + 1 < ZC_MIN(d->n, (unsigned)WRITE_DELETES_AT_ONCE) &&
+           pthread_create(&threads[n], NULL, deletes_run, d) == 0)
+        n++;
+    deletes_run(d);
+    while (n)
+        pthread_join(threads[--n], NULL);
 }
 
 /* What is in a folder comes before it. */
@@ -301,21 +335,19 @@ static int deletes_compare(const void *a, const void *b)
 
 static void deletes_all(struct deletes *d)
 {
-    pthread_t threads[WRITE_DELETES_AT_ONCE];
-    unsigned n = 0;
     qsort(d->all, d->n, sizeof(d->all[0]), deletes_compare);
-    for (unsigned i = 0; i < d->n;
-         i++) /* looks names up, which one thread of a request does at a time */
+    for (unsigned i = 0; i < d->n; i++)
         if (d->all[i].error == GATE_OK)
             d->all[i].error = gate_send_begin(d->r, d->all[i].key, true);
-    while (n + 1 < ZC_MIN(d->n, (unsigned)WRITE_DELETES_AT_ONCE) &&
-           pthread_create(&threads[n], NULL, deletes_run, d) == 0)
-        n++;
-    deletes_run(d);
-    while (n)
-        pthread_join(threads[--n], NULL);
-    for (unsigned i = 0; i < d->n; i++) /* these are empty now, if all that is in them was to go */
-        deletes_one(d, i, true);
+    deletes_each(d, deletes_file);
+    for (unsigned i = 0; i < d->n;
+         i++) { /* these are empty now, if all that is in them was to go */
+        struct delete_one *one = &d->all[i];
+        if (one->error == GATE_OK && delete_is_folder(one->key))
+            one->error = delete_key(d->r, one->key, NULL, &one->left);
+    }
+    if (d->r->folders)
+        deletes_each(d, deletes_above);
 }
 
 static void deletes_answer(struct deletes *d)

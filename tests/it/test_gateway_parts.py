@@ -129,35 +129,48 @@ def test_what_is_refused(folders):
     wait_for(lambda: g.mount.used() - before < MIB)
 
 
-def test_nothing_is_left_of_what_clients_made(folders):
-    """Whatever they made, and in whatever order they remove what a listing has. A program's folder stays."""
+def test_nothing_is_left_when_all_keys_are_deleted(folders):
+    """In whatever order clients remove what a listing has, and whoever has made the folders."""
     g, s3 = folders
-    os.mkdir(g.mount.join("program"))
 
     def keys():
         return [o["Key"] for o in s3.list_objects_v2(Bucket="data").get("Contents", [])]
 
-    made = ["deep/er/", "job/", "job/a/b/f", "job/f", "program/f"]
-    for order in list, reversed:
+    made = ["deep/er/", "job/", "job/a/b/f", "job/f", "job/g", "program/er/f", "program/er/g"]
+    for order in list, reversed, None:
+        os.makedirs(g.mount.join("program/er"))
         for key in made:
             s3.put_object(Bucket="data", Key=key, Body=b"")
         assert keys() == made
-        for key in order(made):
-            s3.delete_object(Bucket="data", Key=key)
-        assert keys() == ["program/"] and os.listdir(g.mount.path) == ["program"]
-    for key in made:
-        s3.put_object(Bucket="data", Key=key, Body=b"")
-    s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": key} for key in made]})
-    assert keys() == ["program/"]
+        if order:
+            for key in order(made):
+                s3.delete_object(Bucket="data", Key=key)
+        else:
+            s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": key} for key in made]})
+        assert keys() == [] and os.listdir(g.mount.path) == []
+
+
+def test_folders_that_stay(folders):
+    """One with a marker, also after an upgrade, and one in which no key was deleted."""
+    g, s3 = folders
+    os.mkdir(g.mount.join("empty"))
+    marked = [f"marked{i}" for i in range(8)]
+    for name in marked:
+        for key in f"{name}/", f"{name}/in/f":
+            s3.put_object(Bucket="data", Key=key, Body=b"")
+    s3.delete_object(Bucket="data", Key=marked.pop(3) + "/")
+    g.mount.zc.ok("upgrade", "--program", g.mount.zc.binary, g.mount.path)
+    for key in "empty/none", "empty/none/", *(f"marked{i}/in/f" for i in range(8)):
+        s3.delete_object(Bucket="data", Key=key)
+    assert [o["Key"] for o in s3.list_objects_v2(Bucket="data")["Contents"]] == [n + "/" for n in ("empty", *marked)]
 
 
 def test_a_table_of_many_partitions(folders):
-    """Each has a folder, which goes with its last key, also when another daemon has made it."""
+    """Each has a folder, which goes with its last key."""
     g, s3 = folders
-    keys = [f"table/part={i}/f" for i in range(300)]
+    keys = [f"table/part={i // 2}/f{i}" for i in range(80)]
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda key: s3.put_object(Bucket="data", Key=key, Body=b"x"), keys))
-    g.mount.zc.ok("upgrade", "--program", g.mount.zc.binary, g.mount.path)
     s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": key} for key in keys]})
     assert os.listdir(g.mount.path) == []
 

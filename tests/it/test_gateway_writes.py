@@ -191,6 +191,8 @@ def test_nothing_is_left_when_all_keys_are_deleted(writable):
 
     assert keys(s3, "data") == keys(store, name)
     assert keys(s3, "data", Prefix="job/", Delimiter="/") == ["job/", "job/_SUCCESS"]
+    s3.delete_object(Bucket="data", Key="seen/f")
+    assert keys(s3, "data", Prefix="seen") == keys(store, name, Prefix="seen") == ["seen/"]
     for key in keys(s3, "data"):
         s3.delete_object(Bucket="data", Key=key)
     assert keys(s3, "data") == keys(store, name) == []
@@ -449,7 +451,7 @@ def test_a_directory_as_a_bucket(zc, work):
     assert sorted(os.listdir(g.mount.path)) == sorted(os.listdir(work + "/data")) == ["copy", "new", "there"]
     for key in "new/folder/f", "there/f":
         s3.delete_object(Bucket="data", Key=key)
-    assert sorted(os.listdir(work + "/data")) == ["copy", "there"], "only what was made for a key goes with it"
+    assert sorted(os.listdir(work + "/data")) == ["copy"], "a folder goes with its last key, whoever has made it"
 
 
 def test_a_folder_in_which_a_program_writes(zc, work):
@@ -477,7 +479,7 @@ def test_a_key_changes_what_its_user_may(zc, work):
     s3 = g.client("nobody", "nobodysecret")
     for key in "own/f", "shared/new":
         s3.put_object(Bucket="data", Key=key, Body=b"x")
-    s3.delete_object(Bucket="data", Key="own/f")
+    s3.delete_object(Bucket="data", Key="own/f")  # the last key of a folder that this user may not remove
     for call in (lambda: s3.put_object(Bucket="data", Key="shared/f", Body=b"x"),
                  lambda: s3.delete_object(Bucket="data", Key="shared/f"),
                  lambda: s3.delete_object(Bucket="data", Key="own/")):
