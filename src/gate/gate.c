@@ -149,7 +149,6 @@ int zc_gate_new(const struct zc_gate_config *cfg, struct zc_gate **out, struct z
     if (cfg->state)
         gate_state(g, cfg->state);
     pthread_mutex_init(&g->lock, NULL);
-    zc_list_init(&g->streams);
     zc_list_init(&g->writes);
     zc_list_init(&g->places);
     zc_worker_init(&g->worker, "zc-gate");
@@ -219,7 +218,7 @@ void zc_gate_stop(struct zc_gate *g)
 {
     if (!g)
         return;
-    gate_streams_end(g);
+    g->stopping = true;
     webhdfs_writes_end(g);
 }
 
@@ -227,7 +226,7 @@ void zc_gate_free(struct zc_gate *g)
 {
     if (!g)
         return;
-    gate_streams_end(g);
+    g->stopping = true;
     zc_server_free(g->http);
     zc_worker_end(&g->worker);
     zc_worker_free(&g->worker);

@@ -29,7 +29,7 @@
  *     gate.c      the start and the end
  * The HDFS API stands on these, too: see webhdfs.h.
  *
- * Locks: leaves, but for a stream's, which is taken under the list's while the gateway ends.
+ * Locks: leaves.
  */
 #ifndef ZC_GATE_INTERNAL_H
 #define ZC_GATE_INTERNAL_H
@@ -256,6 +256,7 @@ struct zc_gate {
     struct zc_gate_stats stats;
     int64_t started_ns;      /* since the epoch */
     _Atomic uint64_t serial; /* of requests */
+    _Atomic bool stopping;   /* zc_gate_stop was called */
 
     pthread_mutex_t lock; /* guards what follows */
     struct gate_keys *keys;
@@ -264,12 +265,10 @@ struct zc_gate {
     struct gate_bucket *buckets;
     size_t n_buckets;
     struct gate_about about[GATE_ABOUT]; /* a place for each hash */
-    struct zc_list streams;              /* struct gate_stream */
     struct zc_list writes;               /* struct webhdfs_write */
     struct zc_list places;               /* struct gate_req: those that make a key */
     struct gate_folders folders;
     pthread_cond_t place_left;
-    bool stopping;
     bool handed; /* another daemon goes on */
 
     struct zc_worker worker; /* closes folders (gate_closedir); removes old uploads: */
@@ -336,15 +335,13 @@ int gate_may_change(struct gate_req *r, const struct zc_node *dir, const char *n
 /* Is there the request's bucket? Sets r->folders. */
 bool gate_bucket_find(struct gate_req *r);
 
-/* Was zc_gate_stop called? */
-bool gate_is_ending(struct zc_gate *g);
-
-/* Something that a thread waits for, which may block. */
+/* Something that a thread waits for, which may block, or the stream of an answer. */
 struct gate_call {
     pthread_mutex_t lock;
     pthread_cond_t cond;
     bool done;
     int err;
+    struct zc_server_req *suspended;
     /* what it has brought, by the kind of call */
     struct zc_dirh *dh;
     struct zc_waiter waiter;
@@ -363,6 +360,11 @@ void gate_call_opened(void *user, int err, const struct zc_opened *o);
 int gate_call_wait(struct gate_call *c); /* its error */
 /* Has it ended by then (zc_now_ns)? */
 bool gate_call_wait_until(struct gate_call *c, int64_t until_ns);
+/* For a stream's read. False: the call has ended. Else the request is suspended until it does; zc_vfs_shutdown ends
+   all calls. */
+bool gate_call_suspends(struct gate_call *c, struct zc_server_req *q);
+/* Begins a call that ends when bytes of an object are there. */
+void gate_call_want(struct gate_call *c, struct zc_object *o, uint64_t off, uint64_t len);
 
 /* Blocking calls. */
 int gate_opendir(struct zc_vfs *v, uint64_t node, struct zc_dirh **out);
@@ -376,10 +378,8 @@ int gate_want(struct zc_object *o, uint64_t off, uint64_t len);
 
 /* ------------------------------------------------------------------ stream.c */
 
-/* Answers with [off, off + len) of r->o, which the stream takes over. -ENOMEM. */
+/* Answers with [off, off + len) of r->o. -ENOMEM. */
 int gate_stream(struct gate_req *r, unsigned status, uint64_t off, uint64_t len);
-/* Ends those that wait. */
-void gate_streams_end(struct zc_gate *g);
 
 /* ------------------------------------------------------------------ read.c */
 

@@ -132,7 +132,7 @@ int gate_open(struct gate_req *r, uint64_t node, struct zc_stored *of)
     while ((e = zc_vfs_open_stored(r->g->cfg.vfs, node, !r->q->may_block, of, &r->o)) == -EAGAIN) {
         if (!r->q->may_block)
             return -EINPROGRESS;
-        if (zc_now_ns() > until_ns || gate_is_ending(r->g))
+        if (zc_now_ns() > until_ns || r->g->stopping)
             break;
         nanosleep(&pause, NULL);
     }

@@ -198,21 +198,28 @@ int gate_may_change(struct gate_req *r, const struct zc_node *dir, const char *n
 
 /* ------------------------------------------------------------------ calls that block */
 
-bool gate_is_ending(struct zc_gate *g)
-{
-    pthread_mutex_lock(&g->lock);
-    bool ending = g->stopping;
-    pthread_mutex_unlock(&g->lock);
-    return ending;
-}
-
 void gate_call_end(struct gate_call *c, int err)
 {
     pthread_mutex_lock(&c->lock);
     c->err = err;
     c->done = true;
+    struct zc_server_req *q = c->suspended;
     pthread_cond_signal(&c->cond);
     pthread_mutex_unlock(&c->lock);
+    if (q)
+        zc_server_resume(q);
+}
+
+bool gate_call_suspends(struct gate_call *c, struct zc_server_req *q)
+{
+    pthread_mutex_lock(&c->lock);
+    bool waits = !c->done;
+    if (waits) {
+        c->suspended = q;
+        zc_server_suspend(q);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return waits;
 }
 
 void gate_call_done(void *user, int err)
@@ -312,11 +319,19 @@ static void call_came(struct zc_waiter *w, int err)
     gate_call_end(zc_container_of(w, struct gate_call, waiter), err);
 }
 
+void gate_call_want(struct gate_call *c, struct zc_object *o, uint64_t off, uint64_t len)
+{
+    *c = (struct gate_call)GATE_CALL;
+    zc_list_init(&c->waiter.link);
+    c->waiter.done = call_came;
+    int r = zc_object_want(o, off, len, true, ZC_PRIO_DEMAND, &c->waiter);
+    if (r != 0)
+        gate_call_end(c, ZC_MIN(r, 0));
+}
+
 int gate_want(struct zc_object *o, uint64_t off, uint64_t len)
 {
-    struct gate_call c = GATE_CALL;
-    zc_list_init(&c.waiter.link);
-    c.waiter.done = call_came;
-    int r = zc_object_want(o, off, len, true, ZC_PRIO_DEMAND, &c.waiter);
-    return r == 1 ? 0 : r < 0 ? r : gate_call_wait(&c);
+    struct gate_call c;
+    gate_call_want(&c, o, off, len);
+    return gate_call_wait(&c);
 }

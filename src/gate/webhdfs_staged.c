@@ -16,9 +16,8 @@ struct staged_answer {
     struct zc_gate *g;
     struct zc_server_req *q;
     uint64_t handle, off, end;
-    pthread_mutex_t lock;
-    bool asked, came, suspended; /* the next piece */
-    int err;
+    struct gate_call call; /* for the next piece */
+    bool asked;
     size_t n;
     char piece[STAGED_PIECE];
 };
@@ -46,14 +45,8 @@ static int staged_came(void *user, int err, const struct zc_file_bytes *b)
         err = zc_file_copy(b, a->piece, n);
     if (err == -EAGAIN)
         return err;
-    pthread_mutex_lock(&a->lock);
-    a->err = err;
     a->n = n;
-    a->came = true;
-    if (a->suspended)
-        zc_server_resume(a->q);
-    a->suspended = false;
-    pthread_mutex_unlock(&a->lock);
+    gate_call_end(&a->call, err);
     return 0;
 }
 
@@ -63,21 +56,16 @@ static ssize_t staged_read(void *arg, uint64_t pos, char *buf, size_t max)
     size_t want = (size_t)ZC_MIN(ZC_MIN((uint64_t)max, STAGED_PIECE), a->end - a->off);
     if (!a->asked) {
         a->asked = true;
+        a->call = (struct gate_call)GATE_CALL;
         zc_file_read(a->g->cfg.files, a->handle, a->off, want, false, staged_came, a);
     }
-    pthread_mutex_lock(&a->lock);
-    a->suspended = !a->came;
-    if (a->suspended)
-        zc_server_suspend(a->q);
-    bool came = a->came;
-    pthread_mutex_unlock(&a->lock);
-    if (!came)
+    if (gate_call_suspends(&a->call, a->q))
         return 0;
-    if (a->err < 0 || a->n == 0 || a->n > max) /* it was cut meanwhile */
+    if (a->call.err < 0 || a->n == 0 || a->n > max) /* it was cut meanwhile */
         return ZC_SERVER_BREAK;
     memcpy(buf, a->piece, a->n);
     a->off += a->n;
-    a->asked = a->came = false;
+    a->asked = false;
     zc_stat_count(&a->g->stats.cached_bytes, a->n);
     return (ssize_t)a->n;
 }
@@ -86,7 +74,6 @@ static void staged_free(void *arg)
 {
     struct staged_answer *a = arg;
     zc_file_release(a->g->cfg.files, a->handle);
-    pthread_mutex_destroy(&a->lock);
     free(a);
 }
 
@@ -114,6 +101,5 @@ int webhdfs_read_staged(struct gate_req *r, const struct zc_node *node, uint64_t
     a->handle = c.handle;
     a->off = off;
     a->end = off + len;
-    pthread_mutex_init(&a->lock, NULL);
     return zc_server_stream(r->q, 200, len, STAGED_PIECE, staged_read, staged_free, a);
 }

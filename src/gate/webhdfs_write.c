@@ -193,7 +193,7 @@ static int write_begin(struct gate_req *r, bool appends)
         e = write_once(r, w, i == 0, appends, mode);
     if (e == 0)
         webhdfs_tell(r, dir.id, w->name, false);
-    if (e == 0 && gate_is_ending(r->g)) {
+    if (e == 0 && r->g->stopping) {
         webhdfs_writes_end(r->g); /* it has run before the file was there */
         e = -ESHUTDOWN;
     }

@@ -522,6 +522,20 @@ def test_unmounting_with_clients(zc, bucket):
     assert time.monotonic() - began < 10
 
 
+def test_unmounting_while_an_answer_waits_for_the_store(zc, proxy, new_bucket):
+    p, server = proxy
+    name = new_bucket(server, {"f": os.urandom(12 * MIB)})
+    g = Gateway(zc, f"s3://{name}", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
+    s3 = g.client()
+    s3.get_object(Bucket="data", Key="f", Range=f"bytes=0-{MIB - 1}")["Body"].read()
+    p.rate(1000)
+    body = s3.get_object(Bucket="data", Key="f")["Body"]
+    assert len(body.read(MIB)) == MIB
+    began = time.monotonic()
+    assert g.mount.umount().returncode == 0
+    assert time.monotonic() - began < 10
+
+
 def test_right_bytes_under_load(zc, stores, tree):
     folder, sizes = tree
     server = stores.get("versitygw")
