@@ -279,6 +279,13 @@ struct zc_gate {
 int gate_keys_begin(struct zc_gate *g, struct zc_error *err);
 struct gate_keys *gate_keys_now(struct zc_gate *g);
 
+/* The value of a parameter; "" also where it is missing. */
+static inline const char *gate_param(const struct gate_req *r, const char *name)
+{
+    const char *value = gate_target_get(&r->target, name);
+    return value ? value : "";
+}
+
 /* ------------------------------------------------------------------ error.c */
 
 /* Answers with an error. */
@@ -367,12 +374,19 @@ bool gate_call_suspends(struct gate_call *c, struct zc_server_req *q);
 void gate_call_want(struct gate_call *c, struct zc_object *o, uint64_t off, uint64_t len);
 
 /* Blocking calls. */
-int gate_opendir(struct zc_vfs *v, uint64_t node, struct zc_dirh **out);
+struct gate_dir {
+    struct zc_dirh *dh;
+    uint64_t at; /* of the next entry */
+    char name[ZC_NAME_BYTES];
+    struct zc_node node; /* without a reference */
+};
+/* -EACCES: the user may not list it. */
+int gate_opendir(struct gate_req *r, const struct zc_node *dir, struct gate_dir *d);
 /* more: another page is likely to follow, of this client or of others. The store's listing goes on until then
    (a minute at most), and need not begin again. */
-void gate_closedir(struct zc_gate *g, struct zc_dirh *dh, bool more);
-/* As zc_vfs_readdir, without -EAGAIN. */
-int gate_readdir(struct zc_dirh *dh, uint64_t at, char name[ZC_NAME_BYTES], struct zc_node *node);
+void gate_closedir(struct zc_gate *g, struct gate_dir *d, bool more);
+/* 1: the next entry is in *d; 0: there is none; or negative errno. */
+int gate_readdir(struct gate_dir *d);
 /* Waits until bytes are there. 0 or negative errno. */
 int gate_want(struct zc_object *o, uint64_t off, uint64_t len);
 

@@ -144,40 +144,34 @@ static int list_folder(struct gate_list *l, const char *key)
 /* key: that of the directory, with a '/' at its end; "" for the bucket's own. */
 static int list_dir(struct gate_list *l, const struct zc_node *dir, struct zc_buf *key)
 {
-    struct zc_dirh *dh;
-    struct zc_node node;
-    char name[ZC_NAME_BYTES];
+    struct gate_dir d;
     size_t n = key->len;
-    bool some = false, again;
+    bool some = false;
     int tries = 0;
     if (!gate_key_may(l->r->user, dir, R_OK | X_OK))
         return 0;
-    int r = gate_opendir(l->r->g->cfg.vfs, dir->id, &dh);
+    int r = gate_opendir(l->r, dir, &d);
     if (r < 0)
         return r == -ENOENT || r == -ESTALE ? 0 : r;
-    int64_t marker_ns = n ? zc_vfs_marker(dh) : 0;
+    int64_t marker_ns = n ? zc_vfs_marker(d.dh) : 0;
     if (marker_ns < 0)
         marker_ns = gate_folder_is_marked(l->r, key->p, n - 1) ? dir->mtime_ns : 0;
     if (marker_ns)
         r = list_key(l, key->p, &(struct zc_stored){.mtime_ns = marker_ns});
-    for (uint64_t at = gate_seek(dh, l->start, key); r == 0; at++) {
-        r = gate_readdir(dh, at, name, &node);
-        if (r != 1)
+    d.at = gate_seek(d.dh, l->start, key);
+    while (r == 0 && (r = gate_readdir(&d)) == 1) {
+        some = true;
+        r = list_name(key, n, d.name, d.node.kind == ZC_KIND_DIR);
+        if (r < 0 || list_is_past(l, key->p, n + strlen(d.name)))
             break;
-        some = some || *name;
-        r = *name ? list_name(key, n, name, node.kind == ZC_KIND_DIR) : 0;
-        if (r == 0 && *name && list_is_past(l, key->p, n + strlen(name)))
-            break;
-        if (r == 0 && *name)
-            r = list_entry(l, &node, key);
-        again = r == -ESTALE && tries++ < LIST_TRIES;
-        if (again)
-            at--; /* where its successor is */
+        r = list_entry(l, &d.node, key);
+        if (r == -ESTALE && tries++ < LIST_TRIES)
+            d.at--; /* where its successor is */
         else
             tries = 0;
         r = r == -ESTALE ? 0 : r;
     }
-    gate_closedir(l->r->g, dh, l->more && l->max > GATE_PROBE);
+    gate_closedir(l->r->g, &d, l->more && l->max > GATE_PROBE);
     key->len = n;
     if (key->p)
         key->p[n] = '\0';

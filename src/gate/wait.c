@@ -266,14 +266,15 @@ static void call_listed(void *user, int err, struct zc_dirh *dh)
     gate_call_end(c, err);
 }
 
-int gate_opendir(struct zc_vfs *v, uint64_t node, struct zc_dirh **out)
+int gate_opendir(struct gate_req *r, const struct zc_node *dir, struct gate_dir *d)
 {
     struct gate_call c = GATE_CALL;
-    zc_vfs_opendir(v, node, call_listed, &c);
-    int r = gate_call_wait(&c);
-    if (r == 0)
-        *out = c.dh;
-    return r;
+    if (!gate_key_may(r->user, dir, R_OK | X_OK))
+        return -EACCES;
+    zc_vfs_opendir(r->g->cfg.vfs, dir->id, call_listed, &c);
+    int e = gate_call_wait(&c);
+    *d = (struct gate_dir){.dh = c.dh};
+    return e;
 }
 
 struct wait_held {
@@ -288,30 +289,33 @@ static void wait_let(struct zc_job *job, bool ending)
     free(h);
 }
 
-void gate_closedir(struct zc_gate *g, struct zc_dirh *dh, bool more)
+void gate_closedir(struct zc_gate *g, struct gate_dir *d, bool more)
 {
     struct wait_held *h = more ? calloc(1, sizeof(*h)) : NULL;
     if (h) {
-        h->dh = dh;
+        h->dh = d->dh;
         h->job.run = wait_let;
     }
     if (h && zc_worker_post(&g->worker, &h->job, zc_now_ns() + WAIT_NEXT_PAGE_NS))
         return;
     free(h);
-    zc_vfs_closedir(dh);
+    zc_vfs_closedir(d->dh);
 }
 
-int gate_readdir(struct zc_dirh *dh, uint64_t at, char name[ZC_NAME_BYTES], struct zc_node *node)
+int gate_readdir(struct gate_dir *d)
 {
-    int r;
-    while ((r = zc_vfs_readdir(dh, at, false, name, node)) == -EAGAIN) {
+    for (;;) {
         struct gate_call c = GATE_CALL;
-        zc_vfs_readdir_wait(dh, at, gate_call_done, &c);
-        int err = gate_call_wait(&c);
-        if (err < 0)
-            return err;
+        int r = zc_vfs_readdir(d->dh, d->at, false, d->name, &d->node);
+        d->at += r == 1;
+        if (r == 1 && !*d->name) /* the entry has gone */
+            continue;
+        if (r != -EAGAIN)
+            return r;
+        zc_vfs_readdir_wait(d->dh, d->at, gate_call_done, &c);
+        if (gate_call_wait(&c) < 0)
+            return c.err;
     }
-    return r;
 }
 
 static void call_came(struct zc_waiter *w, int err)

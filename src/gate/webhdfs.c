@@ -82,7 +82,7 @@ static const struct webhdfs_op {
     {"GET", "GETFILESTATUS", webhdfs_status},
     {"GET", "GETFILELINKSTATUS", webhdfs_status},
     {"GET", "LISTSTATUS", webhdfs_list},
-    {"GET", "LISTSTATUS_BATCH", webhdfs_list_batch},
+    {"GET", "LISTSTATUS_BATCH", webhdfs_list},
     {"GET", "GETCONTENTSUMMARY", webhdfs_summary},
     {"GET", "GETFILEBLOCKLOCATIONS", webhdfs_locations},
     {"GET", "GET_BLOCK_LOCATIONS", webhdfs_locations},
@@ -150,8 +150,7 @@ static int webhdfs_redirect(struct gate_req *r, const struct webhdfs_op *op)
         zc_buf_adds(&b, "{\"Location\":");
         webhdfs_json_text(&b, to.p);
         zc_buf_addc(&b, '}');
-        webhdfs_answer(r, &b);
-        return 0;
+        return webhdfs_answer(r, &b);
     }
     zc_server_text(r->q, 307, "");
     zc_server_header(r->q, "Location", to.p);

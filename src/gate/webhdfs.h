@@ -43,8 +43,8 @@ void webhdfs_json_text(struct zc_buf *b, const char *s);
 /* The Content-Type of answers. NULL, none, for Hadoop's client: in the jars that Spark brings along it lacks the
    class that reads one, and it takes an answer without. */
 const char *webhdfs_type(struct gate_req *r);
-/* Answers with a document, and frees it. */
-void webhdfs_answer(struct gate_req *r, struct zc_buf *json);
+/* Answers with a document, and frees it. Returns 0. */
+int webhdfs_answer(struct gate_req *r, struct zc_buf *json);
 void webhdfs_fail(struct gate_req *r, int err);
 /* The same with an exception and message of its own. */
 void webhdfs_fail_as(struct gate_req *r, unsigned status, const char *java_class,
@@ -122,7 +122,6 @@ int webhdfs_checksum(struct gate_req *r);
 
 int webhdfs_status(struct gate_req *r);
 int webhdfs_list(struct gate_req *r);
-int webhdfs_list_batch(struct gate_req *r);
 int webhdfs_summary(struct gate_req *r);
 
 int webhdfs_access(struct gate_req *r);

@@ -39,8 +39,7 @@ static int asks_home(struct gate_req *r, const char *below)
     zc_buf_adds(&b, "{\"Path\":");
     webhdfs_json_text(&b, path.p);
     zc_buf_addc(&b, '}');
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }
 
 int webhdfs_home(struct gate_req *r)
@@ -62,8 +61,7 @@ int webhdfs_defaults(struct gate_req *r)
                 "\"fileBufferSize\":4096,\"encryptDataTransfer\":false,\"trashInterval\":0,"
                 "\"checksumType\":2,\"keyProviderUri\":\"\",\"defaultStoragePolicyId\":0}}",
                 HDFS_BLOCK);
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }
 
 int webhdfs_space(struct gate_req *r)
@@ -72,8 +70,7 @@ int webhdfs_space(struct gate_req *r)
     zc_buf_addf(&b,
                 "{\"FsStatus\":{\"capacity\":%" PRIu64 ",\"used\":0,\"remaining\":%" PRIu64 "}}",
                 ASKS_SPACE, ASKS_SPACE);
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }
 
 /* There are none, as in an HDFS without Kerberos: the client goes on without. */
@@ -81,6 +78,5 @@ int webhdfs_token(struct gate_req *r)
 {
     struct zc_buf b = {0};
     zc_buf_adds(&b, "{\"Token\":null}");
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }

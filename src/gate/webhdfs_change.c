@@ -17,8 +17,7 @@ static int change_answer(struct gate_req *r, bool yes)
 {
     struct zc_buf b = {0};
     zc_buf_addf(&b, "{\"boolean\":%s}", yes ? "true" : "false");
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }
 
 void webhdfs_tell(struct gate_req *r, uint64_t dir, const char *name, bool folder)
@@ -114,131 +113,84 @@ int webhdfs_mkdirs(struct gate_req *r)
 
 /* ------------------------------------------------------------------ DELETE */
 
-/* Files that are being removed. Hadoop's client waits a minute for all of a folder, and a store takes its time for
-   each. */
-struct change_removals {
-    struct zc_vfs *v;
-    pthread_mutex_t lock;
-    pthread_cond_t fewer;
-    unsigned n;
-    int err; /* the first one */
-};
-
+/* The removal of one name. */
 struct change_removal {
-    struct change_removals *all;
-    uint64_t dir;
-    char name[ZC_NAME_BYTES];
+    struct gate_call call;
+    bool folder;
+    char name[ZC_NAME_BYTES]; /* "": there is none */
 };
 
-static void removal_done(void *user, int err)
+static int removal_begin(struct gate_req *r, const struct zc_node *dir, const char *name,
+                         const struct zc_node *node, struct change_removal *one)
 {
-    struct change_removal *one = user;
-    struct change_removals *all = one->all;
-    if (err == 0)
-        zc_vfs_expire(all->v, one->dir, one->name, false);
-    free(one);
-    pthread_mutex_lock(&all->lock);
-    all->n--;
-    if (all->err == 0 && err != -ENOENT)
-        all->err = err;
-    pthread_cond_signal(&all->fewer);
-    pthread_mutex_unlock(&all->lock);
-}
-
-/* Waits until no more than `most` are left. Returns the first error so far. */
-static int removals_wait(struct change_removals *all, unsigned most)
-{
-    pthread_mutex_lock(&all->lock);
-    while (all->n > most)
-        pthread_cond_wait(&all->fewer, &all->lock);
-    int err = all->err;
-    pthread_mutex_unlock(&all->lock);
-    return err;
-}
-
-static int removals_add(struct gate_req *r, struct change_removals *all, const struct zc_node *dir,
-                        const char *name, const struct zc_node *node)
-{
-    int e = removals_wait(all, CHANGE_AT_ONCE - 1);
-    if (e < 0)
-        return e;
     if (!gate_key_may_remove(r->user, dir, node))
         return -EACCES;
-    struct change_removal *one = malloc(sizeof(*one));
-    if (!one)
-        return -ENOMEM;
-    one->all = all;
-    one->dir = dir->id;
+    *one = (struct change_removal){GATE_CALL, node->kind == ZC_KIND_DIR};
     strcpy(one->name, name);
-    pthread_mutex_lock(&all->lock);
-    all->n++;
-    pthread_mutex_unlock(&all->lock);
-    zc_vfs_remove(all->v, dir->id, name, node->kind, removal_done, one);
+    zc_vfs_remove(r->g->cfg.vfs, dir->id, one->name, node->kind, gate_call_done, &one->call);
     return 0;
+}
+
+static int removal_end(struct gate_req *r, const struct zc_node *dir, struct change_removal *one)
+{
+    int e = *one->name ? gate_call_wait(&one->call) : 0;
+    if (e == 0 && *one->name)
+        zc_vfs_expire(r->g->cfg.vfs, dir->id, one->name, one->folder);
+    *one->name = '\0';
+    return e == -ENOENT ? 0 : e;
 }
 
 static int change_remove(struct gate_req *r, const struct zc_node *dir, const char *name,
                          const struct zc_node *node, bool all);
 
+/* Hadoop's client waits a minute for all of a folder, and a store takes its time for each file. So several go at the
+   same time. */
 static int change_empty(struct gate_req *r, const struct zc_node *dir)
 {
-    struct zc_dirh *dh;
-    struct zc_node node;
-    struct change_removals files = {
-        .v = r->g->cfg.vfs, .lock = PTHREAD_MUTEX_INITIALIZER, .fewer = PTHREAD_COND_INITIALIZER};
-    char name[ZC_NAME_BYTES];
-    int e = gate_key_may(r->user, dir, R_OK | X_OK) ? gate_opendir(r->g->cfg.vfs, dir->id, &dh)
-                                                    : -EACCES;
+    struct gate_dir d;
+    zc_autofree struct change_removal *files = calloc(CHANGE_AT_ONCE, sizeof(*files));
+    int e = files ? gate_opendir(r, dir, &d) : -ENOMEM;
     if (e < 0)
-        return e;
-    for (uint64_t at = 0; (e = gate_readdir(dh, at, name, &node)) == 1; at++) {
-        if (!*name)
-            continue;
-        e = node.kind == ZC_KIND_DIR ? change_remove(r, dir, name, &node, true)
-                                     : removals_add(r, &files, dir, name, &node);
-        if (e < 0 && e != -ENOENT)
-            break;
+        return e == -ENOENT ? 0 : e;
+    for (unsigned n = 0; e == 0 && (e = gate_readdir(&d)) == 1; n++) {
+        struct change_removal *one = &files[n % CHANGE_AT_ONCE];
+        e = removal_end(r, dir, one);
+        if (e == 0)
+            e = d.node.kind == ZC_KIND_DIR ? change_remove(r, dir, d.name, &d.node, true)
+                                           : removal_begin(r, dir, d.name, &d.node, one);
     }
-    zc_vfs_closedir(dh);
-    int failed = removals_wait(&files, 0);
-    return e < 0 ? e : failed;
+    gate_closedir(r->g, &d, false);
+    for (unsigned i = 0; i < CHANGE_AT_ONCE; i++) {
+        int failed = removal_end(r, dir, &files[i]);
+        e = e < 0 ? e : failed;
+    }
+    return e;
 }
 
 static int change_remove(struct gate_req *r, const struct zc_node *dir, const char *name,
                          const struct zc_node *node, bool all)
 {
-    struct gate_call c = GATE_CALL;
+    struct change_removal one;
     bool folder = node->kind == ZC_KIND_DIR;
-    if (!gate_key_may_remove(r->user, dir, node))
-        return -EACCES;
-    int e = folder && all ? change_empty(r, node) : 0;
+    int e = folder && all && gate_key_may_remove(r->user, dir, node) ? change_empty(r, node) : 0;
     bool closed = e == -EACCES; /* a folder that the user may not list goes if it is empty */
-    if (e < 0 && !closed)
-        return e;
-    zc_vfs_remove(r->g->cfg.vfs, dir->id, name, node->kind, gate_call_done, &c);
-    e = gate_call_wait(&c);
+    if (e == 0 || closed)
+        e = removal_begin(r, dir, name, node, &one);
     if (e == 0)
-        zc_vfs_expire(r->g->cfg.vfs, dir->id, name, folder);
+        e = removal_end(r, dir, &one);
     return closed && e < 0 ? -EACCES : folder && e == -EEXIST ? -ENOTEMPTY : e;
 }
 
 /* The root stays, with all that is in it, as in HDFS. */
 static int change_spare(struct gate_req *r, const struct zc_node *root, bool all)
 {
-    struct zc_dirh *dh;
-    struct zc_node node;
-    char name[ZC_NAME_BYTES] = "";
-    if (all)
-        return change_answer(r, false);
-    int e =
-        gate_key_may(r->user, root, R_OK) ? gate_opendir(r->g->cfg.vfs, root->id, &dh) : -EACCES;
-    if (e < 0)
-        return e;
-    e = 1;
-    for (uint64_t at = 0; e == 1 && !*name; at++)
-        e = gate_readdir(dh, at, name, &node);
-    zc_vfs_closedir(dh);
-    return e < 0 ? e : *name ? -ENOTEMPTY : change_answer(r, false);
+    struct gate_dir d;
+    int e = all ? 0 : gate_opendir(r, root, &d);
+    if (e == 0 && !all) {
+        e = gate_readdir(&d);
+        gate_closedir(r->g, &d, false);
+    }
+    return e < 0 ? e : e == 1 ? -ENOTEMPTY : change_answer(r, false);
 }
 
 int webhdfs_delete(struct gate_req *r)

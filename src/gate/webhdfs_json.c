@@ -42,9 +42,10 @@ static void json_send(struct gate_req *r, unsigned status, struct zc_buf *json)
         zc_server_bytes(r->q, status, webhdfs_type(r), text, n);
 }
 
-void webhdfs_answer(struct gate_req *r, struct zc_buf *json)
+int webhdfs_answer(struct gate_req *r, struct zc_buf *json)
 {
     json_send(r, 200, json);
+    return 0;
 }
 
 /* ------------------------------------------------------------------ errors */

@@ -138,8 +138,7 @@ int webhdfs_locations(struct gate_req *r)
         (old ? read_located : read_block)(r, &b, at, ZC_MIN(HDFS_BLOCK, size - at));
     }
     zc_buf_adds(&b, "]}}");
-    webhdfs_answer(r, &b);
-    return 0;
+    return webhdfs_answer(r, &b);
 }
 
 /* ------------------------------------------------------------------ the checksum */
