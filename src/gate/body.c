@@ -7,6 +7,7 @@
 #include "gate/internal.h"
 
 #include "aws/sum.h"
+#include "base/hex.h"
 #include "cache/cache.h"
 
 #include <errno.h>
@@ -205,7 +206,7 @@ static bool body_is_digest(EVP_MD_CTX *ctx, const char *want)
     char hex[2 * EVP_MAX_MD_SIZE + 1];
     if (!ctx || !EVP_DigestFinal_ex(ctx, md, &n))
         return false;
-    gate_hex(md, n, hex);
+    zc_hex(hex, md, n);
     return strcasecmp(hex, want) == 0;
 }
 

@@ -7,6 +7,9 @@
  */
 #include "gate/internal.h"
 
+#include "aws/sign.h"
+#include "base/hex.h"
+
 #include <errno.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -45,22 +48,20 @@ static int frames_line(struct frames *f)
 /* Is it the signature of what was hashed? Then it is the one that the next one covers. */
 static int frames_check(struct frames *f, const char *kind, bool empty, const char *signature)
 {
-    static const char nothing[] =
-        "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
     unsigned char md[EVP_MAX_MD_SIZE];
     unsigned n = 0;
     char hash[65], text[512], own[65];
     struct gate_seal *s = f->seal;
     if (!EVP_DigestFinal_ex(f->sum, md, &n))
         return -EIO;
-    gate_hex(md, n, hash);
+    zc_hex(hash, md, n);
     int len =
         snprintf(text, sizeof(text), "AWS4-HMAC-SHA256-%s\n%s\n%s\n%s\n%s%s%s", kind, s->stamp,
-                 s->scope, s->signature, empty ? nothing : "", empty ? "\n" : "", hash);
+                 s->scope, s->signature, empty ? s3_empty_hash : "", empty ? "\n" : "", hash);
     if (len < 0 || (size_t)len >= sizeof(text) ||
         !HMAC(EVP_sha256(), s->key, sizeof(s->key), (unsigned char *)text, (size_t)len, md, &n))
         return -EIO;
-    gate_hex(md, n, own);
+    zc_hex(own, md, n);
     if (strlen(signature) != 64 || CRYPTO_memcmp(own, signature, 64) != 0)
         return -EACCES;
     memcpy(s->signature, own, sizeof(own));
@@ -139,29 +140,23 @@ static int frames_trailers(struct frames *f, struct zc_buf *out)
 
 int gate_frames_unpack(int fd, struct gate_seal *seal, uint64_t *size, struct zc_buf *trailers)
 {
-    struct frames *f = calloc(1, sizeof(*f));
-    int copy = f ? dup(fd) : -1, r = -ENOMEM;
-    if (f && copy >= 0 && lseek(copy, 0, SEEK_SET) == 0 && (f->in = fdopen(copy, "r")))
-        copy = -1; /* in's now */
-    if (f && f->in && (f->sum = EVP_MD_CTX_new()) &&
-        EVP_DigestInit_ex(f->sum, EVP_sha256(), NULL)) {
-        f->fd = fd;
-        f->seal = seal;
-        do
-            r = frames_next(f);
-        while (r == 0);
-        if (r == 1)
-            r = frames_trailers(f, trailers);
-        if (r == 0 && ftruncate(fd, (off_t)f->size) < 0)
-            r = -errno;
-        *size = f->size;
-    }
-    if (copy >= 0)
-        close(copy);
-    if (f && f->in)
-        fclose(f->in);
-    if (f)
-        EVP_MD_CTX_free(f->sum);
-    free(f);
+    zc_autofree struct frames *f = calloc(1, sizeof(*f));
+    zc_autoclose int copy = dup(fd);
+    if (!f || copy < 0 || lseek(copy, 0, SEEK_SET) != 0 || !(f->in = fdopen(copy, "r")))
+        return -ENOMEM;
+    zc_steal_fd(&copy); /* f->in has it */
+    f->fd = fd;
+    f->seal = seal;
+    f->sum = EVP_MD_CTX_new();
+    int r = f->sum && EVP_DigestInit_ex(f->sum, EVP_sha256(), NULL) ? 0 : -ENOMEM;
+    while (r == 0)
+        r = frames_next(f);
+    if (r == 1)
+        r = frames_trailers(f, trailers);
+    if (r == 0 && ftruncate(fd, (off_t)f->size) < 0)
+        r = -errno;
+    *size = f->size;
+    (void)fclose(f->in);
+    EVP_MD_CTX_free(f->sum);
     return r;
 }

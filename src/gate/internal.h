@@ -42,6 +42,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/stat.h>
 
 #define GATE_PARAMS 40
 #define GATE_KEY_MAX 1024 /* bytes of an object's key, as S3 has it */
@@ -82,8 +83,6 @@ int gate_range(const char *text, uint64_t size, uint64_t *off, uint64_t *len);
 /* Adds the words of a Content-Encoding but "aws-chunked", which is of a transfer. */
 void gate_encoding(const char *value, size_t n, struct zc_buf *out);
 
-void gate_hex(const unsigned char *p, size_t n, char *out);
-
 /* Length of the UTF-8 character that a text begins with; 0: there is none. */
 size_t gate_char(const char *text);
 
@@ -114,8 +113,8 @@ struct gate_key {
 struct gate_keys {
     atomic_uint refs;
     pthread_mutex_t lock;
-    struct gate_key *k;
     size_t n;
+    struct gate_key k[];
 };
 /* Reads a file of keys. allow_other: see zc_gate_config. */
 int gate_keys_load(const char *path, bool allow_other, struct gate_keys **out,
@@ -260,8 +259,8 @@ struct zc_gate {
 
     pthread_mutex_t lock; /* guards what follows */
     struct gate_keys *keys;
-    int64_t keys_looked_ns, keys_time_ns;
-    uint64_t keys_ino, keys_size;
+    int64_t keys_looked_ns;
+    struct stat keys_stat;
     struct gate_bucket *buckets;
     size_t n_buckets;
     struct gate_about about[GATE_ABOUT]; /* a place for each hash */

@@ -27,6 +27,17 @@
 #define KEYS_GROUPS_MOST 65536
 #define KEYS_LOOK_NS ZC_NS_PER_S
 
+/* With space for n keys. NULL without memory. */
+static struct gate_keys *keys_new(size_t n)
+{
+    struct gate_keys *keys = calloc(1, sizeof(*keys) + n * sizeof(keys->k[0]));
+    if (keys) {
+        keys->refs = 1;
+        pthread_mutex_init(&keys->lock, NULL);
+    }
+    return keys;
+}
+
 void gate_keys_unref(struct gate_keys *keys)
 {
     if (!keys || atomic_fetch_sub(&keys->refs, 1) != 1)
@@ -38,7 +49,6 @@ void gate_keys_unref(struct gate_keys *keys)
         free(keys->k[i].groups);
     }
     pthread_mutex_destroy(&keys->lock);
-    free(keys->k);
     free(keys);
 }
 
@@ -120,13 +130,10 @@ static size_t keys_count(const char *text)
 int gate_keys_parse(char *text, const char *name, bool allow_other, struct gate_keys **out,
                     struct zc_error *err)
 {
-    struct gate_keys *keys = calloc(1, sizeof(*keys));
-    if (keys) {
-        keys->refs = 1;
-        pthread_mutex_init(&keys->lock, NULL);
-        keys->k = calloc(keys_count(text), sizeof(*keys->k));
-    }
-    int r = keys && keys->k ? 0 : zc_error_set(err, -ENOMEM, "no memory");
+    struct gate_keys *keys = keys_new(keys_count(text));
+    if (!keys)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    int r = 0;
     size_t left = strlen(text), next;
     unsigned number = 1;
     for (char *at = text; r == 0 && left; at += next, left -= next, number++) {
@@ -179,30 +186,22 @@ int gate_keys_load(const char *path, bool allow_other, struct gate_keys **out, s
 
 struct gate_keys *gate_keys_of(uint32_t uid)
 {
-    struct gate_keys *keys = calloc(1, sizeof(*keys));
+    struct gate_keys *keys = keys_new(1);
     struct zc_error err = {0};
     struct passwd *found = NULL, p;
     char text[4096];
     if (!keys)
         return NULL;
-    keys->refs = 1;
-    pthread_mutex_init(&keys->lock, NULL);
-    keys->k = calloc(1, sizeof(*keys->k));
-    if (keys->k) {
-        keys->n = 1;
-        keys->k->writes = true;
-        if (uid == geteuid())
-            keys_self(keys->k);
-        else if (uid != ZC_ID_UNSET && getpwuid_r(uid, &p, text, sizeof(text), &found) == 0 &&
-                 found)
-            keys_user(keys->k, found->pw_name, &err);
-        keys->k->uid = uid;
-        if (!keys->k->groups)
-            keys->k->n_groups = 0;
-        return keys;
-    }
-    gate_keys_unref(keys);
-    return NULL;
+    keys->n = 1;
+    keys->k->writes = true;
+    if (uid == geteuid())
+        keys_self(keys->k);
+    else if (uid != ZC_ID_UNSET && getpwuid_r(uid, &p, text, sizeof(text), &found) == 0 && found)
+        keys_user(keys->k, found->pw_name, &err);
+    keys->k->uid = uid;
+    if (!keys->k->groups)
+        keys->k->n_groups = 0;
+    return keys;
 }
 
 struct gate_key *gate_keys_find(struct gate_keys *keys, const char *id)
@@ -234,11 +233,11 @@ bool gate_key_may_remove(const struct gate_key *k, const struct zc_node *dir,
 
 /* ------------------------------------------------------------------ changes of the file */
 
-static void keys_note(struct zc_gate *g, const struct stat *st)
+/* Two changes may have one time: a program empties the file, and then writes it. */
+static bool keys_are_same(const struct stat *a, const struct stat *b)
 {
-    g->keys_ino = st->st_ino;
-    g->keys_size = (uint64_t)st->st_size;
-    g->keys_time_ns = st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
+    return a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
 /* Reads the file again if it has changed. Under the lock. A file that is wrong leaves the keys as they are:
@@ -248,15 +247,13 @@ static void keys_renew(struct zc_gate *g)
     struct stat st;
     struct zc_error err = {0};
     struct gate_keys *keys;
-    int64_t now = zc_now_ns(), was_ns = g->keys_time_ns;
-    uint64_t was = g->keys_ino, size = g->keys_size;
+    int64_t now = zc_now_ns();
     if (now - g->keys_looked_ns < KEYS_LOOK_NS || stat(g->keys_file, &st) < 0)
         return;
     g->keys_looked_ns = now;
-    keys_note(g, &st);
-    /* Two changes may have one time: a program empties the file, and then writes it. */
-    if (was == g->keys_ino && was_ns == g->keys_time_ns && size == g->keys_size)
+    if (keys_are_same(&st, &g->keys_stat))
         return;
+    g->keys_stat = st;
     if (gate_keys_load(g->keys_file, g->cfg.allow_other, &keys, &err) < 0) {
         zc_warn("the S3 gateway goes on with its former keys: %s", err.text);
         return;
@@ -278,8 +275,6 @@ struct gate_keys *gate_keys_now(struct zc_gate *g)
 
 int gate_keys_begin(struct zc_gate *g, struct zc_error *err)
 {
-    struct stat st;
-    if (stat(g->keys_file, &st) == 0)
-        keys_note(g, &st);
+    stat(g->keys_file, &g->keys_stat); /* an error comes again */
     return gate_keys_load(g->keys_file, g->cfg.allow_other, &g->keys, err);
 }

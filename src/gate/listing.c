@@ -10,19 +10,13 @@
 #define LISTING_BUCKETS_MOST 10000
 #define LISTING_OWNER "<Owner><ID>zcache</ID><DisplayName>zcache</DisplayName></Owner>"
 
-static const char *listing_text(const struct gate_req *r, const char *name)
-{
-    const char *v = gate_target_get(&r->target, name);
-    return v ? v : "";
-}
-
 /* The token is the last name of the page before, as they are sorted. */
 enum gate_error gate_list_buckets(struct gate_req *r)
 {
     struct zc_buf b = {0};
     char date[32], *end = NULL;
-    const char *max = listing_text(r, "max-buckets"), *prefix = listing_text(r, "prefix"),
-               *after = listing_text(r, "continuation-token"), *last = "";
+    const char *max = gate_param(r, "max-buckets"), *prefix = gate_param(r, "prefix"),
+               *after = gate_param(r, "continuation-token"), *last = "";
     unsigned long most = *max ? strtoul(max, &end, 10) : LISTING_BUCKETS_MOST, n = 0;
     if (most < 1 || most > LISTING_BUCKETS_MOST || (end && *end))
         return GATE_INVALID_ARGUMENT;
@@ -70,9 +64,9 @@ static enum gate_error listing_parse(struct gate_req *r, struct listing *q)
     unsigned long n = max ? strtoul(max, &end, 10) : GATE_PAGE;
     q->two = type && strcmp(type, "2") == 0;
     q->url = encoding && strcmp(encoding, "url") == 0;
-    q->owner = !q->two || strcmp(listing_text(r, "fetch-owner"), "true") == 0;
+    q->owner = !q->two || strcmp(gate_param(r, "fetch-owner"), "true") == 0;
     q->token = q->two ? gate_target_get(&r->target, "continuation-token") : NULL;
-    q->after = listing_text(r, q->two ? "start-after" : "marker");
+    q->after = gate_param(r, q->two ? "start-after" : "marker");
     if ((type && !q->two) || (encoding && !q->url) || (max && (!*max || *end || *max == '-')) ||
         (q->token && !*q->token))
         return GATE_INVALID_ARGUMENT;
@@ -81,8 +75,8 @@ static enum gate_error listing_parse(struct gate_req *r, struct listing *q)
     if (q->last && !gate_decode(q->last, false))
         return GATE_INVALID_ARGUMENT;
     q->l = (struct gate_list){.r = r,
-                              .prefix = listing_text(r, "prefix"),
-                              .delimiter = listing_text(r, "delimiter"),
+                              .prefix = gate_param(r, "prefix"),
+                              .delimiter = gate_param(r, "delimiter"),
                               .start = q->last ? q->last : q->after,
                               .max = (unsigned)ZC_MIN(n, (unsigned long)GATE_PAGE)};
     return GATE_OK;

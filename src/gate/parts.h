@@ -5,8 +5,6 @@
 
 #include "gate/internal.h"
 
-#include <sys/stat.h>
-
 /* Calls fn for each name in a folder until it returns false. */
 void parts_each(int dir, bool (*fn)(void *arg, int dir, const char *name), void *arg);
 /* Caller frees; NULL: it is not there. */

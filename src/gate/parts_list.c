@@ -17,22 +17,12 @@ struct parts_item {
 struct parts_list {
     struct gate_req *r;
     const struct zc_req *req;
-    struct parts_item *all;
-    size_t n, space;
+    struct zc_buf items; /* struct parts_item */
 };
 
 static bool parts_item(struct parts_list *l, const struct parts_item *i)
 {
-    if (l->n == l->space) {
-        size_t space = 2 * l->space + 64;
-        struct parts_item *all = realloc(l->all, space * sizeof(*all));
-        if (!all)
-            return false;
-        l->all = all;
-        l->space = space;
-    }
-    l->all[l->n++] = *i;
-    return true;
+    return zc_buf_add(&l->items, i, sizeof(*i)) == 0;
 }
 
 static bool parts_list_part(void *arg, int dir, const char *name)
@@ -113,22 +103,22 @@ static void parts_next_xml(struct zc_buf *b, const struct parts_item *last)
     }
 }
 
-static char *parts_xml(struct parts_list *l)
+static char *parts_xml(const struct zc_req *req, struct parts_item *all, size_t n)
 {
     struct zc_buf b = {0};
     const struct parts_item *last = NULL;
     unsigned told = 0;
     bool more = false;
-    qsort(l->all, l->n, sizeof(*l->all), parts_compare);
+    if (n)
+        qsort(all, n, sizeof(*all), parts_compare);
     zc_buf_adds(&b, "<Result><EncodingType>url</EncodingType>");
-    for (size_t i = 0; i < l->n && !more; i++) {
-        if (parts_was_told(&l->all[i], l->req->token))
+    for (size_t i = 0; i < n; i++) {
+        if (parts_was_told(&all[i], req->token))
             continue;
-        more = told == l->req->max;
+        more = told++ == req->max;
         if (more)
             break;
-        told++;
-        last = &l->all[i];
+        last = &all[i];
         parts_item_xml(&b, last);
     }
     if (more && last)
@@ -152,9 +142,11 @@ int gate_parts_list(struct gate_req *r, const struct zc_req *req, char **xml)
     } else {
         parts_each(root, parts_list_upload, &l);
     }
-    *xml = parts_xml(&l);
-    for (size_t i = 0; i < l.n; i++)
-        free(l.all[i].about);
-    free(l.all);
+    struct parts_item *all = (void *)l.items.p;
+    size_t n = l.items.len / sizeof(*all);
+    *xml = l.items.failed ? NULL : parts_xml(req, all, n);
+    for (size_t i = 0; i < n; i++)
+        free(all[i].about);
+    zc_buf_free(&l.items);
     return *xml ? 0 : -ENOMEM;
 }

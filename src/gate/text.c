@@ -189,12 +189,6 @@ void gate_iso_date(int64_t ns, char out[32])
     strftime(out, 32, "%Y-%m-%dT%H:%M:%S.000Z", &tm);
 }
 
-void gate_hex(const unsigned char *p, size_t n, char *out)
-{
-    for (size_t i = 0; i < n; i++)
-        snprintf(out + 2 * i, 3, "%02x", p[i]);
-}
-
 void gate_encoding(const char *value, size_t n, struct zc_buf *out)
 {
     zc_autofree char *copy = strndup(value, n);

@@ -151,12 +151,6 @@ static int uploads_element(void *user, const char *path, const char *text)
 
 /* ------------------------------------------------------------------ the requests */
 
-static const char *uploads_param(const struct gate_req *r, const char *name)
-{
-    const char *v = gate_target_get(&r->target, name);
-    return v ? v : "";
-}
-
 /* The answer's elements so far are in u->out. */
 static enum gate_error uploads_answer(struct uploads *u, const struct zc_req *req, const char *end)
 {
@@ -185,7 +179,7 @@ static enum gate_error uploads_answer(struct uploads *u, const struct zc_req *re
 
 static unsigned uploads_max(const struct gate_req *r, const char *name)
 {
-    unsigned long n = strtoul(uploads_param(r, name), NULL, 10);
+    unsigned long n = strtoul(gate_param(r, name), NULL, 10);
     return n && n < UPLOADS_MOST ? (unsigned)n : UPLOADS_MOST;
 }
 
@@ -194,14 +188,14 @@ enum gate_error gate_uploads(struct gate_req *r)
     struct uploads u = {.call = GATE_CALL, .r = r};
     struct zc_req req = {.op = ZC_OP_UPLOADS, .path = "", .max = uploads_max(r, "max-uploads")};
     zc_autobuf struct zc_buf token = {0};
-    const char *key = uploads_param(r, "key-marker"), *id = uploads_param(r, "upload-id-marker"),
-               *encoding = uploads_param(r, "encoding-type");
-    if (*uploads_param(r, "delimiter"))
+    const char *key = gate_param(r, "key-marker"), *id = gate_param(r, "upload-id-marker"),
+               *encoding = gate_param(r, "encoding-type");
+    if (*gate_param(r, "delimiter"))
         return GATE_NOT_IMPLEMENTED;
     u.url = strcmp(encoding, "url") == 0;
     if (*encoding && !u.url)
         return GATE_INVALID_ARGUMENT;
-    req.from = uploads_param(r, "prefix");
+    req.from = gate_param(r, "prefix");
     enum gate_error e = gate_send_root(r);
     if (e != GATE_OK)
         return e;
@@ -224,7 +218,7 @@ enum gate_error gate_parts(struct gate_req *r)
     struct uploads u = {.call = GATE_CALL, .r = r};
     char mark[ZC_MARK_BYTES], name[GATE_UPLOAD_BYTES];
     struct zc_req req = {.op = ZC_OP_UPLOADS, .path = r->key, .max = uploads_max(r, "max-parts")};
-    const char *after = uploads_param(r, "part-number-marker");
+    const char *after = gate_param(r, "part-number-marker");
     if (!(req.upload = gate_upload_name(r, mark, name)))
         return GATE_NO_UPLOAD;
     enum gate_error e = gate_send_begin(r, r->key, false);
@@ -236,7 +230,7 @@ enum gate_error gate_parts(struct gate_req *r)
     zc_buf_adds(&u.out, GATE_XML "<ListPartsResult" GATE_NS ">");
     gate_xml(&u.out, "Bucket", r->bucket);
     gate_xml(&u.out, "Key", r->key);
-    gate_xml(&u.out, "UploadId", uploads_param(r, "uploadId"));
+    gate_xml(&u.out, "UploadId", gate_param(r, "uploadId"));
     gate_xml(&u.out, "PartNumberMarker", *after ? after : "0");
     zc_buf_addf(&u.out, "<MaxParts>%u</MaxParts>", req.max);
     return uploads_answer(&u, &req, "</ListPartsResult>");

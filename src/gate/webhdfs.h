@@ -103,9 +103,8 @@ int webhdfs_mode(struct gate_req *r, uint32_t none, uint32_t *mode);
 
 /* ------------------------------------------------------------------ webhdfs_write.c */
 
-/* Before the body is read. */
-int webhdfs_create(struct gate_req *r);
-int webhdfs_append(struct gate_req *r);
+/* CREATE and APPEND, before the body is read. */
+int webhdfs_write_begin(struct gate_req *r);
 /* Its pieces: the first function does not block, and returns how many bytes it had room for. The second one
    makes room, and may wait for space in the cache. */
 size_t webhdfs_take(struct gate_req *r, const void *p, size_t n);

@@ -3,6 +3,7 @@
 #include "gate/webhdfs.h"
 
 #include "aws/sum.h"
+#include "base/hex.h"
 
 #include <endian.h>
 #include <errno.h>
@@ -230,7 +231,7 @@ static void sum_answer(struct gate_req *r, uint64_t size, const unsigned char md
     char hex[2 * SUM_MD5 + 1];
     uint64_t sums = size > HDFS_BLOCK ? SUM_BLOCK_SUMS : 0;
     unsigned chunk = size ? SUM_CHUNK : 0;
-    gate_hex(md5, SUM_MD5, hex);
+    zc_hex(hex, md5, SUM_MD5);
     zc_buf_addf(&b,
                 "{\"FileChecksum\":{\"algorithm\":\"MD5-of-%" PRIu64 "MD5-of-%uCRC32%s\",\"bytes\":"
                 "\"%08x%016" PRIx64 "%s\",\"length\":28}}",

@@ -132,21 +132,14 @@ static int write_more(struct gate_req *r, struct webhdfs_write *w, const struct 
 /* Most clients say `overwrite`. createFile() and createNonRecursive() of Hadoop's name flags. */
 static bool write_replaces(const struct gate_req *r)
 {
-    const char *over = gate_target_get(&r->target, "overwrite"),
-               *flags = gate_target_get(&r->target, "createflag");
-    return (over && strcasecmp(over, "true") == 0) || (flags && strcasestr(flags, "OVERWRITE"));
+    return strcasecmp(gate_param(r, "overwrite"), "true") == 0 ||
+           strcasestr(gate_param(r, "createflag"), "OVERWRITE");
 }
 
 static bool write_creates(const struct gate_req *r)
 {
-    const char *flags = gate_target_get(&r->target, "createflag");
-    return !flags || !*flags || strcasestr(flags, "CREATE");
-}
-
-static bool write_makes_folders(const struct gate_req *r)
-{
-    const char *makes = gate_target_get(&r->target, "createparent");
-    return !makes || strcasecmp(makes, "false") != 0;
+    const char *flags = gate_param(r, "createflag");
+    return !*flags || strcasestr(flags, "CREATE");
 }
 
 /* One look at what has the name. -ESTALE: again. */
@@ -168,14 +161,16 @@ static int write_once(struct gate_req *r, struct webhdfs_write *w, bool anew, bo
                      : write_over(r, w, mode);
 }
 
-static int write_begin(struct gate_req *r, bool appends)
+int webhdfs_write_begin(struct gate_req *r)
 {
+    bool appends = strcmp(r->q->method, "POST") == 0;
     struct zc_node dir;
     const char *name;
     uint32_t mode;
+    bool makes = !appends && strcasecmp(gate_param(r, "createparent"), "false") != 0;
     int e = *r->key ? webhdfs_mode(r, 0644, &mode) : -EEXIST; /* the root */
     if (e == 0)
-        e = webhdfs_parent(r, r->key, !appends && write_makes_folders(r), &dir, &name);
+        e = webhdfs_parent(r, r->key, makes, &dir, &name);
     if (e < 0)
         return e;
     struct webhdfs_write *w = r->write = calloc(1, sizeof(*w));
@@ -198,16 +193,6 @@ static int write_begin(struct gate_req *r, bool appends)
         e = -ESHUTDOWN;
     }
     return e;
-}
-
-int webhdfs_create(struct gate_req *r)
-{
-    return write_begin(r, false);
-}
-
-int webhdfs_append(struct gate_req *r)
-{
-    return write_begin(r, true);
 }
 
 /* ------------------------------------------------------------------ the body */
