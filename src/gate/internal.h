@@ -80,6 +80,9 @@ bool gate_etag_among(const char *list, const char *etag);
    all of it is to be sent; -ERANGE: it begins behind the end. */
 int gate_range(const char *text, uint64_t size, uint64_t *off, uint64_t *len);
 
+/* Does it end with '/'? */
+bool gate_is_folder(const char *key);
+
 /* Adds the words of a Content-Encoding but "aws-chunked", which is of a transfer. */
 void gate_encoding(const char *value, size_t n, struct zc_buf *out);
 
@@ -477,7 +480,7 @@ struct gate_source {
     bool same; /* the bucket is that of the request */
     struct zc_stored of;
 };
-/* Opens it as r->o. gate_source_free in any case. */
+/* Opens it as r->o, unless it is a folder, as the request's key is. gate_source_free in any case. */
 enum gate_error gate_source_open(struct gate_req *r, struct gate_source *s);
 void gate_source_free(struct gate_source *s);
 /* What it has besides its bytes -> zc_req.headers. */

@@ -201,7 +201,7 @@ static int read_find(struct gate_req *r, bool anew, struct read *d)
 {
     struct zc_node node;
     size_t n = strlen(r->key);
-    bool folder = r->key[n - 1] == '/';
+    bool folder = gate_is_folder(r->key);
     zc_autofree char *path = strndup(r->key, n - folder);
     if (!path)
         return -ENOMEM;

@@ -115,7 +115,7 @@ static int send_may(struct gate_req *r, const char *key, bool removes)
 {
     struct zc_node node;
     size_t n = strlen(key);
-    zc_autofree char *path = strndup(key, n - (removes && key[n - 1] == '/'));
+    zc_autofree char *path = strndup(key, n - (removes && gate_is_folder(key)));
     int e = path ? -ENOENT : -ENOMEM;
     while (e == -ENOENT && *path) {
         char *slash = strrchr(path, '/');

@@ -45,14 +45,18 @@ enum gate_error gate_source_open(struct gate_req *r, struct gate_source *s)
     enum gate_error e = source_parse(given ? given : "", &text, &key);
     if (e != GATE_OK)
         return e;
+    /* The marker of a folder can become that of another one, as when a client renames the folder. */
+    bool folder = gate_is_folder(key) && gate_is_folder(r->key);
+    s->path = strdup(key);
+    key[strlen(key) - folder] = '\0';
     /* The store copies the version that is named to it, and no other. */
     int err = gate_walk_anew(r, text, key, &node);
-    if (err < 0)
-        return gate_error_of(err);
-    err = gate_key_may(r->user, &node, R_OK) ? gate_open(r, node.id, &s->of) : -EACCES;
+    if (err == 0 && !gate_key_may(r->user, &node, R_OK))
+        err = -EACCES;
+    if (err == 0)
+        err = !folder ? gate_open(r, node.id, &s->of) : node.kind == ZC_KIND_DIR ? 0 : -ENOENT;
     s->same = strcmp(text, r->bucket) == 0;
     s->bucket = strdup(text);
-    s->path = strdup(key);
     return err < 0                  ? gate_error_of(err)
            : !s->bucket || !s->path ? GATE_INTERNAL
                                     : source_condition(r, &s->of);

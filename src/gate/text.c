@@ -189,6 +189,11 @@ void gate_iso_date(int64_t ns, char out[32])
     strftime(out, 32, "%Y-%m-%dT%H:%M:%S.000Z", &tm);
 }
 
+bool gate_is_folder(const char *key)
+{
+    return *key && key[strlen(key) - 1] == '/';
+}
+
 void gate_encoding(const char *value, size_t n, struct zc_buf *out)
 {
     zc_autofree char *copy = strndup(value, n);

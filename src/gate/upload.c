@@ -27,7 +27,8 @@ const char *gate_upload_name(struct gate_req *r, char mark[ZC_MARK_BYTES],
 {
     const char *id = gate_target_get(&r->target, "uploadId");
     const size_t n = ZC_MARK_BYTES - 1;
-    if (strlen(id) < n + 2 || !strchr("snw", id[n]) || strlen(id) - n >= GATE_UPLOAD_BYTES)
+    if (strlen(id) < n + 2 || !strchr("snw", id[n]) || strlen(id) - n >= GATE_UPLOAD_BYTES ||
+        gate_is_folder(r->key))
         return NULL;
     memcpy(mark, id, n);
     mark[n] = '\0';
@@ -94,7 +95,7 @@ enum gate_error gate_upload_create(struct gate_req *r)
     if (e == GATE_OK)
         e = gate_send_headers(r, &headers);
     if (e == GATE_OK)
-        e = gate_place(r);
+        e = gate_is_folder(r->key) ? GATE_FOLDER_BYTES : gate_place(r);
     if (e != GATE_OK)
         return e;
     zc_mark_new("", req.mark);

@@ -14,56 +14,61 @@
 /* ------------------------------------------------------------------ PutObject */
 
 /* A key that ends with '/' is a folder, as S3's tools make them. */
-static enum gate_error put_folder(struct gate_req *r, uint64_t size)
+static enum gate_error put_folder(struct gate_req *r, uint64_t size, struct gate_sent *sent)
 {
-    struct gate_sent sent;
     zc_autofree char *path = strndup(r->key, strlen(r->key) - 1);
     if (size)
         return GATE_FOLDER_BYTES;
-    if (!path)
-        return GATE_INTERNAL;
     const struct zc_req req = {
         .op = ZC_OP_MKDIR, .path = path, .set = {.mode_set = true, .mode = 0755}};
-    int e = gate_send(r, &req, &sent);
+    int e = path ? gate_send(r, &req, sent) : -ENOMEM;
     if (e == 0 && r->folders)
         gate_folder_mark(r, path, true);
-    if (e == 0)
-        zc_server_text(r->q, 200, "");
+    sent->of = (struct zc_stored){.mtime_ns = zc_wall_ns()}; /* as read.c and list.c have it */
     return gate_error_of(e);
+}
+
+static enum gate_error put_file(struct gate_req *r, int fd, uint64_t size, const char *headers,
+                                struct gate_sent *sent)
+{
+    struct zc_stored now;
+    struct zc_req req = {.op = ZC_OP_PUT,
+                         .path = r->key,
+                         .fd = fd,
+                         .len = size,
+                         .keep = ZC_KEEP_NONE,
+                         .headers = headers,
+                         .about = &sent->told};
+    gate_set_time(headers, &req.set);
+    enum gate_error e = gate_send_condition(r, &now, &req.version);
+    return e == GATE_OK ? gate_error_of_change(gate_send(r, &req, sent)) : e;
 }
 
 enum gate_error gate_put(struct gate_req *r)
 {
     struct gate_sent sent;
-    struct zc_stored now;
     zc_autobuf struct zc_buf headers = {0};
     char etag[GATE_ETAG_BYTES];
     uint64_t size;
-    struct zc_req req = {.op = ZC_OP_PUT, .path = r->key, .keep = ZC_KEEP_NONE};
+    int fd;
+    bool folder = gate_is_folder(r->key);
     enum gate_error e = gate_send_begin(r, r->key, false);
     if (e == GATE_OK)
         e = gate_send_headers(r, &headers);
     if (e == GATE_OK)
-        e = gate_body_check(r, &req.fd, &size);
+        e = gate_body_check(r, &fd, &size);
     if (e == GATE_OK)
         e = gate_place(r);
-    if (e == GATE_OK && r->key[strlen(r->key) - 1] == '/')
-        return put_folder(r, size);
     if (e == GATE_OK)
-        e = gate_send_condition(r, &now, &req.version);
+        e = folder ? put_folder(r, size, &sent) : put_file(r, fd, size, headers.p, &sent);
     if (e != GATE_OK)
         return e;
-    req.len = size;
-    req.headers = headers.p;
-    req.about = &sent.told;
-    gate_set_time(headers.p, &req.set);
-    e = gate_error_of_change(gate_send(r, &req, &sent));
-    if (e != GATE_OK)
-        return e;
-    gate_about_written(r, &sent, req.fd);
+    zc_server_text(r->q, 200, "");
+    if (folder)
+        return GATE_OK;
+    gate_about_written(r, &sent, fd);
     gate_body_keep(r, &sent.of);
     gate_etag(sent.of.version, etag);
-    zc_server_text(r->q, 200, "");
     zc_server_header(r->q, "ETag", etag);
     gate_body_tell(r);
     return GATE_OK;
@@ -71,28 +76,22 @@ enum gate_error gate_put(struct gate_req *r)
 
 /* ------------------------------------------------------------------ CopyObject */
 
-static int copy_here(struct gate_req *r, const struct gate_source *s, const char *headers,
-                     const char *version, struct gate_sent *sent)
+/* The bytes come here first. */
+static enum gate_error copy_here(struct gate_req *r, const struct gate_source *s,
+                                 const char *headers, struct gate_sent *sent)
 {
-    struct zc_req req = {.op = ZC_OP_PUT,
-                         .path = r->key,
-                         .version = version,
-                         .len = s->of.size,
-                         .keep = ZC_KEEP_NONE,
-                         .headers = headers,
-                         .about = &sent->told};
-    gate_set_time(headers, &req.set);
-    int e = gate_source_file(r, 0, s->of.size, &req.fd);
-    if (e == 0)
-        e = gate_send(r, &req, sent);
-    if (e < 0)
+    int fd;
+    enum gate_error e = gate_error_of_change(gate_source_file(r, 0, s->of.size, &fd));
+    if (e == GATE_OK)
+        e = put_file(r, fd, s->of.size, headers, sent);
+    if (e != GATE_OK)
         return e;
     /* A copy to its own place may change the metadata alone. Any other copy has a cached file of
        its own, even if the ETag is the same. */
     bool own =
         s->same && strcmp(s->path, r->key) == 0 && strcmp(sent->of.version, s->of.version) == 0;
-    gate_about_written(r, sent, own ? req.fd : -1);
-    return 0;
+    gate_about_written(r, sent, own ? fd : -1);
+    return GATE_OK;
 }
 
 /* The store copies it by itself, as an upload. */
@@ -133,18 +132,34 @@ static int copy_there(struct gate_req *r, const struct gate_source *s, const cha
     return e < 0 ? e : ended;
 }
 
+/* The copy has the type and metadata of its source. */
+static enum gate_error copy_whole(struct gate_req *r, const struct gate_source *s,
+                                  struct gate_sent *sent)
+{
+    struct zc_stored now;
+    const char *version;
+    zc_autobuf struct zc_buf headers = {0};
+    enum gate_error e = gate_send_condition(r, &now, &version);
+    if (e != GATE_OK)
+        return e;
+    int copied = s->same && s->of.size ? copy_there(r, s, version, sent) : -ENOTSUP;
+    if (copied != -ENOTSUP)
+        return gate_error_of_change(copied);
+    e = gate_source_headers(r, s, &headers);
+    return e == GATE_OK ? copy_here(r, s, headers.p, sent) : e;
+}
+
 static enum gate_error copy_run(struct gate_req *r, struct zc_buf *b)
 {
     struct gate_source s = {0};
     struct gate_sent sent;
     char etag[GATE_ETAG_BYTES], date[32];
-    struct zc_stored now;
-    zc_autobuf struct zc_buf headers = {0}, passed_over = {0};
-    const char *directive = gate_given(r, "x-amz-metadata-directive"), *version;
+    zc_autobuf struct zc_buf headers = {0};
+    const char *directive = gate_given(r, "x-amz-metadata-directive");
     bool replaces = directive && strcmp(directive, "REPLACE") == 0;
     enum gate_error e = gate_send_begin(r, r->key, false);
     if (e == GATE_OK)
-        e = gate_send_headers(r, replaces ? &headers : &passed_over);
+        e = gate_send_headers(r, &headers);
     if (e == GATE_OK)
         e = gate_source_open(r, &s);
     if (e == GATE_OK && !replaces && s.same && strcmp(s.path, r->key) == 0)
@@ -152,17 +167,9 @@ static enum gate_error copy_run(struct gate_req *r, struct zc_buf *b)
     if (e == GATE_OK)
         e = gate_place(r);
     if (e == GATE_OK)
-        e = gate_send_condition(r, &now, &version);
-    if (e == GATE_OK) {
-        bool there = s.same && s.of.size && !replaces;
-        int copied = there ? copy_there(r, &s, version, &sent) : -ENOTSUP;
-        if (copied == -ENOTSUP && !replaces)
-            e = gate_source_headers(r, &s, &headers);
-        if (copied == -ENOTSUP && e == GATE_OK)
-            copied = copy_here(r, &s, headers.p, version, &sent);
-        if (e == GATE_OK)
-            e = gate_error_of_change(copied);
-    }
+        e = gate_is_folder(r->key) ? put_folder(r, s.of.size, &sent)
+            : replaces             ? copy_here(r, &s, headers.p, &sent)
+                                   : copy_whole(r, &s, &sent);
     gate_source_free(&s);
     if (e != GATE_OK)
         return e;
@@ -181,12 +188,6 @@ enum gate_error gate_copy(struct gate_req *r)
 }
 
 /* ------------------------------------------------------------------ DeleteObject */
-
-static bool delete_is_folder(const char *key)
-{
-    size_t n = strlen(key);
-    return n && key[n - 1] == '/';
-}
 
 /* A prefix is gone with its last key. So the folders above a key that was removed go, as far as they are empty, have no
    marker, and the user may remove them. */
@@ -210,7 +211,7 @@ static enum gate_error delete_key(struct gate_req *r, const char *key, const cha
 {
     struct gate_sent sent;
     struct zc_node node;
-    bool folder = delete_is_folder(key);
+    bool folder = gate_is_folder(key);
     zc_autofree char *path = strndup(key, strlen(key) - folder);
     if (!path)
         return GATE_INTERNAL;
@@ -288,7 +289,7 @@ static int deletes_element(void *user, const char *path, const char *text)
 
 static void deletes_file(struct deletes *d, struct delete_one *one)
 {
-    if (one->error == GATE_OK && !delete_is_folder(one->key))
+    if (one->error == GATE_OK && !gate_is_folder(one->key))
         one->error = delete_key(d->r, one->key, NULL, &one->left);
 }
 
@@ -343,7 +344,7 @@ static void deletes_all(struct deletes *d)
     for (unsigned i = 0; i < d->n;
          i++) { /* these are empty now, if all that is in them was to go */
         struct delete_one *one = &d->all[i];
-        if (one->error == GATE_OK && delete_is_folder(one->key))
+        if (one->error == GATE_OK && gate_is_folder(one->key))
             one->error = delete_key(d->r, one->key, NULL, &one->left);
     }
     if (d->r->folders)

@@ -59,6 +59,13 @@ def test_errors(writable):
         (s3.put_object, {"Key": "new", "Body": b"x", "ChecksumCRC32": "odd"}, "InvalidRequest"),
         (s3.put_object, {"Key": "new", "Body": b"x", "ContentMD5": "odd"}, "InvalidDigest"),
         (s3.put_object, {"Key": "dir/", "Body": b"x"}, "InvalidRequest"),
+        # the key of a folder has no bytes
+        (s3.copy_object, {"Key": "new/", "CopySource": "data/old"}, "InvalidRequest"),
+        (s3.copy_object, {"Key": "new/", "CopySource": "data/old/"}, "NoSuchKey"),
+        (s3.create_multipart_upload, {"Key": "new/"}, "InvalidRequest"),
+        (s3.upload_part, {**part, "Key": "new/", "Body": b"x"}, "NoSuchUpload"),
+        (s3.list_parts, {"Key": "new/", "UploadId": upload}, "NoSuchUpload"),
+        (s3.abort_multipart_upload, {"Key": "new/", "UploadId": upload}, "NoSuchUpload"),
         # buckets are sources
         (s3.delete_bucket, {}, "NotImplemented"),
         (s3.create_bucket, {"Bucket": "new"}, "NotImplemented"),
@@ -79,6 +86,15 @@ def test_errors(writable):
         assert b"<Code>NotImplemented</Code>" in answer
     assert [o["Key"] for o in store.list_objects_v2(Bucket=name)["Contents"]] == ["dir/f", "old"]
     assert g.mount.read("old") == b"old"
+
+
+def test_the_marker_of_a_folder_is_copied(writable):
+    """As by clients that rename a folder key by key."""
+    g, s3, store, name = writable
+    s3.put_object(Bucket="data", Key="from/", Body=b"")
+    s3.copy_object(Bucket="data", Key="to/", CopySource="data/from/")
+    assert [o["Key"] for o in store.list_objects_v2(Bucket=name)["Contents"]] == ["dir/f", "from/", "old", "to/"]
+    assert os.listdir(g.mount.join("to")) == []
 
 
 def test_parts_with_gaps(writable):
