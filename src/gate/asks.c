@@ -31,8 +31,8 @@ static const struct asks asks[] = {
      NULL},
     {"tagging", true, "<Tagging" GATE_NS "><TagSet/></Tagging>", NULL},
     {"tagging", false, NULL, "NoSuchTagSet"},
-    {"retention", true, NULL, "NoSuchObjectLockConfiguration"},
-    {"legal-hold", true, NULL, "NoSuchObjectLockConfiguration"},
+    {"retention", true, NULL, "InvalidRequest"},
+    {"legal-hold", true, NULL, "InvalidRequest"},
     {"cors", false, NULL, "NoSuchCORSConfiguration"},
     {"encryption", false, NULL, "ServerSideEncryptionConfigurationNotFoundError"},
     {"lifecycle", false, NULL, "NoSuchLifecycleConfiguration"},
@@ -59,7 +59,8 @@ bool gate_asks(struct gate_req *r)
         if (!asks_is(&asks[i], r))
             continue;
         if (!asks[i].xml) {
-            gate_fail_as(r, 404, asks[i].code, "There is no such configuration.");
+            gate_fail_as(r, asks[i].of_object ? 400 : 404, asks[i].code,
+                         "There is no such configuration.");
             return true;
         }
         zc_buf_adds(&b, GATE_XML);

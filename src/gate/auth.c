@@ -135,9 +135,10 @@ static enum gate_error auth_time(struct auth *a, struct gate_req *r)
         return age > AUTH_SKEW_NS || age < -AUTH_SKEW_NS ? GATE_SKEWED : GATE_OK;
     const char *expires = gate_target_get(&r->target, "X-Amz-Expires");
     long seconds = expires ? strtol(expires, NULL, 10) : 0;
-    if (seconds < 1 || seconds > AUTH_EXPIRES_MOST)
+    if (seconds == 0 || seconds > AUTH_EXPIRES_MOST)
         return GATE_MALFORMED_AUTH;
-    return age < -AUTH_SKEW_NS || age > seconds * ZC_NS_PER_S ? GATE_EXPIRED : GATE_OK;
+    return seconds < 0 || age < -AUTH_SKEW_NS || age > seconds * ZC_NS_PER_S ? GATE_EXPIRED
+                                                                             : GATE_OK;
 }
 
 /* ------------------------------------------------------------------ headers */

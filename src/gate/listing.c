@@ -67,10 +67,9 @@ static enum gate_error listing_parse(struct gate_req *r, struct listing *q)
     q->owner = !q->two || strcmp(gate_param(r, "fetch-owner"), "true") == 0;
     q->token = q->two ? gate_target_get(&r->target, "continuation-token") : NULL;
     q->after = gate_param(r, q->two ? "start-after" : "marker");
-    if ((type && !q->two) || (encoding && !q->url) || (max && (!*max || *end || *max == '-')) ||
-        (q->token && !*q->token))
+    if ((type && !q->two) || (encoding && !q->url) || (max && (!*max || *end || *max == '-')))
         return GATE_INVALID_ARGUMENT;
-    if (q->token && !(q->last = strdup(q->token)))
+    if (q->token && *q->token && !(q->last = strdup(q->token)))
         return GATE_INTERNAL;
     if (q->last && !gate_decode(q->last, false))
         return GATE_INVALID_ARGUMENT;

@@ -104,6 +104,8 @@ static enum gate_error s3_object(struct gate_req *r)
         return r->q->may_block ? gate_parts(r) : GATE_AGAIN;
     if (gate_asks(r))
         return GATE_OK;
+    if (zc_server_given(r->q, "x-amz-server-side-encryption")) /* as S3: only writes name it */
+        return GATE_INVALID_ARGUMENT;
     return s3_is_other(r)                              ? GATE_NOT_IMPLEMENTED
            : gate_target_get(&r->target, "attributes") ? gate_attributes(r)
                                                        : gate_read(r);

@@ -112,7 +112,8 @@ def test_errors_of_requests_that_no_sdk_signs(writable):
     g, s3, _, _ = writable
     form = urllib.request.Request(g.url + "/data", b"x", {"Content-Type": "multipart/form-data; boundary=x"})
     url = s3.generate_presigned_url("get_object", {"Bucket": "data", "Key": "old"}, 60)
-    for ask, code in (form, b"NotImplemented"), (url.replace("Expires=60", "Expires=0"), b"AuthorizationQueryParam"):
+    for ask, code in ((form, b"NotImplemented"), (url.replace("Expires=60", "Expires=0"), b"AuthorizationQueryParam"),
+                      (url.replace("Expires=60", "Expires=-60"), b"AccessDenied")):
         with pytest.raises(urllib.error.HTTPError) as e:
             urllib.request.urlopen(ask, timeout=30)
         answer = e.value.read()
@@ -197,6 +198,9 @@ def test_requests_as_the_standards_have_them(writable):
         ("/data/copy", ["-X", "PUT", "-H", "x-amz-copy-source: data/old"], 200, b"<ETag>"),
         ("/data/new", ["-X", "PUT"], 411, b"<Code>MissingContentLength</Code>"),  # as AWS
         ("/data/a//b", ["-X", "PUT", "-H", "Content-Length: 0"], 400, b"No path of the mount can have this key"),
+        ("/data?continuation-token=&list-type=2", [], 200, b"<Key>old</Key>"),
+        ("/data/old?retention=", [], 400, b"<Code>InvalidRequest</Code>"),
+        ("/data/old", ["-H", "x-amz-server-side-encryption: AES256"], 400, b"<Code>InvalidArgument</Code>"),
         ("/data/" + "a" * 1025, [], 400, b"<Code>KeyTooLongError</Code>"),
     ]
     for path, options, status, has in requests:
