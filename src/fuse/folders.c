@@ -99,10 +99,10 @@ uint64_t fuse_folder_number(struct zc_fuse *f, uint64_t node, uint64_t *generati
         return number;
     pthread_mutex_lock(&f->folders->lock);
     const struct folder *d = folder_find(f->folders, path);
-    if (d) {
+    if (d)
         number = d->number;
+    if (d && generation)
         *generation = d->generation;
-    }
     pthread_mutex_unlock(&f->folders->lock);
     return number;
 }

@@ -11,6 +11,7 @@
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sysinfo.h>
 #include <unistd.h>
 
 static void fuse_log_line(enum fuse_log_level level, const char *fmt, va_list ap)
@@ -92,16 +93,9 @@ static int fuse_mount(struct zc_fuse *f, struct zc_error *err)
     return 0;
 }
 
-int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fuse **out,
-                struct zc_error *err)
+static void fuse_init(struct zc_fuse *f)
 {
-    struct zc_fuse *f = calloc(1, sizeof(*f));
-    struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
-    if (!f)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    f->cfg = *cfg;
-    f->vfs = v;
-    f->mountpoint = strdup(cfg->mountpoint);
+    struct sysinfo machine;
     pthread_mutex_init(&f->dirs_lock, NULL);
     pthread_mutex_init(&f->point_lock, NULL);
     pthread_mutex_init(&f->pipes.lock, NULL);
@@ -110,62 +104,76 @@ int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fu
         zc_list_init(&f->dirs[i]);
     zc_list_init(&f->waiting);
     zc_list_init(&f->inherited);
+    zc_worker_init(&f->expire.worker, "zc-expire");
+    zc_worker_init(&f->around.worker, "zc-around");
+    if (sysinfo(&machine) == 0)
+        f->memory = (uint64_t)machine.totalram * machine.mem_unit;
     fuse_set_log_func(fuse_log_line);
     atomic_init(&f->can_pass, true);
     atomic_init(&f->passthrough, "on");
-    if (cfg->passthrough == ZC_OFF)
+    if (f->cfg.passthrough == ZC_OFF)
         fuse_pass_off(f, "--passthrough off");
     else if (geteuid() != 0)
         fuse_pass_off(f, "needs root (CAP_SYS_ADMIN)");
-    int r = 0;
-    if (!f->mountpoint || fuse_loop_new(f, &f->loop) < 0)
-        r = zc_error_set(err, -ENOMEM, "out of memory");
-    if (r == 0 && fuse_around_new(f, &f->around) < 0)
-        r = zc_error_set(err, -ENOMEM, "out of memory");
-    if (r == 0 && !(f->expire = fuse_expire_new(f)))
-        r = zc_error_set(err, -ENOMEM, "out of memory");
-    const struct zc_files_config files = {.vfs = v,
-                                          .fetch = cfg->fetch,
-                                          .writable = cfg->writable,
+}
+
+/* Makes all that the session needs, and the session. */
+static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
+{
+    __attribute__((cleanup(fuse_opt_free_args))) struct fuse_args args = FUSE_ARGS_INIT(0, NULL);
+    const struct zc_files_config files = {.vfs = f->vfs,
+                                          .fetch = f->cfg.fetch,
+                                          .writable = f->cfg.writable,
                                           .pass = fuse_backing_open,
                                           .unpass = fuse_backing_close,
                                           .user = f,
                                           .took = &f->took,
-                                          .kept_files = cfg->kept_files,
-                                          .access_log = cfg->access_log};
-    if (r == 0 && zc_files_new(&files, &f->files) < 0)
-        r = zc_error_set(err, -ENOMEM, "out of memory");
-    if (r == 0 && fuse_args(f, &args) < 0)
-        r = zc_error_set(err, -ENOMEM, "out of memory");
-    if (r == 0) {
-        f->se = fuse_session_new(&args, &fuse_ops, sizeof(fuse_ops), f);
-        if (!f->se)
-            r = zc_error_set(err, -EINVAL, "libfuse refuses the session");
-    }
-    if (r == 0 && !cfg->state && fuse_folders_new(f) < 0)
-        r = zc_error_set(err, -ENOMEM, "out of memory");
+                                          .kept_files = f->cfg.kept_files,
+                                          .access_log = f->cfg.access_log};
+    f->mountpoint = strdup(f->cfg.mountpoint);
+    if (!f->mountpoint || fuse_loop_new(f, &f->loop) < 0 || zc_files_new(&files, &f->files) < 0 ||
+        fuse_args(f, &args) < 0 || (!f->cfg.state && fuse_folders_new(f) < 0))
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    f->se = fuse_session_new(&args, &fuse_ops, sizeof(fuse_ops), f);
+    return f->se ? 0 : zc_error_set(err, -EINVAL, "libfuse refuses the session");
+}
+
+/* Nothing is mounted, and zc_files_end was called. */
+static void fuse_free(struct zc_fuse *f)
+{
+    if (f->se)
+        fuse_session_destroy(f->se);
+    zc_worker_free(&f->around.worker);
+    zc_worker_free(&f->expire.worker);
+    zc_files_free(f->files);
+    fuse_drop_dirs(f);
+    fuse_pipes_close(&f->pipes);
+    fuse_loop_free(f->loop);
+    fuse_folders_free(f);
+    free(f->mountpoint);
+    free(f);
+}
+
+int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fuse **out,
+                struct zc_error *err)
+{
+    struct zc_fuse *f = calloc(1, sizeof(*f));
+    if (!f)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    f->cfg = *cfg;
+    f->vfs = v;
+    fuse_init(f);
+    int r = fuse_prepare(f, err);
     if (r == 0)
         r = cfg->state ? fuse_load(f, err) : fuse_mount(f, err);
-    fuse_opt_free_args(&args);
-    if (r < 0 && cfg->state) /* the process ends, and the mount is another one's */
-        return r;
-    if (r < 0) {
-        if (f->se)
-            fuse_session_destroy(f->se);
-        fuse_around_end(f->around);
-        fuse_around_free(f->around);
-        fuse_expire_free(f->expire);
+    if (r == 0) {
+        *out = f;
+    } else if (!cfg->state) { /* else the process ends, and the mount is another one's */
         if (f->files)
             zc_files_end(f->files);
-        zc_files_free(f->files);
-        fuse_loop_free(f->loop);
-        fuse_folders_free(f);
-        free(f->mountpoint);
-        free(f);
-        return r;
+        fuse_free(f);
     }
-    *out = f;
-    return 0;
+    return r;
 }
 
 struct zc_files *zc_fuse_files(struct zc_fuse *f)
@@ -184,47 +192,36 @@ int zc_fuse_loop(struct zc_fuse *f)
     return r;
 }
 
-void zc_fuse_exit(struct zc_fuse *f)
+/* Requests that wait for the store are answered before the session goes. */
+static void fuse_shutdown(struct zc_fuse *f)
 {
-    fuse_point_detach(f); /* users other than root: fuse_detach does it in zc_fuse_free */
     zc_vfs_shutdown(f->vfs);
-    fuse_around_end(f->around);
-    fuse_expire_end(f->expire);
-    fuse_session_exit(f->se);
-    fuse_loop_end(f->loop);
+    zc_worker_end(&f->around.worker);
+    zc_worker_end(&f->expire.worker);
 }
 
-/* Where it may, the daemon unmounts by itself: libfuse would go by the path alone. */
-static void fuse_detach(struct zc_fuse *f)
+void zc_fuse_exit(struct zc_fuse *f)
 {
-    bool gone = fuse_point_detach(f);
-    if (!gone && f->taken)
-        fuse_unmount_taken(f);
-    else if (!gone)
-        fuse_session_unmount(f->se); /* by fusermount3 */
+    fuse_point_detach(f); /* users other than root: zc_fuse_free does it */
+    fuse_shutdown(f);
+    fuse_session_exit(f->se);
+    fuse_loop_end(f->loop);
 }
 
 void zc_fuse_free(struct zc_fuse *f)
 {
     if (!f)
         return;
-    /* Requests that wait for the store are answered before the session goes. */
-    zc_vfs_shutdown(f->vfs);
-    fuse_around_end(f->around);
-    fuse_expire_end(f->expire);
+    fuse_shutdown(f);
     fuse_former_end(f);
     zc_files_end(f->files);
-    fuse_detach(f);
-    fuse_session_destroy(f->se);
-    fuse_around_free(f->around);
-    fuse_expire_free(f->expire);
-    zc_files_free(f->files);
-    fuse_drop_dirs(f);
-    fuse_pipes_close(&f->pipes);
-    fuse_loop_free(f->loop);
-    fuse_folders_free(f);
-    free(f->mountpoint);
-    free(f);
+    /* Where it may, the daemon unmounts by itself: libfuse would go by the path alone. */
+    bool gone = fuse_point_detach(f);
+    if (!gone && f->taken)
+        fuse_unmount_taken(f);
+    else if (!gone)
+        fuse_session_unmount(f->se); /* by fusermount3 */
+    fuse_free(f);
 }
 
 const struct zc_stat_table zc_fuse_stat_table = ZC_STAT_TABLE(ZC_FUSE_STATS);

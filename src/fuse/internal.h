@@ -35,6 +35,13 @@ struct fuse_pipes {
     unsigned n;
 };
 
+/* A worker that tells the kernel something: notify.c. It may itself wait until requests have been answered, so
+   it is ended while somebody still answers them, or when the mount has gone. */
+struct fuse_notifier {
+    struct zc_worker worker;
+    atomic_uint waiting; /* notices */
+};
+
 struct zc_fuse {
     struct zc_fuse_config cfg;
     struct zc_vfs *vfs;
@@ -68,8 +75,9 @@ struct zc_fuse {
     struct fuse_former *former; /* NULL in the first life */
     int folders_file;           /* folders.c */
     struct fuse_folders *folders;
-    struct fuse_around *around;
-    struct fuse_expire *expire;
+    struct fuse_notifier expire, around;
+    uint64_t around_node, around_piece; /* what the latter has stored last */
+    uint64_t memory;                    /* of the machine */
     struct fuse_pipes pipes;
     _Atomic bool ahead_raised;
     struct zc_file_took took;
@@ -103,7 +111,7 @@ void fuse_folders_free(struct zc_fuse *f);
 typedef int fuse_path_fn(struct zc_fuse *f, uint64_t number, char path[PATH_MAX]);
 /* Finds out which folders of former lives the kernel still has. Before it is told of any. */
 void fuse_folders_learn(struct zc_fuse *f, fuse_path_fn *ask);
-/* By which number the kernel knows the node. Sets the generation only for a folder of a former life. */
+/* By which number the kernel knows the node. Sets *generation, unless NULL, for a folder of a former life. */
 uint64_t fuse_folder_number(struct zc_fuse *f, uint64_t node, uint64_t *generation);
 /* Puts that into what the kernel is told of a folder. True: it takes no reference to the node. */
 bool fuse_folder_tell(struct zc_fuse *f, const struct zc_node *n, struct fuse_entry_param *e);
@@ -192,18 +200,23 @@ void ops_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 void fuse_dirs_state(struct zc_fuse *f,
                      struct zc_state *s); /* saves or loads those that are open */
 
-/* notify.c: zc_vfs_on_let_go's */
-void fuse_let_go(void *user, const struct zc_vfs_let_go *l);
-
-/* expire.c: names that other nodes have changed */
-struct fuse_expire *fuse_expire_new(struct zc_fuse *f); /* NULL without memory */
-/* Waits for the thread, as fuse_around_end does. May be called again. */
-void fuse_expire_end(struct fuse_expire *e);
-void fuse_expire_free(struct fuse_expire *e); /* after fuse_expire_end */
-/* zc_vfs_on_expire's; user: the struct. */
-void fuse_expire_name(void *user, uint64_t dir, const char *name, bool dir_there);
+/* notify.c */
+struct fuse_notice {
+    struct zc_job job;
+    struct zc_fuse *f;
+    struct fuse_notifier *by;
+    void (*tell)(const struct fuse_notice *n);
+    uint64_t node, off, handle; /* the arguments of that, with the next two */
+    bool dir_there;
+    char name[];
+};
+/* Queues a copy with this name, unless `most` notices wait already. Does not block. */
+void fuse_notify(const struct fuse_notice *notice, const char *name, unsigned most);
+/* user: the struct zc_fuse. */
+zc_vfs_let_go_fn fuse_let_go;
+zc_vfs_expire_fn fuse_expire_name;
 /* What the kernel has in memory of a file from here on is out of date. */
-void fuse_expire_pages(struct fuse_expire *e, uint64_t inode, uint64_t from);
+void fuse_expire_pages(struct zc_fuse *f, uint64_t node, uint64_t from);
 
 /* ops_open.c */
 void ops_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
@@ -239,16 +252,8 @@ void ops_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *nam
 /* ops_read.c */
 void ops_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
 
-/* around.c: puts what lies around a small read into the kernel's pages, by a thread of its own. */
-int fuse_around_new(struct zc_fuse *f, struct fuse_around **out);
-/* Waits for the thread, which may itself wait until reads that are under way have been answered:
-   called while somebody still answers them, or the mount has gone. May be called again. */
-void fuse_around_end(struct fuse_around *a);
-void fuse_around_free(struct fuse_around *a); /* after fuse_around_end */
-/* Stores nothing until it is called again with false. Waits for a store that is under way. */
-void fuse_around_pause(struct fuse_around *a, bool pause);
-/* A small read of pages was answered, with these bytes. Does not block. */
-void fuse_around_add(struct fuse_around *a, const struct zc_file_bytes *b);
+/* around.c: a small read of pages was answered, with these bytes. Does not block. */
+void fuse_around_add(struct zc_fuse *f, const struct zc_file_bytes *b);
 
 /* pipes.c: replies with [off, off + len) of the file. False, and no reply, when not all of it is to
    be had in this way: the disk fails, or there is no pipe for it. */

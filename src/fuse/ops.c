@@ -75,7 +75,7 @@ static void ops_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *f
     struct zc_fuse *f = ops_self(req);
     if (ino == FUSE_ROOT_ID) { /* which the kernel asks for before it looks up any name */
         zc_vfs_on_let_go(f->vfs, fuse_let_go, f);
-        zc_vfs_on_expire(f->vfs, fuse_expire_name, f->expire);
+        zc_vfs_on_expire(f->vfs, fuse_expire_name, f);
     }
     zc_file_getattr(f->files, ino, ops_got_attr, req);
 }

@@ -30,7 +30,7 @@ static int read_answer(void *user, int err, const struct zc_file_bytes *b)
     }
     zc_stat_count(&f->stats.read_bytes, b->len);
     if (b->alone)
-        fuse_around_add(f->around, b);
+        fuse_around_add(f, b);
     return 0;
 }
 

@@ -28,7 +28,7 @@ void ops_write_buf(fuse_req_t req, fuse_ino_t ino, struct fuse_bufvec *in, off_t
     zc_stat_count(&f->stats.written_bytes, (uint64_t)n);
     reply_write(req, (size_t)n);
     if (stale || at != wanted) /* its pages have the bytes where the kernel wanted them */
-        fuse_expire_pages(f->expire, ino, ZC_MIN(at, wanted));
+        fuse_expire_pages(f, ino, ZC_MIN(at, wanted));
 }
 
 void ops_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,

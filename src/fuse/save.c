@@ -51,7 +51,7 @@ int zc_fuse_hold(struct zc_fuse *f, int64_t until_ns)
 {
     if (!f->init_len)
         return -EOPNOTSUPP;
-    fuse_around_pause(f->around, true);
+    zc_worker_pause(&f->around.worker, true);
     return fuse_loop_hold(f->loop, until_ns);
 }
 
@@ -129,7 +129,7 @@ int fuse_load(struct zc_fuse *f, struct zc_error *err)
                             "unmount and mount again");
     f->taken = true;
     zc_vfs_on_let_go(f->vfs, fuse_let_go, f);
-    zc_vfs_on_expire(f->vfs, fuse_expire_name, f->expire);
+    zc_vfs_on_expire(f->vfs, fuse_expire_name, f);
     if (f->cfg.killed)
         return load_after_kill(f, err);
     int r = f->life ? fuse_former_start(f, false, fuse_loop_give) : 0;
@@ -145,7 +145,7 @@ void zc_fuse_go_on(struct zc_fuse *f)
 {
     fuse_commits_again(f);
     fuse_loop_go_on(f->loop);
-    fuse_around_pause(f->around, false);
+    zc_worker_pause(&f->around.worker, false);
 }
 
 /* As libfuse does for what it has mounted: without the device first, so that nothing waits for an answer. */
