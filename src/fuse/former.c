@@ -2,7 +2,7 @@
 /*
  * Goes on with the mount of a daemon that was killed. Nothing is left of it but the session, yet programs hold
  * nodes, open files and folders of it. The kernel knows the path of each node that it uses, so there is no need
- * for a journal: a thread asks for it, looks the path up, and has the request go on with the node that it finds.
+ * for a journal: a worker asks for it, looks the path up, and has the request go on with the node that it finds.
  *
  * Each such takeover begins a new life, whose number is the first byte of all node numbers. So a number never means
  * two things. Of a former life
@@ -24,7 +24,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fuse.h>
-#include <pthread.h>
 #include <sched.h>
 #include <semaphore.h>
 #include <stdio.h>
@@ -48,7 +47,8 @@ struct former_node {
 
 /* A request that needs to know a path. */
 struct former_job {
-    struct zc_list link;
+    struct zc_job job;
+    struct fuse_former *o;
     size_t size;
     char mem[];
 };
@@ -56,13 +56,11 @@ struct former_job {
 struct fuse_former {
     struct zc_fuse *f;
     fuse_give_fn *give;
-    pthread_t thread;
-    pthread_mutex_t lock; /* covers all below */
-    pthread_cond_t changed;
-    struct zc_list jobs;
+    struct zc_worker worker;
+    struct zc_job first;
+    _Atomic bool knows;   /* which folders the kernel has: the first job has found that out */
+    pthread_mutex_t lock; /* covers the nodes */
     struct zc_list nodes[FORMER_BUCKETS];
-    bool ending;
-    _Atomic bool knows; /* which folders the kernel has */
 };
 
 /* ------------------------------------------------------------------ nodes */
@@ -87,8 +85,7 @@ static void former_end_node(struct zc_fuse *f, struct former_node *n)
 {
     if (n->handle)
         zc_file_release(f->files, n->handle);
-    if (n->node > FUSE_ROOT_ID)
-        zc_vfs_forget(f->vfs, n->node, 1);
+    zc_vfs_forget(f->vfs, n->node, 1);
     free(n);
 }
 
@@ -108,30 +105,26 @@ static void former_forget(struct fuse_former *o, uint64_t number)
 
 struct former_wait {
     sem_t done;
-    int err;
-    uint64_t id;
-    uint64_t size;
-    int64_t mtime_ns;
+    uint64_t handle;
 };
-
-static void former_looked_up(void *user, int err, const struct zc_node *n)
-{
-    struct former_wait *w = user;
-    w->err = err;
-    if (err == 0) {
-        w->id = n->id;
-        w->size = n->size;
-        w->mtime_ns = n->mtime_ns;
-    }
-    sem_post(&w->done);
-}
 
 static void former_opened(void *user, int err, const struct zc_opened *o)
 {
     struct former_wait *w = user;
-    w->err = err;
-    w->id = err ? 0 : o->handle;
+    w->handle = err ? 0 : o->handle;
     sem_post(&w->done);
+}
+
+/* A handle for reading, or 0. */
+static uint64_t former_open(struct zc_fuse *f, uint64_t node)
+{
+    struct former_wait w;
+    sem_init(&w.done, 0, 0);
+    zc_file_open(f->files, node, O_RDONLY | ZC_OPEN_OWN, 0, former_opened, &w);
+    while (sem_wait(&w.done) < 0) {
+    }
+    sem_destroy(&w.done);
+    return w.handle;
 }
 
 /* The kernel's own view of the node: its path in the mount, its size and time, and its generation, which is
@@ -172,57 +165,32 @@ static int former_ask(struct zc_fuse *f, uint64_t number, char path[PATH_MAX])
     return former_path(f, number, path, &st);
 }
 
-/* The node at the path, with a reference to it. */
-static int former_walk(struct zc_fuse *f, char *path, struct former_wait *w)
-{
-    char *rest = NULL;
-    w->id = FUSE_ROOT_ID;
-    w->err = 0;
-    for (char *s = strtok_r(path, "/", &rest); s && !w->err; s = strtok_r(NULL, "/", &rest)) {
-        uint64_t above = w->id;
-        zc_vfs_lookup(f->vfs, above, s, former_looked_up, w);
-        sem_wait(&w->done);
-        if (above > FUSE_ROOT_ID)
-            zc_vfs_forget(f->vfs, above, 1);
-    }
-    return w->err;
-}
-
 /* Finds out what has the path of the node, and opens it for a reader. A file must be the one that the kernel knows:
    with attributes of another one, programs would read a mixture. */
-static int former_learn(struct fuse_former *o, uint64_t number, bool reads)
+static bool former_learn(struct fuse_former *o, uint64_t number, bool reads)
 {
     struct zc_fuse *f = o->f;
     char path[PATH_MAX];
     struct statx st;
-    struct former_wait w = {0};
-    int r = former_path(f, number, path, &st);
-    struct former_node *n = r < 0 ? NULL : calloc(1, sizeof(*n));
-    if (!n)
-        return r < 0 ? r : -ENOMEM;
-    sem_init(&w.done, 0, 0);
-    r = former_walk(f, path, &w);
-    n->number = number;
-    n->node = r < 0 ? 0 : w.id;
-    int64_t mtime_ns = st.stx_mtime.tv_sec * ZC_NS_PER_S + st.stx_mtime.tv_nsec;
-    if (r == 0 && !S_ISDIR(st.stx_mode) && (w.size != st.stx_size || w.mtime_ns != mtime_ns))
-        r = -ESTALE;
-    if (r == 0 && reads) {
-        zc_file_open(f->files, n->node, O_RDONLY | ZC_OPEN_OWN, 0, former_opened, &w);
-        sem_wait(&w.done);
-        r = w.err;
-        n->handle = r < 0 ? 0 : w.id;
+    struct zc_node node;
+    struct former_node *n = former_path(f, number, path, &st) < 0 ? NULL : calloc(1, sizeof(*n));
+    if (!n || zc_vfs_find(f->vfs, path, &node) < 0) {
+        free(n);
+        return false;
     }
-    sem_destroy(&w.done);
-    if (r < 0) {
+    n->number = number;
+    n->node = node.id;
+    int64_t mtime_ns = st.stx_mtime.tv_sec * ZC_NS_PER_S + st.stx_mtime.tv_nsec;
+    bool same = S_ISDIR(st.stx_mode) || (node.size == st.stx_size && node.mtime_ns == mtime_ns);
+    if (!same || (reads && !(n->handle = former_open(f, node.id)))) {
         former_end_node(f, n);
-        return r;
+        return false;
     }
     former_forget(o, number); /* it was known, but not open */
     pthread_mutex_lock(&o->lock);
     zc_list_push_back(&o->nodes[(number ^ number >> 32) % FORMER_BUCKETS], &n->link);
     pthread_mutex_unlock(&o->lock);
-    return 0;
+    return true;
 }
 
 /* ------------------------------------------------------------------ requests */
@@ -293,44 +261,24 @@ static bool former_translate(struct fuse_former *o, struct fuse_in_header *in)
     return former_put(o, &in->nodeid, handle);
 }
 
-static void former_do(struct fuse_former *o, struct former_job *j)
+static void former_do(struct zc_job *job, bool ending)
 {
+    zc_autofree struct former_job *j = zc_container_of(job, struct former_job, job);
+    struct fuse_former *o = j->o;
     struct fuse_in_header *in = (void *)j->mem;
     const uint64_t *second = former_second(in);
-    int r = 0;
-    if (former_is(o->f, in->nodeid))
-        r = former_learn(o, in->nodeid, in->opcode == FUSE_READ);
-    if (r == 0 && second && former_is(o->f, *second))
-        r = former_learn(o, *second, false);
     const struct fuse_buf buf = {.mem = j->mem, .size = j->size};
-    if (r < 0 || !former_translate(o, in))
-        former_answer(o->f, in, -ESTALE);
-    else
+    if (ending)
+        return;
+    bool known =
+        !former_is(o->f, in->nodeid) || former_learn(o, in->nodeid, in->opcode == FUSE_READ);
+    if (known && second && former_is(o->f, *second))
+        known = former_learn(o, *second, false);
+    if (known && former_translate(o, in))
         o->give(o->f->loop, &buf);
+    else
+        former_answer(o->f, in, -ESTALE);
     atomic_fetch_sub(&o->f->flying, 1);
-}
-
-static void *former_main(void *arg)
-{
-    struct fuse_former *o = arg;
-    pthread_setname_np(pthread_self(), "zc-former");
-    unshare(CLONE_FS); /* it works in the mount for moments */
-    fuse_folders_learn(o->f, former_ask);
-    atomic_store(&o->knows, true);
-    pthread_mutex_lock(&o->lock);
-    while (!o->ending) {
-        struct zc_list *it = zc_list_pop_front(&o->jobs);
-        if (!it) {
-            pthread_cond_wait(&o->changed, &o->lock);
-            continue;
-        }
-        pthread_mutex_unlock(&o->lock);
-        former_do(o, zc_list_entry(it, struct former_job, link));
-        free(zc_list_entry(it, struct former_job, link));
-        pthread_mutex_lock(&o->lock);
-    }
-    pthread_mutex_unlock(&o->lock);
-    return NULL;
 }
 
 static int former_post(struct fuse_former *o, const struct fuse_in_header *in)
@@ -338,13 +286,11 @@ static int former_post(struct fuse_former *o, const struct fuse_in_header *in)
     struct former_job *j = malloc(sizeof(*j) + in->len);
     if (!j)
         return -ENOMEM;
-    j->size = in->len;
+    *j = (struct former_job){.job.run = former_do, .o = o, .size = in->len};
     memcpy(j->mem, in, in->len);
     atomic_fetch_add(&o->f->flying, 1);
-    pthread_mutex_lock(&o->lock);
-    zc_list_push_back(&o->jobs, &j->link);
-    pthread_cond_signal(&o->changed);
-    pthread_mutex_unlock(&o->lock);
+    if (!zc_worker_post(&o->worker, &j->job, 0)) /* the mount ends */
+        free(j);
     return 0;
 }
 
@@ -435,6 +381,14 @@ static int former_ask_again(struct zc_fuse *f)
     return write(fuse_session_fd(f->se), &again, sizeof(again)) < 0 ? -errno : 0;
 }
 
+static void former_begin(struct zc_job *job, bool ending)
+{
+    struct fuse_former *o = zc_container_of(job, struct fuse_former, first);
+    unshare(CLONE_FS); /* the worker works in the mount for moments */
+    fuse_folders_learn(o->f, former_ask);
+    atomic_store(&o->knows, true);
+}
+
 int fuse_former_start(struct zc_fuse *f, bool killed, fuse_give_fn *give)
 {
     struct fuse_former *o = calloc(1, sizeof(*o));
@@ -443,12 +397,13 @@ int fuse_former_start(struct zc_fuse *f, bool killed, fuse_give_fn *give)
     o->f = f;
     o->give = give;
     pthread_mutex_init(&o->lock, NULL);
-    pthread_cond_init(&o->changed, NULL);
-    zc_list_init(&o->jobs);
+    zc_worker_init(&o->worker, "zc-former");
+    o->first.run = former_begin;
     for (size_t i = 0; i < FORMER_BUCKETS; i++)
         zc_list_init(&o->nodes[i]);
     int r = killed ? former_ask_again(f) : 0;
-    r = r ? r : -pthread_create(&o->thread, NULL, former_main, o);
+    if (r == 0 && !zc_worker_post(&o->worker, &o->first, 0))
+        r = -EAGAIN;
     if (r < 0) {
         free(o);
         return r;
@@ -461,17 +416,13 @@ int fuse_former_start(struct zc_fuse *f, bool killed, fuse_give_fn *give)
 
 void fuse_former_end(struct zc_fuse *f)
 {
-    struct fuse_former *o = zc_steal_ptr(&f->former);
+    struct fuse_former *o = f->former;
     struct zc_list *it;
     if (!o)
         return;
-    pthread_mutex_lock(&o->lock);
-    o->ending = true;
-    pthread_cond_signal(&o->changed);
-    pthread_mutex_unlock(&o->lock);
-    pthread_join(o->thread, NULL);
-    while ((it = zc_list_pop_front(&o->jobs)))
-        free(zc_list_entry(it, struct former_job, link));
+    zc_worker_end(&o->worker);
+    zc_worker_free(&o->worker);
+    f->former = NULL;
     for (size_t i = 0; i < FORMER_BUCKETS; i++) {
         while ((it = zc_list_pop_front(&o->nodes[i])))
             former_end_node(f, zc_list_entry(it, struct former_node, link));

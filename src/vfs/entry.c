@@ -117,7 +117,7 @@ int zc_vfs_loading(struct zc_vfs *v, const char *path, struct zc_loading *out)
 {
     struct zc_node node;
     uint32_t index;
-    int r = vfs_path_node(v, path, &node);
+    int r = zc_vfs_find(v, path, &node);
     if (r < 0)
         return r;
     struct vfs_dir *d = NULL;

@@ -685,8 +685,6 @@ struct vfs_walk_ops {
 /* Blocks. Lists what is not listed, several directories at a time. 0, or what file() returned, or
  * -ENOMEM. */
 int vfs_walk(struct zc_vfs *v, const char *path, const struct vfs_walk_ops *ops, void *user);
-/* The node at a path of the mount, for zc_vfs_forget. Waits for the store. */
-int vfs_path_node(struct zc_vfs *v, const char *path, struct zc_node *node);
 /* recover.c: before anybody uses the source. Waits for the store. */
 void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s);
 

@@ -67,7 +67,7 @@ static int recover_folder(struct recovery *r, const char *path, struct zc_node *
         folder = NULL;
         return -ENOMEM;
     }
-    return vfs_path_node(r->v, folder, node);
+    return zc_vfs_find(r->v, folder, node);
 }
 
 static void *recover_enter(void *user, struct zc_staged *f, const char *path)

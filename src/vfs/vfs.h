@@ -145,6 +145,8 @@ void zc_vfs_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_l
 /* The same, and the store is asked even if the answer is known, unless names are frozen. */
 void zc_vfs_lookup_anew(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
                         void *user);
+/* Looks up each name of a path in the mount, and waits for the store. The caller has a reference to the node. */
+int zc_vfs_find(struct zc_vfs *v, const char *path, struct zc_node *node);
 /* Makes a symbolic link. */
 void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const char *name,
                     zc_vfs_lookup_fn *fn, void *user);

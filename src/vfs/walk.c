@@ -177,7 +177,7 @@ static int walk_lookup_sync(struct zc_vfs *v, uint64_t parent, const char *name,
     return l.err;
 }
 
-int vfs_path_node(struct zc_vfs *v, const char *path, struct zc_node *node)
+int zc_vfs_find(struct zc_vfs *v, const char *path, struct zc_node *node)
 {
     zc_autofree char *copy = strdup(path);
     char *save = NULL;
@@ -205,7 +205,7 @@ int vfs_walk(struct zc_vfs *v, const char *path, const struct vfs_walk_ops *ops,
                      .todo = ZC_LIST_INIT(k.todo),
                      .ready = ZC_LIST_INIT(k.ready)};
     struct zc_node node;
-    int r = vfs_path_node(v, path, &node);
+    int r = zc_vfs_find(v, path, &node);
     if (r < 0) {
         ops->failed(user, path, r);
         return 0;
