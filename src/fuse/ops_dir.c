@@ -3,12 +3,7 @@
 #include "fuse/internal.h"
 
 #include <errno.h>
-#include <linux/fuse.h>
-
-struct opendir_ctx {
-    fuse_req_t req;
-    struct fuse_file_info fi;
-};
+#include <string.h>
 
 struct dir_handle {
     struct zc_list link; /* zc_fuse->dirs */
@@ -47,38 +42,27 @@ static void dir_handle_free(struct zc_fuse *f, struct dir_handle *h)
 
 static void ops_dir_opened(void *user, int err, struct zc_dirh *dh)
 {
-    struct opendir_ctx *c = user;
-    struct zc_fuse *f = ops_self(c->req);
-    struct dir_handle *h = err < 0 ? NULL : malloc(sizeof(*h));
-    if (err == 0 && !h) {
-        zc_vfs_closedir(dh);
-        err = -ENOMEM;
+    fuse_req_t req = user;
+    struct zc_fuse *f = ops_self(req);
+    struct dir_handle *h = err < 0 ? NULL : calloc(1, sizeof(*h));
+    if (!h) {
+        if (err == 0)
+            zc_vfs_closedir(dh);
+        reply_err(req, err < 0 ? ops_errno(err) : ENOMEM);
+        return;
     }
-    if (err < 0) {
-        reply_err(c->req, ops_errno(err));
-    } else {
-        h->dh = dh;
-        atomic_init(&h->read, false);
-        pthread_mutex_lock(&f->dirs_lock);
-        c->fi.fh = h->number = ++f->dir_numbers;
-        zc_list_push_back(dir_bucket(f, h->number), &h->link);
-        pthread_mutex_unlock(&f->dirs_lock);
-        if (reply_open(c->req, &c->fi) == -ENOENT)
-            dir_handle_free(f, h);
-    }
-    free(c);
+    h->dh = dh;
+    pthread_mutex_lock(&f->dirs_lock);
+    h->number = ++f->dir_numbers;
+    zc_list_push_back(dir_bucket(f, h->number), &h->link);
+    pthread_mutex_unlock(&f->dirs_lock);
+    if (reply_open(req, &(struct fuse_file_info){.fh = h->number}) == -ENOENT)
+        dir_handle_free(f, h);
 }
 
 void ops_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-    struct opendir_ctx *c = malloc(sizeof(*c));
-    if (!c) {
-        reply_err(req, ENOMEM);
-        return;
-    }
-    c->req = req;
-    c->fi = *fi;
-    zc_vfs_opendir(ops_self(req)->vfs, ino, ops_dir_opened, c);
+    zc_vfs_opendir(ops_self(req)->vfs, ino, ops_dir_opened, req);
 }
 
 void ops_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -109,78 +93,58 @@ struct list_ctx {
     fuse_req_t req;
     fuse_ino_t ino;
     size_t size;
-    off_t off;
+    uint64_t at; /* 1 after ".", 2 after "..", then 3 + place in the directory's order */
     bool plus;
     struct zc_dirh *dh;
 };
 
-/* Adds names from *at on while there is room. 0 at the end, or why there are no more for now. */
-static int list_fill(const struct list_ctx *c, char *buf, size_t *used, uint64_t *at)
+/* Adds names while there is space. 0 at the end, or why there are no more for now. */
+static int list_fill(struct list_ctx *c, char *buf, size_t *used)
 {
-    struct zc_vfs *v = ops_self(c->req)->vfs;
-    struct zc_node node = {.kind = ZC_KIND_DIR};
-    char name[ZC_NAME_BYTES];
-    int r;
-    for (; *at < 2; ++*at) {
-        node.ino = c->ino; /* id 0: readdirplus takes no reference for these two */
-        size_t n = ops_add_entry(c->req, buf + *used, c->size - *used, c->plus, *at ? ".." : ".",
-                                 &node, *at + 1);
-        if (n > c->size - *used)
-            return 0;
-        *used += n;
-    }
-    for (; (r = zc_vfs_readdir(c->dh, *at - 2, c->plus, name, &node)) == 1; ++*at) {
+    for (;; c->at++) {
+        struct zc_node node = {.kind = ZC_KIND_DIR, .ino = c->ino}; /* id 0: takes no reference */
+        char name[ZC_NAME_BYTES];
+        int r = 1;
+        if (c->at < 2)
+            strcpy(name, c->at ? ".." : ".");
+        else
+            r = zc_vfs_readdir(c->dh, c->at - 2, c->plus, name, &node);
+        if (r != 1)
+            return r;
         if (!name[0])
             continue;
-        size_t n =
-            ops_add_entry(c->req, buf + *used, c->size - *used, c->plus, name, &node, *at + 1);
-        if (n > c->size - *used) {
+        size_t space = c->size - *used;
+        size_t n = ops_add_entry(c->req, buf + *used, space, c->plus, name, &node, c->at + 1);
+        if (n > space) {
             if (c->plus)
-                zc_vfs_forget(v, node.id, 1);
+                zc_vfs_forget(ops_self(c->req)->vfs, node.id, 1);
             return 0;
         }
         *used += n;
     }
-    return r;
 }
 
-static void list_reply(const struct list_ctx *from);
-
-static void list_came(void *user, int err)
+/* Names are handed out as soon as there are some. */
+static void list_reply(void *user, int err)
 {
     struct list_ctx *c = user;
-    if (err < 0)
-        reply_err(c->req, ops_errno(err));
-    else
-        list_reply(c);
-    free(c);
-}
-
-/* Offsets: 1 after ".", 2 after "..", then 3 + place in the directory's order. Names are handed out
-   as soon as there are some. */
-static void list_reply(const struct list_ctx *from)
-{
-    uint64_t at = (uint64_t)from->off;
     size_t used = 0;
-    zc_autofree char *buf = malloc(from->size);
-    int r = buf ? list_fill(from, buf, &used, &at) : -ENOMEM;
-    if (used || r == 0) {
-        reply_buf(from->req, buf, used);
+    zc_autofree char *buf = malloc(c->size);
+    int r = err < 0 ? err : buf ? list_fill(c, buf, &used) : -ENOMEM;
+    if (r == -EAGAIN && err == 0 && used == 0) {
+        zc_vfs_readdir_wait(c->dh, c->at - 2, list_reply, c);
         return;
     }
-    struct list_ctx *c = r == -EAGAIN ? malloc(sizeof(*c)) : NULL;
-    if (!c) {
-        reply_err(from->req, r == -EAGAIN ? ENOMEM : ops_errno(r));
-        return;
-    }
-    *c = *from;
-    c->off = (off_t)at;
-    zc_vfs_readdir_wait(c->dh, at - 2, list_came, c);
+    if (used || r == 0)
+        reply_buf(c->req, buf, used);
+    else
+        reply_err(c->req, ops_errno(r));
+    free(c);
 }
 
 static void ops_rewound(void *user, int err, struct zc_dirh *dh)
 {
-    list_came(user, err);
+    list_reply(user, err);
 }
 
 /* The kernel does not tell of rewinddir(3): it reads from the beginning again. */
@@ -188,23 +152,17 @@ static void ops_list(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
                      struct fuse_file_info *fi, bool plus)
 {
     struct dir_handle *h = dir_handle_get(ops_self(req), fi->fh);
-    if (!h) {
-        reply_err(req, EBADF);
-        return;
-    }
-    struct list_ctx now = {
-        .req = req, .ino = ino, .size = size, .off = off, .plus = plus, .dh = h->dh};
-    if (off > 0 || !atomic_exchange(&h->read, true)) {
-        list_reply(&now);
-        return;
-    }
-    struct list_ctx *c = malloc(sizeof(*c));
+    struct list_ctx *c = h ? malloc(sizeof(*c)) : NULL;
     if (!c) {
-        reply_err(req, ENOMEM);
+        reply_err(req, h ? ENOMEM : EBADF);
         return;
     }
-    *c = now;
-    zc_vfs_rewinddir(h->dh, ops_rewound, c);
+    *c = (struct list_ctx){
+        .req = req, .ino = ino, .size = size, .at = (uint64_t)off, .plus = plus, .dh = h->dh};
+    if (off == 0 && atomic_exchange(&h->read, true))
+        zc_vfs_rewinddir(h->dh, ops_rewound, c);
+    else
+        list_reply(c, 0);
 }
 
 void ops_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
