@@ -33,13 +33,6 @@
      ANSWERED(FUSE_RELEASEDIR) | ANSWERED(FUSE_CREATE) | ANSWERED(FUSE_FALLOCATE) |                \
      ANSWERED(FUSE_READDIRPLUS) | ANSWERED(FUSE_RENAME2))
 
-struct loop_worker {
-    struct zc_list link; /* fuse_loop.workers */
-    struct fuse_loop *l;
-    pthread_t thread;
-    struct fuse_buf buf;
-};
-
 struct fuse_loop {
     struct zc_fuse *f;
     unsigned most;
@@ -48,10 +41,10 @@ struct fuse_loop {
     pthread_mutex_t lock;  /* covers all below */
     pthread_cond_t changed;
     bool held, ending;
-    bool left; /* another process has the device */
-    unsigned n, parked;
+    bool left;                   /* another process has the device */
+    unsigned started, n, parked; /* threads; n: that have not ended */
     int err;
-    struct zc_list workers;
+    pthread_t threads[];
 };
 
 /* The request that this thread is just beginning with. */
@@ -74,8 +67,8 @@ static void loop_block(const struct fuse_loop *l, bool waits)
 /* Under the lock. A thread may just be on its way into the call, so this is repeated. */
 static void loop_call(struct fuse_loop *l)
 {
-    zc_list_for_each (it, &l->workers)
-        pthread_kill(zc_list_entry(it, struct loop_worker, link)->thread, LOOP_SIGNAL);
+    for (unsigned i = 0; i < l->started; i++)
+        pthread_kill(l->threads[i], LOOP_SIGNAL);
 }
 
 /* Under the lock, which it lets go of meanwhile. */
@@ -91,18 +84,13 @@ static void *loop_work(void *arg);
 /* Under the lock. */
 static int loop_start(struct fuse_loop *l)
 {
-    struct loop_worker *w = calloc(1, sizeof(*w));
-    if (!w)
-        return -ENOMEM;
-    w->l = l;
     atomic_fetch_add(&l->idle, 1);
-    int r = pthread_create(&w->thread, NULL, loop_work, w);
+    int r = pthread_create(&l->threads[l->started], NULL, loop_work, l);
     if (r != 0) {
         atomic_fetch_sub(&l->idle, 1);
-        free(w);
         return -r;
     }
-    zc_list_push_back(&l->workers, &w->link);
+    l->started++;
     l->n++;
     return 0;
 }
@@ -111,7 +99,7 @@ static int loop_start(struct fuse_loop *l)
 static void loop_grow(struct fuse_loop *l)
 {
     pthread_mutex_lock(&l->lock);
-    if (l->n < l->most && !l->ending && atomic_load(&l->idle) == 0)
+    if (l->started < l->most && !l->ending && atomic_load(&l->idle) == 0)
         loop_start(l); /* or those that there are go on */
     pthread_mutex_unlock(&l->lock);
 }
@@ -183,21 +171,21 @@ void fuse_loop_give(struct fuse_loop *l, const struct fuse_buf *buf)
 
 static void *loop_work(void *arg)
 {
-    struct loop_worker *w = arg;
-    struct fuse_loop *l = w->l;
+    struct fuse_loop *l = arg;
+    struct fuse_buf buf = {0};
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, LOOP_SIGNAL);
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
     pthread_setname_np(pthread_self(), "zc-fuse");
     while (loop_may(l)) {
-        int r = fuse_session_receive_buf(l->f->se, &w->buf);
+        int r = fuse_session_receive_buf(l->f->se, &buf);
         if (r > 0)
-            fuse_loop_take(l, &w->buf);
+            fuse_loop_take(l, &buf);
         else if (r != -EINTR && r != -EAGAIN)
             loop_over(l, r);
     }
-    free(w->buf.mem);
+    free(buf.mem);
     pthread_mutex_lock(&l->lock);
     l->n--;
     pthread_cond_broadcast(&l->changed);
@@ -214,13 +202,13 @@ const struct fuse_buf *fuse_loop_request(void)
 
 int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out)
 {
-    struct fuse_loop *l = calloc(1, sizeof(*l));
+    unsigned most = f->cfg.max_threads ? f->cfg.max_threads : LOOP_THREADS;
+    struct fuse_loop *l = calloc(1, sizeof(*l) + most * sizeof(*l->threads));
     const struct sigaction call = {.sa_handler = loop_called, .sa_flags = SA_RESTART};
     if (!l)
         return -ENOMEM;
     l->f = f;
-    l->most = f->cfg.max_threads ? f->cfg.max_threads : LOOP_THREADS;
-    zc_list_init(&l->workers);
+    l->most = most;
     pthread_mutex_init(&l->lock, NULL);
     pthread_cond_init(&l->changed, NULL);
     sigaction(LOOP_SIGNAL, &call, NULL);
@@ -230,14 +218,10 @@ int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out)
 
 void fuse_loop_free(struct fuse_loop *l)
 {
-    struct zc_list *it;
     if (!l)
         return;
-    while ((it = zc_list_pop_front(&l->workers))) {
-        struct loop_worker *w = zc_list_entry(it, struct loop_worker, link);
-        pthread_join(w->thread, NULL);
-        free(w);
-    }
+    while (l->started)
+        pthread_join(l->threads[--l->started], NULL);
     pthread_cond_destroy(&l->changed);
     pthread_mutex_destroy(&l->lock);
     free(l);
@@ -248,7 +232,7 @@ int fuse_loop_run(struct fuse_loop *l)
     pthread_mutex_lock(&l->lock);
     if (!l->held && !l->ending) /* whoever had the device before may have it otherwise */
         loop_block(l, true);
-    int r = l->ending ? 0 : loop_start(l);
+    int r = l->ending || l->started == l->most ? 0 : loop_start(l);
     while (r == 0 && !l->ending && !l->left)
         pthread_cond_wait(&l->changed, &l->lock);
     if (!l->left && !l->held &&
