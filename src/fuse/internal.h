@@ -137,9 +137,6 @@ void fuse_read_ahead(struct zc_fuse *f);
 
 /* ops.c */
 extern const struct fuse_lowlevel_ops fuse_ops;
-void ops_looked_up(void *user, int err,
-                   const struct zc_node *node);                     /* replies; user: the request */
-void ops_got_attr(void *user, int err, const struct zc_node *node); /* likewise */
 
 /* loop.c: the threads that take requests */
 int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out);
@@ -175,11 +172,7 @@ int reply_write(fuse_req_t req, size_t n);
 int reply_buf(fuse_req_t req, const char *p, size_t n);
 int reply_statfs(fuse_req_t req, const struct statvfs *st);
 int reply_data(fuse_req_t req, struct fuse_bufvec *bv, enum fuse_buf_copy_flags flags);
-/* reply.c */
 struct zc_fuse *ops_self(fuse_req_t req);
-/* What the kernel is told of a time of validity. */
-double ops_timeout(int64_t ns);
-void ops_stat(const struct zc_node *n, struct stat *st);
 /* The kernel can be asked for a node by its number and one of so few generations. */
 #define FUSE_GENERATIONS 64
 /* True: as fuse_folder_tell. */
@@ -196,9 +189,10 @@ void ops_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void ops_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
 void ops_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
                      struct fuse_file_info *fi);
-
-void fuse_dirs_state(struct zc_fuse *f,
-                     struct zc_state *s); /* saves or loads those that are open */
+/* Saves or loads those that are open. */
+void fuse_dirs_state(struct zc_fuse *f, struct zc_state *s);
+/* Gives up those that are still open after a forced end: no release comes. */
+void fuse_drop_dirs(struct zc_fuse *f);
 
 /* notify.c */
 struct fuse_notice {
@@ -238,17 +232,6 @@ void fuse_commits_state(struct zc_fuse *f, struct zc_state *s);
 /* Does what those wait for that were loaded. */
 void fuse_commits_again(struct zc_fuse *f);
 
-/* ops_names.c: changes of names */
-void ops_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t dev);
-void ops_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode);
-void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name);
-void ops_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name);
-void ops_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t to_parent,
-                const char *to_name, unsigned flags);
-void ops_readlink(fuse_req_t req, fuse_ino_t ino);
-void ops_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name);
-void ops_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t parent, const char *name);
-
 /* ops_read.c */
 void ops_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi);
 
@@ -267,8 +250,5 @@ bool fuse_pass_off(struct zc_fuse *f, const char *why, ...) ZC_PRINTF(2, 3);
 /* struct zc_files_config's; user: the struct. */
 int fuse_backing_open(void *user, int fd);
 void fuse_backing_close(void *user, int backing);
-
-/* ops_dir.c: gives up directories that are still open after a forced end: no release comes. */
-void fuse_drop_dirs(struct zc_fuse *f);
 
 #endif

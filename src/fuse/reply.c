@@ -12,12 +12,12 @@ struct zc_fuse *ops_self(fuse_req_t req)
     return fuse_req_userdata(req);
 }
 
-double ops_timeout(int64_t ns)
+static double ops_timeout(int64_t ns)
 {
     return ns == ZC_TTL_INDEFINITE ? TIMEOUT_FOREVER : (double)ns / 1e9;
 }
 
-void ops_stat(const struct zc_node *n, struct stat *st)
+static void ops_stat(const struct zc_node *n, struct stat *st)
 {
     *st = (struct stat){
         .st_ino = n->ino,
