@@ -12,13 +12,14 @@ static uint64_t dir_hash(const struct zc_vfs_source *src, const char *path)
     return zc_hash64(src ? src->at_hash : 0, path, strlen(path));
 }
 
-struct vfs_dir *vfs_dir_new(char *path, struct zc_vfs_source *src)
+struct vfs_dir *vfs_dir_new(struct zc_vfs *v, uint32_t id, char *path, struct zc_vfs_source *src)
 {
     struct vfs_dir *d = path ? calloc(1, sizeof(*d)) : NULL;
     if (!d) {
         free(path);
         return NULL;
     }
+    d->id = id;
     d->path = path;
     d->src = src;
     d->path_hash = dir_hash(src, path);
@@ -27,6 +28,8 @@ struct vfs_dir *vfs_dir_new(char *path, struct zc_vfs_source *src)
     pthread_mutex_init(&d->lock, NULL);
     zc_list_init(&d->waiters);
     zc_list_init(&d->away);
+    v->dirs[id] = d;
+    atomic_fetch_add(&v->dirs_live, 1);
     return d;
 }
 
@@ -49,51 +52,53 @@ static void dir_free(struct zc_vfs *v, struct vfs_dir *d)
     free(d);
 }
 
-/* Gives the directory a number. Under the write lock. */
-static int dir_enter(struct zc_vfs *v, struct vfs_dir *d)
+int vfs_dirs_grow(struct zc_vfs *v, uint32_t cap)
 {
-    if (v->free_n) {
-        d->id = v->free_ids[--v->free_n];
-    } else if (v->dirs_n == VFS_DIRS_MOST) {
+    struct vfs_dir **dirs = reallocarray(v->dirs, cap, sizeof(struct vfs_dir *));
+    v->dirs = dirs ? dirs : v->dirs;
+    uint32_t *ids = dirs ? reallocarray(v->free_ids, cap, sizeof(*ids)) : NULL;
+    if (!ids)
         return -ENOMEM;
-    } else {
-        if (v->dirs_n == v->dirs_cap) {
-            uint32_t cap = v->dirs_cap ? v->dirs_cap * 2 : 64;
-            struct vfs_dir **dirs = realloc(v->dirs, cap * sizeof(*dirs));
-            if (!dirs)
-                return -ENOMEM;
-            v->dirs = dirs;
-            uint32_t *ids = realloc(v->free_ids, cap * sizeof(*ids));
-            if (!ids)
-                return -ENOMEM;
-            v->free_ids = ids;
-            v->dirs_cap = cap;
-        }
-        d->id = v->dirs_n++;
+    v->free_ids = ids;
+    while (v->dirs_cap < cap)
+        dirs[v->dirs_cap++] = NULL;
+    return 0;
+}
+
+/* A directory comes into memory, as entry `index` of its parent. Takes over the path. NULL without
+   memory. Under v->lock, for writing, and the parent's. */
+static struct vfs_dir *dir_add(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index, char *path,
+                               struct zc_vfs_source *src)
+{
+    uint32_t id = v->free_n ? v->free_ids[v->free_n - 1] : v->dirs_n;
+    if (id == VFS_DIRS_MOST || (id == v->dirs_cap && vfs_dirs_grow(v, 2 * id) < 0)) {
+        free(path);
+        return NULL;
     }
+    struct vfs_dir *d = vfs_dir_new(v, id, path, src);
+    if (!d)
+        return NULL;
+    if (v->free_n)
+        v->free_n--;
+    else
+        v->dirs_n++;
     d->serial = ++v->serials;
     d->used = atomic_load(&v->round);
+    d->parent = parent->id;
+    d->parent_index = index;
+    parent->entries[index].child = id;
+    atomic_fetch_add(&parent->children, 1);
     atomic_fetch_add(&v->epoch, 1);
-    v->dirs[d->id] = d;
-    atomic_fetch_add(&v->dirs_live, 1);
-    return 0;
+    return d;
 }
 
 int vfs_dirs_init(struct zc_vfs *v)
 {
-    struct vfs_dir *root = vfs_dir_new(strdup(""), NULL);
-    if (!root)
+    if (vfs_dirs_grow(v, 64) < 0 || !(v->root = vfs_dir_new(v, VFS_ROOT_DIR, strdup(""), NULL)))
         return -ENOMEM;
-    v->dirs_n = VFS_ROOT_DIR; /* number 0 is nobody's */
-    v->dirs_cap = 64;
-    v->dirs = calloc(v->dirs_cap, sizeof(*v->dirs));
-    v->free_ids = calloc(v->dirs_cap, sizeof(*v->free_ids));
-    if (!v->dirs || !v->free_ids) {
-        dir_free(v, root);
-        return -ENOMEM;
-    }
-    v->root = root;
-    return dir_enter(v, root);
+    v->dirs_n = VFS_ROOT_DIR + 1; /* number 0 is nobody's */
+    v->root->serial = v->epoch = ++v->serials;
+    return 0;
 }
 
 void vfs_dirs_free(struct zc_vfs *v)
@@ -102,8 +107,10 @@ void vfs_dirs_free(struct zc_vfs *v)
         if (v->dirs[i])
             dir_free(v, v->dirs[i]);
     }
-    free(v->dirs);
-    free(v->free_ids);
+    free(zc_steal_ptr(&v->dirs));
+    free(zc_steal_ptr(&v->free_ids));
+    v->root = NULL;
+    v->dirs_n = v->dirs_cap = v->free_n = 0;
 }
 
 struct vfs_dir *vfs_dir_parent(struct zc_vfs *v, struct vfs_dir *d)
@@ -131,46 +138,19 @@ char *vfs_mount_path(const struct vfs_dir *d, const char *name)
 struct vfs_dir *vfs_dir_make(struct zc_vfs *v, struct vfs_dir *parent, const char *name,
                              const struct zc_attr *attr, struct zc_vfs_source *src)
 {
-    uint32_t index;
-    struct vfs_dir *d = vfs_dir_new(src ? strdup("") : vfs_entry_path(parent, name), src);
-    if (!d)
-        return NULL;
+    struct vfs_dir *d = NULL;
     pthread_rwlock_wrlock(&v->lock);
     pthread_mutex_lock(&parent->lock);
-    int r = dir_enter(v, d);
-    if (r == 0) {
-        r = vfs_dir_merge(v, parent, name, attr, &index);
-        if (r < 0) {
-            v->dirs[d->id] = NULL;
-            v->free_ids[v->free_n++] = d->id;
-        }
-    } else {
-        atomic_fetch_add(&v->dirs_live, 1); /* dir_free takes it off again */
+    uint32_t index = vfs_dir_find(parent, name);
+    if (index != UINT32_MAX) {
+        d = v->dirs[parent->entries[index].child];
+    } else if (vfs_dir_merge(v, parent, name, attr, &index) == 0) {
+        d = dir_add(v, parent, index, src ? strdup("") : vfs_entry_path(parent, name), src);
+        if (d)
+            vfs_dir_pin(d);
+        else
+            vfs_dir_mark_gone(v, parent, index);
     }
-    if (r == 0) {
-        d->parent = parent->id;
-        d->parent_index = index;
-        parent->entries[index].child = d->id;
-        atomic_fetch_add(&parent->children, 1);
-        vfs_dir_pin(d);
-    }
-    pthread_mutex_unlock(&parent->lock);
-    pthread_rwlock_unlock(&v->lock);
-    if (r < 0) {
-        dir_free(v, d);
-        return NULL;
-    }
-    return d;
-}
-
-struct vfs_dir *vfs_dir_child(struct zc_vfs *v, struct vfs_dir *parent, const char *name)
-{
-    struct vfs_dir *d = NULL;
-    pthread_rwlock_rdlock(&v->lock);
-    pthread_mutex_lock(&parent->lock);
-    uint32_t i = vfs_dir_find(parent, name);
-    if (i != UINT32_MAX)
-        d = v->dirs[parent->entries[i].child]; /* pinned as long as it is not unmade */
     pthread_mutex_unlock(&parent->lock);
     pthread_rwlock_unlock(&v->lock);
     return d;
@@ -221,76 +201,47 @@ uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d)
                                  : vfs_number_of(v, vfs_node(d->parent, d->parent_index), NULL);
 }
 
-/* The directory at entry `index` of its parent comes into memory. Under v->lock, for writing, and the
-   parent's. */
+/* The directory at entry `index` of its parent comes into memory; NULL if it is none. Under v->lock, for
+   writing. */
 static struct vfs_dir *dir_load(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index)
 {
-    struct vfs_entry *e = &parent->entries[index];
-    struct vfs_dir *d = vfs_dir_new(vfs_entry_path(parent, vfs_entry_text(parent, e)), parent->src);
-    if (!d)
-        return NULL;
-    if (dir_enter(v, d) < 0) {
-        atomic_fetch_add(&v->dirs_live, 1); /* dir_free takes it off again */
-        dir_free(v, d);
-        return NULL;
-    }
-    d->parent = parent->id;
-    d->parent_index = index;
+    struct vfs_dir *d = NULL;
+    pthread_mutex_lock(&parent->lock);
+    const struct vfs_entry *e = index < parent->n ? &parent->entries[index] : NULL;
+    if (e && e->flags & VFS_DIR && parent->src)
+        d = dir_add(v, parent, index, vfs_entry_path(parent, vfs_entry_text(parent, e)),
+                    parent->src);
     /* One that was renamed has taken the numbers of its files along. */
-    if (e->owner & VFS_OWN_INO || parent->path_hash != dir_hash(parent->src, parent->path))
+    if (d && (e->owner & VFS_OWN_INO || parent->path_hash != dir_hash(parent->src, parent->path)))
         d->path_hash = vfs_entry_ino(parent, e);
     /* The kernel may still know it, and its path is another one's. */
-    atomic_store(&d->unlinked, atomic_load(&parent->unlinked) || vfs_entry_former(e));
-    e->child = d->id;
-    atomic_fetch_add(&parent->children, 1);
+    if (d)
+        atomic_store(&d->unlinked, atomic_load(&parent->unlinked) || vfs_entry_former(e));
+    pthread_mutex_unlock(&parent->lock);
+    return d;
+}
+
+/* The directory that a node is, pinned. Directories move only under v->lock, for writing. */
+static struct vfs_dir *dir_find(struct zc_vfs *v, uint64_t node, bool loads)
+{
+    (loads ? pthread_rwlock_wrlock : pthread_rwlock_rdlock)(&v->lock);
+    uint64_t place = vfs_place_of(v, node);
+    struct vfs_dir *parent = place >> 32 < v->dirs_n ? v->dirs[place >> 32] : NULL;
+    struct vfs_dir *d = parent ? vfs_dir_at(v, parent, (uint32_t)place) : NULL;
+    if (parent && !d && loads)
+        d = dir_load(v, parent, (uint32_t)place);
+    if (d)
+        vfs_dir_pin(d);
+    pthread_rwlock_unlock(&v->lock);
     return d;
 }
 
 struct vfs_dir *vfs_dir_of_node(struct zc_vfs *v, uint64_t node)
 {
-    struct vfs_dir *d = NULL;
-    uint32_t index;
-
     if (node == ZC_NODE_ROOT)
         return vfs_dir_numbered(v, VFS_ROOT_DIR);
-    struct vfs_dir *parent = vfs_dir_holding(v, node, &index);
-    if (!parent)
-        return NULL;
-    pthread_mutex_lock(&parent->lock);
-    bool is_dir = index < parent->n && (parent->entries[index].flags & VFS_DIR);
-    uint32_t child = is_dir ? (uint32_t)parent->entries[index].child : 0;
-    pthread_mutex_unlock(&parent->lock);
-
-    if (child) {
-        pthread_rwlock_rdlock(&v->lock);
-        d = child < v->dirs_n ? v->dirs[child] : NULL;
-        /* It may have been dropped, and its number given away, since the look at the parent. */
-        if (d && d->parent == parent->id && d->parent_index == index)
-            vfs_dir_pin(d);
-        else
-            d = NULL;
-        pthread_rwlock_unlock(&v->lock);
-        if (!d) {
-            vfs_dir_unpin(v, parent);
-            return vfs_dir_of_node(v, node);
-        }
-    } else if (is_dir && parent->src) {
-        pthread_rwlock_wrlock(&v->lock);
-        bool moved = vfs_place_of(v, node) != vfs_node(parent->id, index);
-        pthread_mutex_lock(&parent->lock);
-        child = (uint32_t)parent->entries[index].child;
-        d = moved ? NULL : child ? v->dirs[child] : dir_load(v, parent, index);
-        if (d)
-            vfs_dir_pin(d);
-        pthread_mutex_unlock(&parent->lock);
-        pthread_rwlock_unlock(&v->lock);
-        if (moved) {
-            vfs_dir_unpin(v, parent);
-            return vfs_dir_of_node(v, node);
-        }
-    }
-    vfs_dir_unpin(v, parent);
-    return d;
+    struct vfs_dir *d = dir_find(v, node, false);
+    return d ? d : dir_find(v, node, true);
 }
 
 /* The first directory in memory at entry `index` of d or behind it. Under v->lock. */

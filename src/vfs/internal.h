@@ -384,8 +384,11 @@ static inline void vfs_dir_pin(struct vfs_dir *d)
 }
 void vfs_dir_unpin(struct zc_vfs *v, struct vfs_dir *d);
 int vfs_dirs_init(struct zc_vfs *v);
-/* One that is nowhere yet. Takes over path. NULL without memory. */
-struct vfs_dir *vfs_dir_new(char *take_path, struct zc_vfs_source *src);
+/* Makes space for the numbers below `cap`. 0 or -ENOMEM. */
+int vfs_dirs_grow(struct zc_vfs *v, uint32_t cap);
+/* One with this number, which is in no other yet. Takes over path. NULL without memory. */
+struct vfs_dir *vfs_dir_new(struct zc_vfs *v, uint32_t id, char *take_path,
+                            struct zc_vfs_source *src);
 void vfs_dirs_free(struct zc_vfs *v);
 /* Those in memory at `top` and below, one after the other, each before what is in it: what comes after d;
    NULL: nothing. Under v->lock. */
@@ -522,12 +525,10 @@ bool vfs_order_settled(const struct vfs_dir *d, const struct vfs_order *o, uint6
 char *vfs_entry_path(const struct vfs_dir *d, const char *name);
 /* The directory's path in the mount, or that of a name in it; caller frees. */
 char *vfs_mount_path(const struct vfs_dir *d, const char *name);
-/* Makes a directory at entry `name` of a synthetic one, which shows it with attr: a source's root,
-   or with src NULL another synthetic one. Pinned. NULL without memory. */
+/* The directory at entry `name` of a synthetic one. If there is none it is made, and shown with attr: a
+   source's root, or with src NULL another synthetic one. Pinned until it is unmade. NULL without memory. */
 struct vfs_dir *vfs_dir_make(struct zc_vfs *v, struct vfs_dir *parent, const char *name,
                              const struct zc_attr *attr, struct zc_vfs_source *src);
-/* The directory at a synthetic one's entry `name`, NULL when there is none. */
-struct vfs_dir *vfs_dir_child(struct zc_vfs *v, struct vfs_dir *parent, const char *name);
 /* Takes it out of its parent and gives up the pin. True when the parent is empty then. */
 bool vfs_dir_unmake(struct zc_vfs *v, struct vfs_dir *d);
 struct vfs_dir *vfs_dir_parent(struct zc_vfs *v, struct vfs_dir *d);

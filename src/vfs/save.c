@@ -156,43 +156,23 @@ static void dir_save(struct zc_state *s, const struct all_sources *all, struct v
     pthread_mutex_unlock(&d->lock);
 }
 
-static struct vfs_dir *dir_load(struct zc_vfs *v, struct zc_state *s, const struct all_sources *all,
-                                uint32_t id)
+static void dir_load(struct zc_vfs *v, struct zc_state *s, const struct all_sources *all,
+                     uint32_t id)
 {
     uint32_t source;
     char *path;
     ZC_STATE(s, source);
     zc_state_text(s, &path);
-    struct vfs_dir *d = vfs_dir_new(path, source < all->n ? all->at[source] : NULL);
-    if (!d || id >= v->dirs_n || v->dirs[id]) {
-        zc_state_fail(s, d ? -EBADMSG : -ENOMEM);
-        return NULL;
+    struct vfs_dir *d = vfs_dir_new(v, id, path, source < all->n ? all->at[source] : NULL);
+    if (!d) {
+        zc_state_fail(s, -ENOMEM);
+        return;
     }
-    d->id = id;
     dir_values(s, d);
     if (d->src) /* a listing may have been under way */
         vfs_dir_unsee(d);
     d->disordered = true;
-    atomic_fetch_add(&v->dirs_live, 1);
     atomic_fetch_add(&v->entries, d->n);
-    v->dirs[id] = d;
-    return d;
-}
-
-/* Those that were made for the sources give way to the former daemon's. */
-static void dirs_clear(struct zc_vfs *v, struct zc_state *s, uint32_t n)
-{
-    vfs_dirs_free(v);
-    v->root = NULL;
-    v->free_n = 0;
-    v->dirs_n = n;
-    v->dirs_cap = ZC_MAX(n, 64u);
-    v->dirs = calloc(v->dirs_cap, sizeof(struct vfs_dir *));
-    v->free_ids = calloc(v->dirs_cap, sizeof(*v->free_ids));
-    if (v->dirs && v->free_ids)
-        return;
-    v->dirs_n = v->dirs_cap = 0;
-    zc_state_fail(s, -ENOMEM);
 }
 
 /* Synthetic directories and the roots of sources stay in memory until they are taken away. */
@@ -241,9 +221,16 @@ static void dirs_state(struct zc_vfs *v, struct zc_state *s, const struct all_so
         ZC_STATE(s, id);
         return;
     }
-    dirs_clear(v, s, n);
-    for (ZC_STATE(s, id); id && dir_load(v, s, all, id);)
-        ZC_STATE(s, id);
+    vfs_dirs_free(v); /* those that were made for the sources give way */
+    if (vfs_dirs_grow(v, ZC_MAX(n, 64u)) < 0)
+        zc_state_fail(s, -ENOMEM);
+    v->dirs_n = s->err ? 0 : n;
+    for (ZC_STATE(s, id); id; ZC_STATE(s, id)) {
+        if (id < v->dirs_n && !v->dirs[id])
+            dir_load(v, s, all, id);
+        else
+            zc_state_fail(s, -EBADMSG);
+    }
     if (!s->err)
         dirs_join(v, s);
 }

@@ -91,13 +91,10 @@ static int sources_place(struct zc_vfs *v, struct zc_vfs_source *s)
     char *name = strtok_r(copy, "/", &save);
     while (name) {
         char *next = strtok_r(NULL, "/", &save);
-        struct vfs_dir *child = vfs_dir_child(v, d, name);
-        if (!child) {
-            struct zc_vfs_source *src = next ? NULL : s;
-            struct zc_attr attr = vfs_root_attr(v, src, NULL);
-            attr.mtime_ns = zc_wall_ns();
-            child = vfs_dir_make(v, d, name, &attr, src);
-        }
+        struct zc_vfs_source *src = next ? NULL : s;
+        struct zc_attr attr = vfs_root_attr(v, src, NULL);
+        attr.mtime_ns = zc_wall_ns();
+        struct vfs_dir *child = vfs_dir_make(v, d, name, &attr, src);
         if (!child) {
             uint64_t top, above;
             if (d != v->root && d->live == 0)
