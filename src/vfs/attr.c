@@ -51,18 +51,23 @@ struct zc_attr vfs_root_attr(struct zc_vfs *v, const struct zc_vfs_source *s,
     };
 }
 
-struct zc_vfs_source *vfs_source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+/* The source whose root is entry `index` of d; NULL: it is none. */
+static struct zc_vfs_source *source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
-    struct zc_vfs_source *s = NULL;
     if (d->src)
         return NULL;
     pthread_rwlock_rdlock(&v->lock);
-    pthread_mutex_lock(&d->lock);
-    if (index < d->n && !(d->entries[index].flags & VFS_GONE) && d->entries[index].child)
-        s = v->dirs[d->entries[index].child]->src; /* a synthetic directory's children are pinned */
-    pthread_mutex_unlock(&d->lock);
+    const struct vfs_dir *root = vfs_dir_at(v, d, index);
+    struct zc_vfs_source *s = root && !vfs_dir_removed(root) ? root->src : NULL;
     pthread_rwlock_unlock(&v->lock);
     return s;
+}
+
+void vfs_root_limit(struct zc_vfs *v, struct vfs_dir *d, struct zc_node *node)
+{
+    struct zc_vfs_source *s = source_at(v, d, (uint32_t)node->id);
+    if (s)
+        node->valid_ns = ZC_MIN(node->valid_ns, vfs_root_valid_ns(v, s));
 }
 
 void vfs_root_node(struct zc_vfs *v, struct zc_node *out)
@@ -97,9 +102,8 @@ static int attr_now(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         r = 0;
     }
     pthread_mutex_unlock(&d->lock);
-    struct zc_vfs_source *s = vfs_source_at(v, d, index);
-    if (r == 0 && s)
-        out->valid_ns = ZC_MIN(out->valid_ns, vfs_root_valid_ns(v, s));
+    if (r == 0)
+        vfs_root_limit(v, d, out);
     return r;
 }
 
@@ -296,7 +300,7 @@ void zc_vfs_getattr(struct zc_vfs *v, uint64_t node, zc_vfs_lookup_fn *fn, void 
         fn(user, -ESTALE, &none);
         return;
     }
-    struct zc_vfs_source *s = d ? vfs_source_at(v, d, index) : v->root->src;
+    struct zc_vfs_source *s = d ? source_at(v, d, index) : v->root->src;
     if ((!s || !look_begin(v, s, d, index, fn, user)) && !folder_look(v, d, index, fn, user))
         attr_reply(v, d, index, fn, user);
 }

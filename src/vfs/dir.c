@@ -195,6 +195,24 @@ struct vfs_dir *vfs_dir_holding(struct zc_vfs *v, uint64_t node, uint32_t *index
     return d;
 }
 
+struct vfs_entry *vfs_entry_enter(struct zc_vfs *v, uint64_t node, struct vfs_dir **d)
+{
+    uint32_t index;
+    if (!(*d = vfs_dir_holding(v, node, &index)))
+        return NULL;
+    pthread_mutex_lock(&(*d)->lock);
+    if (index < (*d)->n)
+        return &(*d)->entries[index];
+    vfs_dir_leave(v, *d);
+    return NULL;
+}
+
+void vfs_dir_leave(struct zc_vfs *v, struct vfs_dir *d)
+{
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+}
+
 uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d)
 {
     return d->id == VFS_ROOT_DIR ? ZC_NODE_ROOT
@@ -281,16 +299,12 @@ struct vfs_dir *vfs_dir_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 
 int vfs_not_dir(struct zc_vfs *v, uint64_t node)
 {
-    uint32_t index;
-    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
-    int r = -ENOTDIR;
-    if (!d)
+    struct vfs_dir *d;
+    const struct vfs_entry *e = vfs_entry_enter(v, node, &d);
+    if (!e)
         return -ESTALE;
-    pthread_mutex_lock(&d->lock);
-    if (index < d->n && (d->entries[index].flags & VFS_DIR))
-        r = -ESTALE; /* the root of a source that was removed */
-    pthread_mutex_unlock(&d->lock);
-    vfs_dir_unpin(v, d);
+    int r = e->flags & VFS_DIR ? -ESTALE : -ENOTDIR; /* the root of a source that was removed */
+    vfs_dir_leave(v, d);
     return r;
 }
 

@@ -6,17 +6,25 @@
 
 char *zc_vfs_path(struct zc_vfs *v, uint64_t node)
 {
-    uint32_t index;
-    if (node == ZC_NODE_ROOT)
-        return strdup("");
-    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
-    if (!d)
-        return NULL;
-    pthread_mutex_lock(&d->lock);
-    char *path = index < d->n ? vfs_mount_path(d, vfs_entry_text(d, &d->entries[index])) : NULL;
-    pthread_mutex_unlock(&d->lock);
-    vfs_dir_unpin(v, d);
+    struct vfs_dir *d;
+    const struct vfs_entry *e = vfs_entry_enter(v, node, &d);
+    if (!e)
+        return node == ZC_NODE_ROOT ? strdup("") : NULL;
+    char *path = vfs_mount_path(d, vfs_entry_text(d, e));
+    vfs_dir_leave(v, d);
     return path;
+}
+
+int zc_vfs_name(struct zc_vfs *v, uint64_t node, char name[ZC_NAME_BYTES], enum zc_kind *kind)
+{
+    struct vfs_dir *d;
+    const struct vfs_entry *e = vfs_entry_enter(v, node, &d);
+    if (!e)
+        return -ESTALE;
+    memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
+    *kind = e->flags & VFS_DIR ? ZC_KIND_DIR : ZC_KIND_FILE;
+    vfs_dir_leave(v, d);
+    return 0;
 }
 
 /* What names an entry's object. */
@@ -103,35 +111,22 @@ int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
     return r;
 }
 
-static int entry_loading(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                         struct zc_loading *out)
-{
-    __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.path = NULL};
-    int r = vfs_entry_name(v, d, index, &name);
-    if (r == 0)
-        zc_fetch_loading(v->fetch, d->src->fetch, name.path, name.version, name.size, out);
-    return r;
-}
-
 int zc_vfs_loading(struct zc_vfs *v, const char *path, struct zc_loading *out)
 {
+    __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.path = NULL};
     struct zc_node node;
     uint32_t index;
     int r = zc_vfs_find(v, path, &node);
     if (r < 0)
         return r;
-    struct vfs_dir *d = NULL;
-    if (node.kind == ZC_KIND_DIR)
-        r = -EISDIR;
-    else if (!(d = vfs_dir_holding(v, node.id, &index)))
-        r = -ESTALE;
-    else if ((r = entry_loading(v, d, index, out)) == -EBUSY) {
-        *out = (struct zc_loading){.size = node.size, .here = node.size};
-        r = 0;
-    }
+    struct vfs_dir *d = vfs_dir_holding(v, node.id, &index);
+    r = d ? vfs_entry_name(v, d, index, &name) : node.kind == ZC_KIND_DIR ? -EISDIR : -ESTALE;
+    *out = (struct zc_loading){.size = node.size, .here = node.size}; /* if it is written */
+    if (r == 0)
+        zc_fetch_loading(v->fetch, d->src->fetch, name.path, name.version, name.size, out);
     if (d)
         vfs_dir_unpin(v, d);
     zc_vfs_forget(v, node.id, 1);
     out->path = path;
-    return r;
+    return r == -EBUSY ? 0 : r;
 }

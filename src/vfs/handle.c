@@ -223,9 +223,8 @@ int zc_vfs_readdir(struct zc_dirh *dh, uint64_t at, bool ref, char name[ZC_NAME_
             node->valid_ns = 0;
     }
     pthread_mutex_unlock(&d->lock);
-    struct zc_vfs_source *s = name[0] ? vfs_source_at(dh->v, d, (uint32_t)node->id) : NULL;
-    if (s)
-        node->valid_ns = ZC_MIN(node->valid_ns, vfs_root_valid_ns(dh->v, s));
+    if (name[0])
+        vfs_root_limit(dh->v, d, node);
     return r;
 }
 

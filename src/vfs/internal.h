@@ -377,6 +377,9 @@ void vfs_table_state(struct zc_state *s, struct vfs_dir *d);
 /* The directory that a node is or lies in, pinned; NULL when the node is none. */
 struct vfs_dir *vfs_dir_of_node(struct zc_vfs *v, uint64_t node);
 struct vfs_dir *vfs_dir_holding(struct zc_vfs *v, uint64_t node, uint32_t *index);
+/* The entry of a node, or NULL. Its directory is pinned and locked until vfs_dir_leave. */
+struct vfs_entry *vfs_entry_enter(struct zc_vfs *v, uint64_t node, struct vfs_dir **d);
+void vfs_dir_leave(struct zc_vfs *v, struct vfs_dir *d);
 struct vfs_dir *vfs_dir_numbered(struct zc_vfs *v, uint32_t id);
 static inline void vfs_dir_pin(struct vfs_dir *d)
 {
@@ -642,9 +645,8 @@ void vfs_root_node(struct zc_vfs *v, struct zc_node *out);
    the store says (NULL: unknown). */
 struct zc_attr vfs_root_attr(struct zc_vfs *v, const struct zc_vfs_source *s,
                              const struct zc_attr *known);
-/* The source whose root entry `index` of a synthetic directory is; NULL: it is none. Takes locks.
- */
-struct zc_vfs_source *vfs_source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
+/* If a node of d is the root of a source, it stays valid no longer than that. Without locks. */
+void vfs_root_limit(struct zc_vfs *v, struct vfs_dir *d, struct zc_node *node);
 
 /* trim.c: memory is given back, by v->trimmer. */
 void vfs_trim_init(struct zc_vfs *v);

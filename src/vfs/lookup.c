@@ -255,10 +255,8 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bo
     }
     pthread_mutex_unlock(&d->lock);
     if (answered) {
-        struct zc_vfs_source *s =
-            err == 0 && !d->src ? vfs_source_at(v, d, (uint32_t)node.id) : NULL;
-        if (s)
-            node.valid_ns = ZC_MIN(node.valid_ns, vfs_root_valid_ns(v, s));
+        if (err == 0)
+            vfs_root_limit(v, d, &node);
         fn(user, err, &node);
         vfs_dir_unpin(v, d);
         return;
@@ -310,19 +308,15 @@ void zc_vfs_lookup_anew(struct zc_vfs *v, uint64_t parent, const char *name, zc_
 
 void zc_vfs_forget_all(struct zc_vfs *v, uint64_t node, uint64_t n)
 {
-    uint32_t index;
-    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
-    if (d) {
-        pthread_mutex_lock(&d->lock);
-        /* Else a look-up may be on its way. */
-        bool gone = index < d->n && d->entries[index].flags & VFS_GONE;
-        if (gone)
-            d->entries[index].flags &= (uint8_t)~VFS_HELD;
-        pthread_mutex_unlock(&d->lock);
-        if (gone && vfs_node(d->id, index) != node)
+    struct vfs_dir *d;
+    struct vfs_entry *e = vfs_entry_enter(v, node, &d);
+    if (e && e->flags & VFS_GONE) { /* else a look-up may be on its way */
+        e->flags &= (uint8_t)~VFS_HELD;
+        if (vfs_node(d->id, (uint32_t)(e - d->entries)) != node)
             vfs_moved_end(v, node);
-        vfs_dir_unpin(v, d);
     }
+    if (e)
+        vfs_dir_leave(v, d);
     zc_vfs_forget(v, node, n);
 }
 

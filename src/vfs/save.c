@@ -308,20 +308,14 @@ void zc_vfs_loaded(struct zc_vfs *v)
 int zc_vfs_reopen(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 {
     char version[ZC_VERSION_MAX + 1];
-    zc_autofree char *path = NULL;
-    uint64_t size = 0;
-    uint32_t index;
-    struct vfs_dir *d = vfs_dir_holding(v, node, &index);
-    if (!d)
+    struct vfs_dir *d;
+    const struct vfs_entry *e = vfs_entry_enter(v, node, &d);
+    if (!e)
         return -ESTALE;
-    pthread_mutex_lock(&d->lock);
-    if (index < d->n && !(d->entries[index].flags & VFS_DIR) && !vfs_dir_removed(d)) {
-        path = vfs_entry_path(d, vfs_entry_text(d, &d->entries[index]));
-        vfs_entry_version(d, &d->entries[index], version);
-        size = d->entries[index].size;
-    }
-    pthread_mutex_unlock(&d->lock);
-    int r = path ? zc_object_open(v->fetch, d->src->fetch, path, version, size, out) : -ESTALE;
-    vfs_dir_unpin(v, d);
-    return r;
+    struct zc_vfs_source *src = e->flags & VFS_DIR || vfs_dir_removed(d) ? NULL : d->src;
+    zc_autofree char *path = src ? vfs_entry_path(d, vfs_entry_text(d, e)) : NULL;
+    uint64_t size = e->size;
+    vfs_entry_version(d, e, version);
+    vfs_dir_leave(v, d);
+    return path ? zc_object_open(v->fetch, src->fetch, path, version, size, out) : -ESTALE;
 }

@@ -171,25 +171,6 @@ void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
     vfs_dir_unpin(v, d);
 }
 
-int zc_vfs_name(struct zc_vfs *v, uint64_t node, char name[ZC_NAME_BYTES], enum zc_kind *kind)
-{
-    uint32_t index;
-    int r = -ESTALE;
-    struct vfs_dir *d = node == ZC_NODE_ROOT ? NULL : vfs_dir_holding(v, node, &index);
-    if (!d)
-        return r;
-    pthread_mutex_lock(&d->lock);
-    if (index < d->n) {
-        const struct vfs_entry *e = &d->entries[index];
-        memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
-        *kind = e->flags & VFS_DIR ? ZC_KIND_DIR : ZC_KIND_FILE;
-        r = 0;
-    }
-    pthread_mutex_unlock(&d->lock);
-    vfs_dir_unpin(v, d);
-    return r;
-}
-
 void zc_vfs_on_let_go(struct zc_vfs *v, zc_vfs_let_go_fn *fn, void *user)
 {
     atomic_store(&v->let_go_user, user);
