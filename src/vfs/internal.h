@@ -206,8 +206,7 @@ struct vfs_moved;
 struct vfs_written;
 struct vfs_moves {
     pthread_mutex_t lock; /* a leaf */
-    struct vfs_moved **at[2];
-    uint32_t cap;
+    void *tree[2];        /* of tsearch(3): by number, and by place */
     _Atomic uint32_t n;
 };
 

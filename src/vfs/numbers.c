@@ -9,70 +9,68 @@
  */
 #include "vfs/internal.h"
 
+#include <search.h>
+
 enum { BY_NUMBER, BY_PLACE };
 
 struct vfs_moved {
-    struct vfs_moved *next[2];
+    uint64_t key[2];            /* the number, and the place; each tree points to its own */
     struct zc_list link;        /* vfs_dir.away of `home` */
-    uint64_t key[2];            /* the number, and the place */
-    uint64_t serial;            /* of `home` */
     struct vfs_dir *home, *now; /* that of the number, and that of the place */
 };
 
-static struct vfs_moved **moved_slot(struct vfs_moves *t, int by, uint64_t key)
+static int moved_compare(const void *a, const void *b)
 {
-    /* Fibonacci hashing, as in file/inode.c. */
-    return &t->at[by][(key * 0x9E3779B97F4A7C15ULL >> 32) & (t->cap - 1)];
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
 }
 
+/* Under the lock, as the next three. */
 static struct vfs_moved *moved_find(struct vfs_moves *t, int by, uint64_t key)
 {
-    struct vfs_moved *m = t->cap ? *moved_slot(t, by, key) : NULL;
-    while (m && m->key[by] != key)
-        m = m->next[by];
+    uint64_t **found = tfind(&key, &t->tree[by], moved_compare);
+    return found ? zc_container_of(*found - by, struct vfs_moved, key) : NULL;
+}
+
+static void moved_drop(struct vfs_moves *t, struct vfs_moved *m)
+{
+    tdelete(&m->key[BY_NUMBER], &t->tree[BY_NUMBER], moved_compare);
+    tdelete(&m->key[BY_PLACE], &t->tree[BY_PLACE], moved_compare);
+    zc_list_del(&m->link);
+    atomic_fetch_sub(&m->now->guests, 1);
+    atomic_fetch_sub(&t->n, 1);
+    free(m);
+}
+
+/* An inode that is about to leave the place of its number. NULL without memory. */
+static struct vfs_moved *moved_new(struct vfs_moves *t, struct vfs_dir *home, uint64_t number)
+{
+    struct vfs_moved *m = malloc(sizeof(*m));
+    if (m)
+        *m = (struct vfs_moved){.key = {number, number}, .home = home, .now = home};
+    if (!m || !tsearch(&m->key[BY_NUMBER], &t->tree[BY_NUMBER], moved_compare)) {
+        free(m);
+        return NULL;
+    }
+    zc_list_push_back(&home->away, &m->link);
+    atomic_fetch_add(&home->guests, 1);
+    atomic_fetch_add(&t->n, 1);
     return m;
 }
 
-static void moved_link(struct vfs_moves *t, int by, struct vfs_moved *m)
+/* It is at this place from now on. False: there is no memory for that, and it is dropped. */
+static bool moved_place(struct vfs_moves *t, struct vfs_moved *m, struct vfs_dir *to,
+                        uint64_t place)
 {
-    struct vfs_moved **at = moved_slot(t, by, m->key[by]);
-    m->next[by] = *at;
-    *at = m;
-}
-
-static void moved_unlink(struct vfs_moves *t, int by, const struct vfs_moved *m)
-{
-    struct vfs_moved **at = moved_slot(t, by, m->key[by]);
-    while (*at != m)
-        at = &(*at)->next[by];
-    *at = m->next[by];
-}
-
-static bool moved_grow(struct vfs_moves *t)
-{
-    uint32_t was = t->cap, cap = was ? was * 2 : 64;
-    if (atomic_load(&t->n) < was)
+    tdelete(&m->key[BY_PLACE], &t->tree[BY_PLACE], moved_compare);
+    atomic_fetch_add(&to->guests, 1);
+    atomic_fetch_sub(&m->now->guests, 1);
+    m->now = to;
+    m->key[BY_PLACE] = place;
+    if (tsearch(&m->key[BY_PLACE], &t->tree[BY_PLACE], moved_compare))
         return true;
-    struct vfs_moved **all = t->at[BY_NUMBER];
-    struct vfs_moved **number = calloc(cap, sizeof(void *)), **place = calloc(cap, sizeof(void *));
-    if (!number || !place) {
-        free(number);
-        free(place);
-        return was > 0; /* longer chains, then */
-    }
-    free(t->at[BY_PLACE]);
-    t->at[BY_NUMBER] = number;
-    t->at[BY_PLACE] = place;
-    t->cap = cap;
-    for (uint32_t i = 0; i < was; i++) {
-        for (struct vfs_moved *m = all[i], *next; m; m = next) {
-            next = m->next[BY_NUMBER];
-            moved_link(t, BY_NUMBER, m);
-            moved_link(t, BY_PLACE, m);
-        }
-    }
-    free(all);
-    return true;
+    moved_drop(t, m);
+    return false;
 }
 
 uint64_t vfs_place_of(struct zc_vfs *v, uint64_t number)
@@ -96,46 +94,23 @@ uint64_t vfs_number_of(struct zc_vfs *v, uint64_t place, uint64_t *serial)
     const struct vfs_moved *m = moved_find(t, BY_PLACE, place);
     uint64_t number = m ? m->key[BY_NUMBER] : place;
     if (m && serial)
-        *serial = m->serial;
+        *serial = m->home->serial;
     pthread_mutex_unlock(&t->lock);
     return number;
-}
-
-/* Under the lock. */
-static void moved_drop(struct vfs_moves *t, struct vfs_moved *m)
-{
-    moved_unlink(t, BY_NUMBER, m);
-    moved_unlink(t, BY_PLACE, m);
-    zc_list_del(&m->link);
-    atomic_fetch_sub(&m->now->guests, 1);
-    atomic_fetch_sub(&t->n, 1);
-    free(m);
 }
 
 void vfs_moved_to(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
                   uint32_t index)
 {
     struct vfs_moves *t = &v->moves;
-    uint64_t was = vfs_node(d->id, from), place = vfs_node(to->id, index);
+    uint64_t was = vfs_node(d->id, from);
     pthread_mutex_lock(&t->lock);
     struct vfs_moved *m = moved_find(t, BY_PLACE, was);
-    if (m) {
-        moved_unlink(t, BY_PLACE, m);
-        atomic_fetch_sub(&m->now->guests, 1);
-    } else if (atomic_load(&d->krefs) && moved_grow(t) && (m = calloc(1, sizeof(*m)))) {
-        m->key[BY_NUMBER] = was;
-        m->serial = d->serial;
-        m->home = d;
-        moved_link(t, BY_NUMBER, m);
-        zc_list_push_back(&d->away, &m->link);
-        atomic_fetch_add(&t->n, 1);
-    }
-    if (m) {
-        m->key[BY_PLACE] = place;
-        m->now = to;
-        moved_link(t, BY_PLACE, m);
-        atomic_fetch_add(&to->guests, 1);
-    }
+    m = m ? m : moved_find(t, BY_NUMBER, was);
+    if (!m && atomic_load(&d->krefs))
+        m = moved_new(t, d, was);
+    if (m)
+        moved_place(t, m, to, vfs_node(to->id, index));
     pthread_mutex_unlock(&t->lock);
 }
 
@@ -171,63 +146,42 @@ void vfs_moved_forget(struct zc_vfs *v, struct vfs_dir *d)
     pthread_mutex_unlock(&t->lock);
 }
 
-static void moved_load(struct zc_vfs *v, struct zc_state *s, const struct vfs_moved *x,
-                       uint32_t home, uint32_t now)
+static int moved_load(struct zc_vfs *v, const uint64_t key[2])
 {
-    struct vfs_moves *t = &v->moves;
-    struct vfs_moved *m = moved_grow(t) ? malloc(sizeof(*m)) : NULL;
-    if (!m || home >= v->dirs_n || now >= v->dirs_n || !v->dirs[home] || !v->dirs[now]) {
-        zc_state_fail(s, m ? -EBADMSG : -ENOMEM);
-        free(m);
-        return;
-    }
-    *m = *x;
-    m->home = v->dirs[home];
-    m->now = v->dirs[now];
-    moved_link(t, BY_NUMBER, m);
-    moved_link(t, BY_PLACE, m);
-    zc_list_push_back(&m->home->away, &m->link);
-    atomic_fetch_add(&m->now->guests, 1);
-    atomic_fetch_add(&t->n, 1);
+    uint64_t home = key[BY_NUMBER] >> 32, now = key[BY_PLACE] >> 32;
+    if (home >= v->dirs_n || now >= v->dirs_n || !v->dirs[home] || !v->dirs[now])
+        return -EBADMSG;
+    struct vfs_moved *m = moved_new(&v->moves, v->dirs[home], key[BY_NUMBER]);
+    return m && moved_place(&v->moves, m, v->dirs[now], key[BY_PLACE]) ? 0 : -ENOMEM;
 }
 
 void vfs_moves_state(struct zc_vfs *v, struct zc_state *s)
 {
-    struct vfs_moves *t = &v->moves;
-    uint32_t n = atomic_load(&t->n), home, now;
-    struct vfs_moved x = {0};
     zc_state_part(s, "moves");
-    pthread_mutex_lock(&t->lock);
+    pthread_mutex_lock(&v->moves.lock);
+    uint32_t n = atomic_load(&v->moves.n);
     ZC_STATE(s, n);
-    for (uint32_t i = 0; i < t->cap && !s->loads; i++) {
-        for (const struct vfs_moved *m = t->at[BY_NUMBER][i]; m; m = m->next[BY_NUMBER]) {
-            x = *m;
-            home = m->home->id;
-            now = m->now->id;
-            ZC_STATE(s, x);
-            ZC_STATE(s, home);
-            ZC_STATE(s, now);
-        }
+    for (uint32_t i = 0; !s->loads && i < v->dirs_n; i++) {
+        if (!v->dirs[i])
+            continue;
+        zc_list_for_each (it, &v->dirs[i]->away)
+            ZC_STATE(s, zc_list_entry(it, struct vfs_moved, link)->key);
     }
     for (; s->loads && n && !s->err; n--) {
-        ZC_STATE(s, x);
-        ZC_STATE(s, home);
-        ZC_STATE(s, now);
-        moved_load(v, s, &x, home, now);
+        uint64_t key[2];
+        ZC_STATE(s, key);
+        int r = moved_load(v, key);
+        if (r < 0)
+            zc_state_fail(s, r);
     }
-    pthread_mutex_unlock(&t->lock);
+    pthread_mutex_unlock(&v->moves.lock);
 }
 
 void vfs_moves_free(struct zc_vfs *v)
 {
-    struct vfs_moves *t = &v->moves;
-    for (uint32_t i = 0; i < t->cap; i++) {
-        for (struct vfs_moved *m = t->at[BY_NUMBER][i], *next; m; m = next) {
-            next = m->next[BY_NUMBER];
-            free(m);
-        }
+    for (uint32_t i = 0; i < v->dirs_n; i++) {
+        while (v->dirs[i] && !zc_list_empty(&v->dirs[i]->away))
+            moved_drop(&v->moves, zc_list_entry(v->dirs[i]->away.next, struct vfs_moved, link));
     }
-    free(t->at[BY_NUMBER]);
-    free(t->at[BY_PLACE]);
-    pthread_mutex_destroy(&t->lock);
+    pthread_mutex_destroy(&v->moves.lock);
 }
