@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #define ROOT_DEADLINE (5 * ZC_NS_PER_S)
 #define ROOT_RETRY_S 10 /* after a failure */
@@ -30,23 +29,17 @@ struct look {
 struct zc_attr vfs_root_attr(struct zc_vfs *v, const struct zc_vfs_source *s,
                              const struct zc_attr *known)
 {
-    uint32_t mode = s ? s->cfg.dir_mode : v->cfg.dir_mode, writes = s && s->cfg.writable ? 0200 : 0;
-    uint32_t uid = s ? s->cfg.uid : v->cfg.uid, gid = s ? s->cfg.gid : v->cfg.gid;
     struct zc_attr a = {.mode = ZC_ID_UNSET, .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET};
     if (known)
         a = *known;
+    const struct vfs_owner shown =
+        vfs_owner_shown(v, s, true, (struct vfs_owner){a.mode, a.uid, a.gid, 0});
     return (struct zc_attr){
         .kind = ZC_KIND_DIR,
         .mtime_ns = a.mtime_ns || !s ? a.mtime_ns : s->since_ns,
-        .mode = mode != ZC_ID_UNSET     ? mode
-                : a.mode != ZC_ID_UNSET ? a.mode & 07777
-                                        : 0555 | writes,
-        .uid = uid != ZC_ID_UNSET     ? uid
-               : a.uid != ZC_ID_UNSET ? a.uid
-                                      : (uint32_t)geteuid(),
-        .gid = gid != ZC_ID_UNSET     ? gid
-               : a.gid != ZC_ID_UNSET ? a.gid
-                                      : (uint32_t)getegid(),
+        .mode = shown.mode,
+        .uid = shown.uid,
+        .gid = shown.gid,
         .version = "",
     };
 }

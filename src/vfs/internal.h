@@ -231,6 +231,7 @@ struct zc_vfs {
     struct zc_cache *cache;
     struct zc_fetch *fetch;
     int64_t start_ns;
+    uint32_t uid, gid; /* the daemon's */
 
     pthread_rwlock_t lock;
     struct vfs_dir **dirs; /* by number */
@@ -475,6 +476,10 @@ void vfs_entry_set_ino(struct vfs_dir *d, uint32_t index, uint64_t ino);
 /* One that no other entry has, for what is made here. */
 void vfs_entry_new_ino(struct vfs_dir *d, uint32_t index);
 struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e);
+/* Mode and owner as programs see them: by the options of the source (NULL: of the mount), else by the store,
+   else the daemon's. */
+struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_source *s, bool is_dir,
+                                 struct vfs_owner stored);
 /* Its name, until the table changes. */
 static inline const char *vfs_entry_text(const struct vfs_dir *d, const struct vfs_entry *e)
 {

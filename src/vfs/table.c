@@ -18,7 +18,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 #define TEXT_FIRST 256u          /* bytes of a new buffer */
 #define ENTRIES_FIRST 8u         /* likewise */
@@ -66,7 +65,17 @@ static void *table_resize(void *p, size_t old, size_t size)
 
 /* ------------------------------------------------------------------ the text */
 
-/* Room for n bytes more. */
+static int text_resize(struct vfs_dir *d, uint32_t cap)
+{
+    char *text = table_resize(d->text, d->text_cap, cap);
+    if (!text)
+        return -ENOMEM;
+    d->text = text;
+    d->text_cap = cap;
+    return 0;
+}
+
+/* Space for n bytes more. */
 static int text_grow(struct vfs_dir *d, size_t n)
 {
     size_t need = d->text_len + n, cap = ZC_MAX((size_t)d->text_cap, TEXT_FIRST);
@@ -74,13 +83,7 @@ static int text_grow(struct vfs_dir *d, size_t n)
         return 0;
     while (cap < need)
         cap += cap / 2;
-    cap = ZC_MIN(cap, (size_t)UINT32_MAX);
-    char *text = need <= cap ? table_resize(d->text, d->text_cap, cap) : NULL;
-    if (!text)
-        return -ENOMEM;
-    d->text = text;
-    d->text_cap = (uint32_t)cap;
-    return 0;
+    return need > UINT32_MAX ? -ENOMEM : text_resize(d, (uint32_t)ZC_MIN(cap, (size_t)UINT32_MAX));
 }
 
 static bool text_fine(int64_t mtime_ns)
@@ -155,19 +158,25 @@ int64_t vfs_entry_mtime(const struct vfs_dir *d, const struct vfs_entry *e)
     return ns;
 }
 
+/* Gives an entry a new text with its name. version NULL: the one that it has. */
+static int text_replace(struct vfs_dir *d, struct vfs_entry *e, const char *version,
+                        int64_t mtime_ns, uint64_t ino)
+{
+    char name[ZC_NAME_BYTES], own[ZC_VERSION_MAX + 1];
+    memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
+    vfs_entry_version(d, e, own);
+    return text_add(d, e, name, version ? version : own, mtime_ns, ino);
+}
+
 /* A version may come with another time. Without memory for it the former one stays. */
 static void entry_set_mtime(struct vfs_dir *d, struct vfs_entry *e, int64_t mtime_ns)
 {
-    if (e->flags & VFS_FINE) {
+    if (e->flags & VFS_FINE)
         memcpy(d->text + e->text, &mtime_ns, sizeof(mtime_ns));
-    } else if (!text_fine(mtime_ns)) {
+    else if (!text_fine(mtime_ns))
         e->mtime_s = (uint32_t)(mtime_ns / ZC_NS_PER_S);
-    } else {
-        char name[256], version[ZC_VERSION_MAX + 1];
-        memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
-        vfs_entry_version(d, e, version);
-        text_add(d, e, name, version, mtime_ns, text_ino(d, e));
-    }
+    else
+        text_replace(d, e, NULL, mtime_ns, text_ino(d, e));
 }
 
 void vfs_entry_set_mtime(struct vfs_dir *d, uint32_t index, int64_t mtime_ns)
@@ -246,52 +255,52 @@ static void index_put(struct vfs_dir *d, uint32_t i)
     d->index[s] = (i + 1) | ((uint32_t)(hash >> 32) & ~mask);
 }
 
-static int table_grow(struct vfs_dir *d)
+/* Sees to it that the index has space for one more entry. */
+static int index_grow(struct vfs_dir *d)
 {
-    if (d->n == d->cap) {
-        uint32_t cap = d->cap ? d->cap + d->cap / 2 + 1 : ENTRIES_FIRST;
-        struct vfs_entry *e = table_resize(d->entries, d->cap * sizeof(*e), cap * sizeof(*e));
-        if (!e)
-            return -ENOMEM;
-        d->entries = e;
-        d->cap = cap;
-    }
-    if ((uint64_t)(d->n + 1) * 5 >= (uint64_t)d->index_cap * 4) {
-        uint32_t cap = d->index_cap ? d->index_cap * 2 : 2 * ENTRIES_FIRST;
-        size_t size = cap * sizeof(*d->index);
-        uint32_t *index = table_resize(NULL, 0, size);
-        if (!index)
-            return -ENOMEM;
-        if (size < TABLE_LARGE)
-            memset(index, 0, size);
-        table_release(d->index, d->index_cap * sizeof(*index));
-        d->index = index;
-        d->index_cap = cap;
-        for (uint32_t i = 0; i < d->n; i++) {
-            if (!(d->entries[i].flags & VFS_GONE))
-                index_put(d, i);
-        }
+    uint32_t cap = ZC_MAX(d->index_cap, 2 * ENTRIES_FIRST);
+    while ((uint64_t)(d->n + 1) * 5 >= (uint64_t)cap * 4)
+        cap *= 2;
+    if (cap == d->index_cap)
+        return 0;
+    size_t size = cap * sizeof(*d->index);
+    uint32_t *index = table_resize(NULL, 0, size);
+    if (!index)
+        return -ENOMEM;
+    if (size < TABLE_LARGE)
+        memset(index, 0, size);
+    table_release(d->index, d->index_cap * sizeof(*index));
+    d->index = index;
+    d->index_cap = cap;
+    for (uint32_t i = 0; i < d->n; i++) {
+        if (!(d->entries[i].flags & VFS_GONE))
+            index_put(d, i);
     }
     return 0;
 }
 
+static int entries_resize(struct vfs_dir *d, uint32_t cap)
+{
+    struct vfs_entry *e = table_resize(d->entries, d->cap * sizeof(*e), cap * sizeof(*e));
+    if (!e)
+        return -ENOMEM;
+    d->entries = e;
+    d->cap = cap;
+    return 0;
+}
+
+static int table_grow(struct vfs_dir *d)
+{
+    int r = d->n < d->cap ? 0 : entries_resize(d, d->cap ? d->cap + d->cap / 2 + 1 : ENTRIES_FIRST);
+    return r < 0 ? r : index_grow(d);
+}
+
 void vfs_dir_fit(struct vfs_dir *d)
 {
-    uint32_t n = ZC_MAX(d->n, 1u), len = ZC_MAX(d->text_len, 1u);
-    struct vfs_entry *e = d->cap - d->n <= d->cap / 16
-                              ? NULL
-                              : table_resize(d->entries, d->cap * sizeof(*e), n * sizeof(*e));
-    if (e) {
-        d->entries = e;
-        d->cap = n;
-    }
-    char *text = d->text_cap - d->text_len <= d->text_cap / 16
-                     ? NULL
-                     : table_resize(d->text, d->text_cap, len);
-    if (text) {
-        d->text = text;
-        d->text_cap = len;
-    }
+    if (d->cap - d->n > d->cap / 16)
+        entries_resize(d, ZC_MAX(d->n, 1u));
+    if (d->text_cap - d->text_len > d->text_cap / 16)
+        text_resize(d, ZC_MAX(d->text_len, 1u));
 }
 
 /* Where the entry's text ends. */
@@ -347,32 +356,16 @@ void vfs_table_state(struct zc_state *s, struct vfs_dir *d)
     ZC_STATE(s, d->live);
     ZC_STATE(s, d->n);
     ZC_STATE(s, d->text_len);
-    if (s->loads && d->n && !s->err) {
-        d->index_cap = 2 * ENTRIES_FIRST;
-        while ((uint64_t)(d->n + 1) * 5 >= (uint64_t)d->index_cap * 4)
-            d->index_cap *= 2;
-        size_t size = d->index_cap * sizeof(*d->index);
-        d->entries = table_resize(NULL, 0, d->n * sizeof(*d->entries));
-        d->text = table_resize(NULL, 0, d->text_len);
-        d->index = table_resize(NULL, 0, size);
-        d->cap = d->entries ? d->n : 0;
-        d->text_cap = d->text ? d->text_len : 0;
-        d->index_cap = d->index ? d->index_cap : 0;
-        if (d->index && size < TABLE_LARGE)
-            memset(d->index, 0, size);
-        if (!d->entries || !d->text || !d->index)
-            zc_state_fail(s, -ENOMEM);
-    }
+    if (s->loads && d->n && (entries_resize(d, d->n) < 0 || text_resize(d, d->text_len) < 0))
+        zc_state_fail(s, -ENOMEM);
     if (s->err) {
         d->n = d->live = d->text_len = 0;
         return;
     }
     zc_state_bytes(s, d->entries, d->n * sizeof(*d->entries));
     zc_state_bytes(s, d->text, d->text_len);
-    for (uint32_t i = 0; s->loads && i < d->n && !s->err; i++) {
-        if (!(d->entries[i].flags & VFS_GONE))
-            index_put(d, i);
-    }
+    if (s->loads && d->n && !s->err && index_grow(d) < 0)
+        zc_state_fail(s, -ENOMEM);
 }
 
 void vfs_table_free(struct vfs_dir *d)
@@ -567,12 +560,8 @@ int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const str
         memcpy(own, packed, n);
         e->flags = (uint8_t)((e->flags & ~VFS_DIGEST) | (digest ? VFS_DIGEST : 0));
         entry_set_mtime(d, e, a->mtime_ns);
-    } else {
-        char name[256];
-        memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
-        int r = text_add(d, e, name, a->version, a->mtime_ns, ino);
-        if (r < 0)
-            return r;
+    } else if (text_replace(d, e, a->version, a->mtime_ns, ino) < 0) {
+        return -ENOMEM;
     }
     e->size = a->size;
     e->owner = dir_owner(v, a, e->owner);
@@ -662,6 +651,21 @@ bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
 
 /* ------------------------------------------------------------------ what the kernel is told */
 
+static uint32_t first_set(uint32_t a, uint32_t b, uint32_t c)
+{
+    return a != ZC_ID_UNSET ? a : b != ZC_ID_UNSET ? b : c;
+}
+
+struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_source *s, bool is_dir,
+                                 struct vfs_owner stored)
+{
+    uint32_t mode = !s ? v->cfg.dir_mode : is_dir ? s->cfg.dir_mode : s->cfg.file_mode;
+    uint32_t usual = (is_dir ? 0555 : 0444) | (s && s->cfg.writable ? 0200 : 0);
+    return (struct vfs_owner){.mode = first_set(mode, stored.mode, usual) & 07777,
+                              .uid = first_set(s ? s->cfg.uid : v->cfg.uid, stored.uid, v->uid),
+                              .gid = first_set(s ? s->cfg.gid : v->cfg.gid, stored.gid, v->gid)};
+}
+
 uint64_t vfs_entry_ino(const struct vfs_dir *d, const struct vfs_entry *e)
 {
     uint64_t own = text_ino(d, e), name = name_hash(d, vfs_entry_text(d, e), e->name_len);
@@ -675,12 +679,8 @@ uint64_t vfs_entry_ino(const struct vfs_dir *d, const struct vfs_entry *e)
 void vfs_entry_set_ino(struct vfs_dir *d, uint32_t index, uint64_t ino)
 {
     struct vfs_entry *e = &d->entries[index];
-    char name[256], version[ZC_VERSION_MAX + 1];
-    if (vfs_entry_ino(d, e) == ino)
-        return;
-    memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
-    vfs_entry_version(d, e, version);
-    text_add(d, e, name, version, vfs_entry_mtime(d, e), ino);
+    if (vfs_entry_ino(d, e) != ino)
+        text_replace(d, e, NULL, vfs_entry_mtime(d, e), ino);
 }
 
 void vfs_entry_new_ino(struct vfs_dir *d, uint32_t index)
@@ -707,19 +707,8 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
     const uint64_t place = vfs_node(d->id, index);
     uint64_t serial = d->serial, number = vfs_number_of(v, place, &serial);
     /* In a synthetic directory, an entry's own attributes say it all. */
-    static const struct zc_vfs_source_config none = {
-        .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET, .file_mode = ZC_ID_UNSET, .dir_mode = ZC_ID_UNSET};
-    const struct zc_vfs_source_config *cfg = d->src ? &d->src->cfg : &none;
-    uint32_t mode = is_dir ? cfg->dir_mode : cfg->file_mode;
-    if (mode == ZC_ID_UNSET)
-        mode = o.mode != ZC_ID_UNSET ? o.mode & 07777
-                                     : (is_dir ? 0555 : 0444) | (cfg->writable ? 0200 : 0);
-    uint32_t uid = cfg->uid != ZC_ID_UNSET ? cfg->uid
-                   : o.uid != ZC_ID_UNSET  ? o.uid
-                                           : (uint32_t)geteuid();
-    uint32_t gid = cfg->gid != ZC_ID_UNSET ? cfg->gid
-                   : o.gid != ZC_ID_UNSET  ? o.gid
-                                           : (uint32_t)getegid();
+    const struct vfs_owner shown =
+        d->src || o.mode == ZC_ID_UNSET ? vfs_owner_shown(v, d->src, is_dir, o) : o;
     *out = (struct zc_node){
         .id = number,
         .generation = serial,
@@ -729,9 +718,9 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         .mtime_ns = vfs_entry_mtime(d, e),
         .unlinked = vfs_entry_former(e),
         .link = vfs_entry_is_link(d, e),
-        .mode = mode,
-        .uid = uid,
-        .gid = gid,
+        .mode = shown.mode,
+        .uid = shown.uid,
+        .gid = shown.gid,
         .valid_ns = vfs_valid_ns(
             v, d, checked_s && d->state == VFS_LISTED ? ZC_MAX(d->listed_s, checked_s) : checked_s),
     };

@@ -15,6 +15,8 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     v->cfg = *cfg;
     v->changed_ns = zc_now_ns();
     v->keep = (cfg->memory ? cfg->memory : 32 * ZC_MIB) / VFS_NAME_BYTES;
+    v->uid = geteuid();
+    v->gid = getegid();
     v->cache = cache;
     v->fetch = fetch;
     /* Far back, so that a listing kept from an earlier mount has an age on the same clock. */
