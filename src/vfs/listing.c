@@ -291,50 +291,29 @@ static void listing_page(struct zc_req *req, int err)
     zc_backend_submit(d->src->cfg.be, &l->req);
 }
 
-static int listing_start(struct zc_vfs *v, struct vfs_dir *d, bool again, uint32_t most)
-{
-    struct listing *l = calloc(1, sizeof(*l));
-    if (!l)
-        return -ENOMEM;
-    l->req = (struct zc_req){
-        /* before a cancel can come */
-        .op = ZC_OP_LIST,
-        .prio = ZC_PRIO_DEMAND,
-        .deadline_ns = again ? vfs_again_deadline(d->src) : 0,
-        .done = listing_page,
-    };
-    int r = vfs_op_begin(v, &l->op, d->src, &l->req);
-    if (r < 0) {
-        free(l);
-        return r;
-    }
-    vfs_dir_pin(d);
-    l->v = v;
-    l->d = d;
-    l->again = again;
-    l->most = most;
-    zc_stat_count(&v->stats.listings, 1);
-    zc_stat_count(&d->src->stats.listings, 1);
-    listing_ask(&l->hold);
-    return 0;
-}
-
 void vfs_list_go(struct zc_vfs *v, struct vfs_dir *d, uint32_t most)
 {
+    struct listing *l = malloc(sizeof(*l));
+    if (l) /* before a cancel can come */
+        *l = (struct listing){
+            .req = {.op = ZC_OP_LIST, .prio = ZC_PRIO_DEMAND, .done = listing_page},
+            .v = v,
+            .d = d,
+            .most = most};
+    int r = l ? vfs_op_begin(v, &l->op, d->src, &l->req) : -ENOMEM;
+    if (r < 0) {
+        free(l);
+        vfs_list_end(v, d, vfs_dir_removed(d) ? -ECANCELED : r, "");
+        return;
+    }
+    vfs_dir_pin(d);
     pthread_mutex_lock(&d->lock);
-    bool again = d->state == VFS_LISTED;
+    l->again = d->state == VFS_LISTED;
     if (atomic_load(&d->src->in_order) && (d->coming = vfs_order_new()))
         d->coming->growing = true;
     pthread_mutex_unlock(&d->lock);
-    int r = listing_start(v, d, again, most);
-    if (r < 0) {
-        struct zc_list failed = ZC_LIST_INIT(failed);
-        pthread_mutex_lock(&d->lock);
-        d->listing = false;
-        vfs_changes_over(d);
-        zc_list_splice(&failed, &d->waiters);
-        vfs_order_end(d, r, false, false, &failed);
-        pthread_mutex_unlock(&d->lock);
-        vfs_list_wake(&failed, r);
-    }
+    l->req.deadline_ns = l->again ? vfs_again_deadline(d->src) : 0;
+    zc_stat_count(&v->stats.listings, 1);
+    zc_stat_count(&d->src->stats.listings, 1);
+    listing_ask(&l->hold);
 }

@@ -91,11 +91,10 @@ static int order_push(struct vfs_order *o, uint32_t place)
 static uint32_t *order_missing(struct vfs_dir *d, const struct vfs_order *o, uint32_t *n)
 {
     zc_autofree uint8_t *has = calloc(d->n / 8 + 1, 1);
-    zc_autofree uint32_t *rest = NULL;
-    uint32_t cap = 0;
+    uint32_t *rest = has ? malloc(((size_t)d->n + 1) * sizeof(*rest)) : NULL; /* mostly untouched */
     bool sorted = true;
     *n = 0;
-    if (!has)
+    if (!rest)
         return NULL;
     for (uint32_t at = 0; o && at < o->n; at++) {
         uint32_t i = vfs_order_place(o, at);
@@ -105,19 +104,12 @@ static uint32_t *order_missing(struct vfs_dir *d, const struct vfs_order *o, uin
     for (uint32_t i = 0; i < d->n; i++) {
         if (d->entries[i].flags & VFS_GONE || has[i / 8] & 1 << i % 8)
             continue;
-        if (*n == cap) {
-            cap += cap / 2 + 16;
-            uint32_t *more = realloc(rest, cap * sizeof(*more));
-            if (!more)
-                return NULL;
-            rest = more;
-        }
         sorted = sorted && (*n == 0 || order_compare(d, rest[*n - 1], i) < 0);
         rest[(*n)++] = i;
     }
     if (!sorted)
         qsort_r(rest, *n, sizeof(*rest), order_qsort, d);
-    return rest ? zc_steal_ptr(&rest) : malloc(1);
+    return rest;
 }
 
 /* What the order has and is still there, and what it lacks. */
