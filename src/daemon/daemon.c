@@ -157,8 +157,6 @@ static int daemon_stage(struct zc_daemon *d, struct zc_error *err)
     struct zc_stage_config stage = {.dir = dir,
                                     .cache = d->cache,
                                     .fetch = d->fetch,
-                                    .settled = zc_vfs_settled,
-                                    .appeared = zc_vfs_appeared,
                                     .inherits = d->former && !d->inherited.killed};
     int r = zc_stage_new(&stage, &d->stage);
     return r < 0 ? zc_error_set(err, r, "cannot write files to %s: %s", dir, strerror(-r)) : 0;

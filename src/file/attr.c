@@ -16,7 +16,7 @@ static void attr_of_staged(void *user, int err, const struct zc_node *node)
     struct attr_getter *c = user;
     struct zc_node now = node ? *node : (struct zc_node){0};
     now.valid_ns = 0;
-    now.unlinked = zc_staged_is_discarded(c->f);
+    now.unlinked = zc_staged_is(c->f).discarded;
     zc_staged_attr(c->f, &now.size, &now.mtime_ns);
     c->fn(c->user, err, &now);
     zc_staged_unref(c->f);
@@ -44,7 +44,7 @@ static void attr_rest(struct zc_files *fs, uint64_t inode, const struct zc_set *
     bool any = set->mode_set || set->uid_set || set->gid_set || set->mtime_set;
     struct zc_staged *file = fs->cfg.writable ? content_of_node(fs, inode) : NULL;
     if (file) {
-        any = any && !zc_staged_is_discarded(file);
+        any = any && !zc_staged_is(file).discarded;
         zc_staged_unref(file);
     }
     if (any)

@@ -210,7 +210,8 @@ enum inode_mode inode_open(struct handle *h, struct inode *n, struct zc_object *
     struct zc_files *fs = h->fs;
     struct bucket *b = bucket_of(fs, n->node);
     uint64_t epoch, serial = inode_lock(fs, b, n->node, &epoch);
-    if (!n->file && inode_outdated(n, o)) {
+    /* A writer takes the backing file from the cache a moment before it becomes the content. */
+    if (!n->file && n->writers == 0 && inode_outdated(n, o)) {
         pthread_mutex_unlock(&b->lock);
         return INODE_STALE;
     }

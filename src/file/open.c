@@ -150,40 +150,11 @@ static void open_opened(struct opener *c)
         open_fetched(&c->waiter, r < 0 ? r : 0);
 }
 
-static void open_staged(void *user, int err, struct zc_staged *f);
-
-/* Opens what the file is now. Owns c. */
-static void open_now(struct opener *c)
+/* It is written here. Takes over a reference to f. */
+static void open_staged(struct opener *c, struct zc_staged *f)
 {
-    struct zc_vfs *v = c->fs->cfg.vfs;
-    uint64_t node = c->n->node;
-    for (int tries = 0; tries < 100; tries++) {
-        if (c->fs->cfg.writable && zc_vfs_open_staged(v, node, open_staged, c))
-            return;
-        int r = zc_vfs_open(v, node, &c->o);
-        if (r == -EBUSY) /* somebody has just begun to write it */
-            continue;
-        if (r < 0) {
-            open_end(c, r, NULL);
-            return;
-        }
-        c->came = zc_object_came(c->o);
-        open_opened(c);
-        return;
-    }
-    open_end(c, -ESTALE, NULL);
-}
-
-/* It is written here. -EAGAIN: it was until a moment ago. */
-static void open_staged(void *user, int err, struct zc_staged *f)
-{
-    struct opener *c = user;
-    struct handle *h = err == 0 ? handle_new(c->fs) : NULL;
-    int64_t mtime;
-    if (err == -EAGAIN) {
-        open_now(c);
-        return;
-    }
+    int r = zc_staged_wake(f);
+    struct handle *h = r == 0 ? handle_new(c->fs) : NULL;
     if (h) {
         h->own = c->flags & ZC_OPEN_OWN;
         content_set(c->fs, c->n, f, NULL);
@@ -191,12 +162,26 @@ static void open_staged(void *user, int err, struct zc_staged *f)
         h->direct = h->own || (h->passed && c->flags & O_DIRECT); /* see open_choose */
         if (!h->own && !h->passed && atomic_load(&h->n->direct))
             inode_go_direct(h);
-        zc_staged_attr(f, &h->size, &mtime);
+        h->size = zc_staged_size(f);
     }
-    if (err == 0)
-        zc_staged_unref(f);
+    zc_staged_unref(f);
     struct zc_opened opened = h ? open_served(h, false) : (struct zc_opened){0};
-    open_end(c, h || err < 0 ? err : -ENOMEM, &opened);
+    open_end(c, h || r < 0 ? r : -ENOMEM, &opened);
+}
+
+/* Opens what the file is now. Owns c. */
+static void open_now(struct opener *c)
+{
+    struct zc_staged *f;
+    int r = zc_vfs_open_any(c->fs->cfg.vfs, c->n->node, &c->o, &f);
+    if (r < 0) {
+        open_end(c, r, NULL);
+    } else if (f) {
+        open_staged(c, f);
+    } else {
+        c->came = zc_object_came(c->o);
+        open_opened(c);
+    }
 }
 
 void zc_file_open(struct zc_files *fs, uint64_t inode, int flags, pid_t by, zc_file_open_fn *fn,

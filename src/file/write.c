@@ -153,10 +153,9 @@ void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool pa
     c->fn = fn;
     if (r < 0)
         writer_end(c, r);
-    else if (c->h->passed)
-        zc_vfs_open_passed(fs->cfg.vfs, node, write_opened, c);
     else
-        zc_vfs_open_write(fs->cfg.vfs, node, flags & O_TRUNC, write_opened, c);
+        zc_vfs_open_write(fs->cfg.vfs, node, c->h->passed ? ZC_VFS_PASSED : flags & O_TRUNC,
+                          write_opened, c);
 }
 
 static void write_created(void *user, int err, const struct zc_node *node, struct zc_staged *f)

@@ -22,21 +22,6 @@ struct staged_answer {
     char piece[STAGED_PIECE];
 };
 
-static void staged_found(void *user, int err, struct zc_staged *f)
-{
-    if (err == 0)
-        zc_staged_unref(f);
-    gate_call_end(user, err);
-}
-
-/* -EAGAIN: it was written until a moment ago. */
-static bool staged_is(struct gate_req *r, uint64_t node)
-{
-    struct gate_call c = GATE_CALL;
-    return zc_vfs_open_staged(r->g->cfg.vfs, node, staged_found, &c) &&
-           gate_call_wait(&c) != -EAGAIN;
-}
-
 static int staged_came(void *user, int err, const struct zc_file_bytes *b)
 {
     struct staged_answer *a = user;
@@ -80,7 +65,7 @@ static void staged_free(void *arg)
 int webhdfs_read_staged(struct gate_req *r, const struct zc_node *node, uint64_t off, uint64_t len)
 {
     struct gate_call c = GATE_CALL;
-    if (!staged_is(r, node->id))
+    if (!zc_vfs_is_written(r->g->cfg.vfs, node->id))
         return 1;
     len = off < node->size ? ZC_MIN(len, node->size - off) : 0;
     if (len == 0) {

@@ -34,16 +34,9 @@ int zc_staged_adopt(struct zc_staged *f, struct zc_object *o, const struct zc_at
     if (t->copies && attr->size > t->put_most)
         spans_note(&f->spans, upload_part_size(t, 0, 2 * attr->size), attr->size, f->changes);
     f->taken += taken;
-    f->size = attr->size;
-    f->mtime_ns = attr->mtime_ns;
-    f->stored = f->changes;
-    file_set_attr(f, attr);
-    claim_base(f, attr);
-    f->claim = attr->size > 0 ? CLAIM_CHANGES : CLAIM_REPLACES;
+    fill_done(f, attr);
     f->passed = true;
     f->sums.lost = true; /* maps change it without a word */
-    f->in_store = true;
-    f->over = false;
     pthread_mutex_unlock(&f->lock);
     return 0;
 }

@@ -183,8 +183,9 @@ static void away_bring_all(struct zc_job *job, bool ending)
 {
     struct zc_staged *f = zc_container_of(job, struct zc_staged, bring);
     pthread_mutex_lock(&f->lock);
-    int64_t i =
-        atomic_load(&f->stage->stopping) || f->discarded ? -1 : spans_find(&f->spans, SPAN_STORE);
+    int64_t i = atomic_load(&f->stage->stopping) || file_is_discarded(f)
+                    ? -1
+                    : spans_find(&f->spans, SPAN_STORE);
     pthread_mutex_unlock(&f->lock);
     int r = i < 0 ? 0 : away_bring(f, (uint32_t)i);
     if (i >= 0 && r == 0) {

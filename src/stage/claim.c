@@ -18,41 +18,84 @@
 
 #include <string.h>
 
-void claim_base(struct zc_staged *f, const struct zc_attr *attr)
+void claim_base(struct zc_staged *f, const char *version)
 {
-    f->based = attr && attr->version && attr->version[0];
-    f->base[0] = '\0';
-    if (f->based)
-        strcpy(f->base, attr->version);
+    f->base.there = version != NULL;
+    f->base.known = !version || version[0];
+    strcpy(f->base.version, version ? version : "");
 }
 
 void claim_ask(const struct zc_staged *f, struct zc_req *req)
 {
     if (f->claim == CLAIM_NEW)
         req->version = "";
-    else if (f->based)
-        req->version = f->base;
+    else if (f->base.known)
+        req->version = f->base.version;
     /* After a crash the base alone tells: stores have times in whole seconds. */
-    if (f->claim != CLAIM_REPLACES || (f->left && f->based))
+    if (f->claim != CLAIM_REPLACES || (f->left && f->base.known && !f->was.path))
         return;
     req->wins_ns = zc_list_empty(&f->waiters) ? f->wrote_ns : INT64_MAX;
-    if (!f->based) /* most files get a new name by a rename, and else a look tells */
+    if (!f->base.known) /* most files get a new name by a rename, and else a look tells */
         req->version = "";
 }
 
+void claim_give_way(struct zc_staged *f)
+{
+    if (f->state == STAGED_LIVE)
+        f->state = STAGED_KEPT;
+    f->unnaming = true;
+    f->called_safe = false;
+    f->wanted = f->stored;
+    f->due_ns = 0;
+}
+
+/* ------------------------------------------------------------------ lost answers */
+
 bool claim_is_unsure(const struct zc_staged *f)
 {
-    return f->unsure && !f->source->be->traits.marks;
+    return f->base.unsure && !f->source->be->traits.marks;
 }
 
 bool claim_looked(struct zc_staged *f, const struct zc_attr *there)
 {
-    f->unsure = false;
+    struct stage_base *b = &f->base;
+    b->unsure = false;
     /* A file that is as long and not older than the request is taken for ours, a shorter one for a part of it. */
-    bool ours = there && there->size <= f->asked_size &&
-                there->mtime_ns >= f->asked_ns - ZC_NS_PER_S &&
-                !(f->based && strcmp(there->version, f->base) == 0);
+    bool ours = there && there->size <= b->asked_size &&
+                there->mtime_ns >= b->asked_ns - ZC_NS_PER_S &&
+                !(b->known && strcmp(there->version, b->version) == 0);
     if (ours)
-        claim_base(f, there);
-    return ours && there->size == f->asked_size;
+        claim_base(f, there->version);
+    return ours && b->asked && there->size == b->asked_size;
+}
+
+/* ------------------------------------------------------------------ a new name */
+
+void claim_rename(struct zc_staged *f, char *take_path, const struct zc_staged_to *to)
+{
+    f->was.path = f->path;
+    f->was.claim = f->claim;
+    f->was.base = f->base;
+    f->path = take_path;
+    f->claim = to->exclusive ? CLAIM_NEW : CLAIM_REPLACES;
+    claim_base(f, to->version);
+    /* A file that it replaces there is another one, and leaves it no attributes. */
+    f->base.there = f->base.unsure = f->set.made = false;
+}
+
+bool claim_renamed(struct zc_staged *f, int err)
+{
+    char *was = zc_steal_ptr(&f->was.path);
+    if (!was)
+        return false;
+    if (err == 0) {
+        f->claim = f->was.claim == CLAIM_NEW ? CLAIM_REPLACES : f->was.claim;
+        free(was);
+        return false;
+    }
+    free(f->path);
+    f->path = was;
+    f->claim = f->was.claim;
+    f->base = f->was.base;
+    return true;
 }

@@ -17,12 +17,17 @@
 
 /* ------------------------------------------------------------------ answers */
 
-static void answer(struct zc_list *from, struct todo *todo, uint64_t until, int err)
+static void answer(struct zc_staged *f, struct zc_list *from, struct todo *todo, uint64_t until,
+                   int err)
 {
     zc_list_for_each_safe (it, tmp, from) {
         struct stage_waiter *w = zc_list_entry(it, struct stage_waiter, link);
         if (w->until > until)
             continue;
+        if (w->paused) {
+            f->pause = PAUSE_RESTS;
+            todo->record |= claim_renamed(f, err);
+        }
         w->err = err;
         zc_list_del(&w->link);
         zc_list_push_back(&todo->answers, &w->link);
@@ -67,7 +72,7 @@ static struct stage_request *commit_one(struct zc_staged *f, struct todo *todo, 
 {
     char *path = strdup(f->path);
     struct stage_request *r = path ? request_add(f, todo, op, NULL, path) : NULL;
-    f->whole = true;
+    f->sends = SENDS_WHOLE;
     if (!r)
         outcome_failed(f, -ENOMEM, NULL);
     return r;
@@ -106,19 +111,19 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
     const struct zc_traits *t = &f->source->be->traits;
     struct stage_upload *up = f->upload;
     struct zc_error why;
-    f->committing = true;
+    f->sends = SENDS_PARTS;
     f->goal = f->changes;
     f->goal_size = f->size;
     if (claim_is_unsure(f)) {
         struct stage_request *r = commit_one(f, todo, ZC_OP_STAT);
-        if (r && f->based && f->base[0])
-            r->req.version = strcpy(r->version, f->base);
+        if (r && f->base.version[0])
+            r->req.version = strcpy(r->version, f->base.version);
         return;
     }
     f->first_before = ZC_MIN(f->first, f->first_before);
     f->first = UINT64_MAX;
     bool appends = commit_appends(f);
-    f->whole = appends || f->no_parts || f->size <= t->put_most;
+    bool whole = appends || f->no_parts || f->size <= t->put_most;
     bool moved = up && strcmp(up->path, f->path) != 0;
     if (moved && upload_is_dear(f)) {
         zc_error_set(&why, -EIO,
@@ -127,9 +132,9 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
         outcome_failed(f, -EIO, why.text);
         return;
     }
-    if (up && (f->whole || moved || !upload_is_even(up, f->size)))
+    if (up && (whole || moved || !upload_is_even(up, f->size)))
         upload_give_up(f);
-    if (f->whole) {
+    if (whole) {
         (appends ? commit_append : commit_put)(f, todo);
         return;
     }
@@ -160,7 +165,7 @@ static void commit_finish(struct zc_staged *f, struct todo *todo)
 static int64_t commit_next(const struct zc_staged *f, bool *missing)
 {
     int64_t now = zc_now_ns();
-    if (f->committing)
+    if (f->sends)
         return upload_next(f->upload, f->goal_size, f->goal, missing);
     bool early = now >= f->early_ns && f->failed != f->changes && f->stored < f->changes;
     /* With write-back nobody waits for the store, and an upload would only slow the writer down. */
@@ -199,7 +204,7 @@ static bool commit_send_part(struct zc_staged *f, struct todo *todo, uint32_t pa
     }
     r->req.part = part;
     r->req.off = upload_part_off(up, part);
-    r->req.len = upload_part_len(up, part, f->committing ? f->goal_size : f->size);
+    r->req.len = upload_part_len(up, part, f->sends ? f->goal_size : f->size);
     up->parts[part].flying = true;
     return true;
 }
@@ -210,18 +215,18 @@ static void commit_send(struct zc_staged *f, struct todo *todo)
     struct stage_upload *up = f->upload;
     bool missing = true;
     int64_t part;
-    if (!up || f->paused || f->cutting || up->finishing || (f->committing && f->whole))
+    if (!up || f->pause == PAUSE_RESTS || f->cutting || up->finishing || f->sends == SENDS_WHOLE)
         return;
     if (file_only_grows(f) || (f->no_copies && spans_find(&f->spans, SPAN_STORE) >= 0)) {
-        todo->bring = f->committing && !f->moving;
+        todo->bring = f->sends && !f->moving;
         f->moving = f->moving || todo->bring;
         return;
     }
     if (!up->begun) {
-        if (!f->committing && commit_next(f, &missing) < 0)
+        if (!f->sends && commit_next(f, &missing) < 0)
             return;
         up->begun = request_add(f, todo, ZC_OP_BEGIN, up, NULL) != NULL;
-        if (!up->begun && f->committing)
+        if (!up->begun && f->sends)
             outcome_failed(f, -ENOMEM, NULL);
     }
     while (up->id && (part = commit_next(f, &missing)) >= 0) {
@@ -229,58 +234,75 @@ static void commit_send(struct zc_staged *f, struct todo *todo)
             !commit_send_part(f, todo, (uint32_t)part))
             break; /* one of those under way comes back */
     }
-    if (up->id && f->committing && !missing && !up->flying)
+    if (up->id && f->sends && !missing && !up->flying)
         commit_finish(f, todo);
 }
 
 /* It was discarded, or the mount ends. */
 static void commit_stop(struct zc_staged *f, struct todo *todo)
 {
-    int err = f->discarded ? 0 : -ESHUTDOWN;
+    bool discarded = file_is_discarded(f);
     f->due_ns = 0;
     upload_drop(f);
     requests_drop(f, NULL);
-    answer(&f->waiters, todo, UINT64_MAX, err);
-    if (!f->committing)
-        answer(&f->pausers, todo, UINT64_MAX, err);
+    answer(f, &f->waiters, todo, UINT64_MAX, discarded ? 0 : -ESHUTDOWN);
+    if (zc_list_empty(&f->requests)) /* a commit in parts has no answer that ends it */
+        f->sends = SENDS_NOTHING;
+    if (!f->sends)
+        answer(f, &f->pausers, todo, UINT64_MAX, discarded ? -ESTALE : -ESHUTDOWN);
+}
+
+/* Those who want to pause a file that has lost its name learn of that after the source. */
+static void commit_pause(struct zc_staged *f, struct todo *todo)
+{
+    if (f->pause || f->sends || zc_list_empty(&f->pausers))
+        return;
+    if (f->state == STAGED_LIVE && turn_take(f)) {
+        f->pause = PAUSE_RESTS;
+        zc_list_push_back(&todo->answers, zc_list_pop_front(&f->pausers));
+    } else if (f->state == STAGED_KEPT || (f->state == STAGED_SETTLED && !f->settling)) {
+        answer(f, &f->pausers, todo, UINT64_MAX, -ESTALE);
+    }
+}
+
+/* Makes the commit and the upload fit what has happened to the file. */
+static void commit_mend(struct zc_staged *f)
+{
+    if (f->brought < 0 && f->sends)
+        outcome_failed(f, f->brought, "the version that it changes cannot be read any more");
+    f->brought = 0;
+    if (f->upload && !f->sends && !upload_is_even(f->upload, f->size))
+        upload_give_up(f); /* the next one has larger parts */
+    /* It was cut to what one PUT takes. */
+    if (f->sends == SENDS_PARTS && !f->upload->finishing &&
+        f->goal_size <= f->source->be->traits.put_most) {
+        f->sends = SENDS_NOTHING;
+        upload_give_up(f);
+    }
 }
 
 static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     todo->record = f->record_due;
-    todo->keep = f->keeping;
+    todo->unname = f->unnaming && !f->pause;
     todo->over = f->former && f->stored > 0;
-    f->record_due = f->keeping = false;
-    if (f->discarded || atomic_load(&f->stage->stopping)) {
+    f->record_due = false;
+    f->unnaming = f->unnaming && !todo->unname;
+    if (file_is_discarded(f) || atomic_load(&f->stage->stopping)) {
         commit_stop(f, todo);
         uploads_end(f, todo);
         return;
     }
-    if (f->brought < 0 && f->committing)
-        outcome_failed(f, f->brought, "the version that it changes cannot be read any more");
-    f->brought = 0;
-    if (f->upload && !f->committing && !upload_is_even(f->upload, f->size))
-        upload_give_up(f); /* the next one has larger parts */
-    /* It was cut to what one PUT takes. */
-    if (f->committing && !f->whole && !f->upload->finishing &&
-        f->goal_size <= f->source->be->traits.put_most) {
-        f->committing = false;
-        upload_give_up(f);
-    }
-    answer(&f->waiters, todo, f->stored, 0);
+    commit_mend(f);
+    answer(f, &f->waiters, todo, f->stored, 0);
     if (f->err)
-        answer(&f->waiters, todo, UINT64_MAX, f->err);
+        answer(f, &f->waiters, todo, UINT64_MAX, f->err);
     f->err = 0;
-    if (f->settled)
-        answer(&f->pausers, todo, UINT64_MAX, -ESTALE);
-    else if (!f->committing && !f->paused && !zc_list_empty(&f->pausers) && turn_take(f)) {
-        f->paused = true;
-        zc_list_push_back(&todo->answers, zc_list_pop_front(&f->pausers));
-    }
+    commit_pause(f, todo);
     if (atomic_load(&f->stage->frozen))
         return;
-    bool due = !f->committing && !f->paused && !f->cutting && !f->kept && f->wanted > f->stored;
-    if (due && turn_take(f))
+    bool may = f->state == STAGED_LIVE && !f->sends && f->pause != PAUSE_RESTS && !f->cutting;
+    if (may && f->wanted > f->stored && turn_take(f))
         commit_begin(f, todo);
     if (!zc_list_empty(&f->waiters))
         requests_promote(f);
@@ -290,18 +312,19 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     f->settling = f->settling || todo->settle;
 }
 
-/* The file is kept back: its owner shows what the store has, or the former file. */
-static void commit_keep(struct zc_staged *f)
+/* The name stands for what the store has, or for the former file. */
+static void commit_unname(struct zc_staged *f)
 {
-    void *owner = zc_steal_ptr(&f->owner);
-    struct zc_staged *former = former_leave(f); /* is what the name stands for */
+    struct zc_staged *former = former_leave(f);
+    pthread_mutex_lock(&f->lock);
+    struct zc_stage_source *src = f->source;
+    bool empty = f->size == 0;
+    f->followed = false;
+    pthread_mutex_unlock(&f->lock);
+    if (src)
+        src->unnamed(src, f, former);
     if (former)
         zc_staged_unref(former);
-    if (owner)
-        f->stage->cfg.settled(owner, f, NULL);
-    pthread_mutex_lock(&f->lock);
-    bool empty = f->size == 0;
-    pthread_mutex_unlock(&f->lock);
     if (empty)
         zc_staged_discard(f);
     else
@@ -315,8 +338,8 @@ static void commit_do(struct zc_staged *f, struct todo *todo)
         file_record(f, false);
     if (todo->over)
         former_is_over(f);
-    if (todo->keep)
-        commit_keep(f);
+    if (todo->unname)
+        commit_unname(f);
     for (struct stage_request *r = todo->first, *next; r; r = next) {
         next = r->next;
         zc_backend_submit(f->source->be, &r->req);
@@ -362,20 +385,20 @@ void commit_step(struct zc_staged *f)
 
 /* ------------------------------------------------------------------ the end of a file */
 
-bool zc_staged_discard(struct zc_staged *f)
+void zc_staged_discard(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool first = !f->settled && !f->discarded;
-    f->discarded = f->discarded || first;
+    bool first = f->state < STAGED_SETTLED;
+    if (first)
+        f->state = f->state == STAGED_KEPT ? STAGED_DROPPED : STAGED_DISCARDED;
     pthread_mutex_unlock(&f->lock);
     if (!first)
-        return false;
+        return;
     file_record(f, false);
     folder_remove(f->stage->dirfd, f->id, "data");
     former_is_over(f);
     commit_step(f);
     file_delist(f);
-    return true;
 }
 
 void former_is_over(struct zc_staged *f)
@@ -383,8 +406,6 @@ void former_is_over(struct zc_staged *f)
     struct zc_staged *former = former_leave(f);
     if (!former)
         return;
-    void *owner = zc_staged_discard(former) ? zc_steal_ptr(&former->owner) : NULL;
-    if (owner)
-        f->stage->cfg.settled(owner, former, NULL);
+    zc_staged_discard(former);
     zc_staged_unref(former);
 }

@@ -24,7 +24,7 @@ struct todo {
     struct stage_request *first, **end;
     void (*done)(struct zc_req *, int err); /* of these */
     struct zc_list answers;                 /* struct stage_waiter */
-    bool record, settle, bring, keep, over;
+    bool record, settle, bring, unname, over;
 };
 
 /* request.c. Under the lock. take_text: argument that the request owns, or NULL. */

@@ -56,6 +56,7 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->changes = 1;
     f->first = f->first_before = UINT64_MAX;
     f->mtime_ns = f->wrote_ns = f->since_ns = zc_wall_ns();
+    f->name.since_ns = zc_now_ns();
     zc_list_init(&f->link);
     zc_list_init(&f->waiters);
     zc_list_init(&f->pausers);
@@ -98,6 +99,16 @@ void zc_staged_unref(struct zc_staged *f)
     free(f->path);
     free(f->error);
     free(f);
+}
+
+struct zc_staged_name *zc_staged_name(struct zc_staged *f)
+{
+    return &f->name;
+}
+
+struct zc_staged *zc_staged_named(struct zc_staged_name *name)
+{
+    return zc_container_of(name, struct zc_staged, name);
 }
 
 void file_enlist(struct zc_staged *f)
@@ -235,9 +246,9 @@ static struct stage_record file_state(const struct zc_staged *f)
                                  .set = f->set,
                                  .exclusive = f->claim == CLAIM_NEW,
                                  .changes = f->claim == CLAIM_CHANGES,
-                                 .safe = f->called_safe && !f->kept,
+                                 .safe = f->called_safe,
                                  .mark = copy(f->mark),
-                                 .base = copy(f->based ? f->base : NULL),
+                                 .base = copy(f->base.known ? f->base.version : NULL),
                                  .since_ns = f->since_ns,
                                  .upload = copy(up ? up->id : NULL),
                                  .upload_path = copy(up ? up->path : NULL),

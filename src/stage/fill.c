@@ -11,8 +11,7 @@
 #include "stage/internal.h"
 
 #include <errno.h>
-#include <stdio.h>
-#include <string.h>
+#include <semaphore.h>
 #include <sys/types.h>
 
 #define FILL_PIECE (4 * ZC_MIB)
@@ -60,29 +59,32 @@ struct fill {
     struct zc_waiter waiter;
     struct zc_staged *f; /* referenced */
     struct zc_object *o;
-    struct zc_attr attr;
-    char version[ZC_VERSION_MAX + 1];
+    const struct zc_attr *attr;
     uint64_t at;
     int err; /* of the waiter */
     zc_staged_fn *fn;
     void *user;
 };
 
+void fill_done(struct zc_staged *f, const struct zc_attr *attr)
+{
+    f->size = attr->size;
+    f->mtime_ns = attr->mtime_ns;
+    f->stored = f->changes;
+    file_set_attr(f, attr);
+    claim_base(f, f->version);
+    f->claim = attr->size > 0 ? CLAIM_CHANGES : CLAIM_REPLACES;
+    f->over = false;
+}
+
 static void fill_end(struct fill *n, int err)
 {
     struct zc_staged *f = n->f;
-    if (err == 0 && ftruncate(f->fd, (off_t)n->attr.size) < 0)
+    if (err == 0 && ftruncate(f->fd, (off_t)n->attr->size) < 0)
         err = -errno;
     if (err == 0) {
         pthread_mutex_lock(&f->lock);
-        f->size = n->attr.size;
-        f->mtime_ns = n->attr.mtime_ns;
-        f->stored = f->changes;
-        file_set_attr(f, &n->attr);
-        claim_base(f, &n->attr);
-        f->claim = n->attr.size > 0 ? CLAIM_CHANGES : CLAIM_REPLACES;
-        f->in_store = true;
-        f->over = false;
+        fill_done(f, n->attr);
         pthread_mutex_unlock(&f->lock);
     }
     n->fn(n->user, err);
@@ -103,11 +105,11 @@ static void fill_run(struct zc_job *job, bool ending)
     int r = n->err;
     if (r == 0 && atomic_load(&n->f->stage->stopping))
         r = -ESHUTDOWN;
-    if (r < 0 || n->at == n->attr.size) {
+    if (r < 0 || n->at == n->attr->size) {
         fill_end(n, r);
         return;
     }
-    uint64_t end = ZC_MIN(n->at + FILL_PIECE, n->attr.size);
+    uint64_t end = ZC_MIN(n->at + FILL_PIECE, n->attr->size);
     r = zc_object_want(n->o, n->at, end - n->at, false, ZC_PRIO_DEMAND, &n->waiter);
     if (r == 0) /* fill_came has it run again, perhaps at this moment */
         return;
@@ -151,10 +153,8 @@ void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_at
         return;
     }
     *n = (struct fill){
-        .job.run = fill_run, .f = f, .o = o, .attr = *attr, .at = from, .fn = fn, .user = user};
+        .job.run = fill_run, .f = f, .o = o, .attr = attr, .at = from, .fn = fn, .user = user};
     n->waiter.done = fill_came;
-    snprintf(n->version, sizeof(n->version), "%s", attr->version ? attr->version : "");
-    n->attr.version = n->version;
     zc_staged_ref(f);
     stage_run(f->stage, &n->job);
 }
@@ -163,46 +163,34 @@ void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_at
 
 struct fill_wait {
     struct zc_waiter waiter;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool came;
+    sem_t came;
     int err;
 };
 
 static void wait_came(struct zc_waiter *waiter, int err)
 {
     struct fill_wait *w = zc_container_of(waiter, struct fill_wait, waiter);
-    pthread_mutex_lock(&w->lock);
-    w->came = true;
     w->err = err;
-    pthread_cond_signal(&w->cond);
-    pthread_mutex_unlock(&w->lock);
+    sem_post(&w->came);
 }
 
-static int wait_for(struct fill_wait *w, struct zc_object *o, uint64_t at, uint64_t end)
+static int wait_for(struct zc_object *o, uint64_t at, uint64_t end)
 {
-    w->came = false;
-    int r = zc_object_want(o, at, end - at, false, ZC_PRIO_DEMAND, &w->waiter);
-    if (r != 0)
-        return r;
-    pthread_mutex_lock(&w->lock);
-    while (!w->came)
-        pthread_cond_wait(&w->cond, &w->lock);
-    r = w->err;
-    pthread_mutex_unlock(&w->lock);
-    return r;
+    struct fill_wait w = {.waiter.done = wait_came};
+    sem_init(&w.came, 0, 0);
+    int r = zc_object_want(o, at, end - at, false, ZC_PRIO_DEMAND, &w.waiter);
+    while (r == 0 && sem_wait(&w.came) < 0)
+        continue; /* a signal */
+    return r == 0 ? w.err : r;
 }
 
 int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end)
 {
-    struct fill_wait w = {.waiter.done = wait_came,
-                          .lock = PTHREAD_MUTEX_INITIALIZER,
-                          .cond = PTHREAD_COND_INITIALIZER};
     int r = 0;
     zc_object_prefetch(o, at, end - at, ZC_PRIO_DEMAND);
     while (at < end && r >= 0) {
         uint64_t to = ZC_MIN(at + FILL_PIECE, end);
-        r = wait_for(&w, o, at, to);
+        r = wait_for(o, at, to);
         if (r >= 0)
             r = copy(f, o, &at, to);
         r = r == -EAGAIN ? 0 : r;

@@ -40,12 +40,24 @@
 #define STAGE_LOG_NS (10 * ZC_NS_PER_S)     /* between commits of a log: stage_is_log */
 #define STAGE_AGAIN_NS (60 * ZC_NS_PER_S)   /* between commits of bytes that were called safe */
 
+/* What the store has at the path of a file, as far as is known here: claim.c. */
+struct stage_base {
+    bool there;                       /* a file that this one replaces, or an earlier state of it */
+    bool known;                       /* `version` is known: */
+    char version[ZC_VERSION_MAX + 1]; /* "": there is nothing */
+    bool unsure; /* an answer was lost, or is not known: the store may have the file, or a part */
+    int64_t asked_ns;    /* with it: when that request began, since the epoch, */
+    uint64_t asked;      /* the number of the last change that it knew (0: of another file), */
+    uint64_t asked_size; /* and the size that it brings */
+};
+
 /* again.c: the files of one name take turns at the store. */
 struct stage_turn {
     atomic_uint files;
     _Atomic(const struct zc_staged *) whose; /* NULL: nobody's */
-    bool based;                              /* whoever has the turn knows `base`: */
-    char base[ZC_VERSION_MAX + 1];           /* what the last of them has left in the store */
+    /* Only the file whose turn it is uses these: */
+    uint64_t ended;         /* turns so far */
+    struct stage_base base; /* after the last one */
 };
 
 /* A rename of a folder that an earlier mount has begun. */
@@ -76,10 +88,11 @@ struct zc_stage {
     struct zc_staged **saved; /* those that were loaded, by their numbers; referenced */
 };
 
-/* Somebody who waits for a commit, or for his turn to pause the file. */
+/* Waits for a commit, or for its turn to pause the file. */
 struct stage_waiter {
     struct zc_list link;
     uint64_t until; /* zc_staged.changes that the store must have */
+    bool paused;    /* it has paused the file: zc_staged_send */
     int err;
     zc_staged_fn *fn;
     void *user;
@@ -92,91 +105,108 @@ enum stage_claim {
     CLAIM_NEW       /* there must be nothing at its path */
 };
 
+/* Only the first has a name for long. */
+enum stage_state {
+    STAGED_LIVE,      /* it is written, sent, or in the store and still open */
+    STAGED_KEPT,      /* kept back: it is sent only if somebody says so */
+    STAGED_SETTLED,   /* it is a cached object. From here on it is not among the stage's files */
+    STAGED_DISCARDED, /* it was removed or replaced */
+    STAGED_DROPPED    /* it was kept back and then discarded; its writers still get an error */
+};
+
+/* The commit that is under way. */
+enum stage_sends { SENDS_NOTHING, SENDS_WHOLE /* by one request */, SENDS_PARTS };
+
+enum stage_pause {
+    PAUSE_NONE,
+    PAUSE_RESTS, /* nothing is sent */
+    PAUSE_SENDS  /* until zc_staged_send has its answer */
+};
+
 struct zc_staged {
     struct zc_list link; /* zc_stage.files */
+    struct zc_staged_name name;
     struct zc_stage *stage;
-    void *owner;
     _Atomic unsigned refs; /* one is that of zc_stage.files */
     int fd;                /* -1: of an earlier mount, and not needed yet */
-    char id[RECORD_ID + 1];
     char *identity;        /* of the source */
-    bool left;             /* by an earlier mount */
-    int64_t record_ns;     /* of an earlier mount: when its record was written */
     _Atomic unsigned held; /* readers and writers of the local file: it lets go of nothing */
     uint32_t save, number; /* in what was saved last: save.c */
-
     pthread_mutex_t record_lock;
-    bool synced; /* the disk has the record for good; under record_lock */
 
     pthread_mutex_t lock;           /* covers all below */
-    bool recorded;                  /* there is a record, or is to be one in a moment */
     struct zc_stage_source *source; /* NULL: of an earlier mount, and nobody has come for it */
     char *path;
+    char *error; /* of the last commit */
+    struct stage_sums sums;
+    struct stage_spans spans;    /* of a large file */
+    struct stage_upload *upload; /* of a file that comes in parts */
+    struct zc_list uploads;      /* given up, and not ended yet */
+
+    /* again.c */
+    struct zc_staged *former; /* referenced: has safe bytes, until these are safe or sent */
+    bool followed;            /* it is the former one of another file */
+    struct stage_turn *turn;  /* with the former one, or the next; NULL: it has neither */
+    uint64_t turns;           /* stage_turn.ended when its own last turn ended */
+
+    /* What is under way. */
+    struct zc_list requests, waiters, pausers;
+    enum stage_pause pause;
+    struct {
+        char *path; /* NULL: it is not being sent under a new name */
+        enum stage_claim claim;
+        struct stage_base base;
+    } was;                /* what it gets back if that fails */
+    bool stepping, again; /* a thread decides what is next; it is to look again */
+    bool unnaming;        /* the source is to be told that it loses its name */
+    bool settling;        /* until the source has been told, or it turns out not to be due */
+    bool cutting;         /* its size changes at this moment: nothing of it is sent */
+    bool moving;          /* some thread brings spans back, or lets go of them: space.c */
+    bool beginning;       /* the disk is to go on with the run: ahead.c */
+    struct zc_job settle, bring, ahead;
+
+    /* Plain values from here to the end: the next daemon gets them as they are (save.c). */
+    char id[RECORD_ID + 1];
+    enum stage_state state;
+    bool left;         /* by an earlier mount */
+    int64_t record_ns; /* of an earlier mount: when its record was written */
+    bool recorded;     /* there is a record, or is to be one in a moment */
+    bool record_due;   /* the record does not say how the file is */
+    bool synced;       /* the disk has the record for good; under record_lock */
+    bool called_safe;  /* a program was told so before the store had the bytes */
     struct zc_set set;
     enum stage_claim claim;
-    bool renamed;             /* it is being sent under a new name: */
-    enum stage_claim claimed; /* ... its claim to the old one */
+    struct stage_base base;
+    bool over; /* it began, or was cut to nothing, over a version that the store still has */
+    char mark[ZC_MARK_BYTES]; /* its token is in all that this file sends */
     unsigned writers;
+    bool passed;          /* the kernel may pass readers through to it: zc_staged_adopt */
     uint64_t size, taken; /* taken: of the cache's budget */
     bool refused;         /* there was no space for it */
     int64_t mtime_ns, since_ns;
-    int64_t wrote_ns;            /* when the bytes changed last, whatever time programs have set */
+    int64_t wrote_ns; /* when the bytes changed last, whatever time programs have set */
+    int64_t shown_ns; /* the time that programs have seen since a close; 0: the store's */
     uint64_t run_start, run_end; /* what the last writer wrote without a jump */
     uint64_t begun_to;           /* the disk has begun with the run up to here: ahead.c */
-    bool beginning;              /* ... and is to go on */
     /* Each change of the bytes has a number. Those up to `stored` are in the store; `wanted`: the
        next commit is to bring these there; `failed`: none that knew these succeeded. */
     uint64_t changes, stored, wanted, failed;
     /* Where the first byte lies that has changed since the last commit began, and since the one that
        succeeded before that; UINT64_MAX: none has. */
     uint64_t first, first_before;
-    struct stage_sums sums;
     int64_t stored_ns;   /* when the last commit ended; 0: none has */
     struct zc_attr attr; /* of the store's file, with `stored` > 0 */
     char version[ZC_VERSION_MAX + 1];
-    int64_t shown_ns;         /* the time that programs have seen since a close; 0: the store's */
-    char mark[ZC_MARK_BYTES]; /* its token is in all that this file sends */
-    bool based;               /* `base` is known: */
-    char base[ZC_VERSION_MAX + 1]; /* what the store has at the path; "": nothing */
-    bool
-        in_store; /* the store has a file there that this one replaces, or an earlier state of it */
-    bool over;    /* it began, or was cut to nothing, over a version that the store still has */
-    bool unsure;  /* an answer was lost, or is not known: the store may have it, or a part */
-    int64_t asked_ns; /* with it: when that request began, since the epoch, */
-    uint64_t asked,
-        asked_size; /* the number of the last change that it knew, and the size that it brings */
-    bool kept;      /* kept back: it has no name, and is sent only if somebody says so */
-    bool keeping;   /* ... and its owner has not been told yet */
-    struct zc_staged
-        *former; /* referenced: has bytes that were called safe, until these are safe or sent */
-    struct stage_turn *turn; /* with the former one, or the next; NULL: it has neither */
-    bool passed;             /* the kernel may pass readers through to it: zc_staged_adopt */
-    char *error;             /* of the last commit */
-    int64_t due_ns;          /* when a commit begins by itself; 0: none does */
-    bool called_safe;        /* somebody was told so before the store had it */
-    bool paused, settling;
-    bool cutting;            /* its size changes at this moment: nothing of it is sent */
-    bool settled, discarded; /* it is not among the stage's files any more */
-    struct zc_list waiters, pausers;
+    int64_t due_ns; /* when a commit begins by itself; 0: none does */
+    enum stage_sends sends;
+    uint64_t goal, goal_size; /* what the commit under way brings to the store */
     int err;                  /* of a commit, and those who wait have not been told yet */
-    bool record_due;          /* the record does not say how the file is */
-    struct stage_spans spans; /* of a large file */
-    bool moving;              /* some thread brings spans back, or lets go of them: space.c */
-
-    /* commit.c */
-    struct zc_list requests;
-    struct stage_upload *upload; /* of a file that comes in parts */
-    struct zc_list uploads;      /* given up, and not ended yet */
-    bool stepping, again;        /* a thread decides what is next; it is to look again */
-    bool committing, whole;      /* whole: by one PUT */
-    uint64_t goal, goal_size;    /* what the commit under way brings to the store */
-    unsigned moved;              /* commits in a row under which the file changed */
-    int64_t early_ns;            /* parts are not sent ahead of a commit until then */
-    bool pressed;                /* somebody needs space on the disk */
-    bool no_copies;              /* the store does not copy parts of its version of the file */
-    bool no_parts;               /* it takes this one by PUT alone */
-    int brought;                 /* an error of away_bring_all */
-    struct zc_job settle, bring, ahead;
+    unsigned moved;           /* commits in a row under which the file changed */
+    int64_t early_ns;         /* parts are not sent ahead of a commit until then */
+    bool pressed;             /* somebody needs space on the disk */
+    bool no_copies;           /* the store does not copy parts of its version of the file */
+    bool no_parts;            /* it takes this one by PUT alone */
+    int brought;              /* an error of away_bring_all */
 };
 
 /* names.c: what a file with a temporary name will probably be called; else its own path. Owned by
@@ -188,8 +218,14 @@ bool stage_is_nameless(const char *path);
 bool stage_is_log(const char *path);
 
 /* claim.c. Under the lock. */
-/* What the store has at the path from now on; NULL: it is not known. */
-void claim_base(struct zc_staged *f, const struct zc_attr *attr);
+/* What the store has at the path from now on, as zc_staged_config.replaces. */
+void claim_base(struct zc_staged *f, const char *version);
+/* The next commit sends the file under a new name. Takes over `path`. */
+void claim_rename(struct zc_staged *f, char *take_path, const struct zc_staged_to *to);
+/* That commit has ended. True: it has failed, and the file has its former path again. */
+bool claim_renamed(struct zc_staged *f, int err);
+/* The file is kept back, and loses its name. */
+void claim_give_way(struct zc_staged *f);
 /* On which condition a request replaces it. */
 void claim_ask(const struct zc_staged *f, struct zc_req *req);
 /* Must the store be asked what it has, as it keeps no marks that would tell? */
@@ -198,8 +234,12 @@ bool claim_is_unsure(const struct zc_staged *f);
 bool claim_looked(struct zc_staged *f, const struct zc_attr *there);
 
 /* again.c */
-/* f and the file before it under the same name are sent one after the other. */
+/* f and the file before it under the same name are sent one after the other. Takes over a reference to
+   the former one, whose lock is held. */
 void turn_share(struct zc_staged *f, struct zc_staged *former);
+/* Takes over what other files of its name have left in the store. Under the lock, in its turn or while
+   nothing is sent. */
+void turn_learn(struct zc_staged *f);
 /* May something be sent for it, or its name be changed? Else the thread looks again a moment later. Under the lock. */
 bool turn_take(struct zc_staged *f);
 /* Ends its turn, unless something is under way. Under the lock. */
@@ -231,7 +271,17 @@ void file_delist(struct zc_staged *f);
 int file_record(struct zc_staged *f, bool sync);
 static inline bool file_is_unsent(const struct zc_staged *f)
 {
-    return f->stored < f->changes && !f->discarded && !f->settled;
+    return f->stored < f->changes && f->state < STAGED_SETTLED;
+}
+static inline bool file_is_discarded(const struct zc_staged *f)
+{
+    return f->state >= STAGED_DISCARDED;
+}
+/* See zc_staged_is.safe_here. */
+static inline bool file_is_safe_here(const struct zc_staged *f)
+{
+    return f->writers == 0 && f->called_safe && file_is_unsent(f) && f->size > 0 && !f->passed &&
+           !f->spans.away;
 }
 /* The bytes have changed; under the lock. */
 void file_changed(struct zc_staged *f);
@@ -259,7 +309,10 @@ int file_take(struct zc_staged *f, uint64_t bytes);
 /* Gives back space that was taken beyond the file's end. */
 void file_give_surplus(struct zc_staged *f);
 
-/* fill.c: copies [at, end) of a version to the local file. Waits for the store. */
+/* fill.c */
+/* The local file has the bytes of this version, but for spans that are away. Under the lock. */
+void fill_done(struct zc_staged *f, const struct zc_attr *attr);
+/* Copies [at, end) of a version to the local file. Waits for the store. */
 int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end);
 
 /* away.c */
@@ -282,8 +335,6 @@ void ahead_start(struct zc_staged *f);
 /* Reads the folder. */
 int recover_scan(struct zc_stage *s);
 void recover_free(struct zc_stage *s);
-/* Opens the bytes of an earlier mount, which are needed now. 0 or negative errno. */
-int file_open(struct zc_staged *f);
 
 /* settle.c: may it now? Under the lock. */
 bool settle_is_due(const struct zc_staged *f);

@@ -13,19 +13,17 @@
 
 static void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_attr *attr)
 {
-    f->committing = false;
+    f->sends = SENDS_NOTHING;
     f->stored = changes;
     f->first_before = UINT64_MAX;
     f->stored_ns = zc_now_ns();
     f->wanted = ZC_MAX(f->wanted, changes);
     f->failed = f->moved = 0;
-    f->no_copies = f->no_parts = f->pressed = f->unsure = f->over = f->kept = false;
-    f->claim = f->renamed ? f->claimed : f->claim == CLAIM_NEW ? CLAIM_REPLACES : f->claim;
-    f->renamed = false;
-    claim_base(f, attr);
+    f->no_copies = f->no_parts = f->pressed = f->base.unsure = f->over = false;
+    f->claim = f->claim == CLAIM_NEW ? CLAIM_REPLACES : f->claim;
     f->called_safe = f->called_safe && f->changes > changes;
-    f->in_store = true;
     file_set_attr(f, attr);
+    claim_base(f, f->version);
     free(zc_steal_ptr(&f->error));
     zc_stat_count(&f->stage->stats.commits, 1);
     zc_stat_count(&f->stage->stats.commit_bytes, attr->size);
@@ -33,10 +31,10 @@ static void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struc
 
 void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
-    bool ours = err == -ECANCELED && (f->discarded || atomic_load(&f->stage->stopping));
+    bool ours = err == -ECANCELED && (file_is_discarded(f) || atomic_load(&f->stage->stopping));
     if (err == -ENOENT && upload_is_dear(f)) /* it is gone, and with it some of the file */
         err = -EIO;
-    f->committing = false;
+    f->sends = SENDS_NOTHING;
     f->wanted = f->stored;
     f->failed = f->changes;
     f->moved = 0;
@@ -63,7 +61,7 @@ static bool outcome_moved(struct zc_staged *f, const struct stage_request *r, in
     bool gone = err == -ENOENT && r->up && f->moved == 0;
     bool changed =
         (err == -EAGAIN || err == -ECANCELED) && (f->cutting || f->changes != r->changes);
-    return (gone || changed) && !f->discarded && !atomic_load(&f->stage->stopping) &&
+    return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
            f->moved++ < COMMIT_MOVED;
 }
 
@@ -88,12 +86,12 @@ static void part_landed(struct zc_staged *f, struct stage_request *r, int err)
     }
     if (outcome_moved(f, r, err)) {
         if (err == -ENOENT) { /* the commit begins again, with another upload */
-            f->committing = false;
+            f->sends = SENDS_NOTHING;
             upload_give_up(f);
         }
         return;
     }
-    if (f->committing) {
+    if (f->sends) {
         outcome_failed(f, err, r->req.err.text);
         return;
     }
@@ -110,9 +108,10 @@ static void upload_begun(struct zc_staged *f, struct stage_request *r, int err)
         return;
     if (err == -ENOTSUP) { /* nothing of it is in an upload yet */
         f->no_parts = true;
-        f->committing = f->committing && f->whole;
+        if (f->sends == SENDS_PARTS)
+            f->sends = SENDS_NOTHING;
     }
-    if (f->committing && !f->whole)
+    if (f->sends == SENDS_PARTS)
         outcome_failed(f, err ? err : -ENOMEM, r->req.err.text);
     f->early_ns = zc_now_ns() + STAGE_AGAIN_NS;
     upload_give_up(f);
@@ -123,13 +122,11 @@ static void upload_begun(struct zc_staged *f, struct stage_request *r, int err)
    leaves nothing behind. */
 static void outcome_conflict(struct zc_staged *f, int err, const char *why)
 {
-    bool keeps = !f->renamed && !(f->claim == CLAIM_NEW && !zc_list_empty(&f->waiters));
+    bool keeps = !f->was.path && !(f->claim == CLAIM_NEW && !zc_list_empty(&f->waiters));
     outcome_failed(f, err, why);
     if (!keeps)
         return;
-    f->kept = f->keeping = true;
-    f->called_safe = false;
-    f->due_ns = 0;
+    claim_give_way(f);
     if (f->size == 0 && f->claim == CLAIM_CHANGES)
         f->err = 0;
 }
@@ -142,7 +139,7 @@ static void outcome_landed(struct zc_staged *f, struct stage_request *r, int err
     if (err == 0)
         outcome_succeeded(f, r->changes, &r->req.result.attr);
     else if (outcome_moved(f, r, err))
-        f->committing = false;
+        f->sends = SENDS_NOTHING;
     else if (conflict)
         outcome_conflict(f, f->claim == CLAIM_NEW ? err : -ESTALE, r->req.err.text);
     else
@@ -153,11 +150,11 @@ static void outcome_landed(struct zc_staged *f, struct stage_request *r, int err
 static void outcome_looked(struct zc_staged *f, struct stage_request *r, int err)
 {
     const struct zc_attr *there = err == 0 ? &r->req.result.attr : NULL;
-    f->committing = false;
+    f->sends = SENDS_NOTHING;
     if (err < 0 && err != -ENOENT)
         outcome_failed(f, err, r->req.err.text);
     else if (claim_looked(f, there))
-        outcome_succeeded(f, f->asked, there); /* what came later is sent then */
+        outcome_succeeded(f, f->base.asked, there); /* what came later is sent then */
 }
 
 void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
@@ -168,10 +165,10 @@ void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
     bool replaces = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_FINISH;
     bool refused = err == -EEXIST || err == -ESTALE; /* another machine's file is there */
     if (err < 0 && r->req.lost && (r->req.op == ZC_OP_APPEND || (replaces && !refused))) {
-        f->unsure = true;
-        f->asked_ns = r->began_ns;
-        f->asked = r->changes;
-        f->asked_size =
+        f->base.unsure = true;
+        f->base.asked_ns = r->began_ns;
+        f->base.asked = r->changes;
+        f->base.asked_size =
             r->req.op == ZC_OP_FINISH ? r->req.size : ZC_MAX(r->longest, r->req.off + r->req.len);
     }
     switch (r->req.op) {
@@ -190,7 +187,7 @@ void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
     case ZC_OP_APPEND:
         /* What the file has now is not known, or is not what we wrote: all of it is sent. */
         if ((err == -ESTALE || err == -ECANCELED) && !file_only_grows(f)) {
-            f->committing = false;
+            f->sends = SENDS_NOTHING;
             f->first_before = 0;
             break;
         }

@@ -13,7 +13,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-int file_open(struct zc_staged *f)
+int zc_staged_wake(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
     bool open = f->fd >= 0;
@@ -28,11 +28,6 @@ int file_open(struct zc_staged *f)
     if (fd >= 0)
         close(fd);
     return 0;
-}
-
-int zc_staged_wake(struct zc_staged *f)
-{
-    return f->left ? file_open(f) : 0;
 }
 
 /* ------------------------------------------------------------------ renames of folders */
@@ -144,7 +139,7 @@ static void recover_upload(struct zc_staged *f, struct stage_record *r)
 
 static void recover_values(struct zc_staged *f, struct stage_record *r, const struct stat *st)
 {
-    f->left = f->recorded = f->unsure = true;
+    f->left = f->recorded = f->base.unsure = true;
     f->record_ns = folder_record_time(f->stage->dirfd, f->id);
     f->set = r->set;
     f->claim = r->exclusive ? CLAIM_NEW : r->changes ? CLAIM_CHANGES : CLAIM_REPLACES;
@@ -153,10 +148,10 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     f->called_safe = r->safe;
     f->synced = r->synced;
     f->size = (uint64_t)st->st_size;
-    f->mtime_ns = f->wrote_ns = f->asked_ns =
+    f->mtime_ns = f->wrote_ns = f->base.asked_ns =
         st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
-    f->asked = f->failed = f->changes;
-    f->asked_size = f->size;
+    f->base.asked = f->failed = f->changes;
+    f->base.asked_size = f->size;
     if (r->mark)
         strcpy(f->mark, r->mark);
     else
@@ -164,13 +159,10 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     if (r->version) {
         const struct zc_attr attr = {.size = r->version_size, .version = r->version};
         file_set_attr(f, &attr);
-        claim_base(f, &attr); /* the bytes that are away are those of this version */
+        claim_base(f, r->version); /* the bytes that are away are those of this version */
     }
-    if (r->base) {
-        f->based = true;
-        strcpy(f->base, r->base);
-    }
-    f->in_store = f->based && f->base[0];
+    if (r->base)
+        claim_base(f, r->base[0] ? r->base : NULL);
 }
 
 static void recover_found(void *user, const char *id, struct stage_record *r)
@@ -251,10 +243,10 @@ static bool recover_one(struct zc_staged *f, struct zc_stage_source *src, bool r
     f->source = src;
     bool sends = f->called_safe && !replaced && !recover_is_torn(f, src);
     f->called_safe = sends;
-    f->kept = !sends;
+    f->state = sends ? STAGED_LIVE : STAGED_KEPT;
     pthread_mutex_unlock(&f->lock);
     if (sends) {
-        f->owner = enter(user, f, f->path);
+        enter(user, f, f->path);
         pthread_mutex_lock(&f->lock);
         f->due_ns = zc_now_ns();
         pthread_mutex_unlock(&f->lock);

@@ -45,7 +45,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
                 .path = up ? up->path : take_text,
                 .fd = f->fd,
                 .set = f->set,
-                .keep = !f->in_store                        ? ZC_KEEP_NONE
+                .keep = !f->base.there                      ? ZC_KEEP_NONE
                         : f->stored > 0 && f->attr.size > 0 ? ZC_KEEP_BYTES
                                                             : ZC_KEEP_ATTRS,
                 .done = todo->done},

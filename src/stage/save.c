@@ -117,71 +117,12 @@ static void spans_state(struct zc_state *s, struct stage_spans *sp)
     sp->n = sp->at ? sp->n : 0;
 }
 
-/* Its numbers, flags and short texts. What is not here is about something that is under way, and nothing is.
- */
-#define FILE_VALUES(V)                                                                             \
-    V(id)                                                                                          \
-    V(left)                                                                                        \
-    V(record_ns)                                                                                   \
-    V(synced)                                                                                      \
-    V(recorded)                                                                                    \
-    V(set)                                                                                         \
-    V(writers)                                                                                     \
-    V(size)                                                                                        \
-    V(taken)                                                                                       \
-    V(refused)                                                                                     \
-    V(mtime_ns)                                                                                    \
-    V(since_ns)                                                                                    \
-    V(wrote_ns)                                                                                    \
-    V(run_start)                                                                                   \
-    V(run_end)                                                                                     \
-    V(begun_to)                                                                                    \
-    V(changes)                                                                                     \
-    V(stored)                                                                                      \
-    V(wanted)                                                                                      \
-    V(failed)                                                                                      \
-    V(first)                                                                                       \
-    V(first_before)                                                                                \
-    V(stored_ns)                                                                                   \
-    V(attr)                                                                                        \
-    V(version)                                                                                     \
-    V(shown_ns)                                                                                    \
-    V(mark)                                                                                        \
-    V(claim)                                                                                       \
-    V(renamed)                                                                                     \
-    V(claimed)                                                                                     \
-    V(in_store)                                                                                    \
-    V(over)                                                                                        \
-    V(unsure)                                                                                      \
-    V(asked_ns)                                                                                    \
-    V(asked)                                                                                       \
-    V(asked_size)                                                                                  \
-    V(kept)                                                                                        \
-    V(based)                                                                                       \
-    V(base)                                                                                        \
-    V(passed)                                                                                      \
-    V(due_ns)                                                                                      \
-    V(called_safe)                                                                                 \
-    V(settled)                                                                                     \
-    V(discarded)                                                                                   \
-    V(record_due)                                                                                  \
-    V(committing)                                                                                  \
-    V(whole)                                                                                       \
-    V(goal)                                                                                        \
-    V(goal_size)                                                                                   \
-    V(moved)                                                                                       \
-    V(early_ns)                                                                                    \
-    V(pressed)                                                                                     \
-    V(no_copies)                                                                                   \
-    V(no_parts)                                                                                    \
-    V(brought)                                                                                     \
-    V(err)
-
+/* What is not here is about something that is under way, and nothing is. */
 static void file_values(struct zc_state *s, struct zc_staged *f)
 {
-#define FILE_VALUE(name) ZC_STATE(s, f->name);
-    FILE_VALUES(FILE_VALUE)
-#undef FILE_VALUE
+    const size_t plain = offsetof(struct zc_staged, id);
+    zc_state_value(s, (char *)f + plain, sizeof(*f) - plain);
+    ZC_STATE(s, f->name.since_ns);
     zc_state_text(s, &f->error);
     spans_state(s, &f->spans);
     uploads_state(s, f);
@@ -203,7 +144,7 @@ static void file_settle_in(struct zc_stage *s, struct zc_staged *f)
     if (f->taken && zc_cache_take(s->cfg.cache, f->taken) < 0)
         f->taken = 0;
     away_init(f);
-    if (!f->settled && !f->discarded)
+    if (f->state < STAGED_SETTLED)
         file_enlist(f);
     else
         zc_staged_unref(f); /* the list's */
@@ -239,6 +180,7 @@ static void file_save(struct zc_stage *s, struct zc_state *st, struct zc_staged 
     while (source < s->sources_n && s->sources[source] != f->source)
         source++;
     ZC_STATE(st, source);
+    turn_learn(f);
     file_values(st, f);
 }
 
@@ -301,7 +243,6 @@ static void formers_state(struct zc_stage *s, struct zc_state *st)
     }
     for (zc_staged_state(s, st, &f); f; zc_staged_state(s, st, &f)) {
         zc_staged_state(s, st, &former);
-        f->former = former;
         if (former)
             turn_share(f, former);
         zc_staged_unref(f);
@@ -330,11 +271,6 @@ void zc_stage_state(struct zc_stage *s, struct zc_state *st, struct zc_stage_sou
     for (zc_staged_state(s, st, &f); f; zc_staged_state(s, st, &f))
         zc_staged_unref(f);
     formers_state(s, st);
-}
-
-void zc_staged_own(struct zc_staged *f, void *owner)
-{
-    f->owner = owner;
 }
 
 void zc_stage_loaded(struct zc_stage *s)

@@ -11,9 +11,8 @@
 
 bool settle_is_due(const struct zc_staged *f)
 {
-    return f->writers == 0 && f->stored == f->changes && !f->committing && !f->paused &&
-           zc_list_empty(&f->pausers) && !f->settled && !f->discarded &&
-           !atomic_load(&f->stage->stopping);
+    return f->state == STAGED_LIVE && f->writers == 0 && f->stored == f->changes && !f->sends &&
+           !f->pause && zc_list_empty(&f->pausers) && !atomic_load(&f->stage->stopping);
 }
 
 struct settling {
@@ -59,7 +58,8 @@ static bool settle_end(struct zc_staged *f, const struct settling *n)
     bool good = settle_is_due(f) && f->changes == n->changes;
     if (good && n->wanted)
         good = settle_id(f, &id) && zc_digest_eq(id.id, n->id.id);
-    f->settled = good;
+    if (good)
+        f->state = STAGED_SETTLED;
     pthread_mutex_unlock(&f->lock);
     return good;
 }
@@ -113,14 +113,26 @@ static int settle_adopt(struct zc_staged *f, const struct settling *n)
     return r;
 }
 
-void zc_staged_retire(struct zc_staged *f)
+static void settle_tell(struct zc_staged *f)
 {
+    struct zc_stage_source *src = f->source;
     struct zc_objid id;
+    struct zc_list pausers = ZC_LIST_INIT(pausers);
+    bool named = src->settled(src, f, &f->attr);
     pthread_mutex_lock(&f->lock);
-    bool known = settle_id(f, &id);
+    bool followed = f->followed, known = settle_id(f, &id);
+    f->settling = false;
+    zc_list_splice(&pausers, &f->pausers);
     pthread_mutex_unlock(&f->lock);
-    if (known)
+    if (!named && !followed)
+        src->appeared(src, f->path);
+    else if (!named && known) /* nobody will ask the cache for it */
         zc_cache_retire(f->stage->cfg.cache, id);
+    for (struct zc_list *it; (it = zc_list_pop_front(&pausers)) != NULL;) {
+        struct stage_waiter *w = zc_list_entry(it, struct stage_waiter, link);
+        w->fn(w->user, -ESTALE);
+        free(w);
+    }
 }
 
 void settle_run(struct zc_job *job, bool ending)
@@ -137,10 +149,7 @@ void settle_run(struct zc_job *job, bool ending)
         free(zc_steal_ptr(&n.sums));
     }
     if (settled) {
-        if (f->owner)
-            s->cfg.settled(f->owner, f, &f->attr);
-        else if (s->cfg.appeared)
-            s->cfg.appeared(f->source, f->path);
+        settle_tell(f);
         file_delist(f);
     }
     zc_staged_unref(f);

@@ -80,8 +80,8 @@ static bool release_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
 {
     struct stage_spans *sp = &f->spans;
     *from = *to = 0;
-    if (!f->upload || atomic_load(&f->held) || f->moving || f->discarded ||
-        (f->committing && f->whole) || !spans_note(sp, f->upload->part_size, f->size, f->changes))
+    if (!f->upload || atomic_load(&f->held) || f->moving || file_is_discarded(f) ||
+        f->sends == SENDS_WHOLE || !spans_note(sp, f->upload->part_size, f->size, f->changes))
         return false;
     uint64_t first = (f->source->be->traits.put_most - 1) / sp->size + 1;
     for (uint64_t i = first; i < f->size / sp->size; i++) {
@@ -162,7 +162,8 @@ static bool space_settles(const struct zc_staged *f)
 static bool space_sends(const struct zc_staged *f)
 {
     const struct stage_upload *up = f->upload;
-    if (!up || f->no_parts || f->discarded || f->failed == f->changes || zc_now_ns() < f->early_ns)
+    if (!up || f->no_parts || file_is_discarded(f) || f->failed == f->changes ||
+        zc_now_ns() < f->early_ns)
         return false;
     return up->flying || f->moving || atomic_load(&f->held) || upload_lacks(up, f->size);
 }

@@ -33,7 +33,7 @@ static void stage_look(struct zc_stage *s)
         pthread_mutex_unlock(&f->lock);
         if (record)
             file_record(f, false);
-        if (due && f->left && (left++ >= STAGE_LEFT || file_open(f) < 0))
+        if (due && f->left && (left++ >= STAGE_LEFT || zc_staged_wake(f) < 0))
             continue;
         pthread_mutex_lock(&f->lock);
         if (due)
@@ -102,7 +102,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
 /* Is the mount's end to send it? What is kept back waits for a person. Under its lock. */
 static bool finish_sends(const struct zc_staged *f)
 {
-    return f->source && file_is_unsent(f) && !f->kept;
+    return f->source && file_is_unsent(f) && f->state == STAGED_LIVE;
 }
 
 /* src: of this source alone; NULL: of all. */
@@ -114,7 +114,7 @@ static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
         pthread_mutex_lock(&f->lock);
         bool sends = finish_sends(f) && (!src || f->source == src);
         pthread_mutex_unlock(&f->lock);
-        if (!sends || file_open(f) < 0)
+        if (!sends || zc_staged_wake(f) < 0)
             continue;
         pthread_mutex_lock(&f->lock);
         commit_want(f);
@@ -133,7 +133,7 @@ static unsigned finish_left(struct zc_stage *s, const struct zc_stage_source *sr
         pthread_mutex_lock(&f->lock);
         /* err: a commit failed, and its waiters have not been told. */
         bool waits = (!src || f->source == src) &&
-                     (f->wanted > f->stored || f->committing || f->err || settle_is_due(f));
+                     (f->wanted > f->stored || f->sends || f->err || settle_is_due(f));
         n += waits;
         *bytes += waits ? f->size : 0;
         pthread_mutex_unlock(&f->lock);
@@ -187,7 +187,7 @@ static bool leave_behind(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     bool unsent = file_is_unsent(f);
     if (unsent) {
-        f->keeping = f->left = true;
+        f->unnaming = f->left = true;
         f->record_ns = zc_wall_ns();
         f->wanted = f->stored;
         f->due_ns = 0;
@@ -202,7 +202,7 @@ static bool leave_behind(struct zc_staged *f)
 static bool leave_waits(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool waits = f->keeping || f->stepping || !zc_list_empty(&f->uploads);
+    bool waits = f->unnaming || f->stepping || !zc_list_empty(&f->uploads);
     pthread_mutex_unlock(&f->lock);
     return waits;
 }
@@ -338,8 +338,9 @@ bool zc_stage_settles(struct zc_stage *s, const char *identity, const char *path
         struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
         pthread_mutex_lock(&f->lock);
         bool closing = f->writers == 0 || zc_now_ns() - f->stored_ns < STAGE_CLOSING_NS;
-        found = found || (closing && f->stored == f->changes && !f->discarded && !f->spans.away &&
-                          strcmp(f->path, path) == 0 && strcmp(f->identity, identity) == 0);
+        found = found ||
+                (closing && f->stored == f->changes && !file_is_discarded(f) && !f->spans.away &&
+                 strcmp(f->path, path) == 0 && strcmp(f->identity, identity) == 0);
         pthread_mutex_unlock(&f->lock);
     }
     pthread_mutex_unlock(&s->lock);
@@ -363,11 +364,12 @@ int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *u
         return -ENOENT;
     pthread_mutex_lock(&f->lock);
     bool known = f->source;
-    f->kept = f->kept && !known; /* whatever the store has by now */
-    f->claim = CLAIM_REPLACES;
-    f->based = false;
+    if (known && f->state == STAGED_KEPT)
+        f->state = STAGED_LIVE;
+    f->claim = CLAIM_REPLACES; /* whatever the store has by now */
+    f->base.known = false;
     pthread_mutex_unlock(&f->lock);
-    int r = known ? file_open(f) : -ENXIO;
+    int r = known ? zc_staged_wake(f) : -ENXIO;
     if (r == 0)
         zc_staged_commit(f, ZC_COMMIT_NOW, fn, user);
     return r;
@@ -380,13 +382,13 @@ int zc_stage_drop(struct zc_stage *s, const char *id)
     if (!f)
         return -ENOENT;
     pthread_mutex_lock(&f->lock);
-    bool writing = f->writers > 0, unsent = file_is_unsent(f);
+    int r = f->writers || f->pause ? -EBUSY : file_is_unsent(f) ? 0 : -ENOENT;
+    if (r == 0)
+        claim_give_way(f);
     pthread_mutex_unlock(&f->lock);
-    if (writing || !unsent)
-        return writing ? -EBUSY : -ENOENT;
-    if (zc_staged_discard(f) && f->owner)
-        s->cfg.settled(f->owner, f, NULL);
-    return 0;
+    if (r == 0)
+        zc_staged_discard(f);
+    return r;
 }
 
 void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)

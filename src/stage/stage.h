@@ -16,8 +16,8 @@
  * are bytes in it that no store has: see record.h. They count in --cache-size and are never
  * evicted.
  *
- * This module sends bytes. Names are the vfs's: it renames and removes in the store, and keeps
- * commits away meanwhile (zc_staged_pause).
+ * This module sends bytes. Names are the vfs's: it renames and removes in the store, and pauses the
+ * file meanwhile. A paused file keeps its name, and is sent only if the vfs asks for that.
  *
  * Threads: any. Nothing here waits for the store; functions may wait for the cache disk. Callbacks
  * come without locks, on a thread of the store's or of this module's, or during the call.
@@ -25,6 +25,7 @@
 #ifndef ZC_STAGE_H
 #define ZC_STAGE_H
 
+#include "base/list.h"
 #include "base/stat.h"
 #include "base/state.h"
 #include "fetch/fetch.h"
@@ -40,18 +41,22 @@ struct zc_stage_source {
     bool write_back;           /* a commit answers when the local disk has the bytes */
     int64_t timeout_ns;        /* a commit that has not got on for so long fails; 0: 5 minutes */
     _Atomic unsigned requests; /* under way: the stage's own */
+
+    /* What becomes of the names of its files. */
+    /* The file is the cached object of this version, and nobody may write it any more. False: it had
+       no name. */
+    bool (*settled)(struct zc_stage_source *, struct zc_staged *f, const struct zc_attr *attr);
+    /* Its bytes are kept back or given up. The name stands for `former` (zc_staged_follow), or if
+       that is NULL for what the store has. */
+    void (*unnamed)(struct zc_stage_source *, struct zc_staged *f, struct zc_staged *former);
+    /* The store has got a file that had no name here. */
+    void (*appeared)(struct zc_stage_source *, const char *path);
 };
 
 struct zc_stage_config {
     const char *dir; /* of the staging files; made when there is one */
     struct zc_cache *cache;
     struct zc_fetch *fetch;
-    /* The file is the cached object of this version from now on, and nobody may write it any more.
-       Called once for a file with an owner (zc_staged_new), unless it was discarded. attr NULL: its bytes
-       were given up (zc_stage_drop), or are kept back, and the path is as the store has it. */
-    void (*settled)(void *owner, struct zc_staged *f, const struct zc_attr *attr);
-    /* The store has a file at the path that had no owner: one that was kept back. Or NULL. */
-    void (*appeared)(struct zc_stage_source *source, const char *path);
     bool inherits; /* the files come from the daemon before this one, by zc_stage_state; until
                       zc_stage_thaw nothing is sent */
 };
@@ -79,8 +84,7 @@ void zc_stage_state(struct zc_stage *s, struct zc_state *st, struct zc_stage_sou
 /* After that: one that somebody refers to, or NULL. The loader gets a reference. s may be NULL when there is
    none. */
 void zc_staged_state(struct zc_stage *s, struct zc_state *st, struct zc_staged **of);
-void zc_staged_own(struct zc_staged *f, void *owner); /* as in struct zc_staged_config */
-void zc_stage_loaded(struct zc_stage *s);             /* all who refer to files are loaded */
+void zc_stage_loaded(struct zc_stage *s); /* all who refer to files are loaded */
 /* After zc_stage_stop and the last zc_staged_unref. */
 void zc_stage_free(struct zc_stage *s);
 
@@ -91,27 +95,53 @@ struct zc_staged_config {
     const char *path;
     struct zc_set set; /* what the store is told of a new file */
     bool exclusive;    /* the first commit must find nothing at the path, else it is -EEXIST */
-    bool replaces;     /* the store has a file at the path: see zc_staged_in_store */
-    /* With it: the version that the store is known to have; NULL: it is not known. What others write
-       there meanwhile is not replaced unseen. */
-    const char *base;
-    void *owner; /* settled() gets it */
+    /* The version that the store has at the path; "": it is not known; NULL: the store has nothing.
+       What others write there meanwhile is not replaced unseen. */
+    const char *replaces;
 };
 /* An empty file, which no store has: a commit sends it, empty or not. The caller has a reference,
    and is its first writer. -ENOSPC, -EIO and the like when the disk takes none. */
 int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct zc_staged **out);
 void zc_staged_ref(struct zc_staged *f);
 void zc_staged_unref(struct zc_staged *f);
-/* Does it have bytes that were called safe and are not in the store, and no writer? Then a program that writes it
-   again from the beginning gets a new file, which follows it: until the new one is safe, or in the store, this
-   one stays, and is sent by itself. */
-bool zc_staged_starts_over(struct zc_staged *f);
-void zc_staged_follow(struct zc_staged *f, struct zc_staged *former);
-/* It follows nobody after all: the former file stays when this one is discarded. */
-void zc_staged_unfollow(struct zc_staged *f);
+
+/* Where the vfs shows the file: its row in the table of written files. The stage only keeps it. */
+struct zc_staged_name {
+    struct zc_list link;
+    struct vfs_dir *d; /* NULL: it has no name */
+    uint32_t index;
+    int64_t since_ns; /* when the file was made, by zc_now_ns() */
+};
+struct zc_staged_name *zc_staged_name(struct zc_staged *f);
+struct zc_staged *zc_staged_named(struct zc_staged_name *name);
+
+/* How a file is at one moment. */
+struct zc_staged_is {
+    bool writing;   /* somebody has it open for writing */
+    bool unsent;    /* the store lacks some of its bytes */
+    bool sending;   /* a commit is under way, with the attributes that the file had when it began */
+    bool discarded; /* no commit will send it */
+    /* It has no writer, and unsent bytes that were called safe: see zc_staged_follow. */
+    bool safe_here;
+    bool
+        in_store; /* the store has a file at its path that it replaces, or an earlier state of it */
+    /* An answer was lost, so the store may have a version that is not known here. The marks of all
+       its versions begin so, by which REMOVE finds them. "": there is no such doubt. */
+    char doubt[ZC_MARK_BYTES];
+    char version[ZC_VERSION_MAX + 1]; /* that the store has at its path; "": none is known */
+    bool sent;                        /* that is a version of this file, and has `attr` */
+    struct zc_attr attr;              /* without its version */
+};
+struct zc_staged_is zc_staged_is(struct zc_staged *f);
+/* Its path in the source; caller frees. NULL without memory. */
+char *zc_staged_path(struct zc_staged *f);
+
+/* A program writes `former` again from the beginning, into the new file f. Until f is safe, or in the
+   store, the former one stays and is sent by itself. False: that is not `safe_here` any more. */
+bool zc_staged_follow(struct zc_staged *f, struct zc_staged *former);
 /* Fills an empty file with the bytes of a version, which then count as in the store: a commit does
-   nothing until something is written. attr: of that version. `o` stays the caller's until fn, and
-   nothing else is done with the file. */
+   nothing until something is written. attr: of that version. The caller keeps `o` and `attr` until
+   fn, and does nothing else with the file. */
 typedef void zc_staged_fn(void *user, int err);
 void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_attr *attr,
                     zc_staged_fn *fn, void *user);
@@ -124,6 +154,7 @@ int zc_staged_wake(struct zc_staged *f);
 /* The local file, for reads and writes; open as long as there is a reference. */
 int zc_staged_fd(const struct zc_staged *f);
 void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns);
+uint64_t zc_staged_size(struct zc_staged *f);
 /* Sees to it that the cache disk has space for a file that ends at `end`, and evicts for that. May wait
    while others, or parts of this one, are uploaded. -ENOSPC, -EFBIG. */
 int zc_staged_reserve(struct zc_staged *f, uint64_t end);
@@ -151,13 +182,10 @@ int zc_staged_resize(struct zc_staged *f, uint64_t size);
    stays as it was set before. A time holds until the next write. Does not make a commit due. */
 void zc_staged_set(struct zc_staged *f, const struct zc_set *set);
 
-/* Somebody more, or less, has it open for writing. With the last one gone, and all of it in the
-   store, it settles; bytes that no commit has sent are sent then. False: it has settled, and is only
-   to be read; settled() was called, or is about to be. */
+/* Adds or removes a writer. With the last one gone, and all of it in the store, the file settles;
+   bytes that no commit has sent are sent then. False: it has settled, or is kept back or discarded. */
 bool zc_staged_open(struct zc_staged *f);
 void zc_staged_close(struct zc_staged *f);
-/* It has settled, and its name is gone: nobody will ask the cache for it. */
-void zc_staged_retire(struct zc_staged *f);
 
 enum zc_commit {
     ZC_COMMIT_CLOSE, /* of a temporary name: answers at once, see zc_staged_is_temporary; likewise of a
@@ -171,49 +199,31 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 /* Its writer was killed. True: the file was to replace another one, of which the store still has all. So it is
    kept back, and the name stands for the former file. */
 bool zc_staged_abandon(struct zc_staged *f);
-/* Does somebody have it open for writing, or does the store lack some of its bytes? Else it settles
-   soon, if it has not. */
-bool zc_staged_busy(struct zc_staged *f);
-/* Is it on its way to the store, with the attributes that it had when that began? */
-bool zc_staged_is_sent(struct zc_staged *f);
-/* Does the store have a file at its path that this one replaces, or an earlier state of it? */
-bool zc_staged_in_store(struct zc_staged *f);
-/* Does the store lack some of its bytes? */
-bool zc_staged_is_unsent(struct zc_staged *f);
 /* Its writer appends: what others have written there since is not replaced, even if there was nothing. */
 void zc_staged_appends(struct zc_staged *f);
 /* Is a file that is to be renamed to `to` best sent under its present name first? Then the store copies what
    it has there already. */
 bool zc_staged_sends_first(struct zc_staged *f, const char *to);
-/* May the store have it though that is false, as an answer was lost? Then `mark` is how the marks of all
-   its versions begin, by which REMOVE finds it. */
-bool zc_staged_in_doubt(struct zc_staged *f, char mark[ZC_MARK_BYTES]);
 
 /* A commit under way ends first, and no other begins until zc_staged_resume: so that the vfs may
-   rename or remove the file in the store. One at a time; others wait for their turn. -ESTALE: it has
-   settled, and there is nothing to resume. */
+   rename or remove the file in the store. One at a time; others wait for their turn. -ESTALE: the file
+   has lost its name, the source was told of that, and there is nothing to resume. */
 void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user);
-/* What the store has of it, as the last commit left it; version[0] is 0 when it has nothing. */
-void zc_staged_stored(struct zc_staged *f, struct zc_attr *attr, char version[ZC_VERSION_MAX + 1]);
-/* The version that the next commit replaces, as the last answer to SET or RENAME has told it. False: none is
-   known. */
-bool zc_staged_base(struct zc_staged *f, char version[ZC_VERSION_MAX + 1]);
-/* path: where it lies from now on; NULL: as before. attr: what the store has there now, by the
-   answer to RENAME or SET, or because this file will replace it; NULL: nothing, or at the same path
-   what it had. */
-int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr);
-/* The same for a file whose next commit brings it to a new path. Until that has succeeded, or zc_staged_resume
-   takes it back, nothing keeps it back. */
-struct zc_staged_over {
+/* Commits a paused file, which stays paused. to: under this path, which it keeps if that succeeds;
+   NULL: under its own. */
+struct zc_staged_to {
+    const char *path;
     const char *version; /* what it replaces there, as far as is known, or "" */
-    bool nothing;        /* it must replace nothing: -EEXIST */
+    bool exclusive;      /* it must replace nothing: -EEXIST */
 };
-int zc_staged_resume_over(struct zc_staged *f, const char *path, const struct zc_staged_over *over);
-/* It is removed: no commit will send it, its record goes, those who have it open go on. False: it has
-   settled, so that settled() was called or is about to be; or it was discarded before. */
-bool zc_staged_discard(struct zc_staged *f);
-
-bool zc_staged_is_discarded(struct zc_staged *f);
+void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_staged_fn *fn,
+                    void *user);
+/* path: where it lies from now on; NULL: as before. attr: what the store has there now, by the
+   answer to RENAME or SET; NULL: nothing, or at the same path what it had. */
+int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr);
+/* It is removed: no commit will send it, its record goes, those who have it open go on. Does nothing
+   to a file that has settled. */
+void zc_staged_discard(struct zc_staged *f);
 
 /* Names that programs give to files which they rename when they are whole: "x.tmp", ".x.a8Fk2q",
    "x.part". Such a file is sent to the store under the name that it gets, or after 10 seconds. */
@@ -249,9 +259,9 @@ int zc_stage_drop(struct zc_stage *s, const char *id);
 /* ------------------------------------------------------------------ what earlier mounts left */
 
 /* Of a source, before anybody uses it. Files that a program believes to be safe are sent, unless the store has
-   others there by now, or a power cut may have left only a part of them; `enter` gives each a name first, and
-   returns its owner, or NULL. The rest is kept back until somebody decides. Returns how many there are. */
-typedef void *zc_staged_enter_fn(void *user, struct zc_staged *f, const char *path);
+   others there by now, or a power cut may have left only a part of them; `enter` gives each a name first.
+   The rest is kept back until somebody decides. Returns how many there are. */
+typedef void zc_staged_enter_fn(void *user, struct zc_staged *f, const char *path);
 int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
                      void *user);
 

@@ -26,11 +26,9 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     f->source = cfg->source;
     f->set = cfg->set;
     f->claim = cfg->exclusive ? CLAIM_NEW : CLAIM_REPLACES;
-    claim_base(f, &(struct zc_attr){.version = cfg->base});
-    f->based = f->based || !cfg->replaces;
+    claim_base(f, cfg->replaces);
+    f->over = f->base.there;
     zc_mark_new("", f->mark);
-    f->in_store = f->over = cfg->replaces;
-    f->owner = cfg->owner;
     f->writers = 1;
     zc_staged_ref(f);
     file_enlist(f);
@@ -53,20 +51,39 @@ void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns)
     pthread_mutex_unlock(&f->lock);
 }
 
-bool zc_staged_in_store(struct zc_staged *f)
+uint64_t zc_staged_size(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool there = f->in_store || f->former; /* which may be on its way */
+    uint64_t size = f->size;
     pthread_mutex_unlock(&f->lock);
-    return there;
+    return size;
 }
 
-bool zc_staged_is_unsent(struct zc_staged *f)
+struct zc_staged_is zc_staged_is(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool unsent = file_is_unsent(f);
+    struct zc_staged_is is = {.writing = f->writers > 0,
+                              .unsent = file_is_unsent(f),
+                              .sending = f->sends != SENDS_NOTHING,
+                              .discarded = file_is_discarded(f),
+                              .safe_here = file_is_safe_here(f),
+                              .in_store = f->base.there,
+                              .sent = f->version[0] != '\0',
+                              .attr = f->attr};
+    strcpy(is.version, is.sent ? f->version : f->base.known ? f->base.version : "");
+    is.attr.version = NULL;
+    if (f->base.unsure)
+        memcpy(is.doubt, f->mark, ZC_MARK_TOKEN + 1);
     pthread_mutex_unlock(&f->lock);
-    return unsent;
+    return is;
+}
+
+char *zc_staged_path(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    char *path = strdup(f->path);
+    pthread_mutex_unlock(&f->lock);
+    return path;
 }
 
 void zc_staged_appends(struct zc_staged *f)
@@ -85,26 +102,6 @@ bool zc_staged_sends_first(struct zc_staged *f, const char *to)
     bool parts = f->stored && (f->spans.size || f->source->be->traits.appends);
     pthread_mutex_unlock(&f->lock);
     return begun || parts;
-}
-
-bool zc_staged_in_doubt(struct zc_staged *f, char mark[ZC_MARK_BYTES])
-{
-    pthread_mutex_lock(&f->lock);
-    bool unsure = f->unsure;
-    if (unsure) {
-        memcpy(mark, f->mark, ZC_MARK_TOKEN + 1);
-        mark[ZC_MARK_TOKEN + 1] = '\0';
-    }
-    pthread_mutex_unlock(&f->lock);
-    return unsure;
-}
-
-bool zc_staged_busy(struct zc_staged *f)
-{
-    pthread_mutex_lock(&f->lock);
-    bool busy = f->writers > 0 || file_is_unsent(f);
-    pthread_mutex_unlock(&f->lock);
-    return busy;
 }
 
 /* ------------------------------------------------------------------ its bytes */
@@ -180,7 +177,7 @@ static int staged_cut(struct zc_staged *f, uint64_t size)
     f->size = size;
     if (size == 0 && f->claim == CLAIM_CHANGES)
         f->claim = CLAIM_REPLACES;
-    f->over = f->over || (size == 0 && f->in_store);
+    f->over = f->over || (size == 0 && f->base.there);
     if (size == 0 && !f->passed)
         sums_reset(&f->sums);
     else
@@ -191,7 +188,7 @@ static int staged_cut(struct zc_staged *f, uint64_t size)
     staged_parts(f, ZC_MIN(was, size), ZC_MAX(was, size));
     requests_cut(f);
     /* A commit in parts goes on with what is left. */
-    if (f->committing && !f->whole && !f->upload->finishing && f->goal_size > size) {
+    if (f->sends == SENDS_PARTS && !f->upload->finishing && f->goal_size > size) {
         f->goal_size = size;
         f->goal = f->changes;
     }
@@ -261,14 +258,14 @@ static bool staged_is_temporary(const struct zc_staged *f)
    it would send the whole file each time. */
 static bool staged_is_log(const struct zc_staged *f)
 {
-    return f->in_store && stage_is_log(f->path);
+    return f->base.there && stage_is_log(f->path);
 }
 
 /* Nobody writes it any more: what no commit has sent goes to the store, unless somebody was told
    already that it cannot. Under the lock. */
 static void staged_rest(struct zc_staged *f)
 {
-    if (f->writers || f->kept || !file_is_unsent(f) || f->failed == f->changes)
+    if (f->writers || f->state != STAGED_LIVE || !file_is_unsent(f) || f->failed == f->changes)
         return;
     if (staged_is_temporary(f))
         f->due_ns = zc_now_ns() + STAGE_RENAMED_NS;
@@ -281,7 +278,7 @@ static void staged_rest(struct zc_staged *f)
 bool zc_staged_open(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool open = !f->settled;
+    bool open = f->state == STAGED_LIVE;
     f->writers += open;
     pthread_mutex_unlock(&f->lock);
     return open;
@@ -343,7 +340,7 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 {
     struct stage_waiter *w = calloc(1, sizeof(*w));
     pthread_mutex_lock(&f->lock);
-    bool unsent = file_is_unsent(f), kept = f->kept;
+    bool unsent = file_is_unsent(f), kept = f->state == STAGED_KEPT || f->state == STAGED_DROPPED;
     bool later = how != ZC_COMMIT_NOW && staged_is_temporary(f);
     /* What only an upload has is not safe on the disk. */
     bool streams = spans_find(&f->spans, SPAN_UPLOAD) >= 0;
@@ -377,15 +374,12 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 bool zc_staged_abandon(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool keeps = (f->over || f->former) && !f->kept && f->writers == 1 && !f->committing &&
-                 file_is_unsent(f);
+    bool keeps = (f->over || f->former) && f->state == STAGED_LIVE && f->writers == 1 &&
+                 !f->sends && f->pause != PAUSE_SENDS && file_is_unsent(f);
     if (keeps) {
         free(f->error);
         f->error = strdup("its writer was killed before it had replaced the file");
-        f->kept = f->keeping = true;
-        f->called_safe = false;
-        f->due_ns = 0;
-        f->wanted = f->stored;
+        claim_give_way(f);
         upload_give_up(f);
     }
     pthread_mutex_unlock(&f->lock);
@@ -395,14 +389,6 @@ bool zc_staged_abandon(struct zc_staged *f)
 }
 
 /* ------------------------------------------------------------------ its name */
-
-bool zc_staged_is_sent(struct zc_staged *f)
-{
-    pthread_mutex_lock(&f->lock);
-    bool sent = f->committing;
-    pthread_mutex_unlock(&f->lock);
-    return sent;
-}
 
 void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user)
 {
@@ -418,55 +404,49 @@ void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user)
     commit_step(f);
 }
 
-void zc_staged_stored(struct zc_staged *f, struct zc_attr *attr, char version[ZC_VERSION_MAX + 1])
+void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_staged_fn *fn,
+                    void *user)
 {
+    zc_autofree struct stage_waiter *w = malloc(sizeof(*w));
+    zc_autofree char *path = to ? strdup(to->path) : NULL;
+    int r = w && !to == !path ? zc_staged_wake(f) : -ENOMEM;
     pthread_mutex_lock(&f->lock);
-    *attr = f->attr;
-    memcpy(version, f->version, sizeof(f->version));
-    attr->version = version;
+    if (r == 0 && f->state != STAGED_LIVE) /* its writer was killed */
+        r = -ESTALE;
+    if (r == 0) {
+        if (to)
+            claim_rename(f, zc_steal_ptr(&path), to);
+        if (file_is_unsent(f) && !f->source->be->traits.owned)
+            f->shown_ns = f->mtime_ns; /* see zc_staged_commit */
+        *w = (struct stage_waiter){.until = f->changes, .paused = true, .fn = fn, .user = user};
+        zc_list_push_back(&f->waiters, &zc_steal_ptr(&w)->link);
+        f->pause = PAUSE_SENDS;
+        f->record_due |= to && f->recorded;
+        commit_want(f);
+    }
     pthread_mutex_unlock(&f->lock);
+    if (r < 0)
+        fn(user, r);
+    else
+        commit_step(f);
 }
 
-bool zc_staged_base(struct zc_staged *f, char version[ZC_VERSION_MAX + 1])
+int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr)
 {
-    pthread_mutex_lock(&f->lock);
-    bool known = f->based && f->base[0];
-    if (known)
-        memcpy(version, f->base, sizeof(f->base));
-    pthread_mutex_unlock(&f->lock);
-    return known;
-}
-
-static int staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr,
-                         const struct zc_staged_over *over)
-{
-    const struct zc_attr there = {.version = over ? over->version : NULL};
     char *copy = path ? strdup(path) : NULL;
     pthread_mutex_lock(&f->lock);
-    f->paused = false;
-    if (f->renamed) { /* and has its former name again */
-        f->claim = f->claimed;
-        f->renamed = false;
-    }
+    f->pause = PAUSE_NONE;
     if (copy) {
         free(f->path);
         f->path = copy;
-        f->set.made = false; /* a file that it replaces there is another one */
-    }
-    if (copy && over) {
-        f->claimed = f->claim == CLAIM_NEW ? CLAIM_REPLACES : f->claim;
-        f->claim = over->nothing ? CLAIM_NEW : CLAIM_REPLACES;
-        f->renamed = true;
-    } else if (copy && f->claim == CLAIM_NEW) {
-        f->claim = CLAIM_REPLACES; /* that was said of the former name */
+        f->set.made = false;       /* a file that it replaces there is another one */
+        if (f->claim == CLAIM_NEW) /* that was said of the former name */
+            f->claim = CLAIM_REPLACES;
     }
     if (attr && f->stored)
         file_set_attr(f, attr);
-    if (attr || path) {
-        f->in_store = attr != NULL;
-        claim_base(f, attr ? attr : &there);
-        f->based = f->based || !(attr || over); /* there is nothing */
-    }
+    if (attr || path)
+        claim_base(f, !attr ? NULL : attr->version ? attr->version : "");
     staged_rest(f);
     bool record = (copy || attr) && f->recorded;
     pthread_mutex_unlock(&f->lock);
@@ -474,22 +454,4 @@ static int staged_resume(struct zc_staged *f, const char *path, const struct zc_
         file_record(f, false);
     commit_step(f);
     return path && !copy ? -ENOMEM : 0;
-}
-
-int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr)
-{
-    return staged_resume(f, path, attr, NULL);
-}
-
-int zc_staged_resume_over(struct zc_staged *f, const char *path, const struct zc_staged_over *over)
-{
-    return staged_resume(f, path, NULL, over);
-}
-
-bool zc_staged_is_discarded(struct zc_staged *f)
-{
-    pthread_mutex_lock(&f->lock);
-    bool discarded = f->discarded;
-    pthread_mutex_unlock(&f->lock);
-    return discarded;
 }

@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * What changes of names have in common. Each asks the store first, and the table follows once the store has
- * done it. What is written here and not in the store yet needs no request: only its staging file learns its
- * new path.
- */
+/* See edit.h. */
 #include "vfs/edit.h"
 #include "vfs/link_names.h"
 
@@ -12,86 +8,32 @@
 #include <errno.h>
 #include <string.h>
 
-/* ------------------------------------------------------------------ beginning and end */
+/* ------------------------------------------------------------------ the beginning */
 
-int edit_dir(struct zc_vfs *v, uint64_t node, struct vfs_dir **out)
+static bool edit_may_write(const struct vfs_dir *d)
 {
-    struct vfs_dir *d = vfs_dir_of_node(v, node);
-    if (!d)
-        return vfs_not_dir(v, node);
-    int r = !d->src || !d->src->cfg.writable ? -EROFS : vfs_dir_dead(d);
-    if (r < 0)
-        vfs_dir_unpin(v, d);
-    else
-        *out = d;
-    return r;
+    return d->src && d->src->cfg.writable;
 }
 
-/* Lets go of all that it refers to. */
-static void edit_leave(struct edit *e)
-{
-    if (e->w)
-        vfs_written_unref(e->w);
-    if (e->over)
-        vfs_written_unref(e->over);
-    if (e->d)
-        vfs_dir_unpin(e->v, e->d);
-    if (e->to)
-        vfs_dir_unpin(e->v, e->to);
-    free(e->path);
-    free(e->to_path);
-}
-
-/* e->d is pinned, and r says whether that went well. */
-static int edit_enter(struct edit *e, int r, struct edit **out)
-{
-    if (r == 0)
-        r = vfs_op_begin(e->v, &e->op, e->d->src, &e->req);
-    if (r < 0) {
-        edit_leave(e);
-        free(e);
-        return r;
-    }
-    e->since_ns = zc_now_ns();
-    e->req.prio = ZC_PRIO_DEMAND;
-    e->req.stall_ns = e->d->src->cfg.write_timeout_ns;
-    *out = e;
-    return 0;
-}
-
-int edit_new(struct zc_vfs *v, uint64_t parent, const char *name, void *user, struct edit **out)
+/* The directory in which a name is to change, pinned also after an error. */
+static int edit_dir(struct zc_vfs *v, uint64_t node, const char *name, struct vfs_dir **d,
+                    char own[ZC_NAME_BYTES])
 {
     if (strlen(name) >= ZC_NAME_BYTES)
         return -ENAMETOOLONG;
-    struct edit *e = calloc(1, sizeof(*e));
-    if (!e)
-        return -ENOMEM;
-    e->v = v;
-    e->user = user;
-    strcpy(e->name, name);
-    return edit_enter(e, edit_dir(v, parent, &e->d), out);
+    strcpy(own, name);
+    *d = vfs_dir_of_node(v, node);
+    return !*d ? vfs_not_dir(v, node) : edit_may_write(*d) ? vfs_dir_dead(*d) : -EROFS;
 }
 
-int edit_new_at(struct zc_vfs *v, uint64_t node, void *user, struct edit **out)
-{
-    struct edit *e = calloc(1, sizeof(*e));
-    if (!e)
-        return -ENOMEM;
-    e->v = v;
-    e->user = user;
-    e->node = node;
-    e->d = vfs_dir_holding(v, node, &e->index);
-    int r = !e->d ? -ESTALE : !e->d->src || !e->d->src->cfg.writable ? -EROFS : 0;
-    return edit_enter(e, r, out);
-}
-
-/* Where the inode is by now, whose attributes change. */
+/* Where the node is by now. */
 static int edit_find_node(struct edit *e)
 {
     struct vfs_dir *d = vfs_dir_holding(e->v, e->node, &e->index);
     if (!d)
         return -ESTALE;
-    vfs_dir_unpin(e->v, e->d);
+    if (e->d)
+        vfs_dir_unpin(e->v, e->d);
     e->d = d;
     pthread_mutex_lock(&d->lock);
     int r = e->index < d->n && !vfs_dir_removed(d) ? 0 : -ESTALE;
@@ -101,140 +43,298 @@ static int edit_find_node(struct edit *e)
     return r;
 }
 
-/* The paths of the names, as the directories are called now. *dirs: what they were made from. */
+static int edit_dirs(struct edit *e, const char *name, const char *to_name)
+{
+    int r = e->node ? edit_find_node(e) : edit_dir(e->v, e->parent, name, &e->d, e->name);
+    if (r == 0 && to_name)
+        r = edit_dir(e->v, e->to_parent, to_name, &e->to, e->to_name);
+    if (r < 0)
+        return r;
+    e->src = e->d->src;
+    return e->to && e->to->src != e->src ? -EXDEV : edit_may_write(e->d) ? 0 : -EROFS;
+}
+
+/* The paths of the names, as the directories are called now. dirs: what they were made from. */
 static int edit_paths(struct edit *e, const char *dirs[2])
 {
-    free(zc_steal_ptr(&e->path));
-    free(zc_steal_ptr(&e->to_path));
+    int r = e->node ? edit_find_node(e) : 0;
     if (!e->node)
         vfs_link_own_name(e->d, e->name);
-    int r = e->to ? vfs_link_new_name(e->name, e->to_name, e->other) : 0;
+    if (r == 0 && e->to)
+        r = vfs_link_new_name(e->name, e->to_name, e->other);
     if (r < 0)
         return r;
     dirs[0] = e->d->path;
     dirs[1] = e->to ? e->to->path : NULL;
-    e->path = vfs_entry_path(e->d, e->name);
-    e->to_path = e->to ? vfs_entry_path(e->to, e->to_name) : NULL;
+    free(e->path);
+    free(e->to_path);
+    e->req.path = e->hold.path = e->path = vfs_entry_path(e->d, e->name);
+    e->hold.to = e->to_path = e->to ? vfs_entry_path(e->to, e->to_name) : NULL;
     return e->path && !e->to == !e->to_path ? 0 : -ENOMEM;
+}
+
+/* Did a rename end just before the names were held? */
+static bool edit_moved(const struct edit *e, const char *const dirs[2])
+{
+    return e->d->path != dirs[0] || (e->to && e->to->path != dirs[1]) ||
+           (e->node && vfs_place_of(e->v, e->node) != vfs_node(e->d->id, e->index));
+}
+
+void edit_hold(struct edit *e)
+{
+    const char *dirs[2] = {NULL, NULL};
+    int r;
+    do {
+        vfs_hold_end(e->v, &e->hold);
+        r = e->d ? edit_paths(e, dirs) : 0;
+        if (r == 0 && !vfs_hold_take(e->v, &e->hold))
+            return;
+    } while (r == 0 && e->d && edit_moved(e, dirs));
+    if (r == 0 && e->parent)
+        r = vfs_dir_dead(e->d);
+    if (r == 0 && e->to)
+        r = vfs_dir_dead(e->to);
+    if (r < 0)
+        edit_end(e, r);
+    else
+        edit_again(e);
 }
 
 static void edit_held(struct vfs_hold *h)
 {
-    edit_start(zc_container_of(h, struct edit, hold));
+    edit_hold(zc_container_of(h, struct edit, hold));
 }
 
-void edit_start(struct edit *e)
+static void edit_leave(struct edit *e)
 {
-    const char *dirs[2] = {NULL, NULL};
-    bool moved = true;
-    int r = 0;
-    while (r == 0 && moved) {
-        vfs_hold_end(e->v, &e->hold);
-        r = e->node ? edit_find_node(e) : 0;
-        if (r == 0)
-            r = edit_paths(e, dirs);
-        e->hold.src = e->d->src;
-        e->hold.path = e->path;
-        e->hold.to = e->to_path;
-        e->hold.go = edit_held;
-        if (r == 0 && !vfs_hold_take(e->v, &e->hold))
-            return;
-        moved = e->d->path != dirs[0] || (e->to && e->to->path != dirs[1]);
+    if (e->d)
+        vfs_dir_unpin(e->v, e->d);
+    if (e->to)
+        vfs_dir_unpin(e->v, e->to);
+    free(e->path);
+    free(e->to_path);
+}
+
+void edit_start(const struct edit *what, const char *name, const char *to_name)
+{
+    struct edit *e = zc_req_copy(&what->req, sizeof(*e), offsetof(struct edit, req));
+    if (!e) {
+        what->answer(what, -ENOMEM);
+        return;
     }
-    e->req.path = e->path;
-    if (r == 0 && !e->node)
-        r = vfs_dir_dead(e->d);
-    if (r == 0 && e->to)
-        r = vfs_dir_dead(e->to);
+    memcpy(e, what, offsetof(struct edit, req));
+    int r = e->src ? 0 : edit_dirs(e, name, to_name);
     if (r == 0)
-        r = e->begin(e);
+        r = vfs_op_begin(e->v, &e->op, e->src, &e->req);
     if (r < 0) {
         e->answer(e, r);
-        edit_end(e);
+        edit_leave(e);
+        free(e);
+        return;
     }
+    e->since_ns = zc_now_ns();
+    e->req.stall_ns = e->src->cfg.write_timeout_ns;
+    e->hold.src = e->src;
+    e->hold.path = what->hold.path ? e->req.path : NULL; /* which is a copy */
+    e->hold.go = edit_held;
+    edit_hold(e);
 }
 
-int edit_name_ok(const struct vfs_dir *d, const char *path, enum zc_kind kind)
+void edit_again(struct edit *e)
+{
+    int r = e->begin(e);
+    if (r < 0)
+        edit_end(e, r);
+}
+
+static void edit_asked(void *user, int err, const struct zc_node *node)
+{
+    struct edit *e = user;
+    if (err == 0)
+        zc_vfs_forget(e->v, node->id, 1);
+    edit_again(e);
+}
+
+void edit_ask(struct edit *e)
+{
+    e->asked = true;
+    zc_vfs_lookup_anew(e->v, vfs_dir_node(e->v, e->d), e->name, edit_asked, e);
+}
+
+int edit_name_ok(const struct edit *e, const char *path, enum zc_kind kind)
 {
     struct zc_error why = {0};
-    int r = zc_backend_name_ok(d->src->cfg.be, path, kind, &why);
+    int r = zc_backend_name_ok(e->src->cfg.be, path, kind, &why);
     if (r < 0)
         zc_warn("%s", why.text);
     return r;
 }
 
-void edit_end(struct edit *e)
+/* ------------------------------------------------------------------ what has the names */
+
+int edit_resume(struct edit_file *x, const char *path, const struct zc_attr *attr)
 {
-    zc_fetch_moved(e->v->fetch, e->move);
-    vfs_hold_end(e->v, &e->hold);
-    edit_leave(e);
-    vfs_op_end(e->v, &e->op); /* the end of the mount waits for this, and frees e->v */
-    free(e);
+    bool paused = x->paused;
+    x->paused = false;
+    return paused ? zc_staged_resume(x->f, path, attr) : 0;
 }
 
-void edit_answer_done(struct edit *e, int err)
+static void file_leave(struct edit_file *x)
 {
-    e->done(e->user, err);
+    edit_resume(x, NULL, NULL);
+    if (x->f)
+        zc_staged_unref(zc_steal_ptr(&x->f));
 }
 
-void edit_done(struct edit *e, int err)
+/* Under d->lock. */
+static void file_entry(struct zc_vfs *v, struct edit_file *x, const struct vfs_dir *d)
 {
-    if (err == -EEXIST && e->req.kind == ZC_KIND_DIR)
-        err = -ENOTEMPTY;
-    e->done(e->user, vfs_dir_error(e->d, err));
-    edit_end(e);
+    const struct vfs_entry *e = x->index < d->n ? &d->entries[x->index] : NULL;
+    x->gone = !e || e->flags & VFS_GONE;
+    x->attr = (struct zc_attr){.version = x->version};
+    x->version[0] = '\0';
+    if (!e)
+        return;
+    uint32_t told_s =
+        e->checked_s && d->state == VFS_LISTED ? ZC_MAX(d->listed_s, e->checked_s) : e->checked_s;
+    x->unlinked = vfs_entry_former(e);
+    x->fresh = vfs_now_s(v) - 1 <= told_s;
+    x->attr = vfs_entry_attr(v, d, e, x->version);
 }
+
+bool edit_look(struct edit *e, struct edit_file *x, struct vfs_dir *d, const char *name)
+{
+    pthread_mutex_lock(&d->lock);
+    x->index = name ? vfs_dir_find(d, name) : e->index;
+    file_entry(e->v, x, d);
+    struct zc_staged *f = vfs_written_at(e->v, d, x->index);
+    bool other = f != x->f;
+    if (f && other)
+        zc_staged_ref(f);
+    pthread_mutex_unlock(&d->lock);
+    if (other)
+        file_leave(x);
+    x->f = f;
+    if (f) {
+        x->is = zc_staged_is(f);
+        if (x->is.version[0])
+            strcpy(x->version, x->is.version);
+        if (x->is.sent) {
+            x->attr.size = x->is.attr.size;
+            x->attr.mtime_ns = x->is.attr.mtime_ns;
+        }
+    }
+    return !x->gone;
+}
+
+static void edit_paused(void *user, int err)
+{
+    struct edit *e = user;
+    e->pausing->paused = err == 0;
+    if (err == 0 || err == -ESTALE) /* the name stands for something else by now */
+        edit_again(e);
+    else
+        edit_end(e, err);
+}
+
+bool edit_pause(struct edit *e, struct edit_file *x)
+{
+    if (!x->f || x->paused)
+        return true;
+    e->pausing = x;
+    zc_staged_pause(x->f, edit_paused, e);
+    return false;
+}
+
+void edit_discard(struct edit *e, struct edit_file *x)
+{
+    if (!x->f)
+        return;
+    x->paused = false;
+    vfs_written_unnamed(&e->src->stage, x->f, NULL);
+    zc_staged_discard(x->f);
+}
+
+/* ------------------------------------------------------------------ the store */
 
 void edit_submit(struct edit *e, void (*done)(struct zc_req *, int))
 {
     const char *to = e->req.op == ZC_OP_RENAME ? e->to_path : e->path;
     if (e->req.op == ZC_OP_RENAME || (e->req.op == ZC_OP_SET && e->req.kind == ZC_KIND_FILE))
-        e->move = zc_fetch_moves(e->v->fetch, e->d->src->fetch, e->path, to);
+        e->move = zc_fetch_moves(e->v->fetch, e->src->fetch, e->path, to);
     e->req.done = done;
-    zc_backend_submit(e->d->src->cfg.be, &e->req);
+    zc_backend_submit(e->src->cfg.be, &e->req);
 }
 
-void edit_gone(struct edit *e)
+/* Whatever has the name goes, unless the request has a condition. But when an answer is lost, a
+   version that others have made since stays. */
+void edit_remove(struct edit *e, const struct edit_file *x, void (*done)(struct zc_req *, int))
 {
-    struct vfs_dir *d = e->d;
+    if (x->f && !x->is.in_store && !x->is.doubt[0]) {
+        done(&e->req, 0);
+        return;
+    }
+    if (x->f && !x->is.in_store)
+        strcpy(e->req.mark, x->is.doubt);
+    if (!e->req.version) {
+        e->req.version = x->version[0] ? x->version : NULL;
+        e->req.wins_ns = INT64_MAX;
+    }
+    edit_submit(e, done);
+}
+
+/* ------------------------------------------------------------------ the table */
+
+void edit_gone(struct edit *e, struct edit_file *x, struct vfs_dir *d, const char *name)
+{
     pthread_mutex_lock(&d->lock);
-    uint32_t i = vfs_dir_find(d, e->name);
+    uint32_t i = vfs_dir_find(d, name);
     if (i == UINT32_MAX) /* a listing has said so before */
-        i = e->index;
+        i = x->index;
     if (i != UINT32_MAX)
         vfs_dir_mark_former(e->v, d, i);
-    vfs_changed(d, e->name);
+    vfs_changed(d, name);
     pthread_mutex_unlock(&d->lock);
     vfs_dir_unlinked(e->v, d, i);
+    edit_discard(e, x);
 }
 
 int edit_there(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
-               struct zc_node *node)
+               struct zc_staged *f, struct zc_node *node)
 {
-    uint32_t index, old;
+    uint32_t index;
     pthread_mutex_lock(&d->lock);
-    if ((old = vfs_dir_find(d, name)) != UINT32_MAX)
-        vfs_dir_mark_former(v, d, old);
-    int r = vfs_dir_merge(v, d, name, a, &index);
-    if (r == 0 && !d->listing)
-        d->entries[index].flags &= (uint8_t)~VFS_SEEN;
-    if (r == 0) /* what had the name before may live on under another one */
-        vfs_entry_new_ino(d, index);
+    int r = vfs_dir_put(v, d, name, a, f, 0, &index);
     if (r == 0 && a->kind == ZC_KIND_DIR)
         d->entries[index].owner |= VFS_OWN_TIME;
     if (r == 0 && node)
         vfs_entry_give(v, d, index, node);
-    vfs_changed(d, name);
     pthread_mutex_unlock(&d->lock);
     return r;
 }
 
-bool edit_find(struct vfs_dir *d, const char *name, uint32_t *index, enum zc_kind *kind)
+/* ------------------------------------------------------------------ the end */
+
+void edit_answer_done(const struct edit *e, int err)
 {
-    pthread_mutex_lock(&d->lock);
-    *index = vfs_dir_find(d, name);
-    bool there = *index != UINT32_MAX;
-    *kind = there && d->entries[*index].flags & VFS_DIR ? ZC_KIND_DIR : ZC_KIND_FILE;
-    pthread_mutex_unlock(&d->lock);
-    return there;
+    bool full = err == -EEXIST && e->req.kind == ZC_KIND_DIR && e->req.done; /* says the store */
+    e->done(e->user, full ? -ENOTEMPTY : err);
+}
+
+void edit_answer_made(const struct edit *e, int err)
+{
+    e->made(e->user, err, &e->shown);
+}
+
+void edit_end(struct edit *e, int err)
+{
+    file_leave(&e->file);
+    file_leave(&e->over);
+    if (e->answer)
+        e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);
+    zc_fetch_moved(e->v->fetch, e->move);
+    vfs_hold_end(e->v, &e->hold);
+    edit_leave(e);
+    vfs_op_end(e->v, &e->op); /* the end of the mount waits for this, and frees e->v */
+    free(e);
 }

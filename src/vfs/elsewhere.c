@@ -138,6 +138,17 @@ struct vfs_dir *vfs_path_find(struct zc_vfs *v, const struct zc_vfs_source *s, c
     return strlen(d->path) == n && strncmp(d->path, path, n) == 0 ? d : NULL;
 }
 
+struct vfs_dir *vfs_path_pin(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
+                             char name[ZC_NAME_BYTES])
+{
+    pthread_rwlock_rdlock(&v->lock);
+    struct vfs_dir *d = vfs_path_find(v, s, path, name);
+    if (d)
+        vfs_dir_pin(d);
+    pthread_rwlock_unlock(&v->lock);
+    return d;
+}
+
 struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path)
 {
     char name[ZC_NAME_BYTES];

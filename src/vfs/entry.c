@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From an entry of a directory to its path, and to the object that it stands for. */
-#include "vfs/internal.h"
+#include "vfs/written.h"
 
 #include <string.h>
 
@@ -33,6 +33,7 @@ struct vfs_name {
     char version[ZC_VERSION_MAX + 1];
     uint64_t size;
     bool archived;
+    struct zc_staged **staged; /* gets a file that is written, with a reference; or NULL */
 };
 
 static void vfs_name_free(struct vfs_name *n)
@@ -50,7 +51,9 @@ static int vfs_entry_name(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, s
     } else if (e->flags & VFS_DIR) {
         r = -EISDIR;
     } else if (vfs_entry_written(e)) {
-        r = -EBUSY; /* there is no version of it: zc_vfs_open_staged */
+        r = -EBUSY; /* there is no version of it */
+        if (out->staged)
+            zc_staged_ref(*out->staged = vfs_written_at(v, d, index));
     } else {
         out->path = vfs_entry_path(d, vfs_entry_text(d, e));
         vfs_entry_version(d, e, out->version);
@@ -64,9 +67,9 @@ static int vfs_entry_name(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, s
 }
 
 int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum vfs_opener who,
-                   struct zc_object **out)
+                   struct zc_object **out, struct zc_staged **f)
 {
-    __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.path = NULL};
+    __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.staged = f};
     int r = vfs_entry_name(v, d, index, &name);
     if (r < 0)
         return r;

@@ -203,7 +203,6 @@ struct vfs_owner {
  * has a place elsewhere.
  */
 struct vfs_moved;
-struct vfs_written;
 struct vfs_moves {
     pthread_mutex_t lock; /* a leaf */
     void *tree[2];        /* of tsearch(3): by number, and by place */
@@ -258,8 +257,8 @@ struct zc_vfs {
     struct zc_list holds, holds_waiting; /* struct vfs_hold */
     _Atomic unsigned holds_n;
 
-    pthread_mutex_t written_lock; /* a leaf but for zc_staged_attr; taken under a directory's */
-    struct zc_list written[VFS_WRITTEN_BUCKETS]; /* struct vfs_written, by node */
+    pthread_mutex_t written_lock;                /* written.c; taken under a directory's */
+    struct zc_list written[VFS_WRITTEN_BUCKETS]; /* struct zc_staged_name, by entry */
     _Atomic uint64_t written_n;
     struct vfs_awaited awaited[VFS_AWAITED]; /* by node */
 
@@ -271,10 +270,12 @@ struct zc_vfs {
     pthread_cond_t ops_idle;
     struct zc_list ops; /* struct vfs_op */
     _Atomic bool ending;
-    struct vfs_folders *folders; /* NULL until one is emptied; made under ops_lock */
-    pthread_mutex_t ahead_lock;  /* ahead.h; a leaf but for the locks of workers */
+    pthread_mutex_t ahead_lock; /* ahead.h; a leaf but for the locks of workers */
     struct vfs_ahead prefetch;
     struct vfs_follows follows;
+    struct zc_worker folders; /* marks emptied ones, and does what follows from their renames */
+    struct zc_list emptied;   /* folder_empty.c: that wait for that; under ops_lock */
+    unsigned markers;         /* likewise: on their way */
     struct zc_worker trimmer;
     struct zc_job trim;
     uint64_t keep;          /* entries; with more in memory unused ones are given back */
@@ -440,9 +441,9 @@ void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* The same for an entry that a change made here takes the name from: VFS_FORMER_S. */
 void vfs_dir_mark_former(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* move.c: what is at entry `from` of d is `name` in `to` from now on, with these attributes, in place of
-   what is there, and is the same inode. w: it is written. Takes the locks. */
+   what is there, and is the same inode. f: it is written. Takes the locks. */
 int vfs_entry_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
-                     const char *name, const struct zc_attr *a, struct vfs_written *w,
+                     const char *name, const struct zc_attr *a, struct zc_staged *f,
                      uint32_t *index);
 /* The same for the directory at entry `index` of d and all that is in it. */
 int vfs_dir_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct vfs_dir *to,
@@ -594,7 +595,10 @@ void vfs_changes_over(struct vfs_dir *d);
    memory. Under v->lock. */
 struct vfs_dir *vfs_path_find(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
                               char name[ZC_NAME_BYTES]);
-/* The directory at a path, likewise. */
+/* The same, pinned. Without locks. */
+struct vfs_dir *vfs_path_pin(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
+                             char name[ZC_NAME_BYTES]);
+/* The directory at a path, or NULL. Under v->lock. */
 struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path);
 
 /* elsewhere.c. A change of an entry that was under way here since then has ended. If another node has
@@ -628,19 +632,8 @@ void vfs_folder_set_time(struct zc_vfs *v, const struct vfs_dir *d, int64_t ns, 
 uint32_t vfs_folder_listed(struct zc_vfs *v, struct vfs_dir *d);
 
 /* folder_empty.c */
-/* Runs the job on a thread that may wait for the cache disk; at the end of a mount, or without memory for the
-   thread, during the call. */
-struct vfs_job {
-    void (*run)(struct vfs_job *);
-    struct zc_job job; /* this and the next: folder_empty.c's */
-    struct vfs_folders *folders;
-};
-void vfs_folders_run(struct zc_vfs *v, struct vfs_job *job);
 /* Names in d were made or removed here. Without locks. */
 void vfs_names_changed(struct zc_vfs *v, struct vfs_dir *d);
-/* With v->ending set; and when no operation is under way any more. */
-void vfs_folders_end(struct zc_vfs *v);
-void vfs_folders_free(struct zc_vfs *v);
 
 /* attr.c */
 /* The mount's root, as far as it is known. */
@@ -698,9 +691,9 @@ void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s);
 /* entry.c: the objects of entries. */
 enum vfs_opener { VFS_READER, VFS_READER_QUICK, VFS_WARM };
 /* The object that an entry stands for; VFS_READER_QUICK: by zc_object_open_quick where that does.
- */
+   -EBUSY: the file is written here, and *f, unless f is NULL, is a reference to it. */
 int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum vfs_opener who,
-                   struct zc_object **out);
+                   struct zc_object **out, struct zc_staged **f);
 int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_objid *out);
 /* Opens an entry's object in order to fetch it for later. -EEXIST: it is here, or on its way;
    -EFBIG: not one for this; -EREMOTE: another node's; -ENOSPC: it is larger than `most`, or

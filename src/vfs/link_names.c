@@ -23,6 +23,18 @@ void vfs_link_own_name(struct vfs_dir *d, char name[ZC_NAME_BYTES])
     pthread_mutex_unlock(&d->lock);
 }
 
+bool vfs_link_is_taken(struct vfs_dir *d, const char *name)
+{
+    char shown[ZC_NAME_BYTES];
+    size_t n = strlen(name);
+    vfs_link_is(name, n, &n);
+    *(char *)mempcpy(shown, name, n) = '\0';
+    pthread_mutex_lock(&d->lock);
+    bool taken = vfs_dir_find_shown(d, shown) != UINT32_MAX;
+    pthread_mutex_unlock(&d->lock);
+    return taken;
+}
+
 int vfs_link_new_name(const char *name, char to_name[ZC_NAME_BYTES], char other[ZC_NAME_BYTES])
 {
     size_t shown, len = strlen(to_name);

@@ -45,5 +45,7 @@ void vfs_link_cut(struct vfs_dir *d, const struct vfs_entry *e, char name[ZC_NAM
 int vfs_link_new_name(const char *name, char to_name[ZC_NAME_BYTES], char other[ZC_NAME_BYTES]);
 /* Turns a name as programs see it into that in the table. */
 void vfs_link_own_name(struct vfs_dir *d, char name[ZC_NAME_BYTES]);
+/* Do programs see a file or a link where this name of the table would be shown? */
+bool vfs_link_is_taken(struct vfs_dir *d, const char *name);
 
 #endif

@@ -9,6 +9,40 @@
 #include <stdio.h>
 #include <string.h>
 
+int vfs_dir_put(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
+                struct zc_staged *f, uint64_t ino, uint32_t *index)
+{
+    uint32_t there = vfs_dir_find(d, name);
+    if (there != UINT32_MAX)
+        vfs_dir_mark_former(v, d, there);
+    int r = vfs_dir_merge(v, d, name, a, index);
+    vfs_changed(d, name);
+    if (r < 0)
+        return r;
+    if (!d->listing)
+        d->entries[*index].flags &= (uint8_t)~VFS_SEEN;
+    if (ino)
+        vfs_entry_set_ino(d, *index, ino);
+    else /* what had the name before may live on under another one */
+        vfs_entry_new_ino(d, *index);
+    if (f)
+        vfs_written_enter(v, f, d, *index);
+    return 0;
+}
+
+void vfs_entry_renew(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+{
+    char name[ZC_NAME_BYTES], version[ZC_VERSION_MAX + 1];
+    const struct zc_attr a = vfs_entry_attr(v, d, &d->entries[index], version);
+    strcpy(name, vfs_entry_text(d, &d->entries[index]));
+    if (vfs_dir_put(v, d, name, &a, vfs_written_at(v, d, index), 0, &index) < 0)
+        return;
+    uint64_t node = vfs_node(d->id, index);
+    struct vfs_awaited *at = &v->awaited[node % VFS_AWAITED];
+    atomic_store(&at->until_ns, zc_now_ns() + VFS_AWAITED_NS);
+    atomic_store(&at->node, node);
+}
+
 /* Two directories are locked at a time here alone, the one with the lower number first. */
 static void rename_lock(struct vfs_dir *a, struct vfs_dir *b)
 {
@@ -25,10 +59,10 @@ static void rename_unlock(struct vfs_dir *a, struct vfs_dir *b)
 }
 
 /* The entry that has the name by now: a writer may have come while the store was asked (zc_vfs_renew). */
-static uint32_t rename_from(struct vfs_dir *d, uint32_t from, const struct vfs_written *w)
+static uint32_t rename_from(struct vfs_dir *d, uint32_t from, struct zc_staged *f)
 {
-    if (w) /* which moves only under the lock of d */
-        return w->index;
+    if (f) /* which moves only under the lock of d */
+        return zc_staged_name(f)->index;
     uint32_t now = vfs_entry_former(&d->entries[from])
                        ? vfs_dir_find(d, vfs_entry_text(d, &d->entries[from]))
                        : UINT32_MAX;
@@ -36,33 +70,20 @@ static uint32_t rename_from(struct vfs_dir *d, uint32_t from, const struct vfs_w
 }
 
 int vfs_entry_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
-                     const char *name, const struct zc_attr *a, struct vfs_written *w,
+                     const char *name, const struct zc_attr *a, struct zc_staged *f,
                      uint32_t *index)
 {
-    struct vfs_dir *was = NULL;
     rename_lock(d, to);
-    from = rename_from(d, from, w);
-    uint64_t ino = vfs_entry_ino(d, &d->entries[from]);
-    uint32_t there = vfs_dir_find(to, name);
-    if (there != UINT32_MAX)
-        vfs_dir_mark_former(v, to, there);
-    int r = vfs_dir_merge(v, to, name, a, index);
+    from = rename_from(d, from, f);
+    int r = vfs_dir_put(v, to, name, a, f, vfs_entry_ino(d, &d->entries[from]), index);
     if (r == 0) {
-        if (!to->listing)
-            to->entries[*index].flags &= (uint8_t)~VFS_SEEN;
-        vfs_entry_set_ino(to, *index, ino);
-        if (w)
-            was = vfs_written_enter(w, to, *index);
         vfs_moved_to(v, d, from, to, *index);
         to->entries[*index].flags |= d->entries[from].flags & VFS_HELD;
         to->entries[*index].owner |= d->entries[from].owner & VFS_OWN_TIME;
         vfs_dir_mark_gone(v, d, from);
     }
-    vfs_changed(to, name);
     vfs_changed(d, vfs_entry_text(d, &d->entries[from]));
     rename_unlock(d, to);
-    if (was)
-        vfs_dir_unpin(v, was);
     return r;
 }
 
@@ -157,11 +178,7 @@ void vfs_file_copied(struct zc_vfs *v, struct zc_vfs_source *s, const struct zc_
 {
     char name[ZC_NAME_BYTES], version[ZC_VERSION_MAX + 1];
     zc_fetch_renamed(v->fetch, s->fetch, from, to);
-    pthread_rwlock_rdlock(&v->lock);
-    struct vfs_dir *d = vfs_path_find(v, s, to->path, name);
-    if (d)
-        vfs_dir_pin(d);
-    pthread_rwlock_unlock(&v->lock);
+    struct vfs_dir *d = vfs_path_pin(v, s, to->path, name);
     if (!d)
         return;
     pthread_mutex_lock(&d->lock);

@@ -4,80 +4,101 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
+
+/* What is known of something that was made here. */
+static struct zc_attr made_attr(const struct edit *e, enum zc_kind kind)
+{
+    return (struct zc_attr){.kind = kind,
+                            .mtime_ns = zc_wall_ns(),
+                            .mode = e->src->cfg.be->traits.owned ? e->req.set.mode : ZC_ID_UNSET,
+                            .uid = ZC_ID_UNSET,
+                            .gid = ZC_ID_UNSET,
+                            .version = ""};
+}
+
+void edit_made(struct zc_req *req, int err)
+{
+    struct edit *e = zc_container_of(req, struct edit, req);
+    struct vfs_dir *d = e->to ? e->to : e->d;
+    if (err == 0)
+        err = edit_there(e->v, d, e->to ? e->to_name : e->name, &req->result.attr, NULL, &e->shown);
+    vfs_names_changed(e->v, d);
+    edit_end(e, err);
+}
+
+/* ------------------------------------------------------------------ files */
+
+static void create_answer(const struct edit *e, int err)
+{
+    e->created(e->user, err, &e->shown, e->f);
+}
 
 static void create_undone(struct zc_req *req, int err)
 {
-    edit_end(zc_container_of(req, struct edit, req));
+    edit_end(zc_container_of(req, struct edit, req), 0);
+}
+
+static void create_failed(struct edit *e, int err)
+{
+    strcpy(e->req.mark, zc_staged_is(e->f).doubt);
+    zc_staged_discard(e->f);
+    zc_staged_close(e->f);
+    zc_staged_unref(zc_steal_ptr(&e->f));
+    if (err == -EEXIST) { /* another node made it since the last listing */
+        pthread_mutex_lock(&e->d->lock);
+        e->d->state = VFS_UNLISTED;
+        pthread_mutex_unlock(&e->d->lock);
+    }
+    /* The store may have a lock that nobody holds. Without marks it might be another machine's. */
+    if (!e->req.mark[0] || !e->src->cfg.be->traits.marks) {
+        edit_end(e, err);
+        return;
+    }
+    e->req.op = ZC_OP_REMOVE;        /* before the answer: an upgrade waits for it (save.c) */
+    e->req.stall_ns = INT64_MAX / 4; /* nobody else knows of the file */
+    create_answer(e, err);
+    e->answer = NULL;
+    edit_submit(e, create_undone);
 }
 
 static void create_end(void *user, int err)
 {
     struct edit *e = user;
-    struct zc_node node = {0};
-    struct zc_staged *f = e->w->f;
-    /* Without marks it might be another machine's. */
-    bool undoes = err < 0 && e->d->src->cfg.be->traits.marks && zc_staged_in_doubt(f, e->req.mark);
-    if (undoes) { /* before the answer: an upgrade waits for it (save.c) */
-        e->req.op = ZC_OP_REMOVE;
-        e->req.stall_ns = INT64_MAX / 4; /* nobody else knows of the file, which may be a lock */
-    }
+    const struct zc_attr a = made_attr(e, ZC_KIND_FILE);
     if (err == 0)
-        err = vfs_written_show(e->w, e->d, e->name, &node);
-    if (err == 0) {
-        zc_staged_ref(f);
-        vfs_names_changed(e->v, e->d);
-        e->created(e->user, 0, &node, f);
-    } else {
-        vfs_written_discard(e->w);
-        zc_staged_close(f);
-        if (err == -EEXIST) { /* another node made it since the last listing */
-            pthread_mutex_lock(&e->d->lock);
-            e->d->state = VFS_UNLISTED;
-            pthread_mutex_unlock(&e->d->lock);
-        }
-        e->created(e->user, err, NULL, NULL);
+        err = edit_there(e->v, e->d, e->name, &a, e->f, &e->shown);
+    if (err < 0) {
+        create_failed(e, err);
+        return;
     }
-    if (undoes) /* the store may have a lock that nobody holds */
-        edit_submit(e, create_undone);
-    else
-        edit_end(e);
-}
-
-static void create_answer(struct edit *e, int err)
-{
-    e->created(e->user, err, NULL, NULL);
-}
-
-static void create_asked(void *user, int err, const struct zc_node *node)
-{
-    struct edit *e = user;
-    e->asks = false;
-    if (err == 0)
-        zc_vfs_forget(e->v, node->id, 1);
-    edit_start(e);
+    vfs_names_changed(e->v, e->d);
+    edit_end(e, 0);
 }
 
 static int create_begin(struct edit *e)
 {
-    enum zc_kind kind;
-    if (e->asks) {
-        zc_vfs_lookup_anew(e->v, vfs_dir_node(e->v, e->d), e->name, create_asked, e);
+    const struct zc_staged_config cfg = {.source = &e->src->stage,
+                                         .path = e->path,
+                                         .set = e->req.set,
+                                         .exclusive = e->flags & O_EXCL};
+    /* O_APPEND appends to a file that others have made there meanwhile. */
+    if (e->flags & O_APPEND && !(e->flags & (O_EXCL | O_TRUNC)) && !e->asked) {
+        edit_ask(e);
         return 0;
     }
     /* The kernel has looked, and found nothing: it looks again. */
-    if (edit_find(e->d, e->name, &e->index, &kind))
-        return e->exclusive ? -EEXIST : -ESTALE;
-    int r = edit_name_ok(e->d, e->path, ZC_KIND_FILE);
+    if (edit_look(e, &e->file, e->d, e->name))
+        return cfg.exclusive ? -EEXIST : -ESTALE;
+    int r = edit_name_ok(e, e->path, ZC_KIND_FILE);
     if (r == 0)
-        r = vfs_written_new(e->v, e->d->src, e->path, &e->req.set, e->exclusive, NULL, &e->w);
+        r = zc_staged_new(e->v->cfg.stage, &cfg, &e->f);
     if (r < 0)
         return r;
-    if (e->d->src->cfg.be->traits.owned)
-        e->w->was.mode = e->req.set.mode;
     /* One of several nodes gets it: so that lock files work. With write-back nobody waits for the
        store, which refuses the file later if another node has made one. */
-    if (e->exclusive && !e->d->src->stage.write_back && !zc_staged_is_temporary(e->path))
-        zc_staged_commit(e->w->f, ZC_COMMIT_NOW, create_end, e);
+    if (cfg.exclusive && !e->src->stage.write_back && !zc_staged_is_temporary(e->path))
+        zc_staged_commit(e->f, ZC_COMMIT_NOW, create_end, e);
     else
         create_end(e, 0);
     return 0;
@@ -86,51 +107,28 @@ static int create_begin(struct edit *e)
 void zc_vfs_create(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode, int flags,
                    zc_vfs_create_fn *fn, void *user)
 {
-    struct edit *e;
-    int r = edit_new(v, parent, name, user, &e);
-    if (r < 0) {
-        fn(user, r, NULL, NULL);
-        return;
-    }
-    e->created = fn;
-    e->answer = create_answer;
-    e->begin = create_begin;
-    e->exclusive = flags & O_EXCL;
-    /* O_APPEND appends to a file that others have made there meanwhile. */
-    e->asks = flags & O_APPEND && !(flags & (O_EXCL | O_TRUNC));
-    e->req.set = (struct zc_set){.mode_set = true, .made = true, .mode = mode & 07777};
-    edit_start(e);
+    const struct edit what = {.v = v,
+                              .parent = parent,
+                              .begin = create_begin,
+                              .answer = create_answer,
+                              .created = fn,
+                              .user = user,
+                              .flags = flags,
+                              .req.set = {.mode_set = true, .made = true, .mode = mode & 07777}};
+    edit_start(&what, name, NULL);
 }
+
+/* ------------------------------------------------------------------ directories */
 
 static void mkdir_done(struct zc_req *req, int err)
 {
-    struct edit *e = zc_container_of(req, struct edit, req);
-    struct zc_node node = {0};
-    const struct zc_attr a = {.kind = ZC_KIND_DIR,
-                              .mtime_ns = zc_wall_ns(),
-                              .mode =
-                                  e->d->src->cfg.be->traits.owned ? e->req.set.mode : ZC_ID_UNSET,
-                              .uid = ZC_ID_UNSET,
-                              .gid = ZC_ID_UNSET,
-                              .version = ""};
-    if (err == 0)
-        err = edit_there(e->v, e->d, e->name, &a, &node);
-    vfs_names_changed(e->v, e->d);
-    e->made(e->user, vfs_dir_error(e->d, err), err == 0 ? &node : NULL);
-    edit_end(e);
-}
-
-static void mkdir_answer(struct edit *e, int err)
-{
-    e->made(e->user, err, NULL);
+    req->result.attr = made_attr(zc_container_of(req, struct edit, req), ZC_KIND_DIR);
+    edit_made(req, err);
 }
 
 static int mkdir_begin(struct edit *e)
 {
-    enum zc_kind kind;
-    if (edit_find(e->d, e->name, &e->index, &kind))
-        return -EEXIST;
-    int r = edit_name_ok(e->d, e->path, ZC_KIND_DIR);
+    int r = edit_look(e, &e->file, e->d, e->name) ? -EEXIST : edit_name_ok(e, e->path, ZC_KIND_DIR);
     if (r == 0)
         edit_submit(e, mkdir_done);
     return r;
@@ -139,104 +137,53 @@ static int mkdir_begin(struct edit *e)
 void zc_vfs_mkdir(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode,
                   zc_vfs_lookup_fn *fn, void *user)
 {
-    struct edit *e;
-    int r = edit_new(v, parent, name, user, &e);
-    if (r < 0) {
-        fn(user, r, NULL);
-        return;
-    }
-    e->made = fn;
-    e->answer = mkdir_answer;
-    e->begin = mkdir_begin;
-    e->req.op = ZC_OP_MKDIR;
-    e->req.set = (struct zc_set){.mode_set = true, .mode = mode & 07777};
-    edit_start(e);
+    const struct edit what = {
+        .v = v,
+        .parent = parent,
+        .begin = mkdir_begin,
+        .answer = edit_answer_made,
+        .made = fn,
+        .user = user,
+        .req = {.op = ZC_OP_MKDIR, .set = {.mode_set = true, .mode = mode & 07777}}};
+    edit_start(&what, name, NULL);
 }
 
 /* ------------------------------------------------------------------ removal */
-
-static void remove_end(struct edit *e)
-{
-    edit_gone(e);
-    vfs_names_changed(e->v, e->d);
-    if (e->w)
-        vfs_written_discard(e->w);
-    edit_done(e, 0);
-}
 
 static void remove_done(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
     if (err == 0 || err == -ENOENT) {
-        remove_end(e);
-        return;
+        edit_gone(e, &e->file, e->d, e->name);
+        vfs_names_changed(e->v, e->d);
+        err = 0;
     }
-    if (e->w)
-        zc_staged_resume(e->w->f, NULL, NULL);
-    edit_done(e, err);
-}
-
-/* Whatever has the name goes. But when an answer is lost, a version that others have made since stays. */
-static void remove_submit(struct edit *e)
-{
-    e->req.version = e->version[0] ? e->version : NULL;
-    e->req.wins_ns = INT64_MAX;
-    edit_submit(e, remove_done);
-}
-
-static void remove_paused(void *user, int err)
-{
-    struct edit *e = user;
-    vfs_written_stored(e->w, &e->was, e->version);
-    if (err < 0) /* it has settled: a file like any other */
-        vfs_written_unref(zc_steal_ptr(&e->w));
-    if (e->w && !zc_staged_in_store(e->w->f) && !zc_staged_in_doubt(e->w->f, e->req.mark))
-        remove_end(e);
-    else
-        remove_submit(e);
-}
-
-static void remove_unwritten(struct edit *e)
-{
-    pthread_mutex_lock(&e->d->lock);
-    if (e->index != UINT32_MAX && e->req.kind == ZC_KIND_FILE)
-        vfs_entry_version(e->d, &e->d->entries[e->index], e->version);
-    pthread_mutex_unlock(&e->d->lock);
-    remove_submit(e);
+    edit_end(e, err);
 }
 
 static int remove_begin(struct edit *e)
 {
-    enum zc_kind is, kind = e->req.kind;
-    if (edit_find(e->d, e->name, &e->index, &is)) {
-        if (is != kind)
-            return kind == ZC_KIND_DIR ? -ENOTDIR : -EISDIR;
-        if (kind == ZC_KIND_FILE)
-            e->w = vfs_written_at(e->v, e->d, e->index);
-        else if (vfs_written_below(e->v, e->d->src, e->path))
-            return -ENOTEMPTY;
-    }
-    if (e->w)
-        zc_staged_pause(e->w->f, remove_paused, e);
-    else
-        remove_unwritten(e);
+    enum zc_kind kind = e->req.kind;
+    bool there = edit_look(e, &e->file, e->d, e->name);
+    if (there && e->file.attr.kind != kind)
+        return kind == ZC_KIND_DIR ? -ENOTDIR : -EISDIR;
+    if (there && kind == ZC_KIND_DIR && vfs_written_below(e->v, e->src, e->path))
+        return -ENOTEMPTY;
+    if (edit_pause(e, &e->file))
+        edit_remove(e, &e->file, remove_done);
     return 0;
 }
 
 void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
                    zc_vfs_done_fn *fn, void *user)
 {
-    struct edit *e;
-    int r = edit_new(v, parent, name, user, &e);
-    if (r < 0) {
-        fn(user, r);
-        return;
-    }
-    e->done = fn;
-    e->answer = edit_answer_done;
-    e->begin = remove_begin;
-    e->req.op = ZC_OP_REMOVE;
-    e->req.kind = kind;
-    e->hold.tree = kind == ZC_KIND_DIR;
-    edit_start(e);
+    const struct edit what = {.v = v,
+                              .parent = parent,
+                              .begin = remove_begin,
+                              .answer = edit_answer_done,
+                              .done = fn,
+                              .user = user,
+                              .hold.tree = kind == ZC_KIND_DIR,
+                              .req = {.op = ZC_OP_REMOVE, .kind = kind}};
+    edit_start(&what, name, NULL);
 }

@@ -5,9 +5,10 @@
  * store gets them in the background.
  */
 #include "base/log.h"
-#include "vfs/written.h"
+#include "vfs/edit.h"
 
 #include <errno.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -15,20 +16,15 @@ struct recovery {
     struct zc_vfs *v;
     struct zc_vfs_source *s;
     struct zc_req req;
-    pthread_mutex_t lock;
-    pthread_cond_t came;
-    bool over;
+    sem_t came;
     int err;
 };
 
 static void recover_renamed(struct zc_req *req, int err)
 {
     struct recovery *r = zc_container_of(req, struct recovery, req);
-    pthread_mutex_lock(&r->lock);
-    r->over = true;
     r->err = err;
-    pthread_cond_signal(&r->came);
-    pthread_mutex_unlock(&r->lock);
+    sem_post(&r->came);
 }
 
 static int recover_move(void *user, const char *from, const char *to)
@@ -44,12 +40,9 @@ static int recover_move(void *user, const char *from, const char *to)
                              .resumes = true,
                              .stall_ns = r->s->cfg.write_timeout_ns,
                              .done = recover_renamed};
-    r->over = false;
     zc_backend_submit(r->s->cfg.be, &r->req);
-    pthread_mutex_lock(&r->lock);
-    while (!r->over)
-        pthread_cond_wait(&r->came, &r->lock);
-    pthread_mutex_unlock(&r->lock);
+    while (sem_wait(&r->came) < 0)
+        continue;          /* a signal */
     if (r->err == -ENOENT) /* nothing has its former name */
         r->err = 0;
     if (r->err < 0)
@@ -70,33 +63,31 @@ static int recover_folder(struct recovery *r, const char *path, struct zc_node *
     return zc_vfs_find(r->v, folder, node);
 }
 
-static void *recover_enter(void *user, struct zc_staged *f, const char *path)
+static void recover_enter(void *user, struct zc_staged *f, const char *path)
 {
     struct recovery *r = user;
     struct zc_vfs *v = r->v;
-    struct zc_node folder = {0}, node = {0};
+    struct zc_node folder = {0};
+    struct zc_attr a = {.mode = ZC_ID_UNSET, .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET, .version = ""};
     const char *last = strrchr(path, '/');
     int e = recover_folder(r, path, &folder);
-    struct vfs_dir *d = e == 0 ? vfs_dir_of_node(v, folder.id) : NULL;
-    struct vfs_written *w = d ? vfs_written_left(v, f) : NULL;
-    if (w && vfs_written_show(w, d, last ? last + 1 : path, &node) == 0)
-        zc_vfs_forget(v, node.id, 1);
-    else
-        zc_warn("%s/%s: is sent, and has no name here until then: %s", r->s->cfg.be->url, path,
-                strerror(e < 0 ? -e : ENOMEM));
-    if (d)
-        vfs_dir_unpin(v, d);
-    if (e == 0)
+    if (e == 0) {
+        struct vfs_dir *d = vfs_dir_of_node(v, folder.id);
+        zc_staged_attr(f, &a.size, &a.mtime_ns);
+        e = d ? edit_there(v, d, last ? last + 1 : path, &a, f, NULL) : -ENOTDIR;
+        if (d)
+            vfs_dir_unpin(v, d);
         zc_vfs_forget(v, folder.id, 1);
-    if (w)
-        vfs_written_unref(w);
-    return w;
+    }
+    if (e < 0)
+        zc_warn("%s/%s: is sent, and has no name here until then: %s", r->s->cfg.be->url, path,
+                strerror(-e));
 }
 
 void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s)
 {
-    struct recovery r = {
-        .v = v, .s = s, .lock = PTHREAD_MUTEX_INITIALIZER, .came = PTHREAD_COND_INITIALIZER};
+    struct recovery r = {.v = v, .s = s};
+    sem_init(&r.came, 0, 0);
     zc_stage_moves(v->cfg.stage, &s->stage, recover_move, &r);
     zc_stage_recover(v->cfg.stage, &s->stage, recover_enter, &r);
 }

@@ -11,163 +11,83 @@
 #include <errno.h>
 #include <string.h>
 
-struct send {
-    struct vfs_op op;
-    struct vfs_hold hold;
-    struct zc_vfs *v;
-    struct zc_vfs_source *src;
-    struct vfs_dir *d;        /* has the name; pinned. NULL: it is not in memory */
-    struct vfs_written *over; /* what is written there: a reference, and paused */
-    zc_vfs_sent_fn *fn;
-    void *user;
-    char name[ZC_NAME_BYTES], version[ZC_VERSION_MAX + 1];
-    struct zc_req req;
-};
-
 /* Does it change names? Parts of an upload do not. */
-static bool send_names(const struct send *s)
+static bool send_names(enum zc_op op)
 {
-    enum zc_op op = s->req.op;
     return op >= ZC_OP_WRITES && op != ZC_OP_BEGIN && op != ZC_OP_PART && op != ZC_OP_ABORT;
 }
 
-static void send_end(struct send *s, int err)
+/* Is the name one of a file, in a directory that is in memory? */
+static bool send_is_known(const struct edit *e)
 {
-    if (s->over && err < 0)
-        zc_staged_resume(s->over->f, NULL, NULL);
-    else if (s->over)
-        vfs_written_discard(s->over);
-    s->fn(s->user, err, &s->req.result, &s->req.err);
-    if (s->over)
-        vfs_written_unref(s->over);
-    vfs_hold_end(s->v, &s->hold);
-    if (s->d)
-        vfs_dir_unpin(s->v, s->d);
-    vfs_op_end(s->v, &s->op);
-    free(s);
+    return e->d && e->req.op != ZC_OP_MKDIR && e->req.kind != ZC_KIND_DIR;
 }
 
 /* Where folders are made up, one without names is gone, unless it has a marker: the store is asked for it,
    and for those above, when somebody wants them. */
-static void send_emptied(struct send *s)
+static void send_emptied(struct edit *e)
 {
-    pthread_mutex_lock(&s->d->lock);
-    bool empty = s->d->live == 0;
-    pthread_mutex_unlock(&s->d->lock);
-    zc_autofree char *path = empty && s->src->no_folders ? strdup(s->d->path) : NULL;
+    pthread_mutex_lock(&e->d->lock);
+    bool empty = e->d->live == 0;
+    pthread_mutex_unlock(&e->d->lock);
+    zc_autofree char *path = empty && e->src->no_folders ? strdup(e->d->path) : NULL;
     while (path && *path) {
-        zc_vfs_changed(s->v, s->src, path, ZC_CHANGED_NAME);
+        zc_vfs_changed(e->v, e->src, path, ZC_CHANGED_NAME);
         char *slash = strrchr(path, '/');
         *(slash ? slash : path) = '\0';
     }
 }
 
 /* The table has what the store has, and the kernel looks the name up again. */
-static int send_show(struct send *s)
+static int send_show(struct edit *e)
 {
-    zc_vfs_expire_fn *fn = atomic_load(&s->v->expire);
     int r = 0;
-    if (!s->d || s->req.op == ZC_OP_MKDIR || s->req.kind == ZC_KIND_DIR) {
-        zc_vfs_changed(s->v, s->src, s->req.path, ZC_CHANGED_NAME);
-        zc_vfs_changed(s->v, s->src, s->req.path, ZC_CHANGED_FOLDER); /* which has a marker */
+    if (!send_is_known(e)) {
+        zc_vfs_changed(e->v, e->src, e->req.path, ZC_CHANGED_NAME);
+        zc_vfs_changed(e->v, e->src, e->req.path, ZC_CHANGED_FOLDER); /* which has a marker */
         return 0;
     }
-    if (s->req.op == ZC_OP_REMOVE) {
-        pthread_mutex_lock(&s->d->lock);
-        uint32_t i = vfs_dir_find(s->d, s->name);
-        if (i != UINT32_MAX)
-            vfs_dir_mark_former(s->v, s->d, i);
-        vfs_changed(s->d, s->name);
-        pthread_mutex_unlock(&s->d->lock);
-        send_emptied(s);
+    if (e->req.op == ZC_OP_REMOVE) {
+        edit_gone(e, &e->file, e->d, e->name);
+        send_emptied(e);
     } else {
-        r = edit_there(s->v, s->d, s->name, &s->req.result.attr, NULL);
+        r = edit_there(e->v, e->d, e->name, &e->req.result.attr, NULL, NULL);
+        edit_discard(e, &e->file);
     }
-    if (fn)
-        fn(atomic_load(&s->v->expire_user), vfs_dir_node(s->v, s->d), s->name, false);
+    zc_vfs_expire(e->v, vfs_dir_node(e->v, e->d), e->name, false);
     return r;
 }
 
 static void send_done(struct zc_req *req, int err)
 {
-    struct send *s = zc_container_of(req, struct send, req);
-    if (err == 0 && send_names(s))
-        err = send_show(s);
-    send_end(s, err);
+    struct edit *e = zc_container_of(req, struct edit, req);
+    edit_end(e, err == 0 && send_names(req->op) ? send_show(e) : err);
 }
 
-/* Whatever has the name goes, unless a condition came with the request: see remove_submit. */
-static void send_submit(struct send *s)
+static void send_answer(const struct edit *e, int err)
 {
-    if (s->req.op == ZC_OP_REMOVE && !s->req.version && s->version[0]) {
-        s->req.version = s->version;
-        s->req.wins_ns = INT64_MAX;
-    }
-    zc_backend_submit(s->src->cfg.be, &s->req);
+    e->sent(e->user, err, &e->req.result, &e->req.err);
 }
 
-static void send_paused(void *user, int err)
+static int send_begin(struct edit *e)
 {
-    struct send *s = user;
-    struct zc_attr was;
-    vfs_written_stored(s->over, &was, s->version);
-    if (err < 0) /* it has settled: a file like any other */
-        vfs_written_unref(zc_steal_ptr(&s->over));
-    if (s->over && s->req.op == ZC_OP_REMOVE && !zc_staged_in_store(s->over->f) &&
-        !zc_staged_in_doubt(s->over->f, s->req.mark))
-        send_end(s, send_show(s));
-    else
-        send_submit(s);
-}
-
-/* What is at the name now. */
-static int send_look(struct send *s)
-{
-    uint32_t index;
-    enum zc_kind kind;
+    bool removes = e->req.op == ZC_OP_REMOVE;
     /* A store that knows folders may find this one empty, and then lacks it when the files come. */
-    if (s->req.kind == ZC_KIND_DIR && s->req.op == ZC_OP_REMOVE && !s->src->no_folders &&
-        vfs_written_below(s->v, s->src, s->req.path))
+    if (removes && e->req.kind == ZC_KIND_DIR && !e->src->no_folders &&
+        vfs_written_below(e->v, e->src, e->req.path))
         return -EEXIST;
-    pthread_rwlock_rdlock(&s->v->lock);
-    s->d = vfs_path_find(s->v, s->src, s->req.path, s->name);
-    if (s->d)
-        vfs_dir_pin(s->d);
-    pthread_rwlock_unlock(&s->v->lock);
-    if (!s->d || s->req.kind == ZC_KIND_DIR || s->req.op == ZC_OP_MKDIR ||
-        !edit_find(s->d, s->name, &index, &kind))
-        return 0;
-    if (kind == ZC_KIND_DIR)
+    if (!e->d && send_names(e->req.op))
+        e->d = vfs_path_pin(e->v, e->src, e->req.path, e->name);
+    if (send_is_known(e) && edit_look(e, &e->file, e->d, e->name) &&
+        e->file.attr.kind == ZC_KIND_DIR)
         return -EISDIR;
-    s->over = vfs_written_at(s->v, s->d, index);
-    if (!s->over) {
-        pthread_mutex_lock(&s->d->lock);
-        vfs_entry_version(s->d, &s->d->entries[index], s->version);
-        pthread_mutex_unlock(&s->d->lock);
-    }
-    return 0;
-}
-
-static void send_held(struct vfs_hold *h);
-
-static void send_start(struct send *s)
-{
-    s->hold = (struct vfs_hold){
-        .src = s->src, .path = s->req.path, .tree = s->req.kind == ZC_KIND_DIR, .go = send_held};
-    if (send_names(s) && !vfs_hold_take(s->v, &s->hold))
-        return;
-    int r = send_names(s) ? send_look(s) : 0;
-    if (r < 0)
-        send_end(s, r);
-    else if (s->over)
-        zc_staged_pause(s->over->f, send_paused, s);
+    if (!edit_pause(e, &e->file))
+        return 0;
+    if (removes)
+        edit_remove(e, &e->file, send_done);
     else
-        send_submit(s);
-}
-
-static void send_held(struct vfs_hold *h)
-{
-    send_start(zc_container_of(h, struct send, hold));
+        edit_submit(e, send_done);
+    return 0;
 }
 
 /* -EROFS; -ENOTSUP: the parts of an upload must tell their places there. */
@@ -191,24 +111,19 @@ void zc_vfs_send(struct zc_vfs *v, uint64_t root, const struct zc_req *req, zc_v
     struct vfs_dir *d = vfs_dir_of_node(v, root);
     struct zc_vfs_source *src = d ? d->src : NULL;
     int r = d ? send_check(src, req, &why) : -ESTALE;
-    struct send *s =
-        r == 0 ? zc_req_copy(req, sizeof(struct send), offsetof(struct send, req)) : NULL;
-    if (r == 0 && !s)
-        r = -ENOMEM;
-    if (r == 0)
-        r = vfs_op_begin(v, &s->op, src, &s->req);
+    const struct edit what = {
+        .v = v,
+        .src = src,
+        .begin = send_begin,
+        .answer = send_answer,
+        .sent = fn,
+        .user = user,
+        .hold = {.path = send_names(req->op) ? req->path : NULL, .tree = req->kind == ZC_KIND_DIR},
+        .req = *req};
     if (d)
         vfs_dir_unpin(v, d);
-    if (r < 0) {
-        free(s);
+    if (r < 0)
         fn(user, r, NULL, &why);
-        return;
-    }
-    s->v = v;
-    s->src = src;
-    s->fn = fn;
-    s->user = user;
-    s->req.done = send_done;
-    s->req.stall_ns = src->cfg.write_timeout_ns;
-    send_start(s);
+    else
+        edit_start(&what, NULL, NULL);
 }

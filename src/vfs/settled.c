@@ -2,86 +2,86 @@
 /* What the name of a written file stands for when the store has the file, or its bytes are kept back or given up. */
 #include "vfs/written.h"
 
-#include <string.h>
-
-/* The file is kept back, and the one before it has bytes that were called safe: it has the name again. */
-static bool settled_back(struct vfs_written *w, uint64_t node)
+static struct zc_vfs_source *settled_source(struct zc_stage_source *src)
 {
-    struct zc_vfs *v = w->v;
-    struct vfs_written *former = zc_steal_ptr(&w->former);
-    bool open = former && zc_staged_open(former->f), back = open && vfs_written_yield(w, former);
-    if (open)
-        zc_staged_close(former->f);
-    if (former)
-        vfs_written_unref(former);
-    if (back)
-        zc_vfs_renew(v, node); /* the kernel has pages of the other one */
-    return back;
+    return zc_container_of(src, struct zc_vfs_source, stage);
 }
 
-/* The kernel looks the name up again. */
-static void settled_expire(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+/* The directory that has f's entry, pinned and locked. NULL: it has no name. */
+static struct vfs_dir *settled_lock(struct zc_vfs *v, struct zc_staged *f)
 {
-    char name[ZC_NAME_BYTES];
+    const struct zc_staged_name *n = zc_staged_name(f);
+    pthread_mutex_lock(&v->written_lock);
+    struct vfs_dir *d = n->d;
+    if (d)
+        vfs_dir_pin(d);
+    pthread_mutex_unlock(&v->written_lock);
+    if (!d)
+        return NULL;
     pthread_mutex_lock(&d->lock);
-    strcpy(name, vfs_entry_text(d, &d->entries[index]));
+    /* Only a rename moves it to another directory, and nothing else happens to a paused file. */
+    if (n->d == d)
+        return d;
     pthread_mutex_unlock(&d->lock);
-    zc_vfs_expire(v, vfs_dir_node(v, d), name, false);
-}
-
-void zc_vfs_appeared(struct zc_stage_source *source, const char *path)
-{
-    struct zc_vfs_source *s = zc_container_of(source, struct zc_vfs_source, stage);
-    zc_vfs_changed(s->v, s, path, ZC_CHANGED_NAME);
-}
-
-void zc_vfs_settled(void *owner, struct zc_staged *f, const struct zc_attr *attr)
-{
-    struct vfs_written *w = owner;
-    struct zc_vfs *v = w->v;
-    struct zc_list again = ZC_LIST_INIT(again);
-    uint32_t index;
-    struct vfs_dir *d = vfs_written_place(w, &index);
-    if (!d) {
-        if (attr)
-            zc_staged_retire(f);
-        /* If it was written again at this moment, those who wait open the new one. */
-        vfs_written_leave(w, &again);
-        vfs_written_again(v, &again, 0);
-        if (w->former) /* else a file that is written again and again would keep all of them */
-            vfs_written_unref(zc_steal_ptr(&w->former));
-        vfs_written_unref(w);
-        return;
-    }
-    if (!attr && settled_back(w, vfs_node(d->id, index))) {
-        settled_expire(v, d, index);
-        vfs_dir_unpin(v, d);
-        vfs_written_unref(w);
-        return;
-    }
-    pthread_mutex_lock(&d->lock);
-    struct vfs_entry *e = &d->entries[index];
-    if (!(e->flags & VFS_GONE)) {
-        /* Without attributes somebody has given up its bytes: the store is asked for the name. */
-        if (!attr || vfs_entry_set(v, d, index, attr) < 0) {
-            vfs_dir_mark_gone(v, d, index);
-            d->state = VFS_UNLISTED;
-        }
-        /* Whose file the store has now, only the store knows. */
-        vfs_elsewhere_check(v, d, index, w->since_ns);
-        vfs_changed(d, vfs_entry_text(d, e));
-        if (d->listing)
-            e->flags |= VFS_SEEN;
-    } else if (attr) {
-        zc_staged_retire(f);
-    }
-    pthread_mutex_unlock(&d->lock);
-    struct vfs_dir *left = vfs_written_leave(w, &again);
-    if (left)
-        vfs_dir_unpin(v, left);
-    if (!attr)
-        settled_expire(v, d, index);
     vfs_dir_unpin(v, d);
-    vfs_written_again(v, &again, 0);
-    vfs_written_unref(w);
+    return NULL;
+}
+
+/* The entry is one like any other again. attr NULL: the store is asked for the name. Under d->lock. */
+static void settled_entry(struct zc_vfs *v, struct vfs_dir *d, const struct zc_staged_name *n,
+                          const struct zc_attr *attr)
+{
+    struct vfs_entry *e = &d->entries[n->index];
+    if (!attr || vfs_entry_set(v, d, n->index, attr) < 0) {
+        vfs_dir_mark_gone(v, d, n->index);
+        d->state = VFS_UNLISTED;
+    }
+    /* Whose file the store has now, only the store knows. */
+    vfs_elsewhere_check(v, d, n->index, n->since_ns);
+    vfs_changed(d, vfs_entry_text(d, e));
+    if (d->listing)
+        e->flags |= VFS_SEEN;
+}
+
+bool vfs_written_settled(struct zc_stage_source *src, struct zc_staged *f,
+                         const struct zc_attr *attr)
+{
+    struct zc_vfs *v = settled_source(src)->v;
+    const struct zc_staged_name *n = zc_staged_name(f);
+    struct vfs_dir *d = settled_lock(v, f);
+    if (!d)
+        return false;
+    vfs_written_leave(v, f, NULL);
+    if (!(d->entries[n->index].flags & VFS_GONE))
+        settled_entry(v, d, n, attr);
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+    return true;
+}
+
+void vfs_written_unnamed(struct zc_stage_source *src, struct zc_staged *f, struct zc_staged *former)
+{
+    struct zc_vfs *v = settled_source(src)->v;
+    const struct zc_staged_name *n = zc_staged_name(f);
+    struct vfs_dir *d = settled_lock(v, f);
+    if (!d)
+        return;
+    bool named = !(d->entries[n->index].flags & VFS_GONE);
+    bool back = vfs_written_leave(v, f, named ? former : NULL);
+    if (back) /* the kernel has pages of the other one */
+        vfs_entry_renew(v, d, n->index);
+    else if (named)
+        settled_entry(v, d, n, NULL);
+    if (named)
+        zc_vfs_expire(v, vfs_dir_node(v, d), vfs_entry_text(d, &d->entries[n->index]), false);
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+    if (back)
+        zc_staged_close(former);
+}
+
+void vfs_written_appeared(struct zc_stage_source *src, const char *path)
+{
+    struct zc_vfs_source *s = settled_source(src);
+    zc_vfs_changed(s->v, s, path, ZC_CHANGED_NAME);
 }

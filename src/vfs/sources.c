@@ -12,7 +12,7 @@
  * struct stays: such a directory may refer to it.
  */
 #include "base/at.h"
-#include "vfs/internal.h"
+#include "vfs/written.h"
 
 #include <string.h>
 #include <time.h>
@@ -157,7 +157,10 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                                         .fetch = s->fetch,
                                         .identity = s->identity,
                                         .write_back = s->cfg.write_back,
-                                        .timeout_ns = s->cfg.write_timeout_ns};
+                                        .timeout_ns = s->cfg.write_timeout_ns,
+                                        .settled = vfs_written_settled,
+                                        .unnamed = vfs_written_unnamed,
+                                        .appeared = vfs_written_appeared};
     if (r == 0 && *s->at) {
         r = sources_place(v, s);
         if (r < 0)

@@ -9,138 +9,99 @@
 #include <stdio.h>
 #include <string.h>
 
-#define STORED_TRIES 3 /* the file becomes another version meanwhile */
+/* What the store has at a node. */
+struct stored {
+    struct zc_stored is;
+    struct zc_fetch_src *src;
+    bool written; /* the file is written here, */
+    bool settles; /* the store has all of it, and soon the cache has, too */
+};
 
-/* The entry of a file that is not written here. */
-static void stored_entry(const struct vfs_dir *d, const struct vfs_entry *e, struct zc_stored *out)
+/* Until the first commit the store has what was there before, which the entry tells. */
+static int stored_written(struct zc_staged *f, struct stored *s)
 {
-    out->size = e->size;
-    out->mtime_ns = vfs_entry_mtime(d, e);
-    vfs_entry_version(d, e, out->version);
+    const struct zc_staged_is is = zc_staged_is(f);
+    s->written = true;
+    s->settles = !is.writing && !is.unsent;
+    if (is.sent) {
+        s->is.size = is.attr.size;
+        s->is.mtime_ns = is.attr.mtime_ns;
+    }
+    if (is.sent || (is.version[0] && s->is.version[0]))
+        strcpy(s->is.version, is.version);
+    return s->is.version[0] ? 0 : -ENOENT;
 }
 
-/* The same of one that is. settles: the store has all of it, and soon the cache has, too. */
-static int stored_written(struct vfs_written *w, struct zc_stored *out, bool *settles)
+/* path: unless NULL, gets that of the file; caller frees. */
+static int stored_look(struct zc_vfs *v, uint64_t node, struct stored *s, char **path)
 {
-    struct zc_attr a = w->was;
-    if (vfs_written_filling(w))
-        memcpy(out->version, w->version, sizeof(out->version));
-    else if (w->version[0]) /* until the first commit the store has what was there before */
-        vfs_written_stored(w, &a, out->version);
-    else
-        zc_staged_stored(w->f, &a, out->version);
-    *settles = !zc_staged_busy(w->f);
-    out->size = a.size;
-    out->mtime_ns = a.mtime_ns;
-    return out->version[0] ? 0 : -ENOENT;
-}
-
-/* *path: of a file that is written here; caller frees. NULL: of any other. */
-static int stored_look(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_stored *out,
-                       char **path, bool *settles)
-{
-    int r = 0;
-    *path = NULL;
+    uint32_t index;
+    struct vfs_dir *d = node == ZC_NODE_ROOT ? NULL : vfs_dir_holding(v, node, &index);
+    if (!d)
+        return node == ZC_NODE_ROOT ? -EISDIR : -ESTALE;
     pthread_mutex_lock(&d->lock);
     const struct vfs_entry *e = index < d->n ? &d->entries[index] : NULL;
-    bool written = e && vfs_entry_written(e);
-    if (!e || vfs_dir_removed(d) || (e->flags & VFS_GONE && !vfs_entry_former(e)))
-        r = -ESTALE;
-    else if (e->flags & VFS_DIR)
-        r = -EISDIR;
-    else if (!written)
-        stored_entry(d, e, out);
-    else if (!(*path = vfs_entry_path(d, vfs_entry_text(d, e))))
-        r = -ENOMEM;
+    bool gone = !e || vfs_dir_removed(d) || (e->flags & VFS_GONE && !vfs_entry_former(e));
+    int r = gone ? -ESTALE : e->flags & VFS_DIR ? -EISDIR : 0;
+    if (r == 0) {
+        *s = (struct stored){.is = {e->size, vfs_entry_mtime(d, e)}, .src = d->src->fetch};
+        vfs_entry_version(d, e, s->is.version);
+        if (path && !(*path = vfs_entry_path(d, vfs_entry_text(d, e))))
+            r = -ENOMEM;
+        else if (vfs_entry_written(e))
+            r = stored_written(vfs_written_at(v, d, index), s);
+    }
     pthread_mutex_unlock(&d->lock);
-    if (r < 0 || !written)
-        return r;
-    struct vfs_written *w = vfs_written_at(v, d, index);
-    if (!w) /* it has just settled */
-        return -EAGAIN;
-    r = stored_written(w, out, settles);
-    vfs_written_unref(w);
+    vfs_dir_unpin(v, d);
     return r;
 }
 
 int zc_vfs_stored(struct zc_vfs *v, uint64_t node, struct zc_stored *out)
 {
-    uint32_t index;
-    bool settles;
-    int r = -EAGAIN;
-    struct vfs_dir *d = node == ZC_NODE_ROOT ? NULL : vfs_dir_holding(v, node, &index);
-    if (!d)
-        return node == ZC_NODE_ROOT ? -EISDIR : -ESTALE;
-    for (int i = 0; i < STORED_TRIES && r == -EAGAIN; i++) {
-        zc_autofree char *path = NULL;
-        r = stored_look(v, d, index, out, &path, &settles);
-    }
-    vfs_dir_unpin(v, d);
+    struct stored s;
+    int r = stored_look(v, node, &s, NULL);
+    if (r == 0)
+        *out = s.is;
     return r;
-}
-
-/* Opens what stored_look has found. */
-static int stored_open(struct zc_vfs *v, struct vfs_dir *d, uint64_t node, const char *path,
-                       bool quick, const struct zc_stored *s, struct zc_object **out)
-{
-    if (path)
-        return quick ? -EAGAIN
-                     : zc_object_open(v->fetch, d->src->fetch, path, s->version, s->size, out);
-    int r = quick ? zc_vfs_open_quick(v, node, out) : zc_vfs_open(v, node, out);
-    return r == -EBUSY ? -EAGAIN : r; /* somebody has just begun to write it */
 }
 
 int zc_vfs_open_stored(struct zc_vfs *v, uint64_t node, bool quick, struct zc_stored *out,
                        struct zc_object **o)
 {
-    uint32_t index;
-    int r = -EAGAIN;
-    struct vfs_dir *d = node == ZC_NODE_ROOT ? NULL : vfs_dir_holding(v, node, &index);
-    if (!d)
-        return node == ZC_NODE_ROOT ? -EISDIR : -ESTALE;
-    for (int i = 0; i < STORED_TRIES && r == -EAGAIN; i++) {
-        struct zc_stored now;
-        zc_autofree char *path = NULL, *again = NULL;
-        bool settles = false;
-        r = stored_look(v, d, index, out, &path, &settles);
-        if (r == 0 && settles)
-            r = -EAGAIN;
-        else if (r == 0)
-            r = stored_open(v, d, node, path, quick, out, o);
-        if (r != 0 || path)
-            break;
-        /* The object is that of the entry as it was when it was opened. */
-        if (stored_look(v, d, index, &now, &again, &settles) < 0 || again ||
-            strcmp(now.version, out->version) != 0) {
-            zc_object_close(zc_steal_ptr(o));
-            r = -EAGAIN;
-        }
-    }
-    vfs_dir_unpin(v, d);
-    return r;
+    struct stored s, now;
+    zc_autofree char *path = NULL;
+    int r = stored_look(v, node, &s, &path);
+    if (r < 0)
+        return r;
+    *out = s.is;
+    if (s.written && (quick || s.settles))
+        return -EAGAIN;
+    if (s.written)
+        return zc_object_open(v->fetch, s.src, path, s.is.version, s.is.size, o);
+    r = quick ? zc_vfs_open_quick(v, node, o) : zc_vfs_open(v, node, o);
+    if (r != 0)
+        return r == -EBUSY ? -EAGAIN : r; /* somebody has just begun to write it */
+    /* The object is that of the entry as it was when it was opened. */
+    if (stored_look(v, node, &now, NULL) == 0 && !now.written &&
+        strcmp(now.is.version, s.is.version) == 0)
+        return 0;
+    zc_object_close(zc_steal_ptr(o));
+    return -EAGAIN;
 }
 
 /* ------------------------------------------------------------------ besides the bytes */
 
 char *zc_vfs_about(struct zc_vfs *v, uint64_t node, const struct zc_stored *of)
 {
-    uint32_t index;
+    struct stored s;
     struct zc_object *o;
-    char *lines = NULL;
-    struct vfs_dir *d = node == ZC_NODE_ROOT ? NULL : vfs_dir_holding(v, node, &index);
-    if (!d)
+    zc_autofree char *path = NULL;
+    if (stored_look(v, node, &s, &path) < 0 ||
+        !zc_object_is_known(v->fetch, s.src, path, of->version, of->size) ||
+        zc_object_open_aside(v->fetch, s.src, path, of->version, of->size, &o) != 0)
         return NULL;
-    pthread_mutex_lock(&d->lock);
-    zc_autofree char *path =
-        index < d->n ? vfs_entry_path(d, vfs_entry_text(d, &d->entries[index])) : NULL;
-    pthread_mutex_unlock(&d->lock);
-    struct zc_fetch_src *src = d->src->fetch;
-    if (path && zc_object_is_known(v->fetch, src, path, of->version, of->size) &&
-        zc_object_open_aside(v->fetch, src, path, of->version, of->size, &o) == 0) {
-        lines = zc_about_read(zc_object_fd(o), of->version);
-        zc_object_close_aside(o);
-    }
-    vfs_dir_unpin(v, d);
+    char *lines = zc_about_read(zc_object_fd(o), of->version);
+    zc_object_close_aside(o);
     return lines;
 }
 

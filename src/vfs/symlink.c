@@ -12,35 +12,18 @@
 
 /* ---- a new one ---- */
 
-static void symlink_done(struct zc_req *req, int err)
+static void symlink_answer(const struct edit *e, int err)
 {
-    struct edit *e = zc_container_of(req, struct edit, req);
-    struct zc_node node = {0};
-    close(req->fd);
-    if (err == 0)
-        err = edit_there(e->v, e->d, e->name, &req->result.attr, &node);
-    vfs_names_changed(e->v, e->d);
-    e->made(e->user, vfs_dir_error(e->d, err), err == 0 ? &node : NULL);
-    edit_end(e);
-}
-
-static void symlink_answer(struct edit *e, int err)
-{
-    close(e->req.fd);
-    e->made(e->user, err, NULL);
+    if (e->req.fd >= 0)
+        close(e->req.fd);
+    edit_answer_made(e, err);
 }
 
 static int symlink_begin(struct edit *e)
 {
-    char shown[ZC_NAME_BYTES];
-    snprintf(shown, sizeof(shown), "%.*s", (int)(strlen(e->name) - strlen(VFS_LINK_SUFFIX)),
-             e->name);
-    pthread_mutex_lock(&e->d->lock);
-    bool there = vfs_dir_find_shown(e->d, shown) != UINT32_MAX;
-    pthread_mutex_unlock(&e->d->lock);
-    int r = there ? -EEXIST : edit_name_ok(e->d, e->path, ZC_KIND_FILE);
+    int r = vfs_link_is_taken(e->d, e->name) ? -EEXIST : edit_name_ok(e, e->path, ZC_KIND_FILE);
     if (r == 0)
-        edit_submit(e, symlink_done);
+        edit_submit(e, edit_made);
     return r;
 }
 
@@ -48,28 +31,25 @@ void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const
                     zc_vfs_lookup_fn *fn, void *user)
 {
     char own[2 * ZC_NAME_BYTES];
-    struct edit *e = NULL;
     size_t n = strlen(target);
-    int len = snprintf(own, sizeof(own), "%.300s%s", name, VFS_LINK_SUFFIX);
-    int fd = len < ZC_NAME_BYTES && n <= LINK_TARGET_MOST ? memfd_create("link", MFD_CLOEXEC)
-                                                          : -ENAMETOOLONG;
-    int r = fd == -1 ? -errno : fd < 0 ? fd : write(fd, target, n) != (ssize_t)n ? -ENOMEM : 0;
-    if (r == 0)
-        r = edit_new(v, parent, own, user, &e);
-    if (r < 0) {
-        if (fd >= 0)
-            close(fd);
-        fn(user, r, NULL);
-        return;
-    }
-    e->made = fn;
-    e->answer = symlink_answer;
-    e->begin = symlink_begin;
-    e->req.op = ZC_OP_PUT;
-    e->req.version = ""; /* there must be none */
-    e->req.fd = fd;
-    e->req.len = n;
-    edit_start(e);
+    const struct edit what = {.v = v,
+                              .parent = parent,
+                              .begin = symlink_begin,
+                              .answer = symlink_answer,
+                              .made = fn,
+                              .user = user,
+                              .req = {.op = ZC_OP_PUT,
+                                      .version = "", /* there must be none */
+                                      .fd = memfd_create("link", MFD_CLOEXEC),
+                                      .len = n}};
+    int r = what.req.fd < 0 ? -errno : n > LINK_TARGET_MOST ? -ENAMETOOLONG : 0;
+    snprintf(own, sizeof(own), "%.300s%s", name, VFS_LINK_SUFFIX);
+    if (r == 0 && write(what.req.fd, target, n) != (ssize_t)n)
+        r = -ENOMEM;
+    if (r < 0)
+        symlink_answer(&what, r);
+    else
+        edit_start(&what, own, NULL);
 }
 
 /* ---- where one leads ---- */

@@ -728,6 +728,8 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         out->mtime_ns = d->src->since_ns;
         out->vague = !(e->flags & VFS_GONE);
     }
-    if (vfs_entry_written(e) && vfs_written_attr(v, place, &out->size, &out->mtime_ns))
+    if (vfs_entry_written(e)) {
+        zc_staged_attr(vfs_written_at(v, d, index), &out->size, &out->mtime_ns);
         out->valid_ns = 0; /* it changes without a word to the kernel: by another name of it, say */
+    }
 }

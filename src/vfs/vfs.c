@@ -22,6 +22,8 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     /* Far back, so that a listing kept from an earlier mount has an age on the same clock. */
     v->start_ns = zc_now_ns() - ((int64_t)1 << 30) * ZC_NS_PER_S;
     vfs_trim_init(v);
+    zc_worker_init(&v->folders, "zc-folders");
+    zc_list_init(&v->emptied);
     pthread_rwlock_init(&v->lock, NULL);
     pthread_mutex_init(&v->owners_lock, NULL);
     pthread_mutex_init(&v->ops_lock, NULL);
@@ -58,7 +60,7 @@ void zc_vfs_free(struct zc_vfs *v)
     if (!v)
         return;
     vfs_written_free(v);
-    vfs_folders_free(v);
+    zc_worker_free(&v->folders);
     zc_worker_free(&v->trimmer);
     ahead_free(&v->prefetch);
     vfs_moves_free(v);
@@ -86,13 +88,14 @@ void zc_vfs_shutdown(struct zc_vfs *v)
     ahead_end(&v->prefetch);
     vfs_follow_end(v);
     zc_worker_end(&v->trimmer);
-    vfs_folders_end(v);
+    zc_worker_end(&v->folders);
     vfs_ops_wait(v, NULL);
 }
 
 /* ------------------------------------------------------------------ files */
 
-static int vfs_open(struct zc_vfs *v, uint64_t node, enum vfs_opener who, struct zc_object **out)
+static int vfs_open(struct zc_vfs *v, uint64_t node, enum vfs_opener who, struct zc_object **out,
+                    struct zc_staged **f)
 {
     uint32_t index;
     struct zc_object *o;
@@ -104,7 +107,7 @@ static int vfs_open(struct zc_vfs *v, uint64_t node, enum vfs_opener who, struct
     vfs_dir_use(v, d);
     if (!atomic_load_explicit(&d->opened, memory_order_relaxed))
         atomic_store(&d->opened, true);
-    int r = vfs_elsewhere_missed(v, d, index) ? -ESTALE : vfs_entry_open(v, d, index, who, &o);
+    int r = vfs_elsewhere_missed(v, d, index) ? -ESTALE : vfs_entry_open(v, d, index, who, &o, f);
     if (r == 0 && v->cfg.prefetch)
         vfs_prefetch_note(v, d, index, !zc_object_complete(o));
     if (r == 0)
@@ -155,12 +158,19 @@ uint64_t zc_vfs_epoch(struct zc_vfs *v)
 
 int zc_vfs_open(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 {
-    return vfs_open(v, node, VFS_READER, out);
+    return vfs_open(v, node, VFS_READER, out, NULL);
+}
+
+int zc_vfs_open_any(struct zc_vfs *v, uint64_t node, struct zc_object **o, struct zc_staged **f)
+{
+    *f = NULL;
+    int r = vfs_open(v, node, VFS_READER, o, f);
+    return *f ? 0 : r;
 }
 
 int zc_vfs_open_quick(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 {
-    return vfs_open(v, node, VFS_READER_QUICK, out);
+    return vfs_open(v, node, VFS_READER_QUICK, out, NULL);
 }
 
 void zc_vfs_opened(struct zc_vfs *v, uint64_t node)

@@ -39,7 +39,7 @@ struct zc_vfs_config {
     uint64_t memory;    /* bytes of names, beyond which unused ones are given back; 0: 32 MiB */
     bool prefetch;      /* fetch the rest of a folder of which some files were read */
     struct zc_warm_part part; /* ... but only this; mine NULL: all */
-    struct zc_stage *stage; /* for what is written, with zc_vfs_settled; NULL: no source takes it */
+    struct zc_stage *stage;   /* for what is written; NULL: no source takes it */
 };
 
 /* The mount ends: folders that have been emptied get their markers. Blocks for that. Before
@@ -271,17 +271,16 @@ char *zc_vfs_path(struct zc_vfs *v, uint64_t node);
  * they have succeeded.
  */
 
-/* Opens a file node for writing, with its bytes or (trunc) without; the caller has a reference and
-   is a writer (zc_staged_open). Nobody may have its former version open: see zc_vfs_renew. */
+/* Opens a file node for writing; the caller has a reference and is a writer (zc_staged_open). flags:
+   O_TRUNC: without its bytes, and nobody may have its former version open: see zc_vfs_renew.
+   ZC_VFS_PASSED: the kernel reads its cached version by itself. That very file becomes the staging file,
+   so that these readers see what is written; or -ESTALE, and the name has a new node. */
+#define ZC_VFS_PASSED (1 << 29)
 typedef void zc_vfs_staged_fn(void *user, int err, struct zc_staged *f);
-void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, bool trunc, zc_vfs_staged_fn *fn,
+void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, zc_vfs_staged_fn *fn,
                        void *user);
-/* The same for a file whose cached version the kernel reads by itself: if possible that very file becomes
-   the staging file, so that these readers see what is written. */
-void zc_vfs_open_passed(struct zc_vfs *v, uint64_t node, zc_vfs_staged_fn *fn, void *user);
-/* Opens it for reading if it is such a file: the caller has a reference. False: it is none, and fn
-   is not called. -EAGAIN: it was one until a moment ago, and is to be opened as any other. */
-bool zc_vfs_open_staged(struct zc_vfs *v, uint64_t node, zc_vfs_staged_fn *fn, void *user);
+/* Opens a file node for reading: its version as by zc_vfs_open, or if it is written *f, a reference. */
+int zc_vfs_open_any(struct zc_vfs *v, uint64_t node, struct zc_object **o, struct zc_staged **f);
 /* The name gets a new node, of the same file, for a writer who comes back to open it again. */
 void zc_vfs_renew(struct zc_vfs *v, uint64_t node);
 /* Is that writer still on his way to this node? Then he gets it, even if others read it by now: if
@@ -291,9 +290,6 @@ bool zc_vfs_is_awaited(struct zc_vfs *v, uint64_t node);
 bool zc_vfs_is_written(struct zc_vfs *v, uint64_t node);
 /* Does the source of a file take writes? */
 bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node);
-/* struct zc_stage_config's. */
-void zc_vfs_settled(void *owner, struct zc_staged *f, const struct zc_attr *attr);
-void zc_vfs_appeared(struct zc_stage_source *source, const char *path);
 
 /* A new file, open for writing; node as from a lookup. flags: as of open(2); O_EXCL: -EEXIST if the store has
    one; O_APPEND: -ESTALE then, and the kernel opens that. */

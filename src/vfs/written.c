@@ -1,80 +1,109 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The files that are written here, by their nodes. write.c has what happens to them. */
+/* See written.h. A row has a reference to its file, and a pin of its directory. */
 #include "vfs/written.h"
 
 #include <string.h>
 
-static struct zc_list *written_bucket(struct zc_vfs *v, uint64_t node)
+static struct zc_list *written_bucket(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
 {
-    return &v->written[(node ^ node >> 32) % VFS_WRITTEN_BUCKETS];
+    return &v->written[(d->id ^ index) % VFS_WRITTEN_BUCKETS];
 }
 
-/* ------------------------------------------------------------------ the table */
+/* ------------------------------------------------------------------ under the table's lock */
 
-/* Under the lock. */
-static struct vfs_written *written_find(struct zc_vfs *v, uint64_t node)
+static struct zc_staged *row_find(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
 {
-    zc_list_for_each (it, written_bucket(v, node)) {
-        struct vfs_written *w = zc_list_entry(it, struct vfs_written, link);
-        if (w->node == node)
-            return w;
+    zc_list_for_each (it, written_bucket(v, d, index)) {
+        struct zc_staged_name *n = zc_list_entry(it, struct zc_staged_name, link);
+        if (n->d == d && n->index == index)
+            return zc_staged_named(n);
     }
     return NULL;
 }
 
-struct vfs_written *vfs_written_at(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
+/* Neither the pin nor the reference is the last one. */
+static void row_remove(struct zc_vfs *v, struct zc_staged *f)
+{
+    struct zc_staged_name *n = f ? zc_staged_name(f) : NULL;
+    if (!n || !n->d)
+        return;
+    zc_list_del(&n->link);
+    atomic_fetch_sub(&zc_steal_ptr(&n->d)->pins, 1);
+    atomic_fetch_sub(&v->written_n, 1);
+    zc_staged_unref(f);
+}
+
+static void row_add(struct zc_vfs *v, struct zc_staged *f, struct vfs_dir *d, uint32_t index)
+{
+    struct zc_staged_name *n = zc_staged_name(f);
+    zc_staged_ref(f);
+    atomic_fetch_add(&v->written_n, 1);
+    vfs_dir_pin(d);
+    row_remove(v, f);
+    row_remove(v, row_find(v, d, index));
+    n->d = d;
+    n->index = index;
+    zc_list_push_back(written_bucket(v, d, index), &n->link);
+}
+
+/* ------------------------------------------------------------------ one file */
+
+struct zc_staged *vfs_written_at(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
 {
     if (atomic_load(&v->written_n) == 0)
         return NULL;
     pthread_mutex_lock(&v->written_lock);
-    struct vfs_written *w = written_find(v, vfs_node(d->id, index));
-    if (w)
-        w->refs++;
+    struct zc_staged *f = row_find(v, d, index);
     pthread_mutex_unlock(&v->written_lock);
-    return w;
+    return f;
 }
 
-bool vfs_written_attr(struct zc_vfs *v, uint64_t node, uint64_t *size, int64_t *mtime_ns)
+void vfs_written_enter(struct zc_vfs *v, struct zc_staged *f, struct vfs_dir *d, uint32_t index)
 {
+    d->entries[index].checked_s = VFS_WRITTEN_S;
+    atomic_fetch_add(&v->epoch, 1);
     pthread_mutex_lock(&v->written_lock);
-    struct vfs_written *w = written_find(v, node);
-    if (w && w->filling) {
-        *size = w->was.size;
-        *mtime_ns = w->was.mtime_ns;
-    } else if (w) {
-        zc_staged_attr(w->f, size, mtime_ns);
-    }
+    row_add(v, f, d, index);
     pthread_mutex_unlock(&v->written_lock);
-    return w != NULL;
 }
 
-bool zc_vfs_is_written(struct zc_vfs *v, uint64_t node)
+bool vfs_written_leave(struct zc_vfs *v, struct zc_staged *f, struct zc_staged *to)
 {
-    uint64_t size;
-    int64_t mtime_ns;
-    return atomic_load(&v->written_n) &&
-           vfs_written_attr(v, vfs_place_of(v, node), &size, &mtime_ns);
+    const struct zc_staged_name *n = zc_staged_name(f);
+    pthread_mutex_lock(&v->written_lock);
+    /* Under this lock, so that `to` finds its row if it is kept back a moment later. */
+    bool yields = to && zc_staged_open(to);
+    if (yields)
+        row_add(v, to, n->d, n->index);
+    else
+        row_remove(v, f);
+    pthread_mutex_unlock(&v->written_lock);
+    return yields;
 }
+
+/* ------------------------------------------------------------------ all of them */
 
 void vfs_written_each_below(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
-                            void (*fn)(void *user, struct vfs_written *w), void *user)
+                            void (*fn)(void *user, struct zc_staged *f), void *user)
 {
-    size_t n = strlen(path);
+    size_t len = strlen(path);
     pthread_mutex_lock(&v->written_lock);
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS && atomic_load(&v->written_n); i++) {
         zc_list_for_each (it, &v->written[i]) {
-            struct vfs_written *w = zc_list_entry(it, struct vfs_written, link);
-            const char *dir = w->d->path;
-            if (w->d->src == s && strncmp(dir, path, n) == 0 && (!n || !dir[n] || dir[n] == '/'))
-                fn(user, w);
+            struct zc_staged_name *n = zc_list_entry(it, struct zc_staged_name, link);
+            const char *dir = n->d->path;
+            if (n->d->src == s && strncmp(dir, path, len) == 0 &&
+                (!len || !dir[len] || dir[len] == '/'))
+                fn(user, zc_staged_named(n));
         }
     }
     pthread_mutex_unlock(&v->written_lock);
 }
 
-static void below_busy(void *user, struct vfs_written *w)
+static void below_busy(void *user, struct zc_staged *f)
 {
-    *(bool *)user |= zc_staged_busy(w->f);
+    const struct zc_staged_is is = zc_staged_is(f);
+    *(bool *)user |= is.writing || is.unsent;
 }
 
 bool vfs_written_below(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path)
@@ -84,159 +113,21 @@ bool vfs_written_below(struct zc_vfs *v, const struct zc_vfs_source *s, const ch
     return busy;
 }
 
-void vfs_written_unref(struct vfs_written *w)
+/* f: the file to save, or NULL to load one. */
+static void row_state(struct zc_vfs *v, struct zc_state *s, struct zc_staged *f)
 {
-    pthread_mutex_lock(&w->v->written_lock);
-    bool last = --w->refs == 0;
-    pthread_mutex_unlock(&w->v->written_lock);
-    if (!last)
+    uint32_t dir = f ? zc_staged_name(f)->d->id : 0, index = f ? zc_staged_name(f)->index : 0;
+    ZC_STATE(s, dir);
+    ZC_STATE(s, index);
+    zc_staged_state(v->cfg.stage, s, &f);
+    if (!s->loads)
         return;
-    if (w->former)
-        vfs_written_unref(w->former);
-    zc_staged_unref(w->f);
-    free(w);
-}
-
-struct vfs_dir *vfs_written_place(struct vfs_written *w, uint32_t *index)
-{
-    pthread_mutex_lock(&w->v->written_lock);
-    struct vfs_dir *d = w->d;
-    *index = w->index;
-    if (d)
-        vfs_dir_pin(d);
-    pthread_mutex_unlock(&w->v->written_lock);
-    return d;
-}
-
-void vfs_written_stored(struct vfs_written *w, struct zc_attr *attr,
-                        char version[ZC_VERSION_MAX + 1])
-{
-    zc_staged_stored(w->f, attr, version);
-    if (version[0])
-        return;
-    *attr = w->was;
-    /* A chmod or a rename may have given it another version since it was opened. */
-    if (!zc_staged_base(w->f, version))
-        memcpy(version, w->version, sizeof(w->version));
-    attr->version = version;
-}
-
-bool vfs_written_filling(struct vfs_written *w)
-{
-    pthread_mutex_lock(&w->v->written_lock);
-    bool filling = w->filling;
-    pthread_mutex_unlock(&w->v->written_lock);
-    return filling;
-}
-
-struct vfs_dir *vfs_written_enter(struct vfs_written *w, struct vfs_dir *d, uint32_t index)
-{
-    struct zc_vfs *v = w->v;
-    struct vfs_dir *was = w->d;
-    d->entries[index].checked_s = VFS_WRITTEN_S;
-    atomic_fetch_add(&v->epoch, 1);
-    vfs_dir_pin(d);
-    pthread_mutex_lock(&v->written_lock);
-    if (w->node) {
-        zc_list_del(&w->link);
-    } else {
-        w->refs++; /* the table's */
-        atomic_fetch_add(&v->written_n, 1);
-    }
-    w->node = vfs_node(d->id, index);
-    w->d = d;
-    w->index = index;
-    zc_list_push_back(written_bucket(v, w->node), &w->link);
-    pthread_mutex_unlock(&v->written_lock);
-    return was;
-}
-
-bool vfs_written_yield(struct vfs_written *w, struct vfs_written *to)
-{
-    struct zc_vfs *v = w->v;
-    pthread_mutex_lock(&v->written_lock);
-    bool there = w->node != 0;
-    if (there) {
-        zc_list_del(&w->link);
-        to->node = w->node;
-        to->d = w->d; /* with the pin */
-        to->index = w->index;
-        to->refs++; /* the table's */
-        w->node = 0;
-        w->d = NULL;
-        w->refs--; /* likewise; the caller has one */
-        zc_list_push_back(written_bucket(v, to->node), &to->link);
-    }
-    pthread_mutex_unlock(&v->written_lock);
-    atomic_fetch_add(&v->epoch, 1);
-    return there;
-}
-
-bool vfs_written_move(struct vfs_written *w, struct vfs_dir *d, uint32_t from, uint32_t to)
-{
-    struct zc_vfs *v = w->v;
-    pthread_mutex_lock(&v->written_lock);
-    bool there = w->node == vfs_node(d->id, from);
-    if (there) {
-        d->entries[to].checked_s = VFS_WRITTEN_S;
-        zc_list_del(&w->link);
-        w->node = vfs_node(d->id, to);
-        w->index = to;
-        zc_list_push_back(written_bucket(v, w->node), &w->link);
-    }
-    pthread_mutex_unlock(&v->written_lock);
-    atomic_fetch_add(&v->epoch, 1);
-    return there;
-}
-
-struct vfs_dir *vfs_written_leave(struct vfs_written *w, struct zc_list *again)
-{
-    struct zc_vfs *v = w->v;
-    pthread_mutex_lock(&v->written_lock);
-    struct vfs_dir *d = zc_steal_ptr(&w->d);
-    if (w->node) {
-        zc_list_del(&w->link);
-        w->node = 0;
-        w->refs--;
-        atomic_fetch_sub(&v->written_n, 1);
-    }
-    zc_list_splice(again, &w->waiters);
-    pthread_mutex_unlock(&v->written_lock);
-    return d;
-}
-
-static void written_values(struct zc_vfs *v, struct zc_state *s, struct vfs_written *w,
-                           uint32_t *dir)
-{
-    ZC_STATE(s, *dir);
-    ZC_STATE(s, w->index);
-    ZC_STATE(s, w->since_ns);
-    ZC_STATE(s, w->was);
-    ZC_STATE(s, w->version);
-    w->was.version = w->version;
-    zc_staged_state(v->cfg.stage, s, &w->f);
-}
-
-static void written_load(struct zc_vfs *v, struct zc_state *s)
-{
-    struct vfs_written *w = calloc(1, sizeof(*w));
-    uint32_t dir = 0;
-    if (w)
-        written_values(v, s, w, &dir);
-    if (!w || s->err || !w->f || dir >= v->dirs_n || !v->dirs[dir]) {
-        zc_state_fail(s, w ? -EBADMSG : -ENOMEM);
-        free(w);
-        return;
-    }
-    w->v = v;
-    w->refs = 2; /* the table's, and the staging file's */
-    zc_list_init(&w->waiters);
-    zc_staged_own(w->f, w);
-    w->d = v->dirs[dir];
-    vfs_dir_pin(w->d);
-    w->node = vfs_node(dir, w->index);
-    zc_list_push_back(written_bucket(v, w->node), &w->link);
-    atomic_fetch_add(&v->written_n, 1);
+    if (f && dir < v->dirs_n && v->dirs[dir])
+        row_add(v, f, v->dirs[dir], index);
+    else
+        zc_state_fail(s, -EBADMSG);
+    if (f)
+        zc_staged_unref(f);
 }
 
 void vfs_written_state(struct zc_vfs *v, struct zc_state *s)
@@ -245,15 +136,10 @@ void vfs_written_state(struct zc_vfs *v, struct zc_state *s)
     zc_state_part(s, "written");
     ZC_STATE(s, n);
     for (; s->loads && n && !s->err; n--)
-        written_load(v, s);
+        row_state(v, s, NULL);
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS && !s->loads; i++) {
-        zc_list_for_each (it, &v->written[i]) {
-            struct vfs_written *w = zc_list_entry(it, struct vfs_written, link);
-            uint32_t dir = w->d->id;
-            if (w->filling) /* its bytes come from the store just now */
-                zc_state_fail(s, -EBUSY);
-            written_values(v, s, w, &dir);
-        }
+        zc_list_for_each (it, &v->written[i])
+            row_state(v, s, zc_staged_named(zc_list_entry(it, struct zc_staged_name, link)));
     }
 }
 
@@ -261,10 +147,7 @@ void vfs_written_free(struct zc_vfs *v)
 {
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS; i++) {
         struct zc_list *it;
-        while ((it = zc_list_pop_front(&v->written[i]))) {
-            struct vfs_written *w = zc_list_entry(it, struct vfs_written, link);
-            zc_staged_unref(w->f);
-            free(w);
-        }
+        while ((it = zc_list_pop_front(&v->written[i])))
+            zc_staged_unref(zc_staged_named(zc_list_entry(it, struct zc_staged_name, link)));
     }
 }

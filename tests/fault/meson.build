@@ -10,7 +10,7 @@ fault_tests = [
   ['stage_crash', ['../unit/cachetest.c', '../unit/stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep],
     ['openat64', 'unlinkat', 'renameat', 'rename', 'write', 'pwrite64', 'ftruncate64', 'fsync']],
   ['written', ['../unit/cachetest.c', '../unit/vfstest.c'], [vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep],
-    ['vfs_written_at', 'vfs_written_place', 'zc_staged_discard', 'zc_staged_fd', 'zc_staged_fill']],
+    ['vfs_hold_take', 'zc_staged_discard', 'zc_staged_fd', 'zc_staged_fill']],
 ]
 
 foreach t : fault_tests

@@ -256,7 +256,7 @@ static void try_write(struct zc_staged *f, uint64_t off, size_t len)
 /* Writes a file; wherever a commit succeeds the store has all of it. */
 static void try_all(struct st_world *w, const char *path)
 {
-    struct zc_staged_config cfg = {.source = &w->src, .path = path, .owner = w};
+    struct zc_staged_config cfg = {.source = &w->src, .path = path};
     struct zc_staged *f;
     uint64_t size;
     int64_t mtime;

@@ -19,10 +19,8 @@ static struct {
     struct vt_world w;
     struct zc_stage *stage;
     struct zc_backend *be;
-    unsigned settled;
     /* What happens next at a place, once. */
-    void (*found)(void);      /* a written file was found, and is not looked at yet */
-    void (*placed)(void);     /* it is known where one lies */
+    void (*placed)(void);     /* it is known where one lies, and its name is not held yet */
     void (*read)(void);       /* its descriptor goes to somebody who reads it */
     void (*discarding)(void); /* one is to be discarded */
     bool hold_fill;
@@ -39,26 +37,12 @@ static void once(void (**what)(void))
 }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker's names */
-struct vfs_written *__real_vfs_written_at(struct zc_vfs *v, const struct vfs_dir *d,
-                                          uint32_t index);
-struct vfs_written *__wrap_vfs_written_at(struct zc_vfs *v, const struct vfs_dir *d,
-                                          uint32_t index);
-struct vfs_written *__wrap_vfs_written_at(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
+bool __real_vfs_hold_take(struct zc_vfs *v, struct vfs_hold *h);
+bool __wrap_vfs_hold_take(struct zc_vfs *v, struct vfs_hold *h);
+bool __wrap_vfs_hold_take(struct zc_vfs *v, struct vfs_hold *h)
 {
-    struct vfs_written *w = __real_vfs_written_at(v, d, index);
-    if (w)
-        once(&t.found);
-    return w;
-}
-
-struct vfs_dir *__real_vfs_written_place(struct vfs_written *w, uint32_t *index);
-struct vfs_dir *__wrap_vfs_written_place(struct vfs_written *w, uint32_t *index);
-struct vfs_dir *__wrap_vfs_written_place(struct vfs_written *w, uint32_t *index)
-{
-    struct vfs_dir *d = __real_vfs_written_place(w, index);
-    if (d)
-        once(&t.placed);
-    return d;
+    once(&t.placed);
+    return __real_vfs_hold_take(v, h);
 }
 
 int __real_zc_staged_fd(const struct zc_staged *f);
@@ -69,12 +53,12 @@ int __wrap_zc_staged_fd(const struct zc_staged *f)
     return __real_zc_staged_fd(f);
 }
 
-bool __real_zc_staged_discard(struct zc_staged *f);
-bool __wrap_zc_staged_discard(struct zc_staged *f);
-bool __wrap_zc_staged_discard(struct zc_staged *f)
+void __real_zc_staged_discard(struct zc_staged *f);
+void __wrap_zc_staged_discard(struct zc_staged *f);
+void __wrap_zc_staged_discard(struct zc_staged *f)
 {
     once(&t.discarding);
-    return __real_zc_staged_discard(f);
+    __real_zc_staged_discard(f);
 }
 
 void __real_zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_attr *attr,
@@ -97,12 +81,6 @@ void __wrap_zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struc
 
 /* ------------------------------------------------------------------ a directory, mounted */
 
-static void settled(void *owner, struct zc_staged *f, const struct zc_attr *attr)
-{
-    t.settled++;
-    zc_vfs_settled(owner, f, attr);
-}
-
 static int setup(void **state)
 {
     char cache[300], staged[300], source[300];
@@ -116,8 +94,7 @@ static int setup(void **state)
     t.w.cache = ct_open(&cc);
     struct zc_fetch_config fc = {.chunk_size = CT_CHUNK, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fc, t.w.cache, &t.w.fetch), 0);
-    struct zc_stage_config sc = {
-        .dir = staged, .cache = t.w.cache, .fetch = t.w.fetch, .settled = settled};
+    struct zc_stage_config sc = {.dir = staged, .cache = t.w.cache, .fetch = t.w.fetch};
     assert_int_equal(zc_stage_new(&sc, &t.stage), 0);
     struct zc_vfs_config vc = {
         .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET, .dir_mode = ZC_ID_UNSET, .stage = t.stage};
@@ -207,7 +184,7 @@ static void fill_fails(void)
     t.filled(t.fill, -EIO);
 }
 
-/* Somebody opens a file at the moment when its bytes could not be brought for the writer before him. */
+/* Somebody opens a file while its bytes are brought for another writer, which fails. */
 static void test_opened_as_a_fill_fails(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second = {.a = VT_ANSWER};
@@ -218,10 +195,10 @@ static void test_opened_as_a_fill_fails(void **state)
     assert_int_equal(vt_walk(&t.w, "f", &node), 0);
 
     t.hold_fill = true;
-    zc_vfs_open_write(t.w.v, node.id, false, on_open, &first);
+    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &first);
     assert_non_null(t.filled);
-    t.found = fill_fails;
-    zc_vfs_open_write(t.w.v, node.id, false, on_open, &second);
+    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &second);
+    fill_fails();
     assert_int_equal(vt_answer_get(&first.a), -EIO);
     assert_int_equal(vt_answer_get(&second.a), 0);
     append(second.f, " two");
@@ -243,10 +220,11 @@ static int drop(void *user, const struct zc_staged_info *i)
     return 0;
 }
 
-/* `zcache staged drop` of a file that a program removes at this moment, so that nobody has its struct. */
+/* `zcache staged drop` of a file that a program removes at this moment. */
 static void test_removed_as_it_is_dropped(void **state)
 {
     struct opened o = {.a = VT_ANSWER};
+    struct zc_node node;
     char id[40] = "";
     zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, on_create, &o);
     assert_int_equal(vt_answer_get(&o.a), 0);
@@ -255,7 +233,7 @@ static void test_removed_as_it_is_dropped(void **state)
     t.discarding = remove_it;
     assert_int_equal(zc_stage_drop(t.stage, id), 0);
     assert_null(t.discarding);
-    assert_int_equal(t.settled, 0);
+    assert_int_equal(vt_walk(&t.w, "x.tmp", &node), -ENOENT);
 }
 
 static void on_node(void *user, int err, const struct zc_node *node)
@@ -275,11 +253,11 @@ static void test_linked_while_filled(void **state)
     assert_int_equal(vt_walk(&t.w, "f", &node), 0);
 
     t.hold_fill = true;
-    zc_vfs_open_write(t.w.v, node.id, false, on_open, &o);
+    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &o);
     assert_non_null(t.filled);
     zc_vfs_hard_link(t.w.v, node.id, ZC_NODE_ROOT, "g", on_node, &a);
-    assert_int_equal(vt_answer_get(&a), 0);
     fill_fails();
+    assert_int_equal(vt_answer_get(&a), 0);
     assert_int_equal(vt_answer_get(&o.a), -EIO);
     zc_autoclose int now = source_open("g", O_RDONLY);
     assert_int_equal(read(now, is, sizeof(is) - 1), 3);
@@ -293,7 +271,7 @@ static void open_again(struct opened *o, const char *name, bool trunc)
     struct zc_node node;
     *o = (struct opened){.a = VT_ANSWER};
     assert_int_equal(vt_walk(&t.w, name, &node), 0);
-    zc_vfs_open_write(t.w.v, node.id, trunc, on_open, o);
+    zc_vfs_open_write(t.w.v, node.id, trunc ? O_TRUNC : 0, on_open, o);
     assert_int_equal(vt_answer_get(&o->a), 0);
 }
 

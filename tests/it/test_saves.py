@@ -210,6 +210,28 @@ def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
         zc.ok("staged", "drop", again, file["id"])
 
 
+@pytest.mark.parametrize("size", [4096, 40 * MIB], ids=["small", "in parts"])
+@pytest.mark.parametrize("then", ["rename", "remove"])
+def test_a_second_save_takes_the_first_one_with_it(zc, proxy, new_bucket, size, then):
+    """With write-back the first save is still on its way when the second one loses the name."""
+    p, server = proxy
+    bucket, client = new_bucket(server), server.client()
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
+    p.fault("after", 1, 1, f"PUT /{bucket}/ck")
+    with open(m.join("ck"), "wb") as f:
+        f.write(bytes(size))
+    wait_for(lambda: p.stats()["faults"])
+    with open(m.join("ck"), "wb") as f:
+        f.write(GOOD)
+    if then == "rename":
+        os.rename(m.join("ck"), m.join("best"))
+    else:
+        os.remove(m.join("ck"))
+    assert m.umount().returncode == 0
+    found = {o["Key"]: o["Size"] for o in client.list_objects_v2(Bucket=bucket).get("Contents", [])}
+    assert found == ({"best": len(GOOD)} if then == "rename" else {})
+
+
 @pytest.mark.parametrize("name", ["x.tmp", "status.json"])
 def test_a_file_that_is_written_again_and_again_is_held_once(zc, work, name):
     """Each save replaces one that the store does not have yet. None of the former files stays on the disk."""

@@ -446,13 +446,17 @@ bool st_has(struct st_store *s, const char *path, unsigned n, uint64_t off, size
 
 /* ------------------------------------------------------------------ the mount */
 
-static void world_settled(void *owner, struct zc_staged *f, const struct zc_attr *attr)
+static bool world_settled(struct zc_stage_source *src, struct zc_staged *f,
+                          const struct zc_attr *attr)
 {
-    struct st_world *w = owner;
-    if (attr)
-        w->settled++;
-    else
-        w->dropped++;
+    zc_container_of(src, struct st_world, src)->settled++;
+    return true;
+}
+
+static void world_unnamed(struct zc_stage_source *src, struct zc_staged *f,
+                          struct zc_staged *former)
+{
+    zc_container_of(src, struct st_world, src)->dropped++;
 }
 
 void st_open(struct st_world *w, const char *dir, uint64_t cache, bool write_back)
@@ -468,10 +472,11 @@ void st_open(struct st_world *w, const char *dir, uint64_t cache, bool write_bac
     w->src = (struct zc_stage_source){.be = &w->store->be,
                                       .fetch = w->fetch_src,
                                       .identity = "script:",
-                                      .write_back = write_back};
+                                      .write_back = write_back,
+                                      .settled = world_settled,
+                                      .unnamed = world_unnamed};
     snprintf(staged, sizeof(staged), "%s/staged", dir);
-    struct zc_stage_config s = {
-        .dir = staged, .cache = w->cache, .fetch = w->fetch, .settled = world_settled};
+    struct zc_stage_config s = {.dir = staged, .cache = w->cache, .fetch = w->fetch};
     assert_int_equal(zc_stage_new(&s, &w->stage), 0);
 }
 
@@ -510,7 +515,7 @@ int st_teardown(void **state)
 struct zc_staged *st_new(struct st_world *w, const char *path)
 {
     struct zc_staged *f = NULL;
-    struct zc_staged_config cfg = {.source = &w->src, .path = path, .owner = w};
+    struct zc_staged_config cfg = {.source = &w->src, .path = path};
     assert_int_equal(zc_staged_new(w->stage, &cfg, &f), 0);
     return f;
 }
@@ -571,9 +576,8 @@ void st_leave(struct zc_staged *f)
     zc_staged_unref(f);
 }
 
-static void *enter_none(void *user, struct zc_staged *f, const char *path)
+static void enter_none(void *user, struct zc_staged *f, const char *path)
 {
-    return NULL;
 }
 
 int st_recover(struct st_world *w)

@@ -47,8 +47,7 @@ static int setup(void **state)
     t.w.cache = ct_open(&cc);
     struct zc_fetch_config fc = {.chunk_size = CT_CHUNK, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fc, t.w.cache, &t.w.fetch), 0);
-    struct zc_stage_config sc = {
-        .dir = staged, .cache = t.w.cache, .fetch = t.w.fetch, .settled = zc_vfs_settled};
+    struct zc_stage_config sc = {.dir = staged, .cache = t.w.cache, .fetch = t.w.fetch};
     assert_int_equal(zc_stage_new(&sc, &t.stage), 0);
     struct zc_vfs_config vc = {
         .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET, .dir_mode = ZC_ID_UNSET, .stage = t.stage};
@@ -322,7 +321,7 @@ static void test_a_file_that_was_written_is_closed(void **state)
         assert_int_equal(zc_vfs_open(t.w.v, node.id, &o), 0);
         assert_true(zc_object_hold(o));
         struct vt_answer a = VT_ANSWER;
-        zc_vfs_open_write(t.w.v, node.id, false, on_written, &a);
+        zc_vfs_open_write(t.w.v, node.id, 0, on_written, &a);
         assert_int_equal(vt_answer_get(&a), 0);
         assert_int_equal(open_node(node.id, O_RDONLY), 0);
         assert_int_equal(zc_file_release(t.fs, opened.handle), 0);

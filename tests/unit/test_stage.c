@@ -71,11 +71,11 @@ static void test_small(void **state)
     assert_int_equal(records_left(w), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_SYNC), 0);
     assert_int_equal(st_ops(w->store, ZC_OP_PUT), 1); /* which the second commit did not need */
-    assert_true(zc_staged_busy(f) && zc_staged_in_store(f));
+    assert_true(zc_staged_is(f).writing && zc_staged_is(f).in_store);
     zc_staged_close(f);
     ST_UNTIL(w->settled == 1);
     assert_false(zc_staged_open(f));
-    assert_false(zc_staged_busy(f));
+    assert_false(zc_staged_is(f).writing || zc_staged_is(f).unsent);
     zc_staged_unref(f);
     assert_true(is_cached(w, "a/b", 1, 100000));
     assert_int_equal(files_left(w), 0);
@@ -258,7 +258,7 @@ static void test_write_during_commit(void **state)
     assert_int_equal(st_write(f, 6, 1000, 500), 0);
     st_hold(w->store, false);
     assert_int_equal(st_wait(&a), 0);
-    assert_true(zc_staged_busy(f));
+    assert_true(zc_staged_is(f).unsent);
     assert_int_equal(st_size(w->store, "log"), 1000);
     st_leave(f);
     ST_UNTIL(w->settled == 1);
@@ -315,7 +315,7 @@ static void test_temporary(void **state)
     zc_staged_close(f);
     st_hold(w->store, false);
     st_await(w->store, ZC_OP_PART, 4); /* parts go all the same */
-    assert_false(zc_staged_in_store(f));
+    assert_false(zc_staged_is(f).in_store);
     zc_staged_pause(f, st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
     assert_int_equal(zc_staged_resume(f, "d/model.pt", NULL), 0);
@@ -336,11 +336,11 @@ static void test_nameless(void **state)
     struct zc_staged *f = st_new(w, "ziB2dXe9");
     assert_int_equal(st_write(f, 3, 0, 100), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_CLOSE), 0);
-    assert_false(zc_staged_in_store(f));
+    assert_false(zc_staged_is(f).in_store);
     for (size_t at = 0; at < 4 * ST_PART; at += ST_PART)
         assert_int_equal(st_write(f, 3, at, ST_PART), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_CLOSE), 0);
-    assert_true(zc_staged_in_store(f));
+    assert_true(zc_staged_is(f).in_store);
     assert_int_equal(st_size(w->store, "ziB2dXe9"), 4 * ST_PART);
     assert_int_equal(st_ops(w->store, ZC_OP_BEGIN), 1);
     st_leave(f);
@@ -440,8 +440,7 @@ static void test_exclusive(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f, *g;
-    struct zc_staged_config cfg = {
-        .source = &w->src, .path = "lock", .exclusive = true, .owner = w};
+    struct zc_staged_config cfg = {.source = &w->src, .path = "lock", .exclusive = true};
     assert_int_equal(zc_staged_new(w->stage, &cfg, &f), 0);
     assert_int_equal(zc_staged_new(w->stage, &cfg, &g), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_NOW), 0);
@@ -468,7 +467,7 @@ static void test_exclusive(void **state)
 static void test_renamed_in_vain(void **state)
 {
     struct st_world *w = *state;
-    const struct zc_staged_over over = {.version = ""};
+    const struct zc_staged_to to = {.path = "log.1", .version = ""};
     struct zc_staged *f = st_new(w, "log");
     struct st_answer a = ST_ANSWER, b = ST_ANSWER;
     struct zc_attr attr;
@@ -477,12 +476,10 @@ static void test_renamed_in_vain(void **state)
     assert_int_equal(st_write(f, 1, 0, 10), 0);
     zc_staged_pause(f, st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
-    assert_int_equal(zc_staged_resume_over(f, "log.1", &over), 0);
     st_fail(w->store, ZC_OP_PUT, 1, -EACCES, false);
-    assert_int_equal(st_commit(f, ZC_COMMIT_NOW), -EACCES);
-    zc_staged_pause(f, st_answered, &b);
-    assert_int_equal(st_wait(&b), 0);
-    assert_int_equal(zc_staged_resume(f, "log", NULL), 0);
+    zc_staged_send(f, &to, st_answered, &b);
+    assert_int_equal(st_wait(&b), -EACCES);
+    assert_int_equal(zc_staged_resume(f, NULL, NULL), 0);
     st_put(w->store, "log", 2, 20, &attr, version);
     assert_int_equal(st_commit(f, ZC_COMMIT_CLOSE), -ESTALE);
     assert_true(st_has(w->store, "log", 2, 0, 20));
@@ -1004,10 +1001,9 @@ static void test_left_in_rename(void **state)
     assert_int_equal(access(staged, F_OK), -1); /* nothing is left of it */
 }
 
-static void *enter_again(void *user, struct zc_staged *f, const char *path)
+static void enter_again(void *user, struct zc_staged *f, const char *path)
 {
     assert_string_equal(path, "x.tmp");
-    return user;
 }
 
 /* Its store has refused a file that a program believes to be safe. */
@@ -1052,7 +1048,7 @@ static void test_drop(void **state)
 static void test_lost_answer(void **state)
 {
     struct st_world *old = *state, w;
-    char dir[300], file[400], mark[ZC_MARK_BYTES];
+    char dir[300], file[400];
     const struct timespec later[2] = {{.tv_sec = time(NULL) + 100}, {.tv_sec = time(NULL) + 100}};
     for (unsigned back = 0; back < 2; back++) {
         snprintf(dir, sizeof(dir), "%s/lost%u", old->dir, back);
@@ -1060,26 +1056,26 @@ static void test_lost_answer(void **state)
         w.store->strict = back;
         struct zc_staged *f = st_new(&w, "x");
         assert_int_equal(st_write(f, 1, 0, 1000), 0);
-        assert_false(zc_staged_in_doubt(f, mark));
+        assert_false(zc_staged_is(f).doubt[0]);
         if (!back) { /* another machine has a file there, and keeps it when this one is removed */
             struct zc_staged *other = st_new(&w, "y");
             assert_int_equal(st_write(other, 1, 0, 1000), 0);
             st_fail(w.store, ZC_OP_PUT, 1, -EEXIST, true);
             assert_int_equal(st_commit(other, ZC_COMMIT_CLOSE), -ESTALE);
-            assert_false(zc_staged_in_doubt(other, mark));
+            assert_false(zc_staged_is(other).doubt[0]);
             assert_int_equal(st_commit(other, ZC_COMMIT_CLOSE), -ESTALE); /* it is kept back */
             zc_staged_discard(other);
             st_leave(other);
         }
         st_fail(w.store, ZC_OP_PUT, 1, -ETIMEDOUT, true);
         assert_int_equal(st_commit(f, ZC_COMMIT_CLOSE), back ? 0 : -ETIMEDOUT);
-        ST_UNTIL(zc_staged_in_doubt(f, mark));
-        assert_false(zc_staged_in_store(f));
-        assert_int_equal(strlen(mark), ZC_MARK_TOKEN + 1);
+        ST_UNTIL(zc_staged_is(f).doubt[0]);
+        assert_false(zc_staged_is(f).in_store);
+        assert_int_equal(strlen(zc_staged_is(f).doubt), ZC_MARK_TOKEN + 1);
         snprintf(file, sizeof(file), "%s/store/file-x", dir);
         assert_int_equal(utimensat(AT_FDCWD, file, later, 0), 0); /* the upload took so long */
         zc_stage_finish(w.stage);
-        assert_true(zc_staged_in_store(f) && !zc_staged_in_doubt(f, mark));
+        assert_true(zc_staged_is(f).in_store && !zc_staged_is(f).doubt[0]);
         st_leave(f);
         st_close(&w);
     }

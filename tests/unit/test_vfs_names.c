@@ -795,11 +795,8 @@ static void an_empty_folder_is_not_kept_while_another_daemon_takes_over(void **s
     cfg.ttl_ns = 2 * ZC_NS_PER_MS; /* half of that after the last name has gone */
     nt_new(&t, cfg);
     snprintf(path, sizeof(path), "%s/staged", t.w.dir);
-    const struct zc_stage_config sc = {.dir = path,
-                                       .cache = t.w.cache,
-                                       .fetch = t.w.fetch,
-                                       .settled = zc_vfs_settled,
-                                       .inherits = true}; /* it rests */
+    const struct zc_stage_config sc = {
+        .dir = path, .cache = t.w.cache, .fetch = t.w.fetch, .inherits = true}; /* it rests */
     assert_int_equal(zc_stage_new(&sc, &stage), 0);
     t.w.v->cfg.stage = stage;
     t.source->cfg.writable = true;
