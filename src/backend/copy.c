@@ -224,14 +224,34 @@ static void copy_upload(struct move_copy *c)
 
 /* ---- as a whole ---- */
 
+/* A copy has the mark of its file, and mostly its ETag. */
+static void copy_looked(void *arg, struct zc_req *req, int err)
+{
+    struct move_copy *c = arg;
+    const struct zc_result *is = &req->result;
+    if (err == 0 && is->attr.size == c->attr.size &&
+        ((c->version[0] && strcmp(is->attr.version, c->version) == 0) ||
+         (c->mark[0] && is->mark && strcmp(is->mark, c->mark) == 0)))
+        copy_made(c, is);
+    else
+        copy_end(c, c->err);
+}
+
+/* Others may have removed or replaced the file just after the store has copied it. The store says so all
+   the same, if the first answer was lost, or if it copies tags last (versitygw). One look tells. */
 static void copy_whole_done(void *arg, struct zc_req *req, int err)
 {
+    struct move_copy *c = arg;
+    const struct zc_req look = {.op = ZC_OP_LOOK, .path = c->to};
+    c->err = err;
     if (err == -EACCES || err == -ENOTSUP)
-        copy_upload(arg);
+        copy_upload(c);
+    else if (err == -ENOENT || err == -ESTALE)
+        move_ask(c->m, &look, copy_looked, c);
     else if (err < 0)
-        copy_end(arg, err);
+        copy_end(c, err);
     else
-        copy_made(arg, &req->result);
+        copy_made(c, &req->result);
 }
 
 void move_copy(struct move_copy *c)

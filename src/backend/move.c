@@ -55,7 +55,7 @@ static void file_moved(void *arg)
 {
     struct move *m = arg;
     const struct zc_req look = {.op = ZC_OP_LOOK, .path = m->base.in.path};
-    if (zc_now_ns() - m->looked_ns > MOVE_LOOK_NS)
+    if (m->copy.err || zc_now_ns() - m->looked_ns > MOVE_LOOK_NS)
         move_ask(m, &look, file_looked_again, m);
     else
         file_remove(m);
@@ -98,6 +98,7 @@ static void file_looked(void *arg, struct zc_req *req, int err)
                                  .attr = is->attr,
                                  .no_replace = in->no_replace,
                                  .done = file_copied};
+    snprintf(m->copy.mark, sizeof(m->copy.mark), "%s", is->mark ? is->mark : "");
     move_copy(&m->copy);
 }
 

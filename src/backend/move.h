@@ -58,20 +58,21 @@ struct move_copy {
     const char *from, *to;
     const char *version, *class; /* of the file, as COPY and PART take them */
     struct zc_attr attr;         /* likewise. Then that of the copy */
+    char mark[ZC_MARK_BYTES];    /* of the file, or "". Then private */
     bool no_replace;
     void (*done)(struct move_copy *, int err); /* -ESTALE: it is not that version any more */
 
     /* --- results --- */
     char now[ZC_VERSION_MAX + 1];  /* attr.version */
     char made[ZC_VERSION_MAX + 1]; /* the same as REMOVE takes it; "": not known */
+    int err;                       /* the store has answered so, also if it has made the copy */
 
     /* --- private --- */
     struct move_each parts;
     uint64_t part; /* bytes */
     unsigned tries;
-    char mark[ZC_MARK_BYTES];
     char *upload, *lines, **texts;
-    int fd, err;
+    int fd;
 };
 void move_copy(struct move_copy *c);
 

@@ -262,6 +262,37 @@ static void a_new_file_does_not_follow(void **state)
     assert_memory_equal(st_find("pre/fix/log")->body, "new", 3);
 }
 
+/* The store makes the copy, and then says that it has no such file. */
+static bool denier(struct s3t_fixture *f, int fd, const struct ht_request *req)
+{
+    bool copies = strcmp(req->method, "PUT") == 0, more = st_serve(f, fd, req);
+    if (copies) {
+        st.fail = "PUT";
+        st.fail_times = 1;
+        st.fail_status = 404;
+        st.fail_code = "NoSuchKey";
+    }
+    return more;
+}
+
+static void a_copy_that_is_denied_is_looked_for(void **state)
+{
+    struct s3t_fixture *f = *state;
+    f->script = denier;
+    st_put("pre/fix/a", "abc", 3);
+    st.lose = "PUT";
+    st.lose_times = 1;
+    assert_int_equal(change(f, ZC_OP_RENAME, ZC_KIND_FILE, "a", "c", NULL), 0);
+    assert_null(st_find("pre/fix/a"));
+    assert_memory_equal(st_find("pre/fix/c")->body, "abc", 3);
+
+    /* Another file of the same size is no copy. */
+    st_put("pre/fix/a", "xyz", 3);
+    st.fail_times = 1;
+    assert_int_equal(change(f, ZC_OP_RENAME, ZC_KIND_FILE, "a", "c", NULL), -ENOENT);
+    assert_memory_equal(st_find("pre/fix/a")->body, "xyz", 3);
+}
+
 static void a_large_file_is_copied_in_parts(void **state)
 {
     struct s3t_fixture *f = *state;
@@ -461,6 +492,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(copies_stay_in_their_class, setup, teardown),
         cmocka_unit_test_setup_teardown(a_rename_survives_lost_answers, setup, teardown),
         cmocka_unit_test_setup_teardown(a_new_file_does_not_follow, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_copy_that_is_denied_is_looked_for, setup, teardown),
         cmocka_unit_test_setup_teardown(a_large_file_is_copied_in_parts, setup, teardown),
         cmocka_unit_test_setup_teardown(a_directory_gets_another_name, setup, teardown),
         cmocka_unit_test_setup_teardown(versions_of_copies_are_told, setup, teardown),
