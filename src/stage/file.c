@@ -253,9 +253,9 @@ static struct stage_record file_state(const struct zc_staged *f)
                                  .upload = copy(up ? up->id : NULL),
                                  .upload_path = copy(up ? up->path : NULL),
                                  .away = away ? spans_text(&f->spans) : NULL,
-                                 .span = f->spans.size,
+                                 .span = away ? f->spans.size : 0,
                                  .version = copy(away ? f->version : NULL),
-                                 .version_size = f->attr.size,
+                                 .version_size = away ? f->attr.size : 0,
                                  .error = copy(f->error)};
 }
 

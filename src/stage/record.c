@@ -4,23 +4,61 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stddef.h>
 #include <string.h>
 
 #define RECORD_FIRST "zcache-staged 1\n"
 #define RECORD_LAST "end\n"
 
+enum field_kind {
+    FIELD_TEXT, /* char *; left out if NULL */
+    FIELD_FLAG, /* bool; left out if false */
+    FIELD_ID,   /* uint32_t */
+    FIELD_TIME, /* int64_t */
+    FIELD_SIZE  /* uint64_t; left out if 0 */
+};
+
+#define AT(member) offsetof(struct stage_record, member)
+static const struct field {
+    const char *key;
+    enum field_kind kind;
+    size_t at;
+    size_t is_set; /* of a flag that tells whether the record has it; 0: there is none */
+} fields[] = {
+    {"source", FIELD_TEXT, AT(source), 0},
+    {"path", FIELD_TEXT, AT(path), 0},
+    {"mode", FIELD_ID, AT(set.mode), AT(set.mode_set)},
+    {"uid", FIELD_ID, AT(set.uid), AT(set.uid_set)},
+    {"gid", FIELD_ID, AT(set.gid), AT(set.gid_set)},
+    {"mtime_ns", FIELD_TIME, AT(set.mtime_ns), AT(set.mtime_set)},
+    {"exclusive", FIELD_FLAG, AT(exclusive), 0},
+    {"changes", FIELD_FLAG, AT(changes), 0},
+    {"safe", FIELD_FLAG, AT(safe), 0},
+    {"synced", FIELD_FLAG, AT(synced), 0},
+    {"mark", FIELD_TEXT, AT(mark), 0},
+    {"base", FIELD_TEXT, AT(base), 0},
+    {"since_ns", FIELD_TIME, AT(since_ns), 0},
+    {"upload", FIELD_TEXT, AT(upload), 0},
+    {"upload_path", FIELD_TEXT, AT(upload_path), 0},
+    {"error", FIELD_TEXT, AT(error), 0},
+    {"away", FIELD_TEXT, AT(away), 0},
+    {"span", FIELD_SIZE, AT(span), 0},
+    {"version", FIELD_TEXT, AT(version), 0},
+    {"version_size", FIELD_SIZE, AT(version_size), 0},
+    {"to", FIELD_TEXT, AT(to), 0},
+};
+
+static void *member(const struct stage_record *r, size_t at)
+{
+    return (char *)r + at;
+}
+
 void stage_record_free(struct stage_record *r)
 {
-    free(r->source);
-    free(r->path);
-    free(r->upload);
-    free(r->upload_path);
-    free(r->error);
-    free(r->away);
-    free(r->version);
-    free(r->to);
-    free(r->mark);
-    free(r->base);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(fields); i++) {
+        if (fields[i].kind == FIELD_TEXT)
+            free(*(char **)member(r, fields[i].at));
+    }
     *r = (struct stage_record){0};
 }
 
@@ -40,36 +78,26 @@ static void encode_text(struct zc_buf *out, const char *key, const char *value)
     zc_buf_addc(out, '\n');
 }
 
-static void encode_number(struct zc_buf *out, const char *key, bool is_set, int64_t value)
+static void encode_field(struct zc_buf *out, const struct field *f, const void *value)
 {
-    if (is_set)
-        zc_buf_addf(out, "%s %" PRId64 "\n", key, value);
+    if (f->kind == FIELD_TEXT) {
+        encode_text(out, f->key, *(char *const *)value);
+        return;
+    }
+    int64_t number = f->kind == FIELD_FLAG ? *(const bool *)value
+                     : f->kind == FIELD_ID ? *(const uint32_t *)value
+                                           : *(const int64_t *)value;
+    if (number || f->kind == FIELD_ID || f->kind == FIELD_TIME)
+        zc_buf_addf(out, "%s %" PRId64 "\n", f->key, number);
 }
 
 int stage_record_encode(const struct stage_record *r, struct zc_buf *out)
 {
     zc_buf_adds(out, RECORD_FIRST);
-    encode_text(out, "source", r->source);
-    encode_text(out, "path", r->path);
-    encode_number(out, "mode", r->set.mode_set, r->set.mode);
-    encode_number(out, "uid", r->set.uid_set, r->set.uid);
-    encode_number(out, "gid", r->set.gid_set, r->set.gid);
-    encode_number(out, "mtime_ns", r->set.mtime_set, r->set.mtime_ns);
-    encode_number(out, "exclusive", r->exclusive, 1);
-    encode_number(out, "changes", r->changes, 1);
-    encode_number(out, "safe", r->safe, 1);
-    encode_number(out, "synced", r->synced, 1);
-    encode_text(out, "mark", r->mark);
-    encode_text(out, "base", r->base);
-    encode_number(out, "since_ns", true, r->since_ns);
-    encode_text(out, "upload", r->upload);
-    encode_text(out, "upload_path", r->upload_path);
-    encode_text(out, "error", r->error);
-    encode_text(out, "away", r->away);
-    encode_number(out, "span", r->away, (int64_t)r->span);
-    encode_text(out, "version", r->version);
-    encode_number(out, "version_size", r->away, (int64_t)r->version_size);
-    encode_text(out, "to", r->to);
+    for (const struct field *f = fields; f < fields + ZC_ARRAY_SIZE(fields); f++) {
+        if (!f->is_set || *(bool *)member(r, f->is_set))
+            encode_field(out, f, member(r, f->at));
+    }
     zc_buf_adds(out, RECORD_LAST);
     return out->failed ? -ENOMEM : 0;
 }
@@ -121,85 +149,33 @@ static int decode_number(const char *s, size_t n, int64_t most, int64_t *out)
     return errno || *end || (most && (*out < 0 || *out > most)) ? -EBADMSG : 0;
 }
 
-static int decode_u32(const char *s, size_t n, bool *is_set, uint32_t *out)
+static int decode_field(const struct field *f, const char *s, size_t n, void *value)
 {
-    int64_t v;
-    int r = decode_number(s, n, UINT32_MAX, &v);
-    if (r < 0)
-        return r;
-    *is_set = true;
-    *out = (uint32_t)v;
-    return 0;
-}
-
-static int decode_size(const char *s, size_t n, uint64_t *out)
-{
-    int64_t v;
-    int r = decode_number(s, n, INT64_MAX, &v);
-    if (r == 0)
-        *out = (uint64_t)v;
-    return r;
+    static const int64_t most[] = {
+        [FIELD_FLAG] = 1, [FIELD_ID] = UINT32_MAX, [FIELD_TIME] = 0, [FIELD_SIZE] = INT64_MAX};
+    int64_t number = 0;
+    if (f->kind == FIELD_TEXT)
+        return decode_text(s, n, value);
+    int e = decode_number(s, n, most[f->kind], &number);
+    if (f->kind == FIELD_FLAG)
+        *(bool *)value = true;
+    else if (f->kind == FIELD_ID)
+        *(uint32_t *)value = (uint32_t)number;
+    else
+        *(int64_t *)value = number;
+    return e;
 }
 
 static int decode_line(struct stage_record *r, const char *line, size_t n)
 {
-    const char *blank = memchr(line, ' ', n);
-    if (!blank)
-        return -EBADMSG;
-    size_t key = (size_t)(blank - line), left = n - key - 1;
-    const char *value = blank + 1;
-    int64_t one;
-#define IS(name) (key == strlen(name) && memcmp(line, name, key) == 0)
-    if (IS("source"))
-        return decode_text(value, left, &r->source);
-    if (IS("path"))
-        return decode_text(value, left, &r->path);
-    if (IS("mode"))
-        return decode_u32(value, left, &r->set.mode_set, &r->set.mode);
-    if (IS("uid"))
-        return decode_u32(value, left, &r->set.uid_set, &r->set.uid);
-    if (IS("gid"))
-        return decode_u32(value, left, &r->set.gid_set, &r->set.gid);
-    if (IS("mtime_ns")) {
-        r->set.mtime_set = true;
-        return decode_number(value, left, 0, &r->set.mtime_ns);
+    for (const struct field *f = fields; f < fields + ZC_ARRAY_SIZE(fields); f++) {
+        size_t key = strlen(f->key);
+        if (n <= key || memcmp(line, f->key, key) != 0 || line[key] != ' ')
+            continue;
+        if (f->is_set)
+            *(bool *)member(r, f->is_set) = true;
+        return decode_field(f, line + key + 1, n - key - 1, member(r, f->at));
     }
-    struct {
-        const char *key;
-        bool *is;
-    } flags[] = {{"exclusive", &r->exclusive},
-                 {"changes", &r->changes},
-                 {"safe", &r->safe},
-                 {"synced", &r->synced}};
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(flags); i++) {
-        if (IS(flags[i].key)) {
-            *flags[i].is = true;
-            return decode_number(value, left, 1, &one);
-        }
-    }
-    if (IS("mark"))
-        return decode_text(value, left, &r->mark);
-    if (IS("base"))
-        return decode_text(value, left, &r->base);
-    if (IS("since_ns"))
-        return decode_number(value, left, 0, &r->since_ns);
-    if (IS("upload"))
-        return decode_text(value, left, &r->upload);
-    if (IS("upload_path"))
-        return decode_text(value, left, &r->upload_path);
-    if (IS("error"))
-        return decode_text(value, left, &r->error);
-    if (IS("away"))
-        return decode_text(value, left, &r->away);
-    if (IS("span"))
-        return decode_size(value, left, &r->span);
-    if (IS("version"))
-        return decode_text(value, left, &r->version);
-    if (IS("version_size"))
-        return decode_size(value, left, &r->version_size);
-    if (IS("to"))
-        return decode_text(value, left, &r->to);
-#undef IS
     return -EBADMSG;
 }
 
