@@ -118,8 +118,10 @@ int64_t folder_record_time(int dir, const char *id)
 
 /* ------------------------------------------------------------------ what an earlier mount left */
 
-int folder_read_record(int dir, const char *name, struct stage_record *out)
+int folder_read_record(int dir, const char *id, const char *suffix, struct stage_record *out)
 {
+    char name[FOLDER_NAME];
+    folder_name(id, suffix, name);
     zc_autofree char *text = malloc(RECORD_MAX);
     zc_autoclose int fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (!text || fd < 0)
@@ -128,51 +130,19 @@ int folder_read_record(int dir, const char *name, struct stage_record *out)
     return n < 0 ? -errno : stage_record_decode(text, (size_t)n, out);
 }
 
-/* One name of the folder. The record speaks for the file. */
-static void folder_look(int dir, const char *path, bool strays, const char *name,
-                        void (*fn)(void *user, const char *id, struct stage_record *r), void *user)
+int folder_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user)
 {
-    char id[RECORD_ID + 1];
-    struct stage_record r = {0};
-    if (strspn(name, "0123456789abcdef") != RECORD_ID || name[RECORD_ID] != '.')
-        return;
-    const char *suffix = name + RECORD_ID + 1;
-    memcpy(id, name, RECORD_ID);
-    id[RECORD_ID] = '\0';
-    bool half = strcmp(suffix, "new") == 0 || strcmp(suffix, "to") == 0;
-    bool alone = strcmp(suffix, "data") == 0 && !folder_has(dir, id, "rec");
-    if (half || (alone && !strays))
-        unlinkat(dir, name, 0);
-    bool file = strcmp(suffix, "rec") == 0;
-    if (!file && strcmp(suffix, "move") != 0)
-        return;
-    if (file && !folder_has(dir, id, "data")) {
-        unlinkat(dir, name, 0);
-        return;
-    }
-    int e = folder_read_record(dir, name, &r);
-    if (e == 0 && file == !!r.to)
-        e = -EBADMSG;
-    if (e < 0)
-        zc_warn("%s/%s is not understood, and is left with its data: %s", path, name, strerror(-e));
-    else
-        fn(user, id, &r);
-    stage_record_free(&r);
-}
-
-int folder_scan(int dir, const char *path, bool strays,
-                void (*fn)(void *user, const char *id, struct stage_record *r), void *user)
-{
-    int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    zc_autoclose int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    if (!d) {
-        int e = -errno;
-        if (fd >= 0)
-            close(fd);
-        return e;
+    int r = 0;
+    if (!d)
+        return -errno;
+    zc_steal_fd(&fd);
+    for (const struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
+        char id[RECORD_ID + 1] = "";
+        if (strspn(e->d_name, "0123456789abcdef") == RECORD_ID && e->d_name[RECORD_ID] == '.')
+            r = fn(user, memcpy(id, e->d_name, RECORD_ID), e->d_name + RECORD_ID + 1);
     }
-    for (struct dirent *e; (e = readdir(d)) != NULL;)
-        folder_look(dir, path, strays, e->d_name, fn, user);
     closedir(d);
-    return 0;
+    return r;
 }

@@ -8,7 +8,6 @@
 #include "base/log.h"
 #include "stage/record.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -72,17 +71,16 @@ static char *base_line(const char **p)
     return line;
 }
 
-static int base_take_over(int dir, const char *name)
+static int base_record(int dir, const char *id)
 {
-    char id[RECORD_ID + 1], rec[FOLDER_NAME], text[512] = "";
+    char name[FOLDER_NAME], text[512] = "";
     struct stage_record r = {0};
+    snprintf(name, sizeof(name), "%s.base", id);
     zc_autoclose int fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     const char *p = text + strlen(FORMER_BASE);
-    snprintf(id, sizeof(id), "%s", name);
-    snprintf(rec, sizeof(rec), "%s.rec", id);
     if (fd < 0 || read(fd, text, sizeof(text) - 1) < 0 || !folder_has(dir, id, "rec"))
         return 0;
-    int e = folder_read_record(dir, rec, &r);
+    int e = folder_read_record(dir, id, "rec", &r);
     if (e == 0 && !r.mark && strncmp(text, FORMER_BASE, strlen(FORMER_BASE)) == 0) {
         zc_autofree char *mark = base_line(&p), *version = base_line(&p);
         if (mark && strlen(mark) == ZC_MARK_BYTES - 1 && version && version[0]) {
@@ -96,22 +94,17 @@ static int base_take_over(int dir, const char *name)
     return e;
 }
 
-static void bases_take_over(int dir)
+static int base_take_over(void *user, const char *id, const char *suffix)
 {
-    int copy = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = copy < 0 ? NULL : fdopendir(copy);
-    for (const struct dirent *e; d && (e = readdir(d)) != NULL;) {
-        if (strlen(e->d_name) != RECORD_ID + strlen(".base") ||
-            strcmp(e->d_name + RECORD_ID, ".base") != 0)
-            continue;
-        int r = base_take_over(dir, e->d_name);
-        if (r < 0)
-            zc_warn("%s: what is known of a file cannot be kept: %s", e->d_name, strerror(-r));
-        else
-            unlinkat(dir, e->d_name, 0);
-    }
-    if (d)
-        closedir(d);
+    int dir = *(int *)user;
+    if (strcmp(suffix, "base") != 0)
+        return 0;
+    int e = base_record(dir, id);
+    if (e < 0)
+        zc_warn("%s.base: what is known of a file cannot be kept: %s", id, strerror(-e));
+    else
+        folder_remove(dir, id, suffix);
+    return 0;
 }
 
 bool former_take_over(int dir)
@@ -121,6 +114,6 @@ bool former_take_over(int dir)
         zc_warn("records of files that were being written cannot be kept: %s", strerror(-e));
     else
         unlinkat(dir, FORMER_SLOTS, 0);
-    bases_take_over(dir);
+    folder_each(dir, base_take_over, &dir);
     return e == 0;
 }

@@ -4,14 +4,11 @@
 #include "stage/record.h"
 #include "stage/stage.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-
-#define LEFT_SUFFIX ".rec"
 
 struct left {
     int dir;
@@ -43,27 +40,23 @@ static int left_tell(void *user, const char *id, const struct stage_record *r)
     return l->fn(l->user, &i);
 }
 
+static int left_found(void *user, const char *id, const char *suffix)
+{
+    const struct left *l = user;
+    struct stage_record record = {0};
+    bool file = strcmp(suffix, "rec") == 0 && folder_read_record(l->dir, id, suffix, &record) == 0;
+    int r = file ? left_tell(user, id, &record) : 0;
+    stage_record_free(&record);
+    return r;
+}
+
 int zc_stage_left(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                   void *user)
 {
-    DIR *d = opendir(dir);
-    int r = 0;
-    if (!d)
+    zc_autoclose int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct left l = {.dir = fd, .path = dir, .fn = fn, .user = user};
+    if (fd < 0)
         return errno == ENOENT ? 0 : -errno;
-    struct left l = {.dir = dirfd(d), .path = dir, .fn = fn, .user = user};
-    for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
-        char id[RECORD_ID + 1] = "";
-        struct stage_record record = {0};
-        if (strlen(e->d_name) != RECORD_ID + strlen(LEFT_SUFFIX) ||
-            strcmp(e->d_name + RECORD_ID, LEFT_SUFFIX) != 0)
-            continue;
-        memcpy(id, e->d_name, RECORD_ID);
-        if (folder_read_record(dirfd(d), e->d_name, &record) == 0)
-            r = left_tell(&l, id, &record);
-        stage_record_free(&record);
-    }
-    if (r == 0)
-        r = former_each(dirfd(d), left_tell, &l);
-    closedir(d);
-    return r;
+    int r = folder_each(fd, left_found, &l);
+    return r == 0 ? former_each(fd, left_tell, &l) : r;
 }

@@ -15,7 +15,7 @@
  * control characters and bytes that are not ASCII as %XX. A reader refuses keys that it does not know, and
  * leaves such a file as it is.
  *
- * Threads: any, but for folder_scan, which comes first.
+ * Threads: any.
  */
 #ifndef ZC_STAGE_RECORD_H
 #define ZC_STAGE_RECORD_H
@@ -64,19 +64,16 @@ int folder_open(int dir, const char *id);
 /* Of a file, or of a rename. sync: it is on the disk for good when this returns, with its name and that of
    the bytes. */
 int folder_write_record(int dir, const char *id, const struct stage_record *r, bool sync);
-/* One by its name in the folder: 0, and the texts are the caller's to free; negative errno. */
-int folder_read_record(int dir, const char *name, struct stage_record *out);
+/* 0, and the texts are the caller's to free; negative errno. */
+int folder_read_record(int dir, const char *id, const char *suffix, struct stage_record *out);
 /* When that was written, since the epoch; 0: there is none. */
 int64_t folder_record_time(int dir, const char *id);
 /* Removes the file of this id and suffix. */
 int folder_remove(int dir, const char *id, const char *suffix);
-/* Calls fn for each file with a record, and for each rename. It may keep the record: fn then empties the
-   struct. Removes what is of no value, and leaves what it does not understand; strays: also bytes without a
-   record. */
-int folder_scan(int dir, const char *path, bool strays,
-                void (*fn)(void *user, const char *id, struct stage_record *r), void *user);
+/* Calls fn for each name ID.SUFFIX. Stops on a non-zero return and returns it. */
+int folder_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user);
 
-/* former.c: makes records of the files that earlier releases have left in the folder. Call it before folder_scan.
+/* former.c: makes records of the files that earlier releases have left in the folder.
    False: there are bytes whose records are not files yet. */
 bool former_take_over(int dir);
 /* Calls fn for the records that are in a file for all there. Stops on a non-zero return and returns it. */

@@ -107,12 +107,10 @@ void zc_stage_moves(struct zc_stage *s, struct zc_stage_source *src, zc_stage_mo
     pthread_mutex_unlock(&s->lock);
     while ((it = zc_list_pop_front(&mine)) != NULL) {
         struct stage_move *m = zc_list_entry(it, struct stage_move, link);
-        if (fn(user, m->r.path, m->r.to) == 0) {
+        bool done = fn(user, m->r.path, m->r.to) == 0;
+        if (done)
             move_follow(s, &m->r);
-            zc_stage_move_end(s, m, true);
-        } else {
-            zc_stage_move_end(s, m, false);
-        }
+        zc_stage_move_end(s, m, done);
     }
 }
 
@@ -165,21 +163,21 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
         claim_base(f, r->base[0] ? r->base : NULL);
 }
 
-static void recover_found(void *user, const char *id, struct stage_record *r)
+static void recover_move(struct zc_stage *s, const char *id, struct stage_record *r)
 {
-    struct zc_stage *s = user;
+    struct stage_move *m = calloc(1, sizeof(*m));
+    if (!m)
+        return;
+    memcpy(m->id, id, sizeof(m->id));
+    m->r = *r;
+    *r = (struct stage_record){0};
+    zc_list_push_back(&s->moves, &m->link);
+}
+
+static void recover_file(struct zc_stage *s, const char *id, struct stage_record *r)
+{
     struct stat st;
     char name[FOLDER_NAME];
-    if (r->to) {
-        struct stage_move *m = calloc(1, sizeof(*m));
-        if (!m)
-            return;
-        memcpy(m->id, id, sizeof(m->id));
-        m->r = *r;
-        *r = (struct stage_record){0};
-        zc_list_push_back(&s->moves, &m->link);
-        return;
-    }
     folder_data_name(id, name);
     struct zc_staged *f = file_new(s, r->source, r->path, -1);
     if (!f || fstatat(s->dirfd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
@@ -199,10 +197,38 @@ static void recover_found(void *user, const char *id, struct stage_record *r)
     file_enlist(f);
 }
 
+struct scan {
+    struct zc_stage *s;
+    bool strays; /* bytes without a record may be of value */
+};
+
+/* Removes what is of no value, and leaves what it does not understand. */
+static int recover_found(void *user, const char *id, const char *suffix)
+{
+    const struct scan *scan = user;
+    struct zc_stage *s = scan->s;
+    struct stage_record r = {0};
+    bool file = strcmp(suffix, "rec") == 0, data = strcmp(suffix, "data") == 0;
+    bool half = strcmp(suffix, "new") == 0 || strcmp(suffix, "to") == 0;
+    if (half || (data && !scan->strays && !folder_has(s->dirfd, id, "rec")) ||
+        (file && !folder_has(s->dirfd, id, "data"))) {
+        folder_remove(s->dirfd, id, suffix);
+    } else if (file || strcmp(suffix, "move") == 0) {
+        int e = folder_read_record(s->dirfd, id, suffix, &r);
+        if (e == 0 && file == !r.to)
+            (file ? recover_file : recover_move)(s, id, &r);
+        else
+            zc_warn("%s/%s.%s is not understood, and is left with its data: %s", s->dir, id, suffix,
+                    strerror(e < 0 ? -e : EBADMSG));
+    }
+    stage_record_free(&r);
+    return 0;
+}
+
 int recover_scan(struct zc_stage *s)
 {
-    bool all = former_take_over(s->dirfd);
-    return folder_scan(s->dirfd, s->dir, !all, recover_found, s);
+    struct scan scan = {.s = s, .strays = !former_take_over(s->dirfd)};
+    return folder_each(s->dirfd, recover_found, &scan);
 }
 
 void recover_free(struct zc_stage *s)
