@@ -10,7 +10,7 @@
  *     closer.c    whose close(2) sends a file
  *     write.c     opens for writing
  *     open.c      all other opens; release
- *     staged.c    reads, writes and commits of files that are written here
+ *     staged.c    writes and commits of files that are written here
  *     read.c      reads
  *     attr.c      attributes
  *     files.c     the start and the end
@@ -282,10 +282,5 @@ bool content_set(struct zc_files *fs, struct inode *n, struct zc_staged *f, stru
    inode (-ESTALE). */
 void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool parts,
                 zc_file_open_fn *fn, void *user);
-
-/* staged.c */
-/* Takes over a reference to f. */
-void staged_read(struct handle *h, struct zc_staged *f, uint64_t off, size_t len,
-                 zc_file_read_fn *fn, void *user);
 
 #endif

@@ -60,8 +60,6 @@ void maps_after(struct handle *h)
 
 void maps_collect(struct handle *h)
 {
-    uint64_t size;
-    int64_t mtime;
     maps_before(h);
     struct bucket *b = bucket_of(h->fs, h->n->node);
     pthread_mutex_lock(&b->lock);
@@ -73,7 +71,7 @@ void maps_collect(struct handle *h)
     maps_after(h); /* before the sync: what is stored after it moves the time once more */
     if (fdatasync(zc_staged_fd(h->staged)) < 0)
         zc_warn("a mapped file cannot be synced: %m");
-    zc_staged_attr(h->staged, &size, &mtime);
+    uint64_t size = zc_staged_size(h->staged);
     if (size && zc_staged_write_begin(h->staged, 0, size) == 0)
         zc_staged_wrote(h->staged, 0, size);
 }

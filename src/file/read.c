@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads that come to the daemon: of files that are not passed through. */
+/* Reads that come to the daemon: of versions that are not passed through, and of files that are written. */
 #include "file/internal.h"
 
 #include <errno.h>
+#include <unistd.h>
 
 #define READ_SMALL (64 * ZC_KIB) /* others that follow may be nearby */
 
 struct reader {
     struct zc_waiter waiter;
-    struct handle *h; /* a reference */
-    uint64_t node;
+    struct handle *h;         /* a reference */
+    struct zc_staged *f;      /* the file is written here: a reference */
+    struct zc_staged_gap gap; /* the bytes that a version has; without f: all of them */
     uint64_t off;
     size_t len;
     bool pages; /* the kernel wants them for its pages */
@@ -58,29 +60,45 @@ static void read_refuse(const struct reader *c, int err)
 {
     if (c->pages)
         read_failed(c->h, c->off, c->len, err);
-    if (err == -ESTALE)
-        zc_vfs_stale(c->h->fs->cfg.vfs, c->node);
+    if (err == -ESTALE && !c->f)
+        zc_vfs_stale(c->h->fs->cfg.vfs, c->h->n->node);
     c->fn(c->user, err, NULL);
 }
 
 static int read_copy(const struct zc_file_bytes *b, void *buf, size_t len)
 {
-    struct zc_object *o = ((const struct reader *)b->from)->h->o;
-    ssize_t n = zc_object_read(o, buf, b->off, len);
-    return n < 0 ? (int)n : (size_t)n < len ? -EIO : 0;
+    const struct reader *c = b->from;
+    uint64_t end = ZC_MIN(c->gap.to, b->off + len);
+    ssize_t n = c->f ? pread(zc_staged_fd(c->f), buf, len, (off_t)b->off) : (ssize_t)len;
+    if (n < 0)
+        return -EIO;
+    memset((char *)buf + n, 0, len - (size_t)n); /* cut meanwhile */
+    for (uint64_t at = c->gap.from; c->gap.o && at < end; at += (uint64_t)n) {
+        n = zc_object_read(c->gap.o, (char *)buf + (at - b->off), at, (size_t)(end - at));
+        if (n <= 0)
+            return n < 0 ? (int)n : -EIO;
+    }
+    return 0;
+}
+
+/* A file that has all `len` bytes, or -1. */
+static int read_fd(const struct reader *c, size_t len)
+{
+    if (c->f)
+        return c->gap.o ? -1 : zc_staged_fd(c->f);
+    return len && zc_object_in_file(c->gap.o, c->off, len) ? zc_object_fd(c->gap.o) : -1;
 }
 
 /* Answers when the bytes are there; -EAGAIN when they are gone again from memory. */
 static int read_answer(const struct reader *c)
 {
-    struct zc_object *o = c->h->o;
-    uint64_t size = zc_object_size(o);
+    uint64_t size = c->f ? zc_staged_size(c->f) : zc_object_size(c->gap.o);
     size_t len = c->off < size ? (size_t)ZC_MIN((uint64_t)c->len, size - c->off) : 0;
     struct zc_file_bytes b = {.len = len,
                               .off = c->off,
-                              .fd = len && zc_object_in_file(o, c->off, len) ? zc_object_fd(o) : -1,
+                              .fd = read_fd(c, len),
                               .size = size,
-                              .inode = c->node,
+                              .inode = c->h->n->node,
                               .handle = handle_number(c->h),
                               .alone = c->alone,
                               .from = c,
@@ -89,6 +107,14 @@ static int read_answer(const struct reader *c)
     if (r == 0 && c->h->access)
         zc_stat_count(&c->h->access->read, len);
     return r;
+}
+
+/* As zc_object_want. */
+static int read_want(struct reader *c, bool alone)
+{
+    const struct zc_staged_gap *g = &c->gap;
+    return g->o ? zc_object_want(g->o, g->from, g->to - g->from, alone, ZC_PRIO_DEMAND, &c->waiter)
+                : 1;
 }
 
 /* Wants and answers until it is done or somebody else will go on. Owns c. */
@@ -105,14 +131,18 @@ static void read_step(struct reader *c, int r)
                 continue;
             }
         }
-        r = zc_object_want(c->h->o, c->off, c->len, true, ZC_PRIO_DEMAND, &c->waiter);
+        r = read_want(c, true);
         if (r == 0)
             return;
     }
     if (r < 0)
         read_refuse(c, r);
-    if (c->h->streams)
+    if (c->f) {
+        zc_staged_read_end(c->f, &c->gap);
+        zc_staged_unref(c->f);
+    } else if (c->h->streams) {
         zc_streams_answered(c->h->streams);
+    }
     handle_unref(c->h);
     free(c);
 }
@@ -141,7 +171,7 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
     format_note(h, len, pages, stream);
     *c = (struct reader){.waiter.done = read_arrived,
                          .h = h,
-                         .node = h->n->node,
+                         .gap = {h->o, off, off + len},
                          .off = off,
                          .len = len,
                          .pages = pages,
@@ -149,11 +179,41 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
                          .fn = fn,
                          .user = user,
                          .began_ns = zc_now_ns()};
-    int r = zc_object_want(h->o, off, len, !stream, ZC_PRIO_DEMAND, &c->waiter);
+    int r = read_want(c, !stream);
     if (r != 0)
         read_step(c, r);
     if (h->streams)
         zc_streams_ahead(h->streams, off + len);
+}
+
+/* Takes over a reference to f. */
+static void read_staged(struct handle *h, struct zc_staged *f, uint64_t off, size_t len,
+                        zc_file_read_fn *fn, void *user)
+{
+    struct zc_staged_gap gap;
+    uint64_t size = zc_staged_size(f);
+    len = off < size ? (size_t)ZC_MIN((uint64_t)len, size - off) : 0;
+    struct reader *c = malloc(sizeof(*c));
+    int r = c ? zc_staged_read_begin(f, off, len, &gap) : -ENOMEM;
+    if (r < 0) {
+        free(c);
+        zc_staged_unref(f);
+        fn(user, r, NULL);
+        return;
+    }
+    handle_ref(h);
+    *c = (struct reader){.waiter.done = read_arrived,
+                         .h = h,
+                         .f = f,
+                         .gap = gap,
+                         .off = off,
+                         .len = len,
+                         .fn = fn,
+                         .user = user,
+                         .began_ns = zc_now_ns()};
+    r = read_want(c, false);
+    if (r != 0)
+        read_step(c, r);
 }
 
 void zc_file_read(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len, bool pages,
@@ -166,7 +226,7 @@ void zc_file_read(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len
     }
     struct zc_staged *f = content_of(h);
     if (f)
-        staged_read(h, f, off, len, fn, user);
+        read_staged(h, f, off, len, fn, user);
     else
         read_object(h, off, len, pages, fn, user);
     handle_unref(h);

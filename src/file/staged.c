@@ -1,129 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads, writes and commits of files that are written here. */
+/* Writes and commits of files that are written here. */
 #include "file/internal.h"
 
 #include <errno.h>
 #include <unistd.h>
-
-/* ------------------------------------------------------------------ reads */
-
-/* A read, perhaps of bytes that the local file lacks. */
-struct staged_reader {
-    struct zc_waiter waiter;
-    struct handle *h;    /* a reference */
-    struct zc_staged *f; /* likewise */
-    struct zc_staged_gap gap;
-    uint64_t off;
-    size_t len;
-    zc_file_read_fn *fn;
-    void *user;
-};
-
-static int staged_copy(const struct zc_file_bytes *b, void *buf, size_t len)
-{
-    const struct staged_reader *c = b->from;
-    uint64_t end = ZC_MIN(c->gap.to, b->off + len);
-    ssize_t n = pread(zc_staged_fd(c->f), buf, len, (off_t)b->off);
-    if (n < 0)
-        return -EIO;
-    memset((char *)buf + n, 0, len - (size_t)n); /* cut meanwhile */
-    for (uint64_t at = c->gap.from; c->gap.o && at < end; at += (uint64_t)n) {
-        n = zc_object_read(c->gap.o, (char *)buf + (at - b->off), at, (size_t)(end - at));
-        if (n <= 0)
-            return n < 0 ? (int)n : -EIO;
-    }
-    return 0;
-}
-
-static int staged_answer(const struct staged_reader *c)
-{
-    uint64_t size;
-    int64_t mtime;
-    zc_staged_attr(c->f, &size, &mtime);
-    struct zc_file_bytes b = {.len = c->len,
-                              .off = c->off,
-                              .fd = c->gap.o ? -1 : zc_staged_fd(c->f),
-                              .size = size,
-                              .inode = c->h->n->node,
-                              .handle = handle_number(c->h),
-                              .from = c,
-                              .copy = staged_copy};
-    int r = c->fn(c->user, 0, &b);
-    if (r == 0 && c->h->access)
-        zc_stat_count(&c->h->access->read, c->len);
-    return r;
-}
-
-static void staged_read_end(struct staged_reader *c)
-{
-    zc_staged_read_end(c->f, &c->gap);
-    zc_staged_unref(c->f);
-    handle_unref(c->h);
-}
-
-/* Owns c. r: 1 when the bytes have come, else an error. */
-static void gap_step(struct staged_reader *c, int r)
-{
-    while (r > 0) {
-        r = staged_answer(c);
-        if (r == -EAGAIN)
-            r = zc_object_want(c->gap.o, c->gap.from, c->gap.to - c->gap.from, true, ZC_PRIO_DEMAND,
-                               &c->waiter);
-        else
-            break;
-        if (r == 0)
-            return;
-    }
-    if (r < 0)
-        c->fn(c->user, r, NULL);
-    staged_read_end(c);
-    free(c);
-}
-
-static void gap_came(struct zc_waiter *w, int err)
-{
-    gap_step(zc_container_of(w, struct staged_reader, waiter), err < 0 ? err : 1);
-}
-
-static void gap_read(const struct staged_reader *r)
-{
-    struct staged_reader *c = malloc(sizeof(*c));
-    if (!c) {
-        struct staged_reader failed = *r;
-        r->fn(r->user, -ENOMEM, NULL);
-        staged_read_end(&failed);
-        return;
-    }
-    *c = *r;
-    c->waiter.done = gap_came;
-    int n = zc_object_want(c->gap.o, c->gap.from, c->gap.to - c->gap.from, false, ZC_PRIO_DEMAND,
-                           &c->waiter);
-    if (n != 0)
-        gap_step(c, n);
-}
-
-void staged_read(struct handle *h, struct zc_staged *f, uint64_t off, size_t len,
-                 zc_file_read_fn *fn, void *user)
-{
-    uint64_t end;
-    int64_t mtime;
-    zc_staged_attr(f, &end, &mtime);
-    struct staged_reader c = {.h = h, .f = f, .off = off, .fn = fn, .user = user};
-    c.len = off < end ? (size_t)ZC_MIN((uint64_t)len, end - off) : 0;
-    int r = zc_staged_read_begin(f, off, c.len, &c.gap);
-    if (r < 0) {
-        zc_staged_unref(f);
-        fn(user, r, NULL);
-        return;
-    }
-    handle_ref(h);
-    if (r > 0) {
-        gap_read(&c);
-        return;
-    }
-    staged_answer(&c);
-    staged_read_end(&c);
-}
 
 /* ------------------------------------------------------------------ writes */
 
@@ -140,9 +20,8 @@ static struct handle *staged_writer(struct zc_files *fs, uint64_t handle)
 uint64_t zc_file_end(struct zc_files *fs, uint64_t handle, uint64_t off)
 {
     struct handle *h = staged_writer(fs, handle);
-    int64_t mtime;
     if (h) {
-        zc_staged_attr(h->staged, &off, &mtime);
+        off = zc_staged_size(h->staged);
         handle_unref(h);
     }
     return off;
@@ -191,13 +70,10 @@ ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off, const 
 int zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool grows)
 {
     struct handle *h = staged_writer(fs, handle);
-    uint64_t size;
-    int64_t mtime;
     if (!h)
         return -EOPNOTSUPP;
     int r = zc_staged_reserve(h->staged, end);
-    zc_staged_attr(h->staged, &size, &mtime);
-    if (r == 0 && grows && end > size)
+    if (r == 0 && grows && end > zc_staged_size(h->staged))
         r = zc_staged_resize(h->staged, end);
     handle_unref(h);
     return r;

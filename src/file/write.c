@@ -107,10 +107,9 @@ static void write_size(void *user, int err, const struct zc_node *node)
 static uint64_t write_has(struct zc_files *fs, uint64_t node)
 {
     uint64_t size = 0;
-    int64_t mtime;
     struct zc_staged *f = content_of_node(fs, node);
     if (f) {
-        zc_staged_attr(f, &size, &mtime);
+        size = zc_staged_size(f);
         zc_staged_unref(f);
     } else {
         zc_vfs_getattr(fs->cfg.vfs, node, write_size, &size); /* of a file: from memory */
