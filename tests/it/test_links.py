@@ -143,6 +143,9 @@ def test_another_machine_wins(zc, server, new_bucket):
     refused(errno.EEXIST, os.link, m.join("a"), m.join("b"))
     server.client().put_object(Bucket=bucket, Key="c.rclonelink", Body=b"theirs")
     refused(errno.EEXIST, os.symlink, "ours", m.join("c"))
+    subprocess.run(["mv", "-n", m.join("a"), m.join("b")], check=False)
+    assert server.client().get_object(Bucket=bucket, Key="b")["Body"].read() == b"theirs"
+    assert m.read("a") == b"a"
 
 
 def test_a_file_that_others_have_replaced_gets_a_second_name(zc, server, new_bucket):

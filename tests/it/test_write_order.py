@@ -109,6 +109,24 @@ def test_one_request_goes_wrong(zc, proxy, new_bucket, options):
     m.umount()
 
 
+def test_nothing_waits_for_a_request_that_went_wrong(zc, proxy, new_bucket):
+    """Neither a new file after a removal that got an error, nor a truncation while the first file is sent."""
+    p, server = proxy
+    bucket = new_bucket(server, {"x": b"old"})
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
+    began = time.monotonic()
+    p.fault("before", 1, 1, f"PUT /{bucket}/first")
+    write(m.join("first"), b"first")
+    os.truncate(m.join("first"), 2)
+    p.fault("error", 1, 1, f"DELETE /{bucket}/x")
+    os.remove(m.join("x"))
+    write(m.join("x"), b"new")
+    assert m.umount().returncode == 0
+    assert time.monotonic() - began < 30
+    for key, data in ("first", b"fi"), ("x", b"new"):
+        assert server.client().get_object(Bucket=bucket, Key=key)["Body"].read() == data
+
+
 @pytest.mark.parametrize("former", [True, False], ids=["replaced", "new"])
 def test_a_file_that_was_renamed_leaves_nothing(zc, proxy, new_bucket, former):
     """The store has it, and has said so to nobody before the program gave up and renamed it."""
