@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* See ahead.h. A file is asked for in windows, so that a huge one does not take all requests at once. */
 #include "vfs/ahead.h"
+#include "vfs/walk.h"
 
 #include "base/thread.h"
 #include "vfs/internal.h"

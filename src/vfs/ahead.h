@@ -132,4 +132,35 @@ void ahead_drop(struct vfs_ahead *a, int64_t until_ns);
 void ahead_end(struct vfs_ahead *a);
 void ahead_free(struct vfs_ahead *a); /* after ahead_end */
 
+/* ------------------------------------------------------------------ owners */
+
+/* prefetch.c: read-ahead over files. zc_vfs.prefetch is to be ended with `ending` set, after zc_fetch_shutdown. */
+void vfs_prefetch_init(struct zc_vfs *v);
+/* An entry was opened; miss: the cache did not have it. */
+void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
+/* It was taken from the cache on purpose: who reads it again begins anew. */
+void vfs_prefetch_left(struct vfs_dir *d, uint32_t index);
+/* What was to be fetched is not; waits up to a second for what is in flight. */
+void vfs_prefetch_forget(struct zc_vfs *v);
+
+/* follow.c: read-ahead in the reader's order. */
+/* An entry was opened. */
+void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
+/* With v->ending set, after zc_fetch_shutdown. */
+void vfs_follow_end(struct zc_vfs *v);
+
+/* All its jobs. Under zc_vfs.ahead_lock. */
+#define FOLLOW_OPENED 4096u
+struct vfs_follows {
+    struct zc_list jobs;
+    _Atomic unsigned n; /* of them */
+    unsigned ids;
+    unsigned files; /* that all windows together may have ... */
+    uint64_t bytes; /* ... and their bytes */
+    struct follow_open {
+        uint64_t node;
+        uint32_t at_s;
+    } opened[FOLLOW_OPENED]; /* what readers opened before a job came to it */
+};
+
 #endif

@@ -6,7 +6,7 @@
  * that, for a short while; others, and those that a store that is away leaves without an answer,
  * get what is known.
  */
-#include "vfs/internal.h"
+#include "vfs/listing.h"
 
 #include <errno.h>
 #include <string.h>

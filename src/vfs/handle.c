@@ -6,6 +6,7 @@
  * the former one, so that each name comes once. Where none is known yet, the former one is shown.
  */
 #include "vfs/link_names.h"
+#include "vfs/listing.h"
 
 #include <errno.h>
 #include <string.h>

@@ -25,14 +25,6 @@
 #define VFS_NAME_BYTES 64u
 #define VFS_DIR_ENTRIES 8u
 #define VFS_WORN 1000u /* names of removed files that a directory may keep in any case */
-/* For a listing of more entries than this no lookup waits: the name is asked for alone. Nor does a
- * listing that is for lookups only go on beyond it, or beyond twice what is known. */
-#define VFS_BIG_DIR 4000u
-/* A listing of no more names than this is called short: several such fit into one page. */
-#define VFS_SHORT_DIR 250u
-/* Names asked for alone since the last listing, one for each so many entries, after which it is
- * made again. */
-#define VFS_NAMES_A_SINGLE 500u
 /* How long the store is asked for what is known from before. */
 #define VFS_AGAIN_DEADLINE (15 * ZC_NS_PER_S)
 /* How long the kernel may keep what is synthetic: sources come and go, and to ask again costs no
@@ -170,16 +162,6 @@ struct vfs_dir {
     uint32_t groups_n, grouped;  /* of them; entries when they were made */
 };
 
-/* What waits for a listing. done is called without locks. */
-enum { VFS_ASK_ALONE = 1 }; /* its err for who waits for a name: the directory is big */
-struct vfs_wait {
-    struct zc_list link;
-    const char *name; /* NULL: wants the whole listing ... */
-    bool first;       /* ... or its first page, where d->coming then has the rest */
-    bool tree;        /* ... or as much of all that is below as one request brings */
-    void (*done)(struct vfs_wait *w, int err);
-};
-
 #define VFS_WRITTEN_BUCKETS 256u
 
 /* A node that a writer is on his way to: zc_vfs_is_awaited. A later one may take its place. */
@@ -207,20 +189,6 @@ struct vfs_moves {
     pthread_mutex_t lock; /* a leaf */
     void *tree[2];        /* of tsearch(3): by number, and by place */
     _Atomic uint32_t n;
-};
-
-/* follow.c: all jobs. Under zc_vfs.ahead_lock. */
-#define FOLLOW_OPENED 4096u
-struct vfs_follows {
-    struct zc_list jobs;
-    _Atomic unsigned n; /* of them */
-    unsigned ids;
-    unsigned files; /* that all windows together may have ... */
-    uint64_t bytes; /* ... and their bytes */
-    struct follow_open {
-        uint64_t node;
-        uint32_t at_s;
-    } opened[FOLLOW_OPENED]; /* what readers opened before a job came to it */
 };
 
 struct zc_vfs {
@@ -410,15 +378,6 @@ int vfs_not_dir(struct zc_vfs *v, uint64_t node);
 /* The number by which the kernel knows it. */
 uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d);
 
-/*
- * version.c: versions in few bytes. Equal versions have equal bytes. `digest`: those are the 16 of
- * an MD5, as S3 has it for most objects; else they tell their own number.
- */
-#define VFS_VERSION_BYTES (ZC_VERSION_MAX + 2)
-size_t vfs_version_pack(const char *version, uint8_t out[VFS_VERSION_BYTES], bool *digest);
-size_t vfs_version_bytes(const uint8_t *p, bool digest);
-void vfs_version_unpack(const uint8_t *p, bool digest, char out[ZC_VERSION_MAX + 1]);
-
 /* table.c: the entries of a directory. Under d->lock: */
 uint32_t vfs_dir_find(struct vfs_dir *d, const char *name); /* UINT32_MAX: none */
 /* Can the table answer for this name, yes or no? */
@@ -497,38 +456,6 @@ void vfs_entry_version(const struct vfs_dir *d, const struct vfs_entry *e,
 struct zc_attr vfs_entry_attr(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e,
                               char version[ZC_VERSION_MAX + 1]);
 
-/*
- * order.c: the order in which names are shown. It is that of S3's keys, where a directory's name
- * ends with a '/': "a-b", "a.txt", "a/", "a0". All under d->lock.
- */
-#define VFS_NO_PLACE UINT32_MAX
-struct vfs_order {
-    uint32_t refs, n, cap;
-    uint32_t *places;       /* in the table; NULL: 0, 1, 2 ...; VFS_NO_PLACE: it is taken out */
-    bool growing;           /* a listing still adds to it */
-    bool sorted;            /* so far */
-    int err;                /* what the listing ended with */
-    struct zc_list waiters; /* struct vfs_wait: for more of it */
-};
-int vfs_name_order(const char *a, bool a_dir, const char *b, bool b_dir);
-struct vfs_order *vfs_order_new(void);
-void vfs_order_unref(struct vfs_order *o); /* may be NULL */
-/* All that is there now, a reference; NULL without memory. */
-struct vfs_order *vfs_order_all(struct vfs_dir *d);
-/* The listing under way has come to this entry. 0 or -ENOMEM. */
-int vfs_order_come(struct vfs_dir *d, uint32_t place);
-/* ... and found that it is not to be shown: a directory of its name is. */
-void vfs_order_strike(struct vfs_dir *d, uint32_t place);
-/* The listing ends, with err for readers of d->coming. whole: that has all there is. old: what is
-   missing in it is as it was before. Moves those who wait for more to `ready`. */
-void vfs_order_end(struct vfs_dir *d, int err, bool whole, bool old, struct zc_list *ready);
-static inline uint32_t vfs_order_place(const struct vfs_order *o, uint32_t at)
-{
-    return o->places ? o->places[at] : at;
-}
-/* Can the name at `at` be shown, or the end or an error be told? */
-bool vfs_order_settled(const struct vfs_dir *d, const struct vfs_order *o, uint64_t at);
-
 /* Path of an entry, as d->path; caller frees. */
 char *vfs_entry_path(const struct vfs_dir *d, const char *name);
 /* The directory's path in the mount, or that of a name in it; caller frees. */
@@ -541,20 +468,6 @@ struct vfs_dir *vfs_dir_make(struct zc_vfs *v, struct vfs_dir *parent, const cha
 bool vfs_dir_unmake(struct zc_vfs *v, struct vfs_dir *d);
 struct vfs_dir *vfs_dir_parent(struct zc_vfs *v, struct vfs_dir *d);
 
-/* list_start.c */
-/* Queues w (NULL: nobody waits) for the listing and starts one if none is under way. Takes d->lock
-   itself. */
-void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w);
-
-/* listing.c: a listing of a directory whose `listing` is set. */
-/* Asks the store for it alone. */
-void vfs_list_go(struct zc_vfs *v, struct vfs_dir *d, uint32_t most);
-/* Ends it, with all of its names merged, or with an error and its message ("": none). */
-void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why);
-void vfs_list_over(struct vfs_dir *d);              /* what both come to; under d->lock */
-void vfs_list_wake(struct zc_list *ready, int err); /* calls all done() of struct vfs_wait */
-/* So many names a directory had. */
-void vfs_list_note(struct zc_vfs_source *s, uint32_t names);
 /* Its source was taken away. */
 static inline bool vfs_dir_removed(const struct vfs_dir *d)
 {
@@ -570,11 +483,6 @@ static inline int vfs_dir_error(const struct vfs_dir *d, int err)
 {
     return err == -ECANCELED && vfs_dir_removed(d) ? -ESTALE : err;
 }
-
-/* tree.c: the listings of several directories at a time. */
-/* Asks for d, whose `listing` is set, together with its neighbours. False: it is to be asked for
- * alone. wide: a whole page, from d on, whatever the last listings were like. */
-bool vfs_tree_list(struct zc_vfs *v, struct vfs_dir *d, bool wide);
 
 /*
  * changes.c: names that were changed while the store was being asked. What the store says of them then
@@ -671,20 +579,6 @@ static inline void vfs_dir_use(struct zc_vfs *v, struct vfs_dir *d)
 /* sources.c */
 void vfs_sources_free(struct zc_vfs *v);
 
-/* walk.c: the files below a path. */
-/* A file: entry `index` of d, which is pinned during the call. Non-zero ends the walk. */
-typedef int vfs_walk_file_fn(void *user, struct vfs_dir *d, uint32_t index, uint64_t size);
-struct vfs_walk_ops {
-    /* A directory that is listed, pinned during the call. Non-zero ends the walk. May be NULL. */
-    int (*dir)(void *user, struct vfs_dir *d);
-    vfs_walk_file_fn *file;
-    void (*failed)(void *user, const char *path, int err); /* a path that cannot be walked */
-    /* Is a directory to be listed, or taken as far as it is known? NULL: to be listed. */
-    bool (*lists)(void *user, struct vfs_dir *d);
-};
-/* Blocks. Lists what is not listed, several directories at a time. 0, or what file() returned, or
- * -ENOMEM. */
-int vfs_walk(struct zc_vfs *v, const char *path, const struct vfs_walk_ops *ops, void *user);
 /* recover.c: before anybody uses the source. Waits for the store. */
 void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s);
 
@@ -700,51 +594,5 @@ int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
    something would have to go for it; others as vfs_entry_open. */
 int vfs_entry_open_aside(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t most,
                          struct zc_object **out);
-
-/* prefetch.c: read-ahead over files. zc_vfs.prefetch is to be ended with `ending` set, after zc_fetch_shutdown. */
-void vfs_prefetch_init(struct zc_vfs *v);
-/* An entry was opened; miss: the cache did not have it. */
-void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
-/* It was taken from the cache on purpose: who reads it again begins anew. */
-void vfs_prefetch_left(struct vfs_dir *d, uint32_t index);
-/* What was to be fetched is not; waits up to a second for what is in flight. */
-void vfs_prefetch_forget(struct zc_vfs *v);
-
-/* follow.c: read-ahead in the reader's order. */
-/* An entry was opened. */
-void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
-/* With v->ending set, after zc_fetch_shutdown. */
-void vfs_follow_end(struct zc_vfs *v);
-
-/* pages.c: listings as they are kept. */
-typedef int vfs_page_fn(void *user, uint32_t page, const void *p, size_t n);
-/* Calls fn with each page of what is listed; stops on a non-zero return and returns it. -EAGAIN: it
-   is not listed any more, or a file in it is written. */
-int vfs_pages_make(struct zc_vfs *v, struct vfs_dir *d, vfs_page_fn *fn, void *user);
-/* Fills a directory from pages: a vfs_page_fn for each, then the end. All under d->lock. */
-struct vfs_pages {
-    struct zc_vfs *v;
-    struct vfs_dir *d;
-    int64_t wall_ns; /* when it was kept, of all pages */
-    uint32_t next;   /* page */
-    bool whole;      /* the last page was there */
-};
-int vfs_pages_take(void *user, uint32_t page, const void *p, size_t n);
-/* good: it is listed, since listed_s; else it is as if nothing had come. */
-void vfs_pages_end(struct vfs_pages *r, bool good, uint32_t listed_s);
-/* One page into entries; for the fuzzer. */
-int vfs_page_decode(const uint8_t *p, size_t n, int64_t *wall_ns,
-                    int (*fn)(void *user, const char *name, const struct zc_attr *a), void *user);
-
-/* persist.c: listings in the index. */
-struct zc_digest vfs_listing_key(const struct vfs_dir *d); /* where one is */
-bool vfs_keeps_listing(const struct zc_vfs *v, const struct vfs_dir *d);
-void vfs_persist(struct zc_vfs *v, struct vfs_dir *d); /* called without locks, by a pinned user */
-/* Fills d from there; any: also with what an earlier mount has kept. False: there is nothing. Under d->lock. */
-bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any);
-
-/* snapshot.c */
-/* Lists a directory of a source with a snapshot. 0, -ENOMEM, or -EIO when that is damaged. */
-int vfs_snapshot_list(struct zc_vfs *v, struct vfs_dir *d);
 
 #endif

@@ -4,7 +4,7 @@
  * own name, with the attributes that the mount shows. Only complete objects are linked, while they
  * are held, so that no link leads to a file with holes; and a complete backing file never changes.
  */
-#include "vfs/internal.h"
+#include "vfs/walk.h"
 
 #include <errno.h>
 #include <fcntl.h>

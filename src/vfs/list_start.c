@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Starts a listing: of what a snapshot or the index has, together with the directory's neighbours,
    or alone. */
-#include "vfs/internal.h"
+#include "vfs/listing.h"
+#include "vfs/pages.h"
 
 /* A listing came from a file: that is as much memory as one of the store's. */
 static void list_read(struct zc_vfs *v, struct vfs_dir *d)

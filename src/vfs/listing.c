@@ -12,7 +12,8 @@
  * then counts as fresh for some seconds, so that not each directory waits for the store by itself.
  */
 #include "base/log.h"
-#include "vfs/internal.h"
+#include "vfs/listing.h"
+#include "vfs/pages.h"
 
 #include <errno.h>
 #include <string.h>

@@ -8,6 +8,8 @@
  * about as much as a listing would, one is made for those that come after, and nobody waits for it.
  */
 #include "vfs/link_names.h"
+#include "vfs/listing.h"
+#include "vfs/pages.h"
 
 #include <errno.h>
 #include <string.h>

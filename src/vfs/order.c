@@ -13,7 +13,7 @@
  * (d->coming). A file's name waits there until no directory of the same name can come, which would
  * hide it: "a/" comes after "a-b" and "a.txt".
  */
-#include "vfs/internal.h"
+#include "vfs/listing.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Listings as they are kept, in the index (persist.c) and in snapshots (snapshot.c).
+ * Listings as they are kept, in the index and in snapshots (persist.c).
  *
  * A page: "ZL1\0", or "ZLE\0" for the last one of a listing, wall time of the listing (u64, ns),
  * then entries until the end: u8 flags (1 directory), u16 name length, u16 version length, u64
@@ -9,7 +9,7 @@
  * a crash: not used.
  */
 #include "base/buf.h"
-#include "vfs/internal.h"
+#include "vfs/pages.h"
 
 #include <endian.h>
 #include <errno.h>

@@ -3,8 +3,11 @@
  * Listings in the index. Nobody keeps them up to date. So they serve where nothing changes, which is in a
  * frozen source, whose names must stay as this mount has seen them; and with --keep-cache while the store does
  * not answer.
+ *
+ * A source that was given a snapshot has its names from that file, and its store is asked for none.
  */
-#include "vfs/internal.h"
+#include "base/log.h"
+#include "vfs/pages.h"
 
 #include <string.h>
 
@@ -60,4 +63,23 @@ bool vfs_restore(struct zc_vfs *v, struct vfs_dir *d, bool any)
     bool good = err == 0 && r.whole && (any || (age >= 0 && age < mounted));
     vfs_pages_end(&r, good, any ? 0 : vfs_now_s(v)); /* 0: out of date from the start */
     return good;
+}
+
+int vfs_snapshot_list(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct vfs_pages r = {.v = v, .d = d};
+    int err = 0;
+    pthread_mutex_lock(&d->lock);
+    if (d->state == VFS_UNLISTED) {
+        err = zc_snapshot_read(d->src->cfg.snapshot, vfs_listing_key(d), vfs_pages_take, &r);
+        if (err == 0 && !r.whole)
+            err = -EBADMSG;
+        vfs_pages_end(&r, err == 0, vfs_now_s(v));
+    }
+    pthread_mutex_unlock(&d->lock);
+    if (err < 0)
+        zc_warn(
+            "%s/%s: the snapshot does not have this folder whole (%s); copy it or save it again",
+            d->src->cfg.be->url, d->path, strerror(-err));
+    return err == 0 || err == -ENOMEM ? err : -EIO;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes what a mount shows into a snapshot file. */
 #include "base/buf.h"
-#include "vfs/internal.h"
+#include "vfs/pages.h"
+#include "vfs/walk.h"
 
 #include <errno.h>
 #include <string.h>

@@ -12,6 +12,8 @@
  * at.
  */
 #include "vfs/link_names.h"
+#include "vfs/listing.h"
+#include "vfs/version.h"
 #include "vfs/written.h"
 
 #include <errno.h>

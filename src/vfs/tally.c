@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Walks that add up the files below some paths: those that there are, or those that `zcache free` takes
    out of the cache. A path that fails does not end them. */
-#include "vfs/internal.h"
+#include "vfs/walk.h"
 
 #include <string.h>
 

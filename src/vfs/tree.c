@@ -12,7 +12,7 @@
  * folders pays for a few names.
  */
 #include "base/log.h"
-#include "vfs/internal.h"
+#include "vfs/listing.h"
 
 #include <errno.h>
 #include <string.h>

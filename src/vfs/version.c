@@ -7,7 +7,7 @@
  * The first byte of what is not a digest: up to RAW_MOST, so many bytes of text follow; RAW_LONG:
  * the next byte says how many; else PACKED and the number of characters that follow, two in a byte.
  */
-#include "vfs/internal.h"
+#include "vfs/version.h"
 
 #include <string.h>
 

@@ -4,7 +4,8 @@
  * listing costs a round trip and a data set has thousands of them. Depth first, so that few
  * directories are held.
  */
-#include "vfs/internal.h"
+#include "vfs/listing.h"
+#include "vfs/walk.h"
 
 #include <errno.h>
 #include <string.h>

@@ -4,7 +4,9 @@
 #ifndef ZC_TESTS_NAMESTEST_H
 #define ZC_TESTS_NAMESTEST_H
 
-#include "vfs/internal.h"
+#include "vfs/listing.h"
+#include "vfs/pages.h"
+#include "vfs/version.h"
 #include "vfstest.h"
 
 #define NT_PAGE 1000u /* entries of a page of a listing */
