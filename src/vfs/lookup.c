@@ -35,6 +35,7 @@ struct lookup {
 };
 
 enum lookup_way { LOOKUP_LIST, LOOKUP_ALONE, LOOKUP_BOTH };
+enum { LOOKUP_LINK = 1 }; /* beside 0 and errors */
 
 /* How to ask for a name. A name costs a store two requests, a listing one for each thousand names:
    about as much is spent on names alone before a listing. Under d->lock. */
@@ -87,81 +88,77 @@ static void lookup_reply(struct lookup *l, int err, const struct zc_node *node)
     free(l);
 }
 
-/* An error that says nothing about the name. */
-static bool lookup_away(int err)
+static void lookup_alone(struct lookup *l);
+
+/* The store has failed to answer. If it cannot be reached, what it said before still stands. Under d->lock. */
+static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_node *node)
 {
-    return err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED;
+    if (err == -EACCES || err == -ESHUTDOWN || err == -ECANCELED ||
+        (known == UINT32_MAX && !vfs_dir_fresh(l->v, l->d)))
+        return err;
+    if (known != UINT32_MAX) {
+        vfs_away(l->v, l->d->src);
+        vfs_entry_give(l->v, l->d, known, node);
+    }
+    node->valid_ns = ZC_NS_PER_S;
+    return known == UINT32_MAX ? -ENOENT : 0;
 }
 
-static void lookup_alone(struct lookup *l);
+/* Puts the store's answer into the table, and tells the node. old: another node has changed the name since.
+   LOOKUP_LINK: there is no such name, but it may be a link's. Under d->lock. */
+static int lookup_hear(struct lookup *l, int err, bool old, struct zc_node *node)
+{
+    struct zc_vfs *v = l->v;
+    struct vfs_dir *d = l->d;
+    uint32_t i = vfs_dir_find(d, l->name);
+    if (vfs_changed_since(d, l->name, l->asked) ||
+        (i != UINT32_MAX && vfs_entry_written(&d->entries[i]))) {
+        err = lookup_answer(v, d, l->name, node);
+        node->valid_ns = 0;
+        return err;
+    }
+    if (err == -ENOENT || err == -ENOTDIR) {
+        node->valid_ns = old ? 0 : lookup_missing_ns(v, d, vfs_now_s(v));
+        if (i != UINT32_MAX)
+            vfs_dir_mark_gone(v, d, i);
+        else if (!l->link && strlen(l->name) + strlen(VFS_LINK_SUFFIX) < ZC_NAME_BYTES)
+            return LOOKUP_LINK;
+        return -ENOENT;
+    }
+    if (err < 0)
+        return lookup_failed(l, err, i, node);
+    if ((err = vfs_dir_merge(v, d, l->name, &l->stat.result.attr, &i)) < 0)
+        return err;
+    if (!d->listing)
+        d->entries[i].flags &= (uint8_t)~VFS_SEEN;
+    if (old)
+        d->entries[i].checked_s = 0;
+    vfs_entry_give(v, d, i, node);
+    return 0;
+}
 
 static void lookup_stat_done(struct zc_req *req, int err)
 {
     struct lookup *l = zc_container_of(req, struct lookup, stat);
-    struct zc_vfs *v = l->v;
     struct vfs_dir *d = l->d;
     struct zc_node node = {0};
-    uint32_t index;
-
-    bool link = false;
-    if (err != -ECANCELED && vfs_asked_in_vain(v, d, l->dir_path)) {
-        pthread_mutex_lock(&d->lock);
-        d->looks--;
-        pthread_mutex_unlock(&d->lock);
-        lookup_alone(l);
-        return;
-    }
+    bool again = err != -ECANCELED && vfs_asked_in_vain(l->v, d, l->dir_path);
     pthread_mutex_lock(&d->lock);
-    uint32_t known = vfs_dir_find(d, l->name);
     bool old = vfs_changed_elsewhere_since(d, l->name, l->asked);
-    if (old && ++l->times < LOOKUP_TIMES) {
-        /* Programs that know of the change may wait for this very answer. */
-        l->asked = vfs_changes_now(d);
-        pthread_mutex_unlock(&d->lock);
-        zc_backend_submit(d->src->cfg.be, &l->stat);
-        return;
-    }
-    if (vfs_changed_since(d, l->name, l->asked) ||
-        (known != UINT32_MAX && vfs_entry_written(&d->entries[known]))) {
-        err = lookup_answer(v, d, l->name, &node);
-        node.valid_ns = 0;
-    } else if (err == 0) {
-        err = vfs_dir_merge(v, d, l->name, &req->result.attr, &index);
-        if (err == 0) {
-            if (!d->listing)
-                d->entries[index].flags &= (uint8_t)~VFS_SEEN;
-            if (old)
-                d->entries[index].checked_s = 0;
-            vfs_entry_give(v, d, index, &node);
-        }
-    } else if (err == -ENOENT || err == -ENOTDIR) {
-        err = -ENOENT;
-        if (known != UINT32_MAX)
-            vfs_dir_mark_gone(v, d, known);
-        else
-            link = !l->link && strlen(l->name) + strlen(VFS_LINK_SUFFIX) < ZC_NAME_BYTES;
-        node.valid_ns = old ? 0 : lookup_missing_ns(v, d, vfs_now_s(v));
-    } else if (known == UINT32_MAX && vfs_dir_fresh(v, d) && lookup_away(err)) {
-        /* The store cannot be reached: its last listing, without this name, still stands. */
-        node.valid_ns = ZC_NS_PER_S;
-        err = -ENOENT;
-    } else if (known != UINT32_MAX && lookup_away(err)) {
-        /* Likewise what it said of the name. */
-        vfs_away(v, d->src);
-        vfs_entry_give(v, d, known, &node);
-        node.valid_ns = ZC_NS_PER_S;
-        err = 0;
-    }
+    /* Programs that know of the change may wait for this very answer. */
+    again = again || (old && ++l->times < LOOKUP_TIMES);
+    err = again ? 0 : lookup_hear(l, err, old, &node);
     d->looks--;
     vfs_changes_over(d);
     pthread_mutex_unlock(&d->lock);
-    if (link) {
+    if (err == LOOKUP_LINK) {
         l->link = true;
         strcat(l->name, VFS_LINK_SUFFIX);
-        lookup_alone(l);
-        return;
     }
-    lookup_reply(l, err, &node);
+    if (again || err == LOOKUP_LINK)
+        lookup_alone(l);
+    else
+        lookup_reply(l, err, &node);
 }
 
 static void lookup_held(struct vfs_hold *h)
@@ -212,88 +209,81 @@ static void lookup_listed(struct vfs_wait *w, int err)
     lookup_reply(l, err, &node);
 }
 
-/* Names the version of a file that is asked for anew: then the store is not asked for a folder as well. */
+/* Names the version of a file that is asked for anew: then the store is not asked for a folder as well.
+   Under d->lock. */
 static void lookup_expect(struct lookup *l)
 {
-    pthread_mutex_lock(&l->d->lock);
     uint32_t i = vfs_dir_find(l->d, l->name);
     const struct vfs_entry *e = i < l->d->n ? &l->d->entries[i] : NULL;
     if (e && !(e->flags & VFS_DIR) && !vfs_entry_written(e)) {
         vfs_entry_version(l->d, e, l->version);
         l->stat.version = l->version;
     }
-    pthread_mutex_unlock(&l->d->lock);
+}
+
+/* The table does not know. 0: fn will be called, and the pin of d given up. */
+static int lookup_ask(struct zc_vfs *v, struct vfs_dir *d, const char *name, bool anew,
+                      zc_vfs_lookup_fn *fn, void *user)
+{
+    struct lookup *l = malloc(sizeof(*l) + strlen(name) + sizeof(VFS_LINK_SUFFIX));
+    if (!l)
+        return -ENOMEM;
+    *l = (struct lookup){
+        .wait = {.name = l->name, .done = lookup_listed},
+        .stat = {.op = ZC_OP_STAT, .prio = ZC_PRIO_DEMAND, .done = lookup_stat_done},
+        .v = v,
+        .d = d,
+        .fn = fn,
+        .user = user};
+    strcpy(l->name, name);
+    int r = vfs_op_begin(v, &l->op, d->src, &l->stat);
+    if (r < 0) {
+        free(l);
+        return r;
+    }
+    pthread_mutex_lock(&d->lock);
+    l->stat.deadline_ns = vfs_dir_fresh(v, d) ? vfs_again_deadline(d->src) : 0;
+    /* A listing may have ended since the look at the table: it answers at once. */
+    enum lookup_way way = anew                                       ? LOOKUP_ALONE
+                          : !d->listing && vfs_dir_knows(v, d, name) ? LOOKUP_LIST
+                                                                     : lookup_way(v, d);
+    if (anew)
+        lookup_expect(l);
+    pthread_mutex_unlock(&d->lock);
+    if (way == LOOKUP_BOTH)
+        vfs_list(v, d, NULL);
+    if (way == LOOKUP_LIST)
+        vfs_list(v, d, &l->wait);
+    else
+        lookup_alone(l);
+    return 0;
 }
 
 static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bool anew,
                          zc_vfs_lookup_fn *fn, void *user)
 {
     struct zc_node node = {0};
-    size_t len = strlen(name);
+    bool fits = strlen(name) < ZC_NAME_BYTES;
+    struct vfs_dir *d = fits ? vfs_dir_of_node(v, parent) : NULL;
     zc_stat_count(&v->stats.lookups, 1);
-    if (len > 255) {
-        fn(user, -ENAMETOOLONG, NULL);
-        return;
-    }
-    struct vfs_dir *d = vfs_dir_of_node(v, parent);
     if (!d) {
-        fn(user, vfs_not_dir(v, parent), NULL);
+        fn(user, fits ? vfs_not_dir(v, parent) : -ENAMETOOLONG, NULL);
         return;
     }
     vfs_dir_use(v, d);
     anew = anew && d->src && !d->src->cfg.frozen;
     pthread_mutex_lock(&d->lock);
-    bool answered = true, again = false;
-    enum lookup_way way = LOOKUP_LIST;
-    int err = 0;
-    if ((err = vfs_dir_dead(d)) < 0) {
-        node.valid_ns = 0;
-    } else if (!anew && vfs_dir_knows(v, d, name)) {
+    int err = vfs_dir_dead(d);
+    bool asks = err == 0 && (anew || !vfs_dir_knows(v, d, name));
+    if (err == 0 && !asks)
         err = lookup_answer(v, d, name, &node);
-    } else {
-        answered = false;
-        again = vfs_dir_fresh(v, d);
-        way = anew ? LOOKUP_ALONE : lookup_way(v, d);
-    }
     pthread_mutex_unlock(&d->lock);
-    if (answered) {
-        if (err == 0)
-            vfs_root_limit(v, d, &node);
-        fn(user, err, &node);
-        vfs_dir_unpin(v, d);
+    if (asks && (err = lookup_ask(v, d, name, anew, fn, user)) == 0)
         return;
-    }
-    struct lookup *l = calloc(1, sizeof(*l) + len + sizeof(VFS_LINK_SUFFIX));
-    if (l) /* before a cancel can come */
-        l->stat = (struct zc_req){
-            .op = ZC_OP_STAT,
-            .prio = ZC_PRIO_DEMAND,
-            .deadline_ns = again ? vfs_again_deadline(d->src) : 0,
-            .done = lookup_stat_done,
-        };
-    err = l ? vfs_op_begin(v, &l->op, d->src, &l->stat) : -ENOMEM;
-    if (err < 0) {
-        vfs_dir_unpin(v, d);
-        free(l);
-        fn(user, err, NULL);
-        return;
-    }
-    memcpy(l->name, name, len + 1);
-    l->v = v;
-    l->d = d;
-    l->fn = fn;
-    l->user = user;
-    if (anew)
-        lookup_expect(l);
-    if (way == LOOKUP_BOTH)
-        vfs_list(v, d, NULL);
-    if (way != LOOKUP_LIST) {
-        lookup_alone(l);
-        return;
-    }
-    l->wait.name = l->name;
-    l->wait.done = lookup_listed;
-    vfs_list(v, d, &l->wait);
+    if (err == 0)
+        vfs_root_limit(v, d, &node);
+    fn(user, err, &node);
+    vfs_dir_unpin(v, d);
 }
 
 void zc_vfs_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
