@@ -7,6 +7,24 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+bool zc_path_below(const char *path, const char *dir)
+{
+    size_t n = strlen(dir);
+    while (n && dir[n - 1] == '/')
+        n--;
+    return strncmp(path, dir, n) == 0 && (path[n] == 0 || path[n] == '/');
+}
+
+void zc_path_make_above(const char *path, unsigned mode)
+{
+    zc_autofree char *copy = strdup(path);
+    for (char *s = copy && *copy ? strchr(copy + 1, '/') : NULL; s; s = strchr(s + 1, '/')) {
+        *s = '\0';
+        mkdir(copy, mode);
+        *s = '/';
+    }
+}
+
 int zc_path_nearest(char *path)
 {
     struct stat st;

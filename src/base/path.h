@@ -12,6 +12,12 @@
 /* The folder in a cache in which parts of uploads wait (gate/parts.c). */
 #define ZC_UPLOADS_FOLDER "uploads"
 
+/* Is `path` the folder `dir` or below it? Both absolute and clean. */
+bool zc_path_below(const char *path, const char *dir);
+
+/* Makes the folders above a path, as far as it can. Looks at none of them. */
+void zc_path_make_above(const char *path, unsigned mode);
+
 /* Shortens an absolute path to what is there of it: itself, or the nearest folder above. Returns 0,
    or -errno when that cannot be told. */
 int zc_path_nearest(char *path);

@@ -23,6 +23,7 @@
 
 #include "base/list.h"
 #include "base/log.h"
+#include "base/proc.h"
 #include "base/words.h"
 
 #include <errno.h>
@@ -32,7 +33,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
-#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -373,11 +373,7 @@ static void keep_serve(struct keeper *k)
 static int keep_listen(const char *path, struct zc_error *err)
 {
     struct sockaddr_un at = {.sun_family = AF_UNIX};
-    zc_autofree char *folder = strdup(path);
-    if (folder && strrchr(folder, '/') > folder) {
-        *strrchr(folder, '/') = '\0';
-        mkdir(folder, 0700);
-    }
+    zc_path_make_above(path, 0700);
     if (strlen(path) >= sizeof(at.sun_path))
         return zc_error_set(err, -ENAMETOOLONG, "the path of the socket is too long: %s", path);
     strcpy(at.sun_path, path);
@@ -404,14 +400,10 @@ int zc_cmd_keep(struct zc_cli *c)
         return zc_cli_usage(c, "keep takes one SOCKET at most");
     const char *path = c->args.n_pos ? c->args.pos[0] : ZC_KEEPER_SOCKET;
     struct keeper k = {.n = 2, .limit = c->limit ? c->limit : KEEP_LIMIT_NS};
-    struct rlimit files;
     sigset_t set;
     zc_list_init(&k.mounts);
     zc_list_init(&k.kills);
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        files.rlim_cur = files.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &files);
-    }
+    zc_proc_more_files();
     sigemptyset(&set);
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);

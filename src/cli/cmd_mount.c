@@ -13,6 +13,7 @@
 
 #include "base/log.h"
 #include "base/path.h"
+#include "base/proc.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -59,10 +60,9 @@ static int mount_log_file(struct mount_job *j, struct zc_error *err)
                             j->log_dir);
     j->plan.o.log_directory = j->log_dir; /* the daemon works from another folder */
     /* One file a mount point: zcache-mnt-data.log. */
-    if (asprintf(&j->log_file, "%s/zcache%.200s.log", j->log_dir, j->point) < 0) {
-        j->log_file = NULL;
+    j->log_file = zc_text_format("%s/zcache%.200s.log", j->log_dir, j->point);
+    if (!j->log_file)
         return zc_error_set(err, -ENOMEM, "no memory");
-    }
     for (char *s = j->log_file + strlen(j->log_dir) + 1; *s; s++) {
         if (*s == '/' || (unsigned char)*s < 0x20)
             *s = '-';
@@ -94,15 +94,10 @@ static int mount_access_log(struct mount_job *j, struct zc_error *err)
 /* FUSE's helper would refuse it, with words that get lost. */
 static int mount_allow_other(struct zc_error *err)
 {
-    char line[256];
     bool allowed = geteuid() == 0;
-    FILE *f = allowed ? NULL : fopen("/etc/fuse.conf", "re");
-    while (f && fgets(line, sizeof(line), f)) {
-        line[strcspn(line, "\n \t#")] = 0;
-        allowed |= strcmp(line, "user_allow_other") == 0;
-    }
-    if (f)
-        fclose(f);
+    zc_autofree char *text = allowed ? NULL : zc_proc_text("/etc/fuse.conf");
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
+        allowed |= strcmp(strsep(&line, " \t#"), "user_allow_other") == 0;
     return allowed ? 0
                    : zc_error_set(err, -EPERM,
                                   "--allow-other: only root may, unless /etc/fuse.conf has the "
@@ -180,21 +175,12 @@ static int mount_environment(struct zc_error *err)
 static char *mount_handed_point(int device)
 {
     zc_automnts struct zc_mnts mnts = {0};
-    char path[40], line[80], *point = NULL;
-    unsigned minor = 0;
+    char path[40];
     snprintf(path, sizeof(path), "/proc/self/fdinfo/%d", device);
-    FILE *f = fopen(path, "re");
-    while (f && fgets(line, sizeof(line), f) && sscanf(line, "fuse_connection: %u", &minor) != 1)
-        ;
-    if (f)
-        fclose(f);
-    if (minor && zc_mnts_read(&mnts, NULL) == 0) {
-        for (size_t i = 0; i < mnts.n && !point; i++) {
-            if (mnts.m[i].major == 0 && mnts.m[i].minor == minor)
-                point = strdup(mnts.m[i].point);
-        }
-    }
-    return point;
+    unsigned minor = (unsigned)zc_proc_number(path, "fuse_connection");
+    const struct zc_mnt *m =
+        minor && zc_mnts_read(&mnts, NULL) == 0 ? zc_mnts_device(&mnts, 0, minor) : NULL;
+    return m ? strdup(m->point) : NULL;
 }
 
 /* A helper with more rights has opened the device, mounted it with options of its own, and started
@@ -240,12 +226,7 @@ static bool mount_former(struct mount_job *j)
    this very daemon. */
 static void mount_make_point(const char *point)
 {
-    zc_autofree char *path = strdup(point);
-    for (char *s = path ? strchr(path + 1, '/') : NULL; s; s = strchr(s + 1, '/')) {
-        *s = '\0';
-        mkdir(path, 0755);
-        *s = '/';
-    }
+    zc_path_make_above(point, 0755);
     mkdir(point, 0755); /* what keeps the mount from being made is told later */
 }
 

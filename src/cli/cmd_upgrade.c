@@ -7,9 +7,9 @@
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "client/client.h"
-#include "client/place.h"
 #include "client/target.h"
 #include "base/json.h"
+#include "base/proc.h"
 
 #include <zcache/control.h>
 
@@ -66,7 +66,7 @@ static bool upgrade_other(const struct zc_mounted *m)
 /* 1: another process has the mount; 0: the program runs already. */
 static int upgrade_ask(const struct zc_mounted *m, const struct zc_cli *c, struct zc_error *err)
 {
-    if (!zc_place_sees_the_same(m->pid))
+    if (!zc_proc_shares(m->pid, "mnt"))
         return zc_error_set(err, -EOPNOTSUPP,
                             "process %d serves it in another container or mount namespace: run "
                             "'zcache upgrade' there",

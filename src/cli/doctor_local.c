@@ -4,6 +4,7 @@
 
 #include "base/host.h"
 #include "base/path.h"
+#include "base/proc.h"
 #include "base/units.h"
 #include "client/client.h"
 #include "client/ctl_path.h"
@@ -238,13 +239,10 @@ static void local_socket(struct zc_doctor *d, const char *point)
 
 static void local_updatedb(struct zc_doctor *d)
 {
-    char line[4096];
-    FILE *f = fopen("/etc/updatedb.conf", "re");
-    bool knows = !f;
-    while (f && fgets(line, sizeof(line), f))
+    zc_autofree char *text = zc_proc_text("/etc/updatedb.conf");
+    bool knows = !text;
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
         knows |= strncmp(line, "PRUNEFS", 7) == 0 && strstr(line, "fuse.zcache");
-    if (f)
-        fclose(f);
     if (!knows)
         zc_doc_step(d, "updatedb", ZC_DOC_WARNING, -1,
                     "add fuse.zcache to PRUNEFS in /etc/updatedb.conf",

@@ -1,175 +1,93 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads links and maps under /proc by their text: a stat(2) on an open file would wait for the
- * mount in question. */
 #include "cli/holders.h"
 
+#include "base/proc.h"
 #include "client/mntinfo.h"
 
-#include <ctype.h>
-#include <dirent.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 
-static bool holder_link(const char *link, const char *point, char *found, size_t n)
+static bool holder_maps(pid_t pid, const char *point, char found[PATH_MAX])
 {
-    ssize_t len = readlink(link, found, n - 1);
-    if (len <= 0)
-        return false;
-    found[len] = 0;
-    return zc_path_below(found, point);
-}
-
-static bool holder_maps(const char *pid, const char *point, char *found, size_t n)
-{
-    char path[64], line[PATH_MAX + 128];
-    snprintf(path, sizeof(path), "/proc/%.20s/maps", pid);
-    FILE *f = fopen(path, "re");
-    bool hit = false;
-    while (f && !hit && fgets(line, sizeof(line), f)) {
-        char *s = strchr(line, '/');
-        if (!s)
-            continue;
-        s[strcspn(s, "\n")] = 0;
-        hit = zc_path_below(s, point);
-        if (hit)
-            snprintf(found, n, "%s", s);
-    }
-    if (f)
-        fclose(f);
-    return hit;
-}
-
-static bool holder_check(const char *pid, const char *point, char *found, size_t n)
-{
-    static const char *const links[] = {"cwd", "root", "exe"};
-    char path[PATH_MAX];
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(links); i++) {
-        snprintf(path, sizeof(path), "/proc/%.20s/%s", pid, links[i]);
-        if (holder_link(path, point, found, n))
+    zc_autofree char *maps = zc_proc_text("/proc/%d/maps", (int)pid);
+    for (char *rest = maps, *line; (line = strsep(&rest, "\n"));) {
+        const char *file = strchr(line, '/');
+        if (file && zc_path_below(file, point)) {
+            snprintf(found, PATH_MAX, "%s", file);
             return true;
+        }
     }
-    snprintf(path, sizeof(path), "/proc/%.20s/fd", pid);
-    DIR *d = opendir(path);
-    bool hit = false;
-    for (struct dirent *e; d && !hit && (e = readdir(d));) {
-        if (e->d_name[0] == '.')
-            continue;
-        snprintf(path, sizeof(path), "/proc/%.20s/fd/%.20s", pid, e->d_name);
-        hit = holder_link(path, point, found, n);
-    }
-    if (d)
-        closedir(d);
-    return hit || holder_maps(pid, point, found, n);
-}
-
-static void holder_comm(const char *pid, char comm[32])
-{
-    char path[64];
-    snprintf(path, sizeof(path), "/proc/%.20s/comm", pid);
-    snprintf(comm, 32, "?");
-    FILE *f = fopen(path, "re");
-    if (f && fgets(comm, 32, f))
-        comm[strcspn(comm, "\n")] = 0;
-    if (f)
-        fclose(f);
-}
-
-/* ------------------------------------------------------------------ mount namespaces */
-
-/* Was the process's namespace looked at before? It is noted. */
-static bool holder_known(const char *pid, struct zc_buf *seen)
-{
-    struct stat st;
-    char path[64];
-    snprintf(path, sizeof(path), "/proc/%.20s/ns/mnt", pid);
-    if (stat(path, &st) < 0)
-        return true;
-    for (size_t i = 0; i < seen->len; i += sizeof(st.st_ino)) {
-        if (memcmp(seen->p + i, &st.st_ino, sizeof(st.st_ino)) == 0)
-            return true;
-    }
-    zc_buf_add(seen, &st.st_ino, sizeof(st.st_ino));
     return false;
 }
 
-/* Where the process has the device's file system mounted. */
-static bool holder_mounted(const char *pid, unsigned major, unsigned minor, char *at, size_t n)
+static void holder_add(struct zc_buf *out, pid_t pid, const char *path)
 {
-    zc_autofree char *line = NULL;
-    size_t cap = 0;
-    char path[64];
-    bool hit = false;
-    snprintf(path, sizeof(path), "/proc/%.20s/mountinfo", pid);
-    FILE *f = fopen(path, "re");
-    while (f && !hit && getline(&line, &cap, f) > 0) {
-        unsigned a, b;
-        int point = 0;
-        if (sscanf(line, "%*u %*u %u:%u %*s %n", &a, &b, &point) < 2 || a != major || b != minor ||
-            !point)
-            continue;
-        snprintf(at, n, "%.*s", (int)strcspn(line + point, " "), line + point);
-        hit = true;
-    }
-    if (f)
-        fclose(f);
-    return hit;
+    zc_autofree char *comm = zc_proc_text("/proc/%d/comm", (int)pid);
+    const char *name = comm ? comm : "?";
+    zc_buf_addf(out, "  %d (%.*s): %s\n", (int)pid, (int)strcspn(name, "\n"), name, path);
+}
+
+/* Where the process has the device's file system mounted; NULL: nowhere. Caller frees. */
+static char *holder_mounted(pid_t pid, unsigned major, unsigned minor)
+{
+    zc_automnts struct zc_mnts mnts = {0};
+    zc_autofree char *text = zc_proc_text("/proc/%d/mountinfo", (int)pid);
+    const struct zc_mnt *m =
+        text && zc_mnts_parse(text, &mnts) == 0 ? zc_mnts_device(&mnts, major, minor) : NULL;
+    return m ? strdup(m->point) : NULL;
 }
 
 /* Does the process see the mount at all? In a container the path may be another folder's. */
-static bool holder_sees(const char *pid, const struct zc_mnts *mnts, const char *point)
+static bool holder_sees(pid_t pid, const struct zc_mnts *mnts, const char *point)
 {
-    struct stat own, its;
-    char path[64], at[PATH_MAX];
-    snprintf(path, sizeof(path), "/proc/%.20s/ns/mnt", pid);
-    if (stat("/proc/self/ns/mnt", &own) < 0 || stat(path, &its) < 0 || own.st_ino == its.st_ino)
-        return true;
-    for (size_t i = 0; i < mnts->n; i++) {
+    bool sees = !zc_proc_namespace(pid, "mnt") || zc_proc_shares(pid, "mnt");
+    for (size_t i = 0; i < mnts->n && !sees; i++) {
         const struct zc_mnt *m = &mnts->m[i];
-        if (zc_mnt_is_ours(m) && strcmp(m->point, point) == 0 &&
-            holder_mounted(pid, m->major, m->minor, at, sizeof(at)))
-            return true;
+        zc_autofree char *at = m->ours && strcmp(m->point, point) == 0
+                                   ? holder_mounted(pid, m->major, m->minor)
+                                   : NULL;
+        sees = at != NULL;
     }
-    return false;
+    return sees;
 }
 
 size_t zc_holders(const char *point, size_t max, struct zc_buf *out)
 {
-    size_t count = 0;
     zc_automnts struct zc_mnts mnts = {0};
+    char found[PATH_MAX];
+    size_t count = 0;
     zc_mnts_read(&mnts, NULL);
-    DIR *d = opendir("/proc");
-    for (struct dirent *e; d && (e = readdir(d));) {
-        char found[PATH_MAX], comm[32];
-        if (!isdigit((unsigned char)e->d_name[0]) || atoi(e->d_name) == getpid() ||
-            !holder_check(e->d_name, point, found, sizeof(found)) ||
-            !holder_sees(e->d_name, &mnts, point))
-            continue;
-        if (count++ >= max)
-            continue;
-        holder_comm(e->d_name, comm);
-        zc_buf_addf(out, "  %s (%s): %s\n", e->d_name, comm, found);
+    DIR *all = opendir("/proc");
+    for (pid_t pid; (pid = zc_proc_next(&all));) {
+        bool uses =
+            pid != getpid() && (zc_proc_uses(pid, point, found) || holder_maps(pid, point, found));
+        if (uses && holder_sees(pid, &mnts, point) && count++ < max)
+            holder_add(out, pid, found);
     }
-    if (d)
-        closedir(d);
     return count;
+}
+
+/* Was the process's namespace looked at before? It is noted. */
+static bool holder_known(pid_t pid, struct zc_buf *seen)
+{
+    ino_t ns = zc_proc_namespace(pid, "mnt");
+    bool known = !ns;
+    for (size_t i = 0; i < seen->len && !known; i += sizeof(ns))
+        known = memcmp(seen->p + i, &ns, sizeof(ns)) == 0;
+    if (!known)
+        zc_buf_add(seen, &ns, sizeof(ns));
+    return known;
 }
 
 size_t zc_holders_mounted(unsigned major, unsigned minor, size_t max, struct zc_buf *out)
 {
     zc_autobuf struct zc_buf seen = {0};
     size_t count = 0;
-    DIR *d = opendir("/proc");
-    for (struct dirent *e; d && (e = readdir(d));) {
-        char at[PATH_MAX], comm[32];
-        if (!isdigit((unsigned char)e->d_name[0]) || holder_known(e->d_name, &seen) ||
-            !holder_mounted(e->d_name, major, minor, at, sizeof(at)) || count++ >= max)
-            continue;
-        holder_comm(e->d_name, comm);
-        zc_buf_addf(out, "  %s (%s): %s\n", e->d_name, comm, at);
+    DIR *all = opendir("/proc");
+    for (pid_t pid; (pid = zc_proc_next(&all));) {
+        zc_autofree char *at = holder_known(pid, &seen) ? NULL : holder_mounted(pid, major, minor);
+        if (at && count++ < max)
+            holder_add(out, pid, at);
     }
-    if (d)
-        closedir(d);
     return count;
 }

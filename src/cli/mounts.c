@@ -8,6 +8,7 @@
 #include "daemon/status.h"
 
 #include "base/json.h"
+#include "base/proc.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -21,39 +22,21 @@ const char *const zc_mount_states[] = {
 
 /* ------------------------------------------------------------------ frozen processes */
 
-/* Reads a small file of the kernel; "" when there is none. */
-static void read_text(const char *path, char *out, size_t size)
-{
-    size_t n = 0;
-    FILE *f = fopen(path, "re");
-    if (f) {
-        n = fread(out, 1, size - 1, f);
-        fclose(f);
-    }
-    out[n] = '\0';
-}
-
 /* By a signal, a debugger, or its control group, as `podman pause` does it. */
 static bool pid_is_frozen(pid_t pid)
 {
-    char path[4200], text[4096];
-    if (pid <= 0)
-        return false;
-    snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-    read_text(path, text, sizeof(text));
-    const char *end = strrchr(text, ')'); /* of the name, which may have any */
+    zc_autofree char *stat = zc_proc_text("/proc/%d/stat", (int)pid);
+    const char *end = stat ? strrchr(stat, ')') : NULL; /* of the name, which may have any */
     if (end && (strncmp(end, ") T", 3) == 0 || strncmp(end, ") t", 3) == 0))
         return true;
-    snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
-    read_text(path, text, sizeof(text));
-    char *group = strstr(text, "0::/");
+    zc_autofree char *groups = zc_proc_text("/proc/%d/cgroup", (int)pid);
+    char *group = groups ? strstr(groups, "0::/") : NULL;
     if (!group)
         return false;
-    group += strlen("0::");
     group[strcspn(group, "\n")] = '\0';
-    snprintf(path, sizeof(path), "/sys/fs/cgroup%.4000s/cgroup.events", group);
-    read_text(path, text, sizeof(text));
-    return strstr(text, "frozen 1") != NULL;
+    zc_autofree char *events =
+        zc_proc_text("/sys/fs/cgroup%s/cgroup.events", group + strlen("0::"));
+    return events && strstr(events, "frozen 1");
 }
 
 /* ------------------------------------------------------------------ mounts without an answer */

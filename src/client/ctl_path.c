@@ -3,10 +3,10 @@
 #include "client/ctl_path.h"
 
 #include "base/digest.h"
+#include "base/proc.h"
+#include "base/text.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -42,46 +42,40 @@ uid_t zc_ctl_outer(const char *map, uid_t uid)
    that its owner has outside. */
 static uid_t ctl_owner(uid_t uid)
 {
-    char map[4096];
-    zc_autoclose int fd = open("/proc/self/uid_map", O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? 0 : read(fd, map, sizeof(map) - 1);
-    map[ZC_MAX(n, (ssize_t)0)] = 0;
+    zc_autofree char *map = zc_proc_text("/proc/self/uid_map");
     return zc_ctl_outer(map, uid);
 }
 
 enum ctl_place { CTL_NAMED, CTL_RUN, CTL_RUN_USER, CTL_TMP, CTL_SHM };
 
-static int ctl_folder(uid_t uid, enum ctl_place place, char **out)
+/* NULL: this user has none there. Caller frees. */
+static char *ctl_folder(uid_t uid, enum ctl_place place)
 {
     const char *named = getenv(ZC_CTL_VARIABLE), *run;
     switch (place) {
     case CTL_NAMED:
-        return named && named[0] == '/' ? asprintf(out, "%s", named) : -1;
+        return named && named[0] == '/' ? zc_text_format("%s", named) : NULL;
     case CTL_RUN:
         if (uid == 0)
-            return asprintf(out, "/run/zcache");
+            return zc_text_format("/run/zcache");
         run = ctl_run_dir(uid);
-        return run ? asprintf(out, "%s/zcache", run) : -1;
+        return run ? zc_text_format("%s/zcache", run) : NULL;
     case CTL_RUN_USER:
-        return uid ? asprintf(out, "/run/user/%u/zcache", (unsigned)uid) : -1;
+        return uid ? zc_text_format("/run/user/%u/zcache", (unsigned)uid) : NULL;
     case CTL_TMP:
-        return asprintf(out, "/tmp/zcache-%u/zcache", (unsigned)ctl_owner(uid));
+        return zc_text_format("/tmp/zcache-%u/zcache", (unsigned)ctl_owner(uid));
     case CTL_SHM: /* containers with a read-only root have it */
-        return asprintf(out, "/dev/shm/zcache-%u", (unsigned)ctl_owner(uid));
+        return zc_text_format("/dev/shm/zcache-%u", (unsigned)ctl_owner(uid));
     }
-    return -1;
+    return NULL;
 }
 
 char *zc_ctl_path_of(uid_t uid, const char *mountpoint, unsigned place)
 {
     char hex[ZC_DIGEST_HEX + 1];
-    char *path = NULL, *dir = NULL;
-    if (ctl_folder(uid, (enum ctl_place)place, &dir) < 0)
-        return NULL;
+    zc_autofree char *dir = ctl_folder(uid, (enum ctl_place)place);
     zc_digest_hex(hex, zc_digest_of(0, mountpoint, strlen(mountpoint)));
-    int n = asprintf(&path, "%s/%s.sock", dir, hex);
-    free(dir);
-    return n < 0 ? NULL : path;
+    return dir ? zc_text_format("%s/%s.sock", dir, hex) : NULL;
 }
 
 /* ------------------------------------------------------------------ the daemon's choice */
@@ -152,14 +146,11 @@ void zc_ctl_each(void (*found)(void *user, const char *path), void *user)
 {
     for (unsigned place = 0; place < ZC_CTL_PLACES; place++) {
         char path[512];
-        zc_autofree char *any = zc_ctl_path_of(geteuid(), "/", place);
-        if (!any)
-            continue;
-        *strrchr(any, '/') = 0;
-        DIR *d = opendir(any);
+        zc_autofree char *dir = ctl_folder(geteuid(), (enum ctl_place)place);
+        DIR *d = dir ? opendir(dir) : NULL;
         for (struct dirent *e; d && (e = readdir(d));) {
             struct stat st;
-            snprintf(path, sizeof(path), "%s/%s", any, e->d_name);
+            snprintf(path, sizeof(path), "%s/%s", dir, e->d_name);
             if (stat(path, &st) == 0 && S_ISSOCK(st.st_mode) && st.st_uid == geteuid())
                 found(user, path); /* in /tmp anyone could have made others */
         }

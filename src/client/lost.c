@@ -5,10 +5,9 @@
  */
 #include "client/target.h"
 
+#include "base/proc.h"
 #include "client/ctl_path.h"
 
-#include <ctype.h>
-#include <dirent.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -19,20 +18,16 @@
 static unsigned long lost_inode(const char *tail)
 {
     unsigned long found = 0;
-    size_t cap = 0, n = strlen(tail);
-    zc_autofree char *line = NULL;
-    FILE *f = fopen("/proc/net/unix", "re");
-    while (f && getline(&line, &cap, f) > 0) {
+    size_t n = strlen(tail);
+    zc_autofree char *text = zc_proc_text("/proc/net/unix");
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
         unsigned long flags, inode;
-        line[strcspn(line, "\n")] = 0;
         size_t len = strlen(line);
         if (len > n && strcmp(line + len - n, tail) == 0 &&
             sscanf(line, "%*s %*s %*s %lx %*s %*s %lu", &flags, &inode) == 2 &&
             (flags & LOST_LISTENS))
             found = inode;
     }
-    if (f)
-        fclose(f);
     return found;
 }
 
@@ -41,35 +36,20 @@ bool zc_target_listens(const char *socket)
     return lost_inode(socket) != 0;
 }
 
-static bool lost_has(const char *pid, unsigned long inode)
-{
-    char path[64], want[40], link[40];
-    snprintf(path, sizeof(path), "/proc/%.20s/fd", pid);
-    int len = snprintf(want, sizeof(want), "socket:[%lu]", inode);
-    DIR *d = opendir(path);
-    bool found = false;
-    for (struct dirent *e; d && !found && (e = readdir(d));)
-        found = readlinkat(dirfd(d), e->d_name, link, sizeof(link)) == len &&
-                memcmp(link, want, (size_t)len) == 0;
-    if (d)
-        closedir(d);
-    return found;
-}
-
 /* The process of that user that has the socket open; 0: none is seen. */
 static pid_t lost_process(uid_t uid, unsigned long inode)
 {
-    pid_t pid = 0;
-    DIR *d = opendir("/proc");
-    for (struct dirent *e; d && !pid && (e = readdir(d));) {
-        struct stat st;
-        if (isdigit((unsigned char)e->d_name[0]) && fstatat(dirfd(d), e->d_name, &st, 0) == 0 &&
-            st.st_uid == uid && lost_has(e->d_name, inode))
-            pid = (pid_t)strtol(e->d_name, NULL, 10);
+    char socket[40], path[40], link[PATH_MAX];
+    struct stat st;
+    pid_t found = 0;
+    snprintf(socket, sizeof(socket), "socket:[%lu]", inode);
+    DIR *all = opendir("/proc");
+    for (pid_t pid; (pid = zc_proc_next(&all));) {
+        snprintf(path, sizeof(path), "/proc/%d", (int)pid);
+        if (!found && stat(path, &st) == 0 && st.st_uid == uid && zc_proc_uses(pid, socket, link))
+            found = pid;
     }
-    if (d)
-        closedir(d);
-    return pid;
+    return found;
 }
 
 pid_t zc_target_lost(const struct zc_mnts *mnts, const struct zc_mnt *m)

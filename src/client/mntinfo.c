@@ -7,27 +7,19 @@
  */
 #include "client/mntinfo.h"
 
-#include "base/buf.h"
 #include "base/path.h"
+#include "base/proc.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 
 /* The next field, its octal escapes undone in place; NULL at the end of the line. */
 static char *mnt_field(char **line)
 {
-    char *s = *line;
-    if (!s || !*s)
+    char *s = *line && **line ? strsep(line, " ") : NULL;
+    if (!s)
         return NULL;
-    char *end = strchr(s, ' ');
-    if (end) {
-        *end = 0;
-        *line = end + 1;
-    } else {
-        *line = NULL;
-    }
     char *w = s;
     for (char *r = s; *r;) {
         if (r[0] == '\\' && r[1] >= '0' && r[1] <= '3' && r[2] >= '0' && r[2] <= '7' &&
@@ -49,115 +41,67 @@ static uid_t mnt_user(const char *options)
     return v < UINT32_MAX ? (uid_t)v : 0;
 }
 
-static void mnt_free(struct zc_mnt *m)
-{
-    free(m->root);
-    free(m->point);
-    free(m->fstype);
-    free(m->source);
-}
-
-/* 1 with *m filled, 0 for a line that is none, -ENOMEM. */
-static int mnt_line(char *line, struct zc_mnt *m)
+/* False: the line cannot be understood. */
+static bool mnt_line(char *line, struct zc_mnt *m)
 {
     char *id = mnt_field(&line), *parent = mnt_field(&line), *dev = mnt_field(&line);
     char *root = mnt_field(&line), *point = mnt_field(&line), *options = mnt_field(&line);
     if (!id || !parent || !dev || !root || !point || !options || point[0] != '/')
-        return 0;
+        return false;
     char *f;
     while ((f = mnt_field(&line)) && strcmp(f, "-") != 0)
         ;
     char *type = mnt_field(&line), *source = mnt_field(&line), *super = mnt_field(&line);
     if (!f || !type)
-        return 0;
-    struct zc_mnt v = {.id = strtoull(id, NULL, 10), .parent = strtoull(parent, NULL, 10)};
-    if (sscanf(dev, "%u:%u", &v.major, &v.minor) != 2)
-        return 0;
-    v.root = strdup(root);
-    v.point = strdup(point);
-    v.fstype = strdup(type);
-    v.source = strdup(source ? source : "");
-    v.uid = super ? mnt_user(super) : 0;
-    v.ours = strcmp(type, ZC_FSTYPE) == 0 ||
-             (strcmp(type, "overlay") == 0 && super && strstr(super, "/" ZC_VIEW_FOLDER));
-    if (!v.root || !v.point || !v.fstype || !v.source) {
-        mnt_free(&v);
-        return -ENOMEM;
-    }
-    *m = v;
-    return 1;
+        return false;
+    *m = (struct zc_mnt){.id = strtoull(id, NULL, 10),
+                         .parent = strtoull(parent, NULL, 10),
+                         .root = root,
+                         .point = point,
+                         .fstype = type,
+                         .source = source ? source : "",
+                         .uid = super ? mnt_user(super) : 0};
+    m->ours = strcmp(type, ZC_FSTYPE) == 0 ||
+              (strcmp(type, "overlay") == 0 && super && strstr(super, "/" ZC_VIEW_FOLDER));
+    return sscanf(dev, "%u:%u", &m->major, &m->minor) == 2;
 }
 
 int zc_mnts_parse(const char *text, struct zc_mnts *out)
 {
-    struct zc_mnts all = {0};
-    size_t cap = 0;
-    zc_autofree char *copy = strdup(text);
-    if (!copy)
+    size_t lines = 1;
+    for (const char *s = text; (s = strchr(s, '\n')); s++)
+        lines++;
+    *out = (struct zc_mnts){.m = calloc(lines, sizeof(*out->m)), .text = strdup(text)};
+    if (!out->m || !out->text) {
+        zc_mnts_free(out);
         return -ENOMEM;
-    for (char *s = copy, *next; s; s = next) {
-        next = strchr(s, '\n');
-        if (next)
-            *next++ = 0;
-        if (all.n == cap) {
-            cap = cap ? cap * 2 : 32;
-            struct zc_mnt *p = realloc(all.m, cap * sizeof(*p));
-            if (!p) {
-                zc_mnts_free(&all);
-                return -ENOMEM;
-            }
-            all.m = p;
-        }
-        int r = mnt_line(s, &all.m[all.n]);
-        if (r < 0) {
-            zc_mnts_free(&all);
-            return r;
-        }
-        all.n += (size_t)r;
     }
-    *out = all;
+    for (char *rest = out->text, *line; (line = strsep(&rest, "\n"));)
+        out->n += mnt_line(line, &out->m[out->n]);
     return 0;
 }
 
 int zc_mnts_read(struct zc_mnts *out, struct zc_error *err)
 {
-    zc_autobuf struct zc_buf b = {0};
-    zc_autoclose int fd = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return zc_error_set(err, -errno, "cannot read /proc/self/mountinfo: %s", strerror(errno));
-    for (;;) {
-        int r = zc_buf_reserve(&b, 64 * 1024);
-        if (r < 0)
-            return zc_error_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r));
-        ssize_t n = read(fd, b.p + b.len, 64 * 1024);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return zc_error_set(err, -errno, "cannot read /proc/self/mountinfo: %s",
-                                strerror(errno));
-        b.len += (size_t)n;
-        b.p[b.len] = 0;
-        if (n == 0)
-            break;
-    }
-    int r = zc_mnts_parse(b.p, out);
+    zc_autofree char *text = zc_proc_text("/proc/self/mountinfo");
+    int r = text ? zc_mnts_parse(text, out) : -errno;
     return r < 0 ? zc_error_set(err, r, "cannot read /proc/self/mountinfo: %s", strerror(-r)) : 0;
 }
 
 void zc_mnts_free(struct zc_mnts *m)
 {
-    for (size_t i = 0; i < m->n; i++)
-        mnt_free(&m->m[i]);
     free(m->m);
-    memset(m, 0, sizeof(*m));
+    free(m->text);
+    *m = (struct zc_mnts){0};
 }
 
-bool zc_path_below(const char *path, const char *dir)
+const struct zc_mnt *zc_mnts_device(const struct zc_mnts *m, unsigned major, unsigned minor)
 {
-    size_t n = strlen(dir);
-    while (n && dir[n - 1] == '/')
-        n--;
-    return strncmp(path, dir, n) == 0 && (path[n] == 0 || path[n] == '/');
+    for (size_t i = 0; i < m->n; i++) {
+        if (m->m[i].major == major && m->m[i].minor == minor)
+            return &m->m[i];
+    }
+    return NULL;
 }
 
 /* Does another mount lie on the root of this one? A mount that was moved may be listed before the

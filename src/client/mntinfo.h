@@ -3,8 +3,7 @@
 #ifndef ZC_CLIENT_MNTINFO_H
 #define ZC_CLIENT_MNTINFO_H
 
-#include "base/base.h"
-#include "base/error.h"
+#include "base/path.h"
 
 #include <sys/types.h>
 
@@ -16,8 +15,7 @@ struct zc_mnt {
     unsigned major, minor;     /* of its file system */
     char *root;  /* which folder of the file system is mounted: "/" but for bind mounts */
     char *point; /* where */
-    char *fstype;
-    char *source;
+    const char *fstype, *source;
     bool ours; /* a mount of zcache */
     uid_t uid; /* who mounted it (FUSE's user_id=), 0 when it does not say */
 };
@@ -25,6 +23,7 @@ struct zc_mnt {
 struct zc_mnts {
     struct zc_mnt *m; /* in the kernel's order */
     size_t n;
+    char *text; /* that they point into */
 };
 
 /* Reads the text of a mountinfo file; lines that cannot be understood are passed over. */
@@ -37,9 +36,8 @@ void zc_mnts_free(struct zc_mnts *m);
 const struct zc_mnt *zc_mnts_at(const struct zc_mnts *m, const char *path);
 /* The mount that this absolute path (no "..", ".", or double slashes) lies in, or NULL. */
 const struct zc_mnt *zc_mnts_of(const struct zc_mnts *m, const char *path);
+/* The first mount of this device's file system, or NULL. */
+const struct zc_mnt *zc_mnts_device(const struct zc_mnts *m, unsigned major, unsigned minor);
 bool zc_mnt_is_ours(const struct zc_mnt *m); /* NULL is not */
-
-/* Is `path` the folder `dir` or below it? Both absolute and clean. */
-bool zc_path_below(const char *path, const char *dir);
 
 #endif

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/place.h"
 
+#include "base/proc.h"
+#include "base/text.h"
 #include "client/client.h"
 #include "client/target.h"
 
@@ -84,10 +86,9 @@ static bool place_dead(const char *point, const struct zc_mnt *m)
     struct statvfs st;
     int r = statvfs(point, &st);
     if (r == 0 && strcmp(m->fstype, ZC_FSTYPE) != 0) {
-        zc_autofree char *name = NULL;
-        if (asprintf(&name, "%s/.zcache-%llx", point, (unsigned long long)zc_wall_ns()) < 0)
-            return false;
-        r = access(name, F_OK);
+        zc_autofree char *name =
+            zc_text_format("%s/.zcache-%llx", point, (unsigned long long)zc_wall_ns());
+        r = name ? access(name, F_OK) : 0;
     }
     return r < 0 && (errno == ENOTCONN || errno == ECONNABORTED || errno == ECANCELED);
 }
@@ -120,15 +121,6 @@ static int place_ours(const struct zc_mnts *mnts, const struct zc_mnt *m, const 
     return 1;
 }
 
-bool zc_place_sees_the_same(pid_t pid)
-{
-    struct stat own, other;
-    char path[40];
-    snprintf(path, sizeof(path), "/proc/%d/ns/mnt", (int)pid);
-    return pid > 0 && stat("/proc/self/ns/mnt", &own) == 0 && stat(path, &other) == 0 &&
-           own.st_dev == other.st_dev && own.st_ino == other.st_ino;
-}
-
 /* No mount of ours is seen there, but a daemon may still serve one that was: unmounted lazily and
    read from, or kept by a container. One that is just ending is waited for. */
 static int place_earlier(const char *point, pid_t *pid, struct zc_error *err)
@@ -142,7 +134,7 @@ static int place_earlier(const char *point, pid_t *pid, struct zc_error *err)
             break;
         usleep(20 * 1000);
     }
-    if (zc_place_sees_the_same(*pid))
+    if (zc_proc_shares(*pid, "mnt"))
         return 0;
     return zc_error_set(err, -EBUSY,
                         "another container or mount namespace has a mount of zcache at '%s', and "
@@ -227,12 +219,8 @@ int64_t zc_place_request_timeout(const char **name)
     static const char *const names[] = {"default_request_timeout", "max_request_timeout"};
     int64_t least = 0;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(names); i++) {
-        char path[80], text[24] = "";
-        snprintf(path, sizeof(path), "/proc/sys/fs/fuse/%s", names[i]);
-        zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-        if (fd < 0 || read(fd, text, sizeof(text) - 1) <= 0)
-            continue;
-        int64_t ns = strtol(text, NULL, 10) * ZC_NS_PER_S;
+        zc_autofree char *text = zc_proc_text("/proc/sys/fs/fuse/%s", names[i]);
+        int64_t ns = text ? strtol(text, NULL, 10) * ZC_NS_PER_S : 0;
         if (ns > 0 && (!least || ns < least)) {
             least = ns;
             *name = names[i];
@@ -278,25 +266,20 @@ int zc_place_cache(const char *given, char **out, struct zc_error *err)
         return zc_place_absolute(given, out, err);
     const char *xdg = getenv("XDG_CACHE_HOME"), *home = getenv("HOME");
     char *path = NULL;
-    int n;
     /* Root of a user namespace owns no system's folders. */
     if (geteuid() == 0 && (access("/var/cache/zcache", W_OK) == 0 ||
                            access("/var/cache", W_OK) == 0 || !home || home[0] != '/'))
-        n = asprintf(&path, "/var/cache/zcache");
+        path = strdup("/var/cache/zcache");
     else if (xdg && xdg[0] == '/')
-        n = asprintf(&path, "%s/zcache", xdg);
+        path = zc_text_format("%s/zcache", xdg);
     else if (home && home[0] == '/')
-        n = asprintf(&path, "%s/.cache/zcache", home);
+        path = zc_text_format("%s/.cache/zcache", home);
     else
         return zc_error_set(
             err, -ENOENT, "neither HOME nor XDG_CACHE_HOME is set: name a folder with --cache-dir");
-    if (n < 0)
+    if (!path)
         return zc_error_set(err, -ENOMEM, "no memory");
-    for (char *s = path + 1; (s = strchr(s, '/')); s++) {
-        *s = 0;
-        mkdir(path, 0700); /* what fails here fails again, with words, when the cache is opened */
-        *s = '/';
-    }
+    zc_path_make_above(path, 0700); /* a failure is reported when the cache is opened */
     *out = path;
     return 0;
 }

@@ -14,9 +14,6 @@
    mount to others, else 0. */
 int zc_place_check(const char *point, pid_t *earlier, struct zc_error *err);
 
-/* Is that process in this one's mount namespace? */
-bool zc_place_sees_the_same(pid_t pid);
-
 /* Unmounts what is at `point`; detach: lazily. 0, -EBUSY when it is in use, else negative errno
  * with words. */
 int zc_place_unmount(const char *point, bool detach, struct zc_error *err);

@@ -12,6 +12,8 @@
 #include "base/host.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "base/proc.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "base/words.h"
 #include "client/ctl_path.h"
@@ -21,7 +23,6 @@
 #include <malloc.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #define ANSWER_NS (2 * ZC_NS_PER_S)
 #define KEPT_SHARE 2 /* of the disk: a smaller cache may have been crowded out */
@@ -35,12 +36,7 @@ static void daemon_process(void)
     mallopt(M_MMAP_THRESHOLD, 32 << 20);
     mallopt(M_TRIM_THRESHOLD, 16 << 20);
     mallopt(M_ARENA_MAX, 4);
-
-    struct rlimit rl;
-    if (getrlimit(RLIMIT_NOFILE, &rl) == 0 && rl.rlim_cur < rl.rlim_max) {
-        rl.rlim_cur = rl.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &rl);
-    }
+    zc_proc_more_files();
 }
 
 /* ------------------------------------------------------------------ assembly */
@@ -120,8 +116,8 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
     const char *name = o->cache_name ? o->cache_name : d->cfg->mountpoint;
     if (!o->cache_name && zc_plan_is_single(d->cfg->plan))
         identity = strdup(d->opened[0]->identity);
-    else if (asprintf(&identity, "%s %s", o->cache_name ? "named" : "sources at", name) < 0)
-        identity = NULL;
+    else
+        identity = zc_text_format("%s %s", o->cache_name ? "named" : "sources at", name);
     if (!identity)
         return zc_error_set(err, -ENOMEM, "no memory");
     struct zc_cache_config cache = {
@@ -151,8 +147,8 @@ static int daemon_stage(struct zc_daemon *d, struct zc_error *err)
     if (!writable)
         return 0;
     zc_cache_get_stats(d->cache, &cache);
-    zc_autofree char *dir = NULL;
-    if (asprintf(&dir, "%s.staged", cache.dir) < 0)
+    zc_autofree char *dir = zc_text_format("%s.staged", cache.dir);
+    if (!dir)
         return zc_error_set(err, -ENOMEM, "no memory");
     struct zc_stage_config stage = {.dir = dir,
                                     .cache = d->cache,
@@ -477,15 +473,8 @@ static int daemon_ready(struct zc_daemon *d, int (*ready)(void *user, const char
 /* The package was removed while the mount was in use: then its folders go with the last mount. */
 static void daemon_was_removed(void)
 {
-    static const char gone[] = " (deleted)";
     char path[PATH_MAX];
-    ssize_t n = readlink("/proc/self/exe", path, sizeof(path) - 1);
-    path[ZC_MAX(n, (ssize_t)0)] = '\0';
-    char *end = strstr(path, gone);
-    if (!end || end[sizeof(gone) - 1])
-        return;
-    *end = '\0';
-    if (access(path, F_OK) == 0)
+    if (zc_proc_program(path) != 1 || access(path, F_OK) == 0)
         return;
     rmdir("/var/cache/zcache");
     rmdir("/run/zcache");

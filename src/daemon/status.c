@@ -10,6 +10,7 @@
 #include "backend/wrap.h"
 #include "base/at.h"
 #include "base/json.h"
+#include "base/proc.h"
 #include "base/release.h"
 
 #include <limits.h>
@@ -68,24 +69,11 @@ static void status_more(json_t *to, const struct zc_stat_table *t, const void *s
 
 /* ------------------------------------------------------------------ the process */
 
-static uint64_t status_field(const char *text, const char *name)
-{
-    const char *s = strstr(text, name);
-    return s ? strtoull(s + strlen(name), NULL, 10) * 1024 : 0;
-}
-
 static json_t *status_memory(const struct zc_mount_opts *o)
 {
-    char text[4096];
-    size_t n = 0;
-    FILE *f = fopen("/proc/self/status", "re");
-    if (f) {
-        n = fread(text, 1, sizeof(text) - 1, f);
-        fclose(f);
-    }
-    text[n] = 0;
-    return json_pack("{s:I s:I s:I}", "rss_bytes", N(status_field(text, "\nVmRSS:")),
-                     "peak_rss_bytes", N(status_field(text, "\nVmHWM:")), "target_bytes",
+    return json_pack("{s:I s:I s:I}", "rss_bytes",
+                     N(zc_proc_number("/proc/self/status", "VmRSS") * ZC_KIB), "peak_rss_bytes",
+                     N(zc_proc_number("/proc/self/status", "VmHWM") * ZC_KIB), "target_bytes",
                      N(o->memory_target));
 }
 

@@ -21,6 +21,7 @@
 #include "daemon/upgrade_call.h"
 
 #include "base/log.h"
+#include "base/proc.h"
 #include "base/words.h"
 
 #include <errno.h>
@@ -480,14 +481,9 @@ static int upgrade_refuse(const struct zc_daemon *d, struct zc_error *err)
 /* The file that this daemon was started from, or what has its place by now. */
 static int upgrade_program(char path[PATH_MAX], struct zc_error *err)
 {
-    static const char gone[] = " (deleted)";
-    ssize_t n = readlink(UPGRADE_OWN, path, PATH_MAX - 1);
-    if (n < 0)
-        return zc_error_set(err, -errno, "%s: %s", UPGRADE_OWN, strerror(errno));
-    path[n] = '\0';
-    size_t tail = strlen(gone);
-    if ((size_t)n > tail && strcmp(path + n - tail, gone) == 0 && access(path, F_OK) < 0)
-        path[(size_t)n - tail] = '\0';
+    int r = zc_proc_program(path);
+    if (r < 0)
+        return zc_error_set(err, r, "%s: %s", UPGRADE_OWN, strerror(-r));
     return access(path, X_OK) < 0
                ? zc_error_set(err, -errno, "'%.500s': %s; name the new program with --program",
                               path, strerror(errno))

@@ -4,24 +4,12 @@
 #include "fleet/place.h"
 #include "client/client.h"
 #include "client/target.h"
+#include "base/proc.h"
 
-#include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <zcache/control.h>
 
 #define PORT_ASK_MS 2000
-
-/* Is the daemon in the network of this process? One in another network has other ports. */
-static bool port_is_near(const char *socket)
-{
-    char path[64];
-    struct stat own, its;
-    pid_t pid = zc_client_pid(socket, NULL);
-    snprintf(path, sizeof(path), "/proc/%ld/ns/net", (long)pid);
-    return pid > 0 && stat(path, &its) == 0 && stat("/proc/self/ns/net", &own) == 0 &&
-           its.st_dev == own.st_dev && its.st_ino == own.st_ino;
-}
 
 /* Where a node listens: gossip, then the other nodes' data. */
 struct port_pair {
@@ -72,7 +60,8 @@ static const char *port_holder(const struct zc_mnts *mnts, const struct port_pai
         const struct zc_mnt *m = &mnts->m[i];
         zc_autofree char *socket =
             m->ours && strcmp(m->root, "/") == 0 ? zc_target_socket(mnts, m, NULL) : NULL;
-        if (socket && port_is_near(socket))
+        /* A daemon in another network has other ports. */
+        if (socket && zc_proc_shares(zc_client_pid(socket, NULL), "net"))
             calls[i] = (struct zc_call){.socket = zc_steal_ptr(&socket),
                                         .path = ZCACHE_CONTROL_STATUS,
                                         .timeout_ms = PORT_ASK_MS};

@@ -8,10 +8,10 @@
 #include "options/gateopts.h"
 
 #include "base/log.h"
+#include "base/proc.h"
 #include "base/units.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -370,27 +370,15 @@ uint64_t zc_memory_default(uint64_t limit)
     return ZC_MAX(want, 64 * ZC_MIB);
 }
 
-static bool mem_read(const char *path, char *buf, size_t n)
-{
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t got = read(fd, buf, n - 1);
-    if (got <= 0)
-        return false;
-    buf[got] = 0;
-    return true;
-}
-
 /* The least limit of a group and those above it. Of a container's own path some may not be there:
    then only those above are. none: what the file holds without a limit, or more. */
 static uint64_t cgroup_least(const char *root, char *own, const char *file, uint64_t none)
 {
-    char path[4096 + 256], text[64];
     uint64_t least = 0;
     for (;;) {
-        snprintf(path, sizeof(path), "%s%s/%s", root, strcmp(own, "/") == 0 ? "" : own, file);
-        if (mem_read(path, text, sizeof(text)) && text[0] >= '0' && text[0] <= '9') {
+        zc_autofree char *text =
+            zc_proc_text("%s%s/%s", root, strcmp(own, "/") == 0 ? "" : own, file);
+        if (text && text[0] >= '0' && text[0] <= '9') {
             uint64_t v = strtoull(text, NULL, 10);
             if (v < none)
                 least = least ? ZC_MIN(least, v) : v;
@@ -428,8 +416,6 @@ uint64_t zc_cgroup_limit(char *groups, const char *root)
 
 uint64_t zc_cgroup_memory(void)
 {
-    char groups[4096];
-    return mem_read("/proc/self/cgroup", groups, sizeof(groups))
-               ? zc_cgroup_limit(groups, "/sys/fs/cgroup")
-               : 0;
+    zc_autofree char *groups = zc_proc_text("/proc/self/cgroup");
+    return groups ? zc_cgroup_limit(groups, "/sys/fs/cgroup") : 0;
 }

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/proc.h"
+
+#include "base/path.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+char *zc_proc_text(const char *fmt, ...)
+{
+    char path[PATH_MAX];
+    zc_autofree char *text = NULL;
+    size_t cap = 0;
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(path, sizeof(path), fmt, ap);
+    va_end(ap);
+    FILE *f = fopen(path, "re");
+    if (!f)
+        return NULL;
+    errno = ENODATA;
+    bool whole = getdelim(&text, &cap, '\0', f) > 0 && !ferror(f);
+    int why = errno;
+    fclose(f);
+    errno = why;
+    return whole ? zc_steal_ptr(&text) : NULL;
+}
+
+uint64_t zc_proc_number(const char *path, const char *name)
+{
+    zc_autofree char *text = zc_proc_text("%s", path);
+    size_t n = strlen(name);
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
+        if (strncmp(line, name, n) == 0 && line[n] == ':')
+            return strtoull(line + n + 1, NULL, 10);
+    }
+    return 0;
+}
+
+pid_t zc_proc_next(DIR **all)
+{
+    for (const struct dirent *e; *all && (e = readdir(*all));) {
+        pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
+        if (pid > 0)
+            return pid;
+    }
+    if (*all)
+        closedir(zc_steal_ptr(all));
+    return 0;
+}
+
+ino_t zc_proc_namespace(pid_t pid, const char *kind)
+{
+    char path[64];
+    struct stat st;
+    snprintf(path, sizeof(path), "/proc/%d/ns/%s", (int)pid, kind);
+    return stat(path, &st) == 0 ? st.st_ino : 0;
+}
+
+bool zc_proc_shares(pid_t pid, const char *kind)
+{
+    char path[64];
+    struct stat own;
+    snprintf(path, sizeof(path), "/proc/self/ns/%s", kind);
+    return stat(path, &own) == 0 && own.st_ino == zc_proc_namespace(pid, kind);
+}
+
+static bool proc_link(int dir, const char *name, const char *below, char found[PATH_MAX])
+{
+    ssize_t n = readlinkat(dir, name, found, PATH_MAX - 1);
+    found[ZC_MAX(n, (ssize_t)0)] = '\0';
+    return n > 0 && zc_path_below(found, below);
+}
+
+bool zc_proc_uses(pid_t pid, const char *below, char found[PATH_MAX])
+{
+    static const char *const links[] = {"../cwd", "../root", "../exe"};
+    char path[40];
+    bool uses = false;
+    snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
+    DIR *d = opendir(path);
+    if (!d)
+        return false;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(links) && !uses; i++)
+        uses = proc_link(dirfd(d), links[i], below, found);
+    for (const struct dirent *e; !uses && (e = readdir(d));)
+        uses = proc_link(dirfd(d), e->d_name, below, found);
+    closedir(d);
+    return uses;
+}
+
+int zc_proc_program(char path[PATH_MAX])
+{
+    static const char gone[] = " (deleted)";
+    ssize_t n = readlink("/proc/self/exe", path, PATH_MAX - 1), tail = sizeof(gone) - 1;
+    if (n < 0)
+        return -errno;
+    path[n] = '\0';
+    bool removed = n > tail && strcmp(path + n - tail, gone) == 0 && access(path, F_OK) < 0;
+    if (removed)
+        path[n - tail] = '\0';
+    return removed;
+}
+
+void zc_proc_more_files(void)
+{
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < files.rlim_max) {
+        files.rlim_cur = files.rlim_max;
+        setrlimit(RLIMIT_NOFILE, &files);
+    }
+}
