@@ -319,14 +319,8 @@ static int mount_open_log(struct mount_job *j, struct zc_error *err)
 static int mount_say(int fd, char what, const char *words)
 {
     char msg[sizeof(((struct zc_error *)0)->text) + 1] = {what};
-    size_t n = words ? strlen(words) : 0;
-    if (n)
-        memcpy(msg + 1, words, n);
-    ssize_t w;
-    do
-        w = write(fd, msg, n + 1);
-    while (w < 0 && errno == EINTR);
-    return w == (ssize_t)n + 1 ? 0 : -1;
+    snprintf(msg + 1, sizeof(msg) - 1, "%s", words);
+    return TEMP_FAILURE_RETRY(write(fd, msg, strlen(msg))) > 0 ? 0 : -1;
 }
 
 /* An automounter knows by the process group who mounts for it, and has all others who look at the
@@ -412,26 +406,15 @@ static void mount_tell(char *words)
 static int mount_wait(pid_t pid, int fd)
 {
     char msg[sizeof(((struct zc_error *)0)->text) + 1];
-    size_t len = 0;
-    for (;;) {
-        ssize_t n = read(fd, msg + len, sizeof(msg) - 1 - len);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n <= 0)
-            break;
-        len += (size_t)n;
-        if (msg[0] == 'R') {
-            msg[len] = 0; /* what is shorter than PIPE_BUF comes in one piece */
-            mount_tell(msg + 1);
-            return ZC_EXIT_OK;
-        }
-        if (len == sizeof(msg) - 1)
-            break;
-    }
-    msg[len] = 0;
     int status = 0;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
+    /* What is shorter than PIPE_BUF comes in one piece. */
+    ssize_t len = TEMP_FAILURE_RETRY(read(fd, msg, sizeof(msg) - 1));
+    msg[ZC_MAX(len, (ssize_t)0)] = 0;
+    if (msg[0] == 'R') {
+        mount_tell(msg + 1);
+        return ZC_EXIT_OK;
+    }
+    TEMP_FAILURE_RETRY(waitpid(pid, &status, 0));
     if (len > 1)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s", msg + 1);
     if (WIFSIGNALED(status))

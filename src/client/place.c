@@ -7,12 +7,10 @@
 #include "client/target.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
-#include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -20,49 +18,59 @@
 
 #define PLACE_ENDING_NS (2 * ZC_NS_PER_S)
 
-extern char **environ;
-
 /* ------------------------------------------------------------------ unmounting */
 
-/* Users other than root unmount through FUSE's helper. It says what is wrong on stderr, which is
- * read here. */
-static int place_fusermount(const char *point, bool detach, struct zc_error *err)
+/* Runs a program. text: the first line that it has printed. 0: it has succeeded; 1: it has not; -errno: it
+   cannot be run. */
+static int place_run(const char *const *argv, char *text, size_t size)
 {
-    const char *argv[] = {"fusermount3",         "-u", detach ? "-z" : "--", detach ? "--" : point,
-                          detach ? point : NULL, NULL};
     posix_spawn_file_actions_t fa;
-    char text[400] = "";
-    size_t len = 0;
-    int out[2], status = 0;
     pid_t pid;
-
-    if (pipe2(out, O_CLOEXEC) < 0)
-        return zc_error_set(err, -errno, "cannot make a pipe: %s", strerror(errno));
+    int status = 0;
+    zc_autoclose int out = memfd_create("zcache-run", MFD_CLOEXEC);
+    if (out < 0)
+        return -errno;
     posix_spawn_file_actions_init(&fa);
-    posix_spawn_file_actions_adddup2(&fa, out[1], STDERR_FILENO);
+    posix_spawn_file_actions_adddup2(&fa, out, STDOUT_FILENO);
+    posix_spawn_file_actions_adddup2(&fa, out, STDERR_FILENO);
     int r = posix_spawnp(&pid, argv[0], &fa, NULL, (char **)argv, environ);
     posix_spawn_file_actions_destroy(&fa);
-    close(out[1]);
-    if (r != 0) {
-        close(out[0]);
-        return zc_error_set(err, -r,
-                            "cannot run fusermount3, which unmounts for users other than root: %s",
-                            strerror(r));
-    }
-    for (ssize_t n;
-         len < sizeof(text) - 1 && (n = read(out[0], text + len, sizeof(text) - 1 - len)) > 0;)
-        len += (size_t)n;
-    close(out[0]);
-    text[len] = 0;
-    text[strcspn(text, "\n")] = 0;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+    while (r == 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
         ;
-    if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
-        return 0;
-    if (strstr(text, "busy"))
+    text[ZC_MAX(pread(out, text, size - 1, 0), (ssize_t)0)] = 0;
+    text[strcspn(text, "\n")] = 0;
+    return r ? -r : status != 0;
+}
+
+/* The table is /run/mount/utab, and libmount's own. mount(8) writes it without mounting anything (-f), and
+   without a helper (-i). A line that stays behind says nothing about later mounts of other sources. */
+void zc_place_enter(const char *point)
+{
+    zc_automnts struct zc_mnts mnts = {0};
+    char text[80];
+    const struct zc_mnt *m = zc_mnts_read(&mnts, NULL) == 0 ? zc_mnts_at(&mnts, point) : NULL;
+    if (!zc_mnt_is_ours(m))
+        return;
+    const char *argv[] = {"mount",   "-i", "-f",      "-t",  ZC_FSTYPE, "-o",
+                          "_netdev", "--", m->source, point, NULL};
+    place_run(argv, text, sizeof(text));
+}
+
+/* Users other than root unmount through FUSE's helper. */
+static int place_fusermount(const char *point, bool detach, struct zc_error *err)
+{
+    const char *argv[] = {"fusermount3", detach ? "-uz" : "-u", "--", point, NULL};
+    char text[400];
+    int r = place_run(argv, text, sizeof(text));
+    if (r < 0)
+        return zc_error_set(err, r,
+                            "cannot run fusermount3, which unmounts for users other than root: %s",
+                            strerror(-r));
+    if (r && strstr(text, "busy"))
         return zc_error_set(err, -EBUSY, "'%s' is in use", point);
-    return zc_error_set(err, -EIO, "cannot unmount '%s': %s", point,
-                        text[0] ? text : "fusermount3 failed");
+    return r ? zc_error_set(err, -EIO, "cannot unmount '%s': %s", point,
+                            text[0] ? text : "fusermount3 failed")
+             : 0;
 }
 
 int zc_place_unmount(const char *point, bool detach, struct zc_error *err)
@@ -234,26 +242,9 @@ int64_t zc_place_request_timeout(const char **name)
 int zc_place_absolute(const char *path, char **out, struct zc_error *err)
 {
     char *v = realpath(path, NULL);
-    if (!v) {
-        /* The folder itself may be missing; the one above it then is not, or the text has to do. */
-        zc_autofree char *copy = strdup(path);
-        if (!copy)
-            return zc_error_set(err, -ENOMEM, "no memory");
-        for (size_t n = strlen(copy); n > 1 && copy[n - 1] == '/';)
-            copy[--n] = 0;
-        char *slash = strrchr(copy, '/');
-        char *last = slash ? slash + 1 : copy;
-        zc_autofree char *up = NULL;
-        if (strcmp(last, "..") != 0 && strcmp(last, ".") != 0) {
-            if (slash)
-                *slash = 0;
-            up = realpath(!slash ? "." : slash == copy ? "/" : copy, NULL);
-        }
-        if (up && asprintf(&v, "%s/%s", strcmp(up, "/") == 0 ? "" : up, last) < 0)
-            v = NULL;
-        if (!v)
-            v = zc_path_clean(path);
-    }
+    /* The folder itself may be missing; the one above it then is not, or the text has to do. */
+    v = v ? v : zc_target_in_folder(path);
+    v = v ? v : zc_path_clean(path);
     if (!v)
         return zc_error_set(err, -EINVAL, "'%s': %s", path, strerror(errno));
     *out = v;

@@ -7,11 +7,12 @@
 #include "client/target.h"
 
 #include "base/buf.h"
+#include "base/text.h"
 #include "client/client.h"
 #include "client/ctl_path.h"
 
 #include <errno.h>
-#include <limits.h>
+#include <libgen.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -95,22 +96,14 @@ static bool target_by_text(const char *path)
     return text;
 }
 
-/* The folder that the path is in, resolved, and its last part. NULL when there is no such folder, or the
-   last part is none: "." or "..". */
-static char *target_in_folder(const char *path)
+char *zc_target_in_folder(const char *path)
 {
-    char real[PATH_MAX], *all;
-    zc_autofree char *copy = strdup(path);
-    char *slash = copy ? strrchr(copy, '/') : NULL;
-    const char *last = slash ? slash + 1 : copy, *dir = !slash ? "." : slash == copy ? "/" : copy;
-    if (!copy || !*last || strcmp(last, ".") == 0 || strcmp(last, "..") == 0)
+    zc_autofree char *one = strdup(path), *other = strdup(path);
+    const char *last = one && other ? basename(one) : ".";
+    if (strcmp(last, "/") == 0 || strcmp(last, ".") == 0 || strcmp(last, "..") == 0)
         return NULL;
-    if (slash)
-        *slash = 0;
-    if (!realpath(dir, real) ||
-        asprintf(&all, "%s/%s", strcmp(real, "/") == 0 ? "" : real, last) < 0)
-        return NULL;
-    return all;
+    zc_autofree char *real = realpath(dirname(other), NULL);
+    return real ? zc_text_format("%s/%s", strcmp(real, "/") == 0 ? "" : real, last) : NULL;
 }
 
 int zc_target_point(const char *path, char **out, struct zc_error *err)
@@ -118,20 +111,16 @@ int zc_target_point(const char *path, char **out, struct zc_error *err)
     struct stat st;
     if (!*path)
         return zc_error_set(err, -ENOENT, "the mount point is an empty name");
-    zc_autofree char *copy = strdup(path), *clean = zc_path_clean(path);
-    if (!copy)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    for (size_t n = strlen(copy); n > 1 && copy[n - 1] == '/';)
-        copy[--n] = 0;
+    zc_autofree char *clean = zc_path_clean(path);
     if (clean && target_by_text(clean)) {
         *out = zc_steal_ptr(&clean);
         return 0;
     }
-    zc_autofree char *in = target_in_folder(copy);
+    zc_autofree char *in = zc_target_in_folder(path);
     if (in && (target_by_text(in) || lstat(in, &st) < 0 || !S_ISLNK(st.st_mode)))
         *out = zc_steal_ptr(&in);
     else
-        *out = realpath(copy, NULL);
+        *out = realpath(path, NULL);
     return *out ? 0 : target_missing(path, errno, err);
 }
 
@@ -157,18 +146,10 @@ static bool target_set(const struct zc_mnts *mnts, const char *path, struct zc_t
     const struct zc_mnt *m = zc_mnts_of(mnts, path);
     if (!zc_mnt_is_ours(m))
         return false;
-    const char *rest = path + strlen(m->point);
-    while (*rest == '/')
-        rest++;
-    const char *root = m->root;
-    while (*root == '/')
-        root++;
-    char *rel = NULL;
-    if (asprintf(&rel, "%s%s%s", root, *root && *rest ? "/" : "", rest) < 0)
-        return false;
-    out->mnt = m;
-    out->rel = rel;
-    return true;
+    const char *rest = path + strlen(m->point), *root = m->root + strspn(m->root, "/");
+    rest += strspn(rest, "/");
+    *out = (struct zc_target){m, zc_text_format("%s%s%s", root, *root && *rest ? "/" : "", rest)};
+    return out->rel != NULL;
 }
 
 int zc_target_find(const struct zc_mnts *mnts, const char *path, struct zc_target *out,

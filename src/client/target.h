@@ -10,6 +10,10 @@
    system. ".." is left to the caller: NULL with errno EINVAL when there is one. Caller frees. */
 char *zc_path_clean(const char *path);
 
+/* The folder that the path is in, resolved, and its last part. NULL when there is no such folder, or the
+   last part is "." or "..". Caller frees. */
+char *zc_target_in_folder(const char *path);
+
 /* The mount point that `path` names: absolute, links resolved, but for the last part, which may be
    a dead mount that cannot be looked at. Caller frees. */
 int zc_target_point(const char *path, char **out, struct zc_error *err);
