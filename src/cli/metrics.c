@@ -112,13 +112,12 @@ static bool has_counters(const struct zc_mounted *m)
 
 /* ------------------------------------------------------------------ metrics from tables */
 
-/* Where the numbers of a group are, and what is to be known of them. */
-struct group {
-    const char *name;   /* in the metric */
-    const char *member; /* of the status; in a source with `each` */
-    const struct zc_stat_table *table;
-    bool each;    /* once for each source */
-    bool cluster; /* the member is in "cluster" */
+/* A metric, and where its number is. */
+struct metric {
+    const char *name, *type, *help;
+    const char *path; /* in the status */
+    bool each;        /* the path is in each source */
+    bool of_reads;    /* see is_of_reads */
 };
 
 /* Counts opens or reads, which a kernel that serves files alone does not tell of. */
@@ -138,87 +137,74 @@ static bool is_of_reads(const char *group, const char *name)
     return false;
 }
 
-static bool is_hidden(const json_t *v, const char *group, const char *name)
+/* origin: another label, or NULL. */
+static void add_sample(struct zc_buf *out, const struct metric *t, const struct zc_mounted *m,
+                       const json_t *source, const char *origin)
 {
-    return strncmp(zc_json_text(v, "kernel_view"), "on", 2) == 0 && is_of_reads(group, name);
-}
-
-static void add_stat(struct zc_buf *out, const char *metric, const struct zc_mounted *m,
-                     const json_t *source, const json_t *value)
-{
+    const json_t *value = zc_json_at(source ? source : m->v, t->path);
     if (!value) /* of an earlier release */
         return;
-    add_name(out, metric, m, source);
+    add_name(out, t->name, m, source);
+    if (origin)
+        add_label(out, "origin", origin);
     add_number(out, json_is_boolean(value) ? json_is_true(value) : json_number_value(value));
 }
 
-static void add_row(struct zc_buf *out, const struct zc_mounted_list *l, const struct group *g,
-                    const struct zc_stat *row)
+static void add_samples(struct zc_buf *out, const struct zc_mounted_list *l, const struct metric *t,
+                        const char *origin)
 {
-    char metric[128];
-    size_t k;
-    const json_t *s;
-    bool counter = row->kind == ZC_STAT_COUNTER || row->kind == ZC_STAT_ERRORS;
-    snprintf(metric, sizeof(metric), "zcache_%s_%s%s", g->name, row->name, counter ? "_total" : "");
-    add_head(out, metric, counter ? "counter" : "gauge", row->help);
-    for (size_t i = 0; i < l->n; i++) {
-        const struct zc_mounted *m = &l->m[i];
-        const json_t *in = g->cluster ? json_object_get(m->v, "cluster") : m->v;
-        if (!has_counters(m) || is_hidden(m->v, g->name, row->name))
+    for (size_t k = 0; k < l->n; k++) {
+        const struct zc_mounted *m = &l->m[k];
+        const json_t *sources = t->each ? json_object_get(m->v, "sources") : NULL;
+        if (!has_counters(m) ||
+            (t->of_reads && strncmp(zc_json_text(m->v, "kernel_view"), "on", 2) == 0))
             continue;
-        if (!g->each)
-            add_stat(out, metric, m, NULL,
-                     json_object_get(json_object_get(in, g->member), row->name));
-        json_array_foreach(g->each ? json_object_get(in, "sources") : NULL, k, s)
-            add_stat(out, metric, m, s, json_object_get(json_object_get(s, g->member), row->name));
+        if (!t->each)
+            add_sample(out, t, m, NULL, origin);
+        for (size_t i = 0; i < json_array_size(sources); i++)
+            add_sample(out, t, m, json_array_get(sources, i), origin);
     }
 }
 
-static void add_tables(struct zc_buf *out, const struct zc_mounted_list *l)
+static void add_metric(struct zc_buf *out, const struct zc_mounted_list *l, const struct metric *t)
 {
-    for (const struct zc_status_group *g = zc_status_groups; g->name; g++) {
-        bool source = strcmp(g->name, "sources") == 0;
-        bool store = strcmp(g->name, "backend") == 0 || strcmp(g->name, "cost") == 0;
-        struct group group = {.name = source ? "source" : g->name,
-                              .member = source ? "fetch" : g->name,
-                              .table = g->table,
-                              .each = source || store,
-                              .cluster = strcmp(g->name, "peer") == 0};
-        for (size_t i = 0; i < g->table->n; i++)
-            add_row(out, l, &group, &g->table->rows[i]);
+    add_head(out, t->name, t->type, t->help);
+    add_samples(out, l, t, NULL);
+}
+
+static void add_table(struct zc_buf *out, const struct zc_mounted_list *l,
+                      const struct zc_status_group *g)
+{
+    char name[128], path[128];
+    bool source = strcmp(g->name, "sources") == 0;
+    bool each = source || strcmp(g->name, "backend") == 0 || strcmp(g->name, "cost") == 0;
+    const char *group = source ? "source" : g->name;
+    const char *object = source ? "fetch" : strcmp(g->name, "peer") == 0 ? "cluster.peer" : g->name;
+    for (const struct zc_stat *row = g->table->rows; row < g->table->rows + g->table->n; row++) {
+        bool counter = row->kind == ZC_STAT_COUNTER || row->kind == ZC_STAT_ERRORS;
+        snprintf(name, sizeof(name), "zcache_%s_%s%s", group, row->name, counter ? "_total" : "");
+        snprintf(path, sizeof(path), "%s.%s", object, row->name);
+        add_metric(out, l,
+                   &(struct metric){name, counter ? "counter" : "gauge", row->help, path, each,
+                                    is_of_reads(group, row->name)});
     }
 }
 
 /* ------------------------------------------------------------------ all others */
 
-/* A number that is in the status, or that follows from it. */
-struct own {
-    const char *name, *type, *help;
-    const char *room, *member; /* room: NULL for a member of the status itself */
-};
-
-static const struct own metrics_own[] = {
-    {"zcache_uptime_seconds", "gauge", "since the mount was made", NULL, "uptime_s"},
-    {"zcache_memory_bytes", "gauge", "memory of the daemon", "memory", "rss_bytes"},
+static const struct metric metrics_own[] = {
+    {"zcache_uptime_seconds", "gauge", "since the mount was made", "uptime_s"},
+    {"zcache_memory_bytes", "gauge", "memory of the daemon", "memory.rss_bytes"},
     {"zcache_cluster_nodes", "gauge", "nodes of the cluster that this one sees, itself included",
-     "cluster", "nodes"},
+     "cluster.nodes"},
     {"zcache_stage_oldest_unsent_seconds", "gauge",
-     "how long the oldest file has waited that the store does not have", "stage",
-     "oldest_unsent_s"},
-    {"zcache_cpu_user_seconds_total", "counter", "processor time of the daemon", "cpu", "user_s"},
+     "how long the oldest file has waited that the store does not have", "stage.oldest_unsent_s"},
+    {"zcache_cpu_user_seconds_total", "counter", "processor time of the daemon", "cpu.user_s"},
     {"zcache_cpu_system_seconds_total", "counter", "processor time of the kernel for the daemon",
-     "cpu", "system_s"},
+     "cpu.system_s"},
+    {"zcache_source_up", "gauge", "1 while the store answers, 0 since it does not", "health.ok",
+     .each = true},
 };
-
-static void add_own(struct zc_buf *out, const struct zc_mounted_list *l, const struct own *o)
-{
-    add_head(out, o->name, o->type, o->help);
-    for (size_t i = 0; i < l->n; i++) {
-        const json_t *in = o->room ? json_object_get(l->m[i].v, o->room) : l->m[i].v;
-        if (has_counters(&l->m[i]))
-            add_stat(out, o->name, &l->m[i], NULL, json_object_get(in, o->member));
-    }
-}
 
 /* Of all mounts, dead ones too: those are what an alarm is for. */
 static void add_up(struct zc_buf *out, const struct zc_mounted_list *l)
@@ -249,49 +235,18 @@ static void add_up(struct zc_buf *out, const struct zc_mounted_list *l)
     }
 }
 
-static void add_health(struct zc_buf *out, const struct zc_mounted_list *l)
-{
-    size_t k;
-    const json_t *s;
-    add_head(out, "zcache_source_up", "gauge", "1 while the store answers, 0 since it does not");
-    for (size_t i = 0; i < l->n; i++) {
-        json_array_foreach(has_counters(&l->m[i]) ? json_object_get(l->m[i].v, "sources") : NULL, k,
-                           s)
-            add_stat(out, "zcache_source_up", &l->m[i], s, zc_json_at(s, "health.ok"));
-    }
-}
-
-static void add_origin(struct zc_buf *out, const struct zc_mounted *m, const json_t *source,
-                       const char *origin, const json_t *bytes)
-{
-    if (!bytes)
-        return;
-    add_name(out, "zcache_origin_bytes_total", m, source);
-    add_label(out, "origin", origin);
-    add_number(out, json_number_value(bytes));
-}
-
 /* Where data came from. What nodes give each other is not told for each source. */
 static void add_origins(struct zc_buf *out, const struct zc_mounted_list *l)
 {
-    size_t k;
-    const json_t *s;
-    add_head(out, "zcache_origin_bytes_total", "counter",
+    static const char name[] = "zcache_origin_bytes_total";
+    add_head(out, name, "counter",
              "bytes by where they came from: cached files that were opened (disk), other nodes "
              "(peer), the store");
-    for (size_t i = 0; i < l->n; i++) {
-        const struct zc_mounted *m = &l->m[i];
-        if (!has_counters(m))
-            continue;
-        json_array_foreach(json_object_get(m->v, "sources"), k, s)
-        {
-            if (!is_hidden(m->v, "source", "hit_bytes"))
-                add_origin(out, m, s, "disk", zc_json_at(s, "fetch.hit_bytes"));
-            add_origin(out, m, s, "store", zc_json_at(s, "backend.bytes"));
-        }
-        const json_t *peer = zc_json_at(m->v, "cluster.peer");
-        add_origin(out, m, NULL, "peer", json_object_get(peer, "bytes_in"));
-    }
+    add_samples(out, l,
+                &(struct metric){name, .path = "fetch.hit_bytes", .each = true, .of_reads = true},
+                "disk");
+    add_samples(out, l, &(struct metric){name, .path = "backend.bytes", .each = true}, "store");
+    add_samples(out, l, &(struct metric){name, .path = "cluster.peer.bytes_in"}, "peer");
 }
 
 /* ------------------------------------------------------------------ latencies */
@@ -353,9 +308,9 @@ void zc_metrics_text(const struct zc_mounted_list *l, struct zc_buf *out)
     labels_all(l);
     add_up(out, l);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(metrics_own); i++)
-        add_own(out, l, &metrics_own[i]);
-    add_health(out, l);
+        add_metric(out, l, &metrics_own[i]);
     add_origins(out, l);
     add_latencies(out, l);
-    add_tables(out, l);
+    for (const struct zc_status_group *g = zc_status_groups; g->name; g++)
+        add_table(out, l, g);
 }

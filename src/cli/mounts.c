@@ -52,11 +52,10 @@ static json_t *stub_new(const char *at, const char *source, pid_t pid)
                           "cpu", "options", "sources");
     for (const struct zc_status_group *g = zc_status_groups; v && g->name; g++) {
         if (strcmp(g->name, "sources") == 0 || strcmp(g->name, "peer") == 0)
-            continue; /* these are in others */
-        zc_autofree void *zeros = calloc(g->table->n, sizeof(uint64_t));
-        json_t *numbers = zeros ? zc_status_numbers(g->table, zeros) : NULL;
-        json_object_update(numbers, json_object_get(v, g->name)); /* a group may have two tables */
-        json_object_set_new(v, g->name, numbers);
+            continue;                     /* these are in others */
+        if (!json_object_get(v, g->name)) /* a group may have two tables */
+            json_object_set_new(v, g->name, json_object());
+        zc_status_numbers(json_object_get(v, g->name), g->table, NULL);
     }
     return v;
 }

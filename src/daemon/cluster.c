@@ -405,7 +405,7 @@ static json_t *cluster_peer(struct zc_daemon *d)
 {
     struct zc_peer_stats s;
     zc_peer_get_stats(d->peer, &s);
-    return zc_status_numbers(&zc_peer_stat_table, &s);
+    return zc_status_numbers(json_object(), &zc_peer_stat_table, &s);
 }
 
 /* What keeps this node from sharing with others. The log has the same, but only once, and maybe weeks ago. */

@@ -26,6 +26,7 @@ struct meter_req {
 };
 
 const struct zc_stat_table zc_meter_stat_table = ZC_STAT_TABLE(ZC_METER_STATS);
+const struct zc_stat_table zc_cost_stat_table = ZC_STAT_TABLE(ZC_COST_STATS);
 
 static struct meter *meter_of(struct zc_layer *l)
 {
@@ -101,4 +102,17 @@ json_t *zc_meter_latency(struct zc_backend *be)
     for (size_t i = 0; i < METER_N; i++)
         json_object_set_new(out, names[i], zc_status_hist(&m->took[i]));
     return out;
+}
+
+/* The classes are those of Amazon, Google and others: requests that change or list are dear, those that read
+   are cheap, and those that only remove are free. */
+void zc_cost_add(const struct zc_backend_stats *store, const struct zc_fetch_src_stats *cache,
+                 struct zc_cost_stats *out)
+{
+    uint64_t removes = store->removes, puts = store->puts; /* in this order: a removal is a put */
+    zc_stat_count(&out->writes, store->lists + (puts > removes ? puts - removes : 0));
+    zc_stat_count(&out->reads, store->gets + store->heads + store->others);
+    zc_stat_count(&out->out_bytes, store->bytes);
+    zc_stat_count(&out->saved_reads, cache->hits);
+    zc_stat_count(&out->saved_bytes, cache->hit_bytes);
 }

@@ -3,7 +3,6 @@
 #include "daemon/status.h"
 
 #include "daemon/cluster.h"
-#include "daemon/cost.h"
 #include "daemon/meter.h"
 #include "options/clusteropts.h"
 
@@ -39,16 +38,15 @@ const struct zc_status_group zc_status_groups[] = {
     {0},
 };
 
-json_t *zc_status_numbers(const struct zc_stat_table *t, const void *stats)
+json_t *zc_status_numbers(json_t *to, const struct zc_stat_table *t, const void *stats)
 {
-    json_t *out = json_object();
-    for (size_t i = 0; out && i < t->n; i++) {
-        uint64_t v = zc_stat_get(stats, i);
-        json_object_set_new(out, t->rows[i].name,
+    for (size_t i = 0; i < t->n; i++) {
+        uint64_t v = stats ? zc_stat_get(stats, i) : 0;
+        json_object_set_new(to, t->rows[i].name,
                             t->rows[i].kind == ZC_STAT_ALARM ? json_boolean(v)
                                                              : json_integer(N(v)));
     }
-    return out;
+    return to;
 }
 
 json_t *zc_status_hist(const struct zc_hist *h)
@@ -57,14 +55,6 @@ json_t *zc_status_hist(const struct zc_hist *h)
     for (size_t i = 0; i < ZC_HIST_BUCKETS; i++)
         json_array_append_new(counts, json_integer(N(atomic_load(&h->n[i]))));
     return json_pack("{s:o s:f}", "counts", counts, "sum_s", (double)atomic_load(&h->sum_ns) / 1e9);
-}
-
-/* Adds the numbers of another struct to an object that has some. */
-static void status_more(json_t *to, const struct zc_stat_table *t, const void *stats)
-{
-    json_t *more = zc_status_numbers(t, stats);
-    json_object_update(to, more);
-    json_decref(more);
 }
 
 /* ------------------------------------------------------------------ the process */
@@ -91,95 +81,59 @@ static json_t *status_cache(struct zc_daemon *d)
     struct zc_cache_stats s;
     zc_cache_get_stats(d->cache, &s);
     json_t *out = json_pack("{s:o?}", "dir", s.dir ? zc_json_string(s.dir) : NULL);
-    status_more(out, &zc_cache_stat_table, &s);
+    zc_status_numbers(out, &zc_cache_stat_table, &s);
     json_object_set_new(out, "keep", json_boolean(d->cfg->plan->o.keep_cache));
     return out;
 }
 
-static json_t *status_fetch(struct zc_daemon *d)
+/* Sets the sums of what all sources have in a group, and returns `to`. Those that were removed are not in it. */
+static json_t *status_sum(json_t *to, const json_t *sources, const char *group,
+                          const struct zc_stat_table *t)
 {
-    struct zc_fetch_stats s;
-    zc_fetch_get_stats(d->fetch, &s);
-    return zc_status_numbers(&zc_fetch_stat_table, &s);
-}
-
-static json_t *status_vfs(struct zc_daemon *d)
-{
-    struct zc_vfs_stats s;
-    zc_vfs_get_stats(d->vfs, &s);
-    return zc_status_numbers(&zc_vfs_stat_table, &s);
-}
-
-/* Requests and bytes of all sources together; those that were removed are not in it. */
-static json_t *status_backend(struct zc_daemon *d)
-{
-    const struct zc_plan *p = d->cfg->plan;
-    struct zc_backend_stats all = {0};
-    struct zc_meter_stats met = {0};
-    pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
-        zc_stats_add(&zc_backend_stat_table, s->be->stats, &all);
-        zc_stats_add(&zc_meter_stat_table, zc_meter_stats(s->meter), &met);
+    for (const struct zc_stat *row = t->rows; row < t->rows + t->n; row++) {
+        uint64_t sum = 0;
+        for (size_t i = 0; i < json_array_size(sources); i++)
+            sum += zc_json_count(json_object_get(json_array_get(sources, i), group), row->name);
+        json_object_set_new(to, row->name, json_integer(N(sum)));
     }
-    pthread_mutex_unlock(&d->sources_lock);
+    return to;
+}
+
+static json_t *status_backend(const struct zc_plan *p, const json_t *sources)
+{
     json_t *out =
         json_pack("{s:s}", "kind", zc_plan_is_single(p) ? p->s[0]->src.kind->scheme : "several");
-    status_more(out, &zc_backend_stat_table, &all);
-    status_more(out, &zc_meter_stat_table, &met);
-    return out;
+    status_sum(out, sources, "backend", &zc_backend_stat_table);
+    return status_sum(out, sources, "backend", &zc_meter_stat_table);
 }
 
-/* Of all sources together; likewise. */
-static json_t *status_cost(struct zc_daemon *d)
+/* NULL: it has no value. */
+static json_t *status_option(const struct zc_opt *t, const struct zc_mount_opts *o)
 {
-    struct zc_cost_stats all = {0};
-    pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
-        struct zc_vfs_source_stats v;
-        zc_vfs_source_get_stats(s->vfs, &v);
-        zc_cost_add(s->be->stats, &v.fetch, &all);
-    }
-    pthread_mutex_unlock(&d->sources_lock);
-    return zc_status_numbers(&zc_cost_stat_table, &all);
-}
-
-static json_t *status_option(const struct zc_opt *t, const void *at)
-{
+    zc_autobuf struct zc_buf text = {0};
+    const void *at = (const char *)o + t->offset;
+    if (!zc_opt_text(t, o, &text) || !text.p)
+        return NULL;
     switch (t->type) {
     case ZC_OPT_FLAG:
         return json_boolean(*(const bool *)at);
-    case ZC_OPT_STRING:
-    case ZC_OPT_PATH:
-        return *(char *const *)at ? zc_json_string(*(char *const *)at) : NULL;
     case ZC_OPT_SIZE:
     case ZC_OPT_UINT:
         /* 0 is a value where it may be given, and else says that there is none. */
         return *(const uint64_t *)at || t->min == 0 ? json_integer(N(*(const uint64_t *)at)) : NULL;
     case ZC_OPT_DURATION:
-    case ZC_OPT_TTL: {
-        int64_t ns = *(const int64_t *)at;
-        if (ns == ZC_TTL_INDEFINITE)
-            return json_string("indefinite");
-        return ns < 0 ? NULL : json_real((double)ns / 1e9);
-    }
+    case ZC_OPT_TTL:
+        return *(const int64_t *)at == ZC_TTL_INDEFINITE
+                   ? json_string(text.p)
+                   : json_real((double)*(const int64_t *)at / 1e9);
     case ZC_OPT_RATIO:
         return json_real(*(const double *)at);
     case ZC_OPT_USER:
     case ZC_OPT_GROUP:
-    case ZC_OPT_MODE: {
-        char octal[16];
-        uint32_t v = *(const uint32_t *)at;
-        if (v == ZC_ID_UNSET)
-            return NULL;
-        snprintf(octal, sizeof(octal), "%04o", v);
-        return t->type == ZC_OPT_MODE ? json_string(octal) : json_integer(N(v));
+        return json_integer(N(*(const uint32_t *)at));
+    default:
+        return zc_json_string(text.p);
     }
-    case ZC_OPT_CHOICE:
-        return NULL; /* said by the caller: finish() changed the numbers */
-    }
-    return NULL;
 }
 
 /* Every option of the table that has a value, by its own name: sizes in bytes, times in seconds. */
@@ -187,7 +141,7 @@ static json_t *status_table(struct zc_opt_table t, const struct zc_mount_opts *o
 {
     json_t *all = json_object();
     for (size_t i = 0; i < t.n; i++) {
-        json_t *v = status_option(&t.opts[i], (const char *)o + t.opts[i].offset);
+        json_t *v = status_option(&t.opts[i], o);
         if (v)
             json_object_set_new(all, t.opts[i].name, v);
     }
@@ -196,23 +150,12 @@ static json_t *status_table(struct zc_opt_table t, const struct zc_mount_opts *o
 
 static json_t *status_options(struct zc_daemon *d)
 {
-    static const char *const toggles[] = {[ZC_AUTO] = "auto", [ZC_ON] = "on", [ZC_OFF] = "off"};
-    static const char *const replicate[] = {"local", "owner-only"};
-    static const char *const levels[] = {"error", "warn", "info", "debug"};
     const struct zc_plan *p = d->cfg->plan;
     json_t *all = status_table(zc_mount_table, &p->o);
-    if (zc_plan_is_single(p)) {
-        json_t *own = status_table(zc_source_table, &p->s[0]->o);
-        json_object_update(all, own);
-        json_decref(own);
-    }
-    json_object_set_new(all, "passthrough", json_string(toggles[p->o.passthrough]));
-    json_object_set_new(all, "io-uring", json_string(toggles[p->o.io_uring]));
-    json_object_set_new(all, "prefetch", json_string(toggles[p->o.prefetch]));
-    json_object_set_new(all, "kernel-view", json_string(toggles[p->o.kernel_view]));
-    json_object_set_new(all, "log-level", json_string(levels[p->o.log_level]));
-    if (zc_cluster_wanted(&p->o))
-        json_object_set_new(all, "replicate", json_string(replicate[p->o.replicate]));
+    if (zc_plan_is_single(p))
+        json_object_update_new(all, status_table(zc_source_table, &p->s[0]->o));
+    if (!zc_cluster_wanted(&p->o))
+        json_object_del(all, "replicate");
     json_object_set_new(all, "cache-dir", zc_json_string(d->cfg->cache_dir));
     json_object_set_new(all, "read-only", json_boolean(!d->stage));
     return all;
@@ -268,16 +211,17 @@ static json_t *status_source(const struct zc_daemon_source *s)
     }
     struct status_loading loading = {json_array(), at};
     zc_vfs_source_loading(s->vfs, status_loads, &loading);
-    json_t *fetch = zc_status_numbers(&zc_fetch_src_stat_table, &v.fetch);
-    json_t *backend = zc_status_numbers(&zc_backend_stat_table, s->be->stats);
-    status_more(fetch, &zc_vfs_source_stat_table, &v);
-    status_more(backend, &zc_meter_stat_table, zc_meter_stats(s->meter));
+    json_t *fetch = zc_status_numbers(json_object(), &zc_fetch_src_stat_table, &v.fetch);
+    json_t *backend = zc_status_numbers(json_object(), &zc_backend_stat_table, s->be->stats);
+    zc_status_numbers(fetch, &zc_vfs_source_stat_table, &v);
+    zc_status_numbers(backend, &zc_meter_stat_table, zc_meter_stats(s->meter));
     return json_pack("{s:o s:o s:s s:f s:o s:o s:o s:o s:o s:o s:o}", "path", zc_json_string(at),
                      "source", zc_json_string(s->be->url), "kind", s->plan->src.kind->scheme,
                      "uptime_s", (double)(zc_now_ns() - s->since_ns) / 1e9, "health", health,
-                     "backend", backend, "cost", zc_status_numbers(&zc_cost_stat_table, &cost),
-                     "latency", zc_meter_latency(s->meter), "fetch", fetch, "loading", loading.list,
-                     "options", status_table(zc_source_table, &s->plan->o));
+                     "backend", backend, "cost",
+                     zc_status_numbers(json_object(), &zc_cost_stat_table, &cost), "latency",
+                     zc_meter_latency(s->meter), "fetch", fetch, "loading", loading.list, "options",
+                     status_table(zc_source_table, &s->plan->o));
 }
 
 json_t *zc_daemon_sources_json(struct zc_daemon *d)
@@ -309,7 +253,7 @@ static json_t *status_stage(struct zc_daemon *d)
     zc_stage_get_stats(d->stage, &s);
     int64_t since = 0;
     zc_stage_each(d->stage, stage_oldest, &since);
-    json_t *out = zc_status_numbers(&zc_stage_stat_table, &s);
+    json_t *out = zc_status_numbers(json_object(), &zc_stage_stat_table, &s);
     double age = since ? (double)(zc_wall_ns() - since) / 1e9 : 0;
     json_object_set_new(out, "oldest_unsent_s", json_real(ZC_MAX(age, 0.0)));
     return out;
@@ -327,7 +271,7 @@ static json_t *status_gate(struct zc_daemon *d)
         zc_gate_get_stats(d->hdfs_gate, &more);
     pthread_mutex_unlock(&d->sources_lock);
     zc_stats_add(&zc_gate_stat_table, &more, &s);
-    return any ? zc_status_numbers(&zc_gate_stat_table, &s) : NULL;
+    return any ? zc_status_numbers(json_object(), &zc_gate_stat_table, &s) : NULL;
 }
 
 const char *zc_daemon_commit(void)
@@ -340,17 +284,17 @@ const char *zc_daemon_release(void)
     return zc_release && *zc_release ? zc_release : ZC_VERSION;
 }
 
-/* How long programs wait for the daemon. */
-static json_t *status_latency(const struct zc_fuse_stats *s)
-{
-    return json_pack("{s:o s:o}", "open", zc_status_hist(s->open_took), "read",
-                     zc_status_hist(s->read_took));
-}
-
 json_t *zc_daemon_status_json(struct zc_daemon *d)
 {
     struct zc_fuse_stats s;
+    struct zc_fetch_stats fetch;
+    struct zc_vfs_stats vfs;
     zc_fuse_get_stats(d->fuse, &s);
+    zc_fetch_get_stats(d->fetch, &fetch);
+    zc_vfs_get_stats(d->vfs, &vfs);
+    json_t *sources = zc_daemon_sources_json(d);
+    json_t *latency = json_pack("{s:o s:o}", "open", zc_status_hist(s.open_took), "read",
+                                zc_status_hist(s.read_took));
     return json_pack(
         "{s:s s:s s:i s:o s:o s:f s:i s:b s:b s:s s:s s:s s:o s:o s:o s:o s:o s:o s:o s:o "
         "s:o s:o s:o s:o* s:o* s:o*}", //
@@ -359,10 +303,13 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
         "uptime_s", (double)(zc_now_ns() - d->started_ns) / 1e9, "taken_over", (int)d->taken,
         "keeper", zc_keeper_holds(d), "read_only", !d->stage, "passthrough",
         s.passthrough ? s.passthrough : "unknown", "io_uring", s.io_uring ? s.io_uring : "unknown",
-        "kernel_view", zc_view_state(d->view), "cache", status_cache(d), "fetch", status_fetch(d),
-        "vfs", status_vfs(d), "fuse", zc_status_numbers(&zc_fuse_stat_table, &s), "backend",
-        status_backend(d), "cost", status_cost(d), "memory", status_memory(&d->cfg->plan->o), "cpu",
-        status_cpu(), "options", status_options(d), "sources", zc_daemon_sources_json(d), "latency",
-        status_latency(&s), "cluster", zc_daemon_cluster_json(d), "stage", status_stage(d), "gate",
-        status_gate(d));
+        "kernel_view", zc_view_state(d->view), "cache", status_cache(d), "fetch",
+        zc_status_numbers(json_object(), &zc_fetch_stat_table, &fetch), "vfs",
+        zc_status_numbers(json_object(), &zc_vfs_stat_table, &vfs), "fuse",
+        zc_status_numbers(json_object(), &zc_fuse_stat_table, &s), "backend",
+        status_backend(d->cfg->plan, sources), "cost",
+        status_sum(json_object(), sources, "cost", &zc_cost_stat_table), "memory",
+        status_memory(&d->cfg->plan->o), "cpu", status_cpu(), "options", status_options(d),
+        "sources", sources, "latency", latency, "cluster", zc_daemon_cluster_json(d), "stage",
+        status_stage(d), "gate", status_gate(d));
 }

@@ -16,8 +16,8 @@ struct zc_status_group {
 };
 extern const struct zc_status_group zc_status_groups[];
 
-/* A new object with the numbers of a struct; NULL without memory. */
-json_t *zc_status_numbers(const struct zc_stat_table *t, const void *stats);
+/* Sets the numbers of a struct (NULL: zeros) in an object, and returns that. */
+json_t *zc_status_numbers(json_t *to, const struct zc_stat_table *t, const void *stats);
 
 /* {"counts": [how many took as long as each bucket says], "sum_s": S}. A new object. */
 json_t *zc_status_hist(const struct zc_hist *h);

@@ -87,6 +87,8 @@ int zc_opt_set(struct zc_opt_table t, const char *name, const char *value, void 
                struct zc_opt_args *args, struct zc_error *err);
 /* Words for a name that is not in the table, with the one that may have been meant. -EINVAL. */
 int zc_opt_unknown(struct zc_opt_table t, const char *name, struct zc_error *err);
+/* Appends the value of a finished option as text that gives this value again. False: it has none. */
+bool zc_opt_text(const struct zc_opt *o, const void *values, struct zc_buf *out);
 /* Gives a row the value that it has in `from`. */
 void zc_opt_copy(const struct zc_opt *o, void *to, const void *from);
 /* Takes a string over, to be freed with args. NULL without memory, the string freed. */

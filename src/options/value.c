@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "options/value.h"
 
+#include "backend/backend.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -166,41 +167,25 @@ static int value_range(const struct zc_opt *o, const char *s, uint64_t v, struct
     return zc_error_set(err, -EINVAL, "--%s '%.100s' is too large: %s is the most", o->name, s, hi);
 }
 
-static int value_size(const struct zc_opt *o, const char *s, uint64_t *out, struct zc_error *err)
+/* A size, a duration or a whole number. */
+static int value_number(const struct zc_opt *o, const char *s, uint64_t *out, struct zc_error *err)
 {
     uint64_t v;
-    int r = zc_parse_size(s, &v);
-    if (r < 0 && strchr(s, '%'))
+    bool size = o->type == ZC_OPT_SIZE, time = o->type == ZC_OPT_DURATION;
+    int r = size   ? zc_parse_size(s, &v)
+            : time ? zc_parse_duration(s, (int64_t *)&v)
+                   : zc_parse_uint(s, 0, UINT64_MAX, &v);
+    if (r < 0 && size && strchr(s, '%'))
         return zc_error_set(err, -EINVAL,
                             "--%s '%.100s' is a share, and a size such as 100GiB is expected; "
                             "--free-space-ratio says what share of the disk stays free",
                             o->name, s);
     if (r < 0)
-        return value_bad(o, s, r, "a size such as 512MiB or 100GiB", err);
-    r = value_range(o, s, v, err);
-    if (r == 0)
-        *out = v;
-    return r;
-}
-
-static int value_duration(const struct zc_opt *o, const char *s, int64_t *out, struct zc_error *err)
-{
-    int64_t ns;
-    int r = zc_parse_duration(s, &ns);
-    if (r < 0)
-        return value_bad(o, s, r, "a time such as 30s, 5m or 2h, or a number of seconds", err);
-    r = value_range(o, s, (uint64_t)ns, err);
-    if (r == 0)
-        *out = ns;
-    return r;
-}
-
-static int value_uint(const struct zc_opt *o, const char *s, uint64_t *out, struct zc_error *err)
-{
-    uint64_t v;
-    int r = zc_parse_uint(s, 0, UINT64_MAX, &v);
-    if (r < 0)
-        return value_bad(o, s, r, "a whole number", err);
+        return value_bad(o, s, r,
+                         size   ? "a size such as 512MiB or 100GiB"
+                         : time ? "a time such as 30s, 5m or 2h, or a number of seconds"
+                                : "a whole number",
+                         err);
     r = value_range(o, s, v, err);
     if (r == 0)
         *out = v;
@@ -285,9 +270,9 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
         *(const char **)at = s;
         return 0;
     case ZC_OPT_SIZE:
-        return value_size(o, s, at, err);
     case ZC_OPT_DURATION:
-        return value_duration(o, s, at, err);
+    case ZC_OPT_UINT:
+        return value_number(o, s, at, err);
     case ZC_OPT_TTL:
         r = value_ttl(s, at);
         return r < 0
@@ -298,8 +283,6 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
     case ZC_OPT_RATIO:
         r = zc_parse_ratio(s, at);
         return r < 0 ? value_bad(o, s, r, "a share such as 0.1 or 10%", err) : 0;
-    case ZC_OPT_UINT:
-        return value_uint(o, s, at, err);
     case ZC_OPT_USER:
     case ZC_OPT_GROUP:
         r = value_id(o, s, at);
@@ -319,4 +302,63 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
                      : 0;
     }
     return -EINVAL;
+}
+
+/* ------------------------------------------------------------------ values as text */
+
+static const char *value_word(const char *choices, int i, int *len)
+{
+    for (; i > 0; i--)
+        choices += strcspn(choices, "|") + 1;
+    *len = (int)strcspn(choices, "|");
+    return choices;
+}
+
+bool zc_opt_text(const struct zc_opt *o, const void *values, struct zc_buf *out)
+{
+    static const char *const toggles[] = {[ZC_AUTO] = "auto", [ZC_ON] = "on", [ZC_OFF] = "off"};
+    const void *at = (const char *)values + o->offset;
+    int64_t ns;
+    int len;
+    switch (o->type) {
+    case ZC_OPT_FLAG:
+        zc_buf_adds(out, *(const bool *)at ? "yes" : "no");
+        return true;
+    case ZC_OPT_STRING:
+    case ZC_OPT_PATH:
+        if (*(const char *const *)at)
+            zc_buf_adds(out, *(const char *const *)at);
+        return *(const char *const *)at != NULL;
+    case ZC_OPT_SIZE:
+    case ZC_OPT_UINT:
+        zc_buf_addf(out, "%llu", (unsigned long long)*(const uint64_t *)at);
+        return true;
+    case ZC_OPT_DURATION:
+    case ZC_OPT_TTL:
+        ns = *(const int64_t *)at;
+        if (ns == INT64_MAX)
+            zc_buf_adds(out, "indefinite");
+        else
+            zc_buf_addf(out, "%lldns", (long long)ns);
+        return ns >= 0;
+    case ZC_OPT_RATIO:
+        zc_buf_addf(out, "%.15f", *(const double *)at);
+        return true;
+    case ZC_OPT_USER:
+    case ZC_OPT_GROUP:
+        zc_buf_addf(out, "%u", *(const uint32_t *)at);
+        return *(const uint32_t *)at != ZC_ID_UNSET;
+    case ZC_OPT_MODE:
+        zc_buf_addf(out, "%04o", *(const uint32_t *)at);
+        return *(const uint32_t *)at != ZC_ID_UNSET;
+    case ZC_OPT_CHOICE: /* those with "auto" are enum zc_toggle by now */
+        if (strncmp(o->choices, "auto|", 5) == 0) {
+            zc_buf_adds(out, toggles[*(const int *)at]);
+        } else {
+            const char *word = value_word(o->choices, *(const int *)at, &len);
+            zc_buf_addf(out, "%.*s", len, word);
+        }
+        return true;
+    }
+    return false;
 }
