@@ -15,6 +15,7 @@
 #define ZC_EXIT_USAGE 2 /* it was not understood */
 #define ZC_EXIT_SIGINT 130
 
+struct zc_doctor;
 struct zc_plan;
 #define zc_autoplan __attribute__((cleanup(zc_plan_free)))
 
@@ -97,6 +98,10 @@ void zc_status_source_rows(const json_t *source, bool named);
 
 /* Files of any mount, each with its source and the local file; nothing for an empty list. */
 void zc_unsent_print(const json_t *files);
+
+/* Has `zcache doctor` look at this machine: the kernel, limits, the folder of the cache, the files and ports
+   that options name, and the mount point (NULL: none was named). Changes nothing there. */
+void zc_doc_local(struct zc_doctor *d, const char *point);
 
 /* Takes quotes and blanks off the variables that zcache reads. Before the first thread starts. */
 void zc_cli_environment(void);

@@ -5,8 +5,8 @@
  * sources one by one.
  */
 #include "cli/cli.h"
-#include "cli/doctor_local.h"
 #include "client/target.h"
+#include "source/doctor.h"
 #include "source/plan.h"
 
 #include "base/json.h"

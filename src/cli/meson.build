@@ -1,6 +1,6 @@
 # The commands, apart from main() so that tests and fuzzers can link them.
 cli_lib = static_library('zc_cli', 'cli.c', 'cluster_check.c', 'cmd_cache.c', 'cmd_doctor.c', 'cmd_free.c', 'cmd_keep.c', 'cmd_mount.c',
-  'cmd_snapshot.c', 'cmd_source.c', 'cmd_staged.c', 'cmd_status.c', 'cmd_status_cluster.c', 'cmd_umount.c', 'cmd_upgrade.c', 'cmd_warm.c', 'doctor_local.c', 'doctor_options.c',
+  'cmd_snapshot.c', 'cmd_source.c', 'cmd_staged.c', 'cmd_status.c', 'cmd_status_cluster.c', 'cmd_umount.c', 'cmd_upgrade.c', 'cmd_warm.c', 'doctor_local.c',
   'environment.c', 'follow.c', 'holders.c', 'common.c', 'paths.c', 'progress.c', 'variables.c', 'cmd_list.c', 'cmd_metrics.c', 'cmd_top.c', 'metrics.c', 'mounts.c',
   include_directories: inc, dependencies: [base_dep, curl_dep, jansson_dep, thread_dep])
 

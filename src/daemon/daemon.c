@@ -78,10 +78,8 @@ static int daemon_open_sources(struct zc_daemon *d, struct zc_error *err)
 {
     const struct zc_plan *p = d->cfg->plan;
     d->opened = calloc(p->n, sizeof(*d->opened));
-    if (!d->opened)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    struct daemon_opener *all = calloc(p->n, sizeof(*all));
-    if (!all)
+    zc_autofree struct daemon_opener *all = calloc(p->n, sizeof(*all));
+    if (!d->opened || !all)
         return zc_error_set(err, -ENOMEM, "no memory");
     for (size_t i = 0; i < p->n; i++) {
         all[i] = (struct daemon_opener){.d = d, .i = i};
@@ -96,7 +94,6 @@ static int daemon_open_sources(struct zc_daemon *d, struct zc_error *err)
         if (all[i].r < 0 && r == 0)
             r = zc_error_set(err, all[i].r, "%s", all[i].err.text);
     }
-    free(all);
     return r < 0 ? r : daemon_name(d, err);
 }
 
@@ -352,11 +349,15 @@ static int daemon_succeed(struct zc_daemon *d, struct zc_error *err)
     return 0;
 }
 
-/* Adds a line to what the command that mounts tells. The log has all of them, if they do not fit.
- */
-static void daemon_doubt(struct zc_error *words, const char *line)
+/* Adds a line to what the command that mounts tells. The log has all of them, if they do not fit. */
+ZC_PRINTF(2, 3) static void daemon_doubt(struct zc_error *words, const char *fmt, ...)
 {
+    char line[sizeof(words->text)];
     size_t n = strlen(words->text), room = sizeof(words->text) - n;
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(line, sizeof(line), fmt, ap);
+    va_end(ap);
     zc_warn("%s", line);
     int len = snprintf(words->text + n, room, "%s%s", n ? "\n" : "", line);
     if (len < 0 || (size_t)len >= room)
@@ -383,7 +384,6 @@ static int daemon_idle_cache(void *user, const struct zc_cache_folder *f)
 static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *cache,
                               struct zc_error *words)
 {
-    struct zc_error one;
     char has[24], kept[24];
     struct daemon_idle idle = {0};
     if (d->cfg->plan->o.cache_size || cache->capacity_bytes > cache->disk / KEPT_SHARE)
@@ -392,42 +392,34 @@ static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *
     size_t n = idle.n;
     if (idle.bytes <= cache->capacity_bytes / 2)
         return;
-    zc_error_set(
-        &one, -ENOSPC,
+    daemon_doubt(
+        words,
         "the cache has space for %s only, as %zu cache%s that earlier mounts kept and nobody "
         "uses take%s %s; 'zcache cache prune --max-age 7d' removes old ones",
         zc_format_size(cache->capacity_bytes, has, sizeof(has)), n, n == 1 ? "" : "s",
         n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
-    daemon_doubt(words, one.text);
 }
 
 /* What this mount's cache is, where that may surprise. */
 static void daemon_doubt_cache(struct zc_daemon *d, const struct zc_cache_stats *cache,
                                struct zc_error *words)
 {
-    struct zc_error one;
     struct zc_fs fs;
-    if (cache->adopted) {
-        zc_error_set(&one, -EEXIST,
+    if (cache->adopted)
+        daemon_doubt(words,
                      "this mount uses the cache that an earlier one kept, which stays after the "
                      "unmount; 'zcache cache remove %.300s' removes it then",
                      cache->dir);
-        daemon_doubt(words, one.text);
-    }
-    if (cache->beside) {
-        zc_error_set(&one, -EEXIST,
+    if (cache->beside)
+        daemon_doubt(words,
                      "another mount (process %ld) has the cache of this source: this one fetches "
                      "the data again, into a cache of its own",
                      cache->beside);
-        daemon_doubt(words, one.text);
-    }
-    if (daemon_cache_is_shared(d, &fs)) {
-        zc_error_set(&one, -EEXIST,
+    if (daemon_cache_is_shared(d, &fs))
+        daemon_doubt(words,
                      "the cache %.300s is on a network file system (%s), so cached files are read "
                      "over the network: name a folder on a local disk with --cache-dir",
                      d->cfg->cache_dir, fs.name);
-        daemon_doubt(words, one.text);
-    }
 }
 
 /* What is done as it was asked for, but may not be what was meant: sources in which nothing was
@@ -440,18 +432,16 @@ static void daemon_doubts(struct zc_daemon *d, struct zc_error *words)
     pthread_mutex_lock(&d->sources_lock);
     zc_list_for_each (it, &d->sources) {
         if (zc_daemon_source_doubt(zc_list_entry(it, struct zc_daemon_source, link), &one))
-            daemon_doubt(words, one.text);
+            daemon_doubt(words, "%s", one.text);
     }
     pthread_mutex_unlock(&d->sources_lock);
     zc_cache_get_stats(d->cache, &cache);
-    if (d->cfg->plan->o.cache_size > cache.disk) {
-        zc_error_set(&one, -ENOSPC,
+    if (d->cfg->plan->o.cache_size > cache.disk)
+        daemon_doubt(words,
                      "--cache-size %s is more than the disk of %.300s has (%s): the cache takes "
                      "what is free, but for --free-space-ratio",
                      zc_format_size(cache.capacity_bytes, size, sizeof(size)), d->cfg->cache_dir,
                      zc_format_size(cache.disk, disk, sizeof(disk)));
-        daemon_doubt(words, one.text);
-    }
     daemon_doubt_cache(d, &cache, words);
     daemon_doubt_kept(d, &cache, words);
 }

@@ -2,8 +2,8 @@
 #include "options/meant.h"
 
 #include "base/units.h"
+#include "options/near.h"
 
-#include <ctype.h>
 #include <string.h>
 
 #define IN_SOURCE "the SOURCE names it: s3://BUCKET/PREFIX"
@@ -212,15 +212,6 @@ static const struct zc_meant meant_rows[] = {
     {"subdir", NULL, IN_SOURCE},
 };
 
-static bool meant_same(const char *theirs, const char *name, size_t n)
-{
-    for (size_t i = 0; i < n; i++) {
-        if (theirs[i] != (name[i] == '_' ? '-' : tolower((unsigned char)name[i])))
-            return false;
-    }
-    return theirs[n] == 0;
-}
-
 static bool meant_value(const struct zc_meant *m, const char *value)
 {
     uint64_t bytes;
@@ -238,7 +229,7 @@ static bool meant_value(const struct zc_meant *m, const char *value)
 const struct zc_meant *zc_opt_meant(const char *name, size_t n, const char *value)
 {
     for (size_t i = 0; i < ZC_ARRAY_SIZE(meant_rows); i++) {
-        if (meant_same(meant_rows[i].theirs, name, n) && meant_value(&meant_rows[i], value))
+        if (zc_near_same(meant_rows[i].theirs, name, n) && meant_value(&meant_rows[i], value))
             return &meant_rows[i];
     }
     return NULL;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "options/near.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #define NEAR_MAX 64 /* bytes of a name */
@@ -41,4 +42,15 @@ void zc_near_look(struct zc_near *near, const char *name)
         near->edits = edits;
         near->best = name;
     }
+}
+
+bool zc_near_same(const char *name, const char *s, size_t n)
+{
+    if (strlen(name) != n)
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        if (name[i] != (s[i] == '_' ? '-' : tolower((unsigned char)s[i])))
+            return false;
+    }
+    return true;
 }

@@ -19,5 +19,8 @@ static inline struct zc_near zc_near_to(const char *word, size_t n)
 
 /* Looks at one more name, which must outlive *near. */
 void zc_near_look(struct zc_near *near, const char *name);
+/* Are the n bytes at s this name, but for '_' in place of '-',
+   as fstab's options like to be written, and for capitals? */
+bool zc_near_same(const char *name, const char *s, size_t n);
 
 #endif

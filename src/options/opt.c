@@ -20,22 +20,10 @@
 
 /* ------------------------------------------------------------------ names */
 
-/* Equal but for '_' in place of '-', as fstab's options like to be written, and for capitals. */
-static bool opt_same(const char *name, const char *s, size_t n)
-{
-    if (strlen(name) != n)
-        return false;
-    for (size_t i = 0; i < n; i++) {
-        if (name[i] != (s[i] == '_' ? '-' : tolower((unsigned char)s[i])))
-            return false;
-    }
-    return true;
-}
-
 static const struct zc_opt *opt_find(struct zc_opt_table t, const char *s, size_t n)
 {
     for (size_t i = 0; i < t.n; i++) {
-        if (opt_same(t.opts[i].name, s, n))
+        if (zc_near_same(t.opts[i].name, s, n))
             return &t.opts[i];
     }
     return NULL;
