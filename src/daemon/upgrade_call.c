@@ -4,29 +4,13 @@
 #include "daemon/upgrade_call.h"
 
 #include "base/buf.h"
-#include "base/text.h"
 
+#include <argz.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 
 /* ------------------------------------------------------------------ the command line */
-
-/* Takes the word over. */
-static int call_add(struct zc_upgrade_call *c, char *take)
-{
-    char **all = take ? realloc(c->argv, (c->n + 2) * sizeof(*all)) : NULL;
-    if (!all) {
-        free(take);
-        return -ENOMEM;
-    }
-    c->argv = all;
-    all[c->n++] = take;
-    all[c->n] = NULL;
-    return 0;
-}
 
 /* Not the new daemon's business: where its plan is from, what it waits for at first, and its
    terminal. */
@@ -36,20 +20,20 @@ static bool call_skips(const char *name)
            strcmp(name, "foreground") == 0 || strcmp(name, "cache-dir") == 0;
 }
 
-static int call_options(const struct zc_daemon *d, struct zc_upgrade_call *c)
+static void call_options(const struct zc_daemon *d, struct zc_buf *words)
 {
     const struct zc_plan *p = d->cfg->plan;
-    int r = call_add(c, zc_text_format("--cache-dir=%s", d->cfg->cache_dir));
-    for (size_t i = 0; i < zc_mount_table.n && r == 0; i++) {
+    zc_buf_addf(words, "--cache-dir=%s%c", d->cfg->cache_dir, 0);
+    for (size_t i = 0; i < zc_mount_table.n; i++) {
         const struct zc_opt *o = &zc_mount_table.opts[i];
         zc_autobuf struct zc_buf b = {0};
-        zc_buf_addf(&b, "--%s=", o->name);
         /* The cache has one size of chunks, whatever the new program's default is. */
         bool given = (p->args.given >> i & 1) || strcmp(o->name, "chunk-size") == 0;
         if (given && !call_skips(o->name) && zc_opt_text(o, &p->o, &b))
-            r = call_add(c, zc_buf_steal(&b));
+            zc_buf_addf(words, "--%s=%s%c", o->name, b.p ? b.p : "", 0);
     }
-    return r == 0 && p->args.noexec ? call_add(c, strdup("-onoexec")) : r;
+    if (p->args.noexec)
+        zc_buf_addf(words, "-onoexec%c", 0);
 }
 
 /* ------------------------------------------------------------------ sources */
@@ -85,7 +69,7 @@ static int call_file(struct zc_upgrade_call *c, const struct zc_buf *text)
     c->file = memfd_create("zcache.conf", MFD_CLOEXEC);
     if (c->file < 0 || text->failed || write(c->file, text->p, text->len) != (ssize_t)text->len)
         return -ENOMEM;
-    return call_add(c, zc_text_format("--config=/proc/self/fd/%d", ZC_UPGRADE_FILE_FD));
+    return zc_buf_addf(&c->words, "--config=/proc/self/fd/%d%c", ZC_UPGRADE_FILE_FD, 0);
 }
 
 /* Under sources_lock. As words of the command line, if that says all: a mount of one source is then
@@ -101,9 +85,10 @@ static int call_sources(struct zc_daemon *d, struct zc_upgrade_call *c, struct z
         const struct zc_plan_source *s = zc_list_entry(it, struct zc_daemon_source, link)->plan;
         if (r == 0 && own)
             r = call_section(s, &file, err);
+        else if (r == 0 && *s->at)
+            zc_buf_addf(&c->words, "/%s=%s%c", s->at, s->text, 0);
         else if (r == 0)
-            r = *s->at ? call_add(c, zc_text_format("/%s=%s", s->at, s->text))
-                       : call_add(c, zc_text_format("%s", s->text));
+            zc_buf_addf(&c->words, "%s%c", s->text, 0);
     }
     return r == 0 && own ? call_file(c, &file) : r;
 }
@@ -111,24 +96,23 @@ static int call_sources(struct zc_daemon *d, struct zc_upgrade_call *c, struct z
 int zc_upgrade_call_make(struct zc_daemon *d, struct zc_upgrade_call *out, struct zc_error *err)
 {
     *out = (struct zc_upgrade_call){.file = -1};
-    int r = call_add(out, strdup("zcache"));
-    if (r == 0)
-        r = call_add(out, strdup("mount"));
-    if (r == 0)
-        r = call_options(d, out);
+    struct zc_buf *words = &out->words;
+    zc_buf_addf(words, "zcache%cmount%c", 0, 0);
+    call_options(d, words);
     pthread_mutex_lock(&d->sources_lock);
-    if (r == 0)
-        r = call_sources(d, out, err);
+    int r = call_sources(d, out, err);
     pthread_mutex_unlock(&d->sources_lock);
-    if (r == 0)
-        r = call_add(out, zc_text_format("%s", d->cfg->mountpoint));
-    return r == -ENOMEM ? zc_error_set(err, r, "no memory") : r;
+    if (zc_buf_addf(words, "%s%c", d->cfg->mountpoint, 0) == 0)
+        out->argv = calloc(argz_count(words->p, words->len) + 1, sizeof(*out->argv));
+    if (!out->argv || r == -ENOMEM)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    argz_extract(words->p, words->len, out->argv);
+    return r;
 }
 
 void zc_upgrade_call_free(struct zc_upgrade_call *c)
 {
-    for (size_t i = 0; i < c->n; i++)
-        free(c->argv[i]);
+    zc_buf_free(&c->words);
     free(c->argv);
     if (c->file >= 0)
         close(c->file);

@@ -9,8 +9,8 @@
 #define ZC_UPGRADE_FILE_FD 4
 
 struct zc_upgrade_call {
-    char **argv; /* NULL at the end */
-    size_t n;
+    struct zc_buf words; /* each ends with a NUL */
+    char **argv;         /* points into them; NULL at the end */
     int file; /* sources that have options of their own, as a configuration file; -1: none */
 };
 
