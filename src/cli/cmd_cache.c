@@ -33,7 +33,7 @@ const struct zc_opt_table zc_cache_table = {cache_rows, ZC_ARRAY_SIZE(cache_rows
 
 struct cache_listing {
     json_t *caches;                       /* those that were used last come first */
-    const struct zc_mounted_list *mounts; /* all that can be asked */
+    const struct zc_mounted_list *mounts; /* all that can be asked; NULL: none is */
 };
 
 /* The mount whose daemon has its cache in this folder; NULL: none that is seen from here. */
@@ -55,7 +55,7 @@ static int cache_add(void *user, const struct zc_cache_folder *f)
 {
     struct cache_listing *l = user;
     json_t *list = l->caches;
-    const char *point = f->in_use ? cache_mountpoint(l->mounts, f->path) : NULL;
+    const char *point = f->in_use && l->mounts ? cache_mountpoint(l->mounts, f->path) : NULL;
     double idle = f->in_use ? 0 : (double)(zc_wall_ns() - f->used_ns) / 1e9;
     json_t *v = json_pack("{s:s s:o s:o s:I s:I s:f s:b s:b}", "name", f->name, "path",
                           zc_json_string(f->path), "source", zc_json_string(f->identity), "bytes",
@@ -120,11 +120,6 @@ static int cache_list(struct zc_cli *c, const char *dir)
 
 /* ------------------------------------------------------------------ remove */
 
-struct cache_match {
-    const char *word; /* a name, a path or a source, without slashes at its end */
-    json_t *names;
-};
-
 /* A source may be named without its service: "s3://bkt" for "s3://bkt at https://...". */
 static bool cache_is(const char *word, const char *text)
 {
@@ -135,43 +130,38 @@ static bool cache_is(const char *word, const char *text)
     return !*text || (strstr(word, "://") && strncmp(text, " at ", 4) == 0);
 }
 
-static int cache_match(void *user, const struct zc_cache_folder *f)
-{
-    struct cache_match *m = user;
-    if (cache_is(m->word, f->name) || cache_is(m->word, f->path) || cache_is(m->word, f->identity))
-        json_array_append_new(m->names, json_string(f->name));
-    return 0;
-}
-
+/* word: a name, a path or a source. */
 static int cache_remove(const char *dir, char *word)
 {
     struct zc_error err = {0};
     for (size_t n = strlen(word); n > 1 && word[n - 1] == '/';) /* as shells complete it */
         word[--n] = 0;
     const char *slash = *word == '/' ? strrchr(word, '/') : NULL;
-    zc_autofree char *above = slash && slash > word ? strndup(word, (size_t)(slash - word)) : NULL;
+    zc_autofree char *above =
+        slash ? strndup(word, (size_t)(slash - word) + (slash == word)) : NULL;
     if (above) /* a path tells its folder */
         dir = above;
-    struct cache_match m = {.word = word, .names = json_array()};
-    int r = zc_cache_folders(dir, cache_match, &m, &err), status = ZC_EXIT_OK;
-    json_t *v;
-    size_t i;
-    if (r == 0 && json_array_size(m.names) == 0)
-        r = zc_error_set(&err, -ENOENT,
-                         "there is no cache '%.300s' in %s; 'zcache cache list' shows those that "
-                         "there are, and --cache-dir names another folder",
-                         word, dir);
-    if (r < 0)
-        status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
-    json_array_foreach(m.names, i, v)
-    {
-        if (zc_cache_folder_remove(dir, json_string_value(v), &err) < 0)
+    json_auto_t *list = json_array();
+    int status = ZC_EXIT_OK, found = 0;
+    if (zc_cache_folders(dir, cache_add, &(struct cache_listing){list}, &err) < 0)
+        return zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *v = json_array_get(list, i);
+        const char *name = zc_json_text(v, "name");
+        if (!cache_is(above ? slash + 1 : word, name) && !cache_is(word, zc_json_text(v, "source")))
+            continue;
+        found++;
+        if (zc_cache_folder_remove(dir, name, &err) < 0)
             status = zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
         else
-            printf("removed %s\n", json_string_value(v));
+            printf("removed %s\n", name);
     }
-    json_decref(m.names);
-    return status;
+    return found ? status
+                 : zc_cli_fail(
+                       ZC_EXIT_FAIL,
+                       "there is no cache '%.300s' in %s; 'zcache cache list' shows those that "
+                       "there are, and --cache-dir names another folder",
+                       word, dir);
 }
 
 /* ------------------------------------------------------------------ prune */
@@ -181,11 +171,9 @@ static int cache_remove(const char *dir, char *word)
 static int cache_prune(struct zc_cli *c, const char *dir, bool by_age, bool by_size)
 {
     json_auto_t *list = json_array();
-    const struct zc_mounted_list none = {0};
-    struct cache_listing l = {list, &none};
     uint64_t all = 0, removed = 0;
     char size[24], idle[32];
-    int r = zc_cache_folders(dir, cache_add, &l, &c->err);
+    int r = zc_cache_folders(dir, cache_add, &(struct cache_listing){list}, &c->err);
     for (size_t i = 0; i < json_array_size(list); i++)
         all += zc_json_count(json_array_get(list, i), "bytes");
     for (size_t i = json_array_size(list); r == 0 && i-- > 0;) {

@@ -10,7 +10,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
+#include <sys/sendfile.h>
 
 static const struct zc_opt staged_rows[] = {
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
@@ -67,19 +67,13 @@ static int staged_act(const char *mount, const char *route, const char *id)
 /* Copies the local file. */
 static int staged_copy(const char *from, const char *to)
 {
-    char buf[64 << 10];
     zc_autoclose int in = open(from, O_RDONLY | O_CLOEXEC);
     zc_autoclose int out = in < 0 ? -1 : open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
     if (out < 0)
         return -errno;
     ssize_t n;
-    while ((n = read(in, buf, sizeof(buf))) > 0) {
-        for (ssize_t at = 0, w; at < n; at += w) {
-            w = write(out, buf + at, (size_t)(n - at));
-            if (w < 0)
-                return -errno;
-        }
-    }
+    while ((n = sendfile(out, in, NULL, ZC_GIB)) > 0)
+        ;
     return n < 0 || fsync(out) < 0 ? -errno : 0;
 }
 

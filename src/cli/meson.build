@@ -1,7 +1,8 @@
 # The commands, apart from main() so that tests and fuzzers can link them.
-cli_lib = static_library('zc_cli', 'cli.c', 'cluster_check.c', 'cmd_cache.c', 'cmd_doctor.c', 'cmd_free.c', 'cmd_keep.c', 'cmd_mount.c',
-  'cmd_snapshot.c', 'cmd_source.c', 'cmd_staged.c', 'cmd_status.c', 'cmd_status_cluster.c', 'cmd_umount.c', 'cmd_upgrade.c', 'cmd_warm.c', 'doctor_local.c',
-  'environment.c', 'follow.c', 'holders.c', 'common.c', 'paths.c', 'progress.c', 'variables.c', 'cmd_list.c', 'cmd_metrics.c', 'cmd_top.c', 'metrics.c', 'mounts.c',
+cli_lib = static_library('zc_cli', 'cli.c', 'cluster_check.c', 'cmd_cache.c', 'cmd_doctor.c', 'cmd_free.c',
+  'cmd_keep.c', 'cmd_list.c', 'cmd_metrics.c', 'cmd_mount.c', 'cmd_snapshot.c', 'cmd_source.c', 'cmd_staged.c',
+  'cmd_status.c', 'cmd_status_cluster.c', 'cmd_top.c', 'cmd_umount.c', 'cmd_upgrade.c', 'cmd_warm.c', 'common.c',
+  'doctor_local.c', 'follow.c', 'holders.c', 'metrics.c', 'mounts.c', 'paths.c', 'progress.c', 'variables.c',
   include_directories: inc, dependencies: [base_dep, curl_dep, jansson_dep, thread_dep])
 
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [daemon_dep, source_dep, options_dep, client_dep, snapshot_dep, curl_dep,

@@ -1,14 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Options of `zcache mount` from this process's environment (options/variables.h). */
+/* This process's environment, and the options of `zcache mount` in it (options/variables.h). */
 #include "cli/cli.h"
 #include "daemon/daemon.h"
 #include "options/variables.h"
 #include "source/plan.h"
+#include "base/text.h"
 
 #include <stdio.h>
 #include <string.h>
 
-extern char **environ;
+/* Does zcache, or a library that it uses, read it? */
+static bool environment_is_ours(const char *entry, size_t name)
+{
+    static const char proxy[] = "_proxy";
+    const size_t n = sizeof(proxy) - 1;
+    return strncmp(entry, "AWS_", 4) == 0 || strncmp(entry, "HADOOP_", 7) == 0 ||
+           (name > n && strncasecmp(entry + name - n, proxy, n) == 0);
+}
+
+/* docker's --env-file, systemd and many shells' exports keep quotes, carriage returns and blanks around a value,
+   none of which is ever a part of it. */
+void zc_cli_environment(void)
+{
+    for (char **e = environ; e && *e; e++) {
+        size_t name = strcspn(*e, "="), n;
+        if (!(*e)[name] || !environment_is_ours(*e, name))
+            continue;
+        const char *value = *e + name + 1, *bare = value;
+        n = strlen(value);
+        zc_text_bare(&bare, &n);
+        if (n == strlen(value))
+            continue;
+        zc_autofree char *key = strndup(*e, name), *clean = strndup(bare, n);
+        if (key && clean)
+            setenv(key, clean, 1); /* takes the entry's place, so that the loop goes on */
+    }
+}
 
 /* Does the call itself name a source? Then it means that one, and not those of the file that a variable
    names for other calls. */
