@@ -255,6 +255,7 @@ def test_a_job_goes_on(zc, work, options, upgrades):
             assert now["options"] == before
             assert m.requests()["gets"] == 0, "what was cached was fetched again"
     assert m.status()["cache"]["complete"] >= len(content)
+    assert m.status()["taken_over"] == upgrades and f", taken over {upgrades} times\n" in zc.ok("status", m).stdout
 
 
 def test_clients_of_gateways(zc, work, stores, new_bucket):

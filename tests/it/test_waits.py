@@ -99,10 +99,15 @@ def test_a_writer_without_space_does_not_hold_up_others(zc, proxy, new_bucket):
     assert os.path.getsize(m.join("large")) == 90 * MIB
 
 
-@pytest.mark.parametrize("value", ["on", "off", "auto"])
-def test_an_option_without_effect(zc, tree, value):
+@pytest.mark.parametrize("way", ["option", "fstab", "variable", "file"])
+def test_an_option_without_effect(zc, work, tree, way):
     """Released versions took requests over io_uring: their command lines go on working, and the log says so once."""
-    m = zc.mount(f"file://{tree[0]}", "--io-uring", value)
+    source = f"file://{tree[0]}"
+    with open(work + "/zcache.conf", "w", encoding="utf-8") as f:
+        f.write(f"[mount]\nio-uring = on\n[/]\nsource = {source}\n")
+    words = {"option": ["--io-uring", "on", source], "fstab": ["-o", "io_uring=off", source], "variable": [source],
+             "file": ["--config", work + "/zcache.conf"]}
+    m = zc.mount(words[way], env={"ZCACHE_IO_URING": "auto"} if way == "variable" else None)
     assert m.status()["io_uring"].startswith("off: ")
     [log] = glob.glob(zc.logs + "/*")
     with open(log, encoding="utf-8") as f:
