@@ -53,12 +53,14 @@ struct warm_job {
     struct zc_warm_stats before, now; /* requests that have ended, and the one that runs */
     size_t from;                      /* where the paths of that one begin in the group's list */
     pid_t pid;                        /* of the daemon that it went to */
+    int64_t heard_ns;                 /* its last line */
 };
 
 static void warm_line(struct zc_call *c, const char *line, size_t n)
 {
     struct warm_job *j = c->user;
     json_auto_t *v = json_loadb(line, n, 0, NULL);
+    j->heard_ns = zc_now_ns();
     if (v)
         zc_warm_unjson(v, &j->now);
 }
@@ -105,7 +107,9 @@ static void warm_tell_stall(struct warm_view *w, int64_t now)
         return;
     w->moved_ns = now; /* looks again only after as long */
     for (size_t i = 0; i < w->n; i++) {
-        zc_autofree char *health = warm_health(&w->groups[i]);
+        /* A daemon that sends no lines would not answer this either. */
+        bool speaks = now - w->jobs[i].heard_ns < WARM_STALL_NS / 2;
+        zc_autofree char *health = speaks ? warm_health(&w->groups[i]) : NULL;
         if (health) {
             fprintf(stderr, "%szcache: %s: %s\n", w->terminal ? "\r\033[K" : "",
                     w->groups[i].mnt->point, health);
