@@ -24,12 +24,6 @@ void zc_frame_free(struct zc_frame *f)
     zc_buf_free(&f->scratch);
 }
 
-size_t zc_frame_overhead(const struct zc_frame *f)
-{
-    return (f->label_len ? 2 + f->label_len : 0) +
-           (f->keys ? ZC_CRYPT_OVERHEAD + ZC_WIRE_CRC_BYTES : ZC_WIRE_CRC_BYTES);
-}
-
 static void add_label(const struct zc_frame *f, struct zc_buf *b)
 {
     if (f->label_len == 0)
@@ -57,17 +51,15 @@ static int take_label(const struct zc_frame *f, const uint8_t **p, size_t *n)
     return 1;
 }
 
-int zc_frame_seal_packet(struct zc_frame *f, const uint8_t *p, size_t n, bool crc, struct zc_buf *b)
+int zc_frame_seal_packet(struct zc_frame *f, const uint8_t *p, size_t n, struct zc_buf *b)
 {
     struct zc_buf *s = &f->scratch;
     zc_buf_reset(s);
     uint8_t head[ZC_WIRE_CRC_BYTES] = {0};
-    if (crc)
-        zc_buf_add(s, head, sizeof(head));
+    zc_buf_add(s, head, sizeof(head));
     if (zc_buf_add(s, p, n) < 0 || s->failed)
         return -ENOMEM;
-    if (crc)
-        zc_wire_crc((uint8_t *)s->p, (uint8_t *)s->p + sizeof(head), s->len - sizeof(head));
+    zc_wire_crc((uint8_t *)s->p, (uint8_t *)s->p + sizeof(head), s->len - sizeof(head));
     add_label(f, b);
     if (!f->keys)
         return zc_buf_add(b, s->p, s->len);

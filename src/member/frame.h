@@ -27,12 +27,9 @@ struct zc_frame {
 /* -EINVAL when the label is too long. */
 int zc_frame_init(struct zc_frame *f, const char *label, struct zc_keyring *keys);
 void zc_frame_free(struct zc_frame *f);
-/* What wrapping adds to a packet at the most. */
-size_t zc_frame_overhead(const struct zc_frame *f);
 
-/* Wraps a packet's message(s); appends to b. `crc`: the receiver knows CRCs. */
-int zc_frame_seal_packet(struct zc_frame *f, const uint8_t *p, size_t n, bool crc,
-                         struct zc_buf *b);
+/* Wraps a packet's message(s); appends to b. */
+int zc_frame_seal_packet(struct zc_frame *f, const uint8_t *p, size_t n, struct zc_buf *b);
 /* Unwraps a packet; what is left is appended to b. -EBADMSG: not for us, forged or broken. */
 int zc_frame_open_packet(struct zc_frame *f, const uint8_t *p, size_t n, struct zc_buf *b);
 

@@ -41,14 +41,13 @@ static uint64_t op_random(void *arg)
     return m->random[--m->random_left];
 }
 
-static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n,
-                      bool crc)
+static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n)
 {
     struct zc_member *m = arg;
     struct sockaddr_storage ss;
     socklen_t len = addr_to_sockaddr(to, m->ipv6, &ss);
     zc_buf_reset(&m->packet);
-    if (len == 0 || zc_frame_seal_packet(&m->frame, p, n, crc, &m->packet) < 0 ||
+    if (len == 0 || zc_frame_seal_packet(&m->frame, p, n, &m->packet) < 0 ||
         sendto(m->udp, m->packet.p, m->packet.len, MSG_DONTWAIT | MSG_NOSIGNAL,
                (struct sockaddr *)&ss, len) < 0)
         m->counters.packets_unsent++;
@@ -334,13 +333,9 @@ static int watch(struct zc_member *m, int *fd)
 
 static int make_core(struct zc_member *m, const struct zc_member_config *c, struct zc_error *err)
 {
-    struct zc_swim_config s;
-    if (c->swim)
-        s = *c->swim;
-    else
-        zc_swim_defaults(&s);
+    struct zc_swim_config s = {
+        .name = c->name, .addr = m->listen, .meta = c->meta, .meta_len = c->meta_len};
     struct sockaddr_storage ss = {0};
-    s.addr = m->listen;
     if (c->advertise) {
         memcpy(&ss, c->advertise,
                c->advertise->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6)
@@ -350,11 +345,6 @@ static int make_core(struct zc_member *m, const struct zc_member_config *c, stru
         if (s.addr.port == 0)
             s.addr.port = m->listen.port;
     }
-    s.name = c->name;
-    s.meta = c->meta;
-    s.meta_len = c->meta_len;
-    s.packet_max = ZC_WIRE_PACKET_MAX - zc_frame_overhead(&m->frame);
-    s.pool = NULL;
     m->core = zc_swim_new(&s, &ops, m, zc_now_ns());
     m->view = m->core ? view_make(m->core) : NULL;
     return m->view ? 0

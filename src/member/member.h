@@ -41,8 +41,7 @@ struct zc_member_config {
        thread, which must not wait for anything. The ring is lent for the call. May be NULL. */
     void (*keys_taken)(void *user, const struct zc_keyring *keys);
     void *keys_user;
-    const char *label;                 /* of the cluster; NULL: "zcache"; "": none */
-    const struct zc_swim_config *swim; /* timing and bounds; NULL: zc_swim_defaults */
+    const char *label; /* of the cluster; NULL: "zcache"; "": none */
     /* The view is another one. On the socket thread: must not wait for anything. May be NULL. */
     void (*changed)(void *user);
     void *user;

@@ -119,38 +119,6 @@ void swim_event(struct zc_swim *s, enum zc_swim_event_kind kind, uint32_t m)
 
 /* ---- configuration ---- */
 
-void zc_swim_defaults_lan(struct zc_swim_config *c)
-{
-    *c = (struct zc_swim_config){
-        .probe_interval = ZC_NS_PER_S,
-        .probe_timeout = 500 * ZC_NS_PER_MS,
-        .gossip_interval = 200 * ZC_NS_PER_MS,
-        .push_pull_interval = 30 * ZC_NS_PER_S,
-        .dead_time = 30 * ZC_NS_PER_S,
-        .stream_timeout = 10 * ZC_NS_PER_S,
-        .rejoin_interval = 30 * ZC_NS_PER_S,
-        .push_pull_rate = 512,
-        .indirect = 3,
-        .gossip_nodes = 3,
-        .retransmit_mult = 4,
-        .retransmit_min = 8,
-        .suspicion_mult = 4,
-        .suspicion_max_mult = 6,
-        .awareness_max = 8,
-        .member_max = 20000,
-        .packet_max = ZC_WIRE_PACKET_MAX,
-    };
-}
-
-void zc_swim_defaults(struct zc_swim_config *c)
-{
-    zc_swim_defaults_lan(c);
-    c->probe_interval = 500 * ZC_NS_PER_MS;
-    c->probe_timeout = 200 * ZC_NS_PER_MS;
-    c->suspicion_mult = 3;
-    c->push_pull_interval = 15 * ZC_NS_PER_S;
-}
-
 static bool printable(const char *s)
 {
     for (; *s; s++)
@@ -163,15 +131,7 @@ static bool config_ok(const struct zc_swim_config *c)
 {
     size_t n = c->name ? strlen(c->name) : 0;
     return n > 0 && n <= NAME_BASE_MAX && printable(c->name) && c->addr.port != 0 &&
-           (c->addr.len == 4 || c->addr.len == 16) && c->meta_len <= ZC_WIRE_META_MAX &&
-           c->probe_interval > 0 && c->probe_timeout > 0 && c->probe_timeout <= c->probe_interval &&
-           c->gossip_interval > 0 && c->push_pull_interval > 0 && c->dead_time > 0 &&
-           c->stream_timeout > 0 && c->rejoin_interval > 0 && c->push_pull_rate > 0 &&
-           c->gossip_nodes <= 16 && c->indirect <= 16 && c->retransmit_mult > 0 &&
-           c->retransmit_mult <= 64 && c->retransmit_min <= 64 && c->suspicion_mult > 0 &&
-           c->suspicion_mult <= CONFIRM_MAX + 2 && c->suspicion_max_mult > 0 &&
-           c->awareness_max > 0 && c->member_max > 1 && c->member_max < (1u << 24) &&
-           c->packet_max >= 1000 && c->packet_max <= ZC_WIRE_PACKET_MAX;
+           (c->addr.len == 4 || c->addr.len == 16) && c->meta_len <= ZC_WIRE_META_MAX;
 }
 
 /* ---- this node ---- */
@@ -182,7 +142,7 @@ static bool config_ok(const struct zc_swim_config *c)
    and takes them to be alive, so that it would not ask for long. */
 void swim_advance(struct zc_swim *s, int64_t now)
 {
-    if (now - s->now > STANDSTILL * s->config.probe_interval)
+    if (now - s->now > STANDSTILL * PROBE_INTERVAL)
         stream_extra_in(s, 0);
     s->now = ZC_MAX(s->now, now);
 }
@@ -212,12 +172,12 @@ static uint32_t make_self(struct zc_swim *s, const uint8_t *meta, size_t meta_le
     char name[NAME_BASE_MAX + NONCE_DIGITS + 2];
     make_name(s, name);
     struct zc_swim_node n = {
-        .addr = s->config.addr,
+        .addr = s->addr,
         .name = name,
         .name_len = (uint8_t)strlen(name),
         .meta = meta,
         .meta_len = (uint16_t)meta_len,
-        .vsn = {1, 5, 2, s->config.dmin, s->config.dmax, s->config.dcur},
+        .vsn = {1, 5, 2, 0, 0, 0},
     };
     struct node *node = node_get(s->pool, &n);
     if (!node)
@@ -236,7 +196,7 @@ struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim
     struct zc_swim *s = calloc(1, sizeof(*s));
     if (!s)
         return NULL;
-    s->config = *c;
+    s->addr = c->addr;
     s->ops = *ops;
     s->arg = arg;
     s->now = now;
@@ -251,12 +211,10 @@ struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim
         zc_swim_free(s);
         return NULL;
     }
-    s->config.name = NULL;
-    s->config.meta = NULL;
     /* Every node has its own place in the interval. */
-    s->next_probe = now + (int64_t)(swim_random(s) % (uint64_t)c->probe_interval);
-    s->gossip_phase = (int64_t)(swim_random(s) % (uint64_t)c->gossip_interval);
-    s->next_sync = now + (int64_t)(swim_random(s) % (uint64_t)c->push_pull_interval);
+    s->next_probe = now + (int64_t)(swim_random(s) % (uint64_t)PROBE_INTERVAL);
+    s->gossip_phase = (int64_t)(swim_random(s) % (uint64_t)GOSSIP_INTERVAL);
+    s->next_sync = now + (int64_t)(swim_random(s) % (uint64_t)SYNC_INTERVAL);
     s->next_rejoin = s->next_extra = s->next_reap = s->next_gossip = NEVER;
     rumour_add(s, s->self, ZC_WIRE_ALIVE, NULL);
     return s;
@@ -408,7 +366,7 @@ void zc_swim_tick(struct zc_swim *s, int64_t now)
     swim_advance(s, now);
     run_timers(s);
     if (s->next_probe <= s->now) {
-        s->next_probe = following(s, s->next_probe, s->config.probe_interval);
+        s->next_probe = following(s, s->next_probe, PROBE_INTERVAL);
         if (!s->leaving)
             probe_next(s);
     }

@@ -92,9 +92,8 @@ struct zc_swim_event {
 struct zc_swim_ops {
     /* 64 random bits; from a cryptographic generator where there are adversaries. */
     uint64_t (*random)(void *arg);
-    /* Sends one packet, unwrapped; `crc`: the receiver knows CRCs. The bytes are lent for the call.
-     */
-    void (*packet)(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n, bool crc);
+    /* Sends one packet, unwrapped. The bytes are lent for the call. */
+    void (*packet)(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n);
     /* Opens a stream, sends the bytes, reads one message; ends with zc_swim_stream_reply or
        zc_swim_stream_failed, at `deadline` at the latest, later than this call. */
     void (*stream)(void *arg, uint32_t id, const struct zc_swim_addr *to, const uint8_t *p,
@@ -107,32 +106,8 @@ struct zc_swim_config {
     struct zc_swim_addr addr; /* where others reach it */
     const uint8_t *meta;
     size_t meta_len;
-    uint8_t dmin, dmax, dcur;    /* versions of what zcache nodes say to each other */
-    int64_t probe_interval;      /* one member is probed in each */
-    int64_t probe_timeout;       /* for an answer, before others are asked to try */
-    int64_t gossip_interval;     /* between rounds of rumours, while there are any */
-    int64_t push_pull_interval;  /* between exchanges of all state; see push_pull_rate */
-    int64_t dead_time;           /* for how long the dead are remembered and gossiped to */
-    int64_t stream_timeout;      /* for an exchange of all state */
-    int64_t rejoin_interval;     /* between attempts to reach seeds that are no members now */
-    unsigned push_pull_rate;     /* bytes a second that exchanges of all state may cost a node */
-    unsigned indirect;           /* members asked to probe in our place */
-    unsigned gossip_nodes;       /* receivers of rumours in a round */
-    unsigned retransmit_mult;    /* a rumour is sent mult * ceil(log10(N + 1)) times ... */
-    unsigned retransmit_min;     /* ... and so often at least */
-    unsigned suspicion_mult;     /* suspicion lasts mult * max(1, log10 N) probe intervals ... */
-    unsigned suspicion_max_mult; /* ... times so much while nobody confirms it */
-    unsigned awareness_max;      /* bound of the health score, exclusive */
-    unsigned member_max;         /* all that are remembered, the dead included */
-    size_t packet_max; /* bytes of an unwrapped packet: ZC_WIRE_PACKET_MAX less the wrapping */
     struct zc_swim_pool *pool; /* NULL: one of its own; see below */
 };
-
-/* Timing and bounds that zcache uses: a dead node is known to all after 2.7 s (5 nodes), 3.8 s
- * (50). */
-void zc_swim_defaults(struct zc_swim_config *c);
-/* memberlist's DefaultLANConfig. */
-void zc_swim_defaults_lan(struct zc_swim_config *c);
 
 /* NULL when memory is short or the configuration is impossible. Strings and meta are copied. */
 struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim_ops *ops,

@@ -75,7 +75,7 @@ static void ask(struct zc_swim *s, uint32_t i)
 {
     struct claim *c = at(s, i);
     const struct node *to = c->node ? c->node : s->members[c->member].node;
-    int64_t wait = s->config.probe_timeout / 3;
+    int64_t wait = PROBE_TIMEOUT / 3;
     uint32_t seq = probe_claim(s, i, c->gen);
     c->seqs[c->asked++] = seq;
     s->stats.challenges++;
@@ -86,13 +86,13 @@ static void ask(struct zc_swim *s, uint32_t i)
         probe_fill_ping(s, &ping, seq, to);
         zc_wire_write_ping(&s->parts, &ping);
         part_end(s);
-        part_send(s, &to->pub.addr, false, to->pub.vsn[ZC_VSN_PMAX] >= 5);
+        part_send(s, &to->pub.addr, false);
         /* The way there may be closed to us alone. */
         if (c->state == ZC_SWIM_PENDING && c->asked == CLAIM_ASKS)
             probe_ask_others(s, seq, c->member, to);
     }
     if (c->state == ZC_SWIM_PENDING)
-        wait = s->config.probe_timeout * (c->asked == CLAIM_ASKS ? 2 : 1) / 2;
+        wait = PROBE_TIMEOUT * (c->asked == CLAIM_ASKS ? 2 : 1) / 2;
     set_timer(s, i, wait);
 }
 
@@ -240,7 +240,7 @@ void claim_ack(struct zc_swim *s, uint32_t i, uint32_t gen)
     if (c->acks >= wanted)
         conclude(s, i, c->state != ZC_SWIM_DEAD);
     else /* time to contradict */
-        set_timer(s, i, s->config.probe_timeout / 4);
+        set_timer(s, i, PROBE_TIMEOUT / 4);
 }
 
 void claim_timeout(struct zc_swim *s, uint32_t i, uint32_t step)

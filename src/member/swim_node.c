@@ -15,6 +15,7 @@ struct zc_swim_pool {
 };
 
 #define HASH_SEED 0x7a63
+#define MEMBERS_MAX 20000 /* all that are remembered, the dead included */
 
 /* ---- descriptions ---- */
 
@@ -165,7 +166,8 @@ static bool name_ok(struct zc_bytes name)
     return true;
 }
 
-bool node_vsn_fits(const struct zc_swim *s, const uint8_t vsn[ZC_WIRE_VSN])
+/* Does a node of these versions understand this one, and this one it? */
+static bool node_vsn_fits(const struct zc_swim *s, const uint8_t vsn[ZC_WIRE_VSN])
 {
     const uint8_t *own = s->members[s->self].node->pub.vsn;
     for (int i = 0; i < ZC_WIRE_VSN; i += 3) /* least, most, current; of gossip, then of its user */
@@ -186,7 +188,7 @@ struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a)
     n.meta = a->meta.p;
     n.meta_len = (uint16_t)a->meta.len;
     memcpy(n.vsn, a->vsn.p, ZC_WIRE_VSN);
-    if (!node_is_ours(&n) || n.vsn[ZC_VSN_PMIN] == 0 || !node_vsn_fits(s, n.vsn))
+    if (!node_is_ours(&n) || !node_vsn_fits(s, n.vsn))
         return NULL;
     return node_get(s->pool, &n);
 }
@@ -269,7 +271,7 @@ static uint32_t slot_take(struct zc_swim *s)
 
 uint32_t member_add(struct zc_swim *s, struct node *n, uint32_t incarnation)
 {
-    if (s->n_known + s->n_pending >= s->config.member_max)
+    if (s->n_known + s->n_pending >= MEMBERS_MAX)
         s->stats.full++;
     else if (s->n_known + s->n_pending < s->names_cap / 2 || names_grow(s) == 0) {
         uint32_t m = slot_take(s);
@@ -321,7 +323,7 @@ void member_set_state(struct zc_swim *s, uint32_t m, enum zc_swim_state state)
     x->since = s->now;
     x->last_asked = false;
     if ((state == ZC_SWIM_DEAD || state == ZC_SWIM_LEFT) && s->next_reap == NEVER)
-        s->next_reap = s->now + s->config.dead_time;
+        s->next_reap = s->now + DEAD_TIME;
 }
 
 void member_drop(struct zc_swim *s, uint32_t m)
@@ -350,7 +352,7 @@ void member_reap(struct zc_swim *s)
         struct member *x = &s->members[m];
         if (!x->node || (x->state != ZC_SWIM_DEAD && x->state != ZC_SWIM_LEFT) || m == s->self)
             continue;
-        if (x->since + s->config.dead_time > s->now || x->claim != NONE)
+        if (x->since + DEAD_TIME > s->now || x->claim != NONE)
             continue;
         /* One that is dead to this node alone would hear of it by chance only, once it is
            forgotten here: it is asked before that. */
@@ -362,7 +364,7 @@ void member_reap(struct zc_swim *s)
         }
     }
     if (s->n_dead > 0)
-        s->next_reap = s->now + s->config.dead_time / 4 + 1;
+        s->next_reap = s->now + DEAD_TIME / 4 + 1;
 }
 
 void member_view(const struct zc_swim *s, uint32_t m, struct zc_swim_view *out)

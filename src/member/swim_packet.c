@@ -57,7 +57,7 @@ static void on_ping(struct reading *r, const uint8_t *p, size_t n)
         rumour_write(s, &s->parts, s->self, ZC_WIRE_ALIVE, NULL);
         part_end(s);
     }
-    part_send(s, r->from, from != NONE && !newcomer, false);
+    part_send(s, r->from, from != NONE && !newcomer);
 }
 
 static void on_message(struct reading *r, const uint8_t *p, size_t n, int depth);

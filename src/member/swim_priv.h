@@ -22,6 +22,19 @@
 #define NONE UINT32_MAX
 #define NEVER INT64_MAX
 
+/* With these a dead node is known to all after 2.7 s (5 nodes), 3.8 s (50). */
+#define PROBE_INTERVAL (500 * ZC_NS_PER_MS)  /* one member is probed in each */
+#define PROBE_TIMEOUT (200 * ZC_NS_PER_MS)   /* for an answer, before others are asked to try */
+#define GOSSIP_INTERVAL (200 * ZC_NS_PER_MS) /* between rounds of rumours, while there are any */
+#define SYNC_INTERVAL (15 * ZC_NS_PER_S)     /* between exchanges of all state, at least */
+#define REJOIN_INTERVAL (30 * ZC_NS_PER_S) /* between attempts to reach seeds that are no members */
+#define DEAD_TIME (30 * ZC_NS_PER_S) /* for how long the dead are remembered and gossiped to */
+#define SUSPICION_MULT 3  /* suspicion lasts so many probe intervals, times max(1, log10 N) ... */
+#define SUSPICION_ALONE 6 /* ... and so many times as long while nobody confirms it */
+#define HEALTH_WORST 7    /* of Lifeguard's score */
+#define RETRANSMIT_MULT 4 /* a rumour is sent so often, times ceil(log10(N + 1)) ... */
+#define RETRANSMIT_MIN 8  /* ... and so often at least */
+
 #define INCARNATION_MAX ((uint32_t)1 << 31)
 #define INCARNATION_JUMP ((uint32_t)1 << 20)
 #define RELAYS_MAX 240    /* probes in flight for others */
@@ -134,7 +147,7 @@ struct stream {
 };
 
 struct zc_swim {
-    struct zc_swim_config config; /* name and meta are in self's node */
+    struct zc_swim_addr addr;
     struct zc_swim_ops ops;
     void *arg;
     int64_t now;
@@ -218,8 +231,6 @@ void swim_rename(struct zc_swim *s);
 /* ---- swim_node.c ---- */
 /* The description in a message, from the pool, with a reference; NULL: refused or out of memory. */
 struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a);
-/* Does a node of these versions understand this one, and this one it? */
-bool node_vsn_fits(const struct zc_swim *s, const uint8_t vsn[ZC_WIRE_VSN]);
 struct node *node_get(struct zc_swim_pool *p, const struct zc_swim_node *n);
 struct node *node_ref(struct node *n);
 void node_unref(struct zc_swim_pool *p, struct node *n);
@@ -294,7 +305,7 @@ void rumour_round(struct zc_swim *s);
    then send. `gossip` fills it up with rumours. */
 void part_begin(struct zc_swim *s);
 void part_end(struct zc_swim *s);
-void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip, bool crc);
+void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip);
 /* What a rumour of this kind would say now. */
 void rumour_write(struct zc_swim *s, struct zc_buf *b, uint32_t m, uint8_t kind,
                   const struct node *from);

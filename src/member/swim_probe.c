@@ -58,7 +58,7 @@ static struct probe *probe_find(struct zc_swim *s, uint32_t seq)
 
 void probe_health(struct zc_swim *s, int delta)
 {
-    int h = (int)s->health + delta, max = (int)s->config.awareness_max - 1;
+    int h = (int)s->health + delta, max = HEALTH_WORST;
     s->health = (unsigned)(h < 0 ? 0 : ZC_MIN(h, max));
 }
 
@@ -111,7 +111,7 @@ void probe_next(struct zc_swim *s)
     if (m == NONE)
         return;
     const struct member *x = &s->members[m];
-    int64_t interval = s->config.probe_interval * (int64_t)(s->health + 1);
+    int64_t interval = PROBE_INTERVAL * (int64_t)(s->health + 1);
     struct probe *p = probe_take(s, PROBE_MEMBER, s->now + interval);
     if (!p)
         return;
@@ -129,15 +129,14 @@ void probe_next(struct zc_swim *s)
         rumour_write(s, &s->parts, m, ZC_WIRE_SUSPECT, NULL);
         part_end(s);
     }
-    part_send(s, &x->node->pub.addr, !suspect, suspect && x->node->pub.vsn[ZC_VSN_PMAX] >= 5);
-    probe_timer(s, p, s->now + s->config.probe_timeout);
+    part_send(s, &x->node->pub.addr, !suspect);
+    probe_timer(s, p, s->now + PROBE_TIMEOUT);
 }
 
 unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const struct node *node)
 {
-    uint32_t others[16];
-    size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE, m, others,
-                           ZC_MIN((size_t)s->config.indirect, ZC_ARRAY_SIZE(others)));
+    uint32_t others[3];
+    size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE, m, others, ZC_ARRAY_SIZE(others));
     unsigned nacks = 0;
     const struct node *me = s->members[s->self].node;
     for (size_t i = 0; i < n; i++) {
@@ -147,7 +146,7 @@ unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const str
             .target = addr_bytes(&node->pub.addr),
             .port = node->pub.addr.port,
             .seq = seq,
-            .nack = to->vsn[ZC_VSN_PMAX] >= 4,
+            .nack = true,
             .source_addr = addr_bytes(&me->pub.addr),
             .source_port = me->pub.addr.port,
             .source_node = node_name(me),
@@ -156,7 +155,7 @@ unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const str
         part_begin(s);
         zc_wire_write_indirect(&s->parts, &ind);
         part_end(s);
-        part_send(s, &to->addr, true, false);
+        part_send(s, &to->addr, true);
     }
     return nacks;
 }
@@ -169,8 +168,7 @@ static void member_silent(struct zc_swim *s, struct probe *p)
     if (!p->asked_others && there && s->now < p->end) {
         p->asked_others = true;
         p->nacks_wanted = (uint8_t)probe_ask_others(s, p->seq, p->target, x->node);
-        if (x->node->pub.vsn[ZC_VSN_PMAX] >= 3)
-            stream_ping(s, p->target, p->seq, p->end);
+        stream_ping(s, p->target, p->seq, p->end);
         probe_timer(s, p, p->end);
         return;
     }
@@ -204,7 +202,7 @@ void probe_timeout(struct zc_swim *s, uint32_t index, uint32_t gen)
             part_begin(s);
             zc_wire_write_nack(&s->parts, &nack);
             part_end(s);
-            part_send(s, &p->back, false, false);
+            part_send(s, &p->back, false);
         }
         probe_free(s, p);
         break;
@@ -242,7 +240,7 @@ void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
     struct probe *p = NULL;
     if (t != NONE && t != s->self && addr_from_wire(m->target, m->port, &target) &&
         zc_swim_addr_eq(&target, &s->members[t].node->pub.addr))
-        p = probe_take(s, PROBE_RELAY, s->now + s->config.probe_timeout);
+        p = probe_take(s, PROBE_RELAY, s->now + PROBE_TIMEOUT);
     if (!p)
         return;
     p->target = m->seq;
@@ -254,7 +252,7 @@ void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
     part_begin(s);
     zc_wire_write_ping(&s->parts, &ping);
     part_end(s);
-    part_send(s, &to->pub.addr, s->members[t].state != ZC_SWIM_PENDING, false);
+    part_send(s, &to->pub.addr, s->members[t].state != ZC_SWIM_PENDING);
     probe_timer(s, p, p->end);
 }
 
@@ -284,7 +282,7 @@ void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp)
         part_begin(s);
         zc_wire_write_ack(&s->parts, &ack);
         part_end(s);
-        part_send(s, &back, false, false);
+        part_send(s, &back, false);
         break;
     }
     case PROBE_FREE:

@@ -29,8 +29,8 @@ static struct rumour *at(struct zc_swim *s, uint32_t i)
 
 unsigned rumour_limit(const struct zc_swim *s)
 {
-    unsigned t = s->config.retransmit_mult * (unsigned)ceil(log10(s->n_known + 1.0));
-    return ZC_MAX(t, s->config.retransmit_min);
+    unsigned t = RETRANSMIT_MULT * (unsigned)ceil(log10(s->n_known + 1.0));
+    return ZC_MAX(t, (unsigned)RETRANSMIT_MIN);
 }
 
 /* ---- the queue ---- */
@@ -40,7 +40,7 @@ static int tiers_make(struct zc_swim *s)
 {
     if (s->tiers)
         return 0;
-    uint32_t n = ZC_MAX(s->config.retransmit_mult * 8, s->config.retransmit_min) + 1;
+    uint32_t n = ZC_MAX(RETRANSMIT_MULT * 8, RETRANSMIT_MIN) + 1;
     uint32_t *head = malloc(n * sizeof(*head)), *tail = malloc(n * sizeof(*tail));
     if (!head || !tail) {
         free(head);
@@ -109,7 +109,7 @@ static void add(struct zc_swim *s, uint32_t m, uint8_t kind, struct node *from, 
     s->members[m].rumour = i;
     tier_append(s, i);
     if (s->next_gossip == NEVER) {
-        int64_t interval = s->config.gossip_interval;
+        int64_t interval = GOSSIP_INTERVAL;
         int64_t past = (s->now - s->gossip_phase) % interval;
         s->next_gossip = s->now + interval - (past < 0 ? past + interval : past);
     }
@@ -195,13 +195,13 @@ static void add_rumours(struct zc_swim *s)
     for (uint32_t tier = 0; tier < s->tiers; tier++) {
         for (uint32_t i = s->tier_head[tier], next; i != NONE; i = next) {
             size_t used = 2 + closed + PART_HEAD * (size_t)(s->lens_n + 1);
-            if (used + SMALLEST > s->config.packet_max || s->lens_n == ZC_WIRE_PARTS_MAX ||
+            if (used + SMALLEST > ZC_WIRE_PACKET_MAX || s->lens_n == ZC_WIRE_PARTS_MAX ||
                 misfits == MISFITS_MAX)
                 goto full;
             next = at(s, i)->next;
             rumour_write(s, &s->parts, at(s, i)->member, at(s, i)->kind, at(s, i)->from);
             size_t len = s->parts.len - closed;
-            if (s->parts.failed || used + len > s->config.packet_max) {
+            if (s->parts.failed || used + len > ZC_WIRE_PACKET_MAX) {
                 s->parts.len = closed;
                 misfits++;
                 continue;
@@ -227,7 +227,7 @@ full:;
     }
 }
 
-void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip, bool crc)
+void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip)
 {
     if (gossip && s->rumours.count > 0)
         add_rumours(s);
@@ -246,7 +246,7 @@ void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip, bo
     }
     s->stats.packets_out++;
     s->stats.bytes_out += n;
-    s->ops.packet(s->arg, to, p, n, crc);
+    s->ops.packet(s->arg, to, p, n);
 }
 
 /* Packets for each receiver. One is enough for what happens now and then. When many come at once,
@@ -262,21 +262,21 @@ static unsigned burst(const struct zc_swim *s)
 
 void rumour_round(struct zc_swim *s)
 {
-    uint32_t to[16];
+    uint32_t to[3];
     size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE | 1u << ZC_SWIM_SUSPECT | 1u << ZC_SWIM_DEAD,
-                           NONE, to, ZC_MIN((size_t)s->config.gossip_nodes, ZC_ARRAY_SIZE(to)));
+                           NONE, to, ZC_ARRAY_SIZE(to));
     for (size_t i = 0; i < n && s->rumours.count > 0; i++) {
         const struct member *x = &s->members[to[i]];
-        if (x->state == ZC_SWIM_DEAD && x->since + s->config.dead_time < s->now)
+        if (x->state == ZC_SWIM_DEAD && x->since + DEAD_TIME < s->now)
             continue;
         for (unsigned k = burst(s); k > 0 && s->rumours.count > 0; k--) {
             part_begin(s);
-            part_send(s, &x->node->pub.addr, true, x->node->pub.vsn[ZC_VSN_PMAX] >= 5);
+            part_send(s, &x->node->pub.addr, true);
         }
     }
     if (s->rumours.count == 0)
         s->next_gossip = NEVER;
     else
         s->next_gossip =
-            ZC_MAX(s->next_gossip, s->now) + s->config.gossip_interval / (s->leaving ? LEAVING : 1);
+            ZC_MAX(s->next_gossip, s->now) + GOSSIP_INTERVAL / (s->leaving ? LEAVING : 1);
 }

@@ -215,14 +215,14 @@ void state_set_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, stru
     }
     const struct node *accuser = from ? from : s->members[s->self].node;
     struct suspicion *p = slab_at(&s->suspicions, struct suspicion, i);
-    int k = (int)s->config.suspicion_mult - 2, n = (int)s->n_known;
+    int k = SUSPICION_MULT - 2, n = (int)s->n_known;
     double scale = ZC_MAX(1.0, log10((double)n));
     p->member = m;
     p->gen = ++s->gen;
     p->start = s->now;
     p->k = (uint8_t)(k < 0 || n - 2 < k ? 0 : k);
-    p->min = (int64_t)(s->config.suspicion_mult * scale * (double)s->config.probe_interval);
-    p->max = p->min * s->config.suspicion_max_mult;
+    p->min = (int64_t)(SUSPICION_MULT * scale * (double)PROBE_INTERVAL);
+    p->max = p->min * SUSPICION_ALONE;
     p->from[0] = name_hash(node_name(accuser));
     x->suspicion = i;
     x->incarnation = incarnation;

@@ -25,6 +25,8 @@
 #include <string.h>
 
 #define JOINS 3
+#define STREAM_TIMEOUT (10 * ZC_NS_PER_S)
+#define SYNC_RATE 512 /* bytes a second that exchanges of all state may cost a node */
 #define ALONE_RETRY (2 * ZC_NS_PER_S)
 #define SEED_TRIES 8
 #define EXTRA_GAP (2 * ZC_NS_PER_S)
@@ -98,8 +100,7 @@ static bool exchange(struct zc_swim *s, const struct zc_swim_addr *to, enum stre
         return false;
     }
     s->stats.streams_out++;
-    s->ops.stream(s->arg, st->id, to, (const uint8_t *)b.p, b.len,
-                  s->now + s->config.stream_timeout);
+    s->ops.stream(s->arg, st->id, to, (const uint8_t *)b.p, b.len, s->now + STREAM_TIMEOUT);
     return true;
 }
 
@@ -109,8 +110,8 @@ int64_t stream_sync_interval(const struct zc_swim *s)
     if (n > SYNC_SCALE_FROM)
         scale = ceil(log2(n) - log2(SYNC_SCALE_FROM)) + 1;
     /* In each interval a node asks once and is asked once, on average. */
-    double floor = 2.0 * (double)s->state_size / s->config.push_pull_rate * (double)ZC_NS_PER_S;
-    return (int64_t)ZC_MAX(scale * (double)s->config.push_pull_interval, floor);
+    double floor = 2.0 * (double)s->state_size / SYNC_RATE * (double)ZC_NS_PER_S;
+    return (int64_t)ZC_MAX(scale * (double)SYNC_INTERVAL, floor);
 }
 
 void stream_sync(struct zc_swim *s)
@@ -231,8 +232,7 @@ static bool is_member(const struct zc_swim *s, struct seed *d)
 
 static void set_rejoin(struct zc_swim *s)
 {
-    int64_t t =
-        is_alone(s) ? ZC_MIN(s->config.rejoin_interval, ALONE_RETRY) : s->config.rejoin_interval;
+    int64_t t = is_alone(s) ? ZC_MIN(REJOIN_INTERVAL, ALONE_RETRY) : REJOIN_INTERVAL;
     s->next_rejoin = s->now + t / 2 + (int64_t)(swim_random(s) % (uint64_t)t);
 }
 
@@ -313,25 +313,15 @@ void stream_rejoin(struct zc_swim *s)
 
 /* ---- what comes ---- */
 
-/* All entries and what follows them are there, and unless nobody lives there is one whose versions
-   fit; others are left out each for itself. memberlist's verifyProtocol compares everybody with
-   everybody: there one member of odd versions, which a packet brings, ends all exchanges. */
-static bool state_fits(const struct zc_swim *s, struct zc_mp_reader r,
-                       const struct zc_wire_push_pull *head)
+/* Are all entries there, and what follows them? */
+static bool state_is_whole(struct zc_mp_reader r, const struct zc_wire_push_pull *head)
 {
     struct zc_wire_alive e;
-    bool odd = false, fits = false;
     for (int64_t k = 0; k < head->nodes; k++) {
         if (zc_wire_next_entry(&r, &e) < 0)
             return false;
-        if (e.state != ZC_SWIM_ALIVE || e.vsn.len < ZC_WIRE_VSN)
-            continue;
-        if (node_vsn_fits(s, e.vsn.p))
-            fits = true;
-        else
-            odd = true;
     }
-    return head->user_len <= r.end - r.p && (fits || !odd);
+    return head->user_len <= r.end - r.p;
 }
 
 static void merge_entry(struct zc_swim *s, const struct zc_wire_alive *e)
@@ -363,7 +353,7 @@ static int check_state(struct zc_swim *s, struct zc_mp_reader *r, struct zc_wire
     if (zc_wire_next_push_pull(r, head) < 0 || head->nodes < 0 || head->user_len < 0 ||
         head->nodes > r->end - r->p || head->user_len > r->end - r->p)
         return -EBADMSG;
-    return state_fits(s, *r, head) ? 0 : -EBADMSG;
+    return state_is_whole(*r, head) ? 0 : -EBADMSG;
 }
 
 static void merge_state(struct zc_swim *s, struct zc_mp_reader *r,

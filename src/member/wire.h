@@ -34,7 +34,7 @@ enum zc_wire_type {
 
 #define ZC_WIRE_META_MAX 512       /* of a node's own data */
 #define ZC_WIRE_NAME_MAX 255       /* of a node's name; memberlist has no bound of its own */
-#define ZC_WIRE_PACKET_MAX 1400    /* that is sent, all wrapping included */
+#define ZC_WIRE_PACKET_MAX 1358    /* that is sent; 1,400 with label, encryption and CRC */
 #define ZC_WIRE_DATAGRAM_MAX 65536 /* that is read */
 #define ZC_WIRE_PARTS_MAX 255      /* messages in a compound */
 #define ZC_WIRE_STREAM_MAX ((size_t)20 << 20)
@@ -42,7 +42,6 @@ enum zc_wire_type {
 /* Versions: least and greatest protocol understood, the one spoken; the same of the delegate, which
    for us is the version of what zcache nodes say to each other. */
 #define ZC_WIRE_VSN 6
-enum { ZC_VSN_PMIN, ZC_VSN_PMAX, ZC_VSN_PCUR, ZC_VSN_DMIN, ZC_VSN_DMAX, ZC_VSN_DCUR };
 
 struct zc_wire_ping {
     struct zc_bytes node; /* the name of who is meant; empty: whoever gets it */

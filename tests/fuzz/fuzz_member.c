@@ -21,9 +21,9 @@ static uint64_t next_random(void *arg)
     return f->random = f->random * 6364136223846793005u + 1442695040888963407u;
 }
 
-static void packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n, bool crc)
+static void packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n)
 {
-    (void)arg, (void)to, (void)p, (void)crc;
+    (void)arg, (void)to, (void)p;
     if (n > ZC_WIRE_PACKET_MAX)
         abort();
 }
@@ -71,12 +71,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const struct zc_swim_ops ops = {next_random, packet, stream, event};
     struct zc_swim_addr from = {.ip = {127, 0, 7, 1}, .len = 4, .port = 7946};
     struct fuzz f = {.random = 1};
-    struct zc_swim_config c;
+    struct zc_swim_config c = {0};
     struct zc_frame frame;
-    zc_swim_defaults(&c);
     c.name = "fuzz";
     c.addr = (struct zc_swim_addr){.ip = {127, 0, 7, 9}, .len = 4, .port = 7946};
-    c.packet_max = 1300;
     struct zc_swim *s = zc_swim_new(&c, &ops, &f, 0);
     if (!s || zc_frame_init(&frame, "", NULL) < 0)
         abort();

@@ -13,10 +13,9 @@ static void packets(struct zc_frame *f, const uint8_t *data, size_t size)
     zc_autobuf struct zc_buf plain = {.max = ZC_WIRE_DATAGRAM_MAX};
     zc_frame_open_packet(f, data, size, &plain);
     zc_buf_reset(&plain);
-    /* A packet that begins with a CRC's byte is taken for one that has a CRC. */
-    if (size == 0 || size > ZC_WIRE_PACKET_MAX || data[0] == ZC_WIRE_CRC)
+    if (size == 0 || size > ZC_WIRE_PACKET_MAX)
         return;
-    if (zc_frame_seal_packet(f, data, size, false, &sealed) < 0 ||
+    if (zc_frame_seal_packet(f, data, size, &sealed) < 0 ||
         zc_frame_open_packet(f, (uint8_t *)sealed.p, sealed.len, &plain) < 0 || plain.len != size ||
         memcmp(plain.p, data, size) != 0)
         abort();

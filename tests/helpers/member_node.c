@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * member_node --name NAME --bind IP:PORT [--join HOST[:PORT],...] [--key-file FILE] [--label TEXT]
- *             [--lan]
  *
  * One node of zcache's membership without all the rest, for tests: told what to do by lines on
  * standard input, telling what it sees in lines of JSON on standard output.
@@ -168,22 +167,16 @@ static bool parse_addr(const char *text, struct sockaddr_in *out)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        {"name", required_argument, NULL, 'n'},
-        {"bind", required_argument, NULL, 'b'},
-        {"join", required_argument, NULL, 'j'},
-        {"label", required_argument, NULL, 'l'},
-        {"key-file", required_argument, NULL, 'k'},
-        {"lan", no_argument, NULL, 'L'},
-        {NULL, 0, NULL, 0},
+        {"name", required_argument, NULL, 'n'},     {"bind", required_argument, NULL, 'b'},
+        {"join", required_argument, NULL, 'j'},     {"label", required_argument, NULL, 'l'},
+        {"key-file", required_argument, NULL, 'k'}, {NULL, 0, NULL, 0},
     };
     struct sockaddr_in bind_to = {0};
-    struct zc_swim_config timing;
     struct zc_error err = {0};
     uint8_t meta[256] = "zc\x01";
     int event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     struct zc_member_config c = {
         .label = "", .bind = (struct sockaddr *)&bind_to, .changed = changed, .user = &event};
-    zc_swim_defaults(&timing);
     for (int o; (o = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         if (o == 'n')
             c.name = optarg;
@@ -195,8 +188,6 @@ int main(int argc, char **argv)
             c.label = optarg;
         else if (o == 'k')
             c.key_file = optarg;
-        else if (o == 'L')
-            zc_swim_defaults_lan(&timing);
         if (o == '?') {
             fprintf(stderr, "see the head of tests/helpers/member_node.c\n");
             return 2;
@@ -206,7 +197,6 @@ int main(int argc, char **argv)
         memcpy(meta + 3, c.name, ZC_MIN(strlen(c.name), sizeof(meta) - 3));
     c.meta = meta;
     c.meta_len = 3 + (c.name ? ZC_MIN(strlen(c.name), sizeof(meta) - 3) : 0);
-    c.swim = &timing;
     struct zc_member *m;
     if (zc_member_start(&c, &m, &err) < 0) {
         fprintf(stderr, "%s\n", err.text);

@@ -122,7 +122,7 @@ class Node:
             self.key_file = os.path.join(c.work, self.base + ".keys")
             self.write_keys(c.keys)
             command += ["--key-file", self.key_file]
-        return command + ["--lan"] * (c.timing == "lan")
+        return command
 
     def write_keys(self, keys):
         with open(self.key_file + ".new", "w", encoding="ascii") as f:
@@ -151,9 +151,9 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, work, helper, timing="fast", keys=(), label="", seed=None):
+    def __init__(self, work, helper, keys=(), label="", seed=None):
         assert os.path.exists(helper), f"{helper} is missing: build with -Dtests=true"
-        self.work, self.helper, self.timing = work, helper, timing
+        self.work, self.helper = work, helper
         self.keys, self.label = list(keys), label
         self.news = threading.Condition()
         # Addresses of other runs' clusters on the same machine are others, as good as always.

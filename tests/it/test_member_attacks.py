@@ -86,7 +86,7 @@ def lies_about(c, incarnation, attacker):
 @pytest.mark.sanitized
 def test_without_the_key(work, helper):  # noqa: F811
     """Nothing that is not encrypted with the key and bound to the label is looked at, or answered."""
-    with Cluster(work, helper, timing="lan", keys=[KEY], label=LABEL) as c, \
+    with Cluster(work, helper, keys=[KEY], label=LABEL) as c, \
             gossip.Tap(c.net) as tap, Attacker(c) as attacker:
         cluster_of_four(c)
         before, refused = states(c), of_all(c, "packets_refused")

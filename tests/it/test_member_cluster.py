@@ -3,8 +3,8 @@
 whose protocol this is.
 
 Those times are set by timers, not by the machine. Measured with memberlist alone, from the cause until the
-last node knows: a join 0.32 s, a leave 0.38 s (the worst of ten trials each, five nodes); a SIGKILL 5.1 to
-6.9 s with its LAN timing and 2.1 to 3.4 s with zcache's, 3.3 to 4.6 s among 50. BUSY is what is added to the
+last node knows: a join 0.32 s, a leave 0.38 s (the worst of ten trials each, five nodes); a SIGKILL 2.1 to
+3.4 s with zcache's timing, 3.3 to 4.6 s among 50. BUSY is what is added to the
 upper ends for a machine that does other things at the same time."""
 
 import os
@@ -21,7 +21,7 @@ from servers.s3 import freeze, thaw
 BUSY = 1.0
 JOIN, LEAVE = 0.33 + BUSY, 0.38 + BUSY
 # Nobody is declared dead before the suspicion's time is over: mult * max(1, log10 n) * interval.
-KILL = {"fast": (1.5, 3.4 + BUSY), "lan": (4.0, 6.9 + BUSY)}
+KILL = (1.5, 3.4 + BUSY)
 KILL_OF_MANY = (1.5, 4.6 + BUSY)
 
 KEYS = [bytes(range(32)), bytes(range(100, 116)), bytes(range(200, 224))]
@@ -84,7 +84,7 @@ def false_alarms(c, killed):
 
 
 HOW = {
-    "plain": {"timing": "lan"},
+    "plain": {},
     "encrypted": {"keys": KEYS[:1]},
     "encrypted-label": {"keys": KEYS[:1], "label": "cluster-1"},
 }
@@ -111,7 +111,7 @@ def test_one_cluster(work, helper, how):
             c.agree()
         print(f"{how}: joins {came}, kills {kills}")
         assert max(came) <= JOIN
-        least, most = KILL[c.timing]
+        least, most = KILL
         assert least <= min(kills) and statistics.median(kills) <= most, kills
         assert not false_alarms(c, killed)
 

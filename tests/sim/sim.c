@@ -19,6 +19,7 @@
  * end. All but the start begin with nodes that know each other, so that they can be run by name, in
  * processes of their own. 10,000 nodes take 6 GB. A failing seed runs again in just the same way.
  */
+#include "member/swim_priv.h"
 #include "simnet.h"
 
 #include <math.h>
@@ -99,13 +100,13 @@ static void check(struct run *r, const char *what, double value, double most)
 
 static double interval(const struct run *r)
 {
-    return seconds(sim_settings(r->sim)->swim.probe_interval);
+    return seconds(PROBE_INTERVAL);
 }
 
 /* Rounds until a message has reached all: log2 N, with slack for those that come last. */
 static double spread(const struct run *r)
 {
-    return (log2(r->n) + 6) * seconds(sim_settings(r->sim)->swim.gossip_interval);
+    return (log2(r->n) + 6) * seconds(GOSSIP_INTERVAL);
 }
 
 static double notice(const struct run *r)
@@ -115,14 +116,13 @@ static double notice(const struct run *r)
 
 static double suspicion(const struct run *r)
 {
-    return sim_settings(r->sim)->swim.suspicion_mult * fmax(1, log10(r->n)) * interval(r);
+    return SUSPICION_MULT * fmax(1, log10(r->n)) * interval(r);
 }
 
 /* That gossip misses one node: SWIM's epidemic, e^-T after T transmissions by each. */
 static double chance(const struct run *r)
 {
-    const struct zc_swim_config *c = &sim_settings(r->sim)->swim;
-    return exp(-fmax(c->retransmit_mult * ceil(log10(r->n + 1.0)), c->retransmit_min));
+    return exp(-fmax(RETRANSMIT_MULT * ceil(log10(r->n + 1.0)), RETRANSMIT_MIN));
 }
 
 /* Until a node has told each of its neighbours of `names` names: 150 bytes each, 15 packets a
@@ -302,7 +302,7 @@ static void load(struct run *r)
 /*
  * A third of the nodes cannot reach the others for a while. They meet again when one tries a seed
  * on the other side: each of that third has one (of three, by chance) and does so once in
- * rejoin_interval; that nobody did is less likely than e^-10 after 30 / N of it. Then all have to
+ * REJOIN_INTERVAL; that nobody did is less likely than e^-10 after 30 / N of it. Then all have to
  * be told of all, the dead first that they are, and then the others that they are not. While a node
  * knows few it gossips little: one name in 3,000 does not get to where it should (e^-8). That is
  * repaired by the exchanges once no more many changes come.
@@ -322,7 +322,7 @@ static void partition(struct run *r, double length, const char *name)
     for (uint32_t i = 0; i < r->n; i++)
         sim_node(r->sim, i)->group = 0;
     snprintf(what, sizeof(what), "%s: one again, s", name);
-    double rejoin = seconds(sim_settings(r->sim)->swim.rejoin_interval);
+    double rejoin = seconds(REJOIN_INTERVAL);
     check(r, what, agree(r, 300),
           rejoin * fmin(1.5, 30.0 / r->n) + 3 + 3 * (queue(r->n) + 2 * spread(r)));
     sim_run(r->sim, 60 * SIM_S);
@@ -406,11 +406,10 @@ static void slow(struct run *r)
         sim_node(r->sim, i)->slow = false;
     }
     /* What is suspected at the end, or found silent by one whose health multiplies its interval by
-       up to awareness_max, may be suspected for as long as nobody confirms it. Who is dead to one
-       node that slept through the refutation is asked again after dead_time. */
-    const struct zc_swim_config *c = &sim_settings(r->sim)->swim;
+       up to eight, may be suspected for as long as nobody confirms it. Who is dead to one
+       node that slept through the refutation is asked again after DEAD_TIME. */
     check(r, "slow members, awake: all agree, s", agree(r, 200),
-          fmax(suspicion(r) * 6 + c->awareness_max * interval(r), seconds(c->dead_time) * 1.25) +
+          fmax(suspicion(r) * 6 + (HEALTH_WORST + 1) * interval(r), seconds(DEAD_TIME) * 1.25) +
               2 * spread(r));
     sim_run(r->sim, 10 * SIM_S);
 }
@@ -419,10 +418,9 @@ static void slow(struct run *r)
 static void standstill(struct run *r)
 {
     uint32_t x = victim(r);
-    const struct zc_swim_config *c = &sim_settings(r->sim)->swim;
     aim(r, x);
     sim_node(r->sim, x)->deaf = true;
-    sim_run(r->sim, c->dead_time * 2 + (int64_t)(suspicion(r) * 6) * SIM_S);
+    sim_run(r->sim, DEAD_TIME * 2 + (int64_t)(suspicion(r) * 6) * SIM_S);
     check(r, "standstill: others that still see it", (double)(r->n - 1) - (double)r->gone, 0);
     sim_node(r->sim, x)->deaf = false;
     check(r, "standstill, awake: all agree, s", agree(r, 200), 1 + 2 * spread(r));

@@ -150,10 +150,8 @@ static uint64_t op_random(void *arg)
     return sim_random(((struct sim_node *)arg)->sim);
 }
 
-static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n,
-                      bool crc)
+static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n)
 {
-    (void)crc;
     struct sim_node *me = arg;
     struct sim *s = me->sim;
     uint32_t t = index_of(s, to);
@@ -328,7 +326,6 @@ void sim_defaults(struct sim_config *c, uint32_t nodes, uint64_t seed)
         .delay_max = SIM_MS,
         .meta_len = 64,
     };
-    zc_swim_defaults(&c->swim);
 }
 
 struct sim *sim_new(const struct sim_config *c)
@@ -391,7 +388,7 @@ void sim_start(struct sim *s, uint32_t i, const uint32_t *seeds, size_t n)
     assert(!node->core && n <= 16);
     char name[32];
     uint8_t meta[ZC_WIRE_META_MAX] = "zc\x01";
-    struct zc_swim_config c = s->config.swim;
+    struct zc_swim_config c = {0};
     snprintf(name, sizeof(name), "node%05u", i);
     memcpy(meta + 4, &i, sizeof(i));
     c.name = name;

@@ -36,7 +36,6 @@ struct sim_config {
     int64_t delay_min, delay_max; /* one way, even */
     double tail;                  /* share of packets that take up to ten times delay_max */
     bool no_tcp_ping;             /* short streams fail, so that UDP is all that probes have */
-    struct zc_swim_config swim;   /* without name, address, pool */
     size_t meta_len;
 };
 

@@ -31,7 +31,6 @@ int clock_gettime(clockid_t id, struct timespec *ts)
 }
 
 struct opts {
-    const struct zc_swim_config *swim;
     const char *name, *label, *key_file;
     const uint8_t *key;
     uint16_t seed;
@@ -66,7 +65,6 @@ static struct at start(const struct opts *o)
         .keys = a.keys,
         .key_file = o->key_file,
         .label = o->label,
-        .swim = o->swim,
         .changed = o->changes ? note : NULL,
         .user = o->changes,
     };
@@ -276,12 +274,9 @@ static void test_bad_start(void **state)
 static void test_sleep(void **state)
 {
     (void)state;
-    struct zc_swim_config swim;
     struct zc_member_stats s;
-    zc_swim_defaults(&swim);
-    swim.push_pull_interval = 3600 * ZC_NS_PER_S;
-    struct at one = start(&(struct opts){.name = "one", .swim = &swim});
-    struct at two = start(&(struct opts){.name = "two", .seed = one.port, .swim = &swim});
+    struct at one = start(&(struct opts){.name = "one"});
+    struct at two = start(&(struct opts){.name = "two", .seed = one.port});
     expect(&two, "", ZC_SWIM_ALIVE, 2);
     int64_t until = zc_now_ns() + PATIENCE;
     for (int i = 0; i < 10; i++) {

@@ -103,15 +103,10 @@ static void test_round(void **state)
         zc_frame_init(&f, i & 4 ? "a label" : NULL, k);
         zc_autobuf struct zc_buf msg = {0}, b = {0}, out = {0};
         zc_buf_adds(&msg, "\x04 a message");
-        for (int crc = 0; crc < 2; crc++) {
-            zc_buf_reset(&b);
-            zc_buf_reset(&out);
-            assert_int_equal(zc_frame_seal_packet(&f, (uint8_t *)msg.p, msg.len, crc, &b), 0);
-            assert_true(b.len <= msg.len + zc_frame_overhead(&f));
-            assert_int_equal(zc_frame_open_packet(&f, (uint8_t *)b.p, b.len, &out), 0);
-            assert_int_equal(out.len, msg.len);
-            assert_memory_equal(out.p, msg.p, msg.len);
-        }
+        assert_int_equal(zc_frame_seal_packet(&f, (uint8_t *)msg.p, msg.len, &b), 0);
+        assert_int_equal(zc_frame_open_packet(&f, (uint8_t *)b.p, b.len, &out), 0);
+        assert_int_equal(out.len, msg.len);
+        assert_memory_equal(out.p, msg.p, msg.len);
         /* The side that answers writes no label, but binds it. */
         zc_autobuf struct zc_buf pp = {0};
         struct zc_wire_push_pull head = {.nodes = 0, .user_len = 5};

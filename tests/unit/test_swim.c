@@ -5,7 +5,7 @@
  */
 #include "unit.h"
 
-#include "member/swim.h"
+#include "member/swim_priv.h"
 
 #include <errno.h>
 #include <math.h>
@@ -150,10 +150,8 @@ static void heard(struct bench *b, unsigned peer, const uint8_t *p, size_t n)
     }
 }
 
-static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n,
-                      bool crc)
+static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p, size_t n)
 {
-    (void)crc;
     assert_true(n <= ZC_WIRE_PACKET_MAX);
     assert_in_range(to->ip[3], 1, PEERS);
     heard(arg, to->ip[3] - 1u, p, n);
@@ -219,17 +217,13 @@ static void pass(struct bench *b, int64_t ns)
     b->now = end;
 }
 
-static void bench_new(struct bench *b, bool lan)
+static void bench_new(struct bench *b)
 {
     static const struct zc_swim_ops ops = {op_random, op_packet, op_stream, op_event};
     memset(b, 0, sizeof(*b));
     b->later.max = ZC_MIB;
     b->now = 1000 * S;
     b->seed = 7;
-    if (lan)
-        zc_swim_defaults_lan(&b->config);
-    else
-        zc_swim_defaults(&b->config);
     b->config.name = "me";
     b->config.addr = addr_of(0);
     b->config.meta = (const uint8_t *)"zc\x01";
@@ -311,7 +305,7 @@ static void test_newcomers(void **state)
 {
     (void)state;
     struct bench b;
-    bench_new(&b, false);
+    bench_new(&b);
     say_alive(&b, 1, 1);
     assert_int_equal(state_of(&b, 1), -1);
     pass(&b, 5 * S);
@@ -343,7 +337,7 @@ static void test_acks_fit(void **state)
     (void)state;
     struct bench b;
     zc_autobuf struct zc_buf p = {.max = 4096};
-    bench_new(&b, false);
+    bench_new(&b);
     say_alive(&b, 1, 1);
     for (uint32_t seq = 0; seq < 1000; seq++) {
         zc_buf_reset(&p);
@@ -359,7 +353,7 @@ static void test_incarnations(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_stats st;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     say_alive_as(&b, name_of(1), 1, 1, "zc\x01other");
     assert_int_equal(b.events[ZC_SWIM_UPDATED], 0);
@@ -406,7 +400,7 @@ static void test_name_conflict(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_view v;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 2);
     say_alive_as(&b, name_of(1), 5, 9, "zc\x01");
     assert_int_equal(b.events[ZC_SWIM_CONFLICT], 1);
@@ -426,7 +420,7 @@ static void test_refutation(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_stats st;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     for (unsigned i = 0; i < 4; i++) {
         uint32_t was = self_incarnation(&b);
@@ -469,7 +463,7 @@ static void test_last_incarnation(void **state)
     struct bench b;
     struct zc_swim_view v;
     char old[64];
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     while (self_incarnation(&b) < last)
         say(&b, false, self_name(&b), ZC_MIN(self_incarnation(&b) + JUMP, last - 1), name_of(1));
@@ -485,10 +479,10 @@ static void test_last_incarnation(void **state)
 }
 
 /* How long a suspicion lasts with so many confirmations, from accusers that may be the same. */
-static double suspected_for(bool lan, unsigned members, unsigned confirmed, bool same)
+static double suspected_for(unsigned members, unsigned confirmed, bool same)
 {
     struct bench b;
-    bench_new(&b, lan);
+    bench_new(&b);
     meet(&b, members - 1);
     b.answers[1] = false;
     int64_t began = b.now;
@@ -512,20 +506,15 @@ static void test_suspicion_times(void **state)
     (void)state;
     double last = 0.3;
     for (unsigned c = 0; c < 3; c++) { /* mult 3: one confirmation is wanted, min 1.5 s */
-        double t = suspected_for(false, 5, c, false);
+        double t = suspected_for(5, c, false);
         assert_true(t >= 1.5 && t < 1.5 + (c ? last : 4 + last));
     }
-    for (unsigned c = 1; c < 4; c++) { /* mult 4: two are wanted, min 4 s */
-        double t = suspected_for(true, 6, c, false);
-        double most = c >= 2 ? 4 + 2 * last : 24 - 20 * log(2) / log(3) + last;
-        assert_true(t >= 4 && t < most);
-    }
     /* The same accuser again confirms nothing: only this node's own probes do. */
-    double once = suspected_for(true, 6, 0, false), thrice = suspected_for(true, 6, 3, true);
+    double once = suspected_for(6, 0, false), thrice = suspected_for(6, 3, true);
     assert_true(fabs(once - thrice) < 0.1);
-    assert_true(once > 24 - 20 * log(2) / log(3) - 0.1);
+    assert_true(once > suspected_for(6, 1, false) + 0.1);
     /* So few members that nobody could confirm. */
-    double t = suspected_for(false, 2, 0, false);
+    double t = suspected_for(2, 0, false);
     assert_true(t >= 1.5 && t < 1.5 + last);
 }
 
@@ -534,7 +523,7 @@ static void test_last_word(void **state)
 {
     (void)state;
     struct bench b;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 4);
     say(&b, false, name_of(1), 1, name_of(2));
     say(&b, false, name_of(1), 1, name_of(3));
@@ -556,7 +545,7 @@ static void test_claims(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_stats st;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 4);
     b.refutes[1] = b.refutes[2] = true;
     say(&b, true, name_of(1), 1, name_of(3));
@@ -585,7 +574,7 @@ static void test_dead(void **state)
 {
     (void)state;
     struct bench b;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 4);
     for (unsigned i = 1; i <= 2; i++) {
         b.answers[i] = false;
@@ -627,7 +616,7 @@ static void test_health(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_stats st;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 5);
     b.answers[1] = false;
     b.nacks = true;
@@ -642,21 +631,21 @@ static void test_health(void **state)
     assert_true(st.health > 1);
     pass(&b, 40 * S);
     zc_swim_stats(b.core, &st);
-    assert_true(st.health <= b.config.awareness_max - 1);
+    assert_true(st.health <= HEALTH_WORST);
     bench_free(&b);
 
     /* One member alone, that is silent and refutes: a probe in each interval, then in each second,
        third, ... of them. */
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 1);
     b.answers[1] = false;
     b.refutes[1] = true;
     zc_swim_stats(b.core, &st);
     uint64_t before = st.probes;
-    pass(&b, 36 * b.config.probe_interval);
+    pass(&b, 36 * PROBE_INTERVAL);
     zc_swim_stats(b.core, &st);
     assert_in_range(st.probes - before, 6, 10); /* 1 + 2 + ... + 8 = 36 */
-    assert_int_equal(st.health, b.config.awareness_max - 1);
+    assert_int_equal(st.health, HEALTH_WORST);
     bench_free(&b);
 }
 
@@ -681,7 +670,7 @@ static void test_push_pull(void **state)
     static const uint8_t other[6] = {1, 5, 2, 3, 4, 3};
     struct bench b;
     zc_autobuf struct zc_buf p = {.max = 65536}, reply = {.max = 65536};
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 4);
     b.answers[5] = true;
     b.answers[3] = false;
@@ -719,7 +708,7 @@ static void test_push_pull(void **state)
     zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = 1, .join = true});
     add_entry(&p, 6, 1, ZC_SWIM_ALIVE, other);
     b.answers[6] = true;
-    assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, p.len, &reply), -EBADMSG);
+    assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, p.len, &reply), 0);
     settle(&b);
     assert_int_equal(state_of(&b, 6), -1);
     bench_free(&b);
@@ -734,7 +723,7 @@ static void test_names_of_a_join(void **state)
     struct zc_swim_stats st;
     struct zc_swim_addr seed = addr_of(1);
     enum { NAMES = 40 };
-    bench_new(&b, false);
+    bench_new(&b);
     for (unsigned i = 1; i < PEERS; i++)
         b.answers[i] = true;
     zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = NAMES});
@@ -760,7 +749,7 @@ static void test_names_of_a_join(void **state)
     assert_true(b.said[ZC_WIRE_ALIVE] > 0); /* that it is there itself */
     say_alive(&b, 2, 1);
     pass(&b, 10 * S);
-    assert_true(b.said_others >= b.config.retransmit_min);
+    assert_true(b.said_others >= RETRANSMIT_MIN);
     bench_free(&b);
 }
 
@@ -771,7 +760,7 @@ static void test_odd_versions(void **state)
     static const uint8_t odd[][6] = {{1, 5, 2, 1, 1, 1}, {3, 5, 3, 0, 0, 0}, {1, 5, 2, 0, 0, 1}};
     struct bench b;
     zc_autobuf struct zc_buf p = {.max = 65536}, reply = {.max = 65536};
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     b.answers[4] = b.answers[5] = b.answers[6] = true;
     for (unsigned i = 0; i < ZC_ARRAY_SIZE(odd); i++) {
@@ -805,7 +794,7 @@ static void test_seeds_that_change(void **state)
 {
     (void)state;
     struct bench b;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     for (unsigned i = 0; i < 100; i++) {
         struct zc_swim_addr seeds[] = {addr_of(4), addr_of(5 + i % 2)};
@@ -822,7 +811,7 @@ static void test_sleep(void **state)
     (void)state;
     struct bench b;
     struct zc_swim_stats st;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     for (int i = 0; i < 10; i++) {
         zc_swim_stats(b.core, &st);
@@ -841,7 +830,7 @@ static void test_leave(void **state)
     (void)state;
     struct bench b;
     zc_autobuf struct zc_buf p = {.max = 4096};
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     uint32_t inc = self_incarnation(&b);
     zc_swim_leave(b.core, b.now);
@@ -864,7 +853,7 @@ static void test_replay(void **state)
 {
     (void)state;
     struct bench b;
-    bench_new(&b, false);
+    bench_new(&b);
     meet(&b, 3);
     for (int i = 0; i < 3; i++) {
         say(&b, true, "n1-0123456789ab", 1, "n1-0123456789ab");
