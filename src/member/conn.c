@@ -66,7 +66,7 @@ void conn_open(struct zc_member *m, uint32_t id, const struct zc_swim_addr *to, 
     c->deadline = deadline;
     c->failed = true;
     c->send.max = c->in.in.max = ZC_WIRE_STREAM_MAX + ZC_MIB;
-    if (len == 0 || zc_frame_seal_stream(&m->frame, p, n, true, &c->send) < 0)
+    if (len == 0 || zc_frame_seal_stream(m->keys, p, n, true, &c->send) < 0)
         return;
     c->fd = socket(ss.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (c->fd < 0 || (connect(c->fd, (struct sockaddr *)&ss, len) < 0 && errno != EINPROGRESS))
@@ -221,7 +221,7 @@ static void conn_message(struct zc_member *m, struct conn *c, int64_t now)
     c->deadline = now + QUESTION;
     int r = zc_swim_serve(m->core, now, p, n, &reply);
     if (r == 0 && reply.len > 0)
-        r = zc_frame_seal_stream(&m->frame, (uint8_t *)reply.p, reply.len, false, &c->send);
+        r = zc_frame_seal_stream(m->keys, (uint8_t *)reply.p, reply.len, false, &c->send);
     conn_forget(m, c);
     if (r < 0 || c->send.len == 0) {
         conn_close(m, c);
@@ -256,7 +256,7 @@ static void conn_read(struct zc_member *m, struct conn *c, int64_t now)
             c->heard = now;
             c->deadline = ZC_MIN(now + SILENT, c->until);
         }
-        int r = zc_frame_open_stream(&m->frame, &c->in, !c->out);
+        int r = zc_frame_open_stream(m->keys, &c->in, !c->out);
         if (r < 0)
             c->failed = true;
         if (r < 0 && !c->out)

@@ -26,14 +26,12 @@ struct zc_keyring {
     size_t n;
 };
 
+/* n: 16, 24 or 32. */
 static int ring_add(struct zc_keyring *k, const uint8_t *key, size_t n)
 {
     const EVP_CIPHER *c = n == 16   ? EVP_aes_128_gcm()
                           : n == 24 ? EVP_aes_192_gcm()
-                          : n == 32 ? EVP_aes_256_gcm()
-                                    : NULL;
-    if (!c || k->n == ZC_KEYRING_MAX)
-        return -EINVAL;
+                                    : EVP_aes_256_gcm();
     struct key *new = &k->keys[k->n++];
     memcpy(new->bytes, key, n);
     new->len = n;
@@ -43,16 +41,6 @@ static int ring_add(struct zc_keyring *k, const uint8_t *key, size_t n)
         !EVP_DecryptInit_ex(new->open, c, NULL, new->bytes, NULL))
         return -ENOMEM;
     return 0;
-}
-
-struct zc_keyring *zc_keyring_new(const uint8_t *key, size_t n)
-{
-    struct zc_keyring *k = calloc(1, sizeof(*k));
-    if (k && ring_add(k, key, n) < 0) {
-        zc_keyring_free(k);
-        k = NULL;
-    }
-    return k;
 }
 
 void zc_keyring_free(struct zc_keyring *k)
@@ -70,12 +58,6 @@ void zc_keyring_free(struct zc_keyring *k)
 size_t zc_keyring_count(const struct zc_keyring *k)
 {
     return k->n;
-}
-
-const uint8_t *zc_keyring_primary(const struct zc_keyring *k, size_t *n)
-{
-    *n = k->keys[0].len;
-    return k->keys[0].bytes;
 }
 
 const uint8_t *zc_keyring_key(const struct zc_keyring *k, size_t i, size_t *n)

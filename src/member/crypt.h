@@ -29,14 +29,10 @@ struct zc_keyring;
    Returns 0 and *out, which the caller frees; -EINVAL with words, which name the line but not the
    key. */
 int zc_keyring_parse(const char *text, size_t n, struct zc_keyring **out, struct zc_error *e);
-/* A ring of one key. NULL when memory is short or the length is not 16, 24 or 32. */
-struct zc_keyring *zc_keyring_new(const uint8_t *key, size_t n);
 /* Wipes the keys. NULL is allowed. */
 void zc_keyring_free(struct zc_keyring *k);
 size_t zc_keyring_count(const struct zc_keyring *k);
-/* The first key, for deriving others; *n is its length. */
-const uint8_t *zc_keyring_primary(const struct zc_keyring *k, size_t *n);
-/* The i-th of zc_keyring_count. */
+/* The i-th of zc_keyring_count, for deriving others; *n is its length. */
 const uint8_t *zc_keyring_key(const struct zc_keyring *k, size_t i, size_t *n);
 
 /* Appends in[0..n) encrypted and bound to aad. The nonce is drawn from OpenSSL's generator.

@@ -16,6 +16,7 @@
 
 #include <netinet/in.h>
 #include <pthread.h>
+#include <sys/stat.h>
 
 #define CONNS_OUT 16 /* as many as the core opens */
 #define CONNS_IN 128
@@ -41,15 +42,12 @@ struct seeds;
 struct zc_member {
     /* of the socket thread */
     struct zc_swim *core;
-    struct zc_frame frame;
-    struct zc_keyring *file_keys; /* from key_file */
+    struct zc_keyring *keys; /* from key_file; NULL without */
     char *key_file;
     void (*keys_taken)(void *user, const struct zc_keyring *keys);
     void *keys_user;
-    int64_t key_check; /* when to look at the file again */
-    struct timespec key_mtime;
-    off_t key_size;
-    ino_t key_ino;
+    int64_t key_check;    /* when to look at the file again */
+    struct stat key_seen; /* the file when it was last read */
     struct zc_buf packet; /* one that is made or read */
     uint8_t *datagram;
     struct conn conns[CONNS_OUT + CONNS_IN];
@@ -70,7 +68,6 @@ struct zc_member {
     void (*changed)(void *user);
     void *user;
     pthread_t thread;
-    atomic_bool reload;
 
     pthread_mutex_t lock;
     pthread_cond_t cond;
@@ -106,12 +103,12 @@ void conn_close_all(struct zc_member *m);
 
 /* seeds.c: the names, on a thread of its own that nobody waits for. `family` is the length of this
    node's own address: 4 or 16. `wake` is an eventfd, which is duplicated. */
-int seeds_start(const char *text, uint16_t port, uint8_t family, int wake, struct seeds **out,
+int seeds_start(const char *text, uint8_t family, int wake, struct seeds **out,
                 struct zc_error *err);
 void seeds_stop(struct seeds *s);
 /* The addresses when they are others than at the last call: *out is the caller's. How many; -1:
    nothing new. */
-int seeds_take(struct seeds *s, struct zc_swim_addr **out, uint64_t *failed);
+int seeds_take(struct seeds *s, struct zc_swim_addr **out);
 /* The names that have no address, with commas; "" when there are none. */
 void seeds_unknown(struct seeds *s, char *out, size_t size);
 

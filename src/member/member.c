@@ -16,7 +16,6 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/random.h>
-#include <sys/stat.h>
 
 #define VIEW_EVERY (20 * ZC_NS_PER_MS)
 #define KEY_CHECK ZC_NS_PER_S
@@ -47,10 +46,9 @@ static void op_packet(void *arg, const struct zc_swim_addr *to, const uint8_t *p
     struct sockaddr_storage ss;
     socklen_t len = addr_to_sockaddr(to, m->ipv6, &ss);
     zc_buf_reset(&m->packet);
-    if (len == 0 || zc_frame_seal_packet(&m->frame, p, n, &m->packet) < 0 ||
+    if (len > 0 && zc_frame_seal_packet(m->keys, p, n, &m->packet) == 0)
         sendto(m->udp, m->packet.p, m->packet.len, MSG_DONTWAIT | MSG_NOSIGNAL,
-               (struct sockaddr *)&ss, len) < 0)
-        m->counters.packets_unsent++;
+               (struct sockaddr *)&ss, len);
 }
 
 static void op_stream(void *arg, uint32_t id, const struct zc_swim_addr *to, const uint8_t *p,
@@ -83,11 +81,10 @@ static const struct zc_swim_ops ops = {op_random, op_packet, op_stream, op_event
 
 /* ---- keys ---- */
 
-static int key_read(const char *file, struct stat *st, struct zc_keyring **out,
-                    struct zc_error *err)
+int zc_member_keys_load(const char *file, struct zc_keyring **out, struct zc_error *err)
 {
     zc_autoclose int fd = open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0 || fstat(fd, st) < 0)
+    if (fd < 0)
         return zc_error_set(err, -errno, "%s: %s", file, strerror(errno));
     zc_autobuf struct zc_buf b = {.max = 2 * KEY_FILE_MAX};
     int r = zc_buf_reserve(&b, KEY_FILE_MAX);
@@ -110,48 +107,34 @@ static int key_read(const char *file, struct stat *st, struct zc_keyring **out,
     return r;
 }
 
-int zc_member_keys_load(const char *file, struct zc_keyring **out, struct zc_error *err)
+static int key_load(struct zc_member *m, struct zc_error *err)
 {
-    struct stat st;
-    return key_read(file, &st, out, err);
-}
-
-static int key_load(struct zc_member *m, struct zc_keyring **out, struct zc_error *err)
-{
-    struct stat st;
-    int r = key_read(m->key_file, &st, out, err);
+    struct zc_keyring *keys = NULL;
+    stat(m->key_file, &m->key_seen); /* first, so that a change while it is read is seen later */
+    int r = zc_member_keys_load(m->key_file, &keys, err);
     if (r < 0)
         return r;
-    m->key_mtime = st.st_mtim;
-    m->key_size = st.st_size;
-    m->key_ino = st.st_ino;
     if (m->keys_taken)
-        m->keys_taken(m->keys_user, *out);
+        m->keys_taken(m->keys_user, keys);
+    zc_keyring_free(m->keys);
+    m->keys = keys;
     return 0;
 }
 
-static void key_look(struct zc_member *m, bool force)
+static void key_look(struct zc_member *m)
 {
+    const struct stat *was = &m->key_seen;
     struct stat st;
     struct zc_error err = {0};
-    struct zc_keyring *keys = NULL;
-    if (!force &&
-        (stat(m->key_file, &st) < 0 ||
-         (st.st_mtim.tv_sec == m->key_mtime.tv_sec && st.st_mtim.tv_nsec == m->key_mtime.tv_nsec &&
-          st.st_size == m->key_size && st.st_ino == m->key_ino)))
+    if (stat(m->key_file, &st) < 0 ||
+        (st.st_mtim.tv_sec == was->st_mtim.tv_sec && st.st_mtim.tv_nsec == was->st_mtim.tv_nsec &&
+         st.st_size == was->st_size && st.st_ino == was->st_ino))
         return;
-    if (key_load(m, &keys, &err) < 0) {
+    if (key_load(m, &err) < 0) {
         zc_warn("cluster: %s; the former keys stay", err.text);
-        if (!force) { /* say it once */
-            m->key_mtime = st.st_mtim;
-            m->key_size = st.st_size;
-            m->key_ino = st.st_ino;
-        }
         return;
     }
-    zc_info("cluster: %zu keys from %s", zc_keyring_count(keys), m->key_file);
-    zc_keyring_free(m->file_keys);
-    m->file_keys = m->frame.keys = keys;
+    zc_info("cluster: %zu keys from %s", zc_keyring_count(m->keys), m->key_file);
     m->counters.keys_loaded++;
 }
 
@@ -170,7 +153,7 @@ static void read_packets(struct zc_member *m, int64_t now)
             return;
         if (!addr_from_sockaddr(&ss, &from))
             continue;
-        if (zc_frame_open_packet(&m->frame, m->datagram, (size_t)n, &plain) < 0) {
+        if (zc_frame_open_packet(m->keys, m->datagram, (size_t)n, &plain) < 0) {
             m->counters.packets_refused++;
             member_refused(m, &from, false, now);
             continue;
@@ -196,12 +179,10 @@ static bool obey(struct zc_member *m, int64_t now)
         m->dirty = true;
     if (leave)
         zc_swim_leave(m->core, now);
-    int found = seeds_take(m->seeds, &seeds, &m->counters.lookups_failed);
+    int found = seeds_take(m->seeds, &seeds);
     if (found >= 0)
         zc_swim_join(m->core, now, seeds, (size_t)found);
     free(seeds);
-    if (m->key_file && atomic_exchange(&m->reload, false))
-        key_look(m, true);
     return !stop;
 }
 
@@ -259,7 +240,7 @@ static void *member_main(void *arg)
         int64_t conns = conn_sweep(m, now);
         if (m->key_file && now >= m->key_check) {
             m->key_check = now + KEY_CHECK;
-            key_look(m, false);
+            key_look(m);
         }
         publish(m, now);
         struct epoll_event ready[64];
@@ -354,7 +335,6 @@ static int make_core(struct zc_member *m, const struct zc_member_config *c, stru
 
 static int make(struct zc_member *m, const struct zc_member_config *c, struct zc_error *err)
 {
-    struct zc_keyring *keys = c->keys;
     m->datagram = malloc(ZC_WIRE_DATAGRAM_MAX);
     m->epoll = epoll_create1(EPOLL_CLOEXEC);
     m->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -364,18 +344,12 @@ static int make(struct zc_member *m, const struct zc_member_config *c, struct zc
         return zc_error_set(err, -ENOMEM, "no memory or descriptors for the cluster");
     m->keys_taken = c->keys_taken;
     m->keys_user = c->keys_user;
-    if (c->key_file) {
-        m->key_file = strdup(c->key_file);
-        if (!m->key_file)
-            return zc_error_set(err, -ENOMEM, "no memory");
-        int r = key_load(m, &m->file_keys, err);
-        if (r < 0)
-            return r;
-        keys = m->file_keys;
-    }
-    if (zc_frame_init(&m->frame, c->label ? c->label : "zcache", keys) < 0)
-        return zc_error_set(err, -EINVAL, "the cluster's label is too long");
-    int r = listen_on(m, c->bind, err);
+    m->key_file = c->key_file ? strdup(c->key_file) : NULL;
+    if (c->key_file && !m->key_file)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    int r = m->key_file ? key_load(m, err) : 0;
+    if (r == 0)
+        r = listen_on(m, c->bind, err);
     if (r == 0)
         r = make_core(m, c, err);
     if (r < 0)
@@ -384,8 +358,7 @@ static int make(struct zc_member *m, const struct zc_member_config *c, struct zc
         return zc_error_set(err, -errno, "epoll: %s", strerror(errno));
     struct zc_swim_view self;
     zc_swim_self(m->core, &self);
-    return seeds_start(c->seeds ? c->seeds : "", ZC_MEMBER_PORT, self.node->addr.len, m->wake,
-                       &m->seeds, err);
+    return seeds_start(c->seeds ? c->seeds : "", self.node->addr.len, m->wake, &m->seeds, err);
 }
 
 static void member_free(struct zc_member *m)
@@ -397,8 +370,7 @@ static void member_free(struct zc_member *m)
         if (fds[i] >= 0)
             close(fds[i]);
     zc_swim_free(m->core);
-    zc_frame_free(&m->frame);
-    zc_keyring_free(m->file_keys);
+    zc_keyring_free(m->keys);
     zc_member_view_unref(m->view);
     zc_buf_free(&m->packet);
     free(m->datagram);
@@ -434,20 +406,12 @@ int zc_member_start(const struct zc_member_config *c, struct zc_member **out, st
     return 0;
 }
 
-static void wake(struct zc_member *m)
-{
-    uint64_t one = 1;
-    /* It fails only when the counter is full, and then the thread is awake. */
-    if (write(m->wake, &one, sizeof(one)) < 0)
-        return;
-}
-
 void zc_member_leave(struct zc_member *m)
 {
     int64_t until = zc_now_ns() + LEAVE_MAX;
     pthread_mutex_lock(&m->lock);
     m->leave = true;
-    wake(m);
+    eventfd_write(m->wake, 1);
     while (!m->retired && zc_cond_wait_until(&m->cond, &m->lock, until)) {
     }
     pthread_mutex_unlock(&m->lock);
@@ -460,7 +424,7 @@ void zc_member_stop(struct zc_member *m)
     pthread_mutex_lock(&m->lock);
     m->stop = true;
     pthread_mutex_unlock(&m->lock);
-    wake(m);
+    eventfd_write(m->wake, 1);
     pthread_join(m->thread, NULL);
     member_free(m);
 }
@@ -486,14 +450,8 @@ int zc_member_set_meta(struct zc_member *m, const uint8_t *meta, size_t n)
     m->meta_len = n;
     m->meta_new = true;
     pthread_mutex_unlock(&m->lock);
-    wake(m);
+    eventfd_write(m->wake, 1);
     return 0;
-}
-
-void zc_member_reload(struct zc_member *m)
-{
-    atomic_store(&m->reload, true);
-    wake(m);
 }
 
 void zc_member_stats(struct zc_member *m, struct zc_member_stats *out)
@@ -501,9 +459,4 @@ void zc_member_stats(struct zc_member *m, struct zc_member_stats *out)
     pthread_mutex_lock(&m->lock);
     *out = m->stats;
     pthread_mutex_unlock(&m->lock);
-}
-
-void zc_member_addr(struct zc_member *m, struct zc_swim_addr *out)
-{
-    *out = m->listen;
 }

@@ -31,17 +31,14 @@ struct zc_member_config {
     /* HOST[:PORT],... or NULL. A name stands for all its addresses, and is looked up again and
        again; a literal IPv6 address with a port is in brackets. */
     const char *seeds;
-    /* Gossip is encrypted with the first of these keys. NULL: not at all. Lent until zc_member_stop
-       and used by the thread; others may only call zc_keyring_primary meanwhile. */
-    struct zc_keyring *keys;
-    /* Where keys are read from in place of `keys`: at the start, when the file changes, and with
-       zc_member_reload. What cannot be read or understood later leaves the former keys in place. */
+    /* Gossip is encrypted with the first key in this file; NULL: not at all. It is read at the
+       start and when it changes. What cannot be read or understood later leaves the former keys in
+       place. */
     const char *key_file;
     /* Keys were taken from key_file: at the start on the caller's thread, later on the socket
        thread, which must not wait for anything. The ring is lent for the call. May be NULL. */
     void (*keys_taken)(void *user, const struct zc_keyring *keys);
     void *keys_user;
-    const char *label; /* of the cluster; NULL: "zcache"; "": none */
     /* The view is another one. On the socket thread: must not wait for anything. May be NULL. */
     void (*changed)(void *user);
     void *user;
@@ -58,13 +55,11 @@ struct zc_member_view {
 struct zc_member_stats {
     struct zc_swim_stats swim;
     uint64_t packets_refused; /* wrong key or label, broken */
-    uint64_t packets_unsent;  /* the kernel did not take them */
     uint64_t streams_refused; /* too many, too large, too late, wrong key or label, broken */
-    uint64_t lookups_failed;  /* of seeds' names */
     uint64_t keys_loaded;     /* key files taken */
 };
 
-/* Listens and starts the threads; everything in *c but `keys` is copied. -errno with words. */
+/* Listens and starts the threads; everything in *c is copied. -errno with words. */
 int zc_member_start(const struct zc_member_config *c, struct zc_member **out, struct zc_error *err);
 /* Reads a key file as zc_member_start does. Caller frees. Words name the file. */
 int zc_member_keys_load(const char *file, struct zc_keyring **out, struct zc_error *err);
@@ -80,14 +75,10 @@ void zc_member_view_unref(struct zc_member_view *v);
 
 /* Says something else of this node; takes effect in a moment. -EMSGSIZE. */
 int zc_member_set_meta(struct zc_member *m, const uint8_t *meta, size_t n);
-/* Reads the key file again (SIGHUP). Safe in a signal handler. */
-void zc_member_reload(struct zc_member *m);
 void zc_member_stats(struct zc_member *m, struct zc_member_stats *out);
 /* What keeps this node and others apart at the moment, a sentence for each thing: other keys, nodes
    that do not answer, names of seeds that nobody knows. Fills at most max lines; returns how many. */
 #define ZC_MEMBER_LINE 300
 unsigned zc_member_trouble(struct zc_member *m, char lines[][ZC_MEMBER_LINE], unsigned max);
-/* Where this node listens: the port counts when bind's was 0. */
-void zc_member_addr(struct zc_member *m, struct zc_swim_addr *out);
 
 #endif

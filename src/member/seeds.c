@@ -38,7 +38,6 @@ struct seeds {
     bool stop, fresh;
     struct zc_swim_addr *addrs;
     size_t addrs_n;
-    uint64_t failed;
     char unknown[200]; /* names without an address */
 };
 
@@ -160,7 +159,6 @@ static void *seeds_main(void *arg)
         unsigned failed = list ? look_up(s, list, &n) : 1;
         pthread_mutex_lock(&s->lock);
         list_unknown(s, s->unknown, sizeof(s->unknown));
-        s->failed += failed;
         if (n > 0 && !same(s, list, n)) {
             free(s->addrs);
             s->addrs = zc_steal_ptr(&list);
@@ -183,7 +181,7 @@ static void *seeds_main(void *arg)
 }
 
 /* HOST, HOST:PORT, [IPV6], [IPV6]:PORT, or a bare IPv6 address. */
-static int parse_one(const char *p, size_t n, uint16_t port, struct seed *out, struct zc_error *err)
+static int parse_one(const char *p, size_t n, struct seed *out, struct zc_error *err)
 {
     const char *host = p, *end = p + n, *colon = NULL;
     size_t host_n = n;
@@ -201,7 +199,7 @@ static int parse_one(const char *p, size_t n, uint16_t port, struct seed *out, s
         if (colon)
             host_n = (size_t)(colon - host);
     }
-    unsigned long value = port;
+    unsigned long value = ZC_MEMBER_PORT;
     if (colon) {
         value = 0;
         for (const char *d = colon + 1; d < end && value < 65536; d++)
@@ -209,15 +207,12 @@ static int parse_one(const char *p, size_t n, uint16_t port, struct seed *out, s
     }
     if (host_n == 0 || value == 0 || value > 65535)
         return zc_error_set(err, -EINVAL, "not HOST[:PORT]: %.*s", (int)n, p);
+    *out = (struct seed){.host = strndup(host, host_n)};
     snprintf(out->port, sizeof(out->port), "%lu", value);
-    out->last = NULL;
-    out->last_n = 0;
-    out->told = false;
-    out->host = strndup(host, host_n);
     return out->host ? 0 : zc_error_set(err, -ENOMEM, "no memory");
 }
 
-static int parse(struct seeds *s, const char *text, uint16_t port, struct zc_error *err)
+static int parse(struct seeds *s, const char *text, struct zc_error *err)
 {
     for (const char *p = text; *p;) {
         size_t n = strcspn(p, ", ");
@@ -226,7 +221,7 @@ static int parse(struct seeds *s, const char *text, uint16_t port, struct zc_err
             if (!names)
                 return zc_error_set(err, -ENOMEM, "no memory");
             s->names = names;
-            int r = parse_one(p, n, port, &s->names[s->n], err);
+            int r = parse_one(p, n, &s->names[s->n], err);
             if (r < 0)
                 return r;
             s->n++;
@@ -236,7 +231,7 @@ static int parse(struct seeds *s, const char *text, uint16_t port, struct zc_err
     return 0;
 }
 
-int seeds_start(const char *text, uint16_t port, uint8_t family, int wake, struct seeds **out,
+int seeds_start(const char *text, uint8_t family, int wake, struct seeds **out,
                 struct zc_error *err)
 {
     struct seeds *s = calloc(1, sizeof(*s));
@@ -247,7 +242,7 @@ int seeds_start(const char *text, uint16_t port, uint8_t family, int wake, struc
     s->refs = 1;
     s->family = family;
     s->wake = fcntl(wake, F_DUPFD_CLOEXEC, 0);
-    int r = s->wake < 0 ? zc_error_set(err, -errno, "no descriptor") : parse(s, text, port, err);
+    int r = s->wake < 0 ? zc_error_set(err, -errno, "no descriptor") : parse(s, text, err);
     pthread_t thread;
     if (r == 0 && s->n > 0) {
         s->refs = 2;
@@ -278,11 +273,10 @@ void seeds_stop(struct seeds *s)
     unref(s);
 }
 
-int seeds_take(struct seeds *s, struct zc_swim_addr **out, uint64_t *failed)
+int seeds_take(struct seeds *s, struct zc_swim_addr **out)
 {
     int n = -1;
     pthread_mutex_lock(&s->lock);
-    *failed = s->failed;
     if (s->fresh) {
         struct zc_swim_addr *copy = malloc(s->addrs_n * sizeof(*copy));
         if (copy) {
@@ -298,9 +292,6 @@ int seeds_take(struct seeds *s, struct zc_swim_addr **out, uint64_t *failed)
 
 void seeds_unknown(struct seeds *s, char *out, size_t size)
 {
-    out[0] = '\0';
-    if (!s)
-        return;
     pthread_mutex_lock(&s->lock);
     snprintf(out, size, "%s", s->unknown);
     pthread_mutex_unlock(&s->lock);

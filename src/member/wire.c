@@ -212,48 +212,6 @@ bool zc_wire_next_part(const uint8_t *p, size_t n, size_t *at, struct zc_bytes *
     return true;
 }
 
-/* ---- CRC-32, IEEE 802.3, as in zlib ---- */
-
-/* Half a byte at a time: packets have 1,400 bytes, and 16 words need no table made at start. */
-static uint32_t crc32_ieee(const uint8_t *p, size_t n)
-{
-    static const uint32_t table[16] = {
-        0x00000000, 0x1db71064, 0x3b6e20c8, 0x26d930ac, 0x76dc4190, 0x6b6b51f4,
-        0x4db26158, 0x5005713c, 0xedb88320, 0xf00f9344, 0xd6d6a3e8, 0xcb61b38c,
-        0x9b64c2b0, 0x86d3d2d4, 0xa00ae278, 0xbdbdf21c,
-    };
-    uint32_t crc = UINT32_MAX;
-    for (size_t i = 0; i < n; i++) {
-        crc ^= p[i];
-        crc = crc >> 4 ^ table[crc & 15];
-        crc = crc >> 4 ^ table[crc & 15];
-    }
-    return ~crc;
-}
-
-void zc_wire_crc(uint8_t out[ZC_WIRE_CRC_BYTES], const uint8_t *p, size_t n)
-{
-    uint32_t crc = crc32_ieee(p, n);
-    out[0] = ZC_WIRE_CRC;
-    for (int i = 0; i < 4; i++)
-        out[1 + i] = (uint8_t)(crc >> (24 - 8 * i));
-}
-
-int zc_wire_check_crc(const uint8_t **p, size_t *n)
-{
-    if (*n == 0 || **p != ZC_WIRE_CRC)
-        return 0;
-    uint8_t want[ZC_WIRE_CRC_BYTES];
-    if (*n < ZC_WIRE_CRC_BYTES)
-        return -EBADMSG;
-    zc_wire_crc(want, *p + ZC_WIRE_CRC_BYTES, *n - ZC_WIRE_CRC_BYTES);
-    if (memcmp(want, *p, ZC_WIRE_CRC_BYTES) != 0)
-        return -EBADMSG;
-    *p += ZC_WIRE_CRC_BYTES;
-    *n -= ZC_WIRE_CRC_BYTES;
-    return 0;
-}
-
 /* ---- where a stream message ends ---- */
 
 enum { SCAN_HEAD, SCAN_ENTRIES, SCAN_USER };

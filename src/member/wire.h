@@ -29,7 +29,6 @@ enum zc_wire_type {
     ZC_WIRE_ENCRYPT = 10, /* TCP */
     ZC_WIRE_NACK = 11,
     ZC_WIRE_CRC = 12,
-    ZC_WIRE_LABEL = 244,
 };
 
 #define ZC_WIRE_META_MAX 512       /* of a node's own data */
@@ -117,12 +116,6 @@ int zc_wire_write_compound(struct zc_buf *b, const uint16_t *lens, size_t parts)
 /* Walks the messages of a compound's body (after the type byte): *at is 0 for the first call and is
    moved on. False at the end, or where the next message is cut off. */
 bool zc_wire_next_part(const uint8_t *p, size_t n, size_t *at, struct zc_bytes *part);
-
-/* CRC: 5 bytes that go before the message. */
-#define ZC_WIRE_CRC_BYTES 5
-void zc_wire_crc(uint8_t out[ZC_WIRE_CRC_BYTES], const uint8_t *p, size_t n);
-/* Takes it off a whole packet when it is there. -EBADMSG when it does not fit. */
-int zc_wire_check_crc(const uint8_t **p, size_t *n);
 
 /*
  * Tells where an unencrypted stream message ends, of which more and more arrives. One at a time;

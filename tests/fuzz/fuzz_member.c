@@ -72,24 +72,24 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct zc_swim_addr from = {.ip = {127, 0, 7, 1}, .len = 4, .port = 7946};
     struct fuzz f = {.random = 1};
     struct zc_swim_config c = {0};
-    struct zc_frame frame;
     c.name = "fuzz";
     c.addr = (struct zc_swim_addr){.ip = {127, 0, 7, 9}, .len = 4, .port = 7946};
     struct zc_swim *s = zc_swim_new(&c, &ops, &f, 0);
-    if (!s || zc_frame_init(&frame, "", NULL) < 0)
+    if (!s)
         abort();
     int64_t now = ZC_NS_PER_MS;
     introduce(s, now, &from);
     zc_swim_join(s, now, &from, 1);
 
     zc_autobuf struct zc_buf plain = {.max = ZC_WIRE_DATAGRAM_MAX};
-    if (zc_frame_open_packet(&frame, data, size, &plain) == 0)
+    struct zc_frame_stream in = {0};
+    zc_buf_adds(&in.in, "\xf4\x06zcache");
+    zc_buf_add(&in.in, data, size);
+    if (zc_frame_open_packet(NULL, (uint8_t *)in.in.p, in.in.len, &plain) == 0)
         zc_swim_packet(s, now, &from, (uint8_t *)plain.p, plain.len);
 
-    struct zc_frame_stream in = {0};
     zc_autobuf struct zc_buf reply = {.max = ZC_WIRE_STREAM_MAX};
-    zc_buf_add(&in.in, data, size);
-    if (zc_frame_open_stream(&frame, &in, true) == 1) {
+    if (zc_frame_open_stream(NULL, &in, true) == 1) {
         zc_swim_serve(s, now, (uint8_t *)in.out.p, in.out.len, &reply);
         if (f.open)
             zc_swim_stream_reply(s, now, f.stream, (uint8_t *)in.out.p, in.out.len);
@@ -101,7 +101,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (n < 1)
         abort();
     zc_frame_stream_free(&in);
-    zc_frame_free(&frame);
     zc_swim_free(s);
     return 0;
 }

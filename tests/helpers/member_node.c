@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * member_node --name NAME --bind IP:PORT [--join HOST[:PORT],...] [--key-file FILE] [--label TEXT]
+ * member_node --name NAME --bind IP:PORT [--join HOST[:PORT],...] [--key-file FILE]
  *
  * One node of zcache's membership without all the rest, for tests: told what to do by lines on
  * standard input, telling what it sees in lines of JSON on standard output.
  *
  *     update TEXT   says TEXT of itself (after the bytes that all zcache nodes begin with)
- *     reload        reads the key file again
  *     stats         one line of counters
  *     leave         tells the others that it goes
  *     quit          ends, without a word
@@ -101,9 +100,6 @@ static bool obey(struct zc_member *m, char *line)
         memcpy(meta + 3, line + 7, n);
         int r = zc_member_set_meta(m, meta, n + 3);
         put_done("update", r < 0 ? strerror(-r) : "");
-    } else if (strcmp(line, "reload") == 0) {
-        zc_member_reload(m);
-        put_done("reload", "");
     } else if (strcmp(line, "stats") == 0) {
         put_stats(m);
     } else if (strcmp(line, "leave") == 0) {
@@ -167,16 +163,18 @@ static bool parse_addr(const char *text, struct sockaddr_in *out)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        {"name", required_argument, NULL, 'n'},     {"bind", required_argument, NULL, 'b'},
-        {"join", required_argument, NULL, 'j'},     {"label", required_argument, NULL, 'l'},
-        {"key-file", required_argument, NULL, 'k'}, {NULL, 0, NULL, 0},
+        {"name", required_argument, NULL, 'n'},
+        {"bind", required_argument, NULL, 'b'},
+        {"join", required_argument, NULL, 'j'},
+        {"key-file", required_argument, NULL, 'k'},
+        {NULL, 0, NULL, 0},
     };
     struct sockaddr_in bind_to = {0};
     struct zc_error err = {0};
     uint8_t meta[256] = "zc\x01";
     int event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     struct zc_member_config c = {
-        .label = "", .bind = (struct sockaddr *)&bind_to, .changed = changed, .user = &event};
+        .bind = (struct sockaddr *)&bind_to, .changed = changed, .user = &event};
     for (int o; (o = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         if (o == 'n')
             c.name = optarg;
@@ -184,8 +182,6 @@ int main(int argc, char **argv)
             o = '?';
         else if (o == 'j')
             c.seeds = optarg;
-        else if (o == 'l')
-            c.label = optarg;
         else if (o == 'k')
             c.key_file = optarg;
         if (o == '?') {

@@ -115,7 +115,7 @@ class Node:
 
     def command(self):
         c = self.cluster
-        command = [c.helper, "--name", self.base, "--bind", f"{self.addr}:{PORT}", "--label", c.label]
+        command = [c.helper, "--name", self.base, "--bind", f"{self.addr}:{PORT}"]
         if self.join:
             command += ["--join", ",".join(self.join)]
         if c.keys:
@@ -151,10 +151,10 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, work, helper, keys=(), label="", seed=None):
+    def __init__(self, work, helper, keys=(), seed=None):
         assert os.path.exists(helper), f"{helper} is missing: build with -Dtests=true"
         self.work, self.helper = work, helper
-        self.keys, self.label = list(keys), label
+        self.keys = list(keys)
         self.news = threading.Condition()
         # Addresses of other runs' clusters on the same machine are others, as good as always.
         dice = random.SystemRandom()

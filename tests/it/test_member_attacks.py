@@ -15,7 +15,7 @@ from gossip import Cluster, alive, compound, dead, ping, push_pull, seal_packet,
     send_stream, suspect, with_crc
 from test_member_cluster import helper  # noqa: F401
 
-KEY, WRONG_KEY, LABEL = bytes(range(32)), bytes(range(1, 33)), "label"
+KEY, WRONG_KEY, LABEL = bytes(range(32)), bytes(range(1, 33)), "zcache"
 GHOST = "ghost-0123456789ab"
 FAR = [1, 1 << 20, (1 << 20) + 1, (1 << 31) - 2, (1 << 31) - 1, 1 << 31, (1 << 32) - 1]
 
@@ -86,7 +86,7 @@ def lies_about(c, incarnation, attacker):
 @pytest.mark.sanitized
 def test_without_the_key(work, helper):  # noqa: F811
     """Nothing that is not encrypted with the key and bound to the label is looked at, or answered."""
-    with Cluster(work, helper, keys=[KEY], label=LABEL) as c, \
+    with Cluster(work, helper, keys=[KEY]) as c, \
             gossip.Tap(c.net) as tap, Attacker(c) as attacker:
         cluster_of_four(c)
         before, refused = states(c), of_all(c, "packets_refused")
@@ -130,7 +130,7 @@ def test_without_the_key(work, helper):  # noqa: F811
 def test_replay(work, helper):  # noqa: F811
     """Packets that were recorded when members came, changed and left are sent again when all were restarted.
     They are authentic; they change nothing, as they are about nodes that are no more."""
-    with Cluster(work, helper, keys=[KEY], label=LABEL) as c, Attacker(c) as attacker:
+    with Cluster(work, helper, keys=[KEY]) as c, Attacker(c) as attacker:
         with gossip.Tap(c.net) as tap:
             cluster_of_four(c)
             c.nodes[1].update("something else")
@@ -163,7 +163,7 @@ def test_replay(work, helper):  # noqa: F811
 def test_lies_of_a_member(work, helper):  # noqa: F811
     """Who has the key can say that others are gone, in others' names and with any incarnation. A node that is
     there stays a member; one whose name was made unusable goes on with another name."""
-    with Cluster(work, helper, keys=[KEY], label=LABEL) as c, Attacker(c) as attacker:
+    with Cluster(work, helper, keys=[KEY]) as c, Attacker(c) as attacker:
         cluster_of_four(c)
         marks = {n: len(n.changes) for n in c.up()}
         for incarnation in FAR:
@@ -190,7 +190,7 @@ def test_lies_of_a_member(work, helper):  # noqa: F811
 
 def test_floods_of_a_member(work, helper):  # noqa: F811
     """Messages that say they are huge, and thousands of names that nobody has."""
-    with Cluster(work, helper, keys=[KEY], label=LABEL) as c, Attacker(c) as attacker:
+    with Cluster(work, helper, keys=[KEY]) as c, Attacker(c) as attacker:
         cluster_of_four(c)
         before = {n.base: set(n.alive()) for n in c.up()}
         refused, bad = of_all(c, "streams_refused"), of_all(c, "bad")
@@ -225,24 +225,25 @@ def test_no_reflection(work, helper):  # noqa: F811
     """On loopback, where there need be no key: answers go where a question comes from, whatever it says."""
     with Cluster(work, helper) as c, Attacker(c) as attacker, Attacker(c, "201") as third:
         cluster_of_four(c)
-        target = c.nodes[0]
-        question = ping(target.name, 77, third.addr, c.nodes[1].name)
+        target, label = c.nodes[0], gossip.labelled(LABEL)
+        ack_at = len(label) + 5  # behind the CRC
+        question = label + ping(target.name, 77, third.addr, c.nodes[1].name)
         attacker.send(question, target.addr)
         answer = attacker.heard(10)
-        assert answer and answer[0] == 2 and len(answer) <= len(question), "an ack, and nothing else"
+        assert answer and answer[ack_at] == 2 and len(answer) <= len(question), "an ack, and nothing else"
         for name in (c.nodes[1].name, GHOST, third.addr):
-            attacker.send(gossip.indirect_ping(name, 78, third.addr, third.addr, c.nodes[1].name), target.addr)
+            attacker.send(label + gossip.indirect_ping(name, 78, third.addr, third.addr, c.nodes[1].name), target.addr)
         assert third.heard(3) is None, "a third party was hit"
         name = c.nodes[1].name
-        attacker.send(gossip.indirect_ping(name, 79, c.nodes[1].addr, third.addr, "x"), target.addr)
-        assert attacker.heard(10)[0] == 2, "a member is pinged for others"
+        attacker.send(label + gossip.indirect_ping(name, 79, c.nodes[1].addr, third.addr, "x"), target.addr)
+        assert attacker.heard(10)[ack_at] == 2, "a member is pinged for others"
         assert third.heard(0.5) is None
 
 
 def test_places_taken_by_strangers(work, helper):  # noqa: F811
     """More connections than a node takes, which say nothing: a newcomer does not have to wait until they end,
     which would be ten seconds."""
-    with Cluster(work, helper, keys=[KEY], label=LABEL) as c:
+    with Cluster(work, helper, keys=[KEY]) as c:
         first = c.add()
         began, held = time.monotonic(), []
         try:

@@ -86,7 +86,6 @@ def false_alarms(c, killed):
 HOW = {
     "plain": {},
     "encrypted": {"keys": KEYS[:1]},
-    "encrypted-label": {"keys": KEYS[:1], "label": "cluster-1"},
 }
 
 
@@ -118,7 +117,7 @@ def test_one_cluster(work, helper, how):
 
 def test_standstill(work, helper):
     """Processes that stand still are dead to the others, and come back when they go on."""
-    with Cluster(work, helper, keys=KEYS[:1], label="still") as c:
+    with Cluster(work, helper, keys=KEYS[:1]) as c:
         five(c)
         c.agree()
         still = [c.nodes[1], c.nodes[2]]
@@ -136,14 +135,13 @@ def test_standstill(work, helper):
 def test_key_ring_changes(work, helper):
     """A key is exchanged for another one while all stay members; who has only the old one stays outside."""
     old, new, other = KEYS
-    with Cluster(work, helper, keys=[old], label="ring") as c:
+    with Cluster(work, helper, keys=[old]) as c:
         a, b = c.add(), c.add([f"{c.net}1"])
         c.agree()
         for words, ring in ("add", [old, new]), ("use", [new, old]), ("remove", [new]):
             loaded = [n.do("stats")["keys_loaded"] for n in (a, b)]
             for n in c.up():
                 n.write_keys(ring)
-            a.do("reload")  # b sees for itself that its file is another one
             c.until(lambda: all(n.do("stats")["keys_loaded"] > was for n, was in zip((a, b), loaded)), 30,
                     f"all have the keys: {words}")
             # Each probes each within four intervals, and tells what it learns: time to fall out.
@@ -165,7 +163,7 @@ def test_key_ring_changes(work, helper):
 @pytest.mark.full
 def test_twenty_with_kills(work, helper):
     """Some are killed at random, again and again, and come back."""
-    with Cluster(work, helper, keys=KEYS[:1], label="twenty", seed=random.randrange(1 << 30)) as c:
+    with Cluster(work, helper, keys=KEYS[:1], seed=random.randrange(1 << 30)) as c:
         first = c.add()
         for _ in range(19):
             up = c.up()

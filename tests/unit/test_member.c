@@ -17,7 +17,8 @@
 
 #define PATIENCE (60 * ZC_NS_PER_S)
 
-static const uint8_t key_a[16] = "0123456789abcdef", key_b[16] = "fedcba9876543210";
+#define HEX_A "000102030405060708090a0b0c0d0e0f\n"
+#define HEX_B "101112131415161718191a1b1c1d1e1f\n"
 
 /* The machine sleeps when a test says so. */
 static atomic_int slept_s;
@@ -31,15 +32,14 @@ int clock_gettime(clockid_t id, struct timespec *ts)
 }
 
 struct opts {
-    const char *name, *label, *key_file;
-    const uint8_t *key;
+    const char *name, *key;
     uint16_t seed;
     atomic_uint *changes;
 };
 
 struct at {
     struct zc_member *m;
-    struct zc_keyring *keys;
+    char key_file[32]; /* "": none */
     uint16_t port;
 };
 
@@ -48,12 +48,25 @@ static void note(void *user)
     atomic_fetch_add((atomic_uint *)user, 1);
 }
 
+static void put(const char *path, const char *text)
+{
+    FILE *f = fopen(path, "w");
+    assert_non_null(f);
+    fputs(text, f);
+    fclose(f);
+}
+
 static struct at start(const struct opts *o)
 {
     struct sockaddr_in bind = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     char seeds[64] = "";
     struct zc_error err = {0};
-    struct at a = {.keys = o->key ? zc_keyring_new(o->key, 16) : NULL};
+    struct at a = {0};
+    if (o->key) {
+        strcpy(a.key_file, "/tmp/zc-member-XXXXXX");
+        close(mkstemp(a.key_file));
+        put(a.key_file, o->key);
+    }
     if (o->seed)
         snprintf(seeds, sizeof(seeds), "127.0.0.1:%u", o->seed);
     struct zc_member_config c = {
@@ -62,25 +75,24 @@ static struct at start(const struct opts *o)
         .meta_len = 8,
         .bind = (struct sockaddr *)&bind,
         .seeds = seeds,
-        .keys = a.keys,
-        .key_file = o->key_file,
-        .label = o->label,
+        .key_file = o->key ? a.key_file : NULL,
         .changed = o->changes ? note : NULL,
         .user = o->changes,
     };
     int r = zc_member_start(&c, &a.m, &err);
     if (r < 0)
         fail_msg("%s", err.text);
-    struct zc_swim_addr addr;
-    zc_member_addr(a.m, &addr);
-    a.port = addr.port;
+    struct zc_member_view *v = zc_member_view(a.m);
+    a.port = v->members[0].node->addr.port; /* this node is the first */
+    zc_member_view_unref(v);
     return a;
 }
 
 static void stop(struct at *a)
 {
     zc_member_stop(a->m);
-    zc_keyring_free(a->keys);
+    if (*a->key_file)
+        unlink(a->key_file);
 }
 
 /* Members in that state whose name begins so. */
@@ -154,28 +166,27 @@ static void lives(const struct opts *how)
 static void test_plain(void **state)
 {
     (void)state;
-    lives(&(struct opts){.label = ""});
+    lives(&(struct opts){0});
 }
 
 static void test_encrypted(void **state)
 {
     (void)state;
-    lives(&(struct opts){.key = key_a});
+    lives(&(struct opts){.key = HEX_A});
 }
 
-/* Another key, another label, none: they stay apart, and it is counted. */
+/* Another key, none: they stay apart, and it is counted. */
 static void test_strangers(void **state)
 {
     (void)state;
-    struct at home = start(&(struct opts){.name = "home", .key = key_a});
+    struct at home = start(&(struct opts){.name = "home", .key = HEX_A});
     struct opts others[] = {
-        {.name = "key", .key = key_b, .seed = home.port},
+        {.name = "key", .key = HEX_B, .seed = home.port},
         {.name = "plain", .seed = home.port},
-        {.name = "label", .label = "other", .key = key_a, .seed = home.port},
-        {.name = "friend", .key = key_a, .seed = home.port},
+        {.name = "friend", .key = HEX_A, .seed = home.port},
     };
-    struct at n[4];
-    for (size_t i = 0; i < 4; i++)
+    struct at n[3];
+    for (size_t i = 0; i < 3; i++)
         n[i] = start(&others[i]);
     expect(&home, "friend", ZC_SWIM_ALIVE, 1);
     struct zc_member_stats s;
@@ -184,21 +195,13 @@ static void test_strangers(void **state)
         usleep(5000);
         zc_member_stats(home.m, &s);
         assert_true(zc_now_ns() < until);
-    } while (s.streams_refused < 3);
+    } while (s.streams_refused < 2);
     assert_int_equal(count(&home, "", ZC_SWIM_ALIVE), 2);
-    for (size_t i = 0; i < 3; i++)
+    for (size_t i = 0; i < 2; i++)
         assert_int_equal(count(&n[i], "", ZC_SWIM_ALIVE), 1);
-    for (size_t i = 0; i < 4; i++)
+    for (size_t i = 0; i < 3; i++)
         stop(&n[i]);
     stop(&home);
-}
-
-static void put(const char *path, const char *text)
-{
-    FILE *f = fopen(path, "w");
-    assert_non_null(f);
-    fputs(text, f);
-    fclose(f);
 }
 
 static void await_keys(const struct at *a, uint64_t n)
@@ -214,36 +217,27 @@ static void await_keys(const struct at *a, uint64_t n)
     }
 }
 
-#define HEX_A "000102030405060708090a0b0c0d0e0f\n"
-#define HEX_B "101112131415161718191a1b1c1d1e1f\n"
-
 /* A key is exchanged while all stay members; who has only the old one is out. */
 static void test_rotation(void **state)
 {
     (void)state;
-    char dir[] = "/tmp/zc-member-XXXXXX", path[64];
-    assert_non_null(mkdtemp(dir));
-    snprintf(path, sizeof(path), "%s/keys", dir);
-    put(path, HEX_A);
-    struct at one = start(&(struct opts){.name = "one", .key_file = path});
-    struct at two = start(&(struct opts){.name = "two", .key_file = path, .seed = one.port});
+    struct at one = start(&(struct opts){.name = "one", .key = HEX_A});
+    struct at two = start(&(struct opts){.name = "two", .key = HEX_A, .seed = one.port});
     expect(&one, "", ZC_SWIM_ALIVE, 2);
     static const char *const steps[] = {HEX_A HEX_B, HEX_B HEX_A, HEX_B};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(steps); i++) {
-        put(path, steps[i]);
-        zc_member_reload(one.m);
+        put(one.key_file, steps[i]);
+        put(two.key_file, steps[i]);
         await_keys(&one, i + 1);
-        await_keys(&two, i + 1); /* which sees for itself that the file is another one */
+        await_keys(&two, i + 1);
         assert_int_equal(count(&one, "", ZC_SWIM_DEAD), 0);
     }
-    put(path, "nonsense\n");
-    zc_member_reload(one.m); /* the former keys stay */
+    put(one.key_file, "nonsense\n");
+    usleep(1100000); /* it has looked at the file; the former keys stay */
     zc_member_leave(two.m);
     expect(&one, "two", ZC_SWIM_LEFT, 1);
     stop(&two);
     stop(&one);
-    unlink(path);
-    rmdir(dir);
 }
 
 static void test_bad_start(void **state)
@@ -286,7 +280,7 @@ static void test_sleep(void **state)
             assert_true(zc_now_ns() < until);
             if (ms % 1000 == 0) { /* two that it notices at once are one to it */
                 atomic_fetch_add(&slept_s, 60);
-                zc_member_reload(two.m); /* it has no keys: this only wakes it */
+                zc_member_set_meta(two.m, (const uint8_t *)"zc\x01first", 8); /* only wakes it */
             }
             zc_member_stats(two.m, &s);
         }
@@ -340,11 +334,10 @@ static void test_bytes_held_by_strangers(void **state)
 {
     (void)state;
     enum { STRANGERS = 4 };
-    static const uint8_t head[] = {ZC_WIRE_ENCRYPT, 0x01, 0x3f, 0xff, 0xff}; /* 20 MiB to come */
+    static const uint8_t head[13] = "\xf4\x06zcache\x0a\x01\x3f\xff\xff"; /* 20 MiB to come */
     static uint8_t zeros[ZC_MIB];
-    struct at home = start(&(struct opts){.name = "home", .label = "", .key = key_a});
-    struct at friend =
-        start(&(struct opts){.name = "friend", .label = "", .key = key_a, .seed = home.port});
+    struct at home = start(&(struct opts){.name = "home", .key = HEX_A});
+    struct at friend = start(&(struct opts){.name = "friend", .key = HEX_A, .seed = home.port});
     expect(&home, "", ZC_SWIM_ALIVE, 2);
     struct pollfd p[STRANGERS + 1];
     for (int i = 0; i < STRANGERS; i++) { /* 64 MiB, less a few bytes */

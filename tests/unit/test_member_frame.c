@@ -11,11 +11,10 @@
 
 static struct zc_keyring *ring(int n)
 {
-    uint8_t key[32];
-    for (int i = 0; i < 32; i++)
-        key[i] = (uint8_t)i;
-    struct zc_keyring *k = n ? zc_keyring_new(key, (size_t)n) : NULL;
-    assert_true(!n == !k);
+    static const char hex[] = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
+    struct zc_keyring *k = NULL;
+    if (n)
+        assert_int_equal(zc_keyring_parse(hex, 2 * (size_t)n, &k, NULL), 0);
     return k;
 }
 
@@ -25,12 +24,10 @@ static void test_golden_packets(void **state)
     for (size_t i = 0; i < ZC_ARRAY_SIZE(golden_frames); i++) {
         const struct golden_frame *g = &golden_frames[i];
         struct zc_keyring *k = ring(g->key), *other = ring(g->key == 16 ? 24 : 16);
-        struct zc_frame f;
         zc_autobuf struct zc_buf b = {0};
         uint8_t p[1024];
         size_t n = hex_bytes(g->udp, p, sizeof(p));
-        assert_int_equal(zc_frame_init(&f, g->label, k), 0);
-        assert_int_equal(zc_frame_open_packet(&f, p, n, &b), 0);
+        assert_int_equal(zc_frame_open_packet(k, p, n, &b), 0);
         assert_hex(b.p, b.len, golden_alive);
         /* Any bit turned, another key, another label, no key, no label: nothing opens. */
         for (size_t at = 0; at < n; at++) {
@@ -38,23 +35,16 @@ static void test_golden_packets(void **state)
                 continue; /* then it is no message of the kind that has a CRC */
             p[at] ^= 0x10;
             zc_buf_reset(&b);
-            assert_int_equal(zc_frame_open_packet(&f, p, n, &b), -EBADMSG);
+            assert_int_equal(zc_frame_open_packet(k, p, n, &b), -EBADMSG);
             assert_int_equal(b.len, 0);
             p[at] ^= 0x10;
         }
-        f.keys = other;
-        assert_int_equal(zc_frame_open_packet(&f, p, n, &b), -EBADMSG);
-        f.keys = NULL;
-        if (k) { /* garbage then, which no message starts with, or a wrong CRC */
-            zc_buf_reset(&b);
-            int r = zc_frame_open_packet(&f, p, n, &b);
-            assert_true(r == -EBADMSG || b.p[0] == 0 || b.p[0] == 1);
+        assert_int_equal(zc_frame_open_packet(other, p, n, &b), -EBADMSG);
+        assert_int_equal(zc_frame_open_packet(k, p + 8, n - 8, &b), -EBADMSG);
+        if (k) { /* garbage then, which begins with the version of the encryption */
+            assert_int_equal(zc_frame_open_packet(NULL, p, n, &b), 0);
+            assert_int_equal(b.p[0], 1);
         }
-        f.keys = k;
-        zc_frame_init(&f, g->label ? "zc-test" : "zc-prod", k);
-        zc_buf_reset(&b);
-        assert_int_equal(zc_frame_open_packet(&f, p, n, &b), -EBADMSG);
-        zc_frame_free(&f);
         zc_keyring_free(k);
         zc_keyring_free(other);
     }
@@ -66,29 +56,26 @@ static void test_golden_streams(void **state)
     for (size_t i = 0; i < ZC_ARRAY_SIZE(golden_frames); i++) {
         const struct golden_frame *g = &golden_frames[i];
         struct zc_keyring *k = ring(g->key);
-        struct zc_frame f;
         uint8_t p[1024];
         size_t n = hex_bytes(g->tcp, p, sizeof(p));
-        zc_frame_init(&f, g->label, k);
         struct zc_frame_stream s = {0};
         for (size_t at = 0; at < n; at++) { /* byte by byte */
-            int r = zc_frame_open_stream(&f, &s, true);
+            int r = zc_frame_open_stream(k, &s, true);
             assert_int_equal(r, 0);
             zc_buf_add(&s.in, p + at, 1);
         }
-        assert_int_equal(zc_frame_open_stream(&f, &s, true), 1);
+        assert_int_equal(zc_frame_open_stream(k, &s, true), 1);
         assert_hex(s.out.p, s.out.len, golden_state);
         zc_frame_stream_free(&s);
         for (size_t at = 0; g->key && at < n; at++) {
             struct zc_frame_stream t = {0};
             p[at] ^= 0x10;
             zc_buf_add(&t.in, p, n);
-            assert_true(zc_frame_open_stream(&f, &t, true) <= 0);
+            assert_true(zc_frame_open_stream(k, &t, true) <= 0);
             assert_int_equal(t.out.len, 0);
             p[at] ^= 0x10;
             zc_frame_stream_free(&t);
         }
-        zc_frame_free(&f);
         zc_keyring_free(k);
     }
 }
@@ -97,36 +84,27 @@ static void test_round(void **state)
 {
     (void)state;
     static const int keys[] = {0, 16, 24, 32};
-    for (size_t i = 0; i < 8; i++) {
-        struct zc_keyring *k = ring(keys[i & 3]);
-        struct zc_frame f;
-        zc_frame_init(&f, i & 4 ? "a label" : NULL, k);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(keys); i++) {
+        struct zc_keyring *k = ring(keys[i]);
         zc_autobuf struct zc_buf msg = {0}, b = {0}, out = {0};
         zc_buf_adds(&msg, "\x04 a message");
-        assert_int_equal(zc_frame_seal_packet(&f, (uint8_t *)msg.p, msg.len, &b), 0);
-        assert_int_equal(zc_frame_open_packet(&f, (uint8_t *)b.p, b.len, &out), 0);
+        assert_int_equal(zc_frame_seal_packet(k, (uint8_t *)msg.p, msg.len, &b), 0);
+        assert_int_equal(zc_frame_open_packet(k, (uint8_t *)b.p, b.len, &out), 0);
         assert_int_equal(out.len, msg.len);
         assert_memory_equal(out.p, msg.p, msg.len);
-        /* The side that answers writes no label, but binds it. */
+        /* The side that answers writes no label. */
         zc_autobuf struct zc_buf pp = {0};
         struct zc_wire_push_pull head = {.nodes = 0, .user_len = 5};
         zc_wire_write_push_pull(&pp, &head);
         zc_buf_adds(&pp, "hello");
         for (int first = 0; first < 2; first++) {
             struct zc_frame_stream s = {0};
-            assert_int_equal(zc_frame_seal_stream(&f, (uint8_t *)pp.p, pp.len, first, &s.in), 0);
-            assert_int_equal(zc_frame_open_stream(&f, &s, first), 1);
+            assert_int_equal(zc_frame_seal_stream(k, (uint8_t *)pp.p, pp.len, first, &s.in), 0);
+            assert_int_equal(zc_frame_open_stream(k, &s, first), 1);
             assert_int_equal(s.out.len, pp.len);
             assert_memory_equal(s.out.p, pp.p, pp.len);
-            if (k && f.label_len) {
-                struct zc_frame other = f;
-                other.label[0] ^= 1;
-                zc_buf_reset(&s.out);
-                assert_int_equal(zc_frame_open_stream(&other, &s, first), -EBADMSG);
-            }
             zc_frame_stream_free(&s);
         }
-        zc_frame_free(&f);
         zc_keyring_free(k);
     }
 }
@@ -135,20 +113,14 @@ static void test_bounds(void **state)
 {
     (void)state;
     struct zc_keyring *k = ring(32);
-    struct zc_frame f;
-    zc_frame_init(&f, NULL, k);
     struct zc_frame_stream s = {0};
     zc_buf_add(&s.in, "\x0a\x01\x40\x00\x01", 5); /* 20 MiB and a byte */
-    assert_int_equal(zc_frame_open_stream(&f, &s, true), -EMSGSIZE);
+    assert_int_equal(zc_frame_open_stream(k, &s, false), -EMSGSIZE);
     zc_frame_stream_free(&s);
     zc_autobuf struct zc_buf b = {0};
-    uint8_t short_packet[28] = {1};
+    uint8_t short_packet[8 + 28] = "\xf4\x06zcache\x01";
     for (size_t n = 0; n <= sizeof(short_packet); n++)
-        assert_int_equal(zc_frame_open_packet(&f, short_packet, n, &b), -EBADMSG);
-    char label[300];
-    memset(label, 'x', 256);
-    label[256] = '\0';
-    assert_int_equal(zc_frame_init(&f, label, k), -EINVAL);
+        assert_int_equal(zc_frame_open_packet(k, short_packet, n, &b), -EBADMSG);
     zc_keyring_free(k);
 }
 
@@ -215,7 +187,7 @@ static void test_key_files(void **state)
     assert_int_equal(zc_keyring_parse(many.p, many.len, &k, NULL), -EINVAL);
     assert_int_equal(zc_keyring_parse(many.p, many.len - 33, &k, NULL), 0);
     size_t n;
-    assert_hex(zc_keyring_primary(k, &n), 16, "101112131415161718191a1b1c1d1e1f");
+    assert_hex(zc_keyring_key(k, 0, &n), 16, "101112131415161718191a1b1c1d1e1f");
     assert_int_equal(n, 16);
     zc_keyring_free(k);
 }

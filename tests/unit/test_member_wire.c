@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The messages of members: the bytes that released versions write, read and written; what is read
- * beyond them; what must be refused; compound, CRC; where streams end.
+ * beyond them; what must be refused; compound; where streams end.
  */
 #include "member/wire.h"
 #include "hexbytes.h"
@@ -130,17 +130,6 @@ static void test_alive(void **state)
     assert_int_equal(zc_wire_read_alive((uint8_t *)b.p + 1, b.len - 1, &r), 0);
     assert_str(r.meta, "rack=2,upd=1");
     assert_int_equal(r.port, 7946);
-    /* The captured packet, CRC and all; then with a bit turned. */
-    uint8_t packet[256];
-    size_t n = hex_bytes("0c05b5193f" ALIVE, packet, sizeof(packet));
-    const uint8_t *p = packet;
-    size_t k = n;
-    assert_int_equal(zc_wire_check_crc(&p, &k), 0);
-    assert_ptr_equal(p, packet + 5);
-    packet[n - 1] ^= 1;
-    p = packet;
-    k = n;
-    assert_int_equal(zc_wire_check_crc(&p, &k), -EBADMSG);
     /* Empty bytes are nil; a name of 40 bytes has a long head. */
     zc_buf_reset(&b);
     m.meta.len = 0;
