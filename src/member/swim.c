@@ -179,7 +179,7 @@ static uint32_t make_self(struct zc_swim *s, const uint8_t *meta, size_t meta_le
         .meta_len = (uint16_t)meta_len,
         .vsn = {1, 5, 2, 0, 0, 0},
     };
-    struct node *node = node_get(s->pool, &n);
+    struct node *node = node_new(&n);
     if (!node)
         return NONE;
     uint32_t m = member_add(s, node, 1);
@@ -204,9 +204,7 @@ struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim
     s->probe_free = s->last_probe = NONE;
     memcpy(s->base, c->name, strlen(c->name));
     s->parts.max = s->out.max = ZC_MIB;
-    s->own_pool = !c->pool;
-    s->pool = c->pool ? c->pool : zc_swim_pool_new();
-    s->self = s->pool ? make_self(s, c->meta, c->meta_len) : NONE;
+    s->self = make_self(s, c->meta, c->meta_len);
     if (s->self == NONE) {
         zc_swim_free(s);
         return NULL;
@@ -228,8 +226,6 @@ void zc_swim_free(struct zc_swim *s)
     for (uint32_t m = 0; m < s->slots; m++)
         if (s->members[m].node)
             member_drop(s, m);
-    if (s->own_pool)
-        zc_swim_pool_free(s->pool);
     free(s->members);
     free(s->names);
     free(s->order);
@@ -276,10 +272,10 @@ int zc_swim_set_meta(struct zc_swim *s, int64_t now, const uint8_t *meta, size_t
         return 0;
     pub.meta = meta;
     pub.meta_len = (uint16_t)n;
-    struct node *node = node_get(s->pool, &pub);
+    struct node *node = node_new(&pub);
     if (!node)
         return -ENOMEM;
-    node_unref(s->pool, me->node);
+    node_unref(me->node);
     me->node = node;
     if (s->leaving)
         return 0;

@@ -32,7 +32,6 @@
 #include "member/wire.h"
 
 struct zc_swim;
-struct zc_swim_pool;
 
 /* Where a node listens, for UDP and TCP. */
 struct zc_swim_addr {
@@ -106,7 +105,6 @@ struct zc_swim_config {
     struct zc_swim_addr addr; /* where others reach it */
     const uint8_t *meta;
     size_t meta_len;
-    struct zc_swim_pool *pool; /* NULL: one of its own; see below */
 };
 
 /* NULL when memory is short or the configuration is impossible. Strings and meta are copied. */
@@ -164,13 +162,5 @@ struct zc_swim_stats {
     uint64_t full;             /* members that were not taken for want of room */
 };
 void zc_swim_stats(const struct zc_swim *s, struct zc_swim_stats *out);
-
-/*
- * What nodes say of themselves, kept once for many cores in one process and thread: with 10,000
- * cores that know 10,000 nodes each, this is what makes it fit.
- */
-struct zc_swim_pool *zc_swim_pool_new(void);
-/* After the last core that uses it. */
-void zc_swim_pool_free(struct zc_swim_pool *p);
 
 #endif

@@ -111,8 +111,8 @@ static void release(struct zc_swim *s, uint32_t i)
     if (c->member != NONE)
         s->members[c->member].claim = NONE;
     drop_probes(s, c);
-    node_unref(s->pool, c->node);
-    node_unref(s->pool, c->from);
+    node_unref(c->node);
+    node_unref(c->from);
     c->node = c->from = NULL;
     if (c->active) {
         s->claims_active--;
@@ -154,15 +154,15 @@ void claim_make(struct zc_swim *s, uint32_t m, enum zc_swim_state state, uint32_
     if (new)
         i = slab_take(&s->claims, sizeof(struct claim));
     if (i == NONE || (!new &&outweighs(at(s, i), (uint8_t)state, incarnation))) {
-        node_unref(s->pool, n);
-        node_unref(s->pool, from);
+        node_unref(n);
+        node_unref(from);
         if (i == NONE && state == ZC_SWIM_PENDING)
             member_drop(s, m);
         return;
     }
     struct claim *c = at(s, i);
-    node_unref(s->pool, c->node);
-    node_unref(s->pool, c->from);
+    node_unref(c->node);
+    node_unref(c->from);
     drop_probes(s, c);
     c->member = m;
     c->gen = ++s->gen;
@@ -201,8 +201,8 @@ static void conclude(struct zc_swim *s, uint32_t i, bool believed)
     release(s, i);
     if (!believed) {
         s->stats.claims_disproved++;
-        node_unref(s->pool, c.node);
-        node_unref(s->pool, c.from);
+        node_unref(c.node);
+        node_unref(c.from);
         if (c.state == ZC_SWIM_PENDING) {
             swim_event(s, ZC_SWIM_SILENT, c.member);
             member_drop(s, c.member);
@@ -214,17 +214,17 @@ static void conclude(struct zc_swim *s, uint32_t i, bool believed)
     switch ((enum zc_swim_state)c.state) {
     case ZC_SWIM_PENDING:
         state_set_alive(s, c.member, node_ref(x->node), x->incarnation);
-        node_unref(s->pool, c.from);
+        node_unref(c.from);
         break;
     case ZC_SWIM_ALIVE:
         state_set_alive(s, c.member, c.node, c.incarnation);
-        node_unref(s->pool, c.from);
+        node_unref(c.from);
         break;
     default:
         if (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT)
             state_set_gone(s, c.member, c.incarnation, c.state == ZC_SWIM_LEFT, c.from);
         else
-            node_unref(s->pool, c.from);
+            node_unref(c.from);
         break;
     }
     claim_next(s);

@@ -1,46 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The pool of descriptions, and the table of members (see swim_priv.h). Both find by hash with open
- * addressing and linear steps; what is taken out is closed up by moving back what follows.
- */
+/* Descriptions of nodes, and the table of members (see swim_priv.h). */
 #include "member/swim_priv.h"
 #include "base/digest.h"
 
-#include <assert.h>
 #include <string.h>
-
-struct zc_swim_pool {
-    struct node **slots;
-    uint32_t cap, count;
-};
 
 #define HASH_SEED 0x7a63
 #define MEMBERS_MAX 20000 /* all that are remembered, the dead included */
 
 /* ---- descriptions ---- */
-
-struct zc_swim_pool *zc_swim_pool_new(void)
-{
-    struct zc_swim_pool *p = calloc(1, sizeof(*p));
-    if (!p)
-        return NULL;
-    p->cap = 64;
-    p->slots = calloc(p->cap, sizeof(struct node *));
-    if (!p->slots) {
-        free(p);
-        return NULL;
-    }
-    return p;
-}
-
-void zc_swim_pool_free(struct zc_swim_pool *p)
-{
-    if (!p)
-        return;
-    assert(p->count == 0);
-    free(p->slots);
-    free(p);
-}
 
 struct zc_bytes node_name(const struct node *n)
 {
@@ -50,14 +18,6 @@ struct zc_bytes node_name(const struct node *n)
 bool name_is(const struct node *n, struct zc_bytes name)
 {
     return n->pub.name_len == name.len && memcmp(n->pub.name, name.p, name.len) == 0;
-}
-
-static bool node_same(const struct zc_swim_node *a, const struct zc_swim_node *b)
-{
-    return zc_swim_addr_eq(&a->addr, &b->addr) && a->name_len == b->name_len &&
-           a->meta_len == b->meta_len && memcmp(a->name, b->name, a->name_len) == 0 &&
-           (a->meta_len == 0 || memcmp(a->meta, b->meta, a->meta_len) == 0) &&
-           memcmp(a->vsn, b->vsn, sizeof(a->vsn)) == 0;
 }
 
 /* Whether the name ends as zcache's do, and the data begins as zcache's does (cluster/desc.h). */
@@ -74,43 +34,8 @@ static bool node_is_ours(const struct zc_swim_node *n)
     return true;
 }
 
-static uint64_t node_key(const struct zc_swim_node *n)
+struct node *node_new(const struct zc_swim_node *n)
 {
-    uint64_t h = zc_hash64(HASH_SEED, n->name, n->name_len);
-    h = zc_hash64(h, n->addr.ip, n->addr.len);
-    h = zc_hash64(h + n->addr.port, n->vsn, sizeof(n->vsn));
-    return n->meta_len ? zc_hash64(h, n->meta, n->meta_len) : h;
-}
-
-static int pool_grow(struct zc_swim_pool *p)
-{
-    uint32_t cap = p->cap * 2;
-    struct node **slots = calloc(cap, sizeof(struct node *));
-    if (!slots)
-        return -1;
-    for (uint32_t i = 0; i < p->cap; i++) {
-        if (!p->slots[i])
-            continue;
-        uint32_t at = (uint32_t)p->slots[i]->key & (cap - 1);
-        while (slots[at])
-            at = (at + 1) & (cap - 1);
-        slots[at] = p->slots[i];
-    }
-    free(p->slots);
-    p->slots = slots;
-    p->cap = cap;
-    return 0;
-}
-
-struct node *node_get(struct zc_swim_pool *p, const struct zc_swim_node *n)
-{
-    uint64_t key = node_key(n);
-    if (p->count >= p->cap / 2 && pool_grow(p) < 0)
-        return NULL;
-    uint32_t at = (uint32_t)key & (p->cap - 1);
-    for (; p->slots[at]; at = (at + 1) & (p->cap - 1))
-        if (p->slots[at]->key == key && node_same(&p->slots[at]->pub, n))
-            return node_ref(p->slots[at]);
     struct node *new = calloc(1, sizeof(*new) + n->name_len + 1 + n->meta_len);
     if (!new)
         return NULL;
@@ -122,10 +47,7 @@ struct node *node_get(struct zc_swim_pool *p, const struct zc_swim_node *n)
     new->pub.name = text;
     new->pub.meta = (uint8_t *)text + n->name_len + 1;
     new->hash = zc_hash64(HASH_SEED, n->name, n->name_len);
-    new->key = key;
     new->refs = 1;
-    p->slots[at] = new;
-    p->count++;
     return new;
 }
 
@@ -136,24 +58,10 @@ struct node *node_ref(struct node *n)
     return n;
 }
 
-void node_unref(struct zc_swim_pool *p, struct node *n)
+void node_unref(struct node *n)
 {
-    if (!n || --n->refs > 0)
-        return;
-    uint32_t mask = p->cap - 1, hole = (uint32_t)n->key & mask;
-    while (p->slots[hole] != n)
-        hole = (hole + 1) & mask;
-    p->slots[hole] = NULL;
-    p->count--;
-    for (uint32_t i = (hole + 1) & mask; p->slots[i]; i = (i + 1) & mask) {
-        uint32_t home = (uint32_t)p->slots[i]->key & mask;
-        if (((i - home) & mask) < ((i - hole) & mask))
-            continue; /* it would come before its home */
-        p->slots[hole] = p->slots[i];
-        p->slots[i] = NULL;
-        hole = i;
-    }
-    free(n);
+    if (n && --n->refs == 0)
+        free(n);
 }
 
 static bool name_ok(struct zc_bytes name)
@@ -190,7 +98,7 @@ struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a)
     memcpy(n.vsn, a->vsn.p, ZC_WIRE_VSN);
     if (!node_is_ours(&n) || !node_vsn_fits(s, n.vsn))
         return NULL;
-    return node_get(s->pool, &n);
+    return node_new(&n);
 }
 
 /* ---- members by name ---- */
@@ -290,7 +198,7 @@ uint32_t member_add(struct zc_swim *s, struct node *n, uint32_t incarnation)
             return m;
         }
     }
-    node_unref(s->pool, n);
+    node_unref(n);
     return NONE;
 }
 
@@ -337,7 +245,7 @@ void member_drop(struct zc_swim *s, uint32_t m)
     if (x->state != ZC_SWIM_PENDING)
         s->n_known--;
     names_remove(s, m);
-    node_unref(s->pool, x->node);
+    node_unref(x->node);
     x->node = NULL;
     x->rumour = s->free_slot;
     s->free_slot = m;

@@ -3,7 +3,7 @@
  * The core's insides, shared by its files:
  *
  *   swim.c         creation, time, what is called from outside
- *   swim_node.c    the pool of descriptions, the table of members
+ *   swim_node.c    descriptions of nodes, the table of members
  *   swim_state.c   what alive, suspect and dead do to a member; suspicion; refutation
  *   swim_claim.c   claims that are put to the node in question before they are believed
  *   swim_probe.c   probing, relaying probes, acks; health
@@ -50,7 +50,6 @@
 struct node {
     struct zc_swim_node pub; /* name and meta point behind this struct */
     uint64_t hash;           /* of the name */
-    uint64_t key;            /* of all of it */
     uint32_t refs;
 };
 
@@ -154,8 +153,6 @@ struct zc_swim {
     char base[NAME_BASE_MAX + 1];
 
     /* members */
-    struct zc_swim_pool *pool;
-    bool own_pool;
     struct member *members;
     uint32_t slots, slots_cap, free_slot; /* a free slot's link is in `rumour` */
     uint32_t *names;                      /* open addressing: slot, or NONE */
@@ -229,11 +226,12 @@ void swim_rename(struct zc_swim *s);
 #define slab_at(l, type, i) ((type *)(void *)((l)->items + (size_t)(i) * sizeof(type)))
 
 /* ---- swim_node.c ---- */
-/* The description in a message, from the pool, with a reference; NULL: refused or out of memory. */
+/* The description in a message, with a reference; NULL: refused or out of memory. */
 struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a);
-struct node *node_get(struct zc_swim_pool *p, const struct zc_swim_node *n);
+/* A copy of n, with one reference; NULL without memory. */
+struct node *node_new(const struct zc_swim_node *n);
 struct node *node_ref(struct node *n);
-void node_unref(struct zc_swim_pool *p, struct node *n);
+void node_unref(struct node *n);
 struct zc_bytes node_name(const struct node *n);
 bool name_is(const struct node *n, struct zc_bytes name);
 

@@ -89,7 +89,7 @@ void rumour_drop(struct zc_swim *s, uint32_t m)
         return;
     s->members[m].rumour = NONE;
     tier_unlink(s, i);
-    node_unref(s->pool, at(s, i)->from);
+    node_unref(at(s, i)->from);
     slab_give(&s->rumours, sizeof(struct rumour), i);
 }
 
@@ -98,7 +98,7 @@ static void add(struct zc_swim *s, uint32_t m, uint8_t kind, struct node *from, 
     rumour_drop(s, m);
     uint32_t i = tiers_make(s) == 0 ? slab_take(&s->rumours, sizeof(struct rumour)) : NONE;
     if (i == NONE) { /* then the next exchange of all state tells it */
-        node_unref(s->pool, from);
+        node_unref(from);
         return;
     }
     struct rumour *r = at(s, i);
@@ -222,7 +222,7 @@ full:;
             continue;
         }
         s->members[r->member].rumour = NONE;
-        node_unref(s->pool, r->from);
+        node_unref(r->from);
         slab_give(&s->rumours, sizeof(struct rumour), taken[k]);
     }
 }

@@ -127,7 +127,7 @@ void state_alive(struct zc_swim *s, const struct zc_wire_alive *a)
         return;
     }
     if (x->state == ZC_SWIM_PENDING) { /* newer; the question stays the same */
-        node_unref(s->pool, x->node);
+        node_unref(x->node);
         x->node = n;
         x->incarnation = a->incarnation;
     } else if (!gone && !far) {
@@ -169,7 +169,7 @@ void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t inc
     } else if (was == ZC_SWIM_SUSPECT) {
         swim_event(s, ZC_SWIM_CLEARED, m);
     }
-    node_unref(s->pool, old);
+    node_unref(old);
 }
 
 /* ---- suspect ---- */
@@ -210,7 +210,7 @@ void state_set_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, stru
     struct member *x = &s->members[m];
     uint32_t i = slab_take(&s->suspicions, sizeof(struct suspicion));
     if (i == NONE) {
-        node_unref(s->pool, from);
+        node_unref(from);
         return;
     }
     const struct node *accuser = from ? from : s->members[s->self].node;

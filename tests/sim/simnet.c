@@ -32,7 +32,6 @@ struct kept {
 struct sim {
     struct sim_config config;
     struct sim_node *nodes;
-    struct zc_swim_pool *pool;
     struct event *heap;
     size_t heap_n, heap_cap;
     uint64_t order, random, handled;
@@ -218,6 +217,29 @@ static void op_event(void *arg, const struct zc_swim_event *e)
 
 /* ---- delivery ---- */
 
+/* A core gives up its copy of a description for the one that the described node has itself. Else
+   10,000 cores that know 10,000 nodes each would not fit into memory. */
+static void share_description(struct sim *s, struct member *x)
+{
+    uint32_t i = x->node && x->node->refs == 1 ? index_of(s, &x->node->pub.addr) : UINT32_MAX;
+    const struct zc_swim *its = i == UINT32_MAX ? NULL : s->nodes[i].core;
+    if (!its)
+        return;
+    const struct member *self = &its->members[its->self];
+    const struct zc_swim_node *a = &x->node->pub, *b = &self->node->pub;
+    if (a == b || strcmp(a->name, b->name) != 0 || a->meta_len != b->meta_len ||
+        memcmp(a->meta, b->meta, a->meta_len) != 0)
+        return;
+    node_unref(x->node);
+    x->node = node_ref(self->node);
+}
+
+static void share_descriptions(struct sim *s, struct zc_swim *core)
+{
+    for (uint32_t m = 0; m < core->slots; m++)
+        share_description(s, &core->members[m]);
+}
+
 static void keep(struct sim *s, const struct event *e)
 {
     if (s->kept_n >= s->kept_max)
@@ -232,7 +254,10 @@ static void deliver_packet(struct sim *s, struct event *e)
         return;
     keep(s, e);
     struct zc_swim_addr from = addr_of(e->from);
+    uint32_t slots = to->core->slots;
     zc_swim_packet(to->core, s->now, &from, e->data, e->n);
+    while (slots < to->core->slots)
+        share_description(s, &to->core->members[slots++]);
     wake_later(to);
 }
 
@@ -242,8 +267,10 @@ static void deliver_request(struct sim *s, struct event *e)
     zc_autobuf struct zc_buf reply = {.max = ZC_WIRE_STREAM_MAX};
     bool open = to->core && !to->deaf && to->group == s->nodes[e->from].group;
     bool ok = open && zc_swim_serve(to->core, s->now, e->data, e->n, &reply) == 0 && reply.len > 0;
-    if (open)
+    if (open) {
+        share_descriptions(s, to->core);
         wake_later(to);
+    }
     to->tcp_bytes += reply.len;
     push(s, (struct event){.at = s->now + delay(s),
                            .kind = ok ? REPLY : FAILED,
@@ -285,6 +312,8 @@ static void handle(struct sim *s, struct event *e)
             zc_swim_stream_reply(to->core, s->now, e->id, e->data, e->n);
         else
             zc_swim_stream_failed(to->core, s->now, e->id);
+        if (e->kind == REPLY)
+            share_descriptions(s, to->core);
         wake_later(to);
         break;
     }
@@ -336,8 +365,7 @@ struct sim *sim_new(const struct sim_config *c)
     s->random = c->seed;
     s->now = SIM_S;
     s->nodes = calloc(c->nodes, sizeof(*s->nodes));
-    s->pool = zc_swim_pool_new();
-    assert(s->nodes && s->pool);
+    assert(s->nodes);
     for (uint32_t i = 0; i < c->nodes; i++) {
         s->nodes[i].sim = s;
         s->nodes[i].index = i;
@@ -353,7 +381,6 @@ void sim_free(struct sim *s)
         free(s->heap[i].data);
     for (size_t i = 0; i < s->kept_n; i++)
         free(s->kept[i].data);
-    zc_swim_pool_free(s->pool);
     free(s->kept);
     free(s->heap);
     free(s->nodes);
@@ -395,7 +422,6 @@ void sim_start(struct sim *s, uint32_t i, const uint32_t *seeds, size_t n)
     c.addr = addr_of(i);
     c.meta = meta;
     c.meta_len = s->config.meta_len;
-    c.pool = s->pool;
     node->life++;
     node->wake = INT64_MAX;
     node->deaf = false;
