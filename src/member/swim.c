@@ -3,12 +3,10 @@
  * See swim.h and swim_priv.h. Here: creation, time, and what is called from outside.
  *
  * Time: what happens once in each interval has a field of its own, what happens to one of many has
- * an entry in a heap. Entries are not taken out of the heap when they become void: they carry the
- * generation of what they belong to, and do nothing when that has gone.
+ * a timer in a heap.
  */
 #include "member/swim_priv.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <math.h>
 #include <string.h>
@@ -30,83 +28,54 @@ bool zc_swim_addr_eq(const struct zc_swim_addr *a, const struct zc_swim_addr *b)
     return a->len == b->len && a->port == b->port && memcmp(a->ip, b->ip, a->len) == 0;
 }
 
-uint32_t slab_take(struct slab *l, size_t size)
+uint32_t swim_seq(struct zc_swim *s)
 {
-    uint32_t i = l->free_head;
-    if (l->count == l->used) { /* none is free */
-        if (l->used == l->cap) {
-            uint32_t cap = l->cap ? l->cap * 2 : 8;
-            char *p = realloc(l->items, cap * size);
-            if (!p)
-                return NONE;
-            l->items = p;
-            l->cap = cap;
-        }
-        i = l->used++;
-    } else {
-        memcpy(&l->free_head, l->items + i * size, sizeof(l->free_head));
+    return 1 + swim_random_below(s, UINT32_MAX);
+}
+
+static void timer_put(struct zc_swim *s, uint32_t place, struct timer *t)
+{
+    s->timers[place] = t;
+    t->place = place;
+}
+
+/* Puts the timer where it belongs in the heap, which has a hole at i. */
+static void timer_sift(struct zc_swim *s, uint32_t i, struct timer *t)
+{
+    for (; i > 1 && t->at < s->timers[i / 2]->at; i /= 2)
+        timer_put(s, i, s->timers[i / 2]);
+    for (uint32_t child; (child = 2 * i) <= s->timers_n; i = child) {
+        if (child < s->timers_n && s->timers[child + 1]->at < s->timers[child]->at)
+            child++;
+        if (s->timers[child]->at >= t->at)
+            break;
+        timer_put(s, i, s->timers[child]);
     }
-    l->count++;
-    memset(l->items + i * size, 0, size);
-    return i;
+    timer_put(s, i, t);
 }
 
-void slab_give(struct slab *l, size_t size, uint32_t index)
+void timer_set(struct zc_swim *s, struct timer *t, int64_t at)
 {
-    memcpy(l->items + index * size, &l->free_head, sizeof(l->free_head));
-    l->free_head = index;
-    if (--l->count > 0)
-        return;
-    l->used = 0;
-    if (l->cap > 64) { /* a storm is over */
-        free(l->items);
-        l->items = NULL;
-        l->cap = 0;
-    }
-}
-
-static bool timer_before(const struct timer *a, const struct timer *b)
-{
-    return a->at < b->at;
-}
-
-void swim_timer(struct zc_swim *s, int64_t at, enum timer_kind kind, uint32_t index, uint32_t gen)
-{
-    if (s->timers_n == s->timers_cap) {
-        size_t cap = s->timers_cap ? s->timers_cap * 2 : 16;
-        struct timer *t = realloc(s->timers, cap * sizeof(*t));
-        if (!t)
-            return; /* the probe or suspicion is then ended by a later one, or by the table's bound
-                     */
-        s->timers = t;
+    if (!t->place && s->timers_n + 1 >= s->timers_cap) {
+        uint32_t cap = s->timers_cap ? s->timers_cap * 2 : 16;
+        struct timer **more = reallocarray(s->timers, cap, sizeof(struct timer *));
+        if (!more)
+            return;
+        s->timers = more;
         s->timers_cap = cap;
     }
-    size_t i = s->timers_n++;
-    struct timer t = {at, gen, index, (uint8_t)kind};
-    for (; i > 0 && timer_before(&t, &s->timers[(i - 1) / 2]); i = (i - 1) / 2)
-        s->timers[i] = s->timers[(i - 1) / 2];
-    s->timers[i] = t;
+    t->at = at;
+    timer_sift(s, t->place ? t->place : ++s->timers_n, t);
 }
 
-static struct timer timer_pop(struct zc_swim *s)
+void timer_stop(struct zc_swim *s, struct timer *t)
 {
-    struct timer first = s->timers[0], last = s->timers[--s->timers_n];
-    size_t i = 0, n = s->timers_n;
-    for (size_t c; (c = 2 * i + 1) < n; i = c) {
-        if (c + 1 < n && timer_before(&s->timers[c + 1], &s->timers[c]))
-            c++;
-        if (!timer_before(&s->timers[c], &last))
-            break;
-        s->timers[i] = s->timers[c];
-    }
-    if (n > 0)
-        s->timers[i] = last;
-    if (n == 0 && s->timers_cap > 64) {
-        free(s->timers);
-        s->timers = NULL;
-        s->timers_cap = 0;
-    }
-    return first;
+    if (!t->place)
+        return;
+    struct timer *last = s->timers[s->timers_n--];
+    if (last != t)
+        timer_sift(s, t->place, last);
+    t->place = 0;
 }
 
 void swim_event(struct zc_swim *s, enum zc_swim_event_kind kind, uint32_t m)
@@ -200,8 +169,12 @@ struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim
     s->ops = *ops;
     s->arg = arg;
     s->now = now;
-    s->self = s->free_slot = s->claim_head = s->claim_tail = NONE;
-    s->probe_free = s->last_probe = NONE;
+    s->self = s->free_slot = NONE;
+    zc_list_init(&s->relays);
+    zc_list_init(&s->asking);
+    zc_list_init(&s->waiting);
+    for (size_t i = 0; i < TIERS; i++)
+        zc_list_init(&s->tiers[i]);
     memcpy(s->base, c->name, strlen(c->name));
     s->parts.max = s->out.max = ZC_MIB;
     s->self = make_self(s, c->meta, c->meta_len);
@@ -214,7 +187,7 @@ struct zc_swim *zc_swim_new(const struct zc_swim_config *c, const struct zc_swim
     s->gossip_phase = (int64_t)(swim_random(s) % (uint64_t)GOSSIP_INTERVAL);
     s->next_sync = now + (int64_t)(swim_random(s) % (uint64_t)SYNC_INTERVAL);
     s->next_rejoin = s->next_extra = s->next_reap = s->next_gossip = NEVER;
-    rumour_add(s, s->self, ZC_WIRE_ALIVE, NULL);
+    rumour_add(s, s->self, false);
     return s;
 }
 
@@ -222,18 +195,14 @@ void zc_swim_free(struct zc_swim *s)
 {
     if (!s)
         return;
-    s->claim_head = s->claim_tail = NONE; /* so that none is asked any more */
+    s->n_asking = UINT32_MAX; /* so that no claim that waits is asked any more */
+    probe_free_relays(s);
     for (uint32_t m = 0; m < s->slots; m++)
         if (s->members[m].node)
             member_drop(s, m);
     free(s->members);
     free(s->names);
     free(s->order);
-    free(s->rumours.items);
-    free(s->tier_head);
-    free(s->tier_tail);
-    free(s->suspicions.items);
-    free(s->claims.items);
     free(s->timers);
     free(s->seeds);
     zc_buf_free(&s->parts);
@@ -254,8 +223,8 @@ void swim_rename(struct zc_swim *s)
         return;
     s->self = m;
     /* Its last word is about the incarnation that others may still believe in. */
-    state_set_gone(s, old, s->members[old].incarnation, true, node_ref(was));
-    rumour_add(s, m, ZC_WIRE_ALIVE, NULL);
+    state_set_gone(s, old, s->members[old].incarnation, true);
+    rumour_add(s, m, false);
     swim_event(s, ZC_SWIM_RENAMED, m);
     stream_note_change(s);
     stream_extra_in(s, 0);
@@ -284,7 +253,7 @@ int zc_swim_set_meta(struct zc_swim *s, int64_t now, const uint8_t *meta, size_t
         return 0;
     }
     me->incarnation++;
-    rumour_add(s, s->self, ZC_WIRE_ALIVE, NULL);
+    rumour_add(s, s->self, false);
     return 0;
 }
 
@@ -295,8 +264,7 @@ void zc_swim_leave(struct zc_swim *s, int64_t now)
         return;
     s->leaving = true;
     s->leave_by = s->now + 2 * ZC_NS_PER_S;
-    struct node *me = s->members[s->self].node;
-    state_set_gone(s, s->self, s->members[s->self].incarnation, true, node_ref(me));
+    state_set_gone(s, s->self, s->members[s->self].incarnation, true);
     s->next_gossip = ZC_MIN(s->next_gossip, s->now);
 }
 
@@ -308,46 +276,7 @@ int64_t zc_swim_next(const struct zc_swim *s)
     t = ZC_MIN(t, ZC_MIN(s->next_rejoin, s->next_reap));
     if (s->leaving && !s->retired)
         t = ZC_MIN(t, s->leave_by);
-    return s->timers_n > 0 ? ZC_MIN(t, s->timers[0].at) : t;
-}
-
-static void run_timers(struct zc_swim *s)
-{
-    while (s->timers_n > 0 && s->timers[0].at <= s->now) {
-        struct timer t = timer_pop(s);
-        switch ((enum timer_kind)t.kind) {
-        case TIMER_PROBE:
-            probe_timeout(s, t.index, t.gen);
-            break;
-        case TIMER_SUSPICION:
-            state_suspicion_over(s, t.index, t.gen);
-            break;
-        case TIMER_CLAIM:
-            claim_timeout(s, t.index, t.gen);
-            break;
-        }
-    }
-}
-
-static bool timer_void(const struct zc_swim *s, const struct timer *t)
-{
-    switch ((enum timer_kind)t->kind) {
-    case TIMER_PROBE:
-        return s->probes[t->index].gen != t->gen;
-    case TIMER_SUSPICION:
-        return t->index >= s->suspicions.used ||
-               slab_at(&s->suspicions, struct suspicion, t->index)->gen != t->gen;
-    case TIMER_CLAIM:
-        return t->index >= s->claims.used || !slab_at(&s->claims, struct claim, t->index)->active ||
-               slab_at(&s->claims, struct claim, t->index)->step != t->gen;
-    }
-    return true;
-}
-
-void swim_prune(struct zc_swim *s)
-{
-    while (s->timers_n > 0 && timer_void(s, &s->timers[0]))
-        timer_pop(s);
+    return s->timers_n > 0 ? ZC_MIN(t, s->timers[1]->at) : t;
 }
 
 /* The next time after now; a time that was slept through does not come again. */
@@ -360,7 +289,11 @@ static int64_t following(const struct zc_swim *s, int64_t due, int64_t interval)
 void zc_swim_tick(struct zc_swim *s, int64_t now)
 {
     swim_advance(s, now);
-    run_timers(s);
+    while (s->timers_n > 0 && s->timers[1]->at <= s->now) {
+        struct timer *t = s->timers[1];
+        timer_stop(s, t);
+        t->fire(s, t);
+    }
     if (s->next_probe <= s->now) {
         s->next_probe = following(s, s->next_probe, PROBE_INTERVAL);
         if (!s->leaving)
@@ -382,8 +315,7 @@ void zc_swim_tick(struct zc_swim *s, int64_t now)
         stream_rejoin(s);
     if (s->next_reap <= s->now)
         member_reap(s);
-    swim_prune(s);
-    bool said = s->rumours.count == 0 || s->n_alive + s->n_suspect == 0;
+    bool said = s->n_rumours == 0 || s->n_alive + s->n_suspect == 0;
     if (s->leaving && !s->retired && (said || s->leave_by <= s->now)) {
         s->retired = true;
         swim_event(s, ZC_SWIM_RETIRED, NONE);
@@ -425,6 +357,5 @@ void zc_swim_stats(const struct zc_swim *s, struct zc_swim_stats *out)
     out->known = s->n_known;
     out->pending = s->n_pending;
     out->suspects = s->n_suspect;
-    out->rumours = s->rumours.count;
     out->health = s->health;
 }

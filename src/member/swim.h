@@ -150,16 +150,14 @@ void zc_swim_self(const struct zc_swim *s, struct zc_swim_view *out);
 struct zc_swim_stats {
     uint32_t members; /* alive and suspect, this one included */
     uint32_t known;   /* the dead included */
-    uint32_t pending, suspects, rumours;
-    uint32_t health;                                       /* Lifeguard's score; 0 is good */
-    uint64_t packets_in, packets_out, bytes_in, bytes_out; /* unwrapped */
-    uint64_t streams_out, streams_in;
+    uint32_t pending, suspects;
+    uint32_t health; /* Lifeguard's score; 0 is good */
+    uint64_t packets_in, streams_out;
     uint64_t bad; /* packets and messages that made no sense */
     uint64_t probes, probes_failed, refuted;
     uint64_t challenges;       /* claims that were put to the node in question */
     uint64_t claims_disproved; /* ... and turned out to be wrong */
     uint64_t clamped;          /* messages with impossible incarnations */
-    uint64_t full;             /* members that were not taken for want of room */
 };
 void zc_swim_stats(const struct zc_swim *s, struct zc_swim_stats *out);
 

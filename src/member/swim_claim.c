@@ -18,125 +18,99 @@
  */
 #include "member/swim_priv.h"
 
-static void claim_next(struct zc_swim *s);
+#define CLAIMS_AT_ONCE 64
 
-static struct claim *at(struct zc_swim *s, uint32_t i)
+static void ask(struct zc_swim *s, struct claim *c)
 {
-    return slab_at(&s->claims, struct claim, i);
-}
-
-static unsigned asks(const struct claim *c)
-{
-    return c->state == ZC_SWIM_PENDING ? CLAIM_ASKS : CLAIM_ASKS - 1;
-}
-
-static void set_timer(struct zc_swim *s, uint32_t i, int64_t delay)
-{
-    struct claim *c = at(s, i);
-    c->step = ++s->gen;
-    swim_timer(s, s->now + delay, TIMER_CLAIM, i, c->step);
-}
-
-static void write_claim(struct zc_swim *s, const struct claim *c)
-{
-    const struct member *x = &s->members[c->member];
-    struct zc_bytes self = node_name(s->members[s->self].node), name = node_name(x->node);
-    struct zc_wire_accuse a = {
-        .node = name,
-        .from = c->state == ZC_SWIM_LEFT ? name
-                : c->from                ? node_name(c->from)
-                                         : self,
-        .incarnation = c->incarnation,
-    };
-    switch ((enum zc_swim_state)c->state) {
-    case ZC_SWIM_PENDING:
-        return;
-    case ZC_SWIM_ALIVE: {
-        const struct zc_swim_node *n = &c->node->pub;
-        struct zc_wire_alive m = {
-            .node = name,
-            .addr = addr_bytes(&n->addr),
-            .port = n->addr.port,
-            .meta = {n->meta, n->meta_len},
-            .vsn = {n->vsn, ZC_WIRE_VSN},
-            .incarnation = c->incarnation,
-        };
-        zc_wire_write_alive(&s->parts, &m);
-        break;
-    }
-    default:
-        zc_wire_write_dead(&s->parts, &a);
-        break;
-    }
-    part_end(s);
-}
-
-static void ask(struct zc_swim *s, uint32_t i)
-{
-    struct claim *c = at(s, i);
     const struct node *to = c->node ? c->node : s->members[c->member].node;
-    int64_t wait = PROBE_TIMEOUT / 3;
-    uint32_t seq = probe_claim(s, i, c->gen);
-    c->seqs[c->asked++] = seq;
+    uint32_t seq = c->seqs[c->asked++] = swim_seq(s);
+    int64_t wait = c->state == ZC_SWIM_PENDING ? PROBE_TIMEOUT / 2 : PROBE_TIMEOUT / 3;
     s->stats.challenges++;
-    if (seq != 0) {
-        struct zc_wire_ping ping;
-        part_begin(s);
-        write_claim(s, c);
-        probe_fill_ping(s, &ping, seq, to);
-        zc_wire_write_ping(&s->parts, &ping);
-        part_end(s);
-        part_send(s, &to->pub.addr, false);
-        /* The way there may be closed to us alone. */
-        if (c->state == ZC_SWIM_PENDING && c->asked == CLAIM_ASKS)
-            probe_ask_others(s, seq, c->member, to);
+    if (c->state != ZC_SWIM_PENDING)
+        part_say(s, to, c->state, c->incarnation, NULL);
+    probe_add_ping(s, seq, to);
+    part_send(s, &to->pub.addr, false);
+    if (c->state == ZC_SWIM_PENDING && c->asked == CLAIM_ASKS) {
+        probe_ask_others(s, seq, c->member, to); /* the way there may be closed to us alone */
+        wait = PROBE_TIMEOUT;
     }
-    if (c->state == ZC_SWIM_PENDING)
-        wait = PROBE_TIMEOUT * (c->asked == CLAIM_ASKS ? 2 : 1) / 2;
-    set_timer(s, i, wait);
+    timer_set(s, &c->timer, s->now + wait);
 }
 
-static void drop_probes(struct zc_swim *s, struct claim *c)
-{
-    for (unsigned k = 0; k < c->asked; k++)
-        if (c->seqs[k] != 0)
-            probe_drop(s, c->seqs[k]);
-    c->asked = 0;
-}
-
-/* Takes the claim away. Its references are the caller's when it took them out. */
-static void release(struct zc_swim *s, uint32_t i)
-{
-    struct claim *c = at(s, i);
-    if (c->member != NONE)
-        s->members[c->member].claim = NONE;
-    drop_probes(s, c);
-    node_unref(c->node);
-    node_unref(c->from);
-    c->node = c->from = NULL;
-    if (c->active) {
-        s->claims_active--;
-        c->active = false; /* its timers find nothing */
-        slab_give(&s->claims, sizeof(struct claim), i);
-    } else {
-        c->member = NONE; /* it stays in the line, and is given back when its turn comes */
-    }
-}
-
+/* Asks those whose turn it is. */
 static void claim_next(struct zc_swim *s)
 {
-    while (s->claims_active < CLAIMS_AT_ONCE && s->claim_head != NONE) {
-        uint32_t i = s->claim_head;
-        s->claim_head = at(s, i)->next;
-        if (s->claim_head == NONE)
-            s->claim_tail = NONE;
-        if (at(s, i)->member == NONE) {
-            slab_give(&s->claims, sizeof(struct claim), i);
-            continue;
+    while (s->n_asking < CLAIMS_AT_ONCE && !zc_list_empty(&s->waiting)) {
+        struct claim *c = zc_list_entry(zc_list_pop_front(&s->waiting), struct claim, link);
+        zc_list_push_back(&s->asking, &c->link);
+        s->n_asking++;
+        c->active = true;
+        ask(s, c);
+    }
+}
+
+void claim_drop(struct zc_swim *s, uint32_t m)
+{
+    struct claim *c = zc_steal_ptr(&s->members[m].claim);
+    if (!c)
+        return;
+    timer_stop(s, &c->timer);
+    zc_list_del(&c->link);
+    s->n_asking -= c->active;
+    s->n_claims--;
+    node_unref(c->node);
+    free(c);
+    claim_next(s);
+}
+
+/* Ends it; if it is believed, it becomes what is known. */
+static void conclude(struct zc_swim *s, const struct claim *c, bool believed)
+{
+    uint32_t m = c->member, incarnation = c->incarnation;
+    const struct member *x = &s->members[m];
+    s->stats.claims_disproved += !believed;
+    if (believed && c->state == ZC_SWIM_PENDING) {
+        state_set_alive(s, m, node_ref(x->node), x->incarnation);
+    } else if (believed && c->state == ZC_SWIM_ALIVE) {
+        state_set_alive(s, m, node_ref(c->node), incarnation);
+    } else if (believed && member_is_there(x)) {
+        state_set_gone(s, m, incarnation, c->state == ZC_SWIM_LEFT);
+    } else if (c->state == ZC_SWIM_PENDING) {
+        swim_event(s, ZC_SWIM_SILENT, m);
+        member_drop(s, m);
+    } else {
+        claim_drop(s, m);
+    }
+}
+
+static void claim_timeout(struct zc_swim *s, struct timer *t)
+{
+    struct claim *c = zc_container_of(t, struct claim, timer);
+    if (c->asked < (c->state == ZC_SWIM_PENDING ? CLAIM_ASKS : CLAIM_ASKS - 1))
+        ask(s, c);
+    else /* claims of life need an answer, others do not */
+        conclude(s, c, c->state == ZC_SWIM_DEAD || c->state == ZC_SWIM_LEFT);
+}
+
+static void claim_answered(struct zc_swim *s, struct claim *c)
+{
+    if (++c->acks >= (c->state == ZC_SWIM_LEFT ? 2 : 1))
+        conclude(s, c, c->state != ZC_SWIM_DEAD);
+    else /* time to contradict */
+        timer_set(s, &c->timer, s->now + PROBE_TIMEOUT / 4);
+}
+
+void claim_ack(struct zc_swim *s, uint32_t seq)
+{
+    zc_list_for_each (it, &s->asking) {
+        struct claim *c = zc_list_entry(it, struct claim, link);
+        for (unsigned i = 0; i < c->asked; i++) {
+            if (c->seqs[i] == seq) {
+                c->seqs[i] = 0;
+                claim_answered(s, c);
+                return;
+            }
         }
-        at(s, i)->active = true;
-        s->claims_active++;
-        ask(s, i);
     }
 }
 
@@ -147,109 +121,28 @@ static bool outweighs(const struct claim *c, uint8_t state, uint32_t incarnation
 }
 
 void claim_make(struct zc_swim *s, uint32_t m, enum zc_swim_state state, uint32_t incarnation,
-                struct node *n, struct node *from)
+                struct node *n)
 {
-    uint32_t i = s->members[m].claim;
-    bool new = i == NONE;
-    if (new)
-        i = slab_take(&s->claims, sizeof(struct claim));
-    if (i == NONE || (!new &&outweighs(at(s, i), (uint8_t)state, incarnation))) {
+    struct claim *had = s->members[m].claim, *c = had ? had : calloc(1, sizeof(*c));
+    if (!c || (had && outweighs(had, (uint8_t)state, incarnation))) {
         node_unref(n);
-        node_unref(from);
-        if (i == NONE && state == ZC_SWIM_PENDING)
+        if (!c && state == ZC_SWIM_PENDING)
             member_drop(s, m);
         return;
     }
-    struct claim *c = at(s, i);
     node_unref(c->node);
-    node_unref(c->from);
-    drop_probes(s, c);
-    c->member = m;
-    c->gen = ++s->gen;
+    c->node = n;
     c->state = (uint8_t)state;
     c->incarnation = incarnation;
-    c->node = n;
-    c->from = from;
-    c->acks = 0;
-    s->members[m].claim = i;
-    if (new) {
-        c->next = NONE;
-        if (s->claim_tail == NONE)
-            s->claim_head = i;
-        else
-            at(s, s->claim_tail)->next = i;
-        s->claim_tail = i;
+    c->asked = c->acks = 0;
+    if (!had) {
+        c->member = m;
+        c->timer.fire = claim_timeout;
+        s->members[m].claim = c;
+        s->n_claims++;
+        zc_list_push_back(&s->waiting, &c->link);
         claim_next(s);
     } else if (c->active) {
-        ask(s, i);
+        ask(s, c);
     }
-}
-
-void claim_drop(struct zc_swim *s, uint32_t m)
-{
-    if (s->members[m].claim == NONE)
-        return;
-    release(s, s->members[m].claim);
-    claim_next(s);
-}
-
-/* Ends it; if it is believed, it becomes what is known. */
-static void conclude(struct zc_swim *s, uint32_t i, bool believed)
-{
-    struct claim c = *at(s, i);
-    at(s, i)->node = at(s, i)->from = NULL; /* references go to whoever keeps them */
-    release(s, i);
-    if (!believed) {
-        s->stats.claims_disproved++;
-        node_unref(c.node);
-        node_unref(c.from);
-        if (c.state == ZC_SWIM_PENDING) {
-            swim_event(s, ZC_SWIM_SILENT, c.member);
-            member_drop(s, c.member);
-        }
-        claim_next(s);
-        return;
-    }
-    const struct member *x = &s->members[c.member];
-    switch ((enum zc_swim_state)c.state) {
-    case ZC_SWIM_PENDING:
-        state_set_alive(s, c.member, node_ref(x->node), x->incarnation);
-        node_unref(c.from);
-        break;
-    case ZC_SWIM_ALIVE:
-        state_set_alive(s, c.member, c.node, c.incarnation);
-        node_unref(c.from);
-        break;
-    default:
-        if (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT)
-            state_set_gone(s, c.member, c.incarnation, c.state == ZC_SWIM_LEFT, c.from);
-        else
-            node_unref(c.from);
-        break;
-    }
-    claim_next(s);
-}
-
-void claim_ack(struct zc_swim *s, uint32_t i, uint32_t gen)
-{
-    if (i >= s->claims.used || at(s, i)->gen != gen || !at(s, i)->active)
-        return;
-    struct claim *c = at(s, i);
-    unsigned wanted = c->state == ZC_SWIM_LEFT ? 2 : 1;
-    c->acks++;
-    if (c->acks >= wanted)
-        conclude(s, i, c->state != ZC_SWIM_DEAD);
-    else /* time to contradict */
-        set_timer(s, i, PROBE_TIMEOUT / 4);
-}
-
-void claim_timeout(struct zc_swim *s, uint32_t i, uint32_t step)
-{
-    if (i >= s->claims.used || at(s, i)->step != step || !at(s, i)->active)
-        return;
-    struct claim *c = at(s, i);
-    if (c->asked < asks(c))
-        ask(s, i);
-    else /* claims of life need an answer, others do not */
-        conclude(s, i, c->acks > 0 || (c->state != ZC_SWIM_PENDING && c->state != ZC_SWIM_ALIVE));
 }

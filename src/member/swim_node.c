@@ -15,6 +15,18 @@ struct zc_bytes node_name(const struct node *n)
     return (struct zc_bytes){(const uint8_t *)n->pub.name, n->pub.name_len};
 }
 
+struct zc_wire_alive node_to_wire(const struct node *n, uint32_t incarnation)
+{
+    return (struct zc_wire_alive){
+        .node = node_name(n),
+        .addr = addr_bytes(&n->pub.addr),
+        .port = n->pub.addr.port,
+        .meta = {n->pub.meta, n->pub.meta_len},
+        .vsn = {n->pub.vsn, ZC_WIRE_VSN},
+        .incarnation = incarnation,
+    };
+}
+
 bool name_is(const struct node *n, struct zc_bytes name)
 {
     return n->pub.name_len == name.len && memcmp(n->pub.name, name.p, name.len) == 0;
@@ -77,7 +89,7 @@ static bool name_ok(struct zc_bytes name)
 /* Does a node of these versions understand this one, and this one it? */
 static bool node_vsn_fits(const struct zc_swim *s, const uint8_t vsn[ZC_WIRE_VSN])
 {
-    const uint8_t *own = s->members[s->self].node->pub.vsn;
+    const uint8_t *own = swim_self(s)->pub.vsn;
     for (int i = 0; i < ZC_WIRE_VSN; i += 3) /* least, most, current; of gossip, then of its user */
         if (own[i + 2] < vsn[i] || own[i + 2] > vsn[i + 1] || vsn[i + 2] < own[i] ||
             vsn[i + 2] > own[i + 1])
@@ -101,105 +113,72 @@ struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a)
     return node_new(&n);
 }
 
-/* ---- members by name ---- */
+/* ---- members ---- */
+
+static uint32_t *bucket_of(const struct zc_swim *s, uint64_t hash)
+{
+    return &s->names[hash & (s->slots_cap - 1)];
+}
 
 uint32_t member_find(const struct zc_swim *s, struct zc_bytes name)
 {
-    if (s->names_cap == 0 || name.len == 0)
-        return NONE;
     uint64_t hash = zc_hash64(HASH_SEED, name.p, name.len);
-    uint32_t mask = s->names_cap - 1;
-    for (uint32_t i = (uint32_t)hash & mask; s->names[i] != NONE; i = (i + 1) & mask) {
-        const struct node *n = s->members[s->names[i]].node;
-        if (n->hash == hash && name_is(n, name))
-            return s->names[i];
+    for (uint32_t m = *bucket_of(s, hash); m != NONE; m = s->members[m].next) {
+        if (s->members[m].node->hash == hash && name_is(s->members[m].node, name))
+            return m;
     }
     return NONE;
 }
 
-static void names_put(const struct zc_swim *s, uint32_t *names, uint32_t cap, uint32_t m)
+static void names_put(struct zc_swim *s, uint32_t m)
 {
-    uint32_t i = (uint32_t)s->members[m].node->hash & (cap - 1);
-    while (names[i] != NONE)
-        i = (i + 1) & (cap - 1);
-    names[i] = m;
-}
-
-static int names_grow(struct zc_swim *s)
-{
-    uint32_t cap = s->names_cap ? s->names_cap * 2 : 16;
-    uint32_t *names = malloc(cap * sizeof(uint32_t));
-    if (!names)
-        return -1;
-    memset(names, 0xff, cap * sizeof(uint32_t));
-    for (uint32_t i = 0; i < s->names_cap; i++)
-        if (s->names[i] != NONE)
-            names_put(s, names, cap, s->names[i]);
-    free(s->names);
-    s->names = names;
-    s->names_cap = cap;
-    return 0;
+    uint32_t *bucket = bucket_of(s, s->members[m].node->hash);
+    s->members[m].next = *bucket;
+    *bucket = m;
 }
 
 static void names_remove(struct zc_swim *s, uint32_t m)
 {
-    uint32_t mask = s->names_cap - 1, hole = (uint32_t)s->members[m].node->hash & mask;
-    while (s->names[hole] != m)
-        hole = (hole + 1) & mask;
-    s->names[hole] = NONE;
-    for (uint32_t i = (hole + 1) & mask; s->names[i] != NONE; i = (i + 1) & mask) {
-        uint32_t home = (uint32_t)s->members[s->names[i]].node->hash & mask;
-        if (((i - home) & mask) < ((i - hole) & mask))
-            continue;
-        s->names[hole] = s->names[i];
-        s->names[i] = NONE;
-        hole = i;
-    }
+    uint32_t *at = bucket_of(s, s->members[m].node->hash);
+    while (*at != m)
+        at = &s->members[*at].next;
+    *at = s->members[m].next;
 }
 
-/* ---- members ---- */
-
-static uint32_t slot_take(struct zc_swim *s)
+/* Doubles the slots, all of which are taken, and the buckets. False without memory. */
+static bool slots_grow(struct zc_swim *s)
 {
-    if (s->free_slot != NONE) {
-        uint32_t m = s->free_slot;
-        s->free_slot = s->members[m].rumour;
-        return m;
-    }
-    if (s->slots == s->slots_cap) {
-        uint32_t cap = s->slots_cap ? s->slots_cap * 2 : 8;
-        struct member *p = realloc(s->members, cap * sizeof(*p));
-        if (!p)
-            return NONE;
-        s->members = p;
-        s->slots_cap = cap;
-    }
-    return s->slots++;
+    uint32_t cap = s->slots_cap ? s->slots_cap * 2 : 8;
+    struct member *members = reallocarray(s->members, cap, sizeof(*members));
+    if (!members)
+        return false;
+    s->members = members;
+    uint32_t *names = reallocarray(s->names, cap, sizeof(*names));
+    if (!names)
+        return false;
+    s->names = memset(names, 0xff, cap * sizeof(*names));
+    s->slots_cap = cap;
+    for (uint32_t m = 0; m < s->slots; m++)
+        names_put(s, m);
+    return true;
 }
 
 uint32_t member_add(struct zc_swim *s, struct node *n, uint32_t incarnation)
 {
-    if (s->n_known + s->n_pending >= MEMBERS_MAX)
-        s->stats.full++;
-    else if (s->n_known + s->n_pending < s->names_cap / 2 || names_grow(s) == 0) {
-        uint32_t m = slot_take(s);
-        if (m != NONE) {
-            s->members[m] = (struct member){
-                .node = n,
-                .since = s->now,
-                .incarnation = incarnation,
-                .rumour = NONE,
-                .suspicion = NONE,
-                .claim = NONE,
-                .state = ZC_SWIM_PENDING,
-            };
-            names_put(s, s->names, s->names_cap, m);
-            s->n_pending++;
-            return m;
-        }
+    uint32_t m = s->free_slot;
+    if (m != NONE) {
+        s->free_slot = s->members[m].next;
+    } else if (s->slots < MEMBERS_MAX && (s->slots < s->slots_cap || slots_grow(s))) {
+        m = s->slots++;
+    } else {
+        node_unref(n);
+        return NONE;
     }
-    node_unref(n);
-    return NONE;
+    s->members[m] = (struct member){
+        .node = n, .since = s->now, .incarnation = incarnation, .state = ZC_SWIM_PENDING};
+    names_put(s, m);
+    s->n_pending++;
+    return m;
 }
 
 static uint32_t *state_counter(struct zc_swim *s, uint8_t state)
@@ -239,15 +218,14 @@ void member_drop(struct zc_swim *s, uint32_t m)
     struct member *x = &s->members[m];
     rumour_drop(s, m);
     claim_drop(s, m);
-    if (x->suspicion != NONE)
-        slab_give(&s->suspicions, sizeof(struct suspicion), x->suspicion);
+    state_end_suspicion(s, m);
     --*state_counter(s, x->state);
     if (x->state != ZC_SWIM_PENDING)
         s->n_known--;
     names_remove(s, m);
     node_unref(x->node);
     x->node = NULL;
-    x->rumour = s->free_slot;
+    x->next = s->free_slot;
     s->free_slot = m;
 }
 
@@ -260,13 +238,13 @@ void member_reap(struct zc_swim *s)
         struct member *x = &s->members[m];
         if (!x->node || (x->state != ZC_SWIM_DEAD && x->state != ZC_SWIM_LEFT) || m == s->self)
             continue;
-        if (x->since + DEAD_TIME > s->now || x->claim != NONE)
+        if (x->since + DEAD_TIME > s->now || x->claim)
             continue;
         /* One that is dead to this node alone would hear of it by chance only, once it is
            forgotten here: it is asked before that. */
         if (x->state == ZC_SWIM_DEAD && !x->last_asked) {
             x->last_asked = true;
-            claim_make(s, m, ZC_SWIM_DEAD, x->incarnation, NULL, NULL);
+            claim_make(s, m, ZC_SWIM_DEAD, x->incarnation, NULL);
         } else {
             member_drop(s, m);
         }

@@ -45,18 +45,15 @@ static void on_ping(struct reading *r, const uint8_t *p, size_t n)
         s->stats.bad++;
         return;
     }
-    if (m.node.len > 0 && !name_is(s->members[s->self].node, m.node))
+    if (m.node.len > 0 && !name_is(swim_self(s), m.node))
         return;
     struct zc_wire_ack ack = {.seq = m.seq};
-    part_begin(s);
     zc_wire_write_ack(&s->parts, &ack);
     part_end(s);
     uint32_t from = from_member(s, r->from, m.source_node);
-    bool newcomer = from != NONE && s->members[from].rumour != NONE;
-    if (newcomer && s->members[s->self].rumour != NONE && !s->leaving) {
-        rumour_write(s, &s->parts, s->self, ZC_WIRE_ALIVE, NULL);
-        part_end(s);
-    }
+    bool newcomer = from != NONE && s->members[from].rumour;
+    if (newcomer && s->members[s->self].rumour && !s->leaving)
+        part_say(s, swim_self(s), ZC_SWIM_ALIVE, s->members[s->self].incarnation, NULL);
     part_send(s, r->from, from != NONE && !newcomer);
 }
 
@@ -76,9 +73,10 @@ static void on_accuse(struct zc_swim *s, const uint8_t *p, size_t n, bool dead)
     if (zc_wire_read_accuse(p, n, &m) < 0)
         s->stats.bad++;
     else if (dead)
-        state_dead(s, &m);
+        state_dead(s, member_find(s, m.node), m.incarnation,
+                   m.from.len == m.node.len && memcmp(m.from.p, m.node.p, m.node.len) == 0);
     else
-        state_suspect(s, &m);
+        state_suspect(s, member_find(s, m.node), m.incarnation, m.from);
 }
 
 static void on_message(struct reading *r, const uint8_t *p, size_t n, int depth)
@@ -144,8 +142,6 @@ void zc_swim_packet(struct zc_swim *s, int64_t now, const struct zc_swim_addr *f
 {
     swim_advance(s, now);
     s->stats.packets_in++;
-    s->stats.bytes_in += n;
     struct reading r = {.s = s, .from = from};
     on_message(&r, p, n, 0);
-    swim_prune(s);
 }

@@ -17,6 +17,7 @@
 #ifndef ZC_MEMBER_SWIM_PRIV_H
 #define ZC_MEMBER_SWIM_PRIV_H
 
+#include "base/list.h"
 #include "member/swim.h"
 
 #define NONE UINT32_MAX
@@ -37,13 +38,9 @@
 
 #define INCARNATION_MAX ((uint32_t)1 << 31)
 #define INCARNATION_JUMP ((uint32_t)1 << 20)
-#define RELAYS_MAX 240    /* probes in flight for others */
-#define CLAIMS_AT_ONCE 64 /* that are being put to their nodes */
-#define CLAIM_ASKS 4      /* pings for one claim */
-#define PROBE_BITS 9      /* of a sequence number: the probe's index */
-#define PROBES_MAX (1u << PROBE_BITS)
+#define CLAIM_ASKS 4                /* pings for one claim */
+#define TIERS (5 * RETRANSMIT_MULT) /* of rumours: there are fewer than 10^5 members */
 #define STREAMS_MAX 16
-#define CONFIRM_MAX 8
 #define NAME_BASE_MAX 200
 #define NONCE_DIGITS 12
 
@@ -54,13 +51,16 @@ struct node {
 };
 
 struct member {
-    struct node *node; /* NULL: the slot is free */
+    struct node *node;           /* NULL: the slot is free */
+    struct rumour *rumour;       /* NULL: nothing is to be said of it */
+    struct suspicion *suspicion; /* while it is SUSPECT */
+    struct claim *claim;         /* NULL: nothing is put to it */
     int64_t since;
     uint32_t incarnation;
-    uint32_t rumour, suspicion, claim; /* indices, or NONE */
-    uint8_t state;                     /* enum zc_swim_state */
-    uint8_t tell;                      /* PENDING: enum tell, once it has answered */
-    bool last_asked;                   /* dead, and asked once more whether it is */
+    uint32_t next;   /* slot of the next one in its bucket of names, or of the next free one */
+    uint8_t state;   /* enum zc_swim_state */
+    uint8_t tell;    /* PENDING: enum tell, once it has answered */
+    bool last_asked; /* dead, and asked once more whether it is */
 };
 
 /* How a name that was not known is passed on. */
@@ -71,64 +71,47 @@ enum tell {
     TELL_NOT,  /* those that this node has it from have told it */
 };
 
-/* A growing array of equal items with a list of free ones; the first four bytes of a free item are
-   its link. Pointers into it hold until the next take. */
-struct slab {
-    char *items;
-    uint32_t cap, used, free_head, count;
+/* Calls `fire` at a time. It is part of what it belongs to. */
+struct timer {
+    void (*fire)(struct zc_swim *s, struct timer *t);
+    int64_t at;
+    uint32_t place; /* in the heap, from 1; 0: it is not set */
 };
 
+/* The member's state is to be told to others. */
 struct rumour {
-    uint32_t prev, next; /* in its tier; NONE at the ends */
-    uint32_t member;
-    uint16_t sent;
-    uint8_t kind;      /* ZC_WIRE_ALIVE, SUSPECT or DEAD */
-    struct node *from; /* the accuser; NULL: alive */
+    struct zc_list link; /* in the tier of `sent` */
+    uint32_t member, sent;
 };
 
 struct suspicion {
-    uint32_t member, gen;
-    int64_t start, min, max;
-    uint64_t from[CONFIRM_MAX + 1]; /* hashes of the accusers' names, the first one first */
-    uint8_t k, n;                   /* confirmations wanted, had */
+    struct timer timer;
+    struct node *accuser; /* the latest that counted */
+    int64_t start, least; /* it lasts `least` when it is confirmed */
+    uint32_t member;
+    bool confirmed; /* by a second accuser, or there are too few members for one */
 };
 
 /* Something that is said of a member and not believed yet. */
 struct claim {
-    uint32_t member, gen;
-    uint32_t next; /* in the line of those that wait for their turn */
-    uint32_t step; /* names the timer that counts */
-    uint32_t incarnation;
-    struct node *node;         /* ALIVE: what it is said to be */
-    struct node *from;         /* the accuser */
-    uint32_t seqs[CLAIM_ASKS]; /* of its pings; 0: none */
-    uint8_t
-        state; /* what it is said to be: any of enum zc_swim_state but SUSPECT; PENDING: there at
-                      all */
+    struct zc_list link; /* of `asking` once it is active, before that of `waiting` */
+    struct timer timer;
+    struct node *node; /* ALIVE: what it is said to be */
+    uint32_t member, incarnation;
+    uint32_t seqs[CLAIM_ASKS]; /* of its pings; 0: answered */
+    uint8_t state; /* that it is said to have, never SUSPECT; PENDING: that it is there at all */
     uint8_t asked, acks;
     bool active;
 };
 
-enum probe_kind { PROBE_FREE, PROBE_MEMBER, PROBE_CLAIM, PROBE_RELAY };
-
+/* The probe of this node's own round. */
 struct probe {
-    struct zc_swim_addr back; /* RELAY: who asked */
+    struct timer timer;
     int64_t end;
-    uint32_t seq; /* the low PROBE_BITS: its index */
-    uint32_t gen; /* 0: free */
-    uint32_t
-        target; /* MEMBER: slot; CLAIM: index; RELAY: their sequence number; FREE: the next one */
-    uint32_t check; /* MEMBER: incarnation at the start; CLAIM: the claim's gen */
-    uint8_t kind, nacks_wanted, nacks;
-    bool asked_others, tcp_ok, nack;
-};
-
-enum timer_kind { TIMER_PROBE, TIMER_SUSPICION, TIMER_CLAIM };
-
-struct timer {
-    int64_t at;
-    uint32_t gen, index;
-    uint8_t kind;
+    uint32_t seq;                 /* 0: none is under way */
+    uint32_t member, incarnation; /* the latter as it was at the start */
+    uint8_t nacks_wanted, nacks;
+    bool asked_others, tcp_ok;
 };
 
 /* An address by which the cluster can be found, and who had it when that was last looked up. */
@@ -141,7 +124,6 @@ enum stream_kind { STREAM_FREE, STREAM_JOIN, STREAM_SYNC, STREAM_PING };
 
 struct stream {
     uint32_t id;
-    uint32_t seq; /* PING: of the probe */
     uint8_t kind;
 };
 
@@ -154,36 +136,34 @@ struct zc_swim {
 
     /* members */
     struct member *members;
-    uint32_t slots, slots_cap, free_slot; /* a free slot's link is in `rumour` */
-    uint32_t *names;                      /* open addressing: slot, or NONE */
-    uint32_t names_cap;
+    uint32_t slots, slots_cap, free_slot;
+    uint32_t *names; /* slots_cap buckets, by the hash of the name: a slot, or NONE */
     uint32_t n_known, n_alive, n_suspect, n_dead, n_pending; /* known: without pending */
     uint32_t self;
 
     /* probing */
     uint32_t *order; /* slots, shuffled */
     uint32_t order_n, order_cap, order_at;
-    struct probe probes[PROBES_MAX];
-    uint32_t probes_used, probe_free, n_relays; /* used: those above never were */
-    uint32_t last_probe;                        /* the last one of our own round, or NONE */
+    struct probe probe;
+    struct zc_list relays; /* pings for others */
+    unsigned n_relays;
     unsigned health;
 
     /* rumours: tiers by how often they were sent */
-    struct slab rumours;
-    uint32_t *tier_head, *tier_tail;
-    uint32_t tiers;
+    struct zc_list tiers[TIERS];
+    uint32_t n_rumours;
     uint32_t lens_n;
     uint16_t lens[ZC_WIRE_PARTS_MAX];
     struct zc_buf parts, out;
+    size_t parts_ended; /* bytes of `parts` that `lens` counts */
 
-    /* suspicion and claims */
-    struct slab suspicions, claims;
-    uint32_t claim_head, claim_tail, claims_active;
-    uint32_t gen;
+    /* claims */
+    struct zc_list asking, waiting;
+    uint32_t n_asking, n_claims;
 
     /* time */
-    struct timer *timers; /* a heap */
-    size_t timers_n, timers_cap;
+    struct timer **timers; /* a heap, from 1 */
+    uint32_t timers_n, timers_cap;
     int64_t next_probe, next_gossip, gossip_phase, next_sync, next_rejoin, next_extra, next_reap;
     uint32_t changes;    /* since next_extra was set */
     uint32_t repaired;   /* what exchanges brought since then */
@@ -214,16 +194,25 @@ uint64_t swim_random(struct zc_swim *s);
 /* Takes note of the time. */
 void swim_advance(struct zc_swim *s, int64_t now);
 uint32_t swim_random_below(struct zc_swim *s, uint32_t n);
-void swim_timer(struct zc_swim *s, int64_t at, enum timer_kind kind, uint32_t index, uint32_t gen);
-/* Takes timers that have become void off the heap's top, so that nobody wakes up for them. */
-void swim_prune(struct zc_swim *s);
+/* A sequence number: random, so that an ack of another time or life matches nothing. Never 0. */
+uint32_t swim_seq(struct zc_swim *s);
+/* Sets the timer, or moves it. Without memory it does not fire. */
+void timer_set(struct zc_swim *s, struct timer *t, int64_t at);
+void timer_stop(struct zc_swim *s, struct timer *t);
 void swim_event(struct zc_swim *s, enum zc_swim_event_kind kind, uint32_t member);
-/* Takes an item; its index, or NONE when memory is short. */
-uint32_t slab_take(struct slab *l, size_t size);
-void slab_give(struct slab *l, size_t size, uint32_t index);
 /* The node takes a new name: the old one was made unusable. */
 void swim_rename(struct zc_swim *s);
-#define slab_at(l, type, i) ((type *)(void *)((l)->items + (size_t)(i) * sizeof(type)))
+
+static inline struct node *swim_self(const struct zc_swim *s)
+{
+    return s->members[s->self].node;
+}
+
+/* Alive or suspect. False of a free slot. */
+static inline bool member_is_there(const struct member *x)
+{
+    return x->node && (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT);
+}
 
 /* ---- swim_node.c ---- */
 /* The description in a message, with a reference; NULL: refused or out of memory. */
@@ -232,9 +221,12 @@ struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a);
 struct node *node_new(const struct zc_swim_node *n);
 struct node *node_ref(struct node *n);
 void node_unref(struct node *n);
+/* As an alive, or an entry of an exchange, has it. */
+struct zc_wire_alive node_to_wire(const struct node *n, uint32_t incarnation);
 struct zc_bytes node_name(const struct node *n);
 bool name_is(const struct node *n, struct zc_bytes name);
 
+/* NONE: there is no such member. */
 uint32_t member_find(const struct zc_swim *s, struct zc_bytes name);
 /* A new member in state PENDING; takes the reference. NONE when there is no room. */
 uint32_t member_add(struct zc_swim *s, struct node *n, uint32_t incarnation);
@@ -250,63 +242,52 @@ void member_into_order(struct zc_swim *s, uint32_t m);
 void member_reap(struct zc_swim *s);
 
 /* ---- swim_state.c ---- */
-/* `from` may be the name of anybody. */
+/* What others say. `from` may be the name of anybody. */
 void state_alive(struct zc_swim *s, const struct zc_wire_alive *a);
-void state_suspect(struct zc_swim *s, const struct zc_wire_accuse *a);
-void state_dead(struct zc_swim *s, const struct zc_wire_accuse *a);
+void state_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, struct zc_bytes from);
+void state_dead(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left);
 /* What is known at first hand, or was put to the member before. n's reference is taken. */
 void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t incarnation);
-void state_set_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, struct node *from);
-void state_set_gone(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left,
-                    struct node *from);
-void state_suspicion_over(struct zc_swim *s, uint32_t index, uint32_t gen);
-/* Says that this node lives, with an incarnation above `accused`. */
-void state_refute(struct zc_swim *s, uint32_t accused);
-/* This node found that it does not answer. */
-void state_suspect_own(struct zc_swim *s, uint32_t m, uint32_t incarnation);
+void state_set_gone(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left);
+void state_end_suspicion(struct zc_swim *s, uint32_t m);
 
 /* ---- swim_claim.c ---- */
-/* Puts it to the member. n (ALIVE, PENDING; else NULL) and from (may be NULL): references taken. */
+/* Puts it to the member. n: of ALIVE, else NULL; its reference is taken. */
 void claim_make(struct zc_swim *s, uint32_t m, enum zc_swim_state state, uint32_t incarnation,
-                struct node *n, struct node *from);
+                struct node *n);
 void claim_drop(struct zc_swim *s, uint32_t m);
-void claim_ack(struct zc_swim *s, uint32_t index, uint32_t gen);
-void claim_timeout(struct zc_swim *s, uint32_t index, uint32_t step);
+/* An ack came that may be for a claim. */
+void claim_ack(struct zc_swim *s, uint32_t seq);
 
 /* ---- swim_probe.c ---- */
 void probe_next(struct zc_swim *s);
-void probe_timeout(struct zc_swim *s, uint32_t index, uint32_t gen);
-/* The sequence number for a claim's ping; 0 when too many are on their way. */
-uint32_t probe_claim(struct zc_swim *s, uint32_t index, uint32_t gen);
-/* Its answer, should it come, means nothing any more. */
-void probe_drop(struct zc_swim *s, uint32_t seq);
 void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp);
 void probe_nack(struct zc_swim *s, uint32_t seq);
 void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
                  const struct zc_wire_indirect *m);
-/* Asks some members to ping `node` (slot m) for us; how many will tell when they fail. */
+void probe_free_relays(struct zc_swim *s);
+/* Asks some members to ping `node` (slot m) for us, and returns how many. */
 unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const struct node *node);
 void probe_health(struct zc_swim *s, int delta);
-void probe_fill_ping(const struct zc_swim *s, struct zc_wire_ping *p, uint32_t seq,
-                     const struct node *to);
+/* Adds a ping to the packet that is being made. */
+void probe_add_ping(struct zc_swim *s, uint32_t seq, const struct node *to);
 
 /* ---- swim_rumour.c ---- */
-void rumour_add(struct zc_swim *s, uint32_t m, uint8_t kind, struct node *from);
-/* As if it had been sent half as often as it is to be. */
-void rumour_late(struct zc_swim *s, uint32_t m);
+/* Has the member's state told to others. late: as if it had been sent half as often as it is to
+   be. */
+void rumour_add(struct zc_swim *s, uint32_t m, bool late);
 /* Another node knows that m is alive. */
 void rumour_known(struct zc_swim *s, uint32_t m);
 void rumour_drop(struct zc_swim *s, uint32_t m);
-unsigned rumour_limit(const struct zc_swim *s);
 void rumour_round(struct zc_swim *s);
-/* A packet is made of parts: begin, any number of writes into s->parts each ended with part_end,
-   then send. `gossip` fills it up with rumours. */
-void part_begin(struct zc_swim *s);
+/* A packet is made of parts: any number of writes into s->parts, each ended with part_end, then
+   part_send or part_clear. `gossip` fills it up with rumours. */
 void part_end(struct zc_swim *s);
+void part_clear(struct zc_swim *s);
 void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip);
-/* What a rumour of this kind would say now. */
-void rumour_write(struct zc_swim *s, struct zc_buf *b, uint32_t m, uint8_t kind,
-                  const struct node *from);
+/* Adds a part that says that the node has this state. accuser: of SUSPECT; NULL: this node. */
+void part_say(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
+              uint32_t incarnation, const struct node *accuser);
 
 /* ---- swim_packet.c ---- */
 bool addr_from_wire(struct zc_bytes ip, uint16_t port, struct zc_swim_addr *out);
@@ -320,7 +301,8 @@ void stream_sync(struct zc_swim *s);
 void stream_rejoin(struct zc_swim *s);
 /* Nobody else is left: the seeds are asked soon. */
 void stream_alone(struct zc_swim *s);
-void stream_ping(struct zc_swim *s, uint32_t m, uint32_t seq, int64_t deadline);
+/* Sends the ping of this node's probe over TCP. */
+void stream_ping(struct zc_swim *s);
 int64_t stream_sync_interval(const struct zc_swim *s);
 /* A member came or went: when many do, all state is exchanged once they are through. */
 void stream_note_change(struct zc_swim *s);

@@ -7,72 +7,37 @@
  *
  * Lifeguard's health score: a node that fails to hear from others, even from those that should tell
  * it that they failed too (nacks), gives everybody more time, because the fault may be its own.
- *
- * Sequence numbers are random, so that an ack of another time or life matches nothing.
  */
 #include "member/swim_priv.h"
 
-#include <string.h>
+#define RELAYS_MAX 240
 
-static struct probe *probe_take(struct zc_swim *s, enum probe_kind kind, int64_t end)
-{
-    uint32_t i = s->probe_free;
-    if ((i == NONE && s->probes_used == PROBES_MAX) ||
-        (kind == PROBE_RELAY && s->n_relays >= RELAYS_MAX))
-        return NULL;
-    if (i == NONE)
-        i = s->probes_used++;
-    else
-        s->probe_free = s->probes[i].target;
-    struct probe *p = &s->probes[i];
-    memset(p, 0, sizeof(*p));
-    p->kind = (uint8_t)kind;
-    p->end = end;
-    p->gen = ++s->gen;
-    do
-        p->seq = (uint32_t)swim_random(s) << PROBE_BITS | i;
-    while (p->seq == 0);
-    s->n_relays += kind == PROBE_RELAY;
-    return p;
-}
-
-static void probe_free(struct zc_swim *s, struct probe *p)
-{
-    s->n_relays -= p->kind == PROBE_RELAY;
-    p->kind = PROBE_FREE;
-    p->gen = 0;
-    p->target = s->probe_free;
-    s->probe_free = (uint32_t)(p - s->probes);
-}
-
-static void probe_timer(struct zc_swim *s, struct probe *p, int64_t when)
-{
-    swim_timer(s, when, TIMER_PROBE, (uint32_t)(p - s->probes), p->gen);
-}
-
-static struct probe *probe_find(struct zc_swim *s, uint32_t seq)
-{
-    struct probe *p = &s->probes[seq & (PROBES_MAX - 1)];
-    return p->kind != PROBE_FREE && p->seq == seq ? p : NULL;
-}
+/* A ping that is sent for another member. */
+struct relay {
+    struct zc_list link;
+    struct timer timer;
+    struct zc_swim_addr back; /* who asked */
+    uint32_t seq, their_seq;
+};
 
 void probe_health(struct zc_swim *s, int delta)
 {
-    int h = (int)s->health + delta, max = HEALTH_WORST;
-    s->health = (unsigned)(h < 0 ? 0 : ZC_MIN(h, max));
+    int h = (int)s->health + delta;
+    s->health = (unsigned)(h < 0 ? 0 : ZC_MIN(h, HEALTH_WORST));
 }
 
-void probe_fill_ping(const struct zc_swim *s, struct zc_wire_ping *p, uint32_t seq,
-                     const struct node *to)
+void probe_add_ping(struct zc_swim *s, uint32_t seq, const struct node *to)
 {
-    const struct node *me = s->members[s->self].node;
-    *p = (struct zc_wire_ping){
+    const struct node *me = swim_self(s);
+    struct zc_wire_ping ping = {
         .node = node_name(to),
         .seq = seq,
         .source_addr = addr_bytes(&me->pub.addr),
         .source_port = me->pub.addr.port,
         .source_node = node_name(me),
     };
+    zc_wire_write_ping(&s->parts, &ping);
+    part_end(s);
 }
 
 /* ---- our own round ---- */
@@ -95,140 +60,111 @@ static uint32_t next_target(struct zc_swim *s)
             order_anew(s);
         }
         uint32_t m = s->order[s->order_at++];
-        const struct member *x = &s->members[m];
-        if (m != s->self && x->node && (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT))
+        if (m != s->self && member_is_there(&s->members[m]))
             return m;
     }
     return NONE;
-}
-
-void probe_next(struct zc_swim *s)
-{
-    const struct probe *last = s->last_probe != NONE ? &s->probes[s->last_probe] : NULL;
-    if (last && last->kind == PROBE_MEMBER && last->end > s->now)
-        return; /* poor health: it has more time */
-    uint32_t m = next_target(s);
-    if (m == NONE)
-        return;
-    const struct member *x = &s->members[m];
-    int64_t interval = PROBE_INTERVAL * (int64_t)(s->health + 1);
-    struct probe *p = probe_take(s, PROBE_MEMBER, s->now + interval);
-    if (!p)
-        return;
-    s->last_probe = (uint32_t)(p - s->probes);
-    p->target = m;
-    p->check = x->incarnation;
-    s->stats.probes++;
-    struct zc_wire_ping ping;
-    part_begin(s);
-    probe_fill_ping(s, &ping, p->seq, x->node);
-    zc_wire_write_ping(&s->parts, &ping);
-    part_end(s);
-    bool suspect = x->state == ZC_SWIM_SUSPECT;
-    if (suspect) { /* it hears of it from us, so that it can refute at once */
-        rumour_write(s, &s->parts, m, ZC_WIRE_SUSPECT, NULL);
-        part_end(s);
-    }
-    part_send(s, &x->node->pub.addr, !suspect);
-    probe_timer(s, p, s->now + PROBE_TIMEOUT);
 }
 
 unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const struct node *node)
 {
     uint32_t others[3];
     size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE, m, others, ZC_ARRAY_SIZE(others));
-    unsigned nacks = 0;
-    const struct node *me = s->members[s->self].node;
+    const struct node *me = swim_self(s);
+    struct zc_wire_indirect ind = {
+        .node = node_name(node),
+        .target = addr_bytes(&node->pub.addr),
+        .port = node->pub.addr.port,
+        .seq = seq,
+        .nack = true,
+        .source_addr = addr_bytes(&me->pub.addr),
+        .source_port = me->pub.addr.port,
+        .source_node = node_name(me),
+    };
     for (size_t i = 0; i < n; i++) {
-        const struct zc_swim_node *to = &s->members[others[i]].node->pub;
-        struct zc_wire_indirect ind = {
-            .node = node_name(node),
-            .target = addr_bytes(&node->pub.addr),
-            .port = node->pub.addr.port,
-            .seq = seq,
-            .nack = true,
-            .source_addr = addr_bytes(&me->pub.addr),
-            .source_port = me->pub.addr.port,
-            .source_node = node_name(me),
-        };
-        nacks += ind.nack;
-        part_begin(s);
         zc_wire_write_indirect(&s->parts, &ind);
         part_end(s);
-        part_send(s, &to->addr, true);
+        part_send(s, &s->members[others[i]].node->pub.addr, true);
     }
-    return nacks;
+    return (unsigned)n;
 }
 
-/* The member's part of a probe that was not answered in time. */
-static void member_silent(struct zc_swim *s, struct probe *p)
+static void probe_timeout(struct zc_swim *s, struct timer *t)
 {
-    const struct member *x = &s->members[p->target];
-    bool there = x->node && (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT);
-    if (!p->asked_others && there && s->now < p->end) {
+    struct probe *p = &s->probe;
+    const struct member *x = &s->members[p->member];
+    if (!p->asked_others && member_is_there(x) && s->now < p->end) {
         p->asked_others = true;
-        p->nacks_wanted = (uint8_t)probe_ask_others(s, p->seq, p->target, x->node);
-        stream_ping(s, p->target, p->seq, p->end);
-        probe_timer(s, p, p->end);
+        p->nacks_wanted = (uint8_t)probe_ask_others(s, p->seq, p->member, x->node);
+        stream_ping(s);
+        timer_set(s, t, p->end);
         return;
     }
-    uint32_t m = p->target, incarnation = p->check;
-    int delta = p->nacks_wanted == 0 ? 1 : p->nacks_wanted - ZC_MIN(p->nacks, p->nacks_wanted);
-    bool tcp_ok = p->tcp_ok;
-    probe_free(s, p);
-    if (!there)
+    p->seq = 0;
+    if (!member_is_there(x))
         return;
-    if (tcp_ok) {
+    if (p->tcp_ok) {
         probe_health(s, -1);
         return;
     }
-    probe_health(s, delta);
+    probe_health(s, p->nacks_wanted == 0 ? 1 : p->nacks_wanted - p->nacks);
     s->stats.probes_failed++;
-    state_suspect_own(s, m, incarnation);
+    state_suspect(s, p->member, p->incarnation, node_name(swim_self(s)));
 }
 
-void probe_timeout(struct zc_swim *s, uint32_t index, uint32_t gen)
+void probe_next(struct zc_swim *s)
 {
-    struct probe *p = &s->probes[index];
-    if (p->gen != gen)
+    if (s->probe.timer.place)
+        return; /* poor health: the last one has more time */
+    uint32_t m = next_target(s);
+    if (m == NONE)
         return;
-    switch ((enum probe_kind)p->kind) {
-    case PROBE_MEMBER:
-        member_silent(s, p);
-        break;
-    case PROBE_RELAY:
-        if (p->nack) {
-            struct zc_wire_nack nack = {.seq = p->target};
-            part_begin(s);
-            zc_wire_write_nack(&s->parts, &nack);
-            part_end(s);
-            part_send(s, &p->back, false);
-        }
-        probe_free(s, p);
-        break;
-    case PROBE_CLAIM: /* has no timer: the claim has one */
-    case PROBE_FREE:
-        break;
-    }
+    const struct member *x = &s->members[m];
+    s->probe = (struct probe){.timer.fire = probe_timeout,
+                              .end = s->now + PROBE_INTERVAL * (int64_t)(s->health + 1),
+                              .seq = swim_seq(s),
+                              .member = m,
+                              .incarnation = x->incarnation};
+    s->stats.probes++;
+    probe_add_ping(s, s->probe.seq, x->node);
+    bool suspect = x->state == ZC_SWIM_SUSPECT;
+    if (suspect) /* it hears of it from us, so that it can refute at once */
+        part_say(s, x->node, ZC_SWIM_SUSPECT, x->incarnation, NULL);
+    part_send(s, &x->node->pub.addr, !suspect);
+    timer_set(s, &s->probe.timer, s->now + PROBE_TIMEOUT);
 }
 
-/* ---- for claims and for others ---- */
+/* ---- for others ---- */
 
-uint32_t probe_claim(struct zc_swim *s, uint32_t index, uint32_t gen)
+static void relay_free(struct zc_swim *s, struct relay *r)
 {
-    struct probe *p = probe_take(s, PROBE_CLAIM, NEVER);
-    if (!p)
-        return 0;
-    p->target = index;
-    p->check = gen;
-    return p->seq;
+    timer_stop(s, &r->timer);
+    zc_list_del(&r->link);
+    s->n_relays--;
+    free(r);
 }
 
-void probe_drop(struct zc_swim *s, uint32_t seq)
+void probe_free_relays(struct zc_swim *s)
 {
-    struct probe *p = probe_find(s, seq);
-    if (p)
-        probe_free(s, p);
+    zc_list_for_each_safe (it, next, &s->relays)
+        relay_free(s, zc_list_entry(it, struct relay, link));
+}
+
+/* Tells the member that asked whether there was an answer. */
+static void relay_end(struct zc_swim *s, struct relay *r, bool answered)
+{
+    if (answered)
+        zc_wire_write_ack(&s->parts, &(struct zc_wire_ack){.seq = r->their_seq});
+    else
+        zc_wire_write_nack(&s->parts, &(struct zc_wire_nack){.seq = r->their_seq});
+    part_end(s);
+    part_send(s, &r->back, false);
+    relay_free(s, r);
+}
+
+static void relay_timeout(struct zc_swim *s, struct timer *t)
+{
+    relay_end(s, zc_container_of(t, struct relay, timer), false);
 }
 
 /* Only members are pinged for others: nobody can be made to send to a third party. */
@@ -237,62 +173,49 @@ void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
 {
     struct zc_swim_addr target;
     uint32_t t = member_find(s, m->node);
-    struct probe *p = NULL;
-    if (t != NONE && t != s->self && addr_from_wire(m->target, m->port, &target) &&
-        zc_swim_addr_eq(&target, &s->members[t].node->pub.addr))
-        p = probe_take(s, PROBE_RELAY, s->now + PROBE_TIMEOUT);
-    if (!p)
+    if (t == NONE || t == s->self || !addr_from_wire(m->target, m->port, &target) ||
+        !zc_swim_addr_eq(&target, &s->members[t].node->pub.addr))
         return;
-    p->target = m->seq;
-    p->back = *from;
-    p->nack = m->nack;
-    const struct node *to = s->members[t].node;
-    struct zc_wire_ping ping;
-    probe_fill_ping(s, &ping, p->seq, to);
-    part_begin(s);
-    zc_wire_write_ping(&s->parts, &ping);
-    part_end(s);
-    part_send(s, &to->pub.addr, s->members[t].state != ZC_SWIM_PENDING);
-    probe_timer(s, p, p->end);
+    struct relay *r = s->n_relays < RELAYS_MAX ? malloc(sizeof(*r)) : NULL;
+    if (!r)
+        return;
+    *r = (struct relay){
+        .timer.fire = relay_timeout, .back = *from, .seq = swim_seq(s), .their_seq = m->seq};
+    zc_list_push_back(&s->relays, &r->link);
+    s->n_relays++;
+    probe_add_ping(s, r->seq, s->members[t].node);
+    part_send(s, &target, s->members[t].state != ZC_SWIM_PENDING);
+    timer_set(s, &r->timer, s->now + PROBE_TIMEOUT);
 }
+
+/* ---- answers ---- */
 
 void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp)
 {
-    struct probe *p = probe_find(s, seq);
-    if (!p)
+    if (seq == 0)
         return;
-    uint32_t target = p->target, check = p->check;
-    switch ((enum probe_kind)p->kind) {
-    case PROBE_MEMBER:
-        if (tcp) { /* counts at the end, when UDP had its time */
-            p->tcp_ok = true;
-            break;
-        }
-        probe_free(s, p);
+    if (tcp) { /* counts at the end, when UDP had its time */
+        s->probe.tcp_ok |= seq == s->probe.seq;
+        return;
+    }
+    if (seq == s->probe.seq) {
+        s->probe.seq = 0;
+        timer_stop(s, &s->probe.timer);
         probe_health(s, -1);
-        break;
-    case PROBE_CLAIM:
-        probe_free(s, p);
-        claim_ack(s, target, check);
-        break;
-    case PROBE_RELAY: {
-        struct zc_wire_ack ack = {.seq = target};
-        struct zc_swim_addr back = p->back;
-        probe_free(s, p);
-        part_begin(s);
-        zc_wire_write_ack(&s->parts, &ack);
-        part_end(s);
-        part_send(s, &back, false);
-        break;
+        return;
     }
-    case PROBE_FREE:
-        break;
+    zc_list_for_each (it, &s->relays) {
+        struct relay *r = zc_list_entry(it, struct relay, link);
+        if (r->seq == seq) {
+            relay_end(s, r, true);
+            return;
+        }
     }
+    claim_ack(s, seq);
 }
 
 void probe_nack(struct zc_swim *s, uint32_t seq)
 {
-    struct probe *p = probe_find(s, seq);
-    if (p && p->kind == PROBE_MEMBER && p->nacks < p->nacks_wanted)
-        p->nacks++;
+    if (seq == s->probe.seq && s->probe.nacks < s->probe.nacks_wanted)
+        s->probe.nacks++;
 }

@@ -2,7 +2,7 @@
 /*
  * Rumours: what is gossiped. There is one at most about each member (a newer one replaces it), and
  * it holds no bytes: what it says is written when it is sent, from what is known then. So a storm
- * of thousands costs 32 bytes each, and nothing old is told.
+ * of thousands costs 24 bytes each, and nothing old is told.
  *
  * Those sent least come first (SWIM, section 4.1), among these the one that waits longest: tiers by
  * how often something was sent, each a list. After rumour_limit() times a rumour is dropped; with
@@ -12,7 +12,6 @@
 #include "member/swim_priv.h"
 
 #include <math.h>
-#include <string.h>
 
 #define PART_HEAD 2     /* bytes of a part's length in a compound */
 #define MISFITS_MAX 16u /* that are looked at before a packet is held for full */
@@ -22,12 +21,7 @@
 #define PACKETFUL 12u   /* more rumours than go into one */
 #define LEAVING 10      /* times as many rounds: somebody waits until all is said */
 
-static struct rumour *at(struct zc_swim *s, uint32_t i)
-{
-    return slab_at(&s->rumours, struct rumour, i);
-}
-
-unsigned rumour_limit(const struct zc_swim *s)
+static unsigned rumour_limit(const struct zc_swim *s)
 {
     unsigned t = RETRANSMIT_MULT * (unsigned)ceil(log10(s->n_known + 1.0));
     return ZC_MAX(t, (unsigned)RETRANSMIT_MIN);
@@ -35,218 +29,133 @@ unsigned rumour_limit(const struct zc_swim *s)
 
 /* ---- the queue ---- */
 
-/* Room for all tiers that there can be: 8 digits of members. */
-static int tiers_make(struct zc_swim *s)
-{
-    if (s->tiers)
-        return 0;
-    uint32_t n = ZC_MAX(RETRANSMIT_MULT * 8, RETRANSMIT_MIN) + 1;
-    uint32_t *head = malloc(n * sizeof(*head)), *tail = malloc(n * sizeof(*tail));
-    if (!head || !tail) {
-        free(head);
-        free(tail);
-        return -1;
-    }
-    memset(head, 0xff, n * sizeof(*head));
-    memset(tail, 0xff, n * sizeof(*tail));
-    s->tier_head = head;
-    s->tier_tail = tail;
-    s->tiers = n;
-    return 0;
-}
-
-static void tier_append(struct zc_swim *s, uint32_t i)
-{
-    struct rumour *r = at(s, i);
-    uint32_t tier = ZC_MIN((uint32_t)r->sent, s->tiers - 1);
-    r->prev = s->tier_tail[tier];
-    r->next = NONE;
-    if (r->prev == NONE)
-        s->tier_head[tier] = i;
-    else
-        at(s, r->prev)->next = i;
-    s->tier_tail[tier] = i;
-}
-
-static void tier_unlink(struct zc_swim *s, uint32_t i)
-{
-    struct rumour *r = at(s, i);
-    uint32_t tier = ZC_MIN((uint32_t)r->sent, s->tiers - 1);
-    if (r->prev == NONE)
-        s->tier_head[tier] = r->next;
-    else
-        at(s, r->prev)->next = r->next;
-    if (r->next == NONE)
-        s->tier_tail[tier] = r->prev;
-    else
-        at(s, r->next)->prev = r->prev;
-}
-
 void rumour_drop(struct zc_swim *s, uint32_t m)
 {
-    uint32_t i = s->members[m].rumour;
-    if (i == NONE)
+    struct rumour *r = zc_steal_ptr(&s->members[m].rumour);
+    if (!r)
         return;
-    s->members[m].rumour = NONE;
-    tier_unlink(s, i);
-    node_unref(at(s, i)->from);
-    slab_give(&s->rumours, sizeof(struct rumour), i);
+    zc_list_del(&r->link);
+    s->n_rumours--;
+    free(r);
 }
 
-static void add(struct zc_swim *s, uint32_t m, uint8_t kind, struct node *from, unsigned sent)
+void rumour_add(struct zc_swim *s, uint32_t m, bool late)
 {
     rumour_drop(s, m);
-    uint32_t i = tiers_make(s) == 0 ? slab_take(&s->rumours, sizeof(struct rumour)) : NONE;
-    if (i == NONE) { /* then the next exchange of all state tells it */
-        node_unref(from);
+    struct rumour *r = s->members[m].rumour = malloc(sizeof(*r));
+    if (!r) /* then the next exchange of all state tells it */
         return;
-    }
-    struct rumour *r = at(s, i);
-    r->member = m;
-    r->kind = kind;
-    r->from = from;
-    r->sent = (uint16_t)sent;
-    s->members[m].rumour = i;
-    tier_append(s, i);
+    *r = (struct rumour){.member = m, .sent = late ? rumour_limit(s) / 2 : 0};
+    zc_list_push_back(&s->tiers[r->sent], &r->link);
+    s->n_rumours++;
     if (s->next_gossip == NEVER) {
-        int64_t interval = GOSSIP_INTERVAL;
-        int64_t past = (s->now - s->gossip_phase) % interval;
-        s->next_gossip = s->now + interval - (past < 0 ? past + interval : past);
+        int64_t past = (s->now - s->gossip_phase) % GOSSIP_INTERVAL;
+        s->next_gossip = s->now + GOSSIP_INTERVAL - (past < 0 ? past + GOSSIP_INTERVAL : past);
     }
-}
-
-void rumour_add(struct zc_swim *s, uint32_t m, uint8_t kind, struct node *from)
-{
-    add(s, m, kind, from, 0);
-}
-
-void rumour_late(struct zc_swim *s, uint32_t m)
-{
-    add(s, m, ZC_WIRE_ALIVE, NULL, rumour_limit(s) / 2);
 }
 
 /* One of all who has not just heard it from here: most know it, and what chance has left out the
    exchanges repair. */
 void rumour_known(struct zc_swim *s, uint32_t m)
 {
-    uint32_t i = s->members[m].rumour;
-    if (i != NONE && at(s, i)->kind == ZC_WIRE_ALIVE && at(s, i)->sent >= YOUNG)
+    if (s->members[m].rumour && s->members[m].rumour->sent >= YOUNG)
         rumour_drop(s, m);
-}
-
-void rumour_write(struct zc_swim *s, struct zc_buf *b, uint32_t m, uint8_t kind,
-                  const struct node *from)
-{
-    const struct member *x = &s->members[m];
-    const struct zc_swim_node *n = &x->node->pub;
-    struct zc_wire_accuse a = {
-        .node = node_name(x->node),
-        .from = node_name(from ? from : s->members[s->self].node),
-        .incarnation = x->incarnation,
-    };
-    struct zc_wire_alive alive = {
-        .node = a.node,
-        .addr = addr_bytes(&n->addr),
-        .port = n->addr.port,
-        .meta = {n->meta, n->meta_len},
-        .vsn = {n->vsn, ZC_WIRE_VSN},
-        .incarnation = x->incarnation,
-    };
-    if (kind == ZC_WIRE_ALIVE)
-        zc_wire_write_alive(b, &alive);
-    else if (kind == ZC_WIRE_SUSPECT)
-        zc_wire_write_suspect(b, &a);
-    else
-        zc_wire_write_dead(b, &a);
 }
 
 /* ---- packets ---- */
 
-void part_begin(struct zc_swim *s)
+void part_clear(struct zc_swim *s)
 {
     zc_buf_reset(&s->parts);
-    s->lens_n = 0;
-}
-
-/* What was written since the last part's end is a part. */
-static size_t open_part(const struct zc_swim *s)
-{
-    size_t closed = 0;
-    for (uint32_t i = 0; i < s->lens_n; i++)
-        closed += s->lens[i];
-    return s->parts.len - closed;
+    s->parts_ended = s->lens_n = 0;
 }
 
 void part_end(struct zc_swim *s)
 {
-    size_t n = open_part(s);
-    if (n > 0 && n <= UINT16_MAX && s->lens_n < ZC_WIRE_PARTS_MAX && !s->parts.failed)
-        s->lens[s->lens_n++] = (uint16_t)n;
+    s->lens[s->lens_n++] = (uint16_t)(s->parts.len - s->parts_ended);
+    s->parts_ended = s->parts.len;
+}
+
+/* A node that has left is dead by its own word. */
+static void write_rumour(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
+                         uint32_t incarnation, const struct node *accuser)
+{
+    struct zc_wire_alive alive = node_to_wire(n, incarnation);
+    struct zc_wire_accuse a = {
+        .node = node_name(n),
+        .from = node_name(state == ZC_SWIM_LEFT ? n
+                          : accuser             ? accuser
+                                                : swim_self(s)),
+        .incarnation = incarnation,
+    };
+    if (state == ZC_SWIM_ALIVE)
+        zc_wire_write_alive(&s->parts, &alive);
+    else if (state == ZC_SWIM_SUSPECT)
+        zc_wire_write_suspect(&s->parts, &a);
     else
-        s->parts.len -= n;
+        zc_wire_write_dead(&s->parts, &a);
+}
+
+void part_say(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
+              uint32_t incarnation, const struct node *accuser)
+{
+    write_rumour(s, n, state, incarnation, accuser);
+    part_end(s);
+}
+
+/* Adds rumours of one tier to the packet, and moves them to `taken`. False: the packet is full. */
+static bool add_tier(struct zc_swim *s, struct zc_list *tier, struct zc_list *taken,
+                     unsigned *misfits)
+{
+    zc_list_for_each_safe (it, next, tier) {
+        const struct member *x = &s->members[zc_list_entry(it, struct rumour, link)->member];
+        size_t heads = 2 + PART_HEAD * (size_t)(s->lens_n + 1);
+        if (heads + s->parts.len + SMALLEST > ZC_WIRE_PACKET_MAX || *misfits == MISFITS_MAX)
+            return false;
+        write_rumour(s, x->node, x->state, x->incarnation,
+                     x->suspicion ? x->suspicion->accuser : NULL);
+        if (s->parts.failed || heads + s->parts.len > ZC_WIRE_PACKET_MAX) {
+            s->parts.len = s->parts_ended;
+            ++*misfits;
+            continue;
+        }
+        part_end(s);
+        zc_list_del(it);
+        zc_list_push_back(taken, it);
+    }
+    return true;
 }
 
 /* Fills the packet with rumours, which it counts as sent. */
 static void add_rumours(struct zc_swim *s)
 {
-    uint32_t taken[ZC_WIRE_PARTS_MAX];
-    size_t n = 0, closed = s->parts.len;
-    unsigned misfits = 0;
-    for (uint32_t tier = 0; tier < s->tiers; tier++) {
-        for (uint32_t i = s->tier_head[tier], next; i != NONE; i = next) {
-            size_t used = 2 + closed + PART_HEAD * (size_t)(s->lens_n + 1);
-            if (used + SMALLEST > ZC_WIRE_PACKET_MAX || s->lens_n == ZC_WIRE_PARTS_MAX ||
-                misfits == MISFITS_MAX)
-                goto full;
-            next = at(s, i)->next;
-            rumour_write(s, &s->parts, at(s, i)->member, at(s, i)->kind, at(s, i)->from);
-            size_t len = s->parts.len - closed;
-            if (s->parts.failed || used + len > ZC_WIRE_PACKET_MAX) {
-                s->parts.len = closed;
-                misfits++;
-                continue;
-            }
-            s->lens[s->lens_n++] = (uint16_t)len;
-            closed = s->parts.len;
-            tier_unlink(s, i);
-            taken[n++] = i;
-        }
+    struct zc_list taken = ZC_LIST_INIT(taken), *it;
+    unsigned misfits = 0, limit = rumour_limit(s);
+    for (size_t i = 0; i < TIERS && add_tier(s, &s->tiers[i], &taken, &misfits); i++) {
     }
-full:;
-    unsigned limit = rumour_limit(s);
-    for (size_t k = 0; k < n; k++) {
-        struct rumour *r = at(s, taken[k]);
-        r->sent++;
-        if (r->sent < limit) {
-            tier_append(s, taken[k]);
-            continue;
-        }
-        s->members[r->member].rumour = NONE;
-        node_unref(r->from);
-        slab_give(&s->rumours, sizeof(struct rumour), taken[k]);
+    while ((it = zc_list_pop_front(&taken))) {
+        struct rumour *r = zc_list_entry(it, struct rumour, link);
+        if (++r->sent < limit)
+            zc_list_push_back(&s->tiers[r->sent], it);
+        else
+            rumour_drop(s, r->member);
     }
 }
 
 void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip)
 {
-    if (gossip && s->rumours.count > 0)
+    struct zc_buf *packet = &s->parts;
+    if (gossip && s->n_rumours > 0)
         add_rumours(s);
-    if (s->lens_n == 0 || s->parts.failed)
-        return;
-    const uint8_t *p = (const uint8_t *)s->parts.p;
-    size_t n = s->parts.len;
-    if (s->lens_n > 1) {
-        zc_buf_reset(&s->out);
-        zc_wire_write_compound(&s->out, s->lens, s->lens_n);
-        zc_buf_add(&s->out, s->parts.p, s->parts.len);
-        if (s->out.failed)
-            return;
-        p = (const uint8_t *)s->out.p;
-        n = s->out.len;
+    if (s->lens_n > 1 && !s->parts.failed) {
+        packet = &s->out;
+        zc_buf_reset(packet);
+        zc_wire_write_compound(packet, s->lens, s->lens_n);
+        zc_buf_add(packet, s->parts.p, s->parts.len);
     }
-    s->stats.packets_out++;
-    s->stats.bytes_out += n;
-    s->ops.packet(s->arg, to, p, n);
+    if (s->lens_n > 0 && !packet->failed)
+        s->ops.packet(s->arg, to, (const uint8_t *)packet->p, packet->len);
+    part_clear(s);
 }
 
 /* Packets for each receiver. One is enough for what happens now and then. When many come at once,
@@ -254,9 +163,10 @@ void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip)
 static unsigned burst(const struct zc_swim *s)
 {
     unsigned young = 0;
-    for (uint32_t tier = 0; tier < ZC_MIN(YOUNG, s->tiers); tier++)
-        for (uint32_t i = s->tier_head[tier]; i != NONE && young < BURST * PACKETFUL; young++)
-            i = slab_at(&s->rumours, struct rumour, i)->next;
+    for (const struct zc_list *tier = s->tiers; tier < s->tiers + YOUNG; tier++)
+        for (const struct zc_list *it = tier->next; it != tier && young < BURST * PACKETFUL;
+             it = it->next)
+            young++;
     return ZC_MAX(young / PACKETFUL, 1u);
 }
 
@@ -265,16 +175,14 @@ void rumour_round(struct zc_swim *s)
     uint32_t to[3];
     size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE | 1u << ZC_SWIM_SUSPECT | 1u << ZC_SWIM_DEAD,
                            NONE, to, ZC_ARRAY_SIZE(to));
-    for (size_t i = 0; i < n && s->rumours.count > 0; i++) {
+    for (size_t i = 0; i < n && s->n_rumours > 0; i++) {
         const struct member *x = &s->members[to[i]];
         if (x->state == ZC_SWIM_DEAD && x->since + DEAD_TIME < s->now)
             continue;
-        for (unsigned k = burst(s); k > 0 && s->rumours.count > 0; k--) {
-            part_begin(s);
+        for (unsigned k = burst(s); k > 0 && s->n_rumours > 0; k--)
             part_send(s, &x->node->pub.addr, true);
-        }
     }
-    if (s->rumours.count == 0)
+    if (s->n_rumours == 0)
         s->next_gossip = NEVER;
     else
         s->next_gossip =

@@ -18,7 +18,6 @@
  * order all that was said, or about no node at all.
  */
 #include "member/swim_priv.h"
-#include "base/digest.h"
 
 #include <math.h>
 #include <string.h>
@@ -37,7 +36,8 @@ static bool clamp(struct zc_swim *s, bool impossible)
     return impossible;
 }
 
-void state_refute(struct zc_swim *s, uint32_t accused)
+/* Says that this node lives, with an incarnation above `accused`. */
+static void state_refute(struct zc_swim *s, uint32_t accused)
 {
     struct member *me = &s->members[s->self];
     s->stats.refuted++;
@@ -47,7 +47,7 @@ void state_refute(struct zc_swim *s, uint32_t accused)
     }
     me->incarnation = ZC_MAX(me->incarnation, accused) + 1;
     probe_health(s, 1);
-    rumour_add(s, s->self, ZC_WIRE_ALIVE, NULL);
+    rumour_add(s, s->self, false);
 }
 
 /* ---- alive ---- */
@@ -80,7 +80,7 @@ static void alive_unknown(struct zc_swim *s, const struct zc_wire_alive *a)
     if (m == NONE)
         return;
     s->members[m].tell = (uint8_t)s->tell;
-    claim_make(s, m, ZC_SWIM_PENDING, a->incarnation, NULL, NULL);
+    claim_make(s, m, ZC_SWIM_PENDING, a->incarnation, NULL);
 }
 
 void state_alive(struct zc_swim *s, const struct zc_wire_alive *a)
@@ -111,7 +111,7 @@ void state_alive(struct zc_swim *s, const struct zc_wire_alive *a)
            heard that it was declared dead here, and what it says of itself would be old news until
            it is forgotten. Let it hear of it, so that it can refute. */
         if (x->state == ZC_SWIM_DEAD && a->incarnation == x->incarnation && !moved)
-            claim_make(s, m, ZC_SWIM_DEAD, x->incarnation, NULL, NULL);
+            claim_make(s, m, ZC_SWIM_DEAD, x->incarnation, NULL);
         else if (s->merging && x->state == ZC_SWIM_ALIVE && a->incarnation == x->incarnation)
             rumour_known(s, m);
         return;
@@ -133,16 +133,18 @@ void state_alive(struct zc_swim *s, const struct zc_wire_alive *a)
     } else if (!gone && !far) {
         state_set_alive(s, m, n, a->incarnation);
     } else {
-        claim_make(s, m, ZC_SWIM_ALIVE, a->incarnation, n, NULL);
+        claim_make(s, m, ZC_SWIM_ALIVE, a->incarnation, n);
     }
 }
 
-static void end_suspicion(struct zc_swim *s, struct member *x)
+void state_end_suspicion(struct zc_swim *s, uint32_t m)
 {
-    if (x->suspicion == NONE)
+    struct suspicion *p = zc_steal_ptr(&s->members[m].suspicion);
+    if (!p)
         return;
-    slab_give(&s->suspicions, sizeof(struct suspicion), x->suspicion);
-    x->suspicion = NONE;
+    timer_stop(s, &p->timer);
+    node_unref(p->accuser);
+    free(p);
 }
 
 void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t incarnation)
@@ -152,15 +154,13 @@ void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t inc
     uint8_t was = x->state;
     bool same = n->pub.meta_len == old->pub.meta_len &&
                 (n->pub.meta_len == 0 || memcmp(n->pub.meta, old->pub.meta, n->pub.meta_len) == 0);
-    end_suspicion(s, x);
+    state_end_suspicion(s, m);
     claim_drop(s, m);
     x->node = n;
     x->incarnation = incarnation;
     member_set_state(s, m, ZC_SWIM_ALIVE);
-    if (was != ZC_SWIM_PENDING || x->tell == TELL)
-        rumour_add(s, m, ZC_WIRE_ALIVE, NULL);
-    else if (x->tell == TELL_LATE)
-        rumour_late(s, m);
+    if (was != ZC_SWIM_PENDING || x->tell != TELL_NOT)
+        rumour_add(s, m, was == ZC_SWIM_PENDING && x->tell == TELL_LATE);
     if (was != ZC_SWIM_ALIVE && was != ZC_SWIM_SUSPECT) {
         swim_event(s, ZC_SWIM_JOINED, m);
         stream_note_change(s);
@@ -174,150 +174,94 @@ void state_set_alive(struct zc_swim *s, uint32_t m, struct node *n, uint32_t inc
 
 /* ---- suspect ---- */
 
-/* Lifeguard: the more members confirm a suspicion, the shorter it lasts. What it lasts in all. */
-static int64_t suspicion_time(const struct suspicion *p)
+/* The refutation may have been lost on the way here: one of the many members' views would be wrong
+   now and then. So the member has the last word; and again, if it answers but does not refute. */
+static void suspicion_over(struct zc_swim *s, struct timer *t)
 {
-    if (p->k == 0)
-        return p->min;
-    double f = log(p->n + 1.0) / log(p->k + 1.0);
-    double t = (double)p->max - f * (double)(p->max - p->min);
-    int64_t ns = (int64_t)t / ZC_NS_PER_MS * ZC_NS_PER_MS;
-    return ZC_MAX(ns, p->min);
+    struct suspicion *p = zc_container_of(t, struct suspicion, timer);
+    timer_set(s, t, s->now + p->least);
+    claim_make(s, p->member, ZC_SWIM_DEAD, s->members[p->member].incarnation, NULL);
 }
 
-static uint64_t name_hash(struct zc_bytes name)
-{
-    return zc_hash64(1, name.p, name.len);
-}
-
-/* True when this accuser is new and was wanted. */
-static bool confirm(struct zc_swim *s, struct suspicion *p, uint32_t index, struct zc_bytes from)
-{
-    uint64_t h = name_hash(from);
-    if (p->n >= p->k)
-        return false;
-    for (unsigned i = 0; i <= p->n; i++)
-        if (p->from[i] == h)
-            return false;
-    p->from[++p->n] = h;
-    p->gen = ++s->gen;
-    swim_timer(s, p->start + suspicion_time(p), TIMER_SUSPICION, index, p->gen);
-    return true;
-}
-
-void state_set_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, struct node *from)
-{
-    struct member *x = &s->members[m];
-    uint32_t i = slab_take(&s->suspicions, sizeof(struct suspicion));
-    if (i == NONE) {
-        node_unref(from);
-        return;
-    }
-    const struct node *accuser = from ? from : s->members[s->self].node;
-    struct suspicion *p = slab_at(&s->suspicions, struct suspicion, i);
-    int k = SUSPICION_MULT - 2, n = (int)s->n_known;
-    double scale = ZC_MAX(1.0, log10((double)n));
-    p->member = m;
-    p->gen = ++s->gen;
-    p->start = s->now;
-    p->k = (uint8_t)(k < 0 || n - 2 < k ? 0 : k);
-    p->min = (int64_t)(SUSPICION_MULT * scale * (double)PROBE_INTERVAL);
-    p->max = p->min * SUSPICION_ALONE;
-    p->from[0] = name_hash(node_name(accuser));
-    x->suspicion = i;
-    x->incarnation = incarnation;
-    member_set_state(s, m, ZC_SWIM_SUSPECT);
-    swim_timer(s, s->now + suspicion_time(p), TIMER_SUSPICION, i, p->gen);
-    rumour_add(s, m, ZC_WIRE_SUSPECT, from);
-    swim_event(s, ZC_SWIM_SUSPECTED, m);
-}
-
-/* The member of that name, with a reference; NULL (which stands for this node) for a stranger's. */
+/* The member of that name, with a reference; this node for a stranger's. */
 static struct node *accuser_of(struct zc_swim *s, struct zc_bytes from)
 {
     uint32_t m = member_find(s, from);
-    return m == NONE || m == s->self ? NULL : node_ref(s->members[m].node);
+    return node_ref(m == NONE ? swim_self(s) : s->members[m].node);
+}
+
+static void suspicion_begin(struct zc_swim *s, uint32_t m, uint32_t incarnation,
+                            struct zc_bytes from)
+{
+    struct suspicion *p = s->members[m].suspicion = malloc(sizeof(*p));
+    double scale = ZC_MAX(1.0, log10((double)s->n_known));
+    if (!p)
+        return;
+    *p = (struct suspicion){.timer.fire = suspicion_over,
+                            .accuser = accuser_of(s, from),
+                            .start = s->now,
+                            .least = (int64_t)(SUSPICION_MULT * scale * (double)PROBE_INTERVAL),
+                            .member = m,
+                            .confirmed = s->n_known < 3};
+    s->members[m].incarnation = incarnation;
+    member_set_state(s, m, ZC_SWIM_SUSPECT);
+    timer_set(s, &p->timer, s->now + p->least * (p->confirmed ? 1 : SUSPICION_ALONE));
+    rumour_add(s, m, false);
+    swim_event(s, ZC_SWIM_SUSPECTED, m);
+}
+
+/* Lifeguard: a suspicion that a second member confirms ends sooner. */
+static void suspicion_confirm(struct zc_swim *s, struct suspicion *p, struct zc_bytes from)
+{
+    if (p->confirmed || name_is(p->accuser, from))
+        return;
+    p->confirmed = true;
+    node_unref(p->accuser);
+    p->accuser = accuser_of(s, from);
+    timer_set(s, &p->timer, p->start + p->least);
+    rumour_add(s, p->member, false);
 }
 
 /* Whether an accusation is news at all; answers it when it is about this node. */
-static bool accusation_counts(struct zc_swim *s, const struct zc_wire_accuse *a, uint32_t m)
+static bool accusation_counts(struct zc_swim *s, uint32_t m, uint32_t incarnation)
 {
     if (m == NONE)
         return false;
     const struct member *x = &s->members[m];
-    if (a->incarnation < x->incarnation) {
+    if (incarnation < x->incarnation) {
         /* Who says that of this node has missed what it said since. */
-        if (m == s->self && !s->leaving && x->rumour == NONE)
-            rumour_add(s, m, ZC_WIRE_ALIVE, NULL);
+        if (m == s->self && !s->leaving && !x->rumour)
+            rumour_add(s, m, false);
         return false;
     }
     if (m == s->self) {
         if (!s->leaving)
-            state_refute(s, a->incarnation);
+            state_refute(s, incarnation);
         return false;
     }
-    return !clamp(s, a->incarnation >= INCARNATION_MAX || is_far(a->incarnation, x->incarnation));
+    return !clamp(s, incarnation >= INCARNATION_MAX || is_far(incarnation, x->incarnation));
 }
 
-void state_suspect(struct zc_swim *s, const struct zc_wire_accuse *a)
+void state_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, struct zc_bytes from)
 {
-    uint32_t m = member_find(s, a->node);
-    if (!accusation_counts(s, a, m))
+    if (!accusation_counts(s, m, incarnation))
         return;
-    struct member *x = &s->members[m];
-    if (x->suspicion != NONE) {
-        struct suspicion *p = slab_at(&s->suspicions, struct suspicion, x->suspicion);
-        if (confirm(s, p, x->suspicion, a->from))
-            rumour_add(s, m, ZC_WIRE_SUSPECT, accuser_of(s, a->from));
-        return;
-    }
-    if (x->state != ZC_SWIM_ALIVE)
-        return;
-    state_set_suspect(s, m, a->incarnation, accuser_of(s, a->from));
-}
-
-void state_suspect_own(struct zc_swim *s, uint32_t m, uint32_t incarnation)
-{
-    struct member *x = &s->members[m];
-    if (incarnation < x->incarnation)
-        return;
-    if (x->suspicion != NONE) {
-        struct suspicion *p = slab_at(&s->suspicions, struct suspicion, x->suspicion);
-        if (confirm(s, p, x->suspicion, node_name(s->members[s->self].node)))
-            rumour_add(s, m, ZC_WIRE_SUSPECT, NULL);
-    } else if (x->state == ZC_SWIM_ALIVE) {
-        state_set_suspect(s, m, incarnation, NULL);
-    }
-}
-
-void state_suspicion_over(struct zc_swim *s, uint32_t index, uint32_t gen)
-{
-    if (index >= s->suspicions.used)
-        return;
-    struct suspicion *p = slab_at(&s->suspicions, struct suspicion, index);
-    uint32_t m = p->member;
-    if (p->gen != gen || m >= s->slots || s->members[m].suspicion != index)
-        return;
-    /* Its refutation may have been lost on the way here: one of the many members' views would be
-       wrong now and then. So it has the last word; and again, if it answers but does not refute. */
-    p->gen = ++s->gen;
-    swim_timer(s, s->now + p->min, TIMER_SUSPICION, index, p->gen);
-    claim_make(s, m, ZC_SWIM_DEAD, s->members[m].incarnation, NULL, NULL);
+    if (s->members[m].suspicion)
+        suspicion_confirm(s, s->members[m].suspicion, from);
+    else if (s->members[m].state == ZC_SWIM_ALIVE)
+        suspicion_begin(s, m, incarnation, from);
 }
 
 /* ---- dead, left ---- */
 
-void state_set_gone(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left,
-                    struct node *from)
+void state_set_gone(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left)
 {
     struct member *x = &s->members[m];
-    end_suspicion(s, x);
+    state_end_suspicion(s, m);
     claim_drop(s, m);
     x->incarnation = incarnation;
     member_set_state(s, m, left ? ZC_SWIM_LEFT : ZC_SWIM_DEAD);
-    if (left && !from)
-        from = node_ref(x->node);
-    rumour_add(s, m, ZC_WIRE_DEAD, from);
+    rumour_add(s, m, false);
     if (m == s->self)
         return;
     swim_event(s, ZC_SWIM_GONE, m);
@@ -326,22 +270,15 @@ void state_set_gone(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool le
         stream_alone(s);
 }
 
-void state_dead(struct zc_swim *s, const struct zc_wire_accuse *a)
+void state_dead(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left)
 {
-    uint32_t m = member_find(s, a->node);
-    if (!accusation_counts(s, a, m))
+    if (!accusation_counts(s, m, incarnation))
         return;
-    struct member *x = &s->members[m];
-    bool left = name_is(x->node, a->from);
-    if (x->state == ZC_SWIM_PENDING) {
+    const struct member *x = &s->members[m];
+    if (x->state == ZC_SWIM_PENDING)
         member_drop(s, m);
-        return;
-    }
-    if (x->state == ZC_SWIM_DEAD || x->state == ZC_SWIM_LEFT)
-        return;
-    struct node *from = accuser_of(s, a->from);
-    if (left || x->state == ZC_SWIM_ALIVE)
-        claim_make(s, m, left ? ZC_SWIM_LEFT : ZC_SWIM_DEAD, a->incarnation, NULL, from);
-    else
-        state_set_gone(s, m, a->incarnation, false, from);
+    else if (x->state == ZC_SWIM_SUSPECT && !left)
+        state_set_gone(s, m, incarnation, false);
+    else if (member_is_there(x))
+        claim_make(s, m, left ? ZC_SWIM_LEFT : ZC_SWIM_DEAD, incarnation, NULL);
 }

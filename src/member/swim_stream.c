@@ -39,16 +39,8 @@
 
 static void write_entry(const struct member *x, struct zc_buf *b)
 {
-    const struct zc_swim_node *n = &x->node->pub;
-    struct zc_wire_alive e = {
-        .node = node_name(x->node),
-        .addr = addr_bytes(&n->addr),
-        .port = n->addr.port,
-        .meta = {n->meta, n->meta_len},
-        .vsn = {n->vsn, ZC_WIRE_VSN},
-        .incarnation = x->incarnation,
-        .state = x->state,
-    };
+    struct zc_wire_alive e = node_to_wire(x->node, x->incarnation);
+    e.state = x->state;
     zc_wire_write_entry(b, &e);
 }
 
@@ -183,27 +175,24 @@ void stream_extra(struct zc_swim *s)
         set_extra(s, EXTRA_GAP << (s->extra_done > 2 ? s->extra_done - 2 : 0));
 }
 
-void stream_ping(struct zc_swim *s, uint32_t m, uint32_t seq, int64_t deadline)
+void stream_ping(struct zc_swim *s)
 {
+    const struct node *to = s->members[s->probe.member].node;
     struct stream *st = stream_take(s, STREAM_PING);
     if (!st)
         return;
-    const struct node *to = s->members[m].node;
-    struct zc_wire_ping ping;
-    st->seq = seq;
-    part_begin(s);
-    probe_fill_ping(s, &ping, seq, to);
-    zc_wire_write_ping(&s->parts, &ping);
+    probe_add_ping(s, s->probe.seq, to);
     s->stats.streams_out++;
     s->ops.stream(s->arg, st->id, &to->pub.addr, (const uint8_t *)s->parts.p, s->parts.len,
-                  deadline);
+                  s->probe.end);
+    part_clear(s);
 }
 
 /* ---- joining ---- */
 
 static bool is_self(const struct zc_swim *s, const struct zc_swim_addr *a)
 {
-    return zc_swim_addr_eq(a, &s->members[s->self].node->pub.addr);
+    return zc_swim_addr_eq(a, &swim_self(s)->pub.addr);
 }
 
 static bool is_alone(const struct zc_swim *s)
@@ -211,22 +200,18 @@ static bool is_alone(const struct zc_swim *s)
     return s->n_alive + s->n_suspect <= 1;
 }
 
-static bool is_there(const struct zc_swim *s, uint32_t m, const struct zc_swim_addr *a)
+static bool is_there(const struct member *x, const struct zc_swim_addr *a)
 {
-    const struct member *x = &s->members[m];
-    return x->node && (x->state == ZC_SWIM_ALIVE || x->state == ZC_SWIM_SUSPECT) &&
-           zc_swim_addr_eq(a, &x->node->pub.addr);
+    return member_is_there(x) && zc_swim_addr_eq(a, &x->node->pub.addr);
 }
 
 static bool is_member(const struct zc_swim *s, struct seed *d)
 {
-    if (d->slot < s->slots && is_there(s, d->slot, &d->addr))
+    if (d->slot < s->slots && is_there(&s->members[d->slot], &d->addr))
         return true;
-    for (uint32_t m = 0; m < s->slots; m++)
-        if (is_there(s, m, &d->addr)) {
-            d->slot = m;
+    for (d->slot = 0; d->slot < s->slots; d->slot++)
+        if (is_there(&s->members[d->slot], &d->addr))
             return true;
-        }
     return false;
 }
 
@@ -326,19 +311,16 @@ static bool state_is_whole(struct zc_mp_reader r, const struct zc_wire_push_pull
 
 static void merge_entry(struct zc_swim *s, const struct zc_wire_alive *e)
 {
-    struct zc_bytes self = node_name(s->members[s->self].node);
-    struct zc_wire_accuse a = {.node = e->node, .from = self, .incarnation = e->incarnation};
     switch (e->state) {
     case ZC_SWIM_ALIVE:
         state_alive(s, e);
         break;
     case ZC_SWIM_LEFT:
-        a.from = e->node;
-        state_dead(s, &a);
+        state_dead(s, member_find(s, e->node), e->incarnation, true);
         break;
     case ZC_SWIM_SUSPECT:
     case ZC_SWIM_DEAD: /* never dead at second hand: the node gets its time to refute */
-        state_suspect(s, &a);
+        state_suspect(s, member_find(s, e->node), e->incarnation, node_name(swim_self(s)));
         break;
     default:
         s->stats.bad++;
@@ -359,7 +341,7 @@ static int check_state(struct zc_swim *s, struct zc_mp_reader *r, struct zc_wire
 static void merge_state(struct zc_swim *s, struct zc_mp_reader *r,
                         const struct zc_wire_push_pull *head, enum tell tell)
 {
-    uint32_t claims = s->claims.count;
+    uint32_t claims = s->n_claims;
     s->tell = tell;
     s->merging = true;
     for (int64_t k = 0; k < head->nodes; k++) {
@@ -370,7 +352,7 @@ static void merge_state(struct zc_swim *s, struct zc_mp_reader *r,
     }
     s->tell = TELL;
     s->merging = false;
-    s->repaired += s->claims.count - ZC_MIN(s->claims.count, claims);
+    s->repaired += s->n_claims - ZC_MIN(s->n_claims, claims);
 }
 
 static void note_connected(struct zc_swim *s)
@@ -392,8 +374,7 @@ void zc_swim_stream_reply(struct zc_swim *s, int64_t now, uint32_t id, const uin
     st->kind = STREAM_FREE;
     if (was.kind == STREAM_PING) {
         struct zc_wire_ack ack;
-        if (n > 0 && p[0] == ZC_WIRE_ACK && zc_wire_read_ack(p + 1, n - 1, &ack) == 0 &&
-            ack.seq == was.seq)
+        if (n > 0 && p[0] == ZC_WIRE_ACK && zc_wire_read_ack(p + 1, n - 1, &ack) == 0)
             probe_ack(s, ack.seq, true);
         return;
     }
@@ -413,7 +394,6 @@ void zc_swim_stream_reply(struct zc_swim *s, int64_t now, uint32_t id, const uin
         s->joins_wanted--;
     note_connected(s);
     merge_state(s, &r, &head, tell);
-    swim_prune(s);
 }
 
 void zc_swim_stream_failed(struct zc_swim *s, int64_t now, uint32_t id)
@@ -433,7 +413,7 @@ static int serve_ping(struct zc_swim *s, const uint8_t *p, size_t n, struct zc_b
     struct zc_wire_ping m;
     if (zc_wire_read_ping(p, n, &m) < 0)
         return -EBADMSG;
-    if (m.node.len > 0 && !name_is(s->members[s->self].node, m.node))
+    if (m.node.len > 0 && !name_is(swim_self(s), m.node))
         return 0;
     struct zc_wire_ack ack = {.seq = m.seq};
     return zc_wire_write_ack(reply, &ack);
@@ -442,7 +422,6 @@ static int serve_ping(struct zc_swim *s, const uint8_t *p, size_t n, struct zc_b
 int zc_swim_serve(struct zc_swim *s, int64_t now, const uint8_t *p, size_t n, struct zc_buf *reply)
 {
     swim_advance(s, now);
-    s->stats.streams_in++;
     int e = -EBADMSG;
     if (n > 0 && p[0] == ZC_WIRE_PING) {
         e = serve_ping(s, p + 1, n - 1, reply);

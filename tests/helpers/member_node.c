@@ -70,15 +70,14 @@ static void put_stats(struct zc_member *m)
     struct zc_member_stats s;
     zc_member_stats(m, &s);
 #define U(x) ((unsigned long long)(x))
-    printf("{\"event\": \"stats\", \"packets_refused\": %llu, \"streams_refused\": %llu, "
-           "\"keys_loaded\": %llu, \"bad\": %llu, \"clamped\": %llu, \"refuted\": %llu, "
-           "\"challenges\": %llu, \"claims_disproved\": %llu, \"packets_in\": %llu, "
-           "\"packets_out\": %llu, \"bytes_out\": %llu, \"pending\": %u, "
-           "\"known\": %u}\n",
-           U(s.packets_refused), U(s.streams_refused), U(s.keys_loaded), U(s.swim.bad),
-           U(s.swim.clamped), U(s.swim.refuted), U(s.swim.challenges), U(s.swim.claims_disproved),
-           U(s.swim.packets_in), U(s.swim.packets_out), U(s.swim.bytes_out), s.swim.pending,
-           s.swim.known);
+    printf(
+        "{\"event\": \"stats\", \"packets_refused\": %llu, \"streams_refused\": %llu, "
+        "\"keys_loaded\": %llu, \"bad\": %llu, \"clamped\": %llu, \"refuted\": %llu, "
+        "\"challenges\": %llu, \"claims_disproved\": %llu, \"packets_in\": %llu, \"pending\": %u, "
+        "\"known\": %u}\n",
+        U(s.packets_refused), U(s.streams_refused), U(s.keys_loaded), U(s.swim.bad),
+        U(s.swim.clamped), U(s.swim.refuted), U(s.swim.challenges), U(s.swim.claims_disproved),
+        U(s.swim.packets_in), s.swim.pending, s.swim.known);
 #undef U
     fflush(stdout);
 }
