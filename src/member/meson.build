@@ -1,4 +1,4 @@
-member_lib = static_library('zc_member', 'mpack.c', 'wire.c', 'crypt.c', 'frame.c',
+member_lib = static_library('zc_member', 'wire.c', 'crypt.c', 'frame.c',
   'swim.c', 'swim_node.c', 'swim_state.c', 'swim_claim.c', 'swim_probe.c', 'swim_rumour.c',
   'swim_packet.c', 'swim_stream.c',
   'member.c', 'conn.c', 'misfit.c', 'seeds.c', 'strangers.c', 'view.c',

@@ -27,8 +27,8 @@ static void ask(struct zc_swim *s, struct claim *c)
     int64_t wait = c->state == ZC_SWIM_PENDING ? PROBE_TIMEOUT / 2 : PROBE_TIMEOUT / 3;
     s->stats.challenges++;
     if (c->state != ZC_SWIM_PENDING)
-        part_say(s, to, c->state, c->incarnation, NULL);
-    probe_add_ping(s, seq, to);
+        part_add(s, node_state(s, to, c->state, c->incarnation));
+    part_add(s, node_ping(s, to, seq));
     part_send(s, &to->pub.addr, false);
     if (c->state == ZC_SWIM_PENDING && c->asked == CLAIM_ASKS) {
         probe_ask_others(s, seq, c->member, to); /* the way there may be closed to us alone */

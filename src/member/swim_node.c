@@ -15,16 +15,42 @@ struct zc_bytes node_name(const struct node *n)
     return (struct zc_bytes){(const uint8_t *)n->pub.name, n->pub.name_len};
 }
 
-struct zc_wire_alive node_to_wire(const struct node *n, uint32_t incarnation)
+struct zc_wire_msg node_message(const struct zc_swim *s, enum zc_wire_type type,
+                                const struct node *n)
 {
-    return (struct zc_wire_alive){
+    return (struct zc_wire_msg){
+        .type = type,
         .node = node_name(n),
-        .addr = addr_bytes(&n->pub.addr),
+        .addr = {n->pub.addr.ip, n->pub.addr.len},
         .port = n->pub.addr.port,
         .meta = {n->pub.meta, n->pub.meta_len},
         .vsn = {n->pub.vsn, ZC_WIRE_VSN},
-        .incarnation = incarnation,
+        .from = node_name(swim_self(s)),
+        .from_addr = {s->addr.ip, s->addr.len},
+        .from_port = s->addr.port,
     };
+}
+
+struct zc_wire_msg node_state(const struct zc_swim *s, const struct node *n,
+                              enum zc_swim_state state, uint32_t incarnation)
+{
+    struct zc_wire_msg m = node_message(s,
+                                        state == ZC_SWIM_ALIVE     ? ZC_WIRE_ALIVE
+                                        : state == ZC_SWIM_SUSPECT ? ZC_WIRE_SUSPECT
+                                                                   : ZC_WIRE_DEAD,
+                                        n);
+    m.state = state;
+    m.incarnation = incarnation;
+    if (state == ZC_SWIM_LEFT)
+        m.from = m.node;
+    return m;
+}
+
+struct zc_wire_msg node_ping(const struct zc_swim *s, const struct node *n, uint32_t seq)
+{
+    struct zc_wire_msg m = node_message(s, ZC_WIRE_PING, n);
+    m.seq = seq;
+    return m;
 }
 
 bool name_is(const struct node *n, struct zc_bytes name)
@@ -97,7 +123,7 @@ static bool node_vsn_fits(const struct zc_swim *s, const uint8_t vsn[ZC_WIRE_VSN
     return true;
 }
 
-struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a)
+struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_msg *a)
 {
     struct zc_swim_node n = {0};
     if (!name_ok(a->node) || !addr_from_wire(a->addr, a->port, &n.addr) ||

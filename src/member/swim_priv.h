@@ -155,7 +155,6 @@ struct zc_swim {
     uint32_t lens_n;
     uint16_t lens[ZC_WIRE_PARTS_MAX];
     struct zc_buf parts, out;
-    size_t parts_ended; /* bytes of `parts` that `lens` counts */
 
     /* claims */
     struct zc_list asking, waiting;
@@ -216,13 +215,18 @@ static inline bool member_is_there(const struct member *x)
 
 /* ---- swim_node.c ---- */
 /* The description in a message, with a reference; NULL: refused or out of memory. */
-struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_alive *a);
+struct node *node_from_wire(struct zc_swim *s, const struct zc_wire_msg *a);
 /* A copy of n, with one reference; NULL without memory. */
 struct node *node_new(const struct zc_swim_node *n);
 struct node *node_ref(struct node *n);
 void node_unref(struct node *n);
-/* As an alive, or an entry of an exchange, has it. */
-struct zc_wire_alive node_to_wire(const struct node *n, uint32_t incarnation);
+/* A message of this type about the node, from this one. */
+struct zc_wire_msg node_message(const struct zc_swim *s, enum zc_wire_type type,
+                                const struct node *n);
+/* The message that says that the node has this state. */
+struct zc_wire_msg node_state(const struct zc_swim *s, const struct node *n,
+                              enum zc_swim_state state, uint32_t incarnation);
+struct zc_wire_msg node_ping(const struct zc_swim *s, const struct node *n, uint32_t seq);
 struct zc_bytes node_name(const struct node *n);
 bool name_is(const struct node *n, struct zc_bytes name);
 
@@ -243,7 +247,7 @@ void member_reap(struct zc_swim *s);
 
 /* ---- swim_state.c ---- */
 /* What others say. `from` may be the name of anybody. */
-void state_alive(struct zc_swim *s, const struct zc_wire_alive *a);
+void state_alive(struct zc_swim *s, const struct zc_wire_msg *a);
 void state_suspect(struct zc_swim *s, uint32_t m, uint32_t incarnation, struct zc_bytes from);
 void state_dead(struct zc_swim *s, uint32_t m, uint32_t incarnation, bool left);
 /* What is known at first hand, or was put to the member before. n's reference is taken. */
@@ -263,14 +267,11 @@ void claim_ack(struct zc_swim *s, uint32_t seq);
 void probe_next(struct zc_swim *s);
 void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp);
 void probe_nack(struct zc_swim *s, uint32_t seq);
-void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
-                 const struct zc_wire_indirect *m);
+void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from, const struct zc_wire_msg *m);
 void probe_free_relays(struct zc_swim *s);
 /* Asks some members to ping `node` (slot m) for us, and returns how many. */
 unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const struct node *node);
 void probe_health(struct zc_swim *s, int delta);
-/* Adds a ping to the packet that is being made. */
-void probe_add_ping(struct zc_swim *s, uint32_t seq, const struct node *to);
 
 /* ---- swim_rumour.c ---- */
 /* Has the member's state told to others. late: as if it had been sent half as often as it is to
@@ -280,21 +281,13 @@ void rumour_add(struct zc_swim *s, uint32_t m, bool late);
 void rumour_known(struct zc_swim *s, uint32_t m);
 void rumour_drop(struct zc_swim *s, uint32_t m);
 void rumour_round(struct zc_swim *s);
-/* A packet is made of parts: any number of writes into s->parts, each ended with part_end, then
-   part_send or part_clear. `gossip` fills it up with rumours. */
-void part_end(struct zc_swim *s);
-void part_clear(struct zc_swim *s);
+/* Adds a message to the packet that is being made. */
+void part_add(struct zc_swim *s, struct zc_wire_msg m);
+/* Sends that packet. `gossip` fills it up with rumours. */
 void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip);
-/* Adds a part that says that the node has this state. accuser: of SUSPECT; NULL: this node. */
-void part_say(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
-              uint32_t incarnation, const struct node *accuser);
 
 /* ---- swim_packet.c ---- */
-bool addr_from_wire(struct zc_bytes ip, uint16_t port, struct zc_swim_addr *out);
-static inline struct zc_bytes addr_bytes(const struct zc_swim_addr *a)
-{
-    return (struct zc_bytes){a->ip, a->len};
-}
+bool addr_from_wire(struct zc_bytes ip, uint32_t port, struct zc_swim_addr *out);
 
 /* ---- swim_stream.c ---- */
 void stream_sync(struct zc_swim *s);

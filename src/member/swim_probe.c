@@ -26,20 +26,6 @@ void probe_health(struct zc_swim *s, int delta)
     s->health = (unsigned)(h < 0 ? 0 : ZC_MIN(h, HEALTH_WORST));
 }
 
-void probe_add_ping(struct zc_swim *s, uint32_t seq, const struct node *to)
-{
-    const struct node *me = swim_self(s);
-    struct zc_wire_ping ping = {
-        .node = node_name(to),
-        .seq = seq,
-        .source_addr = addr_bytes(&me->pub.addr),
-        .source_port = me->pub.addr.port,
-        .source_node = node_name(me),
-    };
-    zc_wire_write_ping(&s->parts, &ping);
-    part_end(s);
-}
-
 /* ---- our own round ---- */
 
 static void order_anew(struct zc_swim *s)
@@ -70,20 +56,11 @@ unsigned probe_ask_others(struct zc_swim *s, uint32_t seq, uint32_t m, const str
 {
     uint32_t others[3];
     size_t n = member_pick(s, 1u << ZC_SWIM_ALIVE, m, others, ZC_ARRAY_SIZE(others));
-    const struct node *me = swim_self(s);
-    struct zc_wire_indirect ind = {
-        .node = node_name(node),
-        .target = addr_bytes(&node->pub.addr),
-        .port = node->pub.addr.port,
-        .seq = seq,
-        .nack = true,
-        .source_addr = addr_bytes(&me->pub.addr),
-        .source_port = me->pub.addr.port,
-        .source_node = node_name(me),
-    };
+    struct zc_wire_msg indirect = node_message(s, ZC_WIRE_INDIRECT, node);
+    indirect.seq = seq;
+    indirect.nack = true;
     for (size_t i = 0; i < n; i++) {
-        zc_wire_write_indirect(&s->parts, &ind);
-        part_end(s);
+        part_add(s, indirect);
         part_send(s, &s->members[others[i]].node->pub.addr, true);
     }
     return (unsigned)n;
@@ -126,10 +103,10 @@ void probe_next(struct zc_swim *s)
                               .member = m,
                               .incarnation = x->incarnation};
     s->stats.probes++;
-    probe_add_ping(s, s->probe.seq, x->node);
+    part_add(s, node_ping(s, x->node, s->probe.seq));
     bool suspect = x->state == ZC_SWIM_SUSPECT;
     if (suspect) /* it hears of it from us, so that it can refute at once */
-        part_say(s, x->node, ZC_SWIM_SUSPECT, x->incarnation, NULL);
+        part_add(s, node_state(s, x->node, ZC_SWIM_SUSPECT, x->incarnation));
     part_send(s, &x->node->pub.addr, !suspect);
     timer_set(s, &s->probe.timer, s->now + PROBE_TIMEOUT);
 }
@@ -151,29 +128,24 @@ void probe_free_relays(struct zc_swim *s)
 }
 
 /* Tells the member that asked whether there was an answer. */
-static void relay_end(struct zc_swim *s, struct relay *r, bool answered)
+static void relay_end(struct zc_swim *s, struct relay *r, enum zc_wire_type answer)
 {
-    if (answered)
-        zc_wire_write_ack(&s->parts, &(struct zc_wire_ack){.seq = r->their_seq});
-    else
-        zc_wire_write_nack(&s->parts, &(struct zc_wire_nack){.seq = r->their_seq});
-    part_end(s);
+    part_add(s, (struct zc_wire_msg){.type = answer, .seq = r->their_seq});
     part_send(s, &r->back, false);
     relay_free(s, r);
 }
 
 static void relay_timeout(struct zc_swim *s, struct timer *t)
 {
-    relay_end(s, zc_container_of(t, struct relay, timer), false);
+    relay_end(s, zc_container_of(t, struct relay, timer), ZC_WIRE_NACK);
 }
 
 /* Only members are pinged for others: nobody can be made to send to a third party. */
-void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
-                 const struct zc_wire_indirect *m)
+void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from, const struct zc_wire_msg *m)
 {
     struct zc_swim_addr target;
     uint32_t t = member_find(s, m->node);
-    if (t == NONE || t == s->self || !addr_from_wire(m->target, m->port, &target) ||
+    if (t == NONE || t == s->self || !addr_from_wire(m->addr, m->port, &target) ||
         !zc_swim_addr_eq(&target, &s->members[t].node->pub.addr))
         return;
     struct relay *r = s->n_relays < RELAYS_MAX ? malloc(sizeof(*r)) : NULL;
@@ -183,7 +155,7 @@ void probe_relay(struct zc_swim *s, const struct zc_swim_addr *from,
         .timer.fire = relay_timeout, .back = *from, .seq = swim_seq(s), .their_seq = m->seq};
     zc_list_push_back(&s->relays, &r->link);
     s->n_relays++;
-    probe_add_ping(s, r->seq, s->members[t].node);
+    part_add(s, node_ping(s, s->members[t].node, r->seq));
     part_send(s, &target, s->members[t].state != ZC_SWIM_PENDING);
     timer_set(s, &r->timer, s->now + PROBE_TIMEOUT);
 }
@@ -207,7 +179,7 @@ void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp)
     zc_list_for_each (it, &s->relays) {
         struct relay *r = zc_list_entry(it, struct relay, link);
         if (r->seq == seq) {
-            relay_end(s, r, true);
+            relay_end(s, r, ZC_WIRE_ACK);
             return;
         }
     }

@@ -64,43 +64,11 @@ void rumour_known(struct zc_swim *s, uint32_t m)
 
 /* ---- packets ---- */
 
-void part_clear(struct zc_swim *s)
+void part_add(struct zc_swim *s, struct zc_wire_msg m)
 {
-    zc_buf_reset(&s->parts);
-    s->parts_ended = s->lens_n = 0;
-}
-
-void part_end(struct zc_swim *s)
-{
-    s->lens[s->lens_n++] = (uint16_t)(s->parts.len - s->parts_ended);
-    s->parts_ended = s->parts.len;
-}
-
-/* A node that has left is dead by its own word. */
-static void write_rumour(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
-                         uint32_t incarnation, const struct node *accuser)
-{
-    struct zc_wire_alive alive = node_to_wire(n, incarnation);
-    struct zc_wire_accuse a = {
-        .node = node_name(n),
-        .from = node_name(state == ZC_SWIM_LEFT ? n
-                          : accuser             ? accuser
-                                                : swim_self(s)),
-        .incarnation = incarnation,
-    };
-    if (state == ZC_SWIM_ALIVE)
-        zc_wire_write_alive(&s->parts, &alive);
-    else if (state == ZC_SWIM_SUSPECT)
-        zc_wire_write_suspect(&s->parts, &a);
-    else
-        zc_wire_write_dead(&s->parts, &a);
-}
-
-void part_say(struct zc_swim *s, const struct node *n, enum zc_swim_state state,
-              uint32_t incarnation, const struct node *accuser)
-{
-    write_rumour(s, n, state, incarnation, accuser);
-    part_end(s);
+    size_t before = s->parts.len;
+    zc_wire_write(&s->parts, &m);
+    s->lens[s->lens_n++] = (uint16_t)(s->parts.len - before);
 }
 
 /* Adds rumours of one tier to the packet, and moves them to `taken`. False: the packet is full. */
@@ -112,14 +80,15 @@ static bool add_tier(struct zc_swim *s, struct zc_list *tier, struct zc_list *ta
         size_t heads = 2 + PART_HEAD * (size_t)(s->lens_n + 1);
         if (heads + s->parts.len + SMALLEST > ZC_WIRE_PACKET_MAX || *misfits == MISFITS_MAX)
             return false;
-        write_rumour(s, x->node, x->state, x->incarnation,
-                     x->suspicion ? x->suspicion->accuser : NULL);
+        struct zc_wire_msg m = node_state(s, x->node, x->state, x->incarnation);
+        if (x->suspicion)
+            m.from = node_name(x->suspicion->accuser);
+        part_add(s, m);
         if (s->parts.failed || heads + s->parts.len > ZC_WIRE_PACKET_MAX) {
-            s->parts.len = s->parts_ended;
+            s->parts.len -= s->lens[--s->lens_n];
             ++*misfits;
             continue;
         }
-        part_end(s);
         zc_list_del(it);
         zc_list_push_back(taken, it);
     }
@@ -155,7 +124,8 @@ void part_send(struct zc_swim *s, const struct zc_swim_addr *to, bool gossip)
     }
     if (s->lens_n > 0 && !packet->failed)
         s->ops.packet(s->arg, to, (const uint8_t *)packet->p, packet->len);
-    part_clear(s);
+    zc_buf_reset(&s->parts);
+    s->lens_n = 0;
 }
 
 /* Packets for each receiver. One is enough for what happens now and then. When many come at once,

@@ -52,7 +52,7 @@ static void state_refute(struct zc_swim *s, uint32_t accused)
 
 /* ---- alive ---- */
 
-static void alive_self(struct zc_swim *s, const struct zc_wire_alive *a)
+static void alive_self(struct zc_swim *s, const struct zc_wire_msg *a)
 {
     const struct member *me = &s->members[s->self];
     const struct zc_swim_node *n = &me->node->pub;
@@ -67,7 +67,7 @@ static void alive_self(struct zc_swim *s, const struct zc_wire_alive *a)
         state_refute(s, a->incarnation);
 }
 
-static void alive_unknown(struct zc_swim *s, const struct zc_wire_alive *a)
+static void alive_unknown(struct zc_swim *s, const struct zc_wire_msg *a)
 {
     if (clamp(s, a->incarnation >= INCARNATION_MAX) || a->incarnation == 0)
         return;
@@ -83,7 +83,7 @@ static void alive_unknown(struct zc_swim *s, const struct zc_wire_alive *a)
     claim_make(s, m, ZC_SWIM_PENDING, a->incarnation, NULL);
 }
 
-void state_alive(struct zc_swim *s, const struct zc_wire_alive *a)
+void state_alive(struct zc_swim *s, const struct zc_wire_msg *a)
 {
     uint32_t m = member_find(s, a->node);
     if (m == s->self) {

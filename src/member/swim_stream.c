@@ -37,20 +37,17 @@
 
 /* ---- what is sent ---- */
 
-static void write_entry(const struct member *x, struct zc_buf *b)
-{
-    struct zc_wire_alive e = node_to_wire(x->node, x->incarnation);
-    e.state = x->state;
-    zc_wire_write_entry(b, &e);
-}
-
 static int write_state(struct zc_swim *s, bool join, struct zc_buf *b)
 {
-    struct zc_wire_push_pull head = {.nodes = s->n_known, .join = join};
-    zc_wire_write_push_pull(b, &head);
-    for (uint32_t m = 0; m < s->slots; m++)
-        if (s->members[m].node && s->members[m].state != ZC_SWIM_PENDING)
-            write_entry(&s->members[m], b);
+    zc_wire_write(
+        b, &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL, .entries = s->n_known, .join = join});
+    for (const struct member *x = s->members; x < s->members + s->slots; x++) {
+        if (!x->node || x->state == ZC_SWIM_PENDING)
+            continue;
+        struct zc_wire_msg entry = node_state(s, x->node, x->state, x->incarnation);
+        entry.type = ZC_WIRE_ENTRY;
+        zc_wire_write(b, &entry);
+    }
     s->state_size = b->len;
     return b->failed ? -ENOMEM : 0;
 }
@@ -181,11 +178,11 @@ void stream_ping(struct zc_swim *s)
     struct stream *st = stream_take(s, STREAM_PING);
     if (!st)
         return;
-    probe_add_ping(s, s->probe.seq, to);
+    zc_autobuf struct zc_buf b = {0};
+    struct zc_wire_msg ping = node_ping(s, to, s->probe.seq);
+    zc_wire_write(&b, &ping);
     s->stats.streams_out++;
-    s->ops.stream(s->arg, st->id, &to->pub.addr, (const uint8_t *)s->parts.p, s->parts.len,
-                  s->probe.end);
-    part_clear(s);
+    s->ops.stream(s->arg, st->id, &to->pub.addr, (const uint8_t *)b.p, b.len, s->probe.end);
 }
 
 /* ---- joining ---- */
@@ -298,18 +295,19 @@ void stream_rejoin(struct zc_swim *s)
 
 /* ---- what comes ---- */
 
-/* Are all entries there, and what follows them? */
-static bool state_is_whole(struct zc_mp_reader r, const struct zc_wire_push_pull *head)
+/* Reads the head of a message. Of a push/pull all entries must be there before any of them counts;
+   *in is left at the first one. */
+static bool read_whole(struct zc_bytes *in, struct zc_wire_msg *head)
 {
-    struct zc_wire_alive e;
-    for (int64_t k = 0; k < head->nodes; k++) {
-        if (zc_wire_next_entry(&r, &e) < 0)
-            return false;
-    }
-    return head->user_len <= r.end - r.p;
+    struct zc_wire_msg entry;
+    int r = zc_wire_read(in, head);
+    struct zc_bytes rest = *in;
+    for (uint32_t i = 0; r == 0 && i < head->entries; i++)
+        r = zc_wire_read_entry(&rest, &entry);
+    return r == 0;
 }
 
-static void merge_entry(struct zc_swim *s, const struct zc_wire_alive *e)
+static void merge_entry(struct zc_swim *s, const struct zc_wire_msg *e)
 {
     switch (e->state) {
     case ZC_SWIM_ALIVE:
@@ -328,28 +326,13 @@ static void merge_entry(struct zc_swim *s, const struct zc_wire_alive *e)
     }
 }
 
-/* A push/pull message's body, checked as a whole before any of it counts; r is left at its entries.
- */
-static int check_state(struct zc_swim *s, struct zc_mp_reader *r, struct zc_wire_push_pull *head)
-{
-    if (zc_wire_next_push_pull(r, head) < 0 || head->nodes < 0 || head->user_len < 0 ||
-        head->nodes > r->end - r->p || head->user_len > r->end - r->p)
-        return -EBADMSG;
-    return state_is_whole(*r, head) ? 0 : -EBADMSG;
-}
-
-static void merge_state(struct zc_swim *s, struct zc_mp_reader *r,
-                        const struct zc_wire_push_pull *head, enum tell tell)
+static void merge_state(struct zc_swim *s, struct zc_bytes in, uint32_t entries, enum tell tell)
 {
     uint32_t claims = s->n_claims;
     s->tell = tell;
     s->merging = true;
-    for (int64_t k = 0; k < head->nodes; k++) {
-        struct zc_wire_alive e;
-        if (zc_wire_next_entry(r, &e) < 0)
-            break;
+    for (struct zc_wire_msg e; entries > 0 && zc_wire_read_entry(&in, &e) == 0; entries--)
         merge_entry(s, &e);
-    }
     s->tell = TELL;
     s->merging = false;
     s->repaired += s->n_claims - ZC_MIN(s->n_claims, claims);
@@ -370,30 +353,24 @@ void zc_swim_stream_reply(struct zc_swim *s, int64_t now, uint32_t id, const uin
     struct stream *st = stream_find(s, id);
     if (!st)
         return;
-    struct stream was = *st;
+    enum stream_kind kind = st->kind;
+    struct zc_bytes in = {p, n};
+    struct zc_wire_msg m;
     st->kind = STREAM_FREE;
-    if (was.kind == STREAM_PING) {
-        struct zc_wire_ack ack;
-        if (n > 0 && p[0] == ZC_WIRE_ACK && zc_wire_read_ack(p + 1, n - 1, &ack) == 0)
-            probe_ack(s, ack.seq, true);
-        return;
-    }
-    struct zc_mp_reader r = {0};
-    struct zc_wire_push_pull head;
-    bool alone = is_alone(s);
-    if (n > 0) /* else there may be no p to count from */
-        r = (struct zc_mp_reader){p + 1, p + n, false, false};
-    if (n == 0 || p[0] != ZC_WIRE_PUSH_PULL || check_state(s, &r, &head) < 0) {
+    if (!read_whole(&in, &m) || m.type != (kind == STREAM_PING ? ZC_WIRE_ACK : ZC_WIRE_PUSH_PULL)) {
         s->stats.bad++;
-        if (was.kind == STREAM_JOIN)
+        if (kind == STREAM_JOIN)
             join_more(s);
-        return;
+    } else if (kind == STREAM_PING) {
+        probe_ack(s, m.seq, true);
+    } else {
+        s->joins_wanted -= kind == STREAM_JOIN && s->joins_wanted > 0;
+        note_connected(s);
+        merge_state(s, in, m.entries,
+                    m.entries <= BULK ? TELL
+                    : is_alone(s)     ? TELL_NOT
+                                      : TELL_LATE);
     }
-    enum tell tell = head.nodes <= BULK ? TELL : alone ? TELL_NOT : TELL_LATE;
-    if (was.kind == STREAM_JOIN && s->joins_wanted > 0)
-        s->joins_wanted--;
-    note_connected(s);
-    merge_state(s, &r, &head, tell);
 }
 
 void zc_swim_stream_failed(struct zc_swim *s, int64_t now, uint32_t id)
@@ -408,34 +385,23 @@ void zc_swim_stream_failed(struct zc_swim *s, int64_t now, uint32_t id)
         join_more(s);
 }
 
-static int serve_ping(struct zc_swim *s, const uint8_t *p, size_t n, struct zc_buf *reply)
-{
-    struct zc_wire_ping m;
-    if (zc_wire_read_ping(p, n, &m) < 0)
-        return -EBADMSG;
-    if (m.node.len > 0 && !name_is(swim_self(s), m.node))
-        return 0;
-    struct zc_wire_ack ack = {.seq = m.seq};
-    return zc_wire_write_ack(reply, &ack);
-}
-
 int zc_swim_serve(struct zc_swim *s, int64_t now, const uint8_t *p, size_t n, struct zc_buf *reply)
 {
+    struct zc_bytes in = {p, n};
+    struct zc_wire_msg m;
     swim_advance(s, now);
-    int e = -EBADMSG;
-    if (n > 0 && p[0] == ZC_WIRE_PING) {
-        e = serve_ping(s, p + 1, n - 1, reply);
-    } else if (n > 0 && p[0] == ZC_WIRE_PUSH_PULL) {
-        struct zc_mp_reader r = {p + 1, p + n, false, false};
-        struct zc_wire_push_pull head;
-        e = check_state(s, &r, &head);
-        /* What we know, as it was before. */
-        if (e == 0)
-            e = write_state(s, head.join, reply);
-        if (e == 0)
-            merge_state(s, &r, &head, head.nodes > BULK ? TELL_LATE : TELL);
-    }
-    if (e < 0)
+    if (!read_whole(&in, &m) || (m.type != ZC_WIRE_PING && m.type != ZC_WIRE_PUSH_PULL)) {
         s->stats.bad++;
-    return e;
+        return -EBADMSG;
+    }
+    if (m.type == ZC_WIRE_PING) {
+        bool meant = m.node.len == 0 || name_is(swim_self(s), m.node);
+        return meant
+                   ? zc_wire_write(reply, &(struct zc_wire_msg){.type = ZC_WIRE_ACK, .seq = m.seq})
+                   : 0;
+    }
+    int r = write_state(s, m.join, reply); /* what this node knew before */
+    if (r == 0)
+        merge_state(s, in, m.entries, m.entries > BULK ? TELL_LATE : TELL);
+    return r;
 }

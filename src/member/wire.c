@@ -8,175 +8,252 @@
 #include <errno.h>
 #include <string.h>
 
-#define F(type, name, field)                                                                       \
-    {                                                                                              \
-        name, offsetof(struct MSG, field), ZC_MP_##type, sizeof(name) - 1, false                   \
+enum kind { RAW, NUMBER, TRUTH }; /* a struct zc_bytes; the others are uint32_t */
+
+struct field {
+    const char *name; /* NULL: the end */
+    enum kind kind;
+    size_t offset;
+};
+#define AT(member) offsetof(struct zc_wire_msg, member)
+
+static const struct field ping_fields[] = {
+    {"Node", RAW, AT(node)},
+    {"SeqNo", NUMBER, AT(seq)},
+    {"SourceAddr", RAW, AT(from_addr)},
+    {"SourceNode", RAW, AT(from)},
+    {"SourcePort", NUMBER, AT(from_port)},
+    {0},
+};
+static const struct field indirect_fields[] = {
+    {"Nack", TRUTH, AT(nack)},
+    {"Node", RAW, AT(node)},
+    {"Port", NUMBER, AT(port)},
+    {"SeqNo", NUMBER, AT(seq)},
+    {"SourceAddr", RAW, AT(from_addr)},
+    {"SourceNode", RAW, AT(from)},
+    {"SourcePort", NUMBER, AT(from_port)},
+    {"Target", RAW, AT(addr)},
+    {0},
+};
+static const struct field ack_fields[] = {
+    {"Payload", RAW, AT(payload)}, {"SeqNo", NUMBER, AT(seq)}, {0}};
+static const struct field nack_fields[] = {{"SeqNo", NUMBER, AT(seq)}, {0}};
+static const struct field accuse_fields[] = {
+    {"From", RAW, AT(from)},
+    {"Incarnation", NUMBER, AT(incarnation)},
+    {"Node", RAW, AT(node)},
+    {0},
+};
+static const struct field alive_fields[] = {
+    {"Addr", RAW, AT(addr)},
+    {"Incarnation", NUMBER, AT(incarnation)},
+    {"Meta", RAW, AT(meta)},
+    {"Node", RAW, AT(node)},
+    {"Port", NUMBER, AT(port)},
+    {"Vsn", RAW, AT(vsn)},
+    {0},
+};
+static const struct field push_pull_fields[] = {
+    {"Join", TRUTH, AT(join)},
+    {"Nodes", NUMBER, AT(entries)},
+    {"UserStateLen", NUMBER, AT(user_len)},
+    {0},
+};
+static const struct field entry_fields[] = {
+    {"Addr", RAW, AT(addr)},    {"Incarnation", NUMBER, AT(incarnation)},
+    {"Meta", RAW, AT(meta)},    {"Name", RAW, AT(node)},
+    {"Port", NUMBER, AT(port)}, {"State", NUMBER, AT(state)},
+    {"Vsn", RAW, AT(vsn)},      {0},
+};
+
+static const struct field *const fields_of[] = {
+    [ZC_WIRE_PING] = ping_fields,
+    [ZC_WIRE_INDIRECT] = indirect_fields,
+    [ZC_WIRE_ACK] = ack_fields,
+    [ZC_WIRE_SUSPECT] = accuse_fields,
+    [ZC_WIRE_ALIVE] = alive_fields,
+    [ZC_WIRE_DEAD] = accuse_fields,
+    [ZC_WIRE_PUSH_PULL] = push_pull_fields,
+    [ZC_WIRE_NACK] = nack_fields,
+    [ZC_WIRE_ENTRY] = entry_fields,
+};
+
+/* The first bytes of msgpack's values. Those with a width are followed by 2^0, 2^1 or 2^2 bytes. */
+enum {
+    MP_MAP = 0x80, /* to 15 pairs */
+    MP_RAW = 0xa0, /* to 31 bytes */
+    MP_NIL = 0xc0,
+    MP_FALSE = 0xc2,
+    MP_TRUE = 0xc3,
+    MP_UINT_WIDTH = 0xcc,
+    MP_INT_WIDTH = 0xd0,
+    MP_RAW_WIDTH = 0xd9,
+};
+
+/* ---- reading ---- */
+
+struct value {
+    enum kind kind;
+    uint32_t number;
+    struct zc_bytes raw;
+};
+
+static int take(struct zc_bytes *in, size_t n, struct zc_bytes *out)
+{
+    if (in->len < n)
+        return -EAGAIN;
+    *out = (struct zc_bytes){in->p, n};
+    *in = (struct zc_bytes){in->p + n, in->len - n};
+    return 0;
+}
+
+/* A number of 2^width bytes, big endian. */
+static int take_number(struct zc_bytes *in, unsigned width, uint32_t *out)
+{
+    struct zc_bytes b = {0};
+    int r = take(in, (size_t)1 << width, &b);
+    *out = 0;
+    for (size_t i = 0; i < b.len; i++)
+        *out = *out << 8 | b.p[i];
+    return r;
+}
+
+static int read_value(struct zc_bytes *in, struct value *v)
+{
+    uint32_t t;
+    int r = take_number(in, 0, &t);
+    *v = (struct value){.kind = NUMBER};
+    if (r < 0 || t < MP_MAP) {
+        v->number = t;
+    } else if (t == MP_FALSE || t == MP_TRUE) {
+        *v = (struct value){.kind = TRUTH, .number = t == MP_TRUE};
+    } else if (t - MP_UINT_WIDTH < 3) {
+        r = take_number(in, t - MP_UINT_WIDTH, &v->number);
+    } else if (t - MP_INT_WIDTH < 3) { /* earlier releases write the number of entries so */
+        r = take_number(in, t - MP_INT_WIDTH, &v->number);
+    } else if (t - MP_RAW_WIDTH < 3) {
+        v->kind = RAW;
+        r = take_number(in, t - MP_RAW_WIDTH, &v->number);
+    } else if (t >= MP_RAW && t <= MP_NIL) {
+        *v = (struct value){.kind = RAW, .number = t == MP_NIL ? 0 : t - MP_RAW};
+    } else {
+        r = -EBADMSG;
     }
-#define OPT(type, name, field)                                                                     \
-    {                                                                                              \
-        name, offsetof(struct MSG, field), ZC_MP_##type, sizeof(name) - 1, true                    \
+    return r == 0 && v->kind == RAW ? take(in, v->number, &v->raw) : r;
+}
+
+static int read_pair(struct zc_bytes *in, struct zc_wire_msg *m)
+{
+    struct value key, v;
+    int r = read_value(in, &key);
+    if (r == 0)
+        r = key.kind == RAW ? read_value(in, &v) : -EBADMSG;
+    for (const struct field *f = fields_of[m->type]; r == 0 && f->name; f++) {
+        if (strlen(f->name) != key.raw.len || memcmp(f->name, key.raw.p, key.raw.len) != 0)
+            continue;
+        if (v.kind != f->kind)
+            return -EBADMSG;
+        if (v.kind == RAW)
+            memcpy((char *)m + f->offset, &v.raw, sizeof(v.raw));
+        else
+            memcpy((char *)m + f->offset, &v.number, sizeof(v.number));
+        break;
     }
-
-#define MSG zc_wire_ping
-static const struct zc_mp_field ping_fields[] = {
-    F(STRING, "Node", node),
-    F(U32, "SeqNo", seq),
-    OPT(BYTES, "SourceAddr", source_addr),
-    OPT(STRING, "SourceNode", source_node),
-    OPT(U16, "SourcePort", source_port),
-};
-#undef MSG
-#define MSG zc_wire_indirect
-static const struct zc_mp_field indirect_fields[] = {
-    F(BOOL, "Nack", nack),
-    F(STRING, "Node", node),
-    F(U16, "Port", port),
-    F(U32, "SeqNo", seq),
-    OPT(BYTES, "SourceAddr", source_addr),
-    OPT(STRING, "SourceNode", source_node),
-    OPT(U16, "SourcePort", source_port),
-    F(BYTES, "Target", target),
-};
-#undef MSG
-#define MSG zc_wire_ack
-static const struct zc_mp_field ack_fields[] = {
-    F(BYTES, "Payload", payload),
-    F(U32, "SeqNo", seq),
-};
-#undef MSG
-#define MSG zc_wire_nack
-static const struct zc_mp_field nack_fields[] = {
-    F(U32, "SeqNo", seq),
-};
-#undef MSG
-#define MSG zc_wire_accuse
-static const struct zc_mp_field accuse_fields[] = {
-    F(STRING, "From", from),
-    F(U32, "Incarnation", incarnation),
-    F(STRING, "Node", node),
-};
-#undef MSG
-#define MSG zc_wire_alive
-static const struct zc_mp_field alive_fields[] = {
-    F(BYTES, "Addr", addr), F(U32, "Incarnation", incarnation),
-    F(BYTES, "Meta", meta), F(STRING, "Node", node),
-    F(U16, "Port", port),   F(BYTES, "Vsn", vsn),
-};
-static const struct zc_mp_field entry_fields[] = {
-    F(BYTES, "Addr", addr), F(U32, "Incarnation", incarnation),
-    F(BYTES, "Meta", meta), F(STRING, "Name", node),
-    F(U16, "Port", port),   F(U8, "State", state),
-    F(BYTES, "Vsn", vsn),
-};
-#undef MSG
-#define MSG zc_wire_push_pull
-static const struct zc_mp_field push_pull_fields[] = {
-    F(BOOL, "Join", join),
-    F(INT, "Nodes", nodes),
-    F(INT, "UserStateLen", user_len),
-};
-#undef MSG
-static int read_body(const uint8_t *p, size_t n, const struct zc_mp_field *fields, size_t count,
-                     void *out)
-{
-    struct zc_mp_reader r = {p, p + n, false, false};
-    return zc_mp_read(&r, fields, count, out) < 0 ? -EBADMSG : 0;
+    return r;
 }
 
-static int write_message(struct zc_buf *b, uint8_t type, const struct zc_mp_field *fields,
-                         size_t count, const void *in)
+static int read_map(struct zc_bytes *in, enum zc_wire_type type, struct zc_wire_msg *out)
 {
-    zc_buf_addc(b, (char)type);
-    return zc_mp_write(b, fields, count, in);
+    uint32_t t;
+    int r = take_number(in, 0, &t);
+    *out = (struct zc_wire_msg){.type = type};
+    if (r == 0 && t - MP_MAP > 15)
+        r = -EBADMSG;
+    for (; r == 0 && t > MP_MAP; t--)
+        r = read_pair(in, out);
+    return r;
 }
 
-#define READ(fields) read_body(p, n, fields, ZC_ARRAY_SIZE(fields), out)
-#define WRITE(type, fields) write_message(b, type, fields, ZC_ARRAY_SIZE(fields), m)
-
-int zc_wire_read_ping(const uint8_t *p, size_t n, struct zc_wire_ping *out)
+int zc_wire_read(struct zc_bytes *in, struct zc_wire_msg *out)
 {
-    return READ(ping_fields);
+    uint32_t type;
+    if (take_number(in, 0, &type) < 0)
+        return -EAGAIN;
+    return type < ZC_WIRE_ENTRY && fields_of[type] ? read_map(in, type, out) : -EBADMSG;
 }
 
-int zc_wire_read_indirect(const uint8_t *p, size_t n, struct zc_wire_indirect *out)
+int zc_wire_read_entry(struct zc_bytes *in, struct zc_wire_msg *out)
 {
-    return READ(indirect_fields);
+    return read_map(in, ZC_WIRE_ENTRY, out);
 }
 
-int zc_wire_read_ack(const uint8_t *p, size_t n, struct zc_wire_ack *out)
+int64_t zc_wire_scan(struct zc_wire_scan *s, const uint8_t *p, size_t n)
 {
-    return READ(ack_fields);
+    while (n > 0 && (s->at == 0 || s->entries > 0)) {
+        struct zc_bytes in = {p + s->at, n - s->at};
+        struct zc_wire_msg m;
+        int r = s->at == 0 ? zc_wire_read(&in, &m) : zc_wire_read_entry(&in, &m);
+        if (r == -EAGAIN)
+            return n > ZC_WIRE_STREAM_MAX ? -EMSGSIZE : 0;
+        if (r < 0)
+            return r;
+        s->entries = s->at == 0 ? m.entries : s->entries - 1;
+        s->at = n - in.len;
+        if (s->entries > ZC_WIRE_STREAM_MAX) /* an entry has a byte at the least */
+            return -EMSGSIZE;
+    }
+    return (int64_t)s->at;
 }
 
-int zc_wire_read_nack(const uint8_t *p, size_t n, struct zc_wire_nack *out)
+/* ---- writing ---- */
+
+/* `first`, then a number of 2^width bytes. */
+static void put_wide(struct zc_buf *b, unsigned first, unsigned width, uint32_t v)
 {
-    return READ(nack_fields);
+    zc_buf_addc(b, (char)(first + width));
+    for (unsigned i = 1U << width; i-- > 0;)
+        zc_buf_addc(b, (char)(v >> 8 * i));
 }
 
-int zc_wire_read_accuse(const uint8_t *p, size_t n, struct zc_wire_accuse *out)
+/* Of less than 64 KiB. */
+static void put_raw(struct zc_buf *b, const void *p, size_t n)
 {
-    return READ(accuse_fields);
+    if (n > 31)
+        put_wide(b, MP_RAW_WIDTH, 1, (uint32_t)n);
+    else
+        zc_buf_addc(b, (char)(n ? MP_RAW + n : MP_NIL));
+    if (n)
+        zc_buf_add(b, p, n);
 }
 
-int zc_wire_read_alive(const uint8_t *p, size_t n, struct zc_wire_alive *out)
+static void put_field(struct zc_buf *b, const struct field *f, const void *at)
 {
-    out->state = 0;
-    return READ(alive_fields);
+    const struct zc_bytes *raw = at;
+    const uint32_t *number = at;
+    put_raw(b, f->name, strlen(f->name));
+    if (f->kind == RAW)
+        put_raw(b, raw->p, raw->len);
+    else if (f->kind == TRUTH)
+        zc_buf_addc(b, (char)(*number ? MP_TRUE : MP_FALSE));
+    else if (*number < MP_MAP)
+        zc_buf_addc(b, (char)*number);
+    else
+        put_wide(b, MP_UINT_WIDTH, (*number > UINT8_MAX) + (*number > UINT16_MAX), *number);
 }
 
-int zc_wire_write_ping(struct zc_buf *b, const struct zc_wire_ping *m)
+int zc_wire_write(struct zc_buf *b, const struct zc_wire_msg *m)
 {
-    return WRITE(ZC_WIRE_PING, ping_fields);
-}
-
-int zc_wire_write_indirect(struct zc_buf *b, const struct zc_wire_indirect *m)
-{
-    return WRITE(ZC_WIRE_INDIRECT, indirect_fields);
-}
-
-int zc_wire_write_ack(struct zc_buf *b, const struct zc_wire_ack *m)
-{
-    return WRITE(ZC_WIRE_ACK, ack_fields);
-}
-
-int zc_wire_write_nack(struct zc_buf *b, const struct zc_wire_nack *m)
-{
-    return WRITE(ZC_WIRE_NACK, nack_fields);
-}
-
-int zc_wire_write_suspect(struct zc_buf *b, const struct zc_wire_accuse *m)
-{
-    return WRITE(ZC_WIRE_SUSPECT, accuse_fields);
-}
-
-int zc_wire_write_dead(struct zc_buf *b, const struct zc_wire_accuse *m)
-{
-    return WRITE(ZC_WIRE_DEAD, accuse_fields);
-}
-
-int zc_wire_write_alive(struct zc_buf *b, const struct zc_wire_alive *m)
-{
-    return WRITE(ZC_WIRE_ALIVE, alive_fields);
-}
-
-int zc_wire_write_push_pull(struct zc_buf *b, const struct zc_wire_push_pull *m)
-{
-    return WRITE(ZC_WIRE_PUSH_PULL, push_pull_fields);
-}
-
-int zc_wire_write_entry(struct zc_buf *b, const struct zc_wire_alive *m)
-{
-    return zc_mp_write(b, entry_fields, ZC_ARRAY_SIZE(entry_fields), m);
-}
-
-int zc_wire_next_push_pull(struct zc_mp_reader *r, struct zc_wire_push_pull *out)
-{
-    return zc_mp_read(r, push_pull_fields, ZC_ARRAY_SIZE(push_pull_fields), out);
-}
-
-int zc_wire_next_entry(struct zc_mp_reader *r, struct zc_wire_alive *out)
-{
-    return zc_mp_read(r, entry_fields, ZC_ARRAY_SIZE(entry_fields), out);
+    const struct field *fields = fields_of[m->type];
+    unsigned n = 0;
+    while (fields[n].name)
+        n++;
+    if (m->type != ZC_WIRE_ENTRY)
+        zc_buf_addc(b, (char)m->type);
+    zc_buf_addc(b, (char)(MP_MAP + n));
+    for (unsigned i = 0; i < n; i++)
+        put_field(b, &fields[i], (const char *)m + fields[i].offset);
+    return b->failed ? -EMSGSIZE : 0;
 }
 
 /* ---- compound ---- */
@@ -210,82 +287,4 @@ bool zc_wire_next_part(const uint8_t *p, size_t n, size_t *at, struct zc_bytes *
     part->len = len;
     *at = (off + len) << 8 | (i + 1);
     return true;
-}
-
-/* ---- where a stream message ends ---- */
-
-enum { SCAN_HEAD, SCAN_ENTRIES, SCAN_USER };
-
-/* The message whose body is one struct. */
-static int64_t scan_one(const struct zc_mp_reader *start, const uint8_t *base,
-                        const struct zc_mp_field *fields, size_t n)
-{
-    struct zc_mp_reader r = *start;
-    union {
-        struct zc_wire_ping ping;
-        struct zc_wire_ack ack;
-    } any;
-    int e = zc_mp_read(&r, fields, n, &any);
-    return e == 0 ? r.p - base : e == -EAGAIN ? 0 : e;
-}
-
-/* The head: says how much follows. 1 when it is there. */
-static int64_t scan_head(struct zc_wire_scan *s, const uint8_t *p, size_t n)
-{
-    struct zc_mp_reader r = {p + 1, p + n, false, false};
-    struct zc_wire_push_pull head = {0};
-    int64_t e;
-    switch (p[0]) {
-    case ZC_WIRE_PING:
-        return scan_one(&r, p, ping_fields, ZC_ARRAY_SIZE(ping_fields));
-    case ZC_WIRE_ACK:
-        return scan_one(&r, p, ack_fields, ZC_ARRAY_SIZE(ack_fields));
-    case ZC_WIRE_PUSH_PULL:
-        e = zc_wire_next_push_pull(&r, &head);
-        break;
-    default:
-        return -EBADMSG;
-    }
-    if (e < 0)
-        return e == -EAGAIN ? 0 : e;
-    if (head.nodes < 0 || head.user_len < 0)
-        return -EBADMSG;
-    /* An entry has a byte at the least. */
-    if (head.nodes > (int64_t)ZC_WIRE_STREAM_MAX || head.user_len > (int64_t)ZC_WIRE_STREAM_MAX)
-        return -EMSGSIZE;
-    s->nodes = (uint64_t)head.nodes;
-    s->user = (size_t)head.user_len;
-    s->at = (size_t)(r.p - p);
-    s->stage = SCAN_ENTRIES;
-    return 0;
-}
-
-int64_t zc_wire_scan(struct zc_wire_scan *s, const uint8_t *p, size_t n)
-{
-    if (n == 0)
-        return 0;
-    int64_t done = 0;
-    if (s->stage == SCAN_HEAD)
-        done = scan_head(s, p, n);
-    while (s->stage == SCAN_ENTRIES && s->nodes > 0) {
-        struct zc_mp_reader r = {p + s->at, p + n, false, false};
-        struct zc_wire_alive entry;
-        int e = zc_wire_next_entry(&r, &entry);
-        if (e == -EAGAIN)
-            break;
-        if (e < 0)
-            return e;
-        s->at = (size_t)(r.p - p);
-        s->nodes--;
-    }
-    if (s->stage == SCAN_ENTRIES && s->nodes == 0)
-        s->stage = SCAN_USER;
-    if (s->stage == SCAN_USER) {
-        if (s->at + s->user > ZC_WIRE_STREAM_MAX)
-            return -EMSGSIZE;
-        done = n - s->at >= s->user ? (int64_t)(s->at + s->user) : 0;
-    }
-    if (done == 0 && n > ZC_WIRE_STREAM_MAX)
-        return -EMSGSIZE;
-    return done;
 }

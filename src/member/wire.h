@@ -1,21 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The messages between members: a type byte, then msgpack (mpack.h), or for a few a binary form of
- * their own. Here are the messages themselves and what may wrap them inside the encryption: compound
- * and CRC. What comes outside of that (label, AES-GCM) is frame.h's.
+ * The messages between members: a type byte, then a map of msgpack; or a compound of several.
+ * frame.h has what wraps them. The forms are those of github.com/hashicorp/memberlist v0.7.0.
  *
- *     UDP: [label] [AES-GCM] [CRC] [compound] message
- *     TCP: [label] [AES-GCM frame] message
- *
- * The forms are those of github.com/hashicorp/memberlist v0.7.0, which has more of them: errors,
- * messages of its users, and compressed ones.
+ * Maps are written by the old specification, in which text and bytes are both "raw". They are read
+ * with keys in any order. A key that a later release may add is skipped if it holds bytes, a truth
+ * value or a number below 2^32.
  *
  * Decoders bound every length; decoded text and bytes point into the input. No state, any thread.
  */
 #ifndef ZC_MEMBER_WIRE_H
 #define ZC_MEMBER_WIRE_H
 
-#include "member/mpack.h"
+#include "base/buf.h"
 
 enum zc_wire_type {
     ZC_WIRE_PING = 0,
@@ -29,6 +26,7 @@ enum zc_wire_type {
     ZC_WIRE_ENCRYPT = 10, /* TCP */
     ZC_WIRE_NACK = 11,
     ZC_WIRE_CRC = 12,
+    ZC_WIRE_ENTRY = 13, /* of a push/pull; this type byte is not written */
 };
 
 #define ZC_WIRE_META_MAX 512       /* of a node's own data */
@@ -42,74 +40,33 @@ enum zc_wire_type {
    for us is the version of what zcache nodes say to each other. */
 #define ZC_WIRE_VSN 6
 
-struct zc_wire_ping {
-    struct zc_bytes node; /* the name of who is meant; empty: whoever gets it */
-    struct zc_bytes source_addr, source_node;
-    uint32_t seq;
-    uint16_t source_port;
+/* Bytes that belong to somebody else. */
+struct zc_bytes {
+    const uint8_t *p;
+    size_t len;
 };
 
-struct zc_wire_indirect {
-    struct zc_bytes node, target; /* whom to ping: name, address (4 or 16 bytes) */
-    struct zc_bytes source_addr, source_node;
-    uint32_t seq;
-    uint16_t port, source_port;
-    bool nack; /* tell when nothing came back */
+/* Any message; the tables in wire.c say which type has which fields. The others are zero. */
+struct zc_wire_msg {
+    enum zc_wire_type type;
+    struct zc_bytes node; /* name of the node that is meant; in a ping, empty: whoever gets it */
+    struct zc_bytes addr, meta, vsn; /* of that node; addr has 4 or 16 bytes */
+    struct zc_bytes
+        from; /* name of the sender, or accuser. A node that calls itself dead has left */
+    struct zc_bytes from_addr, payload;
+    uint32_t port, from_port, seq, incarnation;
+    uint32_t state; /* of an entry: one of the first four of enum zc_swim_state */
+    uint32_t nack;  /* 1: the sender of an indirect ping is told when no answer came */
+    uint32_t join, entries, user_len; /* of a push/pull, which so many entries follow */
 };
 
-struct zc_wire_ack {
-    struct zc_bytes payload;
-    uint32_t seq;
-};
-
-struct zc_wire_nack {
-    uint32_t seq;
-};
-
-/* suspect and dead; dead with from equal to node: the node has left on purpose. */
-struct zc_wire_accuse {
-    struct zc_bytes node, from;
-    uint32_t incarnation;
-};
-
-/* alive, and an entry of push/pull (where state counts, and the name's key is another). */
-struct zc_wire_alive {
-    struct zc_bytes node, addr, meta, vsn;
-    uint32_t incarnation;
-    uint16_t port;
-    uint8_t state; /* enum zc_swim_state's first four; push/pull only */
-};
-
-struct zc_wire_push_pull {
-    int64_t nodes, user_len; /* user_len: bytes that follow the entries, and mean nothing here */
-    bool join;
-};
-
-/* Each reads the body that follows the type byte. 0; -EBADMSG, also for what ends early. Bytes
-   after the body are ignored, as memberlist does. */
-int zc_wire_read_ping(const uint8_t *p, size_t n, struct zc_wire_ping *out);
-int zc_wire_read_indirect(const uint8_t *p, size_t n, struct zc_wire_indirect *out);
-int zc_wire_read_ack(const uint8_t *p, size_t n, struct zc_wire_ack *out);
-int zc_wire_read_nack(const uint8_t *p, size_t n, struct zc_wire_nack *out);
-int zc_wire_read_accuse(const uint8_t *p, size_t n, struct zc_wire_accuse *out);
-int zc_wire_read_alive(const uint8_t *p, size_t n, struct zc_wire_alive *out);
-
-/* Each appends type byte and body. 0 or the buffer's error. */
-int zc_wire_write_ping(struct zc_buf *b, const struct zc_wire_ping *m);
-int zc_wire_write_indirect(struct zc_buf *b, const struct zc_wire_indirect *m);
-int zc_wire_write_ack(struct zc_buf *b, const struct zc_wire_ack *m);
-int zc_wire_write_nack(struct zc_buf *b, const struct zc_wire_nack *m);
-int zc_wire_write_suspect(struct zc_buf *b, const struct zc_wire_accuse *m);
-int zc_wire_write_dead(struct zc_buf *b, const struct zc_wire_accuse *m);
-int zc_wire_write_alive(struct zc_buf *b, const struct zc_wire_alive *m);
-/* The head of a push/pull; then come its entries, which have no type byte, then the user state. */
-int zc_wire_write_push_pull(struct zc_buf *b, const struct zc_wire_push_pull *m);
-int zc_wire_write_entry(struct zc_buf *b, const struct zc_wire_alive *m);
-
-/* Entries of a push/pull's body: the head first, then `nodes` entries, then the user state. -EAGAIN
-   where the input ends early. */
-int zc_wire_next_push_pull(struct zc_mp_reader *r, struct zc_wire_push_pull *out);
-int zc_wire_next_entry(struct zc_mp_reader *r, struct zc_wire_alive *out);
+/* Reads the message that *in begins with, and takes it off *in. 0; -EAGAIN when the input ends
+   early; -EBADMSG. */
+int zc_wire_read(struct zc_bytes *in, struct zc_wire_msg *out);
+/* The same for an entry of a push/pull. */
+int zc_wire_read_entry(struct zc_bytes *in, struct zc_wire_msg *out);
+/* Appends a message. 0 or the buffer's error. */
+int zc_wire_write(struct zc_buf *b, const struct zc_wire_msg *m);
 
 /* Compound: appends its head for `parts` messages of these lengths; the messages follow. */
 int zc_wire_write_compound(struct zc_buf *b, const uint16_t *lens, size_t parts);
@@ -123,10 +80,8 @@ bool zc_wire_next_part(const uint8_t *p, size_t n, size_t *at, struct zc_bytes *
  * linear in the length.
  */
 struct zc_wire_scan {
-    size_t at;
-    uint64_t nodes; /* still to come */
-    size_t user;    /* bytes of user state still to come */
-    uint8_t stage;
+    size_t at;        /* bytes that were understood */
+    uint32_t entries; /* still to come */
 };
 /* The message's length once all of it is in p[0..n); 0 when more is needed; -EBADMSG when it is no
    stream message, -EMSGSIZE past ZC_WIRE_STREAM_MAX. */

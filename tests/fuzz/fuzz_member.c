@@ -55,13 +55,14 @@ static void introduce(struct zc_swim *s, int64_t now, const struct zc_swim_addr 
 {
     zc_autobuf struct zc_buf b = {0};
     static const uint8_t vsn[ZC_WIRE_VSN] = {1, 5, 2};
-    struct zc_wire_alive a = {.node = {(const uint8_t *)"alpha-0123456789ab", 18},
-                              .meta = {(const uint8_t *)"zc\x01", 3},
-                              .addr = {from->ip, 4},
-                              .vsn = {vsn, sizeof(vsn)},
-                              .incarnation = 1,
-                              .port = 7946};
-    zc_wire_write_alive(&b, &a);
+    struct zc_wire_msg a = {.type = ZC_WIRE_ALIVE,
+                            .node = {(const uint8_t *)"alpha-0123456789ab", 18},
+                            .meta = {(const uint8_t *)"zc\x01", 3},
+                            .addr = {from->ip, 4},
+                            .vsn = {vsn, sizeof(vsn)},
+                            .incarnation = 1,
+                            .port = 7946};
+    zc_wire_write(&b, &a);
     zc_swim_packet(s, now, from, (uint8_t *)b.p, b.len);
 }
 

@@ -484,7 +484,8 @@ static void lies(struct run *r)
         struct zc_swim_view v, lie;
         zc_swim_self(sim_node(r->sim, x)->core, &v);
         zc_swim_self(sim_node(r->sim, liar)->core, &lie);
-        struct zc_wire_accuse a = {
+        struct zc_wire_msg a = {
+            .type = ZC_WIRE_DEAD,
             .node = {(const uint8_t *)v.node->name, v.node->name_len},
             .from = {(const uint8_t *)v.node->name, v.node->name_len},
             .incarnation = v.incarnation + jumps[i % ZC_ARRAY_SIZE(jumps)],
@@ -492,7 +493,7 @@ static void lies(struct run *r)
         if (i & 1)
             a.from = (struct zc_bytes){(const uint8_t *)lie.node->name, lie.node->name_len};
         zc_buf_reset(&b);
-        zc_wire_write_dead(&b, &a);
+        zc_wire_write(&b, &a);
         struct zc_swim_addr from = lie.node->addr;
         zc_swim_packet(sim_node(r->sim, at)->core, sim_now(r->sim), &from, (uint8_t *)b.p, b.len);
         sim_nudge(r->sim, at);

@@ -94,9 +94,7 @@ static void test_round(void **state)
         assert_memory_equal(out.p, msg.p, msg.len);
         /* The side that answers writes no label. */
         zc_autobuf struct zc_buf pp = {0};
-        struct zc_wire_push_pull head = {.nodes = 0, .user_len = 5};
-        zc_wire_write_push_pull(&pp, &head);
-        zc_buf_adds(&pp, "hello");
+        zc_wire_write(&pp, &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL});
         for (int first = 0; first < 2; first++) {
             struct zc_frame_stream s = {0};
             assert_int_equal(zc_frame_seal_stream(k, (uint8_t *)pp.p, pp.len, first, &s.in), 0);

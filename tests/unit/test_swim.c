@@ -93,10 +93,9 @@ static void put_later(struct bench *b, unsigned peer, const struct zc_buf *p)
 static void heard(struct bench *b, unsigned peer, const uint8_t *p, size_t n)
 {
     zc_autobuf struct zc_buf out = {.max = 4096};
-    struct zc_wire_ping ping;
-    struct zc_wire_indirect ind;
-    struct zc_wire_accuse acc;
-    struct zc_wire_alive alive;
+    struct zc_wire_msg m = {0};
+    if (p[0] != ZC_WIRE_COMPOUND)
+        assert_int_equal(zc_wire_read(&(struct zc_bytes){p, n}, &m), 0);
     b->said[p[0]]++;
     switch (p[0]) {
     case ZC_WIRE_COMPOUND: {
@@ -107,41 +106,37 @@ static void heard(struct bench *b, unsigned peer, const uint8_t *p, size_t n)
         break;
     }
     case ZC_WIRE_PING:
-        assert_int_equal(zc_wire_read_ping(p + 1, n - 1, &ping), 0);
         b->pings[peer]++;
         b->last_ping[peer] = b->now;
         if (b->answers[peer]) {
-            zc_wire_write_ack(&out, &(struct zc_wire_ack){.seq = ping.seq});
+            zc_wire_write(&out, &(struct zc_wire_msg){.type = ZC_WIRE_ACK, .seq = m.seq});
             put_later(b, peer, &out);
         }
         break;
     case ZC_WIRE_INDIRECT:
-        assert_int_equal(zc_wire_read_indirect(p + 1, n - 1, &ind), 0);
         if (b->nacks) {
-            zc_wire_write_nack(&out, &(struct zc_wire_nack){.seq = ind.seq});
+            zc_wire_write(&out, &(struct zc_wire_msg){.type = ZC_WIRE_NACK, .seq = m.seq});
             put_later(b, peer, &out);
         }
         break;
     case ZC_WIRE_DEAD:
     case ZC_WIRE_SUSPECT:
-        assert_int_equal(zc_wire_read_accuse(p + 1, n - 1, &acc), 0);
-        if (b->refutes[peer] && acc.node.len == strlen(name_of(peer)) &&
-            memcmp(acc.node.p, name_of(peer), acc.node.len) == 0) {
+        if (b->refutes[peer] && m.node.len == strlen(name_of(peer)) &&
+            memcmp(m.node.p, name_of(peer), m.node.len) == 0) {
             struct zc_swim_addr a = addr_of(peer);
-            zc_wire_write_alive(&out, &(struct zc_wire_alive){.node = acc.node,
-                                                              .addr = {a.ip, 4},
-                                                              .port = a.port,
-                                                              .meta = text("zc\x01"),
-                                                              .vsn = {vsn, sizeof(vsn)},
-                                                              .incarnation = acc.incarnation + 1});
+            zc_wire_write(&out, &(struct zc_wire_msg){.type = ZC_WIRE_ALIVE,
+                                                      .node = m.node,
+                                                      .addr = {a.ip, 4},
+                                                      .port = a.port,
+                                                      .meta = text("zc\x01"),
+                                                      .vsn = {vsn, sizeof(vsn)},
+                                                      .incarnation = m.incarnation + 1});
             put_later(b, peer, &out);
         }
         break;
     case ZC_WIRE_ALIVE:
-        assert_int_equal(zc_wire_read_alive(p + 1, n - 1, &alive), 0);
-        if (alive.node.len == strlen(self_name(b)) &&
-            memcmp(alive.node.p, self_name(b), alive.node.len) == 0)
-            b->said_incarnation = alive.incarnation;
+        if (m.node.len == strlen(self_name(b)) && memcmp(m.node.p, self_name(b), m.node.len) == 0)
+            b->said_incarnation = m.incarnation;
         else
             b->said_others++;
         break;
@@ -245,12 +240,13 @@ static void say_alive_as(struct bench *b, const char *name, unsigned at, uint32_
 {
     zc_autobuf struct zc_buf p = {.max = 4096};
     struct zc_swim_addr a = addr_of(at);
-    zc_wire_write_alive(&p, &(struct zc_wire_alive){.node = text(name),
-                                                    .addr = {a.ip, 4},
-                                                    .port = a.port,
-                                                    .meta = text(meta),
-                                                    .vsn = {vsn, sizeof(vsn)},
-                                                    .incarnation = incarnation});
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_ALIVE,
+                                            .node = text(name),
+                                            .addr = {a.ip, 4},
+                                            .port = a.port,
+                                            .meta = text(meta),
+                                            .vsn = {vsn, sizeof(vsn)},
+                                            .incarnation = incarnation});
     give(b, 7, p.p, p.len);
     settle(b);
 }
@@ -263,11 +259,10 @@ static void say_alive(struct bench *b, unsigned who, uint32_t incarnation)
 static void say(struct bench *b, bool dead, const char *who, uint32_t incarnation, const char *from)
 {
     zc_autobuf struct zc_buf p = {.max = 4096};
-    struct zc_wire_accuse a = {text(who), text(from), incarnation};
-    if (dead)
-        zc_wire_write_dead(&p, &a);
-    else
-        zc_wire_write_suspect(&p, &a);
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = dead ? ZC_WIRE_DEAD : ZC_WIRE_SUSPECT,
+                                            .node = text(who),
+                                            .from = text(from),
+                                            .incarnation = incarnation});
     give(b, 7, p.p, p.len);
     settle(b);
 }
@@ -341,7 +336,7 @@ static void test_acks_fit(void **state)
     say_alive(&b, 1, 1);
     for (uint32_t seq = 0; seq < 1000; seq++) {
         zc_buf_reset(&p);
-        zc_wire_write_ack(&p, &(struct zc_wire_ack){.seq = seq});
+        zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_ACK, .seq = seq});
         give(&b, 1, p.p, p.len);
     }
     assert_int_equal(state_of(&b, 1), -1);
@@ -653,13 +648,14 @@ static void add_entry(struct zc_buf *p, unsigned who, uint32_t incarnation, enum
                       const uint8_t v[6])
 {
     struct zc_swim_addr a = addr_of(who);
-    zc_wire_write_entry(p, &(struct zc_wire_alive){.node = text(name_of(who)),
-                                                   .addr = {a.ip, 4},
-                                                   .port = a.port,
-                                                   .meta = text("zc\x01"),
-                                                   .vsn = {v, 6},
-                                                   .incarnation = incarnation,
-                                                   .state = (uint8_t)st});
+    zc_wire_write(p, &(struct zc_wire_msg){.type = ZC_WIRE_ENTRY,
+                                           .node = text(name_of(who)),
+                                           .addr = {a.ip, 4},
+                                           .port = a.port,
+                                           .meta = text("zc\x01"),
+                                           .vsn = {v, 6},
+                                           .incarnation = incarnation,
+                                           .state = (uint8_t)st});
 }
 
 /* An exchange of all state: the dead are suspected only, those that left are asked, who is not
@@ -674,13 +670,12 @@ static void test_push_pull(void **state)
     meet(&b, 4);
     b.answers[5] = true;
     b.answers[3] = false;
-    zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = 5, .user_len = 3});
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL, .entries = 5});
     add_entry(&p, 1, 1, ZC_SWIM_DEAD, vsn);
     add_entry(&p, 2, 1, ZC_SWIM_SUSPECT, vsn);
     add_entry(&p, 3, 1, ZC_SWIM_LEFT, vsn);
     add_entry(&p, 4, 9, ZC_SWIM_ALIVE, vsn);
     add_entry(&p, 5, 1, ZC_SWIM_ALIVE, vsn);
-    zc_buf_add(&p, "abc", 3);
     for (size_t n = 0; n < p.len; n++) {
         zc_buf_reset(&reply);
         assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, n, &reply), -EBADMSG);
@@ -690,10 +685,9 @@ static void test_push_pull(void **state)
     for (unsigned i = 1; i <= 4; i++)
         assert_int_equal(state_of(&b, i), ZC_SWIM_ALIVE);
     assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, p.len, &reply), 0);
-    struct zc_mp_reader r = {(uint8_t *)reply.p + 1, (uint8_t *)reply.p + reply.len, false, false};
-    struct zc_wire_push_pull head;
-    assert_int_equal(zc_wire_next_push_pull(&r, &head), 0);
-    assert_int_equal(head.nodes, 5); /* as it was before */
+    struct zc_wire_msg head;
+    assert_int_equal(zc_wire_read(&(struct zc_bytes){(uint8_t *)reply.p, reply.len}, &head), 0);
+    assert_int_equal(head.entries, 5); /* as it was before */
     settle(&b);
     assert_int_equal(state_of(&b, 1), ZC_SWIM_SUSPECT);
     assert_int_equal(state_of(&b, 2), ZC_SWIM_SUSPECT);
@@ -705,7 +699,7 @@ static void test_push_pull(void **state)
     /* Who speaks another version than the members stays outside. */
     zc_buf_reset(&p);
     zc_buf_reset(&reply);
-    zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = 1, .join = true});
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL, .entries = 1, .join = true});
     add_entry(&p, 6, 1, ZC_SWIM_ALIVE, other);
     b.answers[6] = true;
     assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, p.len, &reply), 0);
@@ -726,17 +720,18 @@ static void test_names_of_a_join(void **state)
     bench_new(&b);
     for (unsigned i = 1; i < PEERS; i++)
         b.answers[i] = true;
-    zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = NAMES});
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL, .entries = NAMES});
     for (unsigned i = 0; i < NAMES; i++) {
         char name[32];
         struct zc_swim_addr a = addr_of(1 + i % (PEERS - 1));
         snprintf(name, sizeof(name), "many-%012u", i);
-        zc_wire_write_entry(&p, &(struct zc_wire_alive){.node = text(name),
-                                                        .addr = {a.ip, 4},
-                                                        .port = a.port,
-                                                        .meta = text("zc\x01"),
-                                                        .vsn = {vsn, sizeof(vsn)},
-                                                        .incarnation = 1});
+        zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_ENTRY,
+                                                .node = text(name),
+                                                .addr = {a.ip, 4},
+                                                .port = a.port,
+                                                .meta = text("zc\x01"),
+                                                .vsn = {vsn, sizeof(vsn)},
+                                                .incarnation = 1});
     }
     zc_swim_join(b.core, b.now, &seed, 1);
     assert_int_equal(b.streams, 1);
@@ -766,19 +761,21 @@ static void test_odd_versions(void **state)
     for (unsigned i = 0; i < ZC_ARRAY_SIZE(odd); i++) {
         struct zc_swim_addr a = addr_of(4);
         zc_buf_reset(&p);
-        zc_wire_write_alive(&p, &(struct zc_wire_alive){.node = text(name_of(4)),
-                                                        .addr = {a.ip, 4},
-                                                        .port = a.port,
-                                                        .meta = text("zc\x01"),
-                                                        .vsn = {odd[i], 6},
-                                                        .incarnation = 1});
+        zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_ALIVE,
+                                                .node = text(name_of(4)),
+                                                .addr = {a.ip, 4},
+                                                .port = a.port,
+                                                .meta = text("zc\x01"),
+                                                .vsn = {odd[i], 6},
+                                                .incarnation = 1});
         give(&b, 4, p.p, p.len);
         settle(&b);
         assert_int_equal(state_of(&b, 4), -1);
 
         zc_buf_reset(&p);
         zc_buf_reset(&reply);
-        zc_wire_write_push_pull(&p, &(struct zc_wire_push_pull){.nodes = 2, .join = true});
+        zc_wire_write(&p,
+                      &(struct zc_wire_msg){.type = ZC_WIRE_PUSH_PULL, .entries = 2, .join = true});
         add_entry(&p, 5, 1 + i, ZC_SWIM_ALIVE, vsn);
         add_entry(&p, 6, 1, ZC_SWIM_ALIVE, odd[i]);
         assert_int_equal(zc_swim_serve(b.core, b.now, (uint8_t *)p.p, p.len, &reply), 0);
@@ -840,7 +837,8 @@ static void test_leave(void **state)
     say(&b, false, self_name(&b), inc, name_of(1));
     assert_int_equal(self_incarnation(&b), inc); /* it contradicts nothing any more */
     unsigned acks = b.said[ZC_WIRE_ACK];
-    zc_wire_write_ping(&p, &(struct zc_wire_ping){.node = text(self_name(&b)), .seq = 5});
+    zc_wire_write(
+        &p, &(struct zc_wire_msg){.type = ZC_WIRE_PING, .node = text(self_name(&b)), .seq = 5});
     give(&b, 1, p.p, p.len);
     assert_int_equal(b.said[ZC_WIRE_ACK], acks + 1);
     pass(&b, 2 * S);
