@@ -260,7 +260,7 @@ static void conn_read(struct zc_member *m, struct conn *c, int64_t now)
         if (r < 0)
             c->failed = true;
         if (r < 0 && !c->out)
-            member_refused(m, &c->from, true, now);
+            member_refused(m, &c->from, true);
         else if (r > 0)
             conn_message(m, c, now);
         if (r != 0)

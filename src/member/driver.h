@@ -12,7 +12,7 @@
 
 #include "member/frame.h"
 #include "member/member.h"
-#include "member/strangers.h"
+#include "member/misfit.h"
 
 #include <netinet/in.h>
 #include <pthread.h>
@@ -35,8 +35,6 @@ struct conn {
     size_t sent;
 };
 
-#define MISFITS 8 /* machines that the status names */
-
 struct seeds;
 
 struct zc_member {
@@ -58,7 +56,6 @@ struct zc_member {
     bool dirty;
     int64_t view_at; /* when the next view may be made */
     struct zc_member_stats counters;
-    struct strangers wrong_keys, silent;
 
     /* constant */
     int epoll, udp, tcp, wake;
@@ -76,19 +73,13 @@ struct zc_member {
     uint8_t meta[ZC_WIRE_META_MAX];
     size_t meta_len;
     bool meta_new, leave, retired, stop;
-    struct misfit {
-        struct zc_swim_addr addr; /* len 0: free; the port does not count */
-        bool silent;              /* else: other keys */
-        bool sure;
-        int64_t first_ns, last_ns;
-        char text[ZC_MEMBER_LINE];
-    } misfits[MISFITS];
+    struct misfits wrong_keys, silent;
 };
 
 /* misfit.c */
 /* Something came from there that the keys of this node do not open. sure: more than a packet, which
    may be a stray one. */
-void member_refused(struct zc_member *m, const struct zc_swim_addr *from, bool sure, int64_t now);
+void member_refused(struct zc_member *m, const struct zc_swim_addr *from, bool sure);
 /* This node does not answer, though others know it. */
 void member_silent(struct zc_member *m, const struct zc_swim_node *node);
 

@@ -155,7 +155,7 @@ static void read_packets(struct zc_member *m, int64_t now)
             continue;
         if (zc_frame_open_packet(m->keys, m->datagram, (size_t)n, &plain) < 0) {
             m->counters.packets_refused++;
-            member_refused(m, &from, false, now);
+            member_refused(m, &from, false);
             continue;
         }
         zc_swim_packet(m->core, now, &from, (uint8_t *)plain.p, plain.len);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Warnings about machines that do not fit in. */
+/* See misfit.h. */
 #include "member/driver.h"
 
 #include "base/log.h"
@@ -9,6 +9,10 @@
 #include <string.h>
 
 #define MISFIT_FORGET_NS (120 * ZC_NS_PER_S) /* after the last sign */
+#define MISFIT_SURE_NS (2 * ZC_NS_PER_S)     /* keys that are exchanged differ for a second */
+#define MISFIT_AGAIN_NS (3600 * ZC_NS_PER_S)
+#define MISFIT_LINE_NS (10 * ZC_NS_PER_S)
+#define MISFITS_SHOWN 4 /* of each kind */
 
 static const char *addr_text(const struct zc_swim_addr *a, char buf[INET6_ADDRSTRLEN])
 {
@@ -22,66 +26,78 @@ static bool addr_is_loopback(const struct zc_swim_addr *a)
 }
 
 /* The machine's entry, or the one whose last sign is the oldest. */
-static struct misfit *misfit_of(struct zc_member *m, const struct zc_swim_addr *addr, bool silent)
+static struct misfit *misfit_of(struct misfits *s, const struct zc_swim_addr *addr)
 {
-    struct misfit *oldest = &m->misfits[0];
-    for (size_t i = 0; i < MISFITS; i++) {
-        struct misfit *x = &m->misfits[i];
-        if (x->silent == silent && x->addr.len == addr->len &&
-            memcmp(x->addr.ip, addr->ip, addr->len) == 0)
+    struct misfit *oldest = &s->of[0];
+    for (struct misfit *x = s->of; x < s->of + MISFITS_KEPT; x++) {
+        if (x->addr.len == addr->len && memcmp(x->addr.ip, addr->ip, addr->len) == 0)
             return x;
         if (x->last_ns < oldest->last_ns)
             oldest = x;
     }
-    *oldest = (struct misfit){.addr = *addr, .silent = silent};
+    *oldest = (struct misfit){.addr = *addr};
     return oldest;
 }
 
-/* One more sign of a machine that does not fit in, for zc_member_trouble. */
-static void misfit_note(struct zc_member *m, const struct zc_swim_addr *addr, bool silent,
+bool misfits_note(struct misfits *s, const struct zc_swim_addr *addr, bool sure, const char *text,
+                  int64_t now_ns)
+{
+    struct misfit *x = misfit_of(s, addr);
+    if (!x->first_ns || now_ns - x->last_ns >= MISFIT_FORGET_NS)
+        x->first_ns = now_ns;
+    x->last_ns = now_ns;
+    x->sure = sure || now_ns - x->first_ns >= MISFIT_SURE_NS;
+    snprintf(x->text, sizeof(x->text), "%s", text);
+    if (!x->sure || (x->said_ns && now_ns - x->said_ns < MISFIT_AGAIN_NS) ||
+        (s->line_ns && now_ns - s->line_ns < MISFIT_LINE_NS))
+        return false;
+    x->said_ns = s->line_ns = now_ns;
+    return true;
+}
+
+static void misfit_seen(struct zc_member *m, struct misfits *s, const struct zc_swim_addr *addr,
                         bool sure, const char *text)
 {
-    int64_t now = zc_now_ns();
     pthread_mutex_lock(&m->lock);
-    struct misfit *x = misfit_of(m, addr, silent);
-    if (now - x->last_ns >= MISFIT_FORGET_NS)
-        x->first_ns = now;
-    x->last_ns = now;
-    x->sure = sure;
-    snprintf(x->text, sizeof(x->text), "%s", text);
+    bool log = misfits_note(s, addr, sure, text, zc_now_ns());
     pthread_mutex_unlock(&m->lock);
+    if (log)
+        zc_warn("cluster: %s", text);
+}
+
+static unsigned misfits_show(const struct misfits *s, char lines[][ZC_MEMBER_LINE], unsigned max)
+{
+    unsigned n = 0;
+    for (size_t i = 0; i < MISFITS_KEPT && n < max && n < MISFITS_SHOWN; i++) {
+        if (s->of[i].sure && zc_now_ns() - s->of[i].last_ns < MISFIT_FORGET_NS)
+            memcpy(lines[n++], s->of[i].text, ZC_MEMBER_LINE);
+    }
+    return n;
 }
 
 unsigned zc_member_trouble(struct zc_member *m, char lines[][ZC_MEMBER_LINE], unsigned max)
 {
     char names[200];
     unsigned n = 0;
-    int64_t now = zc_now_ns();
     seeds_unknown(m->seeds, names, sizeof(names));
     if (*names && n < max)
         snprintf(lines[n++], ZC_MEMBER_LINE,
                  "names of --join cannot be resolved: %s; check their spelling and DNS", names);
     pthread_mutex_lock(&m->lock);
-    for (size_t i = 0; i < MISFITS && n < max; i++) {
-        const struct misfit *x = &m->misfits[i];
-        if (x->addr.len && now - x->last_ns < MISFIT_FORGET_NS &&
-            (x->sure || x->last_ns - x->first_ns >= STRANGERS_SURE_NS))
-            snprintf(lines[n++], ZC_MEMBER_LINE, "%s", x->text);
-    }
+    n += misfits_show(&m->wrong_keys, lines + n, max - n);
+    n += misfits_show(&m->silent, lines + n, max - n);
     pthread_mutex_unlock(&m->lock);
     return n;
 }
 
-void member_refused(struct zc_member *m, const struct zc_swim_addr *from, bool sure, int64_t now)
+void member_refused(struct zc_member *m, const struct zc_swim_addr *from, bool sure)
 {
     char text[INET6_ADDRSTRLEN], line[ZC_MEMBER_LINE];
     snprintf(line, sizeof(line),
              "what %s sends cannot be read with the keys of this node: give both nodes the same "
              "--cluster-key",
              addr_text(from, text));
-    misfit_note(m, from, false, sure, line);
-    if (strangers_note(&m->wrong_keys, from, sure, now))
-        zc_warn("cluster: %s", line);
+    misfit_seen(m, &m->wrong_keys, from, sure, line);
 }
 
 void member_silent(struct zc_member *m, const struct zc_swim_node *node)
@@ -100,7 +116,5 @@ void member_silent(struct zc_member *m, const struct zc_swim_node *node)
                  "other nodes know node %.64s, but it does not answer this one at %s: open port %u "
                  "there for UDP and TCP",
                  node->name, addr_text(&node->addr, text), node->addr.port);
-    misfit_note(m, &node->addr, true, loopback, line);
-    if (strangers_note(&m->silent, &node->addr, loopback, zc_now_ns()))
-        zc_warn("cluster: %s", line);
+    misfit_seen(m, &m->silent, &node->addr, loopback, line);
 }

@@ -4,7 +4,7 @@
 
 #include "base/log.h"
 #include "cluster/news.h"
-#include "member/strangers.h"
+#include "member/misfit.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -151,19 +151,19 @@ static void an_address_of_one_machine(void **state)
 
 static void machines_that_do_not_fit_in(void **state)
 {
-    struct strangers s = {0};
+    struct misfits s = {0};
     struct zc_swim_addr a = {.ip = {10, 0, 0, 1}, .len = 4, .port = 1}, b = a;
     const int64_t second = ZC_NS_PER_S;
     b.port = 2;
-    assert_false(strangers_note(&s, &a, false, second));
-    assert_false(strangers_note(&s, &a, false, 2 * second));
-    assert_true(strangers_note(&s, &b, false, 4 * second)); /* another port of the same machine */
-    assert_false(strangers_note(&s, &a, false, 100 * second));
+    assert_false(misfits_note(&s, &a, false, "", second));
+    assert_false(misfits_note(&s, &a, false, "", 2 * second));
+    assert_true(misfits_note(&s, &b, false, "", 4 * second)); /* another port of the same machine */
+    assert_false(misfits_note(&s, &a, false, "", 100 * second));
     unsigned told = 0;
     for (unsigned i = 0; i < 1000; i++) { /* a thousand machines within a minute */
         a.ip[2] = (uint8_t)(i / 250);
         a.ip[3] = (uint8_t)(2 + i % 250);
-        told += strangers_note(&s, &a, true, 200 * second + i * 60 * ZC_NS_PER_MS);
+        told += misfits_note(&s, &a, true, "", 200 * second + i * 60 * ZC_NS_PER_MS);
     }
     assert_in_range(told, 5, 7);
 }
