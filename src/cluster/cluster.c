@@ -5,8 +5,6 @@
  */
 #include "cluster/cluster_priv.h"
 
-#include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 struct zc_cluster *cluster_new(void)
@@ -28,47 +26,6 @@ void cluster_publish(struct zc_cluster *c, struct cluster_reading *take)
     pthread_mutex_unlock(&c->lock);
     cluster_reading_free(&old);
     *take = (struct cluster_reading){0};
-}
-
-/* As if gossip had told of them. */
-static int static_members(const struct zc_cluster_node *nodes, unsigned n,
-                          struct cluster_reading *r)
-{
-    r->n = n;
-    r->members = calloc(n, sizeof(*r->members));
-    if (!r->members)
-        return -ENOMEM;
-    for (unsigned i = 0; i < n; i++) {
-        struct zc_cluster_member *m = &r->members[i];
-        m->node = nodes[i];
-        m->state = nodes[i].suspect ? ZC_CLUSTER_SUSPECT : ZC_CLUSTER_ALIVE;
-        snprintf(m->name, sizeof(m->name), "%s", nodes[i].name);
-    }
-    return 0;
-}
-
-int zc_cluster_new_static(const struct zc_cluster_node *nodes, unsigned n, struct zc_cluster **out)
-{
-    struct cluster_reading r = {0};
-    if (n == 0 || n > ZC_CLUSTER_NODES_MAX)
-        return -EINVAL;
-    zc_autofree struct zc_cluster_node *numbered = malloc(n * sizeof(*numbered));
-    if (!numbered)
-        return -ENOMEM;
-    memcpy(numbered, nodes, n * sizeof(*nodes));
-    for (unsigned i = 0; i < n; i++)
-        numbered[i].index = i;
-    int e = cluster_view_new(numbered, n, &r.view);
-    if (e == 0)
-        e = static_members(numbered, n, &r);
-    struct zc_cluster *c = e == 0 ? cluster_new() : NULL;
-    if (!c) {
-        cluster_reading_free(&r);
-        return e ? e : -ENOMEM;
-    }
-    cluster_publish(c, &r);
-    *out = c;
-    return 0;
 }
 
 void cluster_free(struct zc_cluster *c)

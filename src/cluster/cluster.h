@@ -95,9 +95,6 @@ bool zc_cluster_drain(struct zc_cluster *c);
    alone, for as long as it lives. Blocks for two seconds at most. */
 void zc_cluster_quit(struct zc_cluster *c);
 
-/* A cluster that never changes, of the nodes given (n > 0, distinct ids; index is set here, in
-   their order). -EINVAL, -ENOMEM. */
-int zc_cluster_new_static(const struct zc_cluster_node *nodes, unsigned n, struct zc_cluster **out);
 /* Tells the others that this node leaves, for two seconds at most. Nobody may be in a call any
  * more. */
 void zc_cluster_free(struct zc_cluster *c);
@@ -170,8 +167,7 @@ struct zc_cluster_member {
 #define ZC_CLUSTER_LINE 300
 unsigned zc_cluster_trouble(struct zc_cluster *c, char lines[][ZC_CLUSTER_LINE], unsigned max);
 
-/* A copy of what is known of all members, by name; caller frees. NULL when memory is short. Of a
-   cluster made by zc_cluster_new_static: its nodes. */
+/* A copy of what is known of all members, by name; caller frees. NULL when memory is short. */
 struct zc_cluster_member *zc_cluster_members(struct zc_cluster *c, unsigned *n);
 
 #endif

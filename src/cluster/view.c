@@ -87,8 +87,8 @@ void cluster_view_unref(struct cluster_view *v)
 {
     if (!v || atomic_fetch_sub_explicit(&v->refs, 1, memory_order_acq_rel) != 1)
         return;
-    zc_ring_unref(v->ring);
-    zc_ring_unref(v->before);
+    zc_ring_free(v->ring);
+    zc_ring_free(v->before);
     free(v);
 }
 

@@ -29,7 +29,6 @@
 typedef unsigned __int128 u128;
 
 struct zc_ring {
-    atomic_uint refs;
     unsigned count;    /* that were given */
     unsigned weighted; /* those that have a weight: entries of the next three */
     uint64_t *hashes;
@@ -190,7 +189,6 @@ struct zc_ring *zc_ring_new(const struct zc_ring_member *members, unsigned count
     zc_autofree uint32_t *order = calloc(count + 1, sizeof(*order));
     if (!r)
         return NULL;
-    atomic_init(&r->refs, 1);
     r->count = count;
     r->weights = calloc(count + 1, 1);
     r->hashes = calloc(count + 1, sizeof(*r->hashes));
@@ -198,29 +196,23 @@ struct zc_ring *zc_ring_new(const struct zc_ring_member *members, unsigned count
     r->places = calloc(count + 1, sizeof(*r->places));
     r->memo = calloc(ZC_RING_SLOTS, sizeof(*r->memo)); /* untouched pages cost nothing */
     if (!order || !r->weights || !r->hashes || !r->rates || !r->places || !r->memo) {
-        zc_ring_unref(r);
+        zc_ring_free(r);
         return NULL;
     }
     for (unsigned i = 0; i < count; i++)
         order[i] = i;
     qsort_r(order, count, sizeof(*order), ring_by_id, (void *)members);
     if (!ring_fill(r, members, order)) {
-        zc_ring_unref(r);
+        zc_ring_free(r);
         return NULL;
     }
     pthread_once(&ring_log2_once, ring_log_fill);
     return r;
 }
 
-struct zc_ring *zc_ring_ref(struct zc_ring *r)
+void zc_ring_free(struct zc_ring *r)
 {
-    atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
-    return r;
-}
-
-void zc_ring_unref(struct zc_ring *r)
-{
-    if (!r || atomic_fetch_sub_explicit(&r->refs, 1, memory_order_acq_rel) != 1)
+    if (!r)
         return;
     free(r->weights);
     free(r->hashes);

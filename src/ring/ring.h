@@ -42,13 +42,12 @@ struct zc_ring_member {
 
 struct zc_ring;
 
-/* The ring of these members, with one reference, or NULL: memory is short, there are more than
+/* The ring of these members, or NULL: memory is short, there are more than
    ZC_RING_MEMBERS_MAX, a weight is past its maximum, or two ids are equal. The order in which
    members are given plays no part in who owns what. Those of weight 0 are known, but own nothing.
  */
 struct zc_ring *zc_ring_new(const struct zc_ring_member *members, unsigned count);
-struct zc_ring *zc_ring_ref(struct zc_ring *r);
-void zc_ring_unref(struct zc_ring *r); /* NULL is allowed */
+void zc_ring_free(struct zc_ring *r); /* NULL is allowed */
 
 /* The first `max` owners of the key, best first, as places in the array that zc_ring_new was given;
    returns how many: fewer than max when fewer members have a weight. The first one alone costs some

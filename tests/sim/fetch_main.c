@@ -10,6 +10,7 @@
  */
 #include "fetch_sim.h"
 
+#include "../unit/staticcluster.h"
 #include "cache/cache.h"
 
 #include <assert.h>
@@ -52,7 +53,7 @@ static void node_init(struct sim_node *n, struct zc_cluster_node *all)
     zc_list_init(&n->turns);
     for (unsigned i = 0; i < SIM_NODES; i++)
         all[i].is_self = i == n->number;
-    if (zc_cluster_new_static(all, SIM_NODES, &n->peer.cfg.cluster) < 0)
+    if (static_cluster_new(all, SIM_NODES, &n->peer.cfg.cluster) < 0)
         abort();
     peer_health_init(&n->peer.health);
     peer_directory_init(&n->peer.directory);

@@ -4,6 +4,7 @@
 #include "cluster/cluster_priv.h"
 #include "peer/notice.h"
 #include "peer/wire.h"
+#include "staticcluster.h"
 #include "unit.h"
 
 #include <arpa/inet.h>
@@ -262,7 +263,7 @@ static struct zc_cluster *world_cluster(struct pt_world *w, uint8_t own_weight, 
                                  .sin_port = htons(i ? (uint16_t)ht_port(w->fakes[i].ht) : 1)};
     }
     n[first - 1] = n[0];
-    assert_int_equal(zc_cluster_new_static(n + first - 1, 4 - first, &c), 0);
+    assert_int_equal(static_cluster_new(n + first - 1, 4 - first, &c), 0);
     return c;
 }
 

@@ -3,6 +3,7 @@
 #include "cluster/cluster_priv.h"
 #include "ring/ring.h"
 
+#include "staticcluster.h"
 #include "unit.h"
 #include <errno.h>
 #include <stdio.h>
@@ -23,7 +24,7 @@ static struct zc_cluster_node node(unsigned i)
 static struct zc_cluster *cluster_of(struct zc_cluster_node *nodes, unsigned n)
 {
     struct zc_cluster *c = NULL;
-    assert_int_equal(zc_cluster_new_static(nodes, n, &c), 0);
+    assert_int_equal(static_cluster_new(nodes, n, &c), 0);
     return c;
 }
 
@@ -260,16 +261,16 @@ static void test_refused(void **state)
 {
     struct zc_cluster *c = NULL;
     struct zc_cluster_node nodes[2] = {node(2), node(2)};
-    assert_int_equal(zc_cluster_new_static(nodes, 0, &c), -EINVAL);
-    assert_int_equal(zc_cluster_new_static(nodes, 2, &c), -EINVAL); /* one id twice */
+    assert_int_equal(static_cluster_new(nodes, 0, &c), -EINVAL);
+    assert_int_equal(static_cluster_new(nodes, 2, &c), -EINVAL); /* one id twice */
     nodes[1] = node(1);
     nodes[1].is_self = true;
-    assert_int_equal(zc_cluster_new_static(nodes, 2, &c), -EINVAL); /* two selves */
+    assert_int_equal(static_cluster_new(nodes, 2, &c), -EINVAL); /* two selves */
     nodes[0].is_self = nodes[1].is_self = false;
-    assert_int_equal(zc_cluster_new_static(nodes, 2, &c), -EINVAL); /* none */
+    assert_int_equal(static_cluster_new(nodes, 2, &c), -EINVAL); /* none */
     nodes[0].is_self = true;
     nodes[1].weight = ZC_RING_WEIGHT_MAX + 1;
-    assert_int_equal(zc_cluster_new_static(nodes, 2, &c), -EINVAL);
+    assert_int_equal(static_cluster_new(nodes, 2, &c), -EINVAL);
     assert_null(c);
 }
 

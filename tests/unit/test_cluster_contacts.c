@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Nodes that gossip finds, but between which no data flows: what the log and `status --cluster` say. */
+#include "staticcluster.h"
 #include "unit.h"
 
 #include "base/log.h"
@@ -50,7 +51,7 @@ static void bench_new(struct bench *b, unsigned nodes)
         n[i].is_self = i == 0;
         snprintf(n[i].name, sizeof(n[i].name), "n%u", i);
     }
-    assert_int_equal(zc_cluster_new_static(n, nodes, &b->cluster), 0);
+    assert_int_equal(static_cluster_new(n, nodes, &b->cluster), 0);
     struct zc_contacts_config cfg = {.calls = {.cluster = b->cluster, .ask = bench_ask, .user = b},
                                      .view = bench_view};
     b->contacts = zc_contacts_new(&cfg);

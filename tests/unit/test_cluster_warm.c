@@ -3,6 +3,7 @@
  * Warming on all nodes: three of them in one process, with caches of their own and one source, ask
  * each other by function calls. Each piece lands on the node that owns it, and nowhere else.
  */
+#include "staticcluster.h"
 #include "unit.h"
 
 #include "backend/dir/dir.h"
@@ -70,7 +71,7 @@ static void node_join(struct node *n, unsigned i, unsigned leaver)
     }
     if (n->cluster)
         zc_cluster_free(n->cluster);
-    assert_int_equal(zc_cluster_new_static(nodes, NODES, &n->cluster), 0);
+    assert_int_equal(static_cluster_new(nodes, NODES, &n->cluster), 0);
 }
 
 static void node_new(struct world *w, unsigned i)

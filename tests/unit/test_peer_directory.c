@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What an owner does with a request for a piece that it does not have, and what it remembers. */
 #include "peer/directory.h"
+#include "staticcluster.h"
 #include "unit.h"
 
 #include <string.h>
@@ -25,7 +26,7 @@ static struct zc_cluster *three(void)
         n[i].weight = n[i].nominal = 100;
         n[i].is_self = i == 0;
     }
-    assert_int_equal(zc_cluster_new_static(n, 3, &c), 0);
+    assert_int_equal(static_cluster_new(n, 3, &c), 0);
     return c;
 }
 

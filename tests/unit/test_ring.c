@@ -69,8 +69,8 @@ static void test_golden(void **state)
     assert_int_equal(owners_hash(m), 0x20c36f32b05edf19);
     assert_int_equal(zc_ring_digest(e), 0xc8ac032fdf2850b8);
     assert_int_equal(zc_ring_digest(m), 0x847d534907bc1848);
-    zc_ring_unref(e);
-    zc_ring_unref(m);
+    zc_ring_free(e);
+    zc_ring_free(m);
 }
 
 /* The memo, the scan for one and the scan for many say the same. */
@@ -88,7 +88,7 @@ static void test_first_is_first(void **state)
             for (int j = 0; j < i; j++)
                 assert_int_not_equal(many[i], many[j]);
     }
-    zc_ring_unref(r);
+    zc_ring_free(r);
 }
 
 /* Any order of the same members gives the same map, and without one of them the rest moves up. */
@@ -118,9 +118,9 @@ static void test_order_and_absence(void **state)
                 assert_int_equal(x[i] - (x[i] > GONE), z[j++]);
         }
     }
-    zc_ring_unref(a);
-    zc_ring_unref(b);
-    zc_ring_unref(c);
+    zc_ring_free(a);
+    zc_ring_free(b);
+    zc_ring_free(c);
 }
 
 static void test_none_and_one(void **state)
@@ -130,7 +130,7 @@ static void test_none_and_one(void **state)
     assert_non_null(r);
     assert_int_equal(zc_ring_rank(r, 1, got, 3), 0);
     assert_int_equal(zc_ring_rank(r, 1, got, 1), 0);
-    zc_ring_unref(r);
+    zc_ring_free(r);
 
     /* Weight 0 owns nothing, and does not change the digest. */
     struct zc_ring_member m[2] = {member(0, 0), member(1, 7)};
@@ -144,10 +144,9 @@ static void test_none_and_one(void **state)
         assert_int_equal(zc_ring_rank(r, key, got, 0), 0);
     }
     assert_true(zc_ring_share(r, 0) == 0 && zc_ring_share(r, 1) == 1);
-    zc_ring_unref(alone);
-    zc_ring_unref(zc_ring_ref(r));
-    zc_ring_unref(r);
-    zc_ring_unref(NULL);
+    zc_ring_free(alone);
+    zc_ring_free(r);
+    zc_ring_free(NULL);
 }
 
 static void test_refused(void **state)
@@ -168,7 +167,7 @@ static void test_refused(void **state)
     }
     assert_in_range(first[0], 400, 600);
     assert_int_equal(first[0] + first[1], 1000);
-    zc_ring_unref(r);
+    zc_ring_free(r);
     assert_null(zc_ring_new(m, ZC_RING_MEMBERS_MAX + 1));
 }
 
@@ -218,7 +217,7 @@ static void test_threads(void **state)
         pthread_join(threads[i], NULL);
         assert_memory_equal(askers[i].owners, askers[0].owners, sizeof(askers[0].owners));
     }
-    zc_ring_unref(r);
+    zc_ring_free(r);
 }
 
 int main(void)

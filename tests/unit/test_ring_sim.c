@@ -110,7 +110,7 @@ static void test_shares(void **state)
         /* Laurent and Massart's bounds of chi square. */
         assert_true(chi / clumps < dof + 2 * sqrt(dof * TAIL) + 2 * TAIL);
         assert_true(chi > dof - 2 * sqrt(dof * TAIL));
-        zc_ring_unref(r);
+        zc_ring_free(r);
         free(got);
         free(m);
     }
@@ -146,8 +146,8 @@ static void test_a_join_moves_its_share(void **state)
         printf("%7u %9s %12.4f %8u\n", w->n, w->weighted ? "1/4..2" : "equal", moved / mean, stray);
         assert_int_equal(stray, 0);
         assert_false(far(moved, mean, 1 + (double)keys / ZC_RING_SLOTS));
-        zc_ring_unref(before);
-        zc_ring_unref(after);
+        zc_ring_free(before);
+        zc_ring_free(after);
         free(m);
     }
 }
@@ -187,8 +187,8 @@ static void test_failover(void **state)
         printf("64 members, %s: the fullest heir has %.3f of its part, %.2f sd off at worst\n",
                weighted ? "1/4..2" : "equal", most, worst);
         assert_int_equal(heirs[DEAD], 0);
-        zc_ring_unref(r);
-        zc_ring_unref(without);
+        zc_ring_free(r);
+        zc_ring_free(without);
         free(m);
     }
 }
@@ -218,10 +218,10 @@ static void test_a_weight_changes(void **state)
         }
         double mean = fabs(zc_ring_share(next, WHO) - zc_ring_share(last, WHO)) * keys;
         assert_false(far(moved, mean, 1 + (double)keys / ZC_RING_SLOTS));
-        zc_ring_unref(last);
+        zc_ring_free(last);
         last = next;
     }
-    zc_ring_unref(last);
+    zc_ring_free(last);
     free(m);
 }
 
@@ -249,8 +249,8 @@ static void test_no_history(void **state)
                 i++;
             assert_memory_equal(now[owner].id, m[ranks[i]].id, ZC_RING_ID);
         }
-        zc_ring_unref(r);
-        zc_ring_unref(full);
+        zc_ring_free(r);
+        zc_ring_free(full);
     }
     free(m);
 }
