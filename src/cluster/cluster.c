@@ -38,6 +38,13 @@ void cluster_free(struct zc_cluster *c)
     free(c);
 }
 
+static void view_cleanup(struct cluster_view **v)
+{
+    cluster_view_unref(*v);
+}
+/* Gives the reference back when the variable goes out of scope. */
+#define autoview __attribute__((cleanup(view_cleanup)))
+
 static struct cluster_view *cluster_now(struct zc_cluster *c)
 {
     pthread_mutex_lock(&c->lock);
@@ -54,30 +61,27 @@ uint64_t zc_cluster_key(struct zc_digest object, uint64_t off)
 unsigned zc_cluster_rank(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out,
                          unsigned max)
 {
-    struct cluster_view *v = cluster_now(c);
-    unsigned n = cluster_view_rank(v, key, out, max);
-    cluster_view_unref(v);
-    return n;
+    autoview struct cluster_view *v = cluster_now(c);
+    return cluster_view_rank(v, key, out, max);
 }
 
 unsigned zc_cluster_former(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out,
                            unsigned max)
 {
-    struct cluster_view *v = cluster_now(c);
-    unsigned n = cluster_view_former(v, key, out, max);
-    cluster_view_unref(v);
-    return n;
+    autoview struct cluster_view *v = cluster_now(c);
+    return cluster_view_former(v, key, out, max);
 }
 
 /* One ring after the other, with changes left out in between: were the present one waited for until
    it stands still, a cluster in which somebody always comes or goes would never have another. */
 bool cluster_settle(struct zc_cluster *c, int64_t since_ns, int64_t now_ns, bool at_once)
 {
-    struct cluster_view *over = NULL, *was = NULL;
+    autoview struct cluster_view *over = NULL;
+    autoview struct cluster_view *was = NULL;
     pthread_mutex_lock(&c->lock);
     if (!at_once && !c->settled)
         c->settled = cluster_view_ref(c->view);
-    if (at_once || cluster_view_digest(c->settled) == cluster_view_digest(c->view)) {
+    if (at_once || zc_ring_digest(c->settled->ring) == zc_ring_digest(c->view->ring)) {
         over = zc_steal_ptr(&c->next);
     } else if (!c->next) {
         c->next = cluster_view_ref(c->view);
@@ -91,71 +95,55 @@ bool cluster_settle(struct zc_cluster *c, int64_t since_ns, int64_t now_ns, bool
     c->waits = c->next && now_ns - c->next_ns < CLUSTER_AWAY_NS;
     bool changed = was || (waited && !c->waits);
     pthread_mutex_unlock(&c->lock);
-    cluster_view_unref(over);
-    cluster_view_unref(was);
     return changed;
 }
 
 bool zc_cluster_spare(struct zc_cluster *c, uint64_t key)
 {
     pthread_mutex_lock(&c->lock);
-    struct cluster_view *v = cluster_view_ref(c->view);
-    struct cluster_view *settled = cluster_view_ref(c->settled ? c->settled : c->view);
+    autoview struct cluster_view *v = cluster_view_ref(c->view);
+    autoview struct cluster_view *settled = cluster_view_ref(c->settled ? c->settled : c->view);
     /* Without `next` the ring has changed just now, if at all. */
-    struct cluster_view *missing = !c->next ? c->view : c->waits ? c->next : NULL;
+    autoview struct cluster_view *missing = !c->next ? c->view : c->waits ? c->next : NULL;
     if (missing)
         cluster_view_ref(missing);
     pthread_mutex_unlock(&c->lock);
-    bool spare = cluster_view_spare(v, settled, missing, key);
-    cluster_view_unref(v);
-    cluster_view_unref(settled);
-    cluster_view_unref(missing);
-    return spare;
+    return cluster_view_spare(v, settled, missing, key);
 }
 
 uint64_t zc_cluster_digest(struct zc_cluster *c)
 {
-    struct cluster_view *v = cluster_now(c);
-    uint64_t d = cluster_view_digest(v);
-    cluster_view_unref(v);
-    return d;
+    autoview struct cluster_view *v = cluster_now(c);
+    return zc_ring_digest(v->ring);
 }
 
 void zc_cluster_self(struct zc_cluster *c, struct zc_cluster_node *out)
 {
-    struct cluster_view *v = cluster_now(c);
-    *out = *cluster_view_self(v);
-    cluster_view_unref(v);
+    autoview struct cluster_view *v = cluster_now(c);
+    *out = v->nodes[v->self];
 }
 
 unsigned zc_cluster_count(struct zc_cluster *c)
 {
-    struct cluster_view *v = cluster_now(c);
-    unsigned n;
-    cluster_view_nodes(v, &n);
-    cluster_view_unref(v);
-    return n;
+    autoview struct cluster_view *v = cluster_now(c);
+    return v->n;
 }
 
 unsigned zc_cluster_nodes(struct zc_cluster *c, struct zc_cluster_node *out, unsigned max)
 {
-    struct cluster_view *v = cluster_now(c);
-    unsigned n;
-    const struct zc_cluster_node *nodes = cluster_view_nodes(v, &n);
-    n = ZC_MIN(n, max);
-    memcpy(out, nodes, n * sizeof(*out));
-    cluster_view_unref(v);
+    autoview struct cluster_view *v = cluster_now(c);
+    unsigned n = ZC_MIN(v->n, max);
+    memcpy(out, v->nodes, n * sizeof(*out));
     return n;
 }
 
 bool zc_cluster_find(struct zc_cluster *c, const uint8_t id[ZC_NODE_ID],
                      struct zc_cluster_node *out)
 {
-    struct cluster_view *v = cluster_now(c);
+    autoview struct cluster_view *v = cluster_now(c);
     const struct zc_cluster_node *n = cluster_view_find(v, id);
     if (n)
         *out = *n;
-    cluster_view_unref(v);
     return n != NULL;
 }
 
@@ -172,12 +160,10 @@ static struct in6_addr cluster_host(const struct sockaddr *a)
 bool zc_cluster_gate_at(struct zc_cluster *c, const struct sockaddr *client,
                         struct zc_cluster_node *out)
 {
-    struct cluster_view *v = cluster_now(c);
-    const struct zc_cluster_node *self = cluster_view_self(v), *found = NULL;
+    autoview struct cluster_view *v = cluster_now(c);
+    const struct zc_cluster_node *self = &v->nodes[v->self], *nodes = v->nodes, *found = NULL;
     const struct in6_addr host = cluster_host(client);
-    unsigned n;
-    const struct zc_cluster_node *nodes = cluster_view_nodes(v, &n);
-    for (unsigned i = 0; i < n && self->gate.port; i++) {
+    for (unsigned i = 0; i < v->n && self->gate.port; i++) {
         const struct in6_addr at = cluster_host(&nodes[i].addr.sa);
         if (memcmp(&at, &host, sizeof(at)) != 0 || !nodes[i].gate.port || nodes[i].suspect ||
             memcmp(nodes[i].gate.names, self->gate.names, sizeof(self->gate.names)) != 0)
@@ -189,7 +175,6 @@ bool zc_cluster_gate_at(struct zc_cluster *c, const struct sockaddr *client,
     bool other = found && found != self;
     if (other)
         *out = *found;
-    cluster_view_unref(v);
     return other;
 }
 

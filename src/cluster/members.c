@@ -188,11 +188,9 @@ int cluster_read(struct cluster_indices *x, const struct cluster_seen *seen, uns
     qsort(r.members, n, sizeof(*r.members), member_by_name);
     int e = read_view(x, &r);
     for (unsigned i = 0; i < n && e == 0; i++) {
-        unsigned count;
-        const struct zc_cluster_node *nodes = cluster_view_nodes(r.view, &count);
         const struct zc_cluster_node *node = cluster_view_find(r.view, r.members[i].node.id);
         if (r.members[i].standing == ZC_CLUSTER_IN && node)
-            r.members[i].share = cluster_view_share(r.view, (unsigned)(node - nodes));
+            r.members[i].share = zc_ring_share(r.view->ring, (unsigned)(node - r.view->nodes));
     }
     if (e < 0) {
         cluster_reading_free(&r);

@@ -92,14 +92,13 @@ static void news_member(struct cluster_news *news, const struct zc_cluster_membe
                         const struct zc_cluster_member *is, const struct cluster_reading *now,
                         int64_t now_ns)
 {
-    unsigned nodes;
+    unsigned nodes = now->view->n;
     const struct zc_cluster_member *m = is ? is : was;
-    cluster_view_nodes(now->view, &nodes);
     if (m->node.is_self)
         return;
     if (news_is_in(is) && !news_is_in(was)) {
         news_tell(news, NEWS_JOINED, &is->node, nodes, now_ns);
-        news_check_address(news, cluster_view_self(now->view), &is->node, now_ns);
+        news_check_address(news, &now->view->nodes[now->view->self], &is->node, now_ns);
     } else if (news_is_in(was) && !news_is_in(is)) {
         /* A node that was started again is there, though its former life is not. */
         if (!cluster_view_find(now->view, was->node.id))

@@ -6,16 +6,7 @@
 #include "cluster/view.h"
 
 #include <errno.h>
-#include <stdatomic.h>
 #include <string.h>
-
-struct cluster_view {
-    atomic_uint refs;
-    unsigned n, self;
-    struct zc_ring *ring;
-    struct zc_ring *before; /* NULL while nobody drains */
-    struct zc_cluster_node nodes[];
-};
 
 static int view_by_id(const void *a, const void *b)
 {
@@ -136,31 +127,10 @@ bool cluster_view_spare(struct cluster_view *v, struct cluster_view *settled,
     return first != v->self && memcmp(v->nodes[first].id, owner, ZC_NODE_ID) == 0;
 }
 
-uint64_t cluster_view_digest(struct cluster_view *v)
-{
-    return zc_ring_digest(v->ring);
-}
-
-const struct zc_cluster_node *cluster_view_nodes(struct cluster_view *v, unsigned *n)
-{
-    *n = v->n;
-    return v->nodes;
-}
-
-const struct zc_cluster_node *cluster_view_self(struct cluster_view *v)
-{
-    return &v->nodes[v->self];
-}
-
 const struct zc_cluster_node *cluster_view_find(struct cluster_view *v,
                                                 const uint8_t id[ZC_NODE_ID])
 {
     struct zc_cluster_node key;
     memcpy(key.id, id, ZC_NODE_ID);
     return bsearch(&key, v->nodes, v->n, sizeof(v->nodes[0]), view_by_id);
-}
-
-double cluster_view_share(struct cluster_view *v, unsigned node)
-{
-    return zc_ring_share(v->ring, node);
 }

@@ -9,7 +9,15 @@
 #include "cluster/cluster.h"
 #include "ring/ring.h"
 
-struct cluster_view;
+#include <stdatomic.h>
+
+struct cluster_view {
+    atomic_uint refs;
+    unsigned n, self;               /* the latter: this node's place in `nodes` */
+    struct zc_ring *ring;           /* its members are places in `nodes` */
+    struct zc_ring *before;         /* NULL while nobody drains */
+    struct zc_cluster_node nodes[]; /* in the order of ids */
+};
 
 /* Of these nodes, whose indices are set; `nodes` is copied. -EINVAL: two have the same id, none or
    more than one is_self; -ENOMEM. */
@@ -26,13 +34,7 @@ unsigned cluster_view_former(struct cluster_view *v, uint64_t key, struct zc_clu
    nodes of `settled` that are not in this view still count as owners; NULL: none do. */
 bool cluster_view_spare(struct cluster_view *v, struct cluster_view *settled,
                         struct cluster_view *missing, uint64_t key);
-uint64_t cluster_view_digest(struct cluster_view *v);
-/* In the order of ids. */
-const struct zc_cluster_node *cluster_view_nodes(struct cluster_view *v, unsigned *n);
-const struct zc_cluster_node *cluster_view_self(struct cluster_view *v);
 const struct zc_cluster_node *cluster_view_find(struct cluster_view *v,
                                                 const uint8_t id[ZC_NODE_ID]);
-/* The part of the keys that is the node's, of 1; node: a place in cluster_view_nodes. */
-double cluster_view_share(struct cluster_view *v, unsigned node);
 
 #endif

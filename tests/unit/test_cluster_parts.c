@@ -157,7 +157,8 @@ static void test_members(void **state)
     unsigned n;
     gossip_init(&g);
     struct cluster_reading r = gossip_read(&g, &x);
-    const struct zc_cluster_node *nodes = cluster_view_nodes(r.view, &n);
+    const struct zc_cluster_node *nodes = r.view->nodes;
+    n = r.view->n;
     assert_int_equal(n, MANY);
     double shares = 0;
     for (unsigned i = 0; i < MANY; i++) {
@@ -172,7 +173,7 @@ static void test_members(void **state)
         assert_int_equal(ntohl(nodes[i].addr.in.sin_addr.s_addr), 0x0a000000 + i);
     }
     assert_true(shares > 0.999999 && shares < 1.000001);
-    assert_string_equal(cluster_view_self(r.view)->name, "gpu-0");
+    assert_string_equal(r.view->nodes[r.view->self].name, "gpu-0");
     cluster_reading_free(&r);
 
     /* Who is not to be counted, and why. */
@@ -197,7 +198,8 @@ static void test_members(void **state)
                                                         ZC_CLUSTER_IN};
     for (unsigned i = 0; i < MANY; i++)
         assert_int_equal(r.members[i].standing, want[i]);
-    nodes = cluster_view_nodes(r.view, &n);
+    nodes = r.view->nodes;
+    n = r.view->n;
     assert_int_equal(n, 3);
     assert_true(nodes[1].suspect && !nodes[0].suspect);
     assert_int_equal(nodes[1].index, 3); /* as before */
@@ -226,7 +228,7 @@ static void test_members_of_one_id(void **state)
     assert_int_equal(r.members[3].standing, ZC_CLUSTER_IN);
     assert_int_equal(r.members[4].standing, ZC_CLUSTER_DOUBLE);
     assert_false(r.copied);
-    cluster_view_nodes(r.view, &n);
+    n = r.view->n;
     assert_int_equal(n, MANY - 2);
     cluster_reading_free(&r);
 
