@@ -152,7 +152,7 @@ enum zc_cluster_standing {
 
 /* A member of the gossip, whether or not it is a node of ours. */
 struct zc_cluster_member {
-    struct zc_cluster_node node; /* what is not known of it is zero */
+    struct zc_cluster_node node; /* what is not known is zero; one that has left keeps its index */
     char name[256];              /* in gossip */
     enum zc_cluster_state state;
     enum zc_cluster_standing standing;

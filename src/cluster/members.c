@@ -173,6 +173,11 @@ static int read_view(struct cluster_indices *x, struct cluster_reading *r)
             return e;
         nodes[kept++] = m->node;
     }
+    for (struct zc_cluster_member *m = r->members; m < r->members + r->n; m++) {
+        if (m->standing == ZC_CLUSTER_ABSENT && m->state == ZC_CLUSTER_LEFT &&
+            cluster_indices_of(x, m->node.id, &m->node.index) < 0)
+            m->standing = ZC_CLUSTER_TOO_MANY;
+    }
     return cluster_view_new(nodes, kept, &r->view);
 }
 

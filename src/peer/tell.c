@@ -14,6 +14,10 @@
  * up learns of changes when its metadata expire. One that has just joined may have looked at names
  * before it was known here: it is told what has changed since TELL_JOIN_NS.
  *
+ * A node that has left is told for as long as gossip remembers it: after `zcache upgrade` its next
+ * daemon serves programs before gossip tells of that one. A refused connection counts as an answer,
+ * since a daemon that listens there later forgets all names before it serves.
+ *
  * Threads: all of it happens on one loop of the peers' network, so there is no lock.
  */
 #include "peer/notice.h"
@@ -28,7 +32,7 @@
 #define TELL_SOON_NS (20 * ZC_NS_PER_MS) /* nobody waits for a round that begins later */
 #define TELL_CONNECT_NS ZC_NS_PER_S
 #define TELL_DEADLINE_NS (3 * ZC_NS_PER_S)
-#define TELL_BUSY_NS (5 * ZC_NS_PER_MS)    /* until a node is told again that refuses ... */
+#define TELL_BUSY_NS (5 * ZC_NS_PER_MS)    /* until a node is told again that is busy ... */
 #define TELL_AGAIN_NS (100 * ZC_NS_PER_MS) /* ... that does not answer, or may just join ... */
 #define TELL_OLD_NS (60 * ZC_NS_PER_S)     /* ... that is of a release without notices */
 #define TELL_JOIN_NS (5 * ZC_NS_PER_S)     /* gossip has told of a node by then */
@@ -149,8 +153,7 @@ static void tell_landed(struct tell_node *n, int status)
 
 static int tell_send(struct tell_node *n);
 
-/* Many nodes may tell it of something at the same moment: of a checkpoint that all write. Or another daemon takes
-   its mount over, and its programs go on in a moment. */
+/* Many nodes may tell it of something at the same moment: of a checkpoint that all write. */
 static void tell_resend(void *arg, bool net_ends)
 {
     struct tell_node *n = arg;
@@ -164,10 +167,10 @@ static void tell_done(struct zc_http *http, int err)
 {
     struct tell_node *n = http->user;
     struct peer_tell *t = n->t;
-    bool again = err == -ECONNREFUSED || err == -ECONNRESET || (err == 0 && http->status == 503);
+    bool again = err == -ECONNRESET || (err == 0 && http->status == 503);
     if (again && n->counts && zc_net_timer(t->p->net, TELL_LOOP, TELL_BUSY_NS, tell_resend, n) == 0)
         return;
-    tell_landed(n, err == 0 ? http->status : 0);
+    tell_landed(n, err == 0 ? http->status : err == -ECONNREFUSED ? 200 : 0);
     tell_go(t);
 }
 
@@ -242,7 +245,7 @@ static void tell_one(struct peer_tell *t, const struct zc_cluster_node *to,
                      const struct zc_buf *fresh, int64_t now_ns)
 {
     struct tell_node *n = tell_node(t, to);
-    if (!n)
+    if (!n || n->round == t->round) /* gossip may remember several lives of a node */
         return;
     if (n->round + 1 != t->round || n->started_ms != to->started_ms)
         tell_meet(n);
@@ -290,23 +293,30 @@ static void tell_keep(struct peer_tell *t, int64_t now_ns)
 static void tell_round(struct peer_tell *t, int64_t now_ns)
 {
     struct zc_cluster *c = t->p->cfg.cluster;
-    unsigned n = zc_cluster_count(c);
-    zc_autofree struct zc_cluster_node *nodes = calloc(n + 1, sizeof(*nodes));
+    unsigned n;
+    zc_autofree struct zc_cluster_member *all = zc_cluster_members(c, &n);
     zc_autobuf struct zc_buf fresh = {0};
     peer_notice_text(&t->fresh, &fresh);
     tell_keep(t, now_ns);
     peer_notice_clear(&t->fresh);
     t->round++;
     t->again_ns = 0;
-    n = nodes && !fresh.failed ? zc_cluster_nodes(c, nodes, n) : 0;
-    for (unsigned i = 0; i < n; i++) {
-        if (!nodes[i].is_self)
-            tell_one(t, &nodes[i], &fresh, now_ns);
+    for (unsigned i = 0; i < n && !fresh.failed; i++) {
+        if (all[i].standing == ZC_CLUSTER_IN && !all[i].node.is_self)
+            tell_one(t, &all[i].node, &fresh, now_ns);
+    }
+    for (unsigned i = 0; i < n && !fresh.failed; i++) {
+        struct zc_cluster_node there;
+        if (all[i].standing != ZC_CLUSTER_ABSENT || all[i].state != ZC_CLUSTER_LEFT ||
+            zc_cluster_find(c, all[i].node.id, &there))
+            continue;
+        memset(all[i].node.spki, 0, ZC_NODE_SPKI); /* the next daemon has a key of its own */
+        tell_one(t, &all[i].node, &fresh, now_ns);
     }
     if (t->joins[0].n || t->joins[1].n)
         tell_again_at(t, now_ns + TELL_AGAIN_NS);
     if (fresh.len)
-        t->next_ns = now_ns + n * TELL_GAP_NS;
+        t->next_ns = now_ns + zc_cluster_count(c) * TELL_GAP_NS;
     t->end_ns = ZC_MAX(t->next_ns, now_ns) + TELL_WAIT_NS;
     zc_list_splice(&t->told, &t->coming);
 }

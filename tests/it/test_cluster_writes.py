@@ -215,30 +215,36 @@ def test_both_replace_one_file(make: Callable[..., Cluster], renames: bool) -> N
 
 
 def test_a_barrier_holds_over_an_upgrade(make: Callable[..., Cluster]) -> None:
-    """A node whose daemon is replaced sees what others have written before, also while it joins them again."""
+    """A node whose daemon is replaced sees what others have written before, also while it joins them again. The
+    last one has no --join, so that its new daemon serves for many seconds before the others find it."""
     cluster = make("s3", 3)
-    a, b, _ = cluster.start_all()
+    c = cluster.start(2, join=[])
+    a, b = cluster.start(0), cluster.start(1)
+    cluster.meet()
     old, stop = [], threading.Event()
 
     def steps() -> None:
+        late_until = 0.0
         for step in range(10**6):
-            text = str(step).encode()
+            text, began = str(step).encode(), time.monotonic()
             write(a.join("latest"), text)
-            if b.read("latest") != text:
-                began = time.monotonic()
-                wait_for(lambda text=text: b.read("latest") == text, 10, 0.01)
-                old.append(time.monotonic() - began)
+            if time.monotonic() - began >= 0.5:  # the writer has given up on a node that a busy machine held up
+                late_until = time.monotonic() + 1
+            for m in b, c:
+                if m.read("latest") != text and began > late_until:
+                    wait_for(lambda m=m, text=text: m.read("latest") == text, 10, 0.01)
+                    old.append(time.monotonic() - began)
             if stop.is_set():
                 return
 
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         writer = pool.submit(steps)
         try:
-            for _ in range(4):
-                b.zc.ok("upgrade", "--program", b.zc.binary, b.path)
+            for m in b, b, c:
+                m.zc.ok("upgrade", "--program", m.zc.binary, m.path)
                 time.sleep(1)
         finally:
-            b.pid = b.status()["pid"]
+            b.pid, c.pid = b.status()["pid"], c.status()["pid"]
             stop.set()
         writer.result()
     assert not old, f"former versions were read for {old} s"

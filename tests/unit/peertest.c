@@ -276,6 +276,17 @@ void pt_nodes(struct pt_world *w, unsigned first, uint64_t started_ms)
     cluster_free(c);
 }
 
+void pt_left(struct pt_world *w)
+{
+    struct cluster_reading now = {0};
+    now.members = zc_cluster_members(w->cluster, &now.n);
+    struct zc_cluster_node there[] = {now.members[0].node, now.members[2].node};
+    now.members[1].state = ZC_CLUSTER_LEFT;
+    now.members[1].standing = ZC_CLUSTER_ABSENT;
+    assert_int_equal(cluster_view_new(there, 2, &now.view), 0);
+    cluster_publish(w->cluster, &now);
+}
+
 void pt_object(struct pt_world *w, unsigned first, unsigned second)
 {
     static unsigned fresh;

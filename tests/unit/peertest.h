@@ -83,6 +83,8 @@ void pt_object(struct pt_world *w, unsigned first, unsigned second);
 /* Gossip tells that there are the real node and the fakes from `first` on, whose processes began at this
    time. */
 void pt_nodes(struct pt_world *w, unsigned first, uint64_t started_ms);
+/* Gossip tells that fake 1 has left in order. */
+void pt_left(struct pt_world *w);
 /* What a fake answers, by its mode; user: the fake. */
 bool pt_answer(void *user, int fd, const struct ht_request *req);
 struct zc_peer_stats pt_get_stats(struct pt_world *w);

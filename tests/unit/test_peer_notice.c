@@ -264,6 +264,17 @@ static void a_node_that_joins_hears_what_has_just_changed(void **state)
     assert_memory_equal(w->fakes[1].notice, text, sizeof(text) - 1);
 }
 
+/* Its next daemon serves programs before gossip tells of it. */
+static void a_node_that_has_left_is_told_and_waited_for(void **state)
+{
+    struct pt_world *w = *state;
+    pt_left(w);
+    w->fakes[1].late_ms = 100;
+    w->fakes[1].mode = FAKE_LATE;
+    assert_true(change(w, "x") >= 90);
+    wait_for_notices(&w->fakes[1], 1);
+}
+
 struct removal {
     struct zc_req req;
     _Atomic bool done;
@@ -388,6 +399,7 @@ int main(void)
         PT_TEST(many_changes_are_few_notices),
         PT_TEST(a_node_that_is_back_is_told_at_once),
         PT_TEST(a_node_that_joins_hears_what_has_just_changed),
+        PT_TEST(a_node_that_has_left_is_told_and_waited_for),
         PT_TEST(the_second_node_hears_it_too),
         PT_TEST(a_reader_waits_for_the_notice_of_a_rename),
     };
