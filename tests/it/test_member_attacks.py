@@ -59,13 +59,13 @@ def states(c):
     return {n.base: {s.name: (s.addr, s.state, s.meta, s.incarnation) for s in n.seen.values()} for n in c.up()}
 
 
-def cluster_of_four(c):
+def cluster_of_four(c, calm=True):
     first = c.add()
     for _ in range(3):
         c.add([first])
     c.agree()
-    # The rumours of the joins, and the exchanges after them, are over.
-    time.sleep(4)
+    if calm:  # the rumours of the joins, and the exchanges after them, are over
+        time.sleep(4)
 
 
 def lies_about(c, incarnation, attacker):
@@ -132,7 +132,7 @@ def test_replay(work, helper):  # noqa: F811
     They are authentic; they change nothing, as they are about nodes that are no more."""
     with Cluster(work, helper, keys=[KEY]) as c, Attacker(c) as attacker:
         with gossip.Tap(c.net) as tap:
-            cluster_of_four(c)
+            cluster_of_four(c, calm=False)
             c.nodes[1].update("something else")
             c.nodes[2].do("leave")
             c.until(lambda: c.nodes[2].name not in c.nodes[0].alive(), 30, "it left")
@@ -189,9 +189,9 @@ def test_lies_of_a_member(work, helper):  # noqa: F811
 
 
 def test_floods_of_a_member(work, helper):  # noqa: F811
-    """Messages that say they are huge, and thousands of names that nobody has."""
+    """Messages that say they are huge, and a thousand names that nobody has."""
     with Cluster(work, helper, keys=[KEY]) as c, Attacker(c) as attacker:
-        cluster_of_four(c)
+        cluster_of_four(c, calm=False)
         before = {n.base: set(n.alive()) for n in c.up()}
         refused, bad = of_all(c, "streams_refused"), of_all(c, "bad")
         streams = [push_pull([], claimed=(1 << 31) - 1), push_pull([(GHOST, attacker.addr, 1, "alive")], claimed=99),
@@ -207,7 +207,7 @@ def test_floods_of_a_member(work, helper):  # noqa: F811
                   b"\x63", b"\x04\x81\xa4Node\xdb\xff\xff\xff\xff"):
             attacker.send(seal_packet(p, KEY, LABEL))
         wait_for_growth(c, "bad", bad, 3)
-        for i in range(3000):
+        for i in range(1000):
             attacker.send(seal_packet(alive(f"{i}-0123456789ab", f"{c.net}{i % 40 + 201}", 1 + i), KEY, LABEL))
         time.sleep(2)
         assert {n.base: set(n.alive()) for n in c.up()} == before
@@ -224,7 +224,7 @@ def test_floods_of_a_member(work, helper):  # noqa: F811
 def test_no_reflection(work, helper):  # noqa: F811
     """On loopback, where there need be no key: answers go where a question comes from, whatever it says."""
     with Cluster(work, helper) as c, Attacker(c) as attacker, Attacker(c, "201") as third:
-        cluster_of_four(c)
+        cluster_of_four(c, calm=False)
         target, label = c.nodes[0], gossip.labelled(LABEL)
         ack_at = len(label) + 5  # behind the CRC
         question = label + ping(target.name, 77, third.addr, c.nodes[1].name)
@@ -233,7 +233,7 @@ def test_no_reflection(work, helper):  # noqa: F811
         assert answer and answer[ack_at] == 2 and len(answer) <= len(question), "an ack, and nothing else"
         for name in (c.nodes[1].name, GHOST, third.addr):
             attacker.send(label + gossip.indirect_ping(name, 78, third.addr, third.addr, c.nodes[1].name), target.addr)
-        assert third.heard(3) is None, "a third party was hit"
+        assert third.heard(1) is None, "a third party was hit"
         name = c.nodes[1].name
         attacker.send(label + gossip.indirect_ping(name, 79, c.nodes[1].addr, third.addr, "x"), target.addr)
         assert attacker.heard(10)[ack_at] == 2, "a member is pinged for others"

@@ -144,8 +144,8 @@ def test_key_ring_changes(work, helper):
                 n.write_keys(ring)
             c.until(lambda: all(n.do("stats")["keys_loaded"] > was for n, was in zip((a, b), loaded)), 30,
                     f"all have the keys: {words}")
-            # Each probes each within four intervals, and tells what it learns: time to fall out.
-            time.sleep(4)
+            # A probe, and a suspicion that nobody need confirm: time to fall out.
+            time.sleep(2.5)
             assert c.agreed(), c.describe()
         assert not false_alarms(c, set())
         c.keys = [new, other]
