@@ -38,28 +38,11 @@ void zc_cache_give(struct zc_cache *c, uint64_t bytes)
    way out. */
 static int adopt_slot(struct zc_cache *c, const struct zc_cache_file *f, uint32_t *slot)
 {
-    uint32_t old;
-    while ((old = table_find(&c->table, f->id)) != SLOT_NONE) {
-        struct slot *s = table_slot(&c->table, old);
-        if (!(s->flags & SLOT_BUSY)) {
-            s->flags &= ~(uint32_t)SLOT_RETIRED;
-            return -EEXIST;
-        }
-        s->flags |= SLOT_WANTED;
-        pthread_cond_wait(&c->changed, &c->lock);
-    }
-    int r = table_add(&c->table, f->id, slot);
-    if (r < 0)
-        return r;
-    struct slot *s = table_slot(&c->table, *slot);
-    s->size = f->size;
-    s->flags = SLOT_BUSY;
-    r = zc_policy_add(c->policy, *slot, f->id.id.lo, 0);
-    if (r < 0)
-        table_remove(&c->table, *slot);
-    else
-        spare_mark(c, *slot);
-    return r;
+    uint32_t old = cache_find_idle(c, f->id);
+    if (old == SLOT_NONE)
+        return cache_add(c, f->id, f->size, slot);
+    table_slot(&c->table, old)->flags &= ~(uint32_t)SLOT_RETIRED;
+    return -EEXIST;
 }
 
 static void adopt_records(struct zc_cache *c, const struct zc_cache_file *f)
@@ -99,9 +82,7 @@ int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
     pthread_mutex_lock(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     if (r < 0) {
-        s->flags |= SLOT_HELD; /* no bits hang on it */
-        cache_doom(c, slot);
-        cache_forget(c, slot, false);
+        cache_unadd(c, slot);
     } else {
         s->bytes = cache_charge(f->size, c->shift, NULL);
         s->flags = SLOT_COMPLETE;

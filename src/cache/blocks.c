@@ -88,8 +88,7 @@ void blocks_drop(struct zc_cache *c, uint32_t n)
             some = fd >= 0 && cache_punch(fd, s->size, c->shift, bits) == 0;
         }
         pthread_mutex_lock(&c->lock);
-        s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-        pthread_cond_broadcast(&c->changed);
+        cache_idle(c, s);
     }
     if (!some) {
         budget_evict(c, n);
@@ -168,23 +167,15 @@ void zc_cache_blocks_saved(struct zc_state *s)
 static int blocks_slot(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot)
 {
     uint32_t chunks = cache_nchunks(size, c->shift);
-    uint64_t *words = chunks > 64 ? calloc((chunks + 63) / 64, sizeof(*words)) : NULL;
-    if (chunks > 64 && !words)
-        return -ENOMEM;
-    int r = table_add(&c->table, id, slot);
-    if (r == 0) {
-        r = zc_policy_add(c->policy, *slot, id.id.lo, 0);
-        if (r < 0)
-            table_remove(&c->table, *slot);
-    }
-    if (r < 0) {
-        free(words);
+    int r = cache_add(c, id, size, slot);
+    if (r < 0)
         return r;
-    }
     struct slot *s = table_slot(&c->table, *slot);
-    s->size = size;
-    if (words)
-        s->u.words = words;
+    if (chunks > 64 && !(s->u.words = calloc((chunks + 63) / 64, sizeof(uint64_t)))) {
+        cache_unadd(c, *slot);
+        return -ENOMEM;
+    }
+    cache_idle(c, s);
     return 0;
 }
 

@@ -122,24 +122,11 @@ static uint64_t budget_ahead(const struct zc_cache *c)
     return ZC_MIN(c->ahead, c->used / AHEAD_SHARE);
 }
 
-static void budget_mark(struct zc_cache *c, uint32_t slot, struct victim *v)
+static struct victim budget_mark(struct zc_cache *c, uint32_t slot)
 {
     cache_doom(c, slot);
     c->evicting += table_slot(&c->table, slot)->bytes;
-    *v = cache_victim(c, slot);
-}
-
-/* After its file was unlinked. */
-static uint64_t budget_bury(struct zc_cache *c, const struct victim *v)
-{
-    uint64_t bytes = table_slot(&c->table, v->slot)->bytes;
-    c->evicting -= bytes;
-    zc_stat_count(&c->stats.evictions, 1);
-    zc_stat_count(&c->stats.evicted_bytes, bytes);
-    c->files++;
-    budget_give(c, bytes);
-    cache_forget(c, v->slot, true);
-    return bytes;
+    return cache_victim(c, slot);
 }
 
 struct victim cache_victim(struct zc_cache *c, uint32_t slot)
@@ -173,10 +160,18 @@ void cache_unlink(struct zc_cache *c, const struct victim *v)
 {
     if (v->lent)
         budget_recall(c, v->borrower);
-    if (!give_may_unlink(c))
+    pthread_mutex_lock(&c->lock);
+    bool may = c->given != CACHE_GIVEN;
+    c->unlinking += may; /* zc_cache_hand_over waits for these */
+    pthread_mutex_unlock(&c->lock);
+    if (!may)
         return;
     int r = store_file_unlink(c->store, v->id);
-    give_unlinked(c);
+    pthread_mutex_lock(&c->lock);
+    c->unlinking--;
+    if (c->given)
+        pthread_cond_broadcast(&c->changed);
+    pthread_mutex_unlock(&c->lock);
     if (r < 0) {
         char name[STORE_NAME_MAX];
         zc_warn("%s/%s: cannot be removed: %s", c->store->path, store_file_name(v->id, name),
@@ -186,28 +181,31 @@ void cache_unlink(struct zc_cache *c, const struct victim *v)
     }
 }
 
-uint64_t budget_evict(struct zc_cache *c, uint32_t slot)
-{
-    struct victim v;
-    budget_mark(c, slot, &v);
-    pthread_mutex_unlock(&c->lock);
-    cache_unlink(c, &v);
-    pthread_mutex_lock(&c->lock);
-    uint64_t bytes = budget_bury(c, &v);
-    pthread_cond_broadcast(&c->changed);
-    return bytes;
-}
-
 /* Those that are marked go: their files without the lock. */
-static void budget_bury_all(struct zc_cache *c, const struct victim *v, unsigned n)
+static void budget_bury(struct zc_cache *c, const struct victim *v, unsigned n)
 {
     pthread_mutex_unlock(&c->lock);
     for (unsigned i = 0; i < n; i++)
         cache_unlink(c, &v[i]);
     pthread_mutex_lock(&c->lock);
-    for (unsigned i = 0; i < n; i++)
-        budget_bury(c, &v[i]);
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t bytes = table_slot(&c->table, v[i].slot)->bytes;
+        c->evicting -= bytes;
+        zc_stat_count(&c->stats.evictions, 1);
+        zc_stat_count(&c->stats.evicted_bytes, bytes);
+        c->files++;
+        budget_give(c, bytes);
+        cache_forget(c, v[i].slot, true);
+    }
     pthread_cond_broadcast(&c->changed);
+}
+
+uint64_t budget_evict(struct zc_cache *c, uint32_t slot)
+{
+    uint64_t bytes = table_slot(&c->table, slot)->bytes;
+    struct victim v = budget_mark(c, slot);
+    budget_bury(c, &v, 1);
+    return bytes;
 }
 
 /* What the policy's residents may take is what they have, and what is free. Where files run out and
@@ -258,7 +256,7 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
             break;
         int64_t freed = pieces_cut(c, slot, need);
         if (freed < 0)
-            budget_mark(c, slot, &v[n++]);
+            v[n++] = budget_mark(c, slot);
         else
             need -= ZC_MIN(need, (uint64_t)freed);
         cut = cut || freed >= 0;
@@ -271,7 +269,7 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         pthread_cond_wait(&c->changed, &c->lock);
         return true;
     }
-    budget_bury_all(c, v, n);
+    budget_bury(c, v, n);
     return true;
 }
 
@@ -285,10 +283,10 @@ void budget_trim(struct zc_cache *c)
         if (slot == UINT32_MAX)
             break;
         if (pieces_cut(c, slot, 1) < 0)
-            budget_mark(c, slot, &v[n++]);
+            v[n++] = budget_mark(c, slot);
     }
     if (n)
-        budget_bury_all(c, v, n);
+        budget_bury(c, v, n);
 }
 
 int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t grows, bool copy)

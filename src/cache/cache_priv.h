@@ -138,9 +138,6 @@ struct zc_cache {
 void cache_end_threads(struct zc_cache *c);
 
 /* give.c */
-/* May a file be removed? When so, give_unlinked follows. Without the lock, as both. */
-bool give_may_unlink(struct zc_cache *c);
-void give_unlinked(struct zc_cache *c);
 /* Has the cache's new owner changed this file? */
 bool give_is_changed(const struct zc_cache *c, const struct stat *st);
 /* May the former owner still read this unfinished file, which it had open when it gave the cache?
@@ -172,6 +169,15 @@ static inline uint32_t cache_nchunks(uint64_t size, unsigned shift)
 }
 /* What the chunks of an object are charged. bits: NULL for all. */
 uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits);
+/* The slot of the resident, which is not BUSY, or SLOT_NONE. Under the lock, lets go of it to
+   wait. */
+uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id);
+/* Under the lock: the work on a BUSY slot's file is over. */
+void cache_idle(struct zc_cache *c, struct slot *s);
+/* Under the lock: a BUSY slot without bytes for a new resident. 0 or negative errno. */
+int cache_add(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot);
+/* Takes that back, as its file could not be made. */
+void cache_unadd(struct zc_cache *c, uint32_t slot);
 /* Under the lock: the resident is on its way out, nobody may use it; waiters wait for `changed`. */
 void cache_doom(struct zc_cache *c, uint32_t slot);
 /* Under the lock, after that: the slot is free, and the index forgets what it knew (if it was
@@ -254,7 +260,7 @@ struct victim {
     struct zc_objid id;
     uint64_t borrower;
 };
-/* Under the lock, after cache_doom. */
+/* Under the lock. */
 struct victim cache_victim(struct zc_cache *c, uint32_t slot);
 /* Recalls it and unlinks its file; a failure is counted and remembered. Without the lock, before
  * cache_forget. */

@@ -98,24 +98,6 @@ void zc_cache_left_over(struct zc_cache *c)
     c->left_over = true;
 }
 
-bool give_may_unlink(struct zc_cache *c)
-{
-    pthread_mutex_lock(&c->lock);
-    bool may = c->given != CACHE_GIVEN;
-    c->unlinking += may;
-    pthread_mutex_unlock(&c->lock);
-    return may;
-}
-
-void give_unlinked(struct zc_cache *c)
-{
-    pthread_mutex_lock(&c->lock);
-    c->unlinking--;
-    if (c->given)
-        pthread_cond_broadcast(&c->changed);
-    pthread_mutex_unlock(&c->lock);
-}
-
 bool give_is_changed(const struct zc_cache *c, const struct stat *st)
 {
     int64_t since = c->given_ns;

@@ -97,9 +97,9 @@ static void cobj_attach(struct zc_cache *c, struct zc_cobj *o, uint32_t slot)
     if (s->flags & SLOT_LENT)
         o->borrower = s->u.borrower;
     s->u.obj = o;
-    s->flags = (s->flags & ~(uint32_t)(SLOT_BUSY | SLOT_WANTED)) | SLOT_HELD;
+    s->flags |= SLOT_HELD;
     o->slot = slot;
-    pthread_cond_broadcast(&c->changed);
+    cache_idle(c, s);
 }
 
 /* ------------------------------------------------------------------ holding what is there */
@@ -215,65 +215,55 @@ static int hold_resident(struct zc_cache *c, uint32_t slot, const char *source, 
                 store_file_name(o->id, name));
         budget_evict(c, slot);
     } else {
-        s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-        pthread_cond_broadcast(&c->changed);
+        cache_idle(c, s);
     }
     cache_cobj_free(o);
     return r;
 }
 
-/* Finds and holds under the lock. 1: held; 0: not there (complete, if asked for so). */
-static int hold_find(struct zc_cache *c, struct zc_objid id, bool only_complete, bool quick,
-                     const char *source, const char *path, struct zc_cobj **out)
+/* Finds and holds under the lock. 1: held; 0: not there, or without a path: not complete. */
+static int hold_find(struct zc_cache *c, struct zc_objid id, bool quick, const char *source,
+                     const char *path, struct zc_cobj **out)
 {
-    for (;;) {
-        uint32_t slot = table_find(&c->table, id);
-        if (slot == SLOT_NONE)
-            return 0;
-        struct slot *s = table_slot(&c->table, slot);
-        if (s->flags & SLOT_BUSY) {
-            if (quick)
-                return -EAGAIN;
-            s->flags |= SLOT_WANTED;
-            pthread_cond_wait(&c->changed, &c->lock);
-            continue;
-        }
-        if (only_complete && !(s->flags & SLOT_COMPLETE))
-            return 0;
-        if (s->flags & SLOT_HELD) {
-            s->u.obj->refs++;
-            *out = s->u.obj;
-        } else if (!hold_may(c)) {
-            return -EMFILE;
-        } else {
-            int r = hold_resident(c, slot, source, path, quick, out);
-            if (r != 1)
-                return r;
-        }
-        table_slot(&c->table, slot)->flags &= ~(uint32_t)SLOT_RETIRED;
-        zc_policy_touch(c->policy, slot);
-        return 1;
+    uint32_t slot = quick ? table_find(&c->table, id) : cache_find_idle(c, id);
+    if (slot == SLOT_NONE)
+        return 0;
+    struct slot *s = table_slot(&c->table, slot);
+    if (s->flags & SLOT_BUSY)
+        return -EAGAIN;
+    if (!path && !(s->flags & SLOT_COMPLETE))
+        return 0;
+    if (s->flags & SLOT_HELD) {
+        s->u.obj->refs++;
+        *out = s->u.obj;
+    } else {
+        int r = hold_may(c) ? hold_resident(c, slot, source, path, quick, out) : -EMFILE;
+        if (r != 1)
+            return r;
     }
+    s->flags &= ~(uint32_t)SLOT_RETIRED;
+    zc_policy_touch(c->policy, slot);
+    return 1;
+}
+
+static int hold_complete(struct zc_cache *c, struct zc_objid id, bool quick, struct zc_cobj **out)
+{
+    if (cache_bypassed(c))
+        return 0;
+    pthread_mutex_lock(&c->lock);
+    int r = hold_find(c, id, quick, NULL, NULL, out);
+    pthread_mutex_unlock(&c->lock);
+    return r;
 }
 
 int zc_cache_hold_complete(struct zc_cache *c, struct zc_objid id, struct zc_cobj **out)
 {
-    if (cache_bypassed(c))
-        return 0;
-    pthread_mutex_lock(&c->lock);
-    int r = hold_find(c, id, true, false, NULL, NULL, out);
-    pthread_mutex_unlock(&c->lock);
-    return r;
+    return hold_complete(c, id, false, out);
 }
 
 int zc_cache_hold_quick(struct zc_cache *c, struct zc_objid id, struct zc_cobj **out)
 {
-    if (cache_bypassed(c))
-        return 0;
-    pthread_mutex_lock(&c->lock);
-    int r = hold_find(c, id, true, true, NULL, NULL, out);
-    pthread_mutex_unlock(&c->lock);
-    return r;
+    return hold_complete(c, id, true, out);
 }
 
 bool zc_cache_has_some(struct zc_cache *c, struct zc_objid id)
@@ -342,21 +332,12 @@ static int hold_new(struct zc_cache *c, struct zc_objid id, const char *source, 
     if (!hold_may(c))
         return -EMFILE;
     struct zc_cobj *o = cobj_new(c, id, size, false, source, path);
-    int r = o ? table_add(&c->table, id, &slot) : -ENOMEM;
+    int r = o ? cache_add(c, id, size, &slot) : -ENOMEM;
     if (r < 0) {
         cache_cobj_free(o);
         return r;
     }
     struct slot *s = table_slot(&c->table, slot);
-    s->size = size;
-    s->flags = SLOT_BUSY;
-    r = zc_policy_add(c->policy, slot, id.id.lo, 0);
-    if (r < 0) {
-        table_remove(&c->table, slot);
-        cache_cobj_free(o);
-        return r;
-    }
-    spare_mark(c, slot);
     pthread_mutex_unlock(&c->lock);
     r = cobj_create(c, o);
     uint32_t which = r < 0 ? 0 : hold_which(c, o->fd);
@@ -364,10 +345,7 @@ static int hold_new(struct zc_cache *c, struct zc_objid id, const char *source, 
         zc_cache_disk_error(c, r);
     pthread_mutex_lock(&c->lock);
     if (r < 0) {
-        s->flags |= SLOT_HELD; /* no bits hang on it */
-        cache_doom(c, slot);
-        cache_forget(c, slot, false);
-        pthread_cond_broadcast(&c->changed);
+        cache_unadd(c, slot);
         cache_cobj_free(o);
         return r;
     }
@@ -397,14 +375,14 @@ int zc_cache_hold(struct zc_cache *c, struct zc_objid id, const char *source, co
         return -EFBIG;
     index_throttle(c->index);
     pthread_mutex_lock(&c->lock);
-    int r = hold_find(c, id, false, false, source, path, &o);
+    int r = hold_find(c, id, false, source, path, &o);
     if (r == 0) {
         pthread_mutex_unlock(&c->lock);
         uint64_t block = size ? 0 : CACHE_BLOCK; /* of an empty file */
         r = budget_take(c, block, 1, ZC_POLICY_NEW, true);
         if (r < 0)
             return r;
-        r = hold_find(c, id, false, false, source, path, &o);
+        r = hold_find(c, id, false, source, path, &o);
         bool made = r == 0;
         if (made)
             r = hold_new(c, id, source, path, size, &o);

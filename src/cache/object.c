@@ -72,6 +72,45 @@ int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits)
     return 0;
 }
 
+uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id)
+{
+    uint32_t slot;
+    while ((slot = table_find(&c->table, id)) != SLOT_NONE &&
+           table_slot(&c->table, slot)->flags & SLOT_BUSY) {
+        table_slot(&c->table, slot)->flags |= SLOT_WANTED;
+        pthread_cond_wait(&c->changed, &c->lock);
+    }
+    return slot;
+}
+
+void cache_idle(struct zc_cache *c, struct slot *s)
+{
+    s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
+    pthread_cond_broadcast(&c->changed);
+}
+
+int cache_add(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot)
+{
+    int r = table_add(&c->table, id, slot);
+    if (r < 0)
+        return r;
+    table_slot(&c->table, *slot)->size = size;
+    table_slot(&c->table, *slot)->flags = SLOT_BUSY;
+    r = zc_policy_add(c->policy, *slot, id.id.lo, 0);
+    if (r < 0)
+        table_remove(&c->table, *slot);
+    else
+        spare_mark(c, *slot);
+    return r;
+}
+
+void cache_unadd(struct zc_cache *c, uint32_t slot)
+{
+    cache_doom(c, slot);
+    cache_forget(c, slot, false);
+    pthread_cond_broadcast(&c->changed);
+}
+
 void cache_doom(struct zc_cache *c, uint32_t slot)
 {
     struct slot *s = table_slot(&c->table, slot);
@@ -262,20 +301,25 @@ int zc_cobj_sum(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, struct zc
 
 /* ------------------------------------------------------------------ letting go */
 
+/* Removes the resident and its file. The bytes stay charged until the descriptor is closed. Under
+   the lock, lets go of it. */
+static void cobj_remove(struct zc_cache *c, struct zc_cobj *o)
+{
+    struct victim v = cache_victim(c, o->slot);
+    o->slot = SLOT_NONE;
+    cache_doom(c, v.slot);
+    pthread_mutex_unlock(&c->lock);
+    cache_unlink(c, &v);
+    pthread_mutex_lock(&c->lock);
+    cache_forget(c, v.slot, o->recorded);
+    pthread_cond_broadcast(&c->changed);
+}
+
 void zc_cobj_drop(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);
-    uint32_t slot = o->slot;
-    if (slot != SLOT_NONE) {
-        o->slot = SLOT_NONE; /* its bytes stay charged until the descriptor is closed */
-        cache_doom(c, slot);
-        struct victim v = cache_victim(c, slot);
-        pthread_mutex_unlock(&c->lock);
-        cache_unlink(c, &v);
-        pthread_mutex_lock(&c->lock);
-        cache_forget(c, slot, o->recorded);
-        pthread_cond_broadcast(&c->changed);
-    }
+    if (o->slot != SLOT_NONE)
+        cobj_remove(c, o);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -343,18 +387,9 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
         struct slot *s = table_slot(&c->table, o->slot);
         s->flags &= ~(uint32_t)SLOT_HELD;
         s->u.borrower = o->borrower;
-    } else {
-        struct slot *s = table_slot(&c->table, o->slot);
-        if (!release_partial(c, o, s)) {
-            uint32_t slot = o->slot;
-            cache_doom(c, slot);
-            struct victim v = cache_victim(c, slot);
-            pthread_mutex_unlock(&c->lock);
-            cache_unlink(c, &v);
-            pthread_mutex_lock(&c->lock);
-            budget_give(c, o->committed);
-            cache_forget(c, slot, o->recorded);
-        }
+    } else if (!release_partial(c, o, table_slot(&c->table, o->slot))) {
+        cobj_remove(c, o);
+        budget_give(c, o->committed);
     }
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->lock);
@@ -365,19 +400,11 @@ int64_t zc_cache_evict(struct zc_cache *c, struct zc_objid id)
 {
     int64_t r = 0;
     pthread_mutex_lock(&c->lock);
-    for (;;) {
-        uint32_t slot = table_find(&c->table, id);
-        if (slot == SLOT_NONE)
-            break;
-        struct slot *s = table_slot(&c->table, slot);
-        if (s->flags & SLOT_BUSY) {
-            s->flags |= SLOT_WANTED;
-            pthread_cond_wait(&c->changed, &c->lock);
-            continue;
-        }
-        r = s->flags & (SLOT_HELD | SLOT_USED) ? -EBUSY : (int64_t)budget_evict(c, slot);
-        break;
-    }
+    uint32_t slot = cache_find_idle(c, id);
+    if (slot != SLOT_NONE)
+        r = table_slot(&c->table, slot)->flags & (SLOT_HELD | SLOT_USED)
+                ? -EBUSY
+                : (int64_t)budget_evict(c, slot);
     pthread_mutex_unlock(&c->lock);
     return r;
 }

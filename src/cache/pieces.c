@@ -203,7 +203,6 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     free(cut.keep);
     if (r < 0 && (r != -EAGAIN || !pieces_leave(c, slot)))
         return (int64_t)budget_evict(c, slot);
-    s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-    pthread_cond_broadcast(&c->changed);
+    cache_idle(c, s);
     return r == 0 ? (int64_t)frees : 0;
 }

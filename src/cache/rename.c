@@ -82,24 +82,18 @@ static int rename_do(struct zc_cache *c, struct renaming *n, bool unseen, bool *
 /* The slot of a resident that nobody uses, or SLOT_NONE. Under the lock, lets go of it to wait. */
 static uint32_t rename_find(struct zc_cache *c, struct zc_objid id)
 {
-    uint32_t slot;
-    bool recalled = false;
-    while ((slot = table_find(&c->table, id)) != SLOT_NONE) {
-        struct slot *s = table_slot(&c->table, slot);
-        if (s->flags & SLOT_LENT && !(s->flags & (SLOT_BUSY | SLOT_HELD)) && !recalled) {
-            uint64_t borrower = s->u.borrower;
-            pthread_mutex_unlock(&c->lock);
-            budget_recall(c, borrower);
-            pthread_mutex_lock(&c->lock);
-            recalled = true;
-            continue;
-        }
-        if (!(s->flags & SLOT_BUSY))
-            return s->flags & (SLOT_HELD | SLOT_LENT) ? SLOT_NONE : slot;
-        s->flags |= SLOT_WANTED;
-        pthread_cond_wait(&c->changed, &c->lock);
+    uint32_t slot = cache_find_idle(c, id);
+    if (slot != SLOT_NONE &&
+        (table_slot(&c->table, slot)->flags & (SLOT_LENT | SLOT_HELD)) == SLOT_LENT) {
+        uint64_t borrower = table_slot(&c->table, slot)->u.borrower;
+        pthread_mutex_unlock(&c->lock);
+        budget_recall(c, borrower);
+        pthread_mutex_lock(&c->lock);
+        slot = cache_find_idle(c, id);
     }
-    return SLOT_NONE;
+    return slot == SLOT_NONE || table_slot(&c->table, slot)->flags & (SLOT_HELD | SLOT_LENT)
+               ? SLOT_NONE
+               : slot;
 }
 
 bool zc_cache_rename(struct zc_cache *c, struct zc_objid from, struct zc_objid to,
@@ -143,8 +137,7 @@ bool zc_cache_rename(struct zc_cache *c, struct zc_objid from, struct zc_objid t
             (s->flags & ~(uint32_t)(SLOT_UNSEEN | SLOT_RETIRED)) | (changed ? SLOT_DOUBTED : 0);
         spare_mark(c, slot);
     }
-    s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-    pthread_cond_broadcast(&c->changed);
+    cache_idle(c, s);
     pthread_mutex_unlock(&c->lock);
     return r == 0;
 }

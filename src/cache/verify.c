@@ -216,8 +216,7 @@ static void verify_slot(struct zc_cache *c, uint32_t n)
         s->flags &= ~(uint32_t)SLOT_DOUBTED;
         c->doubted--;
     }
-    s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-    pthread_cond_broadcast(&c->changed);
+    cache_idle(c, s);
 }
 
 bool verify_has_unseen(const struct zc_cache *c)
