@@ -9,7 +9,6 @@
 #include "cache/cache_priv.h"
 
 #include <errno.h>
-#include <string.h>
 
 int zc_cache_take(struct zc_cache *c, uint64_t bytes)
 {
@@ -45,25 +44,6 @@ static int adopt_slot(struct zc_cache *c, const struct zc_cache_file *f, uint32_
     return -EEXIST;
 }
 
-static void adopt_records(struct zc_cache *c, const struct zc_cache_file *f)
-{
-    struct rec_obj rec = {.size = f->size,
-                          .chunk_size = (uint32_t)c->chunk_size,
-                          .complete = true,
-                          .source = f->source,
-                          .path = f->path,
-                          .source_len = strlen(f->source),
-                          .path_len = strlen(f->path)};
-    uint32_t n = cache_nchunks(f->size, c->shift);
-    int r = n ? 0 : index_put_obj(c->index, f->id, &rec);
-    for (uint32_t i = 0; i < n && r == 0; i++) {
-        index_throttle(c->index);
-        r = index_put_chunk(c->index, f->id, i, f->sums[i], i + 1 == n ? &rec : NULL);
-    }
-    if (r < 0) /* this daemon has the file all the same */
-        c->untidy = true;
-}
-
 int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
 {
     uint32_t slot;
@@ -77,8 +57,9 @@ int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
     if (r < 0)
         return r;
     r = store_file_take(c->store, f->dir, f->name, f->id);
-    if (r == 0)
-        adopt_records(c, f);
+    struct rec_obj rec = cache_record(c, f->source, f->path, f->size, true);
+    if (r == 0 && index_put_all(c->index, f->id, &rec, f->sums, NULL) < 0)
+        c->untidy = true; /* this daemon has the file all the same */
     pthread_mutex_lock(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     if (r < 0) {

@@ -191,7 +191,7 @@ static void blocks_take(struct zc_cache *c, struct zc_objid id, uint64_t size, s
     const uint64_t *bits = s->flags & SLOT_COMPLETE ? NULL : slot_bits(s, c->shift);
     for (uint32_t i = 0; i < l->n && bits; i++) {
         uint32_t chunk = l->at[i].chunk;
-        if (bits[chunk / 64] >> chunk % 64 & 1) /* it has become whole since */
+        if (chunk_in(bits, chunk)) /* it has become whole since */
             continue;
         l->at[n++] = l->at[i];
         l->bytes +=

@@ -154,8 +154,6 @@ uint32_t hold_most(void);
 void cache_cobj_free(struct zc_cobj *o);
 /* Has this file been changed since its cache was sealed? */
 bool cache_is_changed(const struct zc_cache *c, const struct stat *st);
-/* What the index keeps of the object. */
-struct rec_obj cache_cobj_record(struct zc_cache *c, const struct zc_cobj *o, bool complete);
 
 /* object.c */
 static inline uint64_t cache_blocks(uint64_t bytes)
@@ -167,6 +165,9 @@ static inline uint32_t cache_nchunks(uint64_t size, unsigned shift)
 {
     return (uint32_t)((size >> shift) + ((size & (((uint64_t)1 << shift) - 1)) != 0));
 }
+/* What the index keeps of an object. */
+struct rec_obj cache_record(const struct zc_cache *c, const char *source, const char *path,
+                            uint64_t size, bool complete);
 /* What the chunks of an object are charged. bits: NULL for all. */
 uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits);
 /* The slot of the resident, which is not BUSY, or SLOT_NONE. Under the lock, lets go of it to
@@ -216,12 +217,6 @@ bool pieces_in_use(const struct zc_cache *c, uint32_t slot);
    the bytes freed, 0 when the file turned out to be in use. The resident is neither held nor busy.
    Called and returns with the lock held, lets go of it. */
 int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need);
-
-/* index_cut.c */
-/* The index forgets the object's chunks that are not in `keep`. Waits for the disk. 0 or negative
-   errno; after an error the object's records may be gone. */
-int index_cut(struct zc_index *x, struct zc_objid id, uint64_t size, uint64_t chunk_size,
-              const uint64_t *keep);
 
 /* spare.c */
 /* A new resident in the policy, under the lock. */

@@ -311,17 +311,6 @@ static int cobj_create(struct zc_cache *c, struct zc_cobj *o)
     return 0;
 }
 
-struct rec_obj cache_cobj_record(struct zc_cache *c, const struct zc_cobj *o, bool complete)
-{
-    return (struct rec_obj){.size = o->size,
-                            .chunk_size = (uint32_t)c->chunk_size,
-                            .complete = complete,
-                            .source = o->source,
-                            .path = o->path,
-                            .source_len = strlen(o->source),
-                            .path_len = strlen(o->path)};
-}
-
 /* Called with the lock, with CACHE_BLOCK charged for an empty one; the object is in the table when it returns 1. */
 static int hold_new(struct zc_cache *c, struct zc_objid id, const char *source, const char *path,
                     uint64_t size, struct zc_cobj **out)
@@ -353,7 +342,7 @@ static int hold_new(struct zc_cache *c, struct zc_objid id, const char *source, 
     cobj_attach(c, o, slot);
     zc_policy_touch(c->policy, slot);
     if (size == 0) {
-        struct rec_obj rec = cache_cobj_record(c, o, true);
+        struct rec_obj rec = cache_record(c, source, path, 0, true);
         o->recorded = index_put_obj(c->index, id, &rec) == 0;
         o->state = ZC_COBJ_COMPLETE;
         o->committed = s->bytes = CACHE_BLOCK;

@@ -25,6 +25,12 @@
 
 struct zc_index;
 
+/* Is the chunk in this set of chunks? NULL stands for all. */
+static inline bool chunk_in(const uint64_t *bits, uint32_t chunk)
+{
+    return !bits || bits[chunk / 64] >> chunk % 64 & 1;
+}
+
 struct index_config {
     const char *dir;      /* the cache's folder */
     struct rec_meta meta; /* an index made with others is of no use and is thrown away */
@@ -78,6 +84,11 @@ int index_put_chunk(struct zc_index *x, struct zc_objid id, uint32_t chunk, stru
                     const struct rec_obj *o);
 /* An object without chunks. */
 int index_put_obj(struct zc_index *x, struct zc_objid id, const struct rec_obj *o);
+/* An object and those of its chunks that are in bits (NULL: all), whose sums lie at their numbers.
+   Its own record comes with the last chunk, so that a reader who finds it finds all sums.
+   Throttles. */
+int index_put_all(struct zc_index *x, struct zc_objid id, const struct rec_obj *o,
+                  const struct zc_digest *sums, const uint64_t *bits);
 int index_del_obj(struct zc_index *x, struct zc_objid id);
 int index_put_listing(struct zc_index *x, struct zc_digest dir, uint32_t page, const void *p,
                       size_t n);
@@ -87,17 +98,19 @@ void index_flush(struct zc_index *x);
 
 /* Sum of one chunk: 1, 0 when there is no record, negative errno. */
 int index_get_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum);
+/* The same, also of a chunk whose record is still in the queue. Waits for the disk. */
+int index_wait_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum);
+/* The sums of those of n chunks that are in bits (NULL: all), for index_put_all; caller frees.
+   NULL: one is missing, or memory. */
+struct zc_digest *index_wait_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
+                                  const uint64_t *bits);
 int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user);
 
-/* Calls fn for each object's record, in a read transaction; what the record points to lives as long
-   as the call. Stops on a non-zero return and returns it. */
-int index_get_objects(struct zc_index *x,
+/* Calls fn for each object's record, or `only` for one, in a read transaction; what the record
+   points to lives as long as the call. Stops on a non-zero return and returns it. */
+int index_get_objects(struct zc_index *x, const struct zc_objid *only,
                       int (*fn)(void *user, struct zc_objid id, const struct rec_obj *o),
                       void *user);
-
-/* The index gave up: nothing is recorded any more, and the next open finds what a killed process
-   would have left. */
-bool index_broken(struct zc_index *x);
 
 #endif

@@ -235,7 +235,7 @@ static int salvage_object(struct salvage *s, struct salvage_loc *l, struct zc_ob
                           struct rec_obj *o)
 {
     uint8_t key[REC_OBJ_KEY], buf[REC_OBJ_MAX];
-    uint64_t nchunks = o->size / o->chunk_size + (o->size % o->chunk_size != 0), present = 0;
+    uint64_t nchunks = rec_obj_chunks(o), present = 0;
     int rc = 0;
     if (nchunks > UINT32_MAX)
         return MDB_CORRUPTED;

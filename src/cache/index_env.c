@@ -81,6 +81,27 @@ int index_dbs_open(MDB_txn *txn, bool create, struct index_dbs *db)
     return rc;
 }
 
+int index_walk(MDB_txn *txn, MDB_dbi db, const struct zc_digest *of,
+               int (*fn)(void *arg, const MDB_val *key, const MDB_val *val), void *arg)
+{
+    uint8_t first[ZC_DIGEST_BYTES];
+    MDB_cursor *cur;
+    MDB_val k = {.mv_size = sizeof(first), .mv_data = first}, v;
+    int r = 0, rc = mdb_cursor_open(txn, db, &cur);
+    if (rc)
+        return index_errno(rc);
+    if (of)
+        zc_digest_store(first, *of);
+    for (rc = mdb_cursor_get(cur, &k, &v, of ? MDB_SET_RANGE : MDB_FIRST); rc == 0 && r == 0;
+         rc = mdb_cursor_get(cur, &k, &v, MDB_NEXT)) {
+        if (of && k.mv_size >= sizeof(first) && memcmp(k.mv_data, first, sizeof(first)) != 0)
+            break;
+        r = fn(arg, &k, &v);
+    }
+    mdb_cursor_close(cur);
+    return r || rc == MDB_NOTFOUND ? r : index_errno(rc);
+}
+
 /* LMDB does not tell, so the kernel is asked. */
 char *index_mapped(const char *path, size_t *len)
 {

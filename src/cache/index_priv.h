@@ -54,6 +54,10 @@ int index_errno(int rc);
 /* env is closed by the caller. `flags` are added to MDB_NOSUBDIR. */
 int index_env_open(const char *path, uint64_t map_size, unsigned flags, MDB_env **out);
 int index_dbs_open(MDB_txn *txn, bool create, struct index_dbs *db);
+/* Calls fn for the records whose keys begin with the digest (NULL: for all), in their order. Stops
+   on a non-zero return and returns it; else 0 or negative errno. */
+int index_walk(MDB_txn *txn, MDB_dbi db, const struct zc_digest *of,
+               int (*fn)(void *arg, const MDB_val *key, const MDB_val *val), void *arg);
 /* Where this process has mapped a file, and how much of it; NULL: it has not. */
 char *index_mapped(const char *path, size_t *len);
 /* Finds out where the map lies: after it was made or moved. */

@@ -2,265 +2,211 @@
 /* Reading the index, each time in a transaction of its own. */
 #include "cache/index_priv.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <string.h>
 
-/* One of the functions below, with its arguments behind `arg`. */
-struct index_read {
-    int (*fn)(struct zc_index *x, MDB_txn *txn, void *arg);
-    void *arg;
-};
-
-static int index_read_txn(struct zc_index *x, void *arg)
-{
-    struct index_read *read = arg;
+/* One reading. Which of the fields count is up to `fn`. */
+struct reading {
+    int (*fn)(struct reading *r);
+    struct zc_index *x;
     MDB_txn *txn;
-    int rc = mdb_txn_begin(x->env, NULL, MDB_RDONLY, &txn);
-    if (rc)
-        return index_errno(rc);
-    int r = read->fn(x, txn, read->arg);
-    mdb_txn_abort(txn);
-    return r;
-}
-
-static int index_read(struct zc_index *x, int (*fn)(struct zc_index *x, MDB_txn *txn, void *arg),
-                      void *arg)
-{
-    pthread_rwlock_rdlock(&x->map);
-    int r = index_guarded(x, index_read_txn, &(struct index_read){.fn = fn, .arg = arg});
-    pthread_rwlock_unlock(&x->map);
-    return r;
-}
-
-/* Chunks of a partial object, by walking its locs. */
-static int index_load_bits(MDB_cursor *cur, struct index_object *o, uint64_t **bits, size_t *cap)
-{
-    size_t words = ((size_t)o->nchunks + 63) / 64;
-    if (words > *cap) {
-        uint64_t *p = realloc(*bits, words * sizeof(*p));
-        if (!p)
-            return -ENOMEM;
-        *bits = p;
-        *cap = words;
-    }
-    memset(*bits, 0, words * sizeof(**bits));
-    uint8_t first[REC_LOC_KEY];
-    rec_loc_key(first, o->id, 0);
-    MDB_val k = {.mv_size = sizeof(first), .mv_data = first}, v;
-    int rc = mdb_cursor_get(cur, &k, &v, MDB_SET_RANGE);
-    for (; rc == 0; rc = mdb_cursor_get(cur, &k, &v, MDB_NEXT)) {
-        struct zc_objid id;
-        uint32_t chunk;
-        struct rec_loc loc;
-        int r = rec_loc_decode(k.mv_data, k.mv_size, v.mv_data, v.mv_size, &id, &chunk, &loc);
-        if (r < 0)
-            return r;
-        if (!zc_digest_eq(id.id, o->id.id))
-            break;
-        if (chunk >= o->nchunks)
-            return -EBADMSG;
-        (*bits)[chunk / 64] |= (uint64_t)1 << chunk % 64;
-        o->present++;
-    }
-    o->bits = *bits;
-    return rc == MDB_NOTFOUND ? 0 : index_errno(rc);
-}
-
-struct load_args {
-    int (*fn)(void *user, const struct index_object *o);
+    const struct zc_digest *of; /* the object or directory; NULL: all */
+    uint32_t chunk;
+    struct zc_digest *sum;
+    struct index_object object;
+    /* Records outside of the map, for those who are called with them; or the bits of an object. */
+    struct zc_buf copy;
+    int (*on_load)(void *user, const struct index_object *o);
+    int (*on_page)(void *user, uint32_t page, const void *p, size_t n);
+    int (*on_object)(void *user, struct zc_objid id, const struct rec_obj *o);
     void *user;
 };
 
-static int load_all(struct zc_index *x, MDB_txn *txn, void *arg)
+static int read_txn(struct zc_index *x, void *arg)
 {
-    const struct load_args *a = arg;
-    MDB_cursor *objs = NULL, *locs = NULL;
-    MDB_val k, v;
-    zc_autofree uint64_t *bits = NULL;
-    size_t cap = 0;
-    int r = 0, rc = mdb_cursor_open(txn, x->db.obj, &objs);
-    if (!rc)
-        rc = mdb_cursor_open(txn, x->db.loc, &locs);
-    if (!rc)
-        rc = mdb_cursor_get(objs, &k, &v, MDB_FIRST);
-    for (; rc == 0 && r == 0; rc = mdb_cursor_get(objs, &k, &v, MDB_NEXT)) {
-        struct rec_obj rec;
-        struct index_object o = {0};
-        r = rec_obj_decode(k.mv_data, k.mv_size, v.mv_data, v.mv_size, &o.id, &rec);
-        if (r < 0)
-            break;
-        uint64_t n = rec.size / rec.chunk_size + (rec.size % rec.chunk_size != 0);
-        if (n > UINT32_MAX) {
-            r = -EBADMSG;
-            break;
-        }
-        o.size = rec.size;
-        o.chunk_size = rec.chunk_size;
-        o.nchunks = (uint32_t)n;
-        o.complete = rec.complete;
-        if (rec.complete)
-            o.present = o.nchunks;
-        else
-            r = index_load_bits(locs, &o, &bits, &cap);
-        if (r == 0)
-            r = INDEX_UNGUARDED(a->fn(a->user, &o));
-        index_touched(x, INDEX_FAULT_BYTES / 16 +
-                             (uint64_t)(o.complete ? 0 : o.present) * REC_LOC_LEN * 2);
+    struct reading *r = arg;
+    int rc = mdb_txn_begin(x->env, NULL, MDB_RDONLY, &r->txn);
+    if (rc)
+        return index_errno(rc);
+    int e = r->fn(r);
+    mdb_txn_abort(r->txn);
+    return e;
+}
+
+static int index_read(struct zc_index *x, struct reading r)
+{
+    r.x = x;
+    r.copy.max = UINT32_MAX;
+    pthread_rwlock_rdlock(&x->map);
+    int e = index_guarded(x, read_txn, &r);
+    pthread_rwlock_unlock(&x->map);
+    zc_buf_free(&r.copy);
+    return e;
+}
+
+static int read_copy(struct reading *r, const MDB_val *v)
+{
+    index_touched(r->x, v->mv_size + INDEX_FAULT_BYTES);
+    zc_buf_reset(&r->copy);
+    return zc_buf_add(&r->copy, v->mv_data, v->mv_size);
+}
+
+/* ------------------------------------------------------------------ at the start */
+
+static int load_chunk(void *arg, const MDB_val *k, const MDB_val *v)
+{
+    struct reading *r = arg;
+    uint64_t *bits = (uint64_t *)(void *)r->copy.p;
+    struct zc_objid id;
+    uint32_t chunk;
+    struct rec_loc loc;
+    if (rec_loc_decode(k->mv_data, k->mv_size, v->mv_data, v->mv_size, &id, &chunk, &loc) < 0 ||
+        chunk >= r->object.nchunks)
+        return -EBADMSG;
+    bits[chunk / 64] |= (uint64_t)1 << chunk % 64;
+    r->object.present++;
+    return 0;
+}
+
+static int load_object(void *arg, const MDB_val *k, const MDB_val *v)
+{
+    struct reading *r = arg;
+    struct index_object *o = &r->object;
+    struct rec_obj rec;
+    struct zc_objid id;
+    if (rec_obj_decode(k->mv_data, k->mv_size, v->mv_data, v->mv_size, &id, &rec) < 0 ||
+        rec_obj_chunks(&rec) > UINT32_MAX)
+        return -EBADMSG;
+    uint32_t n = (uint32_t)rec_obj_chunks(&rec);
+    *o = (struct index_object){.id = id,
+                               .size = rec.size,
+                               .chunk_size = rec.chunk_size,
+                               .nchunks = n,
+                               .present = rec.complete ? n : 0,
+                               .complete = rec.complete};
+    if (!rec.complete) {
+        size_t bytes = ((size_t)n + 63) / 64 * sizeof(uint64_t);
+        if (zc_buf_reserve(&r->copy, bytes) < 0)
+            return -ENOMEM;
+        o->bits = memset(r->copy.p, 0, bytes);
+        int e = index_walk(r->txn, r->x->db.loc, &id.id, load_chunk, r);
+        if (e < 0)
+            return e;
     }
-    if (r == 0 && rc != MDB_NOTFOUND)
-        r = index_errno(rc);
-    if (locs)
-        mdb_cursor_close(locs);
-    if (objs)
-        mdb_cursor_close(objs);
-    return r;
+    index_touched(r->x, INDEX_FAULT_BYTES / 16 +
+                            (uint64_t)(o->complete ? 0 : o->present) * REC_LOC_LEN * 2);
+    return INDEX_UNGUARDED(r->on_load(r->user, o));
+}
+
+static int load_all(struct reading *r)
+{
+    return index_walk(r->txn, r->x->db.obj, NULL, load_object, r);
 }
 
 int index_load(struct zc_index *x, int (*fn)(void *user, const struct index_object *o), void *user)
 {
-    return index_read(x, load_all, &(struct load_args){.fn = fn, .user = user});
+    return index_read(x, (struct reading){.fn = load_all, .on_load = fn, .user = user});
 }
 
-struct sum_args {
-    struct zc_objid id;
-    uint32_t chunk;
-    struct zc_digest *sum;
-};
+/* ------------------------------------------------------------------ sums */
 
-static int get_sum(struct zc_index *x, MDB_txn *txn, void *arg)
+static int get_sum(struct reading *r)
 {
-    const struct sum_args *a = arg;
     uint8_t key[REC_LOC_KEY];
-    rec_loc_key(key, a->id, a->chunk);
+    struct zc_objid id;
+    struct rec_loc loc;
+    rec_loc_key(key, (struct zc_objid){*r->of}, r->chunk);
     MDB_val k = {.mv_size = sizeof(key), .mv_data = key}, v;
-    int r = index_errno(mdb_get(txn, x->db.loc, &k, &v));
-    if (r == 0) {
-        struct zc_objid got;
-        uint32_t c;
-        struct rec_loc loc;
-        r = rec_loc_decode(key, sizeof(key), v.mv_data, v.mv_size, &got, &c, &loc);
-        if (r == 0) {
-            *a->sum = loc.sum;
-            r = 1;
-        }
-    } else if (r == -ENOENT) {
-        r = 0;
-    }
-    return r;
+    int e = index_errno(mdb_get(r->txn, r->x->db.loc, &k, &v));
+    if (e == 0)
+        e = rec_loc_decode(key, sizeof(key), v.mv_data, v.mv_size, &id, &r->chunk, &loc);
+    if (e < 0)
+        return e == -ENOENT ? 0 : e;
+    *r->sum = loc.sum;
+    return 1;
 }
 
 int index_get_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum)
 {
-    return index_read(x, get_sum, &(struct sum_args){.id = id, .chunk = chunk, .sum = sum});
+    return index_read(x, (struct reading){.fn = get_sum, .of = &id.id, .chunk = chunk, .sum = sum});
 }
 
-struct index_copy {
-    void *p;
-    size_t cap;
-};
-
-/* A record outside of the map, for those who are called with it. NULL without memory for it. */
-static void *index_copy(struct index_copy *c, const MDB_val *v)
+int index_wait_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum)
 {
-    if (v->mv_size > c->cap) {
-        void *p = realloc(c->p, v->mv_size);
-        if (!p)
+    int r = index_get_sum(x, id, chunk, sum);
+    if (r != 0)
+        return r;
+    index_flush(x);
+    return index_get_sum(x, id, chunk, sum);
+}
+
+struct zc_digest *index_wait_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
+                                  const uint64_t *bits)
+{
+    zc_autofree struct zc_digest *sums = calloc((size_t)n + 1, sizeof(*sums));
+    for (uint32_t i = 0; sums && i < n; i++) {
+        if (chunk_in(bits, i) && index_wait_sum(x, id, i, &sums[i]) != 1)
             return NULL;
-        c->p = p;
-        c->cap = v->mv_size;
     }
-    return memcpy(c->p, v->mv_data, v->mv_size);
+    return zc_steal_ptr(&sums);
 }
 
-struct listing_args {
-    struct zc_digest dir;
-    int (*fn)(void *user, uint32_t page, const void *p, size_t n);
-    void *user;
-    struct index_copy copy;
-};
+/* ------------------------------------------------------------------ listings and objects */
 
-static int get_listing(struct zc_index *x, MDB_txn *txn, void *arg)
+static int get_page(void *arg, const MDB_val *k, const MDB_val *v)
 {
-    struct listing_args *a = arg;
-    MDB_cursor *cur;
-    uint8_t key[REC_LST_KEY];
-    rec_lst_key(key, a->dir, 0);
-    MDB_val k = {.mv_size = sizeof(key), .mv_data = key}, v;
-    int r = index_errno(mdb_cursor_open(txn, x->db.lst, &cur));
-    if (r == 0) {
-        int rc = mdb_cursor_get(cur, &k, &v, MDB_SET_RANGE);
-        for (; rc == 0 && r == 0; rc = mdb_cursor_get(cur, &k, &v, MDB_NEXT)) {
-            struct zc_digest d;
-            uint32_t page;
-            const void *p;
-            size_t n;
-            void *copy = index_copy(&a->copy, &v);
-            r = copy ? rec_lst_decode(k.mv_data, k.mv_size, copy, v.mv_size, &d, &page, &p, &n)
-                     : -ENOMEM;
-            if (r == 0 && !zc_digest_eq(d, a->dir))
-                break;
-            if (r == 0)
-                r = INDEX_UNGUARDED(a->fn(a->user, page, p, n));
-            index_touched(x, v.mv_size + INDEX_FAULT_BYTES);
-        }
-        if (r == 0 && rc != 0 && rc != MDB_NOTFOUND)
-            r = index_errno(rc);
-        mdb_cursor_close(cur);
-    }
-    return r;
+    struct reading *r = arg;
+    struct zc_digest dir;
+    uint32_t page;
+    const void *p;
+    size_t n;
+    int e = read_copy(r, v);
+    if (e == 0)
+        e = rec_lst_decode(k->mv_data, k->mv_size, r->copy.p, r->copy.len, &dir, &page, &p, &n);
+    return e < 0 ? e : INDEX_UNGUARDED(r->on_page(r->user, page, p, n));
+}
+
+static int get_listing(struct reading *r)
+{
+    return index_walk(r->txn, r->x->db.lst, r->of, get_page, r);
 }
 
 int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user)
 {
-    struct listing_args a = {.dir = dir, .fn = fn, .user = user};
     pthread_mutex_lock(&x->lock);
     bool pending = x->listing[dir.lo % INDEX_LISTINGS] > x->applied;
     pthread_mutex_unlock(&x->lock);
     if (pending)
         index_flush(x);
-    int r = index_read(x, get_listing, &a);
-    free(a.copy.p);
-    return r;
+    return index_read(x,
+                      (struct reading){.fn = get_listing, .of = &dir, .on_page = fn, .user = user});
 }
 
-struct objects_args {
-    int (*fn)(void *user, struct zc_objid id, const struct rec_obj *o);
-    void *user;
-    struct index_copy copy;
-};
-
-static int get_objects(struct zc_index *x, MDB_txn *txn, void *arg)
+static int get_object(void *arg, const MDB_val *k, const MDB_val *v)
 {
-    struct objects_args *a = arg;
-    MDB_cursor *cur;
-    MDB_val k, v;
-    int r = index_errno(mdb_cursor_open(txn, x->db.obj, &cur));
-    if (r == 0) {
-        int rc = mdb_cursor_get(cur, &k, &v, MDB_FIRST);
-        for (; rc == 0 && r == 0; rc = mdb_cursor_get(cur, &k, &v, MDB_NEXT)) {
-            struct zc_objid id;
-            struct rec_obj o;
-            void *copy = index_copy(&a->copy, &v);
-            r = copy ? rec_obj_decode(k.mv_data, k.mv_size, copy, v.mv_size, &id, &o) : -ENOMEM;
-            if (r == 0)
-                r = INDEX_UNGUARDED(a->fn(a->user, id, &o));
-            index_touched(x, v.mv_size + INDEX_FAULT_BYTES);
-        }
-        if (r == 0 && rc != 0 && rc != MDB_NOTFOUND)
-            r = index_errno(rc);
-        mdb_cursor_close(cur);
-    }
-    return r;
+    struct reading *r = arg;
+    struct zc_objid id;
+    struct rec_obj o;
+    int e = read_copy(r, v);
+    if (e == 0)
+        e = rec_obj_decode(k->mv_data, k->mv_size, r->copy.p, r->copy.len, &id, &o);
+    return e < 0 ? e : INDEX_UNGUARDED(r->on_object(r->user, id, &o));
 }
 
-int index_get_objects(struct zc_index *x,
+static int get_objects(struct reading *r)
+{
+    return index_walk(r->txn, r->x->db.obj, r->of, get_object, r);
+}
+
+int index_get_objects(struct zc_index *x, const struct zc_objid *only,
                       int (*fn)(void *user, struct zc_objid id, const struct rec_obj *o),
                       void *user)
 {
-    struct objects_args a = {.fn = fn, .user = user};
     index_flush(x);
-    int r = index_read(x, get_objects, &a);
-    free(a.copy.p);
-    return r;
+    return index_read(
+        x, (struct reading){
+               .fn = get_objects, .of = only ? &only->id : NULL, .on_object = fn, .user = user});
 }

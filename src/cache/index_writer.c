@@ -105,6 +105,21 @@ int index_put_chunk(struct zc_index *x, struct zc_objid id, uint32_t chunk, stru
     return writer_push(x, &op, buf, n);
 }
 
+int index_put_all(struct zc_index *x, struct zc_objid id, const struct rec_obj *o,
+                  const struct zc_digest *sums, const uint64_t *bits)
+{
+    uint32_t n = (uint32_t)rec_obj_chunks(o);
+    int r = n ? 0 : index_put_obj(x, id, o);
+    while (n > 0 && !chunk_in(bits, n - 1))
+        n--;
+    for (uint32_t i = 0; i < n && r == 0; i++) {
+        index_throttle(x);
+        if (chunk_in(bits, i))
+            r = index_put_chunk(x, id, i, sums[i], i + 1 == n ? o : NULL);
+    }
+    return r;
+}
+
 int index_del_obj(struct zc_index *x, struct zc_objid id)
 {
     struct op op = {.kind = OP_DEL_OBJ, .id = id.id};
@@ -144,14 +159,6 @@ void index_flush(struct zc_index *x)
         pthread_cond_wait(&x->done, &x->lock);
     }
     pthread_mutex_unlock(&x->lock);
-}
-
-bool index_broken(struct zc_index *x)
-{
-    pthread_mutex_lock(&x->lock);
-    bool b = x->broken;
-    pthread_mutex_unlock(&x->lock);
-    return b;
 }
 
 /* ------------------------------------------------------------------ applying; LMDB's codes from

@@ -38,6 +38,18 @@ uint64_t cache_chunk_len(uint64_t size, unsigned shift, uint32_t chunk)
     return off >= size ? 0 : ZC_MIN(size - off, (uint64_t)1 << shift);
 }
 
+struct rec_obj cache_record(const struct zc_cache *c, const char *source, const char *path,
+                            uint64_t size, bool complete)
+{
+    return (struct rec_obj){.size = size,
+                            .chunk_size = (uint32_t)c->chunk_size,
+                            .complete = complete,
+                            .source = source,
+                            .path = path,
+                            .source_len = strlen(source),
+                            .path_len = strlen(path)};
+}
+
 uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits)
 {
     uint32_t n = cache_nchunks(size, shift);
@@ -47,7 +59,7 @@ uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits)
     if (!bits)
         return cache_blocks(size);
     for (uint32_t i = 0; i < n; i++) {
-        if (bits[i / 64] >> i % 64 & 1)
+        if (chunk_in(bits, i))
             bytes += cache_blocks(cache_chunk_len(size, shift, i));
     }
     return bytes;
@@ -58,7 +70,7 @@ int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits)
     uint32_t n = cache_nchunks(size, shift);
     for (uint32_t i = 0; i < n;) {
         uint32_t from = i;
-        while (i < n && !(bits[i / 64] >> i % 64 & 1))
+        while (i < n && !chunk_in(bits, i))
             i++;
         if (i > from) {
             uint64_t off = (uint64_t)from << shift;
@@ -260,7 +272,7 @@ static int commit_locked(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk,
         return 0;
     uint64_t len = cache_chunk_len(o->size, o->shift, chunk);
     bool last = o->present + 1 == o->nchunks;
-    struct rec_obj rec = cache_cobj_record(c, o, last);
+    struct rec_obj rec = cache_record(c, o->source, o->path, o->size, last);
     int r = index_put_chunk(c->index, o->id, chunk, sum,
                             last || !o->recorded || !o->present ? &rec : NULL);
     if (r == -ENOMEM) /* but an index that gave up (-EIO) does not keep this daemon from caching */

@@ -123,7 +123,7 @@ static bool cut_plan(struct zc_cache *c, uint32_t slot, uint64_t need, struct cu
     bool spare = false;
     for (uint32_t i = 0; keep && i < n; i++) {
         uint64_t at = ((uint64_t)i << c->shift) / step;
-        if (had && !(had[i / 64] >> i % 64 & 1))
+        if (!chunk_in(had, i))
             continue;
         if (at != piece)
             spare = c->spare(c->spare_user, s->id, at * step);
@@ -149,13 +149,40 @@ static bool cut_plan(struct zc_cache *c, uint32_t slot, uint64_t need, struct cu
     return true;
 }
 
+struct cut_record {
+    struct rec_obj rec;
+    char texts[2 * REC_STRING_MAX];
+};
+
+static int cut_copy_record(void *user, struct zc_objid id, const struct rec_obj *o)
+{
+    struct cut_record *to = user;
+    to->rec = *o;
+    to->rec.source = memcpy(to->texts, o->source, o->source_len);
+    to->rec.path = memcpy(to->texts + o->source_len, o->path, o->path_len);
+    to->rec.complete = false;
+    return 1;
+}
+
+/* The index forgets the object, and is told again of the chunks that stay. After an error all its
+   records may be gone. */
+static int cut_index(struct zc_index *x, const struct cut *cut)
+{
+    struct cut_record o;
+    if (index_get_objects(x, &cut->v.id, cut_copy_record, &o) != 1)
+        return -EBADMSG;
+    zc_autofree struct zc_digest *sums = index_wait_sums(x, cut->v.id, cut->nchunks, cut->keep);
+    int r = sums ? index_del_obj(x, cut->v.id) : -EBADMSG;
+    return r < 0 ? r : index_put_all(x, cut->v.id, &o.rec, sums, cut->keep);
+}
+
 /* The file: 0, or negative errno when it is as it was. */
 static int cut_file(struct zc_cache *c, const struct cut *cut)
 {
     zc_autoclose int fd = store_file_open(c->store, cut->v.id, O_RDWR);
     int r = fd < 0 ? fd : pieces_alone(fd);
     if (r == 0)
-        r = index_cut(c->index, cut->v.id, cut->size, c->chunk_size, cut->keep);
+        r = cut_index(c->index, cut);
     return r < 0 ? r : cache_punch(fd, cut->size, c->shift, cut->keep);
 }
 

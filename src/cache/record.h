@@ -13,8 +13,7 @@
  *                chunk size 4, size 8, source, path
  *   loc   key    objid 16, chunk 4 (BE)
  *         value  check 4, seen 4 (seconds since the epoch), sum 16
- *   sum   key    sum 16
- *         value  objid 16, chunk 4, length 4 (several: MDB_DUPSORT)
+ *   sum   empty
  *   lst   key    directory 16, page 4 (BE)
  *         value  check 4, format 1, zero 3, the page as it was given
  *   meta  key    "meta"
@@ -38,6 +37,10 @@ struct rec_obj {
     const char *source, *path; /* not NUL-terminated after decoding: point into the value */
     size_t source_len, path_len;
 };
+static inline uint64_t rec_obj_chunks(const struct rec_obj *o)
+{
+    return o->size / o->chunk_size + (o->size % o->chunk_size != 0);
+}
 #define REC_OBJ_KEY 16
 #define REC_OBJ_HEAD 24
 #define REC_OBJ_MAX (REC_OBJ_HEAD + 2 * REC_STRING_MAX)

@@ -8,75 +8,26 @@
 #include "cache/cache_priv.h"
 
 #include <errno.h>
-#include <string.h>
 
-struct renaming {
-    struct zc_objid from, to;
-    uint64_t size;
-    uint32_t nchunks;
-    const uint64_t *bits; /* recorded chunks; NULL: all */
-    struct zc_digest *sums;
-    struct rec_obj rec;
-};
-
-static bool rename_has(const struct renaming *n, uint32_t chunk)
-{
-    return !n->bits || (n->bits[chunk / 64] >> chunk % 64 & 1);
-}
-
-/* What was recorded a moment ago may not be in the index yet. */
-static int rename_sum(struct zc_cache *c, const struct renaming *n, uint32_t chunk)
-{
-    int r = index_get_sum(c->index, n->from, chunk, &n->sums[chunk]);
-    if (r == 0) {
-        index_flush(c->index);
-        r = index_get_sum(c->index, n->from, chunk, &n->sums[chunk]);
-    }
-    return r == 1 ? 0 : -EBADMSG;
-}
-
-static int rename_read_sums(struct zc_cache *c, struct renaming *n)
-{
-    n->sums = calloc(n->nchunks + 1, sizeof(*n->sums));
-    if (!n->sums)
-        return -ENOMEM;
-    for (uint32_t i = 0; i < n->nchunks; i++) {
-        if (rename_has(n, i) && rename_sum(c, n, i) < 0)
-            return -EBADMSG;
-    }
-    return 0;
-}
-
-/* The object's own record comes with its last chunk: a reader of the index that finds it complete
-   finds all sums. */
-static int rename_records(struct zc_cache *c, const struct renaming *n)
-{
-    uint32_t last = 0;
-    int r = n->nchunks ? 0 : index_put_obj(c->index, n->to, &n->rec);
-    for (uint32_t i = 0; i < n->nchunks; i++)
-        last = rename_has(n, i) ? i : last;
-    for (uint32_t i = 0; i < n->nchunks && r == 0; i++) {
-        if (rename_has(n, i))
-            r = index_put_chunk(c->index, n->to, i, n->sums[i], i == last ? &n->rec : NULL);
-    }
-    int d = index_del_obj(c->index, n->from);
-    return r < 0 ? r : d;
-}
-
-/* Without the lock; the slot is BUSY. *changed: the file may not be what was written. */
-static int rename_do(struct zc_cache *c, struct renaming *n, bool unseen, bool *changed)
+/* Without the lock; the slot is BUSY. bits: its chunks. *changed: on entry whether the file was not
+   looked at yet; then whether it may not be what was written. */
+static int rename_do(struct zc_cache *c, struct zc_objid from, struct zc_objid to,
+                     const struct rec_obj *rec, const uint64_t *bits, bool *changed)
 {
     struct stat st;
-    int r = store_file_stat(c->store, n->from, &st);
-    if (r == 0)
-        r = rename_read_sums(c, n);
+    int r = store_file_stat(c->store, from, &st);
     if (r < 0)
         return r;
-    *changed = unseen && cache_is_changed(c, &st); /* renaming changes the time that tells */
-    r = store_file_rename(c->store, n->from, n->to);
-    if (r == 0 && rename_records(c, n) < 0)
+    *changed = *changed && cache_is_changed(c, &st); /* renaming changes the time that tells */
+    zc_autofree struct zc_digest *sums =
+        index_wait_sums(c->index, from, (uint32_t)rec_obj_chunks(rec), bits);
+    r = sums ? store_file_rename(c->store, from, to) : -EBADMSG;
+    if (r < 0)
+        return r;
+    r = index_put_all(c->index, to, rec, sums, bits);
+    if (index_del_obj(c->index, from) < 0 || r < 0)
         c->untidy = true;
-    return r;
+    return 0;
 }
 
 /* The slot of a resident that nobody uses, or SLOT_NONE. Under the lock, lets go of it to wait. */
@@ -111,23 +62,12 @@ bool zc_cache_rename(struct zc_cache *c, struct zc_objid from, struct zc_objid t
     }
     table_slot(&c->table, place)->flags = SLOT_BUSY | SLOT_DYING;
     struct slot *s = table_slot(&c->table, slot);
-    bool complete = s->flags & SLOT_COMPLETE, unseen = s->flags & SLOT_UNSEEN, changed = false;
-    struct renaming n = {.from = from,
-                         .to = to,
-                         .size = s->size,
-                         .nchunks = cache_nchunks(s->size, c->shift),
-                         .bits = complete ? NULL : slot_bits(s, c->shift),
-                         .rec = {.size = s->size,
-                                 .chunk_size = (uint32_t)c->chunk_size,
-                                 .complete = complete,
-                                 .source = source,
-                                 .path = path,
-                                 .source_len = strlen(source),
-                                 .path_len = strlen(path)}};
+    bool changed = s->flags & SLOT_UNSEEN;
+    struct rec_obj rec = cache_record(c, source, path, s->size, s->flags & SLOT_COMPLETE);
+    const uint64_t *bits = rec.complete ? NULL : slot_bits(s, c->shift);
     s->flags |= SLOT_BUSY;
     pthread_mutex_unlock(&c->lock);
-    int r = rename_do(c, &n, unseen, &changed);
-    free(n.sums);
+    int r = rename_do(c, from, to, &rec, bits, &changed);
     pthread_mutex_lock(&c->lock);
     table_remove(&c->table, place);
     if (r == 0) {

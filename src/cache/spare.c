@@ -72,5 +72,5 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
                     void *user)
 {
     struct census x = {.c = c, .fn = fn, .user = user};
-    return index_get_objects(c->index, census_object, &x);
+    return index_get_objects(c->index, NULL, census_object, &x);
 }

@@ -80,11 +80,7 @@ static int verify_chunk(struct verify *v, uint32_t chunk)
 {
     struct zc_cache *c = v->c;
     struct zc_digest want;
-    int r = index_get_sum(c->index, v->id, chunk, &want);
-    if (r == 0) { /* it may be on its way there */
-        index_flush(c->index);
-        r = index_get_sum(c->index, v->id, chunk, &want);
-    }
+    int r = index_wait_sum(c->index, v->id, chunk, &want);
     if (r <= 0)
         return r == -EBADMSG ? 0 : r;
     r = verify_hash(v, chunk);
@@ -168,7 +164,7 @@ int verify_file(struct zc_cache *c, struct zc_objid id, int fd, uint64_t size, c
     int r = block && v.h ? 1 : -ENOMEM;
     uint32_t n = cache_nchunks(size, c->shift);
     for (uint32_t i = 0; i < n && r == 1; i++) {
-        if (!bits || bits[i / 64] >> i % 64 & 1)
+        if (chunk_in(bits, i))
             r = verify_chunk(&v, i);
     }
     zc_hasher_free(v.h);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cache/index.h"
+#include "cache/index_priv.h"
 
 #include "base/log.h"
 #include "cachetest.h"
@@ -12,6 +12,14 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+
+static bool index_broken(struct zc_index *x)
+{
+    pthread_mutex_lock(&x->lock);
+    bool broken = x->broken;
+    pthread_mutex_unlock(&x->lock);
+    return broken;
+}
 
 static const struct rec_meta meta = {.seed = CT_SEED, .chunk_size = CT_CHUNK};
 
