@@ -5,9 +5,7 @@
 #include "base/log.h"
 #include "cache/marker.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -17,20 +15,36 @@
 #define ASIDE_DEPTH 64  /* of folders that do not belong there */
 #define ASIDE_THREADS 7 /* that unlink, beside the caller */
 
+DIR *folder_list(int dir, const char *name)
+{
+    int fd = folder_open(dir, name);
+    DIR *d = fd < 0 ? NULL : fdopendir(fd);
+    if (!d && fd >= 0)
+        close(fd);
+    return d;
+}
+
+const char *folder_next(DIR *d)
+{
+    for (struct dirent *e; d && (e = readdir(d)) != NULL;) {
+        if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
+            return e->d_name;
+    }
+    return NULL;
+}
+
+void folder_close(DIR **d)
+{
+    if (*d)
+        closedir(*d);
+}
+
 void aside_name(char out[ASIDE_NAME_MAX])
 {
     static _Atomic unsigned count;
-    struct {
-        int64_t now;
-        long pid;
-        unsigned n;
-    } key;
-    memset(&key, 0, sizeof(key));
-    key.now = zc_wall_ns();
-    key.pid = getpid();
-    key.n = atomic_fetch_add(&count, 1);
+    const int64_t key[] = {zc_wall_ns(), getpid(), atomic_fetch_add(&count, 1)};
     snprintf(out, ASIDE_NAME_MAX, ASIDE_PREFIX "%016llx",
-             (unsigned long long)zc_hash64(0, &key, sizeof(key)));
+             (unsigned long long)zc_hash64(0, key, sizeof(key)));
 }
 
 bool aside_is_name(const char *name)
@@ -49,66 +63,47 @@ int aside_put(int dir, const char *name, char out[ASIDE_NAME_MAX])
 /* ------------------------------------------------------------------ unlinking */
 
 struct remover {
-    const struct aside_job *job;
+    _Atomic bool *stop;
     int objects; /* a descriptor */
     dev_t dev;
-    _Atomic int next, error;
+    _Atomic int next;
 };
 
 static bool remover_stopped(const struct remover *w)
 {
-    return w->job->stop && atomic_load_explicit(w->job->stop, memory_order_relaxed);
+    return w->stop && atomic_load_explicit(w->stop, memory_order_relaxed);
 }
 
-static int remove_tree(struct remover *w, int take_fd, int depth);
+static int remove_tree(struct remover *w, DIR *d, int depth);
 
 static int remove_folder(struct remover *w, int dir, const char *name, int depth)
 {
     struct stat st;
-    int sub = openat(dir, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    if (sub < 0)
+    autodir DIR *d = folder_list(dir, name);
+    if (!d)
         return errno == ENOENT ? 0 : -errno;
-    if (depth == 0 || fstat(sub, &st) < 0 ||
-        st.st_dev != w->dev) { /* what is mounted there stays */
-        close(sub);
-        return -EBUSY;
-    }
-    int r = remove_tree(w, sub, depth - 1);
-    if (r == 0 && unlinkat(dir, name, AT_REMOVEDIR) < 0 && errno != ENOENT)
-        r = -errno;
-    return r;
+    if (depth == 0 || fstat(dirfd(d), &st) < 0 || st.st_dev != w->dev)
+        return -EBUSY; /* what is mounted there stays */
+    int r = remove_tree(w, d, depth - 1);
+    closedir(zc_steal_ptr(&d));
+    return r == 0 && unlinkat(dir, name, AT_REMOVEDIR) < 0 && errno != ENOENT ? -errno : r;
 }
 
-/* Empties a directory, but for the lock at the top. Takes fd. First error, but goes on. */
-static int remove_tree(struct remover *w, int take_fd, int depth)
+/* Empties a directory, but for the lock at the top. First error, but goes on. */
+static int remove_tree(struct remover *w, DIR *d, int depth)
 {
-    DIR *d = fdopendir(take_fd);
     int r = 0;
-    if (!d) {
-        r = -errno;
-        close(take_fd);
-        return r;
-    }
-    rewinddir(d);
-    for (struct dirent *e; (e = readdir(d)) != NULL;) {
-        int err = 0;
-        if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-            (depth == ASIDE_DEPTH && strcmp(e->d_name, MARKER_NAME) == 0))
+    for (const char *name; (name = folder_next(d));) {
+        if (depth == ASIDE_DEPTH && strcmp(name, MARKER_NAME) == 0)
             continue;
-        if (remover_stopped(w)) {
-            r = -ECANCELED;
-            break;
-        }
-        if (unlinkat(dirfd(d), e->d_name, 0) == 0)
+        if (remover_stopped(w))
+            return -ECANCELED;
+        if (unlinkat(dirfd(d), name, 0) == 0 || errno == ENOENT)
             continue;
-        if (errno == EISDIR || errno == EPERM)
-            err = remove_folder(w, dirfd(d), e->d_name, depth);
-        else if (errno != ENOENT)
-            err = -errno;
-        if (err < 0 && r == 0)
-            r = err;
+        int err =
+            errno == EISDIR || errno == EPERM ? remove_folder(w, dirfd(d), name, depth) : -errno;
+        r = r ? r : err;
     }
-    closedir(d);
     return r;
 }
 
@@ -119,9 +114,7 @@ static void *remove_objects(void *arg)
     for (int i; (i = atomic_fetch_add(&w->next, 1)) < 256 && !remover_stopped(w);) {
         char name[3];
         snprintf(name, sizeof(name), "%02x", i);
-        int r = remove_folder(w, w->objects, name, ASIDE_DEPTH - 1);
-        if (r < 0 && r != -ENOTDIR)
-            w->error = r;
+        remove_folder(w, w->objects, name, ASIDE_DEPTH - 1); /* remove_tree meets what stays */
     }
     return NULL;
 }
@@ -134,11 +127,10 @@ static int remover_run(struct remover *w, int folder)
     if (fstat(folder, &st) < 0)
         return -errno;
     w->dev = st.st_dev;
-    zc_autoclose int objects =
-        openat(folder, "objects", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int objects = folder_open(folder, "objects");
     if (objects >= 0) {
         pthread_t t[ASIDE_THREADS];
-        long cpus = w->job->gentle ? 1 : sysconf(_SC_NPROCESSORS_ONLN);
+        long cpus = w->stop ? 1 : sysconf(_SC_NPROCESSORS_ONLN);
         int n = 0, want = (int)ZC_MIN(cpus > 0 ? cpus - 1 : 0, (long)ASIDE_THREADS);
         w->objects = objects;
         while (n < want && pthread_create(&t[n], NULL, remove_objects, w) == 0)
@@ -147,21 +139,20 @@ static int remover_run(struct remover *w, int folder)
         while (n > 0)
             pthread_join(t[--n], NULL);
     }
-    int fd = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int r = fd < 0 ? -errno : remove_tree(w, fd, ASIDE_DEPTH); /* and what was left above */
-    return r;
+    autodir DIR *d = folder_list(folder, ".");
+    return d ? remove_tree(w, d, ASIDE_DEPTH) : -errno; /* and what was left above */
 }
 
-int aside_clear(int folder, const struct aside_job *job)
+int aside_clear(int folder, _Atomic bool *stop)
 {
-    struct remover w = {.job = job};
+    struct remover w = {.stop = stop};
     return remover_run(&w, folder);
 }
 
-int aside_remove(int dir, const char *name, int take_lock, const struct aside_job *job)
+int aside_remove(int dir, const char *name, int take_lock, _Atomic bool *stop)
 {
     zc_autoclose int lock = take_lock;
-    zc_autoclose int folder = openat(dir, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(dir, name);
     if (folder < 0) {
         if (errno != ENOTDIR && errno != ELOOP)
             return errno == ENOENT ? 0 : -errno;
@@ -173,7 +164,7 @@ int aside_remove(int dir, const char *name, int take_lock, const struct aside_jo
         if (r != 1)
             return r;
     }
-    struct remover w = {.job = job};
+    struct remover w = {.stop = stop};
     if (lock >= 0)
         marker_removing(lock);
     int r = remover_run(&w, folder);
@@ -188,19 +179,14 @@ int aside_remove(int dir, const char *name, int take_lock, const struct aside_jo
     return r;
 }
 
-int aside_sweep(int dir, const struct aside_job *job, unsigned *removed)
+int aside_sweep(int dir, _Atomic bool *stop, unsigned *removed)
 {
-    int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), busy = 0;
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    if (!d) {
-        if (fd >= 0)
-            close(fd);
-        return 0;
-    }
-    for (struct dirent *e; busy >= 0 && (e = readdir(d)) != NULL;) {
-        if (!aside_is_name(e->d_name))
+    autodir DIR *d = folder_list(dir, ".");
+    int busy = 0;
+    for (const char *name; busy >= 0 && (name = folder_next(d));) {
+        if (!aside_is_name(name))
             continue;
-        int r = aside_remove(dir, e->d_name, -1, job);
+        int r = aside_remove(dir, name, -1, stop);
         if (r == 0)
             ++*removed;
         else if (r == -EWOULDBLOCK)
@@ -208,8 +194,7 @@ int aside_sweep(int dir, const struct aside_job *job, unsigned *removed)
         else if (r == -ECANCELED)
             busy = r;
         else
-            zc_warn("cannot remove the old cache %s: %s", e->d_name, strerror(-r));
+            zc_warn("cannot remove the old cache %s: %s", name, strerror(-r));
     }
-    closedir(d);
     return busy;
 }

@@ -6,55 +6,40 @@
 #include "cache/marker.h"
 #include "cache/store.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 
 /* ------------------------------------------------------------------ looking */
 
-/* Adds up the files below an open folder. Takes fd. */
-static void folder_measure(struct zc_cache_folder *f, int take_fd, int depth)
+/* Adds up the files below a folder. */
+static void folder_measure(struct zc_cache_folder *f, int dir, const char *folder, int depth)
 {
-    DIR *d = fdopendir(take_fd);
-    if (!d) {
-        close(take_fd);
-        return;
-    }
-    for (struct dirent *e; (e = readdir(d)) != NULL;) {
+    autodir DIR *d = folder_list(dir, folder);
+    for (const char *name; (name = folder_next(d));) {
         struct stat st;
-        if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-            fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+        if (fstatat(dirfd(d), name, &st, AT_SYMLINK_NOFOLLOW) < 0)
             continue;
         f->bytes += (uint64_t)st.st_blocks * 512;
         if (S_ISREG(st.st_mode) && depth == 2)
             f->objects++;
         if (depth == 0 && !S_ISDIR(st.st_mode))
             f->used_ns = ZC_MAX(f->used_ns, st.st_mtim.tv_sec * ZC_NS_PER_S + st.st_mtim.tv_nsec);
-        int sub = S_ISDIR(st.st_mode) && depth < 2
-                      ? openat(dirfd(d), e->d_name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-                      : -1;
-        if (sub >= 0)
-            folder_measure(f, sub, depth + 1);
+        if (S_ISDIR(st.st_mode) && depth < 2)
+            folder_measure(f, dirfd(d), name, depth + 1);
     }
-    closedir(d);
 }
 
 static int folder_tell(int dir, const char *dirname, const char *name,
                        int (*fn)(void *user, const struct zc_cache_folder *f), void *user)
 {
-    struct zc_cache_folder f = {.name = name, .identity = ""};
+    char path[PATH_MAX];
+    struct zc_cache_folder f = {.name = name, .path = path, .identity = ""};
     struct marker m;
-    zc_autofree char *path = NULL;
-    zc_autoclose int folder = openat(dir, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(dir, name);
     if (folder < 0)
         return 0;
-    if (asprintf(&path, "%s/%s", dirname, name) < 0) {
-        path = NULL;
-        return -ENOMEM;
-    }
-    f.path = path;
+    snprintf(path, sizeof(path), "%s/%s", dirname, name);
     {
         zc_autoclose int lock = openat(folder, MARKER_NAME, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
         if (lock >= 0 && marker_read(lock, &m)) {
@@ -64,26 +49,23 @@ static int folder_tell(int dir, const char *dirname, const char *name,
         }
         f.in_use = lock >= 0 && marker_lock(folder, lock) == -EWOULDBLOCK;
     }
-    int fd = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd >= 0)
-        folder_measure(&f, fd, 0);
+    folder_measure(&f, folder, ".", 0);
     return fn(user, &f);
 }
 
 int zc_cache_folders(const char *dir, int (*fn)(void *user, const struct zc_cache_folder *f),
                      void *user, struct zc_error *err)
 {
-    DIR *d = opendir(dir);
+    autodir DIR *d = opendir(dir);
     int r = 0;
     if (!d)
         return errno == ENOENT
                    ? 0
                    : zc_error_set(err, -errno, "cannot read %s: %s", dir, strerror(errno));
-    for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
-        if (store_is_folder_name(e->d_name))
-            r = folder_tell(dirfd(d), dir, e->d_name, fn, user);
+    for (const char *name; r == 0 && (name = folder_next(d));) {
+        if (store_is_folder_name(name))
+            r = folder_tell(dirfd(d), dir, name, fn, user);
     }
-    closedir(d);
     return r;
 }
 
@@ -91,13 +73,10 @@ int zc_cache_folders(const char *dir, int (*fn)(void *user, const struct zc_cach
 
 int zc_cache_folder_remove(const char *dir, const char *name, struct zc_error *err)
 {
-    static const struct aside_job job;
     char aside[ASIDE_NAME_MAX];
     zc_autoclose int parent = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     zc_autoclose int folder =
-        parent < 0 || !store_is_folder_name(name)
-            ? -1
-            : openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        parent < 0 || !store_is_folder_name(name) ? -1 : folder_open(parent, name);
     if (folder < 0)
         return zc_error_set(err, -ENOENT, "there is no cache '%.100s' in %s", name, dir);
     zc_autoclose int lock =
@@ -108,7 +87,7 @@ int zc_cache_folder_remove(const char *dir, const char *name, struct zc_error *e
     if (r >= 0)
         r = aside_put(parent, name, aside);
     if (r == 0)
-        r = aside_remove(parent, aside, zc_steal_fd(&lock), &job);
+        r = aside_remove(parent, aside, zc_steal_fd(&lock), NULL);
     return r < 0
                ? zc_error_set(err, r, "cannot remove the cache %s/%s: %s", dir, name, strerror(-r))
                : 0;
@@ -120,20 +99,18 @@ static bool marker_of(pid_t pid, bool removing, struct marker *m)
     char path[64];
     bool found = false;
     snprintf(path, sizeof(path), "/proc/%d/fd", (int)pid);
-    DIR *d = opendir(path);
-    for (struct dirent *e; d && !found && (e = readdir(d)) != NULL;) {
+    autodir DIR *d = opendir(path);
+    for (const char *name; !found && (name = folder_next(d));) {
         char to[4096];
-        ssize_t n = readlinkat(dirfd(d), e->d_name, to, sizeof(to) - 1);
+        ssize_t n = readlinkat(dirfd(d), name, to, sizeof(to) - 1);
         if (n < (ssize_t)sizeof(MARKER_NAME))
             continue;
         to[n] = '\0';
         if (strcmp(to + n - sizeof(MARKER_NAME), "/" MARKER_NAME) != 0)
             continue;
-        zc_autoclose int fd = openat(dirfd(d), e->d_name, O_RDONLY | O_CLOEXEC);
+        zc_autoclose int fd = openat(dirfd(d), name, O_RDONLY | O_CLOEXEC);
         found = fd >= 0 && marker_read(fd, m) && (removing ? m->removing : m->ending);
     }
-    if (d)
-        closedir(d);
     return found;
 }
 

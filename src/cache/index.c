@@ -56,14 +56,9 @@ static int index_trim_listings(MDB_txn *txn, MDB_dbi lst, uint64_t most)
 
 /* LMDB's table of readers, with its blocks: LMDB would leave a hole and write to that by way of a
    map, which on a full disk is no error but SIGBUS. */
-static int index_make_lock(const char *path)
+static int index_make_lock(const char *name)
 {
     static const uint8_t zeros[INDEX_LOCK_BYTES];
-    zc_autofree char *name = NULL;
-    if (asprintf(&name, "%s-lock", path) < 0) {
-        name = NULL;
-        return -ENOMEM;
-    }
     zc_autoclose int fd = open(name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return -errno;
@@ -73,14 +68,9 @@ static int index_make_lock(const char *path)
 
 /* So that who holds LMDB's lock of readers never meets a page that the disk must read (see
    index_guard.c). It is no harm if that is refused. */
-static void index_pin_lock(const char *path)
+static void index_pin_lock(const char *name)
 {
-    zc_autofree char *name = NULL;
     size_t len;
-    if (asprintf(&name, "%s-lock", path) < 0) {
-        name = NULL;
-        return;
-    }
     void *at = index_mapped(name, &len);
     if (at)
         mlock(at, len);
@@ -91,35 +81,34 @@ struct attach_args {
     bool fresh;
 };
 
+/* Ends the transaction. */
+static int attach_dbs(struct zc_index *x, MDB_txn *txn, const struct attach_args *a)
+{
+    int r = index_errno(index_dbs_open(txn, a->fresh, &x->db));
+    if (r == 0 && a->fresh)
+        r = index_errno(index_meta_write(txn, x->db.meta, &a->cfg->meta));
+    int fits = r < 0 ? r : index_meta_check(txn, x->db.meta, &a->cfg->meta);
+    if (fits == 1)
+        r = index_trim_listings(txn, x->db.lst,
+                                a->cfg->listings ? a->cfg->listings : INDEX_LISTINGS_BYTES);
+    if (fits == 1 && r == 0)
+        r = index_errno(mdb_txn_commit(txn));
+    else
+        mdb_txn_abort(txn);
+    return r < 0 ? r : fits;
+}
+
 static int attach_guarded(struct zc_index *x, void *arg)
 {
     const struct attach_args *a = arg;
-    const struct index_config *cfg = a->cfg;
-    const struct rec_meta *meta = &cfg->meta;
     MDB_txn *txn;
     int r = index_env_open(x->path, x->map_size,
                            MDB_NOTLS | MDB_NOSYNC | MDB_NOMETASYNC | MDB_NORDAHEAD, &x->env);
     if (r < 0)
         return r;
     r = index_errno(mdb_txn_begin(x->env, NULL, 0, &txn));
-    if (r == 0) {
-        r = index_errno(index_dbs_open(txn, a->fresh, &x->db));
-        if (r == 0 && a->fresh)
-            r = index_errno(index_meta_write(txn, x->db.meta, meta));
-        if (r == 0)
-            r = index_meta_check(txn, x->db.meta, meta);
-        if (r == 1) {
-            int t = index_trim_listings(txn, x->db.lst,
-                                        cfg->listings ? cfg->listings : INDEX_LISTINGS_BYTES);
-            r = t < 0 ? t : 1;
-        }
-        if (r == 1) {
-            int c = index_errno(mdb_txn_commit(txn));
-            r = c < 0 ? c : 1;
-        } else {
-            mdb_txn_abort(txn);
-        }
-    }
+    if (r == 0)
+        r = attach_dbs(x, txn, a);
     if (r != 1) {
         mdb_env_close(x->env);
         x->env = NULL;
@@ -131,24 +120,15 @@ static int attach_guarded(struct zc_index *x, void *arg)
  */
 static int index_attach(struct zc_index *x, const struct index_config *cfg, bool fresh)
 {
-    int r = index_make_lock(x->path);
+    int r = index_make_lock(x->lock_path);
     x->lost = x->broken = false; /* if another file was, before this one */
     if (r == 0)
         r = index_guarded(x, attach_guarded, &(struct attach_args){.cfg = cfg, .fresh = fresh});
     if (r == 1) {
         index_find_map(x);
-        index_pin_lock(x->path);
+        index_pin_lock(x->lock_path);
     }
     return r;
-}
-
-static int index_remove(const char *path)
-{
-    zc_autofree char *lock = NULL;
-    if (asprintf(&lock, "%s-lock", path) < 0)
-        return -ENOMEM;
-    unlink(lock);
-    return unlink(path) < 0 && errno != ENOENT ? -errno : 0;
 }
 
 /* Errors that say nothing of the file. */
@@ -187,11 +167,25 @@ static int index_take_over(struct zc_index *x, const struct index_config *cfg,
     return r;
 }
 
+/* Attaches the file that is there, or else a new one. */
+static int index_take_or_make(struct zc_index *x, const struct index_config *cfg,
+                              enum index_found *found)
+{
+    unlink(x->lock_path); /* the folder is ours: whatever a dead process left there is stale */
+    int r = index_take_over(x, cfg, found);
+    if (r == 1 || index_shortage(r))
+        return r;
+    if (r < 0)
+        zc_warn("%s is damaged (%s): made anew; what it spoke of is fetched again", x->path,
+                strerror(-r));
+    unlink(x->lock_path);
+    return unlink(x->path) < 0 && errno != ENOENT ? -errno : index_attach(x, cfg, true);
+}
+
 int index_open(const struct index_config *cfg, struct zc_index **out, enum index_found *found,
                struct zc_error *err)
 {
     struct zc_index *x = calloc(1, sizeof(*x));
-    int r = 0;
     if (!x)
         return zc_error_set(err, -ENOMEM, "out of memory");
     x->map_size = cfg->map_size ? cfg->map_size : INDEX_MAP_SIZE;
@@ -199,30 +193,15 @@ int index_open(const struct index_config *cfg, struct zc_index **out, enum index
     pthread_mutex_init(&x->lock, NULL);
     pthread_cond_init(&x->wake, NULL);
     pthread_cond_init(&x->done, NULL);
-    if (asprintf(&x->path, "%s/index.mdb", cfg->dir) < 0) {
-        x->path = NULL;
-        r = -ENOMEM;
-    }
+    snprintf(x->path, PATH_MAX, "%s/index.mdb", cfg->dir);
+    bool fits = snprintf(x->lock_path, PATH_MAX, "%s/index.mdb-lock", cfg->dir) < PATH_MAX;
     index_guard_install();
-    if (r == 0) {
-        zc_autofree char *lock = NULL;
-        if (asprintf(&lock, "%s-lock", x->path) > 0)
-            unlink(lock); /* the folder is ours: whatever a dead process left there is stale */
-        r = index_take_over(x, cfg, found);
-        if (r != 1 && !index_shortage(r)) {
-            if (r < 0)
-                zc_warn("%s is damaged (%s): made anew; what it spoke of is fetched again", x->path,
-                        strerror(-r));
-            r = index_remove(x->path);
-            if (r == 0)
-                r = index_attach(x, cfg, true);
-        }
-    }
+    int r = fits ? index_take_or_make(x, cfg, found) : -ENAMETOOLONG;
     if (r >= 0)
         r = index_writer_start(x);
     if (r < 0) {
-        zc_error_set(err, r, "cannot make the cache index %s: %s (see --cache-dir)",
-                     x->path ? x->path : "", strerror(-r));
+        zc_error_set(err, r, "cannot make the cache index %s: %s (see --cache-dir)", x->path,
+                     strerror(-r));
         index_close(x, false, false);
         return r;
     }
@@ -260,7 +239,6 @@ void index_close(struct zc_index *x, bool seal, bool trusted)
     pthread_mutex_destroy(&x->lock);
     pthread_rwlock_destroy(&x->map);
     free(x->queue.p);
-    free(x->path);
     free(x);
 }
 

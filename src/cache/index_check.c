@@ -73,14 +73,10 @@ static int seal_measure(const char *path, struct rec_seal *s)
     return r;
 }
 
-static char *seal_path(const char *path)
+/* index.mdb -> index.sum */
+static void seal_path(const char *path, char out[PATH_MAX])
 {
-    /* index.mdb -> index.sum */
-    size_t n = strlen(path);
-    char *p = n > 4 ? strdup(path) : NULL;
-    if (p)
-        memcpy(p + n - 4, ".sum", 4);
-    return p;
+    snprintf(out, PATH_MAX, "%.*s.sum", (int)(strlen(path) - strlen(".mdb")), path);
 }
 
 /* 1: read; 0: there is none. *sealed_ns: when it was written. That is its time of modification and
@@ -111,16 +107,16 @@ bool index_sealed_here(const char *path)
 {
     struct rec_seal s;
     int64_t ns;
-    zc_autofree char *name = seal_path(path);
-    return name && seal_read(name, &s, &ns) == 1 && seal_is_of_this_boot(&s);
+    char name[PATH_MAX];
+    seal_path(path, name);
+    return seal_read(name, &s, &ns) == 1 && seal_is_of_this_boot(&s);
 }
 
 int index_seal_check(const char *path, bool *same_boot, int64_t *sealed_ns)
 {
     struct rec_seal want, is;
-    zc_autofree char *name = seal_path(path);
-    if (!name)
-        return -ENOMEM;
+    char name[PATH_MAX];
+    seal_path(path, name);
     int r = seal_read(name, &want, sealed_ns);
     if (r == 0 || (r < 0 && r != -EBADMSG))
         return r;
@@ -151,9 +147,8 @@ int index_seal_write(const char *path, bool trusted, int64_t as_of_ns)
 {
     struct rec_seal s = {0};
     uint8_t buf[REC_SEAL_LEN];
-    zc_autofree char *name = seal_path(path);
-    if (!name)
-        return -ENOMEM;
+    char name[PATH_MAX];
+    seal_path(path, name);
     if (trusted)
         seal_boot(s.boot); /* else, or without one: zeros, which never fit */
     int r = seal_measure(path, &s);
@@ -403,13 +398,10 @@ static int salvage_wait(pid_t pid, int hear, uint64_t bytes)
 
 int index_salvage(const char *path, uint64_t map_size)
 {
-    zc_autofree char *fresh = NULL;
+    char fresh[PATH_MAX];
     struct stat st;
     int pipefd[2];
-    if (asprintf(&fresh, "%s.new", path) < 0) {
-        fresh = NULL;
-        return -ENOMEM;
-    }
+    snprintf(fresh, sizeof(fresh), "%s.new", path);
     if (stat(path, &st) < 0)
         return -errno;
     if (unlink(fresh) < 0 && errno != ENOENT)

@@ -6,6 +6,7 @@
 
 #include "cache/index.h"
 
+#include <limits.h>
 #include <lmdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -26,7 +27,7 @@ struct index_queue {
 struct zc_index {
     MDB_env *env;
     struct index_dbs db;
-    char *path; /* of index.mdb */
+    char path[PATH_MAX], lock_path[PATH_MAX]; /* of index.mdb, and of LMDB's table of readers */
     uint64_t map_size;
     /* Read-held around every transaction, write-held to grow the map: LMDB allows that only between
      * them. */

@@ -8,9 +8,7 @@
 #include "cache/aside.h"
 #include "cache/marker.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -85,31 +83,21 @@ static int store_move_out(struct store *s, const char *entry)
         return -errno;
     if (entry)
         return renameat(s->dirfd, entry, to, entry) < 0 && errno != ENOENT ? -errno : 0;
-    int fd = openat(s->dirfd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), r = 0;
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    if (!d) {
-        r = -errno;
-        if (fd >= 0)
-            close(fd);
-        return r;
+    autodir DIR *d = folder_list(s->dirfd, ".");
+    for (const char *name; (name = folder_next(d));) {
+        if (strcmp(name, MARKER_NAME) != 0 && renameat(s->dirfd, name, to, name) < 0)
+            return -errno;
     }
-    for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
-        if (!store_is_dots(e->d_name) && strcmp(e->d_name, MARKER_NAME) != 0 &&
-            renameat(s->dirfd, e->d_name, to, e->d_name) < 0)
-            r = -errno;
-    }
-    closedir(d);
-    return r;
+    return d ? 0 : -errno;
 }
 
 static int store_restart(struct store *s, const char *entry)
 {
-    static const struct aside_job at_once;
     int r = store_move_out(s, entry);
     if (r == 0)
         r = store_open_objects(s);
     if (r < 0) { /* a full disk: room has to be made first */
-        aside_clear(s->dirfd, &at_once);
+        aside_clear(s->dirfd, NULL);
         store_reclaim(s);
         r = store_open_objects(s);
     }
@@ -129,15 +117,16 @@ int store_renew(struct store *s)
 
 bool store_reclaim(struct store *s)
 {
-    static const struct aside_job at_once;
     unsigned removed = 0;
-    aside_sweep(s->parent, &at_once, &removed);
+    aside_sweep(s->parent, NULL, &removed);
     return removed > 0;
 }
 
 static int store_start(struct store *s, const struct zc_cache_config *cfg, int64_t until)
 {
     int r = store_claim(s, cfg, until);
+    if (snprintf(s->path, sizeof(s->path), "%s/%s", cfg->dir, s->name) >= PATH_MAX)
+        return -ENAMETOOLONG;
     const struct marker m = {
         .keep = cfg->keep || s->adopted, .chunk = cfg->chunk_size, .machine = cfg->machine};
     if (r == 0)
@@ -160,7 +149,6 @@ static void store_unclaim(struct store *s)
         close(zc_steal_fd(&s->lockfd));
     if (s->dirfd >= 0)
         close(zc_steal_fd(&s->dirfd));
-    free(zc_steal_ptr(&s->path));
 }
 
 int store_open(const struct zc_cache_config *cfg, struct store **out, struct zc_error *err)
@@ -204,8 +192,7 @@ int store_open(const struct zc_cache_config *cfg, struct store **out, struct zc_
 static bool store_sweep_one(struct store *s, const char *name)
 {
     char aside[ASIDE_NAME_MAX];
-    zc_autoclose int folder =
-        openat(s->parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(s->parent, name);
     if (folder < 0)
         return false;
     zc_autoclose int lock = openat(folder, MARKER_NAME, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
@@ -231,20 +218,14 @@ static bool store_sweep_one(struct store *s, const char *name)
 
 int store_tidy(struct store *s, _Atomic bool *stop)
 {
-    struct aside_job job = {.stop = stop, .gentle = stop != NULL};
     unsigned removed = 0;
     int ending = 0;
-    int fd = openat(s->parent, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    for (struct dirent *e; d && (e = readdir(d)) != NULL;) {
-        if (store_is_folder_name(e->d_name) && strcmp(e->d_name, s->name) != 0)
-            ending += store_sweep_one(s, e->d_name);
+    autodir DIR *d = folder_list(s->parent, ".");
+    for (const char *name; (name = folder_next(d));) {
+        if (store_is_folder_name(name) && strcmp(name, s->name) != 0)
+            ending += store_sweep_one(s, name);
     }
-    if (d)
-        closedir(d);
-    else if (fd >= 0)
-        close(fd);
-    int busy = aside_sweep(s->parent, &job, &removed);
+    int busy = aside_sweep(s->parent, stop, &removed);
     return busy < 0 ? busy : busy + ending;
 }
 
@@ -252,11 +233,10 @@ void store_close(struct store *s, bool remove, bool tidy)
 {
     if (!s)
         return;
-    if (remove && s->dirfd >= 0 && s->path) {
+    if (remove && s->dirfd >= 0) {
         char aside[ASIDE_NAME_MAX];
-        static const struct aside_job job;
         const char *name = aside_put(s->parent, s->name, aside) == 0 ? aside : s->name;
-        int r = aside_remove(s->parent, name, zc_steal_fd(&s->lockfd), &job);
+        int r = aside_remove(s->parent, name, zc_steal_fd(&s->lockfd), NULL);
         if (r < 0)
             zc_warn("cannot remove the cache %s: %s", s->path, strerror(-r));
     }

@@ -15,13 +15,14 @@
 #define ZC_CACHE_STORE_H
 
 #include "cache/cache.h"
+#include <limits.h>
 #include <stdatomic.h>
 #include <sys/stat.h>
 
 #define STORE_FOLDER_MAX 24
 
 struct store {
-    char *path;                  /* DIR/NAME */
+    char path[PATH_MAX];         /* DIR/NAME */
     char name[STORE_FOLDER_MAX]; /* NAME */
     int parent;                  /* descriptor of DIR */
     int dirfd, lockfd;           /* of the folder; of its lock */

@@ -86,8 +86,7 @@ static int store_try(struct store *s, const struct zc_cache_config *cfg, const c
     struct stat st;
     if (mkdirat(s->parent, name, 0700) < 0 && errno != EEXIST)
         return -errno;
-    zc_autoclose int folder =
-        openat(s->parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(s->parent, name);
     if (folder < 0)
         return store_clear_place(s, name, errno);
     zc_autoclose int lock =
@@ -121,7 +120,7 @@ static void store_place_name(char out[STORE_FOLDER_MAX], const char *identity, u
     unsigned long long h = zc_hash64(machine, identity, strlen(identity));
     int n = snprintf(out, STORE_FOLDER_MAX, "%016llx", h);
     if (place > 1)
-        snprintf(out + n, STORE_FOLDER_MAX - (size_t)n, "-%d", place);
+        snprintf(out + n, STORE_FOLDER_MAX - (size_t)n, "-%c", '0' + place);
 }
 
 /* The same with what lies beside a folder: the id of a node. */
@@ -142,13 +141,9 @@ static void store_rename(struct store *s, const char *old, const char *name)
 static void store_take_nameless(struct store *s, const struct zc_cache_config *cfg,
                                 const char *identity, int place, const char *name)
 {
-    char old[STORE_FOLDER_MAX];
-    zc_autofree char *path = NULL;
+    char old[STORE_FOLDER_MAX], path[PATH_MAX];
     store_place_name(old, identity, 0, place);
-    if (asprintf(&path, "%s/%s/index.mdb", cfg->dir, old) < 0) {
-        path = NULL;
-        return;
-    }
+    snprintf(path, sizeof(path), "%s/%s/index.mdb", cfg->dir, old);
     if (index_sealed_here(path))
         store_rename(s, old, name);
 }
@@ -160,8 +155,7 @@ static void store_take_former(struct store *s, const struct zc_cache_config *cfg
 {
     char old[STORE_FOLDER_MAX];
     store_place_name(old, cfg->former, 0, place);
-    zc_autoclose int folder =
-        openat(s->parent, old, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(s->parent, old);
     zc_autoclose int lock =
         folder < 0 ? -1 : openat(folder, MARKER_NAME, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
     if (lock < 0 || store_lock_patiently(s->parent, old, folder, lock, until) != -EWOULDBLOCK)
@@ -183,18 +177,15 @@ static int store_take_given(struct store *s, const struct zc_cache_config *cfg)
     if (!name || !store_is_folder_name(name + 1))
         return -ESTALE;
     snprintf(s->name, sizeof(s->name), "%s", name + 1);
-    zc_autoclose int folder =
-        openat(s->parent, s->name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int folder = folder_open(s->parent, s->name);
     if (folder < 0)
         return -errno;
     if (!store_is_named(folder, MARKER_NAME, cfg->lock) || !marker_read(cfg->lock, &m))
         return -ESTALE;
     s->adopted = !cfg->keep && m.keep;
     s->lockfd = fcntl(cfg->lock, F_DUPFD_CLOEXEC, 0);
-    if (s->lockfd < 0 || asprintf(&s->path, "%s/%s", cfg->dir, s->name) < 0) {
-        s->path = NULL;
-        return -ENOMEM;
-    }
+    if (s->lockfd < 0)
+        return -errno;
     s->dirfd = zc_steal_fd(&folder);
     return 0;
 }
@@ -241,15 +232,8 @@ int store_claim(struct store *s, const struct zc_cache_config *cfg, int64_t unti
         do
             r = store_try(s, cfg, s->name, until);
         while (r == 0);
-        if (r == -EWOULDBLOCK)
-            continue;
-        if (r < 0)
-            return r;
-        if (asprintf(&s->path, "%s/%s", cfg->dir, s->name) < 0) {
-            s->path = NULL;
-            return -ENOMEM;
-        }
-        return 0;
+        if (r != -EWOULDBLOCK)
+            return r < 0 ? r : 0;
     }
     return -EBUSY;
 }

@@ -4,9 +4,7 @@
 
 #include "cache/aside.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/openat2.h>
 #include <stdio.h>
@@ -36,8 +34,7 @@ int store_open_objects(struct store *s)
 {
     if (mkdirat(s->dirfd, "objects", 0700) < 0 && errno != EEXIST)
         return -errno;
-    zc_autoclose int fd =
-        openat(s->dirfd, "objects", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    zc_autoclose int fd = folder_open(s->dirfd, "objects");
     if (fd < 0)
         return -errno;
     store_spread(fd);
@@ -94,10 +91,9 @@ int store_file_open_cached(struct store *s, struct zc_objid id)
 /* A backing file, or whatever has its place. */
 static int store_remove(int dir, const char *name)
 {
-    static const struct aside_job at_once;
     if (unlinkat(dir, name, 0) == 0 || errno == ENOENT)
         return 0;
-    return errno == EISDIR || errno == EPERM ? aside_remove(dir, name, -1, &at_once) : -errno;
+    return errno == EISDIR || errno == EPERM ? aside_remove(dir, name, -1, NULL) : -errno;
 }
 
 int store_file_unlink(struct store *s, struct zc_objid id)
@@ -127,33 +123,23 @@ int store_file_stat(struct store *s, struct zc_objid id, struct stat *out)
     return fstatat(s->dirfd, store_file_name(id, name), out, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
 }
 
-static int store_scan_dir(int fd, unsigned first,
+static int store_scan_dir(DIR *d, unsigned first,
                           int (*fn)(void *user, struct zc_objid id, const struct stat *st),
                           void *user)
 {
-    DIR *d = fdopendir(fd);
-    if (!d) {
-        int r = -errno;
-        close(fd);
-        return r;
-    }
     int r = 0;
-    for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
+    for (const char *name; r == 0 && (name = folder_next(d));) {
         struct zc_objid id;
         struct stat st;
-        if (store_is_dots(e->d_name))
-            continue;
-        bool ours = strlen(e->d_name) == ZC_DIGEST_HEX && zc_digest_parse(e->d_name, &id.id) == 0 &&
+        bool ours = strlen(name) == ZC_DIGEST_HEX && zc_digest_parse(name, &id.id) == 0 &&
                     id.id.hi >> 56 == first &&
-                    fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-                    S_ISREG(st.st_mode);
+                    fstatat(dirfd(d), name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode);
         int go = ours ? fn(user, id, &st) : 1;
         if (go == 1)
-            r = store_remove(dirfd(d), e->d_name);
+            r = store_remove(dirfd(d), name);
         else if (go < 0)
             r = go;
     }
-    closedir(d);
     return r;
 }
 
@@ -163,10 +149,8 @@ int store_scan(struct store *s, int (*fn)(void *user, struct zc_objid id, const 
     for (unsigned i = 0; i < 256; i++) {
         char name[STORE_NAME_MAX];
         snprintf(name, sizeof(name), "objects/%02x", i);
-        int fd = openat(s->dirfd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        if (fd < 0 && errno == ENOENT)
-            continue;
-        int r = fd < 0 ? -errno : store_scan_dir(fd, i, fn, user);
+        autodir DIR *d = folder_list(s->dirfd, name);
+        int r = d ? store_scan_dir(d, i, fn, user) : errno == ENOENT ? 0 : -errno;
         if (r < 0)
             return r;
     }

@@ -7,16 +7,11 @@
 
 #define STORE_PLACES 9 /* NAME, NAME-2 ... NAME-9 */
 
-/* Finds or makes the folder, and locks it: path, name, dirfd and lockfd. until: how long a daemon is waited
-   for that is ending there. -EBUSY: other daemons have all the places. */
+/* Finds or makes the folder, and locks it: name, dirfd and lockfd. until: how long a daemon is
+   waited for that is ending there. -EBUSY: other daemons have all the places. */
 int store_claim(struct store *s, const struct zc_cache_config *cfg, int64_t until);
 
 /* The folder `objects`. */
 int store_open_objects(struct store *s);
-
-static inline bool store_is_dots(const char *name)
-{
-    return name[0] == '.' && (!name[1] || (name[1] == '.' && !name[2]));
-}
 
 #endif
