@@ -8,7 +8,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <stdio.h>
+#include <openssl/evp.h>
 #include <string.h>
 
 #define ATTEMPT_CONNECT_NS ZC_NS_PER_S
@@ -23,7 +23,6 @@
 int peer_url(struct zc_peer *p, const struct zc_cluster_node *to, struct zc_buf *url,
              struct zc_net_tls *tls, char pinned[64])
 {
-    static const char b64[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     static const uint8_t none[ZC_NODE_SPKI];
     char host[INET6_ADDRSTRLEN] = "";
     bool six = to->addr.sa.sa_family == AF_INET6;
@@ -44,18 +43,7 @@ int peer_url(struct zc_peer *p, const struct zc_cluster_node *to, struct zc_buf 
     if (memcmp(to->spki, none, sizeof(none)) != 0) {
         /* What gossip says of the node is sealed with the cluster's key: nobody but the node of
            this id will do. */
-        char *out = pinned + sprintf(pinned, "sha256//");
-        for (unsigned i = 0; i < ZC_NODE_SPKI; i += 3) {
-            unsigned left = ZC_NODE_SPKI - i;
-            uint32_t v = (uint32_t)to->spki[i] << 16 |
-                         (left > 1 ? (uint32_t)to->spki[i + 1] << 8 : 0) |
-                         (left > 2 ? to->spki[i + 2] : 0);
-            *out++ = b64[v >> 18];
-            *out++ = b64[v >> 12 & 63];
-            *out++ = left > 1 ? b64[v >> 6 & 63] : '=';
-            *out++ = left > 2 ? b64[v & 63] : '=';
-        }
-        *out = 0;
+        EVP_EncodeBlock((uint8_t *)stpcpy(pinned, "sha256//"), to->spki, ZC_NODE_SPKI);
         tls->pinned = pinned;
     }
     return url->failed ? -ENOMEM : 0;

@@ -35,50 +35,6 @@ static int hit_check(struct peer_body *b, const uint8_t *p, size_t n)
     return body_deliver(b, p, n);
 }
 
-/* Room for a piece of `want` bytes. */
-static int body_room(struct peer_body *b, size_t want)
-{
-    if (b->cap >= want)
-        return 0;
-    uint8_t *more = realloc(b->piece, want);
-    if (!more)
-        return -ENOMEM;
-    b->piece = more;
-    b->cap = want;
-    return 0;
-}
-
-static int hit_data(struct peer_body *b, const uint8_t *p, size_t n)
-{
-    while (n) {
-        if (b->pos >= b->answer->len)
-            return body_bad(b);
-        size_t want = hit_piece(b);
-        if (b->have == 0 && n >= want) {
-            int r = hit_check(b, p, want);
-            if (r < 0)
-                return r;
-            p += want;
-            n -= want;
-            continue;
-        }
-        if (body_room(b, want) < 0)
-            return -ENOMEM;
-        size_t take = ZC_MIN(n, want - b->have);
-        memcpy(b->piece + b->have, p, take);
-        b->have += take;
-        p += take;
-        n -= take;
-        if (b->have == want) {
-            int r = hit_check(b, b->piece, want);
-            b->have = 0;
-            if (r < 0)
-                return r;
-        }
-    }
-    return 0;
-}
-
 /* A frame is whole, its bytes at p. */
 static int frame_take(struct peer_body *b, const uint8_t *p)
 {
@@ -104,39 +60,35 @@ static int frame_take(struct peer_body *b, const uint8_t *p)
     return body_deliver(b, p, b->frame.len);
 }
 
-static int frames_data(struct peer_body *b, const uint8_t *p, size_t n)
+/* The head of a frame is whole, or else its bytes. */
+static int frame_step(struct peer_body *b, const uint8_t *p)
 {
-    while (n) {
-        size_t want = b->in_frame ? b->frame.len : PEER_FRAME_HEAD;
-        const uint8_t *whole = p;
-        if (b->ended)
-            return body_bad(b);
-        if (b->have || n < want) {
-            if (body_room(b, ZC_MAX(want, (size_t)PEER_FRAME_HEAD)) < 0)
-                return -ENOMEM;
-            size_t take = ZC_MIN(n, want - b->have);
-            memcpy(b->piece + b->have, p, take);
-            b->have += take;
-            p += take;
-            n -= take;
-            if (b->have < want)
-                return 0;
-            whole = b->piece;
-        } else {
-            p += want;
-            n -= want;
-        }
-        b->have = 0;
-        if (!b->in_frame && peer_frame_load(whole, &b->frame) < 0)
-            return body_bad(b);
-        bool head = !b->in_frame;
-        b->in_frame = head && b->frame.len > 0;
-        if (b->in_frame)
-            continue;
-        int r = frame_take(b, whole);
-        if (r < 0)
-            return r;
+    if (!b->in_frame && peer_frame_load(p, &b->frame) < 0)
+        return body_bad(b);
+    b->in_frame = !b->in_frame && b->frame.len > 0;
+    return b->in_frame ? 0 : frame_take(b, p);
+}
+
+/* Bytes of the next thing that is looked at as a whole; 0: nothing more may come. */
+static size_t body_wants(const struct peer_body *b)
+{
+    if (b->answer->state == PEER_STATE_HIT)
+        return b->pos < b->answer->len ? hit_piece(b) : 0;
+    return b->ended ? 0 : b->in_frame ? b->frame.len : PEER_FRAME_HEAD;
+}
+
+/* Keeps n bytes more of `want`. */
+static int body_keep(struct peer_body *b, const uint8_t *p, size_t n, size_t want)
+{
+    if (b->cap < want) {
+        uint8_t *more = realloc(b->piece, want);
+        if (!more)
+            return -ENOMEM;
+        b->piece = more;
+        b->cap = want;
     }
+    memcpy(b->piece + b->have, p, n);
+    b->have += n;
     return 0;
 }
 
@@ -149,7 +101,25 @@ void peer_body_init(struct peer_body *b, const struct peer_answer *answer, uint6
 
 int peer_body_data(struct peer_body *b, const void *p, size_t n)
 {
-    return b->answer->state == PEER_STATE_HIT ? hit_data(b, p, n) : frames_data(b, p, n);
+    for (const uint8_t *at = p, *end = at + n; at < end;) {
+        size_t want = body_wants(b), take = ZC_MIN((size_t)(end - at), want - b->have);
+        const uint8_t *whole = at;
+        if (want == 0)
+            return body_bad(b);
+        if (take < want) { /* else it is looked at where it lies */
+            int r = body_keep(b, at, take, want);
+            if (r < 0 || b->have < want)
+                return r;
+            whole = b->piece;
+        }
+        at += take;
+        b->have = 0;
+        int r =
+            b->answer->state == PEER_STATE_HIT ? hit_check(b, whole, want) : frame_step(b, whole);
+        if (r < 0)
+            return r;
+    }
+    return 0;
 }
 
 bool peer_body_whole(const struct peer_body *b)

@@ -2,6 +2,7 @@
 /* See wire.h. */
 #include "peer/wire.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -41,111 +42,88 @@ static int wire_hex(const char *s, size_t n, struct zc_digest *out)
 
 /* ------------------------------------------------------------------ questions */
 
-enum {
-    SEEN_SOURCE = 1,
-    SEEN_PATH = 2,
-    SEEN_VERSION = 4,
-    SEEN_SIZE = 8,
-    SEEN_OFF = 16,
-    SEEN_LEN = 32,
-    SEEN_REACH = 64,
-    SEEN_DIRECT = 128,
-    SEEN_EXACT = 256,
-    SEEN_PRIO = 512,
-    SEEN_NODE = 1024,
-    SEEN_DOUBT = 2048,
-    SEEN_TAKE = 4096,
-    SEEN_NEEDED = SEEN_SOURCE | SEEN_PATH | SEEN_VERSION | SEEN_SIZE | SEEN_OFF | SEEN_LEN,
+enum param_kind { PARAM_TEXT, PARAM_NUMBER, PARAM_FLAG, PARAM_REACH, PARAM_PRIO, PARAM_NODE };
+
+#define FIELD(name) offsetof(struct peer_request, name), sizeof(((struct peer_request *)0)->name)
+#define PARAMS_NEEDED 0x3fU /* the first six */
+static const struct param {
+    const char *name;
+    enum param_kind kind;
+    size_t offset, size;
+} params[] = {
+    {"source", PARAM_TEXT, FIELD(source)},
+    {"path", PARAM_TEXT, FIELD(path)},
+    {"version", PARAM_TEXT, FIELD(version)},
+    {"size", PARAM_NUMBER, FIELD(size)},
+    {"off", PARAM_NUMBER, FIELD(off)},
+    {"len", PARAM_NUMBER, FIELD(len)},
+    {"direct", PARAM_FLAG, FIELD(direct)},
+    {"exact", PARAM_FLAG, FIELD(exact)},
+    {"take", PARAM_FLAG, FIELD(take)},
+    {"doubt", PARAM_FLAG, FIELD(doubt)},
+    {"reach", PARAM_REACH},
+    {"prio", PARAM_PRIO},
+    {"node", PARAM_NODE},
 };
 
-static int request_text(char *out, size_t size, const char *value, size_t n)
+static const char *const reaches[] = {
+    [ZC_REACH_HELD] = "held", [ZC_REACH_COMING] = "coming", [ZC_REACH_OWNER] = "owner"};
+static const char *const states[] = {[PEER_STATE_HIT] = "hit", [PEER_STATE_FILLING] = "filling"};
+
+/* The place of the text among the words, or -EINVAL. */
+static int wire_word(const char *const *words, size_t count, const char *s, size_t n)
 {
-    if (n >= size || memchr(value, 0, n))
-        return -EINVAL;
-    memcpy(out, value, n);
-    out[n] = 0;
-    return 0;
+    for (size_t i = 0; i < count; i++) {
+        if (words[i] && strlen(words[i]) == n && memcmp(words[i], s, n) == 0)
+            return (int)i;
+    }
+    return -EINVAL;
 }
 
-static int request_flag(bool *out, const char *value, size_t n)
+static int request_param(struct peer_request *r, const struct param *p, const char *value, size_t n)
 {
-    *out = n == 1 && *value == '1';
-    return n == 1 && (*value == '0' || *value == '1') ? 0 : -EINVAL;
-}
-
-static int request_reach(enum zc_reach *out, const char *value, size_t n)
-{
-    if (n == 4 && memcmp(value, "held", 4) == 0)
-        *out = ZC_REACH_HELD;
-    else if (n == 6 && memcmp(value, "coming", 6) == 0)
-        *out = ZC_REACH_COMING;
-    else if (n == 5 && memcmp(value, "owner", 5) == 0)
-        *out = ZC_REACH_OWNER;
-    else
-        return -EINVAL;
-    return 0;
-}
-
-static int request_prio(enum zc_prio *out, const char *value, size_t n)
-{
-    uint64_t v;
-    if (wire_number(value, n, &v) < 0 || v >= ZC_PRIO_N)
-        return -EINVAL;
-    *out = (enum zc_prio)v;
-    return 0;
-}
-
-static int request_node(struct peer_request *r, const char *value, size_t n)
-{
-    struct zc_digest id;
-    if (wire_hex(value, n, &id) < 0)
-        return -EINVAL;
-    zc_digest_store(r->node, id);
-    r->has_node = true;
-    return 0;
+    char *field = (char *)r + p->offset;
+    struct zc_digest id = {0};
+    uint64_t number = 0;
+    int e;
+    switch (p->kind) {
+    case PARAM_TEXT:
+        if (n >= p->size || memchr(value, 0, n))
+            return -EINVAL;
+        *(char *)mempcpy(field, value, n) = '\0';
+        return 0;
+    case PARAM_NUMBER:
+        return wire_number(value, n, (uint64_t *)(void *)field);
+    case PARAM_FLAG:
+        *(bool *)field = n == 1 && *value == '1';
+        return n == 1 && (*value == '0' || *value == '1') ? 0 : -EINVAL;
+    case PARAM_REACH:
+        e = wire_word(reaches, ZC_ARRAY_SIZE(reaches), value, n);
+        r->reach = e < 0 ? r->reach : (enum zc_reach)e;
+        return ZC_MIN(e, 0);
+    case PARAM_PRIO:
+        if (wire_number(value, n, &number) < 0 || number >= ZC_PRIO_N)
+            return -EINVAL;
+        r->prio = (enum zc_prio)number;
+        return 0;
+    default:
+        r->has_node = wire_hex(value, n, &id) == 0;
+        zc_digest_store(r->node, id);
+        return r->has_node ? 0 : -EINVAL;
+    }
 }
 
 int peer_request_set(struct peer_request *r, const char *key, const char *value, size_t n)
 {
-    static const char *const names[] = {"source", "path",  "version", "size",  "off",
-                                        "len",    "reach", "direct",  "exact", "prio",
-                                        "node",   "doubt", "take"};
-    unsigned i = 0;
-    while (i < ZC_ARRAY_SIZE(names) && strcmp(key, names[i]) != 0)
-        i++;
-    if (i == ZC_ARRAY_SIZE(names))
-        return 0;
-    if (r->seen & 1U << i)
-        return -EINVAL;
-    r->seen |= 1U << i;
-    switch (1U << i) {
-    case SEEN_SOURCE:
-        return request_text(r->source, sizeof(r->source), value, n);
-    case SEEN_PATH:
-        return request_text(r->path, sizeof(r->path), value, n);
-    case SEEN_VERSION:
-        return request_text(r->version, sizeof(r->version), value, n);
-    case SEEN_SIZE:
-        return wire_number(value, n, &r->size);
-    case SEEN_OFF:
-        return wire_number(value, n, &r->off);
-    case SEEN_LEN:
-        return wire_number(value, n, &r->len);
-    case SEEN_REACH:
-        return request_reach(&r->reach, value, n);
-    case SEEN_DIRECT:
-        return request_flag(&r->direct, value, n);
-    case SEEN_EXACT:
-        return request_flag(&r->exact, value, n);
-    case SEEN_PRIO:
-        return request_prio(&r->prio, value, n);
-    case SEEN_DOUBT:
-        return request_flag(&r->doubt, value, n);
-    case SEEN_TAKE:
-        return request_flag(&r->take, value, n);
-    default:
-        return request_node(r, value, n);
+    for (unsigned i = 0; i < ZC_ARRAY_SIZE(params); i++) {
+        if (strcmp(key, params[i].name) != 0)
+            continue;
+        if (r->seen & 1U << i)
+            return -EINVAL;
+        r->seen |= 1U << i;
+        return request_param(r, &params[i], value, n);
     }
+    return 0;
 }
 
 /* As names of a listing are: backends take no others. */
@@ -163,7 +141,7 @@ static bool request_path_ok(const char *path)
 
 int peer_request_check(const struct peer_request *r)
 {
-    if ((r->seen & SEEN_NEEDED) != SEEN_NEEDED || !r->source[0] || !request_path_ok(r->path))
+    if ((r->seen & PARAMS_NEEDED) != PARAMS_NEEDED || !r->source[0] || !request_path_ok(r->path))
         return -EINVAL;
     return r->len > 0 && r->off < r->size && r->len <= r->size - r->off ? 0 : -EINVAL;
 }
@@ -175,8 +153,6 @@ static void request_escape(struct zc_buf *b, const char *s)
 
 void peer_request_target(const struct peer_request *r, struct zc_buf *b)
 {
-    static const char *const reaches[] = {
-        [ZC_REACH_HELD] = "held", [ZC_REACH_COMING] = "coming", [ZC_REACH_OWNER] = "owner"};
     zc_buf_adds(b, PEER_TARGET "?source=");
     request_escape(b, r->source);
     zc_buf_adds(b, "&path=");
@@ -187,14 +163,10 @@ void peer_request_target(const struct peer_request *r, struct zc_buf *b)
                 (unsigned long long)r->off, (unsigned long long)r->len, (int)r->prio);
     if (r->reach != ZC_REACH_STORE)
         zc_buf_addf(b, "&reach=%s", reaches[r->reach]);
-    if (r->direct)
-        zc_buf_adds(b, "&direct=1");
-    if (r->exact)
-        zc_buf_adds(b, "&exact=1");
-    if (r->take)
-        zc_buf_adds(b, "&take=1");
-    if (r->doubt)
-        zc_buf_adds(b, "&doubt=1");
+    for (const struct param *p = params; p < params + ZC_ARRAY_SIZE(params); p++) {
+        if (p->kind == PARAM_FLAG && *((const char *)r + p->offset))
+            zc_buf_addf(b, "&%s=1", p->name);
+    }
     if (r->has_node) {
         char hex[ZC_DIGEST_HEX + 1];
         zc_digest_hex(hex, zc_digest_load(r->node));
@@ -221,35 +193,16 @@ static bool answer_is(const char *line, size_t n, const char *name, const char *
 }
 
 /* Digests, one space between two. Returns how many, or -EINVAL. */
-static int answer_digests(const char *v, size_t n, unsigned max,
-                          void (*put)(struct peer_answer *, unsigned, struct zc_digest),
-                          struct peer_answer *a)
+static int answer_digests(const char *v, size_t n, struct zc_digest *out, unsigned max)
 {
-    unsigned i = 0;
-    for (;; i++) {
-        struct zc_digest d;
-        if (i == max || n < ZC_DIGEST_HEX || wire_hex(v, ZC_DIGEST_HEX, &d) < 0)
+    size_t count = (n + 1) / (ZC_DIGEST_HEX + 1);
+    if (count > max || (n + 1) % (ZC_DIGEST_HEX + 1) != 0)
+        return -EINVAL;
+    for (size_t i = 0; i < count; i++, v += ZC_DIGEST_HEX + 1) {
+        if (wire_hex(v, ZC_DIGEST_HEX, &out[i]) < 0 || (i > 0 && v[-1] != ' '))
             return -EINVAL;
-        put(a, i, d);
-        v += ZC_DIGEST_HEX;
-        n -= ZC_DIGEST_HEX;
-        if (n == 0)
-            return (int)i + 1;
-        if (*v != ' ')
-            return -EINVAL;
-        v++;
-        n--;
     }
-}
-
-static void answer_put_sum(struct peer_answer *a, unsigned i, struct zc_digest d)
-{
-    a->sums[i] = d;
-}
-
-static void answer_put_refer(struct peer_answer *a, unsigned i, struct zc_digest d)
-{
-    zc_digest_store(a->refers[i], d);
+    return (int)count;
 }
 
 /* "bytes 0-99/1000" */
@@ -268,17 +221,6 @@ static int answer_range(struct peer_answer *a, const char *v, size_t n)
     a->off = first;
     a->len = last - first + 1;
     a->has_range = true;
-    return 0;
-}
-
-static int answer_state(struct peer_answer *a, const char *v, size_t n)
-{
-    if (n == 3 && memcmp(v, "hit", 3) == 0)
-        a->state = PEER_STATE_HIT;
-    else if (n == 7 && memcmp(v, "filling", 7) == 0)
-        a->state = PEER_STATE_FILLING;
-    else
-        return -EINVAL;
     return 0;
 }
 
@@ -338,7 +280,8 @@ int peer_answer_line(struct peer_answer *a, const char *line, size_t n)
     size_t vn;
     int r = 0;
     if (answer_is(line, n, "Zcache-State", &v, &vn)) {
-        r = answer_state(a, v, vn);
+        r = wire_word(states, ZC_ARRAY_SIZE(states), v, vn);
+        a->state = r < 0 ? a->state : (enum peer_state)r;
     } else if (answer_is(line, n, "Zcache-Object", &v, &vn)) {
         r = wire_hex(v, vn, &a->object);
         a->has_object = r == 0;
@@ -347,15 +290,17 @@ int peer_answer_line(struct peer_answer *a, const char *line, size_t n)
     } else if (answer_is(line, n, "Zcache-Grid", &v, &vn)) {
         r = wire_number(v, vn, &a->grid);
     } else if (answer_is(line, n, "Zcache-Sums", &v, &vn)) {
-        r = answer_digests(v, vn, PEER_PIECES_MAX, answer_put_sum, a);
+        r = answer_digests(v, vn, a->sums, PEER_PIECES_MAX);
         a->n_sums = r > 0 ? (unsigned)r : 0;
     } else if (answer_is(line, n, "Zcache-Again", &v, &vn)) {
         uint64_t ms;
         r = wire_number(v, vn, &ms);
         a->again_ms = r == 0 ? (unsigned)ZC_MIN(ms, (uint64_t)PEER_AGAIN_MS) : 0;
     } else if (answer_is(line, n, "Zcache-Refer", &v, &vn)) {
-        r = answer_digests(v, vn, PEER_REFERS, answer_put_refer, a);
-        a->n_refers = r > 0 ? (unsigned)r : 0;
+        struct zc_digest ids[PEER_REFERS];
+        r = answer_digests(v, vn, ids, PEER_REFERS);
+        for (a->n_refers = 0; (int)a->n_refers < r; a->n_refers++)
+            zc_digest_store(a->refers[a->n_refers], ids[a->n_refers]);
     } else if (answer_is(line, n, "Zcache-Holders", &v, &vn)) {
         r = answer_held(a, v, vn);
     }
@@ -382,28 +327,19 @@ int peer_answer_check(const struct peer_answer *a, struct zc_digest object, uint
 
 /* ------------------------------------------------------------------ frames */
 
-static void frame_put32(uint8_t *p, uint32_t v)
-{
-    for (int i = 0; i < 4; i++)
-        p[i] = (uint8_t)(v >> 8 * i);
-}
-
-static uint32_t frame_get32(const uint8_t *p)
-{
-    return p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 24;
-}
-
 void peer_frame_store(uint8_t out[PEER_FRAME_HEAD], const struct peer_frame *f)
 {
-    frame_put32(out, f->len);
-    frame_put32(out + 4, (uint32_t)f->kind);
+    const uint32_t head[] = {htole32(f->len), htole32(f->kind)};
+    memcpy(out, head, sizeof(head));
     zc_digest_store(out + 8, f->sum);
 }
 
 int peer_frame_load(const uint8_t in[PEER_FRAME_HEAD], struct peer_frame *f)
 {
-    uint32_t kind = frame_get32(in + 4);
-    f->len = frame_get32(in);
+    uint32_t head[2];
+    memcpy(head, in, sizeof(head));
+    uint32_t kind = le32toh(head[1]);
+    f->len = le32toh(head[0]);
     f->sum = zc_digest_load(in + 8);
     if (kind > PEER_FRAME_FAILED || f->len > PEER_FRAME_MAX ||
         (f->len == 0) != (kind != PEER_FRAME_DATA))
