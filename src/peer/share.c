@@ -70,12 +70,12 @@ static void op_posted(void *arg, bool net_ends)
     if (net_ends)
         peer_share_finish(op, -ESHUTDOWN);
     else
-        peer_share_go(op);
+        op->then(op);
 }
 
-/* Goes on on the op's loop. */
-static void op_post(struct share_op *op, int64_t delay_ns)
+void peer_share_later(struct share_op *op, int64_t delay_ns, void (*fn)(struct share_op *op))
 {
+    op->then = fn;
     int r = zc_net_timer(op->s->p->net, op->loop, delay_ns, op_posted, op);
     if (r < 0)
         peer_share_finish(op, r);
@@ -143,17 +143,6 @@ static bool op_heirs(struct share_op *op)
     return op->heirs;
 }
 
-static void op_gone(struct share_op *op);
-
-static void op_gone_fired(void *arg, bool net_ends)
-{
-    struct share_op *op = arg;
-    if (net_ends || share_cancelled(op))
-        peer_share_finish(op, net_ends ? -ESHUTDOWN : -ECANCELED);
-    else
-        op_gone(op);
-}
-
 /* The store does not have the file any more. Another node may have renamed it a moment ago: then its
    notice is on the way, and fetch, which gets the error, asks for the file by its new name. S3 keeps the
    old names until all nodes have been told. */
@@ -162,10 +151,13 @@ static void op_gone(struct share_op *op)
     struct zc_peer *p = op->s->p;
     int64_t now = zc_now_ns();
     op->gone_ns = op->gone_ns ? op->gone_ns : now + SHARE_NOTICE_NS;
-    if (!op->s->layer.be.traits.owned || now >= op->gone_ns ||
-        zc_fetch_knows_move(p->cfg.fetch, op->s->identity, op->outer->path) ||
-        zc_net_timer(p->net, op->loop, SHARE_NOTICE_LOOK_NS, op_gone_fired, op) < 0)
+    if (share_cancelled(op))
+        peer_share_finish(op, -ECANCELED);
+    else if (!op->s->layer.be.traits.owned || now >= op->gone_ns ||
+             zc_fetch_knows_move(p->cfg.fetch, op->s->identity, op->outer->path))
         peer_share_finish(op, -ESTALE);
+    else
+        peer_share_later(op, SHARE_NOTICE_LOOK_NS, op_gone);
 }
 
 static void op_store_done(struct zc_layer_req *base, int err)
@@ -175,13 +167,13 @@ static void op_store_done(struct zc_layer_req *base, int err)
     if (err == -EACCES && op->theirs == 0 && !op->heirs && !op->peering->owner && op_heirs(op)) {
         op->refused = base->in.err;
         op->refused.code = err;
-        op_post(op, 0);
+        peer_share_later(op, 0, peer_share_go);
     } else if (err == -ESTALE) {
         op_gone(op);
     } else if (err < 0 || op->got == op->outer->len) {
         peer_share_finish(op, err);
     } else {
-        op_post(op, 0);
+        peer_share_later(op, 0, peer_share_go);
     }
 }
 
@@ -349,7 +341,7 @@ void peer_share_go(struct share_op *op)
     }
     int64_t wait = ZC_MAX(op->begins_ns, op->again_ns) - zc_now_ns();
     if (wait > 0 && !atomic_load(&op->outer->promoted)) {
-        op_post(op, ZC_MIN(wait, SHARE_PACE_NS));
+        peer_share_later(op, ZC_MIN(wait, SHARE_PACE_NS), peer_share_go);
         return;
     }
     op->begins_ns = op->again_ns = 0;
@@ -380,7 +372,7 @@ static void share_init(struct zc_layer_req *base)
 
 static void share_begin(struct zc_layer_req *base)
 {
-    op_post(op_of(base), 0);
+    peer_share_later(op_of(base), 0, peer_share_go);
 }
 
 static void op_cancel_posted(void *arg, bool net_ends)

@@ -91,6 +91,7 @@ struct share_op {
     uint64_t looked_bytes;        /* what its node had given then */
     unsigned slow;                /* looks in a row that found it slow */
 
+    void (*then)(struct share_op *op); /* of peer_share_later */
     _Atomic bool finished;
     int theirs; /* what the caller's data() returned */
 };
@@ -115,6 +116,9 @@ void peer_share_go(struct share_op *op);
 void peer_share_store(struct share_op *op);
 /* Ends the get. Nobody is being asked. The caller's reference is gone. */
 void peer_share_finish(struct share_op *op, int err);
+/* Nobody is being asked, and the get goes on with fn on the loop, after the delay. It ends instead
+   when the network does, or without memory. */
+void peer_share_later(struct share_op *op, int64_t delay_ns, void (*fn)(struct share_op *op));
 /* Calls fn on the loop later, unless the turn has changed or the op has ended by then. Without
    memory, or when the network ends, it does not: the network's own limits of what is being asked
    remain. */

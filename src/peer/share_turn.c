@@ -133,39 +133,16 @@ void peer_share_busy(struct share_op *op, unsigned i)
 
 static void op_direct(struct share_op *op)
 {
-    struct zc_peer *p = op->s->p;
-    zc_stat_count(&p->stats.direct, 1);
+    if (share_cancelled(op)) {
+        peer_share_finish(op, -ECANCELED);
+        return;
+    }
+    zc_stat_count(&op->s->p->stats.direct, 1);
     peer_share_store(op);
 }
 
-static void op_direct_fired(void *arg, bool net_ends)
-{
-    struct share_op *op = arg;
-    if (net_ends || share_cancelled(op))
-        peer_share_finish(op, net_ends ? -ESHUTDOWN : -ECANCELED);
-    else
-        op_direct(op);
-}
-
-static void op_alone(struct share_op *op)
-{
-    int64_t wait = peer_health_direct_ns(&op->s->p->health, peer_share_random(op->s));
-    /* Without memory for a timer it does not wait. */
-    if (wait == 0 || zc_net_timer(op->s->p->net, op->loop, wait, op_direct_fired, op) < 0)
-        op_direct(op);
-}
-
-static void op_pause_ends(void *arg, bool net_ends)
-{
-    if (net_ends)
-        peer_share_finish(arg, -ESHUTDOWN);
-    else
-        peer_share_ask(arg);
-}
-
 /* Nobody gave it, but somebody waits for it or will have time: as the store is to be asked once,
-   that one is asked again. The writer is asked before all others. Nothing else goes on meanwhile, so that this timer
-   must not get lost. */
+   that one is asked again. The writer is asked before all others. */
 static bool op_pause(struct share_op *op)
 {
     unsigned i = 0;
@@ -173,12 +150,12 @@ static bool op_pause(struct share_op *op)
         i++;
     bool wrote = i < op->n && share_wrote(op, &op->list[i].node);
     if (i == op->n || (op->next < op->n && !wrote) ||
-        op->pauses >= (wrote ? SHARE_SETTLES : SHARE_PAUSES) ||
-        zc_net_timer(op->s->p->net, op->loop, SHARE_PAUSE_NS, op_pause_ends, op) < 0)
+        op->pauses >= (wrote ? SHARE_SETTLES : SHARE_PAUSES))
         return false;
     op->pauses++;
     op->list[i].busy = false;
     op->next = i;
+    peer_share_later(op, SHARE_PAUSE_NS, peer_share_ask);
     return true;
 }
 
@@ -230,7 +207,8 @@ void peer_share_ask(struct share_op *op)
     else if (peer_share_writer(op))
         peer_share_ask(op);
     else
-        op_alone(op);
+        peer_share_later(op, peer_health_direct_ns(&op->s->p->health, peer_share_random(op->s)),
+                         op_direct);
 }
 
 void peer_share_turn_ends(struct share_op *op)

@@ -131,18 +131,23 @@ static void stream_timer(struct peer_stream *st)
 
 /* ------------------------------------------------------------------ frames */
 
-static void stream_frame(struct peer_stream *st, enum peer_frame_kind kind, uint32_t len,
-                         struct zc_digest sum)
+/* Makes a frame of the len bytes that lie behind its head, and returns true. */
+static bool stream_frame(struct peer_stream *st, enum peer_frame_kind kind, uint32_t len)
 {
-    struct peer_frame f = {.len = len, .kind = kind, .sum = sum};
+    struct peer_frame f = {.len = len, .kind = kind};
+    if (len)
+        f.sum =
+            zc_digest_of(peer_frame_seed(st->object, st->pos), st->frame + PEER_FRAME_HEAD, len);
     peer_frame_store(st->frame, &f);
     st->have = PEER_FRAME_HEAD + len;
     st->sent = 0;
+    st->pos += len;
     if (kind == PEER_FRAME_END || kind == PEER_FRAME_FAILED) {
         pthread_mutex_lock(&st->lock);
         st->over = true;
         pthread_mutex_unlock(&st->lock);
     }
+    return true;
 }
 
 /* The piece is here. False: it is gone again. */
@@ -153,15 +158,10 @@ static bool stream_take(struct peer_stream *st)
     int r = peer_checked_read(&st->s->checked, st->o, st->s->p->cfg.seed, bytes, st->pos, n);
     if (r == -EAGAIN)
         return false;
-    if (r < 0) {
-        stream_frame(st, PEER_FRAME_FAILED, 0, (struct zc_digest){0});
-        return true;
-    }
-    uint64_t seed = peer_frame_seed(st->object, st->pos);
-    stream_frame(st, PEER_FRAME_DATA, (uint32_t)n, zc_digest_of(seed, bytes, n));
-    st->pos += n;
+    if (r < 0)
+        return stream_frame(st, PEER_FRAME_FAILED, 0);
     zc_stat_count(&st->s->p->stats.bytes_out, n);
-    return true;
+    return stream_frame(st, PEER_FRAME_DATA, (uint32_t)n);
 }
 
 /* Makes the next frame. False: there is nothing to send now; the connection was suspended. */
@@ -183,25 +183,17 @@ static bool stream_next(struct peer_stream *st)
         if (!waits && st->ready)
             st->waiting = false;
         pthread_mutex_unlock(&st->lock);
-        if (tick && waits) {
-            stream_frame(st, PEER_FRAME_TICK, 0, (struct zc_digest){0});
-            return true;
-        }
+        if (tick && waits)
+            return stream_frame(st, PEER_FRAME_TICK, 0);
         if (waits)
             return false;
-        if (err < 0) {
-            stream_frame(st, PEER_FRAME_FAILED, 0, (struct zc_digest){0});
-            return true;
-        }
-        if (st->pos == st->end) {
-            stream_frame(st, PEER_FRAME_END, 0, (struct zc_digest){0});
-            return true;
-        }
+        if (err < 0)
+            return stream_frame(st, PEER_FRAME_FAILED, 0);
+        if (st->pos == st->end)
+            return stream_frame(st, PEER_FRAME_END, 0);
         int r = stream_want(st);
-        if (r < 0) {
-            stream_frame(st, PEER_FRAME_FAILED, 0, (struct zc_digest){0});
-            return true;
-        }
+        if (r < 0)
+            return stream_frame(st, PEER_FRAME_FAILED, 0);
         if (r == 1 && stream_take(st))
             return true;
     }
