@@ -72,15 +72,11 @@ void s3_keys_unref(struct s3_keys *k)
 {
     if (!k || atomic_fetch_sub(&k->refs, 1) != 1)
         return;
-    if (k->secret)
-        OPENSSL_cleanse(k->secret, strlen(k->secret));
-    if (k->token)
-        OPENSSL_cleanse(k->token, strlen(k->token));
     OPENSSL_cleanse(k->signing, sizeof(k->signing));
     s3_sign_pair_free(k->pair);
     free(k->id);
-    free(k->secret);
-    free(k->token);
+    zc_secret_forget(&k->secret);
+    zc_secret_forget(&k->token);
     free(k->source);
     pthread_mutex_destroy(&k->lock);
     free(k);

@@ -16,44 +16,17 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CACHE_FILE_MAX ((size_t)256 << 10)
-
 char *s3_cache_path(char *folder, const char *digest, const char *what)
 {
     char hex[2 * EVP_MAX_MD_SIZE + 1];
     const EVP_MD *md = EVP_get_digestbyname(digest);
     uint8_t hash[EVP_MAX_MD_SIZE];
     unsigned n = 0;
-    zc_autobuf struct zc_buf path = {0};
-    if (!folder || !md || !EVP_Digest(what, strlen(what), hash, &n, md, NULL)) {
-        free(folder);
+    zc_autofree char *owned = folder;
+    if (!owned || !md || !EVP_Digest(what, strlen(what), hash, &n, md, NULL))
         return NULL;
-    }
-    zc_buf_adds(&path, folder);
-    free(folder);
-    zc_buf_addc(&path, '/');
     zc_hex(hex, hash, n);
-    zc_buf_adds(&path, hex);
-    zc_buf_adds(&path, ".json");
-    return zc_buf_steal(&path);
-}
-
-int s3_cache_read(const char *path, struct zc_buf *text)
-{
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    text->max = CACHE_FILE_MAX;
-    for (;;) {
-        if (zc_buf_reserve(text, 4096) < 0)
-            return -EFBIG;
-        ssize_t n = read(fd, text->p + text->len, 4096);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n <= 0)
-            return n < 0 ? -errno : 0;
-        text->len += (size_t)n;
-    }
+    return zc_textf("%s/%s.json", owned, hex);
 }
 
 int s3_cache_write(const char *path, const char *text)
@@ -73,13 +46,6 @@ int s3_cache_write(const char *path, const char *text)
     if (!ok)
         unlink(tmp);
     return r;
-}
-
-void s3_cache_wipe(struct zc_buf *text)
-{
-    if (text->p)
-        OPENSSL_cleanse(text->p, text->cap);
-    zc_buf_free(text);
 }
 
 /* ---- sessions of roles ---- */
@@ -120,10 +86,10 @@ int s3_from_role_cache(const struct s3_profile *p, const char *profile, struct s
     path = role ? s3_cache_path(s3_profile_home_path("/.aws/cli/cache"), "SHA1", role) : NULL;
     if (!path)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    int r = s3_cache_read(path, &text);
+    int r = zc_secret_read(path, S3_ASK_MAX, &text);
     if (r == 0)
         r = s3_decode_json(S3_ANSWER_ROLE, text.p, text.len, &f, &bad);
-    s3_cache_wipe(&text);
+    zc_secret_free(&text);
     if (r == 0 && f.expires_ns > zc_wall_ns()) {
         snprintf(source, sizeof(source), "the command line's session of profile '%.100s'", profile);
         return s3_fields_keys(&f, 0, source, out, why);

@@ -14,7 +14,6 @@
 #include "base/text.h"
 
 #include <errno.h>
-#include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -61,19 +60,11 @@ static char *env_key(const char *name)
     return n ? strndup(v, n) : NULL;
 }
 
-static void env_forget(char **key)
-{
-    if (*key)
-        OPENSSL_cleanse(*key, strlen(*key));
-    free(*key);
-}
-#define ENV_KEY __attribute__((cleanup(env_forget))) char *
-
 int s3_from_env(struct s3_keys **out, struct zc_error *why)
 {
-    ENV_KEY id = env_key("AWS_ACCESS_KEY_ID");
-    ENV_KEY secret = env_key("AWS_SECRET_ACCESS_KEY");
-    ENV_KEY token = env_key("AWS_SESSION_TOKEN");
+    zc_autoforget char *id = env_key("AWS_ACCESS_KEY_ID");
+    zc_autoforget char *secret = env_key("AWS_SECRET_ACCESS_KEY");
+    zc_autoforget char *token = env_key("AWS_SESSION_TOKEN");
     if (!token)
         token = env_key("AWS_SECURITY_TOKEN"); /* its first name */
     if (!id)

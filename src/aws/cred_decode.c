@@ -15,7 +15,6 @@
 
 #include <errno.h>
 #include <jansson.h>
-#include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -23,18 +22,11 @@
 #define KEY_SECRET_MAX 1024
 #define KEY_TOKEN_MAX ((size_t)16 << 10)
 
-static void decode_wipe(char *s)
-{
-    if (s)
-        OPENSSL_cleanse(s, strlen(s));
-    free(s);
-}
-
 void s3_fields_free(struct s3_fields *f)
 {
     free(f->id);
-    decode_wipe(f->secret);
-    decode_wipe(f->token);
+    zc_secret_forget(&f->secret);
+    zc_secret_forget(&f->token);
     *f = (struct s3_fields){0};
 }
 
@@ -80,14 +72,6 @@ static char *decode_text(const json_t *o, const char *name)
 {
     const char *s = json_string_value(json_object_get(o, name));
     return s ? strdup(s) : NULL;
-}
-
-static void decode_line(char *out, size_t n, const char *s)
-{
-    snprintf(out, n, "%s", s);
-    for (char *c = out; *c; c++)
-        if ((unsigned char)*c < 0x20 || *c == 0x7f)
-            *c = ' ';
 }
 
 static int decode_end(const json_t *value, enum s3_answer_kind kind, int64_t *out)
@@ -146,7 +130,8 @@ int s3_decode_json(enum s3_answer_kind kind, const char *p, size_t n, struct s3_
     const char *code = json_string_value(json_object_get(o, "Code"));
     if (kind == S3_ANSWER_METADATA && code && strcmp(code, "Success") != 0) {
         char said[64];
-        decode_line(said, sizeof(said), code);
+        snprintf(said, sizeof(said), "%s", code);
+        zc_one_line(said);
         r = zc_error_set(why, -EBADMSG, "the answer's Code is %s", said);
         goto out;
     }
@@ -182,10 +167,9 @@ void s3_decode_refusal(const char *p, size_t n, char *out, size_t size)
         code = json_string_value(json_object_get(o, codes[i]));
     for (size_t i = 0; i < ZC_ARRAY_SIZE(texts) && !text; i++)
         text = json_string_value(json_object_get(o, texts[i]));
-    char line[300];
-    snprintf(line, sizeof(line), "%.80s%s%.200s", code ? code : "", code && text ? ": " : "",
+    snprintf(out, size, "%.80s%s%.200s", code ? code : "", code && text ? ": " : "",
              text ? text : "");
-    decode_line(out, size, line);
+    zc_one_line(out);
     json_decref(o);
 }
 
@@ -193,10 +177,10 @@ void s3_decode_refusal(const char *p, size_t n, char *out, size_t size)
 
 void s3_sso_token_free(struct s3_sso_token *t)
 {
-    decode_wipe(t->access);
+    zc_secret_forget(&t->access);
     free(t->client_id);
-    decode_wipe(t->client_secret);
-    decode_wipe(t->refresh);
+    zc_secret_forget(&t->client_secret);
+    zc_secret_forget(&t->refresh);
     *t = (struct s3_sso_token){0};
 }
 
@@ -221,8 +205,8 @@ int s3_decode_sso_file(const char *p, size_t n, struct s3_sso_token *out, struct
     }
     if (!t.client_id || !t.client_secret || !t.refresh) {
         free(zc_steal_ptr(&t.client_id));
-        decode_wipe(zc_steal_ptr(&t.client_secret));
-        decode_wipe(zc_steal_ptr(&t.refresh));
+        zc_secret_forget(&t.client_secret);
+        zc_secret_forget(&t.refresh);
     }
     *out = t;
     return 0;
@@ -236,8 +220,8 @@ int s3_decode_sso_created(const char *p, size_t n, char **access, char **refresh
     json_int_t life = json_integer_value(json_object_get(o, "expiresIn"));
     json_decref(o);
     if (!token || !s3_token_ok(token, KEY_TOKEN_MAX) || life <= 0 || life > INT32_MAX) {
-        decode_wipe(token);
-        decode_wipe(again);
+        zc_secret_forget(&token);
+        zc_secret_forget(&again);
         return zc_error_set(why, -EBADMSG, "the answer has no accessToken with an expiresIn");
     }
     *access = token;

@@ -288,42 +288,20 @@ bool s3_token_ok(const char *s, size_t max)
 
 int s3_token_file(const char *path, const char *what, char **out, struct zc_error *why)
 {
-    char *text = malloc(TOKEN_FILE_MAX + 1);
-    size_t n = 0;
-    ssize_t got = -1;
-    if (!text)
-        return zc_error_set(why, -ENOMEM, "out of memory");
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    while (fd >= 0 && n < TOKEN_FILE_MAX) {
-        got = read(fd, text + n, TOKEN_FILE_MAX - n);
-        if (got < 0 && errno == EINTR)
-            continue;
-        if (got <= 0)
-            break;
-        n += (size_t)got;
-    }
-    int r = fd < 0 || got < 0 ? zc_error_set(why, -EACCES, "%s %.300s cannot be read: %s", what,
-                                             path, zc_errtext(errno))
-                              : 0;
-    while (n && (text[n - 1] == '\n' || text[n - 1] == '\r' || text[n - 1] == ' '))
-        n--;
-    text[n] = '\0';
-    size_t mark = zc_text_mark(text, n);
-    if (r == 0 && mark == ZC_TEXT_UTF16)
-        r = zc_error_set(why, -EACCES, "%s %.300s is saved as UTF-16: save it as UTF-8", what,
-                         path);
-    else if (mark) {
-        n -= mark;
-        memmove(text, text + mark, n + 1);
-    }
-    if (r == 0 && (strlen(text) != n || !s3_token_ok(text, TOKEN_FILE_MAX - 1)))
-        r = zc_error_set(why, -EACCES, "%s %.300s %s", what, path,
-                         n ? "does not hold one line of text" : "is empty");
-    if (r < 0) {
-        OPENSSL_cleanse(text, n);
-        free(text);
-        return r;
-    }
-    *out = text;
-    return 0;
+    zc_autosecret struct zc_buf text = {0};
+    int r = zc_secret_read(path, TOKEN_FILE_MAX, &text);
+    if (r < 0)
+        return zc_error_set(why, -EACCES, "%s %.300s cannot be read: %s", what, path,
+                            zc_errtext(-r));
+    size_t n = text.len, mark = zc_text_mark(text.p, n);
+    if (mark == ZC_TEXT_UTF16)
+        return zc_error_set(why, -EACCES, "%s %.300s is saved as UTF-16: save it as UTF-8", what,
+                            path);
+    while (n > mark && memchr("\r\n ", text.p[n - 1], 3))
+        text.p[--n] = '\0';
+    if (strlen(text.p) != n || !s3_token_ok(text.p + mark, TOKEN_FILE_MAX))
+        return zc_error_set(why, -EACCES, "%s %.300s %s", what, path,
+                            n > mark ? "does not hold one line of text" : "is empty");
+    *out = strdup(text.p + mark);
+    return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }

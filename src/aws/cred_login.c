@@ -46,26 +46,11 @@ static int login_again(const struct login *l, const char *what, struct zc_error 
 
 /* ---- the proof ---- */
 
-/* Base64 for URLs, without padding. */
-static void proof_encode(struct zc_buf *out, const void *p, size_t n)
-{
-    zc_autofree char *text = malloc((n + 2) / 3 * 4 + 1);
-    if (!text) {
-        out->failed = true;
-        return;
-    }
-    EVP_EncodeBlock((unsigned char *)text, p, (int)n);
-    text[strcspn(text, "=")] = '\0';
-    for (char *c = text; (c = strpbrk(c, "+/"));)
-        *c = *c == '+' ? '-' : '_';
-    zc_buf_adds(out, text);
-}
-
 static void proof_encode_json(struct zc_buf *out, json_t *o)
 {
     zc_autofree char *text = o ? json_dumps(o, JSON_COMPACT) : NULL;
     if (text)
-        proof_encode(out, text, strlen(text));
+        zc_base64_add(out, text, strlen(text), true);
     else
         out->failed = true;
     json_decref(o);
@@ -79,7 +64,7 @@ static bool proof_coordinate(const EVP_PKEY *key, const char *name, struct zc_bu
     bool ok = EVP_PKEY_get_bn_param(key, name, &n) && BN_bn2binpad(n, raw, sizeof(raw)) > 0;
     BN_free(n);
     if (ok)
-        proof_encode(out, raw, sizeof(raw));
+        zc_base64_add(out, raw, sizeof(raw), true);
     zc_buf_addc(out, '\0');
     return ok && !out->failed;
 }
@@ -100,7 +85,7 @@ static bool proof_sign(EVP_PKEY *key, struct zc_buf *out)
     EVP_MD_CTX_free(ctx);
     zc_buf_addc(out, '.');
     if (ok)
-        proof_encode(out, raw, sizeof(raw));
+        zc_base64_add(out, raw, sizeof(raw), true);
     return ok && !out->failed;
 }
 
@@ -136,7 +121,7 @@ static int login_read(struct login *l, struct zc_error *why)
     struct zc_buf text = {0};
     struct zc_error bad = {0};
     char what[500];
-    int r = s3_cache_read(l->path, &text);
+    int r = zc_secret_read(l->path, S3_ASK_MAX, &text);
     if (r == -ENOENT) {
         r = login_again(l, "nobody has logged in yet", why);
     } else if (r < 0) {
@@ -149,7 +134,7 @@ static int login_read(struct login *l, struct zc_error *why)
     } else {
         l->file = json_loadb(text.p, text.len, 0, NULL);
     }
-    s3_cache_wipe(&text);
+    zc_secret_free(&text);
     return r;
 }
 

@@ -227,9 +227,7 @@ static void process_said(struct zc_buf *b, char *out, size_t n)
         b->p[--end] = '\0';
     const char *line = strrchr(b->p, '\n');
     snprintf(out, n, "%s", line ? line + 1 : b->p);
-    for (char *c = out; *c; c++)
-        if ((unsigned char)*c < 0x20 || *c == 0x7f)
-            *c = ' ';
+    zc_one_line(out);
 }
 
 static int process_answer(const char *name, int status, struct zc_buf bufs[2],
@@ -286,11 +284,8 @@ int s3_from_process(struct s3_ctx *x, const char *command, const char *profile,
                  argv[0]);
         r = s3_fields_keys(&f, 0, source, out, why);
     }
-    for (int i = 0; i < 2; i++) {
-        if (bufs[i].p)
-            OPENSSL_cleanse(bufs[i].p, bufs[i].cap);
-        zc_buf_free(&bufs[i]);
-    }
+    zc_secret_free(&bufs[0]);
+    zc_secret_free(&bufs[1]);
     s3_process_split_free(argv);
     return r;
 }

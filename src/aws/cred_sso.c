@@ -45,7 +45,7 @@ static int sso_read(struct sso *s, struct zc_error *why)
 {
     char what[600];
     struct zc_buf text = {0};
-    int r = s3_cache_read(s->path, &text);
+    int r = zc_secret_read(s->path, S3_ASK_MAX, &text);
     if (r == -ENOENT)
         r = sso_login_words(s, "nobody has logged in yet", why);
     else if (r < 0)
@@ -56,7 +56,7 @@ static int sso_read(struct sso *s, struct zc_error *why)
                  s->path, why ? why->text : "");
         r = sso_login_words(s, what, why);
     }
-    s3_cache_wipe(&text);
+    zc_secret_free(&text);
     return r;
 }
 
@@ -65,9 +65,9 @@ static void sso_write(const struct sso *s)
 {
     struct zc_buf text = {0};
     char end[40], date[17];
-    int r = s3_cache_read(s->path, &text);
+    int r = zc_secret_read(s->path, S3_ASK_MAX, &text);
     json_t *o = r == 0 ? json_loadb(text.p, text.len, 0, NULL) : NULL;
-    s3_cache_wipe(&text);
+    zc_secret_free(&text);
     s3_sign_date(s->token.expires_ns / ZC_NS_PER_S, date); /* 20130524T000000Z */
     snprintf(end, sizeof(end), "%.4s-%.2s-%.2sT%.2s:%.2s:%.2sZ", date, date + 4, date + 6, date + 9,
              date + 11, date + 13);
@@ -95,8 +95,7 @@ static int sso_url(const struct sso *s, const char *env, enum s3_setting setting
     zc_autofree char *fallback = NULL, *base = NULL;
     bool tls;
     char host[256];
-    if (asprintf(&fallback, "https://%s.%s.%s", name, region, s3_region_domain(region)) < 0)
-        fallback = NULL;
+    fallback = zc_textf("https://%s.%s.%s", name, region, s3_region_domain(region));
     base = fallback ? s3_service_url(s->p, env, setting, fallback) : NULL;
     if (base && s3_url_parts(base, &tls, host, sizeof(host)) < 0)
         return zc_error_set(why, -EINVAL, "%s, '%.200s', is not a URL", env, base);
@@ -208,10 +207,8 @@ static int sso_keys(struct sso *s, struct s3_keys **out, struct zc_error *why)
     zc_autofree char *url = NULL, *header = NULL;
     struct s3_fields f = {0};
     char said[300], source[400];
-    zc_buf_adds(&path, "/federation/credentials?role_name=");
-    zc_buf_add_urlenc(&path, role, strlen(role), false);
-    zc_buf_adds(&path, "&account_id=");
-    zc_buf_add_urlenc(&path, account, strlen(account), false);
+    zc_query_add(&path, "/federation/credentials?role_name=", role);
+    zc_query_add(&path, "&account_id=", account);
     if (path.failed || asprintf(&header, "x-amz-sso_bearer_token: %s", s->token.access) < 0)
         return zc_error_set(why, -ENOMEM, "out of memory");
     int r =

@@ -2,6 +2,7 @@
 #include "aws/error.h"
 
 #include "base/xml.h"
+#include "net/text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -27,9 +28,7 @@ static int xml_error_element(void *user, const char *path, const char *text)
         if (strcmp(name, fields[i].name) != 0 || *to)
             continue;
         snprintf(to, fields[i].size, "%s", text);
-        for (; *to; to++)
-            if ((unsigned char)*to < 0x20 || *to == 0x7f)
-                *to = ' ';
+        zc_one_line(to);
     }
     return 0;
 }

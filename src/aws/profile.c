@@ -9,11 +9,10 @@
 #include "base/errtext.h"
 #include "base/buf.h"
 #include "base/text.h"
+#include "net/text.h"
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <openssl/crypto.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
@@ -123,7 +122,6 @@ static char *profile_path(const char *env, const char *below_home)
 {
     const char *home = getenv("HOME"), *given = env ? getenv(env) : NULL;
     zc_autofree char *set = given && given[0] ? zc_text_expand(given) : NULL;
-    char *path = NULL;
     if (given && given[0] && !set)
         return NULL;
     if (set && set[0] != '~')
@@ -133,7 +131,7 @@ static char *profile_path(const char *env, const char *below_home)
     if ((!home || !home[0]) && getpwuid_r(geteuid(), &pw, buf, sizeof(buf), &found) == 0 && found)
         home = pw.pw_dir;
     const char *rest = set && set[0] == '~' && set[1] == '/' ? set + 1 : below_home;
-    return asprintf(&path, "%s%s", home ? home : "", rest) < 0 ? NULL : path;
+    return zc_textf("%s%s", home ? home : "", rest);
 }
 
 char *s3_profile_credentials_path(void)
@@ -218,9 +216,11 @@ static const struct profile_key profile_sso_keys[] = {
     {"sso_region", S3_SET_SSO_REGION},
 };
 
+/* Takes the settings of one section. */
 struct profile_reader {
-    const char *name;
-    bool config;
+    const char *kind, *name; /* [KIND NAME]; kind NULL: [NAME] */
+    const struct profile_key *keys;
+    size_t n;
     struct s3_profile *p;
 };
 
@@ -239,11 +239,12 @@ static bool profile_named(const char *section, const char *kind, const char *nam
                   : strcmp(section, name) == 0;
 }
 
+/* The default profile needs no kind. */
 static bool profile_is(const struct profile_reader *r, const char *section)
 {
-    if (r->config && profile_named(section, "profile", r->name))
-        return true;
-    return strcmp(section, r->name) == 0 && (!r->config || strcmp(section, "default") == 0);
+    bool bare = !r->kind || (r->keys == profile_keys && strcmp(r->name, "default") == 0);
+    return (bare && strcmp(section, r->name) == 0) ||
+           (r->kind && profile_named(section, r->kind, r->name));
 }
 
 /* AWS's tools take quotes as part of a value, where they are never meant; but a command may begin and
@@ -272,113 +273,57 @@ static int profile_setting(void *arg, const char *section, const char *key, cons
     struct profile_reader *r = arg;
     if (!profile_is(r, section))
         return 0;
-    r->p->found = true;
-    for (size_t i = 0; key && i < ZC_ARRAY_SIZE(profile_keys); i++)
-        if (strcmp(profile_keys[i].key, key) == 0)
-            return profile_set(r->p, profile_keys[i].setting, value);
+    r->p->found |= r->keys == profile_keys;
+    for (size_t i = 0; key && i < r->n; i++)
+        if (strcmp(r->keys[i].key, key) == 0)
+            return profile_set(r->p, r->keys[i].setting, value);
     return 0;
 }
 
-/* A section that the profile names. */
-struct profile_other {
-    const char *kind, *name; /* [KIND NAME] */
-    const struct profile_key *keys;
-    size_t n;
-    struct s3_profile *p;
-};
-
-static int profile_other_setting(void *arg, const char *section, const char *key, const char *value)
+/* Reads the profile's section, and in a config file then those that it names. */
+static int profile_parse(const char *text, size_t n, bool config, const char *name,
+                         struct s3_profile *p)
 {
-    struct profile_other *o = arg;
-    if (!profile_named(section, o->kind, o->name))
-        return 0;
-    for (size_t i = 0; key && i < o->n; i++)
-        if (strcmp(o->keys[i].key, key) == 0)
-            return profile_set(o->p, o->keys[i].setting, value);
-    return 0;
+    struct profile_reader own = {config ? "profile" : NULL, name, profile_keys,
+                                 ZC_ARRAY_SIZE(profile_keys), p};
+    int r = s3_ini_parse(text, n, profile_setting, &own);
+    struct profile_reader named[] = {
+        {"services", p->v[S3_SET_SERVICES], profile_service_keys,
+         ZC_ARRAY_SIZE(profile_service_keys), p},
+        {"sso-session", p->v[S3_SET_SSO_SESSION], profile_sso_keys, ZC_ARRAY_SIZE(profile_sso_keys),
+         p},
+    };
+    for (size_t i = 0; config && r == 0 && i < ZC_ARRAY_SIZE(named); i++)
+        r = named[i].name ? s3_ini_parse(text, n, profile_setting, &named[i]) : 0;
+    return r;
 }
 
-static int profile_others(const struct zc_buf *text, struct s3_profile *p)
-{
-    struct profile_other o = {.kind = "services",
-                              .name = p->v[S3_SET_SERVICES],
-                              .keys = profile_service_keys,
-                              .n = ZC_ARRAY_SIZE(profile_service_keys),
-                              .p = p};
-    int r = o.name ? s3_ini_parse(text->p, text->len, profile_other_setting, &o) : 0;
-    o = (struct profile_other){.kind = "sso-session",
-                               .name = p->v[S3_SET_SSO_SESSION],
-                               .keys = profile_sso_keys,
-                               .n = ZC_ARRAY_SIZE(profile_sso_keys),
-                               .p = p};
-    return r == 0 && o.name ? s3_ini_parse(text->p, text->len, profile_other_setting, &o) : r;
-}
-
-/* AWS's tools pass over such a file, too: it may be another user's, below a HOME that was
-   inherited, or a folder that a container's engine made. */
-static bool profile_not_ours(int err)
-{
-    return err == EACCES || err == EPERM || err == EISDIR || err == ELOOP;
-}
-
+/* AWS's tools pass over a file that they may not read, too: it may be another user's, below a HOME
+   that was inherited, or a folder that a container's engine made. */
 static int profile_unread(const char *path, int e, struct s3_profile *p, struct zc_error *err)
 {
-    if (!profile_not_ours(e))
+    if (e == ENOENT || e == ENOTDIR)
+        return 0;
+    if (e != EACCES && e != EPERM && e != EISDIR && e != ELOOP)
         return zc_error_set(err, -e, "%s cannot be read: %s", path, zc_errtext(e));
-    if (!p->unread && asprintf(&p->unread, "%s cannot be read: %s", path, zc_errtext(e)) < 0)
-        p->unread = NULL;
-    return 0;
-}
-
-static int profile_load(const char *path, struct zc_buf *text, struct s3_profile *p,
-                        struct zc_error *err)
-{
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return errno == ENOENT || errno == ENOTDIR ? 0 : profile_unread(path, errno, p, err);
-    text->max = PROFILE_FILE_MAX;
-    for (;;) {
-        if (zc_buf_reserve(text, 4096) < 0)
-            return zc_error_set(err, -EFBIG, "%s is too long for a file of AWS profiles", path);
-        ssize_t n = read(fd, text->p + text->len, 4096);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return profile_unread(path, errno, p, err);
-        if (n == 0)
-            return 0;
-        text->len += (size_t)n;
-    }
-}
-
-/* Takes the mark off that some editors put before a text. */
-static int profile_unmark(const char *path, struct zc_buf *text, struct zc_error *err)
-{
-    size_t mark = zc_text_mark(text->p, text->len);
-    if (mark == ZC_TEXT_UTF16)
-        return zc_error_set(err, -EINVAL, "%s is saved as UTF-16: save it as UTF-8", path);
-    text->len -= mark;
-    memmove(text->p, text->p + mark, text->len);
+    if (!p->unread)
+        p->unread = zc_textf("%s cannot be read: %s", path, zc_errtext(e));
     return 0;
 }
 
 int s3_profile_read(const char *path, bool config, const char *name, struct s3_profile *p,
                     struct zc_error *err)
 {
-    struct profile_reader r = {.name = name, .config = config, .p = p};
-    zc_autobuf struct zc_buf text = {0};
-    int e = profile_load(path, &text, p, err);
-    if (e < 0 || text.len == 0)
-        return e;
-    e = profile_unmark(path, &text, err);
+    zc_autosecret struct zc_buf text = {0};
+    int e = zc_secret_read(path, PROFILE_FILE_MAX, &text);
     if (e < 0)
-        return e;
-    e = s3_ini_parse(text.p, text.len, profile_setting, &r);
-    if (e == 0 && config)
-        e = profile_others(&text, p);
-    if (!p->found && !p->unread && !s3_text_utf8(text.p, text.len) &&
-        asprintf(&p->unread, "%s is not saved as UTF-8", path) < 0)
-        p->unread = NULL;
+        return profile_unread(path, -e, p, err);
+    size_t mark = zc_text_mark(text.p, text.len);
+    if (mark == ZC_TEXT_UTF16)
+        return zc_error_set(err, -EINVAL, "%s is saved as UTF-16: save it as UTF-8", path);
+    e = profile_parse(text.p + mark, text.len - mark, config, name, p);
+    if (!p->found && !p->unread && !s3_text_utf8(text.p, text.len))
+        p->unread = zc_textf("%s is not saved as UTF-8", path);
     return e < 0 ? zc_error_set(err, e, "%s: %s", path, strerror(-e)) : 0;
 }
 
@@ -410,11 +355,8 @@ int s3_profile_read_both(const char *name, struct s3_profile *p, struct zc_error
 
 void s3_profile_free(struct s3_profile *p)
 {
-    for (int i = 0; i < S3_SETTINGS; i++) {
-        if (p->v[i] && (i == S3_SET_SECRET || i == S3_SET_TOKEN))
-            OPENSSL_cleanse(p->v[i], strlen(p->v[i]));
-        free(p->v[i]);
-    }
+    for (int i = 0; i < S3_SETTINGS; i++)
+        zc_secret_forget(&p->v[i]);
     free(p->unread);
     *p = (struct s3_profile){0};
 }

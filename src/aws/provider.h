@@ -16,6 +16,7 @@
 #include "aws/profile.h"
 #include "base/buf.h"
 #include "net/net.h"
+#include "net/text.h"
 
 /* ---- what belongs to all providers of a source ---- */
 
@@ -136,12 +137,8 @@ int s3_fields_keys(struct s3_fields *f, int64_t skew_ns, const char *source, str
 
 /* FOLDER/DIGEST.json. Takes the folder; the caller frees the path. NULL without memory. */
 char *s3_cache_path(char *folder, const char *digest, const char *what);
-/* 0 or -errno. */
-int s3_cache_read(const char *path, struct zc_buf *text);
 /* Replaces the file as a whole. 0 or -errno. */
 int s3_cache_write(const char *path, const char *text);
-/* Frees a text that holds secrets. */
-void s3_cache_wipe(struct zc_buf *text);
 
 /* ---- the sources ---- */
 

@@ -6,6 +6,8 @@
  */
 #include "aws/sign.h"
 
+#include "net/text.h"
+
 #include <errno.h>
 #include <openssl/bn.h>
 #include <openssl/core_names.h>
@@ -26,7 +28,7 @@ static const uint8_t pair_most[S3_SHA256_BYTES] = {
 static int pair_derive(const char *id, const char *secret, uint8_t out[S3_SHA256_BYTES])
 {
     static const char one[] = {0, 0, 0, 1}, bits[] = {0, 0, 1, 0};
-    zc_autobuf struct zc_buf key = {0}, text = {0};
+    zc_autosecret struct zc_buf key = {0}, text = {0};
     int r = -EIO;
     zc_buf_adds(&key, "AWS4A");
     zc_buf_adds(&key, secret);
@@ -43,8 +45,6 @@ static int pair_derive(const char *id, const char *secret, uint8_t out[S3_SHA256
             break;
         r = memcmp(out, pair_most, sizeof(pair_most)) <= 0 ? 0 : -EIO;
     }
-    if (key.p)
-        OPENSSL_cleanse(key.p, key.cap);
     return r;
 }
 

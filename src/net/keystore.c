@@ -10,11 +10,10 @@
  */
 #include "net/keystore.h"
 
-#include "base/buf.h"
+#include "net/text.h"
 #include "base/errtext.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/pkcs12.h>
@@ -197,26 +196,17 @@ int zc_keystore_parse(const void *p, size_t n, const char *name, const char *pas
 int zc_keystore_read(const char *path, const char *password, struct zc_keystore *out,
                      struct zc_error *err)
 {
-    zc_autobuf struct zc_buf b = {.max = STORE_MAX};
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : 1;
-    while (n > 0) {
-        if (zc_buf_reserve(&b, 64 << 10) < 0)
-            return zc_error_set(err, -EFBIG, "%s is too large for a key store", path);
-        n = read(fd, b.p + b.len, 64 << 10);
-        b.len += n > 0 ? (size_t)n : 0;
-    }
-    if (n < 0)
-        return zc_error_set(err, -errno, "%s cannot be read: %s", path, zc_errtext(errno));
+    zc_autosecret struct zc_buf b = {0};
+    int r = zc_secret_read(path, STORE_MAX, &b);
+    if (r < 0)
+        return zc_error_set(err, r, "%s cannot be read: %s", path, zc_errtext(-r));
     return zc_keystore_parse(b.p, b.len, path, password, out, err);
 }
 
 void zc_keystore_free(struct zc_keystore *k)
 {
-    if (k->key)
-        explicit_bzero(k->key, strlen(k->key));
+    zc_secret_forget(&k->key);
     free(k->trusted);
     free(k->chain);
-    free(k->key);
     *k = (struct zc_keystore){0};
 }

@@ -64,13 +64,6 @@ struct hdfs_auth {
     struct zc_http *http; /* of the job */
 };
 
-static void auth_forget(char **secret)
-{
-    if (*secret)
-        explicit_bzero(*secret, strlen(*secret));
-    free(zc_steal_ptr(secret));
-}
-
 static void auth_unref(struct hdfs_auth *a)
 {
     pthread_mutex_lock(&a->lock);
@@ -87,8 +80,8 @@ static void auth_unref(struct hdfs_auth *a)
     free(a->principal);
     free(a->cache);
     hdfs_token_file_free(a->token_file);
-    auth_forget(&a->token);
-    auth_forget(&a->refused);
+    zc_secret_forget(&a->token);
+    zc_secret_forget(&a->refused);
     pthread_cond_destroy(&a->cond);
     pthread_mutex_destroy(&a->lock);
     free(a);
@@ -169,8 +162,7 @@ static int auth_ask(struct hdfs_auth *a, size_t nn, const char *method, const ch
             connect_ns = HDFS_CONNECT_NS;
             most_ns = ZC_MIN(HDFS_STALL_NS, a->h->probe_ns / (int64_t)a->h->target.n);
         }
-        if (asprintf(&url, "%s/webhdfs/v1/?%s%s", a->h->target.nn[nn].url, query, a->doas) < 0)
-            url = NULL;
+        url = zc_textf("%s/webhdfs/v1/?%s%s", a->h->target.nn[nn].url, query, a->doas);
     }
     pthread_mutex_unlock(&a->lock);
     if (dead)
@@ -318,7 +310,7 @@ static int auth_log_in(struct hdfs_auth *a, char **header, struct zc_error *err)
     pthread_mutex_unlock(&a->lock);
     if (r == 0)
         *header = zc_steal_ptr(&login);
-    auth_forget(&login);
+    zc_secret_forget(&login);
     return r;
 }
 
@@ -327,7 +319,7 @@ static int auth_log_in(struct hdfs_auth *a, char **header, struct zc_error *err)
 /* Locked. */
 static void auth_take_token(struct hdfs_auth *a, char *token, int64_t life_ns)
 {
-    auth_forget(&a->token);
+    zc_secret_forget(&a->token);
     a->token = token;
     a->gen++;
     a->life_ns = life_ns;
@@ -398,8 +390,8 @@ static void auth_run(struct hdfs_job *job)
         struct hdfs_wait *w = zc_list_entry(it, struct hdfs_wait, link);
         w->done(w, r);
     }
-    auth_forget(&token);
-    auth_forget(&old);
+    zc_secret_forget(&token);
+    zc_secret_forget(&old);
     auth_unref(a);
 }
 
@@ -518,14 +510,14 @@ bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate)
         if (a->login_file) {
             zc_info("%s: the gateway refuses the login; %s is read again", a->h->be.url,
                     a->login_file);
-            auth_forget(&a->refused);
+            zc_secret_forget(&a->refused);
             a->refused = zc_steal_ptr(&a->token);
             a->refused_ns = zc_now_ns();
         } else {
             zc_info("%s: a delegation token is not taken any more; another one is obtained",
                     a->h->be.url);
         }
-        auth_forget(&a->token);
+        zc_secret_forget(&a->token);
     }
     pthread_mutex_unlock(&a->lock);
     return again;
@@ -664,8 +656,7 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
         a->token_file = hdfs_token_file_new(token_file, &h->target);
     /* Never the name of a source that was before: its tickets would be another's. */
     static atomic_uint caches;
-    if (asprintf(&a->cache, "MEMORY:zcache-%u", atomic_fetch_add(&caches, 1)) < 0)
-        a->cache = NULL;
+    a->cache = zc_textf("MEMORY:zcache-%u", atomic_fetch_add(&caches, 1));
     if (!a->worker || !a->doas || !a->user_query || !a->cache || (cfg->keytab && !a->keytab) ||
         (cfg->login_file && !a->login_file) || (cfg->principal && !a->principal) ||
         (token_file && *token_file && !a->token_file)) {
@@ -694,7 +685,7 @@ void hdfs_auth_free(struct hdfs_auth *a)
     if (token) {
         if (!a->token_file && !a->login_file)
             auth_give_back(a, token);
-        auth_forget(&token);
+        zc_secret_forget(&token);
     }
     auth_unref(a);
 }

@@ -9,10 +9,10 @@
 
 #include "base/buf.h"
 #include "base/errtext.h"
+#include "net/text.h"
 
 #include <errno.h>
 #include <expat.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -95,7 +95,6 @@ static void conf_attributes(struct conf_parse *p, const char **atts)
 /* What href names is relative to the file that it stands in. NULL without memory. */
 static char *conf_include_path(const char *from, const char *href)
 {
-    char *path;
     if (strncmp(href, "file:", 5) == 0) {
         href += 5;
         if (strncmp(href, "//", 2) == 0)
@@ -103,7 +102,7 @@ static char *conf_include_path(const char *from, const char *href)
     }
     const char *slash = *href == '/' ? NULL : strrchr(from, '/');
     int folder = slash ? (int)(slash + 1 - from) : 0;
-    return asprintf(&path, "%.*s%s", folder, from, href) < 0 ? NULL : path;
+    return zc_textf("%.*s%s", folder, from, href);
 }
 
 static void conf_include(struct conf_parse *p, const char **atts)
@@ -262,37 +261,23 @@ int hdfs_conf_parse(struct hdfs_conf *c, const char *xml, size_t n, const char *
 static int conf_load_file(struct hdfs_conf *c, const char *path, unsigned nested,
                           struct zc_error *err)
 {
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0 && errno == ENOENT)
-        return 0;
+    zc_autosecret struct zc_buf b = {0};
     struct stat st;
-    if (fd < 0 || fstat(fd, &st) < 0)
-        return zc_error_set(err, -errno, "%s cannot be read: %s", path, zc_errtext(errno));
-    if (!S_ISREG(st.st_mode))
+    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
         return zc_error_set(err, -EINVAL, "%s is not a regular file", path);
-    zc_autobuf struct zc_buf b = {.max = CONF_FILE_MAX};
-    for (;;) {
-        if (zc_buf_reserve(&b, 64 << 10) < 0)
-            return zc_error_set(err, -EFBIG, "%s is too large for a configuration file", path);
-        ssize_t n = read(fd, b.p + b.len, 64 << 10);
-        if (n < 0)
-            return zc_error_set(err, -errno, "%s cannot be read: %s", path, zc_errtext(errno));
-        if (n == 0)
-            break;
-        b.len += (size_t)n;
-    }
-    int r = conf_parse(c, b.p, b.len, path, nested, err);
+    int r = zc_secret_read(path, CONF_FILE_MAX, &b);
+    if (r == -ENOENT)
+        return 0;
+    if (r < 0)
+        return zc_error_set(err, r, "%s cannot be read: %s", path, zc_errtext(-r));
+    r = conf_parse(c, b.p, b.len, path, nested, err);
     return r < 0 ? r : 1;
 }
 
 int hdfs_conf_add(struct hdfs_conf *c, const char *dir, const char *file, struct zc_error *err)
 {
-    zc_autofree char *path = NULL;
-    if (asprintf(&path, "%s/%s", dir, file) < 0) {
-        path = NULL;
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    }
-    return conf_load_file(c, path, 0, err);
+    zc_autofree char *path = zc_textf("%s/%s", dir, file);
+    return path ? conf_load_file(c, path, 0, err) : zc_error_set(err, -ENOMEM, "out of memory");
 }
 
 int hdfs_conf_load(struct hdfs_conf *c, const char *dir, struct zc_error *err)

@@ -98,9 +98,7 @@ static void get_finish(struct get *g, int err)
     hdfs_op_fini(&g->op);
     zc_buf_free(&g->held);
     zc_buf_free(&g->error);
-    if (g->url.p)
-        explicit_bzero(g->url.p, g->url.len);
-    zc_buf_free(&g->url);
+    zc_secret_free(&g->url);
     free(g->location);
     free(g);
     atomic_fetch_sub(&h->stats.in_flight, 1);

@@ -196,7 +196,7 @@ static char *gss_header(const gss_buffer_desc *token)
 {
     zc_autobuf struct zc_buf b = {0};
     zc_buf_adds(&b, "Authorization: Negotiate ");
-    hdfs_base64(&b, token->value, token->length);
+    zc_base64_add(&b, token->value, token->length, false);
     return zc_buf_steal(&b);
 }
 

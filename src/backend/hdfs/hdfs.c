@@ -254,8 +254,7 @@ static void list_start(struct hdfs_list *l)
     }
     if (l->batch && l->after) {
         zc_autobuf struct zc_buf b = {0};
-        zc_buf_adds(&b, "&startafter=");
-        zc_buf_add_urlenc(&b, l->after, strlen(l->after), false);
+        zc_query_add(&b, "&startafter=", l->after);
         args = zc_buf_steal(&b);
         if (!args) {
             list_finish(l, -ENOMEM, NULL, 0, NULL, 0);
@@ -514,8 +513,7 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
         h->tls_store.ca_pem = h->target.trusted.trusted;
         atomic_store(&h->tls, &h->tls_system);
         const char *path = h->target.path;
-        if (asprintf(&h->root, "%s%s", *path ? "/" : "", path) < 0)
-            h->root = NULL;
+        h->root = zc_textf("%s%s", *path ? "/" : "", path);
         if (h->root &&
             asprintf(&h->be.url, "%s://%s%s%s", schemes[h->target.scheme], h->target.name,
                      h->target.gateway ? "/webhdfs/v1" : "", h->root) < 0)

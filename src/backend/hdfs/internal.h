@@ -18,6 +18,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include "net/net.h"
+#include "net/text.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -88,8 +89,6 @@ void hdfs_gss_forget(const char *cache);
 
 /* ---- a login for gateways ---- */
 
-/* Adds the bytes in base64. */
-void hdfs_base64(struct zc_buf *out, const void *p, size_t n);
 /* The header "Authorization: ..." for what a login file has: USER:PASSWORD, a token, or JSON with
    an access_token. -EBADMSG: none of these. Caller frees. */
 int hdfs_login_parse(const char *text, size_t n, char **header);

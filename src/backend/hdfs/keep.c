@@ -48,8 +48,7 @@ static void keep_group_done(struct hdfs_op *op, int err)
 static void keep_group(struct hdfs_write *w, char *group)
 {
     zc_autobuf struct zc_buf args = {0};
-    zc_buf_adds(&args, "&group=");
-    zc_buf_add_urlenc(&args, group, strlen(group), false);
+    zc_query_add(&args, "&group=", group);
     free(group);
     hdfs_write_call(w, "SETOWNER", w->temp, zc_buf_steal(&args), keep_group_done);
 }
@@ -72,11 +71,9 @@ static bool keep_xattr(struct hdfs_write *w)
     zc_autobuf struct zc_buf args = {0};
     if (!name)
         return false;
-    zc_buf_adds(&args, "&xattr.name=");
-    zc_buf_add_urlenc(&args, name, strlen(name), false);
+    zc_query_add(&args, "&xattr.name=", name);
     if (value && *value) {
-        zc_buf_adds(&args, "&xattr.value=");
-        zc_buf_add_urlenc(&args, value, strlen(value), false);
+        zc_query_add(&args, "&xattr.value=", value);
     }
     zc_buf_adds(&args, "&flag=CREATE");
     hdfs_write_call(w, "SETXATTR", w->temp, zc_buf_steal(&args), keep_done);
@@ -131,8 +128,7 @@ static void keep_next(struct hdfs_write *w)
     if (k->replication) {
         unsigned n = k->replication;
         k->replication = 0;
-        hdfs_write_call(w, "SETREPLICATION", w->temp, hdfs_write_args("&replication=%u", n),
-                        keep_done);
+        hdfs_write_call(w, "SETREPLICATION", w->temp, zc_textf("&replication=%u", n), keep_done);
     } else if (k->group) {
         keep_group(w, zc_steal_ptr(&k->group));
     } else if (!k->asked) {

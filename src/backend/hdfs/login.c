@@ -9,26 +9,10 @@
 #include "base/text.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <jansson.h>
 #include <string.h>
 
 #define LOGIN_MAX ((size_t)64 << 10)
-
-void hdfs_base64(struct zc_buf *out, const void *data, size_t n)
-{
-    static const char digits[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
-    const unsigned char *p = data;
-    for (size_t i = 0; i < n; i += 3) {
-        unsigned v = (unsigned)p[i] << 16 | (i + 1 < n ? (unsigned)p[i + 1] << 8 : 0) |
-                     (i + 2 < n ? p[i + 2] : 0);
-        zc_buf_addc(out, digits[v >> 18]);
-        zc_buf_addc(out, digits[v >> 12 & 63]);
-        zc_buf_addc(out, digits[i + 1 < n ? v >> 6 & 63 : 64]);
-        zc_buf_addc(out, digits[i + 2 < n ? v & 63 : 64]);
-    }
-}
 
 /* Characters of a token as RFC 6750 has them, which cannot end the header. */
 static bool login_is_token(const char *s, size_t n)
@@ -73,7 +57,7 @@ int hdfs_login_parse(const char *text, size_t n, char **header)
         json_decref(doc);
     } else if (n && !memchr(text, '\n', n) && memchr(text, ':', n)) {
         zc_buf_adds(&b, "Authorization: Basic ");
-        hdfs_base64(&b, text, n);
+        zc_base64_add(&b, text, n, false);
     } else {
         login_token(&b, text, n);
     }
@@ -85,14 +69,12 @@ int hdfs_login_parse(const char *text, size_t n, char **header)
 
 int hdfs_login_read(const char *path, char **header, struct zc_error *err)
 {
-    char buf[LOGIN_MAX];
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : read(fd, buf, sizeof(buf));
-    if (n < 0)
+    zc_autosecret struct zc_buf text = {0};
+    int r = zc_secret_read(path, LOGIN_MAX, &text);
+    if (r < 0)
         return zc_error_set(err, -EACCES, "the login file %.300s cannot be read: %s", path,
-                            zc_errtext(errno));
-    int r = hdfs_login_parse(buf, (size_t)n, header);
-    explicit_bzero(buf, (size_t)n);
+                            zc_errtext(-r));
+    r = hdfs_login_parse(text.p, text.len, header);
     if (r == -EILSEQ)
         return zc_error_set(err, -EACCES,
                             "the login file %.300s is saved as UTF-16: save it as UTF-8", path);

@@ -69,9 +69,7 @@ static void call_free(struct hdfs_call *c)
     free(c->location);
     zc_buf_free(&c->body);
     zc_buf_free(&c->said);
-    if (c->url.p)
-        explicit_bzero(c->url.p, c->url.len);
-    zc_buf_free(&c->url);
+    zc_secret_free(&c->url);
 }
 
 void hdfs_op_leave(struct hdfs_op *op)
@@ -84,9 +82,7 @@ void hdfs_op_leave(struct hdfs_op *op)
 void hdfs_op_fini(struct hdfs_op *op)
 {
     call_free(&op->call);
-    if (op->login.p)
-        explicit_bzero(op->login.p, op->login.len);
-    zc_buf_free(&op->login);
+    zc_secret_free(&op->login);
 }
 
 void hdfs_ended(struct hdfs *h, int err)

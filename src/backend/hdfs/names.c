@@ -127,11 +127,11 @@ static void rename_begin(struct hdfs_write *w)
     struct hdfs *h = w->op.h;
     bool replaces = rename_replaces(w);
     zc_autofree char *to = hdfs_path(h, rename_to(w));
-    hdfs_write_call(w, "RENAME", rename_from(w),
-                    to ? hdfs_write_args("&destination=%s&renameoptions=%s", to,
-                                         replaces ? "OVERWRITE" : "NONE")
-                       : NULL,
-                    rename_done);
+    hdfs_write_call(
+        w, "RENAME", rename_from(w),
+        to ? zc_textf("&destination=%s&renameoptions=%s", to, replaces ? "OVERWRITE" : "NONE")
+           : NULL,
+        rename_done);
 }
 
 /* A directory that is there has to be empty, and goes first: HttpFS would move this one into it. */
@@ -215,7 +215,7 @@ static void remove_listed(struct hdfs_op *op, int err)
     for (size_t i = 0; i < n; i++)
         others = others || !zc_temp_is(f[i].name);
     if (!others)
-        left = hdfs_write_args("%s/%s", op->req->path, f[0].name);
+        left = zc_textf("%s/%s", op->req->path, f[0].name);
     free(f);
     free(text);
     if (left) {
@@ -322,7 +322,7 @@ void hdfs_mkdir(struct hdfs_write *w)
 {
     const struct zc_req *req = w->op.req;
     hdfs_write_call(w, "MKDIRS", req->path,
-                    req->set.mode_set ? hdfs_write_args("&permission=%o", req->set.mode & 01777)
+                    req->set.mode_set ? zc_textf("&permission=%o", req->set.mode & 01777)
                                       : strdup(""),
                     mkdir_done);
 }

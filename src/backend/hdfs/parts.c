@@ -79,7 +79,7 @@ static void begin_looked(struct hdfs_op *op, int err)
 void hdfs_begin(struct hdfs_write *w)
 {
     const char *path = w->op.req->path, *slash = strrchr(path, '/');
-    zc_autofree char *above = hdfs_write_args("%.*s", slash ? (int)(slash - path) : 0, path);
+    zc_autofree char *above = zc_textf("%.*s", slash ? (int)(slash - path) : 0, path);
     if (strchr(path, ',') || strchr(w->op.h->root, ','))
         hdfs_write_fail(w, hdfs_op_fail(&w->op, -ENOTSUP, "CONCAT takes no names with a comma"));
     else if (!above)
@@ -118,7 +118,7 @@ void hdfs_part(struct hdfs_write *w)
         return;
     snprintf(w->text, sizeof(w->text), "%" PRIu64 "-%u", req->len,
              atomic_fetch_add(&w->op.h->turn, 1));
-    w->temp = hdfs_write_args("%s/%s", folder, w->text);
+    w->temp = zc_textf("%s/%s", folder, w->text);
     if (!w->temp)
         hdfs_write_fail(w, -ENOMEM);
     else if (req->source)
@@ -183,7 +183,7 @@ static void finish_next(struct hdfs_write *w)
         w->copies = stuck || begin < length;
         w->then = finish_look;
         if (w->copies)
-            hdfs_join(w, hdfs_write_args("%s/%.*s", w->folder, (int)strcspn(line, "\n"), line),
+            hdfs_join(w, zc_textf("%s/%.*s", w->folder, (int)strcspn(line, "\n"), line),
                       length - begin);
         else
             finish_join(w, line);
@@ -212,7 +212,7 @@ void hdfs_finish(struct hdfs_write *w)
     if (!w->folder)
         return;
     w->joined = UINT64_MAX;
-    w->temp = hdfs_write_args("%s/%.*s", w->folder, (int)strcspn(parts, "\n"), parts);
+    w->temp = zc_textf("%s/%.*s", w->folder, (int)strcspn(parts, "\n"), parts);
     if (w->temp)
         hdfs_write_look(w, w->temp, finish_looked);
     else

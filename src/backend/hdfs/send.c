@@ -30,9 +30,7 @@ void hdfs_send_free(struct hdfs_send *s)
 {
     free(s->location);
     free(s->rpc);
-    if (s->url.p)
-        explicit_bzero(s->url.p, s->url.len);
-    zc_buf_free(&s->url);
+    zc_secret_free(&s->url);
     zc_buf_free(&s->answer);
 }
 

@@ -9,6 +9,7 @@
 #include "backend/hdfs/token.h"
 
 #include "base/text.h"
+#include "net/text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -47,25 +48,6 @@ static bool token_bytes(struct token_in *in, const unsigned char **p, size_t *n)
     *n = (size_t)len;
     in->p += len;
     return true;
-}
-
-static char *token_encode(const unsigned char *p, size_t n)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    char *s = malloc((n + 2) / 3 * 4 + 1), *o = s;
-    for (size_t i = 0; s && i < n; i += 3) {
-        unsigned v = (unsigned)p[i] << 16 | (i + 1 < n ? (unsigned)p[i + 1] << 8 : 0) |
-                     (i + 2 < n ? p[i + 2] : 0);
-        *o++ = digits[v >> 18];
-        *o++ = digits[v >> 12 & 63];
-        if (i + 1 < n)
-            *o++ = digits[v >> 6 & 63];
-        if (i + 2 < n)
-            *o++ = digits[v & 63];
-    }
-    if (o)
-        *o = 0;
-    return s;
 }
 
 static bool token_is_hdfs(const unsigned char *kind, size_t n)
@@ -200,23 +182,20 @@ static int token_parse_file(struct token_in in, const struct hdfs_token_for *who
         return -ENOENT;
     if (best != &first[TOKEN_OURS] && several[best - first])
         return zc_error_set(err, -ENOTUNIQ, "%s", said);
-    char *text = token_encode(best->p, best->n);
-    if (!text)
-        return -ENOMEM;
-    *out = text;
-    return 0;
+    struct zc_buf text = {0};
+    zc_base64_add(&text, best->p, best->n, true);
+    *out = zc_buf_steal(&text);
+    return *out ? 0 : -ENOMEM;
 }
 
 static int token_parse_proto(struct token_in in, const struct hdfs_token_for *who, char **out,
                              struct zc_error *err)
 {
-    zc_autobuf struct zc_buf b = {0};
+    zc_autosecret struct zc_buf b = {0};
     int r = hdfs_token_rewrite(in.p, (size_t)(in.end - in.p), &b);
     const unsigned char *p = (const unsigned char *)b.p;
     if (r == 0)
         r = token_parse_file((struct token_in){p, p + b.len}, who, out, err);
-    if (b.p)
-        explicit_bzero(b.p, b.len);
     return r;
 }
 
@@ -244,9 +223,6 @@ int hdfs_token_parse(const void *data, size_t n, const struct hdfs_token_for *wh
             !strchr("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=", p[i]))
             return -EBADMSG;
     }
-    char *t = strndup((const char *)p, n);
-    if (!t)
-        return -ENOMEM;
-    *out = t;
-    return 0;
+    *out = strndup((const char *)p, n);
+    return *out ? 0 : -ENOMEM;
 }

@@ -7,9 +7,9 @@
 #include "backend/hdfs/token.h"
 
 #include "base/errtext.h"
+#include "net/text.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <netdb.h>
 #include <string.h>
 
@@ -100,18 +100,16 @@ static void names_look_up(struct hdfs_token_file *x)
 
 int hdfs_token_file_read(struct hdfs_token_file *x, char **token, struct zc_error *err)
 {
-    char buf[65536];
+    zc_autosecret struct zc_buf text = {0};
     struct zc_error services = {0};
-    zc_autoclose int fd = open(x->path, O_RDONLY | O_CLOEXEC);
-    ssize_t n = fd < 0 ? -1 : read(fd, buf, sizeof(buf));
-    if (n < 0)
+    int r = zc_secret_read(x->path, ZC_MIB, &text);
+    if (r < 0)
         return zc_error_set(err, -EACCES, "the token file %.300s cannot be read: %s", x->path,
-                            zc_errtext(errno));
+                            zc_errtext(-r));
     names_look_up(x);
     const struct hdfs_token_for who = {x->name, (const char *const *)x->hosts, x->n, x->ports,
                                        x->n_ports};
-    int r = hdfs_token_parse(buf, (size_t)n, &who, token, &services);
-    explicit_bzero(buf, (size_t)n);
+    r = hdfs_token_parse(text.p, text.len, &who, token, &services);
     if (r == 0 || r == -ENOMEM)
         return r;
     if (r == -EILSEQ)

@@ -128,20 +128,10 @@ void hdfs_write_fail(struct hdfs_write *w, int err)
 
 /* ---- questions ---- */
 
-char *hdfs_write_args(const char *fmt, ...)
-{
-    va_list ap;
-    char *s;
-    va_start(ap, fmt);
-    int n = vasprintf(&s, fmt, ap);
-    va_end(ap);
-    return n < 0 ? NULL : s;
-}
-
 char *hdfs_write_beside(const struct hdfs_write *w, const char *name)
 {
     const char *path = w->op.req->path, *slash = strrchr(path, '/');
-    return hdfs_write_args("%.*s%s", slash ? (int)(slash + 1 - path) : 0, path, name);
+    return zc_textf("%.*s%s", slash ? (int)(slash + 1 - path) : 0, path, name);
 }
 
 void hdfs_write_call(struct hdfs_write *w, const char *name, const char *path, char *args,
@@ -197,12 +187,10 @@ static void set_owner(struct hdfs_job *job)
     zc_autofree char *group = w->set.gid_set ? hdfs_ids_name(w->set.gid, true) : NULL;
     w->set.uid_set = w->set.gid_set = false;
     if (user) {
-        zc_buf_adds(&args, "&owner=");
-        zc_buf_add_urlenc(&args, user, strlen(user), false);
+        zc_query_add(&args, "&owner=", user);
     }
     if (group) {
-        zc_buf_adds(&args, "&group=");
-        zc_buf_add_urlenc(&args, group, strlen(group), false);
+        zc_query_add(&args, "&group=", group);
     }
     if (args.len || args.failed)
         hdfs_write_call(w, "SETOWNER", w->op.req->path, zc_buf_steal(&args), set_owner_done);
@@ -221,14 +209,13 @@ void hdfs_write_set(struct hdfs_write *w)
     } else if (set->mode_set) {
         set->mode_set = false;
         w->file.mode = set->mode & 01777;
-        hdfs_write_call(w, "SETPERMISSION", path, hdfs_write_args("&permission=%o", w->file.mode),
+        hdfs_write_call(w, "SETPERMISSION", path, zc_textf("&permission=%o", w->file.mode),
                         set_done);
     } else if (set->mtime_set) {
         int64_t ms = set->mtime_ns / ZC_NS_PER_MS - (set->mtime_ns % ZC_NS_PER_MS < 0);
         set->mtime_set = false;
         w->file.mtime_ms = ms;
-        hdfs_write_call(w, "SETTIMES", path, hdfs_write_args("&modificationtime=%" PRId64, ms),
-                        set_done);
+        hdfs_write_call(w, "SETTIMES", path, zc_textf("&modificationtime=%" PRId64, ms), set_done);
     } else {
         w->then(w);
     }

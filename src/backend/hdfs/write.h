@@ -81,8 +81,6 @@ struct hdfs_write *hdfs_write_new(struct hdfs *h, struct zc_req *req);
 hdfs_write_fn hdfs_write_end;
 /* It fails, once the temporary file is gone. */
 void hdfs_write_fail(struct hdfs_write *w, int err);
-/* The arguments of a call; NULL when memory is short, which the call then ends with. */
-ZC_PRINTF(1, 2) char *hdfs_write_args(const char *fmt, ...);
 /* The path of that name in the folder of the request's path. Caller frees; NULL without memory. */
 char *hdfs_write_beside(const struct hdfs_write *w, const char *name);
 /* Asks the NameNode to change something at a path of the source; takes over args. */

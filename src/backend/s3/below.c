@@ -13,8 +13,7 @@ static int below_query(struct s3_below *b)
     s3_query_page(&q, b->token, b->delimiter, atomic_load(&b->call.s3->raw_names));
     if (b->max)
         zc_buf_addf(&q, "&max-keys=%u", b->max);
-    zc_buf_adds(&q, "&prefix=");
-    zc_buf_add_urlenc(&q, b->prefix, strlen(b->prefix), false);
+    zc_query_add(&q, "&prefix=", b->prefix);
     b->query = zc_buf_steal(&q);
     b->call.query = b->query;
     return b->query ? s3_xml_list_init(&b->xml) : -ENOMEM;

@@ -18,6 +18,7 @@
 #include "aws/text.h"
 #include "backend/s3/xml.h"
 #include "net/net.h"
+#include "net/text.h"
 
 #include <stdatomic.h>
 #include <string.h>

@@ -244,12 +244,10 @@ static int list_query(struct s3_list *l)
         s3_query_page(&q, l->token, !req->from, l->raw);
         if (req->max)
             zc_buf_addf(&q, "&max-keys=%u", ZC_MIN(req->max, (unsigned)LIST_PAGE_MAX));
-        zc_buf_adds(&q, "&prefix=");
-        zc_buf_add_urlenc(&q, l->prefix, strlen(l->prefix), false);
+        zc_query_add(&q, "&prefix=", l->prefix);
     }
     if (req->from && !l->token) {
-        zc_buf_adds(&q, "&start-after=");
-        zc_buf_add_urlenc(&q, l->prefix, strlen(l->prefix), false);
+        zc_query_add(&q, "&start-after=", l->prefix);
         zc_buf_add_urlenc(&q, req->from, strlen(req->from), false);
         zc_buf_adds(&q, LIST_BEFORE);
     }

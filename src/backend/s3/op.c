@@ -16,8 +16,7 @@ void s3_query_page(struct zc_buf *q, const char *token, bool delimiter, bool raw
 {
     const char *marker = token && *token == *S3_XML_MARKER ? token + 1 : NULL;
     if (token && !marker) {
-        zc_buf_adds(q, "continuation-token=");
-        zc_buf_add_urlenc(q, token, strlen(token), false);
+        zc_query_add(q, "continuation-token=", token);
         zc_buf_addc(q, '&');
     }
     zc_buf_adds(q, delimiter ? "delimiter=%2F&" : "");

@@ -100,12 +100,9 @@ static int place_new(const struct s3 *s, const char *region, bool path_style, st
     /* Unpacked it has another length than listings tell, and no ETag that If-Match takes. */
     p->unpacks = place_is_google(host);
     p->region = strdup(region);
-    if (asprintf(&p->host, "%s%s%s", path_style ? "" : s->where.label, path_style ? "" : ".",
-                 host) < 0)
-        p->host = NULL;
+    p->host = zc_textf("%s%s%s", path_style ? "" : s->where.label, path_style ? "" : ".", host);
     p->path = place_path(path, path_style ? s->bucket : NULL);
-    if (asprintf(&p->service, "%s://%s%s", scheme, host, path) < 0)
-        p->service = NULL;
+    p->service = zc_textf("%s://%s%s", scheme, host, path);
     if (!p->service || !p->region || !p->host || !p->path ||
         asprintf(&p->base, "%s://%s%s", scheme, p->host, p->path) < 0) {
         p->base = NULL;

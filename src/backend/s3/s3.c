@@ -18,7 +18,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <fcntl.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <stdio.h>
@@ -398,39 +397,29 @@ static int config_creds(struct s3 *s, const struct zc_s3_config *cfg, const char
 /* A file with the 32 bytes themselves, or their base64. */
 static int config_customer_key(struct s3 *s, const char *path, struct zc_error *err)
 {
-    uint8_t raw[64], md5[EVP_MAX_MD_SIZE];
-    size_t n = 0;
-    ssize_t got = -1;
-    if (!path)
-        return 0;
-    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
-    while (fd >= 0 && n < sizeof(raw) && (got = read(fd, raw + n, sizeof(raw) - n)) > 0)
-        n += (size_t)got;
-    if (fd < 0 || got < 0)
-        return zc_error_set(err, -errno, "the key file %s cannot be read: %s", path,
-                            zc_errtext(errno));
+    zc_autosecret struct zc_buf text = {0};
+    uint8_t md5[EVP_MAX_MD_SIZE];
+    int r = zc_secret_read(path, ZC_KIB, &text);
+    if (r < 0 && r != -EFBIG)
+        return zc_error_set(err, r, "the key file %s cannot be read: %s", path, zc_errtext(-r));
+    uint8_t *raw = (uint8_t *)text.p;
+    size_t n = text.len, mark = zc_text_mark(text.p, n); /* of an editor, before the base64 */
     if (n != S3_CUSTOMER_KEY) {
-        while (n && (raw[n - 1] == '\n' || raw[n - 1] == '\r' || raw[n - 1] == ' '))
+        while (n && memchr("\r\n ", raw[n - 1], 3))
             n--;
-        size_t mark = zc_text_mark((const char *)raw, n); /* of an editor, before the base64 */
-        if (mark < n)
-            memmove(raw, raw + mark, n -= mark);
         /* 44 characters with one '=' at their end */
-        n = n == 44 && raw[42] != '=' && EVP_DecodeBlock(raw, raw, 44) == 33 ? S3_CUSTOMER_KEY : 0;
+        if (mark >= n || n - mark != 44 || raw[n - 2] == '=' ||
+            EVP_DecodeBlock(raw, raw + mark, 44) != 33)
+            return zc_error_set(
+                err, -EINVAL,
+                "the key file %s must have a key of 32 bytes, as they are or in base64", path);
     }
-    s->customer_key = n ? calloc(1, sizeof(*s->customer_key)) : NULL;
-    if (s->customer_key && EVP_Digest(raw, n, md5, NULL, EVP_md5(), NULL)) {
-        EVP_EncodeBlock((unsigned char *)s->customer_key->key, raw, (int)n);
-        EVP_EncodeBlock((unsigned char *)s->customer_key->md5, md5, 16);
-    }
-    OPENSSL_cleanse(raw, sizeof(raw));
-    if (!n)
-        return zc_error_set(err, -EINVAL,
-                            "the key file %s must have a key of 32 bytes, as they are or in base64",
-                            path);
-    return s->customer_key && s->customer_key->md5[0]
-               ? 0
-               : zc_error_set(err, -EIO, "the key in %s cannot be hashed", path);
+    s->customer_key = calloc(1, sizeof(*s->customer_key));
+    if (!s->customer_key || !EVP_Digest(raw, S3_CUSTOMER_KEY, md5, NULL, EVP_md5(), NULL))
+        return zc_error_set(err, -EIO, "the key in %s cannot be hashed", path);
+    EVP_EncodeBlock((unsigned char *)s->customer_key->key, raw, S3_CUSTOMER_KEY);
+    EVP_EncodeBlock((unsigned char *)s->customer_key->md5, md5, 16);
+    return 0;
 }
 
 /* AWS's tools check wherever they can, unless they are told not to. */
@@ -462,14 +451,12 @@ static int config_all(struct s3 *s, const struct zc_s3_config *cfg, struct s3_pr
     if (r < 0)
         return r;
     s->bucket = strdup(cfg->bucket);
-    if (asprintf(&s->prefix, "%s%s", cfg->prefix, n ? "/" : "") < 0)
-        s->prefix = NULL;
+    s->prefix = zc_textf("%s%s", cfg->prefix, n ? "/" : "");
     /* The cache, and other nodes, know the data by this name. */
     s->at_s = cfg->at_s;
     if (s->at_s)
         snprintf(at, sizeof(at), "?at=%" PRId64, s->at_s);
-    if (asprintf(&s->be.url, "s3://%s%s%s%s", cfg->bucket, n ? "/" : "", cfg->prefix, at) < 0)
-        s->be.url = NULL;
+    s->be.url = zc_textf("s3://%s%s%s%s", cfg->bucket, n ? "/" : "", cfg->prefix, at);
     const char *ca = config_first(cfg->ca_bundle, "AWS_CA_BUNDLE", NULL, p->v[S3_SET_CA_BUNDLE]);
     s->ca_bundle = ca ? strdup(ca) : NULL;
     s->owner = cfg->expected_bucket_owner ? strdup(cfg->expected_bucket_owner) : NULL;
@@ -491,7 +478,7 @@ static int config_all(struct s3 *s, const struct zc_s3_config *cfg, struct s3_pr
         r = config_endpoint(s, cfg, config_endpoint_url(cfg, p), err);
     if (r == 0)
         r = config_place(s, cfg, p, here, err);
-    if (r == 0)
+    if (r == 0 && cfg->customer_key)
         r = config_customer_key(s, cfg->customer_key, err);
     if (r == 0)
         r = config_creds(s, cfg, here, err);

@@ -133,8 +133,7 @@ static int stat_query(struct s3_stat *st, const char *end)
 {
     zc_autobuf struct zc_buf q = {0};
     s3_query_page(&q, st->token, false, false);
-    zc_buf_adds(&q, "&max-keys=1&prefix=");
-    zc_buf_add_urlenc(&q, st->key, strlen(st->key), false);
+    zc_query_add(&q, "&max-keys=1&prefix=", st->key);
     zc_buf_adds(&q, end);
     free(st->query);
     st->query = zc_buf_steal(&q);

@@ -65,8 +65,7 @@ static char *uploads_query(const struct s3 *s, const struct zc_req *req)
     }
     zc_buf_adds(&q, "encoding-type=url&"); /* XML has no control characters */
     if (key) {
-        zc_buf_adds(&q, "key-marker=");
-        zc_buf_add_urlenc(&q, s->prefix, strlen(s->prefix), false);
+        zc_query_add(&q, "key-marker=", s->prefix);
         zc_buf_add_urlenc(&q, key + 1, strlen(key + 1), false);
         zc_buf_addc(&q, '&');
     }

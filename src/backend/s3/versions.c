@@ -49,8 +49,7 @@ void s3_versions_query(struct zc_buf *q, const char *token, bool delimiter, cons
     zc_buf_addf(q, "&max-keys=%u&prefix=", max);
     zc_buf_add_urlenc(q, prefix, strlen(prefix), false);
     if (id && id[1]) {
-        zc_buf_adds(q, "&version-id-marker=");
-        zc_buf_add_urlenc(q, id + 1, strlen(id + 1), false);
+        zc_query_add(q, "&version-id-marker=", id + 1);
     }
     zc_buf_adds(q, "&versions=");
 }

@@ -407,8 +407,7 @@ static int write_upload(struct s3_write *w, unsigned part)
     const char *upload = s3_upload_id(w->call.req->upload);
     if (part)
         zc_buf_addf(&q, "partNumber=%u&", part);
-    zc_buf_adds(&q, "uploadId=");
-    zc_buf_add_urlenc(&q, upload, strlen(upload), false);
+    zc_query_add(&q, "uploadId=", upload);
     w->query = zc_buf_steal(&q);
     w->call.query = w->query;
     return w->query ? 0 : -ENOMEM;

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/text.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <openssl/evp.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Most files fit into one step, so that no copy stays behind when the buffer grows. */
+#define SECRET_STEP ((size_t)16 << 10)
+
+char *zc_textf(const char *fmt, ...)
+{
+    va_list ap;
+    char *s;
+    va_start(ap, fmt);
+    int n = vasprintf(&s, fmt, ap);
+    va_end(ap);
+    return n < 0 ? NULL : s;
+}
+
+void zc_one_line(char *s)
+{
+    for (; *s; s++)
+        if ((unsigned char)*s < 0x20 || *s == 0x7f)
+            *s = ' ';
+}
+
+void zc_query_add(struct zc_buf *b, const char *before, const char *value)
+{
+    zc_buf_adds(b, before);
+    zc_buf_add_urlenc(b, value, strlen(value), false);
+}
+
+void zc_base64_add(struct zc_buf *b, const void *p, size_t n, bool for_urls)
+{
+    if (zc_buf_reserve(b, (n + 2) / 3 * 4) < 0)
+        return;
+    char *text = b->p + b->len;
+    EVP_EncodeBlock((unsigned char *)text, p, (int)n);
+    if (for_urls) {
+        text[strcspn(text, "=")] = '\0';
+        for (char *c = text; (c = strpbrk(c, "+/"));)
+            *c = *c == '+' ? '-' : '_';
+    }
+    b->len += strlen(text);
+}
+
+int zc_secret_read(const char *path, size_t max, struct zc_buf *out)
+{
+    zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    while (out->len <= max) {
+        if (zc_buf_reserve(out, SECRET_STEP) < 0)
+            return -ENOMEM;
+        ssize_t n = TEMP_FAILURE_RETRY(read(fd, out->p + out->len, SECRET_STEP));
+        if (n < 0)
+            return -errno;
+        out->len += (size_t)n;
+        out->p[out->len] = '\0';
+        if (n == 0)
+            return 0;
+    }
+    return -EFBIG;
+}
+
+void zc_secret_free(struct zc_buf *b)
+{
+    if (b->p)
+        explicit_bzero(b->p, b->cap);
+    zc_buf_free(b);
+}
+
+void zc_secret_forget(char **s)
+{
+    if (*s)
+        explicit_bzero(*s, strlen(*s));
+    free(zc_steal_ptr(s));
+}
