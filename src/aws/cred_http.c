@@ -204,51 +204,22 @@ int s3_ask_words(const struct s3_ask *a, int r, const char *name, struct zc_erro
 
 char *s3_url_join(const char *base, const char *path)
 {
-    char *url;
     size_t n = strlen(base);
     while (n && base[n - 1] == '/')
         n--;
-    return asprintf(&url, "%.*s%s%s", (int)n, base, path[0] == '/' ? "" : "/", path) < 0 ? NULL
-                                                                                         : url;
-}
-
-int s3_url_parts(const char *url, bool *tls, char *host, size_t n)
-{
-    *tls = strncasecmp(url, "https://", 8) == 0;
-    if (!*tls && strncasecmp(url, "http://", 7) != 0)
-        return -EINVAL;
-    const char *h = url + (*tls ? 8 : 7), *end;
-    if (strchr(h, '\\') || memchr(h, '@', strcspn(h, "/?#")))
-        return -EINVAL; /* readers of URLs do not agree on where that leads */
-    for (const char *c = url; *c; c++)
-        if ((unsigned char)*c <= 0x20 || *c == 0x7f)
-            return -EINVAL;
-    if (*h == '[') {
-        end = strchr(++h, ']');
-        if (!end || (end[1] && !strchr(":/?#", end[1])) ||
-            strspn(h, "0123456789abcdefABCDEF:.") != (size_t)(end - h))
-            return -EINVAL;
-    } else {
-        end = h + strcspn(h, ":/?#");
-    }
-    size_t len = (size_t)(end - h);
-    if (len == 0 || len >= n)
-        return -EINVAL;
-    memcpy(host, h, len);
-    host[len] = '\0';
-    return 0;
+    return zc_textf("%.*s%s%s", (int)n, base, path[0] == '/' ? "" : "/", path);
 }
 
 bool s3_container_url_ok(const char *url)
 {
     static const char *const known[] = {"169.254.170.2", "169.254.170.23", "fd00:ec2::23", "::1"};
-    char host[256];
-    bool tls;
+    struct zc_url u;
     struct in_addr v4;
     struct in6_addr v6, k6;
-    if (s3_url_parts(url, &tls, host, sizeof(host)) < 0)
+    if (zc_url_parse(url, &u) < 0)
         return false;
-    if (tls || strcasecmp(host, "localhost") == 0)
+    const char *host = u.host;
+    if (u.tls || strcasecmp(host, "localhost") == 0)
         return true;
     if (inet_pton(AF_INET, host, &v4) == 1 && ntohl(v4.s_addr) >> 24 == 127)
         return true;

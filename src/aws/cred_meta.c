@@ -58,8 +58,7 @@ static int imds_setup(struct imds *m, const struct s3_profile *p, struct zc_erro
     const char *mode = getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE");
     uint64_t seconds = IMDS_TIMEOUT_S,
              attempts = m->x->imds_worked ? IMDS_ATTEMPTS_KNOWN : IMDS_ATTEMPTS;
-    bool tls;
-    char host[256];
+    struct zc_url parts;
     if (!url || !url[0])
         url = p->v[S3_SET_IMDS_ENDPOINT];
     if (!mode || !mode[0])
@@ -72,7 +71,7 @@ static int imds_setup(struct imds *m, const struct s3_profile *p, struct zc_erro
     if (!url)
         url = mode && strcasecmp(mode, "IPv6") == 0 ? "http://[fd00:ec2::254]"
                                                     : "http://169.254.169.254";
-    if (s3_url_parts(url, &tls, host, sizeof(host)) < 0)
+    if (zc_url_parse(url, &parts) < 0)
         return zc_error_set(why, -EINVAL,
                             "AWS_EC2_METADATA_SERVICE_ENDPOINT is '%.200s', not a URL", url);
     int r =

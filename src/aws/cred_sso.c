@@ -93,11 +93,10 @@ static int sso_url(const struct sso *s, const char *env, enum s3_setting setting
 {
     const char *region = s->p->v[S3_SET_SSO_REGION];
     zc_autofree char *fallback = NULL, *base = NULL;
-    bool tls;
-    char host[256];
+    struct zc_url parts;
     fallback = zc_textf("https://%s.%s.%s", name, region, s3_region_domain(region));
     base = fallback ? s3_service_url(s->p, env, setting, fallback) : NULL;
-    if (base && s3_url_parts(base, &tls, host, sizeof(host)) < 0)
+    if (base && zc_url_parse(base, &parts) < 0)
         return zc_error_set(why, -EINVAL, "%s, '%.200s', is not a URL", env, base);
     *out = base ? s3_url_join(base, path) : NULL;
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");

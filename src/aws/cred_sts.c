@@ -92,8 +92,7 @@ static int sts_place(struct s3_ctx *x, const struct s3_profile *p, struct sts_pl
                                                : "us-east-1";
     zc_autofree char *fallback = NULL, *url = NULL;
     struct sts_place s = {0};
-    bool tls;
-    char host[256];
+    struct zc_url parts;
     if (!mode || !mode[0])
         mode = p->v[S3_SET_STS_REGIONAL];
     if (mode && strcmp(mode, "legacy") != 0 && strcmp(mode, "regional") != 0)
@@ -111,7 +110,7 @@ static int sts_place(struct s3_ctx *x, const struct s3_profile *p, struct sts_pl
         fallback ? s3_service_url(p, "AWS_ENDPOINT_URL_STS", S3_SET_ENDPOINT_STS, fallback) : NULL;
     if (!url)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    if (s3_url_parts(url, &tls, host, sizeof(host)) < 0 || strpbrk(url, "?#"))
+    if (zc_url_parse(url, &parts) < 0 || strpbrk(url, "?#"))
         return zc_error_set(why, -EINVAL, "the endpoint of STS, '%.200s', is not a URL", url);
     s.url = s3_url_join(url, "/");
     s.region = strdup(one ? "us-east-1" : region);

@@ -17,6 +17,7 @@
 #include "base/buf.h"
 #include "net/net.h"
 #include "net/text.h"
+#include "net/url.h"
 
 /* ---- what belongs to all providers of a source ---- */
 
@@ -79,8 +80,6 @@ int s3_ask_words(const struct s3_ask *a, int r, const char *name, struct zc_erro
 
 /* "http://h:1/" + "/x": without a double slash. Caller frees. */
 char *s3_url_join(const char *base, const char *path);
-/* Scheme and host ("[::1]" without brackets) of an URL. 0, -EINVAL. */
-int s3_url_parts(const char *url, bool *tls, char *host, size_t n);
 /* May a container's credentials be asked for at this URL: https, or http that does not leave the
    machine (loopback, or the addresses that ECS and EKS use)? */
 bool s3_container_url_ok(const char *url);

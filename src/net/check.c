@@ -6,8 +6,6 @@
  */
 #include "net/check.h"
 
-#include "net/proxy.h"
-
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <errno.h>
@@ -20,69 +18,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
-
-int zc_check_target(const char *url, struct zc_check_target *out)
-{
-    struct zc_check_target t = {.tls = strncasecmp(url, "https://", 8) == 0};
-    if (!t.tls && strncasecmp(url, "http://", 7) != 0)
-        return -EINVAL;
-    const char *h = url + (t.tls ? 8 : 7), *end = h + strcspn(h, "/?#"), *rest;
-    size_t n;
-    if (*h == '[') {
-        const char *close = memchr(h, ']', (size_t)(end - h));
-        if (!close)
-            return -EINVAL;
-        h++;
-        n = (size_t)(close - h);
-        rest = close + 1;
-    } else {
-        rest = memchr(h, ':', (size_t)(end - h));
-        rest = rest ? rest : end;
-        n = (size_t)(rest - h);
-    }
-    if (n == 0 || n >= sizeof(t.host))
-        return -EINVAL;
-    memcpy(t.host, h, n);
-    t.port = t.tls ? 443 : 80;
-    if (rest < end) {
-        unsigned port = 0;
-        if (*rest++ != ':' || rest == end)
-            return -EINVAL;
-        for (; rest < end; rest++) {
-            if (*rest < '0' || *rest > '9' || port > 6553)
-                return -EINVAL;
-            port = port * 10 + (unsigned)(*rest - '0');
-        }
-        if (port == 0 || port > 65535)
-            return -EINVAL;
-        t.port = port;
-    }
-    *out = t;
-    return 0;
-}
-
-/* ---- proxies: as libcurl reads the environment ---- */
-
-void zc_check_proxy(const struct zc_check_target *t, char *proxy, size_t n, const char **variable)
-{
-    /* HTTP_PROXY in capitals is not read: a web server's clients could set it. */
-    static const char *const plain[] = {"http_proxy", "all_proxy", "ALL_PROXY"};
-    static const char *const tls[] = {"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"};
-    const char *const *names = t->tls ? tls : plain;
-    size_t count = t->tls ? ZC_ARRAY_SIZE(tls) : ZC_ARRAY_SIZE(plain);
-    const char *direct = net_no_proxy();
-    proxy[0] = '\0';
-    if (direct && net_no_proxy_covers(direct, t->host, t->port))
-        return;
-    for (size_t i = 0; i < count; i++) {
-        const char *v = getenv(names[i]);
-        if (!v || !v[0])
-            continue;
-        snprintf(proxy, n, "%s%s", strstr(v, "://") ? "" : "http://", v);
-        *variable = names[i];
-        return;
-    }
-}
 
 /* ---- name and connection ---- */
 
@@ -120,7 +55,7 @@ static int check_lookup(const char *host, struct zc_check_addr *out, int most, s
     return n ? n : zc_error_set(err, -EHOSTUNREACH, "the name has no address");
 }
 
-int zc_check_resolve(const struct zc_check_target *t, struct zc_check_addr out[ZC_CHECK_ADDRS],
+int zc_check_resolve(const struct zc_url *t, struct zc_check_addr out[ZC_CHECK_ADDRS],
                      struct zc_error *err)
 {
     if (!check_is_local(t->host))
@@ -260,7 +195,7 @@ static int check_handshake(SSL *ssl, int fd, int64_t until_ns, struct zc_error *
     }
 }
 
-static int check_setup(SSL_CTX *ctx, SSL *ssl, int fd, const struct zc_check_target *t)
+static int check_setup(SSL_CTX *ctx, SSL *ssl, int fd, const struct zc_url *t)
 {
     unsigned char ip[16];
     bool is_ip = inet_pton(AF_INET, t->host, ip) == 1 || inet_pton(AF_INET6, t->host, ip) == 1;
@@ -310,8 +245,8 @@ static bool check_trust(SSL_CTX *ctx, const struct zc_net_tls *tls)
     return ok;
 }
 
-int zc_check_tls(int fd, const struct zc_check_target *t, const struct zc_net_tls *tls,
-                 int64_t timeout_ns, struct zc_check_tls *out, struct zc_error *err)
+int zc_check_tls(int fd, const struct zc_url *t, const struct zc_net_tls *tls, int64_t timeout_ns,
+                 struct zc_check_tls *out, struct zc_error *err)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
     SSL *ssl = NULL;

@@ -8,6 +8,7 @@
 #define ZC_NET_CHECK_H
 
 #include "net/net.h"
+#include "net/url.h"
 
 #include <sys/socket.h>
 
@@ -19,19 +20,9 @@ struct zc_check_addr {
 
 #define ZC_CHECK_ADDRS 16
 
-struct zc_check_target {
-    bool tls;
-    char host[256]; /* without brackets */
-    unsigned port;
-};
-
-/* Where an URL leads: http or https, host, port. -EINVAL. */
-int zc_check_target(const char *url, struct zc_check_target *out);
-/* The proxy that requests for this URL would take by the environment, "" without one. */
-void zc_check_proxy(const struct zc_check_target *t, char *proxy, size_t n, const char **variable);
 /* Addresses of the host; how many at the most ZC_CHECK_ADDRS, or -EHOSTUNREACH with the resolver's
    words. */
-int zc_check_resolve(const struct zc_check_target *t, struct zc_check_addr out[ZC_CHECK_ADDRS],
+int zc_check_resolve(const struct zc_url *t, struct zc_check_addr out[ZC_CHECK_ADDRS],
                      struct zc_error *err);
 /* A connection within that time: the descriptor, or -errno. */
 int zc_check_connect(const struct zc_check_addr *a, unsigned port, int64_t timeout_ns);
@@ -58,7 +49,7 @@ struct zc_check_tls {
 /* A handshake on a connection (which it does not close), with the certificate looked at whatever is
    wrong with it. 0; -EPROTO with words: there was no handshake; -ETIMEDOUT; -EINVAL: the bundle of
    authorities cannot be read. */
-int zc_check_tls(int fd, const struct zc_check_target *t, const struct zc_net_tls *tls,
-                 int64_t timeout_ns, struct zc_check_tls *out, struct zc_error *err);
+int zc_check_tls(int fd, const struct zc_url *t, const struct zc_net_tls *tls, int64_t timeout_ns,
+                 struct zc_check_tls *out, struct zc_error *err);
 
 #endif

@@ -5,19 +5,11 @@
  * name, which other programs follow, and some of its releases stop at the first blank. So it is
  * read here, for requests and for `zcache doctor` alike.
  */
-#include "net/proxy.h"
+#include "net/url.h"
 
 #include <arpa/inet.h>
 #include <string.h>
 #include <strings.h>
-
-const char *net_no_proxy(void)
-{
-    const char *list = getenv("no_proxy");
-    if (!list || !list[0])
-        list = getenv("NO_PROXY");
-    return list && list[0] ? list : NULL;
-}
 
 /* An address as 4 or 16 bytes; how many, or 0. */
 static size_t proxy_address(const char *text, unsigned char out[16])
@@ -87,18 +79,41 @@ static bool proxy_entry_covers(char *entry, const char *host, unsigned port)
            ((!size || strchr(entry, '*')) && proxy_below(host, entry));
 }
 
-bool net_no_proxy_covers(const char *list, const char *host, unsigned port)
+bool zc_url_is_direct(const struct zc_url *u)
 {
     static const char between[] = ", \t";
     char entry[256];
+    const char *list = getenv("no_proxy");
+    if (!list || !list[0])
+        list = getenv("NO_PROXY");
+    if (!list)
+        return false;
     for (; *(list += strspn(list, between)); list += strcspn(list, between)) {
         size_t n = strcspn(list, between);
         if (n >= sizeof(entry))
             continue;
         memcpy(entry, list, n);
         entry[n] = '\0';
-        if (proxy_entry_covers(entry, host, port))
+        if (proxy_entry_covers(entry, u->host, u->port))
             return true;
     }
     return false;
+}
+
+const char *zc_url_proxy(const char *text)
+{
+    /* HTTP_PROXY in capitals is not read: a web server's clients could set it. */
+    static const char *const names[2][5] = {
+        {"http_proxy", "all_proxy", "ALL_PROXY"},
+        {"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"},
+    };
+    struct zc_url u;
+    if (!text || zc_url_parse(text, &u) < 0 || zc_url_is_direct(&u))
+        return NULL;
+    for (const char *const *name = names[u.tls]; *name; name++) {
+        const char *v = getenv(*name);
+        if (v && v[0])
+            return *name;
+    }
+    return NULL;
 }

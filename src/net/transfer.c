@@ -16,8 +16,7 @@
 #include "net/net_priv.h"
 
 #include "base/errtext.h"
-#include "net/check.h"
-#include "net/proxy.h"
+#include "net/url.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -364,10 +363,9 @@ static void transfer_tls(struct net_easy *e, const struct zc_http *req)
 
 static bool transfer_direct(const struct zc_http *req)
 {
-    struct zc_check_target t;
-    const char *list = req->direct ? NULL : net_no_proxy();
-    return req->direct || (list && zc_check_target(req->url, &t) == 0 &&
-                           net_no_proxy_covers(list, t.host, t.port));
+    struct zc_url u;
+    return req->direct || ((getenv("no_proxy") || getenv("NO_PROXY")) &&
+                           zc_url_parse(req->url, &u) == 0 && zc_url_is_direct(&u));
 }
 
 static void transfer_sizes(struct net_easy *e, const struct zc_http *req)

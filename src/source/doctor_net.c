@@ -24,9 +24,8 @@ static void net_day(int64_t s, char out[32])
 
 /* ------------------------------------------------------------------ TLS */
 
-static bool net_cert(struct zc_doctor *d, const struct zc_check_target *t,
-                     const struct zc_check_tls *c, const struct zc_net_tls *tls, double ms,
-                     const char *tls_fix)
+static bool net_cert(struct zc_doctor *d, const struct zc_url *t, const struct zc_check_tls *c,
+                     const struct zc_net_tls *tls, double ms, const char *tls_fix)
 {
     char from[32], until[32];
     int64_t now = zc_wall_ns() / ZC_NS_PER_S;
@@ -80,7 +79,7 @@ static bool net_cert(struct zc_doctor *d, const struct zc_check_target *t,
     return true;
 }
 
-static bool net_tls(struct zc_doctor *d, int fd, const struct zc_check_target *t,
+static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
                     const struct zc_net_tls *tls, const char *tls_fix)
 {
     struct zc_check_tls c;
@@ -105,8 +104,8 @@ static bool net_tls(struct zc_doctor *d, int fd, const struct zc_check_target *t
 
 /* ------------------------------------------------------------------ the way there */
 
-static int net_connect(struct zc_doctor *d, const struct zc_check_target *t,
-                       const struct zc_check_addr *a, int n, const char *address_fix)
+static int net_connect(struct zc_doctor *d, const struct zc_url *t, const struct zc_check_addr *a,
+                       int n, const char *address_fix)
 {
     char said[600] = "";
     size_t at = 0;
@@ -145,24 +144,25 @@ static int net_connect(struct zc_doctor *d, const struct zc_check_target *t,
 bool zc_doc_url(struct zc_doctor *d, const char *who, const char *url, const struct zc_net_tls *tls,
                 const char *address_fix, const char *tls_fix)
 {
-    struct zc_check_target t, p;
+    struct zc_url t, p;
     struct zc_check_addr addr[ZC_CHECK_ADDRS];
     struct zc_error err = {0};
     char proxy[400] = "";
-    const char *variable = "";
-    if (zc_check_target(url, &t) < 0) {
+    const char *variable = d->direct ? NULL : zc_url_proxy(url),
+               *value = variable ? getenv(variable) : NULL;
+    if (zc_url_parse(url, &t) < 0) {
         zc_doc_step(d, "address", ZC_DOC_FAILED, -1, address_fix, "%s: %s is not a URL", who, url);
         return false;
     }
-    if (!d->direct)
-        zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
-    bool by_proxy = proxy[0] && zc_check_target(proxy, &p) == 0;
+    if (value)
+        snprintf(proxy, sizeof(proxy), "%s%s", strstr(value, "://") ? "" : "http://", value);
+    bool by_proxy = proxy[0] && zc_url_parse(proxy, &p) == 0;
     if (proxy[0])
         zc_doc_step(d, "proxy", ZC_DOC_NOTE, -1, NULL, "requests go by the proxy that %s names%s",
                     variable, by_proxy ? "" : ", which is none of HTTP's");
     if (proxy[0] && !by_proxy)
         return true;
-    const struct zc_check_target *to = by_proxy ? &p : &t;
+    const struct zc_url *to = by_proxy ? &p : &t;
     int64_t start = zc_now_ns();
     int n = zc_check_resolve(to, addr, &err);
     double ms = zc_doc_ms(start);

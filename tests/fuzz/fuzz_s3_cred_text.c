@@ -2,7 +2,6 @@
 /* What stands in variables and profiles: times, command lines, addresses of credentials services.
  */
 #include "aws/provider.h"
-#include "net/check.h"
 
 #include <string.h>
 #include <strings.h>
@@ -10,9 +9,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     zc_autofree char *text = malloc(size + 1);
-    char host[256], proxy[300], **argv;
-    const char *variable = "";
-    bool tls;
+    char **argv;
     int64_t ns;
     if (!text)
         return 0;
@@ -29,16 +26,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             __builtin_trap();
         s3_process_split_free(argv);
     }
-    if (s3_url_parts(text, &tls, host, sizeof(host)) == 0 &&
-        (!host[0] || strpbrk(host, "/?#@ \r\n")))
-        __builtin_trap();
     if (s3_container_url_ok(text) && strncasecmp(text, "http", 4) != 0)
         __builtin_trap();
-    struct zc_check_target t;
-    if (zc_check_target(text, &t) == 0) {
-        if (!t.host[0] || !t.port || t.port > 65535)
+    struct zc_url t;
+    if (zc_url_parse(text, &t) == 0) {
+        if (!t.host[0] || strpbrk(t.host, "/?#@ \r\n") || !t.port || t.port > 65535)
             __builtin_trap();
-        zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
+        zc_url_proxy(text);
     }
     return 0;
 }

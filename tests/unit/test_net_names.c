@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Names of servers: which go by a proxy, and when they are looked up. */
-#include "net/check.h"
+#include "net/net.h"
+#include "net/url.h"
 
 #include "httptest.h"
 #include "unit.h"
@@ -106,14 +107,12 @@ static void no_proxy_is_read_alike(void **state)
     struct fixture *f = *state;
     setenv("http_proxy", f->proxy, 1);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
-        struct zc_check_target t = {.port = 80};
-        char proxy[100];
-        const char *variable;
-        snprintf(t.host, sizeof(t.host), "%s", cases[i].host);
+        const char *host = cases[i].host;
+        char url[300];
+        snprintf(url, sizeof(url), strchr(host, ':') ? "http://[%s]/" : "http://%s/", host);
         setenv("no_proxy", cases[i].list, 1);
-        zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
-        if ((proxy[0] == '\0') != cases[i].direct || by_proxy(f, t.host) == cases[i].direct)
-            fail_msg("no_proxy='%s', host %s", cases[i].list, t.host);
+        if (!zc_url_proxy(url) != cases[i].direct || by_proxy(f, host) == cases[i].direct)
+            fail_msg("no_proxy='%s', host %s", cases[i].list, host);
     }
     /* An empty one does not hide the other. */
     setenv("no_proxy", "", 1);
@@ -156,14 +155,12 @@ static void no_proxy_has_ports(void **state)
     struct fixture *f = *state;
     setenv("http_proxy", f->proxy, 1);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
-        struct zc_check_target t = {.port = 80};
-        char proxy[100];
-        const char *variable;
-        snprintf(t.host, sizeof(t.host), "%s", cases[i].host);
+        const char *host = cases[i].host;
+        char url[300];
+        snprintf(url, sizeof(url), strchr(host, ':') ? "http://[%s]/" : "http://%s/", host);
         setenv("no_proxy", cases[i].list, 1);
-        zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
-        if ((proxy[0] == '\0') != cases[i].direct)
-            fail_msg("no_proxy='%s', host %s", cases[i].list, t.host);
+        if (!zc_url_proxy(url) != cases[i].direct)
+            fail_msg("no_proxy='%s', host %s", cases[i].list, host);
     }
 }
 

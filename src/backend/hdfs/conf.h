@@ -5,6 +5,7 @@
 
 #include "backend/hdfs/hdfs.h"
 #include "net/keystore.h"
+#include "net/url.h"
 
 struct hdfs_conf;
 
@@ -58,8 +59,7 @@ int hdfs_resolve(const struct hdfs_conf *c, enum zc_hdfs_scheme scheme, const ch
                  struct hdfs_target *out, struct zc_error *err);
 void hdfs_target_free(struct hdfs_target *t);
 
-/* Splits "host:port", "[::1]:port" or "host"; *port 0 when there is none. -EINVAL unless it is one.
- */
-int hdfs_hostport(const char *s, size_t n, char **host, unsigned *port);
+/* As zc_url_host, for names that Hadoop takes. */
+int hdfs_hostport(const char *s, size_t n, struct zc_url *out);
 
 #endif

@@ -13,7 +13,6 @@
 #include "backend/temp.h"
 
 #include "base/log.h"
-#include "net/check.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -343,24 +342,12 @@ static void probe_hint(const struct hdfs *h, int r, struct zc_error *err)
         zc_error_set(err, r, "%.600s; is the NameNode up, and is that its HTTP address?", was.text);
 }
 
-/* The variable that names a proxy for requests to the NameNodes; NULL: there is none. */
-static const char *probe_proxy(const struct hdfs *h)
-{
-    struct zc_check_target t;
-    char proxy[300];
-    const char *variable = NULL;
-    if (zc_check_target(h->target.nn[0].url, &t) < 0)
-        return NULL;
-    zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
-    return proxy[0] ? variable : NULL;
-}
-
 /* The NameNodes cannot be reached: tries the proxy. p->req.err keeps the first failure if that does
    not help either. */
 static int probe_by_proxy(struct hdfs *h, struct hdfs_probe *p, int err)
 {
     struct zc_error direct = p->req.err;
-    const char *variable = probe_proxy(h);
+    const char *variable = zc_url_proxy(h->target.nn[0].url);
     if (!variable || (err != -EHOSTUNREACH && err != -ECONNREFUSED && err != -ETIMEDOUT))
         return err;
     atomic_store(&h->by_proxy, true);

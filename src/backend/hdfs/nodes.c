@@ -209,10 +209,8 @@ static int blocks_node(struct hdfs_nodes *nodes, const char *host, unsigned port
     char authority[300];
     int n =
         snprintf(authority, sizeof(authority), strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
-    zc_autofree char *check = NULL;
-    unsigned check_port;
-    if (n < 0 || (size_t)n >= sizeof(authority) ||
-        hdfs_hostport(authority, (size_t)n, &check, &check_port) < 0)
+    struct zc_url check;
+    if (n < 0 || (size_t)n >= sizeof(authority) || hdfs_hostport(authority, (size_t)n, &check) < 0)
         return -EBADMSG;
     *out = hdfs_node(nodes, authority, (size_t)n);
     return *out ? 0 : -ENOMEM;

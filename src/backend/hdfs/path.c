@@ -2,8 +2,6 @@
 /* Paths, versions and addresses as they are written in requests and answers. */
 #include "backend/hdfs/internal.h"
 
-#include "net/check.h"
-
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -77,9 +75,8 @@ int hdfs_location(const char *location, bool tls, const char **authority, size_t
         return -EBADMSG;
     const char *a = location + n;
     n = strcspn(a, "/?#");
-    zc_autofree char *host = NULL;
-    unsigned port;
-    if (hdfs_hostport(a, n, &host, &port) < 0)
+    struct zc_url at;
+    if (hdfs_hostport(a, n, &at) < 0)
         return -EBADMSG;
     const char *q = strchr(a + n, '?');
     *rpc = NULL;
@@ -93,7 +90,7 @@ int hdfs_location(const char *location, bool tls, const char **authority, size_t
         }
         q = strchr(q, '&');
     }
-    if (*rpc && port == 0) /* DataNodes have no usual port */
+    if (*rpc && at.port == 0) /* DataNodes have no usual port */
         return -EBADMSG;
     *authority = a;
     *len = n;
@@ -132,11 +129,11 @@ bool hdfs_leads_to(const char *location, const char *path)
 
 bool hdfs_is_own(const struct hdfs *h, const char *url)
 {
-    struct zc_check_target t, own;
-    if (zc_check_target(url, &t) < 0)
+    struct zc_url t, own;
+    if (zc_url_parse(url, &t) < 0)
         return false;
     for (size_t i = 0; i < h->target.n; i++) {
-        if (zc_check_target(h->target.nn[i].url, &own) == 0 && own.tls == t.tls &&
+        if (zc_url_parse(h->target.nn[i].url, &own) == 0 && own.tls == t.tls &&
             own.port == t.port && strcasecmp(own.host, t.host) == 0)
             return true;
     }

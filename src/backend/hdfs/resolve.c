@@ -10,8 +10,7 @@
  */
 #include "backend/hdfs/conf.h"
 
-#include "base/buf.h"
-#include "base/units.h"
+#include "net/text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -26,49 +25,10 @@
 #define ROUTER_PORT_TLS 50072 /* dfs.federation.router.https-address */
 #define RESOLVE_NN_MAX 32     /* they are bits of an unsigned */
 
-int hdfs_hostport(const char *s, size_t n, char **host, unsigned *port)
+int hdfs_hostport(const char *s, size_t n, struct zc_url *out)
 {
-    size_t hn;
-    const char *h = s, *rest;
-    if (n && s[0] == '[') {
-        const char *end = memchr(s, ']', n);
-        if (!end)
-            return -EINVAL;
-        h = s + 1;
-        hn = (size_t)(end - h);
-        rest = end + 1;
-        if (strspn(h, "0123456789abcdefABCDEF:.") < hn)
-            return -EINVAL;
-    } else {
-        const char *colon = memchr(s, ':', n);
-        hn = colon ? (size_t)(colon - s) : n;
-        rest = s + hn;
-        for (size_t i = 0; i < hn; i++) {
-            unsigned char c = (unsigned char)h[i];
-            if (!((c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-                  c == '-' || c == '.' || c == '_'))
-                return -EINVAL;
-        }
-    }
-    uint64_t p = 0;
-    size_t left = (size_t)(s + n - rest);
-    if (hn == 0 || hn > 253)
-        return -EINVAL;
-    if (left) {
-        char text[8];
-        if (rest[0] != ':' || left < 2 || left - 1 >= sizeof(text))
-            return -EINVAL;
-        memcpy(text, rest + 1, left - 1);
-        text[left - 1] = 0;
-        if (zc_parse_uint(text, 1, 65535, &p) < 0)
-            return -EINVAL;
-    }
-    char *copy = strndup(h, hn);
-    if (!copy)
-        return -ENOMEM;
-    *host = copy;
-    *port = (unsigned)p;
-    return 0;
+    static const char ok[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._:";
+    return zc_url_host(s, n, out) < 0 || out->host[strspn(out->host, ok)] ? -EINVAL : 0;
 }
 
 void hdfs_target_free(struct hdfs_target *t)
@@ -86,35 +46,24 @@ void hdfs_target_free(struct hdfs_target *t)
     memset(t, 0, sizeof(*t));
 }
 
-/* Adds an address; label NULL: it has no name but itself. path: of a gateway, or "". Takes host,
-   also on failure. */
-static int target_add_at(struct hdfs_target *t, char *host, unsigned port, const char *label,
-                         const char *path)
+/* Adds an address; label NULL: it has no name but itself. path: of a gateway, or "". Returns 1. */
+static int target_add(struct hdfs_target *t, const struct zc_url *at, const char *label,
+                      const char *path, struct zc_error *err)
 {
+    char address[sizeof(at->authority)];
     struct hdfs_addr *nn =
         t->n < RESOLVE_NN_MAX ? reallocarray(t->nn, t->n + 1, sizeof(*nn)) : NULL;
-    if (nn)
-        t->nn = nn;
-    struct hdfs_addr a = {.host = host};
-    const char *open = strchr(host, ':') ? "[" : "", *close = *open ? "]" : "";
-    if (!nn || asprintf(&a.url, "http%s://%s%s%s:%u%s", t->tls ? "s" : "", open, host, close, port,
-                        path) < 0) {
-        free(host);
-        return -ENOMEM;
-    }
-    if (asprintf(&a.name, "%s%s%s%s%s:%u", label ? label : "", label ? " at " : "", open, host,
-                 close, port) < 0) {
-        free(a.url);
-        free(host);
-        return -ENOMEM;
-    }
-    t->nn[t->n++] = a;
-    return 0;
-}
-
-static int target_add(struct hdfs_target *t, char *host, unsigned port, const char *label)
-{
-    return target_add_at(t, host, port, label, "");
+    if (!nn)
+        return zc_error_set(err, -ENOMEM, "out of memory, or more than %d addresses",
+                            RESOLVE_NN_MAX);
+    t->nn = nn;
+    nn += t->n++;
+    snprintf(address, sizeof(address), strchr(at->host, ':') ? "[%s]:%u" : "%s:%u", at->host,
+             at->port);
+    nn->host = strdup(at->host);
+    nn->url = zc_textf("http%s://%s%s", t->tls ? "s" : "", address, path);
+    nn->name = label ? zc_textf("%s at %s", label, address) : strdup(address);
+    return nn->host && nn->url && nn->name ? 1 : zc_error_set(err, -ENOMEM, "out of memory");
 }
 
 static unsigned target_port(const struct hdfs_target *t)
@@ -126,11 +75,8 @@ static unsigned target_port(const struct hdfs_target *t)
 static unsigned conf_port(const struct hdfs_conf *c, const char *name)
 {
     zc_autofree char *address = hdfs_conf_get(c, name);
-    zc_autofree char *host = NULL;
-    unsigned port = 0;
-    if (!address || hdfs_hostport(address, strlen(address), &host, &port) < 0)
-        return 0;
-    return port;
+    struct zc_url at;
+    return address && hdfs_hostport(address, strlen(address), &at) == 0 ? at.port : 0;
 }
 
 /* The HTTP port of what speaks Hadoop's protocol at rpc_port (0: not known). */
@@ -145,36 +91,35 @@ static unsigned resolve_guess(const struct hdfs_conf *c, struct hdfs_target *t, 
     return port ? port : t->tls ? ROUTER_PORT_TLS : ROUTER_PORT;
 }
 
+/* The address in dfs.namenode.KIND-address with a suffix; the host stays "" where there is none. */
+static int resolve_address(const struct hdfs_conf *c, const char *kind, const char *suffix,
+                           struct zc_url *out, struct zc_error *err)
+{
+    zc_autofree char *text = hdfs_conf_getf(c, "dfs.namenode.%s-address%s", kind, suffix);
+    if (text && *text && hdfs_hostport(text, strlen(text), out) < 0)
+        return zc_error_set(
+            err, -EINVAL,
+            "Hadoop's configuration: dfs.namenode.%s-address%s '%.100s' is no address", kind,
+            suffix, text);
+    return 0;
+}
+
 /* The HTTP address that belongs to a suffix of keys (".ns.nn1", ".ns", ""). 1 found, 0 not. */
 static int resolve_keyed(const struct hdfs_conf *c, struct hdfs_target *t, const char *suffix,
                          const char *label, struct zc_error *err)
 {
-    zc_autofree char *http =
-        hdfs_conf_getf(c, "dfs.namenode.http%s-address%s", t->tls ? "s" : "", suffix);
-    zc_autofree char *rpc = hdfs_conf_getf(c, "dfs.namenode.rpc-address%s", suffix);
-    zc_autofree char *host = NULL, *rpc_host = NULL;
-    unsigned port = 0, rpc_port = 0;
-    if (rpc && *rpc && hdfs_hostport(rpc, strlen(rpc), &rpc_host, &rpc_port) < 0)
-        return zc_error_set(err, -EINVAL,
-                            "Hadoop's configuration: dfs.namenode.rpc-address%s '%.100s' is no "
-                            "address",
-                            suffix, rpc);
-    if (http && *http && hdfs_hostport(http, strlen(http), &host, &port) < 0)
-        return zc_error_set(err, -EINVAL,
-                            "Hadoop's configuration: dfs.namenode.http%s-address%s '%.100s' is no "
-                            "address",
-                            t->tls ? "s" : "", suffix, http);
+    struct zc_url http = {0}, rpc = {0};
+    if (resolve_address(c, "rpc", suffix, &rpc, err) < 0 ||
+        resolve_address(c, t->tls ? "https" : "http", suffix, &http, err) < 0)
+        return -EINVAL;
     /* "Any address" is where a daemon listens, not where it is to be found. */
-    if ((!host || strcmp(host, "0.0.0.0") == 0) && rpc_host) {
-        free(host);
-        host = zc_steal_ptr(&rpc_host);
-    }
-    if (!host)
+    if ((!http.host[0] || strcmp(http.host, "0.0.0.0") == 0) && rpc.host[0])
+        strcpy(http.host, rpc.host);
+    if (!http.host[0])
         return 0;
-    if (!port)
-        port = resolve_guess(c, t, rpc_port);
-    int r = target_add(t, zc_steal_ptr(&host), port, label);
-    return r < 0 ? zc_error_set(err, r, "out of memory") : 1;
+    if (!http.port)
+        http.port = resolve_guess(c, t, rpc.port);
+    return target_add(t, &http, label, "", err);
 }
 
 static bool resolve_in_list(const char *list, const char *word)
@@ -211,21 +156,12 @@ static int resolve_service(const struct hdfs_conf *c, struct hdfs_target *t, con
                                 ns);
         return r;
     }
-    for (const char *s = ids; *s;) {
-        s += strspn(s, ", \t\r\n");
-        size_t len = strcspn(s, ", \t\r\n");
-        if (len == 0)
-            break;
-        char label[256];
-        if (len >= sizeof(label) || strlen(ns) > 300)
+    for (char *rest, *label = strtok_r(ids, ", \t\r\n", &rest); label;
+         label = strtok_r(NULL, ", \t\r\n", &rest)) {
+        if (snprintf(suffix, sizeof(suffix), ".%s.%s", ns, label) >= (int)sizeof(suffix))
             return zc_error_set(
                 err, -EINVAL,
-                "Hadoop's configuration: dfs.ha.namenodes.%.100s has a name that is "
-                "too long",
-                ns);
-        memcpy(label, s, len);
-        label[len] = 0;
-        snprintf(suffix, sizeof(suffix), ".%s.%s", ns, label);
+                "Hadoop's configuration: dfs.ha.namenodes.%.100s has a name that is too long", ns);
         int r = resolve_keyed(c, t, suffix, label, err);
         if (r < 0)
             return r;
@@ -234,7 +170,6 @@ static int resolve_service(const struct hdfs_conf *c, struct hdfs_target *t, con
                                 "Hadoop's configuration has no dfs.namenode.http-address%s, though "
                                 "dfs.ha.namenodes.%s names %s",
                                 suffix, ns, label);
-        s += len;
     }
     if (t->n == 0)
         return zc_error_set(err, -EINVAL, "Hadoop's configuration: dfs.ha.namenodes.%s is empty",
@@ -244,17 +179,15 @@ static int resolve_service(const struct hdfs_conf *c, struct hdfs_target *t, con
 
 static bool resolve_same(const char *address, size_t n, const char *authority)
 {
-    zc_autofree char *host = NULL, *want = NULL;
-    unsigned port, want_port;
-    return hdfs_hostport(address, n, &host, &port) == 0 &&
-           hdfs_hostport(authority, strlen(authority), &want, &want_port) == 0 &&
-           strcasecmp(host, want) == 0 &&
-           (port ? port : RESOLVE_RPC_PORT) == (want_port ? want_port : RESOLVE_RPC_PORT);
+    struct zc_url a, b;
+    return hdfs_hostport(address, n, &a) == 0 &&
+           hdfs_hostport(authority, strlen(authority), &b) == 0 &&
+           strcasecmp(a.host, b.host) == 0 &&
+           (a.port ? a.port : RESOLVE_RPC_PORT) == (b.port ? b.port : RESOLVE_RPC_PORT);
 }
 
 /* The suffix of the keys (as for resolve_keyed) of the NameNode that has this RPC address. NULL:
-   the
- * configuration does not know it. Caller frees. */
+   the configuration does not know it. Caller frees. */
 static char *resolve_suffix(const struct hdfs_conf *c, const char *authority)
 {
     static const char key[] = "dfs.namenode.rpc-address";
@@ -286,19 +219,16 @@ static int resolve_rpc(const struct hdfs_conf *c, struct hdfs_target *t, const c
         if (r != 0)
             return r;
     }
-    char *host;
-    unsigned port;
-    int r = hdfs_hostport(authority, strlen(authority), &host, &port);
-    if (r == -EINVAL)
+    struct zc_url at;
+    if (hdfs_hostport(authority, strlen(authority), &at) < 0)
         return zc_error_set(
-            err, r,
+            err, -EINVAL,
             "'%.200s' is neither a host with a port nor a nameservice that Hadoop's "
             "configuration knows (--hadoop-conf, HADOOP_CONF_DIR)",
             authority);
-    t->guessed = !suffix && r == 0 && port == 0;
-    if (r == 0)
-        r = target_add(t, host, resolve_guess(c, t, port), NULL);
-    return r < 0 ? zc_error_set(err, r, "out of memory") : 1;
+    t->guessed = !suffix && at.port == 0;
+    at.port = resolve_guess(c, t, at.port);
+    return target_add(t, &at, NULL, "", err);
 }
 
 /* "host:port", or several with commas, and the path that a gateway has. */
@@ -309,19 +239,15 @@ static int resolve_http(struct hdfs_target *t, const char *authority, struct zc_
     t->gateway = *path;
     for (const char *s = authority;; s++) {
         size_t n = strcspn(s, ",/");
-        char *host;
-        unsigned port;
-        int r = hdfs_hostport(s, n, &host, &port);
-        if (r == -EINVAL)
-            return zc_error_set(err, r, "'%.*s' is no address of a NameNode; write host:port",
+        struct zc_url at;
+        if (hdfs_hostport(s, n, &at) < 0)
+            return zc_error_set(err, -EINVAL, "'%.*s' is no address of a NameNode; write host:port",
                                 (int)ZC_MIN(n, (size_t)200), s);
-        if (r == 0)
-            r = target_add_at(t, host, port ? port : usual, NULL, path);
-        if (r < 0)
-            return zc_error_set(err, r, "out of memory, or more than %d addresses", RESOLVE_NN_MAX);
+        at.port = at.port ? at.port : usual;
+        int r = target_add(t, &at, NULL, path, err);
         s += n;
-        if (s == path)
-            return 1;
+        if (r < 0 || s == path)
+            return r;
     }
 }
 

@@ -39,13 +39,12 @@ static int names_add(struct hdfs_token_file *x, const char *host)
 /* Host and port of "host:port"; "zc" has none. */
 static int names_add_address(struct hdfs_token_file *x, const char *address)
 {
-    zc_autofree char *host = NULL;
-    unsigned port;
-    if (hdfs_hostport(address, strlen(address), &host, &port) < 0 || port == 0)
+    struct zc_url at;
+    if (hdfs_hostport(address, strlen(address), &at) < 0 || at.port == 0)
         return 0;
     if (x->n_ports < ZC_ARRAY_SIZE(x->ports))
-        x->ports[x->n_ports++] = port;
-    return names_add(x, host);
+        x->ports[x->n_ports++] = at.port;
+    return names_add(x, at.host);
 }
 
 void hdfs_token_file_free(struct hdfs_token_file *x)

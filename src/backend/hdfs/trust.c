@@ -49,10 +49,10 @@ void hdfs_trust_load(struct hdfs_conf *c, const char *dir, struct hdfs_target *t
 /* Has one of the system's authorities signed the certificate? -errno when there is none to see. */
 static int trust_by_system(const struct hdfs *h, size_t nn)
 {
-    struct zc_check_target t;
+    struct zc_url t;
     struct zc_check_addr addr[ZC_CHECK_ADDRS];
     struct zc_check_tls seen;
-    int r = zc_check_target(h->target.nn[nn].url, &t);
+    int r = zc_url_parse(h->target.nn[nn].url, &t);
     int n = r == 0 ? zc_check_resolve(&t, addr, NULL) : r;
     for (int i = 0; i < n; i++) {
         zc_autoclose int fd = zc_check_connect(&addr[i], t.port, HDFS_CONNECT_NS);

@@ -19,6 +19,7 @@
 #include "backend/s3/xml.h"
 #include "net/net.h"
 #include "net/text.h"
+#include "net/url.h"
 
 #include <stdatomic.h>
 #include <string.h>
@@ -214,8 +215,6 @@ int s3_words(struct s3_call *c, int net_err);
 const char *s3_words_code(const struct s3_call *c);
 /* Did something else than an S3 store refuse it, such as a proxy or a web server? */
 bool s3_words_foreign(const struct s3_call *c);
-/* The variable that names the proxy of the request; NULL: it has none. */
-const char *s3_words_proxy(const struct s3_call *c);
 
 /* place.c */
 /* Goes on in another region or style. 0, -ENOMEM, or -EINVAL: that is the name of no region. */

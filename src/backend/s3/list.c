@@ -337,7 +337,7 @@ static void list_done(struct s3_call *c, int err)
     if (err == 1)
         return;
     if (err == -EBADMSG && c->words.code == 0) {
-        const char *proxy = s3_words_proxy(c);
+        const char *proxy = zc_url_proxy(c->http.url);
         zc_error_set(
             &c->words, err,
             "s3://%s/%.300s: the answer to a list is not S3's XML: is --endpoint-url right%s%s%s?",

@@ -22,35 +22,11 @@ static void place_free(struct s3_place *p)
     free(p);
 }
 
-/* Splits scheme://host[:port][/path]; the port is left out where it is the scheme's own, as in a
- * Host header. */
-static int place_split(const char *endpoint, char **scheme, char **host, char **path)
-{
-    const char *sep = strstr(endpoint, "://");
-    if (!sep)
-        return -EINVAL;
-    const char *h = sep + 3, *end = h + strcspn(h, "/");
-    size_t n = (size_t)(end - h);
-    bool tls = strncasecmp(endpoint, "https:", 6) == 0;
-    const char *port = tls ? ":443" : ":80";
-    size_t k = strlen(port);
-    if (n > k && strncmp(end - k, port, k) == 0)
-        n -= k;
-    size_t path_len = strlen(end);
-    while (path_len && end[path_len - 1] == '/')
-        path_len--;
-    *scheme = strdup(tls ? "https" : "http");
-    *host = strndup(h, n);
-    *path = strndup(end, path_len);
-    return *scheme && *host && *path ? 0 : -ENOMEM;
-}
-
-/* storage.googleapis.com, storage.REGION.rep.googleapis.com and storage-NAME.p.googleapis.com, with
-   a port or without. */
+/* storage.googleapis.com, storage.REGION.rep.googleapis.com and storage-NAME.p.googleapis.com. */
 static bool place_is_google(const char *host)
 {
     static const char domain[] = ".googleapis.com";
-    size_t n = strcspn(host, ":"), k = sizeof(domain) - 1;
+    size_t n = strlen(host), k = sizeof(domain) - 1;
     return n > k && strncasecmp(host, "storage", 7) == 0 &&
            strncasecmp(host + n - k, domain, k) == 0;
 }
@@ -61,70 +37,50 @@ static char *place_aws(const struct s3 *s, const char *region, bool path_style)
     const struct s3_bucket *b = &s->where;
     /* One address for all regions. */
     bool fast = s->accelerate && !s->fips && !path_style && !b->host_only;
-    char *url;
-    return asprintf(&url, "https://%s%s%s%s%s%s%s.%s", b->host,
-                    fast      ? "-accelerate"
-                    : s->fips ? "-fips"
-                              : "",
-                    b->zone[0] ? "-" : "", b->zone, s->dual_stack ? ".dualstack" : "",
-                    fast ? "" : ".", fast ? "" : region, s3_region_domain(region)) < 0
-               ? NULL
-               : url;
+    const char *kind = fast ? "-accelerate" : s->fips ? "-fips" : "";
+    return zc_textf("https://%s%s%s%s%s%s%s.%s", b->host, kind, b->zone[0] ? "-" : "", b->zone,
+                    s->dual_stack ? ".dualstack" : "", fast ? "" : ".", fast ? "" : region,
+                    s3_region_domain(region));
 }
 
-/* A tenant's name ends in a colon, which is encoded in URL and signature. */
-static char *place_path(const char *path, const char *bucket)
+static int place_fill(struct s3_place *p, const struct s3 *s, const char *region, bool path_style)
 {
-    zc_autobuf struct zc_buf out = {0};
-    zc_buf_adds(&out, path);
-    if (bucket) {
-        zc_buf_addc(&out, '/');
-        zc_buf_add_urlenc(&out, bucket, strlen(bucket), false);
-    }
-    return zc_buf_steal(&out);
-}
-
-static int place_new(const struct s3 *s, const char *region, bool path_style, struct s3_place **out)
-{
-    zc_autofree char *scheme = NULL, *host = NULL, *path = NULL, *aws = NULL;
-    struct s3_place *p = calloc(1, sizeof(*p));
-    int r = -ENOMEM;
-    if (!p)
+    zc_autofree char *aws = s->endpoint ? NULL : place_aws(s, region, path_style);
+    struct zc_buf path = {0};
+    struct zc_url u;
+    if (!s->endpoint && !aws)
         return -ENOMEM;
-    if (!s->endpoint && !(aws = place_aws(s, region, path_style)))
-        goto fail;
-    r = place_split(s->endpoint ? s->endpoint : aws, &scheme, &host, &path);
-    if (r < 0)
-        goto fail;
+    if (zc_url_parse(s->endpoint ? s->endpoint : aws, &u) < 0)
+        return -EINVAL;
+    const char *scheme = u.tls ? "https" : "http";
+    size_t n = strlen(u.rest);
+    while (n && u.rest[n - 1] == '/')
+        n--;
+    zc_buf_add(&path, u.rest, n);
+    if (path_style) /* a tenant's name ends in a colon, which is encoded in URL and signature */
+        zc_query_add(&path, "/", s->bucket);
     p->path_style = path_style;
     /* Unpacked it has another length than listings tell, and no ETag that If-Match takes. */
-    p->unpacks = place_is_google(host);
+    p->unpacks = place_is_google(u.host);
     p->region = strdup(region);
-    p->host = zc_textf("%s%s%s", path_style ? "" : s->where.label, path_style ? "" : ".", host);
-    p->path = place_path(path, path_style ? s->bucket : NULL);
-    p->service = zc_textf("%s://%s%s", scheme, host, path);
-    if (!p->service || !p->region || !p->host || !p->path ||
-        asprintf(&p->base, "%s://%s%s", scheme, p->host, p->path) < 0) {
-        p->base = NULL;
-        r = -ENOMEM;
-        goto fail;
-    }
-    *out = p;
-    return 0;
-fail:
-    place_free(p);
-    return r;
+    p->path = zc_buf_steal(&path);
+    p->host = path_style ? strdup(u.authority) : zc_textf("%s.%s", s->where.label, u.authority);
+    p->service = zc_textf("%s://%s%.*s", scheme, u.authority, (int)n, u.rest);
+    p->base = p->host && p->path ? zc_textf("%s://%s%s", scheme, p->host, p->path) : NULL;
+    return p->region && p->service && p->base ? 0 : -ENOMEM;
 }
 
 int s3_move(struct s3 *s, const char *region, bool path_style)
 {
-    struct s3_place *p;
     for (const char *c = region; *c; c++)
         if (!isalnum((unsigned char)*c) && *c != '-' && *c != '_')
             return -EINVAL;
-    int r = place_new(s, region, path_style, &p);
-    if (r < 0)
+    struct s3_place *p = calloc(1, sizeof(*p));
+    int r = p ? place_fill(p, s, region, path_style) : -ENOMEM;
+    if (r < 0) {
+        place_free(p);
         return r;
+    }
     pthread_mutex_lock(&s->lock);
     struct s3_place *now = atomic_load(&s->place);
     bool same = now && strcmp(now->region, region) == 0 && now->path_style == path_style;
@@ -164,16 +120,8 @@ bool s3_bucket_fits_host(const char *bucket, bool tls)
 
 bool s3_host_is_bare(const char *endpoint)
 {
-    char host[256];
-    unsigned char addr[16];
-    const char *h = strstr(endpoint, "://");
-    h = h ? h + 3 : endpoint;
-    if (h[0] == '[')
-        return true;
-    size_t n = strcspn(h, ":/");
-    if (n >= sizeof(host))
-        return true;
-    memcpy(host, h, n);
-    host[n] = '\0';
-    return !strchr(host, '.') || inet_pton(AF_INET, host, addr) == 1;
+    struct zc_url u;
+    struct in_addr addr;
+    return zc_url_parse(endpoint, &u) < 0 || strchr(u.host, ':') || !strchr(u.host, '.') ||
+           inet_pton(AF_INET, u.host, &addr) == 1;
 }

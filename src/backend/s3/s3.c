@@ -277,18 +277,16 @@ static int config_endpoint(struct s3 *s, const struct zc_s3_config *cfg, const c
 {
     if (!url)
         return 0;
-    const char *h = strncasecmp(url, "http://", 7) == 0    ? url + 7
-                    : strncasecmp(url, "https://", 8) == 0 ? url + 8
-                                                           : NULL;
-    if (!h || !*h || *h == '/' || *h == ':')
+    struct zc_url u;
+    if (strstr(url, "://") && strpbrk(url, "?#@ "))
+        return zc_error_set(err, -EINVAL,
+                            "%s: the endpoint '%.200s' must be scheme, host and port alone",
+                            config_endpoint_from(cfg, url), url);
+    if (zc_url_parse(url, &u) < 0)
         return zc_error_set(
             err, -EINVAL,
             "%s: the endpoint '%.200s' is not a URL like https://host or http://host:port",
             config_endpoint_from(cfg, url), url);
-    if (strpbrk(h, "?#@ "))
-        return zc_error_set(err, -EINVAL,
-                            "%s: the endpoint '%.200s' must be scheme, host and port alone",
-                            config_endpoint_from(cfg, url), url);
     s->endpoint = strdup(url);
     return s->endpoint ? 0 : zc_error_set(err, -ENOMEM, "out of memory");
 }

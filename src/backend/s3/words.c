@@ -6,8 +6,6 @@
  */
 #include "backend/s3/internal.h"
 
-#include "net/check.h"
-
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -223,20 +221,9 @@ static int words_keys(struct s3_call *c, const char *what, enum words_kind kind)
         what, id, from, text);
 }
 
-/* Not the proxy's URL, which may hold a password. */
-const char *s3_words_proxy(const struct s3_call *c)
-{
-    struct zc_check_target t;
-    char proxy[400] = "";
-    const char *variable = NULL;
-    if (zc_check_target(c->http.url, &t) == 0)
-        zc_check_proxy(&t, proxy, sizeof(proxy), &variable);
-    return proxy[0] ? variable : NULL;
-}
-
 static int words_foreign(struct s3_call *c, int err, const char *what)
 {
-    const char *variable = s3_words_proxy(c);
+    const char *variable = zc_url_proxy(c->http.url);
     if (variable)
         return zc_error_set(&c->words, err,
                             "%s: HTTP %d, which no S3 store has answered: it comes from the proxy "
@@ -358,7 +345,8 @@ static int words_network(struct s3_call *c, int err)
 {
     char what[400];
     const char *why = c->http.why;
-    const char *proxy = err == -ECONNREFUSED || err == -EHOSTUNREACH ? s3_words_proxy(c) : NULL;
+    const char *proxy =
+        err == -ECONNREFUSED || err == -EHOSTUNREACH ? zc_url_proxy(c->http.url) : NULL;
     words_what(c, what, sizeof(what));
     if (proxy)
         return zc_error_set(
