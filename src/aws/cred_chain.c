@@ -359,7 +359,7 @@ static int link_load(struct s3_provider *p, struct s3_keys **out, struct zc_erro
 
 static void link_stop(struct s3_provider *p)
 {
-    s3_ctx_stop(zc_container_of(p, struct link, p)->x);
+    zc_caller_stop(&zc_container_of(p, struct link, p)->x->caller);
 }
 
 static void link_free(struct s3_provider *p)

@@ -8,16 +8,13 @@
 
 #include "base/errtext.h"
 #include "base/text.h"
-#include "base/thread.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/eventfd.h>
 
 #define ASK_PAUSE_NS (100 * ZC_NS_PER_MS) /* before the second attempt; doubles */
 #define ASK_SKEW_NS (60 * ZC_NS_PER_S)    /* less is the answer's way and a clock's whole seconds */
@@ -31,9 +28,7 @@ struct s3_ctx *s3_ctx_new(const struct s3_chain_config *cfg)
     if (!x)
         return NULL;
     atomic_store(&x->refs, 1);
-    pthread_mutex_init(&x->lock, NULL);
-    pthread_cond_init(&x->cond, NULL);
-    x->net = cfg->net;
+    x->caller = (struct zc_caller)ZC_CALLER(cfg->net);
     x->explicit = cfg->explicit;
     x->named = cfg->named || cfg->explicit;
     x->profile = strdup(cfg->profile);
@@ -41,9 +36,8 @@ struct s3_ctx *s3_ctx_new(const struct s3_chain_config *cfg)
     x->here = cfg->here ? strdup(cfg->here) : NULL;
     x->ca_bundle = cfg->ca_bundle ? strdup(cfg->ca_bundle) : NULL;
     x->tls.ca_bundle = x->ca_bundle;
-    x->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (!x->profile || (cfg->region && !x->region) || (cfg->here && !x->here) ||
-        (cfg->ca_bundle && !x->ca_bundle) || x->stop_fd < 0) {
+        (cfg->ca_bundle && !x->ca_bundle)) {
         s3_ctx_unref(x);
         return NULL;
     }
@@ -54,10 +48,6 @@ void s3_ctx_unref(struct s3_ctx *x)
 {
     if (atomic_fetch_sub(&x->refs, 1) != 1)
         return;
-    if (x->stop_fd >= 0)
-        close(x->stop_fd);
-    pthread_cond_destroy(&x->cond);
-    pthread_mutex_destroy(&x->lock);
     free(x->profile);
     free(x->region);
     free(x->here);
@@ -65,111 +55,33 @@ void s3_ctx_unref(struct s3_ctx *x)
     free(x);
 }
 
-void s3_ctx_stop(struct s3_ctx *x)
-{
-    const uint64_t one = 1;
-    pthread_mutex_lock(&x->lock);
-    x->stop = true;
-    if (x->http)
-        zc_net_cancel(x->net, x->http);
-    pthread_cond_broadcast(&x->cond);
-    pthread_mutex_unlock(&x->lock);
-    if (write(x->stop_fd, &one, sizeof(one)) < 0)
-        return; /* it is readable already */
-}
-
 /* ---- one attempt ---- */
-
-struct ask_try {
-    struct zc_http http;
-    struct s3_ctx *x;
-    struct zc_buf body;
-    int64_t date_ns;
-    bool ended;
-    int err;
-};
-
-static void ask_header(struct zc_http *http, const char *line, size_t n)
-{
-    struct ask_try *t = zc_container_of(http, struct ask_try, http);
-    const char *v;
-    size_t len;
-    if (zc_http_header_is(line, n, "Date", &v, &len) && s3_text_date(v, len, &t->date_ns) < 0)
-        t->date_ns = 0;
-}
-
-static int ask_data(struct zc_http *http, const void *p, size_t n)
-{
-    struct ask_try *t = zc_container_of(http, struct ask_try, http);
-    return zc_buf_add(&t->body, p, n) < 0 ? -EBADMSG : 0;
-}
-
-static void ask_done(struct zc_http *http, int err)
-{
-    struct ask_try *t = zc_container_of(http, struct ask_try, http);
-    struct s3_ctx *x = t->x;
-    pthread_mutex_lock(&x->lock);
-    t->err = err;
-    t->ended = true;
-    x->http = NULL;
-    pthread_cond_broadcast(&x->cond);
-    pthread_mutex_unlock(&x->lock);
-}
 
 static int ask_once(struct s3_ctx *x, struct s3_ask *a)
 {
-    struct ask_try t = {
-        .http = {.method = a->method,
-                 .url = a->url,
-                 .headers = a->headers,
-                 .tls = &x->tls,
-                 .body = a->body,
-                 .body_len = a->body ? strlen(a->body) : 0,
-                 .connect_timeout_ns = a->timeout_ns,
-                 .stall_ns = a->timeout_ns,
-                 .deadline_ns = zc_now_ns() + a->timeout_ns,
-                 .direct = a->direct,
-                 .header = ask_header,
-                 .data = ask_data,
-                 .done = ask_done},
-        .x = x,
-        .body.max = S3_ASK_MAX,
-    };
-    pthread_mutex_lock(&x->lock);
-    int r = x->stop ? -ECANCELED : zc_net_start(x->net, &t.http);
-    if (r == 0)
-        x->http = &t.http;
-    while (r == 0 && !t.ended)
-        pthread_cond_wait(&x->cond, &x->lock);
-    pthread_mutex_unlock(&x->lock);
-    if (r == 0)
-        r = t.err;
-    snprintf(a->why, sizeof(a->why), "%s", t.http.why[0] ? t.http.why : strerror(-r));
-    if (r == 0) {
-        int64_t skew = t.date_ns ? t.date_ns - zc_wall_ns() : 0;
-        s3_ask_free(a);
-        a->status = t.http.status;
-        a->skew_ns = skew > ASK_SKEW_NS || skew < -ASK_SKEW_NS ? skew : 0;
-        a->len = t.body.len;
-        a->text = t.body.len ? zc_buf_steal(&t.body) : strdup("");
-        if (!a->text)
-            r = -ENOMEM;
-    }
-    if (t.body.p)
-        OPENSSL_cleanse(t.body.p, t.body.cap);
-    zc_buf_free(&t.body);
-    return r;
-}
-
-bool s3_pause(struct s3_ctx *x, int64_t ns)
-{
-    int64_t until = zc_now_ns() + ns;
-    pthread_mutex_lock(&x->lock);
-    while (!x->stop && zc_cond_wait_until(&x->cond, &x->lock, until)) {
-    }
-    bool on = !x->stop;
-    pthread_mutex_unlock(&x->lock);
-    return on;
+    struct zc_http http = {.method = a->method,
+                           .url = a->url,
+                           .headers = a->headers,
+                           .tls = &x->tls,
+                           .body = a->body,
+                           .body_len = a->body ? strlen(a->body) : 0,
+                           .connect_timeout_ns = a->timeout_ns,
+                           .stall_ns = a->timeout_ns,
+                           .deadline_ns = zc_now_ns() + a->timeout_ns,
+                           .direct = a->direct};
+    zc_autosecret struct zc_buf body = {.max = S3_ASK_MAX};
+    int r = zc_caller_run(&x->caller, &http, &body);
+    memcpy(a->why, http.why, sizeof(a->why));
+    if (r < 0)
+        return r == -EMSGSIZE ? -EBADMSG : r;
+    int64_t now = zc_wall_ns(), date = now;
+    s3_text_date(http.date, strlen(http.date), &date);
+    s3_ask_free(a);
+    a->status = http.status;
+    a->skew_ns = llabs(date - now) > ASK_SKEW_NS ? date - now : 0;
+    a->len = body.len;
+    a->text = zc_buf_steal(&body);
+    return a->text ? 0 : -ENOMEM;
 }
 
 int s3_ask(struct s3_ctx *x, struct s3_ask *a)
@@ -181,7 +93,7 @@ int s3_ask(struct s3_ctx *x, struct s3_ask *a)
                            : s3_ask_later(a);
         if (!again || i >= a->attempts)
             return r;
-        if (!s3_pause(x, pause / 2 + zc_jitter(pause)))
+        if (!zc_caller_pause(&x->caller, pause / 2 + zc_jitter(pause)))
             return -ECANCELED;
     }
 }

@@ -20,7 +20,7 @@
 #include <sys/wait.h>
 
 #define PROCESS_TIME_NS (60 * ZC_NS_PER_S)
-#define PROCESS_LOOK_NS (200 * ZC_NS_PER_MS) /* how often whether anyone still waits */
+#define PROCESS_LOOK_NS (50 * ZC_NS_PER_MS) /* how often whether anyone still waits */
 #define PROCESS_WORDS_MAX ((size_t)64 << 10)
 
 extern char **environ;
@@ -153,23 +153,21 @@ static int process_read(int fd, struct zc_buf *b)
 static int process_watch(struct s3_ctx *x, int pidfd, const int fds[2], struct zc_buf bufs[2])
 {
     int64_t until = zc_now_ns() + PROCESS_TIME_NS;
-    struct pollfd p[4] = {{.fd = fds[0], .events = POLLIN},
+    struct pollfd p[3] = {{.fd = fds[0], .events = POLLIN},
                           {.fd = fds[1], .events = POLLIN},
-                          {.fd = pidfd, .events = POLLIN},
-                          {.fd = x->stop_fd, .events = POLLIN}};
+                          {.fd = pidfd, .events = POLLIN}};
     for (;;) {
         int64_t left = until - zc_now_ns();
         if (left <= 0)
             return -ETIMEDOUT;
-        int n = poll(p, 4, (int)(ZC_MIN(left, PROCESS_LOOK_NS) / ZC_NS_PER_MS) + 1);
+        int n = poll(p, 3, (int)(ZC_MIN(left, PROCESS_LOOK_NS) / ZC_NS_PER_MS) + 1);
         if (n < 0 && errno != EINTR)
             return -errno;
-        if (zc_net_stopped(x->net)) /* nobody has told x: its source is still being made */
+        /* Nobody stops the caller of a source that is still being made. */
+        if (!zc_caller_pause(&x->caller, 0) || zc_net_stopped(x->caller.net))
             return -ECANCELED;
         if (n <= 0)
             continue;
-        if (p[3].revents)
-            return -ECANCELED;
         for (int i = 0; i < 2; i++) {
             int r =
                 p[i].fd >= 0 && (p[i].revents || p[2].revents) ? process_read(fds[i], &bufs[i]) : 0;

@@ -163,7 +163,7 @@ static bool sso_renewed_by_others(struct sso *s)
     bool renewed = false;
     s->token = (struct s3_sso_token){0};
     for (int i = 0; !renewed && i < SSO_RIVAL_LOOKS; i++) {
-        if (i && !s3_pause(s->x, SSO_RIVAL_NS))
+        if (i && !zc_caller_pause(&s->x->caller, SSO_RIVAL_NS))
             break;
         s3_sso_token_free(&s->token);
         renewed = sso_read(s, NULL) == 0 && strcmp(s->token.access, old.access) != 0 &&

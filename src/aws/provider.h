@@ -23,7 +23,6 @@
 
 struct s3_ctx {
     atomic_uint refs; /* one a provider */
-    struct zc_net *net;
     char *profile;
     bool named;    /* the profile was asked for by an option or AWS_PROFILE */
     bool explicit; /* by an option: the environment's keys and web identity do not count */
@@ -33,20 +32,11 @@ struct s3_ctx {
     struct zc_net_tls tls;
     int64_t skew_ns;  /* STS's clock minus ours, once it has refused a signature for it */
     bool imds_worked; /* it gave keys before: silence is a failure, not "no such thing here" */
-    /* An early end. */
-    pthread_mutex_t lock;
-    pthread_cond_t cond; /* on the monotonic clock */
-    bool stop;
-    int stop_fd;          /* readable once stop is set */
-    struct zc_http *http; /* in flight */
+    struct zc_caller caller; /* stopped for an early end */
 };
 
 struct s3_ctx *s3_ctx_new(const struct s3_chain_config *cfg);
 void s3_ctx_unref(struct s3_ctx *x);
-/* Ends what is waited for, now and from now on. Any thread. */
-void s3_ctx_stop(struct s3_ctx *x);
-/* Waits. False: stopped. */
-bool s3_pause(struct s3_ctx *x, int64_t ns);
 
 /* ---- one question over HTTP ---- */
 

@@ -2,16 +2,16 @@
 /* The module's doors: everything here only posts to a loop. */
 #include "net/net_priv.h"
 
-#include "base/buf.h"
+#include "base/thread.h"
 
 #include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <sched.h>
 
 #define NET_LOOPS_MAX 4
 #define NET_CONNECTIONS 256
-#define NET_WAIT_MAX ((size_t)64 << 20)
 
 /* Cores that this process may use: a container's share, not the machine's. */
 static unsigned net_cores(void)
@@ -108,7 +108,7 @@ int zc_net_start(struct zc_net *net, struct zc_http *req)
     req->priv = p;
     req->status = 0;
     req->content_length = -1;
-    req->why[0] = '\0';
+    req->why[0] = req->date[0] = '\0';
     int r = net_loop_post(p->loop, &p->start);
     if (r < 0) {
         req->priv = NULL;
@@ -148,84 +148,70 @@ int64_t zc_net_starved_ns(struct zc_net *net, unsigned loop)
     return net_loop_starved_ns(&net->loops[loop % net->n_loops]);
 }
 
-/* ---- a request that somebody stands and waits for ---- */
+/* ---- requests that a thread waits for ---- */
 
-struct net_wait {
-    struct zc_http http; /* what the loop works on: the caller's request with our callbacks */
-    struct zc_http *orig;
-    struct zc_buf body;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool ended;
-    int err;
-};
-
-static void net_wait_copy(struct net_wait *w)
+static int caller_data(struct zc_http *http, const void *p, size_t n)
 {
-    w->orig->status = w->http.status;
-    w->orig->content_length = w->http.content_length;
+    return zc_buf_add(http->caller->body, p, n);
 }
 
-static void net_wait_header(struct zc_http *http, const char *line, size_t n)
+static void caller_done(struct zc_http *http, int err)
 {
-    struct net_wait *w = zc_container_of(http, struct net_wait, http);
-    net_wait_copy(w);
-    if (w->orig->header)
-        w->orig->header(w->orig, line, n);
+    struct zc_caller *c = http->caller;
+    pthread_mutex_lock(&c->lock);
+    c->err = err;
+    c->http = NULL;
+    pthread_cond_broadcast(&c->cond);
+    pthread_mutex_unlock(&c->lock);
 }
 
-static int net_wait_data(struct zc_http *http, const void *p, size_t n)
+int zc_caller_run(struct zc_caller *c, struct zc_http *req, struct zc_buf *body)
 {
-    struct net_wait *w = zc_container_of(http, struct net_wait, http);
-    return zc_buf_add(&w->body, p, n);
+    req->data = caller_data;
+    req->done = caller_done;
+    req->caller = c;
+    pthread_mutex_lock(&c->lock);
+    c->body = body;
+    c->err = c->stopped ? -ECANCELED : zc_net_start(c->net, req);
+    c->http = c->err == 0 ? req : NULL;
+    while (c->http)
+        pthread_cond_wait(&c->cond, &c->lock);
+    int r = c->err;
+    pthread_mutex_unlock(&c->lock);
+    if (r < 0 && !req->why[0])
+        snprintf(req->why, sizeof(req->why), "%s", strerror(-r));
+    return r;
 }
 
-static void net_wait_done(struct zc_http *http, int err)
+bool zc_caller_pause(struct zc_caller *c, int64_t ns)
 {
-    struct net_wait *w = zc_container_of(http, struct net_wait, http);
-    pthread_mutex_lock(&w->lock);
-    w->err = err;
-    w->ended = true;
-    pthread_cond_signal(&w->cond);
-    pthread_mutex_unlock(&w->lock);
+    int64_t until = zc_now_ns() + ns;
+    pthread_mutex_lock(&c->lock);
+    while (!c->stopped && zc_cond_wait_until(&c->cond, &c->lock, until)) {
+    }
+    bool on = !c->stopped;
+    pthread_mutex_unlock(&c->lock);
+    return on;
+}
+
+void zc_caller_stop(struct zc_caller *c)
+{
+    pthread_mutex_lock(&c->lock);
+    c->stopped = true;
+    pthread_cond_broadcast(&c->cond);
+    if (c->http)
+        zc_net_cancel(c->net, c->http);
+    while (c->http)
+        pthread_cond_wait(&c->cond, &c->lock);
+    pthread_mutex_unlock(&c->lock);
 }
 
 int zc_net_wait(struct zc_net *net, struct zc_http *req, size_t max, char **body, size_t *len)
 {
-    struct net_wait w = {
-        .http = *req,
-        .orig = req,
-        .body = {.max = ZC_MIN(max ? max : NET_WAIT_MAX, NET_WAIT_MAX)},
-        .lock = PTHREAD_MUTEX_INITIALIZER,
-        .cond = PTHREAD_COND_INITIALIZER,
-    };
-    w.http.header = net_wait_header;
-    w.http.data = net_wait_data;
-    w.http.done = net_wait_done;
-    int r = net->n_loops ? zc_net_start(net, &w.http) : -ESHUTDOWN;
-    if (r < 0)
-        return r;
-    pthread_mutex_lock(&w.lock);
-    while (!w.ended)
-        pthread_cond_wait(&w.cond, &w.lock);
-    pthread_mutex_unlock(&w.lock);
-    net_wait_copy(&w);
-    memcpy(req->why, w.http.why, sizeof(req->why));
-    r = w.err;
-    size_t n = w.body.len;
-    char *text = r == 0 ? zc_buf_steal(&w.body) : NULL;
-    zc_buf_free(&w.body);
-    pthread_cond_destroy(&w.cond);
-    pthread_mutex_destroy(&w.lock);
-    if (r < 0)
-        return r;
-    if (!text)
-        return -ENOMEM;
-    if (body)
-        *body = text;
-    else
-        free(text);
-    if (len)
-        *len = n;
-    return 0;
+    struct zc_caller c = ZC_CALLER(net);
+    zc_autobuf struct zc_buf text = {.max = max};
+    int r = zc_caller_run(&c, req, &text);
+    if (r == 0 && len)
+        *len = text.len;
+    return r == 0 && body && !(*body = zc_buf_steal(&text)) ? -ENOMEM : r;
 }

@@ -11,7 +11,10 @@
 #define ZC_NET_H
 
 #include "base/base.h"
+#include "base/buf.h"
 #include "base/error.h"
+
+#include <pthread.h>
 
 struct zc_net;
 
@@ -85,10 +88,12 @@ struct zc_http {
     /* --- readable in the callbacks --- */
     int status;             /* HTTP status; 0 until there is one */
     int64_t content_length; /* -1 when not announced */
+    char date[32];          /* the Date header; "" without one */
     char why[256];          /* curl's words for err */
 
     /* --- private to the module --- */
     struct zc_http_priv *priv;
+    struct zc_caller *caller;
 };
 
 /* Is a line that header() got the one of that name (in any case, without its colon)? Then its
@@ -113,8 +118,33 @@ int zc_net_timer(struct zc_net *net, unsigned loop, int64_t delay_ns, zc_net_fn 
    count. On that loop's thread only. */
 int64_t zc_net_starved_ns(struct zc_net *net, unsigned loop);
 
-/* Runs a request to its end and gives the body (NUL-terminated, caller frees; max bytes at the
-   most). For small control operations; must not be called on a loop's thread. */
+/* ---- requests that a thread waits for: small ones, and never on a loop's thread ---- */
+
+/* Makes one request at a time, which another thread may end. */
+struct zc_caller {
+    struct zc_net *net;
+    pthread_mutex_t lock; /* a leaf, for all below */
+    pthread_cond_t cond;
+    bool stopped;
+    struct zc_http *http; /* in flight */
+    struct zc_buf *body;
+    int err;
+};
+#define ZC_CALLER(n)                                                                               \
+    {                                                                                              \
+        .net = (n), .lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER            \
+    }
+
+/* Runs a request to its end, and adds the answer to `body`; sets data() and done() for that. Returns
+   what done() gets, or -EMSGSIZE when the buffer is full. */
+int zc_caller_run(struct zc_caller *c, struct zc_http *req, struct zc_buf *body);
+/* Sleeps. False: the caller was stopped. */
+bool zc_caller_pause(struct zc_caller *c, int64_t ns);
+/* Ends the request in flight and waits for that. Later ones end with -ECANCELED, without a look at
+   the net. Any thread. */
+void zc_caller_stop(struct zc_caller *c);
+
+/* A request that nobody stops. Gives the body (NUL-terminated, caller frees; max bytes at most). */
 int zc_net_wait(struct zc_net *net, struct zc_http *req, size_t max, char **body, size_t *len);
 
 #endif

@@ -116,6 +116,8 @@ static size_t transfer_on_header(char *line, size_t size, size_t n, void *arg)
         transfer_status_line(p, line, n);
     else if (zc_http_header_is(line, n, "Content-Length", &v, &len))
         transfer_content_length(p, v, len);
+    else if (zc_http_header_is(line, n, "Date", &v, &len) && len < sizeof(p->req->date))
+        *(char *)mempcpy(p->req->date, v, len) = '\0';
     else if (zc_http_header_is(line, n, "Transfer-Encoding", &v, &len)) {
         p->req->content_length = -1;
         p->plain = false;

@@ -51,12 +51,13 @@ static inline double zc_doc_ms(int64_t since_ns)
 /* Name, connection and TLS of an URL; who: "the store", "NameNode nn1". False: no use to go on. */
 bool zc_doc_url(struct zc_doctor *d, const char *who, const char *url, const struct zc_net_tls *tls,
                 const char *address_fix, const char *tls_fix);
-/* One GET without credentials: the status, or -errno (told as a step when it fails). *skew_ns: the
-   server's clock minus ours, INT64_MIN when it does not say. body: may be NULL; caller frees. */
+/* One GET without credentials, as zc_net_wait; reports nothing. */
+int zc_doc_fetch(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls,
+                 struct zc_http *http, char **body);
+/* The same as a step: returns the status, or -errno. *skew_ns: the server's clock minus ours,
+   INT64_MIN when it does not say. */
 int zc_doc_get(struct zc_doctor *d, const char *who, const char *url, const struct zc_net_tls *tls,
-               int64_t *skew_ns, char **body);
-/* Does anything answer there in HTTP? Tells nothing. */
-bool zc_doc_answers(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls);
+               int64_t *skew_ns);
 /* Is a request that ended with `err` to be sent again, as a mount does? Then it has waited a moment.
    tries: 0 before the first. */
 bool zc_doc_again(int err, unsigned *tries);

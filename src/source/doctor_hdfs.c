@@ -5,6 +5,7 @@
  * in, who we are, the path, and the DataNodes that a read goes to.
  */
 #include "source/doctor.h"
+#include "net/text.h"
 #include "source/kinds.h"
 
 #include "backend/hdfs/hdfs.h"
@@ -22,25 +23,15 @@ struct hdfs_seen {
 static char *hdfs_bean(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls,
                        const char *bean, const char *attribute)
 {
-    zc_autofree char *full = NULL, *body = NULL;
-    char *value = NULL;
-    if (asprintf(&full, "%s/jmx?qry=Hadoop:service=NameNode,name=%s", url, bean) < 0) {
-        full = NULL;
+    zc_autofree char *full = zc_textf("%s/jmx?qry=Hadoop:service=NameNode,name=%s", url, bean),
+                     *body = NULL;
+    struct zc_http http;
+    if (!full || zc_doc_fetch(d, full, tls, &http, &body) < 0 || http.status != 200)
         return NULL;
-    }
-    struct zc_http http = {.method = "GET",
-                           .url = full,
-                           .tls = tls,
-                           .deadline_ns = zc_now_ns() + 10 * ZC_NS_PER_S,
-                           .direct = d->direct};
-    size_t n = 0;
-    if (zc_net_wait(d->net, &http, 16 * ZC_MIB, &body, &n) < 0 || http.status != 200)
-        return NULL;
-    json_t *doc = json_loadb(body, n, 0, NULL);
+    json_t *doc = json_loads(body, 0, NULL);
     const json_t *first = json_array_get(json_object_get(doc, "beans"), 0);
     const char *s = json_string_value(json_object_get(first, attribute));
-    if (s)
-        value = strdup(s);
+    char *value = s ? strdup(s) : NULL;
     json_decref(doc);
     return value;
 }
@@ -72,22 +63,19 @@ static void hdfs_namenode(struct zc_doctor *d, struct zc_backend *be, size_t i,
 {
     const char *url, *name;
     struct zc_hdfs_view v;
-    zc_autofree char *ask = NULL;
     int64_t skew_ns;
     zc_hdfs_look(be, &v);
     zc_hdfs_look_namenode(be, i, &url, &name);
-    if (asprintf(&ask, "%s/webhdfs/v1/?op=GETFILESTATUS", url) < 0) {
-        ask = NULL;
-        return;
-    }
-    if (!zc_doc_url(d, name, url, tls,
+    zc_autofree char *ask = zc_textf("%s/webhdfs/v1/?op=GETFILESTATUS", url);
+    if (!ask ||
+        !zc_doc_url(d, name, url, tls,
                     v.guessed ? "a nameservice needs --hadoop-conf DIR (or HADOOP_CONF_DIR); a "
                                 "host needs its NameNode up"
                               : "is the NameNode up, and is that its HTTP address "
                                 "(dfs.namenode.http-address)?",
                     "the address must be the name that the certificate is for"))
         return;
-    int status = zc_doc_get(d, name, ask, tls, &skew_ns, NULL);
+    int status = zc_doc_get(d, name, ask, tls, &skew_ns);
     if (status < 0)
         return;
     if (status == 404) {

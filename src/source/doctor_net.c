@@ -182,76 +182,46 @@ bool zc_doc_url(struct zc_doctor *d, const char *who, const char *url, const str
 
 /* ------------------------------------------------------------------ HTTP */
 
-struct net_get {
-    struct zc_http http;
-    int64_t date_ns;
-};
-
-static void net_header(struct zc_http *http, const char *line, size_t n)
-{
-    struct net_get *g = http->user;
-    if (n > 6 && strncasecmp(line, "Date: ", 6) == 0 &&
-        s3_text_date(line + 6, n - 6, &g->date_ns) < 0)
-        g->date_ns = 0;
-}
-
-static int net_get(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls,
-                   struct net_get *g, char **text)
+int zc_doc_fetch(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls,
+                 struct zc_http *http, char **body)
 {
     const char *const headers[] = {zc_agent_header(), NULL};
-    *g = (struct net_get){.http = {.method = "GET",
-                                   .url = url,
-                                   .headers = headers,
-                                   .tls = tls,
-                                   .direct = d->direct,
-                                   .deadline_ns = zc_now_ns() + NET_TIME_NS,
-                                   .header = net_header}};
-    g->http.user = g;
-    return zc_net_wait(d->net, &g->http, ZC_MIB, text, NULL);
-}
-
-bool zc_doc_answers(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls)
-{
-    struct net_get g;
-    zc_autofree char *text = NULL;
-    return net_get(d, url, tls, &g, &text) >= 0;
+    *http = (struct zc_http){.method = "GET",
+                             .url = url,
+                             .headers = headers,
+                             .tls = tls,
+                             .direct = d->direct,
+                             .deadline_ns = zc_now_ns() + NET_TIME_NS};
+    return zc_net_wait(d->net, http, 16 * ZC_MIB, body, NULL);
 }
 
 int zc_doc_get(struct zc_doctor *d, const char *who, const char *url, const struct zc_net_tls *tls,
-               int64_t *skew_ns, char **body)
+               int64_t *skew_ns)
 {
-    struct net_get g;
-    char *text = NULL;
-    int64_t start = zc_now_ns();
-    int r = net_get(d, url, tls, &g, &text);
+    struct zc_http http;
+    zc_autofree char *text = NULL;
+    int64_t start = zc_now_ns(), date_ns;
+    int r = zc_doc_fetch(d, url, tls, &http, &text);
     double ms = zc_doc_ms(start);
-    *skew_ns = INT64_MIN;
     if (r < 0) {
-        bool silent = r == -ETIMEDOUT;
         zc_doc_step(d, "HTTP", ZC_DOC_FAILED, ms,
-                    silent ? "it accepts connections and is silent: is it starting, overloaded, or "
-                             "another service's port?"
-                           : "is the port right, and http or https?",
-                    "%s does not answer in HTTP: %s", who,
-                    g.http.why[0] ? g.http.why : strerror(-r));
+                    r == -ETIMEDOUT ? "it accepts connections and is silent: is it starting, "
+                                      "overloaded, or another service's port?"
+                                    : "is the port right, and http or https?",
+                    "%s does not answer in HTTP: %s", who, http.why);
         return r;
     }
-    if (g.date_ns)
-        *skew_ns = g.date_ns + ZC_NS_PER_S / 2 - zc_wall_ns();
+    bool dated = s3_text_date(http.date, strlen(http.date), &date_ns) == 0;
+    *skew_ns = dated ? date_ns + ZC_NS_PER_S / 2 - zc_wall_ns() : INT64_MIN;
     /* Servers with TLS tell who comes without it. */
-    if (strncasecmp(url, "http:", 5) == 0 && g.http.status == 400 &&
+    if (strncasecmp(url, "http:", 5) == 0 && http.status == 400 &&
         (strcasestr(text, "HTTPS server") || strcasestr(text, "HTTPS port"))) {
         zc_doc_step(d, "HTTP", ZC_DOC_FAILED, ms, "write https:// and not http:// in the address",
                     "%s wants TLS", who);
-        free(text);
         return -EPROTO;
     }
-    zc_doc_step(d, "HTTP", ZC_DOC_OK, ms, NULL, "%s answers (status %d)", who, g.http.status);
-    if (body)
-        *body = text;
-    else
-        free(text);
-    return g.http.status;
+    zc_doc_step(d, "HTTP", ZC_DOC_OK, ms, NULL, "%s answers (status %d)", who, http.status);
+    return http.status;
 }
 
 void zc_doc_clock(struct zc_doctor *d, int64_t skew_ns, const char *matters)

@@ -206,6 +206,7 @@ void source_s3_doctor(struct zc_doctor *d, const struct zc_s3_config *mount)
     struct zc_s3_view v;
     char ca[4096];
     int64_t skew_ns = INT64_MIN;
+    struct zc_http http;
     bool own;
     zc_doc_group(d, "network");
     if (!s3_where(d, &cfg, ca, &v, &own))
@@ -213,13 +214,13 @@ void source_s3_doctor(struct zc_doctor *d, const struct zc_s3_config *mount)
     cfg.ca_bundle = v.ca_bundle;
     const struct zc_net_tls tls = {.ca_bundle = v.ca_bundle, .no_verify = cfg.no_verify_ssl};
     /* A store of one's own need not have a host name for each bucket: a mount then goes on without. */
-    if (own && !v.path_style && !zc_doc_answers(d, v.url, &tls)) {
+    if (own && !v.path_style && zc_doc_fetch(d, v.url, &tls, &http, NULL) < 0) {
         struct zc_s3_config in_path = cfg;
         struct zc_s3_view to;
         in_path.force_path_style = true;
         if (!s3_where(d, &in_path, ca, &to, &own))
             return;
-        if (zc_doc_answers(d, to.url, &tls)) {
+        if (zc_doc_fetch(d, to.url, &tls, &http, NULL) == 0) {
             zc_doc_step(d, "path style", ZC_DOC_WARNING, -1,
                         "pass --force-path-style: it saves a question at each mount",
                         "nothing answers at %s, the bucket's host name", v.url);
@@ -234,7 +235,7 @@ void source_s3_doctor(struct zc_doctor *d, const struct zc_s3_config *mount)
                                            "certificate is for?"
                                          : "check --endpoint-url, or pass --force-path-style");
     if (there)
-        there = zc_doc_get(d, "the store", v.url, &tls, &skew_ns, NULL) >= 0;
+        there = zc_doc_get(d, "the store", v.url, &tls, &skew_ns) >= 0;
     if (there)
         zc_doc_clock(d, skew_ns, "requests are dated by the server's");
     if (s3_credentials(d, &cfg) && there)

@@ -44,7 +44,6 @@ struct hdfs_auth {
     struct hdfs_token_file *token_file; /* or NULL */
 
     pthread_mutex_t lock; /* all below */
-    pthread_cond_t cond;
     unsigned refs;
     bool kerberos, busy, dead;
     bool named;   /* told who to be by name, and so not by Kerberos */
@@ -61,7 +60,7 @@ struct hdfs_auth {
     int64_t failed_ns; /* when a login failed last; 0: none did */
     struct zc_error why;
     struct hdfs_job job;
-    struct zc_http *http; /* of the job */
+    struct zc_caller caller; /* of the job */
 };
 
 static void auth_unref(struct hdfs_auth *a)
@@ -82,56 +81,11 @@ static void auth_unref(struct hdfs_auth *a)
     hdfs_token_file_free(a->token_file);
     zc_secret_forget(&a->token);
     zc_secret_forget(&a->refused);
-    pthread_cond_destroy(&a->cond);
     pthread_mutex_destroy(&a->lock);
     free(a);
 }
 
 /* ---- HTTP, waited for ---- */
-
-struct auth_http {
-    struct zc_http http;
-    struct hdfs_auth *a;
-    struct zc_buf body;
-    int err;
-};
-
-static int auth_http_data(struct zc_http *http, const void *p, size_t n)
-{
-    struct auth_http *x = zc_container_of(http, struct auth_http, http);
-    return zc_buf_add(&x->body, p, n) < 0 ? -EBADMSG : 0;
-}
-
-static void auth_http_done(struct zc_http *http, int err)
-{
-    struct auth_http *x = zc_container_of(http, struct auth_http, http);
-    pthread_mutex_lock(&x->a->lock);
-    x->err = err;
-    x->a->http = NULL;
-    pthread_cond_broadcast(&x->a->cond);
-    pthread_mutex_unlock(&x->a->lock);
-}
-
-/* -ECANCELED once the source goes away, unless this belongs to its end. */
-static int auth_http_run(struct auth_http *x, bool end)
-{
-    struct hdfs_auth *a = x->a;
-    pthread_mutex_lock(&a->lock);
-    if (a->dead && !end) {
-        pthread_mutex_unlock(&a->lock);
-        return -ECANCELED;
-    }
-    atomic_fetch_add(&a->h->stats.others, 1);
-    x->http.direct = !atomic_load(&a->h->by_proxy); /* as all requests (hdfs_op_start) */
-    a->http = &x->http;
-    int r = zc_net_start(a->h->net, &x->http);
-    if (r < 0)
-        a->http = NULL;
-    while (a->http)
-        pthread_cond_wait(&a->cond, &a->lock);
-    pthread_mutex_unlock(&a->lock);
-    return r < 0 ? r : x->err;
-}
 
 /* What a request that waits for a token is told: what may pass keeps its code, so that it is tried
    again. All else is a matter of access, whatever the server calls it: that it has no such address
@@ -142,81 +96,72 @@ static int auth_code(int err)
     return ours || zc_retry_useful(err) ? err : -EACCES;
 }
 
-/* One request with a Kerberos login; the body of a success. */
-static int auth_ask(struct hdfs_auth *a, size_t nn, const char *method, const char *query,
-                    struct zc_buf *body, struct zc_error *err)
-{
-    zc_autofree char *header = NULL, *host = NULL, *url = NULL, *name = NULL;
-    int64_t connect_ns = 0, most_ns = AUTH_HTTP_NS;
-    struct hdfs_login login = {.keytab = a->keytab, .principal = a->principal, .cache = a->cache};
-    const struct zc_net_tls *tls = NULL;
-    pthread_mutex_lock(&a->lock);
-    bool dead = a->dead;
-    if (!dead) {
-        tls = atomic_load(&a->h->tls); /* when the KDC has answered, the source may be gone */
-        snprintf(a->asked, sizeof(a->asked), "a KDC, asked for HTTP/%.200s,",
-                 a->h->target.nn[nn].host);
-        host = strdup(a->h->target.nn[nn].host);
-        name = strdup(a->h->target.nn[nn].name);
-        if (a->h->target.n > 1) { /* its share of the time that a mount has */
-            connect_ns = HDFS_CONNECT_NS;
-            most_ns = ZC_MIN(HDFS_STALL_NS, a->h->probe_ns / (int64_t)a->h->target.n);
-        }
-        url = zc_textf("%s/webhdfs/v1/?%s%s", a->h->target.nn[nn].url, query, a->doas);
-    }
-    pthread_mutex_unlock(&a->lock);
-    if (dead)
-        return -ECANCELED;
-    if (!host || !url || !name)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    int r = hdfs_gss_negotiate(&login, host, &header, err);
-    if (r < 0)
-        return r;
-    const char *headers[] = {header, NULL};
-    struct auth_http x = {
-        .a = a,
-        .body = {.max = 1 << 20},
-        .http =
-            {
-                .method = method,
-                .url = url,
-                .headers = headers,
-                .tls = tls,
-                .connect_timeout_ns = connect_ns,
-                .deadline_ns = zc_now_ns() + most_ns,
-                .data = auth_http_data,
-                .done = auth_http_done,
-            },
-    };
-    pthread_mutex_lock(&a->lock);
-    snprintf(a->asked, sizeof(a->asked), "%.200s", name);
-    pthread_mutex_unlock(&a->lock);
-    r = auth_http_run(&x, false);
-    if (r < 0) {
-        zc_error_set(err, r, "%s: %s", name, x.http.why[0] ? x.http.why : strerror(-r));
-    } else if (x.http.status != 200) {
-        struct hdfs_fault f;
-        hdfs_fault_of(x.http.status, x.body.p, x.body.len, &f);
-        r = x.http.status == 401
-                ? zc_error_set(err, -EACCES,
-                               "%s does not take the Kerberos login (HTTP status 401)", name)
-                : zc_error_set(err, f.err, "%s: %s", name, f.text);
-    } else {
-        *body = x.body;
-        x.body = (struct zc_buf){0};
-    }
-    explicit_bzero(header, strlen(header));
-    zc_buf_free(&x.body);
-    return r;
-}
-
-/* That one is asked first from now on. */
-static void auth_answered(struct hdfs_auth *a, size_t nn)
+/* Locks, unless the source is gone: that may happen whenever the job waits for a KDC. */
+static bool auth_lock_alive(struct hdfs_auth *a)
 {
     pthread_mutex_lock(&a->lock);
     if (!a->dead)
-        atomic_store(&a->h->active, (unsigned)nn);
+        return true;
     pthread_mutex_unlock(&a->lock);
+    return false;
+}
+
+/* Sends one request that has a Kerberos login to NameNode i. */
+static int auth_send(struct hdfs_auth *a, size_t i, struct zc_http *http, const char *query,
+                     struct zc_buf *body, struct zc_error *err)
+{
+    if (!auth_lock_alive(a))
+        return -ECANCELED;
+    struct hdfs *h = a->h;
+    zc_autoforget char *url = zc_textf("%s/webhdfs/v1/?%s%s", h->target.nn[i].url, query, a->doas);
+    /* One of several has its share of the time that a mount has. */
+    int64_t share_ns = ZC_MIN(HDFS_STALL_NS, h->probe_ns / (int64_t)h->target.n);
+    http->url = url;
+    http->tls = atomic_load(&h->tls);
+    http->direct = !atomic_load(&h->by_proxy); /* as all requests (hdfs_op_start) */
+    http->connect_timeout_ns = h->target.n > 1 ? HDFS_CONNECT_NS : 0;
+    http->deadline_ns = zc_now_ns() + (h->target.n > 1 ? share_ns : AUTH_HTTP_NS);
+    snprintf(a->asked, sizeof(a->asked), "%.200s", h->target.nn[i].name);
+    zc_stat_count(&h->stats.others, 1);
+    pthread_mutex_unlock(&a->lock);
+
+    struct hdfs_fault f;
+    zc_buf_reset(body);
+    int r = url ? zc_caller_run(&a->caller, http, body) : -ENOMEM;
+    if (r < 0)
+        return zc_error_set(err, r == -EMSGSIZE ? -EBADMSG : r, "%s: %s", a->asked, http->why);
+    if (http->status == 200)
+        return 0;
+    if (http->status == 401)
+        return zc_error_set(err, -EACCES, "%s does not take the Kerberos login (HTTP status 401)",
+                            a->asked);
+    hdfs_fault_of(http->status, body->p, body->len, &f);
+    return zc_error_set(err, f.err, "%s: %s", a->asked, f.text);
+}
+
+/* Logs in for NameNode i, and asks it. One that answers is asked first from now on. */
+static int auth_ask(struct hdfs_auth *a, size_t i, const char *method, const char *query,
+                    struct zc_buf *body, struct zc_error *err)
+{
+    const struct hdfs_login login = {
+        .keytab = a->keytab, .principal = a->principal, .cache = a->cache};
+    zc_autoforget char *header = NULL;
+    char host[256];
+    if (!auth_lock_alive(a))
+        return -ECANCELED;
+    snprintf(host, sizeof(host), "%s", a->h->target.nn[i].host);
+    snprintf(a->asked, sizeof(a->asked), "a KDC, asked for HTTP/%.200s,", host);
+    pthread_mutex_unlock(&a->lock);
+    int r = hdfs_gss_negotiate(&login, host, &header, err);
+    const char *const headers[] = {header, NULL};
+    if (r == 0)
+        r = auth_send(a, i, &(struct zc_http){.method = method, .headers = headers}, query, body,
+                      err);
+    if (r == 0 && auth_lock_alive(a)) {
+        atomic_store(&a->h->active, (unsigned)i);
+        pthread_mutex_unlock(&a->lock);
+    }
+    return r;
 }
 
 /* Each NameNode once, beginning with the one that answered last. */
@@ -224,19 +169,14 @@ static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *que
                         struct zc_buf *body, struct zc_error *err)
 {
     int worst = -EAGAIN;
-    size_t n, first;
     struct zc_error one, said = {0};
-    pthread_mutex_lock(&a->lock);
-    bool dead = a->dead;
-    n = dead ? 0 : a->h->target.n;
-    first = dead ? 0 : atomic_load(&a->h->active);
-    pthread_mutex_unlock(&a->lock);
-    if (dead)
+    if (!auth_lock_alive(a))
         return -ECANCELED;
+    size_t n = a->h->target.n, first = atomic_load(&a->h->active);
+    pthread_mutex_unlock(&a->lock);
+    body->max = ZC_MIB;
     for (size_t i = 0; i < n; i++) {
         int r = auth_ask(a, (first + i) % n, method, query, body, &one);
-        if (r == 0)
-            auth_answered(a, (first + i) % n);
         if (r == 0 || r == -ECANCELED)
             return r;
         r = auth_code(r);
@@ -563,28 +503,17 @@ static void auth_give_back(struct hdfs_auth *a, const char *token)
     int64_t deadline_ns = zc_now_ns() + AUTH_END_NS;
     for (size_t i = 0; i < t->n; i++) {
         const struct hdfs_addr *nn = &t->nn[(first + i) % t->n];
-        zc_autobuf struct zc_buf url = {0};
-        zc_buf_addf(&url, "%s/webhdfs/v1/?op=CANCELDELEGATIONTOKEN&token=%s&delegation=", nn->url,
-                    token);
-        if (zc_buf_adds(&url, token) < 0)
-            return;
-        struct auth_http x = {
-            .a = a,
-            .body = {.max = HDFS_SMALL_MAX},
-            .http =
-                {
-                    .method = "PUT",
-                    .url = url.p,
-                    .tls = atomic_load(&a->h->tls),
-                    .deadline_ns = deadline_ns,
-                    .data = auth_http_data,
-                    .done = auth_http_done,
-                },
-        };
-        int r = auth_http_run(&x, true);
-        zc_buf_free(&x.body);
-        explicit_bzero(url.p, url.len);
-        if (r == 0 && x.http.status == 200)
+        zc_autoforget char *url =
+            zc_textf("%s/webhdfs/v1/?op=CANCELDELEGATIONTOKEN&token=%s&delegation=%s", nn->url,
+                     token, token);
+        struct zc_http http = {.method = "PUT",
+                               .url = url,
+                               .tls = atomic_load(&a->h->tls),
+                               .direct = !atomic_load(&a->h->by_proxy),
+                               .deadline_ns = deadline_ns};
+        zc_stat_count(&a->h->stats.others, 1);
+        int r = url ? zc_net_wait(a->h->net, &http, HDFS_SMALL_MAX, NULL, NULL) : -ENOMEM;
+        if (r == 0 && http.status == 200)
             return;
         zc_debug("%s: the delegation token is left to its end: %s", nn->name,
                  r < 0 ? strerror(-r) : "the NameNode does not cancel it");
@@ -641,7 +570,7 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
     a->named = cfg->user || cfg->login_file;
     a->kerberos = cfg->keytab || cfg->principal || (h->target.kerberos && !a->named);
     pthread_mutex_init(&a->lock, NULL);
-    pthread_cond_init(&a->cond, NULL);
+    a->caller = (struct zc_caller)ZC_CALLER(h->net);
     zc_list_init(&a->waiters);
     a->doas = auth_doas(cfg, token_file);
     a->user_query = auth_user(cfg, a->doas);
@@ -673,11 +602,8 @@ void hdfs_auth_free(struct hdfs_auth *a)
         return;
     pthread_mutex_lock(&a->lock);
     a->dead = true;
-    while (a->http) {
-        zc_net_cancel(a->h->net, a->http);
-        pthread_cond_wait(&a->cond, &a->lock);
-    }
     pthread_mutex_unlock(&a->lock);
+    zc_caller_stop(&a->caller);
     hdfs_worker_free(a->worker);
     pthread_mutex_lock(&a->lock);
     char *token = zc_steal_ptr(&a->token);

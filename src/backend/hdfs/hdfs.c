@@ -10,6 +10,7 @@
  * twice.
  */
 #include "backend/hdfs/write.h"
+#include "aws/text.h"
 #include "backend/temp.h"
 
 #include "base/log.h"
@@ -64,7 +65,9 @@ static void stat_finish(struct hdfs_stat *s, int err, struct hdfs_id id)
     if (err == 0) {
         hdfs_version(&s->file, version);
         hdfs_attr(&s->file, id, version, &req->result.attr);
-        req->result.ahead_ns = zc_ahead_ns(s->op.call.asked_ns, s->op.call.date_ns);
+        int64_t date_ns = 0;
+        s3_text_date(s->op.call.http.date, strlen(s->op.call.http.date), &date_ns);
+        req->result.ahead_ns = zc_ahead_ns(s->op.call.asked_ns, date_ns);
     }
     hdfs_op_leave(&s->op);
     json_decref(s->doc);

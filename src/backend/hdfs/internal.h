@@ -217,8 +217,7 @@ struct hdfs_call {
     struct zc_buf body;
     char *location;
     struct hdfs_fault fault; /* of the last answer that was none */
-    int64_t asked_ns,
-        date_ns; /* the last question, by this machine's clock, and its answer's Date, or 0 */
+    int64_t asked_ns;        /* the last question, by this machine's clock */
 
     struct zc_http http;
     struct zc_buf url;

@@ -14,8 +14,6 @@
  */
 #include "backend/hdfs/internal.h"
 
-#include "aws/text.h"
-
 #include <assert.h>
 #include <errno.h>
 #include <stdio.h>
@@ -252,9 +250,6 @@ static void call_header(struct zc_http *http, const char *line, size_t n)
     if (http->status == 307 && zc_http_header_is(line, n, "Location", &v, &len)) {
         free(c->location);
         c->location = len && len < 65536 ? strndup(v, len) : NULL;
-    } else if (zc_http_header_is(line, n, "Date", &v, &len)) {
-        if (s3_text_date(v, len, &c->date_ns) < 0)
-            c->date_ns = 0;
     } else if (http->status == 401 && zc_http_header_is(line, n, "WWW-Authenticate", &v, &len)) {
         c->negotiate |= call_offers(v, len, "negotiate");
         c->password |= call_offers(v, len, "basic") || call_offers(v, len, "bearer");
@@ -391,7 +386,6 @@ static void call_try(struct hdfs_op *op)
     zc_buf_reset(&c->body);
     c->negotiate = c->password = false;
     c->asked_ns = zc_wall_ns();
-    c->date_ns = 0;
     free(zc_steal_ptr(&c->location));
     zc_buf_adds(&c->url, h->target.nn[c->nn].url);
     zc_buf_adds(&c->url, "/webhdfs/v1");

@@ -102,7 +102,7 @@ static int session_load(struct s3_provider *p, struct s3_keys **out, struct zc_e
 
 static void session_stop(struct s3_provider *p)
 {
-    s3_ctx_stop(zc_container_of(p, struct session, p)->x);
+    zc_caller_stop(&zc_container_of(p, struct session, p)->x->caller);
 }
 
 static void session_free(struct s3_provider *p)
