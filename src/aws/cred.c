@@ -5,11 +5,10 @@
 #include "aws/provider.h"
 #include "base/list.h"
 #include "base/log.h"
-#include "base/thread.h"
+#include "base/worker.h"
 
 #include <errno.h>
 #include <openssl/crypto.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -17,25 +16,17 @@
 #define CRED_AGAIN_MAX_NS (10 * ZC_NS_PER_S) /* a renewal that failed is not tried again sooner */
 #define CRED_AGAIN_MIN_NS (100 * ZC_NS_PER_MS)
 
-struct cred_waiter {
-    struct zc_list link;
-    s3_creds_fn *fn;
-    void *arg;
-    int64_t until_ns; /* no longer than that */
-};
-
 struct s3_creds {
     struct s3_provider **providers;
     size_t n;
+    struct zc_worker worker;
+    struct zc_job renewal;
+
     pthread_mutex_t lock; /* all below; not held while a provider loads or a waiter is called */
     struct s3_keys *keys;
     struct s3_provider *from; /* gave them */
     struct zc_list waiters;
     bool renewing;
-    bool watched;        /* a thread sends off waiters whose time is over */
-    pthread_cond_t turn; /* for it: a new waiter, or the renewal has ended */
-    unsigned threads;    /* that renew, watch, or still call waiters */
-    pthread_cond_t idle;
     int64_t tried_ns;    /* when the last renewal began */
     struct zc_error why; /* it failed */
 };
@@ -144,8 +135,7 @@ int s3_creds_new(struct s3_provider **providers, size_t n, struct s3_creds **out
     c->n = n;
     zc_list_init(&c->waiters);
     pthread_mutex_init(&c->lock, NULL);
-    pthread_cond_init(&c->idle, NULL);
-    pthread_cond_init(&c->turn, NULL);
+    zc_worker_init(&c->worker, "zc-credentials");
     *out = c;
     return 0;
 }
@@ -233,21 +223,11 @@ void s3_creds_why(struct s3_creds *c, struct zc_error *out)
 
 /* ---- renewing ---- */
 
-static void cred_wake(struct zc_list *waiters, bool newer)
+static void cred_renew(struct zc_job *job, bool ending)
 {
-    for (struct zc_list *it; (it = zc_list_pop_front(waiters));) {
-        struct cred_waiter *w = zc_list_entry(it, struct cred_waiter, link);
-        w->fn(w->arg, newer);
-        free(w);
-    }
-}
-
-static void *cred_thread(void *arg)
-{
-    struct s3_creds *c = arg;
+    struct s3_creds *c = zc_container_of(job, struct s3_creds, renewal);
     struct zc_list ready = ZC_LIST_INIT(ready);
     struct zc_error err = {0};
-    pthread_setname_np(pthread_self(), "zc-credentials");
     int r = cred_again(c, &err);
     pthread_mutex_lock(&c->lock);
     bool first = r < 0 && c->why.code == 0, last = r >= 0 && c->why.code != 0;
@@ -258,94 +238,24 @@ static void *cred_thread(void *arg)
         c->why.code = 0;
     zc_list_splice(&ready, &c->waiters);
     c->renewing = false;
-    pthread_cond_signal(&c->turn);
     pthread_mutex_unlock(&c->lock);
     if (first && r != -ECANCELED)
         zc_warn("credentials could not be renewed%s: %s",
                 left > 0 ? ", those of before still serve" : "", err.text);
     if (last)
         zc_warn("credentials could be renewed again");
-    cred_wake(&ready, r > 0);
-    pthread_mutex_lock(&c->lock);
-    if (--c->threads == 0)
-        pthread_cond_broadcast(&c->idle);
-    pthread_mutex_unlock(&c->lock);
-    return NULL;
+    zc_waiters_wake(&ready, r > 0);
 }
 
-/* Locked. The waiter whose time is over first. */
-static struct cred_waiter *cred_first(struct s3_creds *c)
+/* Locked. Starts a renewal unless one is under way. False: there is none. */
+static bool cred_start(struct s3_creds *c)
 {
-    struct cred_waiter *first = NULL;
-    zc_list_for_each (it, &c->waiters) {
-        struct cred_waiter *w = zc_list_entry(it, struct cred_waiter, link);
-        if (!first || w->until_ns < first->until_ns)
-            first = w;
+    if (!c->renewing) {
+        c->renewal.run = cred_renew;
+        c->renewing = zc_worker_post(&c->worker, &c->renewal, 0);
+        c->tried_ns = zc_now_ns();
     }
-    return first;
-}
-
-/* A provider may take as long as it likes; who waits for it may not. */
-static void *cred_watch(void *arg)
-{
-    struct s3_creds *c = arg;
-    struct cred_waiter *w;
-    pthread_setname_np(pthread_self(), "zc-cred-watch");
-    pthread_mutex_lock(&c->lock);
-    while (c->renewing && (w = cred_first(c))) {
-        if (w->until_ns > zc_now_ns()) {
-            zc_cond_wait_until(&c->turn, &c->lock, w->until_ns);
-            continue;
-        }
-        zc_list_del(&w->link);
-        pthread_mutex_unlock(&c->lock);
-        w->fn(w->arg, false);
-        free(w);
-        pthread_mutex_lock(&c->lock);
-    }
-    c->watched = false;
-    if (--c->threads == 0)
-        pthread_cond_broadcast(&c->idle);
-    pthread_mutex_unlock(&c->lock);
-    return NULL;
-}
-
-/* Locked. Starts a thread that nobody joins; s3_creds_free waits for its end. */
-static int cred_spawn(struct s3_creds *c, void *(*run)(void *))
-{
-    pthread_t thread;
-    pthread_attr_t attr;
-    sigset_t all, old;
-    pthread_attr_init(&attr);
-    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int r = pthread_create(&thread, &attr, run, c);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    pthread_attr_destroy(&attr);
-    c->threads += r == 0;
-    return -r;
-}
-
-/* Locked. Starts a renewal unless one is under way. */
-static int cred_start(struct s3_creds *c)
-{
-    if (c->renewing)
-        return 0;
-    int r = cred_spawn(c, cred_thread);
-    c->renewing = r == 0;
-    c->tried_ns = zc_now_ns();
-    return r;
-}
-
-/* Locked. Sees to it that the waiters are watched. */
-static int cred_watched(struct s3_creds *c)
-{
-    if (c->watched)
-        return pthread_cond_signal(&c->turn); /* always 0 */
-    int r = cred_spawn(c, cred_watch);
-    c->watched = r == 0;
-    return r;
+    return c->renewing;
 }
 
 /* Locked. Is it too soon after the last try? */
@@ -384,48 +294,26 @@ bool s3_creds_changed(struct s3_creds *c, const struct s3_keys *old)
     return changed;
 }
 
-void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, int64_t until_ns,
-                    const atomic_bool *cancelled, s3_creds_fn *fn, void *arg)
+void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, const struct zc_wait *wait,
+                    const atomic_bool *cancelled)
 {
-    struct cred_waiter *w = malloc(sizeof(*w));
     pthread_mutex_lock(&c->lock);
     bool newer = c->keys && c->keys != old;
     /* Keys that never expire by themselves are worth asking for again only when their place has
      * changed. */
     bool can = cred_place_changed(c) ||
                (c->from && (c->from->dynamic || (old && old->expires_ns)) && !cred_too_soon(c));
-    bool wait = !newer && w && !atomic_load(cancelled) &&
-                (c->renewing || (can && cred_start(c) == 0)) && cred_watched(c) == 0;
-    if (wait) {
-        *w = (struct cred_waiter){.fn = fn, .arg = arg, .until_ns = until_ns};
-        zc_list_push_back(&c->waiters, &w->link);
-    }
+    bool waits = !newer && !atomic_load(cancelled) && (c->renewing || (can && cred_start(c))) &&
+                 zc_waiters_add(&c->waiters, wait) == 0;
     pthread_mutex_unlock(&c->lock);
-    if (!wait) {
-        free(w);
-        fn(arg, newer);
-    }
+    if (!waits)
+        wait->fn(wait->arg, newer);
 }
 
-static void cred_cancelled(void *arg, bool cancelled)
-{
-    struct cred_waiter *w = arg;
-    w->fn(w->arg, false);
-    free(w);
-}
-
-void s3_creds_cancel(struct s3_creds *c, struct zc_net *net, unsigned lane, void *arg)
+void s3_creds_cancel(struct s3_creds *c, void *arg)
 {
     pthread_mutex_lock(&c->lock);
-    for (struct zc_list *it = c->waiters.next; it != &c->waiters; it = it->next) {
-        struct cred_waiter *w = zc_list_entry(it, struct cred_waiter, link);
-        if (w->arg != arg)
-            continue;
-        zc_list_del(&w->link);
-        if (zc_net_timer(net, lane, 0, cred_cancelled, w) < 0)
-            zc_list_push_back(&c->waiters, &w->link); /* it waits on */
-        break;
-    }
+    zc_waiters_cancel(&c->waiters, arg);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -436,16 +324,12 @@ void s3_creds_free(struct s3_creds *c)
     for (size_t i = 0; i < c->n; i++)
         if (c->providers[i]->stop)
             c->providers[i]->stop(c->providers[i]);
-    pthread_mutex_lock(&c->lock);
-    while (c->threads)
-        pthread_cond_wait(&c->idle, &c->lock);
-    pthread_mutex_unlock(&c->lock);
+    zc_worker_end(&c->worker);
+    zc_worker_free(&c->worker);
     for (size_t i = 0; i < c->n; i++)
         c->providers[i]->free(c->providers[i]);
     free(c->providers);
     s3_keys_unref(c->keys);
-    pthread_cond_destroy(&c->idle);
-    pthread_cond_destroy(&c->turn);
     pthread_mutex_destroy(&c->lock);
     free(c);
 }

@@ -14,11 +14,10 @@
 #include "aws/sign.h"
 #include "base/base.h"
 #include "base/error.h"
+#include "net/waiters.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
-
-struct zc_net;
 
 struct s3_keys {
     atomic_uint refs;
@@ -65,7 +64,6 @@ void *s3_keys_pair(struct s3_keys *k);
 bool s3_keys_expired(const struct s3_keys *k);
 
 struct s3_creds;
-typedef void s3_creds_fn(void *arg, bool newer);
 
 /* Takes the providers. */
 int s3_creds_new(struct s3_provider **providers, size_t n, struct s3_creds **out);
@@ -74,17 +72,14 @@ int s3_creds_load(struct s3_creds *c, struct zc_error *err);
 /* Current keys with a reference, NULL when there are none. Starts renewing in the background when
  * they end soon. */
 struct s3_keys *s3_creds_get(struct s3_creds *c);
-/* `old` is of no use any more: fn(arg, true) once there are other keys, fn(arg, false) when there
-   are none to be had, or none until `until_ns` (zc_now_ns). fn may run before this returns, or on
-   another thread. `cancelled` set: nothing is waited for. */
-void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, int64_t until_ns,
-                    const atomic_bool *cancelled, s3_creds_fn *fn, void *arg);
+/* `old` is of no use any more. The waiter gets 1 once there are other keys, and 0 when there are none
+   to be had; perhaps before this returns. `cancelled` set: nothing is waited for. */
+void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, const struct zc_wait *wait,
+                    const atomic_bool *cancelled);
 /* Are there other keys than `old`, or may there be, since they are being renewed or their place has changed? */
 bool s3_creds_changed(struct s3_creds *c, const struct s3_keys *old);
-/* Who waits by s3_creds_renew with this arg need not any more, and has set its `cancelled`:
-   fn(arg, false) comes soon, on a loop of net (lane says which). Nothing happens when nobody waits
-   so. */
-void s3_creds_cancel(struct s3_creds *c, struct zc_net *net, unsigned lane, void *arg);
+/* As zc_waiters_cancel, after `cancelled` was set. */
+void s3_creds_cancel(struct s3_creds *c, void *arg);
 /* Why the last renewal failed; code 0 when it did not. */
 void s3_creds_why(struct s3_creds *c, struct zc_error *out);
 /* Ends a renewal under way; nobody may wait for one. */

@@ -152,14 +152,16 @@ static void words_for_what_is_missing(void **state)
 
 /* ---- renewing ---- */
 
+static struct zc_net *net; /* for waits that have an end */
+
 struct renewed {
     _Atomic int calls, newer;
 };
 
-static void on_renewed(void *arg, bool newer)
+static void on_renewed(void *arg, int result)
 {
     struct renewed *r = arg;
-    r->newer = newer;
+    r->newer = result > 0;
     r->calls++;
 }
 
@@ -167,7 +169,7 @@ static void renew(struct s3_creds *c, const struct s3_keys *old, int64_t until_n
                   struct renewed *r)
 {
     static const atomic_bool cancelled;
-    s3_creds_renew(c, old, until_ns, &cancelled, on_renewed, r);
+    s3_creds_renew(c, old, &(struct zc_wait){on_renewed, r, net, 0, until_ns}, &cancelled);
 }
 
 static void wait_for(const _Atomic int *n)
@@ -239,6 +241,7 @@ static void who_waits_does_not_wait_for_ever(void **state)
     struct renewed r[4] = {0};
     assert_int_equal(s3_creds_new(list, 1, &c), 0);
     assert_int_equal(s3_creds_load(c, NULL), 0);
+    assert_int_equal(zc_net_new(&(struct zc_net_config){.loops = 1}, &net), 0);
     s.hold = true;
     struct s3_keys *old = s3_creds_get(c);
     int64_t now = zc_now_ns();
@@ -252,13 +255,14 @@ static void who_waits_does_not_wait_for_ever(void **state)
     assert_true(zc_now_ns() >= now + 60 * ZC_NS_PER_MS);
     assert_int_equal(r[0].calls, 0);
     const atomic_bool cancelled = true; /* before it came to wait */
-    s3_creds_renew(c, old, INT64_MAX, &cancelled, on_renewed, &r[3]);
+    s3_creds_renew(c, old, &(struct zc_wait){on_renewed, &r[3], net, 0, INT64_MAX}, &cancelled);
     assert_true(r[3].calls == 1 && !r[3].newer);
     s.hold = false;
     wait_for(&r[0].calls);
     assert_true(r[0].newer);
     s3_keys_unref(old);
     s3_creds_free(c);
+    zc_net_free(net);
     assert_true(r[1].calls == 1 && r[2].calls == 1);
 }
 

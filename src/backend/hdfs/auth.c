@@ -10,8 +10,7 @@
  *
  * Logins block on the KDC and run on a worker of their own, so that listings go on with a token
  * that is still good. The struct is shared with that job, since the KDC may keep it longer than the
- * source lives. Who waits for a login waits as long as his own time lasts: a tick of the network's
- * clock, which goes while anybody waits, sends off those whose time is over.
+ * source lives. A request waits for a login for as long as its own time lasts.
  */
 #include "backend/hdfs/internal.h"
 #include "backend/hdfs/token.h"
@@ -31,7 +30,6 @@
     (3600 * ZC_NS_PER_S)                 /* when the server does not say how long a token lives    \
                                           */
 #define AUTH_LATER_NS (10 * ZC_NS_PER_S) /* after a renewal that failed */
-#define AUTH_TICK_NS (ZC_NS_PER_S / 4)
 #define AUTH_REFUSED_NS (60 * ZC_NS_PER_S) /* before a gateway sees a login again that it refused */
 
 struct hdfs_auth {
@@ -55,7 +53,6 @@ struct hdfs_auth {
     int64_t renew_at_ns; /* the token is renewed from here on */
     int64_t life_ns;     /* that it had when it was new */
     struct zc_list waiters;
-    bool ticks;        /* there is a timer for them, which has a reference */
     char asked[256];   /* by the job, for words */
     int64_t failed_ns; /* when a login failed last; 0: none did */
     struct zc_error why;
@@ -321,15 +318,10 @@ static void auth_run(struct hdfs_job *job)
     bool quiet = a->dead;
     a->busy = false;
     zc_list_splice(&waiters, &a->waiters);
-    zc_list_for_each (it, &waiters)
-        zc_list_entry(it, struct hdfs_wait, link)->queued = false;
     pthread_mutex_unlock(&a->lock);
     if (r < 0 && !quiet)
         zc_warn("%s", err.text);
-    for (struct zc_list *it; (it = zc_list_pop_front(&waiters));) {
-        struct hdfs_wait *w = zc_list_entry(it, struct hdfs_wait, link);
-        w->done(w, r);
-    }
+    zc_waiters_wake(&waiters, r);
     zc_secret_forget(&token);
     zc_secret_forget(&old);
     auth_unref(a);
@@ -353,69 +345,8 @@ static int auth_start(struct hdfs_auth *a)
 
 /* ---- for requests ---- */
 
-static void auth_tick(void *arg, bool net_ends);
-
-/* Locked. */
-static int auth_tick_start(struct hdfs_auth *a)
-{
-    if (a->ticks)
-        return 0;
-    int r = zc_net_timer(a->h->net, 0, AUTH_TICK_NS, auth_tick, a);
-    if (r == 0) {
-        a->ticks = true;
-        a->refs++;
-    }
-    return r;
-}
-
-/* Takes those out whose time is over, or all. Locked. */
-static void auth_send_off(struct hdfs_auth *a, int64_t now, bool all, struct zc_list *out)
-{
-    zc_list_for_each_safe (it, tmp, &a->waiters) {
-        struct hdfs_wait *w = zc_list_entry(it, struct hdfs_wait, link);
-        if (!all && now < w->until_ns)
-            continue;
-        zc_list_del(it);
-        w->queued = false;
-        w->late = !all;
-        zc_list_push_back(out, it);
-    }
-}
-
-static void auth_tick(void *arg, bool net_ends)
-{
-    struct hdfs_auth *a = arg;
-    struct zc_list out = ZC_LIST_INIT(out);
-    pthread_mutex_lock(&a->lock);
-    a->ticks = false;
-    auth_send_off(a, zc_now_ns(), net_ends, &out);
-    /* The network may be ending just now, and take no timer any more. */
-    if (!a->dead && !zc_list_empty(&a->waiters) && auth_tick_start(a) < 0)
-        auth_send_off(a, 0, true, &out);
-    pthread_mutex_unlock(&a->lock);
-    for (struct zc_list *it; (it = zc_list_pop_front(&out));) {
-        struct hdfs_wait *w = zc_list_entry(it, struct hdfs_wait, link);
-        w->done(w, w->late ? -ETIMEDOUT : -ECANCELED);
-    }
-    auth_unref(a);
-}
-
-/* Locked. */
-static int auth_wait(struct hdfs_auth *a, struct hdfs_wait *w)
-{
-    int r = auth_tick_start(a);
-    if (r == 0)
-        r = auth_start(a);
-    if (r == 0) {
-        w->late = false;
-        w->queued = true;
-        zc_list_push_back(&a->waiters, &w->link);
-    }
-    return r;
-}
-
 int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *header,
-                    struct hdfs_wait *w, uint64_t *gen)
+                    const struct zc_wait *wait, uint64_t *gen)
 {
     int r = 1;
     pthread_mutex_lock(&a->lock);
@@ -434,7 +365,9 @@ int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *head
     } else if (a->failed_ns && zc_now_ns() - a->failed_ns < AUTH_AGAIN_NS) {
         r = a->why.code;
     } else {
-        r = auth_wait(a, w);
+        r = auth_start(a);
+        if (r == 0)
+            r = zc_waiters_add(&a->waiters, wait);
     }
     pthread_mutex_unlock(&a->lock);
     return r;
@@ -463,28 +396,17 @@ bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate)
     return again;
 }
 
-static void auth_cancelled(void *arg, bool net_ends)
-{
-    struct hdfs_wait *w = arg;
-    w->done(w, -ECANCELED);
-}
-
-void hdfs_auth_cancel(struct hdfs_auth *a, struct hdfs_wait *w, unsigned lane)
+void hdfs_auth_cancel(struct hdfs_auth *a, void *arg)
 {
     pthread_mutex_lock(&a->lock);
-    if (w->queued) {
-        zc_list_del(&w->link);
-        w->queued = zc_net_timer(a->h->net, lane, 0, auth_cancelled, w) < 0;
-        if (w->queued)
-            zc_list_push_back(&a->waiters, &w->link);
-    }
+    zc_waiters_cancel(&a->waiters, arg);
     pthread_mutex_unlock(&a->lock);
 }
 
-void hdfs_auth_why(struct hdfs_auth *a, const struct hdfs_wait *w, struct zc_error *out)
+void hdfs_auth_why(struct hdfs_auth *a, bool late, struct zc_error *out)
 {
     pthread_mutex_lock(&a->lock);
-    if (w && w->late)
+    if (late)
         zc_error_set(out, -ETIMEDOUT, "the login takes too long: %s has not answered yet",
                      a->asked);
     else if (a->failed_ns)

@@ -463,8 +463,6 @@ static void get_done(struct zc_http *http, int err)
 static void get_resume(struct hdfs_op *op, int err)
 {
     struct get *g = get_of(op);
-    if (err < 0 && err != -ECANCELED)
-        hdfs_auth_why(op->h->auth, &op->wait, &op->req->err);
     if (err < 0)
         get_finish(g, err);
     else

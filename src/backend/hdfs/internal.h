@@ -19,6 +19,7 @@
 #include "base/list.h"
 #include "net/net.h"
 #include "net/text.h"
+#include "net/waiters.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -100,34 +101,22 @@ int hdfs_login_read(const char *path, char **header, struct zc_error *err);
 struct hdfs;
 struct hdfs_auth;
 
-/* Somebody who waits for a token. */
-struct hdfs_wait {
-    struct zc_list link;
-    int64_t until_ns; /* -ETIMEDOUT comes then, give or take a quarter of a second */
-    bool queued;
-    bool late; /* that is what came: the login goes on */
-    /* On the worker's thread or a loop's. */
-    void (*done)(struct hdfs_wait *, int err);
-};
-
 int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_auth **out,
                   struct zc_error *err);
 /* Some seconds at most, when a KDC or NameNode hangs. */
 void hdfs_auth_free(struct hdfs_auth *a);
 /* Adds "&user.name=..." or "&delegation=..." to an URL, or the login for a gateway to `header`: 1,
-   and *gen names the token or login. 0: it has to be obtained first; w->done() comes, at
-   w->until_ns at the latest. -errno. */
+   and *gen names the token or login. 0: it has to be obtained first; the waiter
+   gets 0 then, or an error. -errno. */
 int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *header,
-                    struct hdfs_wait *w, uint64_t *gen);
+                    const struct zc_wait *wait, uint64_t *gen);
 /* The server did not take what hdfs_auth_query gave as `gen`: a token will not be given again.
    negotiate: it offers a login by Kerberos. false: there is nothing else to give. */
 bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate);
-/* If it waits: done() comes with -ECANCELED on that lane's loop, and not from here. It waits on
-   when there is no memory for that. The caller may hold hdfs.lock. */
-void hdfs_auth_cancel(struct hdfs_auth *a, struct hdfs_wait *w, unsigned lane);
-/* Words of the last login that failed; to w (or NULL), if it was sent off, of the one that goes on.
- */
-void hdfs_auth_why(struct hdfs_auth *a, const struct hdfs_wait *w, struct zc_error *out);
+/* As zc_waiters_cancel. The caller may hold hdfs.lock. */
+void hdfs_auth_cancel(struct hdfs_auth *a, void *arg);
+/* The message of the last login that failed; late: of the one that goes on for too long. */
+void hdfs_auth_why(struct hdfs_auth *a, bool late, struct zc_error *out);
 
 /* ---- DataNodes and blocks ---- */
 
@@ -234,13 +223,11 @@ struct hdfs_call {
 struct hdfs_op {
     struct hdfs *h;
     struct zc_req *req;
-    void (*finish)(struct hdfs_op *, int err); /* frees the op */
-    void (*resume)(struct hdfs_op *, int err); /* after a wait for credentials */
+    void (*resume)(struct hdfs_op *, int err); /* after a wait for credentials; has a message */
     unsigned lane;
-    int64_t deadline_ns;  /* the request's; without one, how long it may go on standing still */
-    struct zc_http *http; /* in flight; under h->lock */
-    bool cleans;          /* it has failed, and goes on until nothing is left behind */
-    struct hdfs_wait wait;
+    int64_t deadline_ns;    /* the request's; without one, how long it may go on standing still */
+    struct zc_http *http;   /* in flight; under h->lock */
+    bool cleans;            /* it has failed, and goes on until nothing is left behind */
     struct zc_buf login;    /* for a gateway: "Authorization: ..."; else empty */
     const char *headers[6]; /* a request's own, and the login */
     struct hdfs_call call;

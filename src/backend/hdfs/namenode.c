@@ -28,10 +28,14 @@
 
 /* ---- ops ---- */
 
-static void op_waited(struct hdfs_wait *w, int err)
+static void op_waited(void *arg, int err)
 {
-    struct hdfs_op *op = zc_container_of(w, struct hdfs_op, wait);
-    op->resume(op, hdfs_op_cancelled(op) ? -ECANCELED : err);
+    struct hdfs_op *op = arg;
+    if (hdfs_op_cancelled(op))
+        err = -ECANCELED;
+    if (err < 0 && err != -ECANCELED)
+        hdfs_auth_why(op->h->auth, err == -ETIME, &op->req->err);
+    op->resume(op, err == -ETIME ? -ETIMEDOUT : err);
 }
 
 void hdfs_op_moved(struct hdfs_op *op)
@@ -53,7 +57,6 @@ void hdfs_op_init(struct hdfs_op *op, struct hdfs *h, struct zc_req *req, unsign
     op->req = req;
     op->lane = lane;
     hdfs_op_moved(op);
-    op->wait.done = op_waited;
     pthread_mutex_lock(&h->lock);
     req->priv[0] = op;
     pthread_mutex_unlock(&h->lock);
@@ -105,7 +108,7 @@ void hdfs_op_cancel(struct hdfs *h, struct zc_req *req)
     if (op && op->http)
         zc_net_cancel(h->net, op->http);
     else if (op)
-        hdfs_auth_cancel(h->auth, &op->wait, op->lane);
+        hdfs_auth_cancel(h->auth, op);
     pthread_mutex_unlock(&h->lock);
 }
 
@@ -160,15 +163,15 @@ void hdfs_op_ended(struct hdfs_op *op)
 int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen)
 {
     struct hdfs *h = op->h;
-    op->wait.until_ns = op->deadline_ns;
+    const struct zc_wait wait = {op_waited, op, h->net, op->lane, op->deadline_ns};
     zc_buf_reset(&op->login);
     pthread_mutex_lock(&h->lock);
-    int r = hdfs_op_cancelled(op) ? -ECANCELED
-                                  : hdfs_auth_query(h->auth, url, &op->login, &op->wait, gen);
+    int r =
+        hdfs_op_cancelled(op) ? -ECANCELED : hdfs_auth_query(h->auth, url, &op->login, &wait, gen);
     pthread_mutex_unlock(&h->lock);
     /* With 0, op may be gone already. */
     if (r < 0 && r != -ECANCELED && r != -ENOMEM)
-        hdfs_auth_why(h->auth, NULL, &op->req->err);
+        hdfs_auth_why(h->auth, false, &op->req->err);
     return r;
 }
 
@@ -367,13 +370,10 @@ static bool call_look(struct hdfs_op *op)
 
 static void call_resume(struct hdfs_op *op, int err)
 {
-    if (err == 0) {
+    if (err == 0)
         call_try(op);
-        return;
-    }
-    if (err != -ECANCELED)
-        hdfs_auth_why(op->h->auth, &op->wait, &op->req->err);
-    call_finish(op, hdfs_op_fail(op, err, NULL));
+    else
+        call_finish(op, hdfs_op_fail(op, err, NULL));
 }
 
 static void call_try(struct hdfs_op *op)

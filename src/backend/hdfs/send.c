@@ -112,8 +112,6 @@ static int send_url(struct hdfs_write *w)
 static void send_resume(struct hdfs_op *op, int err)
 {
     struct hdfs_write *w = hdfs_write_of(op);
-    if (err < 0 && err != -ECANCELED)
-        hdfs_auth_why(op->h->auth, &op->wait, &op->req->err);
     if (err < 0)
         w->send.done(w, err);
     else

@@ -83,33 +83,22 @@ static int64_t call_stall_ns(const struct s3_call *c)
 
 /* ---- newer keys ---- */
 
-static void call_unwait(struct s3_call *c)
-{
-    pthread_mutex_lock(&c->s3->lock);
-    c->waiting = false;
-    pthread_mutex_unlock(&c->s3->lock);
-}
-
 /* Waits for keys other than those of the last try; fn comes, perhaps at once. */
-static void call_renew(struct s3_call *c, s3_creds_fn *fn)
+static void call_renew(struct s3_call *c, zc_waiter_fn *fn)
 {
     struct s3 *s = c->s3;
     struct s3_keys *old = c->keys;
+    int64_t most_ns = c->req->stall_ns ? c->req->stall_ns : s->probe_ns;
+    int64_t until_ns = c->req->deadline_ns ? c->req->deadline_ns : zc_now_ns() + most_ns;
     atomic_fetch_add(&old->refs, 1); /* fn may begin anew before this returns */
-    pthread_mutex_lock(&s->lock);
-    c->waiting = true;
-    pthread_mutex_unlock(&s->lock);
-    c->until_ns = c->req->deadline_ns ? c->req->deadline_ns
-                  : c->req->stall_ns  ? zc_now_ns() + c->req->stall_ns
-                                      : zc_now_ns() + s->probe_ns;
-    s3_creds_renew(s->creds, old, c->until_ns, &c->req->cancelled, fn, c);
+    s3_creds_renew(s->creds, old, &(struct zc_wait){fn, c, s->net, c->lane, until_ns},
+                   &c->req->cancelled);
     s3_keys_unref(old);
 }
 
 /* Not on the thread that loads keys, since others wait for it. */
 static void call_on_loop(struct s3_call *c, zc_net_fn *fn)
 {
-    call_unwait(c);
     if (zc_net_timer(c->s3->net, c->lane, 0, fn, c) < 0)
         fn(c, true);
 }
@@ -130,10 +119,9 @@ static void call_late(void *arg, bool ends)
                              c->s3->be.url));
 }
 
-static void call_renewed_ahead(void *arg, bool newer)
+static void call_renewed_ahead(void *arg, int result)
 {
-    struct s3_call *c = arg;
-    call_on_loop(c, !newer && zc_now_ns() >= c->until_ns ? call_late : call_go_on);
+    call_on_loop(arg, result == -ETIME ? call_late : call_go_on);
 }
 
 void s3_call_start(struct s3_call *c)
@@ -186,10 +174,10 @@ void s3_call_cancel(struct s3_call *c)
 {
     if (c->active)
         zc_net_cancel(c->s3->net, &c->http);
-    else if (c->waiting)
-        s3_creds_cancel(c->s3->creds, c->s3->net, c->lane, c);
     else if (c->region)
         s3_call_cancel(c->region);
+    else if (c->s3 && c->s3->creds)
+        s3_creds_cancel(c->s3->creds, c);
 }
 
 void s3_call_free(struct s3_call *c)
@@ -218,9 +206,9 @@ static void call_no_newer(void *arg, bool ends)
     call_end(c, r);
 }
 
-static void call_renewed(void *arg, bool newer)
+static void call_renewed(void *arg, int result)
 {
-    call_on_loop(arg, newer ? call_go_on : call_no_newer);
+    call_on_loop(arg, result > 0 ? call_go_on : call_no_newer);
 }
 
 static bool call_fix_clock(struct s3_call *c, const char *code)

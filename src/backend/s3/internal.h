@@ -172,9 +172,7 @@ struct s3_call {
     int stopped;            /* what data() said */
     bool late;              /* it stopped at a refusal, which is in `xml` */
     bool active;            /* in the net room's hands; under s3->lock */
-    bool waiting;           /* for newer keys; under s3->lock */
     struct s3_call *region; /* asks for the bucket's region, for this one; under s3->lock */
-    int64_t until_ns;       /* no longer than that */
 };
 
 /* answer.c: a line of the head. */
