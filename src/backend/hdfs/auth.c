@@ -9,8 +9,8 @@
  * name learns of it by a 401 that offers a login.
  *
  * Logins block on the KDC and run on a worker of their own, so that listings go on with a token
- * that is still good. The struct is shared with that job, since the KDC may keep it longer than the
- * source lives. A request waits for a login for as long as its own time lasts.
+ * that is still good. A job that still hangs in the time-outs of a KDC when the source goes is left
+ * to itself, with its thread and this struct. A request waits for a login for as long as its own time lasts.
  */
 #include "backend/hdfs/internal.h"
 #include "backend/hdfs/token.h"
@@ -19,22 +19,20 @@
 #include "base/log.h"
 
 #include <errno.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 
 #define AUTH_HTTP_NS (15 * ZC_NS_PER_S)
-#define AUTH_END_NS (2 * ZC_NS_PER_S)   /* for giving back a token */
-#define AUTH_AGAIN_NS (1 * ZC_NS_PER_S) /* a login that failed is not tried again for so long */
-#define AUTH_RENEW_NS                                                                              \
-    (3600 * ZC_NS_PER_S)                 /* when the server does not say how long a token lives    \
-                                          */
-#define AUTH_LATER_NS (10 * ZC_NS_PER_S) /* after a renewal that failed */
+#define AUTH_END_NS (2 * ZC_NS_PER_S)      /* for giving back a token */
+#define AUTH_PATIENCE_NS (3 * ZC_NS_PER_S) /* at the end, for a login that is under way */
+#define AUTH_AGAIN_NS (1 * ZC_NS_PER_S)    /* a login that failed is not tried again for so long */
+#define AUTH_RENEW_NS (3600 * ZC_NS_PER_S) /* when the server does not tell a lifetime */
+#define AUTH_LATER_NS (10 * ZC_NS_PER_S)   /* after a renewal that failed */
 #define AUTH_REFUSED_NS (60 * ZC_NS_PER_S) /* before a gateway sees a login again that it refused */
 
 struct hdfs_auth {
     struct hdfs *h; /* not to be touched once dead */
-    struct hdfs_worker *worker;
+    struct zc_worker worker;
     char *user_query; /* "&user.name=..." */
     char *doas;       /* "&doas=..." of a proxy user, or "" */
     char *login_file; /* for a gateway, or NULL; `token` is then a header */
@@ -42,7 +40,6 @@ struct hdfs_auth {
     struct hdfs_token_file *token_file; /* or NULL */
 
     pthread_mutex_t lock; /* all below */
-    unsigned refs;
     bool kerberos, busy, dead;
     bool named;   /* told who to be by name, and so not by Kerberos */
     bool learned; /* kerberos is the word of a server */
@@ -56,31 +53,9 @@ struct hdfs_auth {
     char asked[256];   /* by the job, for words */
     int64_t failed_ns; /* when a login failed last; 0: none did */
     struct zc_error why;
-    struct hdfs_job job;
+    struct zc_job job;
     struct zc_caller caller; /* of the job */
 };
-
-static void auth_unref(struct hdfs_auth *a)
-{
-    pthread_mutex_lock(&a->lock);
-    bool last = --a->refs == 0;
-    pthread_mutex_unlock(&a->lock);
-    if (!last)
-        return;
-    if (a->keytab && a->cache)
-        hdfs_gss_forget(a->cache);
-    free(a->user_query);
-    free(a->doas);
-    free(a->login_file);
-    free(a->keytab);
-    free(a->principal);
-    free(a->cache);
-    hdfs_token_file_free(a->token_file);
-    zc_secret_forget(&a->token);
-    zc_secret_forget(&a->refused);
-    pthread_mutex_destroy(&a->lock);
-    free(a);
-}
 
 /* ---- HTTP, waited for ---- */
 
@@ -195,25 +170,15 @@ static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *que
 
 /* ---- tokens ---- */
 
-/* How long the token lives, from the server's word for when it ends. */
-static int64_t auth_lifetime(const struct zc_buf *body)
+/* *life_ns: how long it lives from now on, by the server's word; 0: it does not say. */
+static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns)
 {
+    zc_autoforget char *query = zc_textf("op=RENEWDELEGATIONTOKEN&token=%s", token);
+    zc_autobuf struct zc_buf body = {0};
     int64_t ms;
-    if (hdfs_json_long(body->p, body->len, &ms) < 0)
-        return 0;
-    return ms * ZC_NS_PER_MS - zc_wall_ns();
-}
-
-static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns,
-                      struct zc_error *err)
-{
-    zc_autobuf struct zc_buf query = {0}, body = {0};
-    zc_buf_adds(&query, "op=RENEWDELEGATIONTOKEN&token=");
-    if (zc_buf_adds(&query, token) < 0)
-        return -ENOMEM;
-    int r = auth_ask_any(a, "PUT", query.p, &body, err);
-    if (r == 0)
-        *life_ns = auth_lifetime(&body);
+    int r = query ? auth_ask_any(a, "PUT", query, &body, NULL) : -ENOMEM;
+    bool told = r == 0 && hdfs_json_long(body.p, body.len, &ms) == 0;
+    *life_ns = told ? ms * ZC_NS_PER_MS - zc_wall_ns() : 0;
     return r;
 }
 
@@ -228,8 +193,7 @@ static int auth_obtain(struct hdfs_auth *a, char **token, int64_t *life_ns, stru
         return zc_error_set(err, r, "the NameNode gave no delegation token");
     /* Renewing at once is how one learns how long it lives. A gateway may refuse: then it is
      * guessed. */
-    if (auth_renew(a, *token, life_ns, NULL) < 0)
-        *life_ns = 0;
+    auth_renew(a, *token, life_ns);
     return 0;
 }
 
@@ -253,94 +217,72 @@ static int auth_log_in(struct hdfs_auth *a, char **header, struct zc_error *err)
 
 /* ---- the job ---- */
 
-/* Locked. */
-static void auth_take_token(struct hdfs_auth *a, char *token, int64_t life_ns)
+/* Gets a token or login from where it is to be had. *token stays NULL when `old` was renewed. */
+static int auth_get(struct hdfs_auth *a, const char *old, char **token, int64_t *life_ns,
+                    struct zc_error *err)
 {
-    zc_secret_forget(&a->token);
-    a->token = token;
-    a->gen++;
-    a->life_ns = life_ns;
-    a->renew_at_ns = zc_now_ns() + (life_ns > 0 ? life_ns / 4 * 3 : AUTH_RENEW_NS);
-    a->failed_ns = 0;
+    if (a->token_file) /* it may be replaced in its file: looked at now and then */
+        return hdfs_token_file_read(a->token_file, token, err);
+    if (a->login_file)
+        return auth_log_in(a, token, err);
+    /* A renewal that gains little means that the token comes to its end. */
+    if (old && auth_renew(a, old, life_ns) == 0 && *life_ns > a->life_ns / 2)
+        return 0;
+    return auth_obtain(a, token, life_ns, err);
 }
 
-static void auth_run(struct hdfs_job *job)
+/* Locked. */
+static void auth_failed(struct hdfs_auth *a, int r, const struct zc_error *err)
+{
+    a->why = *err;
+    a->why.code = r;
+    a->failed_ns = zc_now_ns();
+    a->renew_at_ns = a->failed_ns + AUTH_LATER_NS;
+    /* Who cannot log in is asked for it again, if it must be. */
+    if (r == -EACCES && a->learned && !a->token)
+        a->kerberos = a->learned = false;
+    if (!a->dead)
+        zc_warn("%s", err->text);
+}
+
+static void auth_run(struct zc_job *job, bool ending)
 {
     struct hdfs_auth *a = zc_container_of(job, struct hdfs_auth, job);
+    struct zc_list waiters = ZC_LIST_INIT(waiters);
     struct zc_error err = {0};
-    char *token = NULL, *old;
+    char *token = NULL;
     int64_t life_ns = 0;
-    uint64_t gen;
-    int64_t life_new;
-    bool kept = false;
-    int r;
 
     pthread_mutex_lock(&a->lock);
-    old = a->token ? strdup(a->token) : NULL;
-    gen = a->gen;
-    life_new = a->life_ns;
+    zc_autoforget char *old = a->token ? strdup(a->token) : NULL;
     if (a->token_file)
         snprintf(a->asked, sizeof(a->asked), "a name service");
     pthread_mutex_unlock(&a->lock);
 
-    if (a->token_file) {
-        /* It may be replaced in its file by who put it there: looked at now and then. */
-        r = hdfs_token_file_read(a->token_file, &token, &err);
-    } else if (a->login_file) {
-        r = auth_log_in(a, &token, &err);
-    } else {
-        /* A renewal that gains little means that the token comes to its end. */
-        if (old && auth_renew(a, old, &life_ns, NULL) == 0 && life_ns > life_new / 2) {
-            r = 0;
-            kept = true;
-        } else {
-            r = auth_obtain(a, &token, &life_ns, &err);
-        }
-    }
-    struct zc_list waiters = ZC_LIST_INIT(waiters);
+    int r = auth_get(a, old, &token, &life_ns, &err);
+
     pthread_mutex_lock(&a->lock);
-    if (r == 0 && kept && a->gen == gen && a->token) {
-        a->renew_at_ns = zc_now_ns() + life_ns / 4 * 3;
-        a->failed_ns = 0;
-    } else if (r == 0 && token) {
-        auth_take_token(a, zc_steal_ptr(&token), life_ns);
-    } else if (a->token) {
-        a->renew_at_ns = zc_now_ns() + AUTH_LATER_NS;
+    if (token) {
+        zc_secret_forget(&a->token);
+        a->token = token;
+        a->gen++;
+        a->life_ns = life_ns;
     }
-    if (r < 0) {
-        a->why = err;
-        a->why.code = r;
-        a->failed_ns = zc_now_ns();
-        /* Who cannot log in is asked for it again, if it must be. */
-        if (r == -EACCES && a->learned && !a->token)
-            a->kerberos = a->learned = false;
-    }
-    bool quiet = a->dead;
+    a->renew_at_ns = zc_now_ns() + (life_ns > 0 ? life_ns / 4 * 3 : AUTH_RENEW_NS);
+    a->failed_ns = 0;
+    if (r < 0)
+        auth_failed(a, r, &err);
     a->busy = false;
     zc_list_splice(&waiters, &a->waiters);
     pthread_mutex_unlock(&a->lock);
-    if (r < 0 && !quiet)
-        zc_warn("%s", err.text);
     zc_waiters_wake(&waiters, r);
-    zc_secret_forget(&token);
-    zc_secret_forget(&old);
-    auth_unref(a);
 }
 
-/* Locked. */
-static int auth_start(struct hdfs_auth *a)
+/* Locked. False: there is no thread for a login. */
+static bool auth_start(struct hdfs_auth *a)
 {
-    if (a->busy)
-        return 0;
-    a->job.run = auth_run;
-    a->refs++;
-    a->busy = true;
-    int r = hdfs_worker_post(a->worker, &a->job);
-    if (r < 0) {
-        a->refs--;
-        a->busy = false;
-    }
-    return r;
+    a->busy = a->busy || zc_worker_post(&a->worker, &a->job, 0);
+    return a->busy;
 }
 
 /* ---- for requests ---- */
@@ -365,9 +307,7 @@ int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *head
     } else if (a->failed_ns && zc_now_ns() - a->failed_ns < AUTH_AGAIN_NS) {
         r = a->why.code;
     } else {
-        r = auth_start(a);
-        if (r == 0)
-            r = zc_waiters_add(&a->waiters, wait);
+        r = auth_start(a) ? zc_waiters_add(&a->waiters, wait) : -EAGAIN;
     }
     pthread_mutex_unlock(&a->lock);
     return r;
@@ -442,39 +382,27 @@ static void auth_give_back(struct hdfs_auth *a, const char *token)
     }
 }
 
-/* "&NAME=VALUE", encoded. */
-static char *auth_parameter(const char *name, const char *value)
-{
-    zc_autobuf struct zc_buf b = {0};
-    zc_buf_addf(&b, "&%s=", name);
-    zc_buf_add_urlenc(&b, value, strlen(value), false);
-    return zc_buf_steal(&b);
-}
-
 static char *auth_user(const struct zc_hdfs_config *cfg, const char *doas)
 {
-    struct passwd p, *found = NULL;
-    char buf[4096], number[16];
     const char *user = cfg->user ? cfg->user : getenv("HADOOP_USER_NAME");
-    if (!user || !*user) {
-        if (getpwuid_r(geteuid(), &p, buf, sizeof(buf), &found) == 0 && found) {
-            user = found->pw_name;
-        } else {
-            snprintf(number, sizeof(number), "%u", (unsigned)geteuid());
-            user = number;
-        }
-    }
-    zc_autofree char *name = auth_parameter("user.name", user);
-    char *both = NULL;
-    return name && doas && asprintf(&both, "%s%s", name, doas) >= 0 ? both : NULL;
+    zc_autofree char *own = user && *user ? strdup(user) : hdfs_ids_name(geteuid(), false);
+    struct zc_buf b = {0};
+    if (own)
+        zc_query_add(&b, "&user.name=", own);
+    else
+        zc_buf_addf(&b, "&user.name=%u", (unsigned)geteuid());
+    zc_buf_adds(&b, doas ? doas : "");
+    return zc_buf_steal(&b);
 }
 
 /* Whom the source acts for. A token has that in it. */
 static char *auth_doas(const struct zc_hdfs_config *cfg, const char *token_file)
 {
     const char *user = cfg->proxy_user ? cfg->proxy_user : getenv("HADOOP_PROXY_USER");
-    return !user || !*user || (token_file && *token_file) ? strdup("")
-                                                          : auth_parameter("doas", user);
+    struct zc_buf b = {0};
+    if (user && *user && !(token_file && *token_file))
+        zc_query_add(&b, "&doas=", user);
+    return zc_buf_steal(&b);
 }
 
 int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_auth **out,
@@ -487,8 +415,8 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
     if (!token_file && !cfg->keytab && !cfg->principal && !cfg->user && !cfg->login_file)
         token_file = getenv("HADOOP_TOKEN_FILE_LOCATION");
     a->h = h;
-    a->refs = 1;
-    a->worker = hdfs_worker_new();
+    a->job.run = auth_run;
+    zc_worker_init(&a->worker, "zc-hdfs-login");
     a->named = cfg->user || cfg->login_file;
     a->kerberos = cfg->keytab || cfg->principal || (h->target.kerberos && !a->named);
     pthread_mutex_init(&a->lock, NULL);
@@ -508,7 +436,7 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
     /* Never the name of a source that was before: its tickets would be another's. */
     static atomic_uint caches;
     a->cache = zc_textf("MEMORY:zcache-%u", atomic_fetch_add(&caches, 1));
-    if (!a->worker || !a->doas || !a->user_query || !a->cache || (cfg->keytab && !a->keytab) ||
+    if (!a->doas || !a->user_query || !a->cache || (cfg->keytab && !a->keytab) ||
         (cfg->login_file && !a->login_file) || (cfg->principal && !a->principal) ||
         (token_file && *token_file && !a->token_file)) {
         hdfs_auth_free(a);
@@ -526,14 +454,26 @@ void hdfs_auth_free(struct hdfs_auth *a)
     a->dead = true;
     pthread_mutex_unlock(&a->lock);
     zc_caller_stop(&a->caller);
-    hdfs_worker_free(a->worker);
+    bool idle = zc_worker_flush(&a->worker, zc_now_ns() + AUTH_PATIENCE_NS);
     pthread_mutex_lock(&a->lock);
-    char *token = zc_steal_ptr(&a->token);
+    zc_autoforget char *token = zc_steal_ptr(&a->token);
     pthread_mutex_unlock(&a->lock);
-    if (token) {
-        if (!a->token_file && !a->login_file)
-            auth_give_back(a, token);
-        zc_secret_forget(&token);
-    }
-    auth_unref(a);
+    if (token && !a->token_file && !a->login_file)
+        auth_give_back(a, token);
+    if (!idle)
+        return;
+    zc_worker_end(&a->worker);
+    zc_worker_free(&a->worker);
+    if (a->keytab && a->cache)
+        hdfs_gss_forget(a->cache);
+    free(a->user_query);
+    free(a->doas);
+    free(a->login_file);
+    free(a->keytab);
+    free(a->principal);
+    free(a->cache);
+    hdfs_token_file_free(a->token_file);
+    zc_secret_forget(&a->refused);
+    pthread_mutex_destroy(&a->lock);
+    free(a);
 }

@@ -52,7 +52,7 @@ static void hdfs_note_refusal(struct hdfs_op *op, int err)
 
 struct hdfs_stat {
     struct hdfs_op op;
-    struct hdfs_job job;
+    struct zc_job job;
     json_t *doc;
     struct hdfs_file file;
 };
@@ -77,7 +77,7 @@ static void stat_finish(struct hdfs_stat *s, int err, struct hdfs_id id)
     req->done(req, err);
 }
 
-static void stat_find_ids(struct hdfs_job *job)
+static void stat_find_ids(struct zc_job *job, bool ending)
 {
     struct hdfs_stat *s = zc_container_of(job, struct hdfs_stat, job);
     stat_finish(s, 0, hdfs_owner(&s->op, &s->file));
@@ -96,7 +96,7 @@ static void stat_done(struct hdfs_op *op, int err)
         err = hdfs_op_fail(op, -ENOENT, "a symbolic link, which is not shown");
     if (err == 0 && !hdfs_ids_known(op->h->ids, s->file.owner, s->file.group, &id)) {
         s->job.run = stat_find_ids;
-        if (hdfs_worker_post(op->h->worker, &s->job) == 0)
+        if (zc_worker_post(&op->h->worker, &s->job, 0))
             return;
     }
     stat_finish(s, err, id);
@@ -121,7 +121,7 @@ struct hdfs_list {
     struct hdfs_op op;
     char *after; /* the page before, of the same kind, ended with this name; NULL on the first */
     bool batch;
-    struct hdfs_job job;
+    struct zc_job job;
 };
 
 static void list_start(struct hdfs_list *l);
@@ -187,7 +187,7 @@ static void list_deliver(struct hdfs_list *l, struct hdfs_file *f, size_t n, uin
 }
 
 /* On the worker: a page of strangers asks the name services for each. */
-static void list_decode(struct hdfs_job *job)
+static void list_decode(struct zc_job *job, bool ending)
 {
     struct hdfs_list *l = zc_container_of(job, struct hdfs_list, job);
     struct hdfs_op *op = &l->op;
@@ -233,10 +233,9 @@ static void list_done(struct hdfs_op *op, int err)
     }
     if (err == 0) {
         l->job.run = list_decode;
-        err = hdfs_worker_post(op->h->worker, &l->job);
-        if (err == 0)
+        if (zc_worker_post(&op->h->worker, &l->job, 0))
             return;
-        hdfs_op_fail(op, err, NULL);
+        err = hdfs_op_fail(op, -EAGAIN, NULL);
     }
     list_finish(l, err, NULL, 0, NULL, 0);
 }
@@ -445,7 +444,8 @@ static void hdfs_op_free(struct zc_backend *be)
 {
     struct hdfs *h = zc_container_of(be, struct hdfs, be);
     hdfs_auth_free(h->auth);
-    hdfs_worker_free(h->worker);
+    zc_worker_end(&h->worker);
+    zc_worker_free(&h->worker);
     hdfs_ids_free(h->ids);
     hdfs_nodes_free(h->nodes);
     hdfs_target_free(&h->target);
@@ -476,6 +476,7 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
         return zc_error_set(err, -ENOMEM, "out of memory");
     pthread_mutex_init(&h->lock, NULL);
     pthread_mutex_init(&h->rpc_lock, NULL);
+    zc_worker_init(&h->worker, "zc-hdfs");
     h->net = net;
     h->probe_ns = cfg->probe_ns ? ZC_MIN(cfg->probe_ns, HDFS_PROBE_NS) : HDFS_PROBE_NS;
     h->be = (struct zc_backend){
@@ -508,11 +509,9 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
             asprintf(&h->be.url, "%s://%s%s%s", schemes[h->target.scheme], h->target.name,
                      h->target.gateway ? "/webhdfs/v1" : "", h->root) < 0)
             h->be.url = NULL;
-        h->worker = hdfs_worker_new();
         h->ids = hdfs_ids_new();
         h->nodes = hdfs_nodes_new();
-        if (!h->root || !h->be.url || !h->worker || !h->ids || !h->nodes ||
-            (cfg->ca_bundle && !h->ca_bundle))
+        if (!h->root || !h->be.url || !h->ids || !h->nodes || (cfg->ca_bundle && !h->ca_bundle))
             r = zc_error_set(err, -ENOMEM, "out of memory");
     }
     if (r == 0)

@@ -3,11 +3,11 @@
  * What the files of the HDFS source share: hdfs.c (op table, listings, attributes), find.c (a new
  * source's NameNodes), view.c (viewfs://), trust.c (ssl-client.xml), get.c (reads), path.c (paths
  * and versions as text), namenode.c (one question to the NameNodes), nodes.c (DataNodes and where
- * blocks are), auth.c (who we are), gss.c (Kerberos), login.c (gateways), ids.c (owners), worker.c
- * (a thread for calls that block). Writes have a header of their own, write.h.
+ * blocks are), auth.c (who we are), gss.c (Kerberos), login.c (gateways), ids.c (owners). Writes
+ * have a header of their own, write.h.
  *
  * Locks, none of which is held over a call that blocks: hdfs.lock (what an op has in flight), then
- * hdfs_auth.lock, then hdfs_worker.lock; each alone: hdfs_nodes.lock, hdfs_ids.lock.
+ * hdfs_auth.lock; each alone: hdfs_nodes.lock, hdfs_ids.lock.
  */
 #ifndef ZC_BACKEND_HDFS_INTERNAL_H
 #define ZC_BACKEND_HDFS_INTERNAL_H
@@ -16,7 +16,7 @@
 #include "backend/hdfs/conf.h"
 #include "backend/hdfs/json.h"
 #include "base/buf.h"
-#include "base/list.h"
+#include "base/worker.h"
 #include "net/net.h"
 #include "net/text.h"
 #include "net/waiters.h"
@@ -42,21 +42,6 @@ int hdfs_find(const struct zc_hdfs_config *cfg, struct hdfs_target *out, struct 
 
 /* Reads the key stores that ssl-client.xml of the folder names. Blocks on the disk. */
 void hdfs_trust_load(struct hdfs_conf *c, const char *dir, struct hdfs_target *t);
-
-/* ---- a thread for calls that block (name services, Kerberos) ---- */
-
-struct hdfs_worker;
-struct hdfs_job {
-    struct zc_list link;
-    void (*run)(struct hdfs_job *);
-};
-
-struct hdfs_worker *hdfs_worker_new(void);
-/* run() is called on the worker's thread, one job at a time. -errno when there can be no thread. */
-int hdfs_worker_post(struct hdfs_worker *w, struct hdfs_job *job);
-/* Runs what is queued, waits for it a moment, and leaves a job that hangs (in a KDC's time-outs) to
-   itself: that job must touch nothing that goes away. */
-void hdfs_worker_free(struct hdfs_worker *w);
 
 /* ---- owners ---- */
 
@@ -178,7 +163,7 @@ struct hdfs {
     atomic_bool refused;     /* the last question failed because of who asks */
     atomic_bool by_proxy;    /* requests take the proxy of the environment */
     int64_t probe_ns;
-    struct hdfs_worker *worker; /* listings and owners; hdfs_auth has its own */
+    struct zc_worker worker; /* listings and owners; hdfs_auth has its own */
     struct hdfs_ids *ids;
     struct hdfs_auth *auth;
     struct hdfs_nodes *nodes;

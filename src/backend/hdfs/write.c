@@ -54,7 +54,7 @@ static void write_finish(struct hdfs_write *w, int err, struct hdfs_id id)
     req->done(req, err);
 }
 
-static void write_find_owner(struct hdfs_job *job)
+static void write_find_owner(struct zc_job *job, bool ending)
 {
     struct hdfs_write *w = zc_container_of(job, struct hdfs_write, job);
     write_finish(w, 0, hdfs_ids_find(w->op.h->ids, w->file.owner, w->file.group));
@@ -77,7 +77,7 @@ void hdfs_write_end(struct hdfs_write *w)
     struct hdfs_id id = {ZC_ID_UNSET, ZC_ID_UNSET};
     if (w->doc && !hdfs_ids_known(w->op.h->ids, w->file.owner, w->file.group, &id)) {
         w->job.run = write_find_owner;
-        if (hdfs_worker_post(w->op.h->worker, &w->job) == 0)
+        if (zc_worker_post(&w->op.h->worker, &w->job, 0))
             return;
     }
     write_finish(w, 0, id);
@@ -179,7 +179,7 @@ static void set_owner_done(struct hdfs_op *op, int err)
     set_done(op, err == -EACCES ? 0 : err);
 }
 
-static void set_owner(struct hdfs_job *job)
+static void set_owner(struct zc_job *job, bool ending)
 {
     struct hdfs_write *w = zc_container_of(job, struct hdfs_write, job);
     zc_autobuf struct zc_buf args = {0};
@@ -204,7 +204,7 @@ void hdfs_write_set(struct hdfs_write *w)
     const char *path = w->temp ? w->temp : w->op.req->path;
     if (set->uid_set || set->gid_set) {
         w->job.run = set_owner;
-        if (hdfs_worker_post(w->op.h->worker, &w->job) < 0)
+        if (!zc_worker_post(&w->op.h->worker, &w->job, 0))
             hdfs_write_fail(w, -ENOMEM);
     } else if (set->mode_set) {
         set->mode_set = false;

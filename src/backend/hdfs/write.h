@@ -45,7 +45,7 @@ struct hdfs_keep {
 
 struct hdfs_write {
     struct hdfs_op op;
-    struct hdfs_job job;
+    struct zc_job job;
     json_t *doc;           /* what `file` points into; NULL: there is none to tell of */
     struct hdfs_file file; /* what is written, renamed or changed */
     struct zc_set set;     /* its attributes that are still to be set, */
