@@ -4,6 +4,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -71,6 +72,34 @@ void zc_backend_submit(struct zc_backend *be, struct zc_req *req)
         req->done(req, r);
     else
         be->ops->submit(be, req);
+}
+
+struct backend_wait {
+    struct zc_req req;
+    void (*seen)(struct zc_req *);
+    sem_t ended;
+    int err;
+};
+
+static void backend_waited(struct zc_req *req, int err)
+{
+    struct backend_wait *w = zc_container_of(req, struct backend_wait, req);
+    if (err == 0 && w->seen)
+        w->seen(req);
+    w->err = err;
+    sem_post(&w->ended);
+}
+
+int zc_backend_wait(struct zc_backend *be, struct zc_req *req, void (*seen)(struct zc_req *))
+{
+    struct backend_wait w = {.req = *req, .seen = seen};
+    w.req.done = backend_waited;
+    sem_init(&w.ended, 0, 0);
+    zc_backend_submit(be, &w.req);
+    TEMP_FAILURE_RETRY(sem_wait(&w.ended));
+    sem_destroy(&w.ended);
+    req->err = w.req.err;
+    return w.err;
 }
 
 void zc_backend_cancel(struct zc_backend *be, struct zc_req *req)

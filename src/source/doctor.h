@@ -64,19 +64,8 @@ bool zc_doc_again(int err, unsigned *tries);
 /* A difference of clocks, which stops no mount; matters: what it means all the same. */
 void zc_doc_clock(struct zc_doctor *d, int64_t skew_ns, const char *matters);
 
-/* What a listing of the root found. */
-struct zc_doc_found {
-    char *path; /* of a file below it, or NULL */
-    uint64_t size;
-    char version[ZC_VERSION_MAX + 1];
-    size_t entries;
-};
-/* Lists the root, and folders below it until a file is found.
-   False, and words: the listing failed, which the caller tells. */
-bool zc_doc_list(struct zc_doctor *d, struct zc_backend *be, struct zc_doc_found *out,
-                 struct zc_error *err);
-/* False: a step failed. fix: what to do then. */
-bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const struct zc_doc_found *f,
-                 const char *fix);
+/* Lists the root, and folders below it until a file is found, and reads that; fix: what to do when the
+   read fails. False, with a message: the root cannot be listed, which the caller reports. */
+bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, struct zc_error *err);
 
 #endif

@@ -12,7 +12,6 @@
 void source_dir_doctor(struct zc_doctor *d)
 {
     struct zc_error err = {0};
-    struct zc_doc_found found = {0};
     struct zc_backend *be = NULL;
     struct stat st;
     const char *path = d->src->path;
@@ -34,13 +33,9 @@ void source_dir_doctor(struct zc_doctor *d)
                     r == -EACCES ? "its permissions keep you out" : NULL, "%s", err.text);
     } else {
         zc_doc_step(d, "directory", ZC_DOC_OK, -1, NULL, "%s", path);
-        if (!zc_doc_list(d, be, &found, &err))
+        if (!zc_doc_read(d, be, "the file's permissions keep you out", &err))
             zc_doc_step(d, "list", ZC_DOC_FAILED, -1, "its permissions keep you out", "%s",
                         err.text);
-        else if (found.path)
-            zc_doc_read(d, be, &found, "the file's permissions keep you out");
     }
-    free(found.path);
-    if (be)
-        zc_backend_free(be);
+    zc_backend_free(be);
 }

@@ -105,7 +105,6 @@ static void hdfs_datanode(void *arg, const char *authority, bool bad)
 static void hdfs_source(struct zc_doctor *d, struct zc_backend *be)
 {
     struct zc_error err = {0};
-    struct zc_doc_found found = {0};
     struct zc_hdfs_view v;
     zc_doc_group(d, "file system");
     int64_t start = zc_now_ns();
@@ -125,17 +124,13 @@ static void hdfs_source(struct zc_doctor *d, struct zc_backend *be)
         return;
     }
     zc_doc_step(d, "path", ZC_DOC_OK, ms, NULL, "%s", be->url);
-    if (!zc_doc_list(d, be, &found, &err)) {
+    if (!zc_doc_read(d, be, "a read goes to a DataNode: see those below, and hdfs dfsadmin -report",
+                     &err))
         zc_doc_step(d, "list", ZC_DOC_FAILED, -1,
                     err.code == -EACCES ? "hdfs dfs -ls shows who may; --hdfs-user says who you are"
                                         : NULL,
                     "%s", err.text);
-    } else if (found.path) {
-        zc_doc_read(d, be, &found,
-                    "a read goes to a DataNode: see those below, and hdfs dfsadmin -report");
-        zc_hdfs_look_datanodes(be, hdfs_datanode, d);
-    }
-    free(found.path);
+    zc_hdfs_look_datanodes(be, hdfs_datanode, d);
 }
 
 void source_hdfs_doctor(struct zc_doctor *d)

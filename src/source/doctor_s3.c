@@ -146,7 +146,6 @@ static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
     struct zc_backend *be = NULL;
     struct zc_error err = {0};
     struct zc_s3_view v;
-    struct zc_doc_found found = {0};
     int r = zc_s3_new(d->net, cfg, &be, &err);
     if (r < 0) {
         zc_doc_step(d, "credentials", ZC_DOC_FAILED, -1, NULL, "%s", err.text);
@@ -167,15 +166,12 @@ static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
         zc_doc_step(d, "authentication", v.signed_requests ? ZC_DOC_OK : ZC_DOC_NOTE, ms, NULL,
                     v.signed_requests ? "the store takes the keys" : "the bucket is public");
         s3_moved(d, before, &v);
-        if (!zc_doc_list(d, be, &found, &err))
+        if (!zc_doc_read(d, be, "the key's policy must allow s3:GetObject on the bucket's objects",
+                         &err))
             s3_refused(d, &v, -1, &err);
-        else if (found.path)
-            zc_doc_read(d, be, &found,
-                        "the key's policy must allow s3:GetObject on the bucket's objects");
     } else {
         s3_refused(d, &v, ms, &err);
     }
-    free(found.path);
     zc_backend_free(be);
 }
 

@@ -284,48 +284,28 @@ static void hdfs_list(struct hdfs *h, struct zc_req *req)
 
 struct hdfs_probe {
     struct zc_req req;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool ended;
-    int err;
     enum zc_kind kind;
     bool gateway;
 };
 
-static void probe_done(struct zc_req *req, int err)
+static void probe_seen(struct zc_req *req)
 {
     struct hdfs_probe *p = req->user;
     const struct zc_result *got = &req->result;
-    if (err == 0 && req->op == ZC_OP_STAT)
-        p->kind = got->attr.kind;
-    for (size_t i = 0; err == 0 && i < got->n; i++)
+    p->kind = got->attr.kind;
+    for (size_t i = 0; i < got->n; i++)
         p->gateway = p->gateway || strncmp(got->entries[i].attr.version, "0:", 2) == 0;
-    pthread_mutex_lock(&p->lock);
-    p->err = err;
-    p->ended = true;
-    pthread_cond_signal(&p->cond);
-    pthread_mutex_unlock(&p->lock);
-}
-
-static int probe_try(struct hdfs *h, struct hdfs_probe *p, enum zc_op op, int64_t deadline_ns)
-{
-    p->req = (struct zc_req){
-        .op = op, .deadline_ns = deadline_ns, .path = "", .done = probe_done, .user = p};
-    p->ended = false;
-    zc_backend_submit(&h->be, &p->req);
-    pthread_mutex_lock(&p->lock);
-    while (!p->ended)
-        pthread_cond_wait(&p->cond, &p->lock);
-    pthread_mutex_unlock(&p->lock);
-    return p->err;
 }
 
 /* An answer that drips for ever is asked for a second time: the first has a third of the time. */
 static int probe_ask(struct hdfs *h, struct hdfs_probe *p, enum zc_op op, int64_t deadline_ns)
 {
     int64_t now = zc_now_ns();
-    int r = probe_try(h, p, op, now + (deadline_ns - now) / 3);
-    return r == -ETIMEDOUT ? probe_try(h, p, op, deadline_ns) : r;
+    p->req = (struct zc_req){
+        .op = op, .deadline_ns = now + (deadline_ns - now) / 3, .path = "", .user = p};
+    int r = zc_backend_wait(&h->be, &p->req, probe_seen);
+    p->req.deadline_ns = deadline_ns;
+    return r == -ETIMEDOUT ? zc_backend_wait(&h->be, &p->req, probe_seen) : r;
 }
 
 /* Nobody is there: most often the name is one of a configuration that was not given, or the port is
@@ -369,7 +349,7 @@ static int probe_by_proxy(struct hdfs *h, struct hdfs_probe *p, int err)
 static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
 {
     struct hdfs *h = zc_container_of(be, struct hdfs, be);
-    struct hdfs_probe p = {.lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER};
+    struct hdfs_probe p = {0};
     hdfs_trust(h);
     int64_t deadline = zc_now_ns() + h->probe_ns;
 
@@ -392,8 +372,6 @@ static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
         atomic_store(&h->gateway, true);
         be->traits.part_size = HDFS_SMALL_MAX;
     }
-    pthread_cond_destroy(&p.cond);
-    pthread_mutex_destroy(&p.lock);
     return r;
 }
 

@@ -235,8 +235,6 @@ int s3_name_ok(struct zc_backend *be, const char *path, enum zc_kind kind, struc
 /* The operations: get.c, stat.c, list.c. */
 void s3_get(struct s3 *s, struct zc_req *req);
 void s3_stat(struct s3 *s, struct zc_req *req);
-/* The same for a key, whatever the source's prefix is. Takes the key; NULL: memory was short. */
-void s3_stat_key(struct s3 *s, struct zc_req *req, char *key);
 void s3_list(struct s3 *s, struct zc_req *req);
 void s3_uploads(struct s3 *s, struct zc_req *req); /* uploads.c */
 
@@ -249,7 +247,7 @@ void s3_versions_query(struct zc_buf *q, const char *token, bool delimiter, cons
 int s3_versions_pick(struct s3_xml_list *l, int64_t at_s, const char *token);
 /* The id, which begins at version + 1 and has n bytes (0: none) -> the rest of the token. */
 const char *s3_versions_id(const char *version, size_t *n);
-/* As s3_stat_key. */
+/* Takes the key; NULL: memory was short. */
 void s3_versions_stat(struct s3 *s, struct zc_req *req, char *key);
 
 /* An operation in req->priv: its calls, for cancel. */

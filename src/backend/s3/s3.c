@@ -43,56 +43,23 @@ static void s3_op_cancel(struct zc_backend *be, struct zc_req *req)
 
 /* ---- the first question ---- */
 
-struct s3_probe {
-    struct zc_req req;
-    pthread_mutex_t lock;
-    pthread_cond_t cond;
-    bool ended, empty;
-    bool object; /* STAT: an object is there that has bytes */
-    int err;
-};
-
-static void probe_done(struct zc_req *req, int err)
+static void probe_listed(struct zc_req *req)
 {
     const struct zc_result *page = &req->result;
-    struct s3_probe *p = zc_container_of(req, struct s3_probe, req);
-    pthread_mutex_lock(&p->lock);
-    p->err = err;
-    p->empty = page->n == 0 && !page->next_token && !page->skipped;
-    p->object = err == 0 && page->attr.kind == ZC_KIND_FILE && page->attr.size > 0;
-    p->ended = true;
-    pthread_cond_signal(&p->cond);
-    pthread_mutex_unlock(&p->lock);
-}
-
-static struct s3_probe probe_begin(enum zc_op op, int64_t deadline_ns)
-{
-    return (struct s3_probe){
-        .req = {.op = op, .deadline_ns = deadline_ns, .path = "", .max = 1, .done = probe_done},
-        .lock = PTHREAD_MUTEX_INITIALIZER,
-        .cond = PTHREAD_COND_INITIALIZER,
-    };
-}
-
-static void probe_wait(struct s3_probe *p)
-{
-    pthread_mutex_lock(&p->lock);
-    while (!p->ended)
-        pthread_cond_wait(&p->cond, &p->lock);
-    pthread_mutex_unlock(&p->lock);
-    pthread_cond_destroy(&p->cond);
-    pthread_mutex_destroy(&p->lock);
+    *(bool *)req->user = page->n == 0 && !page->next_token && !page->skipped;
 }
 
 static int probe_list(struct s3 *s, int64_t deadline_ns, struct zc_error *err)
 {
-    struct s3_probe p = probe_begin(ZC_OP_LIST, deadline_ns);
-    zc_backend_submit(&s->be, &p.req);
-    probe_wait(&p);
-    if (p.err < 0)
-        return zc_error_set(err, p.err, "%s", p.req.err.text);
-    s->be.traits.empty = p.empty;
-    return 0;
+    struct zc_req req = {.op = ZC_OP_LIST,
+                         .deadline_ns = deadline_ns,
+                         .path = "",
+                         .max = 1,
+                         .user = &s->be.traits.empty};
+    int r = zc_backend_wait(&s->be, &req, probe_listed);
+    if (err)
+        *err = req.err;
+    return r;
 }
 
 /* An answer that drips for ever is asked for a second time: the first has a third of the time. */
@@ -100,12 +67,7 @@ static int probe_once(struct s3 *s, struct zc_error *err)
 {
     int64_t now = zc_now_ns();
     int r = probe_list(s, now + s->probe_ns / 3, err);
-    if (r != -ETIMEDOUT)
-        return r;
-    r = probe_list(s, now + s->probe_ns, err);
-    if (r == 0 && err)
-        *err = (struct zc_error){0};
-    return r;
+    return r == -ETIMEDOUT ? probe_list(s, now + s->probe_ns, err) : r;
 }
 
 /* May the bucket's host name be what is wrong? A store of one's own may not have such names, and
@@ -132,16 +94,25 @@ static bool probe_nowhere(struct s3 *s, int r)
     }
 }
 
+static void probe_found(struct zc_req *req)
+{
+    *(bool *)req->user = req->result.attr.kind == ZC_KIND_FILE && req->result.attr.size > 0;
+}
+
 /* Nothing lies below the prefix: is it an object's whole key? One without bytes may stand for a
    folder, as some tools make them. */
 static int probe_object(struct s3 *s, struct zc_error *err)
 {
-    struct s3_probe p = probe_begin(ZC_OP_STAT, zc_now_ns() + s->probe_ns);
-    s3_stat_key(s, &p.req, strndup(s->prefix, strlen(s->prefix) - 1));
-    probe_wait(&p);
-    return p.object ? zc_error_set(err, -ENOTDIR, "%s is an object: mount the folder above it",
-                                   s->be.url)
-                    : 0;
+    bool object = false;
+    struct zc_req req = {.op = ZC_OP_STAT,
+                         .deadline_ns = zc_now_ns() + s->probe_ns,
+                         .path = "",
+                         .version = "",
+                         .user = &object};
+    zc_backend_wait(&s->be, &req, probe_found);
+    return object ? zc_error_set(err, -ENOTDIR, "%s is an object: mount the folder above it",
+                                 s->be.url)
+                  : 0;
 }
 
 static int probe_place(struct s3 *s, struct zc_error *err)

@@ -219,7 +219,7 @@ static int stat_build(struct s3_stat *st, char *key)
 
 void s3_stat(struct s3 *s, struct zc_req *req)
 {
-    if (!req->path[0]) {
+    if (!req->path[0] && (!req->version || !s->prefix[0])) {
         /* The root is there as long as its bucket is; an empty prefix is an empty directory. */
         req->result.attr = (struct zc_attr){.kind = ZC_KIND_DIR,
                                             .mode = ZC_ID_UNSET,
@@ -230,11 +230,8 @@ void s3_stat(struct s3 *s, struct zc_req *req)
         req->done(req, 0);
         return;
     }
-    s3_stat_key(s, req, s3_key(s, req->path));
-}
-
-void s3_stat_key(struct s3 *s, struct zc_req *req, char *key)
-{
+    /* The probe asks whether the prefix itself is an object. */
+    char *key = req->path[0] ? s3_key(s, req->path) : strndup(s->prefix, strlen(s->prefix) - 1);
     if (s->at_s) {
         s3_versions_stat(s, req, key);
         return;
