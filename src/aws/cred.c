@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The list of providers, the keys of the moment, and renewing them. */
+/* The keys of the moment, and renewing them. */
 #include "aws/cred.h"
 
 #include "aws/provider.h"
@@ -17,14 +17,12 @@
 #define CRED_AGAIN_MIN_NS (100 * ZC_NS_PER_MS)
 
 struct s3_creds {
-    struct s3_provider **providers;
-    size_t n;
+    struct s3_provider *provider;
     struct zc_worker worker;
     struct zc_job renewal;
 
     pthread_mutex_t lock; /* all below; not held while a provider loads or a waiter is called */
     struct s3_keys *keys;
-    struct s3_provider *from; /* gave them */
     struct zc_list waiters;
     bool renewing;
     int64_t tried_ns;    /* when the last renewal began */
@@ -119,99 +117,22 @@ void *s3_keys_pair(struct s3_keys *k)
     return pair;
 }
 
-/* ---- the list ---- */
+/* ---- the provider ---- */
 
-int s3_creds_new(struct s3_provider **providers, size_t n, struct s3_creds **out)
+int s3_creds_new(struct s3_provider *provider, struct s3_creds **out, struct zc_error *err)
 {
-    struct s3_creds *c = calloc(1, sizeof(*c));
-    struct s3_provider **list = calloc(n + 1, sizeof(*list));
-    if (!c || !list) {
-        free(c);
-        free(list);
-        return -ENOMEM;
+    struct s3_creds *c = provider ? calloc(1, sizeof(*c)) : NULL;
+    *out = c;
+    if (!c) {
+        if (provider)
+            provider->free(provider);
+        return zc_error_set(err, -ENOMEM, "out of memory");
     }
-    memcpy(list, providers, n * sizeof(*list));
-    c->providers = list;
-    c->n = n;
+    c->provider = provider;
     zc_list_init(&c->waiters);
     pthread_mutex_init(&c->lock, NULL);
     zc_worker_init(&c->worker, "zc-credentials");
-    *out = c;
-    return 0;
-}
-
-/* Asks all in turn. */
-static int cred_ask(struct s3_creds *c, struct s3_keys **keys, struct s3_provider **from,
-                    struct zc_error *err)
-{
-    char words[780] = "";
-    size_t used = 0;
-    for (size_t i = 0; i < c->n; i++) {
-        struct zc_error why = {0};
-        int r = c->providers[i]->load(c->providers[i], keys, &why);
-        if (r == 0) {
-            *from = c->providers[i];
-            return 0;
-        }
-        if (r != -ENOENT)
-            return zc_error_set(err, r, "%s", why.text);
-        if (why.text[0] && used < sizeof(words)) {
-            int n = snprintf(words + used, sizeof(words) - used, "%s%s: %.160s", used ? "; " : "",
-                             c->providers[i]->name, why.text);
-            used += n > 0 ? (size_t)n : 0;
-        }
-    }
-    return zc_error_set(
-        err, -EACCES,
-        "no AWS credentials found%s (%s). Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name "
-        "a "
-        "profile with --profile, or pass --no-sign-request for a public bucket",
-        getenv("SUDO_USER")
-            ? "; sudo drops variables such as AWS_ACCESS_KEY_ID, so use sudo -E, or "
-              "--profile"
-            : "",
-        words);
-}
-
-int s3_creds_load(struct s3_creds *c, struct zc_error *err)
-{
-    struct s3_keys *keys = NULL;
-    struct s3_provider *from = NULL;
-    int r = c->n ? cred_ask(c, &keys, &from, err) : 0;
-    if (r < 0)
-        return r;
-    pthread_mutex_lock(&c->lock);
-    struct s3_keys *old = c->keys;
-    c->keys = keys;
-    c->from = from;
-    pthread_mutex_unlock(&c->lock);
-    s3_keys_unref(old);
-    return 0;
-}
-
-/* Asks who gave the last keys, and the others only when it has none any more. 1: there are newer
- * keys; 0: the same still. */
-static int cred_again(struct s3_creds *c, struct zc_error *err)
-{
-    struct s3_keys *keys = NULL, *old;
-    struct s3_provider *from = c->from; /* changed by the one renewal alone */
-    int r = from->load(from, &keys, err);
-    if (r == -ENOENT)
-        r = cred_ask(c, &keys, &from, err);
-    if (r < 0)
-        return r;
-    pthread_mutex_lock(&c->lock);
-    old = c->keys;
-    bool newer = !old || !keys_same(old, keys);
-    if (newer) {
-        c->keys = keys;
-        c->from = from;
-    } else {
-        old = keys;
-    }
-    pthread_mutex_unlock(&c->lock);
-    s3_keys_unref(old);
-    return newer;
+    return provider->load(provider, &c->keys, err);
 }
 
 void s3_creds_why(struct s3_creds *c, struct zc_error *out)
@@ -228,10 +149,14 @@ static void cred_renew(struct zc_job *job, bool ending)
     struct s3_creds *c = zc_container_of(job, struct s3_creds, renewal);
     struct zc_list ready = ZC_LIST_INIT(ready);
     struct zc_error err = {0};
-    int r = cred_again(c, &err);
+    struct s3_keys *keys = NULL, *old = c->keys; /* which only this thread changes */
+    int r = c->provider->load(c->provider, &keys, &err);
+    bool newer = r == 0 && !keys_same(old, keys);
+
     pthread_mutex_lock(&c->lock);
+    c->keys = newer ? keys : old;
     bool first = r < 0 && c->why.code == 0, last = r >= 0 && c->why.code != 0;
-    int64_t left = c->keys && c->keys->expires_ns ? c->keys->expires_ns - zc_wall_ns() : 0;
+    int64_t left = c->keys->expires_ns ? c->keys->expires_ns - zc_wall_ns() : 0;
     if (r < 0)
         c->why = err;
     else
@@ -244,7 +169,8 @@ static void cred_renew(struct zc_job *job, bool ending)
                 left > 0 ? ", those of before still serve" : "", err.text);
     if (last)
         zc_warn("credentials could be renewed again");
-    zc_waiters_wake(&ready, r > 0);
+    s3_keys_unref(newer ? old : keys);
+    zc_waiters_wake(&ready, newer);
 }
 
 /* Locked. Starts a renewal unless one is under way. False: there is none. */
@@ -261,7 +187,7 @@ static bool cred_start(struct s3_creds *c)
 /* Locked. Is it too soon after the last try? */
 static bool cred_too_soon(const struct s3_creds *c)
 {
-    int64_t early = c->keys && c->keys->expires_ns ? c->keys->early_ns : CRED_EARLY_NS;
+    int64_t early = c->keys->expires_ns ? c->keys->early_ns : CRED_EARLY_NS;
     int64_t again = ZC_MIN(ZC_MAX(early / 8, CRED_AGAIN_MIN_NS), CRED_AGAIN_MAX_NS);
     return c->tried_ns && zc_now_ns() - c->tried_ns < again;
 }
@@ -270,12 +196,9 @@ struct s3_keys *s3_creds_get(struct s3_creds *c)
 {
     pthread_mutex_lock(&c->lock);
     struct s3_keys *k = c->keys;
-    if (k) {
-        atomic_fetch_add(&k->refs, 1);
-        if (k->expires_ns && k->expires_ns - zc_wall_ns() < k->early_ns && c->from &&
-            !cred_too_soon(c))
-            cred_start(c);
-    }
+    atomic_fetch_add(&k->refs, 1);
+    if (k->expires_ns && k->expires_ns - zc_wall_ns() < k->early_ns && !cred_too_soon(c))
+        cred_start(c);
     pthread_mutex_unlock(&c->lock);
     return k;
 }
@@ -283,7 +206,7 @@ struct s3_keys *s3_creds_get(struct s3_creds *c)
 /* Locked. */
 static bool cred_place_changed(const struct s3_creds *c)
 {
-    return c->from && c->from->changed && c->from->changed(c->from);
+    return c->provider->changed && c->provider->changed(c->provider);
 }
 
 bool s3_creds_changed(struct s3_creds *c, const struct s3_keys *old)
@@ -298,11 +221,10 @@ void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, const struct 
                     const atomic_bool *cancelled)
 {
     pthread_mutex_lock(&c->lock);
-    bool newer = c->keys && c->keys != old;
+    bool newer = c->keys != old;
     /* Keys that never expire by themselves are worth asking for again only when their place has
      * changed. */
-    bool can = cred_place_changed(c) ||
-               (c->from && (c->from->dynamic || (old && old->expires_ns)) && !cred_too_soon(c));
+    bool can = cred_place_changed(c) || ((old->dynamic || old->expires_ns) && !cred_too_soon(c));
     bool waits = !newer && !atomic_load(cancelled) && (c->renewing || (can && cred_start(c))) &&
                  zc_waiters_add(&c->waiters, wait) == 0;
     pthread_mutex_unlock(&c->lock);
@@ -321,14 +243,11 @@ void s3_creds_free(struct s3_creds *c)
 {
     if (!c)
         return;
-    for (size_t i = 0; i < c->n; i++)
-        if (c->providers[i]->stop)
-            c->providers[i]->stop(c->providers[i]);
+    if (c->provider->caller)
+        zc_caller_stop(c->provider->caller);
     zc_worker_end(&c->worker);
     zc_worker_free(&c->worker);
-    for (size_t i = 0; i < c->n; i++)
-        c->providers[i]->free(c->providers[i]);
-    free(c->providers);
+    c->provider->free(c->provider);
     s3_keys_unref(c->keys);
     pthread_mutex_destroy(&c->lock);
     free(c);

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Where S3's keys come from: a list of providers, asked in order; the first that has keys wins. A
- * provider that has nothing says so in words, which the user sees when none has.
+ * Where S3's keys come from: a provider, which is AWS's chain of sources, or a bucket's sessions.
  *
  * Keys are immutable and counted by reference. They may expire: some time before, who asks for them
  * starts a renewal on a thread of its own and still gets the old ones, so that nobody waits. A
  * request whose keys have expired, or were refused as such, waits for newer ones. There is one
- * renewal at a time, and it asks the provider that gave the keys.
+ * renewal at a time.
  */
 #ifndef ZC_AWS_CRED_H
 #define ZC_AWS_CRED_H
@@ -33,20 +32,17 @@ struct s3_keys {
     char scope[112];
     uint8_t signing[S3_SHA256_BYTES];
     void *pair;   /* of s3_sign_pair, once somebody needed it */
+    bool dynamic; /* asking again may give other keys, whether or not these have an end */
     bool session; /* of one directory bucket: their token has a header of its own */
 };
 
 struct s3_provider {
-    const char *name;
-    /* May block. 0 and keys; -ENOENT: nothing here, the next provider is asked, and the words say what
-       is missing, if it is worth a word; any other error with words ends the search; -EAGAIN: may be better later. One at a time. */
+    /* May block. 0 and keys, or an error with a message; -EAGAIN: may be better later. One at a time. */
     int (*load)(struct s3_provider *, struct s3_keys **out, struct zc_error *why);
     /* Would load() give something else by now? Quick. NULL: never. */
     bool (*changed)(struct s3_provider *);
-    bool dynamic; /* asking again may give other keys, whether or not these have an end */
-    /* Ends a load() under way and those to come. Any thread. NULL: they are quick. */
-    void (*stop)(struct s3_provider *);
     void (*free)(struct s3_provider *);
+    struct zc_caller *caller; /* is stopped to end a load() early; NULL: they are quick */
 };
 
 /* id, secret and source are copied, token may be NULL or "". NULL when memory is short. */
@@ -65,12 +61,10 @@ bool s3_keys_expired(const struct s3_keys *k);
 
 struct s3_creds;
 
-/* Takes the providers. */
-int s3_creds_new(struct s3_provider **providers, size_t n, struct s3_creds **out);
-/* Asks the providers; for the first time. Blocks. */
-int s3_creds_load(struct s3_creds *c, struct zc_error *err);
-/* Current keys with a reference, NULL when there are none. Starts renewing in the background when
- * they end soon. */
+/* Takes the provider (NULL: memory was short), and asks it for the first time. Blocks. *out is to be
+   freed, also after a failure. */
+int s3_creds_new(struct s3_provider *provider, struct s3_creds **out, struct zc_error *err);
+/* Current keys with a reference. Starts renewing in the background when they end soon. */
 struct s3_keys *s3_creds_get(struct s3_creds *c);
 /* `old` is of no use any more. The waiter gets 1 once there are other keys, and 0 when there are none
    to be had; perhaps before this returns. `cancelled` set: nothing is waited for. */
@@ -86,8 +80,8 @@ void s3_creds_why(struct s3_creds *c, struct zc_error *out);
 void s3_creds_free(struct s3_creds *c);
 
 /* AWS's chain: environment, the profile's role, web identity, SSO, credentials file, aws login,
-   credential_process, config file, container, instance metadata. */
-#define S3_CHAIN_MAX 10
+   credential_process, config file, container, instance metadata. The first that has keys wins, and is
+   asked first for the next ones. */
 struct s3_chain_config {
     struct zc_net *net;
     const char *profile;   /* its name */
@@ -97,13 +91,16 @@ struct s3_chain_config {
     const char *here;      /* ... or else this; may be NULL */
     const char *ca_bundle; /* or NULL */
 };
-/* Fills list with new providers; how many, or -ENOMEM. */
-int s3_chain_new(const struct s3_chain_config *cfg, struct s3_provider *list[S3_CHAIN_MAX]);
+/* NULL without memory. */
+struct s3_provider *s3_chain_new(const struct s3_chain_config *cfg);
+/* Asks each source in turn, until one has keys or fails; -ENOENT: none has any. fn gets the name of
+   each, its result (-ENOENT: it is not set up), and a message. Blocks. */
+typedef void s3_chain_fn(void *arg, const char *name, int err, const char *message);
+int s3_chain_walk(struct s3_provider *chain, s3_chain_fn *fn, void *arg);
 
 struct s3_profile;
 /* The region of the EC2 instance that this runs on, by its metadata service; "" when there is no
    answer. Blocks for a second where there is no such service. */
-void s3_instance_region(const struct s3_chain_config *cfg, const struct s3_profile *p,
-                        char out[64]);
+void s3_instance_region(struct zc_net *net, const struct s3_profile *p, char out[64]);
 
 #endif

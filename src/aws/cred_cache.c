@@ -75,10 +75,9 @@ static char *cache_role(const struct s3_profile *p)
     return text;
 }
 
-int s3_from_role_cache(const struct s3_profile *p, const char *profile, struct s3_keys **out,
-                       struct zc_error *why)
+int s3_from_role_cache(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
-    zc_autofree char *role = cache_role(p), *path = NULL;
+    zc_autofree char *role = cache_role(s->p), *path = NULL;
     struct s3_fields f = {0};
     struct zc_buf text = {0};
     struct zc_error bad = {0};
@@ -91,7 +90,7 @@ int s3_from_role_cache(const struct s3_profile *p, const char *profile, struct s
         r = s3_decode_json(S3_ANSWER_ROLE, text.p, text.len, &f, &bad);
     zc_secret_free(&text);
     if (r == 0 && f.expires_ns > zc_wall_ns()) {
-        snprintf(source, sizeof(source), "the command line's session of profile '%.100s'", profile);
+        snprintf(source, sizeof(source), "the command line's session of profile '%.100s'", s->name);
         return s3_fields_keys(&f, 0, source, out, why);
     }
     s3_fields_free(&f);
@@ -100,5 +99,5 @@ int s3_from_role_cache(const struct s3_profile *p, const char *profile, struct s
                         "cannot ask for, and the command line has %s session of it: aws sts "
                         "get-caller-identity --profile %.100s asks for the code and leaves one; a "
                         "credential_process may have other keys",
-                        profile, r == 0 ? "only an expired" : "no", profile);
+                        s->name, r == 0 ? "only an expired" : "no", s->name);
 }

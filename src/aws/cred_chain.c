@@ -18,16 +18,30 @@
 #include <string.h>
 #include <sys/stat.h>
 
+/* One source of keys. */
 struct link {
-    struct s3_provider p;
-    struct s3_ctx *x;
-    int (*from)(struct link *l, struct s3_keys **out, struct zc_error *why);
-    /* of keys in a file */
-    char *path;
-    bool config;
-    pthread_mutex_t lock; /* of seen: a renewal loads while others ask whether something changed */
-    struct stat seen;
+    const char *name;
+    s3_from_fn *from;
+    char *(*file)(void); /* the path of the file in which its keys stand, or NULL */
+    bool reads;          /* it looks at the profile */
+    bool dynamic;        /* as in struct s3_keys */
 };
+
+struct chain {
+    struct s3_provider p;
+    struct s3_ctx x;
+    char *profile, *region, *here, *ca_bundle;
+    bool named, explicit; /* as in struct s3_chain_config */
+
+    pthread_mutex_t lock;    /* a renewal loads while others ask whether something changed */
+    const struct link *last; /* gave the keys */
+    struct stat seen;        /* its file, before it was read */
+};
+
+static struct chain *chain_of(const struct s3_seek *s)
+{
+    return zc_container_of(s->x, struct chain, x);
+}
 
 /* ---- keys that stand in a place ---- */
 
@@ -103,333 +117,267 @@ int s3_from_static(const struct s3_profile *p, const char *profile, const char *
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 
-static int keys_in_file(const char *path, bool config, const char *profile, struct s3_keys **out,
-                        struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read(path, config, profile, &p, why);
-    return r < 0 ? r : s3_from_static(&p, profile, path, out, why);
-}
-
-/* ---- profiles that lead to others ---- */
-
-struct visit {
-    const char *profile;
-    const struct visit *up;
-};
-
-static int chain_role(struct s3_ctx *x, const char *name, const struct s3_profile *p,
-                      const struct visit *up, struct s3_keys **out, struct zc_error *why);
-
-static bool chain_has_role(const struct s3_profile *p)
-{
-    return p->v[S3_SET_ROLE_ARN] && !p->v[S3_SET_WEB_TOKEN_FILE];
-}
-
-static int chain_web(struct s3_ctx *x, bool env, const char *name, const struct s3_profile *p,
-                     struct s3_keys **out, struct zc_error *why)
-{
-    const char *file = env ? getenv("AWS_WEB_IDENTITY_TOKEN_FILE") : NULL;
-    const char *role = env ? getenv("AWS_ROLE_ARN") : NULL;
-    const char *session = env ? getenv("AWS_ROLE_SESSION_NAME") : NULL;
-    if (!file || !file[0])
-        file = p->v[S3_SET_WEB_TOKEN_FILE];
-    if (!role || !role[0])
-        role = p->v[S3_SET_ROLE_ARN];
-    if (!session || !session[0])
-        session = p->v[S3_SET_SESSION_NAME];
-    if (!file)
-        return zc_error_set(why, -ENOENT, "AWS_WEB_IDENTITY_TOKEN_FILE is not set");
-    if (!role)
-        return zc_error_set(why, -EINVAL,
-                            "there is a web identity token (%.200s) but no role for it: set "
-                            "AWS_ROLE_ARN, or role_arn in profile '%.100s'",
-                            file, name);
-    return s3_from_web_identity(x, p, role, file, session, out, why);
-}
-
-/* What a profile has besides a role. */
-static int chain_profile(struct s3_ctx *x, const char *name, const struct s3_profile *p,
-                         struct s3_keys **out, struct zc_error *why)
-{
-    zc_autofree char *credentials = s3_profile_credentials_path(),
-                     *config = s3_profile_config_path();
-    if (!credentials || !config)
-        return zc_error_set(why, -ENOMEM, "out of memory");
-    int r = chain_web(x, false, name, p, out, why);
-    if (r == -ENOENT)
-        r = s3_from_sso(x, p, name, out, why);
-    if (r == -ENOENT)
-        r = keys_in_file(credentials, false, name, out, why);
-    if (r == -ENOENT)
-        r = s3_from_login(x, p, name, out, why);
-    if (r == -ENOENT && p->v[S3_SET_CREDENTIAL_PROCESS])
-        r = s3_from_process(x, p->v[S3_SET_CREDENTIAL_PROCESS], name, out, why);
-    if (r == -ENOENT)
-        r = keys_in_file(config, true, name, out, why);
-    return r == -ENOENT
-               ? zc_error_set(why, -EACCES, "profile '%.100s' has no keys of any kind", name)
-               : r;
-}
-
-static int chain_circle(const struct visit *last, const char *name, struct zc_error *why)
-{
-    char way[300] = "";
-    size_t n = 0;
-    for (const struct visit *v = last; v && n < sizeof(way); v = v->up) {
-        int k = snprintf(way + n, sizeof(way) - n, " <- %s", v->profile);
-        n += k > 0 ? (size_t)k : 0;
-    }
-    return zc_error_set(why, -EINVAL,
-                        "the profiles' source_profile lead in a circle: %.100s%s: one of them must "
-                        "have keys of its own",
-                        name, way);
-}
-
-static int chain_source_profile(struct s3_ctx *x, const char *name, const struct visit *here,
-                                struct s3_keys **out, struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(name, &p, why);
-    if (r < 0)
-        return r;
-    if (!p.found)
-        return zc_error_set(why, -EACCES, "there is no profile '%.100s'", name);
-    if (p.v[S3_SET_KEY_ID] || !chain_has_role(&p)) /* keys of its own go before its role */
-        return chain_profile(x, name, &p, out, why);
-    for (const struct visit *v = here; v; v = v->up)
-        if (strcmp(v->profile, name) == 0)
-            return chain_circle(here, name, why);
-    return chain_role(x, name, &p, here, out, why);
-}
-
-static int chain_source(struct s3_ctx *x, const struct s3_profile *p, const struct visit *here,
-                        struct s3_keys **out, struct zc_error *why)
-{
-    const char *source = p->v[S3_SET_CREDENTIAL_SOURCE];
-    int r;
-    if (p->v[S3_SET_SOURCE_PROFILE])
-        return chain_source_profile(x, p->v[S3_SET_SOURCE_PROFILE], here, out, why);
-    if (strcmp(source, "Environment") == 0)
-        r = s3_from_env(out, why);
-    else if (strcmp(source, "Ec2InstanceMetadata") == 0)
-        r = s3_from_imds(x, p, out, why);
-    else if (strcmp(source, "EcsContainer") == 0)
-        r = s3_from_container(x, out, why);
-    else
-        r = zc_error_set(why, -EINVAL,
-                         "its credential_source is '%.50s'; it can be Environment, "
-                         "Ec2InstanceMetadata or EcsContainer",
-                         source);
-    return r == -ENOENT ? -EACCES : r;
-}
-
-static int chain_role(struct s3_ctx *x, const char *name, const struct s3_profile *p,
-                      const struct visit *up, struct s3_keys **out, struct zc_error *why)
-{
-    const struct visit here = {.profile = name, .up = up};
-    const char *profile = p->v[S3_SET_SOURCE_PROFILE], *source = p->v[S3_SET_CREDENTIAL_SOURCE];
-    struct s3_keys *keys = NULL;
-    if (!chain_has_role(p))
-        return zc_error_set(why, -ENOENT, "profile '%.50s' has no role_arn", name);
-    if (p->v[S3_SET_MFA_SERIAL])
-        return s3_from_role_cache(p, name, out, why);
-    if (!profile == !source)
-        return zc_error_set(why, -EINVAL,
-                            "profile '%.100s' has role_arn and %s source_profile %s "
-                            "credential_source: it must have one of them",
-                            name, profile ? "both" : "neither", profile ? "and" : "nor");
-    int r = chain_source(x, p, &here, &keys, why);
-    if (r < 0) {
-        zc_error_prefix(why, "profile '%.100s' assumes a role with the keys of %s%.100s", name,
-                        profile ? "profile " : "", profile ? profile : source);
-        return r;
-    }
-    r = s3_from_role(x, p, keys, out, why);
-    if (r < 0)
-        zc_error_prefix(why, "profile '%.100s'", name);
-    s3_keys_unref(keys);
-    return r;
-}
-
-/* ---- the links ---- */
-
-static int link_env(struct link *l, struct s3_keys **out, struct zc_error *why)
+static int link_env(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
     return s3_from_env(out, why);
 }
 
-/* The first that looks at the profile, and so the one that misses it. */
-static int link_role(struct link *l, struct s3_keys **out, struct zc_error *why)
+static int link_file(const struct s3_seek *s, bool config, struct s3_keys **out,
+                     struct zc_error *why)
+{
+    zc_autofree char *path = config ? s3_profile_config_path() : s3_profile_credentials_path();
+    zc_autoprofile struct s3_profile p = {0};
+    int r = path ? s3_profile_read(path, config, s->name, &p, why)
+                 : zc_error_set(why, -ENOMEM, "out of memory");
+    return r < 0 ? r : s3_from_static(&p, s->name, path, out, why);
+}
+
+static int link_credentials(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    return link_file(s, false, out, why);
+}
+
+static int link_config(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    return link_file(s, true, out, why);
+}
+
+static int link_web(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    return s3_from_web_identity(s, !s->up && !chain_of(s)->explicit, out, why);
+}
+
+static s3_from_fn link_role;
+
+static const struct link links[] = {
+    {"environment", link_env},
+    {"role of the profile", link_role, .reads = true, .dynamic = true},
+    {"web identity", link_web, .reads = true, .dynamic = true},
+    {"SSO login", s3_from_sso, .reads = true, .dynamic = true},
+    {"credentials file", link_credentials, .file = s3_profile_credentials_path},
+    {"aws login", s3_from_login, .reads = true, .dynamic = true},
+    {"credential_process", s3_from_process, .reads = true, .dynamic = true},
+    {"config file", link_config, .file = s3_profile_config_path},
+    {"container", s3_from_container, .dynamic = true},
+    {"instance metadata", s3_from_imds, .reads = true, .dynamic = true},
+};
+
+/* ---- profiles that lead to others ---- */
+
+static bool role_is_set(const struct s3_profile *p)
+{
+    return p->v[S3_SET_ROLE_ARN] && !p->v[S3_SET_WEB_TOKEN_FILE];
+}
+
+/* What a profile has besides a role: the links from web identity to the config file. */
+static int role_own_keys(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    int r = -ENOENT;
+    for (const struct link *l = &links[2]; r == -ENOENT && l->from != s3_from_container; l++)
+        r = l->from(s, out, why);
+    return r == -ENOENT
+               ? zc_error_set(why, -EACCES, "profile '%.100s' has no keys of any kind", s->name)
+               : r;
+}
+
+static int role_source_profile(const struct s3_seek *up, struct s3_keys **out, struct zc_error *why)
+{
+    zc_autoprofile struct s3_profile p = {0};
+    zc_autobuf struct zc_buf way = {0};
+    const struct s3_seek s = {up->x, up->p->v[S3_SET_SOURCE_PROFILE], &p, up};
+    bool circle = false;
+    int r = s3_profile_read_both(s.name, &p, why);
+    if (r < 0)
+        return r;
+    if (!p.found)
+        return zc_error_set(why, -EACCES, "there is no profile '%.100s'", s.name);
+    if (p.v[S3_SET_KEY_ID] || !role_is_set(&p)) /* keys of its own go before its role */
+        return role_own_keys(&s, out, why);
+    for (; up; up = up->up) {
+        circle |= strcmp(up->name, s.name) == 0;
+        zc_buf_addf(&way, " <- %s", up->name);
+    }
+    if (circle)
+        return zc_error_set(why, -EINVAL,
+                            "the profiles' source_profile lead in a circle: %.100s%.300s: one of "
+                            "them must have keys of its own",
+                            s.name, way.p ? way.p : "");
+    return link_role(&s, out, why);
+}
+
+static int role_source(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    const char *source = s->p->v[S3_SET_CREDENTIAL_SOURCE];
+    s3_from_fn *from = !source                                      ? role_source_profile
+                       : strcmp(source, "Environment") == 0         ? link_env
+                       : strcmp(source, "Ec2InstanceMetadata") == 0 ? s3_from_imds
+                       : strcmp(source, "EcsContainer") == 0        ? s3_from_container
+                                                                    : NULL;
+    if (!from)
+        return zc_error_set(why, -EINVAL,
+                            "its credential_source is '%.50s'; it can be Environment, "
+                            "Ec2InstanceMetadata or EcsContainer",
+                            source);
+    int r = from(s, out, why);
+    return r == -ENOENT ? -EACCES : r;
+}
+
+/* The first link that looks at the profile, and so the one that misses it. */
+static int role_no_profile(const struct s3_seek *s, struct zc_error *why)
 {
     zc_autofree char *credentials = s3_profile_credentials_path(),
                      *config = s3_profile_config_path();
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
-    if (r < 0)
+    const char *unread = s->p->unread;
+    if (!chain_of(s)->named)
+        return zc_error_set(why, -ENOENT, "there is no profile '%.50s'", s->name);
+    return zc_error_set(why, -EACCES, "there is no profile '%.100s' in %.300s or %.300s%s%.300s",
+                        s->name, credentials ? credentials : "?", config ? config : "?",
+                        unread ? ": " : "", unread ? unread : "");
+}
+
+static int link_role(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
+{
+    const char *profile = s->p->v[S3_SET_SOURCE_PROFILE],
+               *source = s->p->v[S3_SET_CREDENTIAL_SOURCE];
+    struct s3_keys *keys = NULL;
+    if (!s->p->found)
+        return role_no_profile(s, why);
+    if (!role_is_set(s->p))
+        return zc_error_set(why, -ENOENT, "profile '%.50s' has no role_arn", s->name);
+    if (s->p->v[S3_SET_MFA_SERIAL])
+        return s3_from_role_cache(s, out, why);
+    if (!profile == !source)
+        return zc_error_set(why, -EINVAL,
+                            "profile '%.100s' has role_arn and %s source_profile %s "
+                            "credential_source: it must have one of them",
+                            s->name, profile ? "both" : "neither", profile ? "and" : "nor");
+    int r = role_source(s, &keys, why);
+    if (r < 0) {
+        zc_error_prefix(why, "profile '%.100s' assumes a role with the keys of %s%.100s", s->name,
+                        profile ? "profile " : "", profile ? profile : source);
         return r;
-    if (!p.found && l->x->named)
-        return zc_error_set(why, -EACCES,
-                            "there is no profile '%.100s' in %.300s or %.300s%s%.300s",
-                            l->x->profile, credentials ? credentials : "?", config ? config : "?",
-                            p.unread ? ": " : "", p.unread ? p.unread : "");
-    if (!p.found)
-        return zc_error_set(why, -ENOENT, "there is no profile '%.50s'", l->x->profile);
-    return chain_role(l->x, l->x->profile, &p, NULL, out, why);
-}
-
-static int link_web(struct link *l, struct s3_keys **out, struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
-    return r < 0 ? r : chain_web(l->x, !l->x->explicit, l->x->profile, &p, out, why);
-}
-
-static int link_sso(struct link *l, struct s3_keys **out, struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
-    return r < 0 ? r : s3_from_sso(l->x, &p, l->x->profile, out, why);
-}
-
-static int link_login(struct link *l, struct s3_keys **out, struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
-    return r < 0 ? r : s3_from_login(l->x, &p, l->x->profile, out, why);
-}
-
-static int link_process(struct link *l, struct s3_keys **out, struct zc_error *why)
-{
-    zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
+    }
+    r = s3_from_role(s, keys, out, why);
     if (r < 0)
-        return r;
-    if (!p.v[S3_SET_CREDENTIAL_PROCESS])
-        return zc_error_set(why, -ENOENT, "profile '%.50s' has none", l->x->profile);
-    return s3_from_process(l->x, p.v[S3_SET_CREDENTIAL_PROCESS], l->x->profile, out, why);
+        zc_error_prefix(why, "profile '%.100s'", s->name);
+    s3_keys_unref(keys);
+    return r;
 }
 
-static int link_container(struct link *l, struct s3_keys **out, struct zc_error *why)
+/* ---- the chain ---- */
+
+static struct stat chain_stat(const struct link *l)
 {
-    return s3_from_container(l->x, out, why);
+    zc_autofree char *path = l && l->file ? l->file() : NULL;
+    struct stat st;
+    return path && stat(path, &st) == 0 ? st : (struct stat){0};
 }
 
-static int link_imds(struct link *l, struct s3_keys **out, struct zc_error *why)
+static bool chain_changed(struct s3_provider *p)
+{
+    struct chain *c = zc_container_of(p, struct chain, p);
+    pthread_mutex_lock(&c->lock);
+    struct stat now = chain_stat(c->last), was = c->seen;
+    pthread_mutex_unlock(&c->lock);
+    return now.st_ino != was.st_ino || now.st_size != was.st_size ||
+           now.st_mtim.tv_sec != was.st_mtim.tv_sec || now.st_mtim.tv_nsec != was.st_mtim.tv_nsec;
+}
+
+static int chain_try(struct chain *c, const struct link *l, struct s3_keys **out,
+                     struct zc_error *why)
 {
     zc_autoprofile struct s3_profile p = {0};
-    int r = s3_profile_read_both(l->x->profile, &p, why);
-    return r < 0 ? r : s3_from_imds(l->x, &p, out, why);
-}
-
-static void link_stat(const struct link *l, struct stat *st)
-{
-    if (stat(l->path, st) < 0)
-        memset(st, 0, sizeof(*st));
-}
-
-static int link_file(struct link *l, struct s3_keys **out, struct zc_error *why)
-{
-    struct stat seen;
-    link_stat(l, &seen); /* before reading: what is written meanwhile counts as a change */
-    pthread_mutex_lock(&l->lock);
-    l->seen = seen;
-    pthread_mutex_unlock(&l->lock);
-    return keys_in_file(l->path, l->config, l->x->profile, out, why);
-}
-
-static bool link_file_changed(struct s3_provider *p)
-{
-    struct link *l = zc_container_of(p, struct link, p);
-    struct stat now;
-    link_stat(l, &now);
-    pthread_mutex_lock(&l->lock);
-    bool changed = now.st_ino != l->seen.st_ino || now.st_size != l->seen.st_size ||
-                   now.st_mtim.tv_sec != l->seen.st_mtim.tv_sec ||
-                   now.st_mtim.tv_nsec != l->seen.st_mtim.tv_nsec;
-    pthread_mutex_unlock(&l->lock);
-    return changed;
-}
-
-static int link_load(struct s3_provider *p, struct s3_keys **out, struct zc_error *why)
-{
-    struct link *l = zc_container_of(p, struct link, p);
-    return l->from(l, out, why);
-}
-
-static void link_stop(struct s3_provider *p)
-{
-    zc_caller_stop(&zc_container_of(p, struct link, p)->x->caller);
-}
-
-static void link_free(struct s3_provider *p)
-{
-    struct link *l = zc_container_of(p, struct link, p);
-    s3_ctx_unref(l->x);
-    pthread_mutex_destroy(&l->lock);
-    free(l->path);
-    free(l);
-}
-
-static const struct link_kind {
-    const char *name;
-    int (*from)(struct link *l, struct s3_keys **out, struct zc_error *why);
-    bool file, config; /* keys in a file: which */
-    bool dynamic;
-} link_kinds[S3_CHAIN_MAX] = {
-    {"environment", link_env, .dynamic = false},
-    {"role of the profile", link_role, .dynamic = true},
-    {"web identity", link_web, .dynamic = true},
-    {"SSO login", link_sso, .dynamic = true},
-    {"credentials file", link_file, .file = true},
-    {"aws login", link_login, .dynamic = true},
-    {"credential_process", link_process, .dynamic = true},
-    {"config file", link_file, .file = true, .config = true},
-    {"container", link_container, .dynamic = true},
-    {"instance metadata", link_imds, .dynamic = true},
-};
-
-static struct s3_provider *link_new(struct s3_ctx *x, const struct link_kind *k)
-{
-    struct link *l = calloc(1, sizeof(*l));
-    if (!l)
-        return NULL;
-    l->p = (struct s3_provider){.name = k->name,
-                                .load = link_load,
-                                .changed = k->file ? link_file_changed : NULL,
-                                .dynamic = k->dynamic,
-                                .stop = link_stop,
-                                .free = link_free};
-    l->from = k->from;
-    l->config = k->config;
-    l->x = x;
-    atomic_fetch_add(&x->refs, 1);
-    pthread_mutex_init(&l->lock, NULL);
-    if (k->file)
-        l->path = k->config ? s3_profile_config_path() : s3_profile_credentials_path();
-    if (k->file && !l->path) {
-        link_free(&l->p);
-        return NULL;
+    struct stat seen = chain_stat(l); /* what is written from here on counts as a change */
+    int r = l->reads ? s3_profile_read_both(c->profile, &p, why) : 0;
+    if (r == 0)
+        r = l->from(&(struct s3_seek){&c->x, c->profile, &p}, out, why);
+    if (r == 0)
+        (*out)->dynamic = l->dynamic;
+    pthread_mutex_lock(&c->lock);
+    if (r == 0 || l == c->last) {
+        c->last = l;
+        c->seen = seen;
     }
-    return &l->p;
+    pthread_mutex_unlock(&c->lock);
+    return r;
 }
 
-int s3_chain_new(const struct s3_chain_config *cfg, struct s3_provider *list[S3_CHAIN_MAX])
+static int chain_ask(struct chain *c, struct s3_keys **out, s3_chain_fn *fn, void *arg,
+                     struct zc_error *why)
 {
-    struct s3_ctx *x = s3_ctx_new(cfg);
-    int n = 0;
-    if (!x)
-        return -ENOMEM;
-    for (size_t i = cfg->explicit ? 1 : 0; i < ZC_ARRAY_SIZE(link_kinds) && n >= 0; i++) {
-        list[n] = link_new(x, &link_kinds[i]);
-        if (list[n]) {
-            n++;
-            continue;
-        }
-        while (n > 0)
-            link_free(list[--n]);
-        n = -ENOMEM;
+    int r = -ENOENT;
+    for (size_t i = c->explicit ? 1 : 0; i < ZC_ARRAY_SIZE(links) && r == -ENOENT; i++) {
+        why->text[0] = '\0';
+        r = chain_try(c, &links[i], out, why);
+        if (r != -ENOENT || why->text[0])
+            fn(arg, links[i].name, r, r == 0 ? (*out)->source : why->text);
     }
-    s3_ctx_unref(x);
-    return n;
+    return r;
+}
+
+int s3_chain_walk(struct s3_provider *chain, s3_chain_fn *fn, void *arg)
+{
+    struct s3_keys *keys = NULL;
+    int r =
+        chain_ask(zc_container_of(chain, struct chain, p), &keys, fn, arg, &(struct zc_error){0});
+    s3_keys_unref(keys);
+    return r;
+}
+
+static void chain_note(void *arg, const char *name, int err, const char *message)
+{
+    struct zc_buf *said = arg;
+    zc_buf_addf(said, "%s%s: %.160s", said->len ? "; " : "", name, message);
+}
+
+static int chain_load(struct s3_provider *p, struct s3_keys **out, struct zc_error *err)
+{
+    struct chain *c = zc_container_of(p, struct chain, p);
+    zc_autobuf struct zc_buf said = {0};
+    struct zc_error why = {0};
+    int r = c->last ? chain_try(c, c->last, out, &why) : -ENOENT;
+    if (r == -ENOENT)
+        r = chain_ask(c, out, chain_note, &said, &why);
+    if (r != -ENOENT)
+        return r < 0 ? zc_error_set(err, r, "%s", why.text) : 0;
+    return zc_error_set(
+        err, -EACCES,
+        "no AWS credentials found%s (%.779s). Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or "
+        "name a profile with --profile, or pass --no-sign-request for a public bucket",
+        getenv("SUDO_USER")
+            ? "; sudo drops variables such as AWS_ACCESS_KEY_ID, so use sudo -E, or --profile"
+            : "",
+        said.p ? said.p : "");
+}
+
+static void chain_free(struct s3_provider *p)
+{
+    struct chain *c = zc_container_of(p, struct chain, p);
+    pthread_mutex_destroy(&c->lock);
+    free(c->profile);
+    free(c->region);
+    free(c->here);
+    free(c->ca_bundle);
+    free(c);
+}
+
+struct s3_provider *s3_chain_new(const struct s3_chain_config *cfg)
+{
+    struct chain *c = calloc(1, sizeof(*c));
+    if (!c)
+        return NULL;
+    c->p = (struct s3_provider){chain_load, chain_changed, chain_free, &c->x.caller};
+    pthread_mutex_init(&c->lock, NULL);
+    c->explicit = cfg->explicit;
+    c->named = cfg->named || cfg->explicit;
+    c->profile = strdup(cfg->profile);
+    c->region = cfg->region ? strdup(cfg->region) : NULL;
+    c->here = cfg->here ? strdup(cfg->here) : NULL;
+    c->ca_bundle = cfg->ca_bundle ? strdup(cfg->ca_bundle) : NULL;
+    c->x = (struct s3_ctx){ZC_CALLER(cfg->net), {.ca_bundle = c->ca_bundle}, c->region, c->here};
+    if (c->profile && !cfg->region == !c->region && !cfg->here == !c->here &&
+        !cfg->ca_bundle == !c->ca_bundle)
+        return &c->p;
+    chain_free(&c->p);
+    return NULL;
 }

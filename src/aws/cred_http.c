@@ -20,41 +20,6 @@
 #define ASK_SKEW_NS (60 * ZC_NS_PER_S)    /* less is the answer's way and a clock's whole seconds */
 #define TOKEN_FILE_MAX ((size_t)64 << 10)
 
-/* ---- the context ---- */
-
-struct s3_ctx *s3_ctx_new(const struct s3_chain_config *cfg)
-{
-    struct s3_ctx *x = calloc(1, sizeof(*x));
-    if (!x)
-        return NULL;
-    atomic_store(&x->refs, 1);
-    x->caller = (struct zc_caller)ZC_CALLER(cfg->net);
-    x->explicit = cfg->explicit;
-    x->named = cfg->named || cfg->explicit;
-    x->profile = strdup(cfg->profile);
-    x->region = cfg->region ? strdup(cfg->region) : NULL;
-    x->here = cfg->here ? strdup(cfg->here) : NULL;
-    x->ca_bundle = cfg->ca_bundle ? strdup(cfg->ca_bundle) : NULL;
-    x->tls.ca_bundle = x->ca_bundle;
-    if (!x->profile || (cfg->region && !x->region) || (cfg->here && !x->here) ||
-        (cfg->ca_bundle && !x->ca_bundle)) {
-        s3_ctx_unref(x);
-        return NULL;
-    }
-    return x;
-}
-
-void s3_ctx_unref(struct s3_ctx *x)
-{
-    if (atomic_fetch_sub(&x->refs, 1) != 1)
-        return;
-    free(x->profile);
-    free(x->region);
-    free(x->here);
-    free(x->ca_bundle);
-    free(x);
-}
-
 /* ---- one attempt ---- */
 
 static int ask_once(struct s3_ctx *x, struct s3_ask *a)
@@ -113,6 +78,12 @@ int s3_ask_words(const struct s3_ask *a, int r, const char *name, struct zc_erro
 }
 
 /* ---- addresses ---- */
+
+const char *s3_seek_region(const struct s3_seek *s)
+{
+    const char *region = s->x->region ? s->x->region : s->p->v[S3_SET_REGION];
+    return region ? region : s->x->here ? s->x->here : "us-east-1";
+}
 
 char *s3_url_join(const char *base, const char *path)
 {

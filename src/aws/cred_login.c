@@ -258,14 +258,15 @@ static int login_keys(struct login *l, struct zc_error *why)
     return login_again(l, what, why);
 }
 
-int s3_from_login(struct s3_ctx *x, const struct s3_profile *p, const char *profile,
-                  struct s3_keys **out, struct zc_error *why)
+int s3_from_login(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
+    const struct s3_profile *p = s->p;
+    const char *profile = s->name;
     const char *session = p->v[S3_SET_LOGIN_SESSION];
     char source[200];
     if (!session)
         return -ENOENT;
-    struct login l = {.x = x,
+    struct login l = {.x = s->x,
                       .p = p,
                       .profile = profile,
                       .path = s3_cache_path(s3_profile_login_path(), "SHA256", session)};

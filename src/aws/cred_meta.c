@@ -210,35 +210,31 @@ static void imds_close(struct imds *m)
     free(m->base);
 }
 
-int s3_from_imds(struct s3_ctx *x, const struct s3_profile *p, struct s3_keys **out,
-                 struct zc_error *why)
+int s3_from_imds(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
-    struct imds m = {.x = x};
+    struct imds m = {.x = s->x};
     zc_autofree char *role = NULL;
-    int r = imds_open(&m, p, why);
+    int r = imds_open(&m, s->p, why);
     if (r == 0)
         r = imds_role(&m, &role, why);
     if (r == 0)
         r = imds_keys(&m, role, out, why);
     if (r == 0)
-        x->imds_worked = true;
+        s->x->imds_worked = true;
     imds_close(&m);
     return r;
 }
 
-void s3_instance_region(const struct s3_chain_config *cfg, const struct s3_profile *p, char out[64])
+void s3_instance_region(struct zc_net *net, const struct s3_profile *p, char out[64])
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz0123456789-";
     zc_autoask struct s3_ask a = {0};
-    struct imds m = {.x = s3_ctx_new(cfg)};
+    struct imds m = {.x = &(struct s3_ctx){ZC_CALLER(net)}};
     out[0] = '\0';
-    if (!m.x)
-        return;
     if (imds_open(&m, p, NULL) == 0 && imds_get(&m, IMDS_REGION, &a, NULL) == 0 &&
         a.status == 200 && a.len < 64 && strspn(a.text, letters) == a.len)
         strcpy(out, a.text);
     imds_close(&m);
-    s3_ctx_unref(m.x);
 }
 
 /* ---- containers ---- */
@@ -267,7 +263,7 @@ static int container_token(char **out, struct zc_error *why)
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 
-int s3_from_container(struct s3_ctx *x, struct s3_keys **out, struct zc_error *why)
+int s3_from_container(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
     const char *relative = getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     const char *full = getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI");
@@ -298,7 +294,7 @@ int s3_from_container(struct s3_ctx *x, struct s3_keys **out, struct zc_error *w
                                   .timeout_ns = CONTAINER_TIMEOUT_NS,
                                   .attempts = CONTAINER_ATTEMPTS,
                                   .direct = strncasecmp(url, "http:", 5) == 0};
-    r = s3_ask(x, &a);
+    r = s3_ask(s->x, &a);
     OPENSSL_cleanse(token, strlen(token));
     if (r < 0)
         return s3_ask_words(&a, r, "the container's credentials service", why);

@@ -245,9 +245,11 @@ static int process_answer(const char *name, int status, struct zc_buf bufs[2],
     return r < 0 ? -EACCES : 0;
 }
 
-int s3_from_process(struct s3_ctx *x, const char *command, const char *profile,
-                    struct s3_keys **out, struct zc_error *why)
+int s3_from_process(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
+    const char *command = s->p->v[S3_SET_CREDENTIAL_PROCESS], *profile = s->name;
+    if (!command)
+        return zc_error_set(why, -ENOENT, "profile '%.50s' has none", profile);
     struct zc_buf bufs[2] = {{.max = S3_ASK_MAX}, {.max = S3_ASK_MAX}};
     struct s3_fields f = {0};
     char source[400];
@@ -259,7 +261,7 @@ int s3_from_process(struct s3_ctx *x, const char *command, const char *profile,
                             "credential_process of profile '%.100s' cannot be cut into words: is a "
                             "quote left open?",
                             profile);
-    r = process_run(x, argv, bufs, &status);
+    r = process_run(s->x, argv, bufs, &status);
     if (r == -ECANCELED)
         zc_error_set(why, r, "cancelled");
     else if (r == -ETIMEDOUT)

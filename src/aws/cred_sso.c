@@ -243,9 +243,10 @@ static int sso_keys(struct sso *s, struct s3_keys **out, struct zc_error *why)
     return s3_fields_keys(&f, a.skew_ns, source, out, why);
 }
 
-int s3_from_sso(struct s3_ctx *x, const struct s3_profile *p, const char *profile,
-                struct s3_keys **out, struct zc_error *why)
+int s3_from_sso(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
+    const struct s3_profile *p = s->p;
+    const char *profile = s->name;
     const char *session = p->v[S3_SET_SSO_SESSION], *start = p->v[S3_SET_SSO_START_URL];
     const char *missing = !p->v[S3_SET_SSO_ACCOUNT]  ? "sso_account_id"
                           : !p->v[S3_SET_SSO_ROLE]   ? "sso_role_name"
@@ -258,15 +259,15 @@ int s3_from_sso(struct s3_ctx *x, const struct s3_profile *p, const char *profil
         return zc_error_set(why, -EACCES, "profile '%.100s'%s%.100s%s logs in by SSO but has no %s",
                             profile, session ? " (sso-session '" : "", session ? session : "",
                             session ? "')" : "", missing);
-    struct sso s = {.x = x,
+    struct sso l = {.x = s->x,
                     .p = p,
                     .profile = profile,
                     .path = s3_cache_path(s3_profile_home_path("/.aws/sso/cache"), "SHA1",
                                           session ? session : start)};
-    int r = s.path ? sso_token(&s, why) : zc_error_set(why, -ENOMEM, "out of memory");
+    int r = l.path ? sso_token(&l, why) : zc_error_set(why, -ENOMEM, "out of memory");
     if (r == 0)
-        r = sso_keys(&s, out, why);
-    s3_sso_token_free(&s.token);
-    free(s.path);
+        r = sso_keys(&l, out, why);
+    s3_sso_token_free(&l.token);
+    free(l.path);
     return r;
 }

@@ -235,31 +235,35 @@ static int sts_call(struct s3_ctx *x, const struct sts_place *s, const char *act
 
 /* ---- roles ---- */
 
-static void sts_arg(struct zc_buf *b, const char *name, const char *value)
+static void sts_arg(struct zc_buf *b, const char *before, const char *value)
 {
-    if (!value || !value[0])
-        return;
-    zc_buf_addc(b, '&');
-    zc_buf_adds(b, name);
-    zc_buf_addc(b, '=');
-    zc_buf_add_urlenc(b, value, strlen(value), false);
+    if (value)
+        zc_query_add(b, before, value);
 }
 
 static void sts_session(struct zc_buf *b, const char *name)
 {
     char made[64];
     snprintf(made, sizeof(made), "zcache-%lld", (long long)(zc_wall_ns() / ZC_NS_PER_S));
-    sts_arg(b, "RoleSessionName", name && name[0] ? name : made);
+    sts_arg(b, "&RoleSessionName=", name ? name : made);
 }
 
-static int sts_ask(struct s3_ctx *x, const struct s3_profile *p, const char *action,
-                   const struct zc_buf *args, struct s3_keys *keys, const char *source,
-                   struct s3_keys **out, struct zc_error *why)
+static int sts_ask(const struct s3_seek *seek, const char *action, struct zc_buf *args,
+                   struct s3_keys *keys, const char *source, struct s3_keys **out,
+                   struct zc_error *why)
 {
+    struct s3_ctx *x = seek->x;
+    const struct s3_profile *p = seek->p;
     struct sts_place s = {0};
     struct s3_fields f = {0};
     zc_autobuf struct zc_buf body = {0};
     int64_t skew_ns = 0;
+    const char *life = p->v[S3_SET_DURATION];
+    uint64_t n;
+    if (life && zc_parse_uint(life, 900, 43200, &n) < 0)
+        return zc_error_set(why, -EINVAL,
+                            "duration_seconds is '%.30s', not a number from 900 to 43200", life);
+    sts_arg(args, "&DurationSeconds=", life);
     int r = sts_place(x, p, &s, why);
     if (r < 0)
         return r;
@@ -277,54 +281,43 @@ static int sts_ask(struct s3_ctx *x, const struct s3_profile *p, const char *act
     return r;
 }
 
-static int sts_duration(const struct s3_profile *p, struct zc_buf *args, struct zc_error *why)
+int s3_from_role(const struct s3_seek *s, struct s3_keys *source, struct s3_keys **out,
+                 struct zc_error *why)
 {
-    uint64_t n;
-    const char *text = p->v[S3_SET_DURATION];
-    if (text && zc_parse_uint(text, 900, 43200, &n) < 0)
-        return zc_error_set(why, -EINVAL,
-                            "duration_seconds is '%.30s', not a number from 900 to 43200", text);
-    sts_arg(args, "DurationSeconds", text);
-    return 0;
-}
-
-int s3_from_role(struct s3_ctx *x, const struct s3_profile *p, struct s3_keys *source,
-                 struct s3_keys **out, struct zc_error *why)
-{
+    const char *role = s->p->v[S3_SET_ROLE_ARN];
     zc_autobuf struct zc_buf args = {0};
     char words[512];
-    sts_arg(&args, "RoleArn", p->v[S3_SET_ROLE_ARN]);
-    sts_session(&args, p->v[S3_SET_SESSION_NAME]);
-    sts_arg(&args, "ExternalId", p->v[S3_SET_EXTERNAL_ID]);
-    int r = sts_duration(p, &args, why);
-    if (r < 0)
-        return r;
-    snprintf(words, sizeof(words), "role %.200s, assumed with the keys of %.250s",
-             p->v[S3_SET_ROLE_ARN], source->source);
-    return sts_ask(x, p, "AssumeRole", &args, source, words, out, why);
+    sts_arg(&args, "&RoleArn=", role);
+    sts_session(&args, s->p->v[S3_SET_SESSION_NAME]);
+    sts_arg(&args, "&ExternalId=", s->p->v[S3_SET_EXTERNAL_ID]);
+    snprintf(words, sizeof(words), "role %.200s, assumed with the keys of %.250s", role,
+             source->source);
+    return sts_ask(s, "AssumeRole", &args, source, words, out, why);
 }
 
-int s3_from_web_identity(struct s3_ctx *x, const struct s3_profile *p, const char *role,
-                         const char *token_file, const char *session, struct s3_keys **out,
+int s3_from_web_identity(const struct s3_seek *s, bool env, struct s3_keys **out,
                          struct zc_error *why)
 {
-    zc_autobuf struct zc_buf args = {0};
+    const char *file =
+        s3_profile_get(s->p, env ? "AWS_WEB_IDENTITY_TOKEN_FILE" : NULL, S3_SET_WEB_TOKEN_FILE);
+    const char *role = s3_profile_get(s->p, env ? "AWS_ROLE_ARN" : NULL, S3_SET_ROLE_ARN);
+    zc_autosecret struct zc_buf args = {0};
+    zc_autoforget char *token = NULL;
     char words[512];
-    char *token;
-    int r = s3_token_file(token_file, "the web identity token", &token, why);
+    if (!file)
+        return zc_error_set(why, -ENOENT, "AWS_WEB_IDENTITY_TOKEN_FILE is not set");
+    if (!role)
+        return zc_error_set(why, -EINVAL,
+                            "there is a web identity token (%.200s) but no role for it: set "
+                            "AWS_ROLE_ARN, or role_arn in profile '%.100s'",
+                            file, s->name);
+    int r = s3_token_file(file, "the web identity token", &token, why);
     if (r < 0)
         return r;
-    sts_arg(&args, "RoleArn", role);
-    sts_session(&args, session);
-    sts_arg(&args, "WebIdentityToken", token);
-    OPENSSL_cleanse(token, strlen(token));
-    free(token);
-    r = sts_duration(p, &args, why);
-    if (r == 0) {
-        snprintf(words, sizeof(words), "role %.200s by web identity (%.250s)", role, token_file);
-        r = sts_ask(x, p, "AssumeRoleWithWebIdentity", &args, NULL, words, out, why);
-    }
-    if (args.p)
-        OPENSSL_cleanse(args.p, args.cap);
-    return r;
+    sts_arg(&args, "&RoleArn=", role);
+    sts_session(&args,
+                s3_profile_get(s->p, env ? "AWS_ROLE_SESSION_NAME" : NULL, S3_SET_SESSION_NAME));
+    sts_arg(&args, "&WebIdentityToken=", token);
+    snprintf(words, sizeof(words), "role %.200s by web identity (%.250s)", role, file);
+    return sts_ask(s, "AssumeRoleWithWebIdentity", &args, NULL, words, out, why);
 }

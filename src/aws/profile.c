@@ -335,11 +335,15 @@ const char *s3_profile_named(void)
     return name && name[0] ? name : NULL;
 }
 
-bool s3_profile_flag(const struct s3_profile *p, const char *env, enum s3_setting setting)
+const char *s3_profile_get(const struct s3_profile *p, const char *env, enum s3_setting setting)
 {
     const char *v = env ? getenv(env) : NULL;
-    if (!v || !v[0])
-        v = p ? p->v[setting] : NULL;
+    return v && v[0] ? v : p ? p->v[setting] : NULL;
+}
+
+bool s3_profile_flag(const struct s3_profile *p, const char *env, enum s3_setting setting)
+{
+    const char *v = s3_profile_get(p, env, setting);
     return v && strcasecmp(v, "true") == 0;
 }
 

@@ -83,7 +83,9 @@ int s3_profile_read(const char *path, bool config, const char *name, struct s3_p
                     struct zc_error *err);
 /* The name that AWS_PROFILE or AWS_DEFAULT_PROFILE gives, or NULL. */
 const char *s3_profile_named(void);
-/* Is a switch on that a variable (or NULL) or else the profile (or NULL) may set? */
+/* What a variable (or NULL) or else the profile (or NULL) says; NULL: neither says anything. */
+const char *s3_profile_get(const struct s3_profile *p, const char *env, enum s3_setting setting);
+/* Is such a switch on? */
 bool s3_profile_flag(const struct s3_profile *p, const char *env, enum s3_setting setting);
 /* Both files, credentials before config. */
 int s3_profile_read_both(const char *name, struct s3_profile *p, struct zc_error *err);

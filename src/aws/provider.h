@@ -19,24 +19,26 @@
 #include "net/text.h"
 #include "net/url.h"
 
-/* ---- what belongs to all providers of a source ---- */
-
+/* What all sources of one provider share. */
 struct s3_ctx {
-    atomic_uint refs; /* one a provider */
-    char *profile;
-    bool named;    /* the profile was asked for by an option or AWS_PROFILE */
-    bool explicit; /* by an option: the environment's keys and web identity do not count */
-    char *region;  /* option or environment; NULL: the profile's */
-    char *here;    /* the region of this machine, where nothing else names one; or NULL */
-    char *ca_bundle;
+    struct zc_caller caller;
     struct zc_net_tls tls;
-    int64_t skew_ns;  /* STS's clock minus ours, once it has refused a signature for it */
-    bool imds_worked; /* it gave keys before: silence is a failure, not "no such thing here" */
-    struct zc_caller caller; /* stopped for an early end */
+    const char *region; /* option or environment; NULL: the profile's */
+    const char *here;   /* the region of this machine, where nothing else names one; or NULL */
+    int64_t skew_ns;    /* the service's clock minus ours, once it has refused a signature for it */
+    bool imds_worked;   /* it gave keys before: silence is a failure, not "no such thing here" */
 };
 
-struct s3_ctx *s3_ctx_new(const struct s3_chain_config *cfg);
-void s3_ctx_unref(struct s3_ctx *x);
+/* The profile whose keys are looked for. */
+struct s3_seek {
+    struct s3_ctx *x;
+    const char *name;
+    const struct s3_profile *p;
+    const struct s3_seek *up; /* the profile whose role needs them, or NULL */
+};
+
+/* The region in which services are asked. */
+const char *s3_seek_region(const struct s3_seek *s);
 
 /* ---- one question over HTTP ---- */
 
@@ -131,23 +133,15 @@ int s3_cache_write(const char *path, const char *text);
 
 /* ---- the sources ---- */
 
-int s3_from_web_identity(struct s3_ctx *x, const struct s3_profile *p, const char *role,
-                         const char *token_file, const char *session, struct s3_keys **out,
+typedef int s3_from_fn(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why);
+
+s3_from_fn s3_from_sso, s3_from_process, s3_from_container, s3_from_imds;
+s3_from_fn s3_from_login;      /* without a message where the profile has no such login */
+s3_from_fn s3_from_role_cache; /* the session of a role with mfa_serial */
+/* env: the variables count, too. */
+int s3_from_web_identity(const struct s3_seek *s, bool env, struct s3_keys **out,
                          struct zc_error *why);
-int s3_from_role(struct s3_ctx *x, const struct s3_profile *p, struct s3_keys *source,
-                 struct s3_keys **out, struct zc_error *why);
-int s3_from_sso(struct s3_ctx *x, const struct s3_profile *p, const char *profile,
-                struct s3_keys **out, struct zc_error *why);
-/* Without a message where the profile has no such login. */
-int s3_from_login(struct s3_ctx *x, const struct s3_profile *p, const char *profile,
-                  struct s3_keys **out, struct zc_error *why);
-/* The session of a role with mfa_serial. */
-int s3_from_role_cache(const struct s3_profile *p, const char *profile, struct s3_keys **out,
-                       struct zc_error *why);
-int s3_from_process(struct s3_ctx *x, const char *command, const char *profile,
-                    struct s3_keys **out, struct zc_error *why);
-int s3_from_container(struct s3_ctx *x, struct s3_keys **out, struct zc_error *why);
-int s3_from_imds(struct s3_ctx *x, const struct s3_profile *p, struct s3_keys **out,
+int s3_from_role(const struct s3_seek *s, struct s3_keys *source, struct s3_keys **out,
                  struct zc_error *why);
 int s3_from_env(struct s3_keys **out, struct zc_error *why);
 /* A profile's aws_access_key_id and so on; -ENOENT when it has none. where: a file, for words. */

@@ -67,11 +67,7 @@ static void put(const char *path, const char *text)
 static int load(const char *profile, bool explicit, struct s3_creds **out, struct zc_error *err)
 {
     struct s3_chain_config cfg = {.profile = profile, .explicit = explicit};
-    struct s3_provider *list[S3_CHAIN_MAX];
-    int n = s3_chain_new(&cfg, list);
-    assert_int_equal(n, explicit ? S3_CHAIN_MAX - 1 : S3_CHAIN_MAX);
-    assert_int_equal(s3_creds_new(list, (size_t)n, out), 0);
-    return s3_creds_load(*out, err);
+    return s3_creds_new(s3_chain_new(&cfg), out, err);
 }
 
 static void environment_first(void **state)
@@ -234,13 +230,10 @@ static void short_free(struct s3_provider *p)
 
 static void who_waits_does_not_wait_for_ever(void **state)
 {
-    struct short_lived s = {.p = {.name = "short", .load = short_load, .free = short_free},
-                            .life_ns = ZC_NS_PER_S};
-    struct s3_provider *list[] = {&s.p};
+    struct short_lived s = {.p = {.load = short_load, .free = short_free}, .life_ns = ZC_NS_PER_S};
     struct s3_creds *c;
     struct renewed r[4] = {0};
-    assert_int_equal(s3_creds_new(list, 1, &c), 0);
-    assert_int_equal(s3_creds_load(c, NULL), 0);
+    assert_int_equal(s3_creds_new(&s.p, &c, NULL), 0);
     assert_int_equal(zc_net_new(&(struct zc_net_config){.loops = 1}, &net), 0);
     s.hold = true;
     struct s3_keys *old = s3_creds_get(c);
@@ -268,13 +261,10 @@ static void who_waits_does_not_wait_for_ever(void **state)
 
 static void keys_that_end_soon_are_renewed_ahead(void **state)
 {
-    struct short_lived s = {.p = {.name = "short", .load = short_load, .free = short_free},
-                            .life_ns = ZC_NS_PER_S};
-    struct s3_provider *list[] = {&s.p};
+    struct short_lived s = {.p = {.load = short_load, .free = short_free}, .life_ns = ZC_NS_PER_S};
     struct s3_creds *c;
     struct renewed r[5] = {0};
-    assert_int_equal(s3_creds_new(list, 1, &c), 0);
-    assert_int_equal(s3_creds_load(c, NULL), 0);
+    assert_int_equal(s3_creds_new(&s.p, &c, NULL), 0);
     s.life_ns = 3600 * ZC_NS_PER_S;
     struct s3_keys *old = s3_creds_get(c); /* ends in a second: starts the renewal */
     assert_string_equal(old->id, "ID0");
@@ -477,14 +467,12 @@ static void circles_are_refused(void **state)
 
 static void a_failure_is_told_and_not_repeated_at_once(void **state)
 {
-    struct short_lived s = {.p = {.name = "short", .load = short_load, .free = short_free},
+    struct short_lived s = {.p = {.load = short_load, .free = short_free},
                             .life_ns = ZC_NS_PER_S / 10};
-    struct s3_provider *list[] = {&s.p};
     struct s3_creds *c;
     struct renewed r = {0};
     struct zc_error why = {0};
-    assert_int_equal(s3_creds_new(list, 1, &c), 0);
-    assert_int_equal(s3_creds_load(c, NULL), 0);
+    assert_int_equal(s3_creds_new(&s.p, &c, NULL), 0);
     struct s3_keys *k = s3_creds_get(c);
     usleep(120000);
     assert_true(s3_keys_expired(k));

@@ -19,7 +19,7 @@
 struct session {
     struct s3_provider p;
     struct s3 *s;
-    struct s3_ctx *x;
+    struct s3_ctx x;
     bool begun;
 };
 
@@ -62,7 +62,7 @@ static int session_ask(struct session *se, struct s3_keys *keys, struct s3_keys 
                                   .headers = lines,
                                   .timeout_ns = SESSION_TIMEOUT_NS,
                                   .attempts = 1};
-    r = s3_ask(se->x, &a);
+    r = s3_ask(&se->x, &a);
     if (r < 0)
         return s3_ask_words(&a, r, "CreateSession", why);
     if (a.status != 200) {
@@ -94,45 +94,23 @@ static int session_load(struct s3_provider *p, struct s3_keys **out, struct zc_e
         return 0;
     }
     struct s3_keys *keys = s3_creds_get(se->s->creds);
-    int r = keys ? session_ask(se, keys, out, why)
-                 : zc_error_set(why, -EAGAIN, "there are no keys to ask for a session with");
+    int r = session_ask(se, keys, out, why);
     s3_keys_unref(keys);
     return r;
 }
 
-static void session_stop(struct s3_provider *p)
-{
-    zc_caller_stop(&zc_container_of(p, struct session, p)->x->caller);
-}
-
 static void session_free(struct s3_provider *p)
 {
-    struct session *se = zc_container_of(p, struct session, p);
-    s3_ctx_unref(se->x);
-    free(se);
+    free(zc_container_of(p, struct session, p));
 }
 
-int s3_sessions_new(struct s3 *s, struct s3_creds **out)
+int s3_sessions_new(struct s3 *s, struct zc_error *err)
 {
-    const struct s3_chain_config cfg = {.net = s->net, .profile = ""};
     struct session *se = calloc(1, sizeof(*se));
-    struct s3_ctx *x = se ? s3_ctx_new(&cfg) : NULL;
-    if (!x) {
-        free(se);
-        return -ENOMEM;
-    }
-    x->tls = s->tls;
-    se->p = (struct s3_provider){.name = "session",
-                                 .load = session_load,
-                                 .dynamic = true,
-                                 .stop = session_stop,
-                                 .free = session_free};
-    se->s = s;
-    se->x = x;
-    struct s3_provider *list[] = {&se->p};
-    if (s3_creds_new(list, 1, out) < 0) {
-        session_free(&se->p);
-        return -ENOMEM;
-    }
-    return s3_creds_load(*out, NULL);
+    if (se)
+        *se = (struct session){
+            .p = {.load = session_load, .free = session_free, .caller = &se->x.caller},
+            .s = s,
+            .x = {ZC_CALLER(s->net), s->tls}};
+    return s3_creds_new(se ? &se->p : NULL, &s->sessions, err);
 }

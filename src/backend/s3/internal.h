@@ -201,9 +201,8 @@ static inline bool s3_ok(int status)
     return status == 200 || status == 206 || status == 204;
 }
 
-/* cred_session.c: keys that are quicker than those of s3->creds, while there are some. 0 or
-   -ENOMEM; *out is to be freed before the source, also after a failure. */
-int s3_sessions_new(struct s3 *s, struct s3_creds **out);
+/* cred_session.c: makes s->sessions, whose keys are quicker than those of s->creds. */
+int s3_sessions_new(struct s3 *s, struct zc_error *err);
 
 /* words.c */
 /* The errno of a refusal, or of a failure below HTTP (net_err < 0), with words for a person. */

@@ -282,11 +282,10 @@ static int config_attempts(struct s3 *s, const char *text, struct zc_error *err)
 static const char *config_region(const struct s3 *s, const struct zc_s3_config *cfg,
                                  const struct s3_profile *p, char here[64])
 {
-    const struct s3_chain_config ask = {.net = s->net, .profile = config_profile(cfg)};
     const char *region =
         config_first(cfg->region, "AWS_REGION", "AWS_DEFAULT_REGION", p->v[S3_SET_REGION]);
     if (!region && !s->endpoint)
-        s3_instance_region(&ask, p, here);
+        s3_instance_region(s->net, p, here);
     return region ? region : here[0] ? here : "us-east-1";
 }
 
@@ -328,10 +327,8 @@ static int config_place(struct s3 *s, const struct zc_s3_config *cfg, const stru
     return r < 0 ? zc_error_set(err, r, "out of memory") : 0;
 }
 
-/* Providers in their order; how many, or -ENOMEM with words. */
-static int config_chain(struct zc_net *net, const struct zc_s3_config *cfg, const char *here,
-                        const char *ca_bundle, struct s3_provider *list[S3_CHAIN_MAX],
-                        struct zc_error *err)
+static struct s3_provider *config_chain(struct zc_net *net, const struct zc_s3_config *cfg,
+                                        const char *here, const char *ca_bundle)
 {
     struct s3_chain_config chain = {
         .net = net,
@@ -342,25 +339,7 @@ static int config_chain(struct zc_net *net, const struct zc_s3_config *cfg, cons
         .here = here[0] ? here : NULL,
         .ca_bundle = ca_bundle,
     };
-    int n = s3_chain_new(&chain, list);
-    return n < 0 ? zc_error_set(err, n, "out of memory") : n;
-}
-
-static int config_creds(struct s3 *s, const struct zc_s3_config *cfg, const char *here,
-                        struct zc_error *err)
-{
-    struct s3_provider *list[S3_CHAIN_MAX];
-    if (s->anonymous)
-        return 0;
-    int n = config_chain(s->net, cfg, here, s->ca_bundle, list, err);
-    if (n < 0)
-        return n;
-    if (s3_creds_new(list, (size_t)n, &s->creds) < 0) {
-        for (int i = 0; i < n; i++)
-            list[i]->free(list[i]);
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    }
-    return s3_creds_load(s->creds, err);
+    return s3_chain_new(&chain);
 }
 
 /* A file with the 32 bytes themselves, or their base64. */
@@ -394,8 +373,7 @@ static int config_customer_key(struct s3 *s, const char *path, struct zc_error *
 /* AWS's tools check wherever they can, unless they are told not to. */
 static bool config_sums(const struct s3_profile *p)
 {
-    const char *when =
-        config_first(NULL, "AWS_RESPONSE_CHECKSUM_VALIDATION", NULL, p->v[S3_SET_CHECKSUMS]);
+    const char *when = s3_profile_get(p, "AWS_RESPONSE_CHECKSUM_VALIDATION", S3_SET_CHECKSUMS);
     return !when || strcasecmp(when, "when_required") != 0;
 }
 
@@ -441,20 +419,18 @@ static int config_all(struct s3 *s, const struct zc_s3_config *cfg, struct s3_pr
     s->guard = cfg->sign_payload ? S3_GUARD_SIGNATURE : S3_GUARD_BOTH;
     s->sums = config_sums(p);
     s->probe_ns = cfg->probe_ns ? ZC_MIN(cfg->probe_ns, S3_PROBE_NS) : S3_PROBE_NS;
-    r = config_attempts(s, config_first(NULL, "AWS_MAX_ATTEMPTS", NULL, p->v[S3_SET_MAX_ATTEMPTS]),
-                        err);
+    r = config_attempts(s, s3_profile_get(p, "AWS_MAX_ATTEMPTS", S3_SET_MAX_ATTEMPTS), err);
     if (r == 0)
         r = config_endpoint(s, cfg, config_endpoint_url(cfg, p), err);
     if (r == 0)
         r = config_place(s, cfg, p, here, err);
     if (r == 0 && cfg->customer_key)
         r = config_customer_key(s, cfg->customer_key, err);
-    if (r == 0)
-        r = config_creds(s, cfg, here, err);
+    if (r == 0 && !s->anonymous)
+        r = s3_creds_new(config_chain(s->net, cfg, here, s->ca_bundle), &s->creds, err);
     if (r == 0 && s->where.zone[0] && !s->anonymous &&
-        !s3_profile_flag(p, "AWS_S3_DISABLE_EXPRESS_SESSION_AUTH", S3_SET_NO_SESSIONS) &&
-        s3_sessions_new(s, &s->sessions) < 0)
-        return zc_error_set(err, -ENOMEM, "out of memory");
+        !s3_profile_flag(p, "AWS_S3_DISABLE_EXPRESS_SESSION_AUTH", S3_SET_NO_SESSIONS))
+        r = s3_sessions_new(s, err);
     return r;
 }
 
@@ -533,17 +509,10 @@ void zc_s3_look(struct zc_backend *be, struct zc_s3_view *out)
 int zc_s3_walk(struct zc_net *net, const struct zc_s3_config *cfg, zc_s3_walk_fn *fn, void *arg)
 {
     const char *ca = config_first(cfg->ca_bundle, "AWS_CA_BUNDLE", NULL, NULL);
-    struct s3_provider *list[S3_CHAIN_MAX];
-    struct s3_keys *keys = NULL;
-    int r = -ENOENT, n = config_chain(net, cfg, "", ca, list, NULL);
-    for (int i = 0; i < n && r == -ENOENT; i++) {
-        struct zc_error why = {0};
-        r = list[i]->load(list[i], &keys, &why);
-        if (r != -ENOENT || why.text[0])
-            fn(arg, list[i]->name, r, r == 0 ? keys->source : why.text);
-    }
-    s3_keys_unref(keys);
-    for (int i = 0; i < n; i++)
-        list[i]->free(list[i]);
-    return n < 0 ? n : r;
+    struct s3_provider *chain = config_chain(net, cfg, "", ca);
+    if (!chain)
+        return -ENOMEM;
+    int r = s3_chain_walk(chain, fn, arg);
+    chain->free(chain);
+    return r;
 }
