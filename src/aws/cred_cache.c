@@ -6,12 +6,13 @@
  */
 #include "aws/provider.h"
 
+#include "base/errtext.h"
 #include "base/hex.h"
+#include "base/log.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <jansson.h>
-#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
@@ -29,23 +30,40 @@ char *s3_cache_path(char *folder, const char *digest, const char *what)
     return zc_textf("%s/%s.json", owned, hex);
 }
 
-int s3_cache_write(const char *path, const char *text)
+/* ---- logins ---- */
+
+int s3_login_again(const struct s3_login *l, struct zc_error *why, const char *fmt, ...)
 {
-    zc_autofree char *tmp = NULL;
-    size_t n = strlen(text);
-    if (asprintf(&tmp, "%s.XXXXXX", path) < 0) {
-        tmp = NULL;
-        return -ENOMEM;
-    }
-    int fd = mkostemp(tmp, O_CLOEXEC); /* mode 0600 */
-    if (fd < 0)
-        return -errno;
-    bool ok = write(fd, text, n) == (ssize_t)n && fsync(fd) == 0;
-    ok = close(fd) == 0 && ok && rename(tmp, path) == 0;
-    int r = ok ? 0 : -errno;
-    if (!ok)
+    char what[700];
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(what, sizeof(what), fmt, ap);
+    va_end(ap);
+    return zc_error_set(why, -EACCES, "%s: %s --profile %.100s", what, l->command, l->s->name);
+}
+
+int s3_login_read(const struct s3_login *l, struct zc_buf *text, struct zc_error *why)
+{
+    int r = zc_secret_read(l->path, S3_ASK_MAX, text);
+    if (r == -ENOENT)
+        return s3_login_again(l, why, "nobody has logged in yet");
+    return r < 0 ? zc_error_set(why, -EACCES, "the login in %.300s cannot be read: %s", l->path,
+                                zc_errtext(-r))
+                 : 0;
+}
+
+void s3_login_write(const struct s3_login *l, const json_t *file)
+{
+    zc_autofree char *tmp = zc_textf("%s.XXXXXX", l->path);
+    if (access(l->path, F_OK) < 0)
+        return;
+    zc_autoclose int fd = tmp ? mkostemp(tmp, O_CLOEXEC) : -1; /* mode 0600 */
+    if (fd >= 0 && json_dumpfd(file, fd, JSON_INDENT(2)) == 0 && fsync(fd) == 0 &&
+        rename(tmp, l->path) == 0)
+        return;
+    zc_warn("the renewed login cannot be written to %s: %s", l->path, zc_errtext(errno));
+    if (fd >= 0)
         unlink(tmp);
-    return r;
 }
 
 /* ---- sessions of roles ---- */

@@ -175,59 +175,59 @@ void s3_decode_refusal(const char *p, size_t n, char *out, size_t size)
 
 /* ---- the SSO cache ---- */
 
+json_t *s3_encode_time(int64_t in_s)
+{
+    time_t t = time(NULL) + in_s;
+    struct tm tm;
+    char text[40];
+    strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&t, &tm));
+    return json_string(text);
+}
+
 void s3_sso_token_free(struct s3_sso_token *t)
 {
-    zc_secret_forget(&t->access);
-    free(t->client_id);
-    zc_secret_forget(&t->client_secret);
-    zc_secret_forget(&t->refresh);
+    json_decref(t->file);
     *t = (struct s3_sso_token){0};
+}
+
+/* Takes the fields from the file. False: it has no token. */
+static bool sso_fields(struct s3_sso_token *t)
+{
+    const char *end, *until = json_string_value(json_object_get(t->file, "registrationExpiresAt"));
+    if (json_unpack(t->file, "{ssssss}", "clientId", &t->client_id, "clientSecret",
+                    &t->client_secret, "refreshToken", &t->refresh) < 0)
+        t->client_id = t->client_secret = t->refresh = NULL;
+    if (!until || s3_decode_time(until, &t->registration_ns) < 0)
+        t->registration_ns = 0;
+    return json_unpack(t->file, "{ssss}", "accessToken", &t->access, "expiresAt", &end) == 0 &&
+           s3_token_ok(t->access, KEY_TOKEN_MAX) && s3_decode_time(end, &t->expires_ns) == 0;
 }
 
 int s3_decode_sso_file(const char *p, size_t n, struct s3_sso_token *out, struct zc_error *why)
 {
-    struct s3_sso_token t = {0};
-    json_t *o = decode_object(p, n);
-    const char *end = json_string_value(json_object_get(o, "expiresAt"));
-    const char *until = json_string_value(json_object_get(o, "registrationExpiresAt"));
-    t.access = decode_text(o, "accessToken");
-    t.client_id = decode_text(o, "clientId");
-    t.client_secret = decode_text(o, "clientSecret");
-    t.refresh = decode_text(o, "refreshToken");
-    bool ok = t.access && s3_token_ok(t.access, KEY_TOKEN_MAX) && end &&
-              s3_decode_time(end, &t.expires_ns) == 0;
-    if (!until || s3_decode_time(until, &t.registration_ns) < 0)
-        t.registration_ns = 0;
-    json_decref(o);
-    if (!ok) {
-        s3_sso_token_free(&t);
-        return zc_error_set(why, -EBADMSG, "it holds no accessToken with an expiresAt");
-    }
-    if (!t.client_id || !t.client_secret || !t.refresh) {
-        free(zc_steal_ptr(&t.client_id));
-        zc_secret_forget(&t.client_secret);
-        zc_secret_forget(&t.refresh);
-    }
-    *out = t;
-    return 0;
+    *out = (struct s3_sso_token){.file = decode_object(p, n)};
+    if (sso_fields(out))
+        return 0;
+    s3_sso_token_free(out);
+    return zc_error_set(why, -EBADMSG, "it holds no accessToken with an expiresAt");
 }
 
-int s3_decode_sso_created(const char *p, size_t n, char **access, char **refresh, int64_t *life_s,
-                          struct zc_error *why)
+int s3_decode_sso_created(const char *p, size_t n, struct s3_sso_token *t, struct zc_error *why)
 {
-    json_t *o = decode_object(p, n);
-    char *token = decode_text(o, "accessToken"), *again = decode_text(o, "refreshToken");
+    json_t *o = decode_object(p, n), *token = json_object_get(o, "accessToken"),
+           *again = json_object_get(o, "refreshToken");
     json_int_t life = json_integer_value(json_object_get(o, "expiresIn"));
-    json_decref(o);
-    if (!token || !s3_token_ok(token, KEY_TOKEN_MAX) || life <= 0 || life > INT32_MAX) {
-        zc_secret_forget(&token);
-        zc_secret_forget(&again);
-        return zc_error_set(why, -EBADMSG, "the answer has no accessToken with an expiresIn");
+    bool ok = json_is_string(token) && s3_token_ok(json_string_value(token), KEY_TOKEN_MAX) &&
+              life > 0 && life <= INT32_MAX;
+    if (ok) {
+        json_object_set(t->file, "accessToken", token);
+        json_object_set_new(t->file, "expiresAt", s3_encode_time(life));
+        if (json_is_string(again))
+            json_object_set(t->file, "refreshToken", again);
+        ok = sso_fields(t);
     }
-    *access = token;
-    *refresh = again;
-    *life_s = (int64_t)life;
-    return 0;
+    json_decref(o);
+    return ok ? 0 : zc_error_set(why, -EBADMSG, "the answer has no accessToken with an expiresIn");
 }
 
 /* ---- STS ---- */

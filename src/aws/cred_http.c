@@ -7,6 +7,7 @@
 #include "aws/text.h"
 
 #include "base/errtext.h"
+#include "base/release.h"
 #include "base/text.h"
 
 #include <arpa/inet.h>
@@ -22,11 +23,53 @@
 
 /* ---- one attempt ---- */
 
+/* Writes the header lines of a signed request, each with a NUL. One with a body is a form. */
+static int ask_sign(const struct s3_ask *a, int64_t skew_ns, struct zc_buf *out)
+{
+    char date[17], hash[S3_SHA256_HEX + 1];
+    uint8_t key[S3_SHA256_BYTES];
+    struct zc_url u;
+    if (zc_url_parse(a->url, &u) < 0)
+        return -EINVAL;
+    size_t n = strcspn(u.rest, "?");
+    zc_autofree char *path = strndup(u.rest, n);
+    s3_sign_date((zc_wall_ns() + skew_ns) / ZC_NS_PER_S, date);
+    s3_sign_hash(a->body, a->body ? strlen(a->body) : 0, hash);
+    const struct s3_sign_header form = {"content-type", S3_ASK_FORM},
+                                sum = {"x-amz-content-sha256", hash};
+    const struct s3_sign_header host = {"host", u.authority}; /* see call_build.c */
+    const struct s3_sign_header h[] = {a->body ? form : host,
+                                       a->body ? host : sum,
+                                       {"x-amz-date", date},
+                                       {"x-amz-security-token", a->keys->token}};
+    const struct s3_sign_request req = {.method = a->method,
+                                        .path = path,
+                                        .query = u.rest[n] ? u.rest + n + 1 : "",
+                                        .headers = h,
+                                        .n_headers = a->keys->token ? 4 : 3,
+                                        .payload = hash};
+    for (size_t i = 0; i < req.n_headers; i++)
+        zc_buf_addf(out, "%s: %s%c", h[i].name, h[i].value, 0);
+    zc_buf_adds(out, "Authorization: ");
+    int r = path ? s3_keys_signing(a->keys, date, a->region, a->service, key) : -ENOMEM;
+    return r < 0 ? r
+                 : s3_sign_authorization(&req, date, a->region, a->service, a->keys->id, key, out);
+}
+
 static int ask_once(struct s3_ctx *x, struct s3_ask *a)
 {
+    const char *headers[ZC_ARRAY_SIZE(a->headers) + 7] = {zc_agent_header()};
+    zc_autosecret struct zc_buf lines = {0};
+    size_t n = 1;
+    int r = a->keys ? ask_sign(a, x->skew_ns, &lines) : 0;
+    if (r < 0)
+        return r;
+    for (size_t at = 0; at < lines.len; at += strlen(lines.p + at) + 1)
+        headers[n++] = lines.p + at;
+    memcpy(headers + n, a->headers, sizeof(a->headers));
     struct zc_http http = {.method = a->method,
                            .url = a->url,
-                           .headers = a->headers,
+                           .headers = headers,
                            .tls = &x->tls,
                            .body = a->body,
                            .body_len = a->body ? strlen(a->body) : 0,
@@ -35,7 +78,7 @@ static int ask_once(struct s3_ctx *x, struct s3_ask *a)
                            .deadline_ns = zc_now_ns() + a->timeout_ns,
                            .direct = a->direct};
     zc_autosecret struct zc_buf body = {.max = S3_ASK_MAX};
-    int r = zc_caller_run(&x->caller, &http, &body);
+    r = zc_caller_run(&x->caller, &http, &body);
     memcpy(a->why, http.why, sizeof(a->why));
     if (r < 0)
         return r == -EMSGSIZE ? -EBADMSG : r;
@@ -55,7 +98,7 @@ int s3_ask(struct s3_ctx *x, struct s3_ask *a)
     for (unsigned i = 1;; i++, pause *= 2) {
         int r = ask_once(x, a);
         bool again = r < 0 ? r != -ECANCELED && r != -ESHUTDOWN && r != -EPROTO && r != -EBADMSG
-                           : s3_ask_later(a);
+                           : s3_ask_refusal(a) == -EAGAIN;
         if (!again || i >= a->attempts)
             return r;
         if (!zc_caller_pause(&x->caller, pause / 2 + zc_jitter(pause)))
@@ -70,11 +113,25 @@ void s3_ask_free(struct s3_ask *a)
     free(zc_steal_ptr(&a->text));
 }
 
-int s3_ask_words(const struct s3_ask *a, int r, const char *name, struct zc_error *why)
+int s3_ask_any(struct s3_ctx *x, struct s3_ask *a, struct zc_error *why)
 {
+    int r = s3_ask(x, a);
     if (r == -ECANCELED || r == -ESHUTDOWN)
         return zc_error_set(why, -ECANCELED, "cancelled");
-    return zc_error_set(why, -EAGAIN, "%s at %.200s does not answer (%s)", name, a->url, a->why);
+    return r < 0 ? zc_error_set(why, -EAGAIN, "%s at %.200s does not answer (%s)", a->name, a->url,
+                                a->why)
+                 : 0;
+}
+
+int s3_ask_ok(struct s3_ctx *x, struct s3_ask *a, struct zc_error *why)
+{
+    char said[300];
+    int r = s3_ask_any(x, a, why);
+    if (r < 0 || a->status == 200)
+        return r;
+    s3_decode_refusal(a->text, a->len, said, sizeof(said));
+    return zc_error_set(why, s3_ask_refusal(a), "%s at %.200s answers HTTP %d%s%s", a->name, a->url,
+                        a->status, said[0] ? ", " : "", said);
 }
 
 /* ---- addresses ---- */
@@ -87,6 +144,8 @@ const char *s3_seek_region(const struct s3_seek *s)
 
 char *s3_url_join(const char *base, const char *path)
 {
+    if (!base || !path)
+        return NULL;
     size_t n = strlen(base);
     while (n && base[n - 1] == '/')
         n--;
@@ -124,7 +183,7 @@ char *s3_service_url(const struct s3_profile *p, const char *env, enum s3_settin
     for (size_t i = 0; i < ZC_ARRAY_SIZE(places) && !ignore; i++)
         if (places[i] && places[i][0])
             return strdup(places[i]);
-    return strdup(fallback);
+    return fallback ? strdup(fallback) : NULL;
 }
 
 /* ---- tokens ---- */

@@ -8,10 +8,7 @@
  */
 #include "aws/provider.h"
 #include "aws/region.h"
-#include "base/errtext.h"
 #include "base/hex.h"
-#include "base/log.h"
-#include "base/release.h"
 
 #include <errno.h>
 #include <jansson.h>
@@ -31,18 +28,10 @@
 #define LOGIN_NUMBER 32 /* bytes of a coordinate, and of half a signature */
 
 struct login {
-    struct s3_ctx *x;
-    const struct s3_profile *p;
-    const char *profile;
-    char *path; /* of the file */
+    struct s3_login at;
     json_t *file;
     struct s3_fields keys; /* that it has */
 };
-
-static int login_again(const struct login *l, const char *what, struct zc_error *why)
-{
-    return zc_error_set(why, -EACCES, "%s: aws login --profile %.100s", what, l->profile);
-}
 
 /* ---- the proof ---- */
 
@@ -118,24 +107,17 @@ static int proof_make(const char *pem, const char *url, int64_t now_s, struct zc
 
 static int login_read(struct login *l, struct zc_error *why)
 {
-    struct zc_buf text = {0};
-    struct zc_error bad = {0};
-    char what[500];
-    int r = zc_secret_read(l->path, S3_ASK_MAX, &text);
-    if (r == -ENOENT) {
-        r = login_again(l, "nobody has logged in yet", why);
-    } else if (r < 0) {
-        r = zc_error_set(why, -EACCES, "the login in %.300s cannot be read: %s", l->path,
-                         zc_errtext(-r));
-    } else if (s3_decode_json(S3_ANSWER_LOGIN, text.p, text.len, &l->keys, &bad) < 0) {
-        snprintf(what, sizeof(what), "the login in %.300s is of no use (%.100s); log in again",
-                 l->path, bad.text);
-        r = login_again(l, what, why);
-    } else {
-        l->file = json_loadb(text.p, text.len, 0, NULL);
-    }
-    zc_secret_free(&text);
-    return r;
+    zc_autosecret struct zc_buf text = {0};
+    struct zc_error bad;
+    int r = s3_login_read(&l->at, &text, why);
+    if (r < 0)
+        return r;
+    if (s3_decode_json(S3_ANSWER_LOGIN, text.p, text.len, &l->keys, &bad) < 0)
+        return s3_login_again(&l->at, why,
+                              "the login in %.300s is of no use (%.100s); log in again", l->at.path,
+                              bad.text);
+    l->file = json_loadb(text.p, text.len, 0, NULL);
+    return 0;
 }
 
 /* Puts what the service has answered into the file, and takes the keys from there. */
@@ -144,42 +126,31 @@ static int login_take(struct login *l, const struct s3_ask *a, struct zc_error *
     json_t *said = json_loadb(a->text, a->len, 0, NULL);
     json_t *token = json_object_get(said, "accessToken");
     json_int_t life = json_integer_value(json_object_get(said, "expiresIn"));
-    char date[17], end[40];
-    s3_sign_date(zc_wall_ns() / ZC_NS_PER_S + (life > 0 && life < INT32_MAX ? life : 0), date);
-    snprintf(end, sizeof(end), "%.4s-%.2s-%.2sT%.2s:%.2s:%.2sZ", date, date + 4, date + 6, date + 9,
-             date + 11, date + 13);
-    json_object_set_new(token, "expiresAt", json_string(end));
+    json_object_set_new(token, "expiresAt",
+                        s3_encode_time(life > 0 && life < INT32_MAX ? life : 0));
     bool has = json_object_update(json_object_get(l->file, "accessToken"), token) == 0;
     if (json_object_get(said, "refreshToken"))
         json_object_set(l->file, "refreshToken", json_object_get(said, "refreshToken"));
     json_decref(said);
-    char *text = has ? json_dumps(l->file, JSON_INDENT(2)) : NULL;
+    zc_autoforget char *text = has ? json_dumps(l->file, JSON_INDENT(2)) : NULL;
     struct s3_fields keys = {0};
     int r = text ? s3_decode_json(S3_ANSWER_LOGIN, text, strlen(text), &keys, why)
                  : zc_error_set(why, -EBADMSG, "the answer has no accessToken");
     if (r == 0) {
         s3_fields_free(&l->keys);
         l->keys = keys;
-        int w = s3_cache_write(l->path, text);
-        if (w < 0)
-            zc_warn("the renewed login cannot be written to %s: %s", l->path, zc_errtext(-w));
+        s3_login_write(&l->at, l->file);
     }
-    if (text)
-        OPENSSL_cleanse(text, strlen(text));
-    free(text);
     return r;
 }
 
 /* ---- renewing ---- */
 
-static char *login_url(const struct login *l)
+static char *login_url(const struct s3_seek *s)
 {
-    const char *region = l->x->region             ? l->x->region
-                         : l->p->v[S3_SET_REGION] ? l->p->v[S3_SET_REGION]
-                         : l->x->here             ? l->x->here
-                                                  : "us-east-1";
-    bool fips = s3_profile_flag(l->p, "AWS_USE_FIPS_ENDPOINT", S3_SET_FIPS);
-    bool dual = s3_profile_flag(l->p, "AWS_USE_DUALSTACK_ENDPOINT", S3_SET_DUAL_STACK);
+    const char *region = s3_seek_region(s);
+    bool fips = s3_profile_flag(s->p, "AWS_USE_FIPS_ENDPOINT", S3_SET_FIPS);
+    bool dual = s3_profile_flag(s->p, "AWS_USE_DUALSTACK_ENDPOINT", S3_SET_DUAL_STACK);
     const char *domain = dual ? s3_region_dual_domain(region) : s3_region_domain(region);
     /* The plain addresses of the older partitions are not below their domains. */
     const char *own = fips || dual                              ? NULL
@@ -187,16 +158,12 @@ static char *login_url(const struct login *l)
                       : strcmp(domain, "amazonaws.com") == 0    ? "aws.amazon.com"
                       : strcmp(domain, "amazonaws.com.cn") == 0 ? "amazonaws.cn"
                                                                 : NULL;
-    zc_autofree char *fallback = NULL, *base = NULL;
-    int n =
-        own ? asprintf(&fallback, "https://%s.signin.%s", region, own)
-            : asprintf(&fallback, "https://signin%s.%s.%s", fips ? "-fips" : "", region, domain);
-    if (n < 0)
-        fallback = NULL;
-    base = fallback
-               ? s3_service_url(l->p, "AWS_ENDPOINT_URL_SIGNIN", S3_SET_ENDPOINT_SIGNIN, fallback)
-               : NULL;
-    return base ? s3_url_join(base, "/v1/token") : NULL;
+    zc_autofree char *aws =
+        own ? zc_textf("https://%s.signin.%s", region, own)
+            : zc_textf("https://signin%s.%s.%s", fips ? "-fips" : "", region, domain);
+    zc_autofree char *base =
+        s3_service_url(s->p, "AWS_ENDPOINT_URL_SIGNIN", S3_SET_ENDPOINT_SIGNIN, aws);
+    return s3_url_join(base, "/v1/token");
 }
 
 static int login_renew(struct login *l, struct zc_error *why)
@@ -206,76 +173,55 @@ static int login_renew(struct login *l, struct zc_error *why)
     const char *token = json_string_value(json_object_get(l->file, "refreshToken"));
     if (!pem || !client || !token)
         return zc_error_set(why, -EACCES, "it cannot be renewed");
-    zc_autofree char *url = login_url(l);
-    zc_autobuf struct zc_buf header = {0};
+    zc_autofree char *url = login_url(l->at.s);
+    zc_autobuf struct zc_buf proof = {0};
     json_t *ask = json_pack("{ssssss}", "clientId", client, "refreshToken", token, "grantType",
                             "refresh_token");
-    zc_autofree char *body = ask ? json_dumps(ask, JSON_COMPACT) : NULL;
+    zc_autoforget char *body = ask ? json_dumps(ask, JSON_COMPACT) : NULL;
     json_decref(ask);
     if (!url || !body)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    zc_autobuf struct zc_buf proof = {0};
-    if (proof_make(pem, url, (zc_wall_ns() + l->x->skew_ns) / ZC_NS_PER_S, &proof) < 0)
+    struct s3_ctx *x = l->at.s->x;
+    if (proof_make(pem, url, (zc_wall_ns() + x->skew_ns) / ZC_NS_PER_S, &proof) < 0)
         return zc_error_set(why, -EACCES, "its dpopKey is not a key");
-    zc_buf_adds(&header, "DPoP: ");
-    zc_buf_add(&header, proof.p, proof.len);
-    zc_buf_addc(&header, '\0');
-    const char *const headers[] = {"Content-Type: application/json", zc_agent_header(), header.p,
-                                   NULL};
-    zc_autoask struct s3_ask a = {.method = "POST",
+    zc_autofree char *header = zc_textf("DPoP: %s", proof.p);
+    zc_autoask struct s3_ask a = {.name = "the sign-in service",
+                                  .method = "POST",
                                   .url = url,
-                                  .headers = headers,
+                                  .headers = {"Content-Type: application/json", header},
                                   .body = body,
                                   .timeout_ns = LOGIN_TIMEOUT_NS,
                                   .attempts = LOGIN_ATTEMPTS};
-    int r = header.failed ? -ENOMEM : s3_ask(l->x, &a);
-    OPENSSL_cleanse(body, strlen(body));
-    if (r < 0)
-        return s3_ask_words(&a, r, "the sign-in service", why);
-    if (a.status == 200)
-        return login_take(l, &a, why);
-    char said[300];
-    s3_decode_refusal(a.text, a.len, said, sizeof(said));
-    return zc_error_set(why, s3_ask_later(&a) ? -EAGAIN : -EACCES,
-                        "the sign-in service at %.200s answers HTTP %d%s%s", url, a.status,
-                        said[0] ? ", " : "", said);
+    int r = header ? s3_ask_ok(x, &a, why) : zc_error_set(why, -ENOMEM, "out of memory");
+    return r < 0 ? r : login_take(l, &a, why);
 }
 
 static int login_keys(struct login *l, struct zc_error *why)
 {
     struct zc_error renewal = {0};
-    char what[600];
     int r = login_read(l, why);
-    if (r < 0)
+    if (r < 0 || l->keys.expires_ns - zc_wall_ns() > LOGIN_EARLY_NS)
         return r;
-    if (l->keys.expires_ns - zc_wall_ns() > LOGIN_EARLY_NS || login_renew(l, &renewal) == 0)
-        return 0;
-    if (l->keys.expires_ns > zc_wall_ns())
-        return 0; /* they still serve */
+    if (login_renew(l, &renewal) == 0 || l->keys.expires_ns > zc_wall_ns())
+        return 0; /* renewed, or they still serve */
     if (renewal.code == -EAGAIN || renewal.code == -ECANCELED)
         return zc_error_set(why, renewal.code, "%s", renewal.text);
-    snprintf(what, sizeof(what), "the login has ended (%.400s)", renewal.text);
-    return login_again(l, what, why);
+    return s3_login_again(&l->at, why, "the login has ended (%.400s)", renewal.text);
 }
 
 int s3_from_login(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
-    const struct s3_profile *p = s->p;
-    const char *profile = s->name;
-    const char *session = p->v[S3_SET_LOGIN_SESSION];
+    const char *session = s->p->v[S3_SET_LOGIN_SESSION];
     char source[200];
     if (!session)
         return -ENOENT;
-    struct login l = {.x = s->x,
-                      .p = p,
-                      .profile = profile,
-                      .path = s3_cache_path(s3_profile_login_path(), "SHA256", session)};
-    int r = l.path ? login_keys(&l, why) : zc_error_set(why, -ENOMEM, "out of memory");
-    snprintf(source, sizeof(source), "the login of profile '%.100s' (aws login)", profile);
+    zc_autofree char *path = s3_cache_path(s3_profile_login_path(), "SHA256", session);
+    struct login l = {.at = {s, "aws login", path}};
+    int r = path ? login_keys(&l, why) : zc_error_set(why, -ENOMEM, "out of memory");
+    snprintf(source, sizeof(source), "the login of profile '%.100s' (aws login)", s->name);
     if (r == 0)
         r = s3_fields_keys(&l.keys, 0, source, out, why);
     s3_fields_free(&l.keys);
     json_decref(l.file);
-    free(l.path);
     return r;
 }

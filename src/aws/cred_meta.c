@@ -14,7 +14,6 @@
 #include "base/units.h"
 
 #include <errno.h>
-#include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -32,37 +31,31 @@
 
 struct imds {
     struct s3_ctx *x;
-    char *base;
-    char header[1200]; /* the token */
+    const char *base;
+    char *header; /* with the token, once there is one */
     int64_t timeout_ns;
     unsigned attempts;
 };
 
-static int imds_number(const char *env, const char *profile, uint64_t max, uint64_t *out,
-                       struct zc_error *why)
+static int imds_number(const struct s3_profile *p, const char *env, enum s3_setting setting,
+                       uint64_t max, uint64_t *out, struct zc_error *why)
 {
-    const char *text = getenv(env);
-    if (!text || !text[0])
-        text = profile;
+    const char *text = s3_profile_get(p, env, setting);
     if (text && zc_parse_uint(text, 1, max, out) < 0)
         return zc_error_set(why, -EINVAL,
-                            "%s (or the profile's) is '%.30s', not a number from 1 "
-                            "to %u",
-                            env, text, (unsigned)max);
+                            "%s (or the profile's) is '%.30s', not a number from 1 to %u", env,
+                            text, (unsigned)max);
     return 0;
 }
 
 static int imds_setup(struct imds *m, const struct s3_profile *p, struct zc_error *why)
 {
-    const char *url = getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-    const char *mode = getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE");
+    const char *url = s3_profile_get(p, "AWS_EC2_METADATA_SERVICE_ENDPOINT", S3_SET_IMDS_ENDPOINT);
+    const char *mode =
+        s3_profile_get(p, "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", S3_SET_IMDS_MODE);
     uint64_t seconds = IMDS_TIMEOUT_S,
              attempts = m->x->imds_worked ? IMDS_ATTEMPTS_KNOWN : IMDS_ATTEMPTS;
     struct zc_url parts;
-    if (!url || !url[0])
-        url = p->v[S3_SET_IMDS_ENDPOINT];
-    if (!mode || !mode[0])
-        mode = p->v[S3_SET_IMDS_MODE];
     if (mode && strcasecmp(mode, "IPv4") != 0 && strcasecmp(mode, "IPv6") != 0)
         return zc_error_set(why, -EINVAL,
                             "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE is '%.30s'; it can be IPv4 or "
@@ -74,89 +67,78 @@ static int imds_setup(struct imds *m, const struct s3_profile *p, struct zc_erro
     if (zc_url_parse(url, &parts) < 0)
         return zc_error_set(why, -EINVAL,
                             "AWS_EC2_METADATA_SERVICE_ENDPOINT is '%.200s', not a URL", url);
-    int r =
-        imds_number("AWS_METADATA_SERVICE_TIMEOUT", p->v[S3_SET_IMDS_TIMEOUT], 60, &seconds, why);
+    int r = imds_number(p, "AWS_METADATA_SERVICE_TIMEOUT", S3_SET_IMDS_TIMEOUT, 60, &seconds, why);
     if (r == 0)
-        r = imds_number("AWS_METADATA_SERVICE_NUM_ATTEMPTS", p->v[S3_SET_IMDS_ATTEMPTS], 20,
-                        &attempts, why);
+        r = imds_number(p, "AWS_METADATA_SERVICE_NUM_ATTEMPTS", S3_SET_IMDS_ATTEMPTS, 20, &attempts,
+                        why);
     m->timeout_ns = (int64_t)seconds * ZC_NS_PER_S;
     m->attempts = (unsigned)attempts;
-    m->base = strdup(url);
-    return r < 0 ? r : m->base ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
+    m->base = url;
+    return r;
 }
 
-static int imds_silent(const struct imds *m, const struct s3_ask *a, int r, struct zc_error *why)
+/* Asks for a token, or with one for what is at a path. */
+static int imds_ask(struct imds *m, const char *path, struct s3_ask *a, struct zc_error *why)
 {
-    if (r == -ECANCELED || r == -ESHUTDOWN)
-        return zc_error_set(why, -ECANCELED, "cancelled");
-    const char *hop = r == -ETIMEDOUT
-                          ? "; in a container on EC2 the instance's hop limit must be 2: aws ec2 "
-                            "modify-instance-metadata-options --http-put-response-hop-limit 2"
-                          : "";
-    return zc_error_set(why, m->x->imds_worked ? -EAGAIN : -ENOENT, "no answer from %.100s (%s)%s",
-                        m->base, a->why, m->x->imds_worked || r == -ETIMEDOUT ? hop : "");
-}
-
-static int imds_token(struct imds *m, struct zc_error *why)
-{
-    const char *const headers[] = {"X-aws-ec2-metadata-token-ttl-seconds: 21600", NULL};
-    zc_autofree char *url = s3_url_join(m->base, "/latest/api/token");
-    zc_autoask struct s3_ask a = {.method = "PUT",
-                                  .url = url,
-                                  .headers = headers,
-                                  .timeout_ns = m->timeout_ns,
-                                  .attempts = m->attempts,
-                                  .direct = true};
+    zc_autofree char *url = s3_url_join(m->base, path);
+    *a = (struct s3_ask){
+        .method = m->header ? "GET" : "PUT",
+        .url = url,
+        .headers = {m->header ? m->header : "X-aws-ec2-metadata-token-ttl-seconds: 21600"},
+        .timeout_ns = m->timeout_ns,
+        .attempts = m->header ? IMDS_ATTEMPTS_KNOWN : m->attempts,
+        .direct = true};
     if (!url)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    int r = s3_ask(m->x, &a);
-    if (r < 0)
-        return imds_silent(m, &a, r, why);
+    int r = s3_ask(m->x, a);
+    if (r == 0)
+        return 0;
+    if (r == -ECANCELED || r == -ESHUTDOWN)
+        return zc_error_set(why, -ECANCELED, "cancelled");
+    return zc_error_set(
+        why, m->x->imds_worked ? -EAGAIN : -ENOENT, "no answer from %.100s (%s)%s", m->base, a->why,
+        r == -ETIMEDOUT ? "; in a container on EC2 the instance's hop limit must be 2: aws ec2 "
+                          "modify-instance-metadata-options --http-put-response-hop-limit 2"
+                        : "");
+}
+
+/* Gets the token, which the caller forgets. */
+static int imds_open(struct imds *m, const struct s3_profile *p, struct zc_error *why)
+{
+    const char *off = getenv("AWS_EC2_METADATA_DISABLED");
+    zc_autoask struct s3_ask a = {0};
+    if (off && strcasecmp(off, "true") == 0)
+        return zc_error_set(why, -ENOENT, "AWS_EC2_METADATA_DISABLED is set");
+    int r = imds_setup(m, p, why);
+    if (r < 0 || (r = imds_ask(m, "/latest/api/token", &a, why)) < 0)
+        return r;
     if (a.status == 403)
         return zc_error_set(why, -ENOENT,
                             "%.100s is switched off for this instance (HTTP 403): aws ec2 "
                             "modify-instance-metadata-options --http-endpoint enabled",
                             m->base);
     if (a.status != 200)
-        return zc_error_set(why, s3_ask_later(&a) ? -EAGAIN : -ENOENT,
+        return zc_error_set(why, s3_ask_refusal(&a) == -EAGAIN ? -EAGAIN : -ENOENT,
                             "%.100s gives no session token (HTTP %d): it does not speak IMDSv2, "
                             "and version 1 is not used",
                             m->base, a.status);
     if (!s3_token_ok(a.text, 1000))
         return zc_error_set(why, -EACCES, "%.100s gives a session token that is none", m->base);
-    snprintf(m->header, sizeof(m->header), "X-aws-ec2-metadata-token: %s", a.text);
-    return 0;
-}
-
-static int imds_get(struct imds *m, const char *path, struct s3_ask *a, struct zc_error *why)
-{
-    const char *const headers[] = {m->header, NULL};
-    zc_autofree char *url = s3_url_join(m->base, path);
-    if (!url)
-        return zc_error_set(why, -ENOMEM, "out of memory");
-    *a = (struct s3_ask){.method = "GET",
-                         .url = url,
-                         .headers = headers,
-                         .timeout_ns = m->timeout_ns,
-                         .attempts = IMDS_ATTEMPTS_KNOWN,
-                         .direct = true};
-    int r = s3_ask(m->x, a);
-    a->url = NULL;
-    a->headers = NULL;
-    return r < 0 ? imds_silent(m, a, r, why) : 0;
+    m->header = zc_textf("X-aws-ec2-metadata-token: %s", a.text);
+    return m->header ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 
 /* The name of the instance's role: the first line of the list. */
 static int imds_role(struct imds *m, char **out, struct zc_error *why)
 {
     zc_autoask struct s3_ask a = {0};
-    int r = imds_get(m, IMDS_ROLES, &a, why);
+    int r = imds_ask(m, IMDS_ROLES, &a, why);
     if (r < 0)
         return r;
     if (a.status == 404)
         return zc_error_set(why, -ENOENT, "the instance has no role: attach an instance profile");
     if (a.status != 200)
-        return zc_error_set(why, s3_ask_later(&a) ? -EAGAIN : -EACCES,
+        return zc_error_set(why, s3_ask_refusal(&a),
                             "%.100s answers HTTP %d when asked for the instance's role", m->base,
                             a.status);
     a.text[strcspn(a.text, "\r\n")] = '\0';
@@ -169,16 +151,14 @@ static int imds_role(struct imds *m, char **out, struct zc_error *why)
 static int imds_keys(struct imds *m, const char *role, struct s3_keys **out, struct zc_error *why)
 {
     zc_autoask struct s3_ask a = {0};
-    zc_autofree char *path = NULL;
+    zc_autofree char *path = zc_textf("%s%s", IMDS_ROLES, role);
     struct s3_fields f = {0};
     char source[400];
-    if (asprintf(&path, "%s%s", IMDS_ROLES, role) < 0)
-        return zc_error_set(why, -ENOMEM, "out of memory");
-    int r = imds_get(m, path, &a, why);
+    int r = imds_ask(m, path, &a, why);
     if (r < 0)
         return r;
     if (a.status != 200)
-        return zc_error_set(why, s3_ask_later(&a) ? -EAGAIN : -EACCES,
+        return zc_error_set(why, s3_ask_refusal(&a),
                             "%.100s answers HTTP %d when asked for the keys of role %s", m->base,
                             a.status, role);
     r = s3_decode_json(S3_ANSWER_METADATA, a.text, a.len, &f, why);
@@ -195,21 +175,6 @@ static int imds_keys(struct imds *m, const char *role, struct s3_keys **out, str
     return s3_fields_keys(&f, a.skew_ns, source, out, why);
 }
 
-static int imds_open(struct imds *m, const struct s3_profile *p, struct zc_error *why)
-{
-    const char *off = getenv("AWS_EC2_METADATA_DISABLED");
-    if (off && strcasecmp(off, "true") == 0)
-        return zc_error_set(why, -ENOENT, "AWS_EC2_METADATA_DISABLED is set");
-    int r = imds_setup(m, p, why);
-    return r == 0 ? imds_token(m, why) : r;
-}
-
-static void imds_close(struct imds *m)
-{
-    OPENSSL_cleanse(m->header, sizeof(m->header));
-    free(m->base);
-}
-
 int s3_from_imds(const struct s3_seek *s, struct s3_keys **out, struct zc_error *why)
 {
     struct imds m = {.x = s->x};
@@ -221,7 +186,7 @@ int s3_from_imds(const struct s3_seek *s, struct s3_keys **out, struct zc_error 
         r = imds_keys(&m, role, out, why);
     if (r == 0)
         s->x->imds_worked = true;
-    imds_close(&m);
+    zc_secret_forget(&m.header);
     return r;
 }
 
@@ -231,20 +196,20 @@ void s3_instance_region(struct zc_net *net, const struct s3_profile *p, char out
     zc_autoask struct s3_ask a = {0};
     struct imds m = {.x = &(struct s3_ctx){ZC_CALLER(net)}};
     out[0] = '\0';
-    if (imds_open(&m, p, NULL) == 0 && imds_get(&m, IMDS_REGION, &a, NULL) == 0 &&
+    if (imds_open(&m, p, NULL) == 0 && imds_ask(&m, IMDS_REGION, &a, NULL) == 0 &&
         a.status == 200 && a.len < 64 && strspn(a.text, letters) == a.len)
         strcpy(out, a.text);
-    imds_close(&m);
+    zc_secret_forget(&m.header);
 }
 
 /* ---- containers ---- */
 
-/* "Authorization: ..." or "". */
+/* "Authorization: ...", unless there is no token. */
 static int container_token(char **out, struct zc_error *why)
 {
     const char *file = getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
     const char *token = getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN");
-    char *read = NULL;
+    zc_autoforget char *read = NULL;
     if (file && file[0]) {
         int r = s3_token_file(file, "the container's authorization token", &read, why);
         if (r < 0)
@@ -255,11 +220,9 @@ static int container_token(char **out, struct zc_error *why)
     if (token && strpbrk(token, "\r\n"))
         return zc_error_set(why, -EACCES,
                             "AWS_CONTAINER_AUTHORIZATION_TOKEN has more than one line");
-    if (asprintf(out, "%s%s", token && token[0] ? "Authorization: " : "", token ? token : "") < 0)
-        *out = NULL;
-    if (read)
-        OPENSSL_cleanse(read, strlen(read));
-    free(read);
+    if (!token || !token[0])
+        return 0;
+    *out = zc_textf("Authorization: %s", token);
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 
@@ -267,9 +230,10 @@ int s3_from_container(const struct s3_seek *s, struct s3_keys **out, struct zc_e
 {
     const char *relative = getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     const char *full = getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI");
-    zc_autofree char *url = NULL, *token = NULL;
+    zc_autofree char *url = NULL;
+    zc_autoforget char *token = NULL;
     struct s3_fields f = {0};
-    char source[400], said[300];
+    char source[400];
     if (relative && relative[0])
         url = s3_url_join("http://169.254.170.2", relative);
     else if (full && full[0])
@@ -287,26 +251,19 @@ int s3_from_container(const struct s3_seek *s, struct s3_keys **out, struct zc_e
     int r = container_token(&token, why);
     if (r < 0)
         return r;
-    const char *const headers[] = {"Accept: application/json", token[0] ? token : NULL, NULL};
-    zc_autoask struct s3_ask a = {.method = "GET",
+    zc_autoask struct s3_ask a = {.name = "the container's credentials service",
+                                  .method = "GET",
                                   .url = url,
-                                  .headers = headers,
+                                  .headers = {"Accept: application/json", token},
                                   .timeout_ns = CONTAINER_TIMEOUT_NS,
                                   .attempts = CONTAINER_ATTEMPTS,
                                   .direct = strncasecmp(url, "http:", 5) == 0};
-    r = s3_ask(s->x, &a);
-    OPENSSL_cleanse(token, strlen(token));
+    r = s3_ask_ok(s->x, &a, why);
     if (r < 0)
-        return s3_ask_words(&a, r, "the container's credentials service", why);
-    if (a.status != 200) {
-        s3_decode_refusal(a.text, a.len, said, sizeof(said));
-        return zc_error_set(why, s3_ask_later(&a) ? -EAGAIN : -EACCES,
-                            "the container's credentials service at %.200s answers HTTP %d%s%s",
-                            url, a.status, said[0] ? ", " : "", said);
-    }
+        return r;
     r = s3_decode_json(S3_ANSWER_CONTAINER, a.text, a.len, &f, why);
     if (r < 0) {
-        zc_error_prefix(why, "the container's credentials service at %.200s", url);
+        zc_error_prefix(why, "%s at %.200s", a.name, url);
         return -EACCES;
     }
     snprintf(source, sizeof(source), "the container's credentials service (%.200s)", url);

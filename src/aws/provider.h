@@ -19,6 +19,9 @@
 #include "net/text.h"
 #include "net/url.h"
 
+#include <errno.h>
+#include <jansson.h>
+
 /* What all sources of one provider share. */
 struct s3_ctx {
     struct zc_caller caller;
@@ -44,13 +47,18 @@ const char *s3_seek_region(const struct s3_seek *s);
 
 #define S3_ASK_MAX ((size_t)256 << 10) /* bytes of an answer */
 
+#define S3_ASK_FORM "application/x-www-form-urlencoded; charset=utf-8"
+
 struct s3_ask {
+    const char *name; /* of the service, for messages */
     const char *method, *url;
-    const char *const *headers; /* NULL at the end */
-    const char *body;           /* or NULL */
-    int64_t timeout_ns;         /* of one attempt */
-    unsigned attempts;          /* while nobody answers, or "later" (429, 5xx) */
-    bool direct;                /* around proxies */
+    const char *headers[3]; /* lines; NULL at the end, unless all are used */
+    const char *body;       /* or NULL */
+    struct s3_keys *keys;   /* sign it for this region and service; or NULL */
+    const char *region, *service;
+    int64_t timeout_ns; /* of one attempt */
+    unsigned attempts;  /* while nobody answers, or "later" (429, 5xx) */
+    bool direct;        /* around proxies */
     /* the answer */
     int status;
     char *text; /* NUL-terminated */
@@ -61,16 +69,20 @@ struct s3_ask {
 
 /* 0: an answer with some status. -ECANCELED, or what net.h says. */
 int s3_ask(struct s3_ctx *x, struct s3_ask *a);
+/* The same with a message, and -EAGAIN when nobody answers. */
+int s3_ask_any(struct s3_ctx *x, struct s3_ask *a, struct zc_error *why);
+/* Of a service that explains refusals in JSON: 0 after status 200 alone; -EAGAIN, -EACCES or
+   -ECANCELED with a message. */
+int s3_ask_ok(struct s3_ctx *x, struct s3_ask *a, struct zc_error *why);
 void s3_ask_free(struct s3_ask *a);
 #define zc_autoask __attribute__((cleanup(s3_ask_free)))
-static inline bool s3_ask_later(const struct s3_ask *a)
+/* What a refusal means. */
+static inline int s3_ask_refusal(const struct s3_ask *a)
 {
-    return a->status == 429 || a->status >= 500;
+    return a->status == 429 || a->status >= 500 ? -EAGAIN : -EACCES;
 }
-/* Words for r < 0 of s3_ask: "NAME at URL does not answer (...)"; -EAGAIN, or -ECANCELED. */
-int s3_ask_words(const struct s3_ask *a, int r, const char *name, struct zc_error *why);
 
-/* "http://h:1/" + "/x": without a double slash. Caller frees. */
+/* "http://h:1/" + "/x": without a double slash. Caller frees. NULL without memory, or for a NULL. */
 char *s3_url_join(const char *base, const char *path);
 /* May a container's credentials be asked for at this URL: https, or http that does not leave the
    machine (loopback, or the addresses that ECS and EKS use)? */
@@ -107,18 +119,20 @@ void s3_decode_refusal(const char *p, size_t n, char *out, size_t size);
 /* As RFC 3339 and date(1) write it, with Z, "UTC" or an offset. -EINVAL. */
 int s3_decode_time(const char *s, int64_t *ns);
 
-/* A file of the SSO cache. */
+/* A file of the SSO cache; the texts point into `file`. */
 struct s3_sso_token {
-    char *access;
+    json_t *file;
+    const char *access;
     int64_t expires_ns;
-    char *client_id, *client_secret, *refresh; /* all or none */
-    int64_t registration_ns;                   /* until when the client may refresh */
+    const char *client_id, *client_secret, *refresh; /* all or none */
+    int64_t registration_ns;                         /* until when the client may refresh */
 };
 int s3_decode_sso_file(const char *p, size_t n, struct s3_sso_token *out, struct zc_error *why);
-/* CreateToken's answer: fields that it does not have are NULL; lifetime in seconds. */
-int s3_decode_sso_created(const char *p, size_t n, char **access, char **refresh, int64_t *life_s,
-                          struct zc_error *why);
+/* Puts CreateToken's answer into the token and its file. */
+int s3_decode_sso_created(const char *p, size_t n, struct s3_sso_token *t, struct zc_error *why);
 void s3_sso_token_free(struct s3_sso_token *t);
+/* The time in so many seconds, as the files have it. */
+json_t *s3_encode_time(int64_t in_s);
 
 /* Keys of decoded fields; skew_ns is taken off their end. The fields are freed. */
 int s3_fields_keys(struct s3_fields *f, int64_t skew_ns, const char *source, struct s3_keys **out,
@@ -128,8 +142,20 @@ int s3_fields_keys(struct s3_fields *f, int64_t skew_ns, const char *source, str
 
 /* FOLDER/DIGEST.json. Takes the folder; the caller frees the path. NULL without memory. */
 char *s3_cache_path(char *folder, const char *digest, const char *what);
-/* Replaces the file as a whole. 0 or -errno. */
-int s3_cache_write(const char *path, const char *text);
+
+/* The file that a login in a browser has left. */
+struct s3_login {
+    const struct s3_seek *s;
+    const char *command; /* that logs in: "aws login" */
+    const char *path;
+};
+/* -EACCES with a message: what is wrong, and how to log in again. */
+int s3_login_again(const struct s3_login *l, struct zc_error *why, const char *fmt, ...)
+    ZC_PRINTF(3, 4);
+/* 0, or -EACCES with a message. */
+int s3_login_read(const struct s3_login *l, struct zc_buf *text, struct zc_error *why);
+/* Replaces the file as a whole, unless the user has logged out. A failure is logged. */
+void s3_login_write(const struct s3_login *l, const json_t *file);
 
 /* ---- the sources ---- */
 

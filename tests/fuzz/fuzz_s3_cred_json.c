@@ -43,14 +43,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             __builtin_trap();
     }
     s3_sso_token_free(&t);
-    char *access = NULL, *refresh = NULL;
-    int64_t life = 0;
-    if (s3_decode_sso_created(p, size, &access, &refresh, &life, &why) == 0) {
-        header_safe(access);
-        if (life <= 0)
+    t.file = json_object();
+    if (s3_decode_sso_created(p, size, &t, &why) == 0) {
+        header_safe(t.access);
+        if (t.expires_ns <= 0)
             __builtin_trap();
     }
-    free(access);
-    free(refresh);
+    s3_sso_token_free(&t);
     return 0;
 }

@@ -7,7 +7,6 @@
  */
 #include "aws/provider.h"
 #include "backend/s3/internal.h"
-#include "base/release.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -27,47 +26,25 @@ static int session_ask(struct session *se, struct s3_keys *keys, struct s3_keys 
                        struct zc_error *why)
 {
     const struct s3_place *place = atomic_load_explicit(&se->s->place, memory_order_acquire);
-    const char *service = se->s->where.signs_as;
-    char date[17], source[400];
-    uint8_t key[S3_SHA256_BYTES];
-    zc_autobuf struct zc_buf url = {0}, when = {0}, hash = {0}, token = {0}, proof = {0};
-    struct s3_xml_error e = {0};
-    struct s3_fields f = {0};
-    s3_sign_date((zc_wall_ns() + atomic_load(&se->s->skew_ns)) / ZC_NS_PER_S, date);
-    const struct s3_sign_header headers[] = {{"host", place->host},
-                                             {"x-amz-content-sha256", s3_empty_hash},
-                                             {"x-amz-date", date},
-                                             {"x-amz-security-token", keys->token}};
-    const struct s3_sign_request req = {.method = "GET",
-                                        .path = "/",
-                                        .query = "session=",
-                                        .headers = headers,
-                                        .n_headers = keys->token ? 4 : 3,
-                                        .payload = s3_empty_hash};
-    zc_buf_addf(&url, "%s/?session=%c", place->base, 0);
-    zc_buf_addf(&when, "x-amz-date: %s%c", date, 0);
-    zc_buf_addf(&hash, "x-amz-content-sha256: %s%c", s3_empty_hash, 0);
-    zc_buf_addf(&token, "x-amz-security-token: %s%c", keys->token ? keys->token : "", 0);
-    zc_buf_adds(&proof, "Authorization: ");
-    int r = s3_keys_signing(keys, date, place->region, service, key);
-    if (r == 0)
-        r = s3_sign_authorization(&req, date, place->region, service, keys->id, key, &proof);
-    zc_buf_addc(&proof, '\0');
-    if (r < 0 || url.failed || when.failed || hash.failed || token.failed || proof.failed)
-        return zc_error_set(why, -ENOMEM, "out of memory");
-    const char *const lines[] = {
-        zc_agent_header(), when.p, hash.p, proof.p, keys->token ? token.p : NULL, NULL};
-    zc_autoask struct s3_ask a = {.method = "GET",
-                                  .url = url.p,
-                                  .headers = lines,
+    zc_autofree char *url = zc_textf("%s/?session=", place->base);
+    zc_autoask struct s3_ask a = {.name = "CreateSession",
+                                  .method = "GET",
+                                  .url = url,
+                                  .keys = keys,
+                                  .region = place->region,
+                                  .service = se->s->where.signs_as,
                                   .timeout_ns = SESSION_TIMEOUT_NS,
                                   .attempts = 1};
-    r = s3_ask(&se->x, &a);
+    struct s3_xml_error e;
+    struct s3_fields f = {0};
+    char source[400];
+    se->x.skew_ns = atomic_load(&se->s->skew_ns);
+    int r = url ? s3_ask_any(&se->x, &a, why) : zc_error_set(why, -ENOMEM, "out of memory");
     if (r < 0)
-        return s3_ask_words(&a, r, "CreateSession", why);
+        return r;
     if (a.status != 200) {
         s3_xml_error_parse(a.text, a.len, &e);
-        return zc_error_set(why, -EAGAIN, "CreateSession at %.200s answers HTTP %d%s%s", url.p,
+        return zc_error_set(why, -EAGAIN, "CreateSession at %.200s answers HTTP %d%s%s", url,
                             a.status, e.code[0] ? " " : "", e.code);
     }
     r = s3_decode_sts(a.text, a.len, &f, why);
