@@ -176,7 +176,7 @@ void s3_call_cancel(struct s3_call *c)
         zc_net_cancel(c->s3->net, &c->http);
     else if (c->region)
         s3_call_cancel(c->region);
-    else if (c->s3 && c->s3->creds)
+    else if (c->s3->creds)
         s3_creds_cancel(c->s3->creds, c);
 }
 

@@ -24,7 +24,7 @@
 struct s3_get {
     struct s3_op op;
     struct s3_call call;
-    char *key, *query;
+    char *query;
     const char *etag;   /* of the pinned version, or NULL: */
     int64_t modified_s; /* its time and size */
     uint64_t size;      /* of the object; 0: not known */
@@ -40,23 +40,13 @@ struct s3_get {
 static int get_stale(struct s3_get *g)
 {
     return zc_error_set(&g->call.words, -ESTALE, "s3://%s/%.300s has changed in the store",
-                        g->call.s3->bucket, g->key);
+                        g->call.s3->bucket, g->op.key);
 }
 
 static int get_odd(struct s3_get *g, const char *what)
 {
     return zc_error_set(&g->call.words, -EBADMSG, "s3://%s/%.300s: the store's answer %s",
-                        g->call.s3->bucket, g->key, what);
-}
-
-/* Is the answer's ETag that of the pinned version? */
-static bool get_etag_fits(const struct s3_get *g)
-{
-    const char *ours = g->etag, *theirs = g->call.answer.etag;
-    size_t n = strlen(ours), m = strlen(theirs);
-    s3_text_etag(&ours, &n);
-    s3_text_etag(&theirs, &m);
-    return n == m && memcmp(ours, theirs, n) == 0;
+                        g->call.s3->bucket, g->op.key, what);
 }
 
 /* total: bytes of the object, UINT64_MAX when the answer does not tell. */
@@ -66,7 +56,7 @@ static int get_check_version(struct s3_get *g, uint64_t total)
     if (g->etag) {
         if (!a->etag[0])
             return get_odd(g, "has no ETag, unlike its listing");
-        if (!get_etag_fits(g)) {
+        if (!s3_same_etag(g->etag, strlen(g->etag), a->etag)) {
             /* It was replaced, or the store lists other ETags than it sends. If the next listing has
                this one again, the object is known by time and size. */
             s3_etags_doubt(g->call.s3->etags, g->etag, strlen(g->etag));
@@ -129,7 +119,7 @@ static bool get_sound(struct s3_get *g, const void *p, size_t n)
     zc_error_set(&g->call.words, -ESTALE,
                  "s3://%s/%.300s: the bytes that came do not have the checksum that the store has "
                  "of them (%s)",
-                 c->s3->bucket, g->key, c->answer.sum.name);
+                 c->s3->bucket, g->op.key, c->answer.sum.name);
     zc_warn("%s: they are thrown away; where the store's checksums are wrong, set "
             "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required",
             c->words.text);
@@ -197,77 +187,58 @@ static void get_done(struct s3_call *c, int err)
         err = get_stale(g); /* there was such an object: that is how its version came to be known */
     if (err == 0 && g->got < req->len)
         err = zc_error_set(&c->words, -ECONNRESET, "s3://%s/%.300s: the answer ended early",
-                           c->s3->bucket, g->key);
-    if (err < 0 && g->theirs == 0)
-        req->err = c->words;
-    s3_op_end(c->s3, req, err);
-    s3_call_free(c);
+                           c->s3->bucket, g->op.key);
+    s3_op_end(&g->op, err, g->theirs ? NULL : &c->words);
+}
+
+static void get_free(struct s3_op *op)
+{
+    struct s3_get *g = zc_container_of(op, struct s3_get, op);
     s3_sum_free(&g->sum);
     zc_buf_free(&g->about);
-    free(g->key);
     free(g->query);
-    free(g);
-    req->done(req, err);
 }
 
-static void get_fail(struct s3 *s, struct zc_req *req, int err, const char *why)
+/* Takes the request's version, which may name the id of one in a bucket that keeps them. */
+static int get_version(struct s3_get *g, const struct zc_req *req)
 {
-    zc_error_set(&req->err, err, "%s/%s: %s", s->be.url, req->path, why);
-    req->done(req, err);
-}
-
-/* Asks for one version by its id, if the token has it. -> the rest of the token; NULL: no memory */
-static const char *get_version(struct s3_get *g, const char *version)
-{
-    zc_autobuf struct zc_buf q = {0};
     size_t n;
-    const char *rest = s3_versions_id(version, &n);
+    if (s3_text_version_parse(s3_versions_id(req->version, &n), &g->etag, &g->modified_s,
+                              &g->size) < 0)
+        return zc_error_set(&g->call.words, -ESTALE,
+                            "%s/%s: its version is not one of this store's", g->op.s3->be.url,
+                            req->path);
+    if (g->etag)
+        g->size = req->size;
     if (!n)
-        return rest;
+        return 0;
+    struct zc_buf q = {0};
     zc_buf_adds(&q, "versionId=");
-    zc_buf_add_urlenc(&q, version + 1, n, false);
-    g->query = zc_buf_steal(&q);
-    g->call.query = g->query;
-    return g->query ? rest : NULL;
+    zc_buf_add_urlenc(&q, req->version + 1, n, false);
+    g->call.query = g->query = zc_buf_steal(&q);
+    return g->query ? 0 : -ENOMEM;
 }
 
 void s3_get(struct s3 *s, struct zc_req *req)
 {
-    struct s3_get *g = calloc(1, sizeof(*g));
-    char *key = g ? s3_key(s, req->path) : NULL;
-    const char *version = key ? get_version(g, req->version) : NULL;
-    if (!version) {
-        free(key);
-        free(g);
-        get_fail(s, req, -ENOMEM, "out of memory");
+    struct s3_get *g = s3_op_new(s, req, sizeof(*g), false, get_free);
+    if (!g)
+        return;
+    int r = get_version(g, req);
+    if (r < 0) {
+        s3_op_end(&g->op, r, &g->call.words);
         return;
     }
-    g->call.req = req;
-    g->key = key;
-    if (s3_text_version_parse(version, &g->etag, &g->modified_s, &g->size) < 0) {
-        free(key);
-        free(g->query);
-        free(g);
-        get_fail(s, req, -ESTALE, "its version is not one of this store's");
-        return;
-    }
-    if (g->etag)
-        g->size = req->size;
-    g->call.s3 = s;
     g->call.method = "GET";
-    g->call.key = key;
+    g->call.key = g->op.key;
     g->call.off = req->off;
-    g->call.len = req->len;
+    g->call.len = g->call.expect = req->len;
     g->call.whole = req->off == 0 && req->len == g->size;
     g->call.if_match = g->etag;
     g->call.unmodified_s = g->etag ? 0 : g->modified_s;
-    g->call.expect = req->len;
-    g->call.lane = req->lane;
     g->call.header = req->about ? get_header : NULL;
     g->call.data = get_data;
     g->call.done = get_done;
-    g->op.n = 1;
-    g->op.calls[0] = &g->call;
-    s3_op_begin(s, req, &g->op);
+    s3_op_add(&g->op, &g->call);
     s3_call_start(&g->call);
 }

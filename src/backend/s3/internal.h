@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What the files of the S3 source share: s3.c (set-up, places, probe), call.c (one signed HTTP
- * request), words.c (what a failure means), get.c, stat.c and list.c (the operations,
- * made of calls). Those that write are in write.h.
+ * request), words.c (what a failure means), page.c (one page of a list), get.c, stat.c and
+ * list.c (the operations, made of calls). Those that write are in write.h.
  *
  * Lock: s3->lock, for the calls in flight (cancel) and for the place; not held over a callback.
  */
@@ -29,7 +29,6 @@ _Static_assert(S3_VERSION_MAX == ZC_VERSION_MAX && S3_CRC32C_TEXT == ZC_CRC32C_B
 
 #define S3_HEADERS 128
 #define S3_ERROR_BODY ((size_t)64 << 10)
-#define S3_OP_CALLS 17 /* of one operation at a time */
 
 /* Where requests go. Never changed: another region or style makes a new one. */
 struct s3_place {
@@ -126,8 +125,13 @@ enum s3_fix {
 /* One request to the store, sent again when something can be mended (clock, region, keys). Embedded
  * in an operation. */
 struct s3_call {
-    /* --- set by the operation --- */
+    /* --- set by s3_op_add --- */
     struct s3 *s3;
+    struct zc_req *req; /* cancelled, deadline */
+    unsigned lane;
+    struct s3_call *next; /* of the operation */
+
+    /* --- set by the operation --- */
     const char *method;   /* a literal */
     const char *key;      /* object, or NULL: the bucket itself */
     const char *query;    /* canonical, or NULL */
@@ -137,14 +141,13 @@ struct s3_call {
     const char *if_match; /* ETag, or NULL */
     int64_t unmodified_s; /* If-Unmodified-Since, or 0 */
     uint64_t expect;
-    unsigned lane;
-    struct s3_body *sends;             /* what it sends, or NULL */
+    struct s3_body *sends;
+    /* what it sends, or NULL */
     const struct s3_sign_header *more; /* headers; those of "x-amz-" are signed */
     size_t n_more;
-    bool slow;          /* the store may work for long before it answers */
-    bool copies;        /* `more` names an object to copy from (copy.c) */
-    bool begins_sums;   /* it begins an upload whose parts may have checksums (parts.c) */
-    struct zc_req *req; /* cancelled, deadline, words */
+    bool slow;        /* the store may work for long before it answers */
+    bool copies;      /* `more` names an object to copy from (copy.c) */
+    bool begins_sums; /* it begins an upload whose parts may have checksums (parts.c) */
     /* Each line of the answer's head; or NULL. */
     void (*header)(struct s3_call *, const char *line, size_t n);
     /* Body bytes of a 2xx answer. Negative: stops the call with this error, and the words are the
@@ -231,41 +234,83 @@ void s3_about_header(struct zc_buf *out, const char *line, size_t n);
 /* name.c: see zc_backend_name_ok. */
 int s3_name_ok(struct zc_backend *be, const char *path, enum zc_kind kind, struct zc_error *err);
 
-/* The operations: get.c, stat.c, list.c. */
+/* ---- op.c ---- */
+
+/* What each operation begins with; it is in req->priv. */
+struct s3_op {
+    struct s3 *s3;
+    struct zc_req *req;
+    char *key;                    /* the source's prefix and the request's path */
+    struct s3_call *calls;        /* for a cancel; under s3->lock */
+    void (*free)(struct s3_op *); /* what it has besides its calls */
+};
+
+/* Allocates an operation of `size` bytes. dir: a slash follows the path, unless that is "". NULL: the
+   request has ended for want of memory. */
+void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
+                void (*free_rest)(struct s3_op *));
+/* Makes a call one of the operation's, before it starts. All are on one loop, and end one after the
+   other. */
+void s3_op_add(struct s3_op *op, struct s3_call *c);
+/* Ends the request, and then frees the operation. why: the message of a failure, or NULL. */
+void s3_op_end(struct s3_op *op, int err, const struct zc_error *why);
+/* The key of a path. Caller frees. */
+char *s3_key(const struct s3 *s, const char *path);
+/* What an object shows, or with version NULL a directory. */
+struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived);
+/* Do two ETags say the same? The first has n bytes. */
+bool s3_same_etag(const char *a, size_t n, const char *b);
+
+/* ---- page.c ---- */
+
+/* Pages of the keys that begin with a prefix, one at a time. */
+struct s3_page {
+    struct s3_call call;
+
+    /* --- set by the operation --- */
+    const char *prefix;
+    const char *from; /* the first page begins at this directory below the prefix; or NULL */
+    unsigned max;     /* keys; 0: as many as the store likes */
+    bool delimiter;   /* only what is right below the prefix */
+    bool raw;         /* names as they are, not encoded */
+    void (*done)(struct s3_page *, int err); /* with a message in call.words */
+
+    struct s3_xml_list xml; /* the result; a list of versions with s3->at_s */
+    char *token;            /* that asked for it, or NULL */
+    char *query;            /* private */
+};
+
+/* These end in done(), perhaps before they return. */
+void s3_page_ask(struct s3_page *p);                       /* the first, or the same once more */
+void s3_page_ask_at(struct s3_page *p, const char *token); /* NULL: the first */
+void s3_page_next(struct s3_page *p);                      /* after one that is truncated */
+void s3_page_free(struct s3_page *p);
+/* 0, or -EBADMSG unless all keys begin with the prefix, and are texts. */
+int s3_page_check(const struct s3_page *p);
+/* Notes the ETags, before versions are made of them. */
+void s3_page_note(const struct s3_page *p);
+/* What it says of an object. version: for its version, as long as `out` is used. False: it has none. */
+bool s3_page_attr(const struct s3_page *p, const struct s3_xml_object *o,
+                  char version[ZC_VERSION_MAX + 1], struct zc_attr *out);
+
+/* ---- the operations, each in a file of its name ---- */
+
 void s3_get(struct s3 *s, struct zc_req *req);
 void s3_stat(struct s3 *s, struct zc_req *req);
 void s3_list(struct s3 *s, struct zc_req *req);
-void s3_uploads(struct s3 *s, struct zc_req *req); /* uploads.c */
+void s3_keys(struct s3 *s, struct zc_req *req);
+void s3_uploads(struct s3 *s, struct zc_req *req);
 
-/* versions.c: with s3->at_s. */
-/* The query of a page; token: as s3_xml_token tells it after s3_versions_pick, or NULL. */
-void s3_versions_query(struct zc_buf *q, const char *token, bool delimiter, const char *prefix,
-                       unsigned max);
+/* ---- versions.c: with s3->at_s ---- */
+
+/* The query of a page, whose token is as s3_xml_token tells it after s3_versions_pick. */
+void s3_versions_query(struct zc_buf *q, const struct s3_page *p);
 /* Leaves of a page, which `token` asked for, what was there at the time. 0, -ENOMEM, or -ENOTSUP: it
    is no list of versions. */
 int s3_versions_pick(struct s3_xml_list *l, int64_t at_s, const char *token);
+/* After that: does the next page begin amid the versions of this key? */
+bool s3_versions_go_on(const struct s3_xml_list *l, const char *key);
 /* The id, which begins at version + 1 and has n bytes (0: none) -> the rest of the token. */
 const char *s3_versions_id(const char *version, size_t *n);
-/* Takes the key; NULL: memory was short. */
-void s3_versions_stat(struct s3 *s, struct zc_req *req, char *key);
-
-/* An operation in req->priv: its calls, for cancel. */
-struct s3_op {
-    unsigned n;
-    struct s3_call *calls[S3_OP_CALLS];
-};
-/* op.c */
-/* The key of a path: the prefix and it. Caller frees. */
-char *s3_key(const struct s3 *s, const char *path);
-/* Begins the query of a page of a list, with the parameters up to "max-keys" in the order that
-   signing asks for. token: of the page, or NULL for the first. raw: names as they are, not encoded. */
-void s3_query_page(struct zc_buf *q, const char *token, bool delimiter, bool raw);
-/* What a list says of an object. version: for its version, as long as `out` is used. False: it has
-   none. */
-bool s3_list_attr(const struct s3 *s, const struct s3_xml_list *l, const struct s3_xml_object *o,
-                  char version[ZC_VERSION_MAX + 1], struct zc_attr *out);
-/* Before the first call of an operation, and before its request's done(). */
-void s3_op_begin(struct s3 *s, struct zc_req *req, struct s3_op *op);
-void s3_op_end(struct s3 *s, struct zc_req *req, int err);
 
 #endif

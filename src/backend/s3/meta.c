@@ -266,7 +266,6 @@ void s3_meta_written(struct s3_meta *m, const char *etag)
 
 void s3_meta_free(struct s3_meta *m)
 {
-    s3_call_free(&m->call);
     zc_buf_free(&m->text);
     zc_buf_free(&m->about);
     free(m->more);

@@ -16,7 +16,7 @@
    those of a new one. */
 struct s3_meta {
     /* --- set by the operation --- */
-    struct s3_call call; /* s3, req, key, lane */
+    struct s3_call call; /* key */
     enum zc_keep keep;
     const char *mark; /* zc_req.mark */
     void (*done)(struct s3_meta *, int err);

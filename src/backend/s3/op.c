@@ -1,79 +1,87 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the operations share: keys, what a list says of an object, and what is under way. */
+/* What the operations share: their beginning and end, keys, and attributes. */
 #include "backend/s3/internal.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 char *s3_key(const struct s3 *s, const char *path)
 {
-    char *key;
-    return asprintf(&key, "%s%s", s->prefix, path) < 0 ? NULL : key;
+    return zc_textf("%s%s", s->prefix, path);
 }
 
-void s3_query_page(struct zc_buf *q, const char *token, bool delimiter, bool raw)
+struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived)
 {
-    const char *marker = token && *token == *S3_XML_MARKER ? token + 1 : NULL;
-    if (token && !marker) {
-        zc_query_add(q, "continuation-token=", token);
-        zc_buf_addc(q, '&');
-    }
-    zc_buf_adds(q, delimiter ? "delimiter=%2F&" : "");
-    zc_buf_adds(q, raw ? "" : "encoding-type=url&");
-    zc_buf_adds(q, marker ? "marker=" : "list-type=2");
-    if (marker)
-        zc_buf_add_urlenc(q, marker, strlen(marker), false);
-}
-
-/* Adds the id, by which reads ask for it (versions.c). False: it has none, or does not fit. */
-static bool op_add_id(const struct s3_xml_list *l, const struct s3_xml_object *o,
-                      char version[ZC_VERSION_MAX + 1])
-{
-    char plain[ZC_VERSION_MAX + 1];
-    const char *id = l->text.p + o->version.at;
-    if (!o->version.len || memchr(id, ' ', o->version.len) || memchr(id, 0, o->version.len))
-        return false;
-    memcpy(plain, version, sizeof(plain));
-    return snprintf(version, ZC_VERSION_MAX + 1, "v%.*s %s", (int)o->version.len, id, plain) <=
-           ZC_VERSION_MAX;
-}
-
-bool s3_list_attr(const struct s3 *s, const struct s3_xml_list *l, const struct s3_xml_object *o,
-                  char version[ZC_VERSION_MAX + 1], struct zc_attr *out)
-{
-    const char *etag = o->etag.len ? l->text.p + o->etag.at : "";
-    s3_etags_version(s->etags, etag, o->etag.len, o->mtime_ns, o->size, version);
-    if (!version[0] || (s->at_s && !op_add_id(l, o, version)))
-        return false;
-    bool archived = s->archives && o->archived && !o->restored;
-    *out = (struct zc_attr){.kind = ZC_KIND_FILE,
-                            .size = o->size,
+    return (struct zc_attr){.kind = version ? ZC_KIND_FILE : ZC_KIND_DIR,
+                            .size = size,
                             /* HEAD tells whole seconds: one object has one time. */
-                            .mtime_ns = o->mtime_ns - o->mtime_ns % ZC_NS_PER_S,
+                            .mtime_ns = mtime_ns - mtime_ns % ZC_NS_PER_S,
                             .mode = archived ? 0 : ZC_ID_UNSET,
                             .uid = ZC_ID_UNSET,
                             .gid = ZC_ID_UNSET,
                             .archived = archived,
-                            .version = version};
-    return true;
+                            .version = version ? version : ""};
 }
 
-void s3_op_begin(struct s3 *s, struct zc_req *req, struct s3_op *op)
+bool s3_same_etag(const char *a, size_t n, const char *b)
 {
+    size_t m = strlen(b);
+    s3_text_etag(&a, &n);
+    s3_text_etag(&b, &m);
+    return n == m && memcmp(a, b, n) == 0;
+}
+
+void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
+                void (*free_rest)(struct s3_op *))
+{
+    char *key = zc_textf("%s%s%s", s->prefix, req->path, dir && req->path[0] ? "/" : "");
+    struct s3_op *op = key ? calloc(1, size) : NULL;
+    if (!op) {
+        free(key);
+        req->done(req,
+                  zc_error_set(&req->err, -ENOMEM, "%s/%s: out of memory", s->be.url, req->path));
+        return NULL;
+    }
+    *op = (struct s3_op){.s3 = s, .req = req, .key = key, .free = free_rest};
     atomic_fetch_add_explicit(&s->stats.in_flight, 1, memory_order_relaxed);
+    return op;
+}
+
+void s3_op_add(struct s3_op *op, struct s3_call *c)
+{
+    struct s3 *s = op->s3;
+    c->s3 = s;
+    c->req = op->req;
+    c->lane = op->calls ? op->calls->lane
+              : op->req->op == ZC_OP_GET
+                  ? op->req->lane
+                  : atomic_fetch_add_explicit(&s->lane, 1, memory_order_relaxed);
+    c->next = op->calls;
     pthread_mutex_lock(&s->lock);
-    req->priv[0] = op;
+    op->calls = c;
+    op->req->priv[0] = op;
     pthread_mutex_unlock(&s->lock);
 }
 
-void s3_op_end(struct s3 *s, struct zc_req *req, int err)
+void s3_op_end(struct s3_op *op, int err, const struct zc_error *why)
 {
+    struct s3 *s = op->s3;
+    struct zc_req *req = op->req;
+    if (err < 0 && why && why->code)
+        req->err = *why;
+    else if (err < 0 && why)
+        zc_error_set(&req->err, err, "s3://%s/%.300s: %s", s->bucket, op->key, strerror(-err));
     pthread_mutex_lock(&s->lock);
     req->priv[0] = NULL;
     pthread_mutex_unlock(&s->lock);
     atomic_fetch_sub_explicit(&s->stats.in_flight, 1, memory_order_relaxed);
     /* What may be tried again is counted by who gives up. */
     if (err == -EACCES || err == -EIO || err == -EPROTO)
-        atomic_fetch_add_explicit(&s->stats.errors, 1, memory_order_relaxed);
+        zc_stat_count(&s->stats.errors, 1);
+    req->done(req, err);
+    for (struct s3_call *c = op->calls; c; c = c->next)
+        s3_call_free(c);
+    op->free(op);
+    free(op->key);
+    free(op);
 }

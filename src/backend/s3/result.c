@@ -105,21 +105,5 @@ struct zc_attr s3_write_attr(struct s3 *s, const char *etag, int64_t modified_ns
     size_t n = strlen(etag);
     s3_etags_note(s->etags, etag, n, exact ? modified_ns : 0, size, false);
     s3_etags_version(s->etags, etag, n, modified_ns, size, version);
-    return (struct zc_attr){.kind = ZC_KIND_FILE,
-                            .size = size,
-                            .mtime_ns = modified_ns - modified_ns % ZC_NS_PER_S,
-                            .mode = ZC_ID_UNSET,
-                            .uid = ZC_ID_UNSET,
-                            .gid = ZC_ID_UNSET,
-                            .version = version};
-}
-
-/* ---- ETags ---- */
-
-bool s3_result_same(const char *a, const char *b)
-{
-    size_t n = strlen(a), m = strlen(b);
-    s3_text_etag(&a, &n);
-    s3_text_etag(&b, &m);
-    return n && n == m && memcmp(a, b, n) == 0;
+    return s3_attr(version, size, modified_ns, false);
 }

@@ -36,8 +36,8 @@ static void s3_op_cancel(struct zc_backend *be, struct zc_req *req)
     struct s3 *s = zc_container_of(be, struct s3, be);
     pthread_mutex_lock(&s->lock);
     struct s3_op *op = req->priv[0];
-    for (unsigned i = 0; op && i < op->n; i++)
-        s3_call_cancel(op->calls[i]);
+    for (struct s3_call *c = op ? op->calls : NULL; c; c = c->next)
+        s3_call_cancel(c);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -171,23 +171,11 @@ static void s3_op_free(struct zc_backend *be)
 
 static void s3_op_submit(struct zc_backend *be, struct zc_req *req)
 {
-    struct s3 *s = zc_container_of(be, struct s3, be);
-    switch (req->op) {
-    case ZC_OP_LIST:
-        s3_list(s, req);
-        break;
-    case ZC_OP_STAT:
-        s3_stat(s, req);
-        break;
-    case ZC_OP_GET:
-        s3_get(s, req);
-        break;
-    case ZC_OP_UPLOADS:
-        s3_uploads(s, req);
-        break;
-    default:
-        s3_write(s, req);
-    }
+    static void (*const ops[ZC_OP_N])(struct s3 *, struct zc_req *) = {
+        [ZC_OP_LIST] = s3_list, [ZC_OP_STAT] = s3_stat,       [ZC_OP_GET] = s3_get,
+        [ZC_OP_KEYS] = s3_keys, [ZC_OP_UPLOADS] = s3_uploads,
+    };
+    (ops[req->op] ? ops[req->op] : s3_write)(zc_container_of(be, struct s3, be), req);
 }
 
 static const struct zc_backend_ops s3_ops = {

@@ -5,8 +5,8 @@
  * that the object was deleted. Its id goes into the version token ("vID " before what it would be
  * otherwise), and reads ask for that id.
  *
- * HEAD knows nothing of times, so that a name is looked up by lists, too. S3 tells folders without
- * times: one is shown as soon as anything was ever below it, and may be empty.
+ * HEAD knows nothing of times, so that a name is looked up by lists, too (stat.c). S3 tells folders
+ * without times: one is shown as soon as anything was ever below it, and may be empty.
  */
 #include "aws/provider.h"
 #include "backend/s3/internal.h"
@@ -35,22 +35,20 @@ int zc_s3_time(const char *text, int64_t *s)
 
 /* ---- pages ---- */
 
-void s3_versions_query(struct zc_buf *q, const char *token, bool delimiter, const char *prefix,
-                       unsigned max)
+void s3_versions_query(struct zc_buf *q, const struct s3_page *p)
 {
-    const char *key = token ? token + (*token == *S3_XML_MARKER) : "";
+    const char *key = p->token ? p->token + (*p->token == *S3_XML_MARKER) : "";
     const char *id = strrchr(key, VERSIONS_ID);
     size_t n = id ? (size_t)(id - key) : strlen(key);
-    zc_buf_adds(q, delimiter ? "delimiter=%2F&encoding-type=url" : "encoding-type=url");
+    zc_buf_adds(q, p->delimiter ? "delimiter=%2F&encoding-type=url" : "encoding-type=url");
     if (n) {
         zc_buf_adds(q, "&key-marker=");
         zc_buf_add_urlenc(q, key, n, false);
     }
-    zc_buf_addf(q, "&max-keys=%u&prefix=", max);
-    zc_buf_add_urlenc(q, prefix, strlen(prefix), false);
-    if (id && id[1]) {
+    zc_buf_addf(q, "&max-keys=%u", p->max);
+    zc_query_add(q, "&prefix=", p->prefix);
+    if (id && id[1])
         zc_query_add(q, "&version-id-marker=", id + 1);
-    }
     zc_buf_adds(q, "&versions=");
 }
 
@@ -103,129 +101,9 @@ const char *s3_versions_id(const char *version, size_t *n)
     return end ? end + 1 : version;
 }
 
-/* ---- one name ---- */
-
-#define VERSIONS_PAGE 100
-
-struct versions_stat {
-    struct s3_op op;
-    struct s3_call call;
-    struct s3_xml_list xml;
-    char *key, *folder, *query, *token;
-    bool file; /* nothing is below it: now the object itself is looked for */
-};
-
-static void versions_end(struct versions_stat *v, int err, const struct s3_xml_object *o)
+bool s3_versions_go_on(const struct s3_xml_list *l, const char *key)
 {
-    struct s3 *s = v->call.s3;
-    struct zc_req *req = v->call.req;
-    char version[ZC_VERSION_MAX + 1] = "";
-    if (err == 0 && o && !s3_list_attr(s, &v->xml, o, version, &req->result.attr))
-        err = zc_error_set(&v->call.words, -EBADMSG, "s3://%s/%.300s: the store tells no version",
-                           s->bucket, v->key);
-    else if (err == 0 && !o)
-        req->result.attr = (struct zc_attr){.kind = ZC_KIND_DIR,
-                                            .mode = ZC_ID_UNSET,
-                                            .uid = ZC_ID_UNSET,
-                                            .gid = ZC_ID_UNSET,
-                                            .version = version};
-    if (err < 0)
-        req->err = v->call.words;
-    s3_op_end(s, req, err);
-    req->done(req, err);
-    s3_call_free(&v->call);
-    s3_xml_list_free(&v->xml);
-    free(v->key);
-    free(v->folder);
-    free(v->query);
-    free(v->token);
-    free(v);
-}
-
-static void versions_ask(struct versions_stat *v)
-{
-    zc_autobuf struct zc_buf q = {0};
-    s3_versions_query(&q, v->token, false, v->file ? v->key : v->folder,
-                      v->file ? VERSIONS_PAGE : 1);
-    free(v->query);
-    v->query = zc_buf_steal(&q);
-    v->call.query = v->query;
-    s3_xml_list_free(&v->xml);
-    if (!v->query || s3_xml_list_init(&v->xml) < 0)
-        versions_end(v, zc_error_set(&v->call.words, -ENOMEM, "out of memory"), NULL);
-    else
-        s3_call_start(&v->call);
-}
-
-/* The object's own versions come before those of all keys that begin with its key. */
-static void versions_file(struct versions_stat *v)
-{
-    size_t n = strlen(v->key);
-    const struct s3_xml_object *o = v->xml.objects;
-    bool more = v->xml.truncated && v->xml.token.len > n + 1 &&
-                memcmp(v->xml.text.p + v->xml.token.at, v->key, n) == 0 &&
-                v->xml.text.p[v->xml.token.at + n] == VERSIONS_ID;
-    if (v->xml.n_objects && o->key.len == n && memcmp(v->xml.text.p + o->key.at, v->key, n) == 0)
-        versions_end(v, 0, o);
-    else if (!more)
-        versions_end(v,
-                     zc_error_set(&v->call.words, -ENOENT, "s3://%s/%.300s did not exist",
-                                  v->call.s3->bucket, v->key),
-                     NULL);
-    else if (s3_xml_next_token(&v->xml, &v->token) < 0)
-        versions_end(v, zc_error_set(&v->call.words, -EIO, "the list of versions does not end"),
-                     NULL);
-    else
-        versions_ask(v);
-}
-
-static void versions_done(struct s3_call *c, int err)
-{
-    struct versions_stat *v = zc_container_of(c, struct versions_stat, call);
-    if (err == 0)
-        err = s3_xml_list_end(&v->xml);
-    bool below = err == 0 && !v->file && v->xml.n_objects + v->xml.n_prefixes > 0;
-    if (err == 0 && !below)
-        err = s3_versions_pick(&v->xml, c->s3->at_s, v->token);
-    if (err < 0) {
-        if (c->words.code == 0)
-            zc_error_set(&c->words, err, "s3://%s/%.300s: its versions cannot be listed: %s",
-                         c->s3->bucket, v->key, strerror(-err));
-        versions_end(v, err, NULL);
-    } else if (below) {
-        versions_end(v, 0, NULL);
-    } else if (v->file) {
-        versions_file(v);
-    } else {
-        v->file = true;
-        versions_ask(v);
-    }
-}
-
-static int versions_data(struct s3_call *c, const void *p, size_t n)
-{
-    return s3_xml_list_feed(&zc_container_of(c, struct versions_stat, call)->xml, p, n);
-}
-
-void s3_versions_stat(struct s3 *s, struct zc_req *req, char *key)
-{
-    struct versions_stat *v = calloc(1, sizeof(*v));
-    if (!v || !key || asprintf(&v->folder, "%s/", key) < 0) {
-        free(v);
-        free(key);
-        req->done(req,
-                  zc_error_set(&req->err, -ENOMEM, "%s/%s: out of memory", s->be.url, req->path));
-        return;
-    }
-    v->key = key;
-    v->call.s3 = s;
-    v->call.req = req;
-    v->call.method = "GET";
-    v->call.lane = atomic_fetch_add_explicit(&s->lane, 1, memory_order_relaxed);
-    v->call.data = versions_data;
-    v->call.done = versions_done;
-    v->op.n = 1;
-    v->op.calls[0] = &v->call;
-    s3_op_begin(s, req, &v->op);
-    versions_ask(v);
+    size_t n = strlen(key);
+    return l->truncated && l->token.len > n + 1 && memcmp(l->text.p + l->token.at, key, n) == 0 &&
+           l->text.p[l->token.at + n] == VERSIONS_ID;
 }

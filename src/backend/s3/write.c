@@ -24,12 +24,12 @@ struct s3_write {
     struct s3_op op;
     struct s3_call call;
     struct s3_body body;
-    struct s3_below below; /* REMOVE of a directory */
-    struct s3_meta meta;   /* PUT, BEGIN */
-    char *source;          /* BEGIN: the key whose attributes it gets */
+    struct s3_page below; /* REMOVE of a directory */
+    struct s3_meta meta;  /* PUT, BEGIN */
+    char *source;         /* BEGIN: the key whose attributes it gets */
     struct s3_result result;
-    char *key, *query, *text; /* text: a body from memory */
-    struct s3_copy copy;      /* PART */
+    char *query, *text;  /* text: a body from memory */
+    struct s3_copy copy; /* PART */
     struct s3_sign_header condition;
     char *condition_text;
     void (*answered)(struct s3_write *, int err); /* the request that writes */
@@ -46,32 +46,22 @@ static struct s3_write *write_of(struct s3_call *c)
     return zc_container_of(c, struct s3_write, call);
 }
 
-static void write_free(struct s3_write *w)
+static void write_free(struct s3_op *op)
 {
-    s3_call_free(&w->call);
-    s3_below_free(&w->below);
+    struct s3_write *w = zc_container_of(op, struct s3_write, op);
+    s3_page_free(&w->below);
     s3_meta_free(&w->meta);
     s3_copy_free(&w->copy);
     s3_body_free(&w->body);
-    free(w->key);
     free(w->source);
     free(w->query);
     free(w->text);
     free(w->condition_text);
-    free(w);
 }
 
 static void write_end(struct s3_write *w, int err)
 {
-    struct s3_call *c = &w->call;
-    struct zc_req *req = c->req;
-    if (err < 0 && c->words.code == 0)
-        zc_error_set(&c->words, err, "s3://%s/%.300s: %s", c->s3->bucket, w->key, strerror(-err));
-    if (err < 0)
-        req->err = c->words;
-    s3_op_end(c->s3, req, err);
-    req->done(req, err);
-    write_free(w);
+    s3_op_end(&w->op, err, &w->call.words);
 }
 
 /* ---- requests ---- */
@@ -151,7 +141,7 @@ static void write_settled(struct s3_call *c, int err)
 {
     struct s3_write *w = write_of(c);
     const struct s3_answer *a = &c->answer;
-    bool ours = err == 0 && (!w->etag[0] || s3_result_same(w->etag, a->etag));
+    bool ours = err == 0 && (!w->etag[0] || s3_same_etag(w->etag, strlen(w->etag), a->etag));
     /* Somebody may have replaced or removed it since: then the time is near enough. */
     int64_t ns = ours ? a->modified_ns : a->date_ns ? a->date_ns : zc_wall_ns();
     c->req->result.attr =
@@ -208,7 +198,7 @@ static void write_refuse(struct s3_write *w)
     const struct s3_call *c = &w->call;
     bool none = !c->req->version[0];
     write_end(w, zc_error_set(&w->call.words, none ? -EEXIST : -ESTALE, "s3://%s/%.300s %s",
-                              c->s3->bucket, w->key,
+                              c->s3->bucket, w->op.key,
                               none ? "is there already" : "has changed in the store"));
 }
 
@@ -324,7 +314,7 @@ static void begin_done(struct s3_call *c, int err)
         err = s3_result_of(c, &w->result);
     if (err == 0 && !w->result.upload[0])
         err = zc_error_set(&c->words, -EBADMSG, "s3://%s/%.300s: the store names no upload",
-                           c->s3->bucket, w->key);
+                           c->s3->bucket, w->op.key);
     s3_upload_name(c, w->result.upload, sizeof(w->result.upload));
     c->req->result.text = w->result.upload;
     write_end(w, err);
@@ -374,14 +364,6 @@ static int part_copy(struct s3_write *w)
     if (r == 0)
         write_ask(w, "PUT", part_copied);
     return r;
-}
-
-static int finish_text(struct s3_write *w)
-{
-    size_t n;
-    w->text = s3_parts_xml(w->call.req->parts, &n);
-    w->body = (struct s3_body){.text = w->text, .len = n};
-    return w->text ? 0 : -ENOMEM;
 }
 
 static void finish_answered(struct s3_write *w, int err)
@@ -492,16 +474,16 @@ static void remove_file(struct s3_write *w)
     write_ask(w, "DELETE", remove_answered);
 }
 
-static void remove_listed(struct s3_below *b, int err)
+static void remove_listed(struct s3_page *b, int err)
 {
     struct s3_write *w = zc_container_of(b, struct s3_write, below);
     size_t n = b->xml.n_objects + b->xml.n_prefixes;
-    bool marker = b->xml.n_objects && b->xml.objects[0].key.len == strlen(w->key);
-    if (err < 0)
+    bool marker = b->xml.n_objects && b->xml.objects[0].key.len == strlen(w->op.key);
+    if (err < 0 || (err = s3_page_check(b)) < 0)
         w->call.words = b->call.words;
     else if (n > marker || b->xml.truncated)
         err = zc_error_set(&w->call.words, -EEXIST, "s3://%s/%.300s is not empty",
-                           w->call.s3->bucket, w->key);
+                           w->call.s3->bucket, w->op.key);
     if (err < 0 || !marker)
         write_end(w, err);
     else
@@ -514,19 +496,14 @@ static void remove_dir(struct s3_write *w)
         write_ask(w, "DELETE", remove_done);
         return;
     }
-    w->below.call.s3 = w->call.s3;
-    w->below.call.req = w->call.req;
-    w->below.call.lane = w->call.lane;
-    w->below.prefix = w->key;
-    w->below.max = 2;
-    w->below.delimiter = true;
-    w->below.done = remove_listed;
-    s3_below_start(&w->below);
-}
-
-static void mkdir_answered(struct s3_write *w, int err)
-{
-    write_end(w, err);
+    /* With a delimiter: policies may allow no other lists. */
+    w->below = (struct s3_page){.prefix = w->op.key,
+                                .max = 2,
+                                .delimiter = true,
+                                .raw = atomic_load(&w->op.s3->raw_names),
+                                .done = remove_listed};
+    s3_op_add(&w->op, &w->below.call);
+    s3_page_ask(&w->below);
 }
 
 /* ---- beginnings ---- */
@@ -551,9 +528,7 @@ static void write_described(struct s3_meta *m, int err)
 
 static void write_meta(struct s3_write *w, const char *key, void (*done)(struct s3_meta *, int err))
 {
-    w->meta.call.s3 = w->call.s3;
-    w->meta.call.req = w->call.req;
-    w->meta.call.lane = w->call.lane;
+    s3_op_add(&w->op, &w->meta.call);
     w->meta.call.key = key;
     w->meta.done = done;
 }
@@ -563,127 +538,88 @@ static void write_describe(struct s3_write *w)
     const struct zc_req *req = w->call.req;
     if (req->op == ZC_OP_BEGIN && req->source)
         w->source = s3_key(w->call.s3, req->source);
-    write_meta(w, w->source ? w->source : w->key, write_described);
+    write_meta(w, w->source ? w->source : w->op.key, write_described);
     w->meta.keep = req->keep;
     w->meta.mark = req->mark;
     s3_meta_start(&w->meta);
 }
 
-static void write_start(struct s3_write *w)
+static int part_begin(struct s3_write *w)
 {
-    const struct zc_req *req = w->call.req;
-    int r = 0;
+    const struct zc_req *req = w->op.req;
+    w->body.rule = s3_upload_rule(req->upload);
+    int r = write_upload(w, req->part + 1);
+    if (r == 0 && req->source)
+        return part_copy(w);
+    if (r == 0)
+        write_send(w, part_answered);
+    return r;
+}
+
+static int finish_begin(struct s3_write *w)
+{
+    size_t n;
+    w->call.slow = true;
+    w->text = s3_parts_xml(w->op.req->parts, &n);
+    w->body = (struct s3_body){.text = w->text, .len = n};
+    if (!w->text || write_upload(w, 0) < 0)
+        return -ENOMEM;
+    write_file(w);
+    return 0;
+}
+
+/* 0: the operation is on its way, or has ended. */
+static int write_start(struct s3_write *w)
+{
+    const struct zc_req *req = w->op.req;
     switch (req->op) {
     case ZC_OP_PUT:
     case ZC_OP_BEGIN:
         write_describe(w);
-        return;
+        return 0;
     case ZC_OP_PART:
-        r = write_upload(w, req->part + 1);
-        if (r == 0 && req->source)
-            r = part_copy(w);
-        else if (r == 0)
-            write_send(w, part_answered);
-        if (r == 0)
-            return;
-        break;
+        return part_begin(w);
     case ZC_OP_FINISH:
-        w->call.slow = true;
-        w->size = req->size;
-        r = write_upload(w, 0);
-        if (r == 0)
-            r = finish_text(w);
-        if (r == 0) {
-            write_file(w);
-            return;
-        }
-        break;
+        return finish_begin(w);
     case ZC_OP_ABORT:
-        r = write_upload(w, 0);
-        if (r == 0) {
-            write_ask(w, "DELETE", remove_done);
-            return;
-        }
-        break;
+        if (write_upload(w, 0) < 0)
+            return -ENOMEM;
+        write_ask(w, "DELETE", remove_done);
+        return 0;
     case ZC_OP_COPY:
-        w->size = req->size;
-        r = copy_begin(w);
-        if (r == 0)
-            return;
-        break;
+        return copy_begin(w);
     case ZC_OP_REMOVE:
-        if (req->kind == ZC_KIND_DIR)
-            remove_dir(w);
-        else
-            remove_file(w);
-        return;
+        (req->kind == ZC_KIND_DIR ? remove_dir : remove_file)(w);
+        return 0;
     case ZC_OP_LOOK:
         w->asked_ns = zc_wall_ns();
-        write_meta(w, w->key, look_done);
+        write_meta(w, w->op.key, look_done);
         s3_meta_look(&w->meta);
-        return;
-    default:
+        return 0;
+    case ZC_OP_MKDIR:
         w->body = (struct s3_body){.text = ""};
-        write_send(w, mkdir_answered);
-        return;
+        write_send(w, write_end);
+        return 0;
+    default: /* an object has nothing that SET would change */
+        write_end(w, req->op == ZC_OP_SET ? 0 : -ENOTSUP);
+        return 0;
     }
-    write_end(w, r);
-}
-
-static void write_new(struct s3 *s, struct zc_req *req)
-{
-    bool dir = req->op == ZC_OP_MKDIR || (req->op == ZC_OP_REMOVE && req->kind == ZC_KIND_DIR);
-    struct s3_write *w = calloc(1, sizeof(*w));
-    if (w && asprintf(&w->key, "%s%s%s", s->prefix, req->path, dir ? "/" : "") < 0) {
-        free(w);
-        w = NULL;
-    }
-    if (!w) {
-        req->done(req,
-                  zc_error_set(&req->err, -ENOMEM, "%s/%s: out of memory", s->be.url, req->path));
-        return;
-    }
-    const char *told = req->op == ZC_OP_PUT ? req->crc32c : NULL;
-    w->body = (struct s3_body){.fd = req->fd,
-                               .off = req->off,
-                               .len = req->len,
-                               .told = told,
-                               .rule = req->op == ZC_OP_PART ? s3_upload_rule(req->upload)
-                                                             : S3_SUM_MAYBE};
-    w->call.s3 = s;
-    w->call.req = req;
-    w->call.key = w->key;
-    w->call.lane = atomic_fetch_add_explicit(&s->lane, 1, memory_order_relaxed);
-    w->call.data = s3_result_data;
-    w->op.n = 3;
-    w->op.calls[0] = &w->call;
-    w->op.calls[1] = &w->below.call;
-    w->op.calls[2] = &w->meta.call;
-    s3_op_begin(s, req, &w->op);
-    write_start(w);
 }
 
 void s3_write(struct s3 *s, struct zc_req *req)
 {
-    switch (req->op) {
-    case ZC_OP_LOOK:
-    case ZC_OP_PUT:
-    case ZC_OP_BEGIN:
-    case ZC_OP_PART:
-    case ZC_OP_FINISH:
-    case ZC_OP_ABORT:
-    case ZC_OP_REMOVE:
-    case ZC_OP_MKDIR:
-    case ZC_OP_COPY:
-        write_new(s, req);
-        break;
-    case ZC_OP_KEYS:
-        s3_keys(s, req);
-        break;
-    case ZC_OP_SET: /* an object has none of it */
-        req->done(req, 0);
-        break;
-    default:
-        zc_req_refuse(&s->be, req);
-    }
+    bool dir = req->op == ZC_OP_MKDIR || (req->op == ZC_OP_REMOVE && req->kind == ZC_KIND_DIR);
+    struct s3_write *w = s3_op_new(s, req, sizeof(*w), dir, write_free);
+    if (!w)
+        return;
+    const char *told = req->op == ZC_OP_PUT ? req->crc32c : NULL;
+    w->body = (struct s3_body){
+        .fd = req->fd, .off = req->off, .len = req->len, .told = told, .rule = S3_SUM_MAYBE};
+    w->size = req->size;
+    w->call.key = w->op.key;
+    w->call.data = s3_result_data;
+    s3_op_add(&w->op, &w->call);
+    int r = write_start(w);
+    if (r < 0)
+        write_end(w, r);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What requests that write are made of: body.h (the bytes that they send), copy.c (or those that the
- * store copies), result.c (what the store says of them), below.c (the keys of a directory), write.c
- * (files, parts, copies and directories).
+ * store copies), result.c (what the store says of them), write.c (files, parts, copies and
+ * directories).
  */
 #ifndef ZC_BACKEND_S3_WRITE_H
 #define ZC_BACKEND_S3_WRITE_H
@@ -49,34 +49,8 @@ bool s3_result_is_lost(const struct s3_call *c, int err);
    text when neither tells one. */
 struct zc_attr s3_write_attr(struct s3 *s, const char *etag, int64_t modified_ns, bool exact,
                              uint64_t size, char version[ZC_VERSION_MAX + 1]);
-/* Do two ETags say the same? */
-bool s3_result_same(const char *a, const char *b);
-
-/* ---- below.c ---- */
-
-/* A page of the keys that begin with a prefix. */
-struct s3_below {
-    /* --- set by the operation --- */
-    struct s3_call call; /* s3, req, lane */
-    const char *prefix;  /* needed until the end */
-    const char *token;   /* of the page; or NULL */
-    unsigned max;        /* keys; 0: as many as the store likes */
-    bool delimiter;      /* only what is right below it: policies may allow no other lists */
-    void (*done)(struct s3_below *, int err);
-
-    /* --- results --- */
-    struct s3_xml_list xml; /* all keys begin with the prefix */
-
-    /* --- private --- */
-    char *query;
-};
-/* Ends in done(), perhaps before it returns. */
-void s3_below_start(struct s3_below *b);
-void s3_below_free(struct s3_below *b);
-
 /* ---- the operations ---- */
 
 /* All that write, and -ENOTSUP for those that are unknown. */
 void s3_write(struct s3 *s, struct zc_req *req);
-void s3_keys(struct s3 *s, struct zc_req *req); /* below.c */
 #endif

@@ -345,20 +345,6 @@ char *s3_xml_token(const struct s3_xml_list *l)
     return r < 0 ? NULL : token;
 }
 
-int s3_xml_next_token(const struct s3_xml_list *l, char **token)
-{
-    char *next = s3_xml_token(l);
-    if (!next)
-        return -ENOMEM;
-    if (*token && strcmp(*token, next) == 0) {
-        free(next);
-        return -EBADMSG;
-    }
-    free(*token);
-    *token = next;
-    return 0;
-}
-
 void s3_xml_list_free(struct s3_xml_list *l)
 {
     if (l->parser && l->parser->expat)

@@ -56,8 +56,6 @@ int s3_xml_list_end(struct s3_xml_list *l);
 /* After s3_xml_list_end of a truncated page: the token of the next one. Caller frees; NULL when
    memory is short. */
 char *s3_xml_token(const struct s3_xml_list *l);
-/* The same, in place of the one that asked for this page. -EBADMSG when they are equal, -ENOMEM. */
-int s3_xml_next_token(const struct s3_xml_list *l, char **token);
 void s3_xml_list_free(struct s3_xml_list *l);
 
 #endif

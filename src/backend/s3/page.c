@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One page of ListObjectsV2, of ListObjects where a store has only that, or of ListObjectVersions. */
+#include "backend/s3/internal.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Between "a" and the keys that begin with "a/", of which the marker is the first. */
+#define PAGE_BEFORE ".%F4%8F%BF%BD"
+
+/* Names and values in the order that signing asks for. */
+static void page_query(struct zc_buf *q, const struct s3_page *p)
+{
+    bool marker = p->token && *p->token == *S3_XML_MARKER;
+    if (p->token && !marker) {
+        zc_query_add(q, "continuation-token=", p->token);
+        zc_buf_addc(q, '&');
+    }
+    zc_buf_adds(q, p->delimiter ? "delimiter=%2F&" : "");
+    zc_buf_adds(q, p->raw ? "" : "encoding-type=url&");
+    zc_query_add(q, marker ? "marker=" : "list-type=2", marker ? p->token + 1 : "");
+    if (p->max)
+        zc_buf_addf(q, "&max-keys=%u", p->max);
+    zc_query_add(q, "&prefix=", p->prefix);
+    if (p->from && !p->token) {
+        zc_query_add(q, "&start-after=", p->prefix);
+        zc_query_add(q, "", p->from);
+        zc_buf_adds(q, PAGE_BEFORE);
+    }
+}
+
+static int page_data(struct s3_call *c, const void *p, size_t n)
+{
+    return s3_xml_list_feed(&zc_container_of(c, struct s3_page, call)->xml, p, n);
+}
+
+static void page_done(struct s3_call *c, int err)
+{
+    struct s3_page *p = zc_container_of(c, struct s3_page, call);
+    if (err == 0)
+        err = s3_xml_list_end(&p->xml);
+    if (err == -EBADMSG && c->words.code == 0) {
+        const char *proxy = zc_url_proxy(c->http.url);
+        zc_error_set(
+            &c->words, err,
+            "s3://%s/%.300s: the answer to a list is not S3's XML: is --endpoint-url right%s%s%s?",
+            c->s3->bucket, p->prefix, proxy ? ", and does the proxy that " : "", proxy ? proxy : "",
+            proxy ? " names let requests through" : "");
+    }
+    p->done(p, err);
+}
+
+void s3_page_ask(struct s3_page *p)
+{
+    struct zc_buf q = {0};
+    if (p->call.s3->at_s)
+        s3_versions_query(&q, p);
+    else
+        page_query(&q, p);
+    free(p->query);
+    s3_xml_list_free(&p->xml);
+    p->call.query = p->query = zc_buf_steal(&q);
+    p->call.method = "GET";
+    p->call.data = page_data;
+    p->call.done = page_done;
+    if (s3_xml_list_init(&p->xml) == 0 && p->query)
+        s3_call_start(&p->call);
+    else
+        p->done(p, -ENOMEM);
+}
+
+void s3_page_ask_at(struct s3_page *p, const char *token)
+{
+    free(zc_steal_ptr(&p->token));
+    if (token && !(p->token = strdup(token)))
+        p->done(p, -ENOMEM);
+    else
+        s3_page_ask(p);
+}
+
+void s3_page_next(struct s3_page *p)
+{
+    zc_autofree char *token = s3_xml_token(&p->xml);
+    if (!token)
+        p->done(p, -ENOMEM);
+    else if (p->token && strcmp(p->token, token) == 0)
+        p->done(p, zc_error_set(&p->call.words, -EBADMSG,
+                                "s3://%s/%.300s: the store goes on with the same page for ever",
+                                p->call.s3->bucket, p->prefix));
+    else
+        s3_page_ask_at(p, token);
+}
+
+void s3_page_free(struct s3_page *p)
+{
+    s3_xml_list_free(&p->xml);
+    free(p->query);
+    free(p->token);
+}
+
+int s3_page_check(const struct s3_page *p)
+{
+    size_t skip = strlen(p->prefix);
+    for (size_t i = 0; i < p->xml.n_objects; i++) {
+        struct s3_xml_span key = p->xml.objects[i].key;
+        const char *text = p->xml.text.p + key.at;
+        if (key.len < skip || memcmp(text, p->prefix, skip) != 0 || memchr(text, '\0', key.len))
+            return -EBADMSG;
+    }
+    return 0;
+}
+
+static const char *page_etag(const struct s3_page *p, const struct s3_xml_object *o)
+{
+    return o->etag.len ? p->xml.text.p + o->etag.at : "";
+}
+
+void s3_page_note(const struct s3_page *p)
+{
+    for (size_t i = 0; i < p->xml.n_objects; i++) {
+        const struct s3_xml_object *o = &p->xml.objects[i];
+        s3_etags_note(p->call.s3->etags, page_etag(p, o), o->etag.len, o->mtime_ns, o->size, true);
+    }
+}
+
+/* Adds the id, by which reads ask for it (versions.c). False: it has none, or does not fit. */
+static bool page_add_id(const struct s3_xml_list *l, const struct s3_xml_object *o,
+                        char version[ZC_VERSION_MAX + 1])
+{
+    char plain[ZC_VERSION_MAX + 1];
+    const char *id = l->text.p + o->version.at;
+    if (!o->version.len || memchr(id, ' ', o->version.len) || memchr(id, 0, o->version.len))
+        return false;
+    memcpy(plain, version, sizeof(plain));
+    return snprintf(version, ZC_VERSION_MAX + 1, "v%.*s %s", (int)o->version.len, id, plain) <=
+           ZC_VERSION_MAX;
+}
+
+bool s3_page_attr(const struct s3_page *p, const struct s3_xml_object *o,
+                  char version[ZC_VERSION_MAX + 1], struct zc_attr *out)
+{
+    const struct s3 *s = p->call.s3;
+    s3_etags_version(s->etags, page_etag(p, o), o->etag.len, o->mtime_ns, o->size, version);
+    *out = s3_attr(version, o->size, o->mtime_ns, s->archives && o->archived && !o->restored);
+    return version[0] && (!s->at_s || page_add_id(&p->xml, o, version));
+}
