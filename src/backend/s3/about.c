@@ -7,26 +7,16 @@
 
 #define ABOUT_META "x-amz-meta-"
 
-static bool about_has(const char *name, size_t n)
+bool s3_one_of(const char *name, size_t n, const char *const *names)
 {
-    static const char *const names[] = {
-        "content-type",  "content-encoding", "content-language", "content-disposition",
-        "cache-control", "expires",          "last-modified"};
-    const size_t meta = strlen(ABOUT_META);
-    if (n > meta && strncasecmp(name, ABOUT_META, meta) == 0)
-        return n != strlen(S3_MARK) || strncasecmp(name, S3_MARK, n) != 0;
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(names); i++)
-        if (strlen(names[i]) == n && strncasecmp(name, names[i], n) == 0)
+    for (; *names; names++)
+        if (strlen(*names) == n && strncasecmp(name, *names, n) == 0)
             return true;
     return false;
 }
 
-void s3_about_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len)
+void s3_line_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len)
 {
-    const size_t meta = strlen(ABOUT_META);
-    bool own = n > meta && strncasecmp(name, ABOUT_META, meta) == 0; /* which may have no value */
-    if ((!len && !own) || !about_has(name, n))
-        return;
     for (size_t i = 0; i < n; i++)
         zc_buf_addc(out, (char)(name[i] >= 'A' && name[i] <= 'Z' ? name[i] | 0x20 : name[i]));
     zc_buf_adds(out, ": ");
@@ -34,19 +24,37 @@ void s3_about_add(struct zc_buf *out, const char *name, size_t n, const char *va
     zc_buf_addc(out, '\n');
 }
 
+static bool about_is_meta(const char *name, size_t n)
+{
+    return n > strlen(ABOUT_META) && strncasecmp(name, ABOUT_META, strlen(ABOUT_META)) == 0;
+}
+
+size_t s3_line_split(const char *line, size_t n, const char **value, size_t *len)
+{
+    const char *colon = memchr(line, ':', n);
+    if (!colon)
+        return 0;
+    size_t name = (size_t)(colon - line);
+    zc_http_header_is(colon, n - name, "", value, len);
+    return (*len || about_is_meta(line, name)) && !memchr(*value, '\n', *len) ? name : 0;
+}
+
+void s3_about_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len)
+{
+    static const char *const mark[] = {S3_MARK, NULL};
+    static const char *const names[] = {
+        "content-type",  "content-encoding", "content-language", "content-disposition",
+        "cache-control", "expires",          "last-modified",    NULL};
+    if (about_is_meta(name, n) ? !s3_one_of(name, n, mark) : len && s3_one_of(name, n, names))
+        s3_line_add(out, name, n, value, len);
+}
+
 void s3_about_header(struct zc_buf *out, const char *line, size_t n)
 {
-    const char *colon = memchr(line, ':', n), *value = colon, *end = line + n;
-    if (n >= 5 && memcmp(line, "HTTP/", 5) == 0) { /* lines before it do not count */
+    const char *value;
+    size_t len, name = s3_line_split(line, n, &value, &len);
+    if (n >= 5 && memcmp(line, "HTTP/", 5) == 0) /* lines before it do not count */
         zc_buf_reset(out);
-        return;
-    }
-    if (!colon)
-        return;
-    do
-        value++;
-    while (value < end && (*value == ' ' || *value == '\t'));
-    while (end > value && (unsigned char)end[-1] <= ' ')
-        end--;
-    s3_about_add(out, line, (size_t)(colon - line), value, (size_t)(end - value));
+    else if (name)
+        s3_about_add(out, line, name, value, len);
 }

@@ -294,14 +294,6 @@ static bool call_ask_region(struct s3_call *c)
     return true;
 }
 
-static bool call_one_of(const char *code, const char *const *codes)
-{
-    for (; *codes; codes++)
-        if (strcmp(code, *codes) == 0)
-            return true;
-    return false;
-}
-
 /* The answer to a HEAD has no body to say why. Keys that can expire are suspected, unless they are
  * new: then it is the object that is refused. Others are when somebody has replaced them. */
 static bool call_keys_suspect(const struct s3_call *c)
@@ -355,7 +347,7 @@ static bool call_fix_body(struct s3_call *c, const char *code)
                                          NULL};
     int status = c->http.status;
     if (c->fixes & S3_FIX_BODY || (status != 400 && status != 403 && status != 501) ||
-        call_one_of(code, others) || strstr(c->xml.message, "Content-MD5"))
+        s3_one_of(code, strlen(code), others) || strstr(c->xml.message, "Content-MD5"))
         return false;
     c->fixes |= S3_FIX_BODY;
     return s3_body_doubted(c, call_signed);
@@ -380,15 +372,15 @@ static bool call_mend(struct s3_call *c)
         s3_call_start(c);
         return true;
     }
-    if ((call_one_of(code, region_codes) && call_fix_region(c)) || call_fix_customer_key(c) ||
-        call_fix_sums(c)) {
+    if ((s3_one_of(code, strlen(code), region_codes) && call_fix_region(c)) ||
+        call_fix_customer_key(c) || call_fix_sums(c)) {
         s3_call_start(c);
         return true;
     }
-    if (call_one_of(code, region_codes) && !s3_words_foreign(c) && call_ask_region(c))
+    if (s3_one_of(code, strlen(code), region_codes) && !s3_words_foreign(c) && call_ask_region(c))
         return true;
     if (c->keys && !(c->fixes & S3_FIX_KEYS) &&
-        (call_one_of(code, key_codes) || call_keys_suspect(c))) {
+        (s3_one_of(code, strlen(code), key_codes) || call_keys_suspect(c))) {
         c->fixes |= S3_FIX_KEYS;
         call_renew(c, call_renewed);
         return true;

@@ -227,7 +227,15 @@ bool s3_bucket_fits_host(const char *bucket, bool tls);
    names below it. */
 bool s3_host_is_bare(const char *endpoint);
 
-/* about.c: adds what zc_result.about has of a header, or of a line of an answer's head. */
+/* about.c */
+/* Is a name of n bytes, in any case, in a list that ends with NULL? */
+bool s3_one_of(const char *name, size_t n, const char *const *names);
+/* Adds "name: value", with the name in lower case, and a newline. */
+void s3_line_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len);
+/* Cuts a line of an answer's head into name (its length) and value; 0: it is no header, or an empty one
+   that is no metadata. */
+size_t s3_line_split(const char *line, size_t n, const char **value, size_t *len);
+/* These add what zc_result.about has of a header, or of a line of an answer's head. */
 void s3_about_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len);
 void s3_about_header(struct zc_buf *out, const char *line, size_t n);
 

@@ -24,24 +24,7 @@ static struct s3_meta *meta_of(struct s3_call *c)
     return zc_container_of(c, struct s3_meta, call);
 }
 
-static bool meta_one_of(const char *name, size_t n, const char *const *names)
-{
-    for (; *names; names++)
-        if (strlen(*names) == n && strncasecmp(name, *names, n) == 0)
-            return true;
-    return false;
-}
-
 /* ---- what the answer to a HEAD says ---- */
-
-static void meta_line(struct zc_buf *t, const char *name, size_t n, const char *value, size_t len)
-{
-    for (size_t i = 0; i < n; i++)
-        zc_buf_addc(t, (char)(name[i] >= 'A' && name[i] <= 'Z' ? name[i] | 0x20 : name[i]));
-    zc_buf_adds(t, ": ");
-    zc_buf_add(t, value, len);
-    zc_buf_addc(t, '\n');
-}
 
 static bool meta_keeps(const struct s3_meta *m, const char *name, size_t n, const char *value,
                        size_t len)
@@ -60,7 +43,7 @@ static bool meta_keeps(const struct s3_meta *m, const char *name, size_t n, cons
         NULL};
     const size_t own = strlen(META_OWN), sse = strlen(META_SSE);
     if (n > own && strncasecmp(name, META_OWN, own) == 0)
-        return !meta_one_of(name + own, n - own, of_bytes);
+        return !s3_one_of(name + own, n - own, of_bytes);
     if (n == strlen("x-amz-storage-class") && strncasecmp(name, "x-amz-storage-class", n) == 0)
         return !s3_text_archived(value, len) && (len != 8 || memcmp(value, "STANDARD", 8) != 0);
     /* All others are what the bucket gives by itself. */
@@ -69,34 +52,26 @@ static bool meta_keeps(const struct s3_meta *m, const char *name, size_t n, cons
                (n > sse ? strncasecmp(name + sse, "-aws-kms-key-id", n - sse) == 0 ||
                               strncasecmp(name + sse, "-bucket-key-enabled", n - sse) == 0
                         : len >= 7 && memcmp(value, "aws:kms", 7) == 0);
-    return meta_one_of(name, n, plain);
+    return s3_one_of(name, n, plain);
 }
 
 static void meta_header(struct s3_call *c, const char *line, size_t n)
 {
     struct s3_meta *m = meta_of(c);
-    const char *colon = memchr(line, ':', n), *value;
-    char name[256];
-    size_t len;
+    const char *value;
+    size_t len, name = s3_line_split(line, n, &value, &len);
     s3_about_header(&m->about, line, n);
     if (n >= 5 && memcmp(line, "HTTP/", 5) == 0) { /* lines before it do not count */
         zc_buf_reset(&m->text);
         m->tags = 0;
         return;
     }
-    if (!colon || (size_t)(colon - line) >= sizeof(name))
-        return;
-    snprintf(name, sizeof(name), "%.*s", (int)(colon - line), line);
-    bool own = strncasecmp(name, META_OWN, strlen(META_OWN)) == 0; /* which may have no value */
-    if (!zc_http_header_is(line, n, name, &value, &len) || (len == 0 && !own) ||
-        memchr(value, '\n', len))
-        return;
-    if (strcasecmp(name, S3_MARK) == 0 && len < sizeof(m->mark_there))
+    if (zc_http_header_is(line, n, S3_MARK, &value, &len) && len < sizeof(m->mark_there))
         snprintf(m->mark_there, sizeof(m->mark_there), "%.*s", (int)len, value);
-    if (strcasecmp(name, "x-amz-tagging-count") == 0)
+    else if (name && zc_http_header_is(line, n, "x-amz-tagging-count", &value, &len))
         m->tags = 1;
-    else if (meta_keeps(m, name, strlen(name), value, len))
-        meta_line(&m->text, name, strlen(name), value, len);
+    else if (name && meta_keeps(m, line, name, value, len))
+        s3_line_add(&m->text, line, name, value, len);
 }
 
 /* ---- the result ---- */
@@ -173,7 +148,7 @@ static void meta_tagged(struct s3_call *c, int err)
     if (err == 0)
         err = s3_tags_parse(c->body.p ? c->body.p : "", c->body.len, &tags);
     if (err == 0 && tags.len)
-        meta_line(&m->text, "x-amz-tagging", strlen("x-amz-tagging"), tags.p, tags.len);
+        s3_line_add(&m->text, "x-amz-tagging", strlen("x-amz-tagging"), tags.p, tags.len);
     if (err == -EACCES || err == -ENOTSUP || err == -ENOENT || err == -EBADMSG) {
         zc_info("s3://%s/%.300s loses its tags, as they cannot be read: %s", c->s3->bucket, c->key,
                 c->words.text[0] ? c->words.text : "a malformed response");
