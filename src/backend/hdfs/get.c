@@ -88,21 +88,14 @@ static struct get *get_of(struct hdfs_op *op)
 
 static void get_finish(struct get *g, int err)
 {
-    struct zc_req *req = g->op.req;
-    struct hdfs *h = g->op.h;
-    if (err < 0 && err != -ECANCELED && err != g->theirs)
+    if (err != g->theirs)
         hdfs_op_fail(&g->op, err, err == -ESTALE ? "the file was replaced or changed" : NULL);
-    if (err < 0 && err != -ECANCELED && err != -ESTALE)
-        atomic_fetch_add(&h->stats.errors, 1);
-    hdfs_op_leave(&g->op);
-    hdfs_op_fini(&g->op);
+    hdfs_op_end(&g->op, err);
     zc_buf_free(&g->held);
     zc_buf_free(&g->error);
     zc_secret_free(&g->url);
     free(g->location);
     free(g);
-    atomic_fetch_sub(&h->stats.in_flight, 1);
-    req->done(req, err);
 }
 
 static char *get_path(struct get *g)
@@ -193,7 +186,7 @@ static void get_looked(struct hdfs_op *op, int err)
 static void get_look(struct get *g, bool last)
 {
     g->last_look = last;
-    hdfs_call_start(&g->op, "GETFILESTATUS", get_path(g), NULL, HDFS_SMALL_MAX,
+    hdfs_call_start(&g->op, "GETFILESTATUS", get_path(g), strdup(""), HDFS_SMALL_MAX,
                     &g->op.h->stats.heads, get_looked);
 }
 
@@ -220,18 +213,18 @@ static void get_located(struct hdfs_op *op, int err)
     }
 }
 
+static char *get_range(uint64_t off, uint64_t len)
+{
+    return zc_textf("&offset=%" PRIu64 "&length=%" PRIu64, off, len);
+}
+
 static void get_locate(struct get *g)
 {
-    char *args = NULL;
     uint64_t from, len;
     hdfs_blocks_window(g->off + g->got, g->key.length, &from, &len);
-    if (asprintf(&args, "&offset=%" PRIu64 "&length=%" PRIu64, from, len) < 0) {
-        get_finish(g, -ENOMEM);
-        return;
-    }
     g->located = true;
-    hdfs_call_start(&g->op, "GET_BLOCK_LOCATIONS", get_path(g), args, HDFS_ANSWER_MAX,
-                    &g->op.h->stats.others, get_located);
+    hdfs_call_start(&g->op, "GET_BLOCK_LOCATIONS", get_path(g), get_range(from, len),
+                    HDFS_ANSWER_MAX, &g->op.h->stats.others, get_located);
 }
 
 /* The gateway answers with the bytes. */
@@ -323,18 +316,6 @@ static void get_redirected(struct hdfs_op *op, int err)
         get_from(g);
 }
 
-static void get_redirect(struct get *g)
-{
-    char *args = NULL;
-    if (asprintf(&args, "&offset=%" PRIu64 "&length=%" PRIu64, g->off + g->got, g->len - g->got) <
-        0) {
-        get_finish(g, -ENOMEM);
-        return;
-    }
-    hdfs_call_start(&g->op, "OPEN", get_path(g), args, HDFS_SMALL_MAX, &g->op.h->stats.others,
-                    get_redirected);
-}
-
 static void get_where(struct get *g)
 {
     struct hdfs *h = g->op.h;
@@ -358,7 +339,8 @@ static void get_where(struct get *g)
                (known || g->tries || g->key.length >= GET_LOCATE)) {
         get_locate(g);
     } else {
-        get_redirect(g);
+        hdfs_call_start(&g->op, "OPEN", get_path(g), get_range(g->off + g->got, g->len - g->got),
+                        HDFS_SMALL_MAX, &h->stats.others, get_redirected);
     }
 }
 
@@ -555,21 +537,17 @@ static void get_next(struct get *g)
 
 void hdfs_get(struct hdfs *h, struct zc_req *req)
 {
-    struct hdfs_key key;
-    int r = hdfs_version_parse(req->version, &key);
-    struct get *g = r == 0 ? calloc(1, sizeof(*g)) : NULL;
-    if (!g) {
-        req->done(req,
-                  zc_error_set(&req->err, r < 0 ? r : -ENOMEM, "%s/%s: %s", h->be.url, req->path,
-                               r < 0 ? "a version that is none of HDFS's" : "out of memory"));
+    struct get *g = hdfs_op_new(h, req, sizeof(*g));
+    if (!g)
+        return;
+    if (hdfs_version_parse(req->version, &g->key) < 0) {
+        get_finish(g, hdfs_op_fail(&g->op, -EINVAL, "a version that is none of HDFS's"));
         return;
     }
-    g->key = key;
-    g->by_name = key.inode == 0 || zc_now_ns() < atomic_load(&h->name_ns);
+    g->by_name = g->key.inode == 0 || zc_now_ns() < atomic_load(&h->name_ns);
     g->snapshot = get_is_snapshot(h->root) || get_is_snapshot(req->path);
     g->off = req->off;
     g->left = req->len;
     g->held.max = HDFS_SMALL_MAX;
-    hdfs_op_init(&g->op, h, req, req->lane);
     get_next(g);
 }

@@ -25,23 +25,6 @@
 #define HDFS_PARTS_MOST 10000                /* blocks that a NameNode allows a file */
 #define HDFS_PROBE_NS (30 * ZC_NS_PER_S)
 
-/* Names that HDFS cannot be asked for are not there. */
-static bool hdfs_path_is_text(const char *path)
-{
-    return hdfs_name_is_text(path, strlen(path));
-}
-
-/* Blocks on the name services for an owner that is not remembered; but what is late or not wanted
-   any more does without, since listings wait behind it. */
-static struct hdfs_id hdfs_owner(const struct hdfs_op *op, const struct hdfs_file *f)
-{
-    struct hdfs_id id = {ZC_ID_UNSET, ZC_ID_UNSET};
-    if (hdfs_ids_known(op->h->ids, f->owner, f->group, &id) || hdfs_op_cancelled(op) ||
-        zc_now_ns() >= op->deadline_ns)
-        return id;
-    return hdfs_ids_find(op->h->ids, f->owner, f->group);
-}
-
 /* Whether it is the credentials that a server does not take. */
 static void hdfs_note_refusal(struct hdfs_op *op, int err)
 {
@@ -50,94 +33,44 @@ static void hdfs_note_refusal(struct hdfs_op *op, int err)
 
 /* ---- stat ---- */
 
-struct hdfs_stat {
-    struct hdfs_op op;
-    struct zc_job job;
-    json_t *doc;
-    struct hdfs_file file;
-};
-
-static void stat_finish(struct hdfs_stat *s, int err, struct hdfs_id id)
-{
-    struct zc_req *req = s->op.req;
-    struct hdfs *h = s->op.h;
-    char version[HDFS_VERSION_BYTES];
-    if (err == 0) {
-        hdfs_version(&s->file, version);
-        hdfs_attr(&s->file, id, version, &req->result.attr);
-        int64_t date_ns = 0;
-        s3_text_date(s->op.call.http.date, strlen(s->op.call.http.date), &date_ns);
-        req->result.ahead_ns = zc_ahead_ns(s->op.call.asked_ns, date_ns);
-    }
-    hdfs_op_leave(&s->op);
-    json_decref(s->doc);
-    hdfs_op_fini(&s->op);
-    free(s);
-    hdfs_ended(h, err);
-    req->done(req, err);
-}
-
-static void stat_find_ids(struct zc_job *job, bool ending)
-{
-    struct hdfs_stat *s = zc_container_of(job, struct hdfs_stat, job);
-    stat_finish(s, 0, hdfs_owner(&s->op, &s->file));
-}
-
 static void stat_done(struct hdfs_op *op, int err)
 {
-    struct hdfs_stat *s = zc_container_of(op, struct hdfs_stat, op);
-    struct hdfs_id id = {ZC_ID_UNSET, ZC_ID_UNSET};
+    struct hdfs_write *w = hdfs_write_of(op);
+    int64_t date_ns = 0;
     hdfs_note_refusal(op, err);
-    if (err == 0) {
-        err = hdfs_json_status(op->call.body.p, op->call.body.len, &s->doc, &s->file);
-        hdfs_op_fail(op, err, "an answer that cannot be understood");
-    }
-    if (err == 0 && s->file.type == HDFS_OTHER)
+    err = hdfs_write_status(w, err);
+    if (err == 0 && w->file.type == HDFS_OTHER)
         err = hdfs_op_fail(op, -ENOENT, "a symbolic link, which is not shown");
-    if (err == 0 && !hdfs_ids_known(op->h->ids, s->file.owner, s->file.group, &id)) {
-        s->job.run = stat_find_ids;
-        if (zc_worker_post(&op->h->worker, &s->job, 0))
-            return;
-    }
-    stat_finish(s, err, id);
+    s3_text_date(op->call.http.date, strlen(op->call.http.date), &date_ns);
+    op->req->result.ahead_ns = zc_ahead_ns(op->call.asked_ns, date_ns);
+    if (err < 0)
+        hdfs_write_fail(w, err);
+    else
+        hdfs_write_end(w);
 }
 
-static void hdfs_stat(struct hdfs *h, struct zc_req *req)
+/* As a write that changes nothing. */
+static void hdfs_stat(struct hdfs_write *w)
 {
-    struct hdfs_stat *s = hdfs_path_is_text(req->path) ? calloc(1, sizeof(*s)) : NULL;
-    if (!s) {
-        int r = hdfs_path_is_text(req->path) ? -ENOMEM : -ENOENT;
-        req->done(req, zc_error_set(&req->err, r, "%s/%s: %s", h->be.url, req->path, strerror(-r)));
-        return;
-    }
-    hdfs_op_init(&s->op, h, req, atomic_fetch_add(&h->turn, 1));
-    hdfs_call_start(&s->op, "GETFILESTATUS", hdfs_path(h, req->path), NULL, HDFS_SMALL_MAX,
-                    &h->stats.heads, stat_done);
+    hdfs_write_look(w, w->op.req->path, stat_done);
 }
 
 /* ---- list ---- */
 
 struct hdfs_list {
     struct hdfs_op op;
-    char *after; /* the page before, of the same kind, ended with this name; NULL on the first */
+    const char
+        *after; /* the page before, of the same kind, ended with this name; NULL on the first */
     bool batch;
     struct zc_job job;
 };
 
 static void list_start(struct hdfs_list *l);
 
-static void list_finish(struct hdfs_list *l, int err, const struct zc_entry *e, size_t n,
-                        const char *token, unsigned skipped)
+static void list_finish(struct hdfs_list *l, int err)
 {
-    struct zc_req *req = l->op.req;
-    struct hdfs *h = l->op.h;
-    hdfs_op_leave(&l->op);
-    hdfs_op_fini(&l->op);
-    free(l->after);
+    hdfs_op_end(&l->op, hdfs_op_fail(&l->op, err, NULL));
     free(l);
-    hdfs_ended(h, err);
-    req->result = (struct zc_result){.entries = e, .n = n, .next_token = token, .skipped = skipped};
-    req->done(req, err);
 }
 
 static int list_by_name(const void *a, const void *b)
@@ -176,14 +109,13 @@ static void list_deliver(struct hdfs_list *l, struct hdfs_file *f, size_t n, uin
         hdfs_attr(&f[used], hdfs_owner(&l->op, &f[used]), versions[out], &e[out].attr);
         out++;
     }
-    if (r == 0 && (used < n || remaining)) {
-        if (asprintf(&token, "%c%s", list_kind(l), f[used - 1].name) < 0) {
-            token = NULL;
-            r = -ENOMEM;
-        }
-    }
-    list_finish(l, hdfs_op_fail(&l->op, r, NULL), e, r == 0 ? out : 0, r == 0 ? token : NULL,
-                skipped);
+    if (r == 0 && (used < n || remaining) &&
+        !(token = zc_textf("%c%s", list_kind(l), f[used - 1].name)))
+        r = -ENOMEM;
+    if (r == 0)
+        l->op.req->result =
+            (struct zc_result){.entries = e, .n = out, .next_token = token, .skipped = skipped};
+    list_finish(l, r);
 }
 
 /* On the worker: a page of strangers asks the name services for each. */
@@ -191,18 +123,14 @@ static void list_decode(struct zc_job *job, bool ending)
 {
     struct hdfs_list *l = zc_container_of(job, struct hdfs_list, job);
     struct hdfs_op *op = &l->op;
-    struct hdfs_file *f;
-    char *text;
+    zc_autofree struct hdfs_file *f = NULL;
+    zc_autofree char *text = NULL;
     size_t n;
     uint64_t remaining;
     int r = hdfs_json_list(op->call.body.p, op->call.body.len, &text, &f, &n, &remaining);
     if (r < 0) {
-        list_finish(l, hdfs_op_fail(op, r, "a listing that cannot be understood"), NULL, 0, NULL,
-                    0);
-        return;
-    }
-    /* A listing of a file is the file, without a name. */
-    if (n == 1 && !*f[0].name && f[0].type != HDFS_DIR) {
+        hdfs_op_fail(op, r, "a listing that cannot be understood");
+    } else if (n == 1 && !*f[0].name && f[0].type != HDFS_DIR) { /* a file lists itself */
         r = hdfs_op_fail(op, -ENOTDIR, strerror(ENOTDIR));
     } else if (!l->batch && remaining) {
         r = hdfs_op_fail(op, -EBADMSG, "a whole listing that is none");
@@ -214,70 +142,36 @@ static void list_decode(struct zc_job *job, bool ending)
     }
     if (r == 0)
         list_deliver(l, f, n, remaining);
-    free(f);
-    free(text);
-    if (r == -ENOTSUP)
+    else if (r == -ENOTSUP)
         list_start(l);
-    else if (r < 0)
-        list_finish(l, r, NULL, 0, NULL, 0);
+    else
+        list_finish(l, r);
 }
 
 static void list_done(struct hdfs_op *op, int err)
 {
     struct hdfs_list *l = zc_container_of(op, struct hdfs_list, op);
     hdfs_note_refusal(op, err);
+    l->job.run = list_decode;
     if (err == -ENOTSUP && l->batch) {
         atomic_store(&op->h->no_batch, true);
         list_start(l);
-        return;
+    } else if (err < 0 || !zc_worker_post(&op->h->worker, &l->job, 0)) {
+        list_finish(l, err < 0 ? err : -EAGAIN);
     }
-    if (err == 0) {
-        l->job.run = list_decode;
-        if (zc_worker_post(&op->h->worker, &l->job, 0))
-            return;
-        err = hdfs_op_fail(op, -EAGAIN, NULL);
-    }
-    list_finish(l, err, NULL, 0, NULL, 0);
 }
 
 static void list_start(struct hdfs_list *l)
 {
     struct hdfs *h = l->op.h;
-    char *args = NULL;
+    const struct zc_req *req = l->op.req;
+    struct zc_buf args = {0};
     l->batch = !atomic_load(&h->no_batch);
-    free(zc_steal_ptr(&l->after));
-    if (l->op.req->token && *l->op.req->token == list_kind(l)) {
-        l->after = strdup(l->op.req->token + 1);
-        if (!l->after) {
-            list_finish(l, -ENOMEM, NULL, 0, NULL, 0);
-            return;
-        }
-    }
-    if (l->batch && l->after) {
-        zc_autobuf struct zc_buf b = {0};
-        zc_query_add(&b, "&startafter=", l->after);
-        args = zc_buf_steal(&b);
-        if (!args) {
-            list_finish(l, -ENOMEM, NULL, 0, NULL, 0);
-            return;
-        }
-    }
-    hdfs_call_start(&l->op, l->batch ? "LISTSTATUS_BATCH" : "LISTSTATUS",
-                    hdfs_path(h, l->op.req->path), args, HDFS_ANSWER_MAX, &h->stats.lists,
-                    list_done);
-}
-
-static void hdfs_list(struct hdfs *h, struct zc_req *req)
-{
-    bool text = hdfs_path_is_text(req->path);
-    struct hdfs_list *l = text ? calloc(1, sizeof(*l)) : NULL;
-    if (!l) {
-        int r = text ? -ENOMEM : -ENOENT;
-        req->done(req, zc_error_set(&req->err, r, "%s/%s: %s", h->be.url, req->path, strerror(-r)));
-        return;
-    }
-    hdfs_op_init(&l->op, h, req, atomic_fetch_add(&h->turn, 1));
-    list_start(l);
+    l->after = req->token && *req->token == list_kind(l) ? req->token + 1 : NULL;
+    if (l->batch && l->after)
+        zc_query_add(&args, "&startafter=", l->after);
+    hdfs_call_start(&l->op, l->batch ? "LISTSTATUS_BATCH" : "LISTSTATUS", hdfs_path(h, req->path),
+                    zc_buf_steal(&args), HDFS_ANSWER_MAX, &h->stats.lists, list_done);
 }
 
 /* ---- probe ---- */
@@ -375,47 +269,29 @@ static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
     return r;
 }
 
-/* ---- writes ---- */
-
-static void hdfs_write(struct hdfs *h, struct zc_req *req)
-{
-    static hdfs_write_fn *const ops[ZC_OP_N] = {
-        [ZC_OP_PUT] = hdfs_put,     [ZC_OP_APPEND] = hdfs_append, [ZC_OP_REMOVE] = hdfs_remove,
-        [ZC_OP_BEGIN] = hdfs_begin, [ZC_OP_PART] = hdfs_part,     [ZC_OP_FINISH] = hdfs_finish,
-        [ZC_OP_ABORT] = hdfs_abort, [ZC_OP_RENAME] = hdfs_rename, [ZC_OP_MKDIR] = hdfs_mkdir,
-        [ZC_OP_SET] = hdfs_set,
-    };
-    struct hdfs_write *w;
-    if (!ops[req->op])
-        zc_req_refuse(&h->be, req);
-    else if ((w = hdfs_write_new(h, req)) != NULL)
-        ops[req->op](w);
-}
-
 /* ---- life ---- */
 
 static void hdfs_op_submit(struct zc_backend *be, struct zc_req *req)
 {
+    static hdfs_write_fn *const ops[ZC_OP_N] = {
+        [ZC_OP_STAT] = hdfs_stat,     [ZC_OP_LOOK] = hdfs_stat,     [ZC_OP_PUT] = hdfs_put,
+        [ZC_OP_APPEND] = hdfs_append, [ZC_OP_REMOVE] = hdfs_remove, [ZC_OP_BEGIN] = hdfs_begin,
+        [ZC_OP_PART] = hdfs_part,     [ZC_OP_FINISH] = hdfs_finish, [ZC_OP_ABORT] = hdfs_abort,
+        [ZC_OP_RENAME] = hdfs_rename, [ZC_OP_MKDIR] = hdfs_mkdir,   [ZC_OP_SET] = hdfs_set,
+    };
     struct hdfs *h = zc_container_of(be, struct hdfs, be);
-    switch (req->op) {
-    case ZC_OP_LIST:
-        hdfs_list(h, req);
-        break;
-    case ZC_OP_STAT:
-    case ZC_OP_LOOK:
-        hdfs_stat(h, req);
-        break;
-    case ZC_OP_GET:
+    struct hdfs_list *l;
+    struct hdfs_write *w;
+    if (req->op == ZC_OP_GET) {
         hdfs_get(h, req);
-        break;
-    default:
-        hdfs_write(h, req);
+    } else if (req->op == ZC_OP_LIST) {
+        if ((l = hdfs_op_new(h, req, sizeof(*l))))
+            list_start(l);
+    } else if (!ops[req->op]) {
+        zc_req_refuse(be, req);
+    } else if ((w = hdfs_write_new(h, req))) {
+        ops[req->op](w);
     }
-}
-
-static void hdfs_op_cancel_req(struct zc_backend *be, struct zc_req *req)
-{
-    hdfs_op_cancel(zc_container_of(be, struct hdfs, be), req);
 }
 
 static void hdfs_op_free(struct zc_backend *be)
@@ -441,7 +317,7 @@ static const struct zc_backend_ops hdfs_ops = {
     .probe = hdfs_op_probe,
     .name_ok = hdfs_name_ok,
     .submit = hdfs_op_submit,
-    .cancel = hdfs_op_cancel_req,
+    .cancel = hdfs_op_cancel,
     .free = hdfs_op_free,
 };
 
@@ -467,7 +343,7 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
     h->be.traits.write_part = HDFS_WRITE_PART;
     h->be.traits.parts_most = HDFS_PARTS_MOST;
     h->be.traits.appends = true;
-    int r = hdfs_path_is_text(cfg->path)
+    int r = hdfs_name_is_text(cfg->path, strlen(cfg->path))
                 ? hdfs_find(cfg, &h->target, err)
                 : zc_error_set(err, -EINVAL,
                                "the path of the source is not UTF-8, which HDFS's names are");

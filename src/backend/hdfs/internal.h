@@ -180,7 +180,7 @@ struct hdfs_op;
 struct hdfs_call {
     const char *method, *op;
     char *path; /* after /webhdfs/v1, percent-encoded; owned */
-    char *args; /* "&name=value..." or NULL; owned */
+    char *args; /* "&name=value..." or ""; owned */
     size_t max; /* bytes of the answer */
     uint64_t expect;
     _Atomic uint64_t *counter;
@@ -218,17 +218,16 @@ struct hdfs_op {
     struct hdfs_call call;
 };
 
-void hdfs_op_init(struct hdfs_op *op, struct hdfs *h, struct zc_req *req, unsigned lane);
-void hdfs_op_fini(struct hdfs_op *op);
+/* Allocates `size` bytes that begin with an op. NULL: the request has ended, for want of memory or since
+   HDFS cannot be asked for its path. */
+void *hdfs_op_new(struct hdfs *h, struct zc_req *req, size_t size);
 /* Bytes came: it may stand still from now on. */
 void hdfs_op_moved(struct hdfs_op *op);
 /* How long one HTTP request of it may: most_ns, or what is left. */
 int64_t hdfs_op_stall_ns(const struct hdfs_op *op, int64_t most_ns);
-/* The request is its caller's again after this. */
-void hdfs_op_leave(struct hdfs_op *op);
-/* Counts the end of a request that hdfs_op_init has counted. */
-void hdfs_ended(struct hdfs *h, int err);
-void hdfs_op_cancel(struct hdfs *h, struct zc_req *req);
+/* Ends the request, and frees what the op holds; its caller frees the rest afterwards. */
+void hdfs_op_end(struct hdfs_op *op, int err);
+void hdfs_op_cancel(struct zc_backend *be, struct zc_req *req);
 bool hdfs_op_cancelled(const struct hdfs_op *op);
 /* It has failed. What it still asks for is not cancelled, and has most_ns. */
 void hdfs_op_clean(struct hdfs_op *op, int64_t most_ns);
@@ -236,12 +235,15 @@ void hdfs_op_clean(struct hdfs_op *op, int64_t most_ns);
    the login for a gateway. */
 int hdfs_op_start(struct hdfs_op *op, struct zc_http *http);
 void hdfs_op_ended(struct hdfs_op *op);
+/* The numbers of a file's owner. Blocks on the name services for one that is not remembered; but a
+   request that is late or cancelled does without, since others wait behind it. */
+struct hdfs_id hdfs_owner(const struct hdfs_op *op, const struct hdfs_file *f);
 /* hdfs_auth_query for this op: 1, or 0 and op->resume() comes, or -errno. */
 int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen);
 /* Words for a failure, unless there are some. Returns err. */
 int hdfs_op_fail(struct hdfs_op *op, int err, const char *text);
 
-/* Asks. The call's path and args are taken over. done() may come before this returns. */
+/* Asks. Takes over path and args, which are NULL when memory is short. done() may come before this returns. */
 void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *args, size_t max,
                      _Atomic uint64_t *counter, void (*done)(struct hdfs_op *, int err));
 

@@ -51,16 +51,24 @@ int64_t hdfs_op_stall_ns(const struct hdfs_op *op, int64_t most_ns)
     return ZC_MAX(ZC_MIN(op->deadline_ns - zc_now_ns(), most_ns), ZC_NS_PER_MS);
 }
 
-void hdfs_op_init(struct hdfs_op *op, struct hdfs *h, struct zc_req *req, unsigned lane)
+void *hdfs_op_new(struct hdfs *h, struct zc_req *req, size_t size)
 {
+    bool text = hdfs_name_is_text(req->path, strlen(req->path));
+    struct hdfs_op *op = text ? calloc(1, size) : NULL;
+    if (!op) {
+        int r = text ? -ENOMEM : -ENOENT;
+        req->done(req, zc_error_set(&req->err, r, "%s/%s: %s", h->be.url, req->path, strerror(-r)));
+        return NULL;
+    }
     op->h = h;
     op->req = req;
-    op->lane = lane;
+    op->lane = req->op == ZC_OP_GET ? req->lane : atomic_fetch_add(&h->turn, 1);
     hdfs_op_moved(op);
     pthread_mutex_lock(&h->lock);
     req->priv[0] = op;
     pthread_mutex_unlock(&h->lock);
     atomic_fetch_add(&h->stats.in_flight, 1);
+    return op;
 }
 
 static void call_free(struct hdfs_call *c)
@@ -73,24 +81,18 @@ static void call_free(struct hdfs_call *c)
     zc_secret_free(&c->url);
 }
 
-void hdfs_op_leave(struct hdfs_op *op)
+void hdfs_op_end(struct hdfs_op *op, int err)
 {
-    pthread_mutex_lock(&op->h->lock);
+    struct hdfs *h = op->h;
+    pthread_mutex_lock(&h->lock);
     op->req->priv[0] = NULL;
-    pthread_mutex_unlock(&op->h->lock);
-}
-
-void hdfs_op_fini(struct hdfs_op *op)
-{
+    pthread_mutex_unlock(&h->lock);
     call_free(&op->call);
     zc_secret_free(&op->login);
-}
-
-void hdfs_ended(struct hdfs *h, int err)
-{
     if (err < 0 && err != -ENOENT && err != -ECANCELED && err != -ESTALE)
-        atomic_fetch_add(&h->stats.errors, 1);
+        zc_stat_count(&h->stats.errors, 1);
     atomic_fetch_sub(&h->stats.in_flight, 1);
+    op->req->done(op->req, err);
 }
 
 bool hdfs_op_cancelled(const struct hdfs_op *op)
@@ -98,8 +100,9 @@ bool hdfs_op_cancelled(const struct hdfs_op *op)
     return !op->cleans && atomic_load_explicit(&op->req->cancelled, memory_order_relaxed);
 }
 
-void hdfs_op_cancel(struct hdfs *h, struct zc_req *req)
+void hdfs_op_cancel(struct zc_backend *be, struct zc_req *req)
 {
+    struct hdfs *h = zc_container_of(be, struct hdfs, be);
     /* Its end may not come from here: the caller may hold locks. Under the lock it cannot go. */
     pthread_mutex_lock(&h->lock);
     struct hdfs_op *op = req->priv[0];
@@ -173,6 +176,15 @@ int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen)
     if (r < 0 && r != -ECANCELED && r != -ENOMEM)
         hdfs_auth_why(h->auth, false, &op->req->err);
     return r;
+}
+
+struct hdfs_id hdfs_owner(const struct hdfs_op *op, const struct hdfs_file *f)
+{
+    struct hdfs_id id = {ZC_ID_UNSET, ZC_ID_UNSET};
+    if (hdfs_ids_known(op->h->ids, f->owner, f->group, &id) || hdfs_op_cancelled(op) ||
+        zc_now_ns() >= op->deadline_ns)
+        return id;
+    return hdfs_ids_find(op->h->ids, f->owner, f->group);
 }
 
 int hdfs_op_fail(struct hdfs_op *op, int err, const char *text)
@@ -392,7 +404,7 @@ static void call_try(struct hdfs_op *op)
     zc_buf_adds(&c->url, c->path);
     zc_buf_adds(&c->url, "?op=");
     zc_buf_adds(&c->url, c->op);
-    zc_buf_adds(&c->url, c->args ? c->args : "");
+    zc_buf_adds(&c->url, c->args);
     op->resume = call_resume;
     int r = hdfs_op_auth(op, &c->url, &c->gen);
     if (r == 0)
@@ -458,7 +470,7 @@ void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *arg
         .nn = atomic_load_explicit(&op->h->active, memory_order_relaxed),
         .expect = max > HDFS_SMALL_MAX ? 256 * ZC_KIB : 0,
     };
-    if (!path) {
+    if (!path || !args) {
         call_finish(op, -ENOMEM);
         return;
     }

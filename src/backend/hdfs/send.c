@@ -211,9 +211,8 @@ static void send_ask(struct hdfs_write *w)
         zc_buf_addf(&args, "&permission=%o&overwrite=true&createparent=false",
                     set->mode_set ? set->mode & 0777 : 0644);
     char *path = s->appends ? hdfs_inode_path(w->file.inode) : hdfs_path(h, w->temp);
-    hdfs_call_start(&w->op, s->appends ? "APPEND" : "CREATE", path,
-                    args.len || args.failed ? zc_buf_steal(&args) : strdup(""), HDFS_SMALL_MAX,
-                    &h->stats.puts, send_redirected);
+    hdfs_call_start(&w->op, s->appends ? "APPEND" : "CREATE", path, zc_buf_steal(&args),
+                    HDFS_SMALL_MAX, &h->stats.puts, send_redirected);
 }
 
 void hdfs_send(struct hdfs_write *w, bool appends, void (*done)(struct hdfs_write *, int err))

@@ -17,16 +17,11 @@
 struct hdfs_write *hdfs_write_new(struct hdfs *h, struct zc_req *req)
 {
     const char *to = req->op == ZC_OP_RENAME ? req->to : req->path;
-    int r = hdfs_path_ok(h, to, &req->err);
-    struct hdfs_write *w = r == 0 ? calloc(1, sizeof(*w)) : NULL;
-    if (!w) {
-        req->done(req,
-                  r < 0 ? r
-                        : zc_error_set(&req->err, -ENOMEM, "%s/%s: out of memory", h->be.url, to));
-        return NULL;
-    }
-    hdfs_op_init(&w->op, h, req, atomic_fetch_add(&h->turn, 1));
-    return w;
+    int r = req->op >= ZC_OP_WRITES ? hdfs_path_ok(h, to, &req->err) : 0;
+    if (r == 0)
+        return hdfs_op_new(h, req, sizeof(struct hdfs_write));
+    req->done(req, r);
+    return NULL;
 }
 
 /* ---- the end ---- */
@@ -34,30 +29,28 @@ struct hdfs_write *hdfs_write_new(struct hdfs *h, struct zc_req *req)
 static void write_finish(struct hdfs_write *w, int err, struct hdfs_id id)
 {
     struct zc_req *req = w->op.req;
-    struct hdfs *h = w->op.h;
-    char version[HDFS_VERSION_BYTES], text[HDFS_TEXT_BYTES];
-    memcpy(text, w->text, sizeof(text));
-    req->result.text = *text ? text : NULL;
+    char version[HDFS_VERSION_BYTES];
+    req->result.text = *w->text ? w->text : NULL;
     if (err == 0 && w->doc) {
         hdfs_version(&w->file, version);
         hdfs_attr(&w->file, id, version, &req->result.attr);
     }
-    hdfs_op_leave(&w->op);
+    hdfs_op_end(&w->op, err);
     json_decref(w->doc);
-    hdfs_op_fini(&w->op);
     hdfs_send_free(&w->send);
     hdfs_keep_free(w->keep);
     free(w->temp);
     free(w->folder);
     free(w);
-    hdfs_ended(h, err);
-    req->done(req, err);
 }
 
 static void write_find_owner(struct zc_job *job, bool ending)
 {
     struct hdfs_write *w = zc_container_of(job, struct hdfs_write, job);
-    write_finish(w, 0, hdfs_ids_find(w->op.h->ids, w->file.owner, w->file.group));
+    write_finish(w, 0,
+                 w->op.req->op < ZC_OP_WRITES
+                     ? hdfs_owner(&w->op, &w->file)
+                     : hdfs_ids_find(w->op.h->ids, w->file.owner, w->file.group));
 }
 
 /* A folder that could not be deleted does no harm. */
@@ -138,14 +131,13 @@ void hdfs_write_call(struct hdfs_write *w, const char *name, const char *path, c
                      hdfs_call_fn *done)
 {
     struct hdfs *h = w->op.h;
-    hdfs_call_start(&w->op, name, args ? hdfs_path(h, path) : NULL, args, HDFS_SMALL_MAX,
-                    &h->stats.puts, done);
+    hdfs_call_start(&w->op, name, hdfs_path(h, path), args, HDFS_SMALL_MAX, &h->stats.puts, done);
 }
 
 void hdfs_write_look(struct hdfs_write *w, const char *path, hdfs_call_fn *done)
 {
     struct hdfs *h = w->op.h;
-    hdfs_call_start(&w->op, "GETFILESTATUS", hdfs_path(h, path), NULL, HDFS_SMALL_MAX,
+    hdfs_call_start(&w->op, "GETFILESTATUS", hdfs_path(h, path), strdup(""), HDFS_SMALL_MAX,
                     &h->stats.heads, done);
 }
 
