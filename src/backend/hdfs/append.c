@@ -24,7 +24,7 @@ static void append_refuse(struct hdfs_write *w, const char *why)
     struct hdfs_op *op = &w->op;
     if (op->req->err.code == 0)
         hdfs_op_fail(op, -ESTALE, why);
-    op->req->lost = w->send.dn; /* a part of the bytes may have come */
+    op->req->lost = w->op.node.dn; /* a part of the bytes may have come */
     hdfs_write_fail(w, -ESTALE);
 }
 
@@ -136,7 +136,7 @@ static void append_look(struct hdfs_write *w)
 static void append_sent(struct hdfs_write *w, int err)
 {
     w->err = err;
-    if (err == -ECANCELED || (!w->send.dn && zc_retry_useful(err)))
+    if (err == -ECANCELED || (!w->op.node.dn && zc_retry_useful(err)))
         hdfs_write_fail(w, err);
     else if (err < 0 && !w->send.tried)
         append_refuse(w, "it cannot be appended to");

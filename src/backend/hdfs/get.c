@@ -23,12 +23,9 @@
  * a snapshot has the inode of the live one: it is read by its own name, under which nothing
  * changes.
  *
- * "Where" is a remembered replica of the block, or the DataNode that the NameNode redirects to. Of
- * its Location only host, port and namenoderpcaddress are used: the NameNode normalises the path in
- * it, and its path would be that of another file. A gateway such as Knox rewrites the Location: it
- * leads to the gateway itself, which finds the DataNode in the encrypted query. Such a Location is
- * used as it is. A DataNode that refuses, breaks off or is silent
- * for some seconds is remembered, and the rest of the piece comes from another.
+ * "Where" is a remembered replica of the block, or the DataNode that the NameNode redirects to. 
+ * A DataNode that refuses, breaks off or is silent for some seconds is remembered, and the rest of
+ * the piece comes from another.
  */
 #include "backend/hdfs/internal.h"
 
@@ -45,8 +42,6 @@
     ((uint64_t)8 << 20) /* files from here on are worth the locations of their blocks */
 #define GET_TRIES 6
 #define GET_NO_IDS_NS (600 * ZC_NS_PER_S)
-#define GET_AUTH_TRIES 3
-#define GET_ERROR_MAX ((size_t)16 << 10) /* bytes of an answer that is an error */
 
 struct get {
     struct hdfs_op op;
@@ -64,15 +59,11 @@ struct get {
     bool located;   /* locations were asked for */
     bool shrunk;    /* the DataNode has less than the version's length */
     int theirs;     /* what data() returned to stop */
-    unsigned tries, auth_tries;
-    char *location; /* of a gateway; NULL: dn is asked for the file */
-    struct hdfs_dn *dn, *avoid[GET_TRIES + 1];
+    unsigned tries;
+    struct hdfs_dn *avoid[GET_TRIES + 1];
     size_t n_avoid;
     int bad; /* the last failure of a DataNode */
     char why[300];
-    struct zc_http http;
-    struct zc_buf url, error;
-    uint64_t gen;
 };
 
 static void get_begin(struct get *g);
@@ -92,9 +83,6 @@ static void get_finish(struct get *g, int err)
         hdfs_op_fail(&g->op, err, err == -ESTALE ? "the file was replaced or changed" : NULL);
     hdfs_op_end(&g->op, err);
     zc_buf_free(&g->held);
-    zc_buf_free(&g->error);
-    zc_secret_free(&g->url);
-    free(g->location);
     free(g);
 }
 
@@ -157,7 +145,7 @@ static void get_looked(struct hdfs_op *op, int err)
     }
     if (!g->last_look) {
         g->looked = true;
-        if (g->dn)
+        if (g->op.node.dn)
             get_from(g);
         else
             get_where(g);
@@ -245,91 +233,69 @@ static void get_whole(struct get *g)
     get_look(g, true);
 }
 
-/* The redirect is a gateway's, and is followed as it is. But servers normalise names on the way
-   (Unicode has two ways to write an é), and the bytes would be those of another file. False: so it is.
- */
-static bool get_relayed(struct get *g)
+/* Goes to where the NameNode has redirected. */
+static void get_follow(struct get *g)
 {
-    struct hdfs_call *c = &g->op.call;
-    if (hdfs_leads_to(c->location, c->path)) {
-        g->location = zc_steal_ptr(&c->location);
-        return true;
+    struct hdfs *h = g->op.h;
+    const struct hdfs_node_call *node = &g->op.node;
+    char *rpc = node->rpc ? strdup(node->rpc) : NULL;
+    if (rpc) { /* for reads that know their DataNode */
+        pthread_mutex_lock(&h->rpc_lock);
+        free(h->rpc);
+        h->rpc = rpc;
+        pthread_mutex_unlock(&h->rpc_lock);
     }
-    hdfs_op_fail(&g->op, -EIO, "the gateway changes the name of the file");
-    get_lost(g, -EIO);
-    return false;
+    /* Servers normalise names on the way (Unicode has two ways to write an é), and the bytes would be
+       those of another file. */
+    if (node->location && !hdfs_leads_to(node->location, g->op.call.path))
+        get_lost(g, hdfs_op_fail(&g->op, -EIO, "the gateway changes the name of the file"));
+    else if (node->rpc && !g->located && g->key.inode && hdfs_node_is_bad(node->dn))
+        get_locate(g); /* the NameNode does not know yet that this one does not answer */
+    else
+        get_from(g);
 }
 
 static void get_redirected(struct hdfs_op *op, int err)
 {
     struct get *g = get_of(op);
-    struct hdfs *h = op->h;
-    const char *authority, *rpc;
-    size_t len, rpc_len;
     if (err == -EFBIG && op->call.status == 200 && g->len > HDFS_SMALL_MAX) {
-        atomic_store(&h->gateway, true);
+        atomic_store(&op->h->gateway, true);
         op->req->err = (struct zc_error){0};
         get_next(g); /* in smaller pieces */
-        return;
-    }
-    if (err == -ENOENT || err == -EACCES) {
-        if (err == -ENOENT)
-            op->req->err = (struct zc_error){0};
-        get_lost(g, err == -ENOENT ? -ESTALE : err);
-        return;
-    }
-    if (err == -EIO && op->call.fault.err == -ERANGE) {
+    } else if (err == -ENOENT) {
+        op->req->err = (struct zc_error){0};
+        get_lost(g, -ESTALE);
+    } else if (err == -EACCES) {
+        get_lost(g, err);
+    } else if (err == -EIO && op->call.fault.err == -ERANGE) {
         op->req->err = (struct zc_error){0};
         g->shrunk = true;
         get_look(g, true);
-        return;
-    }
-    if (err == 0 && op->call.status == 200) {
+    } else if (err == 0 && op->call.status == 200) {
         get_whole(g);
-        return;
-    }
-    if (err == 0 && (!op->call.location || hdfs_location(op->call.location, h->target.tls,
-                                                         &authority, &len, &rpc, &rpc_len) < 0))
-        err = hdfs_op_fail(op, -EBADMSG, "a redirect that leads to no DataNode");
-    if (err == 0 && rpc) {
-        char *copy = strndup(rpc, rpc_len), *old = copy;
-        pthread_mutex_lock(&h->rpc_lock);
-        if (copy && (!h->rpc || strcmp(h->rpc, copy) != 0)) {
-            old = h->rpc;
-            h->rpc = copy;
-        }
-        pthread_mutex_unlock(&h->rpc_lock);
-        free(old);
-    }
-    if (err == 0 && !(g->dn = hdfs_node(h->nodes, authority, len)))
-        err = -ENOMEM;
-    if (err < 0) {
+    } else if (err < 0 || (err = hdfs_node_redirected(op)) < 0) {
         get_finish(g, err);
-        return;
+    } else {
+        get_follow(g);
     }
-    if (!rpc && !get_relayed(g))
-        return;
-    /* The NameNode does not know yet that this one does not answer. */
-    if (rpc && !g->located && g->key.inode && hdfs_node_is_bad(g->dn))
-        get_locate(g);
-    else
-        get_from(g);
 }
 
 static void get_where(struct get *g)
 {
     struct hdfs *h = g->op.h;
-    bool known = false, rpc;
+    bool known = false;
+    free(g->op.node.rpc);
     pthread_mutex_lock(&h->rpc_lock);
-    rpc = h->rpc != NULL;
+    const char *rpc = g->op.node.rpc = h->rpc ? strdup(h->rpc) : NULL;
     pthread_mutex_unlock(&h->rpc_lock);
-    g->dn = NULL;
-    free(zc_steal_ptr(&g->location));
+    g->op.node.dn = NULL;
+    free(zc_steal_ptr(&g->op.node.location));
     if (rpc && g->key.inode)
-        g->dn = hdfs_blocks_pick(h->nodes, &g->key, g->off + g->got,
-                                 atomic_fetch_add_explicit(&h->turn, 1, memory_order_relaxed),
-                                 g->avoid, g->n_avoid, &known);
-    if (g->dn) {
+        g->op.node.dn =
+            hdfs_blocks_pick(h->nodes, &g->key, g->off + g->got,
+                             atomic_fetch_add_explicit(&h->turn, 1, memory_order_relaxed), g->avoid,
+                             g->n_avoid, &known);
+    if (g->op.node.dn) {
         get_from(g);
     } else if (known && g->located) {
         /* All that have it were tried. */
@@ -350,8 +316,7 @@ static int get_data(struct zc_http *http, const void *p, size_t n)
 {
     struct get *g = http->user;
     if (http->status != 200) {
-        if (g->error.len < GET_ERROR_MAX)
-            zc_buf_add(&g->error, p, ZC_MIN(n, GET_ERROR_MAX - g->error.len));
+        hdfs_node_said(&g->op, p, n);
         return 0;
     }
     if (n > g->len - g->got)
@@ -380,12 +345,12 @@ static int get_data(struct zc_http *http, const void *p, size_t n)
 static void get_elsewhere(struct get *g, int err, const char *why, bool node)
 {
     if (node)
-        hdfs_node_bad(g->dn);
+        hdfs_node_bad(g->op.node.dn);
     g->bad = err;
-    snprintf(g->why, sizeof(g->why), "DataNode %.100s: %.180s", g->dn->authority, why);
+    snprintf(g->why, sizeof(g->why), "DataNode %.100s: %.180s", g->op.node.dn->authority, why);
     zc_debug("%s/%s: %s; the rest comes from another", g->op.h->be.url, g->op.req->path, g->why);
     if (g->n_avoid < ZC_ARRAY_SIZE(g->avoid))
-        g->avoid[g->n_avoid++] = g->dn;
+        g->avoid[g->n_avoid++] = g->op.node.dn;
     if (++g->tries >= GET_TRIES || zc_now_ns() >= g->op.deadline_ns) {
         get_finish(g, hdfs_op_fail(&g->op, err, g->why));
         return;
@@ -397,15 +362,14 @@ static void get_elsewhere(struct get *g, int err, const char *why, bool node)
 static void get_refused(struct get *g)
 {
     struct hdfs_fault f;
-    hdfs_fault_of(g->http.status, g->error.p, g->error.len, &f);
-    if (f.auth && g->location && !hdfs_is_own(g->op.h, g->location)) {
+    hdfs_fault_of(g->op.node.http.status, g->op.node.said.p, g->op.node.said.len, &f);
+    if (f.auth && g->op.node.location && !hdfs_is_own(g->op.h, g->op.node.location)) {
         snprintf(g->why, sizeof(g->why),
                  "the gateway calls itself %.100s, which gets no login: write that address in the "
                  "source",
-                 g->dn->authority);
+                 g->op.node.dn->authority);
         get_finish(g, hdfs_op_fail(&g->op, -EACCES, g->why));
-    } else if (f.auth && g->auth_tries++ < GET_AUTH_TRIES &&
-               hdfs_auth_refused(g->op.h->auth, g->gen, false)) {
+    } else if (hdfs_node_tries_again(&g->op, &f)) {
         get_from(g);
     } else if (f.err == -ENOENT) {
         get_lost(g, -ESTALE);
@@ -428,16 +392,13 @@ static void get_done(struct zc_http *http, int err)
     } else if (err < 0) {
         /* Its IP address may do, which the locations have. A time-out may be the name's (curl). */
         if (err == -EHOSTUNREACH || strstr(http->why, "Resolving timed out"))
-            atomic_store(&g->dn->unknown, true);
+            atomic_store(&g->op.node.dn->unknown, true);
         get_elsewhere(g, err, http->why[0] ? http->why : strerror(-err), true);
     } else if (http->status != 200) {
         get_refused(g);
-    } else if (g->got < g->len) {
-        hdfs_node_good(g->dn);
-        g->shrunk = true;
-        get_look(g, true);
     } else {
-        hdfs_node_good(g->dn);
+        hdfs_node_good(g->op.node.dn);
+        g->shrunk |= g->got < g->len;
         get_look(g, true);
     }
 }
@@ -451,29 +412,6 @@ static void get_resume(struct hdfs_op *op, int err)
         get_from(g);
 }
 
-/* Makes the URL of the bytes. As hdfs_op_auth. */
-static int get_url(struct get *g)
-{
-    struct hdfs *h = g->op.h;
-    zc_buf_reset(&g->url);
-    if (g->location) {
-        zc_autobuf struct zc_buf unused = {0}; /* the Location says who is asking */
-        zc_buf_adds(&g->url, g->location);
-        return g->url.failed ? -ENOMEM : hdfs_op_auth(&g->op, &unused, &g->gen);
-    }
-    zc_autofree char *path = get_path(g);
-    zc_buf_addf(&g->url, "http%s://%s/webhdfs/v1%s?op=OPEN", h->target.tls ? "s" : "",
-                g->dn->authority, path ? path : "");
-    int r = path ? hdfs_op_auth(&g->op, &g->url, &g->gen) : -ENOMEM;
-    if (r <= 0)
-        return r;
-    pthread_mutex_lock(&h->rpc_lock);
-    r = zc_buf_addf(&g->url, "&namenoderpcaddress=%s&offset=%" PRIu64 "&length=%" PRIu64,
-                    h->rpc ? h->rpc : "", g->off + g->got, g->len - g->got);
-    pthread_mutex_unlock(&h->rpc_lock);
-    return r < 0 ? r : 1;
-}
-
 static void get_from(struct get *g)
 {
     struct hdfs *h = g->op.h;
@@ -485,15 +423,15 @@ static void get_from(struct get *g)
     /* Patience grows: a DataNode that is merely slow must not be given up for ever. */
     static const int64_t stall_s[] = {5, 8, 12}, connect_s[] = {3, 5, 10};
     unsigned i = ZC_MIN(g->tries, 2u);
-    zc_buf_reset(&g->error);
     g->op.resume = get_resume;
-    int r = get_url(g);
+    zc_autofree char *path = get_path(g), *range = get_range(g->off + g->got, g->len - g->got);
+    int r = hdfs_node_url(&g->op, "OPEN", path, range);
     if (r == 0)
         return;
     if (r > 0) {
-        g->http = (struct zc_http){
+        g->op.node.http = (struct zc_http){
             .method = "GET",
-            .url = g->url.p,
+            .url = g->op.node.url.p,
             .expect = g->len - g->got,
             .deadline_ns = g->op.req->deadline_ns, /* a slow read that has none is not cut off */
             .connect_timeout_ns = connect_s[i] * ZC_NS_PER_S,
@@ -504,7 +442,7 @@ static void get_from(struct get *g)
             .user = g,
         };
         atomic_fetch_add_explicit(&h->stats.gets, 1, memory_order_relaxed);
-        r = hdfs_op_start(&g->op, &g->http);
+        r = hdfs_op_start(&g->op, &g->op.node.http);
     }
     if (r < 0)
         get_finish(g, r);
@@ -518,10 +456,10 @@ static void get_begin(struct get *g)
     g->len = careful ? ZC_MIN(g->left, (uint64_t)HDFS_SMALL_MAX) : g->left;
     g->hold_from = careful || g->len <= GET_SMALL ? 0 : g->len - GET_TAIL;
     g->got = 0;
-    g->tries = g->auth_tries = 0;
+    g->tries = g->op.node.auth_tries = 0;
     g->n_avoid = 0;
     g->located = g->shrunk = g->looked = false;
-    g->dn = NULL;
+    g->op.node.dn = NULL;
     zc_buf_reset(&g->held);
 }
 

@@ -2,9 +2,9 @@
 /*
  * What the files of the HDFS source share: hdfs.c (op table, listings, attributes), find.c (a new
  * source's NameNodes), view.c (viewfs://), trust.c (ssl-client.xml), get.c (reads), path.c (paths
- * and versions as text), namenode.c (one question to the NameNodes), nodes.c (DataNodes and where
- * blocks are), auth.c (who we are), gss.c (Kerberos), login.c (gateways), ids.c (owners). Writes
- * have a header of their own, write.h.
+ * and versions as text), namenode.c (one question to the NameNodes), datanode.c (one request
+ * to a DataNode), nodes.c (DataNodes and where blocks are), auth.c (who we are), gss.c (Kerberos),
+ * login.c (gateways), ids.c (owners). Writes have a header of their own, write.h.
  *
  * Locks, none of which is held over a call that blocks: hdfs.lock (what an op has in flight), then
  * hdfs_auth.lock; each alone: hdfs_nodes.lock, hdfs_ids.lock.
@@ -168,8 +168,8 @@ struct hdfs {
     struct hdfs_auth *auth;
     struct hdfs_nodes *nodes;
     pthread_mutex_t rpc_lock;
-    char
-        *rpc; /* namenoderpcaddress, as redirects carry it, percent-encoded; NULL until the first */
+    /* namenoderpcaddress, as redirects carry it, percent-encoded; NULL until the first */
+    char *rpc;
 
     pthread_mutex_t lock; /* priv[0] of requests, hdfs_op.http, entering a wait for credentials */
 };
@@ -204,6 +204,17 @@ struct hdfs_call {
     struct zc_buf said; /* what each of them said */
 };
 
+/* The DataNode, or the gateway, that an op's bytes come from or go to. */
+struct hdfs_node_call {
+    struct hdfs_dn *dn;
+    char *rpc;      /* namenoderpcaddress, or else ... */
+    char *location; /* ... that of a gateway, which is followed as it is */
+    struct zc_http http;
+    struct zc_buf url, said; /* said: the beginning of a refusal */
+    uint64_t gen;
+    unsigned auth_tries;
+};
+
 /* A request on its way. One HTTP request at a time. */
 struct hdfs_op {
     struct hdfs *h;
@@ -216,6 +227,7 @@ struct hdfs_op {
     struct zc_buf login;    /* for a gateway: "Authorization: ..."; else empty */
     const char *headers[6]; /* a request's own, and the login */
     struct hdfs_call call;
+    struct hdfs_node_call node;
 };
 
 /* Allocates `size` bytes that begin with an op. NULL: the request has ended, for want of memory or since
@@ -246,6 +258,16 @@ int hdfs_op_fail(struct hdfs_op *op, int err, const char *text);
 /* Asks. Takes over path and args, which are NULL when memory is short. done() may come before this returns. */
 void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *args, size_t max,
                      _Atomic uint64_t *counter, void (*done)(struct hdfs_op *, int err));
+
+/* datanode.c */
+/* Takes the call's redirect into op->node. 0, or an error with a message. */
+int hdfs_node_redirected(struct hdfs_op *op);
+/* Makes the URL of the request to op->node; path and args: NULL when memory is short. As hdfs_op_auth. */
+int hdfs_node_url(struct hdfs_op *op, const char *name, const char *path, const char *args);
+/* Keeps bytes of an answer that is a refusal. */
+void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n);
+/* Was it the credentials that were refused, and are there others to try? */
+bool hdfs_node_tries_again(struct hdfs_op *op, const struct hdfs_fault *f);
 
 /* "/a/b" of the source as the path of an URL. NULL when memory is short. */
 char *hdfs_path(const struct hdfs *h, const char *path);

@@ -89,6 +89,10 @@ void hdfs_op_end(struct hdfs_op *op, int err)
     pthread_mutex_unlock(&h->lock);
     call_free(&op->call);
     zc_secret_free(&op->login);
+    zc_secret_free(&op->node.url);
+    zc_buf_free(&op->node.said);
+    free(op->node.rpc);
+    free(op->node.location);
     if (err < 0 && err != -ENOENT && err != -ECANCELED && err != -ESTALE)
         zc_stat_count(&h->stats.errors, 1);
     atomic_fetch_sub(&h->stats.in_flight, 1);

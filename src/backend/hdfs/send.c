@@ -17,22 +17,12 @@
 #include <string.h>
 
 #define SEND_TRIES 4
-#define SEND_AUTH_TRIES 3
 #define SEND_CONNECT_NS (5 * ZC_NS_PER_S)
 #define SEND_STALL_NS (90 * ZC_NS_PER_S) /* DataNodes may replace one of them for a minute */
 #define SEND_FILLS ZC_MIB
-#define SEND_ANSWER_MAX ((size_t)16 << 10)
 
 static void send_ask(struct hdfs_write *w);
 static void send_bytes(struct hdfs_write *w);
-
-void hdfs_send_free(struct hdfs_send *s)
-{
-    free(s->location);
-    free(s->rpc);
-    zc_secret_free(&s->url);
-    zc_buf_free(&s->answer);
-}
 
 /* ---- to a DataNode ---- */
 
@@ -41,7 +31,7 @@ static void send_elsewhere(struct hdfs_write *w, int err, const char *why)
 {
     struct hdfs_op *op = &w->op;
     struct hdfs_send *s = &w->send;
-    zc_debug("%s/%s: DataNode %s: %s", op->h->be.url, op->req->path, s->dn->authority, why);
+    zc_debug("%s/%s: DataNode %s: %s", op->h->be.url, op->req->path, op->node.dn->authority, why);
     if (zc_retry_useful(err) && !(s->appends && s->tried) && ++s->tries < SEND_TRIES &&
         !hdfs_op_cancelled(op)) {
         zc_stat_count(&op->h->stats.retries, 1);
@@ -53,28 +43,26 @@ static void send_elsewhere(struct hdfs_write *w, int err, const char *why)
 
 static int send_data(struct zc_http *http, const void *p, size_t n)
 {
-    struct hdfs_write *w = http->user;
-    zc_buf_add(&w->send.answer, p, ZC_MIN(n, SEND_ANSWER_MAX - w->send.answer.len));
+    hdfs_node_said(http->user, p, n);
     return 0;
 }
 
 static void send_done(struct zc_http *http, int err)
 {
-    struct hdfs_write *w = http->user;
-    struct hdfs_op *op = &w->op;
+    struct hdfs_op *op = http->user;
+    struct hdfs_write *w = hdfs_write_of(op);
     struct hdfs_send *s = &w->send;
     struct hdfs_fault f;
     hdfs_op_ended(op);
     hdfs_op_moved(op);
     s->late = s->late || (http->status == 0 && err != -ECONNREFUSED && err != -EHOSTUNREACH);
     if (err == 0 && (http->status == 200 || http->status == 201)) {
-        hdfs_node_good(s->dn);
+        hdfs_node_good(op->node.dn);
         zc_stat_count(&op->h->stats.sent_bytes, op->req->len);
         s->done(w, 0);
     } else if (err == 0) {
-        hdfs_fault_of(http->status, s->answer.p, s->answer.len, &f);
-        if (f.auth && s->auth_tries++ < SEND_AUTH_TRIES &&
-            hdfs_auth_refused(op->h->auth, s->gen, false)) {
+        hdfs_fault_of(http->status, op->node.said.p, op->node.said.len, &f);
+        if (hdfs_node_tries_again(op, &f)) {
             send_bytes(w);
             return;
         }
@@ -85,28 +73,9 @@ static void send_done(struct zc_http *http, int err)
         s->done(w, hdfs_op_fail(op, err, http->why)); /* the file changes, or cannot be read */
     } else {
         s->tried = s->tried || (err != -ECONNREFUSED && err != -EHOSTUNREACH);
-        hdfs_node_bad(s->dn);
+        hdfs_node_bad(op->node.dn);
         send_elsewhere(w, err, http->why[0] ? http->why : strerror(-err));
     }
-}
-
-/* As hdfs_op_auth. */
-static int send_url(struct hdfs_write *w)
-{
-    struct hdfs *h = w->op.h;
-    struct hdfs_send *s = &w->send;
-    zc_buf_reset(&s->url);
-    if (s->location) {
-        zc_autobuf struct zc_buf unused = {0}; /* the Location says who is asking */
-        zc_buf_adds(&s->url, s->location);
-        return s->url.failed ? -ENOMEM : hdfs_op_auth(&w->op, &unused, &s->gen);
-    }
-    zc_buf_addf(&s->url, "http%s://%s/webhdfs/v1%s?op=%s", h->target.tls ? "s" : "",
-                s->dn->authority, w->op.call.path, w->op.call.op);
-    int r = hdfs_op_auth(&w->op, &s->url, &s->gen);
-    if (r > 0 && zc_buf_addf(&s->url, "&namenoderpcaddress=%s%s", s->rpc, w->op.call.args) < 0)
-        r = -ENOMEM;
-    return r;
 }
 
 static void send_resume(struct hdfs_op *op, int err)
@@ -124,16 +93,15 @@ static void send_bytes(struct hdfs_write *w)
     struct zc_req *req = w->op.req;
     struct hdfs_send *s = &w->send;
     w->op.resume = send_resume;
-    zc_buf_reset(&s->answer);
-    int r = send_url(w);
+    int r = hdfs_node_url(&w->op, w->op.call.op, w->op.call.path, w->op.call.args);
     if (r == 0)
         return;
     int latest = r > 0 ? zc_req_latest(req) : 0;
     r = latest < 0 ? latest : r;
     if (r > 0) {
-        s->http = (struct zc_http){
+        w->op.node.http = (struct zc_http){
             .method = s->appends ? "POST" : "PUT",
-            .url = s->url.p,
+            .url = w->op.node.url.p,
             .headers = headers,
             .body_in_file = req->len > 0,
             .body_fd = req->fd,
@@ -145,11 +113,11 @@ static void send_bytes(struct hdfs_write *w)
             .stall_ns = hdfs_op_stall_ns(&w->op, SEND_STALL_NS),
             .data = send_data,
             .done = send_done,
-            .user = w,
+            .user = &w->op,
         };
         zc_stat_count(&w->op.h->stats.puts, 1);
         w->created = !s->appends;
-        r = hdfs_op_start(&w->op, &s->http);
+        r = hdfs_op_start(&w->op, &w->op.node.http);
     }
     if (r < 0)
         s->done(w, hdfs_op_fail(&w->op, r, NULL));
@@ -161,29 +129,13 @@ static void send_redirected(struct hdfs_op *op, int err)
 {
     struct hdfs_write *w = hdfs_write_of(op);
     struct hdfs_send *s = &w->send;
-    const char *authority, *rpc;
-    size_t len, rpc_len;
     if (err < 0 && err != -ECANCELED && s->avoids) { /* there may be no others */
         op->req->err = (struct zc_error){0};
         s->any = true;
         send_ask(w);
         return;
     }
-    if (err == 0 && (!op->call.location || hdfs_location(op->call.location, op->h->target.tls,
-                                                         &authority, &len, &rpc, &rpc_len) < 0))
-        err = hdfs_op_fail(op, -EBADMSG, "a redirect that leads to no DataNode");
-    free(zc_steal_ptr(&s->location));
-    free(zc_steal_ptr(&s->rpc));
-    if (err == 0) {
-        s->dn = hdfs_node(op->h->nodes, authority, len);
-        if (rpc)
-            s->rpc = strndup(rpc, rpc_len);
-        else
-            s->location = zc_steal_ptr(&op->call.location);
-        if (!s->dn || (rpc && !s->rpc))
-            err = -ENOMEM;
-    }
-    if (err < 0)
+    if (err < 0 || (err = hdfs_node_redirected(op)) < 0)
         s->done(w, err);
     else
         send_bytes(w);
@@ -218,7 +170,6 @@ static void send_ask(struct hdfs_write *w)
 void hdfs_send(struct hdfs_write *w, bool appends, void (*done)(struct hdfs_write *, int err))
 {
     w->send.appends = appends;
-    w->send.answer.max = SEND_ANSWER_MAX;
     w->send.done = done;
     send_ask(w);
 }

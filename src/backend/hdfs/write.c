@@ -37,7 +37,6 @@ static void write_finish(struct hdfs_write *w, int err, struct hdfs_id id)
     }
     hdfs_op_end(&w->op, err);
     json_decref(w->doc);
-    hdfs_send_free(&w->send);
     hdfs_keep_free(w->keep);
     free(w->temp);
     free(w->folder);

@@ -16,18 +16,12 @@ typedef void hdfs_call_fn(struct hdfs_op *, int err);
 
 /* Bytes on their way to a DataNode, or to a gateway. */
 struct hdfs_send {
-    bool appends;   /* to w->file, by its id; else w->temp is created */
-    bool tried;     /* a server may have got some of the bytes */
-    bool late;      /* a connection has broken; the server behind it may still create w->temp */
-    bool avoids;    /* the NameNode was asked for none of the DataNodes that have failed */
-    bool any;       /* it is not to be asked for that */
-    char *location; /* where a gateway wants the bytes; NULL: dn and rpc say it */
-    char *rpc;      /* namenoderpcaddress, as it came */
-    struct hdfs_dn *dn;
-    struct zc_http http;
-    struct zc_buf url, answer;
-    uint64_t gen;
-    unsigned tries, auth_tries;
+    bool appends; /* to w->file, by its id; else w->temp is created */
+    bool tried;   /* a server may have got some of the bytes */
+    bool late;    /* a connection has broken; the server behind it may still create w->temp */
+    bool avoids;  /* the NameNode was asked for none of the DataNodes that have failed */
+    bool any;     /* it is not to be asked for that */
+    unsigned tries;
     void (*done)(struct hdfs_write *, int err);
 };
 
@@ -99,7 +93,6 @@ hdfs_write_fn hdfs_write_set;
 /* Sends the request's bytes, and calls `done` with what came of it. A new file is tried at several
    DataNodes; an append is sent once, unless it is certain that nobody has got it. */
 void hdfs_send(struct hdfs_write *w, bool appends, void (*done)(struct hdfs_write *, int err));
-void hdfs_send_free(struct hdfs_send *s);
 
 /* ---- join.c ---- */
 

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What reads and writes share of a request to a DataNode. Of the Location of a redirect only host, port
+ * and namenoderpcaddress are used: the NameNode normalises the path in it, which would be that of
+ * another file. A gateway such as Knox rewrites the Location: it leads to the gateway itself, which
+ * finds the DataNode in the encrypted query. Such a Location is used as it is.
+ */
+#include "backend/hdfs/internal.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define NODE_AUTH_TRIES 3
+#define NODE_SAID_MAX ((size_t)16 << 10)
+
+int hdfs_node_redirected(struct hdfs_op *op)
+{
+    struct hdfs_node_call *node = &op->node;
+    const char *authority, *rpc;
+    size_t len, rpc_len;
+    if (!op->call.location ||
+        hdfs_location(op->call.location, op->h->target.tls, &authority, &len, &rpc, &rpc_len) < 0)
+        return hdfs_op_fail(op, -EBADMSG, "a redirect that leads to no DataNode");
+    free(node->rpc);
+    node->rpc = rpc ? strndup(rpc, rpc_len) : NULL;
+    node->dn = hdfs_node(op->h->nodes, authority, len);
+    free(node->location);
+    node->location = rpc ? NULL : zc_steal_ptr(&op->call.location);
+    return node->dn && (node->rpc || !rpc) ? 0 : -ENOMEM;
+}
+
+int hdfs_node_url(struct hdfs_op *op, const char *name, const char *path, const char *args)
+{
+    struct hdfs *h = op->h;
+    struct hdfs_node_call *node = &op->node;
+    zc_buf_reset(&node->url);
+    zc_buf_reset(&node->said);
+    if (node->location) {
+        zc_autosecret struct zc_buf unused = {0}; /* the Location says who is asking */
+        return zc_buf_adds(&node->url, node->location) < 0 ? -ENOMEM
+                                                           : hdfs_op_auth(op, &unused, &node->gen);
+    }
+    if (!path || !args || !node->rpc)
+        return -ENOMEM;
+    zc_buf_addf(&node->url, "http%s://%s/webhdfs/v1%s?op=%s", h->target.tls ? "s" : "",
+                node->dn->authority, path, name);
+    int r = hdfs_op_auth(op, &node->url, &node->gen);
+    return r > 0 && zc_buf_addf(&node->url, "&namenoderpcaddress=%s%s", node->rpc, args) < 0
+               ? -ENOMEM
+               : r;
+}
+
+void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n)
+{
+    zc_buf_add(&op->node.said, p, ZC_MIN(n, NODE_SAID_MAX - op->node.said.len));
+}
+
+bool hdfs_node_tries_again(struct hdfs_op *op, const struct hdfs_fault *f)
+{
+    return f->auth && op->node.auth_tries++ < NODE_AUTH_TRIES &&
+           hdfs_auth_refused(op->h->auth, op->node.gen, false);
+}
