@@ -16,15 +16,11 @@
 #include <errno.h>
 #include <string.h>
 
-#define APPEND_PAUSE_NS (ZC_NS_PER_S / 2)
-
 /* The caller sends the whole file, which is the right answer to all that may be wrong here. */
 static void append_refuse(struct hdfs_write *w, const char *why)
 {
-    struct hdfs_op *op = &w->op;
-    if (op->req->err.code == 0)
-        hdfs_op_fail(op, -ESTALE, why);
-    op->req->lost = w->op.node.dn; /* a part of the bytes may have come */
+    hdfs_op_fail(&w->op, -ESTALE, why);
+    w->op.req->lost = w->op.node.dn; /* a part of the bytes may have come */
     hdfs_write_fail(w, -ESTALE);
 }
 
@@ -99,25 +95,15 @@ static void append_check(struct hdfs_write *w)
 
 static void append_look(struct hdfs_write *w);
 
-static void append_again(void *arg, bool cancelled)
+static void append_looked(struct hdfs_write *w, int err)
 {
-    if (cancelled)
-        hdfs_write_fail(arg, -ECANCELED);
-    else
-        append_look(arg);
-}
-
-static void append_looked(struct hdfs_op *op, int err)
-{
-    struct hdfs_write *w = hdfs_write_of(op);
-    const struct zc_req *req = op->req;
+    const struct zc_req *req = w->op.req;
     uint64_t inode = w->file.inode, end = req->off + req->len;
-    if (zc_retry_useful(err) && zc_now_ns() + APPEND_PAUSE_NS < op->deadline_ns &&
-        zc_net_timer(op->h->net, op->lane, APPEND_PAUSE_NS, append_again, w) == 0)
+    if (zc_retry_useful(err) && hdfs_write_later(w, append_look))
         return;
     err = hdfs_write_status(w, err);
     if (err == 0)
-        op->req->err = (struct zc_error){0};
+        w->op.req->err = (struct zc_error){0};
     if (err == -ECANCELED)
         hdfs_write_fail(w, err);
     else if (err < 0 || w->file.inode != inode || w->file.length < end)
@@ -144,17 +130,16 @@ static void append_sent(struct hdfs_write *w, int err)
         append_look(w);
 }
 
-static void append_found(struct hdfs_op *op, int err)
+static void append_found(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    const struct zc_set *set = &op->req->set;
+    const struct zc_set *set = &w->op.req->set;
     char version[HDFS_VERSION_BYTES] = "";
     err = hdfs_write_status(w, err);
     if (err == 0)
         hdfs_version(&w->file, version);
     if (err < 0 && err != -ENOENT)
         hdfs_write_fail(w, err);
-    else if (strcmp(version, op->req->version) != 0 || w->file.inode == 0)
+    else if (strcmp(version, w->op.req->version) != 0 || w->file.inode == 0)
         append_refuse(w, "the file was replaced or changed");
     else if (set->mode_set && (set->mode & 01777) != w->file.mode)
         append_refuse(w, "its mode changes, which only its owner may do");

@@ -33,20 +33,16 @@ static void hdfs_note_refusal(struct hdfs_op *op, int err)
 
 /* ---- stat ---- */
 
-static void stat_done(struct hdfs_op *op, int err)
+static void stat_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     int64_t date_ns = 0;
-    hdfs_note_refusal(op, err);
+    hdfs_note_refusal(&w->op, err);
     err = hdfs_write_status(w, err);
     if (err == 0 && w->file.type == HDFS_OTHER)
-        err = hdfs_op_fail(op, -ENOENT, "a symbolic link, which is not shown");
-    s3_text_date(op->call.http.date, strlen(op->call.http.date), &date_ns);
-    op->req->result.ahead_ns = zc_ahead_ns(op->call.asked_ns, date_ns);
-    if (err < 0)
-        hdfs_write_fail(w, err);
-    else
-        hdfs_write_end(w);
+        err = hdfs_op_fail(&w->op, -ENOENT, "a symbolic link, which is not shown");
+    s3_text_date(w->op.call.http.date, strlen(w->op.call.http.date), &date_ns);
+    w->op.req->result.ahead_ns = zc_ahead_ns(w->op.call.asked_ns, date_ns);
+    hdfs_write_done(w, err);
 }
 
 /* As a write that changes nothing. */

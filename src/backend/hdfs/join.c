@@ -68,15 +68,14 @@ static void join_read(struct zc_req *req, int err)
     zc_backend_submit(&j->w->op.h->be, &j->req);
 }
 
-static void join_looked(struct hdfs_op *op, int err)
+static void join_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     struct hdfs_join *j = w->join;
     err = hdfs_write_status(w, err);
     if (err == 0 && w->file.length <= j->from)
         err = -ESTALE;
     if (err < 0) {
-        j->req.err = op->req->err;
+        j->req.err = w->op.req->err;
         join_end(j, err);
         return;
     }
@@ -87,10 +86,10 @@ static void join_looked(struct hdfs_op *op, int err)
                              .off = j->from,
                              .len = ZC_MIN(w->file.length - j->from, JOIN_PIECE),
                              .size = w->file.length,
-                             .stall_ns = op->req->stall_ns,
+                             .stall_ns = w->op.req->stall_ns,
                              .data = join_data,
                              .done = join_read};
-    zc_backend_submit(&op->h->be, &j->req);
+    zc_backend_submit(&w->op.h->be, &j->req);
 }
 
 void hdfs_join(struct hdfs_write *w, char *path, uint64_t from)

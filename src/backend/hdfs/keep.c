@@ -17,32 +17,23 @@
 
 static void keep_next(struct hdfs_write *w);
 
-/* Is this the end of the operation? All but a refusal is. */
-static bool keep_fails(struct hdfs_write *w, int err)
+/* All failures but a refusal end the operation. */
+static void keep_done(struct hdfs_write *w, int err)
 {
     if (err == -ECANCELED || err == -ENOMEM || zc_retry_useful(err)) {
         hdfs_write_fail(w, err);
-        return true;
+        return;
     }
-    if (err < 0)
-        w->op.req->err = (struct zc_error){0};
-    return false;
-}
-
-static void keep_done(struct hdfs_op *op, int err)
-{
-    struct hdfs_write *w = hdfs_write_of(op);
-    if (!keep_fails(w, err))
-        keep_next(w);
+    w->op.req->err = (struct zc_error){0};
+    keep_next(w);
 }
 
 /* The group's bits would be another group's. */
-static void keep_group_done(struct hdfs_op *op, int err)
+static void keep_group_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err < 0)
-        w->keep->mode &= ~KEEP_GROUP;
-    keep_done(op, err);
+        w->keep.mode &= ~KEEP_GROUP;
+    keep_done(w, err);
 }
 
 static void keep_group(struct hdfs_write *w, char *group)
@@ -55,17 +46,16 @@ static void keep_group(struct hdfs_write *w, char *group)
 
 /* ---- extended attributes ---- */
 
-static void keep_xattrs_told(struct hdfs_op *op, int err)
+static void keep_xattrs_told(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err == 0)
-        w->keep->xattrs = json_loadb(op->call.body.p, op->call.body.len, 0, NULL);
-    keep_done(op, err);
+        w->keep.xattrs = json_loadb(w->op.call.body.p, w->op.call.body.len, 0, NULL);
+    keep_done(w, err);
 }
 
 static bool keep_xattr(struct hdfs_write *w)
 {
-    const json_t *one = json_array_get(json_object_get(w->keep->xattrs, "XAttrs"), w->keep->next++);
+    const json_t *one = json_array_get(json_object_get(w->keep.xattrs, "XAttrs"), w->keep.next++);
     const char *name = json_string_value(json_object_get(one, "name"));
     const char *value = json_string_value(json_object_get(one, "value"));
     zc_autobuf struct zc_buf args = {0};
@@ -82,14 +72,13 @@ static bool keep_xattr(struct hdfs_write *w)
 
 /* ---- the list of rights ---- */
 
-static void keep_acl_done(struct hdfs_op *op, int err)
+static void keep_acl_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err < 0)
-        w->keep->mode &= ~KEEP_GROUP;
+        w->keep.mode &= ~KEEP_GROUP;
     else
-        w->file.mode = w->keep->mode;
-    keep_done(op, err);
+        w->file.mode = w->keep.mode;
+    keep_done(w, err);
 }
 
 static const char *keep_bits(unsigned mode)
@@ -98,12 +87,11 @@ static const char *keep_bits(unsigned mode)
     return bits[mode & 7];
 }
 
-static void keep_acl_told(struct hdfs_op *op, int err)
+static void keep_acl_told(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    unsigned mode = w->keep->mode;
+    unsigned mode = w->keep.mode;
     zc_autobuf struct zc_buf spec = {0}, args = {0};
-    json_t *doc = err == 0 ? json_loadb(op->call.body.p, op->call.body.len, 0, NULL) : NULL;
+    json_t *doc = err == 0 ? json_loadb(w->op.call.body.p, w->op.call.body.len, 0, NULL) : NULL;
     const json_t *entries = json_object_get(json_object_get(doc, "AclStatus"), "entries"), *one;
     size_t i;
     zc_buf_addf(&spec, "user::%s", keep_bits(mode >> 6));
@@ -112,7 +100,7 @@ static void keep_acl_told(struct hdfs_op *op, int err)
     zc_buf_addf(&spec, ",mask::%s,other::%s", keep_bits(mode >> 3), keep_bits(mode));
     json_decref(doc);
     if (!entries) {
-        keep_acl_done(op, err < 0 ? err : -EBADMSG);
+        keep_acl_done(w, err < 0 ? err : -EBADMSG);
         return;
     }
     zc_buf_adds(&args, "&aclspec=");
@@ -124,7 +112,7 @@ static void keep_acl_told(struct hdfs_op *op, int err)
 
 static void keep_next(struct hdfs_write *w)
 {
-    struct hdfs_keep *k = w->keep;
+    struct hdfs_keep *k = &w->keep;
     if (k->replication) {
         unsigned n = k->replication;
         k->replication = 0;
@@ -150,13 +138,8 @@ static void keep_next(struct hdfs_write *w)
 void hdfs_keep(struct hdfs_write *w, const struct hdfs_file *old,
                void (*kept)(struct hdfs_write *, uint32_t mode))
 {
-    struct hdfs_keep *k = calloc(1, sizeof(*k));
+    struct hdfs_keep *k = &w->keep;
     const char *group = w->file.group ? w->file.group : "";
-    if (!k) {
-        hdfs_write_fail(w, -ENOMEM);
-        return;
-    }
-    w->keep = k;
     w->kept = kept;
     k->mode = old->mode;
     k->replication = old->replication != w->file.replication ? old->replication : 0;

@@ -16,11 +16,7 @@
 #include <errno.h>
 #include <string.h>
 
-#define RENAME_PAUSE_NS (ZC_NS_PER_S / 2)
-
 /* ---- rename ---- */
-
-static void rename_begin(struct hdfs_write *w);
 
 static const char *rename_from(const struct hdfs_write *w)
 {
@@ -38,15 +34,6 @@ static bool rename_replaces(const struct hdfs_write *w)
     return w->temp ? !req->version || *req->version : !req->no_replace;
 }
 
-static void rename_again(void *arg, bool cancelled)
-{
-    struct hdfs_write *w = arg;
-    if (cancelled)
-        hdfs_write_fail(w, -ECANCELED);
-    else
-        rename_begin(w);
-}
-
 static bool rename_is_same(const struct hdfs_file *a, const struct hdfs_file *b)
 {
     return a->type == b->type && a->inode == b->inode && a->length == b->length &&
@@ -54,56 +41,49 @@ static bool rename_is_same(const struct hdfs_file *a, const struct hdfs_file *b)
 }
 
 /* After a failure: it may have been done all the same. */
-static void rename_looked(struct hdfs_op *op, int err)
+static void rename_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     struct hdfs_file f;
     json_t *doc = NULL;
-    bool done = err == 0 && hdfs_json_status(op->call.body.p, op->call.body.len, &doc, &f) == 0 &&
+    bool done = err == 0 &&
+                hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &f) == 0 &&
                 rename_is_same(&f, &w->file);
     bool lost = zc_retry_useful(w->err) || zc_retry_useful(err);
     json_decref(doc);
-    op->req->err = (struct zc_error){0};
-    if (done) {
+    w->op.req->err = (struct zc_error){0};
+    if (done)
         hdfs_write_end(w);
-    } else if (!lost || zc_now_ns() + RENAME_PAUSE_NS >= op->deadline_ns ||
-               zc_net_timer(op->h->net, op->lane, RENAME_PAUSE_NS, rename_again, w) < 0) {
-        op->req->err = w->why;
-        hdfs_write_fail(w, w->err);
-    }
+    else if (!lost || !hdfs_write_later(w, hdfs_rename_file))
+        hdfs_write_fail_noted(w);
 }
 
-static void rename_cleared(struct hdfs_op *op, int err)
+static void rename_cleared(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     w->cleared = true;
     if (err < 0)
         hdfs_write_fail(w, err);
     else
-        rename_begin(w);
+        hdfs_rename_file(w);
 }
 
 /* HttpFS has refused it. Either something has the name, or an answer was lost and curl has asked once more: then
    the file has left its former place. The file at the new one does not tell: HttpFS has no inodes, and a copy may have
    the same length and time. */
-static void rename_blocked(struct hdfs_op *op, int err)
+static void rename_blocked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err == 0) {
         hdfs_write_call(w, "DELETE", rename_to(w), strdup(""), rename_cleared);
     } else if (err == -ENOENT) {
-        w->err = err;
-        w->why = op->req->err;
+        hdfs_write_note(w, err);
         hdfs_write_look(w, rename_to(w), rename_looked);
     } else {
         hdfs_write_fail(w, err);
     }
 }
 
-static void rename_done(struct hdfs_op *op, int err)
+static void rename_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    bool refused = err == 0 && hdfs_json_is_false(op->call.body.p, op->call.body.len);
+    bool refused = err == 0 && hdfs_write_refused(w);
     if (err == 0 && !refused) {
         hdfs_write_end(w);
         return;
@@ -113,16 +93,16 @@ static void rename_done(struct hdfs_op *op, int err)
         return;
     }
     if (refused)
-        err = hdfs_op_fail(op, rename_replaces(w) ? -EIO : -EEXIST, "the server did not rename it");
-    w->err = err;
-    w->why = op->req->err;
+        err = hdfs_op_fail(&w->op, rename_replaces(w) ? -EIO : -EEXIST,
+                           "the server did not rename it");
+    hdfs_write_note(w, err);
     if (err == -ECANCELED || err == -ENOMEM)
         hdfs_write_fail(w, err);
     else
         hdfs_write_look(w, rename_to(w), rename_looked);
 }
 
-static void rename_begin(struct hdfs_write *w)
+void hdfs_rename_file(struct hdfs_write *w)
 {
     struct hdfs *h = w->op.h;
     bool replaces = rename_replaces(w);
@@ -135,47 +115,40 @@ static void rename_begin(struct hdfs_write *w)
 }
 
 /* A directory that is there has to be empty, and goes first: HttpFS would move this one into it. */
-static void rename_onto(struct hdfs_op *op, int err)
+static void rename_onto(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     struct hdfs_file f;
     json_t *doc = NULL;
     if (err == -ENOENT) {
-        op->req->err = (struct zc_error){0};
-        rename_begin(w);
+        w->op.req->err = (struct zc_error){0};
+        hdfs_rename_file(w);
         return;
     }
     if (err == 0)
-        err = hdfs_json_status(op->call.body.p, op->call.body.len, &doc, &f);
+        err = hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &f);
     if (err == 0 && f.type != HDFS_DIR)
         err = -ENOTDIR;
     json_decref(doc);
     if (err < 0)
-        hdfs_write_fail(w, hdfs_op_fail(op, err, NULL));
+        hdfs_write_fail(w, hdfs_op_fail(&w->op, err, NULL));
     else
-        hdfs_write_call(w, "DELETE", op->req->to, strdup(""), rename_cleared);
+        hdfs_write_call(w, "DELETE", w->op.req->to, strdup(""), rename_cleared);
 }
 
-void hdfs_rename_temp(struct hdfs_write *w)
+static void rename_found(struct hdfs_write *w, int err)
 {
-    rename_begin(w);
-}
-
-static void rename_found(struct hdfs_op *op, int err)
-{
-    struct hdfs_write *w = hdfs_write_of(op);
     char version[HDFS_VERSION_BYTES];
     err = hdfs_write_status(w, err);
-    if (err == 0 && op->req->version) {
+    if (err == 0 && w->op.req->version) {
         hdfs_version(&w->file, version);
-        op->req->result.same = strcmp(version, op->req->version) == 0;
+        w->op.req->result.same = strcmp(version, w->op.req->version) == 0;
     }
     if (err < 0)
         hdfs_write_fail(w, err);
     else if (w->file.type == HDFS_DIR)
-        hdfs_write_look(w, op->req->to, rename_onto);
+        hdfs_write_look(w, w->op.req->to, rename_onto);
     else
-        rename_begin(w);
+        hdfs_rename_file(w);
 }
 
 void hdfs_rename(struct hdfs_write *w)
@@ -185,99 +158,73 @@ void hdfs_rename(struct hdfs_write *w)
 
 /* ---- remove, mkdir ---- */
 
-static void remove_done(struct hdfs_op *op, int err);
-static void remove_looked(struct hdfs_op *op, int err);
+static void remove_done(struct hdfs_write *w, int err);
+static void remove_looked(struct hdfs_write *w, int err);
 
 static void remove_begin(struct hdfs_write *w)
 {
     hdfs_write_call(w, "DELETE", w->op.req->path, strdup(""), remove_done);
 }
 
-static void remove_cleared(struct hdfs_op *op, int err)
+static void remove_cleared(struct hdfs_write *w, int err)
 {
     if (err < 0)
-        hdfs_write_fail(hdfs_write_of(op), err);
+        hdfs_write_fail(w, err);
     else
-        remove_begin(hdfs_write_of(op));
+        remove_begin(w);
 }
 
 /* A directory that shows nothing may have what is left of files that were not finished. */
-static void remove_listed(struct hdfs_op *op, int err)
+static void remove_listed(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    struct hdfs_file *f = NULL;
-    char *text = NULL, *left = NULL;
+    zc_autofree struct hdfs_file *f = NULL;
+    zc_autofree char *text = NULL, *left = NULL;
     size_t n = 0;
     uint64_t more = 0;
     if (err == 0)
-        err = hdfs_json_list(op->call.body.p, op->call.body.len, &text, &f, &n, &more);
+        err = hdfs_json_list(w->op.call.body.p, w->op.call.body.len, &text, &f, &n, &more);
     bool others = err < 0 || more || n == 0;
     for (size_t i = 0; i < n; i++)
         others = others || !zc_temp_is(f[i].name);
     if (!others)
-        left = zc_textf("%s/%s", op->req->path, f[0].name);
-    free(f);
-    free(text);
-    if (left) {
+        left = zc_textf("%s/%s", w->op.req->path, f[0].name);
+    if (left)
         hdfs_write_call(w, "DELETE", left, strdup("&recursive=true"), remove_cleared);
-        free(left);
-        return;
-    }
-    op->req->err = w->why;
-    hdfs_write_fail(w, w->err);
+    else
+        hdfs_write_fail_noted(w);
 }
 
-static void remove_done(struct hdfs_op *op, int err)
+static void remove_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err == 0 || err == -ENOENT) {
         hdfs_write_end(w);
-    } else if (zc_retry_useful(err) && op->req->version && op->req->kind == ZC_KIND_FILE) {
-        w->err = err; /* it may have been done */
-        w->why = op->req->err;
-        hdfs_write_look(w, op->req->path, remove_looked);
+    } else if (zc_retry_useful(err) && w->op.req->version && w->op.req->kind == ZC_KIND_FILE) {
+        hdfs_write_note(w, err); /* it may have been done */
+        hdfs_write_look(w, w->op.req->path, remove_looked);
     } else if (err == -EEXIST) {
-        w->err = err;
-        w->why = op->req->err;
-        hdfs_write_call(w, "LISTSTATUS", op->req->path, strdup(""), remove_listed);
+        hdfs_write_note(w, err);
+        hdfs_write_call(w, "LISTSTATUS", w->op.req->path, strdup(""), remove_listed);
     } else {
         hdfs_write_fail(w, err);
     }
 }
 
-static void mkdir_done(struct hdfs_op *op, int err)
+static void mkdir_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    if (err == 0 && hdfs_json_is_false(op->call.body.p, op->call.body.len))
-        err = hdfs_op_fail(op, -EIO, "the server did not make the directory");
-    if (err < 0)
-        hdfs_write_fail(w, err);
-    else
-        hdfs_write_end(w);
+    if (err == 0 && hdfs_write_refused(w))
+        err = hdfs_op_fail(&w->op, -EIO, "the server did not make the directory");
+    hdfs_write_done(w, err);
 }
 
-static void remove_look_again(void *arg, bool cancelled)
+static void remove_look(struct hdfs_write *w)
 {
-    struct hdfs_write *w = arg;
-    if (cancelled)
-        hdfs_write_fail(w, -ECANCELED);
-    else
-        hdfs_write_look(w, w->op.req->path, remove_looked);
-}
-
-static void remove_again(void *arg, bool cancelled)
-{
-    if (cancelled)
-        hdfs_write_fail(arg, -ECANCELED);
-    else
-        remove_begin(arg);
+    hdfs_write_look(w, w->op.req->path, remove_looked);
 }
 
 /* An answer was lost (w->err), and others may have made the file again since; or only this version is to go. */
-static void remove_looked(struct hdfs_op *op, int err)
+static void remove_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    const struct zc_req *req = op->req;
+    const struct zc_req *req = w->op.req;
     struct hdfs_key was;
     char version[HDFS_VERSION_BYTES] = "";
     err = hdfs_write_status(w, err);
@@ -288,23 +235,18 @@ static void remove_looked(struct hdfs_op *op, int err)
                  (was.inode || (was.mtime_ms == w->file.mtime_ms && was.length == w->file.length));
     json_decref(zc_steal_ptr(&w->doc));
     if (err < 0 && err != -ENOENT) {
-        bool waits =
-            w->err && zc_retry_useful(err) && zc_now_ns() + RENAME_PAUSE_NS < op->deadline_ns;
-        if (!waits || zc_net_timer(op->h->net, op->lane, RENAME_PAUSE_NS, remove_look_again, w) < 0)
+        if (!w->err || !zc_retry_useful(err) || !hdfs_write_later(w, remove_look))
             hdfs_write_fail(w, err);
     } else if (err == 0 && !req->wins_ns && (there || !w->err) &&
                strcmp(version, req->version) != 0) {
-        hdfs_write_fail(w, hdfs_op_fail(op, -ESTALE, "the file was replaced or changed"));
+        hdfs_write_fail(w, hdfs_op_fail(&w->op, -ESTALE, "the file was replaced or changed"));
     } else if (there && !w->err) {
         remove_begin(w);
     } else if (there) { /* a NameNode in safe mode refuses changes, and answers questions */
-        if (zc_now_ns() + RENAME_PAUSE_NS >= op->deadline_ns ||
-            zc_net_timer(op->h->net, op->lane, RENAME_PAUSE_NS, remove_again, w) < 0) {
-            op->req->err = w->why;
-            hdfs_write_fail(w, w->err);
-        }
+        if (!hdfs_write_later(w, remove_begin))
+            hdfs_write_fail_noted(w);
     } else {
-        op->req->err = (struct zc_error){0};
+        w->op.req->err = (struct zc_error){0};
         hdfs_write_end(w);
     }
 }

@@ -45,9 +45,8 @@ static char *parts_folder(struct hdfs_write *w)
 
 /* ---- begin ---- */
 
-static void begin_made(struct hdfs_op *op, int err)
+static void begin_made(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     w->send.late = err == -ECANCELED || zc_retry_useful(err);
     if (err < 0)
         hdfs_write_fail(w, err);
@@ -56,13 +55,12 @@ static void begin_made(struct hdfs_op *op, int err)
 }
 
 /* MKDIRS would make the folder above, too. */
-static void begin_looked(struct hdfs_op *op, int err)
+static void begin_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     char name[ZC_TEMP_BYTES];
     err = hdfs_write_status(w, err);
     if (err == 0 && w->file.encrypted)
-        err = hdfs_op_fail(op, -ENOTSUP, "HDFS joins no files in an encryption zone");
+        err = hdfs_op_fail(&w->op, -ENOTSUP, "HDFS joins no files in an encryption zone");
     if (err == 0)
         err = zc_temp_name(name);
     if (err == 0 && !(w->temp = hdfs_write_beside(w, name)))
@@ -90,26 +88,6 @@ void hdfs_begin(struct hdfs_write *w)
 
 /* ---- a part ---- */
 
-static void part_closed(struct hdfs_op *op, int err)
-{
-    struct hdfs_write *w = hdfs_write_of(op);
-    err = hdfs_write_status(w, err);
-    if (err == 0 && w->file.length != op->req->len)
-        err = hdfs_op_fail(op, -EAGAIN, "the part was not stored whole");
-    if (err < 0)
-        hdfs_write_fail(w, err);
-    else
-        parts_end(w);
-}
-
-static void part_sent(struct hdfs_write *w, int err)
-{
-    if (err < 0)
-        hdfs_write_fail(w, err);
-    else
-        hdfs_write_look(w, w->temp, part_closed);
-}
-
 void hdfs_part(struct hdfs_write *w)
 {
     const struct zc_req *req = w->op.req;
@@ -124,12 +102,12 @@ void hdfs_part(struct hdfs_write *w)
     else if (req->source)
         hdfs_write_fail(w, hdfs_op_fail(&w->op, -ENOTSUP, "HDFS copies nothing by itself"));
     else
-        hdfs_send(w, false, part_sent);
+        hdfs_put_temp(w, parts_end);
 }
 
 /* ---- the end ---- */
 
-static void finish_looked(struct hdfs_op *op, int err);
+static void finish_looked(struct hdfs_write *w, int err);
 
 static void finish_look(struct hdfs_write *w)
 {
@@ -140,11 +118,9 @@ static void finish_look(struct hdfs_write *w)
         hdfs_write_look(w, w->temp, finish_looked);
 }
 
-static void finish_joined(struct hdfs_op *op, int err)
+static void finish_joined(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    w->err = err;
-    w->why = op->req->err;
+    hdfs_write_note(w, err);
     finish_look(w);
 }
 
@@ -195,9 +171,8 @@ static void finish_next(struct hdfs_write *w)
 }
 
 /* The length tells how far it has come, whatever went wrong. */
-static void finish_looked(struct hdfs_op *op, int err)
+static void finish_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     err = hdfs_write_status(w, err);
     if (err < 0)
         hdfs_write_fail(w, err);
@@ -219,12 +194,9 @@ void hdfs_finish(struct hdfs_write *w)
         hdfs_write_fail(w, -ENOMEM);
 }
 
-static void abort_done(struct hdfs_op *op, int err)
+static void abort_done(struct hdfs_write *w, int err)
 {
-    if (err < 0 && err != -ENOENT)
-        hdfs_write_fail(hdfs_write_of(op), err);
-    else
-        hdfs_write_end(hdfs_write_of(op));
+    hdfs_write_done(w, err == -ENOENT ? 0 : err);
 }
 
 void hdfs_abort(struct hdfs_write *w)

@@ -22,29 +22,29 @@ static void put_name(struct hdfs_write *w, uint32_t mode)
     w->set.mtime_ns = set->mtime_ns;
     w->set.mode = set->mode_set ? set->mode : mode;
     w->set.mode_set = w->set.mode != w->file.mode && w->set.mode != (uint32_t)-1;
-    w->then = hdfs_rename_temp;
+    w->then = hdfs_rename_file;
     hdfs_write_set(w);
 }
 
-static void put_looked(struct hdfs_op *op, int err)
+static void put_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    const char *want = op->req->version;
+    const char *want = w->op.req->version;
     struct hdfs_file old;
     json_t *doc = NULL;
     char version[HDFS_VERSION_BYTES] = "";
     if (err == 0)
-        err = hdfs_op_fail(op, hdfs_json_status(op->call.body.p, op->call.body.len, &doc, &old),
+        err = hdfs_op_fail(&w->op,
+                           hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &old),
                            "an answer that cannot be understood");
     bool none = err == -ENOENT;
     if (none)
-        op->req->err = (struct zc_error){0};
+        w->op.req->err = (struct zc_error){0};
     else if (err == 0)
         hdfs_version(&old, version);
     if (err == 0 && old.type == HDFS_DIR)
-        err = hdfs_op_fail(op, -EISDIR, strerror(EISDIR));
+        err = hdfs_op_fail(&w->op, -EISDIR, strerror(EISDIR));
     if ((err == 0 || none) && want && strcmp(want, version) != 0)
-        err = hdfs_op_fail(op, -ESTALE, "the file was replaced or changed");
+        err = hdfs_op_fail(&w->op, -ESTALE, "the file was replaced or changed");
     else if (none)
         err = 0;
     if (err < 0)
@@ -65,16 +65,15 @@ void hdfs_put_whole(struct hdfs_write *w)
         put_name(w, w->file.mode);
 }
 
-static void put_closed(struct hdfs_op *op, int err)
+static void put_closed(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     err = hdfs_write_status(w, err);
-    if (err == 0 && w->file.length != op->req->len)
-        err = hdfs_op_fail(op, -EAGAIN, "the file was not stored whole");
+    if (err == 0 && w->file.length != w->op.req->len)
+        err = hdfs_op_fail(&w->op, -EAGAIN, "the file was not stored whole");
     if (err < 0)
         hdfs_write_fail(w, err);
     else
-        hdfs_put_whole(w);
+        w->then(w);
 }
 
 static void put_sent(struct hdfs_write *w, int err)
@@ -85,6 +84,12 @@ static void put_sent(struct hdfs_write *w, int err)
         hdfs_write_look(w, w->temp, put_closed);
 }
 
+void hdfs_put_temp(struct hdfs_write *w, hdfs_write_fn *then)
+{
+    w->then = then;
+    hdfs_send(w, false, put_sent);
+}
+
 void hdfs_put(struct hdfs_write *w)
 {
     char name[ZC_TEMP_BYTES];
@@ -92,7 +97,7 @@ void hdfs_put(struct hdfs_write *w)
     if (r == 0)
         w->temp = hdfs_write_beside(w, name);
     if (w->temp)
-        hdfs_send(w, false, put_sent);
+        hdfs_put_temp(w, hdfs_put_whole);
     else
         hdfs_write_fail(w, r < 0 ? r : -ENOMEM);
 }

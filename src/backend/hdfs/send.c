@@ -167,7 +167,7 @@ static void send_ask(struct hdfs_write *w)
                     HDFS_SMALL_MAX, &h->stats.puts, send_redirected);
 }
 
-void hdfs_send(struct hdfs_write *w, bool appends, void (*done)(struct hdfs_write *, int err))
+void hdfs_send(struct hdfs_write *w, bool appends, hdfs_call_fn *done)
 {
     w->send.appends = appends;
     w->send.done = done;

@@ -10,6 +10,7 @@
 
 #define WRITE_CLEAN_NS (5 * ZC_NS_PER_S) /* the end of a mount may wait for it */
 #define WRITE_CLEANINGS 6                /* while a server may still create the file: 3 s in all */
+#define WRITE_PAUSE_NS (ZC_NS_PER_S / 2)
 #define WRITE_CLEAN_PAUSE_NS (ZC_NS_PER_S / 10)
 
 /* ---- the beginning ---- */
@@ -37,7 +38,8 @@ static void write_finish(struct hdfs_write *w, int err, struct hdfs_id id)
     }
     hdfs_op_end(&w->op, err);
     json_decref(w->doc);
-    hdfs_keep_free(w->keep);
+    json_decref(w->keep.xattrs);
+    free(w->keep.group);
     free(w->temp);
     free(w->folder);
     free(w);
@@ -53,10 +55,10 @@ static void write_find_owner(struct zc_job *job, bool ending)
 }
 
 /* A folder that could not be deleted does no harm. */
-static void write_emptied(struct hdfs_op *op, int err)
+static void write_emptied(struct hdfs_write *w, int err)
 {
-    op->req->err = (struct zc_error){0};
-    hdfs_write_end(hdfs_write_of(op));
+    w->op.req->err = (struct zc_error){0};
+    hdfs_write_end(w);
 }
 
 void hdfs_write_end(struct hdfs_write *w)
@@ -91,13 +93,12 @@ static void write_clean_again(void *arg, bool net_ends)
         write_clean(arg);
 }
 
-static void write_cleaned(struct hdfs_op *op, int err)
+static void write_cleaned(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
-    bool none = err == 0 && hdfs_json_is_false(op->call.body.p, op->call.body.len);
+    bool none = err == 0 && hdfs_write_refused(w);
     int64_t pause_ns = WRITE_CLEAN_PAUSE_NS << w->cleanings;
     if (!none || !w->send.late || ++w->cleanings == WRITE_CLEANINGS ||
-        zc_net_timer(op->h->net, op->lane, pause_ns, write_clean_again, w) < 0)
+        zc_net_timer(w->op.h->net, w->op.lane, pause_ns, write_clean_again, w) < 0)
         write_failed(w);
 }
 
@@ -108,8 +109,7 @@ static void write_clean(struct hdfs_write *w)
 
 void hdfs_write_fail(struct hdfs_write *w, int err)
 {
-    w->err = err;
-    w->why = w->op.req->err;
+    hdfs_write_note(w, err);
     if (!w->created) {
         write_failed(w);
         return;
@@ -118,7 +118,53 @@ void hdfs_write_fail(struct hdfs_write *w, int err)
     write_clean(w);
 }
 
+void hdfs_write_done(struct hdfs_write *w, int err)
+{
+    if (err < 0)
+        hdfs_write_fail(w, err);
+    else
+        hdfs_write_end(w);
+}
+
+void hdfs_write_note(struct hdfs_write *w, int err)
+{
+    w->err = err;
+    w->why = w->op.req->err;
+}
+
+void hdfs_write_fail_noted(struct hdfs_write *w)
+{
+    w->op.req->err = w->why;
+    hdfs_write_fail(w, w->err);
+}
+
 /* ---- questions ---- */
+
+static void write_paused(void *arg, bool net_ends)
+{
+    struct hdfs_write *w = arg;
+    if (net_ends)
+        hdfs_write_fail(w, -ECANCELED);
+    else
+        w->later(w);
+}
+
+bool hdfs_write_later(struct hdfs_write *w, hdfs_write_fn *then)
+{
+    w->later = then;
+    return zc_now_ns() + WRITE_PAUSE_NS < w->op.deadline_ns &&
+           zc_net_timer(w->op.h->net, w->op.lane, WRITE_PAUSE_NS, write_paused, w) == 0;
+}
+
+static void write_answered(struct hdfs_op *op, int err)
+{
+    hdfs_write_of(op)->answered(hdfs_write_of(op), err);
+}
+
+bool hdfs_write_refused(const struct hdfs_write *w)
+{
+    return hdfs_json_is_false(w->op.call.body.p, w->op.call.body.len);
+}
 
 char *hdfs_write_beside(const struct hdfs_write *w, const char *name)
 {
@@ -130,14 +176,17 @@ void hdfs_write_call(struct hdfs_write *w, const char *name, const char *path, c
                      hdfs_call_fn *done)
 {
     struct hdfs *h = w->op.h;
-    hdfs_call_start(&w->op, name, hdfs_path(h, path), args, HDFS_SMALL_MAX, &h->stats.puts, done);
+    w->answered = done;
+    hdfs_call_start(&w->op, name, hdfs_path(h, path), args, HDFS_SMALL_MAX, &h->stats.puts,
+                    write_answered);
 }
 
 void hdfs_write_look(struct hdfs_write *w, const char *path, hdfs_call_fn *done)
 {
     struct hdfs *h = w->op.h;
+    w->answered = done;
     hdfs_call_start(&w->op, "GETFILESTATUS", hdfs_path(h, path), strdup(""), HDFS_SMALL_MAX,
-                    &h->stats.heads, done);
+                    &h->stats.heads, write_answered);
 }
 
 int hdfs_write_status(struct hdfs_write *w, int err)
@@ -153,9 +202,8 @@ int hdfs_write_status(struct hdfs_write *w, int err)
 
 /* ---- attributes ---- */
 
-static void set_done(struct hdfs_op *op, int err)
+static void set_done(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     if (err < 0)
         hdfs_write_fail(w, err);
     else
@@ -163,11 +211,11 @@ static void set_done(struct hdfs_op *op, int err)
 }
 
 /* Only a superuser may change an owner: passed over, as by stores that have none. */
-static void set_owner_done(struct hdfs_op *op, int err)
+static void set_owner_done(struct hdfs_write *w, int err)
 {
     if (err == -EACCES)
-        op->req->err = (struct zc_error){0};
-    set_done(op, err == -EACCES ? 0 : err);
+        w->op.req->err = (struct zc_error){0};
+    set_done(w, err == -EACCES ? 0 : err);
 }
 
 static void set_owner(struct zc_job *job, bool ending)
@@ -222,15 +270,11 @@ static bool set_is_same(const struct hdfs_write *w)
            (req->set.mtime_set ? was.inode != 0 : was.mtime_ms == w->file.mtime_ms);
 }
 
-static void set_looked(struct hdfs_op *op, int err)
+static void set_looked(struct hdfs_write *w, int err)
 {
-    struct hdfs_write *w = hdfs_write_of(op);
     err = hdfs_write_status(w, err);
-    op->req->result.same = err == 0 && set_is_same(w);
-    if (err < 0)
-        hdfs_write_fail(w, err);
-    else
-        hdfs_write_end(w);
+    w->op.req->result.same = err == 0 && set_is_same(w);
+    hdfs_write_done(w, err);
 }
 
 static void set_end(struct hdfs_write *w)
