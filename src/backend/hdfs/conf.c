@@ -27,7 +27,7 @@ struct conf_prop {
 
 struct hdfs_conf {
     struct conf_prop *props;
-    size_t n, cap;
+    size_t n;
 };
 
 struct hdfs_conf *hdfs_conf_new(void)
@@ -73,36 +73,29 @@ static struct conf_prop *conf_find(const struct hdfs_conf *c, const char *name)
     return NULL;
 }
 
+/* A property without a value. NULL: there are too many, or memory is short. */
+static struct conf_prop *conf_add(struct hdfs_conf *c, const char *name)
+{
+    struct conf_prop *props =
+        c->n < CONF_PROPS_MAX ? reallocarray(c->props, c->n + 1, sizeof(*props)) : NULL;
+    if (!props)
+        return NULL;
+    c->props = props;
+    props[c->n] = (struct conf_prop){.name = strdup(conf_today(name))};
+    return props[c->n].name ? &props[c->n++] : NULL;
+}
+
 int hdfs_conf_set(struct hdfs_conf *c, const char *name, char *value, bool final)
 {
+    zc_autofree char *own = value;
     struct conf_prop *p = conf_find(c, name);
-    if (p) {
-        if (p->final) {
-            free(value);
-            return 0;
-        }
+    if (!p && !(p = conf_add(c, name)))
+        return c->n < CONF_PROPS_MAX ? -ENOMEM : -E2BIG;
+    if (!p->final) {
         free(p->value);
-        p->value = value;
+        p->value = zc_steal_ptr(&own);
         p->final = final;
-        return 0;
     }
-    int r = c->n >= CONF_PROPS_MAX ? -E2BIG : 0;
-    if (r == 0 && c->n == c->cap) {
-        size_t cap = c->cap ? c->cap * 2 : 64;
-        struct conf_prop *props = reallocarray(c->props, cap, sizeof(*props));
-        if (props) {
-            c->props = props;
-            c->cap = cap;
-        } else {
-            r = -ENOMEM;
-        }
-    }
-    char *copy = r == 0 ? strdup(conf_today(name)) : NULL;
-    if (!copy) {
-        free(value);
-        return r < 0 ? r : -ENOMEM;
-    }
-    c->props[c->n++] = (struct conf_prop){.name = copy, .value = value, .final = final};
     return 0;
 }
 

@@ -9,26 +9,24 @@
 #include <errno.h>
 #include <grp.h>
 #include <pwd.h>
+#include <search.h>
 #include <string.h>
 
-#define IDS_MAX 4096u
+#define IDS_MAX 8192u /* answers, after which all are forgotten */
 #define IDS_TTL_NS (600 * ZC_NS_PER_S)
 #define IDS_NAME_MAX 256
 
 struct ids_entry {
-    char *name;
+    bool group;
+    const char *name; /* lies behind the entry */
     uint32_t id;
     int64_t until_ns;
 };
 
-struct ids_table {
-    struct ids_entry *e;
-    size_t n, cap;
-};
-
 struct hdfs_ids {
     pthread_mutex_t lock;
-    struct ids_table users, groups;
+    void *tree; /* of tsearch */
+    unsigned n;
 };
 
 struct hdfs_ids *hdfs_ids_new(void)
@@ -39,85 +37,58 @@ struct hdfs_ids *hdfs_ids_new(void)
     return ids;
 }
 
-static void ids_clear(struct ids_table *t)
-{
-    for (size_t i = 0; i < t->n; i++)
-        free(t->e[i].name);
-    t->n = 0;
-}
-
 void hdfs_ids_free(struct hdfs_ids *ids)
 {
     if (!ids)
         return;
-    ids_clear(&ids->users);
-    ids_clear(&ids->groups);
-    free(ids->users.e);
-    free(ids->groups.e);
+    tdestroy(ids->tree, free);
     pthread_mutex_destroy(&ids->lock);
     free(ids);
 }
 
-/* What has no name, or one that is none, has no number either. */
-static bool ids_nobody(const char *name)
+static int ids_order(const void *a, const void *b)
 {
-    return !name || !*name || strlen(name) >= IDS_NAME_MAX;
+    const struct ids_entry *x = a, *y = b;
+    return x->group != y->group ? x->group - y->group : strcmp(x->name, y->name);
 }
 
-/* Locked. Listings have few owners, and those often in a row: the last hit is moved to the front.
- */
-static bool ids_look(struct ids_table *t, const char *name, uint32_t *id)
+/* What has no name, or one that is too long, has no number either. */
+static bool ids_look(struct hdfs_ids *ids, const char *name, bool group, uint32_t *id)
 {
-    if (ids_nobody(name)) {
-        *id = ZC_ID_UNSET;
+    *id = ZC_ID_UNSET;
+    if (!name || !*name || strlen(name) >= IDS_NAME_MAX)
         return true;
-    }
-    for (size_t i = 0; i < t->n; i++) {
-        if (strcmp(t->e[i].name, name) != 0)
-            continue;
-        if (zc_now_ns() >= t->e[i].until_ns)
-            return false;
-        *id = t->e[i].id;
-        struct ids_entry hit = t->e[i];
-        t->e[i] = t->e[0];
-        t->e[0] = hit;
-        return true;
-    }
-    return false;
+    pthread_mutex_lock(&ids->lock);
+    struct ids_entry **at = tfind(&(struct ids_entry){group, name}, &ids->tree, ids_order);
+    bool known = at && zc_now_ns() < (*at)->until_ns;
+    if (known)
+        *id = (*at)->id;
+    pthread_mutex_unlock(&ids->lock);
+    return known;
 }
 
-/* Locked. Not remembering costs only time. */
-static void ids_keep(struct ids_table *t, const char *name, uint32_t id)
+/* Not remembering costs only time. */
+static void ids_keep(struct hdfs_ids *ids, const char *name, bool group, uint32_t id)
 {
-    int64_t until = zc_now_ns() + IDS_TTL_NS;
-    for (size_t i = 0; i < t->n; i++) {
-        if (strcmp(t->e[i].name, name) == 0) {
-            t->e[i].id = id;
-            t->e[i].until_ns = until;
-            return;
-        }
-    }
-    if (t->n == IDS_MAX)
-        ids_clear(t);
-    if (t->n == t->cap) {
-        size_t cap = t->cap ? t->cap * 2 : 16;
-        struct ids_entry *e = reallocarray(t->e, cap, sizeof(*e));
-        if (!e)
-            return;
-        t->e = e;
-        t->cap = cap;
-    }
-    char *copy = strdup(name);
-    if (copy)
-        t->e[t->n++] = (struct ids_entry){.name = copy, .id = id, .until_ns = until};
+    struct ids_entry *e = malloc(sizeof(*e) + strlen(name) + 1);
+    if (!e)
+        return;
+    *e = (struct ids_entry){group, strcpy((char *)(e + 1), name), id, zc_now_ns() + IDS_TTL_NS};
+    pthread_mutex_lock(&ids->lock);
+    if (++ids->n % IDS_MAX == 0)
+        tdestroy(zc_steal_ptr(&ids->tree), free);
+    struct ids_entry **at = tsearch(e, &ids->tree, ids_order), *old = at ? *at : e;
+    if (at)
+        *at = e;
+    pthread_mutex_unlock(&ids->lock);
+    if (!at || old != e)
+        free(old);
 }
 
 bool hdfs_ids_known(struct hdfs_ids *ids, const char *owner, const char *group, struct hdfs_id *out)
 {
     struct hdfs_id id;
-    pthread_mutex_lock(&ids->lock);
-    bool known = ids_look(&ids->users, owner, &id.uid) && ids_look(&ids->groups, group, &id.gid);
-    pthread_mutex_unlock(&ids->lock);
+    bool known = ids_look(ids, owner, false, &id.uid) && ids_look(ids, group, true, &id.gid);
     if (known)
         *out = id;
     return known;
@@ -162,22 +133,10 @@ char *hdfs_ids_name(uint32_t id, bool group)
 
 struct hdfs_id hdfs_ids_find(struct hdfs_ids *ids, const char *owner, const char *group)
 {
-    struct hdfs_id id = {ZC_ID_UNSET, ZC_ID_UNSET};
-    pthread_mutex_lock(&ids->lock);
-    bool user_known = ids_look(&ids->users, owner, &id.uid);
-    bool group_known = ids_look(&ids->groups, group, &id.gid);
-    pthread_mutex_unlock(&ids->lock);
-    if (!user_known)
-        id.uid = ids_ask(owner, false);
-    if (!group_known)
-        id.gid = ids_ask(group, true);
-    if (user_known && group_known)
-        return id;
-    pthread_mutex_lock(&ids->lock);
-    if (!user_known)
-        ids_keep(&ids->users, owner, id.uid);
-    if (!group_known)
-        ids_keep(&ids->groups, group, id.gid);
-    pthread_mutex_unlock(&ids->lock);
+    struct hdfs_id id;
+    if (!ids_look(ids, owner, false, &id.uid))
+        ids_keep(ids, owner, false, id.uid = ids_ask(owner, false));
+    if (!ids_look(ids, group, true, &id.gid))
+        ids_keep(ids, group, true, id.gid = ids_ask(group, true));
     return id;
 }

@@ -5,6 +5,7 @@
  */
 #include "backend/hdfs/json.h"
 
+#include "aws/text.h"
 #include "base/buf.h"
 
 #include <errno.h>
@@ -162,40 +163,7 @@ void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
 
 bool hdfs_name_is_text(const char *s, size_t n)
 {
-    const unsigned char *p = (const unsigned char *)s, *end = p + n;
-    while (p < end) {
-        unsigned c = *p++, more, least;
-        if (c < 0x80) {
-            if (c == 0)
-                return false;
-            continue;
-        }
-        if (c >= 0xc2 && c <= 0xdf) {
-            more = 1, least = 0x80, c &= 0x1f;
-        } else if (c >= 0xe0 && c <= 0xef) {
-            more = 2, least = 0x800, c &= 0x0f;
-        } else if (c >= 0xf0 && c <= 0xf4) {
-            more = 3, least = 0x10000, c &= 0x07;
-        } else {
-            return false;
-        }
-        if ((size_t)(end - p) < more)
-            return false;
-        for (; more; more--) {
-            if ((*p & 0xc0) != 0x80)
-                return false;
-            c = c << 6 | (*p++ & 0x3f);
-        }
-        if (c < least || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff) || c == 0xfffd)
-            return false;
-    }
-    return true;
-}
-
-static bool json_name_hidden(const char *s, size_t n)
-{
-    return n == 0 || n > 255 || strlen(s) != n || strcmp(s, ".") == 0 || strcmp(s, "..") == 0 ||
-           memchr(s, '/', n) || !hdfs_name_is_text(s, n);
+    return s3_text_utf8(s, n) && !memchr(s, 0, n) && !memmem(s, n, "\xef\xbf\xbd", 3);
 }
 
 /* ---- numbers ---- */
@@ -235,7 +203,8 @@ static int json_file(const json_t *o, struct hdfs_file *f)
     if (!json_is_object(o) || !type || (name && !json_is_string(name)))
         return -EBADMSG;
     f->name = name ? json_string_value(name) : "";
-    f->hidden = !name || json_name_hidden(f->name, json_string_length(name));
+    f->hidden = !name || !s3_text_name_ok(f->name, json_string_length(name)) ||
+                !hdfs_name_is_text(f->name, json_string_length(name));
     f->type = strcmp(type, "FILE") == 0        ? HDFS_FILE
               : strcmp(type, "DIRECTORY") == 0 ? HDFS_DIR
                                                : HDFS_OTHER;
@@ -419,10 +388,8 @@ int hdfs_json_token(const char *body, size_t n, char **token)
     if (text && *text && strlen(text) < 8192 &&
         strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=") ==
             json_string_length(s)) {
-        char *copy = strdup(text);
-        r = copy ? 0 : -ENOMEM;
-        if (copy)
-            *token = copy;
+        *token = strdup(text);
+        r = *token ? 0 : -ENOMEM;
     }
     json_decref(d);
     return r;

@@ -12,6 +12,7 @@
 #include "base/digest.h"
 
 #include <errno.h>
+#include <search.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -41,8 +42,8 @@ struct nodes_file {
 
 struct hdfs_nodes {
     pthread_mutex_t lock;
-    struct hdfs_dn **dn; /* hash table, open addressing */
-    size_t n_dn, cap_dn;
+    void *dns; /* of tsearch */
+    size_t n_dn;
     struct zc_list buckets[BLOCKS_BUCKETS], age;
     size_t n_files;
 };
@@ -74,73 +75,51 @@ void hdfs_nodes_free(struct hdfs_nodes *n)
         return;
     while (!zc_list_empty(&n->age))
         nodes_file_free(n, zc_list_entry(n->age.next, struct nodes_file, age));
-    for (size_t i = 0; i < n->cap_dn; i++) {
-        if (n->dn[i]) {
-            free(n->dn[i]->authority);
-            free(n->dn[i]);
-        }
-    }
-    free(n->dn);
+    tdestroy(n->dns, free);
     pthread_mutex_destroy(&n->lock);
     free(n);
 }
 
 /* ---- nodes ---- */
 
-static int nodes_grow(struct hdfs_nodes *n)
+static int nodes_order(const void *a, const void *b)
 {
-    if (n->n_dn * 2 < n->cap_dn)
-        return 0;
-    size_t cap = n->cap_dn ? n->cap_dn * 2 : 64;
-    struct hdfs_dn **dn = cap <= 2 * NODES_MAX ? calloc(cap, sizeof(struct hdfs_dn *)) : NULL;
-    if (!dn)
-        return -ENOMEM;
-    for (size_t i = 0; i < n->cap_dn; i++) {
-        if (!n->dn[i])
-            continue;
-        size_t at = zc_hash64(0, n->dn[i]->authority, strlen(n->dn[i]->authority)) % cap;
-        while (dn[at])
-            at = (at + 1) % cap;
-        dn[at] = n->dn[i];
-    }
-    free(n->dn);
-    n->dn = dn;
-    n->cap_dn = cap;
-    return 0;
+    return strcmp(((const struct hdfs_dn *)a)->authority, ((const struct hdfs_dn *)b)->authority);
+}
+
+struct nodes_walk {
+    zc_hdfs_node_fn *fn;
+    void *arg;
+};
+
+static void nodes_visit(const void *at, VISIT when, void *arg)
+{
+    const struct hdfs_dn *dn = *(struct hdfs_dn *const *)at;
+    const struct nodes_walk *w = arg;
+    if (when == postorder || when == leaf)
+        w->fn(w->arg, dn->authority, hdfs_node_is_bad(dn));
 }
 
 void hdfs_nodes_each(struct hdfs_nodes *n, zc_hdfs_node_fn *fn, void *arg)
 {
     pthread_mutex_lock(&n->lock);
-    for (size_t i = 0; i < n->cap_dn; i++)
-        if (n->dn[i])
-            fn(arg, n->dn[i]->authority, hdfs_node_is_bad(n->dn[i]));
+    twalk_r(n->dns, nodes_visit, &(struct nodes_walk){fn, arg});
     pthread_mutex_unlock(&n->lock);
 }
 
 struct hdfs_dn *hdfs_node(struct hdfs_nodes *n, const char *authority, size_t len)
 {
-    struct hdfs_dn *found = NULL;
+    struct hdfs_dn *dn = calloc(1, sizeof(*dn) + len + 1);
+    if (!dn)
+        return NULL;
+    dn->authority = memcpy(dn + 1, authority, len);
     pthread_mutex_lock(&n->lock);
-    if (nodes_grow(n) == 0) {
-        size_t at = zc_hash64(0, authority, len) % n->cap_dn;
-        while (n->dn[at] &&
-               (strncmp(n->dn[at]->authority, authority, len) != 0 || n->dn[at]->authority[len]))
-            at = (at + 1) % n->cap_dn;
-        if (!n->dn[at]) {
-            struct hdfs_dn *dn = calloc(1, sizeof(*dn));
-            char *copy = dn ? strndup(authority, len) : NULL;
-            if (copy) {
-                dn->authority = copy;
-                n->dn[at] = dn;
-                n->n_dn++;
-            } else {
-                free(dn);
-            }
-        }
-        found = n->dn[at];
-    }
+    struct hdfs_dn **at = n->n_dn < NODES_MAX ? tsearch(dn, &n->dns, nodes_order) : NULL;
+    struct hdfs_dn *found = at ? *at : NULL;
+    n->n_dn += found == dn;
     pthread_mutex_unlock(&n->lock);
+    if (found != dn)
+        free(dn);
     return found;
 }
 

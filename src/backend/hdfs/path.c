@@ -12,22 +12,16 @@
 char *hdfs_path(const struct hdfs *h, const char *path)
 {
     zc_autobuf struct zc_buf b = {0};
-    if (*h->root || *path) {
-        zc_buf_add_urlenc(&b, h->root, strlen(h->root), true);
-        if (*path) {
-            zc_buf_addc(&b, '/');
-            zc_buf_add_urlenc(&b, path, strlen(path), true);
-        }
-    } else {
+    zc_buf_add_urlenc(&b, h->root, strlen(h->root), true);
+    if (*path || !*h->root)
         zc_buf_addc(&b, '/');
-    }
+    zc_buf_add_urlenc(&b, path, strlen(path), true);
     return zc_buf_steal(&b);
 }
 
 char *hdfs_inode_path(uint64_t inode)
 {
-    char *s;
-    return asprintf(&s, "/.reserved/.inodes/%" PRIu64, inode) < 0 ? NULL : s;
+    return zc_textf("/.reserved/.inodes/%" PRIu64, inode);
 }
 
 void hdfs_version(const struct hdfs_file *f, char out[HDFS_VERSION_BYTES])

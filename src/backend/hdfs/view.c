@@ -77,12 +77,10 @@ static bool view_other(const struct view *v, const char *kind)
 /* Looks at all links of the table. */
 static int view_look(struct view *v)
 {
-    zc_autofree char *prefix = NULL;
+    zc_autofree char *prefix = zc_textf(VIEW_PREFIX "%s.", v->table);
     const char *name, *fallback = NULL;
-    if (asprintf(&prefix, VIEW_PREFIX "%s.", v->table) < 0) {
-        prefix = NULL;
+    if (!prefix)
         return -ENOMEM;
-    }
     for (size_t i = 0; (name = hdfs_conf_name(v->conf, i)); i++) {
         if (strncmp(name, prefix, strlen(prefix)) != 0)
             continue;
@@ -150,11 +148,9 @@ static int view_follow(const struct view *v, struct zc_hdfs_config *cfg, char **
     const char *path = at + host + strspn(at + host, "/");
     int n = path < at + top ? (int)(at + top - path) : 0;
     /* Two texts, one behind the other. */
-    if (asprintf(own, "%.*s%c%.*s%s%s", (int)host, at, 0, n, path, n && *v->rest ? "/" : "",
-                 v->rest) < 0) {
-        *own = NULL;
+    *own = zc_textf("%.*s%c%.*s%s%s", (int)host, at, 0, n, path, n && *v->rest ? "/" : "", v->rest);
+    if (!*own)
         return zc_error_set(err, -ENOMEM, "out of memory");
-    }
     cfg->scheme = schemes[i].scheme;
     cfg->authority = *own;
     cfg->path = *own + host + 1;
