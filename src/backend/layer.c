@@ -51,8 +51,6 @@ void zc_layer_end_as(struct zc_layer_req *req, const struct zc_req *answer, int 
     outer->priv[req->layer->be.layer] = NULL;
     pthread_mutex_unlock(&req->layer->lock);
     outer->done(outer, err);
-    if (req->layer->ops->ended)
-        req->layer->ops->ended(req);
     zc_layer_unref(req);
 }
 
@@ -154,14 +152,8 @@ void zc_layer_wait(struct zc_layer_req *req, int64_t delay_ns, void (*wake)(stru
 
 bool zc_layer_timer(struct zc_layer *layer, int64_t delay_ns, void (*fn)(void *, bool net_ends))
 {
-    return zc_layer_timer_for(layer, delay_ns, fn, layer);
-}
-
-bool zc_layer_timer_for(struct zc_layer *layer, int64_t delay_ns, void (*fn)(void *, bool net_ends),
-                        void *arg)
-{
     atomic_fetch_add(&layer->refs, 1);
-    bool set = zc_net_timer(layer->net, 0, delay_ns, fn, arg) == 0;
+    bool set = zc_net_timer(layer->net, 0, delay_ns, fn, layer) == 0;
     if (!set)
         atomic_fetch_sub(&layer->refs, 1); /* not the last: the caller is there */
     return set;
@@ -247,8 +239,6 @@ static int layer_name_ok(struct zc_backend *be, const char *path, enum zc_kind k
 static void layer_free(struct zc_backend *be)
 {
     struct zc_layer *layer = layer_of(be);
-    if (layer->ops->stop)
-        layer->ops->stop(layer);
     zc_backend_free(layer->inner);
     zc_layer_release(layer);
 }

@@ -39,12 +39,8 @@ struct zc_layer_ops {
     void (*cancel)(struct zc_layer_req *);
     void (*promote)(struct zc_layer_req *);
     void (*recall)(struct zc_layer_req *);
-    /* The caller has had the answer, and `outer` is gone. */
-    void (*ended)(struct zc_layer_req *);
     /* Instead of: zc_backend_probe(inner, err). */
     int (*probe)(struct zc_layer *, struct zc_error *err);
-    /* The wrapper is about to be freed: ends requests that it has made by itself. May block. */
-    void (*stop)(struct zc_layer *);
     /* Frees what the wrapper's struct holds, after the last request and timer. */
     void (*free)(struct zc_layer *);
 };
@@ -86,9 +82,6 @@ void zc_layer_unref(struct zc_layer_req *req);
 /* Starts a timer of the wrapper itself: fn gets the struct zc_layer, and ends with
    zc_layer_release. False: there is none. The lock may be held. */
 bool zc_layer_timer(struct zc_layer *layer, int64_t delay_ns, void (*fn)(void *, bool net_ends));
-/* The same with another argument for fn. */
-bool zc_layer_timer_for(struct zc_layer *layer, int64_t delay_ns, void (*fn)(void *, bool net_ends),
-                        void *arg);
 void zc_layer_release(struct zc_layer *layer);
 
 #endif

@@ -37,10 +37,8 @@ void zc_net_free(struct zc_net *net);
    A connection is only used again by requests for which all of it has the same content. */
 struct zc_net_tls {
     const char *ca_bundle; /* file of PEM certificates, the only ones trusted; NULL: the system's */
-    const char *client_cert; /* PEM, or NULL */
-    const char *client_key;
-    /* The same three as PEM texts: each goes before its file, and with ca_pem nobody else is
-       trusted. Needed until the request's done(). */
+    /* PEM texts, or NULL: authorities in place of that file, and a client's certificate and key. Needed
+ until the request's done(). */
     const char *ca_pem, *cert_pem, *key_pem;
     const char *pinned; /* "sha256//BASE64": of the server's public key; NULL: any */
     bool tls13;         /* nothing older than TLS 1.3 */

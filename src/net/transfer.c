@@ -354,8 +354,6 @@ static void transfer_tls(struct net_easy *e, const struct zc_http *req)
         return;
     curl_easy_setopt(c, CURLOPT_SSL_VERIFYPEER, t->no_verify ? 0L : 1L);
     curl_easy_setopt(c, CURLOPT_SSL_VERIFYHOST, t->no_verify || t->no_name ? 0L : 2L);
-    curl_easy_setopt(c, CURLOPT_SSLCERT, t->client_cert);
-    curl_easy_setopt(c, CURLOPT_SSLKEY, t->client_key);
     transfer_authorities(e, t);
     if (transfer_tls_has_more(t)) {
         transfer_tls_more(e, t);
