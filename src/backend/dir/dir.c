@@ -160,7 +160,8 @@ static int dir_op_probe(struct zc_backend *be, struct zc_error *e)
         return zc_error_set(e, -ENOENT, "the source directory %s does not exist", src->path);
     if (r == -ENOTDIR)
         return zc_error_set(e, -ENOTDIR, "the source %s is not a directory", src->path);
-    int fd = r < 0 ? r : dir_open(src, "", O_RDONLY | O_DIRECTORY);
+    DIR *d = NULL;
+    int fd = r < 0 ? r : dir_opendir(src, "", &d);
     if (fd == -EACCES || fd == -EPERM)
         return zc_error_set(e, -EACCES, "the source directory %s is not readable by user %u",
                             src->path, (unsigned)geteuid());
@@ -172,12 +173,6 @@ static int dir_op_probe(struct zc_backend *be, struct zc_error *e)
     if (fd < 0)
         return zc_error_set(e, fd, "the source directory %s cannot be opened: %s", src->path,
                             zc_errtext(-fd));
-    DIR *d = fdopendir(fd);
-    if (!d) {
-        r = -errno;
-        close(fd);
-        return zc_error_set(e, r, "the source directory %s: %s", src->path, zc_errtext(-r));
-    }
     struct statfs fs;
     if (fstatfs(fd, &fs) == 0)
         src->name_most = (size_t)fs.f_namelen;

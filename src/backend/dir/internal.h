@@ -80,6 +80,8 @@ int dir_root(struct dir_src *src);
 /* Opens below the root: links and ".." that lead out of it fail with -EXDEV, absolute links too.
    -errno as the system gave it. */
 int dir_open(struct dir_src *src, const char *path, int flags);
+/* The same for a stream of a directory; returns its descriptor. */
+int dir_opendir(struct dir_src *src, const char *path, DIR **out);
 /* Attributes of what a path shows: links are followed inside the root. -ENOENT for what a source
    does not show: devices, fifos, sockets, links that leave the root, dangle, or lead back to a
    directory above themselves. *hidden tells these from names that do not exist. */

@@ -77,12 +77,8 @@ static int list_open(struct dir_src *src, const char *path, struct dir_cursor **
         return -ENOMEM;
     zc_list_init(&c->link);
     c->path = strdup(path);
-    int fd = c->path ? dir_open(src, path, O_RDONLY | O_DIRECTORY) : -ENOMEM;
-    c->stream = fd < 0 ? NULL : fdopendir(fd);
-    if (!c->stream) {
-        int r = fd < 0 ? fd : -errno;
-        if (fd >= 0)
-            close(fd);
+    int r = c->path ? dir_opendir(src, path, &c->stream) : -ENOMEM;
+    if (r < 0) {
         dir_cursor_free(c);
         return r;
     }

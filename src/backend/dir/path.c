@@ -54,6 +54,15 @@ int dir_open(struct dir_src *src, const char *path, int flags)
     return -EAGAIN;
 }
 
+int dir_opendir(struct dir_src *src, const char *path, DIR **out)
+{
+    zc_autoclose int fd = dir_open(src, path, O_RDONLY | O_DIRECTORY);
+    if (fd < 0)
+        return fd;
+    *out = fdopendir(fd);
+    return *out ? zc_steal_fd(&fd) : -errno;
+}
+
 static int dir_fstat_path(struct dir_src *src, const char *path, int flags, struct stat *st)
 {
     zc_autoclose int fd = dir_open(src, path, O_PATH | flags);

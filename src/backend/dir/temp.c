@@ -30,13 +30,10 @@ int dir_temp_open(int folder, char name[ZC_TEMP_BYTES])
 
 bool dir_temp_clear(struct dir_src *src, const char *path)
 {
-    int fd = dir_open(src, path, O_RDONLY | O_DIRECTORY);
-    DIR *d = fd < 0 ? NULL : fdopendir(fd);
-    if (!d) {
-        if (fd >= 0)
-            close(fd);
+    DIR *d;
+    int fd = dir_opendir(src, path, &d);
+    if (fd < 0)
         return false;
-    }
     bool others = false;
     const struct dirent *e;
     while (!others && (e = readdir(d)))

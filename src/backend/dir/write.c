@@ -33,15 +33,18 @@
 /* A name in an open folder: links that change meanwhile lead nowhere else. */
 struct place {
     int folder;
-    const char *name; /* points into the path, or into `real` */
+    const char *name; /* points into the path, or into `real`; NULL: it is not open */
     char *real;       /* the path that a link leads to, or NULL */
 };
 
 static void place_close(struct place *p)
 {
-    close(p->folder);
+    if (p->name)
+        close(p->folder);
     free(p->real);
+    *p = (struct place){0};
 }
+#define autoplace __attribute__((cleanup(place_close)))
 
 static int place_open(struct dir_src *src, const char *path, struct place *out)
 {
@@ -270,7 +273,7 @@ static int write_end(struct dir_worker *w, struct zc_req *req, const struct plac
 static int write_put(struct dir_worker *w, struct zc_req *req, struct stat *st)
 {
     char temp[ZC_TEMP_BYTES];
-    struct place p;
+    autoplace struct place p = {0};
     int r = place_open_file(w->src, req->path, &p);
     if (r < 0)
         return r;
@@ -284,7 +287,6 @@ static int write_put(struct dir_worker *w, struct zc_req *req, struct stat *st)
         unlinkat(p.folder, temp, 0);
     if (fd >= 0)
         close(fd);
-    place_close(&p);
     return r;
 }
 
@@ -292,13 +294,9 @@ static int write_put(struct dir_worker *w, struct zc_req *req, struct stat *st)
 
 static int begin(struct dir_src *src, const struct zc_req *req, char temp[ZC_TEMP_BYTES])
 {
-    struct place p;
+    autoplace struct place p = {0};
     int r = place_open_file(src, req->path, &p);
-    int fd = r < 0 ? r : dir_temp_open(p.folder, temp);
-    if (fd >= 0)
-        close(fd);
-    if (r == 0)
-        place_close(&p);
+    zc_autoclose int fd = r < 0 ? r : dir_temp_open(p.folder, temp);
     return fd < 0 ? fd : 0;
 }
 
@@ -309,15 +307,12 @@ static int upload_open(struct dir_src *src, const struct zc_req *req, struct pla
     if (r < 0)
         return r;
     int fd = openat(p->folder, req->upload, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
-    r = fd < 0 ? -errno : fd;
-    if (fd < 0)
-        place_close(p);
-    return r;
+    return fd < 0 ? -errno : fd;
 }
 
 static int part_write(struct dir_worker *w, const struct zc_req *req)
 {
-    struct place p;
+    autoplace struct place p = {0};
     struct stat st;
     zc_autoclose int source =
         req->source ? dir_open(w->src, req->source, O_RDONLY | O_NONBLOCK | O_NOCTTY) : -1;
@@ -325,34 +320,29 @@ static int part_write(struct dir_worker *w, const struct zc_req *req)
     zc_autoclose int fd = r < 0 ? r : upload_open(w->src, req, &p);
     if (fd < 0)
         return fd;
-    place_close(&p);
     r = write_bytes(w, req, req->source ? source : req->fd, fd, (loff_t)req->off);
     return r == 0 && req->source ? dir_check_version(source, req->version, &st) : r;
 }
 
 static int finish(struct dir_worker *w, struct zc_req *req, struct stat *st)
 {
-    struct place p;
+    autoplace struct place p = {0};
     zc_autoclose int fd = upload_open(w->src, req, &p);
     if (fd < 0)
         return fd;
     /* It may have been longer. */
-    int r =
-        ftruncate(fd, (off_t)req->size) < 0 ? -errno : write_end(w, req, &p, fd, req->upload, st);
-    place_close(&p);
-    return r;
+    return ftruncate(fd, (off_t)req->size) < 0 ? -errno
+                                               : write_end(w, req, &p, fd, req->upload, st);
 }
 
 static int abort_upload(struct dir_src *src, const struct zc_req *req)
 {
-    struct place p;
+    autoplace struct place p = {0};
     int fd = upload_open(src, req, &p);
     if (fd < 0)
         return fd == -ENOENT ? 0 : fd;
     close(fd);
-    int r = unlinkat(p.folder, req->upload, 0) < 0 ? -errno : 0;
-    place_close(&p);
-    return r;
+    return unlinkat(p.folder, req->upload, 0) < 0 ? -errno : 0;
 }
 
 /* ---- names ---- */
@@ -383,7 +373,7 @@ static int remove_check(struct dir_src *src, const struct zc_req *req)
 static int write_remove(struct dir_src *src, struct zc_req *req)
 {
     bool dir = req->kind == ZC_KIND_DIR;
-    struct place p;
+    autoplace struct place p = {0};
     int r = place_open(src, req->path, &p);
     if (r < 0)
         return r == -ENOENT ? 0 : r;
@@ -395,13 +385,12 @@ static int write_remove(struct dir_src *src, struct zc_req *req)
     /* ENOTDIR: a link to a directory. */
     if (dir && (r == -ENOTEMPTY || r == -ENOTDIR) && dir_temp_clear(src, req->path))
         r = unlinkat(p.folder, p.name, r == -ENOTDIR ? 0 : AT_REMOVEDIR) < 0 ? -errno : 0;
-    place_close(&p);
     return r == -ENOENT ? 0 : r;
 }
 
 static int write_mkdir(struct dir_src *src, struct zc_req *req)
 {
-    struct place p;
+    autoplace struct place p = {0};
     struct stat st;
     int r = place_open(src, req->path, &p);
     if (r < 0)
@@ -413,7 +402,6 @@ static int write_mkdir(struct dir_src *src, struct zc_req *req)
         r < 0 ? r : openat(p.folder, p.name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd >= 0)
         dir_attributes(&req->set, p.folder, fd, ZC_KIND_DIR, NULL, -1);
-    place_close(&p);
     if (r == -EEXIST && place_look(src, req->path, &st) == 1 && S_ISDIR(st.st_mode))
         r = 0;
     return r;
@@ -437,15 +425,10 @@ static int rename_check(struct dir_src *src, const struct zc_req *req, const str
 static int write_rename(struct dir_src *src, struct zc_req *req, struct stat *st)
 {
     bool hidden, known;
-    struct place from, to;
+    autoplace struct place from = {0}, to = {0};
     int r = place_open(src, req->path, &from);
-    if (r < 0)
+    if (r < 0 || (r = place_open(src, req->to, &to)) < 0)
         return r;
-    r = place_open(src, req->to, &to);
-    if (r < 0) {
-        place_close(&from);
-        return r;
-    }
     r = rename_check(src, req, &from, &to);
     bool there = r == -EEXIST;
     if (r == 0)
@@ -462,8 +445,6 @@ static int write_rename(struct dir_src *src, struct zc_req *req, struct stat *st
         r = names_done(place_sync(&to));
     if (r == 0)
         r = names_done(place_sync(&from));
-    place_close(&from);
-    place_close(&to);
     return r < 0 ? r : names_done(dir_stat_path(src, req->to, st, &hidden));
 }
 
