@@ -8,6 +8,8 @@
  */
 #include "aws/text.h"
 
+#include "net/text.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -216,29 +218,11 @@ int s3_text_version_parse(const char *version, const char **etag, int64_t *mtime
 
 /* ---- names ---- */
 
-static int text_hex(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 size_t s3_text_urldecode(char *s, size_t n)
 {
-    size_t o = 0;
-    for (size_t i = 0; i < n; i++) {
-        int hi, lo;
-        if (s[i] == '%' && n - i > 2 && (hi = text_hex(s[i + 1])) >= 0 &&
-            (lo = text_hex(s[i + 2])) >= 0) {
-            s[o++] = (char)(hi << 4 | lo);
-            i += 2;
-        } else {
-            s[o++] = s[i] == '+' ? ' ' : s[i];
-        }
-    }
-    return o;
+    for (char *plus = s; (plus = memchr(plus, '+', (size_t)(s + n - plus)));)
+        *plus = ' ';
+    return zc_percent_decode(s, n);
 }
 
 bool s3_text_utf8(const char *str, size_t n)

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
@@ -31,6 +32,18 @@ void zc_query_add(struct zc_buf *b, const char *before, const char *value)
 {
     zc_buf_adds(b, before);
     zc_buf_add_urlenc(b, value, strlen(value), false);
+}
+
+size_t zc_percent_decode(char *s, size_t n)
+{
+    size_t o = 0;
+    for (size_t i = 0; i < n; i++) {
+        int hi = s[i] == '%' && n - i > 2 ? OPENSSL_hexchar2int((unsigned char)s[i + 1]) : -1;
+        int lo = hi < 0 ? -1 : OPENSSL_hexchar2int((unsigned char)s[i + 2]);
+        s[o++] = (char)(lo < 0 ? s[i] : hi << 4 | lo);
+        i += lo < 0 ? 0 : 2;
+    }
+    return o;
 }
 
 void zc_base64_add(struct zc_buf *b, const void *p, size_t n, bool for_urls)

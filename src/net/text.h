@@ -11,6 +11,8 @@ char *zc_textf(const char *fmt, ...) ZC_PRINTF(1, 2);
 void zc_one_line(char *s);
 /* Adds `before` as it is ("&prefix="), and then the value, percent-encoded. */
 void zc_query_add(struct zc_buf *b, const char *before, const char *value);
+/* Decodes %XX in place, and returns the new length. Broken escapes stay as they are. */
+size_t zc_percent_decode(char *s, size_t n);
 /* Adds bytes in base64. for_urls: with '-' and '_', and without padding. */
 void zc_base64_add(struct zc_buf *b, const void *p, size_t n, bool for_urls);
 

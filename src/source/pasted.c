@@ -6,6 +6,8 @@
  */
 #include "source/pasted.h"
 
+#include "net/text.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
@@ -29,27 +31,11 @@ static void pasted_copy(char *out, size_t size, const char *s, size_t n)
     out[n] = 0;
 }
 
-static int pasted_hex(char c)
+/* The same, undoing "%20". */
+static void pasted_decode(char *out, size_t size, const char *s, size_t n)
 {
-    return isdigit((unsigned char)c)    ? c - '0'
-           : isxdigit((unsigned char)c) ? tolower((unsigned char)c) - 'a' + 10
-                                        : -1;
-}
-
-/* Undoes "%20". */
-static void pasted_decode(char *s)
-{
-    char *w = s;
-    for (; *s; s++) {
-        int hi = *s == '%' ? pasted_hex(s[1]) : -1, lo = hi >= 0 ? pasted_hex(s[2]) : -1;
-        bool code = lo >= 0 && hi + lo > 0;
-        *w = *s;
-        if (code)
-            memset(w, hi * 16 + lo, 1);
-        w++;
-        s += code ? 2 : 0;
-    }
-    *w = 0;
+    pasted_copy(out, size, s, n);
+    out[zc_percent_decode(out, strlen(out))] = 0;
 }
 
 /* A word as a shell takes it. */
@@ -98,8 +84,7 @@ static void pasted_query(const char *query, const char *name, char *out, size_t 
     for (const char *s = query; *s; s += strspn(s, "&?;#")) {
         size_t n = strcspn(s, "&;#");
         if (n > k && strncmp(s, name, k) == 0 && s[k] == '=') {
-            pasted_copy(out, size, s + k + 1, n - k - 1);
-            pasted_decode(out);
+            pasted_decode(out, size, s + k + 1, n - k - 1);
         }
         s += n;
     }
@@ -268,8 +253,7 @@ static bool pasted_webhdfs(bool tls, const char *address, struct zc_buf *out)
     /* Without a gateway before it, the path is that of the folder. */
     if (!found && api == address + host)
         path = api + strlen(rest);
-    pasted_copy(folder, sizeof(folder), path, strcspn(path, "?"));
-    pasted_decode(folder);
+    pasted_decode(folder, sizeof(folder), path, strcspn(path, "?"));
     zc_autobuf struct zc_buf all = {0};
     zc_buf_addf(&all, "%s://%.*s%s", tls ? "swebhdfs" : "webhdfs", (int)host, address, folder);
     pasted_quote(out, all.p ? all.p : "");
@@ -285,8 +269,7 @@ static bool pasted_address(const char *scheme, const char *s, struct zc_buf *out
     if (n == 0 || n >= sizeof(host))
         return false;
     pasted_copy(host, sizeof(host), s, n);
-    pasted_copy(path, sizeof(path), s + n, k);
-    pasted_decode(path);
+    pasted_decode(path, sizeof(path), s + n, k);
     if (pasted_webhdfs(strcmp(scheme, "https") == 0, s, out))
         return true;
     if (pasted_console(host, path, s + n + k + (s[n + k] != 0), &p) ||

@@ -2,7 +2,6 @@
 /* Paths, versions and addresses as they are written in requests and answers. */
 #include "backend/hdfs/internal.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -91,32 +90,15 @@ int hdfs_location(const char *location, bool tls, const char **authority, size_t
     return 0;
 }
 
-/* Decodes what is percent-encoded; out has n bytes. How many are used. */
-static size_t path_decode(const char *s, size_t n, char *out)
-{
-    size_t used = 0;
-    for (size_t i = 0; i < n; i++) {
-        unsigned c;
-        if (s[i] == '%' && n - i > 2 && isxdigit((unsigned char)s[i + 1]) &&
-            sscanf(s + i + 1, "%2x", &c) == 1) {
-            out[used++] = (char)c;
-            i += 2;
-        } else {
-            out[used++] = s[i];
-        }
-    }
-    return used;
-}
-
 bool hdfs_leads_to(const char *location, const char *path)
 {
     static const char api[] = "/webhdfs/v1";
     size_t n = strcspn(location, "?#"), m = strlen(path), top = sizeof(api) - 1;
-    zc_autofree char *whole = malloc(n + 1), *end = malloc(m + 1);
+    zc_autofree char *whole = strndup(location, n), *end = strdup(path);
     if (!whole || !end)
         return false;
-    n = path_decode(location, n, whole);
-    m = path_decode(path, m, end);
+    n = zc_percent_decode(whole, n);
+    m = zc_percent_decode(end, m);
     return n >= top + m && memcmp(whole + n - m, end, m) == 0 &&
            memcmp(whole + n - m - top, api, top) == 0;
 }
