@@ -24,50 +24,46 @@ static void net_day(int64_t s, char out[32])
 
 /* ------------------------------------------------------------------ TLS */
 
-static bool net_cert(struct zc_doctor *d, const struct zc_url *t, const struct zc_check_tls *c,
-                     const struct zc_net_tls *tls, double ms, const char *tls_fix)
+/* Reports a certificate that is not good. */
+static void net_cert_bad(struct zc_doctor *d, const char *host, const struct zc_check_tls *c,
+                         const struct zc_net_tls *tls, double ms, const char *fix)
 {
-    char from[32], until[32];
-    int64_t now = zc_wall_ns() / ZC_NS_PER_S;
+    char day[32];
     /* Whoever does not check is told, and goes on. */
     enum zc_doc_result bad = tls->no_verify ? ZC_DOC_WARNING : ZC_DOC_FAILED;
-    net_day(c->not_before_s, from);
-    net_day(c->not_after_s, until);
-    switch (c->cert) {
-    case ZC_CERT_OK:
-        break;
-    case ZC_CERT_AUTHORITY:
-        zc_doc_step(d, "TLS", bad, ms,
-                    tls->ca_bundle
-                        ? "only the authorities in the file of --ca-bundle (or AWS_CA_BUNDLE) are "
-                          "trusted: add this one's certificate"
-                        : "pass --ca-bundle FILE (or set AWS_CA_BUNDLE) with the authority's "
-                          "certificate",
-                    "the certificate of %s, '%s', is signed by '%s', which is not trusted (%s)",
-                    t->host, c->subject, c->issuer, c->words);
-        return tls->no_verify;
-    case ZC_CERT_EXPIRED:
+    net_day(c->cert == ZC_CERT_EARLY ? c->not_before_s : c->not_after_s, day);
+    if (c->cert == ZC_CERT_AUTHORITY)
+        zc_doc_step(
+            d, "TLS", bad, ms,
+            tls->ca_bundle
+                ? "only the authorities in the file of --ca-bundle (or AWS_CA_BUNDLE) are trusted: "
+                  "add this one's certificate"
+                : "pass --ca-bundle FILE (or set AWS_CA_BUNDLE) with the authority's certificate",
+            "the certificate of %s, '%s', is signed by '%s', which is not trusted (%s)", host,
+            c->subject, c->issuer, c->words);
+    else if (c->cert == ZC_CERT_EXPIRED)
         zc_doc_step(d, "TLS", bad, ms,
                     "it must be renewed by whoever runs the server; if this machine's clock is "
                     "wrong, set it (timedatectl set-ntp true)",
-                    "the certificate of %s, '%s', has expired on %s", t->host, c->subject, until);
-        return tls->no_verify;
-    case ZC_CERT_EARLY:
+                    "the certificate of %s, '%s', has expired on %s", host, c->subject, day);
+    else if (c->cert == ZC_CERT_EARLY)
         zc_doc_step(d, "TLS", bad, ms,
                     "set this machine's clock (timedatectl set-ntp true), or the server's",
-                    "the certificate of %s, '%s', is valid only from %s on", t->host, c->subject,
-                    from);
-        return tls->no_verify;
-    case ZC_CERT_NAME:
-        zc_doc_step(d, "TLS", bad, ms, tls_fix, "the certificate of %s is for other names: %s",
-                    t->host, c->names[0] ? c->names : c->subject);
-        return tls->no_verify;
-    case ZC_CERT_OTHER:
+                    "the certificate of %s, '%s', is valid only from %s on", host, c->subject, day);
+    else if (c->cert == ZC_CERT_NAME)
+        zc_doc_step(d, "TLS", bad, ms, fix, "the certificate of %s is for other names: %s", host,
+                    c->names[0] ? c->names : c->subject);
+    else
         zc_doc_step(d, "TLS", bad, ms, "ask whoever runs the server",
-                    "the certificate of %s, '%s', is not good: %s", t->host, c->subject, c->words);
-        return tls->no_verify;
-    }
-    if (c->not_after_s - now < NET_CERT_SOON_S)
+                    "the certificate of %s, '%s', is not good: %s", host, c->subject, c->words);
+}
+
+static void net_cert_good(struct zc_doctor *d, const struct zc_check_tls *c,
+                          const struct zc_net_tls *tls, double ms)
+{
+    char until[32];
+    net_day(c->not_after_s, until);
+    if (c->not_after_s - zc_wall_ns() / ZC_NS_PER_S < NET_CERT_SOON_S)
         zc_doc_step(d, "TLS", ZC_DOC_WARNING, ms, "it must be renewed by whoever runs the server",
                     "%s, '%s', ends soon: on %s", c->version, c->subject, until);
     else
@@ -76,7 +72,6 @@ static bool net_cert(struct zc_doctor *d, const struct zc_url *t, const struct z
     if (tls->no_verify)
         zc_doc_step(d, "TLS", ZC_DOC_WARNING, -1, "leave --no-verify-ssl out",
                     "the certificate is good, and --no-verify-ssl does not look at it");
-    return true;
 }
 
 static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
@@ -87,9 +82,11 @@ static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
     int64_t start = zc_now_ns();
     int r = zc_check_tls(fd, t, tls, NET_TIME_NS, &c, &err);
     double ms = zc_doc_ms(start);
-    if (r == 0)
-        return net_cert(d, t, &c, tls, ms, tls_fix);
-    if (r == -EINVAL)
+    if (r == 0 && c.cert == ZC_CERT_OK)
+        net_cert_good(d, &c, tls, ms);
+    else if (r == 0)
+        net_cert_bad(d, t->host, &c, tls, ms, tls_fix);
+    else if (r == -EINVAL)
         zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms, "--ca-bundle wants a file of PEM certificates",
                     "%s", err.text);
     else if (strstr(err.text, "wrong version number") || strstr(err.text, "packet length"))
@@ -99,7 +96,7 @@ static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
         zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms,
                     "is the port right? Something on the way may also cut TLS off",
                     "no TLS with %s port %u: %s", t->host, t->port, err.text);
-    return false;
+    return r == 0 && (c.cert == ZC_CERT_OK || tls->no_verify);
 }
 
 /* ------------------------------------------------------------------ the way there */
@@ -107,8 +104,7 @@ static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
 static int net_connect(struct zc_doctor *d, const struct zc_url *t, const struct zc_check_addr *a,
                        int n, const char *address_fix)
 {
-    char said[600] = "";
-    size_t at = 0;
+    char said[ZC_CHECK_ADDRS * 128] = "";
     int worst = 0;
     for (int i = 0; i < n; i++) {
         int64_t start = zc_now_ns();
@@ -125,10 +121,9 @@ static int net_connect(struct zc_doctor *d, const struct zc_url *t, const struct
             return fd;
         }
         worst = fd;
-        int k = at < sizeof(said) ? snprintf(said + at, sizeof(said) - at, "%s%s (%s)",
-                                             at ? ", " : "", a[i].text, strerror(-fd))
-                                  : 0;
-        at += k > 0 ? (size_t)k : 0;
+        size_t at = strlen(said);
+        snprintf(said + at, sizeof(said) - at, "%s%s (%s)", at ? ", " : "", a[i].text,
+                 strerror(-fd));
         if (fd == -ETIMEDOUT && i >= 2)
             break; /* nobody waits for more than three */
     }

@@ -61,55 +61,36 @@ static bool s3_credentials(struct zc_doctor *d, const struct zc_s3_config *cfg)
 
 /* ------------------------------------------------------------------ the bucket */
 
-static bool s3_one_of(const char *code, const char *const *codes)
-{
-    for (; *codes; codes++)
-        if (strcmp(code, *codes) == 0)
-            return true;
-    return false;
-}
-
 /* A list that was refused: is it who asks, what is asked for, or neither? */
 static void s3_refused(struct zc_doctor *d, const struct zc_s3_view *v, double ms,
                        const struct zc_error *err)
 {
-    static const char *const who[] = {"InvalidAccessKeyId",
-                                      "SignatureDoesNotMatch",
-                                      "ExpiredToken",
-                                      "InvalidToken",
-                                      "InvalidTokenId",
-                                      "InvalidClientTokenId",
-                                      "XAdminUserNotFound",
-                                      "TokenRefreshRequired",
-                                      "RequestExpired",
-                                      "RequestTimeTooSkewed",
-                                      "NotSignedUp",
-                                      "AccountProblem",
-                                      NULL};
-    static const char *const where[] = {"PermanentRedirect", "AuthorizationHeaderMalformed",
-                                        "IllegalLocationConstraintException", "TemporaryRedirect",
-                                        NULL};
-    const char *fix;
-    if (s3_one_of(v->refused, who)) {
-        fix = strcmp(v->refused, "SignatureDoesNotMatch") == 0
-                  ? "the secret key is not the one of this access key: copy both again; or a proxy "
-                    "in front of the store changes the host or path, and must pass them on"
-              : strstr(v->refused, "Request") ? "set the clock: timedatectl set-ntp true"
-                                              : "other keys: --profile NAME or AWS_ACCESS_KEY_ID; "
-                                                "is --endpoint-url the store that they are for?";
-        zc_doc_step(d, "authentication", ZC_DOC_FAILED, ms, fix, "%s", err->text);
-        return;
-    }
-    if (s3_one_of(v->refused, where)) {
-        zc_doc_step(d, "region", ZC_DOC_FAILED, ms, "pass the bucket's --region", "%s", err->text);
-        return;
-    }
-    if (strcmp(v->refused, "NoSuchBucket") == 0) {
-        zc_doc_step(d, "bucket", ZC_DOC_FAILED, ms,
-                    "check the bucket's name; names of one store mean nothing at another "
-                    "(--endpoint-url)",
-                    "%s", err->text);
-        return;
+    static const struct {
+        const char *codes, *step, *fix;
+    } all[] = {
+        {" SignatureDoesNotMatch ", "authentication",
+         "the secret key is not the one of this access key: copy both again; or a proxy in front "
+         "of the store changes the host or path, and must pass them on"},
+        {" RequestExpired RequestTimeTooSkewed ", "authentication",
+         "set the clock: timedatectl set-ntp true"},
+        {" InvalidAccessKeyId ExpiredToken InvalidToken InvalidTokenId InvalidClientTokenId "
+         "XAdminUserNotFound TokenRefreshRequired NotSignedUp AccountProblem ",
+         "authentication",
+         "other keys: --profile NAME or AWS_ACCESS_KEY_ID; is --endpoint-url the store that they "
+         "are for?"},
+        {" PermanentRedirect AuthorizationHeaderMalformed IllegalLocationConstraintException "
+         "TemporaryRedirect ",
+         "region", "pass the bucket's --region"},
+        {" NoSuchBucket ", "bucket",
+         "check the bucket's name; names of one store mean nothing at another (--endpoint-url)"},
+    };
+    char code[sizeof(v->refused) + 2];
+    snprintf(code, sizeof(code), " %s ", v->refused);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(all); i++) {
+        if (strstr(all[i].codes, code)) {
+            zc_doc_step(d, all[i].step, ZC_DOC_FAILED, ms, all[i].fix, "%s", err->text);
+            return;
+        }
     }
     if (strcmp(v->refused, "AccessDenied") == 0 && v->signed_requests)
         zc_doc_step(d, "authentication", ZC_DOC_OK, -1, NULL, "the store knows access key %s",

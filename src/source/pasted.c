@@ -107,23 +107,13 @@ static bool pasted_amazon(const char *host, struct pasted *p)
         return false;
     if (service > host)
         pasted_copy(p->bucket, sizeof(p->bucket), host, (size_t)(service - host) - 1);
-    /* The region is the part that has a digit: "us-west-2". */
-    for (const char *s = service + strcspn(service, ".-"); *s && !p->region[0];) {
-        s += strspn(s, ".");
+    /* The region ends a label with a digit: "us-west-2", "s3-website-eu-west-1". */
+    for (const char *s = service + 2; *s && !p->region[0]; s++) {
+        static const char areas[] = "us-eu-ap-ca-sa-af-me-il-mx-cn-";
         size_t n = strcspn(s, ".");
-        for (const char *word = s; word < s + n; word++) {
-            if ((word == s || word[-1] == '-') && memchr(s, '-', n) &&
-                isdigit((unsigned char)s[n - 1]) &&
-                (strncmp(word, "us-", 3) == 0 || strncmp(word, "eu-", 3) == 0 ||
-                 strncmp(word, "ap-", 3) == 0 || strncmp(word, "ca-", 3) == 0 ||
-                 strncmp(word, "sa-", 3) == 0 || strncmp(word, "af-", 3) == 0 ||
-                 strncmp(word, "me-", 3) == 0 || strncmp(word, "il-", 3) == 0 ||
-                 strncmp(word, "mx-", 3) == 0 || strncmp(word, "cn-", 3) == 0)) {
-                pasted_copy(p->region, sizeof(p->region), word, (size_t)(s + n - word));
-                break;
-            }
-        }
-        s += n;
+        if (strchr(".-", s[-1]) && n > 3 && s[2] == '-' && memmem(areas, strlen(areas), s, 3) &&
+            isdigit((unsigned char)s[n - 1]))
+            pasted_copy(p->region, sizeof(p->region), s, n);
     }
     return true;
 }
@@ -152,8 +142,7 @@ static bool pasted_console(const char *host, const char *path, const char *query
         pasted_copy(before, sizeof(before), path + n, strcspn(path + n, ";"));
         pasted_path(p, before);
         pasted_query(query, "region", p->region, sizeof(p->region));
-        pasted_query(query, "prefix", before, sizeof(before));
-        if (!p->prefix[0] && strchr(query, '='))
+        if (!p->prefix[0])
             pasted_query(query, "prefix", p->prefix, sizeof(p->prefix));
         for (size_t k = strlen(p->prefix); k && p->prefix[k - 1] == '/';)
             p->prefix[--k] = 0;
@@ -367,18 +356,14 @@ static bool pasted_folder(const char *s, struct zc_buf *out)
     struct stat st;
     zc_autobuf struct zc_buf all = {0};
     const char *home = getenv("HOME");
-    if (s[0] == '~' && (s[1] == '/' || !s[1]) && home) {
+    zc_autofree char *real =
+        s[0] != '/' && stat(s, &st) == 0 && S_ISDIR(st.st_mode) ? realpath(s, NULL) : NULL;
+    if (s[0] == '~' && (s[1] == '/' || !s[1]) && home)
         zc_buf_addf(&all, "file://%s%s", home, s + 1);
-    } else if (s[0] == '/') {
-        zc_buf_addf(&all, "file://%s", s);
-    } else if (stat(s, &st) == 0 && S_ISDIR(st.st_mode)) {
-        zc_autofree char *real = realpath(s, NULL);
-        if (!real)
-            return false;
-        zc_buf_addf(&all, "file://%s", real);
-    } else {
+    else if (s[0] == '/' || real)
+        zc_buf_addf(&all, "file://%s", real ? real : s);
+    else
         return false;
-    }
     pasted_quote(out, all.p ? all.p : "");
     return true;
 }
@@ -428,40 +413,36 @@ bool source_pasted(const char *text, struct zc_buf *out)
 
 const char *source_pasted_foreign(const char *text)
 {
+    static const char mount[] = "mount that file system first, and write file:///ITS/FOLDER";
     static const struct {
-        const char *part, *why;
+        const char *schemes, *domains[2], *why;
     } all[] = {
-        {".blob.core.windows.net", "Azure's store does not speak S3"},
-        {".dfs.core.windows.net", "Azure's store does not speak S3"},
-        {"huggingface.co",
-         "the Hugging Face Hub does not speak S3: download the data into a bucket or "
-         "a folder"},
-        {"kaggle.com", "Kaggle does not speak S3: download the data into a bucket or a folder"},
-        {"github.com", "GitHub does not speak S3: clone the repository into a folder"},
-        {"drive.google.com", "Google Drive does not speak S3"},
+        {" nfs smb cifs sftp ssh dav davs ", {NULL}, mount},
+        {" az azure abfs abfss wasb wasbs adl ",
+         {".blob.core.windows.net", ".dfs.core.windows.net"},
+         "Azure's store does not speak S3"},
+        {" hf ",
+         {"huggingface.co"},
+         "the Hugging Face Hub does not speak S3: download the data into a bucket or a folder"},
+        {"",
+         {"kaggle.com"},
+         "Kaggle does not speak S3: download the data into a bucket or a folder"},
+        {"", {"github.com"}, "GitHub does not speak S3: clone the repository into a folder"},
+        {"", {"drive.google.com"}, "Google Drive does not speak S3"},
     };
-    static const char *const azure[] = {"az://",   "azure://", "abfs://", "abfss://",
-                                        "wasb://", "wasbs://", "adl://"};
-    static const char *const systems[] = {"nfs://", "smb://", "cifs://", "sftp://",
-                                          "ssh://", "dav://", "davs://"};
-    struct stat st;
+    const char *sep = strstr(text, "://");
+    char scheme[16], host[300];
     /* "//server/share", unless there is such a folder */
-    bool elsewhere = strncmp(text, "//", 2) == 0 && stat(text, &st) < 0;
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(systems); i++)
-        elsewhere = elsewhere || strncasecmp(text, systems[i], strlen(systems[i])) == 0;
-    if (elsewhere)
-        return "mount that file system first, and write file:///ITS/FOLDER";
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(azure); i++) {
-        if (strncasecmp(text, azure[i], strlen(azure[i])) == 0)
-            return all[0].why;
-    }
-    if (strncasecmp(text, "hf://", 5) == 0)
-        return all[2].why;
-    const char *host = strstr(text, "://");
-    size_t n = host ? strcspn(host + 3, "/") : 0;
-    for (size_t i = 0; host && i < ZC_ARRAY_SIZE(all); i++) {
-        const char *found = strcasestr(host, all[i].part);
-        if (found && found < host + 3 + n)
+    if (strncmp(text, "//", 2) == 0 && access(text, F_OK) < 0)
+        return mount;
+    if (!sep)
+        return NULL;
+    snprintf(scheme, sizeof(scheme), " %.*s ", (int)(sep - text), text);
+    pasted_copy(host, sizeof(host), sep + 3, strcspn(sep + 3, "/"));
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(all); i++) {
+        const char *const *d = all[i].domains;
+        if (strcasestr(all[i].schemes, scheme) || (d[0] && strcasestr(host, d[0])) ||
+            (d[1] && strcasestr(host, d[1])))
             return all[i].why;
     }
     return NULL;

@@ -41,7 +41,17 @@ void zc_plan_free(struct zc_plan *p)
 
 /* ------------------------------------------------------------------ sources */
 
-static int source_new(const char *at, size_t n, struct zc_plan_source **out, struct zc_error *err)
+static int source_set(struct zc_plan_source *s, const char *text, struct zc_error *err)
+{
+    s->text = strdup(text);
+    if (!s->text)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    return zc_source_parse(text, &s->src, err);
+}
+
+/* text: NULL where a later line names the source. */
+static int source_new(const char *at, size_t n, const char *text, struct zc_plan_source **out,
+                      struct zc_error *err)
 {
     while (n && at[0] == '/') {
         at++;
@@ -58,55 +68,31 @@ static int source_new(const char *at, size_t n, struct zc_plan_source **out, str
     }
     zc_mount_opts_init(&s->o);
     int r = zc_at_check(s->at, err);
+    if (r == 0 && text)
+        r = source_set(s, text, err);
     if (r < 0)
         zc_plan_source_free(s);
     else
         *out = s;
     return r;
-}
-
-static int source_set(struct zc_plan_source *s, const char *text, struct zc_error *err)
-{
-    s->text = strdup(text);
-    if (!s->text)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    return zc_source_parse(text, &s->src, err);
 }
 
 int zc_plan_source_new(const char *at, const char *text, struct zc_plan_source **out,
                        struct zc_error *err)
 {
-    struct zc_plan_source *s;
-    int r = source_new(at, strlen(at), &s, err);
-    if (r < 0)
-        return r;
-    r = source_set(s, text, err);
-    if (r < 0)
-        zc_plan_source_free(s);
-    else
-        *out = s;
-    return r;
-}
-
-/* Where another source is named, for messages. */
-static const char *source_where(const struct zc_plan_source *s, char *buf, size_t n)
-{
-    if (s->line)
-        snprintf(buf, n, "line %u", s->line);
-    else
-        snprintf(buf, n, "the command line");
-    return buf;
+    return source_new(at, strlen(at), text, out, err);
 }
 
 static int plan_add(struct zc_plan *p, struct zc_plan_source *take, struct zc_error *err)
 {
-    char where[32];
+    char where[32] = "the command line";
     int r = 0;
     for (size_t i = 0; i < p->n && r == 0; i++) {
         const struct zc_plan_source *s = p->s[i];
         if (!zc_at_overlap(s->at, take->at))
             continue;
-        source_where(s, where, sizeof(where));
+        if (s->line)
+            snprintf(where, sizeof(where), "line %u", s->line);
         if (strcmp(s->at, take->at) == 0)
             r = zc_error_set(err, -EEXIST, "'/%.200s' is taken already, in %s%s", s->at, where,
                              *s->at ? "" : "; with several sources each has a path: /NAME=SOURCE");
@@ -136,15 +122,8 @@ int zc_plan_add_word(struct zc_plan *p, const char *word, struct zc_error *err)
         return zc_error_set(err, -EINVAL, "'%.*s' is no path in the mount: write /%.*s=%.300s",
                             (int)(eq - word), word, (int)(eq - word), word, eq + 1);
     struct zc_plan_source *s;
-    int r = source_new(word, eq ? (size_t)(eq - word) : 0, &s, err);
-    if (r < 0)
-        return r;
-    r = source_set(s, eq ? eq + 1 : word, err);
-    if (r < 0) {
-        zc_plan_source_free(s);
-        return r;
-    }
-    return plan_add(p, s, err);
+    int r = source_new(word, eq ? (size_t)(eq - word) : 0, eq ? eq + 1 : word, &s, err);
+    return r < 0 ? r : plan_add(p, s, err);
 }
 
 /* ------------------------------------------------------------------ the configuration file */
@@ -181,7 +160,7 @@ static int plan_section(void *user, const char *name, unsigned line, struct zc_e
                             "[%.200s] is no section: there are [mount] and, for each source, its "
                             "path in the mount, such as [/data]",
                             name);
-    r = source_new(name, strlen(name), &s, err);
+    r = source_new(name, strlen(name), NULL, &s, err);
     if (r < 0)
         return r;
     s->line = line;
