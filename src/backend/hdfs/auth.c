@@ -241,8 +241,6 @@ static void auth_failed(struct hdfs_auth *a, int r, const struct zc_error *err)
     /* Who cannot log in is asked for it again, if it must be. */
     if (r == -EACCES && a->learned && !a->token)
         a->kerberos = a->learned = false;
-    if (!a->dead)
-        zc_warn("%s", err->text);
 }
 
 static void auth_run(struct zc_job *job, bool ending)
@@ -272,9 +270,12 @@ static void auth_run(struct zc_job *job, bool ending)
     a->failed_ns = 0;
     if (r < 0)
         auth_failed(a, r, &err);
+    bool quiet = a->dead;
     a->busy = false;
     zc_list_splice(&waiters, &a->waiters);
     pthread_mutex_unlock(&a->lock);
+    if (r < 0 && !quiet)
+        zc_warn("%s", err.text);
     zc_waiters_wake(&waiters, r);
 }
 

@@ -67,28 +67,22 @@ static char *conf_trim(const char *s)
     return strndup(s, n);
 }
 
-static char *conf_text(const struct conf_parse *p)
-{
-    return conf_trim(p->text.p ? p->text.p : "");
-}
-
 /* ---- elements ---- */
 
-/* <property name="..." value="..."/> */
-static void conf_attributes(struct conf_parse *p, const char **atts)
+/* A part of the open property, from an element or an attribute. */
+static void conf_part(struct conf_parse *p, const char *part, const char *text)
 {
-    for (; *atts; atts += 2) {
-        if (strlen(atts[1]) > CONF_TEXT_MAX) {
-            conf_stop(p, -EBADMSG, "a name or value is too long");
-        } else if (strcmp(atts[0], "name") == 0) {
-            free(p->name);
-            p->name = conf_trim(atts[1]);
-        } else if (strcmp(atts[0], "value") == 0) {
-            free(p->value);
-            p->value = conf_trim(atts[1]);
-        } else if (strcmp(atts[0], "final") == 0) {
-            p->final = strcasecmp(atts[1], "true") == 0;
-        }
+    zc_autofree char *value = conf_trim(text);
+    char **to = strcmp(part, "name") == 0    ? &p->name
+                : strcmp(part, "value") == 0 ? &p->value
+                                             : NULL;
+    if (strlen(text) > CONF_TEXT_MAX) {
+        conf_stop(p, -EBADMSG, "a name or value is too long");
+    } else if (to) {
+        free(*to);
+        *to = zc_steal_ptr(&value);
+    } else if (strcmp(part, "final") == 0) {
+        p->final = value && strcasecmp(value, "true") == 0;
     }
 }
 
@@ -142,7 +136,8 @@ static void XMLCALL conf_on_start(void *user, const char *el, const char **atts)
     } else if (!p->property && strcmp(name, "property") == 0) {
         p->property = p->depth;
         p->final = false;
-        conf_attributes(p, atts);
+        for (; *atts; atts += 2)
+            conf_part(p, atts[0], atts[1]);
     } else if (!p->include && strcmp(name, "include") == 0) {
         conf_include(p, atts);
     } else if (p->include && strcmp(name, "fallback") == 0) {
@@ -156,20 +151,6 @@ static void XMLCALL conf_on_text(void *user, const char *s, int n)
     struct conf_parse *p = user;
     if (p->property && p->depth == p->property + 1 && zc_buf_add(&p->text, s, (size_t)n) < 0)
         conf_stop(p, -EBADMSG, "a name or value is too long");
-}
-
-static void conf_end_part(struct conf_parse *p, const char *el)
-{
-    if (strcmp(el, "name") == 0) {
-        free(p->name);
-        p->name = conf_text(p);
-    } else if (strcmp(el, "value") == 0) {
-        free(p->value);
-        p->value = conf_text(p);
-    } else if (strcmp(el, "final") == 0) {
-        zc_autofree char *t = conf_text(p);
-        p->final = t && strcasecmp(t, "true") == 0;
-    }
 }
 
 static void conf_end_property(struct conf_parse *p)
@@ -189,7 +170,7 @@ static void XMLCALL conf_on_end(void *user, const char *el)
 {
     struct conf_parse *p = user;
     if (p->property && p->depth == p->property + 1) {
-        conf_end_part(p, el);
+        conf_part(p, el, p->text.p ? p->text.p : "");
     } else if (p->property && p->depth == p->property) {
         conf_end_property(p);
     } else if (p->include == p->depth) {

@@ -142,11 +142,6 @@ static void words_what(const struct s3_call *c, char *out, size_t n)
         snprintf(out, n, "s3://%s", c->s3->bucket);
 }
 
-static const char *words_endpoint(const struct s3_call *c)
-{
-    return c->place->service;
-}
-
 static int words_denied(struct s3_call *c, const char *what)
 {
     const char *m = c->xml.message[0] ? c->xml.message : "access denied";
@@ -173,7 +168,7 @@ static int words_region(struct s3_call *c, const char *what)
         return zc_error_set(&c->words, -EIO,
                             "%s: the bucket is in region %s, but was asked for at %s for region "
                             "%s: pass --region %s%s",
-                            what, region, words_endpoint(c), c->place->region, region,
+                            what, region, c->place->service, c->place->region, region,
                             c->s3->endpoint ? ", and check --endpoint-url" : "");
     if (c->xml.endpoint[0])
         return zc_error_set(
@@ -182,7 +177,7 @@ static int words_region(struct s3_call *c, const char *what)
             what, c->xml.endpoint);
     return zc_error_set(
         &c->words, -EIO, "%s: %s points elsewhere (HTTP %d %s): check --region and --endpoint-url",
-        what, words_endpoint(c), c->http.status, c->xml.message[0] ? c->xml.message : "redirect");
+        what, c->place->service, c->http.status, c->xml.message[0] ? c->xml.message : "redirect");
 }
 
 static int words_clock(struct s3_call *c, const char *what)
@@ -205,7 +200,7 @@ static int words_keys(struct s3_call *c, const char *what, enum words_kind kind)
             &c->words, -EACCES,
             "%s: the store at %s does not know access key %s, which came from %s: check "
             "AWS_ACCESS_KEY_ID, --profile and --endpoint-url",
-            what, words_endpoint(c), id, from);
+            what, c->place->service, id, from);
     if (kind == W_SECRET)
         return zc_error_set(
             &c->words, -EACCES,
@@ -228,10 +223,10 @@ static int words_foreign(struct s3_call *c, int err, const char *what)
         return zc_error_set(&c->words, err,
                             "%s: HTTP %d, which no S3 store has answered: it comes from the proxy "
                             "that %s names, or from %s: check no_proxy and --endpoint-url",
-                            what, c->http.status, variable, words_endpoint(c));
+                            what, c->http.status, variable, c->place->service);
     return zc_error_set(&c->words, err,
                         "%s: %s answers HTTP %d, and not as S3 does: is --endpoint-url right?",
-                        what, words_endpoint(c), c->http.status);
+                        what, c->place->service, c->http.status);
 }
 
 /* The code says no more than that the request is invalid. */
@@ -304,7 +299,7 @@ static int words_refusal(struct s3_call *c)
         return zc_error_set(
             &c->words, err,
             "bucket %s does not exist at %s: check its name, --region and --endpoint-url",
-            c->s3->bucket, words_endpoint(c));
+            c->s3->bucket, c->place->service);
     case W_DENIED:
         return words_denied(c, what);
     case W_KEY_ID:
@@ -331,7 +326,7 @@ static int words_refusal(struct s3_call *c)
     }
     if (code[0] >= '0' && code[0] <= '9') /* the status once more */
         code = "";
-    return zc_error_set(&c->words, err, "%s: %s answers HTTP %d%s%s%s%s", what, words_endpoint(c),
+    return zc_error_set(&c->words, err, "%s: %s answers HTTP %d%s%s%s%s", what, c->place->service,
                         c->http.status, code[0] ? " " : "", code, c->xml.message[0] ? ": " : "",
                         c->xml.message);
 }
@@ -357,7 +352,7 @@ static int words_network(struct s3_call *c, int err)
     switch (err) {
     case -ECONNREFUSED:
         return zc_error_set(&c->words, err, "%s: nothing answers at %s (%s): check --endpoint-url",
-                            what, words_endpoint(c), why);
+                            what, c->place->service, why);
     case -EHOSTUNREACH:
         if (words_bucket_twice(c, err))
             return err;

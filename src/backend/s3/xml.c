@@ -21,17 +21,17 @@ enum xml_leaf {
     XML_NONE,
     XML_KEY,
     XML_ETAG,
-    XML_SIZE,
-    XML_MTIME,
     XML_PREFIX,
-    XML_TRUNCATED,
     XML_TOKEN,
     XML_MARKER,
+    XML_VERSION,
+    XML_VERSION_MARKER,
+    XML_SIZE, /* from here on the text is not kept */
+    XML_MTIME,
+    XML_TRUNCATED,
     XML_ENCODING,
     XML_CLASS,
     XML_RESTORED,
-    XML_VERSION,
-    XML_VERSION_MARKER,
 };
 
 enum xml_group { XML_TOP, XML_CONTENTS, XML_PREFIXES, XML_OTHER };
@@ -176,7 +176,7 @@ static void xml_leaf_end(struct s3_xml_list *l)
     struct s3_xml_parser *p = l->parser;
     struct s3_xml_span span = {p->leaf_at, l->text.len - p->leaf_at};
     const char *s = l->text.p ? l->text.p + span.at : "";
-    bool keep = true;
+
     switch (p->leaf) {
     case XML_KEY:
         p->object.key = span;
@@ -203,34 +203,28 @@ static void xml_leaf_end(struct s3_xml_list *l)
     case XML_SIZE:
         if (xml_size(s, span.len, &p->object.size) < 0)
             xml_fail(l, -EBADMSG);
-        keep = false;
         break;
     case XML_MTIME:
         if (s3_text_date(s, span.len, &p->object.mtime_ns) < 0)
             p->object.mtime_ns = 0;
-        keep = false;
         break;
     case XML_TRUNCATED:
         l->truncated = span.len == 4 && memcmp(s, "true", 4) == 0;
-        keep = false;
         break;
     case XML_ENCODING:
         l->url_encoded = span.len == 3 && memcmp(s, "url", 3) == 0;
-        keep = false;
         break;
     case XML_CLASS:
         p->object.archived = s3_text_archived(s, span.len);
         s3_text_class(s, span.len, p->object.class);
-        keep = false;
         break;
     case XML_RESTORED:
         p->object.restored = span.len > 0;
-        keep = false;
         break;
     case XML_NONE:
         return;
     }
-    if (!keep)
+    if (p->leaf >= XML_SIZE)
         l->text.len = p->leaf_at;
 }
 
