@@ -37,7 +37,8 @@ struct s3_keys {
 };
 
 struct s3_provider {
-    /* May block. 0 and keys, or an error with a message; -EAGAIN: may be better later. One at a time. */
+    /* May block. 0 and keys, or an error with a message; -EAGAIN: may be better later. One at a
+       time. */
     int (*load)(struct s3_provider *, struct s3_keys **out, struct zc_error *why);
     /* Would load() give something else by now? Quick. NULL: never. */
     bool (*changed)(struct s3_provider *);
@@ -61,13 +62,13 @@ bool s3_keys_expired(const struct s3_keys *k);
 
 struct s3_creds;
 
-/* Takes the provider (NULL: memory was short), and asks it for the first time. Blocks. *out is to be
-   freed, also after a failure. */
+/* Takes the provider (NULL: memory was short), and asks it for the first time. Blocks. *out is to
+   be freed, also after a failure. */
 int s3_creds_new(struct s3_provider *provider, struct s3_creds **out, struct zc_error *err);
 /* Current keys with a reference. Starts renewing in the background when they end soon. */
 struct s3_keys *s3_creds_get(struct s3_creds *c);
-/* `old` is of no use any more. The waiter gets 1 once there are other keys, and 0 when there are none
-   to be had; perhaps before this returns. `cancelled` set: nothing is waited for. */
+/* `old` is of no use any more. The waiter gets 1 once there are other keys, and 0 when there are
+   none to be had; perhaps before this returns. `cancelled` set: nothing is waited for. */
 void s3_creds_renew(struct s3_creds *c, const struct s3_keys *old, const struct zc_wait *wait,
                     const atomic_bool *cancelled);
 /* Are there other keys than `old`, or may there be, since they are being renewed or their place has changed? */
@@ -80,8 +81,8 @@ void s3_creds_why(struct s3_creds *c, struct zc_error *out);
 void s3_creds_free(struct s3_creds *c);
 
 /* AWS's chain: environment, the profile's role, web identity, SSO, credentials file, aws login,
-   credential_process, config file, container, instance metadata. The first that has keys wins, and is
-   asked first for the next ones. */
+   credential_process, config file, container, instance metadata. The first that has keys wins, and
+   is asked first for the next ones. */
 struct s3_chain_config {
     struct zc_net *net;
     const char *profile;   /* its name */

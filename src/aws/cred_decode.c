@@ -22,6 +22,17 @@
 #define KEY_SECRET_MAX 1024
 #define KEY_TOKEN_MAX ((size_t)16 << 10)
 
+bool s3_token_ok(const char *s, size_t max)
+{
+    size_t n = strnlen(s, max + 1);
+    if (n == 0 || n > max)
+        return false;
+    for (; *s; s++)
+        if (*s <= 0x20 || *s >= 0x7f)
+            return false;
+    return true;
+}
+
 void s3_fields_free(struct s3_fields *f)
 {
     free(f->id);
@@ -67,11 +78,11 @@ static json_t *decode_object(const char *p, size_t n)
     return o;
 }
 
-/* A copy of a member that is text; NULL when it is not there, or memory is short. */
+/* A copy of a member that is text; NULL when it is not there or empty, or memory is short. */
 static char *decode_text(const json_t *o, const char *name)
 {
     const char *s = json_string_value(json_object_get(o, name));
-    return s ? strdup(s) : NULL;
+    return s && *s ? strdup(s) : NULL;
 }
 
 static int decode_end(const json_t *value, enum s3_answer_kind kind, int64_t *out)
@@ -115,46 +126,29 @@ int s3_decode_json(enum s3_answer_kind kind, const char *p, size_t n, struct s3_
                              "expiresAt",
                              "accessToken"},
     };
-    struct s3_fields f = {0};
-    json_t *root = decode_object(p, n);
+    json_auto_t *root = decode_object(p, n);
     const json_t *o = forms[kind].in ? json_object_get(root, forms[kind].in) : root;
-    int r = 0;
-    if (!json_is_object(o)) {
-        r = zc_error_set(why, -EBADMSG, "the answer is not the JSON that was expected");
-        goto out;
-    }
-    if (kind == S3_ANSWER_PROCESS && json_integer_value(json_object_get(o, "Version")) != 1) {
-        r = zc_error_set(why, -EBADMSG, "the output does not say \"Version\": 1");
-        goto out;
-    }
     const char *code = json_string_value(json_object_get(o, "Code"));
+    if (!json_is_object(o))
+        return zc_error_set(why, -EBADMSG, "the answer is not the JSON that was expected");
+    if (kind == S3_ANSWER_PROCESS && json_integer_value(json_object_get(o, "Version")) != 1)
+        return zc_error_set(why, -EBADMSG, "the output does not say \"Version\": 1");
     if (kind == S3_ANSWER_METADATA && code && strcmp(code, "Success") != 0) {
         char said[64];
         snprintf(said, sizeof(said), "%s", code);
         zc_one_line(said);
-        r = zc_error_set(why, -EBADMSG, "the answer's Code is %s", said);
-        goto out;
+        return zc_error_set(why, -EBADMSG, "the answer's Code is %s", said);
     }
-    f.id = decode_text(o, forms[kind].names[0]);
-    f.secret = decode_text(o, forms[kind].names[1]);
-    f.token = decode_text(o, forms[kind].names[2]);
-    if (f.token && !f.token[0]) {
-        free(f.token);
-        f.token = NULL;
-    }
-    r = decode_check(&f, forms[kind].names, why);
-    if (r == 0 && decode_end(json_object_get(o, forms[kind].end), kind, &f.expires_ns) < 0)
-        r = zc_error_set(why, -EBADMSG,
-                         "the answer's %s is not a time with its zone, such as "
-                         "2027-01-01T00:00:00Z",
-                         forms[kind].end);
-out:
-    json_decref(root);
-    if (r < 0)
-        s3_fields_free(&f);
-    else
-        *out = f;
-    return r;
+    const char *const *names = forms[kind].names;
+    *out = (struct s3_fields){decode_text(o, names[0]), decode_text(o, names[1]),
+                              decode_text(o, names[2])};
+    int r = decode_check(out, names, why);
+    if (r < 0 || decode_end(json_object_get(o, forms[kind].end), kind, &out->expires_ns) == 0)
+        return r;
+    s3_fields_free(out);
+    return zc_error_set(why, -EBADMSG,
+                        "the answer's %s is not a time with its zone, such as 2027-01-01T00:00:00Z",
+                        forms[kind].end);
 }
 
 void s3_decode_refusal(const char *p, size_t n, char *out, size_t size)

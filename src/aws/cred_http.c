@@ -188,17 +188,6 @@ char *s3_service_url(const struct s3_profile *p, const char *env, enum s3_settin
 
 /* ---- tokens ---- */
 
-bool s3_token_ok(const char *s, size_t max)
-{
-    size_t n = strnlen(s, max + 1);
-    if (n == 0 || n > max)
-        return false;
-    for (; *s; s++)
-        if (*s <= 0x20 || *s >= 0x7f)
-            return false;
-    return true;
-}
-
 int s3_token_file(const char *path, const char *what, char **out, struct zc_error *why)
 {
     zc_autosecret struct zc_buf text = {0};

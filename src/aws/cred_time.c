@@ -78,7 +78,8 @@ static const char *when_part(struct when *w, const char *s)
     return NULL;
 }
 
-/* What strptime does not know: the names of UTC, the halves of a day, and what stands between parts. */
+/* What strptime does not know: the names of UTC, the halves of a day, and what stands between
+   parts. */
 static const char *when_word(struct when *w, const char *s)
 {
     static const char *const zones[] = {"utc", "gmt", "ut", "z"};

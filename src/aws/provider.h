@@ -82,7 +82,8 @@ static inline int s3_ask_refusal(const struct s3_ask *a)
     return a->status == 429 || a->status >= 500 ? -EAGAIN : -EACCES;
 }
 
-/* "http://h:1/" + "/x": without a double slash. Caller frees. NULL without memory, or for a NULL. */
+/* "http://h:1/" + "/x": without a double slash. Caller frees. NULL without memory, or for a
+   NULL. */
 char *s3_url_join(const char *base, const char *path);
 /* May a container's credentials be asked for at this URL: https, or http that does not leave the
    machine (loopback, or the addresses that ECS and EKS use)? */

@@ -361,8 +361,9 @@ struct zc_backend {
  * cancelled. */
 int zc_backend_probe(struct zc_backend *, struct zc_error *);
 void zc_backend_submit(struct zc_backend *, struct zc_req *);
-/* Submits a copy of a request and waits for its end; the request gets the message of a failure. After a
-   success seen() gets the copy, while its result is valid; may be NULL. Not on a thread of a backend. */
+/* Submits a copy of a request and waits for its end; the request gets the message of a failure.
+   After a success seen() gets the copy, while its result is valid; may be NULL. Not on a thread of
+   a backend. */
 int zc_backend_wait(struct zc_backend *, struct zc_req *, void (*seen)(struct zc_req *));
 /* Can the source ever have a file or directory of this path? 0; else -EILSEQ, -EINVAL or
    -ENAMETOOLONG, with a message that says what is wrong. Asks nobody. */

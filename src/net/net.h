@@ -37,8 +37,8 @@ void zc_net_free(struct zc_net *net);
    A connection is only used again by requests for which all of it has the same content. */
 struct zc_net_tls {
     const char *ca_bundle; /* file of PEM certificates, the only ones trusted; NULL: the system's */
-    /* PEM texts, or NULL: authorities in place of that file, and a client's certificate and key. Needed
- until the request's done(). */
+    /* PEM texts, or NULL: authorities in place of that file, and a client's certificate and key.
+       Needed until the request's done(). */
     const char *ca_pem, *cert_pem, *key_pem;
     const char *pinned; /* "sha256//BASE64": of the server's public key; NULL: any */
     bool tls13;         /* nothing older than TLS 1.3 */
@@ -133,8 +133,8 @@ struct zc_caller {
         .net = (n), .lock = PTHREAD_MUTEX_INITIALIZER, .cond = PTHREAD_COND_INITIALIZER            \
     }
 
-/* Runs a request to its end, and adds the answer to `body`; sets data() and done() for that. Returns
-   what done() gets, or -EMSGSIZE when the buffer is full. */
+/* Runs a request to its end, and adds the answer to `body`; sets data() and done() for that.
+   Returns what done() gets, or -EMSGSIZE when the buffer is full. */
 int zc_caller_run(struct zc_caller *c, struct zc_http *req, struct zc_buf *body);
 /* Sleeps. False: the caller was stopped. */
 bool zc_caller_pause(struct zc_caller *c, int64_t ns);

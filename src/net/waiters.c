@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Timers cannot be taken back. So a waiter lives until its list and its timers have let go of it, and
-   the first of them to come ends the wait. */
+/* Timers cannot be taken back. So a waiter lives until its list and its timers have let go of it,
+   and the first of them to come ends the wait. */
 #include "net/waiters.h"
 
 #include <errno.h>

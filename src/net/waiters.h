@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Requests that wait for something slow, such as a login, each for as long as its own time lasts. The
- * list is its owner's, who locks it.
+ * Requests that wait for something slow, such as a login, each for as long as its own time lasts.
+ * The list is its owner's, who locks it.
  */
 #ifndef ZC_NET_WAITERS_H
 #define ZC_NET_WAITERS_H
@@ -9,7 +9,8 @@
 #include "base/list.h"
 #include "net/net.h"
 
-/* Called once. result: what zc_waiters_wake passes on; -ETIME or -ECANCELED, on the waiter's loop. */
+/* Called once. result: what zc_waiters_wake passes on; -ETIME or -ECANCELED, on the waiter's
+   loop. */
 typedef void zc_waiter_fn(void *arg, int result);
 
 struct zc_wait {

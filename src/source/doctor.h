@@ -64,8 +64,8 @@ bool zc_doc_again(int err, unsigned *tries);
 /* A difference of clocks, which stops no mount; matters: what it means all the same. */
 void zc_doc_clock(struct zc_doctor *d, int64_t skew_ns, const char *matters);
 
-/* Lists the root, and folders below it until a file is found, and reads that; fix: what to do when the
-   read fails. False, with a message: the root cannot be listed, which the caller reports. */
+/* Lists the root, and folders below it until a file is found, and reads that; fix: what to do when
+   the read fails. False, with a message: the root cannot be listed, which the caller reports. */
 bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, struct zc_error *err);
 
 #endif

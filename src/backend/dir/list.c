@@ -11,6 +11,8 @@
  */
 #include "backend/dir/internal.h"
 
+#include "net/text.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -138,12 +140,8 @@ static int list_stat(struct dir_src *src, const struct dir_cursor *c, const stru
     }
     if (!S_ISLNK(st->st_mode))
         return 0;
-    zc_autofree char *full = NULL;
-    if (asprintf(&full, "%s%s%s", c->path, *c->path ? "/" : "", d->d_name) < 0) {
-        full = NULL;
-        return -ENOMEM;
-    }
-    int r = dir_stat_path(src, full, st, hidden);
+    zc_autofree char *full = zc_textf("%s%s%s", c->path, *c->path ? "/" : "", d->d_name);
+    int r = full ? dir_stat_path(src, full, st, hidden) : -ENOMEM;
     if (r == -ENAMETOOLONG)
         *hidden = true;
     return r == 0 ? 1 : r == -ENOENT || r == -ENAMETOOLONG ? 0 : r;

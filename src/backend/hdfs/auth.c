@@ -10,7 +10,8 @@
  *
  * Logins block on the KDC and run on a worker of their own, so that listings go on with a token
  * that is still good. A job that still hangs in the time-outs of a KDC when the source goes is left
- * to itself, with its thread and this struct. A request waits for a login for as long as its own time lasts.
+ * to itself, with its thread and this struct. A request waits for a login for as long as its own
+ * time lasts.
  */
 #include "backend/hdfs/internal.h"
 #include "backend/hdfs/token.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What reads and writes share of a request to a DataNode. Of the Location of a redirect only host, port
- * and namenoderpcaddress are used: the NameNode normalises the path in it, which would be that of
- * another file. A gateway such as Knox rewrites the Location: it leads to the gateway itself, which
- * finds the DataNode in the encrypted query. Such a Location is used as it is.
+ * What reads and writes share of a request to a DataNode. Of the Location of a redirect only host,
+ * port and namenoderpcaddress are used: the NameNode normalises the path in it, which would be that
+ * of another file. A gateway such as Knox rewrites the Location: it leads to the gateway itself,
+ * which finds the DataNode in the encrypted query. Such a Location is used as it is.
  */
 #include "backend/hdfs/internal.h"
 

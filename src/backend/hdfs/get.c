@@ -245,8 +245,8 @@ static void get_follow(struct get *g)
         h->rpc = rpc;
         pthread_mutex_unlock(&h->rpc_lock);
     }
-    /* Servers normalise names on the way (Unicode has two ways to write an é), and the bytes would be
-       those of another file. */
+    /* Servers normalise names on the way (Unicode has two ways to write an é), and the bytes would
+       be those of another file. */
     if (node->location && !hdfs_leads_to(node->location, g->op.call.path))
         get_lost(g, hdfs_op_fail(&g->op, -EIO, "the gateway changes the name of the file"));
     else if (node->rpc && !g->located && g->key.inode && hdfs_node_is_bad(node->dn))

@@ -102,13 +102,12 @@ static int gss_fail(struct zc_error *err, const struct hdfs_login *l, const char
                         "Kerberos login for HTTP/%.100s failed (%s): %s", host, who, why);
 }
 
-static OM_uint32 gss_name(gss_OID type, const char *fmt, const char *arg, gss_name_t *out,
+static OM_uint32 gss_name(gss_OID type, const char *before, const char *name, gss_name_t *out,
                           OM_uint32 *minor)
 {
-    zc_autofree char *text = NULL;
+    zc_autofree char *text = zc_textf("%s%s", before, name);
     *out = GSS_C_NO_NAME;
-    if (asprintf(&text, fmt, arg) < 0) {
-        text = NULL;
+    if (!text) {
         *minor = ENOMEM;
         return GSS_S_FAILURE;
     }
@@ -132,7 +131,7 @@ static OM_uint32 gss_written(const char *host, gss_name_t *out, OM_uint32 *minor
     *minor = (OM_uint32)r;
     OM_uint32 major = GSS_S_FAILURE;
     if (r == 0)
-        major = gss_name((gss_OID)GSS_KRB5_NT_PRINCIPAL_NAME, "%s", text, out, minor);
+        major = gss_name((gss_OID)GSS_KRB5_NT_PRINCIPAL_NAME, "", text, out, minor);
     krb5_free_unparsed_name(c, text);
     krb5_free_principal(c, who);
     krb5_free_context(c);
@@ -148,7 +147,7 @@ static OM_uint32 gss_creds(const struct hdfs_login *l, gss_cred_id_t *out, OM_ui
     gss_key_value_element_desc store_el[] = {{"client_keytab", l->keytab}, {"ccache", l->cache}};
     gss_key_value_set_desc store = {2, store_el};
     if (l->principal)
-        major = gss_name(GSS_C_NT_USER_NAME, "%s", l->principal, &self, minor);
+        major = gss_name(GSS_C_NT_USER_NAME, "", l->principal, &self, minor);
     if (!GSS_ERROR(major))
         major = gss_acquire_cred_from(minor, self, GSS_C_INDEFINITE, &set, GSS_C_INITIATE,
                                       l->keytab ? &store : GSS_C_NO_CRED_STORE, out, NULL, NULL);
@@ -176,7 +175,7 @@ static OM_uint32 gss_service(gss_cred_id_t cred, const char *host, bool written,
     gss_name_t peer;
     OM_uint32 m, major = written
                              ? gss_written(host, &peer, minor)
-                             : gss_name(GSS_C_NT_HOSTBASED_SERVICE, "HTTP@%s", host, &peer, minor);
+                             : gss_name(GSS_C_NT_HOSTBASED_SERVICE, "HTTP@", host, &peer, minor);
     if (!GSS_ERROR(major))
         major = gss_token(cred, peer, &gss_spnego, out, minor);
     /* SPNEGO says little of what Kerberos said: it is asked itself. */
@@ -217,15 +216,10 @@ int hdfs_gss_negotiate(const struct hdfs_login *l, const char *host, char **head
     /* Reverse DNS often has another name behind NAT and in containers. Java never asks it. */
     if (GSS_ERROR(major) && minor == (OM_uint32)KRB5KDC_ERR_S_PRINCIPAL_UNKNOWN)
         major = gss_service(cred, host, true, &token, &minor);
-    if (GSS_ERROR(major)) {
+    if (GSS_ERROR(major))
         r = gss_fail(err, l, host, major, minor);
-    } else {
-        char *h = gss_header(&token);
-        if (h)
-            *header = h;
-        else
-            r = zc_error_set(err, -ENOMEM, "out of memory");
-    }
+    else if (!(*header = gss_header(&token)))
+        r = zc_error_set(err, -ENOMEM, "out of memory");
     if (token.value)
         gss_release_buffer(&m, &token);
     if (cred != GSS_C_NO_CREDENTIAL)

@@ -317,10 +317,36 @@ static const struct zc_backend_ops hdfs_ops = {
     .free = hdfs_op_free,
 };
 
+/* Once the NameNodes are known. */
+static int hdfs_setup(struct hdfs *h, const struct zc_hdfs_config *cfg, struct zc_error *err)
+{
+    static const char *const schemes[] = {"hdfs", "webhdfs", "swebhdfs"};
+    const struct hdfs_target *t = &h->target;
+    h->ca_bundle = cfg->ca_bundle ? strdup(cfg->ca_bundle) : NULL;
+    h->tls_system = (struct zc_net_tls){.ca_bundle = h->ca_bundle,
+                                        .no_verify = cfg->no_verify_ssl,
+                                        .cert_pem = t->client.chain,
+                                        .key_pem = t->client.key};
+    h->tls_store = h->tls_system;
+    h->tls_store.ca_pem = t->trusted.trusted;
+    atomic_store(&h->tls, &h->tls_system);
+    h->root = zc_textf("%s%s", *t->path ? "/" : "", t->path);
+    if (h->root)
+        h->be.url = zc_textf("%s://%s%s%s", schemes[t->scheme], t->name,
+                             t->gateway ? "/webhdfs/v1" : "", h->root);
+    h->ids = hdfs_ids_new();
+    h->nodes = hdfs_nodes_new();
+    if (!h->be.url || !h->ids || !h->nodes || (cfg->ca_bundle && !h->ca_bundle))
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    return hdfs_auth_new(h, cfg, &h->auth, err);
+}
+
 int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_backend **out,
                 struct zc_error *err)
 {
-    static const char *const schemes[] = {"hdfs", "webhdfs", "swebhdfs"};
+    if (!hdfs_name_is_text(cfg->path, strlen(cfg->path)))
+        return zc_error_set(err, -EINVAL,
+                            "the path of the source is not UTF-8, which HDFS's names are");
     struct hdfs *h = calloc(1, sizeof(*h));
     if (!h)
         return zc_error_set(err, -ENOMEM, "out of memory");
@@ -329,49 +355,23 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
     zc_worker_init(&h->worker, "zc-hdfs");
     h->net = net;
     h->probe_ns = cfg->probe_ns ? ZC_MIN(cfg->probe_ns, HDFS_PROBE_NS) : HDFS_PROBE_NS;
-    h->be = (struct zc_backend){
-        .ops = &hdfs_ops,
-        .traits = {.part_size = HDFS_PART, .part_limit = HDFS_PARTS, .wired = true},
-        .stats = &h->stats};
-    h->be.traits.writes = true;
-    h->be.traits.owned = true;
-    h->be.traits.put_most = HDFS_WRITE_PART;
-    h->be.traits.write_part = HDFS_WRITE_PART;
-    h->be.traits.parts_most = HDFS_PARTS_MOST;
-    h->be.traits.appends = true;
-    int r = hdfs_name_is_text(cfg->path, strlen(cfg->path))
-                ? hdfs_find(cfg, &h->target, err)
-                : zc_error_set(err, -EINVAL,
-                               "the path of the source is not UTF-8, which HDFS's names are");
-    if (r == 0) {
-        if (cfg->ca_bundle)
-            h->ca_bundle = strdup(cfg->ca_bundle);
-        h->tls_system = (struct zc_net_tls){.ca_bundle = h->ca_bundle,
-                                            .no_verify = cfg->no_verify_ssl,
-                                            .cert_pem = h->target.client.chain,
-                                            .key_pem = h->target.client.key};
-        h->tls_store = h->tls_system;
-        h->tls_store.ca_pem = h->target.trusted.trusted;
-        atomic_store(&h->tls, &h->tls_system);
-        const char *path = h->target.path;
-        h->root = zc_textf("%s%s", *path ? "/" : "", path);
-        if (h->root &&
-            asprintf(&h->be.url, "%s://%s%s%s", schemes[h->target.scheme], h->target.name,
-                     h->target.gateway ? "/webhdfs/v1" : "", h->root) < 0)
-            h->be.url = NULL;
-        h->ids = hdfs_ids_new();
-        h->nodes = hdfs_nodes_new();
-        if (!h->root || !h->be.url || !h->ids || !h->nodes || (cfg->ca_bundle && !h->ca_bundle))
-            r = zc_error_set(err, -ENOMEM, "out of memory");
-    }
-    if (r == 0)
-        r = hdfs_auth_new(h, cfg, &h->auth, err);
-    if (r < 0) {
+    h->be.ops = &hdfs_ops;
+    h->be.stats = &h->stats;
+    h->be.traits = (struct zc_traits){.part_size = HDFS_PART,
+                                      .part_limit = HDFS_PARTS,
+                                      .wired = true,
+                                      .writes = true,
+                                      .owned = true,
+                                      .put_most = HDFS_WRITE_PART,
+                                      .write_part = HDFS_WRITE_PART,
+                                      .parts_most = HDFS_PARTS_MOST,
+                                      .appends = true};
+    int r = hdfs_find(cfg, &h->target, err);
+    if (r < 0 || (r = hdfs_setup(h, cfg, err)) < 0)
         hdfs_op_free(&h->be);
-        return r;
-    }
-    *out = &h->be;
-    return 0;
+    else
+        *out = &h->be;
+    return r;
 }
 
 /* ---- for who looks for faults ---- */

@@ -230,8 +230,8 @@ struct hdfs_op {
     struct hdfs_node_call node;
 };
 
-/* Allocates `size` bytes that begin with an op. NULL: the request has ended, for want of memory or since
-   HDFS cannot be asked for its path. */
+/* Allocates `size` bytes that begin with an op. NULL: the request has ended, for want of memory or
+   since HDFS cannot be asked for its path. */
 void *hdfs_op_new(struct hdfs *h, struct zc_req *req, size_t size);
 /* Bytes came: it may stand still from now on. */
 void hdfs_op_moved(struct hdfs_op *op);
@@ -255,14 +255,16 @@ int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen);
 /* Words for a failure, unless there are some. Returns err. */
 int hdfs_op_fail(struct hdfs_op *op, int err, const char *text);
 
-/* Asks. Takes over path and args, which are NULL when memory is short. done() may come before this returns. */
+/* Asks. Takes over path and args, which are NULL when memory is short. done() may come before this
+   returns. */
 void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *args, size_t max,
                      _Atomic uint64_t *counter, void (*done)(struct hdfs_op *, int err));
 
 /* datanode.c */
 /* Takes the call's redirect into op->node. 0, or an error with a message. */
 int hdfs_node_redirected(struct hdfs_op *op);
-/* Makes the URL of the request to op->node; path and args: NULL when memory is short. As hdfs_op_auth. */
+/* Makes the URL of the request to op->node; path and args: NULL when memory is short. As
+   hdfs_op_auth. */
 int hdfs_node_url(struct hdfs_op *op, const char *name, const char *path, const char *args);
 /* Keeps bytes of an answer that is a refusal. */
 void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n);

@@ -21,46 +21,46 @@ static const struct fault_row {
     int err;
     bool other_node, auth;
 } fault_rows[] = {
-    {"FileNotFoundException", -ENOENT, false, false},
-    {"PathNotFoundException", -ENOENT, false, false},
-    {"InvalidPathException", -ENOENT, false, false},
-    {"UnresolvedPathException", -ENOENT, false, false},
-    {"UnresolvedLinkException", -ENOENT, false, false},
-    {"AccessControlException", -EACCES, false, false},
-    {"AuthorizationException", -EACCES, false, false},
-    {"FileAlreadyExistsException", -EEXIST, false, false},
-    {"PathIsNotEmptyDirectoryException", -EEXIST, false, false},
-    {"DSQuotaExceededException", -EDQUOT, false, false},
-    {"NSQuotaExceededException", -EDQUOT, false, false},
-    {"QuotaByStorageTypeExceededException", -EDQUOT, false, false},
-    {"SnapshotAccessControlException", -EROFS, false, false},
-    {"ParentNotDirectoryException", -ENOTDIR, false, false},
-    {"PathIsNotDirectoryException", -ENOTDIR, false, false},
-    {"StandbyException", -EAGAIN, true, false},
-    {"ObserverRetryOnActiveException", -EAGAIN, true, false},
-    {"RetriableException", -EAGAIN, true, false},
-    {"SafeModeException", -EAGAIN, true, false},
-    {"ServerTooBusyException", -EAGAIN, false, false},
-    {"ConnectException", -EAGAIN, true, false},
-    {"ConnectTimeoutException", -EAGAIN, true, false},
-    {"SocketTimeoutException", -EAGAIN, true, false},
-    {"NoRouteToHostException", -EAGAIN, true, false},
-    {"EOFException", -EAGAIN, true, false},
-    {"BlockMissingException", -EAGAIN, false, false},
-    {"CannotObtainBlockLengthException", -EAGAIN, false, false},
-    {"ChecksumException", -EAGAIN, false, false},
-    {"ReplicaNotFoundException", -EAGAIN, false, false},
-    {"InvalidToken", -EACCES, false, true},
-    {"InvalidEncryptionKeyException", -EAGAIN, false, false},
+    {"FileNotFoundException", -ENOENT},
+    {"PathNotFoundException", -ENOENT},
+    {"InvalidPathException", -ENOENT},
+    {"UnresolvedPathException", -ENOENT},
+    {"UnresolvedLinkException", -ENOENT},
+    {"AccessControlException", -EACCES},
+    {"AuthorizationException", -EACCES},
+    {"FileAlreadyExistsException", -EEXIST},
+    {"PathIsNotEmptyDirectoryException", -EEXIST},
+    {"DSQuotaExceededException", -EDQUOT},
+    {"NSQuotaExceededException", -EDQUOT},
+    {"QuotaByStorageTypeExceededException", -EDQUOT},
+    {"SnapshotAccessControlException", -EROFS},
+    {"ParentNotDirectoryException", -ENOTDIR},
+    {"PathIsNotDirectoryException", -ENOTDIR},
+    {"StandbyException", -EAGAIN, .other_node = true},
+    {"ObserverRetryOnActiveException", -EAGAIN, .other_node = true},
+    {"RetriableException", -EAGAIN, .other_node = true},
+    {"SafeModeException", -EAGAIN, .other_node = true},
+    {"ServerTooBusyException", -EAGAIN},
+    {"ConnectException", -EAGAIN, .other_node = true},
+    {"ConnectTimeoutException", -EAGAIN, .other_node = true},
+    {"SocketTimeoutException", -EAGAIN, .other_node = true},
+    {"NoRouteToHostException", -EAGAIN, .other_node = true},
+    {"EOFException", -EAGAIN, .other_node = true},
+    {"BlockMissingException", -EAGAIN},
+    {"CannotObtainBlockLengthException", -EAGAIN},
+    {"ChecksumException", -EAGAIN},
+    {"ReplicaNotFoundException", -EAGAIN},
+    {"InvalidToken", -EACCES, .auth = true},
+    {"InvalidEncryptionKeyException", -EAGAIN},
     /* A Router's: it has no location for a path, or cannot ask a NameNode now. */
-    {"RouterResolveException", -ENOENT, false, false},
-    {"RouterSafeModeException", -EAGAIN, true, false},
-    {"StateStoreUnavailableException", -EAGAIN, true, false},
-    {"NoNamenodesAvailableException", -EAGAIN, true, false},
-    {"SubClusterTimeoutException", -EAGAIN, true, false},
-    {"SecurityException", -EACCES, false, true},
-    {"AuthenticationException", -EACCES, false, true},
-    {"UnsupportedOperationException", -ENOTSUP, false, false},
+    {"RouterResolveException", -ENOENT},
+    {"RouterSafeModeException", -EAGAIN, .other_node = true},
+    {"StateStoreUnavailableException", -EAGAIN, .other_node = true},
+    {"NoNamenodesAvailableException", -EAGAIN, .other_node = true},
+    {"SubClusterTimeoutException", -EAGAIN, .other_node = true},
+    {"SecurityException", -EACCES, .auth = true},
+    {"AuthenticationException", -EACCES, .auth = true},
+    {"UnsupportedOperationException", -ENOTSUP},
 };
 
 /* The form of a name is checked before anything else. A number, which stands for a user without a
@@ -113,14 +113,13 @@ void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
 {
     const char *exception = NULL, *message = "";
     memset(out, 0, sizeof(*out));
-    json_t *doc = n ? json_loadb(body, n, JSON_FLAGS, NULL) : NULL;
+    json_auto_t *doc = n ? json_loadb(body, n, JSON_FLAGS, NULL) : NULL;
     json_t *re = json_object_get(doc, "RemoteException");
     exception = json_string_value(json_object_get(re, "exception"));
     if (json_is_string(json_object_get(re, "message")))
         message = json_string_value(json_object_get(re, "message"));
     if (!exception) {
         fault_by_status(status, out);
-        json_decref(doc);
         return;
     }
     const struct fault_row *row = NULL;
@@ -156,7 +155,6 @@ void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
         snprintf(out->text, sizeof(out->text), "%.*s", len, message);
     else
         snprintf(out->text, sizeof(out->text), "%s", exception);
-    json_decref(doc);
 }
 
 /* ---- names ---- */
@@ -397,21 +395,16 @@ int hdfs_json_token(const char *body, size_t n, char **token)
 
 int hdfs_json_long(const char *body, size_t n, int64_t *out)
 {
-    json_t *d = json_loadb(body, n, JSON_FLAGS, NULL);
+    json_auto_t *d = json_loadb(body, n, JSON_FLAGS, NULL);
     const json_t *v = json_object_get(d, "long");
-    int r = json_is_integer(v) ? 0 : -EBADMSG;
-    if (r == 0)
-        *out = json_integer_value(v);
-    json_decref(d);
-    return r;
+    *out = json_integer_value(v);
+    return json_is_integer(v) ? 0 : -EBADMSG;
 }
 
 bool hdfs_json_is_false(const char *body, size_t n)
 {
-    json_t *d = n ? json_loadb(body, n, JSON_FLAGS, NULL) : NULL;
-    bool no = json_is_false(json_object_get(d, "boolean"));
-    json_decref(d);
-    return no;
+    json_auto_t *d = n ? json_loadb(body, n, JSON_FLAGS, NULL) : NULL;
+    return json_is_false(json_object_get(d, "boolean"));
 }
 
 /* ---- blocks ---- */

@@ -79,7 +79,8 @@ hdfs_write_fn hdfs_write_end;
 void hdfs_write_fail(struct hdfs_write *w, int err);
 /* One of the two, by err. */
 hdfs_call_fn hdfs_write_done;
-/* Keeps a failure and its message in err and why, while another look decides; and fails with that. */
+/* Keeps a failure and its message in err and why, while another look decides; and fails with
+   that. */
 hdfs_call_fn hdfs_write_note;
 hdfs_write_fn hdfs_write_fail_noted;
 /* Goes on after a pause. False: the request's time would be over by then. */

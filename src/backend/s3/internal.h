@@ -232,8 +232,8 @@ bool s3_host_is_bare(const char *endpoint);
 bool s3_one_of(const char *name, size_t n, const char *const *names);
 /* Adds "name: value", with the name in lower case, and a newline. */
 void s3_line_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len);
-/* Cuts a line of an answer's head into name (its length) and value; 0: it is no header, or an empty one
-   that is no metadata. */
+/* Cuts a line of an answer's head into name (its length) and value; 0: it is no header, or an empty
+   one that is no metadata. */
 size_t s3_line_split(const char *line, size_t n, const char **value, size_t *len);
 /* These add what zc_result.about has of a header, or of a line of an answer's head. */
 void s3_about_add(struct zc_buf *out, const char *name, size_t n, const char *value, size_t len);
@@ -253,8 +253,8 @@ struct s3_op {
     void (*free)(struct s3_op *); /* what it has besides its calls */
 };
 
-/* Allocates an operation of `size` bytes. dir: a slash follows the path, unless that is "". NULL: the
-   request has ended for want of memory. */
+/* Allocates an operation of `size` bytes. dir: a slash follows the path, unless that is "". NULL:
+   the request has ended for want of memory. */
 void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
                 void (*free_rest)(struct s3_op *));
 /* Makes a call one of the operation's, before it starts. All are on one loop, and end one after the
@@ -297,7 +297,8 @@ void s3_page_free(struct s3_page *p);
 int s3_page_check(const struct s3_page *p);
 /* Notes the ETags, before versions are made of them. */
 void s3_page_note(const struct s3_page *p);
-/* What it says of an object. version: for its version, as long as `out` is used. False: it has none. */
+/* What it says of an object. version: for its version, as long as `out` is used. False: it has
+   none. */
 bool s3_page_attr(const struct s3_page *p, const struct s3_xml_object *o,
                   char version[ZC_VERSION_MAX + 1], struct zc_attr *out);
 

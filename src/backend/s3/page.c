@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One page of ListObjectsV2, of ListObjects where a store has only that, or of ListObjectVersions. */
+/* One page of ListObjectsV2, of ListObjects where a store has only that, or of
+   ListObjectVersions. */
 #include "backend/s3/internal.h"
 
 #include <errno.h>

@@ -85,8 +85,8 @@ static void stat_end_file(struct s3_stat *st)
     uint64_t size = (uint64_t)st->head.http.content_length;
     s3_etags_note(s->etags, a->etag, strlen(a->etag), a->modified_ns, size, false);
     s3_etags_version(s->etags, a->etag, strlen(a->etag), a->modified_ns, size, version);
-    /* Whoever knows the version by its ETag had seen what the store's ETags are worth. This process may not
-       have seen another one yet. */
+    /* Whoever knows the version by its ETag had seen what the store's ETags are worth. This process
+       may not have seen another one yet. */
     s3_text_version(a->etag, strlen(a->etag), 0, 0, by_etag);
     if (req->version && by_etag[0] && strcmp(req->version, by_etag) == 0)
         strcpy(version, by_etag);
@@ -111,8 +111,8 @@ static void stat_call_ended(struct s3_stat *st)
 {
     if (atomic_fetch_sub(&st->left, 1) != 1)
         return;
-    /* It may be a directory, and there is no telling. Or there is no bucket, or no right to list, and the
-       list's message is the better one. */
+    /* It may be a directory, and there is no telling. Or there is no bucket, or no right to list,
+       and the list's message is the better one. */
     bool unknown = st->list_err != -EACCES && st->list_err != -ENOENT;
     if (st->dir) /* whatever the object is */
         stat_end_dir(st);
