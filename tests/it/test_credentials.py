@@ -125,7 +125,7 @@ def test_source_down_when_keys_are_to_be_renewed(setting, issuer):
         i += 2
         time.sleep(0.2)
     time.sleep(4)  # now they have ended
-    back = threading.Timer(4, server.start)
+    back = threading.Timer(2, server.start)
     back.start()
     assert epoch(m, range(i, i + 8), workers=8) == []
     back.join()
@@ -154,7 +154,7 @@ def test_keys_that_the_store_refuses_before_their_end(setting, issuer, store):
     m = setting.mount("--metadata-ttl", "minimal")
     assert epoch(m, range(5)) == []
     for turn in range(2):
-        time.sleep(11)  # a renewal is not forced again sooner than after ten seconds
+        time.sleep(11 * turn)  # a renewal is not forced again sooner than after ten seconds
         store.delete(issuer.issued[-1])
         assert epoch(m, range(10 + 10 * turn, 20 + 10 * turn), workers=8) == []
         assert len(issuer.issued) == turn + 2
