@@ -177,6 +177,7 @@ int zc_caller_run(struct zc_caller *c, struct zc_http *req, struct zc_buf *body)
     while (c->http)
         pthread_cond_wait(&c->cond, &c->lock);
     int r = c->err;
+    req->caller = NULL;
     pthread_mutex_unlock(&c->lock);
     if (r < 0 && !req->why[0])
         snprintf(req->why, sizeof(req->why), "%s", strerror(-r));
