@@ -4,7 +4,6 @@
 #include "source/kinds.h"
 
 #include "backend/hdfs/hdfs.h"
-#include "base/log.h"
 
 #include <errno.h>
 #include <string.h>
@@ -88,11 +87,6 @@ static int hdfs_open(struct zc_net *net, const struct zc_source *src, const stru
         .probe_ns = o->read_timeout,
     };
     struct zc_backend *be;
-    if (o->hdfs_login && src->kind == &source_webhdfs)
-        zc_warn("the login in %s goes to webhdfs://%s without TLS, so that anyone on the way can "
-                "read it: "
-                "swebhdfs:// has TLS",
-                o->hdfs_login, src->authority);
     int r = zc_hdfs_new(net, &cfg, &be, err);
     if (r == 0)
         *out = (struct zc_source_store){.be = be};
