@@ -302,6 +302,9 @@ def test_order_of_the_chain(setting, issuer, store):
     assert used() == ["role"]
     config(login, process, keys)
     assert used() == ["web"]
+    setting.options = ["--profile", "default"]
+    assert used() == ["sso"]  # and before the environment's web identity
+    setting.options = []
     del setting.env["AWS_WEB_IDENTITY_TOKEN_FILE"]
     assert used() == ["sso"]
     config(process, keys)

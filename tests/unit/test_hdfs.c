@@ -1058,6 +1058,7 @@ static void owners_are_numbers(void **state)
     assert_int_equal(id.gid, ZC_ID_UNSET);
     assert_true(hdfs_ids_known(ids, "root", "no-such-group-here", &id));
     assert_int_equal(id.uid, 0);
+    assert_false(hdfs_ids_known(ids, "root", "root", &id)); /* groups have their own numbers */
     assert_true(hdfs_ids_known(ids, NULL, "", &id));
     assert_int_equal(id.uid, ZC_ID_UNSET);
     hdfs_ids_free(ids);
