@@ -27,7 +27,7 @@ char *s3_cache_path(char *folder, const char *digest, const char *what)
     if (!owned || !md || !EVP_Digest(what, strlen(what), hash, &n, md, NULL))
         return NULL;
     zc_hex(hex, hash, n);
-    return zc_textf("%s/%s.json", owned, hex);
+    return zc_text_format("%s/%s.json", owned, hex);
 }
 
 /* ---- logins ---- */
@@ -54,7 +54,7 @@ int s3_login_read(const struct s3_login *l, struct zc_buf *text, struct zc_error
 
 void s3_login_write(const struct s3_login *l, const json_t *file)
 {
-    zc_autofree char *tmp = zc_textf("%s.XXXXXX", l->path);
+    zc_autofree char *tmp = zc_text_format("%s.XXXXXX", l->path);
     if (access(l->path, F_OK) < 0)
         return;
     zc_autoclose int fd = tmp ? mkostemp(tmp, O_CLOEXEC) : -1; /* mode 0600 */

@@ -149,7 +149,7 @@ char *s3_url_join(const char *base, const char *path)
     size_t n = strlen(base);
     while (n && base[n - 1] == '/')
         n--;
-    return zc_textf("%.*s%s%s", (int)n, base, path[0] == '/' ? "" : "/", path);
+    return zc_text_format("%.*s%s%s", (int)n, base, path[0] == '/' ? "" : "/", path);
 }
 
 bool s3_container_url_ok(const char *url)

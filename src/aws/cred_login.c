@@ -159,8 +159,8 @@ static char *login_url(const struct s3_seek *s)
                       : strcmp(domain, "amazonaws.com.cn") == 0 ? "amazonaws.cn"
                                                                 : NULL;
     zc_autofree char *aws =
-        own ? zc_textf("https://%s.signin.%s", region, own)
-            : zc_textf("https://signin%s.%s.%s", fips ? "-fips" : "", region, domain);
+        own ? zc_text_format("https://%s.signin.%s", region, own)
+            : zc_text_format("https://signin%s.%s.%s", fips ? "-fips" : "", region, domain);
     zc_autofree char *base =
         s3_service_url(s->p, "AWS_ENDPOINT_URL_SIGNIN", S3_SET_ENDPOINT_SIGNIN, aws);
     return s3_url_join(base, "/v1/token");
@@ -184,7 +184,7 @@ static int login_renew(struct login *l, struct zc_error *why)
     struct s3_ctx *x = l->at.s->x;
     if (proof_make(pem, url, (zc_wall_ns() + x->skew_ns) / ZC_NS_PER_S, &proof) < 0)
         return zc_error_set(why, -EACCES, "its dpopKey is not a key");
-    zc_autofree char *header = zc_textf("DPoP: %s", proof.p);
+    zc_autofree char *header = zc_text_format("DPoP: %s", proof.p);
     zc_autoask struct s3_ask a = {.name = "the sign-in service",
                                   .method = "POST",
                                   .url = url,

@@ -124,7 +124,7 @@ static int imds_open(struct imds *m, const struct s3_profile *p, struct zc_error
                             m->base, a.status);
     if (!s3_token_ok(a.text, 1000))
         return zc_error_set(why, -EACCES, "%.100s gives a session token that is none", m->base);
-    m->header = zc_textf("X-aws-ec2-metadata-token: %s", a.text);
+    m->header = zc_text_format("X-aws-ec2-metadata-token: %s", a.text);
     return m->header ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 
@@ -151,7 +151,7 @@ static int imds_role(struct imds *m, char **out, struct zc_error *why)
 static int imds_keys(struct imds *m, const char *role, struct s3_keys **out, struct zc_error *why)
 {
     zc_autoask struct s3_ask a = {0};
-    zc_autofree char *path = zc_textf("%s%s", IMDS_ROLES, role);
+    zc_autofree char *path = zc_text_format("%s%s", IMDS_ROLES, role);
     struct s3_fields f = {0};
     char source[400];
     int r = imds_ask(m, path, &a, why);
@@ -222,7 +222,7 @@ static int container_token(char **out, struct zc_error *why)
                             "AWS_CONTAINER_AUTHORIZATION_TOKEN has more than one line");
     if (!token || !token[0])
         return 0;
-    *out = zc_textf("Authorization: %s", token);
+    *out = zc_text_format("Authorization: %s", token);
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 

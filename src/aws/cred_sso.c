@@ -41,7 +41,8 @@ static int sso_url(const struct s3_profile *p, const char *env, enum s3_setting 
                    const char *name, const char *path, char **out, struct zc_error *why)
 {
     const char *region = p->v[S3_SET_SSO_REGION];
-    zc_autofree char *own = zc_textf("https://%s.%s.%s", name, region, s3_region_domain(region));
+    zc_autofree char *own =
+        zc_text_format("https://%s.%s.%s", name, region, s3_region_domain(region));
     zc_autofree char *base = s3_service_url(p, env, setting, own);
     if (base && zc_url_parse(base, &(struct zc_url){0}) < 0)
         return zc_error_set(why, -EINVAL, "%s, '%.200s', is not a URL", env, base);
@@ -121,7 +122,7 @@ static int sso_keys(const struct s3_login *l, const char *token, struct s3_keys 
     const struct s3_profile *p = l->s->p;
     const char *account = p->v[S3_SET_SSO_ACCOUNT], *role = p->v[S3_SET_SSO_ROLE];
     zc_autobuf struct zc_buf path = {0};
-    zc_autoforget char *url = NULL, *header = zc_textf("x-amz-sso_bearer_token: %s", token);
+    zc_autoforget char *url = NULL, *header = zc_text_format("x-amz-sso_bearer_token: %s", token);
     struct s3_fields f = {0};
     char said[300], source[400];
     zc_query_add(&path, "/federation/credentials?role_name=", role);

@@ -44,8 +44,8 @@ static char *sts_url(const struct s3_profile *p, const char *region, bool one)
     bool dual = s3_profile_flag(p, "AWS_USE_DUALSTACK_ENDPOINT", S3_SET_DUAL_STACK);
     if (one)
         return strdup("https://sts.amazonaws.com/");
-    return zc_textf("https://sts%s.%s.%s/", fips ? "-fips" : "", region,
-                    dual ? s3_region_dual_domain(region) : s3_region_domain(region));
+    return zc_text_format("https://sts%s.%s.%s/", fips ? "-fips" : "", region,
+                          dual ? s3_region_dual_domain(region) : s3_region_domain(region));
 }
 
 /* Where STS is asked (the caller frees that), and for which region requests are signed. */
@@ -139,7 +139,7 @@ static int sts_ask(const struct s3_seek *s, const char *action, struct zc_buf *a
                             "duration_seconds is '%.30s', not a number from 900 to 43200", life);
     sts_arg(args, "&DurationSeconds=", life);
     zc_autoforget char *body =
-        args->failed ? NULL : zc_textf("Action=%s&Version=2011-06-15%s", action, args->p);
+        args->failed ? NULL : zc_text_format("Action=%s&Version=2011-06-15%s", action, args->p);
     int r = body ? sts_place(s, &url, &a.region, why) : zc_error_set(why, -ENOMEM, "out of memory");
     a.url = url;
     a.body = body;

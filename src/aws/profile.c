@@ -131,7 +131,7 @@ static char *profile_path(const char *env, const char *below_home)
     if ((!home || !home[0]) && getpwuid_r(geteuid(), &pw, buf, sizeof(buf), &found) == 0 && found)
         home = pw.pw_dir;
     const char *rest = set && set[0] == '~' && set[1] == '/' ? set + 1 : below_home;
-    return zc_textf("%s%s", home ? home : "", rest);
+    return zc_text_format("%s%s", home ? home : "", rest);
 }
 
 char *s3_profile_credentials_path(void)
@@ -307,7 +307,7 @@ static int profile_unread(const char *path, int e, struct s3_profile *p, struct 
     if (e != EACCES && e != EPERM && e != EISDIR && e != ELOOP)
         return zc_error_set(err, -e, "%s cannot be read: %s", path, zc_errtext(e));
     if (!p->unread)
-        p->unread = zc_textf("%s cannot be read: %s", path, zc_errtext(e));
+        p->unread = zc_text_format("%s cannot be read: %s", path, zc_errtext(e));
     return 0;
 }
 
@@ -323,7 +323,7 @@ int s3_profile_read(const char *path, bool config, const char *name, struct s3_p
         return zc_error_set(err, -EINVAL, "%s is saved as UTF-16: save it as UTF-8", path);
     e = profile_parse(text.p + mark, text.len - mark, config, name, p);
     if (!p->found && !p->unread && !s3_text_utf8(text.p, text.len))
-        p->unread = zc_textf("%s is not saved as UTF-8", path);
+        p->unread = zc_text_format("%s is not saved as UTF-8", path);
     return e < 0 ? zc_error_set(err, e, "%s: %s", path, strerror(-e)) : 0;
 }
 

@@ -5,21 +5,10 @@
 #include <fcntl.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
-#include <stdio.h>
 #include <string.h>
 
 /* Most files fit into one step, so that no copy stays behind when the buffer grows. */
 #define SECRET_STEP ((size_t)16 << 10)
-
-char *zc_textf(const char *fmt, ...)
-{
-    va_list ap;
-    char *s;
-    va_start(ap, fmt);
-    int n = vasprintf(&s, fmt, ap);
-    va_end(ap);
-    return n < 0 ? NULL : s;
-}
 
 void zc_one_line(char *s)
 {

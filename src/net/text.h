@@ -4,9 +4,8 @@
 #define ZC_NET_TEXT_H
 
 #include "base/buf.h"
+#include "base/text.h"
 
-/* As asprintf. NULL without memory; the caller frees. */
-char *zc_textf(const char *fmt, ...) ZC_PRINTF(1, 2);
 /* Turns control characters into blanks, so that foreign text can stand in a message. */
 void zc_one_line(char *s);
 /* Adds `before` as it is ("&prefix="), and then the value, percent-encoded. */

@@ -5,7 +5,7 @@
  * in, who we are, the path, and the DataNodes that a read goes to.
  */
 #include "source/doctor.h"
-#include "net/text.h"
+#include "base/text.h"
 #include "source/kinds.h"
 
 #include "backend/hdfs/hdfs.h"
@@ -23,7 +23,8 @@ struct hdfs_seen {
 static char *hdfs_bean(struct zc_doctor *d, const char *url, const struct zc_net_tls *tls,
                        const char *bean, const char *attribute)
 {
-    zc_autofree char *full = zc_textf("%s/jmx?qry=Hadoop:service=NameNode,name=%s", url, bean),
+    zc_autofree char *full =
+                         zc_text_format("%s/jmx?qry=Hadoop:service=NameNode,name=%s", url, bean),
                      *body = NULL;
     struct zc_http http;
     if (!full || zc_doc_fetch(d, full, tls, &http, &body) < 0 || http.status != 200)
@@ -66,7 +67,7 @@ static void hdfs_namenode(struct zc_doctor *d, struct zc_backend *be, size_t i,
     int64_t skew_ns;
     zc_hdfs_look(be, &v);
     zc_hdfs_look_namenode(be, i, &url, &name);
-    zc_autofree char *ask = zc_textf("%s/webhdfs/v1/?op=GETFILESTATUS", url);
+    zc_autofree char *ask = zc_text_format("%s/webhdfs/v1/?op=GETFILESTATUS", url);
     if (!ask ||
         !zc_doc_url(d, name, url, tls,
                     v.guessed ? "a nameservice needs --hadoop-conf DIR (or HADOOP_CONF_DIR); a "

@@ -11,7 +11,7 @@
  */
 #include "backend/dir/internal.h"
 
-#include "net/text.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -140,7 +140,7 @@ static int list_stat(struct dir_src *src, const struct dir_cursor *c, const stru
     }
     if (!S_ISLNK(st->st_mode))
         return 0;
-    zc_autofree char *full = zc_textf("%s%s%s", c->path, *c->path ? "/" : "", d->d_name);
+    zc_autofree char *full = zc_text_format("%s%s%s", c->path, *c->path ? "/" : "", d->d_name);
     int r = full ? dir_stat_path(src, full, st, hidden) : -ENOMEM;
     if (r == -ENAMETOOLONG)
         *hidden = true;

@@ -86,7 +86,8 @@ static int auth_send(struct hdfs_auth *a, size_t i, struct zc_http *http, const 
     if (!auth_lock_alive(a))
         return -ECANCELED;
     struct hdfs *h = a->h;
-    zc_autoforget char *url = zc_textf("%s/webhdfs/v1/?%s%s", h->target.nn[i].url, query, a->doas);
+    zc_autoforget char *url =
+        zc_text_format("%s/webhdfs/v1/?%s%s", h->target.nn[i].url, query, a->doas);
     /* One of several has its share of the time that a mount has. */
     int64_t share_ns = ZC_MIN(HDFS_STALL_NS, h->probe_ns / (int64_t)h->target.n);
     http->url = url;
@@ -174,7 +175,7 @@ static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *que
 /* *life_ns: how long it lives from now on, by the server's word; 0: it does not say. */
 static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns)
 {
-    zc_autoforget char *query = zc_textf("op=RENEWDELEGATIONTOKEN&token=%s", token);
+    zc_autoforget char *query = zc_text_format("op=RENEWDELEGATIONTOKEN&token=%s", token);
     zc_autobuf struct zc_buf body = {0};
     int64_t ms;
     int r = query ? auth_ask_any(a, "PUT", query, &body, NULL) : -ENOMEM;
@@ -368,8 +369,8 @@ static void auth_give_back(struct hdfs_auth *a, const char *token)
     for (size_t i = 0; i < t->n; i++) {
         const struct hdfs_addr *nn = &t->nn[(first + i) % t->n];
         zc_autoforget char *url =
-            zc_textf("%s/webhdfs/v1/?op=CANCELDELEGATIONTOKEN&token=%s&delegation=%s", nn->url,
-                     token, token);
+            zc_text_format("%s/webhdfs/v1/?op=CANCELDELEGATIONTOKEN&token=%s&delegation=%s",
+                           nn->url, token, token);
         struct zc_http http = {.method = "PUT",
                                .url = url,
                                .tls = atomic_load(&a->h->tls),
@@ -437,7 +438,7 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
         a->token_file = hdfs_token_file_new(token_file, &h->target);
     /* Never the name of a source that was before: its tickets would be another's. */
     static atomic_uint caches;
-    a->cache = zc_textf("MEMORY:zcache-%u", atomic_fetch_add(&caches, 1));
+    a->cache = zc_text_format("MEMORY:zcache-%u", atomic_fetch_add(&caches, 1));
     if (!a->doas || !a->user_query || !a->cache || (cfg->keytab && !a->keytab) ||
         (cfg->login_file && !a->login_file) || (cfg->principal && !a->principal) ||
         (token_file && *token_file && !a->token_file)) {

@@ -96,7 +96,7 @@ static char *conf_include_path(const char *from, const char *href)
     }
     const char *slash = *href == '/' ? NULL : strrchr(from, '/');
     int folder = slash ? (int)(slash + 1 - from) : 0;
-    return zc_textf("%.*s%s", folder, from, href);
+    return zc_text_format("%.*s%s", folder, from, href);
 }
 
 static void conf_include(struct conf_parse *p, const char **atts)
@@ -257,7 +257,7 @@ static int conf_load_file(struct hdfs_conf *c, const char *path, unsigned nested
 
 int hdfs_conf_add(struct hdfs_conf *c, const char *dir, const char *file, struct zc_error *err)
 {
-    zc_autofree char *path = zc_textf("%s/%s", dir, file);
+    zc_autofree char *path = zc_text_format("%s/%s", dir, file);
     return path ? conf_load_file(c, path, 0, err) : zc_error_set(err, -ENOMEM, "out of memory");
 }
 

@@ -56,7 +56,7 @@ static int find_installed(const struct zc_hdfs_config *cfg, struct hdfs_target *
                           struct zc_error *err)
 {
     const char *home = getenv("HADOOP_HOME");
-    zc_autofree char *of_home = home && *home ? zc_textf("%s/etc/hadoop", home) : NULL;
+    zc_autofree char *of_home = home && *home ? zc_text_format("%s/etc/hadoop", home) : NULL;
     const char *const dirs[] = {of_home, "/etc/hadoop/conf"};
     bool needed = cfg->scheme == ZC_HDFS_VIEWFS || !*cfg->authority;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(dirs); i++) {
@@ -87,7 +87,7 @@ static int find_split(struct zc_hdfs_config *cfg, char **own, struct zc_error *e
     if (!s)
         return 0;
     int before = s == cfg->path ? 0 : (int)(s - 1 - cfg->path);
-    *own = zc_textf("%s%s%.*s", cfg->authority, before ? "/" : "", before, cfg->path);
+    *own = zc_text_format("%s%s%.*s", cfg->authority, before ? "/" : "", before, cfg->path);
     if (!*own)
         return zc_error_set(err, -ENOMEM, "out of memory");
     cfg->authority = *own;

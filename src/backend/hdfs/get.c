@@ -203,7 +203,7 @@ static void get_located(struct hdfs_op *op, int err)
 
 static char *get_range(uint64_t off, uint64_t len)
 {
-    return zc_textf("&offset=%" PRIu64 "&length=%" PRIu64, off, len);
+    return zc_text_format("&offset=%" PRIu64 "&length=%" PRIu64, off, len);
 }
 
 static void get_locate(struct get *g)

@@ -105,7 +105,7 @@ static int gss_fail(struct zc_error *err, const struct hdfs_login *l, const char
 static OM_uint32 gss_name(gss_OID type, const char *before, const char *name, gss_name_t *out,
                           OM_uint32 *minor)
 {
-    zc_autofree char *text = zc_textf("%s%s", before, name);
+    zc_autofree char *text = zc_text_format("%s%s", before, name);
     *out = GSS_C_NO_NAME;
     if (!text) {
         *minor = ENOMEM;

@@ -106,7 +106,7 @@ static void list_deliver(struct hdfs_list *l, struct hdfs_file *f, size_t n, uin
         out++;
     }
     if (r == 0 && (used < n || remaining) &&
-        !(token = zc_textf("%c%s", list_kind(l), f[used - 1].name)))
+        !(token = zc_text_format("%c%s", list_kind(l), f[used - 1].name)))
         r = -ENOMEM;
     if (r == 0)
         l->op.req->result =
@@ -330,10 +330,10 @@ static int hdfs_setup(struct hdfs *h, const struct zc_hdfs_config *cfg, struct z
     h->tls_store = h->tls_system;
     h->tls_store.ca_pem = t->trusted.trusted;
     atomic_store(&h->tls, &h->tls_system);
-    h->root = zc_textf("%s%s", *t->path ? "/" : "", t->path);
+    h->root = zc_text_format("%s%s", *t->path ? "/" : "", t->path);
     if (h->root)
-        h->be.url = zc_textf("%s://%s%s%s", schemes[t->scheme], t->name,
-                             t->gateway ? "/webhdfs/v1" : "", h->root);
+        h->be.url = zc_text_format("%s://%s%s%s", schemes[t->scheme], t->name,
+                                   t->gateway ? "/webhdfs/v1" : "", h->root);
     h->ids = hdfs_ids_new();
     h->nodes = hdfs_nodes_new();
     if (!h->be.url || !h->ids || !h->nodes || (cfg->ca_bundle && !h->ca_bundle))

@@ -116,7 +116,8 @@ static void keep_next(struct hdfs_write *w)
     if (k->replication) {
         unsigned n = k->replication;
         k->replication = 0;
-        hdfs_write_call(w, "SETREPLICATION", w->temp, zc_textf("&replication=%u", n), keep_done);
+        hdfs_write_call(w, "SETREPLICATION", w->temp, zc_text_format("&replication=%u", n),
+                        keep_done);
     } else if (k->group) {
         keep_group(w, zc_steal_ptr(&k->group));
     } else if (!k->asked) {

@@ -109,7 +109,7 @@ void hdfs_rename_file(struct hdfs_write *w)
     zc_autofree char *to = hdfs_path(h, rename_to(w));
     hdfs_write_call(
         w, "RENAME", rename_from(w),
-        to ? zc_textf("&destination=%s&renameoptions=%s", to, replaces ? "OVERWRITE" : "NONE")
+        to ? zc_text_format("&destination=%s&renameoptions=%s", to, replaces ? "OVERWRITE" : "NONE")
            : NULL,
         rename_done);
 }
@@ -187,7 +187,7 @@ static void remove_listed(struct hdfs_write *w, int err)
     for (size_t i = 0; i < n; i++)
         others = others || !zc_temp_is(f[i].name);
     if (!others)
-        left = zc_textf("%s/%s", w->op.req->path, f[0].name);
+        left = zc_text_format("%s/%s", w->op.req->path, f[0].name);
     if (left)
         hdfs_write_call(w, "DELETE", left, strdup("&recursive=true"), remove_cleared);
     else
@@ -264,7 +264,7 @@ void hdfs_mkdir(struct hdfs_write *w)
 {
     const struct zc_req *req = w->op.req;
     hdfs_write_call(w, "MKDIRS", req->path,
-                    req->set.mode_set ? zc_textf("&permission=%o", req->set.mode & 01777)
+                    req->set.mode_set ? zc_text_format("&permission=%o", req->set.mode & 01777)
                                       : strdup(""),
                     mkdir_done);
 }

@@ -77,7 +77,7 @@ static void begin_looked(struct hdfs_write *w, int err)
 void hdfs_begin(struct hdfs_write *w)
 {
     const char *path = w->op.req->path, *slash = strrchr(path, '/');
-    zc_autofree char *above = zc_textf("%.*s", slash ? (int)(slash - path) : 0, path);
+    zc_autofree char *above = zc_text_format("%.*s", slash ? (int)(slash - path) : 0, path);
     if (strchr(path, ',') || strchr(w->op.h->root, ','))
         hdfs_write_fail(w, hdfs_op_fail(&w->op, -ENOTSUP, "CONCAT takes no names with a comma"));
     else if (!above)
@@ -96,7 +96,7 @@ void hdfs_part(struct hdfs_write *w)
         return;
     snprintf(w->text, sizeof(w->text), "%" PRIu64 "-%u", req->len,
              atomic_fetch_add(&w->op.h->turn, 1));
-    w->temp = zc_textf("%s/%s", folder, w->text);
+    w->temp = zc_text_format("%s/%s", folder, w->text);
     if (!w->temp)
         hdfs_write_fail(w, -ENOMEM);
     else if (req->source)
@@ -159,7 +159,7 @@ static void finish_next(struct hdfs_write *w)
         w->copies = stuck || begin < length;
         w->then = finish_look;
         if (w->copies)
-            hdfs_join(w, zc_textf("%s/%.*s", w->folder, (int)strcspn(line, "\n"), line),
+            hdfs_join(w, zc_text_format("%s/%.*s", w->folder, (int)strcspn(line, "\n"), line),
                       length - begin);
         else
             finish_join(w, line);
@@ -187,7 +187,7 @@ void hdfs_finish(struct hdfs_write *w)
     if (!w->folder)
         return;
     w->joined = UINT64_MAX;
-    w->temp = zc_textf("%s/%.*s", w->folder, (int)strcspn(parts, "\n"), parts);
+    w->temp = zc_text_format("%s/%.*s", w->folder, (int)strcspn(parts, "\n"), parts);
     if (w->temp)
         hdfs_write_look(w, w->temp, finish_looked);
     else

@@ -20,7 +20,7 @@ char *hdfs_path(const struct hdfs *h, const char *path)
 
 char *hdfs_inode_path(uint64_t inode)
 {
-    return zc_textf("/.reserved/.inodes/%" PRIu64, inode);
+    return zc_text_format("/.reserved/.inodes/%" PRIu64, inode);
 }
 
 void hdfs_version(const struct hdfs_file *f, char out[HDFS_VERSION_BYTES])

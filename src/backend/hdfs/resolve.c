@@ -61,8 +61,8 @@ static int target_add(struct hdfs_target *t, const struct zc_url *at, const char
     snprintf(address, sizeof(address), strchr(at->host, ':') ? "[%s]:%u" : "%s:%u", at->host,
              at->port);
     nn->host = strdup(at->host);
-    nn->url = zc_textf("http%s://%s%s", t->tls ? "s" : "", address, path);
-    nn->name = label ? zc_textf("%s at %s", label, address) : strdup(address);
+    nn->url = zc_text_format("http%s://%s%s", t->tls ? "s" : "", address, path);
+    nn->name = label ? zc_text_format("%s at %s", label, address) : strdup(address);
     return nn->host && nn->url && nn->name ? 1 : zc_error_set(err, -ENOMEM, "out of memory");
 }
 

@@ -77,7 +77,7 @@ static bool view_other(const struct view *v, const char *kind)
 /* Looks at all links of the table. */
 static int view_look(struct view *v)
 {
-    zc_autofree char *prefix = zc_textf(VIEW_PREFIX "%s.", v->table);
+    zc_autofree char *prefix = zc_text_format(VIEW_PREFIX "%s.", v->table);
     const char *name, *fallback = NULL;
     if (!prefix)
         return -ENOMEM;
@@ -148,7 +148,8 @@ static int view_follow(const struct view *v, struct zc_hdfs_config *cfg, char **
     const char *path = at + host + strspn(at + host, "/");
     int n = path < at + top ? (int)(at + top - path) : 0;
     /* Two texts, one behind the other. */
-    *own = zc_textf("%.*s%c%.*s%s%s", (int)host, at, 0, n, path, n && *v->rest ? "/" : "", v->rest);
+    *own = zc_text_format("%.*s%c%.*s%s%s", (int)host, at, 0, n, path, n && *v->rest ? "/" : "",
+                          v->rest);
     if (!*own)
         return zc_error_set(err, -ENOMEM, "out of memory");
     cfg->scheme = schemes[i].scheme;

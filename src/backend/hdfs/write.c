@@ -169,7 +169,7 @@ bool hdfs_write_refused(const struct hdfs_write *w)
 char *hdfs_write_beside(const struct hdfs_write *w, const char *name)
 {
     const char *path = w->op.req->path, *slash = strrchr(path, '/');
-    return zc_textf("%.*s%s", slash ? (int)(slash + 1 - path) : 0, path, name);
+    return zc_text_format("%.*s%s", slash ? (int)(slash + 1 - path) : 0, path, name);
 }
 
 void hdfs_write_call(struct hdfs_write *w, const char *name, const char *path, char *args,
@@ -248,13 +248,14 @@ void hdfs_write_set(struct hdfs_write *w)
     } else if (set->mode_set) {
         set->mode_set = false;
         w->file.mode = set->mode & 01777;
-        hdfs_write_call(w, "SETPERMISSION", path, zc_textf("&permission=%o", w->file.mode),
+        hdfs_write_call(w, "SETPERMISSION", path, zc_text_format("&permission=%o", w->file.mode),
                         set_done);
     } else if (set->mtime_set) {
         int64_t ms = set->mtime_ns / ZC_NS_PER_MS - (set->mtime_ns % ZC_NS_PER_MS < 0);
         set->mtime_set = false;
         w->file.mtime_ms = ms;
-        hdfs_write_call(w, "SETTIMES", path, zc_textf("&modificationtime=%" PRId64, ms), set_done);
+        hdfs_write_call(w, "SETTIMES", path, zc_text_format("&modificationtime=%" PRId64, ms),
+                        set_done);
     } else {
         w->then(w);
     }

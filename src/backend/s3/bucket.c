@@ -7,7 +7,7 @@
 #include "backend/s3/bucket.h"
 
 #include "backend/s3/s3.h"
-#include "net/text.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -122,8 +122,9 @@ static int bucket_arn(const char *name, struct s3_bucket *out, struct zc_error *
     out->signs_as = outpost ? "s3-outposts" : "s3";
     out->host = outpost ? "s3-outposts" : "s3-accesspoint";
     snprintf(out->region, sizeof(out->region), "%.*s", (int)a.region.n, a.region.s);
-    out->label = zc_textf("%.*s-%.*s%s%.*s", (int)a.name.n, a.name.s, ARN_ACCOUNT, a.account.s,
-                          outpost ? "." : "", (int)a.outpost.n, outpost ? a.outpost.s : "");
+    out->label =
+        zc_text_format("%.*s-%.*s%s%.*s", (int)a.name.n, a.name.s, ARN_ACCOUNT, a.account.s,
+                       outpost ? "." : "", (int)a.outpost.n, outpost ? a.outpost.s : "");
     return out->label ? 0 : zc_error_set(err, -ENOMEM, "out of memory");
 }
 

@@ -26,7 +26,7 @@ static int session_ask(struct session *se, struct s3_keys *keys, struct s3_keys 
                        struct zc_error *why)
 {
     const struct s3_place *place = atomic_load_explicit(&se->s->place, memory_order_acquire);
-    zc_autofree char *url = zc_textf("%s/?session=", place->base);
+    zc_autofree char *url = zc_text_format("%s/?session=", place->base);
     zc_autoask struct s3_ask a = {.name = "CreateSession",
                                   .method = "GET",
                                   .url = url,

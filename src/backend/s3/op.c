@@ -7,7 +7,7 @@
 
 char *s3_key(const struct s3 *s, const char *path)
 {
-    return zc_textf("%s%s", s->prefix, path);
+    return zc_text_format("%s%s", s->prefix, path);
 }
 
 struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived)
@@ -34,7 +34,7 @@ bool s3_same_etag(const char *a, size_t n, const char *b)
 void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
                 void (*free_rest)(struct s3_op *))
 {
-    char *key = zc_textf("%s%s%s", s->prefix, req->path, dir && req->path[0] ? "/" : "");
+    char *key = zc_text_format("%s%s%s", s->prefix, req->path, dir && req->path[0] ? "/" : "");
     struct s3_op *op = key ? calloc(1, size) : NULL;
     if (!op) {
         free(key);

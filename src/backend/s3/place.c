@@ -38,9 +38,9 @@ static char *place_aws(const struct s3 *s, const char *region, bool path_style)
     /* One address for all regions. */
     bool fast = s->accelerate && !s->fips && !path_style && !b->host_only;
     const char *kind = fast ? "-accelerate" : s->fips ? "-fips" : "";
-    return zc_textf("https://%s%s%s%s%s%s%s.%s", b->host, kind, b->zone[0] ? "-" : "", b->zone,
-                    s->dual_stack ? ".dualstack" : "", fast ? "" : ".", fast ? "" : region,
-                    s3_region_domain(region));
+    return zc_text_format("https://%s%s%s%s%s%s%s.%s", b->host, kind, b->zone[0] ? "-" : "",
+                          b->zone, s->dual_stack ? ".dualstack" : "", fast ? "" : ".",
+                          fast ? "" : region, s3_region_domain(region));
 }
 
 static int place_fill(struct s3_place *p, const struct s3 *s, const char *region, bool path_style)
@@ -64,9 +64,10 @@ static int place_fill(struct s3_place *p, const struct s3 *s, const char *region
     p->unpacks = place_is_google(u.host);
     p->region = strdup(region);
     p->path = zc_buf_steal(&path);
-    p->host = path_style ? strdup(u.authority) : zc_textf("%s.%s", s->where.label, u.authority);
-    p->service = zc_textf("%s://%s%.*s", scheme, u.authority, (int)n, u.rest);
-    p->base = p->host && p->path ? zc_textf("%s://%s%s", scheme, p->host, p->path) : NULL;
+    p->host =
+        path_style ? strdup(u.authority) : zc_text_format("%s.%s", s->where.label, u.authority);
+    p->service = zc_text_format("%s://%s%.*s", scheme, u.authority, (int)n, u.rest);
+    p->base = p->host && p->path ? zc_text_format("%s://%s%s", scheme, p->host, p->path) : NULL;
     return p->region && p->service && p->base ? 0 : -ENOMEM;
 }
 

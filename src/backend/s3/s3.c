@@ -386,12 +386,12 @@ static int config_all(struct s3 *s, const struct zc_s3_config *cfg, struct s3_pr
     if (r < 0)
         return r;
     s->bucket = strdup(cfg->bucket);
-    s->prefix = zc_textf("%s%s", cfg->prefix, n ? "/" : "");
+    s->prefix = zc_text_format("%s%s", cfg->prefix, n ? "/" : "");
     /* The cache, and other nodes, know the data by this name. */
     s->at_s = cfg->at_s;
     if (s->at_s)
         snprintf(at, sizeof(at), "?at=%" PRId64, s->at_s);
-    s->be.url = zc_textf("s3://%s%s%s%s", cfg->bucket, n ? "/" : "", cfg->prefix, at);
+    s->be.url = zc_text_format("s3://%s%s%s%s", cfg->bucket, n ? "/" : "", cfg->prefix, at);
     const char *ca = config_first(cfg->ca_bundle, "AWS_CA_BUNDLE", NULL, p->v[S3_SET_CA_BUNDLE]);
     s->ca_bundle = ca ? strdup(ca) : NULL;
     s->owner = cfg->expected_bucket_owner ? strdup(cfg->expected_bucket_owner) : NULL;

@@ -202,7 +202,7 @@ void s3_stat(struct s3 *s, struct zc_req *req)
         return;
     if (!req->path[0]) /* the probe asks whether the prefix itself is an object */
         st->op.key[strlen(st->op.key) - 1] = '\0';
-    st->folder = zc_textf("%s/", st->op.key);
+    st->folder = zc_text_format("%s/", st->op.key);
     st->list = (struct s3_page){.prefix = st->folder, .max = 1, .done = stat_ever_done};
     s3_op_add(&st->op, &st->list.call);
     if (!st->folder)

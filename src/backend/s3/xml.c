@@ -7,7 +7,7 @@
 #include "backend/s3/xml.h"
 
 #include "aws/text.h"
-#include "net/text.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <expat.h>
@@ -334,8 +334,8 @@ int s3_xml_list_end(struct s3_xml_list *l)
 
 char *s3_xml_token(const struct s3_xml_list *l)
 {
-    return zc_textf("%s%.*s", l->by_marker ? S3_XML_MARKER : "", (int)l->token.len,
-                    l->text.p + l->token.at);
+    return zc_text_format("%s%.*s", l->by_marker ? S3_XML_MARKER : "", (int)l->token.len,
+                          l->text.p + l->token.at);
 }
 
 void s3_xml_list_free(struct s3_xml_list *l)
