@@ -776,6 +776,10 @@ def test_several_sources(make, data):
         if path.startswith("small/"):
             assert zlib.crc32(nodes[1].read("photos" + path[5:])) == crc, path
     assert store.gets == 0
+    zc.ok("free", nodes[1].path)
+    zc.ok("warm", "--cluster", nodes[0].join("photos"))
+    assert cluster.nodes.pop(0).umount("--drain").returncode == 0  # it names its files as the mount does
+    assert nodes[1].status()["cache"]["complete"] == sum(path.startswith("small/") for path in data.sums)
 
 
 @pytest.mark.sanitized

@@ -104,6 +104,21 @@ def test_lists_of_other_programs(zc, tree, work):
     zc.fails("warm", "-f", path, words="saved as UTF-16: save it as UTF-8")
 
 
+def test_a_list_that_is_longer_than_a_request(zc, work):
+    """The daemon takes 16 MiB at a time. No path is lost where the list is cut."""
+    source, path = os.path.join(work, "deep"), os.path.join(work, "deep.txt")
+    folder = "/".join(["d" * 250] * 14)
+    os.makedirs(f"{source}/{folder}")
+    for name in ("often", "last"):
+        with open(f"{source}/{folder}/{name}", "w", encoding="ascii") as f:
+            f.write("x")
+    m = zc.mount(f"file://{source}")
+    with open(path, "w", encoding="ascii") as f:
+        f.write(f"{m.path}/{folder}/often\n" * 4999 + f"{m.path}/{folder}/last\n")
+    assert zc.ok("warm", "-f", path).stdout.startswith("warmed 5,000 files")
+    assert m.status()["cache"]["complete"] == 2
+
+
 def test_lists_with_blanks(zc, work):
     """They are a part of a path only where such a file exists."""
     source, path = os.path.join(work, "blanks"), os.path.join(work, "blanks.txt")

@@ -699,6 +699,8 @@ def test_warm_and_free_across_sources(zc, folder):
     assert "5 files" in out, out
     got = {p: s["fetch"]["store_bytes"] for p, s in sources_of(m).items()}
     assert got == {"/x/a": 9 * MIB + 9, "/x/b": 4, "/c": 4}
+    status = m.status()
+    assert status["backend"]["bytes"] == status["cost"]["out_bytes"] == sum(got.values())
     assert "freed 4 files" in zc.ok("free", m.join("x")).stdout
     assert "freed 1 files" in zc.ok("free", m).stdout
     zc.fails("warm", m.join("x/nothing"), words="nothing")

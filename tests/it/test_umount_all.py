@@ -43,6 +43,8 @@ def test_one_that_is_in_use_stays(zc, tree):
     free, busy = (zc.mount(f"file://{tree[0]}") for _ in range(2))
     with open(busy.join("one"), "rb"):
         r = zc.fails("umount", "--all", words=f"'{busy}' is in use by 1 process", status=1)
+    with subprocess.Popen(["cat"], cwd=busy.join("many"), stdin=subprocess.PIPE) as inside:  # has no file open there
+        zc.fails("umount", busy, words=rf"in use by 1 process; .*\n  {inside.pid} \(cat\): {busy.path}/many\n")
     assert free.path in unmounted(r) and busy.path not in unmounted(r)
     free.ended()
     assert busy.read("one")

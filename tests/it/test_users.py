@@ -95,7 +95,9 @@ def test_a_shared_mount_answers_all(open_place):
     for command in (["status", m.path], ["warm", m.path], ["source", "list", m.path]):
         z.ok(*command, prefix=AS_USER)
     assert m.status()["cache"]["used_bytes"] >= FILES["large"]
-    for command in (["free", m.path], ["source", "remove", m.path, "/"], ["umount", m.path]):
+    for command in (["free", m.path], ["source", "remove", m.path, "/"], ["umount", m.path],
+                    ["source", "add", m.path, f"/a=file://{z.source}"], ["staged", "list", m.path],
+                    ["staged", "retry", m.path, "1"], ["staged", "drop", m.path, "1"]):
         z.fails(*command, prefix=AS_USER, words="root may")
     second = z.mount(f"file://{z.source}")
     z.fails("status", second.path, prefix=AS_USER, words="belongs to user 0")
