@@ -8,41 +8,45 @@
  */
 #include "stage/internal.h"
 
-/* Nobody else knows f yet, so its lock is not needed. */
-bool zc_staged_follow(struct zc_staged *f, struct zc_staged *former)
-{
-    pthread_mutex_lock(&former->lock);
-    bool follows = file_is_safe_here(former);
-    if (follows) {
-        f->set = former->set;
-        f->set.mtime_set = false;
-        f->base = former->base;
-        f->base.asked = 0;
-        f->over = f->base.there;
-        zc_mark_new(former->mark, f->mark); /* the backend knows both as the work of one writer */
-        zc_staged_ref(former);
-        turn_share(f, former);
-    }
-    pthread_mutex_unlock(&former->lock);
-    return follows;
-}
-
-/* ------------------------------------------------------------------ one after the other */
-
-void turn_share(struct zc_staged *f, struct zc_staged *former)
+struct stage_turn *turn_join(struct zc_staged *former, const struct zc_staged *f)
 {
     struct stage_turn *turn = former->turn;
     if (!turn && (turn = former->turn = calloc(1, sizeof(*turn)))) {
         atomic_init(&turn->files, 1);
         /* One of an earlier daemon may be in the middle of its commit: save.c. */
-        atomic_init(&turn->whose, former->sends ? former : f->sends ? f : NULL);
+        atomic_init(&turn->whose, former->sends ? former : f && f->sends ? f : NULL);
     }
     if (turn)
         atomic_fetch_add(&turn->files, 1);
     former->followed = true;
+    return turn;
+}
+
+bool zc_staged_follow(struct zc_staged *f, struct zc_staged *former)
+{
+    pthread_mutex_lock(&former->lock);
+    bool follows = file_is_safe_here(former);
+    struct stage_turn *turn = follows ? turn_join(former, NULL) : NULL;
+    const struct zc_set set = former->set;
+    const struct stage_base base = former->base;
+    pthread_mutex_unlock(&former->lock);
+    if (!follows)
+        return false;
+    zc_staged_ref(former);
+    pthread_mutex_lock(&f->lock);
     f->former = former;
     f->turn = turn;
+    f->set = set;
+    f->set.mtime_set = false;
+    f->base = base;
+    f->base.asked = 0;
+    f->over = base.there;
+    zc_mark_new(former->mark, f->mark); /* the backend knows both as the work of one writer */
+    pthread_mutex_unlock(&f->lock);
+    return true;
 }
+
+/* ------------------------------------------------------------------ one after the other */
 
 void turn_learn(struct zc_staged *f)
 {

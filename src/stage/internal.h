@@ -234,9 +234,9 @@ bool claim_is_unsure(const struct zc_staged *f);
 bool claim_looked(struct zc_staged *f, const struct zc_attr *there);
 
 /* again.c */
-/* f and the file before it under the same name are sent one after the other. Takes over a reference to
-   the former one, whose lock is held. */
-void turn_share(struct zc_staged *f, struct zc_staged *former);
+/* Returns the turn for the file that follows `former`, whose lock is held. f: that file, if it may be in the
+   middle of a commit; else NULL. */
+struct stage_turn *turn_join(struct zc_staged *former, const struct zc_staged *f);
 /* Takes over what other files of its name have left in the store. Under the lock, in its turn or while
    nothing is sent. */
 void turn_learn(struct zc_staged *f);

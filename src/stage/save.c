@@ -243,8 +243,8 @@ static void formers_state(struct zc_stage *s, struct zc_state *st)
     }
     for (zc_staged_state(s, st, &f); f; zc_staged_state(s, st, &f)) {
         zc_staged_state(s, st, &former);
-        if (former)
-            turn_share(f, former);
+        f->former = former;
+        f->turn = former ? turn_join(former, f) : NULL;
         zc_staged_unref(f);
     }
 }
