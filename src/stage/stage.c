@@ -19,6 +19,17 @@ const struct zc_stat_table zc_stage_stat_table = ZC_STAT_TABLE(ZC_STAGE_STATS);
 
 /* ------------------------------------------------------------------ the thread */
 
+/* Begins a commit that nobody waits for. */
+static void stage_send(struct zc_staged *f)
+{
+    if (zc_staged_wake(f) < 0)
+        return;
+    pthread_mutex_lock(&f->lock);
+    commit_want(f);
+    pthread_mutex_unlock(&f->lock);
+    commit_step(f);
+}
+
 /* Commits that begin by themselves, parts that have been left alone for long enough, and the records of files
    that are not in the store after a moment. */
 static void stage_look(struct zc_stage *s)
@@ -33,13 +44,9 @@ static void stage_look(struct zc_stage *s)
         pthread_mutex_unlock(&f->lock);
         if (record)
             file_record(f, false);
-        if (due && f->left && (left++ >= STAGE_LEFT || zc_staged_wake(f) < 0))
-            continue;
-        pthread_mutex_lock(&f->lock);
-        if (due)
-            commit_want(f);
-        pthread_mutex_unlock(&f->lock);
-        if (due || waits)
+        if (due && (!f->left || left++ < STAGE_LEFT))
+            stage_send(f);
+        else if (waits)
             commit_step(f);
     }
 }
@@ -99,27 +106,18 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     return 0;
 }
 
-/* Is the mount's end to send it? What is kept back waits for a person. Under its lock. */
-static bool finish_sends(const struct zc_staged *f)
-{
-    return f->source && file_is_unsent(f) && f->state == STAGED_LIVE;
-}
-
-/* src: of this source alone; NULL: of all. */
+/* src: of this source alone; NULL: of all. What is kept back waits for a person. */
 static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
 {
     autofiles all = files_get(s);
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
-        bool sends = finish_sends(f) && (!src || f->source == src);
+        bool sends =
+            f->source && file_is_unsent(f) && f->state == STAGED_LIVE && (!src || f->source == src);
         pthread_mutex_unlock(&f->lock);
-        if (!sends || zc_staged_wake(f) < 0)
-            continue;
-        pthread_mutex_lock(&f->lock);
-        commit_want(f);
-        pthread_mutex_unlock(&f->lock);
-        commit_step(f);
+        if (sends)
+            stage_send(f);
     }
 }
 
@@ -227,21 +225,6 @@ void zc_stage_leave(struct zc_stage *s, struct zc_stage_source *src)
         nanosleep(&pause, NULL);
 }
 
-/* Files of which a record stays. */
-static unsigned stage_count_left(struct zc_stage *s)
-{
-    unsigned n = 0;
-    pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
-        pthread_mutex_lock(&f->lock);
-        n += f->recorded && file_is_unsent(f);
-        pthread_mutex_unlock(&f->lock);
-    }
-    pthread_mutex_unlock(&s->lock);
-    return n;
-}
-
 unsigned zc_stage_stop(struct zc_stage *s)
 {
     pthread_mutex_lock(&s->lock);
@@ -256,9 +239,14 @@ unsigned zc_stage_stop(struct zc_stage *s)
         pthread_cond_wait(&s->changed, &s->lock);
     pthread_mutex_unlock(&s->lock);
     zc_worker_end(&s->worker);
-    for (size_t i = 0; i < all.n; i++)
+    unsigned left = 0;
+    for (size_t i = 0; i < all.n; i++) {
         file_record(all.at[i], false);
-    return stage_count_left(s);
+        pthread_mutex_lock(&all.at[i]->lock);
+        left += all.at[i]->recorded;
+        pthread_mutex_unlock(&all.at[i]->lock);
+    }
+    return left;
 }
 
 void zc_stage_free(struct zc_stage *s)
