@@ -5,36 +5,19 @@
 #include <errno.h>
 #include <fcntl.h>
 
-struct attr_getter {
-    struct zc_staged *f; /* a reference */
-    zc_vfs_lookup_fn *fn;
-    void *user;
-};
-
-static void attr_of_staged(void *user, int err, const struct zc_node *node)
-{
-    struct attr_getter *c = user;
-    struct zc_node now = node ? *node : (struct zc_node){0};
-    now.valid_ns = 0;
-    now.unlinked = zc_staged_is(c->f).discarded;
-    zc_staged_attr(c->f, &now.size, &now.mtime_ns);
-    c->fn(c->user, err, &now);
-    zc_staged_unref(c->f);
-    free(c);
-}
-
 void zc_file_getattr(struct zc_files *fs, uint64_t inode, zc_vfs_lookup_fn *fn, void *user)
 {
-    struct zc_staged *file = fs->cfg.writable ? content_of_node(fs, inode) : NULL;
-    struct attr_getter *c = file ? malloc(sizeof(*c)) : NULL;
-    if (!c) {
-        if (file)
-            zc_staged_unref(file);
+    struct zc_staged *f = fs->cfg.writable ? content_of_node(fs, inode) : NULL;
+    if (!f) {
         zc_vfs_getattr(fs->cfg.vfs, inode, fn, user);
         return;
     }
-    *c = (struct attr_getter){.f = file, .fn = fn, .user = user};
-    zc_vfs_getattr(fs->cfg.vfs, inode, attr_of_staged, c);
+    struct zc_node node = content_attr(fs, inode);
+    node.valid_ns = 0;
+    node.unlinked = zc_staged_is(f).discarded;
+    zc_staged_attr(f, &node.size, &node.mtime_ns);
+    zc_staged_unref(f);
+    fn(user, node.id ? 0 : -ESTALE, &node);
 }
 
 /* All but the size, which is done. */

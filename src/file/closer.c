@@ -133,22 +133,16 @@ static bool closer_has(pid_t process, const char *file, uint64_t ino)
     return found;
 }
 
-static void closer_node(void *user, int err, const struct zc_node *node)
-{
-    *(uint64_t *)user = err == 0 ? node->ino : 0;
-}
-
 bool closer_goes_on(const struct handle *h, pid_t by)
 {
     struct zc_vfs *v = h->fs->cfg.vfs;
     char file[ZC_NAME_BYTES];
     enum zc_kind kind;
-    uint64_t ino = 0;
     pid_t process = h->opener ? closer_process(h->fs, by) : 0;
     /* With several open files of one inode it may be another one that the descriptor belongs to. */
     if (process == 0 || h->n->writers > 1 || zc_vfs_name(v, h->n->node, file, &kind) < 0)
         return false;
-    zc_vfs_getattr(v, h->n->node, closer_node, &ino); /* of a file: from memory */
+    uint64_t ino = content_attr(h->fs, h->n->node).ino;
     return ino && (closer_has(process, file, ino) ||
                    (process != h->opener && closer_has(h->opener, file, ino)));
 }

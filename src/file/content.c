@@ -9,15 +9,8 @@
 
 struct zc_staged *content_of(const struct handle *h)
 {
-    struct inode *n = h->n;
-    if (!atomic_load_explicit(&n->file, memory_order_acquire))
-        return NULL;
-    struct bucket *b = bucket_of(h->fs, n->node);
-    pthread_mutex_lock(&b->lock);
-    struct zc_staged *f = atomic_load(&n->file);
-    zc_staged_ref(f);
-    pthread_mutex_unlock(&b->lock);
-    return f;
+    bool written = atomic_load_explicit(&h->n->file, memory_order_acquire) != NULL;
+    return written ? content_of_node(h->fs, h->n->node) : NULL;
 }
 
 struct zc_staged *content_of_node(struct zc_files *fs, uint64_t node)
@@ -30,6 +23,19 @@ struct zc_staged *content_of_node(struct zc_files *fs, uint64_t node)
         zc_staged_ref(f);
     pthread_mutex_unlock(&b->lock);
     return f;
+}
+
+static void content_got(void *user, int err, const struct zc_node *node)
+{
+    if (err == 0)
+        *(struct zc_node *)user = *node;
+}
+
+struct zc_node content_attr(struct zc_files *fs, uint64_t inode)
+{
+    struct zc_node node = {0};
+    zc_vfs_getattr(fs->cfg.vfs, inode, content_got, &node); /* of a file: from memory */
+    return node;
 }
 
 bool content_set(struct zc_files *fs, struct inode *n, struct zc_staged *f, struct content_wait *w)

@@ -139,6 +139,19 @@ struct handle *handle_end(struct zc_files *fs, uint64_t number)
     return handle_change(fs, number, -HANDLE_OPEN);
 }
 
+struct zc_opened handle_served(const struct handle *h, bool partly)
+{
+    return (struct zc_opened){
+        .inode = h->n->node,
+        .handle = handle_number(h),
+        .serve =
+            h->passed ? (h->direct ? ZC_PASS_DIRECT : ZC_PASS) : (h->direct ? ZC_DIRECT : ZC_PAGES),
+        .backing = h->passed ? h->n->backing : 0,
+        .writes = h->writes,
+        .partly = partly,
+    };
+}
+
 bool handle_is_open(const struct handle *h)
 {
     return atomic_load(&h->state) & HANDLE_OPEN;

@@ -191,6 +191,8 @@ void handles_sort(struct zc_files *fs);
 struct handle *handle_get(struct zc_files *fs, uint64_t number);
 /* Ends the number: the open's own reference is the caller's now. NULL: it is none, or has ended. */
 struct handle *handle_end(struct zc_files *fs, uint64_t number);
+/* The answer to its open. */
+struct zc_opened handle_served(const struct handle *h, bool partly);
 /* False: its number has ended, and the last reference is about to go. */
 bool handle_is_open(const struct handle *h);
 void handle_ref(struct handle *h);
@@ -269,6 +271,8 @@ void inode_recall(void *user, uint64_t borrower);
 struct zc_staged *content_of(const struct handle *h);
 /* That of an inode that is open; NULL: a version, or not open. */
 struct zc_staged *content_of_node(struct zc_files *fs, uint64_t node);
+/* What the vfs knows of a file, not of a directory; all is 0 if it knows nothing. */
+struct zc_node content_attr(struct zc_files *fs, uint64_t inode);
 struct content_wait {
     struct zc_list link;
     void (*go)(struct content_wait *w);

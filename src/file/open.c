@@ -49,18 +49,6 @@ static void open_choose(struct handle *h, uint64_t node, int flags)
         inode_go_direct(h);
 }
 
-static struct zc_opened open_served(const struct handle *h, bool partly)
-{
-    return (struct zc_opened){
-        .inode = h->n->node,
-        .handle = handle_number(h),
-        .serve =
-            h->passed ? (h->direct ? ZC_PASS_DIRECT : ZC_PASS) : (h->direct ? ZC_DIRECT : ZC_PAGES),
-        .backing = h->passed ? h->n->backing : 0,
-        .partly = partly,
-    };
-}
-
 /* The object is open and, if it is small, here: decide the mode and answer. */
 static void open_answer(struct opener *c)
 {
@@ -88,7 +76,7 @@ static void open_answer(struct opener *c)
     open_choose(h, c->n->node, c->flags);
     if (h->passed && !h->direct)
         file_pages_ahead(fd, zc_object_size(o));
-    struct zc_opened opened = open_served(h, !complete);
+    struct zc_opened opened = handle_served(h, !complete);
     if (mode == INODE_LENT && !h->direct) {
         h->came = access_came(o, c->came);
         h->o = NULL;
@@ -114,11 +102,8 @@ static bool open_lent(struct zc_files *fs, uint64_t node, int flags, zc_file_ope
     h->size = h->n->loan.size;
     file_pages_ahead(h->n->fd, h->size);
     zc_vfs_opened(fs->cfg.vfs, node);
-    struct zc_opened opened = {.inode = node,
-                               .handle = handle_number(h),
-                               .serve = ZC_PASS,
-                               .backing = h->n->backing,
-                               .kept = true};
+    struct zc_opened opened = handle_served(h, false);
+    opened.kept = true;
     zc_hist_count(&fs->cfg.took->open, zc_now_ns() - began);
     fn(user, 0, &opened);
     return true;
@@ -165,7 +150,7 @@ static void open_staged(struct opener *c, struct zc_staged *f)
         h->size = zc_staged_size(f);
     }
     zc_staged_unref(f);
-    struct zc_opened opened = h ? open_served(h, false) : (struct zc_opened){0};
+    struct zc_opened opened = h ? handle_served(h, false) : (struct zc_opened){0};
     open_end(c, h || r < 0 ? r : -ENOMEM, &opened);
 }
 

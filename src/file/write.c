@@ -41,16 +41,11 @@ static void writer_end(struct writer *c, int err)
 {
     struct zc_opened o = {0};
     if (err == 0)
-        o = (struct zc_opened){.inode = c->h->n->node,
-                               .handle = handle_number(c->h),
-                               .serve = c->h->own      ? ZC_DIRECT
-                                        : c->h->passed ? ZC_PASS_DIRECT
-                                        : c->h->direct ? ZC_DIRECT
-                                                       : ZC_PAGES,
-                               .backing = c->h->passed ? c->h->n->backing : 0,
-                               .writes = true};
+        o = handle_served(c->h, false);
     else
         handle_unref(c->h);
+    if (c->flags & ZC_OPEN_OWN)
+        o.serve = ZC_DIRECT;
     if (c->created)
         c->created(c->user, err, &c->node, &o);
     else
@@ -99,21 +94,12 @@ static void write_opened(void *user, int err, struct zc_staged *f)
         writer_end(c, 0);
 }
 
-static void write_size(void *user, int err, const struct zc_node *node)
-{
-    *(uint64_t *)user = err == 0 ? node->size : 0;
-}
-
 static uint64_t write_has(struct zc_files *fs, uint64_t node)
 {
-    uint64_t size = 0;
     struct zc_staged *f = content_of_node(fs, node);
-    if (f) {
-        size = zc_staged_size(f);
+    uint64_t size = f ? zc_staged_size(f) : content_attr(fs, node).size;
+    if (f)
         zc_staged_unref(f);
-    } else {
-        zc_vfs_getattr(fs->cfg.vfs, node, write_size, &size); /* of a file: from memory */
-    }
     return size;
 }
 
