@@ -207,6 +207,24 @@ static void test_opened_as_a_fill_fails(void **state)
     assert_string_equal(is, "one two");
 }
 
+/* The store turns out to have another version while the bytes of the known one come: the writer is sent to
+   look again, or it would write a file that has no name. */
+static void test_replaced_while_filled(void **state)
+{
+    struct opened o = {.a = VT_ANSWER};
+    struct zc_node node;
+    zc_autoclose int fd = source_open("f", O_RDWR | O_CREAT);
+    assert_int_equal(write(fd, "one", 3), 3);
+    assert_int_equal(vt_walk(&t.w, "f", &node), 0);
+
+    t.hold_fill = true;
+    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &o);
+    assert_non_null(t.filled);
+    zc_vfs_stale(t.w.v, node.id);
+    t.filled(t.fill, 0);
+    assert_int_equal(vt_answer_get(&o.a), -ESTALE);
+}
+
 static void remove_it(void)
 {
     struct vt_answer a = VT_ANSWER;
@@ -362,6 +380,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_opened_as_a_fill_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_replaced_while_filled, setup, teardown),
         cmocka_unit_test_setup_teardown(test_removed_as_it_is_dropped, setup, teardown),
         cmocka_unit_test_setup_teardown(test_linked_while_filled, setup, teardown),
         cmocka_unit_test_setup_teardown(test_linked_while_cut, setup, teardown),

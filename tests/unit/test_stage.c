@@ -4,6 +4,7 @@
 
 #include "aws/sum.h"
 #include "base/log.h"
+#include "stage/record.h"
 #include "stagetest.h"
 #include "unit.h"
 
@@ -622,6 +623,43 @@ static int count_one(void *user, const struct zc_staged_info *i)
     last->id = strdup(i->id);
     assert_true(access(i->file, F_OK) == 0 && i->since_ns > 0);
     return 0;
+}
+
+/* The next mount, which may be of another release, finds each value under its key. */
+static void test_text_of_a_record(void **state)
+{
+    static const char text[] =
+        "zcache-staged 1\nsource s3://b\npath a%20b\nmode 0\nuid 2\ngid 3\nmtime_ns -4\n"
+        "exclusive 1\nsafe 1\nbase \nsince_ns 5\nupload u\nupload_path p\nerror e\naway -s\n"
+        "span 6\nversion v\nversion_size 7\nend\n";
+    const struct stage_record r = {.source = "s3://b",
+                                   .path = "a b",
+                                   .set = {.mode_set = true,
+                                           .uid_set = true,
+                                           .gid_set = true,
+                                           .mtime_set = true,
+                                           .uid = 2,
+                                           .gid = 3,
+                                           .mtime_ns = -4},
+                                   .exclusive = true,
+                                   .safe = true,
+                                   .base = "",
+                                   .since_ns = 5,
+                                   .upload = "u",
+                                   .upload_path = "p",
+                                   .error = "e",
+                                   .away = "-s",
+                                   .span = 6,
+                                   .version = "v",
+                                   .version_size = 7};
+    struct stage_record read;
+    zc_autobuf struct zc_buf first = {0}, second = {0};
+    assert_int_equal(stage_record_encode(&r, &first), 0);
+    assert_string_equal(first.p, text);
+    assert_int_equal(stage_record_decode(text, strlen(text), &read), 0);
+    assert_int_equal(stage_record_encode(&read, &second), 0);
+    assert_string_equal(second.p, text);
+    stage_record_free(&read);
 }
 
 static void test_left(void **state)
@@ -1355,6 +1393,7 @@ int main(void)
         ST_TEST(test_discard),
         ST_TEST(test_fill),
         ST_TEST(test_space),
+        cmocka_unit_test(test_text_of_a_record),
         ST_TEST(test_left),
         ST_TEST(test_source_leaves),
         ST_TEST(test_drop),
