@@ -12,7 +12,7 @@ void peer_health_init(struct peer_health *h)
 {
     memset(h, 0, sizeof(*h));
     pthread_mutex_init(&h->lock, NULL);
-    h->hedges.tokens = h->directs.tokens = PEER_BURST;
+    h->hedges = PEER_BURST;
 }
 
 void peer_health_free(struct peer_health *h)
@@ -194,31 +194,18 @@ bool peer_health_is_aside(struct peer_health *h, unsigned node, int64_t now_ns)
 void peer_health_earn(struct peer_health *h)
 {
     pthread_mutex_lock(&h->lock);
-    h->hedges.tokens = ZC_MIN(h->hedges.tokens + 1.0 / PEER_SHARE, (double)PEER_BURST);
-    h->directs.tokens = ZC_MIN(h->directs.tokens + 1.0 / PEER_SHARE, (double)PEER_BURST);
+    h->hedges = ZC_MIN(h->hedges + 1.0 / PEER_SHARE, (double)PEER_BURST);
     pthread_mutex_unlock(&h->lock);
-}
-
-static bool health_take(struct peer_health *h, struct peer_bucket *b)
-{
-    pthread_mutex_lock(&h->lock);
-    bool there = b->tokens >= 1;
-    if (there)
-        b->tokens -= 1;
-    pthread_mutex_unlock(&h->lock);
-    return there;
 }
 
 bool peer_health_hedge(struct peer_health *h)
 {
-    return health_take(h, &h->hedges);
-}
-
-int64_t peer_health_direct_ns(struct peer_health *h, uint64_t random)
-{
-    if (health_take(h, &h->directs))
-        return 0;
-    return (int64_t)(1 + random % 200) * ZC_NS_PER_MS;
+    pthread_mutex_lock(&h->lock);
+    bool there = h->hedges >= 1;
+    if (there)
+        h->hedges -= 1;
+    pthread_mutex_unlock(&h->lock);
+    return there;
 }
 
 unsigned peer_health_aside(struct peer_health *h, int64_t now_ns)

@@ -23,8 +23,6 @@
  *     and for 5 s, then twice as long, up to a minute. That may be this node's own link, or what
  *     many want at once, so that it happens a few times at once and then every five seconds at
  *     most: a narrow network must not make all nodes go to the store.
- *   - Bytes of others that no node gives come from the store, at the same rate; when that budget is
- *     used up each waits some time first, but none is refused.
  *
  * Gossip says who is there; this says within milliseconds what gossip finds out in seconds.
  */
@@ -61,17 +59,13 @@ struct peer_node_health {
     int64_t liar_until_ns; /* whatever else comes from it until then */
 };
 
-struct peer_bucket {
-    double tokens;
-};
-
 struct peer_health {
     pthread_mutex_t lock;
     struct peer_node_health *nodes; /* by zc_cluster_node.index */
     unsigned n;
     int64_t mean_ns, dev_ns; /* of the first words of all */
-    struct peer_bucket hedges, directs;
-    int64_t slow_ns; /* when the next one may be left for being slow, but for the burst */
+    double hedges;           /* the budget for second questions */
+    int64_t slow_ns;         /* when the next one may be left for being slow, but for the burst */
 };
 
 void peer_health_init(struct peer_health *h);
@@ -96,14 +90,12 @@ void peer_health_lied(struct peer_health *h, unsigned node, int64_t now_ns);
 void peer_health_nothing(struct peer_health *h, unsigned node);
 /* After how long another one is to be asked. Of a node that said nothing yet as of all others. */
 int64_t peer_health_hedge_ns(struct peer_health *h, unsigned node);
-/* A get of bytes of others begins: earns its part of both budgets. */
+/* A get of bytes of others begins: earns its part of the budget. */
 void peer_health_earn(struct peer_health *h);
 /* Is it set aside? */
 bool peer_health_is_aside(struct peer_health *h, unsigned node, int64_t now_ns);
 /* Takes a token; false: there is none. */
 bool peer_health_hedge(struct peer_health *h);
-/* 0, or how long to wait first: between one and 200 ms. */
-int64_t peer_health_direct_ns(struct peer_health *h, uint64_t random);
 /* Nodes set aside at the moment. */
 unsigned peer_health_aside(struct peer_health *h, int64_t now_ns);
 

@@ -47,12 +47,6 @@ static struct share_op *op_of(struct zc_layer_req *base)
     return zc_container_of(base, struct share_op, base);
 }
 
-uint64_t peer_share_random(struct share *s)
-{
-    uint64_t x = atomic_fetch_add_explicit(&s->random, 0x9e3779b97f4a7c15, memory_order_relaxed);
-    return zc_hash64(x, &x, sizeof(x));
-}
-
 void peer_share_finish(struct share_op *op, int err)
 {
     assert(!op->tries[0].a && !op->tries[1].a);
@@ -425,7 +419,6 @@ int peer_share_new(struct zc_peer *p, struct zc_backend *inner, const char *iden
     }
     s->layer.be.cut = ZC_CLUSTER_GROUP;
     s->p = p;
-    s->random = (uint64_t)zc_wall_ns() ^ (uint64_t)(uintptr_t)s;
     s->former_rate = 1;
     *out = &s->layer.be;
     return 0;

@@ -47,7 +47,6 @@ struct share {
     char *identity;
     _Atomic int64_t refused_ns; /* until then others are asked first for what this node owns */
     atomic_uint loop;           /* of the next get */
-    _Atomic uint64_t random;
 };
 
 struct share_op {
@@ -123,7 +122,6 @@ void peer_share_later(struct share_op *op, int64_t delay_ns, void (*fn)(struct s
    memory, or when the network ends, it does not: the network's own limits of what is being asked
    remain. */
 void peer_share_timer(struct share_op *op, int64_t delay_ns, void (*fn)(struct share_op *op));
-uint64_t peer_share_random(struct share *s);
 /* The store is next. False: so it is. True: the writer was not asked yet, and comes before it now. */
 bool peer_share_writer(struct share_op *op);
 /* What was found out about asking former owners. */

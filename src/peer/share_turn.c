@@ -131,16 +131,6 @@ void peer_share_busy(struct share_op *op, unsigned i)
 
 /* ------------------------------------------------------------------ nobody gave it */
 
-static void op_direct(struct share_op *op)
-{
-    if (share_cancelled(op)) {
-        peer_share_finish(op, -ECANCELED);
-        return;
-    }
-    zc_stat_count(&op->s->p->stats.direct, 1);
-    peer_share_store(op);
-}
-
 /* Nobody gave it, but somebody waits for it or will have time: as the store is to be asked once,
    that one is asked again. The writer is asked before all others. */
 static bool op_pause(struct share_op *op)
@@ -202,13 +192,12 @@ void peer_share_ask(struct share_op *op)
         if (op_ask_one(op))
             return;
     }
-    if (op->refused.code)
-        peer_share_store(op);
-    else if (peer_share_writer(op))
+    if (!op->refused.code && peer_share_writer(op)) {
         peer_share_ask(op);
-    else
-        peer_share_later(op, peer_health_direct_ns(&op->s->p->health, peer_share_random(op->s)),
-                         op_direct);
+        return;
+    }
+    zc_stat_count(&op->s->p->stats.direct, !op->refused.code);
+    peer_share_store(op);
 }
 
 void peer_share_turn_ends(struct share_op *op)
