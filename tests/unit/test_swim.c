@@ -551,12 +551,16 @@ static void test_claims(void **state)
     assert_int_equal(b.events[ZC_SWIM_GONE], 0);
     zc_swim_stats(b.core, &st);
     assert_true(st.challenges >= 2);
+    /* The contradiction may come after the first answer. */
+    say(&b, true, name_of(4), 1, name_of(4));
+    say_alive(&b, 4, 2);
+    assert_int_equal(b.events[ZC_SWIM_GONE], 0);
     /* One that leaves still answers, but contradicts nothing. */
     say(&b, true, name_of(3), 1, name_of(3));
     pass(&b, 2 * S);
     assert_int_equal(state_of(&b, 3), ZC_SWIM_LEFT);
     b.answers[4] = false;
-    say(&b, true, name_of(4), 1, name_of(1));
+    say(&b, true, name_of(4), 2, name_of(1));
     pass(&b, S);
     assert_int_equal(state_of(&b, 4), ZC_SWIM_DEAD);
     assert_int_equal(b.events[ZC_SWIM_GONE], 2);
