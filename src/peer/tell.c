@@ -199,6 +199,7 @@ static int tell_start(struct tell_node *n, const struct zc_cluster_node *to)
     zc_cluster_self(p->cfg.cluster, &self);
     zc_digest_hex(id, zc_digest_load(self.id));
     int r = peer_url(p, to, &n->url, &n->tls, n->pinned);
+    n->tls.pinned = NULL; /* the node's next daemon has another key before gossip says so */
     zc_buf_addf(&n->url, PEER_NOTICE_TARGET "%s", id);
     return r < 0 || n->url.failed || n->body.failed ? -ENOMEM : tell_send(n);
 }
@@ -307,11 +308,9 @@ static void tell_round(struct peer_tell *t, int64_t now_ns)
     }
     for (unsigned i = 0; i < n && !fresh.failed; i++) {
         struct zc_cluster_node there;
-        if (all[i].standing != ZC_CLUSTER_ABSENT || all[i].state != ZC_CLUSTER_LEFT ||
-            zc_cluster_find(c, all[i].node.id, &there))
-            continue;
-        memset(all[i].node.spki, 0, ZC_NODE_SPKI); /* the next daemon has a key of its own */
-        tell_one(t, &all[i].node, &fresh, now_ns);
+        if (all[i].standing == ZC_CLUSTER_ABSENT && all[i].state == ZC_CLUSTER_LEFT &&
+            !zc_cluster_find(c, all[i].node.id, &there))
+            tell_one(t, &all[i].node, &fresh, now_ns);
     }
     if (t->joins[0].n || t->joins[1].n)
         tell_again_at(t, now_ns + TELL_AGAIN_NS);
