@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The S3 gateway with programs that people use, and sources of each kind: rclone, s3fs, s5cmd, the AWS CLI, PyTorch,
-Arrow, DuckDB, Delta Lake and Iceberg. Each reads, writes large files, lists and removes."""
+Arrow, DuckDB, Delta Lake, Iceberg and SDKs. Each reads, writes large files, lists and removes."""
 
 import concurrent.futures
 import glob
 import json
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -17,6 +18,7 @@ from zcache import wait_for
 from servers import s3
 
 MIB = 1 << 20
+THEN_NS = 1_500_000_000_123_456_789
 PROGRAMS = os.path.join(s3.CACHE, "tables", "bin")
 LAKE = os.path.join(s3.CACHE, "lake", "bin", "python")
 
@@ -51,6 +53,7 @@ def make_tree(folder):
         os.makedirs(os.path.dirname(path), exist_ok=True)
         with open(path, "wb") as f:
             f.write(data)
+        os.utime(path, ns=(THEN_NS, THEN_NS))  # a sync sends again what changed in the second of its upload
     return files
 
 
@@ -112,6 +115,8 @@ def test_s3fs(gateway, work):
         assert g.mount.read("moved") == large[:6 * MIB] + b"changed" + large[6 * MIB + 7:]
         os.remove(at + "/moved")
         assert "moved" not in os.listdir(g.mount.path)
+        shutil.rmtree(at + "/new")
+        assert sorted(os.listdir(g.mount.path)) == ["dir", "old"]
     finally:
         wait_for(lambda: subprocess.run(["umount", at], check=False, capture_output=True).returncode == 0)
 
@@ -120,8 +125,6 @@ def test_s5cmd(gateway, work):
     """It has hundreds of requests under way, and takes patterns."""
     g, source = gateway
     files = make_tree(work + "/local")
-    for path in files:  # what changed in the second of its upload is sent again
-        os.utime(os.path.join(work, "local", path), (1_600_000_000, 1_600_000_000))
 
     def s5cmd(*args):
         return run(work, os.path.join(s3.CACHE, "s5cmd", "bin", "s5cmd"), "--endpoint-url", g.url, *args)
@@ -155,6 +158,7 @@ def test_pytorch_connector(gateway, work):
     script = os.path.join(ROOT, "tests/writers/connector.py")
     assert run(work, "/usr/bin/python3", script, g.url, "s3://data", PYTHONPATH=packages) == "right\n"
     assert len(g.mount.read("model.pt")) > 20 * MIB
+    assert "train" not in os.listdir(g.mount.path)
 
 
 ARROW = """
@@ -188,12 +192,27 @@ for i in range(5):
                     storage_options=options)
 """
 
+# Readers end by _exit: Arrow's threads may abort a Python that shuts down.
 COUNT = """
-import sys
+import os, sys
 from deltalake import DeltaTable
 table = DeltaTable("s3://data/table", storage_options={"AWS_ENDPOINT_URL": sys.argv[1], "AWS_ALLOW_HTTP": "true"})
 rows = table.to_pyarrow_table().to_pylist()
-print(table.version(), len({(row["writer"], row["i"]) for row in rows}), len(rows))
+print(table.version(), len({(row["writer"], row["i"]) for row in rows}), len(rows), flush=True)
+os._exit(0)
+"""
+
+# A file in parts takes the place of all others, which a vacuum lists and removes.
+VACUUM = """
+import os, sys, pyarrow as pa
+from deltalake import DeltaTable, write_deltalake
+options = {"AWS_ENDPOINT_URL": sys.argv[1], "AWS_ALLOW_HTTP": "true", "aws_conditional_put": "etag"}
+large = pa.table({"noise": [os.urandom(1 << 16) for _ in range(200)]})
+write_deltalake("s3://data/table", large, mode="overwrite", schema_mode="overwrite", storage_options=options)
+table = DeltaTable("s3://data/table", storage_options=options)
+table.vacuum(retention_hours=0, dry_run=False, enforce_retention_duration=False, full=True)
+assert table.to_pyarrow_table().equals(large)
+os._exit(0)
 """
 
 
@@ -230,6 +249,9 @@ def test_delta_lake(gateway, work):
         for end in [pool.submit(run, work, PROGRAMS + "/python", "-c", DELTA, g.url, str(i)) for i in (1, 2)]:
             end.result()
     assert run(work, PROGRAMS + "/python", "-c", COUNT, g.url) == "14 15 15\n"
+    run(work, PROGRAMS + "/python", "-c", VACUUM, g.url)
+    [large] = glob.glob(g.mount.join("table/*.parquet"))
+    assert os.stat(large).st_size > 12 * MIB
 
 
 @pytest.mark.full
@@ -240,6 +262,14 @@ def test_sdks(gateway, work):
     assert run(work, os.path.join(s3.CACHE, "bin", "sdk-go"), g.url).endswith("right\n")
     run(work, "node", os.path.join(ROOT, "tests/writers/sdk.mjs"), g.url, source.source.kind,
         NODE_PATH=os.path.join(s3.CACHE, "node", "node_modules"))
+    assert sorted(os.listdir(g.mount.path)) == ["dir", "old"]
+
+
+@pytest.mark.full
+def test_sdks_for_rust(gateway, work):
+    """That of AWS, with each checksum as a header and as a trailer, and object_store."""
+    g = gateway[0]
+    assert run(work, os.path.join(s3.CACHE, "sdk-rust/debug/sdk-rust"), g.url) == "right\n"
     assert sorted(os.listdir(g.mount.path)) == ["dir", "old"]
 
 
@@ -276,11 +306,18 @@ def test_duckdb(gateway, work):
     for folder in "s3://data", g.mount.path:
         assert sql(f"SELECT count(*), sum(i), sum(label) FROM '{folder}/set/*/*.parquet'") == (
             f"300000 {sum(range(300_000))} {sum(i % 7 for i in range(300_000))}\n")
+    assert sql("SET s3_uploader_max_filesize = '50GB'",  # parts of 5 MiB
+               "COPY (SELECT hash(i) AS noise FROM range(2000000) t(i)) TO 's3://data/large.parquet'",
+               "SELECT bit_xor(noise) = (SELECT bit_xor(hash(i)) FROM range(2000000) t(i)) "
+               "FROM 's3://data/large.parquet'") == "True\n"
+    assert os.stat(g.mount.join("large.parquet")).st_size > 12 * MIB
+    sql("COPY (SELECT 1 AS i, 9 AS label) TO 's3://data/set' (FORMAT parquet, PARTITION_BY (label), OVERWRITE)")
+    assert os.listdir(g.mount.join("set")) == ["label=9"]
 
 
 # The catalog decides which of two commits comes first, and the other writer begins again.
 ICEBERG = """
-import sys, pyarrow as pa
+import os, sys, pyarrow as pa
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import CommitFailedException
 catalog = SqlCatalog("test", uri="sqlite:///catalog.db?timeout=60", warehouse="s3://data/house",
@@ -288,6 +325,13 @@ catalog = SqlCatalog("test", uri="sqlite:///catalog.db?timeout=60", warehouse="s
 if sys.argv[2] == "make":
     catalog.create_namespace("made")
     catalog.create_table("made.table", pa.schema([("writer", pa.int64()), ("i", pa.int64())]))
+elif sys.argv[2] == "large":
+    large = pa.table({"noise": [os.urandom(1 << 16) for _ in range(200)]})
+    table = catalog.create_table("made.large", large.schema)
+    table.append(large)
+    assert table.scan().to_arrow()["noise"].to_pylist() == large["noise"].to_pylist()
+elif sys.argv[2] == "purge":
+    catalog.purge_table("made.large")
 elif sys.argv[2] == "count":
     rows = catalog.load_table("made.table").scan().to_arrow().to_pylist()
     print(len({(row["writer"], row["i"]) for row in rows}), len(rows))
@@ -314,3 +358,8 @@ def test_iceberg(gateway, work):
         assert list(pool.map(iceberg, "12")) == ["", ""]
     assert iceberg("count") == "10 10\n"
     assert {"data", "metadata"} <= set(os.listdir(g.mount.join("house/made/table")))
+    iceberg("large")
+    [large] = glob.glob(g.mount.join("house/made/large/data/*.parquet"))
+    assert os.stat(large).st_size > 12 * MIB
+    iceberg("purge")
+    assert not list(files_below(g.mount.join("house/made/large")))

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The gateways with Hadoop's clients, as Spark and Hive use them."""
 
+import glob
 import hashlib
 import io
 import json
@@ -115,6 +116,8 @@ def test_spark(gateway, work):  # noqa: F811
     assert json.loads(g.mount.read("table/_SUCCESS"))["committer"] == "magic"
     keys = [o["Key"] for o in g.client().list_objects_v2(Bucket="data", Prefix="table/part=1/")["Contents"]]
     assert keys and all(g.mount.read(key)[:4] == b"PAR1" for key in keys)
+    [large] = glob.glob(g.mount.join("table-large/*.parquet"))
+    assert os.stat(large).st_size > 12 * MIB
     assert "Uploads" not in g.client().list_multipart_uploads(Bucket="data")
 
 

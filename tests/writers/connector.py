@@ -6,6 +6,7 @@ import sys
 
 import torch
 from s3torchconnector import S3Checkpoint, S3ClientConfig, S3IterableDataset, S3MapDataset
+from s3torchconnector._s3client import S3Client
 
 endpoint, bucket = sys.argv[1:]
 place = {"region": "us-east-1", "endpoint": endpoint,
@@ -23,4 +24,7 @@ with checkpoint.reader(f"{bucket}/model.pt") as f:
     read = torch.load(f)
 if read["step"] != 7 or not torch.equal(read["weights"], model["weights"]):
     sys.exit("the checkpoint is another one")
+client = S3Client(**place)  # by which its checkpoints for Lightning remove files
+for key in want:
+    client.delete_object(bucket.removeprefix("s3://"), key)
 print("right")

@@ -10,11 +10,18 @@ builder = SparkSession.builder
 for name, value in {
         "spark.sql.sources.commitProtocolClass": "org.apache.spark.internal.io.cloud.PathOutputCommitProtocol",
         "spark.sql.parquet.output.committer.class": "org.apache.spark.internal.io.cloud.BindingParquetOutputCommitter",
-        "spark.hadoop.fs.s3a.committer.name": "magic"}.items():
+        "spark.hadoop.fs.s3a.committer.name": "magic",
+        "spark.hadoop.fs.s3a.multipart.size": "5M"}.items():
     builder = builder.config(name, value)
 spark = builder.getOrCreate()
 spark.range(100_000).selectExpr("id", "id % 3 as part").write.partitionBy("part").parquet(table)
 spark.range(100_000, 150_000).selectExpr("id", "id % 3 as part").write.mode("append").partitionBy("part").parquet(table)
 read = spark.read.parquet(table)
 print(read.count(), read.selectExpr("sum(id)").first()[0], read.where("part = 1").count())
+# A file in parts, and a table that takes the place of another, whose files Spark removes.
+spark.range(10).write.parquet(table + "-large")
+noise = spark.range(2_000_000).selectExpr("xxhash64(id) as noise")
+noise.coalesce(1).write.mode("overwrite").parquet(table + "-large")
+sums = [rows.selectExpr("count(*)", "bit_xor(noise)").first() for rows in (noise, spark.read.parquet(table + "-large"))]
+assert sums[0] == sums[1], sums
 spark.stop()
