@@ -63,20 +63,15 @@ static struct server_conn *server_conn_of(struct MHD_Connection *conn)
     return info ? info->socket_context : NULL;
 }
 
-static void server_connection_ended(struct zc_server *s, struct server_conn *c)
-{
-    if (c && s->loops)
-        server_loop_remove(&c->loop);
-    free(c);
-}
-
 static void server_connection(void *cls, struct MHD_Connection *conn, void **context,
                               enum MHD_ConnectionNotificationCode what)
 {
     struct zc_server *s = cls;
     struct server_conn *c = *context;
     if (what != MHD_CONNECTION_NOTIFY_STARTED) {
-        server_connection_ended(s, c);
+        if (c && s->loops)
+            server_loop_remove(&c->loop);
+        free(c);
         *context = NULL;
         return;
     }
@@ -264,7 +259,7 @@ void server_blocking_leave(struct zc_server *s, bool within)
 }
 
 /* The request may be gone afterwards. */
-static void server_resume(struct zc_server_req *q)
+void zc_server_resume(struct zc_server_req *q)
 {
     const struct server_conn *c = server_conn_of(q->conn);
     struct server_loop *l = c ? c->loop.loop : NULL;
@@ -282,7 +277,7 @@ static void *server_blocking_main(void *arg)
     q->aside(s->cfg.user, q);
     q->answered = ends || q->response;
     q->may_block = ends;
-    server_resume(q);
+    zc_server_resume(q);
     server_blocking_leave(s, stores);
     return NULL;
 }
@@ -302,7 +297,7 @@ static void server_aside(struct zc_server_req *q, void (*fn)(void *user, struct 
     bool stores = fn == q->route->store;
     s->cfg.refuse(s->cfg.user, q, MHD_HTTP_SERVICE_UNAVAILABLE);
     q->answered = true;
-    server_resume(q);
+    zc_server_resume(q);
     server_blocking_leave(s, stores);
 }
 
@@ -543,11 +538,6 @@ void zc_server_suspend(struct zc_server_req *q)
     MHD_suspend_connection(q->conn);
 }
 
-void zc_server_resume(struct zc_server_req *q)
-{
-    server_resume(q);
-}
-
 struct server_params {
     bool (*fn)(void *arg, const char *key, size_t key_len, const char *value, size_t value_len);
     void *arg;
@@ -663,31 +653,24 @@ static struct MHD_Daemon *server_start_loop(void *s)
     return server_start(s, -1);
 }
 
-/* Listens and serves on the threads of loop.c. */
-static int server_start_loops(struct zc_server *s, struct zc_error *err)
+/* Listens, and serves on the threads of loop.c or on those of the library. */
+static int server_serve(struct zc_server *s, struct zc_error *err)
 {
     const struct zc_server_config *cfg = &s->cfg;
-    s->loops = server_loops_new(cfg->threads, cfg->connections);
-    if (!s->loops)
+    if (cfg->threads && !(s->loops = server_loops_new(cfg->threads, cfg->connections)))
         return zc_error_set(err, -ENOMEM, "no memory");
-    int fd = cfg->state ? -1 : server_listen(s, err);
+    int fd = cfg->state ? -1 : server_listen(s, err), r = 0;
     if (!cfg->state && fd < 0)
         return fd;
-    if (cfg->state)
+    if (cfg->state) {
         server_loops_state(s->loops, cfg->state);
-    int r = cfg->state ? cfg->state->err : 0;
-    if (r == 0)
+        r = cfg->state->err;
+    }
+    if (!s->loops)
+        r = (s->mhd = server_start(s, fd)) ? 0 : -EIO;
+    else if (r == 0)
         r = server_loops_start(s->loops, fd, server_start_loop, s);
     return r < 0 ? zc_error_set(err, r, "cannot start the server for %s", cfg->name) : 0;
-}
-
-static int server_start_library(struct zc_server *s, struct zc_error *err)
-{
-    int fd = server_listen(s, err);
-    if (fd < 0)
-        return fd;
-    s->mhd = server_start(s, fd);
-    return s->mhd ? 0 : zc_error_set(err, -EIO, "cannot start the server for %s", s->cfg.name);
 }
 
 int zc_server_new(const struct zc_server_config *cfg, struct zc_server **out, struct zc_error *err)
@@ -700,7 +683,7 @@ int zc_server_new(const struct zc_server_config *cfg, struct zc_server **out, st
         s->tls = *cfg->tls;
     pthread_mutex_init(&s->lock, NULL);
     pthread_cond_init(&s->idle, NULL);
-    int r = cfg->threads ? server_start_loops(s, err) : server_start_library(s, err);
+    int r = server_serve(s, err);
     if (r < 0) {
         zc_server_free(s);
         return r;
