@@ -107,9 +107,7 @@ static const struct webhdfs_op {
 
 static const struct webhdfs_op *webhdfs_op_of(const struct gate_req *r)
 {
-    const char *method = r->q->method, *name = gate_target_get(&r->target, "op");
-    if (!name)
-        return NULL;
+    const char *method = r->q->method, *name = gate_param(r, "op");
     for (size_t i = 0; i < ZC_ARRAY_SIZE(webhdfs_ops); i++)
         if (strcmp(webhdfs_ops[i].method, method) == 0 &&
             strcasecmp(webhdfs_ops[i].name, name) == 0)
@@ -134,8 +132,7 @@ static int webhdfs_redirect(struct gate_req *r, const struct webhdfs_op *op)
 {
     struct zc_buf b = {0};
     zc_autobuf struct zc_buf to = {0}, host = {0}, params = {0};
-    const char *given = zc_server_given(r->q, "Host"),
-               *stays = gate_target_get(&r->target, "noredirect");
+    const char *given = zc_server_given(r->q, "Host");
     if (!given || !*given)
         return -EINVAL;
     if (op->answer != webhdfs_read || !webhdfs_near(r, &host, &params))
@@ -146,7 +143,7 @@ static int webhdfs_redirect(struct gate_req *r, const struct webhdfs_op *op)
     zc_buf_adds(&to, params.p ? params.p : "");
     if (to.failed)
         return -ENOMEM;
-    if (stays && strcasecmp(stays, "true") == 0) {
+    if (strcasecmp(gate_param(r, "noredirect"), "true") == 0) {
         zc_buf_adds(&b, "{\"Location\":");
         webhdfs_json_text(&b, to.p);
         zc_buf_addc(&b, '}');
@@ -198,29 +195,25 @@ static void webhdfs_begin(void *user, struct zc_server_req *q)
         webhdfs_fail(r, e);
 }
 
-/* False: the request was answered. */
-static bool webhdfs_user(struct gate_req *r)
+/* Calls a function of the operation with the rights of the request's user, or redirects the request. */
+static void webhdfs_run(struct gate_req *r, const struct webhdfs_op *op,
+                        int (*fn)(struct gate_req *r))
 {
     uint32_t uid;
     if (!r->keys && !webhdfs_person(r, &uid))
-        return false;
+        return;
     if (!r->keys)
         r->keys = gate_keys_of(uid);
     r->user = r->keys ? r->keys->k : NULL;
-    if (!r->user)
-        webhdfs_fail(r, -ENOMEM);
-    return r->user;
+    int e = !r->user ? -ENOMEM : webhdfs_redirects(r, op) ? webhdfs_redirect_file(r, op) : fn(r);
+    if (e < 0)
+        webhdfs_fail(r, e);
 }
 
 static void webhdfs_opens(void *user, struct zc_server_req *q)
 {
-    struct gate_req *r = q->own;
-    const struct webhdfs_op *op = webhdfs_op_of(r);
-    if (!webhdfs_user(r))
-        return;
-    int e = webhdfs_redirects(r, op) ? webhdfs_redirect_file(r, op) : op->open(r);
-    if (e < 0)
-        webhdfs_fail(r, e);
+    const struct webhdfs_op *op = webhdfs_op_of(q->own);
+    webhdfs_run(q->own, op, op->open);
 }
 
 static size_t webhdfs_takes(void *user, struct zc_server_req *q, const void *p, size_t n)
@@ -246,18 +239,13 @@ static void webhdfs_route(void *user, struct zc_server_req *q)
     const struct webhdfs_op *op = webhdfs_op_of(r);
     if (!op) {
         zc_autobuf struct zc_buf b = {0};
-        const char *name = gate_target_get(&r->target, "op");
-        zc_buf_addf(&b, "The HDFS gateway has no operation '%.100s' for %s.", name ? name : "",
+        zc_buf_addf(&b, "The HDFS gateway has no operation '%.100s' for %s.", gate_param(r, "op"),
                     q->method);
         /* Hadoop's clients go on without an operation that ends so. */
         webhdfs_fail_as(r, 400, "java.lang.IllegalArgumentException", b.failed ? "" : b.p);
         return;
     }
-    if (!webhdfs_user(r))
-        return;
-    int e = webhdfs_redirects(r, op) ? webhdfs_redirect_file(r, op) : op->answer(r);
-    if (e < 0)
-        webhdfs_fail(r, e);
+    webhdfs_run(r, op, op->answer);
 }
 
 #define WEBHDFS_ROUTE                                                                              \
