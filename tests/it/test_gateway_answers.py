@@ -213,7 +213,7 @@ def test_long_answers_begin_with_blanks(zc, proxy, new_bucket):
     p, server = proxy
     bucket = new_bucket(server, {"old": b"old"})
     g = Gateway(zc, f"s3://{bucket}", "--writable", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
-    p.delay(1500)
+    p.delay(1100)
     for source, has in ("old", b"</CopyObjectResult>"), ("none", b"<Code>NoSuchKey</Code>"):
         status, answer = g.curl("/data/new", "-X", "PUT", "-H", f"x-amz-copy-source: data/{source}")
         assert status == 200 and b"?>\n " in answer and has in answer, answer
