@@ -362,7 +362,8 @@ def test_presigned_urls(zc, bucket):
         assert e.value.code == 403
 
 
-def test_a_clock_that_is_off(zc, bucket, monkeypatch):
+@pytest.mark.parametrize("hours", [-1, 1])
+def test_a_clock_that_is_off(zc, bucket, monkeypatch, hours):
     """The answer says so in the way by which SDKs correct themselves."""
     import botocore.auth
 
@@ -371,12 +372,12 @@ def test_a_clock_that_is_off(zc, bucket, monkeypatch):
 
     now = datetime.datetime
 
-    class Late(now):
+    class Off(now):
         @classmethod
         def utcnow(cls):
-            return now.utcnow() - datetime.timedelta(hours=1)
+            return now.utcnow() + datetime.timedelta(hours=hours)
 
-    monkeypatch.setattr(botocore.auth.datetime, "datetime", Late)
+    monkeypatch.setattr(botocore.auth.datetime, "datetime", Off)
     with pytest.raises(ClientError) as e:
         g.client().get_object(Bucket="data", Key="f")
     assert code_of(e) == "RequestTimeTooSkewed"

@@ -202,6 +202,17 @@ def test_users(open_place):  # noqa: F811
     assert g.ask("/sub/one", "OPEN", data="true")[2] == make_bytes(1, "sub/one")
 
 
+def test_a_folder_like_tmp(zc, folder, work):
+    """Each user removes his own files there, and no others."""
+    source = folder({"tmp/own": b"", "tmp/other": b""})
+    os.chmod(work + "/source/tmp", 0o1777)
+    os.chown(work + "/source/tmp/own", 65534, 65534)
+    g = HdfsGateway(zc, source, "--writable", "--allow-other")
+    assert g.exception("/tmp/other", "DELETE", method="DELETE", doas="nobody") == (403, ACCESS)
+    assert g.json("/tmp/own", "DELETE", method="DELETE", doas="nobody") == {"boolean": True}
+    assert os.listdir(work + "/source/tmp") == ["other"]
+
+
 def test_services_that_ask_for_others(open_place):  # noqa: F811
     """Hive and others send doas. Only root and the mounting user may, and the request has that user's rights."""
     z = open_place
