@@ -301,3 +301,15 @@ def test_a_folder_whose_files_the_store_refuses_stays(zc, proxy, new_bucket):
     os.rename(m.join("job"), m.join("done"))
     assert sorted(os.listdir(m.join("done"))) == sorted(name[4:] for name in files)
     assert "job" not in os.listdir(m.path)
+
+
+def test_an_open_file_moves_to_another_folder(zc, tmp_path):
+    """A look-up of the new name finds the inode that is open. The kernel would give up the open file otherwise."""
+    for folder in "a", "b":
+        (tmp_path / folder).mkdir()
+    (tmp_path / "a/f").write_bytes(b"bytes")
+    m = zc.mount(f"file://{tmp_path}", "--writable", "--metadata-ttl", "0")
+    with open(m.join("a/f"), "rb") as f:
+        os.rename(m.join("a/f"), m.join("b/f"))
+        assert os.stat(m.join("b/f")).st_ino == os.fstat(f.fileno()).st_ino
+        assert f.read() == b"bytes"

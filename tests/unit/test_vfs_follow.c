@@ -13,7 +13,8 @@
 
 #define FILES 1500u
 #define SIZE CT_CHUNK
-#define WINDOW 256u /* a quarter of ct_config's cache */
+#define WINDOW 256u  /* a quarter of ct_config's cache */
+#define PASSED 4096u /* FOLLOW_PASSED */
 
 /* Of the folder "slow": it is answered when it is submitted a second time. */
 static struct zc_req *_Atomic slow_listing;
@@ -269,6 +270,24 @@ static void a_reader_goes_its_way(void **state)
     has_fetched(t, WINDOW + 100);
 }
 
+/* A file that nobody reads leaves the window when the reader is far enough, so the job comes to its end. */
+static void a_file_that_is_passed_leaves(void **state)
+{
+    struct reading *t = *state;
+    unsigned files[PASSED + 2] = {0};
+    for (unsigned i = 1; i < ZC_ARRAY_SIZE(files); i++)
+        files[i] = 1 + i % 10;
+    follow(t, files, ZC_ARRAY_SIZE(files), false);
+    for (unsigned i = 1; i < ZC_ARRAY_SIZE(files); i++) {
+        has_fetched(t, i + 1);
+        reads(t, files[i]);
+    }
+    struct zc_follow_request req = {.job = t->job, .last = true};
+    struct zc_follow_stats s;
+    assert_int_equal(zc_vfs_follow(t->w.v, &req, 10000, &s), 0);
+    assert_true(s.finished);
+}
+
 /* Files that are opened from memory leave the window like others. */
 static void opens_from_memory_count(void **state)
 {
@@ -308,6 +327,7 @@ int main(void)
         READING_TEST(a_reader_finds_each_file),       READING_TEST(the_window_stays),
         READING_TEST(a_reader_goes_its_way),          READING_TEST(opens_from_memory_count),
         READING_TEST(what_cannot_be_read_is_counted), READING_TEST(a_slow_listing_keeps_its_place),
+        READING_TEST(a_file_that_is_passed_leaves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
