@@ -160,7 +160,8 @@ struct vfs_follows {
     struct follow_open {
         uint64_t node;
         uint32_t at_s;
-    } opened[FOLLOW_OPENED]; /* what readers opened before a job came to it */
+    } opened[FOLLOW_OPENED]; /* a ring of what readers opened before a job came to it */
+    unsigned opens;          /* so far */
 };
 
 #endif

@@ -77,7 +77,6 @@ static bool job_opened(struct follow_job *j, const struct vfs_dir *d, uint32_t i
 void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     struct vfs_follows *all = &v->follows;
-    uint64_t node = vfs_node(d->id, index);
     bool found = false;
     if (atomic_load(&all->n) == 0)
         return;
@@ -85,19 +84,34 @@ void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     zc_list_for_each (it, &all->jobs)
         found = job_opened(zc_list_entry(it, struct follow_job, link), d, index) || found;
     if (!found)
-        all->opened[node % FOLLOW_OPENED] = (struct follow_open){node, vfs_now_s(v)};
+        all->opened[all->opens++ % FOLLOW_OPENED] =
+            (struct follow_open){vfs_node(d->id, index), vfs_now_s(v)};
     pthread_mutex_unlock(&v->ahead_lock);
 }
 
 /* ------------------------------------------------------------------ the window */
 
+/* Has a reader opened the file before a job came to it? Each open counts once. */
+static bool follow_was_opened(struct zc_vfs *v, uint64_t node)
+{
+    struct vfs_follows *all = &v->follows;
+    uint32_t since_s = vfs_now_s(v) - FOLLOW_OPENED_S;
+    for (unsigned back = 1; back <= FOLLOW_OPENED; back++) {
+        struct follow_open *open = &all->opened[(all->opens - back) % FOLLOW_OPENED];
+        if (open->at_s < since_s)
+            break;
+        if (open->node == node) {
+            open->node = 0;
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum ahead_turn follow_turn(struct vfs_ahead *a, struct ahead_run *run)
 {
     struct vfs_follows *all = &a->v->follows;
-    uint64_t node = vfs_node(run->d->id, run->from);
-    struct follow_open *opened = &all->opened[node % FOLLOW_OPENED];
-    if (opened->node == node && vfs_now_s(a->v) - opened->at_s <= FOLLOW_OPENED_S) {
-        opened->node = 0;
+    if (follow_was_opened(a->v, vfs_node(run->d->id, run->from))) {
         job_reached(job_of(a), run->number);
         return AHEAD_SKIP;
     }

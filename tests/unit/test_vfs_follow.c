@@ -16,7 +16,8 @@
 #define WINDOW 256u  /* a quarter of ct_config's cache */
 #define PASSED 4096u /* FOLLOW_PASSED */
 
-/* Of the folder "slow": it is answered when it is submitted a second time. */
+/* With holds_listing set, the next listing waits in slow_listing until it is submitted again. */
+static atomic_bool holds_listing;
 static struct zc_req *_Atomic slow_listing;
 
 static int folder_probe(struct zc_backend *be, struct zc_error *err)
@@ -27,7 +28,7 @@ static int folder_probe(struct zc_backend *be, struct zc_error *err)
 static void folder_submit(struct zc_backend *be, struct zc_req *req)
 {
     static const uint8_t zeros[SIZE];
-    if (req->op == ZC_OP_LIST && *req->path && !atomic_load(&slow_listing)) {
+    if (req->op == ZC_OP_LIST && atomic_exchange(&holds_listing, false)) {
         atomic_store(&slow_listing, req);
     } else if (req->op == ZC_OP_LIST) {
         char(*names)[12] = calloc(FILES + 1, sizeof(*names));
@@ -237,6 +238,7 @@ static void a_slow_listing_keeps_its_place(void **state)
     struct zc_follow_request req = {.paths = (const char *const[]){"slow"}, .n = 1};
     struct zc_follow_stats s;
     unsigned files[FILES];
+    atomic_store(&holds_listing, true);
     assert_int_equal(zc_vfs_follow(t->w.v, &req, 0, &s), 0);
     t->job = s.job;
     shuffle(files, 0);
@@ -268,6 +270,27 @@ static void a_reader_goes_its_way(void **state)
         assert_true(reads(t, files[i]));
     }
     has_fetched(t, WINDOW + 100);
+}
+
+/* Files at the same place of two folders are both remembered, so the job does not wait for the reader. */
+static void a_reader_is_first_in_two_folders(void **state)
+{
+    struct reading *t = *state;
+    const char *const paths[] = {"00001", "slow/00001"};
+    struct zc_follow_stats s;
+    struct zc_node node;
+    char names[FILES * 8];
+    assert_int_equal(vt_walk(&t->w, "slow", &node), 0);
+    assert_int_equal(vt_list(&t->w, node.id, names), 0);
+    follow(t, NULL, 0, false);
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(vt_walk(&t->w, paths[i], &node), 0);
+        zc_vfs_opened(t->w.v, node.id);
+    }
+    struct zc_follow_request req = {.job = t->job, .paths = paths, .n = 2, .last = true};
+    assert_int_equal(zc_vfs_follow(t->w.v, &req, 10000, &s), 0);
+    assert_true(s.finished);
+    assert_int_equal(s.read, 2);
 }
 
 /* A file that nobody reads leaves the window when the reader is far enough, so the job comes to its end. */
@@ -324,9 +347,13 @@ static void what_cannot_be_read_is_counted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        READING_TEST(a_reader_finds_each_file),       READING_TEST(the_window_stays),
-        READING_TEST(a_reader_goes_its_way),          READING_TEST(opens_from_memory_count),
-        READING_TEST(what_cannot_be_read_is_counted), READING_TEST(a_slow_listing_keeps_its_place),
+        READING_TEST(a_reader_finds_each_file),
+        READING_TEST(the_window_stays),
+        READING_TEST(a_reader_goes_its_way),
+        READING_TEST(opens_from_memory_count),
+        READING_TEST(what_cannot_be_read_is_counted),
+        READING_TEST(a_slow_listing_keeps_its_place),
+        READING_TEST(a_reader_is_first_in_two_folders),
         READING_TEST(a_file_that_is_passed_leaves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
