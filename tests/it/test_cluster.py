@@ -883,7 +883,8 @@ def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
         assert warm.wait(120) == 0
     took = time.monotonic() - began  # a node may own both large pieces
     came = cluster.peers(1)["bytes_in"] - came - sum(data.sizes[path] for path in paths)
-    assert came > 5 << 20 and took > 0.9 * came / (4 << 20), (came, took)
+    last = 16 << 20 if came > 32 << 20 else 0  # a request is paid for after it has begun
+    assert came > 5 << 20 and took > 0.9 * (came - last) / (4 << 20), (came, took)
 
 
 def test_a_node_bounds_what_others_warm_from_it(make, data):
