@@ -11,7 +11,7 @@
 
 /* Of all that is written, by any module: raise it with each change, also of a struct that is written as
    a whole. Programs with different numbers do not take over from each other. */
-#define ZC_STATE_FORMAT 9
+#define ZC_STATE_FORMAT 10
 
 struct zc_state {
     bool loads;
