@@ -1,0 +1,140 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the releases have stored, mounted and agreed on goes on with this program. Their own programs take part, built
+once from the history of this repository."""
+
+import copy
+import glob
+import os
+import shutil
+import subprocess
+
+import pytest
+from conftest import ROOT, make_bytes
+from loopback import Nodes
+from servers import s3
+from zcache import wait_for
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
+
+RELEASES = ["0984e47", "a56782e", "0761e2d"]
+WRITING = RELEASES[1:]
+FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
+
+
+@pytest.fixture
+def release(request, zc, work):
+    """The command of a release. `zc` clears its mounts away."""
+    binary = os.path.join(s3.CACHE, "bin", "zcache-" + request.param)
+    if not os.path.exists(binary):
+        tree = os.path.join(work, "tree")
+        subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
+        subprocess.run(["git", "checkout", "--quiet", request.param], cwd=tree, check=True)
+        os.makedirs(tree + "/subprojects/packagecache")
+        for archive in glob.glob(ROOT + "/subprojects/packagecache/*.tar.gz"):
+            shutil.copy(archive, tree + "/subprojects/packagecache")
+        subprocess.run([tree + "/scripts/build", "-Dtests=false"], check=True)
+        shutil.move(tree + "/build/zcache", binary)
+    old = copy.copy(zc)
+    old.binary, old.place = binary, zc.place
+    return old
+
+
+@pytest.fixture
+def store(proxy, new_bucket):
+    """-> source, variables, the proxy before it, a function that reads a key"""
+    faults, server = proxy
+    bucket = new_bucket(server, FILES)
+
+    def get(key):
+        return server.client().get_object(Bucket=bucket, Key=key)["Body"].read()
+
+    return f"s3://{bucket}", {**server.env(), "AWS_ENDPOINT_URL": faults.url}, faults, get
+
+
+def of(releases):
+    return pytest.mark.parametrize("release", releases, indirect=True)
+
+
+def has_all(mount):
+    return all(mount.read(name) == data for name, data in FILES.items())
+
+
+@of(RELEASES)
+def test_a_kept_cache(zc, release, store):
+    source, env, _, _ = store
+    first = release.mount(source, env=env, keep=True)
+    assert has_all(first) and first.umount().returncode == 0
+    second = zc.mount(source, env=env, keep=True, point=first.path, cache=first.cache)
+    assert has_all(second) and second.requests()["gets"] == 0
+
+
+@of(RELEASES)
+@pytest.mark.parametrize("old_one", [1, 2], ids=["is-joined", "joins"])
+@pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
+def test_one_cluster(zc, release, store, work, old_one, secret):
+    """They see one ring, and each gets from the other what that one has fetched."""
+    source, env, faults, _ = store
+    key = os.path.join(work, "key")
+    with open(os.open(key, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as f:
+        f.write("A" * 43 + "=\n")
+    options = ["--cluster-key", key] * secret
+    nodes = [Nodes(release if i == old_one else zc).start(i, source, *options, env=env) for i in (1, 2)]
+    Nodes.meet(*nodes)
+    assert has_all(nodes[0])
+    faults.fault("denied", 1, 0, "/d/")
+    assert has_all(nodes[1])
+    assert all(node.status()["cluster"]["peers"]["bytes_in"] > 0 for node in nodes)
+    assert nodes[old_one - 1].umount().returncode == 0
+    wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
+
+
+@of(RELEASES)
+def test_a_node_stays_the_same(zc, release, store):
+    source, env, _, _ = store
+    first = Nodes(release).start(1, source, env=env)
+    [was] = first.status()["cluster"]["members"]
+    assert first.umount().returncode == 0
+    [member] = Nodes(zc).start(1, source, env=env, point=first.path, cache=first.cache).status()["cluster"]["members"]
+    assert member["id"] == was["id"]
+
+
+@of(WRITING)
+def test_staged_files(zc, release, store):
+    """Closed while the store took nothing; then the daemon was killed."""
+    source, env, faults, get = store
+    written = {"new": make_bytes(5000, -1), "d/0": make_bytes(7000, -2), "long": make_bytes(20 << 20, -3)}
+    first = release.mount(source, "--writable", "--write-back", env=env)
+    for method in "PUT", "POST":
+        faults.fault("slowdown", 1, 0, method + " /")
+    for name, data in written.items():
+        with open(first.join(name), "wb") as f:
+            f.write(data)
+    first.kill()
+    faults.clear()
+    second = zc.mount(source, "--writable", env=env, point=first.path, cache=first.cache)
+    assert {name: second.read(name) for name in written} == written
+    assert second.umount().returncode == 0
+    assert {name: get(name) for name in written} == written
+
+
+@of(WRITING)
+def test_a_snapshot(zc, release, store, work):
+    source, env, _, _ = store
+    names = os.path.join(work, "names")
+    release.ok("snapshot", "save", names, release.mount(source, env=env).path)
+    m = zc.mount(source, "--snapshot", names, env=env)
+    lists = m.requests()["lists"]
+    assert len(os.listdir(m.join("d"))) == 20 and has_all(m) and m.requests()["lists"] == lists
+
+
+@of(RELEASES[2:])
+def test_a_mount_goes_on(zc, release, store):
+    """With this program or with its own."""
+    source, env, _, _ = store
+    m = release.mount(source, env=env)
+    with open(m.join("large"), "rb") as f:
+        zc.run("upgrade", "--program", zc.binary, m.path, env=env)
+        m.pid = m.status()["pid"]
+        assert f.read() == FILES["large"] and has_all(m)
+    zc.ok("umount", m.path)
+    m.ended()
