@@ -249,7 +249,7 @@ static struct zc_cluster *world_cluster(struct pt_world *w, uint8_t own_weight, 
                                         uint64_t started_ms)
 {
     struct zc_cluster_node n[3] = {0};
-    struct zc_cluster *c;
+    struct zc_cluster *c = NULL;
     for (unsigned i = 0; i < 3; i++) {
         n[i].started_ms = started_ms;
         n[i].id[0] = (uint8_t)i;
