@@ -142,7 +142,8 @@ void edit_start(const struct edit *what, const char *name, const char *to_name)
 
 void edit_again(struct edit *e)
 {
-    int r = e->begin(e);
+    /* The source may have been removed while it waited. */
+    int r = atomic_load(&e->src->removed) ? -ESTALE : e->begin(e);
     if (r < 0)
         edit_end(e, r);
 }

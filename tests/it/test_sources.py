@@ -635,6 +635,37 @@ def test_a_removed_one_may_be_frozen(zc, work, folder):
         s3.stop()
 
 
+def test_removing_a_source_while_opens_for_appending_ask_its_store(zc, folder, work):
+    s3 = S3Store("versitygw", os.path.join(work, "server"))
+    try:
+        s3.put_many({"data/a/empty": b"", "data/b/other": b"x"})
+        m = zc.mount([f"/s3={s3.url('data')}", f"/dir={folder.url('a')}"], "--writable", env=s3.env)
+        assert os.listdir(m.join("s3/a")) + os.listdir(m.join("s3/b")) == ["empty", "other"]
+        time.sleep(2.1)  # what is known of a file that is to be changed counts for a second
+        s3.freeze()
+        ends = []
+
+        def append(path):
+            try:
+                os.close(os.open(m.join(path), os.O_WRONLY | os.O_CREAT | os.O_APPEND))
+            except OSError as e:
+                ends.append(e.errno)
+
+        threads = [threading.Thread(target=append, args=(p,), daemon=True) for p in ("s3/a/empty", "s3/b/new")]
+        for t in threads:
+            t.start()
+        wait_for(lambda: sources_of(m)["/s3"]["backend"]["in_flight"] >= 2)
+        time.sleep(0.2)  # both may have been the first one's
+        zc.ok("source", "remove", m, "/s3", timeout=15)
+        for t in threads:
+            t.join(10)
+        assert set(ends) <= {errno.ESTALE, errno.ENOENT} and len(ends) == 2, ends
+        assert m.read("dir/f") == b"in a"
+    finally:
+        s3.thaw()
+        s3.stop()
+
+
 def test_a_directory_whose_file_system_hangs(zc, folder):
     """Here another mount, whose daemon stands still: as on NFS without its server, calls do not come back."""
     below = zc.mount(folder.url("h"))
