@@ -326,7 +326,7 @@ struct zc_backend_ops {
    over that of the backend that it holds. */
 struct zc_traits {
     uint64_t part_size;  /* bytes that a get should ask for at least when it reads ahead */
-    uint64_t part_most;  /* and at most, where a connection is fast; 0: always part_size */
+    uint64_t part_most;  /* and at most, of a long range; 0: always part_size */
     unsigned part_limit; /* gets in flight that the source can take */
     bool pages_cheap;    /* a page of a listing costs no more than a stat */
     bool wired;          /* answers come over connections */

@@ -95,7 +95,8 @@ int zc_fetch_src_new(struct zc_fetch *f, struct zc_backend *be, const char *iden
     s->fetch = f;
     s->be = be;
     s->cut = be->cut;
-    fetch_part_init(s, be->traits.part_size, be->cut ? 0 : be->traits.part_most);
+    s->part = ZC_MAX(be->traits.part_size / f->cfg.chunk_size, 1u) * f->cfg.chunk_size;
+    s->part_most = be->traits.part_most;
     pthread_mutex_lock(&f->lock);
     zc_list_push_back(&f->srcs, &s->link);
     pthread_mutex_unlock(&f->lock);

@@ -17,6 +17,10 @@
 #include <errno.h>
 #include <string.h>
 
+/* Stores give each connection so much and no more (S3: 50 to 100 MB/s). So many GETs at a time fill
+   a network, and a range that would have more gets longer ones. */
+#define FLIGHTS_MANY 16u
+
 /* ------------------------------------------------------------------ waiters */
 
 void fetch_wake_all(struct zc_list *ready, int err)
@@ -227,8 +231,6 @@ static int flight_data(struct zc_req *req, const void *data, size_t n)
     uint64_t cs = o->fetch->cfg.chunk_size;
     const uint8_t *p = data;
 
-    if (fl->began_ns == 0)
-        fl->began_ns = zc_now_ns();
     while (n) {
         uint64_t at = fl->off + fl->pos;
         uint32_t c = (uint32_t)(at / cs);
@@ -312,8 +314,6 @@ void fetch_flight_end(struct fetch_flight *fl, int err)
         err = -EBADMSG; /* the backend broke its promise */
     else if (!len)
         err = 0; /* what went wrong after the last byte harms nobody */
-    if (err == 0 && !fl->mem)
-        fetch_part_learn(src, fl->len, zc_now_ns() - fl->began_ns);
     /* At once: who comes when the marks are gone has a flight of his own, and waits for that. */
     pthread_mutex_lock(&o->lock);
     zc_list_del(&fl->link);
@@ -532,7 +532,8 @@ static void flight_give_up(struct zc_object *o, uint64_t off, uint64_t len, int 
 int fetch_start(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio, unsigned how)
 {
     struct fetch_run run = {.off = off, .end = off + len, .prio = prio, .how = how};
-    uint64_t part = fetch_part_of(atomic_load_explicit(&o->src, memory_order_acquire), len);
+    const struct zc_fetch_src *src = atomic_load_explicit(&o->src, memory_order_acquire);
+    uint64_t part = ZC_MAX(src->part, ZC_MIN(len / FLIGHTS_MANY, src->part_most));
     int first_error = 0;
     for (;;) {
         bool in_memory;

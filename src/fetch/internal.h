@@ -54,16 +54,16 @@ struct fetch_chunk {
 struct zc_fetch_src {
     struct zc_list link; /* fetch->srcs */
     struct zc_fetch *fetch;
-    struct zc_backend *be;           /* not to be touched once closed */
-    char *identity, *former;         /* former: see zc_fetch_src_formerly */
-    uint64_t part_least, part_most;  /* bytes of one GET ahead of a reader */
-    _Atomic uint64_t part;           /* what it is now */
-    uint64_t cut;                    /* GETs do not cross multiples of it; 0: they may */
-    _Atomic bool closed;             /* set under fetch->lock */
-    unsigned flying;                 /* flights; under fetch->lock, as the next one */
-    unsigned open;                   /* opens of its objects, but for those for other nodes */
-    _Atomic unsigned lent;           /* loans in use */
-    _Atomic bool no_loans;           /* closed, or about to be */
+    struct zc_backend *be;   /* not to be touched once closed */
+    char *identity, *former; /* former: see zc_fetch_src_formerly */
+    uint64_t part,
+        part_most;         /* bytes of a GET ahead of a reader, in whole chunks; of the longest */
+    uint64_t cut;          /* GETs do not cross multiples of it; 0: they may */
+    _Atomic bool closed;   /* set under fetch->lock */
+    unsigned flying;       /* flights; under fetch->lock, as the next one */
+    unsigned open;         /* opens of its objects, but for those for other nodes */
+    _Atomic unsigned lent; /* loans in use */
+    _Atomic bool no_loans; /* closed, or about to be */
     struct zc_fetch_src_stats stats; /* what is counted */
 };
 
@@ -131,7 +131,6 @@ struct fetch_flight {
     struct zc_list link;      /* object->flights */
     uint64_t off, len;        /* block aligned, but for the object's end */
     uint64_t pos;             /* bytes of len that arrived */
-    int64_t began_ns;         /* when the first of them came */
     uint64_t announced;       /* bytes of len whose blocks are present */
     unsigned how;             /* FETCH_... */
     bool in_memory;           /* counted in fetch->mem_flights */
@@ -248,15 +247,6 @@ void fetch_chunks_leave(struct zc_object *o);
 /* Tells another daemon of it. */
 void fetch_chunks_save(struct zc_object *o, struct zc_state *s);
 void fetch_chunks_free(struct zc_object *o);
-
-/* parts.c */
-/* Bytes of the next GET ahead of a reader: whole chunks. */
-uint64_t fetch_part(const struct zc_fetch_src *s);
-/* The same for each GET of a range of this length. */
-uint64_t fetch_part_of(const struct zc_fetch_src *s, uint64_t len);
-void fetch_part_init(struct zc_fetch_src *s, uint64_t least, uint64_t most);
-/* One connection brought so much in so long. From any thread. */
-void fetch_part_learn(struct zc_fetch_src *s, uint64_t bytes, int64_t ns);
 
 /* flight.c */
 enum {

@@ -283,7 +283,7 @@ static struct span run_up(const struct zc_streams *s, struct run *r, uint64_t wi
 {
     uint64_t cs = s->o->fetch->cfg.chunk_size, size = s->o->size;
     uint64_t want = ZC_MIN(r->to + window, size), from = r->up ? r->up : r->from, to = 0;
-    uint64_t part = fetch_part(atomic_load_explicit(&s->o->src, memory_order_acquire));
+    uint64_t part = atomic_load_explicit(&s->o->src, memory_order_acquire)->part;
     part = ZC_MIN(part, ZC_MAX(window / 2 / cs * cs, cs));
     if (want <= from)
         return (struct span){0};

@@ -83,7 +83,6 @@ unit_tests = [
   ['fetch_turns', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['fetch_closed', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['fetch_moves', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
-  ['fetch_parts', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['stage', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['stage_large', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['loans', ['cachetest.c'], [cache_dep]],
@@ -117,8 +116,7 @@ simulations = ['policy', 'ring_sim']
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'variables', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_sum', 's3_profile', 'opt',
   'typed', 'environment', 'cgroup', 'source', 'saved', 'snapshot', 'state', 'store_names', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
-  'cluster_parts', 'cluster_news', 'peer_directory', 'peer_health', 'peer_referral',
-  'fetch_parts']
+  'cluster_parts', 'cluster_news', 'peer_directory', 'peer_health', 'peer_referral']
 
 # They wait for long, so they start first.
 long = ['peer', 'peer_server', 'member', 'ring_sim', 'policy', 'cache_reopen', 'kept']
