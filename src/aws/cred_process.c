@@ -38,10 +38,8 @@ static int split_end(struct split *s)
 {
     if (!s->open)
         return 0;
-    char **more = reallocarray(s->argv, s->n + 2, sizeof(*more));
-    if (!more)
+    if (!zc_resize(s->argv, s->n + 2))
         return -ENOMEM;
-    s->argv = more;
     zc_buf_addc(&s->word, '\0');
     s->argv[s->n] = zc_buf_steal(&s->word);
     s->argv[s->n + 1] = NULL;

@@ -16,6 +16,7 @@
  */
 #include "backend/move.h"
 
+#include "base/buf.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -296,14 +297,8 @@ static struct move_key *tree_find(struct move *m, const char *name)
     k = m->sorted ? bsearch(&key, m->keys, m->sorted, sizeof(key), key_order) : NULL;
     if (k)
         return k;
-    if (m->n_keys == m->room) {
-        size_t room = ZC_MAX(2 * m->room, (size_t)1000);
-        k = reallocarray(m->keys, room, sizeof(*k));
-        if (!k)
-            return NULL;
-        m->keys = k;
-        m->room = room;
-    }
+    if (!zc_grow(m->keys, m->room, m->n_keys + 1))
+        return NULL;
     key.name = strdup(name);
     m->keys[m->n_keys] = key;
     return key.name ? &m->keys[m->n_keys++] : NULL;

@@ -121,3 +121,20 @@ char *zc_buf_steal(struct zc_buf *b)
     b->len = b->cap = 0;
     return p;
 }
+
+bool zc_array_resize(void *array, size_t n, size_t size)
+{
+    void **p = array, *more = n <= SIZE_MAX / size ? realloc(*p, n * size) : NULL;
+    if (more)
+        *p = more;
+    return more != NULL;
+}
+
+size_t zc_array_grow(void *array, size_t cap, size_t need, size_t size)
+{
+    size_t more = ZC_MAX(need, 2 * cap);
+    if (!zc_array_resize(array, more, size))
+        return cap;
+    memset(*(char **)array + cap * size, 0, (more - cap) * size);
+    return more;
+}

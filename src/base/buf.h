@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Growable byte buffer with a hard ceiling; always NUL-terminated once it holds something. */
+/* Arrays that grow. A zc_buf is one of bytes with a hard ceiling, and always NUL-terminated once it
+   holds something. */
 #ifndef ZC_BUF_H
 #define ZC_BUF_H
 
@@ -30,5 +31,15 @@ int zc_buf_reserve(struct zc_buf *b, size_t n);
 int zc_buf_add_urlenc(struct zc_buf *b, const char *s, size_t n, bool keep_slash);
 /* Moves the string out (never NULL on success; NULL if an append failed). Caller frees. */
 char *zc_buf_steal(struct zc_buf *b);
+
+/* Gives an array, which is a pointer variable, n > 0 elements. False without memory: it stays. */
+#define zc_resize(array, n) zc_array_resize(&(array), n, sizeof(__typeof__(*(array))))
+/* Likewise, to `need` elements at least, if the variable `cap` says that it has fewer. It at least
+   doubles then, and the new elements are zero. `cap` and `need` are evaluated more than once. */
+#define zc_grow(array, cap, need)                                                                  \
+    ((need) <= (cap) ||                                                                            \
+     (need) <= ((cap) = zc_array_grow(&(array), cap, need, sizeof(__typeof__(*(array))))))
+bool zc_array_resize(void *array, size_t n, size_t size);
+size_t zc_array_grow(void *array, size_t cap, size_t need, size_t size);
 
 #endif

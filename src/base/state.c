@@ -2,6 +2,8 @@
 /* See state.h. */
 #include "base/state.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -152,13 +154,11 @@ void zc_state_text(struct zc_state *s, char **text)
 
 static uint32_t state_add_fd(struct zc_state *s, int fd)
 {
-    int *all = reallocarray(s->fds, s->n_fds + 1, sizeof(*all));
-    if (!all) {
+    if (!zc_resize(s->fds, s->n_fds + 1)) {
         zc_state_fail(s, -ENOMEM);
         return 0;
     }
-    s->fds = all;
-    all[s->n_fds] = fd;
+    s->fds[s->n_fds] = fd;
     return s->n_fds++;
 }
 

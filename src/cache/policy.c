@@ -69,6 +69,8 @@
  * picking keys by hash.
  */
 #include "cache/policy.h"
+
+#include "base/buf.h"
 #include "cache/policy_gaps.h"
 #include "cache/policy_history.h"
 
@@ -399,10 +401,8 @@ static int policy_reach(struct zc_policy *p, uint32_t slot)
     uint32_t need = (slot >> SEGMENT_BITS) + 1;
     if (need <= p->n_segments)
         return 0;
-    struct slot **more = realloc(p->segments, need * sizeof(struct slot *));
-    if (!more)
+    if (!zc_resize(p->segments, need))
         return -ENOMEM;
-    p->segments = more;
     while (p->n_segments < need) {
         p->segments[p->n_segments] = calloc(SEGMENT, sizeof(struct slot));
         if (!p->segments[p->n_segments])

@@ -6,6 +6,8 @@
  */
 #include "cache/table.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 
 #define TABLE_FIRST 1024
@@ -66,14 +68,8 @@ static int table_grow(struct table *t)
 
 static int table_add_page(struct table *t)
 {
-    struct slot **pages = realloc(t->pages, (t->npages + 1) * sizeof(struct slot *));
-    if (!pages)
+    if (!zc_resize(t->pages, t->npages + 1) || !zc_resize(t->left, t->npages + 1))
         return -ENOMEM;
-    t->pages = pages;
-    struct left ***left = realloc(t->left, (t->npages + 1) * sizeof(struct left **));
-    if (!left)
-        return -ENOMEM;
-    t->left = left;
     t->left[t->npages] = NULL;
     t->pages[t->npages] = calloc(TABLE_PAGE, sizeof(struct slot));
     if (!t->pages[t->npages])

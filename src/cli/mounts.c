@@ -111,12 +111,10 @@ static int mounted_run(struct zc_mounted *m, size_t n, long timeout_ms, struct z
 /* Takes the socket over. */
 static int mounted_add(struct zc_mounted_list *l, struct zc_mounted m)
 {
-    struct zc_mounted *all = reallocarray(l->m, l->n + 1, sizeof(*all));
-    if (!all) {
+    if (!zc_resize(l->m, l->n + 1)) {
         free(m.socket);
         return -ENOMEM;
     }
-    l->m = all;
     l->m[l->n++] = m;
     return 0;
 }

@@ -23,14 +23,12 @@ static struct zc_path_group *paths_group(struct zc_paths *p, const struct zc_mnt
     char *socket = zc_target_socket(&p->mnts, m, err);
     if (!socket)
         return NULL;
-    struct zc_path_group *g = realloc(p->groups, (p->n + 1) * sizeof(*g));
-    if (!g) {
+    if (!zc_resize(p->groups, p->n + 1)) {
         free(socket);
         zc_error_set(err, -ENOMEM, "no memory");
         return NULL;
     }
-    p->groups = g;
-    g = &p->groups[p->n++];
+    struct zc_path_group *g = &p->groups[p->n++];
     *g = (struct zc_path_group){.mnt = m, .socket = socket, .list.max = SIZE_MAX / 4};
     return g;
 }

@@ -2,6 +2,8 @@
 /* See members.h. */
 #include "cluster/members.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -16,11 +18,9 @@ static int indices_insert(struct cluster_indices *x, unsigned at, const uint8_t 
     if (x->n == ZC_CLUSTER_NODES_MAX)
         return -ENOSPC;
     if (x->n == x->end) {
-        struct cluster_index *p = realloc(x->all, (x->end + 1) * sizeof(*p));
-        if (!p)
+        if (!zc_resize(x->all, x->end + 1))
             return -ENOMEM;
-        x->all = p;
-        p[x->end].index = x->end;
+        x->all[x->end].index = x->end;
         x->end++;
     }
     struct cluster_index new = {.index = x->all[x->n].index};

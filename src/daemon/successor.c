@@ -41,11 +41,9 @@ static int successor_hear_all(const struct zc_daemon *d, int **sockets, uint32_t
             return got;
         if (got < 0 || strcmp(word, ZC_UPGRADE_SOCKETS) != 0)
             return got == ZC_UPGRADE_FDS || got < 0 ? got : -EPROTO;
-        int *all = reallocarray(*sockets, *n + (uint32_t)got, sizeof(*all));
-        if (!all)
+        if (!zc_resize(*sockets, *n + (uint32_t)got))
             return -ENOMEM;
-        memcpy(all + *n, fd, (size_t)got * sizeof(*all));
-        *sockets = all;
+        memcpy(*sockets + *n, fd, (size_t)got * sizeof(*fd));
         *n += (uint32_t)got;
     }
 }

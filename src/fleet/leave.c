@@ -58,14 +58,8 @@ static int share_file(void *user, const struct zc_cache_resident *r)
     const char *at = json_string_value(json_object_getn(s->cfg->places, r->source, r->source_len));
     if (!at || r->id.id.hi % s->shares != s->share || !share_owned(s, r))
         return 0;
-    if (s->n == s->cap) {
-        size_t cap = s->cap ? 2 * s->cap : 1024;
-        char **p = realloc(s->paths, cap * sizeof(*p));
-        if (!p)
-            return -ENOMEM;
-        s->paths = p;
-        s->cap = cap;
-    }
+    if (!zc_grow(s->paths, s->cap, s->n + 1))
+        return -ENOMEM;
     s->paths[s->n] = zc_text_format("%s%s%.*s", at, *at ? "/" : "", (int)r->path_len, r->path);
     return s->paths[s->n++] ? 0 : -ENOMEM;
 }

@@ -217,10 +217,8 @@ static int parse(struct seeds *s, const char *text, struct zc_error *err)
     for (const char *p = text; *p;) {
         size_t n = strcspn(p, ", ");
         if (n > 0) {
-            struct seed *names = realloc(s->names, (s->n + 1) * sizeof(*names));
-            if (!names)
+            if (!zc_resize(s->names, s->n + 1))
                 return zc_error_set(err, -ENOMEM, "no memory");
-            s->names = names;
             int r = parse_one(p, n, &s->names[s->n], err);
             if (r < 0)
                 return r;

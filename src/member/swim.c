@@ -56,14 +56,8 @@ static void timer_sift(struct zc_swim *s, uint32_t i, struct timer *t)
 
 void timer_set(struct zc_swim *s, struct timer *t, int64_t at)
 {
-    if (!t->place && s->timers_n + 1 >= s->timers_cap) {
-        uint32_t cap = s->timers_cap ? s->timers_cap * 2 : 16;
-        struct timer **more = reallocarray(s->timers, cap, sizeof(struct timer *));
-        if (!more)
-            return;
-        s->timers = more;
-        s->timers_cap = cap;
-    }
+    if (!t->place && !zc_grow(s->timers, s->timers_cap, s->timers_n + 2))
+        return;
     t->at = at;
     timer_sift(s, t->place ? t->place : ++s->timers_n, t);
 }

@@ -175,14 +175,9 @@ static void names_remove(struct zc_swim *s, uint32_t m)
 static bool slots_grow(struct zc_swim *s)
 {
     uint32_t cap = s->slots_cap ? s->slots_cap * 2 : 8;
-    struct member *members = reallocarray(s->members, cap, sizeof(*members));
-    if (!members)
+    if (!zc_resize(s->members, cap) || !zc_resize(s->names, cap))
         return false;
-    s->members = members;
-    uint32_t *names = reallocarray(s->names, cap, sizeof(*names));
-    if (!names)
-        return false;
-    s->names = memset(names, 0xff, cap * sizeof(*names));
+    memset(s->names, 0xff, cap * sizeof(*s->names));
     s->slots_cap = cap;
     for (uint32_t m = 0; m < s->slots; m++)
         names_put(s, m);
@@ -308,14 +303,8 @@ size_t member_pick(struct zc_swim *s, unsigned want, uint32_t except, uint32_t *
 
 void member_into_order(struct zc_swim *s, uint32_t m)
 {
-    if (s->order_n == s->order_cap) {
-        uint32_t cap = s->order_cap ? s->order_cap * 2 : 8;
-        uint32_t *p = realloc(s->order, cap * sizeof(*p));
-        if (!p)
-            return; /* it gets its place when the order is made anew */
-        s->order = p;
-        s->order_cap = cap;
-    }
+    if (!zc_grow(s->order, s->order_cap, s->order_n + 1))
+        return; /* it gets its place when the order is made anew */
     s->order[s->order_n++] = m;
     uint32_t at = swim_random_below(s, s->order_n);
     s->order[s->order_n - 1] = s->order[at];

@@ -20,16 +20,7 @@
 
 static struct net_sock *sockets_at(struct net_loop *l, int fd)
 {
-    if ((size_t)fd >= l->n_socks) {
-        size_t n = ZC_MAX(l->n_socks * 2, (size_t)fd + 64);
-        struct net_sock *socks = reallocarray(l->socks, n, sizeof(*socks));
-        if (!socks)
-            return NULL;
-        memset(socks + l->n_socks, 0, (n - l->n_socks) * sizeof(*socks));
-        l->socks = socks;
-        l->n_socks = n;
-    }
-    return &l->socks[fd];
+    return zc_grow(l->socks, l->n_socks, (size_t)fd + 1) ? &l->socks[fd] : NULL;
 }
 
 curl_socket_t net_socket_open(void *loop, curlsocktype purpose, struct curl_sockaddr *addr)

@@ -3,6 +3,8 @@
    and are never taken back, so that nothing has to know its own place. */
 #include "net/timers.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 
 static bool timers_before(const struct net_timer *a, const struct net_timer *b)
@@ -12,14 +14,8 @@ static bool timers_before(const struct net_timer *a, const struct net_timer *b)
 
 int net_timers_add(struct net_timers *t, int64_t at_ns, void (*fn)(void *, bool), void *arg)
 {
-    if (t->n == t->cap) {
-        size_t cap = t->cap ? t->cap * 2 : 16;
-        struct net_timer *heap = reallocarray(t->heap, cap, sizeof(*heap));
-        if (!heap)
-            return -ENOMEM;
-        t->heap = heap;
-        t->cap = cap;
-    }
+    if (!zc_grow(t->heap, t->cap, t->n + 1))
+        return -ENOMEM;
     struct net_timer new = {.at_ns = at_ns, .seq = t->seq++, .fn = fn, .arg = arg};
     size_t i = t->n++;
     while (i > 0 && timers_before(&new, &t->heap[(i - 1) / 2])) {

@@ -6,12 +6,10 @@
 
 char *zc_opt_own(struct zc_opt_args *args, char *take)
 {
-    char **all = take ? realloc(args->own, (args->n_own + 1) * sizeof(*all)) : NULL;
-    if (!all) {
+    if (!take || !zc_resize(args->own, args->n_own + 1)) {
         free(take);
         return NULL;
     }
-    args->own = all;
     args->own[args->n_own++] = take;
     return take;
 }

@@ -80,13 +80,9 @@ static size_t body_wants(const struct peer_body *b)
 /* Keeps n bytes more of `want`. */
 static int body_keep(struct peer_body *b, const uint8_t *p, size_t n, size_t want)
 {
-    if (b->cap < want) {
-        uint8_t *more = realloc(b->piece, want);
-        if (!more)
-            return -ENOMEM;
-        b->piece = more;
-        b->cap = want;
-    }
+    if (b->cap < want && !zc_resize(b->piece, want))
+        return -ENOMEM;
+    b->cap = ZC_MAX(b->cap, want);
     memcpy(b->piece + b->have, p, n);
     b->have += n;
     return 0;

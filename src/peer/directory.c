@@ -68,16 +68,7 @@ static void directory_news(struct peer_directory *d, uint64_t key, const uint8_t
 /* How much of the news a node has heard. NULL without memory. Under the lock. */
 static uint64_t *directory_heard(struct peer_directory *d, unsigned node)
 {
-    if (node >= d->n_heard) {
-        unsigned n = node + 16;
-        uint64_t *heard = realloc(d->heard, n * sizeof(*heard));
-        if (!heard)
-            return NULL;
-        memset(heard + d->n_heard, 0, (n - d->n_heard) * sizeof(*heard));
-        d->heard = heard;
-        d->n_heard = n;
-    }
-    return &d->heard[node];
+    return zc_grow(d->heard, d->n_heard, node + 1) ? &d->heard[node] : NULL;
 }
 
 unsigned peer_directory_tell(struct peer_directory *d, struct zc_cluster *c,

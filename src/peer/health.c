@@ -2,6 +2,8 @@
 /* See health.h. */
 #include "peer/health.h"
 
+#include "base/buf.h"
+
 #include <string.h>
 
 #define HEALTH_LATE 3 /* in a row */
@@ -24,16 +26,7 @@ void peer_health_free(struct peer_health *h)
 /* Under the lock; NULL without memory: then nothing is known of it. */
 static struct peer_node_health *health_of(struct peer_health *h, unsigned node)
 {
-    if (node >= h->n) {
-        unsigned n = ZC_MAX(node + 1, h->n * 2);
-        struct peer_node_health *more = realloc(h->nodes, n * sizeof(*more));
-        if (!more)
-            return NULL;
-        memset(more + h->n, 0, (n - h->n) * sizeof(*more));
-        h->nodes = more;
-        h->n = n;
-    }
-    return &h->nodes[node];
+    return zc_grow(h->nodes, h->n, node + 1) ? &h->nodes[node] : NULL;
 }
 
 static bool health_is_aside(const struct peer_node_health *n, int64_t now_ns)

@@ -47,14 +47,8 @@ static void notice_put(struct peer_notice *to, const char *source, const char *p
                        enum zc_changed what)
 {
     size_t head = strlen(source) + 1;
-    if (to->n == to->cap) {
-        unsigned cap = to->cap ? 2 * to->cap : 4;
-        struct zc_peer_change *of = reallocarray(to->of, cap, sizeof(*of));
-        if (!of)
-            return;
-        to->of = of;
-        to->cap = cap;
-    }
+    if (!zc_grow(to->of, to->cap, to->n + 1))
+        return;
     char *text = malloc(head + n + 1);
     if (!text)
         return;

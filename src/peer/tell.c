@@ -207,15 +207,8 @@ static int tell_start(struct tell_node *n, const struct zc_cluster_node *to)
 /* NULL: without memory, or another node is still being told under its number. */
 static struct tell_node *tell_node(struct peer_tell *t, const struct zc_cluster_node *to)
 {
-    if (to->index >= t->n_nodes) {
-        unsigned more = ZC_MAX(to->index + 1, 2 * t->n_nodes);
-        struct tell_node **nodes = reallocarray(t->nodes, more, sizeof(struct tell_node *));
-        if (!nodes)
-            return NULL;
-        memset(nodes + t->n_nodes, 0, (more - t->n_nodes) * sizeof(struct tell_node *));
-        t->nodes = nodes;
-        t->n_nodes = more;
-    }
+    if (!zc_grow(t->nodes, t->n_nodes, to->index + 1))
+        return NULL;
     struct tell_node *n = t->nodes[to->index];
     if (n && memcmp(n->id, to->id, ZC_NODE_ID) == 0)
         return n;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapshot/format.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -40,14 +42,8 @@ void zc_snapshot_writer_free(struct zc_snapshot_writer *w)
 int zc_snapshot_add(struct zc_snapshot_writer *w, struct zc_digest dir, uint32_t page,
                     const void *p, size_t n)
 {
-    if (page == 0 && w->n == w->cap) {
-        size_t cap = w->cap ? w->cap * 2 : 1024;
-        struct snapshot_dir *dirs = realloc(w->dirs, cap * sizeof(*dirs));
-        if (!dirs)
-            return -ENOMEM;
-        w->dirs = dirs;
-        w->cap = cap;
-    }
+    if (page == 0 && !zc_grow(w->dirs, w->cap, w->n + 1))
+        return -ENOMEM;
     if (page == 0) {
         struct snapshot_dir *d = &w->dirs[w->n++];
         *d = (struct snapshot_dir){.at = htole64(w->at)};

@@ -102,12 +102,10 @@ static int plan_add(struct zc_plan *p, struct zc_plan_source *take, struct zc_er
     }
     if (r == 0 && p->n == PLAN_SOURCES_MAX)
         r = zc_error_set(err, -E2BIG, "there are more than %d sources", PLAN_SOURCES_MAX);
-    struct zc_plan_source **all = r == 0 ? realloc(p->s, (p->n + 1) * sizeof(*all)) : NULL;
-    if (!all) {
+    if (r < 0 || !zc_resize(p->s, p->n + 1)) {
         zc_plan_source_free(take);
         return r < 0 ? r : zc_error_set(err, -ENOMEM, "no memory");
     }
-    p->s = all;
     p->s[p->n++] = take;
     return 0;
 }

@@ -188,9 +188,7 @@ static void file_save(struct zc_stage *s, struct zc_state *st, struct zc_staged 
 
 static struct zc_staged *saved_add(struct zc_stage *s, struct zc_state *st)
 {
-    struct zc_staged **all = realloc(s->saved, (s->saved_n + 1) * sizeof(struct zc_staged *));
-    struct zc_staged *f = all ? file_load(s, st) : NULL;
-    s->saved = all ? all : s->saved;
+    struct zc_staged *f = zc_resize(s->saved, s->saved_n + 1) ? file_load(s, st) : NULL;
     if (f)
         s->saved[s->saved_n++] = f;
     else

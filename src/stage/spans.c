@@ -2,6 +2,8 @@
 /* See spans.h. */
 #include "stage/spans.h"
 
+#include "base/buf.h"
+
 #include <assert.h>
 #include <errno.h>
 #include <string.h>
@@ -27,12 +29,10 @@ bool spans_note(struct stage_spans *sp, uint64_t size, uint64_t bytes, uint64_t 
     uint32_t n = spans_count(size, bytes);
     if (n <= sp->n)
         return true;
-    struct span *at = realloc(sp->at, n * sizeof(*at));
-    if (!at)
+    if (!zc_resize(sp->at, n))
         return false;
-    sp->at = at;
     while (sp->n < n)
-        at[sp->n++] = (struct span){.changed = changed, .where = SPAN_HERE};
+        sp->at[sp->n++] = (struct span){.changed = changed, .where = SPAN_HERE};
     return true;
 }
 

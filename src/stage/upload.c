@@ -125,12 +125,10 @@ bool upload_wrote(struct stage_upload *up, uint64_t off, uint64_t end, uint64_t 
     if (n <= up->n)
         return true;
     n = ZC_MAX(n, up->n + up->n / 2);
-    struct upload_part *parts = realloc(up->parts, n * sizeof(*parts));
-    if (!parts)
+    if (!zc_resize(up->parts, n))
         return false;
-    up->parts = parts;
     while (up->n < n)
-        parts[up->n++] = news;
+        up->parts[up->n++] = news;
     return true;
 }
 

@@ -2,6 +2,8 @@
 /* Which directories are in memory, and how nodes lead to them. */
 #include "vfs/internal.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -54,14 +56,10 @@ static void dir_free(struct zc_vfs *v, struct vfs_dir *d)
 
 int vfs_dirs_grow(struct zc_vfs *v, uint32_t cap)
 {
-    struct vfs_dir **dirs = reallocarray(v->dirs, cap, sizeof(struct vfs_dir *));
-    v->dirs = dirs ? dirs : v->dirs;
-    uint32_t *ids = dirs ? reallocarray(v->free_ids, cap, sizeof(*ids)) : NULL;
-    if (!ids)
+    if (!zc_resize(v->dirs, cap) || !zc_resize(v->free_ids, cap))
         return -ENOMEM;
-    v->free_ids = ids;
     while (v->dirs_cap < cap)
-        dirs[v->dirs_cap++] = NULL;
+        v->dirs[v->dirs_cap++] = NULL;
     return 0;
 }
 

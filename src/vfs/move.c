@@ -5,6 +5,8 @@
  */
 #include "vfs/written.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -101,14 +103,12 @@ void vfs_dir_unlinked(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index)
 static void dir_repath(struct vfs_dir *d, size_t n, const char *to)
 {
     char *was = d->path, *now = malloc(strlen(to) + strlen(was + n) + 1);
-    char **former = now ? realloc(d->former, (d->former_n + 1) * sizeof(*former)) : NULL;
-    if (!former) {
+    if (!now || !zc_resize(d->former, d->former_n + 1)) {
         free(now);
         atomic_store(&d->unlinked, true);
         return;
     }
     strcpy(stpcpy(now, to), was + n);
-    d->former = former;
     d->former[d->former_n++] = was;
     d->path = now;
     if (atomic_load(&d->pins) == 0)

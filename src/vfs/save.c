@@ -6,6 +6,8 @@
  */
 #include "vfs/internal.h"
 
+#include "base/buf.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -241,14 +243,12 @@ static void owners_state(struct zc_vfs *v, struct zc_state *s)
 {
     uint32_t n = v->owners_n;
     ZC_STATE(s, n);
-    struct vfs_owner *all = s->loads ? realloc(v->owners, (n + 1) * sizeof(*all)) : v->owners;
-    if (!all) {
+    if (s->loads && !zc_resize(v->owners, n + 1)) {
         zc_state_fail(s, -ENOMEM);
         return;
     }
-    v->owners = all;
     v->owners_n = n;
-    zc_state_bytes(s, all, n * sizeof(*all));
+    zc_state_bytes(s, v->owners, n * sizeof(*v->owners));
 }
 
 /* A change may go on when its program has its answer already: see create_end. */

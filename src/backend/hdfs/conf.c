@@ -76,13 +76,10 @@ static struct conf_prop *conf_find(const struct hdfs_conf *c, const char *name)
 /* A property without a value. NULL: there are too many, or memory is short. */
 static struct conf_prop *conf_add(struct hdfs_conf *c, const char *name)
 {
-    struct conf_prop *props =
-        c->n < CONF_PROPS_MAX ? reallocarray(c->props, c->n + 1, sizeof(*props)) : NULL;
-    if (!props)
+    if (c->n >= CONF_PROPS_MAX || !zc_resize(c->props, c->n + 1))
         return NULL;
-    c->props = props;
-    props[c->n] = (struct conf_prop){.name = strdup(conf_today(name))};
-    return props[c->n].name ? &props[c->n++] : NULL;
+    c->props[c->n] = (struct conf_prop){.name = strdup(conf_today(name))};
+    return c->props[c->n].name ? &c->props[c->n++] : NULL;
 }
 
 int hdfs_conf_set(struct hdfs_conf *c, const char *name, char *value, bool final)

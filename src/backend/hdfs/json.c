@@ -275,14 +275,8 @@ static const char *json_keep(struct json_entries *l, const char *s)
 
 static int json_entry(struct json_entries *l, const json_t *o)
 {
-    if (l->n == l->cap) {
-        size_t cap = l->cap * 2;
-        struct hdfs_file *f = reallocarray(l->files, cap, sizeof(*f));
-        if (!f)
-            return -ENOMEM;
-        l->files = f;
-        l->cap = cap;
-    }
+    if (!zc_grow(l->files, l->cap, l->n + 1))
+        return -ENOMEM;
     struct hdfs_file *f = &l->files[l->n];
     int r = json_file(o, f);
     if (r < 0)

@@ -210,14 +210,8 @@ static int blocks_replica(void *arg, size_t block, uint64_t off, uint64_t len, c
         return found;
     if (b->file->n == BLOCKS_MAX)
         return -EFBIG;
-    if (b->file->n == b->cap) {
-        size_t cap = b->cap ? b->cap * 2 : 24;
-        struct nodes_replica *r = reallocarray(b->file->r, cap, sizeof(*r));
-        if (!r)
-            return -ENOMEM;
-        b->file->r = r;
-        b->cap = cap;
-    }
+    if (!zc_grow(b->file->r, b->cap, b->file->n + 1))
+        return -ENOMEM;
     b->file->r[b->file->n++] =
         (struct nodes_replica){.block = block, .off = off, .end = off + len, .dn = dn};
     return 0;

@@ -51,13 +51,10 @@ static int target_add(struct hdfs_target *t, const struct zc_url *at, const char
                       const char *path, struct zc_error *err)
 {
     char address[sizeof(at->authority)];
-    struct hdfs_addr *nn =
-        t->n < RESOLVE_NN_MAX ? reallocarray(t->nn, t->n + 1, sizeof(*nn)) : NULL;
-    if (!nn)
+    if (t->n >= RESOLVE_NN_MAX || !zc_resize(t->nn, t->n + 1))
         return zc_error_set(err, -ENOMEM, "out of memory, or more than %d addresses",
                             RESOLVE_NN_MAX);
-    t->nn = nn;
-    nn += t->n++;
+    struct hdfs_addr *nn = &t->nn[t->n++];
     snprintf(address, sizeof(address), strchr(at->host, ':') ? "[%s]:%u" : "%s:%u", at->host,
              at->port);
     nn->host = strdup(at->host);

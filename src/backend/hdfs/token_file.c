@@ -25,12 +25,10 @@ struct hdfs_token_file {
 
 static int names_add(struct hdfs_token_file *x, const char *host)
 {
-    char **more = reallocarray(x->hosts, x->n + 1, sizeof(*more));
-    if (!more)
+    if (!zc_resize(x->hosts, x->n + 1))
         return -ENOMEM;
-    x->hosts = more;
-    more[x->n] = strdup(host);
-    if (!more[x->n])
+    x->hosts[x->n] = strdup(host);
+    if (!x->hosts[x->n])
         return -ENOMEM;
     x->n++;
     return 0;

@@ -125,37 +125,20 @@ static void XMLCALL xml_chars(void *arg, const XML_Char *s, int n)
         xml_fail(l, -ENOMEM);
 }
 
-static void *xml_grow(void *array, size_t n, size_t *cap, size_t size)
-{
-    if (n < *cap)
-        return array;
-    size_t more = *cap ? *cap * 2 : 256;
-    array = reallocarray(array, more, size);
-    if (array)
-        *cap = more;
-    return array;
-}
-
 static void xml_add_object(struct s3_xml_list *l)
 {
-    struct s3_xml_object *o = xml_grow(l->objects, l->n_objects, &l->objects_cap, sizeof(*o));
-    if (!o) {
+    if (zc_grow(l->objects, l->objects_cap, l->n_objects + 1))
+        l->objects[l->n_objects++] = l->parser->object;
+    else
         xml_fail(l, -ENOMEM);
-        return;
-    }
-    l->objects = o;
-    l->objects[l->n_objects++] = l->parser->object;
 }
 
 static void xml_add_prefix(struct s3_xml_list *l, struct s3_xml_span span)
 {
-    struct s3_xml_span *s = xml_grow(l->prefixes, l->n_prefixes, &l->prefixes_cap, sizeof(*s));
-    if (!s) {
+    if (zc_grow(l->prefixes, l->prefixes_cap, l->n_prefixes + 1))
+        l->prefixes[l->n_prefixes++] = span;
+    else
         xml_fail(l, -ENOMEM);
-        return;
-    }
-    l->prefixes = s;
-    l->prefixes[l->n_prefixes++] = span;
 }
 
 static int xml_size(const char *s, size_t n, uint64_t *out)
