@@ -20,7 +20,7 @@ static void id_of(enum node n, uint8_t id[ZC_NODE_ID])
 static struct zc_cluster *three(void)
 {
     struct zc_cluster_node n[3] = {0};
-    struct zc_cluster *c;
+    struct zc_cluster *c = NULL;
     for (unsigned i = 0; i < 3; i++) {
         id_of(SELF + i, n[i].id);
         n[i].weight = n[i].nominal = 100;
