@@ -207,8 +207,7 @@ static void limit_on_timer(void *arg, bool net_ends)
     if (l->timer_ns <= now)
         l->timer_ns = INT64_MAX;
     for (int prio = 0; !net_ends && prio < ZC_PRIO_N; prio++) {
-        zc_list_for_each_safe (it, tmp, &l->queue[prio]) {
-            struct limit_req *req = zc_list_entry(it, struct limit_req, link);
+        zc_list_each_safe (struct limit_req, req, &l->queue[prio], link) {
             int64_t late = limit_late_ns(req);
             if (late > now) {
                 next = ZC_MIN(next, late);

@@ -138,8 +138,8 @@ static void move_cancel(struct zc_layer_req *base)
 {
     struct move *m = move_of(base);
     pthread_mutex_lock(move_lock(m));
-    zc_list_for_each (it, &m->subs)
-        zc_backend_cancel(base->layer->inner, &zc_list_entry(it, struct move_sub, link)->req);
+    zc_list_each (struct move_sub, sub, &m->subs, link)
+        zc_backend_cancel(base->layer->inner, &sub->req);
     pthread_mutex_unlock(move_lock(m));
 }
 

@@ -71,10 +71,29 @@ static inline void zc_list_splice(struct zc_list *to, struct zc_list *from)
     zc_list_init(from);
 }
 
+static inline size_t zc_list_count(const struct zc_list *head)
+{
+    size_t n = 0;
+    for (const struct zc_list *it = head->next; it != head; it = it->next)
+        n++;
+    return n;
+}
+
 #define zc_list_entry(ptr, type, member) zc_container_of(ptr, type, member)
-#define zc_list_for_each(it, head)                                                                 \
-    for (struct zc_list *it = (head)->next; it != (head); it = it->next)
-#define zc_list_for_each_safe(it, tmp, head)                                                       \
-    for (struct zc_list *it = (head)->next, *tmp = it->next; it != (head); it = tmp, tmp = it->next)
+/* The same, or NULL for the head. */
+#define zc_list_item(head, ptr, type, member)                                                      \
+    ((ptr) == (head) ? NULL : zc_list_entry(ptr, type, member))
+
+/* Loops with `type *x` for each entry. The body of the second may unlink and free x, and the third
+   has unlinked it already. */
+#define zc_list_each(type, x, head, member)                                                        \
+    for (type *x = zc_list_item(head, (head)->next, type, member); x;                              \
+         x = zc_list_item(head, x->member.next, type, member))
+#define zc_list_each_safe(type, x, head, member)                                                   \
+    for (type *x = zc_list_item(head, (head)->next, type, member), *after_##x;                     \
+         x && (after_##x = zc_list_item(head, x->member.next, type, member), true); x = after_##x)
+#define zc_list_drain(type, x, head, member)                                                       \
+    for (type * x;                                                                                 \
+         !zc_list_empty(head) && (x = zc_list_entry(zc_list_pop_front(head), type, member));)
 
 #endif

@@ -67,7 +67,6 @@ void zc_cache_clear(struct zc_cache *c, uint64_t *files, uint64_t *bytes)
 
 void retire_forget(struct zc_cache *c)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&c->retired)))
-        free(zc_list_entry(it, struct retired, link));
+    zc_list_drain (struct retired, one, &c->retired, link)
+        free(one);
 }

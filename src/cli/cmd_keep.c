@@ -93,9 +93,7 @@ struct keeper {
 
 static void keep_free(struct keep_mount *m)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&m->parts))) {
-        struct keep_part *p = zc_list_entry(it, struct keep_part, link);
+    zc_list_drain (struct keep_part, p, &m->parts, link) {
         for (int i = 0; i < p->n; i++)
             close(p->fd[i]);
         free(p);
@@ -124,8 +122,7 @@ static void keep_give_up(struct keep_mount *m, const char *why)
 
 static struct keep_mount *keep_find(struct keeper *k, const char *path, int taker)
 {
-    zc_list_for_each (it, &k->mounts) {
-        struct keep_mount *m = zc_list_entry(it, struct keep_mount, link);
+    zc_list_each (struct keep_mount, m, &k->mounts, link) {
         if (path ? strcmp(m->path, path) == 0 : m->taker == taker)
             return m;
     }
@@ -145,8 +142,7 @@ static bool keep_is_gone(struct keep_mount *m)
 static int keep_look(struct keeper *k)
 {
     int64_t now = zc_now_ns(), next = ZC_NS_PER_S;
-    zc_list_for_each_safe (it, tmp, &k->mounts) {
-        struct keep_mount *m = zc_list_entry(it, struct keep_mount, link);
+    zc_list_each_safe (struct keep_mount, m, &k->mounts, link) {
         if (keep_is_gone(m))
             keep_free(m);
         else if (m->served)
@@ -205,8 +201,8 @@ static int keep_add(struct keeper *k, struct keep_mount *m, const char *words, c
     if (!m->served && strcmp(words, "give") != 0)
         return 0;
     m->device = p->fd[n - 1];
-    zc_list_for_each_safe (it, tmp, &k->mounts) { /* what there was of this mount is over */
-        struct keep_mount *older = zc_list_entry(it, struct keep_mount, link);
+    /* An earlier mount at this path is over. */
+    zc_list_each_safe (struct keep_mount, older, &k->mounts, link) {
         if (older != m && strcmp(older->path, m->path) == 0)
             keep_free(older);
     }
@@ -239,10 +235,8 @@ static int keep_give(struct keeper *k, struct keep_mount *m, const char *session
         return zc_words_send(peer, "other", NULL, 0);
     }
     m->until_ns = zc_now_ns() + k->limit;
-    zc_list_for_each (it, &m->parts) {
-        const struct keep_part *p = zc_list_entry(it, struct keep_part, link);
+    zc_list_each (const struct keep_part, p, &m->parts, link)
         r = r ? r : zc_words_send(m->taker, p->words, p->fd, (size_t)p->n);
-    }
     return r;
 }
 
@@ -288,10 +282,8 @@ static bool keep_kill(struct keeper *k, const char *path)
 {
     struct keep_kills *found = NULL;
     int64_t now = zc_now_ns();
-    zc_list_for_each (it, &k->kills) {
-        struct keep_kills *s = zc_list_entry(it, struct keep_kills, link);
+    zc_list_each (struct keep_kills, s, &k->kills, link)
         found = strcmp(s->path, path) == 0 ? s : found;
-    }
     if (!found) {
         found = calloc(1, sizeof(*found) + strlen(path) + 1);
         if (!found)
@@ -356,16 +348,14 @@ static void keep_serve(struct keeper *k)
         if (k->of[1].revents)
             keep_accept(k);
     }
-    zc_list_for_each_safe (it, tmp, &k->mounts) {
-        struct keep_mount *m = zc_list_entry(it, struct keep_mount, link);
+    zc_list_each_safe (struct keep_mount, m, &k->mounts, link) {
         if (m->served)
             keep_free(m); /* another keeper may hold it */
         else
             keep_give_up(m, "the keeper ends");
     }
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&k->kills)))
-        free(zc_list_entry(it, struct keep_kills, link));
+    zc_list_drain (struct keep_kills, one, &k->kills, link)
+        free(one);
 }
 
 /* ------------------------------------------------------------------ the command */

@@ -98,8 +98,8 @@ static json_t *answer_status(struct zc_daemon *d, const json_t *req, struct zc_e
     zc_fetch_get_stats(d->fetch, &fetch);
     zc_fuse_get_stats(d->fuse, &fuse);
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources)
-        store += zc_list_entry(it, struct zc_daemon_source, link)->be->stats->bytes;
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
+        store += src->be->stats->bytes;
     pthread_mutex_unlock(&d->sources_lock);
     uint64_t peer = fetch.store_bytes > store ? fetch.store_bytes - store : 0;
     return json_pack("{s:s s:s s:f s:{s:I s:I s:I s:I s:I} s:{s:I s:I} s:{s:I s:I s:I} s:o}",
@@ -269,8 +269,7 @@ static void wanted_path(struct zc_daemon *d, struct wanted *w, const char *path)
 {
     size_t n = strlen(path);
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         const char *at = s->plan->at;
         size_t at_len = strlen(at);
         if (n <= at_len && memcmp(at, path, n) == 0 && (n == 0 || !at[n] || at[n] == '/'))
@@ -305,8 +304,8 @@ static json_t *wanted_below(struct zc_daemon *d, const char *path)
     size_t n = strlen(path);
     json_t *below = json_array();
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const char *at = zc_list_entry(it, struct zc_daemon_source, link)->plan->at;
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
+        const char *at = src->plan->at;
         if (strlen(at) > n && memcmp(at, path, n) == 0 && (n == 0 || at[n] == '/'))
             json_array_append_new(below, json_string(at));
     }
@@ -337,8 +336,7 @@ static void wanted_sources(struct zc_daemon *d, struct wanted *w)
 {
     char at[ZC_CTL_PATH_MAX + 2];
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         snprintf(at, sizeof(at), "/%s", s->plan->at);
         json_array_append_new(w->rows, json_pack("{s:o s:o s:I s:I}", "path", zc_json_string(at),
                                                  "source", zc_json_string(s->be->url), "first",

@@ -85,9 +85,8 @@ json_t *zc_daemon_sees(void *user)
     char ring[17];
     json_t *sources = json_array();
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources)
-        json_array_append_new(
-            sources, zc_json_string(zc_list_entry(it, struct zc_daemon_source, link)->identity));
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
+        json_array_append_new(sources, zc_json_string(src->identity));
     pthread_mutex_unlock(&d->sources_lock);
     snprintf(ring, sizeof(ring), "%016llx", (unsigned long long)zc_cluster_digest(d->cluster));
     return json_pack("{s:i s:s s:o}", "nodes", (int)zc_cluster_count(d->cluster), "ring", ring,
@@ -102,8 +101,7 @@ static void cluster_changed(void *user, const struct zc_peer_change *list, size_
     if (!d->hears)
         return;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         for (size_t i = 0; i < n; i++) {
             if (strcmp(s->identity, list[i].source) == 0)
                 zc_vfs_changed(d->vfs, s->vfs, list[i].path, list[i].what);
@@ -301,10 +299,8 @@ void zc_daemon_cluster_succeed(struct zc_daemon *d)
         return;
     d->hears = true;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link)
         zc_vfs_changed(d->vfs, s->vfs, "", ZC_CHANGED_TREE);
-    }
     pthread_mutex_unlock(&d->sources_lock);
 }
 

@@ -298,9 +298,8 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_daemon_cluster_free(d);
     if (d->cache)
         zc_cache_close(d->cache);
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&d->sources)))
-        zc_daemon_source_close(zc_list_entry(it, struct zc_daemon_source, link));
+    zc_list_drain (struct zc_daemon_source, src, &d->sources, link)
+        zc_daemon_source_close(src);
     for (size_t i = 0; d->opened && i < d->cfg->plan->n; i++)
         zc_daemon_source_close(d->opened[i]);
     free(d->opened);
@@ -430,8 +429,8 @@ static void daemon_doubts(struct zc_daemon *d, struct zc_error *words)
     struct zc_cache_stats cache;
     char size[24], disk[24];
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        if (zc_daemon_source_doubt(zc_list_entry(it, struct zc_daemon_source, link), &one))
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
+        if (zc_daemon_source_doubt(src, &one))
             daemon_doubt(words, "%s", one.text);
     }
     pthread_mutex_unlock(&d->sources_lock);

@@ -136,8 +136,7 @@ static bool gate_names(struct zc_daemon *d, uint64_t *out)
     uint64_t sum = 0;
     pthread_mutex_lock(&d->sources_lock);
     bool there = d->hdfs_gate;
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         uint64_t seed = s->snapshot ? (uint64_t)zc_snapshot_summary(s->snapshot)->made_ns : 0;
         seed = zc_digest_of(seed, s->plan->at, strlen(s->plan->at)).lo;
         sum += zc_digest_of(seed, s->identity, strlen(s->identity)).lo;
@@ -266,14 +265,11 @@ void zc_daemon_gate_state(struct zc_daemon *d, struct zc_state *s)
 
 void zc_daemon_gate_sources(struct zc_daemon *d)
 {
-    size_t n = 0;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources)
-        n++;
+    size_t n = zc_list_count(&d->sources);
     struct zc_gate_source *all = d->gate ? calloc(n + 1, sizeof(*all)) : NULL;
     n = 0;
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         if (all)
             all[n++] = (struct zc_gate_source){s->plan->at, s->be->traits.owned};
     }

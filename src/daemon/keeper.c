@@ -86,8 +86,8 @@ void zc_keeper_session(struct zc_daemon *d, char out[ZC_KEEPER_SESSION])
     for (size_t i = 0; i < p->n; i++) /* before they are shown */
         session_add(&b, d->opened[i]);
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources)
-        session_add(&b, zc_list_entry(it, struct zc_daemon_source, link));
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
+        session_add(&b, src);
     pthread_mutex_unlock(&d->sources_lock);
     zc_digest_hex(hex, zc_digest_of(ZC_DAEMON_SEED, b.p, b.len));
     snprintf(out, ZC_KEEPER_SESSION, "%d %s", ZC_STATE_FORMAT, hex);

@@ -85,8 +85,8 @@ void zc_daemon_sources_stop(struct zc_daemon *d)
 {
     pthread_mutex_lock(&d->sources_lock);
     d->stopping = true;
-    zc_list_for_each (it, &d->opening)
-        zc_net_stop(zc_list_entry(it, struct zc_daemon_source, link)->net);
+    zc_list_each (struct zc_daemon_source, src, &d->opening, link)
+        zc_net_stop(src->net);
     pthread_mutex_unlock(&d->sources_lock);
 }
 
@@ -165,8 +165,7 @@ static struct zc_daemon_source *source_to_look(struct zc_daemon *d, int64_t now)
 {
     struct zc_daemon_source *found = NULL;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
         struct zc_retry_health h;
         zc_retry_get_health(s->be, &h);
         if (now - s->looked_ns < SOURCE_LOOK_NS || s->leaving || d->stopping)
@@ -317,8 +316,7 @@ static struct zc_daemon_source *source_claim(struct zc_daemon *d, const char *at
 {
     struct zc_daemon_source *found = NULL;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources) {
-        struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
         if (strcmp(s->plan->at, at) == 0)
             found = s;
     }

@@ -228,9 +228,8 @@ json_t *zc_daemon_sources_json(struct zc_daemon *d)
 {
     json_t *list = json_array();
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (it, &d->sources)
-        json_array_append_new(list,
-                              status_source(zc_list_entry(it, struct zc_daemon_source, link)));
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
+        json_array_append_new(list, status_source(src));
     pthread_mutex_unlock(&d->sources_lock);
     return list;
 }

@@ -79,10 +79,10 @@ static int call_sources(struct zc_daemon *d, struct zc_upgrade_call *c, struct z
     zc_autobuf struct zc_buf file = {0};
     bool own = d->cfg->plan->file != NULL;
     int r = 0;
-    zc_list_for_each (it, &d->sources)
-        own = own || zc_list_entry(it, struct zc_daemon_source, link)->plan->args.given;
-    zc_list_for_each (it, &d->sources) {
-        const struct zc_plan_source *s = zc_list_entry(it, struct zc_daemon_source, link)->plan;
+    zc_list_each (struct zc_daemon_source, one, &d->sources, link)
+        own = own || one->plan->args.given;
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
+        const struct zc_plan_source *s = src->plan;
         if (r == 0 && own)
             r = call_section(s, &file, err);
         else if (r == 0 && *s->at)

@@ -213,10 +213,9 @@ static bool view_has_twins(struct zc_daemon *d)
 {
     bool twins = false;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_for_each (a, &d->sources) {
-        for (struct zc_list *b = a->next; b != &d->sources && !twins; b = b->next)
-            twins = strcmp(zc_list_entry(a, struct zc_daemon_source, link)->identity,
-                           zc_list_entry(b, struct zc_daemon_source, link)->identity) == 0;
+    zc_list_each (struct zc_daemon_source, a, &d->sources, link) {
+        zc_list_each (struct zc_daemon_source, b, &d->sources, link)
+            twins = twins || (a != b && strcmp(a->identity, b->identity) == 0);
     }
     pthread_mutex_unlock(&d->sources_lock);
     return twins;

@@ -41,13 +41,11 @@ void zc_fetch_shutdown(struct zc_fetch *f)
 {
     pthread_mutex_lock(&f->lock);
     f->shutdown = true;
-    zc_list_for_each (it, &f->srcs)
-        atomic_store(&zc_list_entry(it, struct zc_fetch_src, link)->closed, true);
+    zc_list_each (struct zc_fetch_src, src, &f->srcs, link)
+        atomic_store(&src->closed, true);
     for (size_t i = 0; i < FETCH_BUCKETS; i++) {
-        zc_list_for_each (it, &f->buckets[i]) {
-            struct zc_object *o = zc_list_entry(it, struct zc_object, hash_link);
+        zc_list_each (struct zc_object, o, &f->buckets[i], hash_link)
             fetch_cancel(o, NULL);
-        }
     }
     pthread_mutex_unlock(&f->lock);
     fetch_moves_release(f);
@@ -68,9 +66,7 @@ void zc_fetch_free(struct zc_fetch *f)
     pthread_mutex_unlock(&f->lock);
     zc_cache_drop_blocks(f->cache);
     fetch_moves_free(f);
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&f->srcs))) {
-        struct zc_fetch_src *s = zc_list_entry(it, struct zc_fetch_src, link);
+    zc_list_drain (struct zc_fetch_src, s, &f->srcs, link) {
         free(s->identity);
         free(s->former);
         free(s);
@@ -136,14 +132,12 @@ void zc_fetch_retire(struct zc_fetch_src *s, const char *path, const char *versi
 static bool src_hand_over(struct zc_fetch *f, struct zc_fetch_src *s)
 {
     struct zc_fetch_src *to = NULL;
-    zc_list_for_each (it, &f->srcs) {
-        struct zc_fetch_src *t = zc_list_entry(it, struct zc_fetch_src, link);
+    zc_list_each (struct zc_fetch_src, t, &f->srcs, link) {
         if (t != s && !t->closed && strcmp(t->identity, s->identity) == 0)
             to = t;
     }
     for (size_t i = 0; i < FETCH_BUCKETS && to; i++) {
-        zc_list_for_each (it, &f->buckets[i]) {
-            struct zc_object *o = zc_list_entry(it, struct zc_object, hash_link);
+        zc_list_each (struct zc_object, o, &f->buckets[i], hash_link) {
             if (atomic_load(&o->src) == s)
                 fetch_object_follow(o, to);
         }
@@ -165,8 +159,8 @@ int zc_fetch_src_close(struct zc_fetch_src *s, bool force)
     }
     atomic_store(&s->closed, true);
     for (size_t i = 0; i < FETCH_BUCKETS && s->flying; i++) {
-        zc_list_for_each (it, &f->buckets[i])
-            fetch_cancel(zc_list_entry(it, struct zc_object, hash_link), s);
+        zc_list_each (struct zc_object, o, &f->buckets[i], hash_link)
+            fetch_cancel(o, s);
     }
     pthread_mutex_unlock(&f->lock);
     fetch_moves_release(f);
@@ -195,9 +189,8 @@ void zc_fetch_get_stats(struct zc_fetch *f, struct zc_fetch_stats *out)
     *out = (struct zc_fetch_stats){0};
     zc_stats_add(&zc_fetch_stat_table, &f->stats, out);
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each (it, &f->srcs) /* also those that were removed */
-        zc_stats_add(&fetch_each_stat_table, &zc_list_entry(it, struct zc_fetch_src, link)->stats,
-                     out);
+    zc_list_each (struct zc_fetch_src, src, &f->srcs, link) /* also those that were removed */
+        zc_stats_add(&fetch_each_stat_table, &src->stats, out);
     out->memory_bytes = f->mem_used;
     out->peak_memory_bytes = f->mem_peak;
     pthread_mutex_unlock(&f->lock);

@@ -25,30 +25,25 @@
 
 void fetch_wake_all(struct zc_list *ready, int err)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(ready))) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_drain (struct zc_waiter, w, ready, link)
         w->done(w, err);
-    }
 }
 
 void fetch_collect(struct zc_object *o, uint64_t off, uint64_t len, bool all, struct zc_list *ready)
 {
-    zc_list_for_each_safe (it, tmp, &o->waiters) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each_safe (struct zc_waiter, w, &o->waiters, link) {
         if (w->off >= off + len || w->off + w->len <= off)
             continue;
         if (all || fetch_present(o, w->off, w->len)) {
-            zc_list_del(it);
-            zc_list_push_back(ready, it);
+            zc_list_del(&w->link);
+            zc_list_push_back(ready, &w->link);
         }
     }
 }
 
 bool fetch_awaited(const struct zc_object *o, uint64_t off, uint64_t len)
 {
-    zc_list_for_each (it, &o->waiters) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each (struct zc_waiter, w, &o->waiters, link) {
         if (w->off < off + len && w->off + w->len > off)
             return true;
     }
@@ -445,8 +440,7 @@ static int flight_room(struct zc_object *o, struct fetch_run *run, bool *in_memo
 uint64_t fetch_wanted(const struct zc_object *o, uint64_t off, uint64_t len, bool node)
 {
     uint64_t end = 0;
-    zc_list_for_each (it, &o->waiters) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each (struct zc_waiter, w, &o->waiters, link) {
         if ((w->demand || (node && w->node)) && w->off < off + len && w->off + w->len > off)
             end = ZC_MAX(end, w->off + w->len);
     }

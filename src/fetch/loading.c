@@ -20,8 +20,7 @@ static unsigned loading_find(struct zc_fetch_src *s, struct zc_object *found[LOA
     unsigned n = 0;
     pthread_mutex_lock(&f->lock);
     for (size_t i = 0; i < FETCH_BUCKETS && s->flying; i++) {
-        zc_list_for_each (it, &f->buckets[i]) {
-            struct zc_object *o = zc_list_entry(it, struct zc_object, hash_link);
+        zc_list_each (struct zc_object, o, &f->buckets[i], hash_link) {
             if (n == LOADING_MOST || o->size < LOADING_LEAST || atomic_load(&o->src) != s)
                 continue;
             if (loading_flies(o)) {

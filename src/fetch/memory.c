@@ -37,8 +37,7 @@ static void mem_unmap(struct zc_fetch *f, struct fetch_chunk *ch)
    never end. Under o->lock. */
 static bool mem_awaited(const struct fetch_chunk *ch)
 {
-    zc_list_for_each (it, &ch->owner->waiters) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each (struct zc_waiter, w, &ch->owner->waiters, link) {
         if (fetch_mask(ch->owner, ch->number, w->off, w->len) & ch->present)
             return true;
     }
@@ -61,8 +60,7 @@ static bool mem_is_idle(const struct fetch_chunk *ch, bool unread, int64_t now)
 static void mem_trim(struct zc_fetch *f, uint64_t used, bool unread)
 {
     int64_t now = zc_now_ns();
-    zc_list_for_each_safe (it, tmp, &f->mem_list) {
-        struct fetch_chunk *ch = zc_list_entry(it, struct fetch_chunk, mem_link);
+    zc_list_each_safe (struct fetch_chunk, ch, &f->mem_list, mem_link) {
         struct zc_object *o = ch->owner;
         if (f->mem_used <= used)
             break;
@@ -288,8 +286,7 @@ void fetch_mem_drop(struct zc_object *o)
 {
     struct zc_fetch *f = o->fetch;
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each_safe (it, tmp, &f->mem_list) {
-        struct fetch_chunk *ch = zc_list_entry(it, struct fetch_chunk, mem_link);
+    zc_list_each_safe (struct fetch_chunk, ch, &f->mem_list, mem_link) {
         if (ch->owner == o)
             mem_unmap(f, ch);
     }

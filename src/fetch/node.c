@@ -10,8 +10,7 @@ struct zc_fetch_src *zc_fetch_src_find(struct zc_fetch *f, const char *identity)
 {
     struct zc_fetch_src *found = NULL;
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each (it, &f->srcs) {
-        struct zc_fetch_src *s = zc_list_entry(it, struct zc_fetch_src, link);
+    zc_list_each (struct zc_fetch_src, s, &f->srcs, link) {
         bool named =
             strcmp(s->identity, identity) == 0 || (s->former && strcmp(s->former, identity) == 0);
         if (!found && !s->closed && named)
@@ -33,8 +32,7 @@ static bool node_abroad(struct zc_object *o, uint64_t off, uint64_t len, enum zc
     unsigned most = reach == ZC_REACH_STORE   ? ZC_ABROAD_NO
                     : reach == ZC_REACH_OWNER ? ZC_ABROAD_OWNER
                                               : ZC_ABROAD_OTHER;
-    zc_list_for_each (it, &o->flights) {
-        struct fetch_flight *fl = zc_list_entry(it, struct fetch_flight, link);
+    zc_list_each (struct fetch_flight, fl, &o->flights, link) {
         if (fl->off + fl->announced < off + len && fl->off + fl->len > off &&
             atomic_load(&fl->peering.abroad) > most)
             return true;

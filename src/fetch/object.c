@@ -23,8 +23,7 @@ static size_t object_bucket(struct zc_objid id)
 static struct zc_object *object_listed(struct zc_fetch *f, struct zc_objid id)
 {
     struct zc_list *b = &f->buckets[object_bucket(id)];
-    zc_list_for_each (it, b) {
-        struct zc_object *o = zc_list_entry(it, struct zc_object, hash_link);
+    zc_list_each (struct zc_object, o, b, hash_link) {
         if (zc_digest_eq(o->id.id, id.id))
             return o;
     }
@@ -36,8 +35,7 @@ static struct zc_object *object_listed(struct zc_fetch *f, struct zc_objid id)
    other one has bytes. Not one whose version is gone: its file has left the cache. */
 static struct zc_object *object_renamed(struct zc_fetch *f, struct zc_objid id)
 {
-    zc_list_for_each (it, &f->renamed) {
-        struct zc_object *o = zc_list_entry(it, struct zc_object, former_link);
+    zc_list_each (struct zc_object, o, &f->renamed, former_link) {
         if (zc_digest_eq(o->cached_id.id, id.id) && !atomic_load(&o->stale))
             return o;
     }
@@ -152,8 +150,7 @@ void fetch_object_unref(struct zc_object *o)
 void fetch_cancel(struct zc_object *o, const struct zc_fetch_src *src)
 {
     pthread_mutex_lock(&o->lock);
-    zc_list_for_each (it, &o->flights) {
-        struct fetch_flight *fl = zc_list_entry(it, struct fetch_flight, link);
+    zc_list_each (struct fetch_flight, fl, &o->flights, link) {
         if (!src || fl->src == src)
             zc_backend_cancel(fl->src->be, &fl->req);
     }
@@ -365,8 +362,7 @@ bool zc_object_is_known(struct zc_fetch *f, struct zc_fetch_src *src, const char
 static void object_cancel_ahead(struct zc_object *o)
 {
     pthread_mutex_lock(&o->lock);
-    zc_list_for_each (it, &o->flights) {
-        struct fetch_flight *fl = zc_list_entry(it, struct fetch_flight, link);
+    zc_list_each (struct fetch_flight, fl, &o->flights, link) {
         if (!(fl->how & FETCH_REST))
             zc_backend_cancel(fl->src->be, &fl->req);
     }
@@ -562,8 +558,7 @@ void fetch_await(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio p
     if (!w->demand)
         return;
     /* What was asked for for later is waited for now. */
-    zc_list_for_each (it, &o->flights) {
-        struct fetch_flight *fl = zc_list_entry(it, struct fetch_flight, link);
+    zc_list_each (struct fetch_flight, fl, &o->flights, link) {
         if (fl->promoted || fl->req.prio == ZC_PRIO_DEMAND || fl->off >= off + len ||
             fl->off + fl->len <= off)
             continue;
@@ -632,12 +627,8 @@ bool zc_object_forget(struct zc_object *o, struct zc_waiter *w)
 {
     pthread_mutex_lock(&o->lock);
     bool queued = false;
-    zc_list_for_each (it, &o->waiters) {
-        if (it == &w->link) {
-            queued = true;
-            break;
-        }
-    }
+    zc_list_each (struct zc_waiter, x, &o->waiters, link)
+        queued = queued || x == w;
     if (queued)
         zc_list_del(&w->link);
     pthread_mutex_unlock(&o->lock);

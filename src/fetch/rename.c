@@ -111,9 +111,8 @@ struct zc_fetch_move *zc_fetch_moves(struct zc_fetch *f, const struct zc_fetch_s
 
 static void moves_go_on(struct zc_list *waiting)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(waiting)) != NULL)
-        fetch_flight_end(zc_list_entry(it, struct fetch_flight, link), -ERESTART);
+    zc_list_drain (struct fetch_flight, fl, waiting, link)
+        fetch_flight_end(fl, -ERESTART);
 }
 
 void zc_fetch_moved(struct zc_fetch *f, struct zc_fetch_move *m)
@@ -128,10 +127,9 @@ void zc_fetch_moved(struct zc_fetch *f, struct zc_fetch_move *m)
     if (strcmp(m->from, m->to) == 0) {
         gone = m; /* it leads nowhere else */
     } else if (++f->moves_ended > MOVES_KEPT) {
-        zc_list_for_each (it, &f->moves) {
-            gone = zc_list_entry(it, struct zc_fetch_move, link);
-            if (gone->ended)
-                break;
+        zc_list_each (struct zc_fetch_move, x, &f->moves, link) {
+            if (x->ended && !gone)
+                gone = x;
         }
         f->moves_ended--;
     }
@@ -146,8 +144,8 @@ void fetch_moves_release(struct zc_fetch *f)
 {
     struct zc_list waiting = ZC_LIST_INIT(waiting);
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each (it, &f->moves)
-        zc_list_splice(&waiting, &zc_list_entry(it, struct zc_fetch_move, link)->waiting);
+    zc_list_each (struct zc_fetch_move, move, &f->moves, link)
+        zc_list_splice(&waiting, &move->waiting);
     pthread_mutex_unlock(&f->lock);
     moves_go_on(&waiting);
 }
@@ -172,8 +170,8 @@ bool zc_fetch_knows_move(struct zc_fetch *f, const char *identity, const char *p
 {
     bool known = false;
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each (it, &f->moves)
-        known = known || move_has(zc_list_entry(it, struct zc_fetch_move, link), identity, path);
+    zc_list_each (struct zc_fetch_move, move, &f->moves, link)
+        known = known || move_has(move, identity, path);
     pthread_mutex_unlock(&f->lock);
     return known;
 }

@@ -31,8 +31,7 @@ static struct zc_object **save_objects(struct zc_fetch *f, size_t *n)
     pthread_mutex_lock(&f->lock);
     struct zc_object **all = calloc(f->live + 1, sizeof(struct zc_object *));
     for (size_t i = 0; i < FETCH_BUCKETS && all; i++) {
-        zc_list_for_each (it, &f->buckets[i]) {
-            struct zc_object *o = zc_list_entry(it, struct zc_object, hash_link);
+        zc_list_each (struct zc_object, o, &f->buckets[i], hash_link) {
             if (o->leaves) /* who closes it frees it */
                 continue;
             o->refs++;

@@ -52,8 +52,7 @@ static void turn_add_ahead(struct fetch_turn *t, struct zc_object *o, uint64_t o
     struct zc_fetch *f = o->fetch;
     struct fetch_turn *oldest = NULL;
     unsigned n = 0;
-    zc_list_for_each (it, &f->turns_ahead) {
-        struct fetch_turn *other = zc_list_entry(it, struct fetch_turn, link);
+    zc_list_each (struct fetch_turn, other, &f->turns_ahead, link) {
         if (other->o != o)
             continue;
         if (other->end >= off && other->off <= end) {
@@ -73,13 +72,12 @@ static void turn_add_ahead(struct fetch_turn *t, struct zc_object *o, uint64_t o
    warm the cache) get no turn, and so have to be told. Under o->lock. */
 static void turn_refuse(struct zc_object *o, const struct fetch_run *run, struct zc_list *refused)
 {
-    zc_list_for_each_safe (it, tmp, &o->waiters) {
-        struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each_safe (struct zc_waiter, w, &o->waiters, link) {
         if (w->demand || w->node || w->off >= run->end || w->off + w->len <= run->off ||
             fetch_coming(o, w->off, w->len))
             continue;
-        zc_list_del(it);
-        zc_list_push_back(refused, it);
+        zc_list_del(&w->link);
+        zc_list_push_back(refused, &w->link);
     }
 }
 
@@ -90,8 +88,7 @@ static bool turn_needed(const struct zc_object *o, const struct fetch_run *run, 
 {
     *from = run->end;
     *to = run->off;
-    zc_list_for_each (it, &o->waiters) {
-        const struct zc_waiter *w = zc_list_entry(it, struct zc_waiter, link);
+    zc_list_each (const struct zc_waiter, w, &o->waiters, link) {
         if ((!w->demand && !w->node) || w->off >= run->end || w->off + w->len <= run->off ||
             fetch_coming(o, w->off, w->len))
             continue;
@@ -155,8 +152,7 @@ void fetch_turns_pass(struct zc_object *o, uint64_t off, uint64_t len)
     if (!atomic_load(&f->nturns))
         return;
     pthread_mutex_lock(&f->lock);
-    zc_list_for_each_safe (it, tmp, &f->turns_ahead) {
-        struct fetch_turn *t = zc_list_entry(it, struct fetch_turn, link);
+    zc_list_each_safe (struct fetch_turn, t, &f->turns_ahead, link) {
         if (t->o != o || t->off >= to || t->end <= off)
             continue;
         t->off = to;
@@ -171,8 +167,7 @@ void fetch_turns_drop(struct zc_object *o, bool all)
     struct zc_fetch *f = o->fetch;
     struct zc_list *lists[] = {&f->turns_ahead, &f->turns};
     for (unsigned i = 0; atomic_load(&f->nturns) && i < (all ? 2 : 1); i++) {
-        zc_list_for_each_safe (it, tmp, lists[i]) {
-            struct fetch_turn *t = zc_list_entry(it, struct fetch_turn, link);
+        zc_list_each_safe (struct fetch_turn, t, lists[i], link) {
             if (t->o == o)
                 turn_free(f, t);
         }

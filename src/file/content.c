@@ -71,16 +71,14 @@ static bool content_show(const struct handle *h)
 static void content_shown(const struct handle *h)
 {
     struct bucket *b = bucket_of(h->fs, h->n->node);
-    struct zc_list waiting, *it;
+    struct zc_list waiting;
     zc_list_init(&waiting);
     pthread_mutex_lock(&b->lock);
     if (--h->n->showing == 0)
         zc_list_splice(&waiting, &h->n->waiting);
     pthread_mutex_unlock(&b->lock);
-    while ((it = zc_list_pop_front(&waiting))) {
-        struct content_wait *w = zc_list_entry(it, struct content_wait, link);
+    zc_list_drain (struct content_wait, w, &waiting, link)
         w->go(w);
-    }
 }
 
 bool zc_file_show(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len, void *buf,

@@ -31,8 +31,7 @@ struct bucket *bucket_of(struct zc_files *fs, uint64_t node)
 
 struct inode *inode_find(struct bucket *b, uint64_t node)
 {
-    zc_list_for_each (it, &b->list) {
-        struct inode *n = zc_list_entry(it, struct inode, link);
+    zc_list_each (struct inode, n, &b->list, link) {
         if (n->node == node)
             return n;
     }
@@ -368,8 +367,7 @@ void inode_recall(void *user, uint64_t borrower)
     struct zc_files *fs = user;
     struct bucket *b = &fs->buckets[borrower % FILE_BUCKETS];
     pthread_mutex_lock(&b->lock);
-    zc_list_for_each_safe (it, tmp, &b->list) {
-        struct inode *n = zc_list_entry(it, struct inode, link);
+    zc_list_each_safe (struct inode, n, &b->list, link) {
         if (n->borrower != borrower)
             continue;
         if (inode_idle(n)) {
@@ -388,8 +386,7 @@ void inodes_drop_idle(struct zc_files *fs)
     for (size_t i = 0; i < FILE_BUCKETS; i++) {
         struct bucket *b = &fs->buckets[i];
         pthread_mutex_lock(&b->lock);
-        zc_list_for_each_safe (it, tmp, &b->list) {
-            struct inode *n = zc_list_entry(it, struct inode, link);
+        zc_list_each_safe (struct inode, n, &b->list, link) {
             if (inode_idle(n))
                 inode_drop(fs, n);
         }
@@ -400,8 +397,7 @@ void inodes_drop_idle(struct zc_files *fs)
 struct handle *inodes_left(struct zc_files *fs)
 {
     for (size_t i = 0; i < FILE_BUCKETS; i++) {
-        zc_list_for_each (it, &fs->buckets[i].list) {
-            struct inode *n = zc_list_entry(it, struct inode, link);
+        zc_list_each (struct inode, n, &fs->buckets[i].list, link) {
             if (!zc_list_empty(&n->handles))
                 return zc_list_entry(n->handles.next, struct handle, link);
         }

@@ -122,12 +122,11 @@ static void maps_committed(void *user, int err)
 static void maps_look(struct zc_job *job, bool ending)
 {
     struct maps *m = zc_container_of(job, struct maps, job);
-    struct zc_list all = ZC_LIST_INIT(all), *it;
+    struct zc_list all = ZC_LIST_INIT(all);
     pthread_mutex_lock(&m->lock);
     zc_list_splice(&all, &m->left);
     pthread_mutex_unlock(&m->lock);
-    while ((it = zc_list_pop_front(&all))) {
-        struct handle *h = zc_list_entry(it, struct handle, left);
+    zc_list_drain (struct handle, h, &all, left) {
         bool ends = maps_ends(h) || ending;
         maps_collect(h);
         if (ends)

@@ -96,10 +96,10 @@ static void inode_state(struct zc_files *fs, struct zc_state *s, struct inode *n
     ZC_STATE(s, n->time);
     zc_vfs_staged_state(fs->cfg.vfs, s, &f);
     atomic_store(&n->file, f);
-    zc_list_for_each (it, &n->handles) {
+    zc_list_each (struct handle, one, &n->handles, link) {
         count++;
         /* A thread that has answered the last read is about to free it. */
-        if (!handle_is_open(zc_list_entry(it, struct handle, link)))
+        if (!handle_is_open(one))
             zc_state_fail(s, -EBUSY);
     }
     ZC_STATE(s, count);
@@ -107,8 +107,8 @@ static void inode_state(struct zc_files *fs, struct zc_state *s, struct inode *n
         handle_load(fs, s, n);
     if (s->loads || s->err)
         return;
-    zc_list_for_each (it, &n->handles)
-        handle_save(fs, s, zc_list_entry(it, struct handle, link));
+    zc_list_each (struct handle, handle, &n->handles, link)
+        handle_save(fs, s, handle);
 }
 
 static void inodes_load(struct zc_files *fs, struct zc_state *s)
@@ -144,8 +144,7 @@ void zc_files_state(struct zc_files *fs, struct zc_state *s)
     inodes_drop_idle(fs);
     for (size_t i = 0; i < FILE_BUCKETS; i++) {
         pthread_mutex_lock(&fs->buckets[i].lock);
-        zc_list_for_each (it, &fs->buckets[i].list) {
-            struct inode *n = zc_list_entry(it, struct inode, link);
+        zc_list_each (struct inode, n, &fs->buckets[i].list, link) {
             ZC_STATE(s, n->node);
             inode_state(fs, s, n);
         }

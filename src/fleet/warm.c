@@ -386,11 +386,10 @@ static void kept_free(struct warm_kept *k)
 
 void zc_warm_jobs_free(struct zc_warm_jobs *j)
 {
-    struct zc_list *it;
     if (!j)
         return;
-    while ((it = zc_list_pop_front(&j->jobs)))
-        kept_free(zc_list_entry(it, struct warm_kept, link));
+    zc_list_drain (struct warm_kept, one, &j->jobs, link)
+        kept_free(one);
     pthread_mutex_destroy(&j->lock);
     free(j);
 }
@@ -399,20 +398,18 @@ void zc_warm_jobs_free(struct zc_warm_jobs *j)
 static void jobs_sweep(struct zc_warm_jobs *j)
 {
     struct zc_list silent;
-    struct zc_list *it;
     zc_list_init(&silent);
     pthread_mutex_lock(&j->lock);
-    zc_list_for_each_safe (at, tmp, &j->jobs) {
-        struct warm_kept *k = zc_list_entry(at, struct warm_kept, link);
+    zc_list_each_safe (struct warm_kept, k, &j->jobs, link) {
         if (zc_now_ns() - k->heard_ns > ZC_WARM_SILENCE_NS) {
-            zc_list_del(at);
-            zc_list_push_back(&silent, at);
+            zc_list_del(&k->link);
+            zc_list_push_back(&silent, &k->link);
             j->n--;
         }
     }
     pthread_mutex_unlock(&j->lock);
-    while ((it = zc_list_pop_front(&silent)))
-        kept_free(zc_list_entry(it, struct warm_kept, link));
+    zc_list_drain (struct warm_kept, one, &silent, link)
+        kept_free(one);
 }
 
 json_t *zc_warm_jobs_add(struct zc_warm_jobs *j, struct zc_warm *take)
@@ -450,11 +447,10 @@ static struct warm_kept *jobs_take(struct zc_warm_jobs *j, const json_t *req, st
     const char *name = json_string_value(json_object_get(req, "job"));
     struct warm_kept *found = NULL;
     pthread_mutex_lock(&j->lock);
-    zc_list_for_each (it, &j->jobs) {
-        struct warm_kept *k = zc_list_entry(it, struct warm_kept, link);
+    zc_list_each (struct warm_kept, k, &j->jobs, link) {
         if (name && strcmp(k->name, name) == 0) {
             found = k;
-            zc_list_del(it);
+            zc_list_del(&k->link);
             j->n--;
             break;
         }

@@ -59,8 +59,7 @@ static struct zc_list *folder_bucket(struct fuse_folders *o, const char *path)
 /* Under the lock. */
 static struct folder *folder_find(struct fuse_folders *o, const char *path)
 {
-    zc_list_for_each (it, folder_bucket(o, path)) {
-        struct folder *d = zc_list_entry(it, struct folder, link);
+    zc_list_each (struct folder, d, folder_bucket(o, path), link) {
         if (strcmp(d->path, path) == 0)
             return d;
     }
@@ -125,8 +124,7 @@ void fuse_folders_moved(struct zc_fuse *f, uint64_t parent, const char *name)
     size_t n = (size_t)snprintf(path, sizeof(path), "%s%s%s", above, *above ? "/" : "", name);
     pthread_mutex_lock(&f->folders->lock);
     for (size_t i = 0; i < FOLDERS_BUCKETS; i++) {
-        zc_list_for_each_safe (it, tmp, &f->folders->former[i]) {
-            struct folder *d = zc_list_entry(it, struct folder, link);
+        zc_list_each_safe (struct folder, d, &f->folders->former[i], link) {
             if (strncmp(d->path, path, n) != 0 || (d->path[n] && d->path[n] != '/'))
                 continue;
             zc_list_del(&d->link);
@@ -164,14 +162,13 @@ int fuse_folders_new(struct zc_fuse *f)
 void fuse_folders_free(struct zc_fuse *f)
 {
     struct fuse_folders *o = zc_steal_ptr(&f->folders);
-    struct zc_list *it;
     if (f->folders_file > 0)
         close(f->folders_file);
     if (!o)
         return;
     for (size_t i = 0; i < FOLDERS_BUCKETS; i++) {
-        while ((it = zc_list_pop_front(&o->former[i])))
-            free(zc_list_entry(it, struct folder, link));
+        zc_list_drain (struct folder, folder, &o->former[i], link)
+            free(folder);
     }
     munmap((void *)o->numbers, FOLDERS_MOST * sizeof(uint64_t));
     free(o);

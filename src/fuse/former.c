@@ -73,8 +73,8 @@ static bool former_is(const struct zc_fuse *f, uint64_t number)
 /* Under the lock. */
 static struct former_node *former_find(struct fuse_former *o, uint64_t number)
 {
-    zc_list_for_each (it, &o->nodes[(number ^ number >> 32) % FORMER_BUCKETS]) {
-        struct former_node *n = zc_list_entry(it, struct former_node, link);
+    zc_list_each (struct former_node, n, &o->nodes[(number ^ number >> 32) % FORMER_BUCKETS],
+                  link) {
         if (n->number == number)
             return n;
     }
@@ -417,15 +417,14 @@ int fuse_former_start(struct zc_fuse *f, bool killed, fuse_give_fn *give)
 void fuse_former_end(struct zc_fuse *f)
 {
     struct fuse_former *o = f->former;
-    struct zc_list *it;
     if (!o)
         return;
     zc_worker_end(&o->worker);
     zc_worker_free(&o->worker);
     f->former = NULL;
     for (size_t i = 0; i < FORMER_BUCKETS; i++) {
-        while ((it = zc_list_pop_front(&o->nodes[i])))
-            former_end_node(f, zc_list_entry(it, struct former_node, link));
+        zc_list_drain (struct former_node, node, &o->nodes[i], link)
+            former_end_node(f, node);
     }
     free(o);
 }

@@ -23,10 +23,8 @@ static struct dir_handle *dir_handle_get(struct zc_fuse *f, uint64_t number)
 {
     struct dir_handle *found = NULL;
     pthread_mutex_lock(&f->dirs_lock);
-    zc_list_for_each (it, dir_bucket(f, number)) {
-        struct dir_handle *h = zc_list_entry(it, struct dir_handle, link);
+    zc_list_each (struct dir_handle, h, dir_bucket(f, number), link)
         found = h->number == number ? h : found;
-    }
     pthread_mutex_unlock(&f->dirs_lock);
     return found;
 }
@@ -178,10 +176,9 @@ void ops_readdirplus(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
 void fuse_drop_dirs(struct zc_fuse *f)
 {
-    struct zc_list *it;
     for (size_t i = 0; i < FUSE_DIR_BUCKETS; i++) {
-        while ((it = zc_list_pop_front(&f->dirs[i])))
-            dir_handle_free(f, zc_list_entry(it, struct dir_handle, link));
+        zc_list_drain (struct dir_handle, handle, &f->dirs[i], link)
+            dir_handle_free(f, handle);
     }
 }
 
@@ -219,8 +216,7 @@ void fuse_dirs_state(struct zc_fuse *f, struct zc_state *s)
         return;
     }
     for (size_t i = 0; i < FUSE_DIR_BUCKETS; i++) {
-        zc_list_for_each (it, &f->dirs[i]) {
-            struct dir_handle *h = zc_list_entry(it, struct dir_handle, link);
+        zc_list_each (struct dir_handle, h, &f->dirs[i], link) {
             ZC_STATE(s, h->number);
             ZC_STATE_ATOMIC(s, h->read);
             zc_vfs_dirh_state(f->vfs, s, &h->dh);

@@ -116,8 +116,7 @@ void fuse_commits_state(struct zc_fuse *f, struct zc_state *s)
             zc_list_push_back(&f->inherited, &c->link);
         }
     } else {
-        zc_list_for_each (it, &f->waiting) {
-            struct commit *c = zc_list_entry(it, struct commit, link);
+        zc_list_each (struct commit, c, &f->waiting, link) {
             ZC_STATE(s, c->len);
             zc_state_bytes(s, c->raw, c->len);
         }
@@ -128,9 +127,7 @@ void fuse_commits_state(struct zc_fuse *f, struct zc_state *s)
 
 void fuse_commits_again(struct zc_fuse *f)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&f->inherited))) {
-        struct commit *c = zc_list_entry(it, struct commit, link);
+    zc_list_drain (struct commit, c, &f->inherited, link) {
         const struct fuse_buf buf = {.mem = c->raw, .size = c->len};
         fuse_loop_take(f->loop, &buf);
         free(c);

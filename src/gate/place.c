@@ -58,8 +58,7 @@ static bool place_is_free(const struct gate_req *r, bool *same)
 {
     bool free = true;
     *same = false;
-    zc_list_for_each (it, &r->g->places) {
-        const struct gate_req *o = zc_list_entry(it, struct gate_req, place);
+    zc_list_each (const struct gate_req, o, &r->g->places, place) {
         if (strcmp(o->bucket, r->bucket) != 0)
             continue;
         free = free && !place_is_below(o->key, r->key) && !place_is_below(r->key, o->key);

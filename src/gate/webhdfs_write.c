@@ -67,10 +67,8 @@ static bool write_enter(struct webhdfs_write *w, uint64_t node, bool made)
 {
     bool alone = true;
     pthread_mutex_lock(&w->g->lock);
-    zc_list_for_each (it, &w->g->writes) {
-        const struct webhdfs_write *o = zc_list_entry(it, struct webhdfs_write, link);
+    zc_list_each (const struct webhdfs_write, o, &w->g->writes, link)
         alone = alone && !(o->open && o->node == node);
-    }
     if (alone) {
         w->node = node;
         w->open = true;
@@ -280,8 +278,7 @@ static bool write_unfinished(struct zc_gate *g, char name[ZC_NAME_BYTES], uint64
 {
     bool found = false;
     pthread_mutex_lock(&g->lock);
-    zc_list_for_each (it, &g->writes) {
-        struct webhdfs_write *w = zc_list_entry(it, struct webhdfs_write, link);
+    zc_list_each (struct webhdfs_write, w, &g->writes, link) {
         if (!w->made)
             continue;
         found = true;

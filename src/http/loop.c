@@ -105,8 +105,7 @@ static void loop_look(struct server_loop *l)
     if (!a->held && now < l->looked_ns + LOOP_LOOK_MS * ZC_NS_PER_MS)
         return;
     l->looked_ns = now;
-    zc_list_for_each (it, &l->conns) {
-        const struct server_loop_conn *c = zc_list_entry(it, struct server_loop_conn, link);
+    zc_list_each (const struct server_loop_conn, c, &l->conns, link) {
         if ((c->late_ns && now > c->late_ns) || (a->held && conn_is_idle(c, now)))
             shutdown(c->fd, SHUT_RDWR);
     }

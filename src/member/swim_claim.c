@@ -102,8 +102,7 @@ static void claim_answered(struct zc_swim *s, struct claim *c)
 
 void claim_ack(struct zc_swim *s, uint32_t seq)
 {
-    zc_list_for_each (it, &s->asking) {
-        struct claim *c = zc_list_entry(it, struct claim, link);
+    zc_list_each (struct claim, c, &s->asking, link) {
         for (unsigned i = 0; i < c->asked; i++) {
             if (c->seqs[i] == seq) {
                 c->seqs[i] = 0;

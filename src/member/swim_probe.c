@@ -123,8 +123,8 @@ static void relay_free(struct zc_swim *s, struct relay *r)
 
 void probe_free_relays(struct zc_swim *s)
 {
-    zc_list_for_each_safe (it, next, &s->relays)
-        relay_free(s, zc_list_entry(it, struct relay, link));
+    zc_list_each_safe (struct relay, relay, &s->relays, link)
+        relay_free(s, relay);
 }
 
 /* Tells the member that asked whether there was an answer. */
@@ -176,8 +176,7 @@ void probe_ack(struct zc_swim *s, uint32_t seq, bool tcp)
         probe_health(s, -1);
         return;
     }
-    zc_list_for_each (it, &s->relays) {
-        struct relay *r = zc_list_entry(it, struct relay, link);
+    zc_list_each (struct relay, r, &s->relays, link) {
         if (r->seq == seq) {
             relay_end(s, r, ZC_WIRE_ACK);
             return;

@@ -75,8 +75,8 @@ void part_add(struct zc_swim *s, struct zc_wire_msg m)
 static bool add_tier(struct zc_swim *s, struct zc_list *tier, struct zc_list *taken,
                      unsigned *misfits)
 {
-    zc_list_for_each_safe (it, next, tier) {
-        const struct member *x = &s->members[zc_list_entry(it, struct rumour, link)->member];
+    zc_list_each_safe (struct rumour, rumour, tier, link) {
+        const struct member *x = &s->members[rumour->member];
         size_t heads = 2 + PART_HEAD * (size_t)(s->lens_n + 1);
         if (heads + s->parts.len + SMALLEST > ZC_WIRE_PACKET_MAX || *misfits == MISFITS_MAX)
             return false;
@@ -89,8 +89,8 @@ static bool add_tier(struct zc_swim *s, struct zc_list *tier, struct zc_list *ta
             ++*misfits;
             continue;
         }
-        zc_list_del(it);
-        zc_list_push_back(taken, it);
+        zc_list_del(&rumour->link);
+        zc_list_push_back(taken, &rumour->link);
     }
     return true;
 }
@@ -98,14 +98,13 @@ static bool add_tier(struct zc_swim *s, struct zc_list *tier, struct zc_list *ta
 /* Fills the packet with rumours, which it counts as sent. */
 static void add_rumours(struct zc_swim *s)
 {
-    struct zc_list taken = ZC_LIST_INIT(taken), *it;
+    struct zc_list taken = ZC_LIST_INIT(taken);
     unsigned misfits = 0, limit = rumour_limit(s);
     for (size_t i = 0; i < TIERS && add_tier(s, &s->tiers[i], &taken, &misfits); i++) {
     }
-    while ((it = zc_list_pop_front(&taken))) {
-        struct rumour *r = zc_list_entry(it, struct rumour, link);
+    zc_list_drain (struct rumour, r, &taken, link) {
         if (++r->sent < limit)
-            zc_list_push_back(&s->tiers[r->sent], it);
+            zc_list_push_back(&s->tiers[r->sent], &r->link);
         else
             rumour_drop(s, r->member);
     }

@@ -186,8 +186,7 @@ static void loop_collect(struct net_loop *l)
 /* Moves what is too late from `list` to `late`, with words. */
 static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_list *late)
 {
-    zc_list_for_each_safe (it, tmp, list) {
-        struct zc_http_priv *p = zc_list_entry(it, struct zc_http_priv, link);
+    zc_list_each_safe (struct zc_http_priv, p, list, link) {
         int64_t still = l->now_ns - loop_still_ns(p);
         bool stalled = still > loop_stall_ns(p->req);
         if (!stalled && !(p->req->deadline_ns && l->now_ns >= p->req->deadline_ns))
@@ -199,8 +198,8 @@ static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_l
                  : p->dripped ? "less than 1 KiB a second came for %.1f s"
                               : "no byte came for %.1f s",
                  (double)still / (double)ZC_NS_PER_S);
-        zc_list_del(it);
-        zc_list_push_back(late, it);
+        zc_list_del(&p->link);
+        zc_list_push_back(late, &p->link);
     }
 }
 
@@ -210,8 +209,7 @@ static void loop_sweep(struct net_loop *l)
     loop_find_late(l, &l->active, &late);
     loop_find_late(l, &l->waiting, &late);
     /* Callbacks run now that no list is being walked. */
-    for (struct zc_list *it; (it = zc_list_pop_front(&late));) {
-        struct zc_http_priv *p = zc_list_entry(it, struct zc_http_priv, link);
+    zc_list_drain (struct zc_http_priv, p, &late, link) {
         if (p->easy)
             loop_end(l, p, CURLE_OPERATION_TIMEDOUT);
         else
@@ -259,13 +257,12 @@ static int loop_sleep_ms(struct net_loop *l)
 static void loop_drain(struct net_loop *l)
 {
     struct net_timer t;
-    for (struct zc_list *it; (it = zc_list_pop_front(&l->active));) {
-        struct zc_http_priv *p = zc_list_entry(it, struct zc_http_priv, link);
+    zc_list_drain (struct zc_http_priv, p, &l->active, link) {
         p->cancelled = true;
         loop_end(l, p, CURLE_ABORTED_BY_CALLBACK);
     }
-    for (struct zc_list *it; (it = zc_list_pop_front(&l->waiting));)
-        loop_finish(l, zc_list_entry(it, struct zc_http_priv, link), -ECANCELED);
+    zc_list_drain (struct zc_http_priv, one, &l->waiting, link)
+        loop_finish(l, one, -ECANCELED);
     while (net_timers_take(&l->timers, INT64_MAX, &t))
         t.fn(t.arg, true);
 }

@@ -58,8 +58,7 @@ int zc_waiters_add(struct zc_list *list, const struct zc_wait *wait)
 
 void zc_waiters_cancel(struct zc_list *list, const void *arg)
 {
-    zc_list_for_each (it, list) {
-        struct waiter *w = zc_list_entry(it, struct waiter, link);
+    zc_list_each (struct waiter, w, list, link) {
         if (w->wait.arg == arg && !atomic_load(&w->ended))
             waiter_timer(w, 0, waiter_cancelled); /* without one it waits on */
     }
@@ -67,6 +66,6 @@ void zc_waiters_cancel(struct zc_list *list, const void *arg)
 
 void zc_waiters_wake(struct zc_list *list, int result)
 {
-    for (struct zc_list *it; (it = zc_list_pop_front(list));)
-        waiter_end(zc_list_entry(it, struct waiter, link), result);
+    zc_list_drain (struct waiter, waiter, list, link)
+        waiter_end(waiter, result);
 }

@@ -12,8 +12,7 @@ static unsigned referral_children(const struct zc_list *children, const struct p
                                   struct zc_digest object, struct peer_child *best[PEER_REFERS])
 {
     unsigned n = 0, kept = 0;
-    zc_list_for_each (it, children) {
-        struct peer_child *c = zc_list_entry(it, struct peer_child, link);
+    zc_list_each (struct peer_child, c, children, link) {
         if (!zc_digest_eq(c->object, object) || r->off < c->off || r->off >= c->end)
             continue;
         if (memcmp(c->node, r->node, ZC_NODE_ID) == 0) {

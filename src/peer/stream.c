@@ -293,8 +293,7 @@ void peer_stream_answer(struct peer_server *s, struct zc_server_req *q, struct z
 void peer_streams_end(struct peer_server *s)
 {
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->streams) {
-        struct peer_stream *st = zc_list_entry(it, struct peer_stream, link);
+    zc_list_each (struct peer_stream, st, &s->streams, link) {
         pthread_mutex_lock(&st->lock);
         stream_resume(st);
         pthread_mutex_unlock(&st->lock);

@@ -76,11 +76,8 @@ static void tell_go(struct peer_tell *t);
 
 static void tell_release(struct zc_list *waiting)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(waiting)) != NULL) {
-        struct peer_told *w = zc_list_entry(it, struct peer_told, link);
+    zc_list_drain (struct peer_told, w, waiting, link)
         w->done(w);
-    }
 }
 
 static void tell_fired(void *arg, bool net_ends)

@@ -20,8 +20,7 @@
 static void answer(struct zc_staged *f, struct zc_list *from, struct todo *todo, uint64_t until,
                    int err)
 {
-    zc_list_for_each_safe (it, tmp, from) {
-        struct stage_waiter *w = zc_list_entry(it, struct stage_waiter, link);
+    zc_list_each_safe (struct stage_waiter, w, from, link) {
         if (w->until > until)
             continue;
         if (w->paused) {
@@ -333,7 +332,6 @@ static void commit_unname(struct zc_staged *f)
 
 static void commit_do(struct zc_staged *f, struct todo *todo)
 {
-    struct zc_list *it;
     if (todo->record)
         file_record(f, false);
     if (todo->over)
@@ -344,8 +342,7 @@ static void commit_do(struct zc_staged *f, struct todo *todo)
         next = r->next;
         zc_backend_submit(f->source->be, &r->req);
     }
-    while ((it = zc_list_pop_front(&todo->answers)) != NULL) {
-        struct stage_waiter *w = zc_list_entry(it, struct stage_waiter, link);
+    zc_list_drain (struct stage_waiter, w, &todo->answers, link) {
         w->fn(w->user, w->err);
         free(w);
     }

@@ -79,7 +79,6 @@ void zc_staged_ref(struct zc_staged *f)
 
 void zc_staged_unref(struct zc_staged *f)
 {
-    struct zc_list *it;
     if (atomic_fetch_sub(&f->refs, 1) > 1)
         return;
     if (f->fd >= 0)
@@ -91,8 +90,8 @@ void zc_staged_unref(struct zc_staged *f)
     upload_free(f->upload);
     if (f->turn && atomic_fetch_sub(&f->turn->files, 1) == 1)
         free(f->turn);
-    while ((it = zc_list_pop_front(&f->uploads)) != NULL)
-        upload_free(zc_list_entry(it, struct stage_upload, link));
+    zc_list_drain (struct stage_upload, upload, &f->uploads, link)
+        upload_free(upload);
     pthread_mutex_destroy(&f->record_lock);
     pthread_mutex_destroy(&f->lock);
     free(f->identity);
@@ -141,13 +140,10 @@ void files_free(struct files *all)
 struct files files_get(struct zc_stage *s)
 {
     struct files all = {0};
-    size_t n = 0;
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->files)
-        n++;
+    size_t n = zc_list_count(&s->files);
     all.at = malloc((n + 1) * sizeof(struct zc_staged *));
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
+    zc_list_each (struct zc_staged, f, &s->files, link) {
         if (!all.at)
             break;
         zc_staged_ref(f);
@@ -228,8 +224,7 @@ static const struct stage_upload *file_upload(const struct zc_staged *f)
 {
     if (f->upload && f->upload->id)
         return f->upload;
-    zc_list_for_each (it, &f->uploads) {
-        const struct stage_upload *up = zc_list_entry(it, struct stage_upload, link);
+    zc_list_each (const struct stage_upload, up, &f->uploads, link) {
         if (up->id)
             return up;
     }

@@ -95,18 +95,16 @@ static void move_follow(struct zc_stage *s, const struct stage_record *r)
 void zc_stage_moves(struct zc_stage *s, struct zc_stage_source *src, zc_stage_move_fn *fn,
                     void *user)
 {
-    struct zc_list mine = ZC_LIST_INIT(mine), *it;
+    struct zc_list mine = ZC_LIST_INIT(mine);
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each_safe (at, tmp, &s->moves) {
-        struct stage_move *m = zc_list_entry(at, struct stage_move, link);
+    zc_list_each_safe (struct stage_move, m, &s->moves, link) {
         if (strcmp(m->r.source, src->identity) != 0)
             continue;
         zc_list_del(&m->link);
         zc_list_push_back(&mine, &m->link);
     }
     pthread_mutex_unlock(&s->lock);
-    while ((it = zc_list_pop_front(&mine)) != NULL) {
-        struct stage_move *m = zc_list_entry(it, struct stage_move, link);
+    zc_list_drain (struct stage_move, m, &mine, link) {
         bool done = fn(user, m->r.path, m->r.to) == 0;
         if (done)
             move_follow(s, &m->r);
@@ -233,9 +231,8 @@ int recover_scan(struct zc_stage *s)
 
 void recover_free(struct zc_stage *s)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&s->moves)) != NULL)
-        move_free(zc_list_entry(it, struct stage_move, link));
+    zc_list_drain (struct stage_move, move, &s->moves, link)
+        move_free(move);
 }
 
 /* It was larger than the cache, and some of it was in an upload that nobody can go on with. No program

@@ -82,8 +82,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
 
 void requests_promote(struct zc_staged *f)
 {
-    zc_list_for_each (it, &f->requests) {
-        struct stage_request *r = zc_list_entry(it, struct stage_request, link);
+    zc_list_each (struct stage_request, r, &f->requests, link) {
         if (!atomic_load(&r->req.promoted))
             zc_backend_promote(f->source->be, &r->req);
     }
@@ -92,8 +91,7 @@ void requests_promote(struct zc_staged *f)
 void requests_drop(struct zc_staged *f, const struct stage_upload *up)
 {
     bool stops = atomic_load(&f->stage->stopping);
-    zc_list_for_each (it, &f->requests) {
-        struct stage_request *r = zc_list_entry(it, struct stage_request, link);
+    zc_list_each (struct stage_request, r, &f->requests, link) {
         if ((up && r->up != up) || r->req.op == ZC_OP_ABORT)
             continue;
         if (stops && !atomic_load(&r->req.cancelled))
@@ -105,8 +103,7 @@ void requests_drop(struct zc_staged *f, const struct stage_upload *up)
 
 void requests_cut(struct zc_staged *f)
 {
-    zc_list_for_each (it, &f->requests) {
-        struct stage_request *r = zc_list_entry(it, struct stage_request, link);
+    zc_list_each (struct stage_request, r, &f->requests, link) {
         bool sends = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_APPEND || r->req.op == ZC_OP_PART;
         if (sends && r->req.off + r->req.len > f->size && !atomic_load(&r->req.recalled))
             zc_backend_recall(f->source->be, &r->req);
@@ -139,8 +136,7 @@ void uploads_end(struct zc_staged *f, struct todo *todo)
 {
     if (!f->source)
         return;
-    zc_list_for_each_safe (it, tmp, &f->uploads) {
-        struct stage_upload *up = zc_list_entry(it, struct stage_upload, link);
+    zc_list_each_safe (struct stage_upload, up, &f->uploads, link) {
         if (up->flying)
             continue;
         struct stage_request *r = up->id ? request_add(f, todo, ZC_OP_ABORT, up, NULL) : NULL;

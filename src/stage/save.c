@@ -98,12 +98,10 @@ static void uploads_state(struct zc_state *s, struct zc_staged *f)
 {
     struct stage_upload *up = NULL;
     upload_state(s, &f->upload);
-    zc_list_for_each (it, &f->uploads) {
-        up = s->loads ? NULL : zc_list_entry(it, struct stage_upload, link);
-        if (up)
-            upload_state(s, &up);
+    zc_list_each (struct stage_upload, ended, &f->uploads, link) {
+        if (!s->loads)
+            upload_state(s, &ended);
     }
-    up = NULL;
     for (upload_state(s, &up); up; upload_state(s, &up))
         zc_list_push_back(&f->uploads, &up->link);
 }

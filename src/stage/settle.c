@@ -128,8 +128,7 @@ static void settle_tell(struct zc_staged *f)
         src->appeared(src, f->path);
     else if (!named && known) /* nobody will ask the cache for it */
         zc_cache_retire(f->stage->cfg.cache, id);
-    for (struct zc_list *it; (it = zc_list_pop_front(&pausers)) != NULL;) {
-        struct stage_waiter *w = zc_list_entry(it, struct stage_waiter, link);
+    zc_list_drain (struct stage_waiter, w, &pausers, link) {
         w->fn(w->user, -ESTALE);
         free(w);
     }

@@ -172,8 +172,7 @@ static bool space_comes(struct zc_stage *s, const struct zc_staged *f)
 {
     bool soon = false;
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *other = zc_list_entry(it, struct zc_staged, link);
+    zc_list_each (struct zc_staged, other, &s->files, link) {
         pthread_mutex_lock(&other->lock);
         soon = soon || (other != f && space_settles(other)) || space_sends(other);
         pthread_mutex_unlock(&other->lock);

@@ -126,8 +126,7 @@ static unsigned finish_left(struct zc_stage *s, const struct zc_stage_source *sr
 {
     unsigned n = 0;
     *bytes = 0;
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
+    zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
         /* err: a commit failed, and its waiters have not been told. */
         bool waits = (!src || f->source == src) &&
@@ -251,12 +250,10 @@ unsigned zc_stage_stop(struct zc_stage *s)
 
 void zc_stage_free(struct zc_stage *s)
 {
-    struct zc_list *it;
     if (!s)
         return;
     zc_worker_end(&s->worker);
-    while ((it = zc_list_pop_front(&s->files)) != NULL) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
+    zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f))
             folder_remove(s->dirfd, f->id, "data");
         else if (f->called_safe && f->fd >= 0 && !f->synced && fsync(f->fd) == 0)
@@ -322,8 +319,7 @@ bool zc_stage_settles(struct zc_stage *s, const char *identity, const char *path
 {
     bool found = false;
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
+    zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
         bool closing = f->writers == 0 || zc_now_ns() - f->stored_ns < STAGE_CLOSING_NS;
         found = found ||
@@ -384,8 +380,7 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
     *out = (struct zc_stage_stats){0};
     zc_stats_add(&zc_stage_stat_table, &s->stats, out);
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->files) {
-        struct zc_staged *f = zc_list_entry(it, struct zc_staged, link);
+    zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
         bool unsent = file_is_unsent(f);
         zc_stat_count(&out->writing, f->writers > 0);

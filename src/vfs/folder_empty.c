@@ -118,8 +118,8 @@ void vfs_folders_state(struct zc_vfs *v, struct zc_state *s)
         pthread_mutex_lock(&v->ops_lock);
         if (v->markers)
             zc_state_fail(s, -EBUSY);
-        zc_list_for_each (it, &v->emptied)
-            ZC_STATE(s, zc_list_entry(it, struct folder_empty, link)->d->id);
+        zc_list_each (struct folder_empty, one, &v->emptied, link)
+            ZC_STATE(s, one->d->id);
         pthread_mutex_unlock(&v->ops_lock);
     }
     for (ZC_STATE(s, id); s->loads && id; ZC_STATE(s, id)) {

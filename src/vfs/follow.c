@@ -50,8 +50,7 @@ static void job_reached(struct follow_job *j, uint64_t number)
     j->read++;
     j->reached_ns = zc_now_ns();
     j->furthest = ZC_MAX(j->furthest, number);
-    zc_list_for_each_safe (it, tmp, &j->a.held) {
-        struct ahead_file *f = zc_list_entry(it, struct ahead_file, link);
+    zc_list_each_safe (struct ahead_file, f, &j->a.held, link) {
         if (f->number + FOLLOW_PASSED >= j->furthest)
             break;
         ahead_release(f);
@@ -63,8 +62,7 @@ static void job_reached(struct follow_job *j, uint64_t number)
 /* False: the window does not have the file. */
 static bool job_opened(struct follow_job *j, const struct vfs_dir *d, uint32_t index)
 {
-    zc_list_for_each (it, &j->a.held) {
-        struct ahead_file *f = zc_list_entry(it, struct ahead_file, link);
+    zc_list_each (struct ahead_file, f, &j->a.held, link) {
         if (f->d == d && f->index == index) {
             ahead_release(f);
             job_reached(j, f->number);
@@ -81,8 +79,8 @@ void vfs_follow_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     if (atomic_load(&all->n) == 0)
         return;
     pthread_mutex_lock(&v->ahead_lock);
-    zc_list_for_each (it, &all->jobs)
-        found = job_opened(zc_list_entry(it, struct follow_job, link), d, index) || found;
+    zc_list_each (struct follow_job, job, &all->jobs, link)
+        found = job_opened(job, d, index) || found;
     if (!found)
         all->opened[all->opens++ % FOLLOW_OPENED] =
             (struct follow_open){vfs_node(d->id, index), vfs_now_s(v)};
@@ -169,8 +167,7 @@ static struct follow_job *job_new(struct zc_vfs *v, unsigned parallel)
 
 static struct follow_job *job_find(struct zc_vfs *v, unsigned id)
 {
-    zc_list_for_each (it, &v->follows.jobs) {
-        struct follow_job *j = zc_list_entry(it, struct follow_job, link);
+    zc_list_each (struct follow_job, j, &v->follows.jobs, link) {
         if (j->id == id)
             return j;
     }
@@ -260,8 +257,8 @@ int zc_vfs_follow(struct zc_vfs *v, const struct zc_follow_request *req, int tim
 void vfs_follow_end(struct zc_vfs *v)
 {
     pthread_mutex_lock(&v->ahead_lock);
-    zc_list_for_each (it, &v->follows.jobs)
-        ahead_cancel(&zc_list_entry(it, struct follow_job, link)->a);
+    zc_list_each (struct follow_job, job, &v->follows.jobs, link)
+        ahead_cancel(&job->a);
     jobs_reap(v);
     pthread_mutex_unlock(&v->ahead_lock);
 }

@@ -43,8 +43,7 @@ static bool hold_meets(const struct vfs_hold *a, const char *path, const struct 
 /* Is there a change under way that h has to wait for? Under the lock. */
 static bool hold_waits(struct zc_vfs *v, const struct vfs_hold *h)
 {
-    zc_list_for_each (it, &v->holds) {
-        const struct vfs_hold *o = zc_list_entry(it, struct vfs_hold, link);
+    zc_list_each (const struct vfs_hold, o, &v->holds, link) {
         if (o->src == h->src &&
             (hold_meets(o, o->path, h, h->path) || hold_meets(o, o->to, h, h->path) ||
              hold_meets(o, o->path, h, h->to) || hold_meets(o, o->to, h, h->to)))
@@ -79,7 +78,7 @@ bool vfs_hold_pass(struct zc_vfs *v, struct vfs_hold *h)
 
 void vfs_hold_end(struct zc_vfs *v, struct vfs_hold *h)
 {
-    struct zc_list again = ZC_LIST_INIT(again), *it;
+    struct zc_list again = ZC_LIST_INIT(again);
     if (!h->taken)
         return;
     pthread_mutex_lock(&v->holds_lock);
@@ -88,10 +87,8 @@ void vfs_hold_end(struct zc_vfs *v, struct vfs_hold *h)
     atomic_fetch_sub(&v->holds_n, 1);
     zc_list_splice(&again, &v->holds_waiting);
     pthread_mutex_unlock(&v->holds_lock);
-    while ((it = zc_list_pop_front(&again))) {
-        struct vfs_hold *next = zc_list_entry(it, struct vfs_hold, link);
+    zc_list_drain (struct vfs_hold, next, &again, link)
         next->go(next);
-    }
 }
 
 bool vfs_dir_is_held(struct zc_vfs *v, const struct vfs_dir *d)

@@ -32,11 +32,8 @@ struct listing {
 
 void vfs_list_wake(struct zc_list *ready, int err)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(ready))) {
-        struct vfs_wait *w = zc_list_entry(it, struct vfs_wait, link);
+    zc_list_drain (struct vfs_wait, w, ready, link)
         w->done(w, err);
-    }
 }
 
 static void listing_free(struct listing *l)
@@ -201,14 +198,13 @@ static int listing_merge(struct listing *l, const struct zc_entry *entries, size
 static void listing_waiters(struct listing *l, struct zc_list *ready, struct zc_list *alone)
 {
     struct vfs_dir *d = l->d;
-    zc_list_for_each_safe (it, tmp, &d->waiters) {
-        struct vfs_wait *w = zc_list_entry(it, struct vfs_wait, link);
+    zc_list_each_safe (struct vfs_wait, w, &d->waiters, link) {
         uint32_t index = w->name ? vfs_dir_find(d, w->name) : UINT32_MAX;
         bool came = w->name ? index != UINT32_MAX && (d->entries[index].flags & VFS_SEEN)
                             : w->first && d->coming;
         if (came || (w->name && l->come > VFS_BIG_DIR)) {
-            zc_list_del(it);
-            zc_list_push_back(came ? ready : alone, it);
+            zc_list_del(&w->link);
+            zc_list_push_back(came ? ready : alone, &w->link);
         }
     }
     if (d->coming)

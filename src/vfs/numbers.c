@@ -164,8 +164,8 @@ void vfs_moves_state(struct zc_vfs *v, struct zc_state *s)
     for (uint32_t i = 0; !s->loads && i < v->dirs_n; i++) {
         if (!v->dirs[i])
             continue;
-        zc_list_for_each (it, &v->dirs[i]->away)
-            ZC_STATE(s, zc_list_entry(it, struct vfs_moved, link)->key);
+        zc_list_each (struct vfs_moved, one, &v->dirs[i]->away, link)
+            ZC_STATE(s, one->key);
     }
     for (; s->loads && n && !s->err; n--) {
         uint64_t key[2];

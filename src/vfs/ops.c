@@ -32,8 +32,7 @@ void vfs_op_end(struct zc_vfs *v, struct vfs_op *op)
 void vfs_ops_cancel(struct zc_vfs *v, const struct zc_vfs_source *src)
 {
     pthread_mutex_lock(&v->ops_lock);
-    zc_list_for_each (it, &v->ops) {
-        struct vfs_op *op = zc_list_entry(it, struct vfs_op, link);
+    zc_list_each (struct vfs_op, op, &v->ops, link) {
         if (op->req && (!src || op->src == src))
             zc_backend_cancel(op->src->cfg.be, op->req);
     }

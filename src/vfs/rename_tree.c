@@ -48,8 +48,7 @@ struct rename_below {
 /* The version that the store's copy of a file has, if it is one of `was`; else that. */
 static const char *below_version(const struct rename_below *b, const char *path, const char *was)
 {
-    zc_list_for_each (it, &b->copies) {
-        const struct below_copy *c = zc_list_entry(it, struct below_copy, link);
+    zc_list_each (const struct below_copy, c, &b->copies, link) {
         if (strcmp(c->to.path, path) == 0 && strcmp(c->from.version, was) == 0)
             return c->to.version;
     }
@@ -70,16 +69,14 @@ static void below_resume(const struct rename_below *b, struct zc_staged *f, bool
 static void below_end(struct edit *e, bool moved)
 {
     struct rename_below *b = zc_steal_ptr(&e->below);
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&b->files)) != NULL) {
-        struct below_file *one = zc_list_entry(it, struct below_file, link);
+    zc_list_drain (struct below_file, one, &b->files, link) {
         if (one->paused)
             below_resume(b, one->f, moved);
         zc_staged_unref(one->f);
         free(one);
     }
-    while ((it = zc_list_pop_front(&b->copies)) != NULL)
-        free(zc_list_entry(it, struct below_copy, link));
+    zc_list_drain (struct below_copy, copy, &b->copies, link)
+        free(copy);
     free(b);
 }
 
@@ -95,8 +92,7 @@ static void tree_moved(struct zc_job *job, bool ending)
     struct rename_below *b = zc_container_of(job, struct rename_below, job);
     struct edit *e = b->e;
     int r = vfs_dir_rename(e->v, e->d, e->file.index, e->to, e->to_name, &e->file.attr);
-    zc_list_for_each (it, &b->copies) {
-        const struct below_copy *c = zc_list_entry(it, struct below_copy, link);
+    zc_list_each (const struct below_copy, c, &b->copies, link) {
         if (c->to.version[0])
             vfs_file_copied(e->v, e->src, &c->from, &c->to);
     }
@@ -206,9 +202,7 @@ void edit_rename_tree(struct edit *e)
                                .copies = ZC_LIST_INIT(b->copies),
                                .left = 1};
     vfs_written_each_below(e->v, e->src, e->path, below_found, b);
-    zc_list_for_each (it, &b->files) {
-        struct below_file *one = zc_list_entry(it, struct below_file, link);
+    zc_list_each (struct below_file, one, &b->files, link)
         zc_staged_pause(one->f, below_paused, one);
-    }
     below_sent(b, 0);
 }

@@ -29,25 +29,20 @@ static void sources_free(struct all_sources *all)
 static struct all_sources sources_get(struct zc_vfs *v)
 {
     struct all_sources all = {0};
-    uint32_t n = 0;
-    zc_list_for_each (it, &v->sources)
-        n++;
-    zc_list_for_each (it, &v->removed)
-        n++;
+    size_t n = zc_list_count(&v->sources) + zc_list_count(&v->removed);
     all.at = calloc(n + 1, sizeof(struct zc_vfs_source *));
     if (!all.at)
         return all;
-    zc_list_for_each (it, &v->sources)
-        all.at[all.n++] = zc_list_entry(it, struct zc_vfs_source, link);
-    zc_list_for_each (it, &v->removed)
-        all.at[all.n++] = zc_list_entry(it, struct zc_vfs_source, link);
+    zc_list_each (struct zc_vfs_source, one, &v->sources, link)
+        all.at[all.n++] = one;
+    zc_list_each (struct zc_vfs_source, src, &v->removed, link)
+        all.at[all.n++] = src;
     return all;
 }
 
 static struct zc_vfs_source *source_at(struct zc_vfs *v, const char *at)
 {
-    zc_list_for_each (it, &v->sources) {
-        struct zc_vfs_source *s = zc_list_entry(it, struct zc_vfs_source, link);
+    zc_list_each (struct zc_vfs_source, s, &v->sources, link) {
         if (strcmp(s->at, at) == 0)
             return s;
     }
@@ -255,8 +250,7 @@ static void owners_state(struct zc_vfs *v, struct zc_state *s)
 static void ops_rest(struct zc_vfs *v, struct zc_state *s)
 {
     pthread_mutex_lock(&v->ops_lock);
-    zc_list_for_each (it, &v->ops) {
-        const struct vfs_op *op = zc_list_entry(it, struct vfs_op, link);
+    zc_list_each (const struct vfs_op, op, &v->ops, link) {
         if (op->req && op->req->op >= ZC_OP_WRITES)
             zc_state_fail(s, -EBUSY);
     }

@@ -25,8 +25,7 @@ static int sources_fit(struct zc_vfs *v, const char *at, struct zc_error *err)
     int r = zc_at_check(at, err);
     if (r < 0)
         return r;
-    zc_list_for_each (it, &v->sources) {
-        const struct zc_vfs_source *s = zc_list_entry(it, struct zc_vfs_source, link);
+    zc_list_each (const struct zc_vfs_source, s, &v->sources, link) {
         const char *url = s->cfg.be->url;
         if (!*s->at)
             return zc_error_set(err, -EEXIST,
@@ -236,8 +235,7 @@ int zc_vfs_sources_of(struct zc_vfs *v, const char *path,
     size_t n = strlen(path);
     int r = 0;
     pthread_mutex_lock(&v->sources_lock);
-    zc_list_for_each (it, &v->sources) {
-        const struct zc_vfs_source *s = zc_list_entry(it, struct zc_vfs_source, link);
+    zc_list_each (const struct zc_vfs_source, s, &v->sources, link) {
         size_t at = strlen(s->at);
         bool below = n <= at && memcmp(s->at, path, n) == 0 && (!n || !s->at[n] || s->at[n] == '/');
         if (r == 0 && below)

@@ -164,10 +164,10 @@ static bool tree_leave(struct vfs_dir *d, int err)
 {
     struct zc_list ready = ZC_LIST_INIT(ready);
     pthread_mutex_lock(&d->lock);
-    zc_list_for_each_safe (it, tmp, &d->waiters) {
-        if (err == 0 && zc_list_entry(it, struct vfs_wait, link)->tree) {
-            zc_list_del(it);
-            zc_list_push_back(&ready, it);
+    zc_list_each_safe (struct vfs_wait, wait, &d->waiters, link) {
+        if (err == 0 && wait->tree) {
+            zc_list_del(&wait->link);
+            zc_list_push_back(&ready, &wait->link);
         }
     }
     bool asked = !zc_list_empty(&d->waiters);

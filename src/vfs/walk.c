@@ -137,9 +137,8 @@ static int walk_run(struct walk *k)
         }
         walk_drop(k, wd);
     }
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(&k->todo)))
-        walk_drop(k, zc_list_entry(it, struct walk_dir, link));
+    zc_list_drain (struct walk_dir, dir, &k->todo, link)
+        walk_drop(k, dir);
     return r;
 }
 

@@ -13,8 +13,7 @@ static struct zc_list *written_bucket(struct zc_vfs *v, const struct vfs_dir *d,
 
 static struct zc_staged *row_find(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
 {
-    zc_list_for_each (it, written_bucket(v, d, index)) {
-        struct zc_staged_name *n = zc_list_entry(it, struct zc_staged_name, link);
+    zc_list_each (struct zc_staged_name, n, written_bucket(v, d, index), link) {
         if (n->d == d && n->index == index)
             return zc_staged_named(n);
     }
@@ -89,8 +88,7 @@ void vfs_written_each_below(struct zc_vfs *v, const struct zc_vfs_source *s, con
     size_t len = strlen(path);
     pthread_mutex_lock(&v->written_lock);
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS && atomic_load(&v->written_n); i++) {
-        zc_list_for_each (it, &v->written[i]) {
-            struct zc_staged_name *n = zc_list_entry(it, struct zc_staged_name, link);
+        zc_list_each (struct zc_staged_name, n, &v->written[i], link) {
             const char *dir = n->d->path;
             if (n->d->src == s && strncmp(dir, path, len) == 0 &&
                 (!len || !dir[len] || dir[len] == '/'))
@@ -138,16 +136,15 @@ void vfs_written_state(struct zc_vfs *v, struct zc_state *s)
     for (; s->loads && n && !s->err; n--)
         row_state(v, s, NULL);
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS && !s->loads; i++) {
-        zc_list_for_each (it, &v->written[i])
-            row_state(v, s, zc_staged_named(zc_list_entry(it, struct zc_staged_name, link)));
+        zc_list_each (struct zc_staged_name, one, &v->written[i], link)
+            row_state(v, s, zc_staged_named(one));
     }
 }
 
 void vfs_written_free(struct zc_vfs *v)
 {
     for (size_t i = 0; i < VFS_WRITTEN_BUCKETS; i++) {
-        struct zc_list *it;
-        while ((it = zc_list_pop_front(&v->written[i])))
-            zc_staged_unref(zc_staged_named(zc_list_entry(it, struct zc_staged_name, link)));
+        zc_list_drain (struct zc_staged_name, one, &v->written[i], link)
+            zc_staged_unref(zc_staged_named(one));
     }
 }

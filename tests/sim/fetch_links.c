@@ -192,8 +192,7 @@ static void send_next(struct sim_node *n)
 {
     if (n->sending)
         return;
-    zc_list_for_each_safe (it, tmp, &n->turns) {
-        struct sim_flow *f = zc_list_entry(it, struct sim_flow, link);
+    zc_list_each_safe (struct sim_flow, f, &n->turns, link) {
         if (f->closed || f->queued == 0) {
             zc_list_del(&f->link);
             continue;

@@ -154,9 +154,8 @@ static struct sim_result run(const struct sim_set *set)
         zc_cluster_free(n->peer.cfg.cluster);
         peer_health_free(&n->peer.health);
         peer_directory_free(&n->peer.directory);
-        struct zc_list *it;
-        while ((it = zc_list_pop_front(&n->children)))
-            free(zc_list_entry(it, struct peer_child, link));
+        zc_list_drain (struct peer_child, child, &n->children, link)
+            free(child);
     }
     sim_reset();
     return r;

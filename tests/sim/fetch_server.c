@@ -105,8 +105,8 @@ static int chunk_data(struct zc_req *req, const void *p, size_t n)
 {
     struct sim_chunk *c = req->user;
     c->present += n;
-    zc_list_for_each_safe (it, tmp, &c->streams)
-        stream_next(zc_list_entry(it, struct sim_stream, link));
+    zc_list_each_safe (struct sim_stream, stream, &c->streams, link)
+        stream_next(stream);
     if (c->present == SIM_CHUNK && c->reading)
         chunk_read(c);
     return 0;

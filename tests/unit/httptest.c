@@ -171,8 +171,8 @@ void ht_stop(struct ht_server *s)
     pthread_mutex_lock(&s->lock);
     s->stop = true;
     shutdown(s->fd, SHUT_RDWR);
-    zc_list_for_each (it, &s->connections)
-        shutdown(zc_list_entry(it, struct ht_connection, link)->fd, SHUT_RDWR);
+    zc_list_each (struct ht_connection, connection, &s->connections, link)
+        shutdown(connection->fd, SHUT_RDWR);
     pthread_mutex_unlock(&s->lock);
     pthread_join(s->thread, NULL);
     pthread_mutex_lock(&s->lock);

@@ -298,8 +298,8 @@ static void store_recall(struct zc_backend *be, struct zc_req *req)
 {
     struct st_store *s = store_of(be);
     pthread_mutex_lock(&s->lock);
-    zc_list_for_each (it, &s->queue) {
-        if (zc_list_entry(it, struct st_op, link)->req == req)
+    zc_list_each (struct st_op, op, &s->queue, link) {
+        if (op->req == req)
             atomic_store(&req->cancelled, true);
     }
     pthread_mutex_unlock(&s->lock);

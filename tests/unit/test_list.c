@@ -22,12 +22,13 @@ static int number(const struct zc_list *l)
 static void holds(struct zc_list *head, const int *want, size_t n)
 {
     size_t i = 0;
-    zc_list_for_each (l, head) {
+    zc_list_each (const struct item, x, head, link) {
         assert_true(i < n);
-        assert_int_equal(number(l), want[i]);
+        assert_int_equal(x->n, want[i]);
         i++;
     }
     assert_int_equal(i, n);
+    assert_int_equal(zc_list_count(head), n);
     for (struct zc_list *l = head->prev; l != head; l = l->prev)
         assert_int_equal(number(l), want[--i]);
     assert_int_equal(i, 0);
@@ -112,13 +113,15 @@ static void test_delete_while_walking(void **state)
         it[i].n = i;
         zc_list_push_back(&head, &it[i].link);
     }
-    zc_list_for_each_safe (l, next, &head) {
-        if (number(l) % 2 == 0)
-            zc_list_del(l);
+    zc_list_each_safe (struct item, x, &head, link) {
+        if (x->n % 2 == 0)
+            zc_list_del(&x->link);
     }
     HOLDS(&head, 1, 3, 5);
-    zc_list_for_each_safe (l, next, &head)
-        zc_list_del(l);
+    int digits = 0;
+    zc_list_drain (struct item, x, &head, link)
+        digits = 10 * digits + x->n;
+    assert_int_equal(digits, 135);
     holds(&head, NULL, 0);
 }
 

@@ -16,9 +16,8 @@ static struct peer_request from(unsigned node, uint64_t off, uint64_t len)
 
 static void drop(struct zc_list *children)
 {
-    struct zc_list *it;
-    while ((it = zc_list_pop_front(children)))
-        free(zc_list_entry(it, struct peer_child, link));
+    zc_list_drain (struct peer_child, child, children, link)
+        free(child);
 }
 
 /* Nodes 1 to n ask for the same bytes, and receive. */

@@ -35,8 +35,7 @@ static struct dir_cursor *list_take(struct dir_src *src, const char *path, int64
 {
     struct dir_cursor *found = NULL;
     pthread_mutex_lock(&src->lock);
-    zc_list_for_each (l, &src->cursors) {
-        struct dir_cursor *c = zc_list_entry(l, struct dir_cursor, link);
+    zc_list_each (struct dir_cursor, c, &src->cursors, link) {
         if (c->cookie == cookie && strcmp(c->path, path) == 0) {
             zc_list_del(&c->link);
             src->n_cursors--;
@@ -68,8 +67,8 @@ static void list_put(struct dir_src *src, struct dir_cursor *c)
         src->n_cursors--;
     }
     pthread_mutex_unlock(&src->lock);
-    for (struct zc_list *l; (l = zc_list_pop_front(&gone));)
-        dir_cursor_free(zc_list_entry(l, struct dir_cursor, link));
+    zc_list_drain (struct dir_cursor, cursor, &gone, link)
+        dir_cursor_free(cursor);
 }
 
 static int list_open(struct dir_src *src, const char *path, struct dir_cursor **out)

@@ -163,8 +163,7 @@ static struct dir_job *keeper_find(struct dir_src *src, bool *some, int *err)
     }
     /* What waits is patient as long as anybody is given something. */
     for (int q = 0; q < DIR_QUEUES; q++) {
-        zc_list_for_each (it, &src->queue[q]) {
-            struct dir_job *job = zc_list_entry(it, struct dir_job, link);
+        zc_list_each (struct dir_job, job, &src->queue[q], link) {
             if ((*err = job_over(job, moved_ns, now)) < 0)
                 return job;
         }
@@ -253,8 +252,8 @@ static void pool_unref(struct dir_src *src)
     pthread_mutex_unlock(&src->lock);
     if (!last)
         return;
-    for (struct zc_list *l; (l = zc_list_pop_front(&src->cursors));)
-        dir_cursor_free(zc_list_entry(l, struct dir_cursor, link));
+    zc_list_drain (struct dir_cursor, cursor, &src->cursors, link)
+        dir_cursor_free(cursor);
     if (src->root >= 0)
         close(src->root);
     pthread_cond_destroy(&src->wake);

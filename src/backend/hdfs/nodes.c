@@ -167,8 +167,7 @@ static struct zc_list *nodes_bucket(struct hdfs_nodes *n, const struct hdfs_key 
 /* Locked. */
 static struct nodes_file *nodes_find(struct hdfs_nodes *n, const struct hdfs_key *key, uint64_t off)
 {
-    zc_list_for_each (it, nodes_bucket(n, key, off)) {
-        struct nodes_file *f = zc_list_entry(it, struct nodes_file, hash);
+    zc_list_each (struct nodes_file, f, nodes_bucket(n, key, off), hash) {
         if (nodes_same(f, key, off))
             return f;
     }
