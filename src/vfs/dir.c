@@ -95,7 +95,8 @@ int vfs_dirs_init(struct zc_vfs *v)
     if (vfs_dirs_grow(v, 64) < 0 || !(v->root = vfs_dir_new(v, VFS_ROOT_DIR, strdup(""), NULL)))
         return -ENOMEM;
     v->dirs_n = VFS_ROOT_DIR + 1; /* number 0 is nobody's */
-    v->root->serial = v->epoch = ++v->serials;
+    v->epoch = ++v->serials;
+    v->root->serial = v->epoch;
     return 0;
 }
 
