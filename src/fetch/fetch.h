@@ -126,13 +126,17 @@ bool zc_fetch_damaged(const struct zc_fetch *f);
    source was closed. */
 int zc_object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
                    const char *version, uint64_t size, struct zc_object **out);
-/* The same when that needs no wait at all: 0 opened; 1: the object is not complete, use
-   zc_object_open; -EAGAIN: it is, but the disk must be read to open it. */
-int zc_object_open_quick(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
-                         const char *version, uint64_t size, struct zc_object **out);
-/* The same for who fills the cache before anybody reads: counted as neither hit nor miss. */
-int zc_object_open_warm(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
-                        const char *version, uint64_t size, struct zc_object **out);
+enum zc_opener {
+    ZC_FOR_READER,
+    /* A reader that cannot wait. 1: the object is not complete; -EAGAIN: it is, but the disk must be
+       read to open it. */
+    ZC_FOR_QUICK,
+    ZC_FOR_WARM,   /* nobody reads yet: counted as neither hit nor miss */
+    ZC_FOR_OTHERS, /* see zc_object_open_aside */
+};
+int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
+                       const char *version, uint64_t size, enum zc_opener why,
+                       struct zc_object **out);
 void zc_object_close(struct zc_object *o);
 /* The same for who does not read here: another node, or read-ahead over files. Counted as neither
    hit nor miss, nor as open; and what is being fetched goes on after the close. */

@@ -157,16 +157,9 @@ void fetch_cancel(struct zc_object *o, const struct zc_fetch_src *src)
     pthread_mutex_unlock(&o->lock);
 }
 
-enum object_for {
-    FOR_READER,
-    FOR_READER_QUICK, /* only a complete one whose file opens without a wait; else 1 or -EAGAIN */
-    FOR_WARM,         /* read by nobody yet: no hit or miss */
-    FOR_OTHERS,       /* no reader here: no hit or miss, and not counted as open */
-};
-
-static void object_count(struct zc_fetch_src *src, uint64_t size, bool hit, enum object_for why)
+static void object_count(struct zc_fetch_src *src, uint64_t size, bool hit, enum zc_opener why)
 {
-    if (why == FOR_OTHERS || why == FOR_WARM)
+    if (why == ZC_FOR_OTHERS || why == ZC_FOR_WARM)
         return;
     zc_stat_count(hit ? &src->stats.hits : &src->stats.misses, 1);
     if (hit)
@@ -194,7 +187,7 @@ static int object_split(struct zc_object *o)
 }
 
 static int object_new(struct zc_fetch *f, struct zc_objid id, struct zc_fetch_src *src,
-                      const char *path, const char *version, uint64_t size, enum object_for why,
+                      const char *path, const char *version, uint64_t size, enum zc_opener why,
                       struct zc_object **out)
 {
     if (size / f->cfg.chunk_size >= UINT32_MAX)
@@ -211,7 +204,7 @@ static int object_new(struct zc_fetch *f, struct zc_objid id, struct zc_fetch_sr
     atomic_init(&o->src, src);
     o->size = size;
     o->refs = o->opens = 1;
-    o->aside = why == FOR_OTHERS;
+    o->aside = why == ZC_FOR_OTHERS;
     o->nchunks = (uint32_t)((size + f->cfg.chunk_size - 1) / f->cfg.chunk_size);
     pthread_mutex_init(&o->lock, NULL);
     pthread_mutex_init(&o->setup, NULL);
@@ -223,8 +216,8 @@ static int object_new(struct zc_fetch *f, struct zc_objid id, struct zc_fetch_sr
     zc_list_init(&o->waiters);
     zc_list_init(&o->flights);
 
-    int r = why == FOR_READER_QUICK ? zc_cache_hold_quick(f->cache, id, &o->cobj)
-                                    : zc_cache_hold_complete(f->cache, id, &o->cobj);
+    int r = why == ZC_FOR_QUICK ? zc_cache_hold_quick(f->cache, id, &o->cobj)
+                                : zc_cache_hold_complete(f->cache, id, &o->cobj);
     if (r == 1 || size == 0) { /* of an empty file, the cache has only what was written here */
         bool doubted = o->cobj && zc_cobj_doubted(o->cobj);
         o->was_cached = true;
@@ -236,14 +229,14 @@ static int object_new(struct zc_fetch *f, struct zc_objid id, struct zc_fetch_sr
         *out = o;
         return 0;
     }
-    if (why == FOR_READER_QUICK) {
+    if (why == ZC_FOR_QUICK) {
         object_destroy(o);
         return r == -EAGAIN ? -EAGAIN : 1;
     }
     /* A cache that is full or broken costs the cache, never the read. */
     if (zc_cache_hold(f->cache, id, src->identity, path, size, &o->cobj) < 0)
         o->cobj = NULL;
-    if (o->cobj && why == FOR_WARM)
+    if (o->cobj && why == ZC_FOR_WARM)
         zc_cobj_insist(f->cache, o->cobj);
     if (fetch_chunks_new(o) < 0) {
         object_destroy(o);
@@ -255,8 +248,8 @@ static int object_new(struct zc_fetch *f, struct zc_objid id, struct zc_fetch_sr
     return 0;
 }
 
-static int object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
-                       const char *version, uint64_t size, enum object_for why,
+int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
+                       const char *version, uint64_t size, enum zc_opener why,
                        struct zc_object **out)
 {
     struct zc_objid id = zc_fetch_objid(src, path, version, size);
@@ -272,7 +265,7 @@ static int object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char 
         }
         o = object_listed(f, id);
         o = o ? o : object_renamed(f, id);
-        if (o && o->leaves && why == FOR_READER_QUICK) {
+        if (o && o->leaves && why == ZC_FOR_QUICK) {
             r = -EAGAIN;
             break;
         }
@@ -285,7 +278,7 @@ static int object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char 
                 fetch_object_follow(o, src);
             o->refs++;
             o->opens++;
-            if (why == FOR_OTHERS)
+            if (why == ZC_FOR_OTHERS)
                 o->aside++;
             else
                 atomic_load(&o->src)->open++;
@@ -299,7 +292,7 @@ static int object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char 
             fresh->listed = true;
             fresh->first.moves = f->move_serial;
             f->live++;
-            if (why != FOR_OTHERS)
+            if (why != ZC_FOR_OTHERS)
                 src->open++;
             object_count(src, size, fresh->was_cached, why);
             *out = zc_steal_ptr(&fresh);
@@ -325,25 +318,13 @@ static int object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char 
 int zc_object_open(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
                    const char *version, uint64_t size, struct zc_object **out)
 {
-    return object_open(f, src, path, version, size, FOR_READER, out);
-}
-
-int zc_object_open_quick(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
-                         const char *version, uint64_t size, struct zc_object **out)
-{
-    return object_open(f, src, path, version, size, FOR_READER_QUICK, out);
-}
-
-int zc_object_open_warm(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
-                        const char *version, uint64_t size, struct zc_object **out)
-{
-    return object_open(f, src, path, version, size, FOR_WARM, out);
+    return zc_object_open_for(f, src, path, version, size, ZC_FOR_READER, out);
 }
 
 int zc_object_open_aside(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
                          const char *version, uint64_t size, struct zc_object **out)
 {
-    return object_open(f, src, path, version, size, FOR_OTHERS, out);
+    return zc_object_open_for(f, src, path, version, size, ZC_FOR_OTHERS, out);
 }
 
 bool zc_object_is_known(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,
@@ -369,31 +350,31 @@ static void object_cancel_ahead(struct zc_object *o)
     pthread_mutex_unlock(&o->lock);
 }
 
-static void object_close(struct zc_object *o, enum object_for why)
+static void object_close(struct zc_object *o, enum zc_opener why)
 {
     struct zc_fetch *f = o->fetch;
     pthread_mutex_lock(&f->lock);
     bool last_open = --o->opens == 0;
-    if (why == FOR_OTHERS)
+    if (why == ZC_FOR_OTHERS)
         o->aside--;
     else
         atomic_load(&o->src)->open--;
     if (last_open)
         fetch_turns_drop(o, false);
     pthread_mutex_unlock(&f->lock);
-    if (last_open && o->pages && why == FOR_READER)
+    if (last_open && o->pages && why == ZC_FOR_READER)
         object_cancel_ahead(o);
     fetch_object_unref(o);
 }
 
 void zc_object_close(struct zc_object *o)
 {
-    object_close(o, FOR_READER);
+    object_close(o, ZC_FOR_READER);
 }
 
 void zc_object_close_aside(struct zc_object *o)
 {
-    object_close(o, FOR_OTHERS);
+    object_close(o, ZC_FOR_OTHERS);
 }
 
 bool zc_object_complete(struct zc_object *o)

@@ -66,7 +66,7 @@ static int vfs_entry_name(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, s
     return r;
 }
 
-int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum vfs_opener who,
+int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum zc_opener who,
                    struct zc_object **out, struct zc_staged **f)
 {
     __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.staged = f};
@@ -74,13 +74,9 @@ int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum vfs
     if (r < 0)
         return r;
     struct zc_fetch_src *src = d->src->fetch;
-    if (who == VFS_WARM && name.archived)
+    if (who == ZC_FOR_WARM && name.archived)
         return -EACCES;
-    if (who == VFS_WARM)
-        return zc_object_open_warm(v->fetch, src, name.path, name.version, name.size, out);
-    r = who == VFS_READER_QUICK
-            ? zc_object_open_quick(v->fetch, src, name.path, name.version, name.size, out)
-            : 1;
+    r = zc_object_open_for(v->fetch, src, name.path, name.version, name.size, who, out);
     return r == 1 ? zc_object_open(v->fetch, src, name.path, name.version, name.size, out) : r;
 }
 

@@ -121,7 +121,7 @@ static enum ahead_turn follow_turn(struct vfs_ahead *a, struct ahead_run *run)
 
 static int follow_open(struct ahead_file *f, struct ahead_run *run)
 {
-    int r = vfs_entry_open(f->a->v, f->d, f->index, VFS_WARM, &f->o, NULL);
+    int r = vfs_entry_open(f->a->v, f->d, f->index, ZC_FOR_WARM, &f->o, NULL);
     return r == -ESTALE || r == -EBUSY ? 1 : r; /* it was replaced, or is being written */
 }
 

@@ -583,10 +583,9 @@ void vfs_sources_free(struct zc_vfs *v);
 void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s);
 
 /* entry.c: the objects of entries. */
-enum vfs_opener { VFS_READER, VFS_READER_QUICK, VFS_WARM };
-/* The object that an entry stands for; VFS_READER_QUICK: by zc_object_open_quick where that does.
+/* The object that an entry stands for; with ZC_FOR_QUICK also one that is not complete.
    -EBUSY: the file is written here, and *f, unless f is NULL, is a reference to it. */
-int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum vfs_opener who,
+int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum zc_opener who,
                    struct zc_object **out, struct zc_staged **f);
 int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_objid *out);
 /* Opens an entry's object in order to fetch it for later. -EEXIST: it is here, or on its way;

@@ -94,7 +94,7 @@ void zc_vfs_shutdown(struct zc_vfs *v)
 
 /* ------------------------------------------------------------------ files */
 
-static int vfs_open(struct zc_vfs *v, uint64_t node, enum vfs_opener who, struct zc_object **out,
+static int vfs_open(struct zc_vfs *v, uint64_t node, enum zc_opener who, struct zc_object **out,
                     struct zc_staged **f)
 {
     uint32_t index;
@@ -158,19 +158,19 @@ uint64_t zc_vfs_epoch(struct zc_vfs *v)
 
 int zc_vfs_open(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 {
-    return vfs_open(v, node, VFS_READER, out, NULL);
+    return vfs_open(v, node, ZC_FOR_READER, out, NULL);
 }
 
 int zc_vfs_open_any(struct zc_vfs *v, uint64_t node, struct zc_object **o, struct zc_staged **f)
 {
     *f = NULL;
-    int r = vfs_open(v, node, VFS_READER, o, f);
+    int r = vfs_open(v, node, ZC_FOR_READER, o, f);
     return *f ? 0 : r;
 }
 
 int zc_vfs_open_quick(struct zc_vfs *v, uint64_t node, struct zc_object **out)
 {
-    return vfs_open(v, node, VFS_READER_QUICK, out, NULL);
+    return vfs_open(v, node, ZC_FOR_QUICK, out, NULL);
 }
 
 void zc_vfs_opened(struct zc_vfs *v, uint64_t node)

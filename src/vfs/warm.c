@@ -139,7 +139,7 @@ static int warm_open(struct ahead_file *f, struct ahead_run *run)
         return 1;
     }
     if (r == 0)
-        r = vfs_entry_open(v, f->d, f->index, VFS_WARM, &f->o, NULL);
+        r = vfs_entry_open(v, f->d, f->index, ZC_FOR_WARM, &f->o, NULL);
     if (r < 0)
         return r;
     zc_container_of(f, struct warm_file, f)->came = warm_received(f->o);
