@@ -16,4 +16,7 @@ void zc_thread_batch(bool on);
    nobody sets; `cond` needs no attribute for it. */
 bool zc_cond_wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, int64_t until_ns);
 
+/* Calls fn for 0 to n - 1, on up to `at_once` threads, of which the caller's is one. Waits for all. */
+void zc_thread_each(size_t n, size_t at_once, void (*fn)(void *user, size_t i), void *user);
+
 #endif

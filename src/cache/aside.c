@@ -3,17 +3,17 @@
 
 #include "base/digest.h"
 #include "base/log.h"
+#include "base/thread.h"
 #include "cache/marker.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #define ASIDE_PREFIX "removed-"
-#define ASIDE_DEPTH 64  /* of folders that do not belong there */
-#define ASIDE_THREADS 7 /* that unlink, beside the caller */
+#define ASIDE_DEPTH 64   /* of folders that do not belong there */
+#define ASIDE_THREADS 8L /* that unlink */
 
 DIR *folder_list(int dir, const char *name)
 {
@@ -66,7 +66,6 @@ struct remover {
     _Atomic bool *stop;
     int objects; /* a descriptor */
     dev_t dev;
-    _Atomic int next;
 };
 
 static bool remover_stopped(const struct remover *w)
@@ -107,16 +106,14 @@ static int remove_tree(struct remover *w, DIR *d, int depth)
     return r;
 }
 
-/* The folders of backing files, one after the other. */
-static void *remove_objects(void *arg)
+/* One of the 256 folders of backing files. */
+static void remove_objects(void *user, size_t i)
 {
-    struct remover *w = arg;
-    for (int i; (i = atomic_fetch_add(&w->next, 1)) < 256 && !remover_stopped(w);) {
-        char name[3];
-        snprintf(name, sizeof(name), "%02x", i);
+    struct remover *w = user;
+    char name[3];
+    snprintf(name, sizeof(name), "%02x", (uint8_t)i);
+    if (!remover_stopped(w))
         remove_folder(w, w->objects, name, ASIDE_DEPTH - 1); /* remove_tree meets what stays */
-    }
-    return NULL;
 }
 
 /* Unlinking a gigabyte that is in the page cache takes a good part of a second, so as many at once
@@ -128,17 +125,10 @@ static int remover_run(struct remover *w, int folder)
         return -errno;
     w->dev = st.st_dev;
     zc_autoclose int objects = folder_open(folder, "objects");
-    if (objects >= 0) {
-        pthread_t t[ASIDE_THREADS];
-        long cpus = w->stop ? 1 : sysconf(_SC_NPROCESSORS_ONLN);
-        int n = 0, want = (int)ZC_MIN(cpus > 0 ? cpus - 1 : 0, (long)ASIDE_THREADS);
-        w->objects = objects;
-        while (n < want && pthread_create(&t[n], NULL, remove_objects, w) == 0)
-            n++;
-        remove_objects(w);
-        while (n > 0)
-            pthread_join(t[--n], NULL);
-    }
+    long cpus = w->stop ? 1 : sysconf(_SC_NPROCESSORS_ONLN);
+    w->objects = objects;
+    if (objects >= 0)
+        zc_thread_each(256, (size_t)ZC_MIN(ZC_MAX(cpus, 1L), ASIDE_THREADS), remove_objects, w);
     autodir DIR *d = folder_list(folder, ".");
     return d ? remove_tree(w, d, ASIDE_DEPTH) : -errno; /* and what was left above */
 }

@@ -16,6 +16,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "base/words.h"
+#include "base/thread.h"
 #include "client/ctl_path.h"
 
 #include <errno.h>
@@ -58,18 +59,14 @@ static int daemon_name(struct zc_daemon *d, struct zc_error *err)
 
 struct daemon_opener {
     struct zc_daemon *d;
-    size_t i; /* which of the plan's */
-    pthread_t thread;
-    bool started;
     int r;
     struct zc_error err;
 };
 
-static void *daemon_opener(void *arg)
+static void daemon_opener(void *all, size_t i)
 {
-    struct daemon_opener *o = arg;
-    o->r = zc_daemon_source_open(o->d, o->d->cfg->plan->s[o->i], &o->d->opened[o->i], &o->err);
-    return NULL;
+    struct daemon_opener *o = (struct daemon_opener *)all + i;
+    o->r = zc_daemon_source_open(o->d, o->d->cfg->plan->s[i], &o->d->opened[i], &o->err);
 }
 
 /* All at the same time: a store that is far away or slow to answer costs its own time only. The
@@ -81,20 +78,14 @@ static int daemon_open_sources(struct zc_daemon *d, struct zc_error *err)
     zc_autofree struct daemon_opener *all = calloc(p->n, sizeof(*all));
     if (!d->opened || !all)
         return zc_error_set(err, -ENOMEM, "no memory");
+    for (size_t i = 0; i < p->n; i++)
+        all[i].d = d;
+    zc_thread_each(p->n, p->n, daemon_opener, all);
     for (size_t i = 0; i < p->n; i++) {
-        all[i] = (struct daemon_opener){.d = d, .i = i};
-        all[i].started = i > 0 && pthread_create(&all[i].thread, NULL, daemon_opener, &all[i]) == 0;
+        if (all[i].r < 0)
+            return zc_error_set(err, all[i].r, "%s", all[i].err.text);
     }
-    int r = 0;
-    for (size_t i = 0; i < p->n; i++) {
-        if (all[i].started)
-            pthread_join(all[i].thread, NULL);
-        else
-            daemon_opener(&all[i]);
-        if (all[i].r < 0 && r == 0)
-            r = zc_error_set(err, all[i].r, "%s", all[i].err.text);
-    }
-    return r < 0 ? r : daemon_name(d, err);
+    return daemon_name(d, err);
 }
 
 /* Do other machines reach the cache's folder, too? It may not be there yet. */

@@ -3,9 +3,9 @@
  */
 #include "fleet/calls.h"
 #include "base/json.h"
+#include "base/thread.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,8 +20,6 @@ struct round {
     const char *op;
     int timeout_ms;
     struct zc_call_to *to;
-    size_t n;
-    atomic_size_t next;
 };
 
 struct zc_call_to *zc_calls_others(const struct zc_calls *c, size_t *n)
@@ -104,8 +102,12 @@ static void call_name_error(struct zc_call_to *to)
     json_object_set_new(to->reply, "error", zc_json_string(text));
 }
 
-static void calls_one(struct round *r, struct zc_call_to *to)
+static void calls_one(void *user, size_t i)
 {
+    const struct round *r = user;
+    struct zc_call_to *to = &r->to[i];
+    if (!to->body)
+        return;
     zc_autobuf struct zc_buf reply = {.max = ZC_CALL_BODY_MAX};
     memset(&to->err, 0, sizeof(to->err));
     int e = r->c->ask(r->c->user, &to->node, r->op, to->body, strlen(to->body), r->timeout_ms,
@@ -123,28 +125,11 @@ static void calls_one(struct round *r, struct zc_call_to *to)
     }
 }
 
-static void *calls_main(void *arg)
-{
-    struct round *r = arg;
-    for (size_t i; (i = atomic_fetch_add(&r->next, 1)) < r->n;) {
-        if (r->to[i].body)
-            calls_one(r, &r->to[i]);
-    }
-    return NULL;
-}
-
 void zc_calls_run(const struct zc_calls *c, const char *op, int timeout_ms, struct zc_call_to *to,
                   size_t n)
 {
-    struct round r = {.c = c, .op = op, .timeout_ms = timeout_ms, .to = to, .n = n};
-    pthread_t threads[CALLS_THREADS];
-    unsigned started = 0;
-    while (started < CALLS_THREADS && started + 1 < n &&
-           pthread_create(&threads[started], NULL, calls_main, &r) == 0)
-        started++;
-    calls_main(&r);
-    for (unsigned i = 0; i < started; i++)
-        pthread_join(threads[i], NULL);
+    struct round r = {.c = c, .op = op, .timeout_ms = timeout_ms, .to = to};
+    zc_thread_each(n, CALLS_THREADS, calls_one, &r);
 }
 
 void zc_calls_all(const struct zc_calls *c, const char *op, int timeout_ms, json_t *take,

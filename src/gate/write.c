@@ -3,6 +3,7 @@
 #include "gate/internal.h"
 
 #include "base/xml.h"
+#include "base/thread.h"
 
 #include <errno.h>
 #include <string.h>
@@ -258,8 +259,6 @@ struct deletes {
     unsigned n;
     bool quiet, refused; /* refused: the element names a version, or a condition */
     char *key;           /* of the element that is being read */
-    void (*step)(struct deletes *d, struct delete_one *one); /* see deletes_each */
-    _Atomic unsigned next;
 };
 
 static int deletes_element(void *user, const char *path, const char *text)
@@ -287,15 +286,19 @@ static int deletes_element(void *user, const char *path, const char *text)
     return 0;
 }
 
-static void deletes_file(struct deletes *d, struct delete_one *one)
+static void deletes_file(void *user, size_t i)
 {
+    struct deletes *d = user;
+    struct delete_one *one = &d->all[i];
     if (one->error == GATE_OK && !gate_is_folder(one->key))
         one->error = delete_key(d->r, one->key, NULL, &one->left);
 }
 
 /* Of neighbours in one folder the first looks whether it is empty. */
-static void deletes_above(struct deletes *d, struct delete_one *one)
+static void deletes_above(void *user, size_t i)
 {
+    struct deletes *d = user;
+    struct delete_one *one = &d->all[i];
     if (!one->left)
         return;
     const char *name = memrchr(one->key, '/', strlen(one->key) - 1);
@@ -303,29 +306,6 @@ static void deletes_above(struct deletes *d, struct delete_one *one)
     if (one == d->all || !one[-1].left || strncmp(one[-1].key, one->key, n) != 0 ||
         strchr(one[-1].key + n, '/'))
         delete_folders(d->r, one->key);
-}
-
-static void *deletes_run(void *arg)
-{
-    struct deletes *d = arg;
-    for (unsigned i; (i = atomic_fetch_add(&d->next, 1)) < d->n;)
-        d->step(d, &d->all[i]);
-    return NULL;
-}
-
-/* On several threads, as each step waits for the store. */
-static void deletes_each(struct deletes *d, void (*step)(struct deletes *d, struct delete_one *one))
-{
-    pthread_t threads[WRITE_DELETES_AT_ONCE];
-    unsigned n = 0;
-    d->step = step;
-    d->next = 0;
-    while (n + 1 < ZC_MIN(d->n, (unsigned)WRITE_DELETES_AT_ONCE) &&
-           pthread_create(&threads[n], NULL, deletes_run, d) == 0)
-        n++;
-    deletes_run(d);
-    while (n)
-        pthread_join(threads[--n], NULL);
 }
 
 /* What is in a folder comes before it. */
@@ -340,7 +320,7 @@ static void deletes_all(struct deletes *d)
     for (unsigned i = 0; i < d->n; i++)
         if (d->all[i].error == GATE_OK)
             d->all[i].error = gate_send_begin(d->r, d->all[i].key, true);
-    deletes_each(d, deletes_file);
+    zc_thread_each(d->n, WRITE_DELETES_AT_ONCE, deletes_file, d);
     for (unsigned i = 0; i < d->n;
          i++) { /* these are empty now, if all that is in them was to go */
         struct delete_one *one = &d->all[i];
@@ -348,7 +328,7 @@ static void deletes_all(struct deletes *d)
             one->error = delete_key(d->r, one->key, NULL, &one->left);
     }
     if (d->r->folders)
-        deletes_each(d, deletes_above);
+        zc_thread_each(d->n, WRITE_DELETES_AT_ONCE, deletes_above, d);
 }
 
 static void deletes_answer(struct deletes *d)
