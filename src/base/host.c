@@ -7,6 +7,7 @@
 #include "base/host.h"
 
 #include "base/digest.h"
+#include "base/proc.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -57,11 +58,8 @@ struct zc_fs zc_fs_describe(uint64_t magic, bool block_device, const char *type)
 /* virtiofs has FUSE's f_type, and FUSE has many file systems: mountinfo tells them apart. */
 static bool host_mounted_type(dev_t dev, char *out, size_t n)
 {
-    zc_autofree char *line = NULL;
-    size_t cap = 0;
-    bool found = false;
-    FILE *f = fopen("/proc/self/mountinfo", "re");
-    while (f && !found && getline(&line, &cap, f) > 0) {
+    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
+    for (char *rest = all, *line; (line = strsep(&rest, "\n"));) {
         unsigned major, minor;
         char *end = strstr(line, " - ");
         if (!end || sscanf(line, "%*s %*s %u:%u", &major, &minor) != 2 || major != major(dev) ||
@@ -69,11 +67,9 @@ static bool host_mounted_type(dev_t dev, char *out, size_t n)
             continue;
         end += 3;
         snprintf(out, n, "%.*s", (int)strcspn(end, " "), end);
-        found = true;
+        return true;
     }
-    if (f)
-        fclose(f);
-    return found;
+    return false;
 }
 
 int zc_fs_at(const char *path, struct zc_fs *out)

@@ -6,11 +6,13 @@
  * when the mount is made, and nothing is unmounted, or tuned, that has another one.
  */
 #include "fuse/internal.h"
+#include "base/proc.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -75,17 +77,12 @@ void zc_fuse_number(const struct zc_fuse *f, unsigned *major, unsigned *minor)
    again, a look at the path waits for the new mount, which waits for our end. */
 static bool point_listed(unsigned of_major, unsigned of_minor)
 {
-    zc_autofree char *line = NULL;
-    size_t cap = 0;
+    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
     unsigned major, minor;
-    bool found = false;
-    FILE *in = fopen("/proc/self/mountinfo", "re");
-    if (!in)
-        return true; /* the path tells */
-    while (!found && getline(&line, &cap, in) > 0)
+    bool found = !all; /* the path tells */
+    for (char *rest = all, *line; !found && (line = strsep(&rest, "\n"));)
         found = sscanf(line, "%*u %*u %u:%u", &major, &minor) == 2 && major == of_major &&
                 minor == of_minor;
-    fclose(in);
     return found;
 }
 
@@ -153,18 +150,14 @@ static int point_replace(int mount, int former)
 /* Is anything mounted in the mount with this root? It would go with the mount. */
 static bool point_has_mounts(int root)
 {
-    zc_autofree char *line = NULL;
+    zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
     struct statx st;
-    size_t cap = 0;
     unsigned parent;
     bool found = false;
-    FILE *in = fopen("/proc/self/mountinfo", "re");
     bool known = statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &st) == 0 &&
                  st.stx_mask & STATX_MNT_ID;
-    while (in && known && !found && getline(&line, &cap, in) > 0)
+    for (char *rest = all, *line; known && !found && (line = strsep(&rest, "\n"));)
         found = sscanf(line, "%*u %u", &parent) == 1 && parent == st.stx_mnt_id;
-    if (in)
-        fclose(in);
     return found;
 }
 
