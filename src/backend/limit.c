@@ -18,7 +18,6 @@
 #include "base/list.h"
 #include "net/net.h"
 
-#include <assert.h>
 #include <errno.h>
 
 #define LIMIT_REQUESTS 64

@@ -15,12 +15,9 @@
  */
 #include "cache/cache_priv.h"
 
-#include "base/log.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
 
 #define GIVE_TICK_NS (20 * ZC_NS_PER_MS) /* a file's time is that of the last tick: 10 ms at most */

@@ -10,8 +10,6 @@
  */
 #include "cache/index_priv.h"
 
-#include "base/log.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>

@@ -76,7 +76,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <string.h>
 
 #define NONE UINT32_MAX
 #define WINDOW_PART 64 /* of the capacity */

@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
-#include <string.h>
 
 #define METRICS_WAIT_MS 3000 /* for a daemon; Prometheus gives up after ten seconds as a rule */
 #define METRICS_CONNECTIONS 16

@@ -13,7 +13,6 @@
 #include "base/units.h"
 #include <zcache/control.h>
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -4,7 +4,6 @@
 #include "base/log.h"
 
 #include <arpa/inet.h>
-#include <stdio.h>
 #include <string.h>
 
 enum news_kind { NEWS_JOINED, NEWS_LEFT, NEWS_DIED };

@@ -15,7 +15,6 @@
 #include "base/json.h"
 #include "base/log.h"
 
-#include <errno.h>
 #include <signal.h>
 #include <string.h>
 

@@ -14,7 +14,6 @@
 
 #include <limits.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/resource.h>
 
 /* For json_pack("I"). */

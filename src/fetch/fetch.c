@@ -2,7 +2,6 @@
 /* The room's life: configuration, shutdown, figures. */
 #include "fetch/internal.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <string.h>
 

@@ -13,7 +13,6 @@
 #include "base/log.h"
 #include "fetch/internal.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <string.h>
 

@@ -7,7 +7,6 @@
  */
 #include "file/internal.h"
 
-#include <errno.h>
 #include <stddef.h>
 #include <string.h>
 

@@ -3,7 +3,6 @@
 #include "base/json.h"
 
 #include <errno.h>
-#include <string.h>
 
 #define SHOWN_ASK_MS 5000
 

@@ -7,7 +7,6 @@
  * are those of a thread that answers a request; but by then the device does not wait any more (O_NONBLOCK),
  * so that the thread comes back without a request.
  */
-#include "base/log.h"
 #include "base/thread.h"
 #include "fuse/internal.h"
 

@@ -5,7 +5,6 @@
  * the kernel, so that it answers writes with EROFS itself; what is missing in the table it answers
  * with ENOSYS and does not ask again (xattrs, access).
  */
-#include "base/log.h"
 #include "fuse/internal.h"
 
 #include <errno.h>

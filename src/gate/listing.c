@@ -3,7 +3,6 @@
    cluster can go on with it. */
 #include "gate/internal.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 

@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <string.h>
 
 #define SLOW_PULSE_NS ZC_NS_PER_S /* AWS's SDK for C++ cuts a connection after 3 */
 

@@ -12,7 +12,6 @@
 #include "base/xml.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -19,7 +19,6 @@
 #include <microhttpd.h>
 #include <poll.h>
 #include <signal.h>
-#include <string.h>
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 

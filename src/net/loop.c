@@ -11,7 +11,6 @@
  */
 #include "net/net_priv.h"
 
-#include "base/log.h"
 #include "base/thread.h"
 
 #include <assert.h>

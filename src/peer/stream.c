@@ -12,7 +12,6 @@
 #include "peer/peer_priv.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #define STREAM_TICK_NS (250 * ZC_NS_PER_MS)

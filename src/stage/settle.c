@@ -7,7 +7,6 @@
 #include "stage/internal.h"
 
 #include <errno.h>
-#include <string.h>
 
 bool settle_is_due(const struct zc_staged *f)
 {

@@ -2,8 +2,6 @@
 /* See upload.h. */
 #include "stage/upload.h"
 
-#include <string.h>
-
 #define UPLOAD_GROWTH 8 /* parts are so much larger when there would be too many */
 #define UPLOAD_STEPS 16 /* in which the last quarter of an upload's parts grows */
 

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The life of the module's struct; opening files. */
-#include "base/log.h"
 #include "vfs/written.h"
 
 #include <errno.h>
-#include <string.h>
 
 int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct zc_fetch *fetch,
                struct zc_vfs **out)

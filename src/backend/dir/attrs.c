@@ -6,7 +6,6 @@
  */
 #include "backend/dir/internal.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>

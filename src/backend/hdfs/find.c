@@ -7,7 +7,6 @@
 #include "base/log.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 /* What resolved to plain HTTP has no certificate to check. */

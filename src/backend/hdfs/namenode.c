@@ -14,7 +14,6 @@
  */
 #include "backend/hdfs/internal.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

@@ -11,7 +11,6 @@
 #include "net/check.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #define TRUST_TLS_NS (5 * ZC_NS_PER_S)

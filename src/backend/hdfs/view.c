@@ -15,7 +15,6 @@
 #include "backend/hdfs/internal.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 

@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <string.h>
 
 #define SESSION_TIMEOUT_NS (5 * ZC_NS_PER_S)
 #define SESSION_AGAIN_NS (300 * ZC_NS_PER_S) /* makes cred.c pause for long after a failure */

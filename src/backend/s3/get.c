@@ -18,7 +18,6 @@
 #include "base/log.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <string.h>
 
 struct s3_get {

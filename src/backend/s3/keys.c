@@ -3,7 +3,6 @@
 #include "backend/s3/internal.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 struct keys_op {

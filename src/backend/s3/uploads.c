@@ -4,7 +4,6 @@
 #include "backend/s3/write.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #define UPLOADS_BODY (4 * ZC_MIB)

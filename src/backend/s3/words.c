@@ -7,7 +7,6 @@
 #include "backend/s3/internal.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -12,9 +12,7 @@
 #include "base/hex.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <openssl/evp.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

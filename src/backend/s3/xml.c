@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <expat.h>
-#include <stdio.h>
 #include <string.h>
 
 #define XML_LEAF_MAX ((size_t)16 << 10)
