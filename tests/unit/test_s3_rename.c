@@ -265,14 +265,14 @@ static void a_new_file_does_not_follow(void **state)
 /* The store makes the copy, and then says that it has no such file. */
 static bool denier(struct s3t_fixture *f, int fd, const struct ht_request *req)
 {
-    bool copies = strcmp(req->method, "PUT") == 0, more = st_serve(f, fd, req);
-    if (copies) {
+    static _Atomic unsigned copies;
+    if (strcmp(req->method, "PUT") == 0 && copies++ > 0) {
         st.fail = "PUT";
         st.fail_times = 1;
         st.fail_status = 404;
         st.fail_code = "NoSuchKey";
     }
-    return more;
+    return st_serve(f, fd, req);
 }
 
 static void a_copy_that_is_denied_is_looked_for(void **state)
@@ -288,7 +288,6 @@ static void a_copy_that_is_denied_is_looked_for(void **state)
 
     /* Another file of the same size is no copy. */
     st_put("pre/fix/a", "xyz", 3);
-    st.fail_times = 1;
     assert_int_equal(change(f, ZC_OP_RENAME, ZC_KIND_FILE, "a", "c", NULL), -ENOENT);
     assert_memory_equal(st_find("pre/fix/a")->body, "xyz", 3);
 }
