@@ -27,8 +27,8 @@ SEEDS = range(int(FIRST or 1), int(LAST) + 1)
 AT_ONCE = 4
 # What each n-th request meets whose first line has this text.
 TROUBLE = {
-    "refuses": [("denied", 17, "PUT /"), ("slowdown", 11, "-"), ("error", 13, "-")],
-    "cuts": [("drop", 17, "-"), ("lose", 13, "-")],
+    "refuses": [("denied", 17, "PUT /"), ("slowdown", 11, "-"), ("error", 13, "-"), ("before", 211, "-")],
+    "cuts": [("drop", 17, "-"), ("lose", 13, "-"), ("after", 211, "-")],
 }
 
 

@@ -5,16 +5,20 @@ line added to a log) happens at one moment, for all that they and others see; an
 RACE_SEEDS tells the seeds, as in test_race.py."""
 
 import errno
+import multiprocessing
 import os
 
 import pytest
 import race
 from loopback import Nodes
+from servers.s3 import FaultProxy
 from sources import Source
 from test_race import SEEDS, Observer, compare, drop_kept, folder_of, stored
 
 NAMES = ["a", "b", "c", "d/a", "d/b"]
 ROUNDS = 12
+# Each n-th request is refused for the moment, cut before or after the store has acted, or delayed.
+TROUBLE = [("slowdown", 23), ("error", 29), ("drop", 31), ("lose", 37), ("before", 211)]
 
 
 class Steps(race.Disk):
@@ -121,19 +125,36 @@ def source(work):
     made.stop()
 
 
-def test_some_order_explains_it(source, zc):
+@pytest.fixture
+def faults(source):
+    [store] = source.stores.values()
+    with FaultProxy(store.server) as proxy:
+        yield proxy
+
+
+@pytest.mark.parametrize("trouble", [[], TROUBLE], ids=["calm", "troubled"])
+def test_some_order_explains_it(source, faults, zc, trouble):
     place, nodes = source.place(), Nodes(zc)
-    all_nodes = [nodes.start(i, place.words(), "--writable", env=place.env()) for i in (1, 2, 3)]
+    env = {**place.env(), "AWS_ENDPOINT_URL": faults.url}
+    all_nodes = [nodes.start(i, place.words(), "--writable", env=env) for i in (1, 2, 3)]
     nodes.meet(*all_nodes)
+    for kind, every in trouble:
+        faults.fault(kind, every)
     top, wrong = folder_of(source, place), []
     with Observer(top) as observer:
         for seed in SEEDS:
             play = Rivals(all_nodes, str(seed), seed)
-            play.play(ROUNDS)
+            try:
+                play.play(ROUNDS)
+            finally:
+                for program in multiprocessing.active_children():  # they have the descriptors of this process
+                    program.kill()
+                    program.join()
             observer.look()
             told = {"files": play.states[0].tree(), "whole": play.whole}
             wrong += compare(seed, told, stored(top), observer.seen)
     assert wrong == []
+    faults.clear()
     for node in all_nodes:
         drop_kept(zc, node)
         assert node.umount().returncode == 0
