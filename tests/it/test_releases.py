@@ -83,7 +83,7 @@ def test_one_cluster(zc, release, store, work, old_one, secret):
     assert has_all(nodes[0])
     faults.fault("denied", 1, 0, "/d/")
     assert has_all(nodes[1])
-    assert all(node.status()["cluster"]["peers"]["bytes_in"] > 0 for node in nodes)
+    assert all(node.status()["cluster"]["peer"]["bytes_in"] > 0 for node in nodes)
     assert nodes[old_one - 1].umount().returncode == 0
     wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
 
