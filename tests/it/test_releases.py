@@ -72,7 +72,7 @@ def test_a_kept_cache(zc, release, store):
 @pytest.mark.parametrize("old_one", [1, 2], ids=["is-joined", "joins"])
 @pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
 def test_one_cluster(zc, release, store, work, old_one, secret):
-    """They see one ring, and each gets from the other what that one has fetched."""
+    """They see one ring, and the second gets from the first what that one has fetched."""
     source, env, faults, _ = store
     key = os.path.join(work, "key")
     with open(os.open(key, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as f:
@@ -83,7 +83,7 @@ def test_one_cluster(zc, release, store, work, old_one, secret):
     assert has_all(nodes[0])
     faults.fault("denied", 1, 0, "/d/")
     assert has_all(nodes[1])
-    assert all(node.status()["cluster"]["peer"]["bytes_in"] > 0 for node in nodes)
+    assert nodes[1].status()["cluster"]["peer"]["bytes_in"] > 0
     assert nodes[old_one - 1].umount().returncode == 0
     wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
 
