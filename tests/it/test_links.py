@@ -10,6 +10,7 @@ import threading
 
 import pytest
 from conftest import MIB, make_bytes
+from zcache import wait_for
 
 
 def mount(zc, server, bucket, *options):
@@ -156,6 +157,21 @@ def test_a_file_that_others_have_replaced_gets_a_second_name(zc, server, new_buc
     client.put_object(Bucket=bucket, Key="a", Body=b"newer")
     os.link(m.join("a"), m.join("b"))
     assert client.get_object(Bucket=bucket, Key="b")["Body"].read() == m.read("b") == b"newer"
+
+
+@pytest.mark.parametrize("new", [b"newer", b"n", b""])
+def test_a_file_is_replaced_while_it_gets_a_second_name(zc, proxy, new_bucket, new):
+    """A store may look at the range that it is to copy before it looks at the version."""
+    faults, server = proxy
+    bucket, client = new_bucket(server, {"a": b"old"}), server.client()
+    m = zc.mount(f"s3://{bucket}", "--writable", env={**server.env(), "AWS_ENDPOINT_URL": faults.url})
+    faults.fault("before", 1, 1, "partNumber")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        linked = pool.submit(os.link, m.join("a"), m.join("b"))
+        wait_for(lambda: linked.done() or client.list_multipart_uploads(Bucket=bucket).get("Uploads"))
+        client.put_object(Bucket=bucket, Key="a", Body=new)
+        linked.result()
+    assert m.read("b") in (new, b"old")
 
 
 def move(m, old, new):

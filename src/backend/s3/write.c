@@ -338,7 +338,9 @@ static void part_copied(struct s3_call *c, int err)
     struct s3_write *w = write_of(c);
     if (err == 0)
         err = s3_result_of(c, &w->result);
-    if (err == -ENOENT && strcmp(c->xml.code, "NoSuchUpload") != 0)
+    /* Some stores look at the range first, which a shorter version does not have. */
+    bool shorter = err == -EIO && strstr(c->xml.message, "Range specified is not valid");
+    if (shorter || (err == -ENOENT && strcmp(c->xml.code, "NoSuchUpload") != 0))
         err = -ESTALE;
     strcpy(c->answer.etag, w->result.etag);
     part_answered(w, err);
