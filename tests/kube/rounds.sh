@@ -8,12 +8,18 @@
 #     jobs_said SINCE       prints the lines of all jobs since a time, in seconds of the epoch
 #     replace, kill_daemon, exhaust_memory, replace_keeper
 
+# Errors of the jobs, and the last round of each.
+last_words() {
+    jobs_said $(($(date +%s) - 300)) | awk '$2 !~ /^[0-9]+$/ { print; next } { last[$1] = $0 }
+        END { for (job in last) print last[job] }'
+}
+
 # within SECONDS MESSAGE COMMAND...: repeats the command until it succeeds
 within() {
     local end=$((SECONDS + $1)) message=$2
     shift 2
     until "$@"; do
-        [ $SECONDS -lt $end ] || die "$message. The jobs said: $(jobs_said $(($(date +%s) - 120)) | tail -n 40)"
+        [ $SECONDS -lt $end ] || die "$message. The jobs said: $(last_words)"
         sleep 0.3
     done
 }
