@@ -188,8 +188,28 @@ static void below_found(void *user, struct zc_staged *f)
     b->left++;
 }
 
+static void tree_listed(struct zc_req *req, int err)
+{
+    struct edit *e = zc_container_of(req, struct edit, req);
+    req->op = ZC_OP_RENAME;
+    req->path = e->path;
+    if (err == 0 && req->result.n > 0)
+        edit_end(e, -ENOTEMPTY);
+    else
+        edit_again(e);
+}
+
 void edit_rename_tree(struct edit *e)
 {
+    /* A rename that fails for the folder in its way must not publish files that are half written. */
+    if (!e->asked && !e->over.gone && vfs_written_below(e->v, e->src, e->path)) {
+        e->asked = true;
+        e->req.op = ZC_OP_LIST;
+        e->req.path = e->to_path;
+        e->req.from = NULL;
+        edit_submit(e, tree_listed);
+        return;
+    }
     struct rename_below *b = e->below = malloc(sizeof(*b));
     if (!b) {
         edit_end(e, -ENOMEM);

@@ -182,6 +182,29 @@ def test_a_writer_is_killed(zc, work, kind):
         source.stop()
 
 
+@pytest.mark.parametrize("kind", ["file", "versitygw"])
+def test_a_folder_in_the_way_publishes_nothing(zc, work, kind):
+    """A rename of a folder sends what is written in it, but not one that finds files at its new name."""
+    source = Source(kind, os.path.join(work, "store"), None)
+    try:
+        place = source.place()
+        for name in "run/ck", "full/a", "deep/below/a":
+            place.put(name, GOOD)
+        m = place.mount(zc, "--writable")
+        os.mkdir(m.join("empty"))
+        with open(m.join("run/ck"), "wb", buffering=0) as f:
+            f.write(HALF)
+            for name in "full", "deep":
+                with pytest.raises(OSError, match="not empty"):
+                    os.rename(m.join("run"), m.join(name))
+                assert place.get("run/ck") == GOOD
+            os.rename(m.join("run"), m.join("empty"))
+            f.write(HALF)
+        assert place.get("empty/ck") == HALF * 2 and m.umount().returncode == 0
+    finally:
+        source.stop()
+
+
 def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
     """With write-back close returns before the store has the file. The next mount has it at once."""
     p, server = proxy
