@@ -53,6 +53,7 @@ class Model:
         self.safe: dict[int, str | None] = dict(old.safe) if old else {}  # before changes that nobody closed or synced
         self.anew: frozenset[int] = old.anew if old else frozenset()  # those of them that began with an empty file
         self.stale: frozenset[int] = old.stale if old else frozenset()  # they have the bytes of an earlier save
+        self.replaced: frozenset[str] = old.replaced if old else frozenset()  # empty folders, in this round
         self.program = 0
 
     @classmethod
@@ -70,7 +71,7 @@ class Model:
             order.setdefault(node, len(order))
         return (tuple(sorted((path, order[node]) for path, node in self.names.items())),
                 tuple(sorted((key, order[node], *rest) for key, (node, *rest) in self.files.items())),
-                tuple((self.nodes[node], self.safe.get(node, 0), node in self.anew) for node in order))
+                tuple((self.nodes[node], self.safe.get(node, 0), node in self.anew) for node in order), self.replaced)
 
     def tree(self) -> dict[str, str | None]:
         return {path: self.nodes[node] for path, node in self.names.items() if path}
@@ -179,6 +180,8 @@ class Model:
             raise OSError(errno.ENOTDIR if folder else errno.EISDIR, new)
         if target is not None and self.below(new):
             raise OSError(errno.ENOTEMPTY, new)
+        if folder and target is not None:
+            self.replaced |= {new}
         for path in [old, *self.below(old)]:
             self.publish(self.names[path])
             self.names[new + path[len(old):]] = self.names.pop(path)
@@ -352,6 +355,9 @@ def step(before: Model, program: int, call: Call, got: Result) -> list[Model]:
         return [before, after, *copied(before, call)]
     # The kernel finds the folder of a new name first. If that folder gets the old name then, it is to move into itself.
     moves = call[0] == "rename" and (want, got) == ("ENOENT", "EINVAL") and after.is_folder(call[1])
+    # Likewise, nothing can be made in a folder that another program has replaced since the kernel found it.
+    if got == "ENOENT" and any(str(path).rpartition("/")[0] in before.replaced for path in call[1:3]):
+        return [before]
     return [after] if want == got or (want in FULL and got in FULL) or got in REFUSED or moves else []
 
 
@@ -473,6 +479,8 @@ class Play:
     def orders(self, told: dict[int, list[tuple[Call, Result]]]) -> list[Model]:
         """All states to which some order of the calls leads that gives these results."""
         ends: dict[Any, Model] = {}
+        for state in self.states:
+            state.replaced = frozenset()
         todo, seen = [(state, dict.fromkeys(told, 0)) for state in self.states], set()
         while todo:
             state, done = todo.pop()
