@@ -53,7 +53,7 @@ class Model:
         self.safe: dict[int, str | None] = dict(old.safe) if old else {}  # before changes that nobody closed or synced
         self.anew: frozenset[int] = old.anew if old else frozenset()  # those of them that began with an empty file
         self.stale: frozenset[int] = old.stale if old else frozenset()  # they have the bytes of an earlier save
-        self.replaced: frozenset[str] = old.replaced if old else frozenset()  # empty folders, in this round
+        self.replaced: frozenset[str] = old.replaced if old else frozenset()  # by a rename, in this round
         self.program = 0
 
     @classmethod
@@ -180,7 +180,7 @@ class Model:
             raise OSError(errno.ENOTDIR if folder else errno.EISDIR, new)
         if target is not None and self.below(new):
             raise OSError(errno.ENOTEMPTY, new)
-        if folder and target is not None:
+        if target is not None:
             self.replaced |= {new}
         for path in [old, *self.below(old)]:
             self.publish(self.names[path])
@@ -355,8 +355,9 @@ def step(before: Model, program: int, call: Call, got: Result) -> list[Model]:
         return [before, after, *copied(before, call)]
     # The kernel finds the folder of a new name first. If that folder gets the old name then, it is to move into itself.
     moves = call[0] == "rename" and (want, got) == ("ENOENT", "EINVAL") and after.is_folder(call[1])
-    # Likewise, nothing can be made in a folder that another program has replaced since the kernel found it.
-    if got == "ENOENT" and any(str(path).rpartition("/")[0] in before.replaced for path in call[1:3]):
+    # Likewise, it makes nothing in a folder, and no link to a file, that another program has replaced since.
+    found = [str(path).rpartition("/")[0] for path in call[1:3]] + [str(call[1])] * (call[0] == "link")
+    if got == "ENOENT" and before.replaced.intersection(found):
         return [before]
     return [after] if want == got or (want in FULL and got in FULL) or got in REFUSED or moves else []
 
