@@ -54,6 +54,7 @@ class Model:
         self.anew: frozenset[int] = old.anew if old else frozenset()  # those of them that began with an empty file
         self.stale: frozenset[int] = old.stale if old else frozenset()  # they have the bytes of an earlier save
         self.replaced: frozenset[str] = old.replaced if old else frozenset()  # by a rename, in this round
+        self.moved: frozenset[tuple[str, str]] = old.moved if old else frozenset()  # folders, likewise
         self.program = 0
 
     @classmethod
@@ -71,7 +72,8 @@ class Model:
             order.setdefault(node, len(order))
         return (tuple(sorted((path, order[node]) for path, node in self.names.items())),
                 tuple(sorted((key, order[node], *rest) for key, (node, *rest) in self.files.items())),
-                tuple((self.nodes[node], self.safe.get(node, 0), node in self.anew) for node in order), self.replaced)
+                tuple((self.nodes[node], self.safe.get(node, 0), node in self.anew) for node in order),
+                self.replaced, self.moved)
 
     def tree(self) -> dict[str, str | None]:
         return {path: self.nodes[node] for path, node in self.names.items() if path}
@@ -182,6 +184,8 @@ class Model:
             raise OSError(errno.ENOTEMPTY, new)
         if target is not None:
             self.replaced |= {new}
+        if folder:
+            self.moved |= {(old, new)}
         for path in [old, *self.below(old)]:
             self.publish(self.names[path])
             self.names[new + path[len(old):]] = self.names.pop(path)
@@ -353,13 +357,19 @@ def step(before: Model, program: int, call: Call, got: Result) -> list[Model]:
     want = result(after, call)
     if got in DEAD:
         return [before, after, *copied(before, call)]
-    # The kernel finds the folder of a new name first. If that folder gets the old name then, it is to move into itself.
-    moves = call[0] == "rename" and (want, got) == ("ENOENT", "EINVAL") and after.is_folder(call[1])
-    # Likewise, it makes nothing in a folder, and no link to a file, that another program has replaced since.
+    # The kernel finds folders first. It makes nothing in one, and no link to a file, that others have replaced since.
     found = [str(path).rpartition("/")[0] for path in call[1:3]] + [str(call[1])] * (call[0] == "link")
     if got == "ENOENT" and before.replaced.intersection(found):
         return [before]
-    return [after] if want == got or (want in FULL and got in FULL) or got in REFUSED or moves else []
+    return [after] if want == got or (want in FULL and got in FULL) or got in REFUSED else []
+
+
+def found_before(state: Model, call: Call) -> set[Call]:
+    """The call, and what it means if the kernel had found its folders before others renamed them."""
+    def there(word: Any, old: str, new: str) -> Any:
+        return new + word[len(old):] if isinstance(word, str) and word.startswith(old + "/") else word
+
+    return {call, *(tuple(there(word, *move) for word in call) for move in state.moved)}
 
 
 def copied(before: Model, call: Call) -> list[Model]:
@@ -481,7 +491,7 @@ class Play:
         """All states to which some order of the calls leads that gives these results."""
         ends: dict[Any, Model] = {}
         for state in self.states:
-            state.replaced = frozenset()
+            state.replaced, state.moved = frozenset(), frozenset()
         todo, seen = [(state, dict.fromkeys(told, 0)) for state in self.states], set()
         while todo:
             state, done = todo.pop()
@@ -493,8 +503,9 @@ class Play:
             if all(n == len(told[program]) for program, n in done.items()):
                 ends[key] = state
             for program, n in done.items():
-                for after in step(state, program, *told[program][n]) if n < len(told[program]) else []:
-                    todo.append((after, {**done, program: n + 1}))
+                for call, got in told[program][n:n + 1]:
+                    todo += [(after, {**done, program: n + 1})
+                             for meant in found_before(state, call) for after in step(state, program, meant, got)]
         return list(ends.values())
 
     def play(self, rounds: int) -> None:
