@@ -57,10 +57,13 @@ static bool flight_awaited(struct zc_object *o, uint64_t off, uint64_t len)
     return found;
 }
 
-static void flight_fail_waiters(struct zc_object *o, uint64_t off, uint64_t len, int err)
+/* Those who wait for some of the range get the error. unmark: nobody fetches it any more. */
+static void flight_give_up(struct zc_object *o, uint64_t off, uint64_t len, int err, bool unmark)
 {
     struct zc_list failed = ZC_LIST_INIT(failed);
     pthread_mutex_lock(&o->lock);
+    if (unmark)
+        fetch_unmark(o, off, len);
     fetch_collect(o, off, len, true, &failed);
     pthread_mutex_unlock(&o->lock);
     fetch_wake_all(&failed, err);
@@ -165,9 +168,8 @@ static int flight_announce(struct fetch_flight *fl, uint32_t c)
     fl->announced = end - fl->off;
     fetch_collect(o, from, end - from, false, &ready);
     bool whole = !ch->mem && ch->reserved && !ch->recorded && ch->present == fetch_full_mask(o, c);
-    if (whole)
-        ch->recorded = true;
     if (whole) {
+        ch->recorded = true;
         pthread_mutex_unlock(&o->lock);
         flight_record(fl, c);
         pthread_mutex_lock(&o->lock);
@@ -206,7 +208,7 @@ static int flight_store(struct fetch_flight *fl, uint32_t c, const uint8_t *p, u
             int r = fetch_mem_take_over(o, c);
             if (r < 0) {
                 uint64_t start = (uint64_t)c * o->fetch->cfg.chunk_size;
-                flight_fail_waiters(o, start, fetch_chunk_len(o, c), r);
+                flight_give_up(o, start, fetch_chunk_len(o, c), r, false);
                 return r;
             }
             return -ERESTART;
@@ -511,17 +513,6 @@ static int flight_launch(struct zc_object *o, const struct fetch_run *run, bool 
     return 0;
 }
 
-/* The run's marks go, and with them who waits for it. */
-static void flight_give_up(struct zc_object *o, uint64_t off, uint64_t len, int err)
-{
-    struct zc_list failed = ZC_LIST_INIT(failed);
-    pthread_mutex_lock(&o->lock);
-    fetch_unmark(o, off, len);
-    fetch_collect(o, off, len, true, &failed);
-    pthread_mutex_unlock(&o->lock);
-    fetch_wake_all(&failed, err);
-}
-
 int fetch_start(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio, unsigned how)
 {
     struct fetch_run run = {.off = off, .end = off + len, .prio = prio, .how = how};
@@ -547,7 +538,7 @@ int fetch_start(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio pr
             run.how |= in_memory ? FETCH_TURN : 0;
         }
         if (r < 0)
-            flight_give_up(o, run.off, run.len, r);
+            flight_give_up(o, run.off, run.len, r, true);
         if (r < 0 && first_error == 0)
             first_error = r;
         run.off += run.len;

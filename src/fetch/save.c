@@ -7,21 +7,19 @@
 #include "fetch/internal.h"
 
 #include "base/state.h"
+#include "base/thread.h"
 
 #define SAVE_LAND_NS (150 * ZC_NS_PER_MS)
-#define SAVE_LOOK_US 1000
 
 /* False: requests are still under way at that time. */
 static bool save_landed(struct zc_fetch *f, int64_t until_ns)
 {
-    for (;;) {
-        pthread_mutex_lock(&f->lock);
-        bool landed = f->flying == 0;
-        pthread_mutex_unlock(&f->lock);
-        if (landed || zc_now_ns() >= until_ns)
-            return landed;
-        usleep(SAVE_LOOK_US);
+    pthread_mutex_lock(&f->lock);
+    while (f->flying && zc_cond_wait_until(&f->idle, &f->lock, until_ns)) {
     }
+    bool landed = f->flying == 0;
+    pthread_mutex_unlock(&f->lock);
+    return landed;
 }
 
 /* All that are open, with references. */
