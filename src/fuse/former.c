@@ -410,6 +410,7 @@ int fuse_former_start(struct zc_fuse *f, bool killed, fuse_give_fn *give)
     }
     if (killed)
         former_close_backing(f);
+    zc_vfs_retry_is_taken(f->vfs);
     f->former = o;
     return 0;
 }

@@ -56,7 +56,7 @@ void vfs_elsewhere_check(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, in
 bool vfs_elsewhere_missed(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     int64_t taken_ns = atomic_load(&v->taken_ns);
-    if (zc_now_ns() - taken_ns > ELSEWHERE_WAITED_NS)
+    if (zc_now_ns() - taken_ns > ELSEWHERE_WAITED_NS || v->retry_taken)
         return false;
     pthread_mutex_lock(&d->lock);
     const struct vfs_entry *e = index < d->n ? &d->entries[index] : NULL;
@@ -65,6 +65,11 @@ bool vfs_elsewhere_missed(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     pthread_mutex_unlock(&d->lock);
     return path && atomic_load(elsewhere_at(v, path)) <= taken_ns &&
            atomic_load(elsewhere_at(v, NULL)) <= taken_ns;
+}
+
+void zc_vfs_retry_is_taken(struct zc_vfs *v)
+{
+    v->retry_taken = true;
 }
 
 static void elsewhere_name(struct zc_vfs *v, struct vfs_dir *d, const char *name)

@@ -220,6 +220,7 @@ struct zc_vfs {
        under way here may be older. */
     _Atomic int64_t elsewhere[VFS_ELSEWHERE + 1];
     _Atomic int64_t taken_ns; /* when all names of a source were marked */
+    _Atomic bool retry_taken;
 
     pthread_mutex_t holds_lock;          /* a leaf */
     struct zc_list holds, holds_waiting; /* struct vfs_hold */

@@ -240,6 +240,9 @@ uint64_t zc_vfs_serial(struct zc_vfs *v, uint64_t node);
 /* While this is what it was before a serial was asked for, that serial holds: no need to ask again.
  */
 uint64_t zc_vfs_epoch(struct zc_vfs *v);
+/* The kernel repeats an open once after ESTALE, and the caller needs that: the vfs spends none on
+   programs that have waited for another daemon. */
+void zc_vfs_retry_is_taken(struct zc_vfs *v);
 /* What the store has of a file, whoever writes it here at the moment. */
 struct zc_stored {
     uint64_t size;
