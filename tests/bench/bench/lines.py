@@ -114,6 +114,11 @@ def native_copy(bench, bucket):
     return path
 
 
+def snapshot_of(bench, server, bucket):
+    """The path of a snapshot, which holds for one address of the server."""
+    return os.path.join(bench.scratch, f"{bucket}-{server.port}.names")
+
+
 def keep_hot(bench, bucket):
     """The store's side of a cold run comes from its page cache."""
     read_all(bench.data.folder(bucket))
@@ -224,7 +229,7 @@ def view_small(bench, lines):
     native = native_copy(bench, "small")
     files = FilesRead(bench, keys_of(native))
     with bench.server() as server, \
-            bench.mount(server, "small", snapshot=os.path.join(bench.scratch, "small.names")) as m:
+            bench.mount(server, "small", snapshot=snapshot_of(bench, server, "small")) as m:
         m.view()
         bench.check(files.sum(native), files.sum(m.path))
         for n in bench.rounds():
@@ -266,7 +271,7 @@ def programs(bench, lines, bucket, commands, view=False):
         for name, (script, before, after, figure) in commands.items():
             if name not in lines.wanted:
                 continue
-            names = os.path.join(bench.scratch, bucket + ".names") if view else None
+            names = snapshot_of(bench, server, bucket) if view else None
             with contextlib.ExitStack() as stack:
                 m = stack.enter_context(bench.mount(server, bucket, defaults=True, snapshot=names))
                 if view:

@@ -6,6 +6,7 @@ gets slower or faster in the course of a bench does not count; the line shows th
 rounds' ratios, with the least and the greatest.
 """
 
+import math
 import statistics
 
 
@@ -17,13 +18,18 @@ class Line:
         self.sense, self.target, self.ratio = sense, target, ratio
         self.ours, self.theirs = [], []
 
+    def beside(self):
+        """The same line as a ratio to another zcache."""
+        sense, target = (">=", 0.9) if self.unit.endswith("/s") else ("<=", 1.1)
+        return Line(self.name, self.name, self.unit, sense, target)
+
     @property
     def measured(self):
         return bool(self.ours) and (not self.ratio or bool(self.theirs))
 
     def figures(self):
         if self.ratio:
-            return [a / b for a, b in zip(self.ours, self.theirs)]
+            return [a / b if b else math.inf if a else 1 for a, b in zip(self.ours, self.theirs)]
         return self.ours
 
     @property
