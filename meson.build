@@ -64,10 +64,21 @@ inc = include_directories('src', 'include')
 subdir('src')
 subdir('man')
 
+# Debug builds, and those with the address sanitizer, check the order of their locks while they run.
+wrapped = []
+foreach call : ['mutex_init', 'mutex_lock', 'mutex_trylock', 'mutex_clocklock', 'mutex_unlock', 'rwlock_init',
+    'rwlock_rdlock', 'rwlock_wrlock', 'rwlock_tryrdlock', 'rwlock_trywrlock', 'rwlock_unlock']
+  wrapped += '-Wl,--wrap=pthread_' + call
+endforeach
+lock_order_dep = declare_dependency(sources: files('tests/sanitizers/lock_order.c'), link_args: wrapped,
+  dependencies: thread_dep)
+checks_locks = not fuzzing and (get_option('buildtype') == 'debug' or get_option('b_sanitize').contains('address'))
+
 # The program's main lives in src/cli, which names its sources (zcache_main) and what it links
 # (cli_dep); it is declared here so that the binary is BUILD/zcache. scripts/install needs its page with it.
 if is_variable('zcache_main')
-  zcache_exe = executable('zcache', zcache_main, dependencies: cli_dep, link_depends: status_page, install: true)
+  zcache_exe = executable('zcache', zcache_main, dependencies: [cli_dep, checks_locks ? lock_order_dep : []],
+    link_depends: status_page, install: true)
   # mount(8) and umount(8) look for the helpers of a type in /sbin; the program knows itself by these names.
   foreach helper : ['mount.zcache', 'umount.zcache', 'umount.fuse.zcache']
     install_symlink(helper, install_dir: get_option('sbindir'),

@@ -12,5 +12,3 @@ shared_module('kill_at', 'kill_at.c', dependencies: cc.find_library('dl', requir
 executable('store_write', 'store_write.c', dependencies: [backend_dep])
 shared_module('at_word', 'at_word.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
-shared_module('lock_order', 'lock_order.c', dependencies: cc.find_library('dl', required: false),
-  override_options: ['b_sanitize=none', 'b_lundef=false'])

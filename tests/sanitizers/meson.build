@@ -22,6 +22,11 @@ foreach kind : active
     test('planted-' + bug, expect, args: [words[bug], planted_exe, bug], suite: 'sanitizers')
   endforeach
 endforeach
+if not fuzzing and 'thread' not in active
+  planted_locks = executable('planted_locks', 'planted_locks.c', dependencies: lock_order_dep)
+  test('planted-lock-ring', expect, args: ['the other way round', planted_locks, 'ring'], suite: 'sanitizers')
+  test('planted-lock-kinds', expect, args: ['too many kinds', planted_locks, 'kinds'], suite: 'sanitizers')
+endif
 if fuzzing
   fuzz_planted = executable('fuzz_planted', 'fuzz_planted.c', c_args: '-Wno-missing-prototypes',
     link_args: '-fsanitize=fuzzer')

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Checks the order of locks in debug builds, whose linker sends the program's calls here (--wrap).
+ * Locks that were made by the same line are one kind. The program aborts when a thread takes two
+ * kinds against an order that any thread has used before, or when other locks have been taken under
+ * more than NESTING kinds. No deadlock has to happen for that.
+ *
+ * A lock keeps its kind in a field that glibc needs for robust locks alone, and zcache has none.
+ */
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define KINDS 256
+#define HELD 64
+#define NESTING 20
+
+#define MUTEX_KIND(m) (*(uintptr_t *)&(m)->__data.__list.__next)
+#define RWLOCK_KIND(l) ((l)->__data.__pad2)
+
+// NOLINTBEGIN(bugprone-reserved-identifier,bugprone-macro-parentheses): the linker sets the names
+extern char __executable_start[], _end[];
+__attribute__((weak)) void __sanitizer_report_error_summary(const char *text);
+
+static _Atomic uintptr_t places[KINDS]; /* of each kind in the program; kind 0 is not checked */
+static atomic_bool inside[KINDS][KINDS];
+static __thread unsigned char held[HELD];
+static __thread unsigned held_n;
+
+/* Returns the kind for the call that makes a lock, or for a static lock's own address. */
+static unsigned kind_at(const char *address)
+{
+    if (address < __executable_start || address >= _end)
+        return 0;
+    uintptr_t place = (uintptr_t)(address - __executable_start);
+    for (unsigned i = 1; i < KINDS; i++) {
+        uintptr_t seen = 0;
+        if (atomic_compare_exchange_strong(&places[i], &seen, place) || seen == place)
+            return i;
+    }
+    return 0;
+}
+
+/* Returns whether a chain of nested locks leads from one kind to the other. */
+static bool leads(unsigned outer, unsigned inner, bool seen[KINDS])
+{
+    seen[outer] = true;
+    for (unsigned k = 1; k < KINDS; k++) {
+        if (inside[outer][k] && (k == inner || (!seen[k] && leads(k, inner, seen))))
+            return true;
+    }
+    return false;
+}
+
+static void fail(unsigned outer, unsigned inner, const char *why)
+{
+    char text[256];
+    snprintf(text, sizeof text,
+             "lock order: %#lx is taken under %#lx, %s; addr2line tells where these locks are made",
+             (unsigned long)places[inner], (unsigned long)places[outer], why);
+    /* A daemon has no terminal, and tests look for the sanitizer's reports. */
+    if (__sanitizer_report_error_summary)
+        __sanitizer_report_error_summary(text);
+    else
+        fprintf(stderr, "%s\n", text);
+    abort();
+}
+
+/* Two locks of one kind have a rule of their own, such as the lower number first. */
+static void nests(unsigned outer, unsigned inner)
+{
+    static atomic_bool is_outer[KINDS];
+    static atomic_uint outers;
+    if (outer == inner || inside[outer][inner])
+        return;
+    inside[outer][inner] = true;
+    if (leads(inner, outer, (bool[KINDS]){0}))
+        fail(outer, inner, "and elsewhere the other way round");
+    if (!atomic_exchange(&is_outer[outer], true) && ++outers > NESTING)
+        fail(outer, inner, "so too many kinds of locks nest");
+}
+
+/* A lock that is only tried cannot close a ring of waiting threads. */
+static void take(unsigned kind, bool waits)
+{
+    for (unsigned i = 0; kind && waits && i < held_n; i++)
+        nests(held[i], kind);
+    if (kind && held_n < HELD)
+        held[held_n++] = (unsigned char)kind;
+}
+
+static void give(unsigned kind)
+{
+    for (unsigned i = held_n; i-- > 0;) {
+        if (held[i] != kind)
+            continue;
+        held_n--;
+        for (; i < held_n; i++)
+            held[i] = held[i + 1];
+        return;
+    }
+}
+
+#define KIND(lock, FIELD) (FIELD(lock) ? (unsigned)FIELD(lock) : kind_at((const char *)(lock)))
+
+#define WRAP(name, type, steps)                                                                    \
+    int __real_##name(type *lock), __wrap_##name(type *lock);                                      \
+    int __wrap_##name(type *lock)                                                                  \
+    {                                                                                              \
+        steps                                                                                      \
+    }
+#define WRAP_LOCK(name, type, FIELD)                                                               \
+    WRAP(name, type, take(KIND(lock, FIELD), true); return __real_##name(lock);)
+#define WRAP_UNLOCK(name, type, FIELD)                                                             \
+    WRAP(name, type, give(KIND(lock, FIELD)); return __real_##name(lock);)
+#define WRAP_TRY(name, type, FIELD)                                                                \
+    WRAP(name, type, int r = __real_##name(lock); take(r ? 0 : KIND(lock, FIELD), false); return r;)
+#define WRAP_INIT(name, type, FIELD)                                                               \
+    int __real_##name(type *lock, const void *how), __wrap_##name(type *lock, const void *how);    \
+    int __wrap_##name(type *lock, const void *how)                                                 \
+    {                                                                                              \
+        int r = __real_##name(lock, how);                                                          \
+        FIELD(lock) = kind_at((const char *)__builtin_return_address(0) - 1);                      \
+        return r;                                                                                  \
+    }
+
+WRAP_INIT(pthread_mutex_init, pthread_mutex_t, MUTEX_KIND)
+WRAP_LOCK(pthread_mutex_lock, pthread_mutex_t, MUTEX_KIND)
+WRAP_TRY(pthread_mutex_trylock, pthread_mutex_t, MUTEX_KIND)
+WRAP_UNLOCK(pthread_mutex_unlock, pthread_mutex_t, MUTEX_KIND)
+WRAP_INIT(pthread_rwlock_init, pthread_rwlock_t, RWLOCK_KIND)
+WRAP_LOCK(pthread_rwlock_rdlock, pthread_rwlock_t, RWLOCK_KIND)
+WRAP_LOCK(pthread_rwlock_wrlock, pthread_rwlock_t, RWLOCK_KIND)
+WRAP_TRY(pthread_rwlock_tryrdlock, pthread_rwlock_t, RWLOCK_KIND)
+WRAP_TRY(pthread_rwlock_trywrlock, pthread_rwlock_t, RWLOCK_KIND)
+WRAP_UNLOCK(pthread_rwlock_unlock, pthread_rwlock_t, RWLOCK_KIND)
+
+int __real_pthread_mutex_clocklock(pthread_mutex_t *lock, clockid_t clock, const void *until);
+int __wrap_pthread_mutex_clocklock(pthread_mutex_t *lock, clockid_t clock, const void *until);
+int __wrap_pthread_mutex_clocklock(pthread_mutex_t *lock, clockid_t clock, const void *until)
+{
+    int r = __real_pthread_mutex_clocklock(lock, clock, until);
+    take(r ? 0 : KIND(lock, MUTEX_KIND), false);
+    return r;
+}
+// NOLINTEND(bugprone-reserved-identifier,bugprone-macro-parentheses)

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Takes locks in a way that lock_order.c must refuse: planted_locks NAME. See meson.build. */
+#include <pthread.h>
+#include <string.h>
+
+static pthread_mutex_t many[22] = {[0 ... 21] = PTHREAD_MUTEX_INITIALIZER};
+
+static void both(pthread_mutex_t *outer, pthread_mutex_t *inner)
+{
+    pthread_mutex_lock(outer);
+    pthread_mutex_lock(inner);
+    pthread_mutex_unlock(inner);
+    pthread_mutex_unlock(outer);
+}
+
+/* The ring goes through three kinds, and through two different locks of the first. */
+static void ring(void)
+{
+    pthread_mutex_t kind[2];
+    pthread_rwlock_t shared;
+    for (volatile int i = 0; i < 2; i++)
+        pthread_mutex_init(&kind[i], NULL);
+    pthread_rwlock_init(&shared, NULL);
+    both(&kind[0], &many[0]);
+    pthread_mutex_lock(&many[0]);
+    pthread_rwlock_wrlock(&shared);
+    pthread_mutex_unlock(&many[0]);
+    pthread_mutex_lock(&kind[1]);
+}
+
+int main(int argc, char **argv)
+{
+    if (argc > 1 && strcmp(argv[1], "ring") == 0) {
+        ring();
+        return 0;
+    }
+    for (int i = 1; i < 22; i++)
+        both(&many[i], &many[0]);
+    return 0;
+}
