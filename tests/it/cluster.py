@@ -190,7 +190,7 @@ class Cluster:
 
         def met():
             rings = set()
-            for i in among:  # each look is a process: the first node that is not ready ends it
+            for i in among:
                 seen = self.ring(i)
                 rings.add(seen["ring"])
                 if seen["nodes"] != len(among) or len(rings) > 1 or \

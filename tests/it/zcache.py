@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The zcache command and its mounts, as tests use them."""
 
+import ctypes
 import errno
 import glob
 import json
@@ -8,6 +9,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -53,6 +55,28 @@ def alive(pid):
     return False
 
 
+class Hash(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+XXH3_128 = ctypes.CFUNCTYPE(Hash, ctypes.c_char_p, ctypes.c_size_t)(("XXH3_128bits", ctypes.CDLL("libxxhash.so.0")))
+
+
+def status_by_socket(point):
+    """Asks root's daemon as include/zcache/control.h says -> its status, or None."""
+    path = os.fsencode(point)
+    name = XXH3_128(path, len(path))
+    with socket.socket(socket.AF_UNIX) as s:
+        try:
+            s.settimeout(10)
+            s.connect(f"/run/zcache/{name.high:016x}{name.low:016x}.sock")
+            s.sendall(b"GET /v1/status HTTP/1.0\r\n\r\n")
+            head, _, body = b"".join(iter(lambda: s.recv(1 << 16), b"")).partition(b"\r\n\r\n")
+            return json.loads(body) if head[9:12] == b"200" else None
+        except (OSError, ValueError):
+            return None
+
+
 class Failed(AssertionError):
     """A command that was to succeed did not."""
 
@@ -63,7 +87,7 @@ class Mount:
     def __init__(self, zc, source, path, cache, keep, process=None):
         self.zc, self.source, self.path, self.cache, self.keep = zc, source, path, cache, keep
         self.process = process  # with --foreground
-        self.pid = self.status()["pid"]
+        self.pid = self.status_by_command()["pid"]
         self.over = False
 
     def __fspath__(self):
@@ -102,6 +126,11 @@ class Mount:
         return ended
 
     def status(self):
+        """Tests ask thousands of times, and a process costs up to 50 ms. The command knows the other places of
+        the socket, waits for an upgrade, and explains a failure."""
+        return status_by_socket(self.path) or self.status_by_command()
+
+    def status_by_command(self):
         return json.loads(self.zc.ok("status", "--json", self.path).stdout)
 
     def requests(self):
