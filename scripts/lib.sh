@@ -9,6 +9,8 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/zcache
 
 # Without the preprocessor's output ccache has less to do for files that it does not have yet.
 export CCACHE_DEPEND=1
+# Another clone of the same sources has the same objects. Their debug information names files by relative paths.
+export CCACHE_NOHASHDIR=1
 
 say() {
     if [ -t 2 ]; then printf '\033[1m%s\033[0m\n' "== $*"; else echo "== $*"; fi >&2

@@ -37,17 +37,21 @@ CLUSTERS = {
     "hdfs-secure": ["test_hdfs.py::TestKerberos", "test_hdfs.py::TestSecurePair", "test_doctor.py::TestKerberos"],
     "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
 }
+# These wait for most of their time. They come early, so that no worker is left alone with them at the end.
+WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
+           "test_credentials.py", "test_faults.py", "test_vanished.py", "test_staged.py", "test_requests.py")
+SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py")
 TOKEN_LIFE = 6
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_secure", "secure_pair"}
 
 
 def pytest_xdist_make_scheduler(config, log):
-    """Spreads the tests of the two longest files over the workers; a worker gets others by file or class."""
+    """A worker gets tests by file or class, since they share fixtures, but those of SPREAD one by one."""
     from xdist.scheduler import LoadScopeScheduling
 
     class Scheduling(LoadScopeScheduling):
         def _split_scope(self, nodeid):
-            if "test_cluster.py" in nodeid:
+            if nodeid.startswith(SPREAD):
                 return nodeid
             for cluster, names in CLUSTERS.items():
                 if any(name in nodeid for name in names):
@@ -329,7 +333,7 @@ def pytest_collection_modifyitems(items):
             item.add_marker("full")
         if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
             item.add_marker("hdfs")
-    items.sort(key=lambda i: i.get_closest_marker("hdfs") is None)
+    items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.nodeid.startswith(WAITING)))
 
 
 @pytest.fixture

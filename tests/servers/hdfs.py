@@ -30,6 +30,7 @@ import time
 import urllib.parse
 import urllib.request
 import zipfile
+import zlib
 
 from .s3 import CACHE, free_port, freeze, thaw, wait_for_port
 
@@ -70,8 +71,10 @@ def java():
 
 def classpath(version=VERSION, httpfs=False):
     """Resolved once by Maven, then remembered."""
-    kept = os.path.join(CACHE, f"hdfs-{version}{'-httpfs' if httpfs else ''}.classpath")
-    if os.path.exists(kept) and os.path.getmtime(kept) > os.path.getmtime(POM):
+    with open(POM, "rb") as f:
+        pom = zlib.crc32(f.read())  # not its time, which each clone changes
+    kept = os.path.join(CACHE, f"hdfs-{version}{'-httpfs' if httpfs else ''}-{pom:08x}.classpath")
+    if os.path.exists(kept):
         with open(kept, encoding="utf-8") as f:
             text = f.read().strip()
         if all(map(os.path.exists, text.split(":"))):
