@@ -20,10 +20,10 @@
 #include <unistd.h>
 
 /* The number behind `key` in a file of /proc; false: there is none. */
-static bool closer_field(int dir, const char *name, const char *key, int base, uint64_t *out)
+static bool closer_field(const char *name, const char *key, int base, uint64_t *out)
 {
     char text[4096];
-    zc_autoclose int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+    zc_autoclose int fd = open(name, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
     if (n <= 0)
         return false;
@@ -76,7 +76,7 @@ static pid_t closer_look(struct zc_files *fs, pid_t thread)
     if (closer_is_in(thread, last))
         return last;
     snprintf(name, sizeof(name), "/proc/%d/status", thread);
-    if (!closer_is_first(thread) && !closer_field(AT_FDCWD, name, "\nTgid:", 10, &id))
+    if (!closer_is_first(thread) && !closer_field(name, "\nTgid:", 10, &id))
         return 0;
     atomic_store_explicit(&fs->writer, (pid_t)id, memory_order_relaxed);
     return (pid_t)id;
@@ -104,12 +104,14 @@ uint32_t closer_user(pid_t thread)
     return thread > 0 && stat(name, &st) == 0 ? st.st_uid : ZC_ID_UNSET;
 }
 
-/* Is descriptor `name` one of a file of this number that may be written? */
-static bool closer_writes(int fdinfo, const char *name, uint64_t ino)
+/* May this descriptor write the file of this number? */
+static bool closer_writes(pid_t process, const char *fd, uint64_t ino)
 {
+    char name[60];
     uint64_t number, flags;
-    return closer_field(fdinfo, name, "ino:", 10, &number) && number == ino &&
-           closer_field(fdinfo, name, "flags:", 8, &flags) && (flags & O_ACCMODE) != O_RDONLY;
+    snprintf(name, sizeof(name), "/proc/%d/fdinfo/%.20s", process, fd);
+    return closer_field(name, "ino:", 10, &number) && number == ino &&
+           closer_field(name, "flags:", 8, &flags) && (flags & O_ACCMODE) != O_RDONLY;
 }
 
 /* Does the process have the file open for writing? No request to the mount is made. The links cost a sixth of
@@ -119,14 +121,12 @@ static bool closer_has(pid_t process, const char *file, uint64_t ino)
     char name[40], to[PATH_MAX];
     snprintf(name, sizeof(name), "/proc/%d/fd", process);
     DIR *d = opendir(name);
-    snprintf(name, sizeof(name), "/proc/%d/fdinfo", process);
-    zc_autoclose int fdinfo = d ? open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
     bool found = false;
-    for (const struct dirent *e; fdinfo >= 0 && !found && (e = readdir(d)) != NULL;) {
-        ssize_t n = readlinkat(dirfd(d), e->d_name, to, sizeof(to) - 1);
+    for (const struct dirent *e; d && !found && (e = readdir(d)) != NULL;) {
+        ssize_t n = e->d_type == DT_DIR ? 0 : readlinkat(dirfd(d), e->d_name, to, sizeof(to) - 1);
         to[ZC_MAX(n, 0)] = '\0';
         const char *last = strrchr(to, '/');
-        found = last && strcmp(last + 1, file) == 0 && closer_writes(fdinfo, e->d_name, ino);
+        found = last && strcmp(last + 1, file) == 0 && closer_writes(process, e->d_name, ino);
     }
     if (d)
         closedir(d);
