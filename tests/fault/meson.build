@@ -14,6 +14,9 @@ fault_tests = [
 ]
 
 foreach t : fault_tests
+  if get_option('b_sanitize') == 'thread' and t[0] in ['cache_crash', 'cache_fail']
+    continue # these repeat one job very often, and the cache's unit tests have the same threads
+  endif
   wraps = []
   foreach w : t[3]
     wraps += '-Wl,--wrap=' + w

@@ -40,7 +40,8 @@ CLUSTERS = {
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
 WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
            "test_credentials.py", "test_faults.py", "test_vanished.py", "test_staged.py", "test_requests.py")
-SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py")
+SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_users.py", "test_mount.py", "test_names.py")  # come last
+SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py", *SHORT)
 TOKEN_LIFE = 6
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_secure", "secure_pair"}
 
@@ -90,6 +91,7 @@ for _ in range(20):
 def pytest_configure(config):
     if os.geteuid() != 0:
         pytest.exit("the integration tests need root: they mount, fill disks and make namespaces", 3)
+    os.environ.setdefault("GOGC", "800")  # versitygw's heap is so small that it would collect after each body
     end_with_the_run()
     stay_on_loopback()
     keep_mounts_apart()
@@ -321,7 +323,7 @@ def hdfs_secure(base):
     """With Kerberos, and tokens that live for TOKEN_LIFE seconds between renewals; twice that at the most."""
     extra = {"dfs.namenode.delegation.token.renew-interval": TOKEN_LIFE * 1000,
              "dfs.namenode.delegation.token.max-lifetime": TOKEN_LIFE * 2000}
-    with hdfs.KerberosCluster(os.path.join(base, "hdfs-krb"), extra=extra) as c:
+    with hdfs.KerberosCluster(os.path.join(base, "hdfs-krb"), datanodes=1, extra=extra) as c:
         yield c
 
 
@@ -333,7 +335,8 @@ def pytest_collection_modifyitems(items):
             item.add_marker("full")
         if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
             item.add_marker("hdfs")
-    items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.nodeid.startswith(WAITING)))
+    items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.nodeid.startswith(WAITING),
+                              i.nodeid.startswith(SHORT)))
 
 
 @pytest.fixture

@@ -26,8 +26,8 @@ STEPS = int(os.environ.get("CONTRACT_STEPS") or 400)
 NFC = unicodedata.normalize("NFC", "é/ö 한글.txt")
 NFD = unicodedata.normalize("NFD", NFC)
 ODD = ["a b%+&?#;", "100%", "+", "😀", "~{}[]|^`", "a;b=c", "*<>,@$"]
-SANITIZED = {"file", "versitygw", "two"}
-FULL = {"knox"}  # slow, and much like HttpFS
+SANITIZED = {"file", "versitygw", "webhdfs"}
+FULL = {"knox", "two"}  # slow, and much like HttpFS, and like the two kinds alone
 
 
 @pytest.fixture(scope="module")

@@ -501,6 +501,7 @@ class TestSimple:
         assert len(os.listdir(m.join("dirs"))) == 2100
 
 
+@pytest.mark.full
 class TestOlder:
     """A short look at another release."""
 
@@ -894,6 +895,7 @@ def audited(cluster, i, pattern):
         return [line for line in f if re.search(pattern, line)]
 
 
+@pytest.mark.full
 class TestSecurePair:
     """Two NameNodes, and Kerberos."""
 

@@ -60,6 +60,7 @@ def test_parts(change, hdfs_cluster, work, request):
     assert names(hdfs_cluster, top) == ["a b+ü"]
 
 
+@pytest.mark.full
 def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
     hdfs_cluster.mkdir("/larger")
     m = zc.mount(hdfs_cluster.url + "/larger", "--writable", env=hdfs_cluster.env(), size="320M")

@@ -78,8 +78,8 @@ class Shell:
         self.process.stdout.close()
 
 
-@pytest.fixture(scope="session", params=[hdfs.OLD_VERSION, hdfs.VERSION,
-                                         *(pytest.param(v, marks=pytest.mark.full) for v in hdfs.MORE_CLIENTS)])
+@pytest.fixture(scope="session", params=[
+    hdfs.VERSION, *(pytest.param(v, marks=pytest.mark.full) for v in [hdfs.OLD_VERSION, *hdfs.MORE_CLIENTS])])
 def shell(request, base):
     s = Shell(base, request.param)
     yield s

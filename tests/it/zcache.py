@@ -87,7 +87,7 @@ class Mount:
     def __init__(self, zc, source, path, cache, keep, process=None):
         self.zc, self.source, self.path, self.cache, self.keep = zc, source, path, cache, keep
         self.process = process  # with --foreground
-        self.pid = self.status_by_command()["pid"]
+        self.pid = self.status()["pid"]
         self.over = False
 
     def __fspath__(self):
@@ -128,10 +128,7 @@ class Mount:
     def status(self):
         """Tests ask thousands of times, and a process costs up to 50 ms. The command knows the other places of
         the socket, waits for an upgrade, and explains a failure."""
-        return status_by_socket(self.path) or self.status_by_command()
-
-    def status_by_command(self):
-        return json.loads(self.zc.ok("status", "--json", self.path).stdout)
+        return status_by_socket(self.path) or json.loads(self.zc.ok("status", "--json", self.path).stdout)
 
     def requests(self):
         """What the daemon sent to its store so far, retries included."""

@@ -4,7 +4,7 @@ endif
 
 # Membership on a virtual clock. 1,000 nodes, which the program takes without an argument, take minutes, and 10,000
 # (--long) an hour: `scripts/test full` runs both. Sanitizers make it many times slower, so that they get fewer nodes.
-sim_nodes = get_option('b_sanitize') == 'none' ? '200' : '60'
+sim_nodes = get_option('b_sanitize') == 'none' ? '200' : '30'
 sim_exe = executable('sim', 'sim.c', 'simnet.c', dependencies: [member_dep, math_dep])
 test('sim', sim_exe, suite: 'sim', args: ['--nodes', sim_nodes], timeout: 900,
   priority: 1)
