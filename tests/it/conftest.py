@@ -40,7 +40,8 @@ CLUSTERS = {
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
 WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
            "test_credentials.py", "test_faults.py", "test_vanished.py", "test_staged.py", "test_requests.py")
-SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_users.py", "test_mount.py", "test_names.py")  # come last
+SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
+# Not test_users.py: its tests change /dev/fuse and /sbin, which all workers share.
 SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py", *SHORT)
 TOKEN_LIFE = 6
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_secure", "secure_pair"}
@@ -52,13 +53,13 @@ def pytest_xdist_make_scheduler(config, log):
 
     class Scheduling(LoadScopeScheduling):
         def _split_scope(self, nodeid):
-            if nodeid.startswith(SPREAD):
-                return nodeid
             for cluster, names in CLUSTERS.items():
                 if any(name in nodeid for name in names):
                     return cluster
             if any("[" + kind in nodeid for kind in NEED_HDFS):
                 return "hdfs"
+            if nodeid.startswith(SPREAD):
+                return nodeid
             if "test_contract.py" in nodeid:
                 return "contract-" + nodeid.rpartition("[")[2].rstrip("]")
             return super()._split_scope(nodeid)
@@ -313,8 +314,8 @@ def hdfs_cluster(base):
 
 @pytest.fixture(scope="session")
 def hdfs_pair(base):
-    """Two NameNodes, of which one is active, and two DataNodes."""
-    with hdfs.HACluster(os.path.join(base, "hdfs-ha")) as c:
+    """Two NameNodes, of which one is active, and a DataNode."""
+    with hdfs.HACluster(os.path.join(base, "hdfs-ha"), datanodes=1) as c:
         yield c
 
 

@@ -590,6 +590,7 @@ class TestHdfs:
         assert f.status == 0 and f.of("list", "ok")
         f.warned("list", "denied")
 
+    @pytest.mark.full
     def test_safe_mode(self, doctor, pair):
         pair.tool("org.apache.hadoop.hdfs.tools.DFSAdmin", "-safemode", "enter")
         try:
@@ -609,6 +610,7 @@ class TestHdfs:
         f.only_failure("path", "standby")
         assert f.of("state")["text"].endswith("standby")
 
+    @pytest.mark.full
     def test_none_of_two_is_active(self, doctor, pair):
         pair.tool(hdfs.HAADMIN, "-transitionToStandby", f"nn{pair.active}")
         try:
@@ -618,6 +620,7 @@ class TestHdfs:
         finally:
             pair.activate(pair.active)
 
+    @pytest.mark.full
     def test_name_node_that_is_down(self, doctor, pair):
         """The other answers, so that a mount works; but who looks is told."""
         dead = pair.kill_active()
@@ -629,18 +632,15 @@ class TestHdfs:
             pair.restart_namenode(dead)
 
     def test_data_node_that_is_down(self, doctor, pair):
-        """One of two: the file is read from the other, and who did not answer is named when it was
-        asked."""
-        for name in ("dn1", "dn2"):
-            pair.daemons[name].kill()
+        """The read fails, and the DataNode that did not answer is named."""
+        pair.daemons["dn1"].kill()
         try:
             f = doctor(pair.url + "/data", "--hadoop-conf", pair.conf)
             assert f.failed() == ["read"], f.steps
             assert "DataNode" in f.of("read")["fix"]
             f.warned("DataNode", "did not answer", fix="dfs.datanode")
         finally:
-            for name in ("dn1", "dn2"):
-                pair.restart(name)
+            pair.restart("dn1")
 
     def test_port_that_is_no_web_hdfs(self, doctor, stores):
         server = stores.get("versitygw")

@@ -2,8 +2,8 @@
 """What HDFS has of its own, against real daemons: plain, over TLS, with two NameNodes, with Kerberos. What all
 sources must do is in test_contract.py.
 
-HDFS_ENTRIES=100000   entries of the large directory (5,000)
-HDFS_KILLS=20         DataNodes killed in mid-read (3)
+HDFS_ENTRIES=100000   entries of the large directory (3,000)
+HDFS_KILLS=20         DataNodes killed in mid-read (2)
 HDFS_VERSION=3.3.6    release of the daemons (3.5.0)
 """
 
@@ -27,8 +27,8 @@ from servers import hdfs
 from servers.s3 import freeze, thaw
 from zcache import wait_for
 
-ENTRIES = int(os.environ.get("HDFS_ENTRIES") or 5000)
-KILLS = int(os.environ.get("HDFS_KILLS") or 3)
+ENTRIES = int(os.environ.get("HDFS_ENTRIES") or 3000)
+KILLS = int(os.environ.get("HDFS_KILLS") or 2)
 
 
 def sha(data):

@@ -333,7 +333,7 @@ class Cluster:
                     d.check()
             if time.monotonic() > end:
                 raise RuntimeError("HDFS is not ready in time")
-            time.sleep(0.1)
+            time.sleep(0.3)
 
     def wait_ready(self):
         port = self.namenode()[1]
