@@ -118,9 +118,6 @@ on_one_thread = ['buf', 'variables', 'units', 'digest', 'error', 'list', 'path',
   'typed', 'environment', 'cgroup', 'source', 'saved', 'snapshot', 'state', 'store_names', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
   'cluster_parts', 'cluster_news', 'peer_directory', 'peer_health', 'peer_referral']
 
-# It takes long to watch their large files, and test_pieces.c has the same threads.
-large = ['peer_spread']
-
 # They wait for long, so they start first.
 long = ['peer', 'peer_server', 'member', 'ring_sim', 'policy', 'cache_reopen', 'kept']
 
@@ -130,7 +127,7 @@ foreach t : unit_tests
   if get_option('b_sanitize') != 'none' and t[0] in simulations
     continue
   endif
-  if get_option('b_sanitize') == 'thread' and t[0] in on_one_thread + large
+  if get_option('b_sanitize') == 'thread' and t[0] in on_one_thread
     continue
   endif
   objects = []
