@@ -27,6 +27,10 @@ if not fuzzing and 'thread' not in active
   test('planted-lock-ring', expect, args: ['the other way round', planted_locks, 'ring'], suite: 'sanitizers')
   test('planted-lock-kinds', expect, args: ['too many kinds', planted_locks, 'kinds'], suite: 'sanitizers')
 endif
+if checks_locks
+  test('daemon-checks-locks', find_program('sh'), suite: 'sanitizers',
+    args: ['-c', 'nm "$0" | grep -q __wrap_pthread_mutex_lock', zcache_exe])
+endif
 if fuzzing
   fuzz_planted = executable('fuzz_planted', 'fuzz_planted.c', c_args: '-Wno-missing-prototypes',
     link_args: '-fsanitize=fuzzer')
