@@ -61,6 +61,16 @@ class Shared(race.Model):
     def clear(self, path):
         self.names.pop(path, None)
 
+    def check(self, path):
+        self.files[self.program, race.TAKEN] = self.names.get(path, 0), 0, False
+
+    def append_checked(self, path, text):
+        """versitygw may remove the file after it has checked the version, but lets no other writer in."""
+        old = self.files.pop((self.program, race.TAKEN))[0]
+        if self.names.get(path, old) != old:
+            raise OSError(errno.ESTALE, path)
+        self.put(path, (self.nodes[old] or "") + text, 0)
+
     def name_over(self, new):
         self.names[new] = self.files[self.program, race.TAKEN][0]
 
@@ -80,7 +90,7 @@ class Rivals(race.Play):
         os.mkdir(tops[0])
         super().__init__(tops, seed)
         self.disks = [race.Disk(top) for top in tops]
-        self.states, self.removed = [Shared()], set()
+        self.states, self.removed, self.changed = [Shared()], [], []
 
     def script(self, program):
         name, new = self.random.sample(NAMES, 2)
@@ -92,7 +102,7 @@ class Rivals(race.Play):
 
     def parts(self, results):
         """An addition may be refused because of another one. O_EXCL makes an empty file, and close replaces it. A store
-        may tell both of two programs that they have removed a file."""
+        may tell both of two programs that they have removed a file. A link fails if its file changes twice."""
         steps = []
         for call, got in results:
             if call[0] == "rename" and got is None:
@@ -101,15 +111,21 @@ class Rivals(race.Play):
                 steps += [(("take", call[1]), None), (("name", call[2]), None)]
             elif got is None and call[0] == "put" and call[3] == os.O_EXCL:
                 steps += [(("put", call[1], "", os.O_EXCL), None), (("put", *call[1:3], os.O_TRUNC), None)]
-            elif got is None and call[0] == "unlink" and call[1] in self.removed:
+            elif got is None and call[0] == "unlink" and self.removed.count(call[1]) > 1:
                 steps.append((("clear", call[1]), None))
+            elif got is None and call[0] == "put" and call[3] == os.O_APPEND and call[1] in self.removed:
+                steps += [(("check", call[1]), None), (("append_checked", *call[1:3]), None)]
+            elif got == "ESTALE" and call[0] == "link" and self.changed.count(call[1]) > 1:
+                continue
             elif got != "ESTALE" or call[0] != "put" or not call[3] & os.O_APPEND:
                 steps.append((call, got))
         return steps
 
     def run(self, scripts):
-        gone = [call[1] for calls in scripts.values() for call in calls if call[0] == "unlink"]
-        self.removed = {name for name in gone if gone.count(name) > 1}
+        calls = [call for script in scripts.values() for call in script]
+        self.removed = [call[1] for call in calls if call[0] == "unlink"]
+        self.changed = [call[1] for call in calls if call[0] not in ("get", "link")] + \
+            [call[2] for call in calls if call[0] in ("rename", "link")]
         self.send(scripts)
         fit, trees = self.receive(scripts), [disk.tree() for disk in self.disks]
         self.states = [state for state in fit if all(state.tree() == tree for tree in trees)]
