@@ -360,6 +360,12 @@ def test_presigned_urls(zc, bucket):
         with pytest.raises(urllib.error.HTTPError) as e:
             urllib.request.urlopen(url, timeout=10)
         assert e.value.code == 403
+    week = 7 * 24 * 3600  # the longest life that S3 allows
+    with urllib.request.urlopen(sign(week), timeout=10) as answer:
+        assert answer.read() == b"secret"
+    with pytest.raises(urllib.error.HTTPError) as e:
+        urllib.request.urlopen(sign(week + 1), timeout=10)
+    assert e.value.code == 400
 
 
 @pytest.mark.parametrize("hours", [-1, 1])

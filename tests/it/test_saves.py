@@ -205,6 +205,18 @@ def test_a_folder_in_the_way_publishes_nothing(zc, work, kind):
         source.stop()
 
 
+@pytest.mark.sanitized
+def test_a_folder_with_an_unsent_file_is_not_empty(zc, server, new_bucket):
+    m = zc.mount(f"s3://{new_bucket(server)}", "--writable", "--write-back", server=server)
+    os.mkdir(m.join("run"))
+    with open(m.join("run/ck"), "wb") as f:
+        f.write(GOOD)
+        f.flush()
+        with pytest.raises(OSError, match="not empty"):
+            os.rmdir(m.join("run"))
+    assert m.read("run/ck") == GOOD
+
+
 def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
     """With write-back close returns before the store has the file. The next mount has it at once."""
     p, server = proxy

@@ -244,6 +244,8 @@ static bool script_answers(struct s3t_fixture *f, int fd, const struct ht_reques
         return ht_reply(fd, 204, "ETag: \"e1\"\r\n", NULL, 0);
     case 15: /* a body nobody asked to be cut */
         return ht_reply(fd, 206, "ETag: \"e1\"\r\nContent-Range: bytes 0-99/1000\r\n", body, 150);
+    case 16: /* a range with the right end and length of body, but another start */
+        return ht_reply(fd, 206, "ETag: \"e1\"\r\nContent-Range: bytes 1-99/1000\r\n", body, 100);
     default:
         return s3t_refuse(fd, 500, NULL, "InternalError", NULL);
     }
@@ -253,7 +255,7 @@ static void odd_answers_are_seen(void **state)
 {
     static const int expected[] = {0,        -ESTALE,  -ESTALE,     -ESTALE,     -EBADMSG, -EBADMSG,
                                    -EBADMSG, -EBADMSG, -ECONNRESET, -ECONNRESET, -EBADMSG, -EACCES,
-                                   -EAGAIN,  -ESTALE,  -EBADMSG,    0,           -EAGAIN};
+                                   -EAGAIN,  -ESTALE,  -EBADMSG,    0,           -EBADMSG, -EAGAIN};
     struct s3t_fixture *f = *state;
     f->script = script_answers;
     for (f->step = 0; f->step < (int)ZC_ARRAY_SIZE(expected); f->step++) {

@@ -389,6 +389,24 @@ static void a_file_that_comes_back_is_copied(void **state)
     assert_int_equal(count("pre/fix/e/"), 21);
 }
 
+/* Another machine replaces a file just after it was copied. */
+static bool replacer(struct s3t_fixture *f, int fd, const struct ht_request *req)
+{
+    if (st_find("pre/fix/e/x") && f->step++ == 0)
+        st_put("pre/fix/d/x", "newer", 5);
+    return st_serve(f, fd, req);
+}
+
+static void a_file_that_is_replaced_is_copied_again(void **state)
+{
+    struct s3t_fixture *f = *state;
+    f->script = replacer;
+    st_put("pre/fix/d/x", "old", 3);
+    assert_int_equal(change(f, ZC_OP_RENAME, ZC_KIND_DIR, "d", "e", NULL), 0);
+    assert_int_equal(count("pre/fix/d/"), 0);
+    assert_memory_equal(st_find("pre/fix/e/x")->body, "new", 3);
+}
+
 static void a_directory_is_not_replaced(void **state)
 {
     struct s3t_fixture *f = *state;
@@ -496,6 +514,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_directory_gets_another_name, setup, teardown),
         cmocka_unit_test_setup_teardown(versions_of_copies_are_told, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_that_comes_back_is_copied, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_is_replaced_is_copied_again, setup, teardown),
         cmocka_unit_test_setup_teardown(a_directory_is_not_replaced, setup, teardown),
         cmocka_unit_test_setup_teardown(a_cancel_ends_it, setup, teardown),
         cmocka_unit_test_setup_teardown(a_failed_copy_leaves_the_directory, setup, teardown),

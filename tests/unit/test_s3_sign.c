@@ -164,6 +164,29 @@ static void pairs(void **state)
     s3_keys_unref(k);
 }
 
+static void sign_with(const char *value, struct zc_buf *out)
+{
+    const struct s3_sign_header headers[] = {{"host", "h"}, {"x-amz-meta-a", value}};
+    const struct s3_sign_request req = {.method = "GET",
+                                        .path = "/",
+                                        .query = "",
+                                        .headers = headers,
+                                        .n_headers = 2,
+                                        .payload = s3_empty_hash};
+    const uint8_t key[S3_SHA256_BYTES] = {1};
+    assert_int_equal(s3_sign_authorization(&req, SUITE_DATE, "r", "s3", "id", key, out), 0);
+}
+
+static void blanks_count_once(void **state)
+{
+    zc_autobuf struct zc_buf one = {0}, many = {0}, none = {0};
+    sign_with("a b", &one);
+    sign_with("a   b  ", &many);
+    sign_with("ab", &none);
+    assert_string_equal(one.p, many.p);
+    assert_string_not_equal(one.p, none.p);
+}
+
 static void dates(void **state)
 {
     char out[17];
@@ -180,6 +203,7 @@ int main(void)
         cmocka_unit_test(s3_documentation),
         cmocka_unit_test(keys_are_of_a_day_and_region),
         cmocka_unit_test(pairs),
+        cmocka_unit_test(blanks_count_once),
         cmocka_unit_test(dates),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

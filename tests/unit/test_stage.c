@@ -929,6 +929,29 @@ static void test_left_in_place_of_another(void **state)
     }
 }
 
+/* A kill left two confirmed saves of one name. */
+static void test_left_twice(void **state)
+{
+    struct st_world *old = *state, w;
+    const char *record = "zcache-staged 1\nsource script:\npath x\nsafe 1\nsince_ns 2\nend\n";
+    char dir[300], staged[320];
+    snprintf(dir, sizeof(dir), "%s/twice", old->dir);
+    snprintf(staged, sizeof(staged), "%s/staged", dir);
+    assert_int_equal(mkdir(dir, 0700) | mkdir(staged, 0700), 0);
+    put_text(dir, "37dad01e6894.data", "old");
+    put_text(dir, "37dad01e6894.rec", record);
+    usleep(20000); /* the clock of files is coarse */
+    put_text(dir, "a38c2a435c5d.data", "newer");
+    put_text(dir, "a38c2a435c5d.rec", record);
+    usleep(20000);
+    st_open(&w, dir, 0, false);
+    assert_int_equal(st_recover(&w), 2);
+    zc_stage_finish(w.stage);
+    assert_int_equal(st_ops(w.store, ZC_OP_PUT), 1);
+    assert_int_equal(st_size(w.store, "x"), 5);
+    st_close(&w);
+}
+
 /* How often the disk was told to keep names. */
 static atomic_uint folders_synced;
 
@@ -1407,6 +1430,7 @@ int main(void)
         ST_TEST(test_left_on_a_full_disk),
         ST_TEST(test_closed_on_a_full_disk),
         ST_TEST(test_left_in_place_of_another),
+        ST_TEST(test_left_twice),
         ST_TEST(test_left_before_it_was_sent),
         ST_TEST(test_left_for_good),
         ST_TEST(test_left_by_a_power_cut),
