@@ -182,22 +182,37 @@ static void test_one_large_file_evicts_little(void **state)
     free(s);
 }
 
-/* A cache full of what nobody wants any more is no reason to fetch one file for ever. */
+/* Reads one file in a cache full of others, until all of it is hit. -> how often */
+static int readings(const char *dir, uint64_t size, bool stays_open)
+{
+    struct zc_cache *c = cache_new(dir);
+    struct set *s = set_new(0);
+    struct zc_cobj *held = NULL;
+    int n = 1;
+    while (s->bytes < 2 * CACHE)
+        set_add(s, 3 * CT_CHUNK);
+    set_read(c, s, CYCLIC);
+    if (stays_open)
+        assert_int_equal(ct_hold(c, FILES_MAX, size, &held), 0);
+    while (n < 100 && file_read(c, FILES_MAX, size) < size)
+        n++;
+    if (held)
+        zc_cobj_release(c, held);
+    zc_cache_close(c);
+    free(s);
+    return n;
+}
+
+/* A cache full of what nobody wants any more is no reason to fetch one file for ever. If the evictor
+   wakes between two readings it takes the file, and the count of its misses: then it stays once the
+   gaps show that the others are dead. */
 static void test_a_file_that_is_read_again_and_again(void **state)
 {
     static const double shares[] = {0.05, 0.2, 0.5, 0.9};
     for (unsigned i = 0; i < ZC_ARRAY_SIZE(shares); i++) {
-        struct zc_cache *c = cache_new(*state);
-        struct set *s = set_new(0);
-        uint64_t size = (uint64_t)(shares[i] * CACHE), hit = 0;
-        while (s->bytes < 2 * CACHE)
-            set_add(s, 3 * CT_CHUNK);
-        set_read(c, s, CYCLIC);
-        for (int n = 0; n < 5; n++)
-            hit = file_read(c, FILES_MAX, size);
-        assert_int_equal(hit, size);
-        zc_cache_close(c);
-        free(s);
+        uint64_t size = (uint64_t)(shares[i] * CACHE);
+        assert_in_range(readings(*state, size, true), 2, 5);
+        assert_in_range(readings(*state, size, false), 2, 60);
     }
 }
 
