@@ -21,6 +21,7 @@ import zlib
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.dirname(HERE))
 
+from loopback import agree  # noqa: E402
 from servers import s3  # noqa: E402
 from zcache import wait_for  # noqa: E402
 
@@ -185,20 +186,8 @@ class Cluster:
         return self.nodes[i].status()["cluster"]
 
     def meet(self, among=None, seconds=60):
-        """Waits until these nodes see each other and nobody else, with the weights they will have."""
         among = sorted(self.nodes) if among is None else among
-
-        def met():
-            rings = set()
-            for i in among:
-                seen = self.ring(i)
-                rings.add(seen["ring"])
-                if seen["nodes"] != len(among) or len(rings) > 1 or \
-                        any(m["weight_bytes"] != m["nominal_bytes"] for m in seen["members"] if m["standing"] == "in"):
-                    return False
-            return True
-
-        wait_for(met, seconds, 0.1, f"nodes {among} do not agree: "
+        wait_for(lambda: agree([self.nodes[i] for i in among]), seconds, 0.1, f"nodes {among} do not agree: "
                  f"{[(self.ring(i)['nodes'], self.ring(i)['ring']) for i in among]}")
 
     def peers(self, i):

@@ -29,11 +29,20 @@ class Nodes:
 
     @staticmethod
     def meet(*mounts, seconds=60):
-        """Waits until these nodes see the same ring."""
-        def met():
-            seen = [m.status()["cluster"] for m in mounts]
-            return all(s["nodes"] == len(mounts) for s in seen) and len({s["ring"] for s in seen}) == 1
-        wait_for(met, seconds, 0.1, "the nodes do not meet")
+        wait_for(lambda: agree(mounts), seconds, 0.1, "the nodes do not meet")
+
+
+def agree(mounts):
+    """Do these nodes see each other and nobody else, with the weights that they keep? One that has just come owns
+    nothing for a moment, also in a ring that all have."""
+    rings = set()
+    for mount in mounts:
+        seen = mount.status()["cluster"]
+        rings.add(seen["ring"])
+        if seen["nodes"] != len(mounts) or len(rings) > 1 or \
+                any(m["weight_bytes"] != m["nominal_bytes"] for m in seen["members"] if m["standing"] == "in"):
+            return False
+    return True
 
 
 def said(zc, *words):

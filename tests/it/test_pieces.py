@@ -9,7 +9,7 @@ import threading
 import time
 
 import pytest
-from loopback import shares
+from loopback import Nodes, shares
 from servers.oddstore import OddStore, Pattern
 from zcache import wait_for
 
@@ -22,17 +22,6 @@ class Store(OddStore):
 def start(zc, store, i, *options, source="s3://data", **kw):
     return zc.mount(source, "--bind", f"127.0.0.{i}", "--join", "127.0.0.1", "--node-name", f"n{i}", *options,
                     server=store, **kw)
-
-
-def meet(nodes):
-    """Waits until all see all, with the weights that they keep."""
-    def met():
-        rings = [m.status()["cluster"] for m in nodes]
-        return len({r["ring"] for r in rings}) == 1 and all(
-            r["nodes"] == len(nodes) and all(m["weight_bytes"] == m["nominal_bytes"] for m in r["members"])
-            for r in rings)
-
-    wait_for(met, 60, 0.1, "the nodes do not agree")
 
 
 def read(path):
@@ -90,7 +79,7 @@ def asked_twice(nodes):
 
 def test_shards_add_up_over_the_nodes(zc, shards):
     nodes = [start(zc, shards, i, size="112MiB") for i in (1, 2, 3)]
-    meet(nodes)
+    Nodes.meet(*nodes)
     names = choose(nodes, [f"shards/{i}" for i in range(24)], 82 << 20)
     total = sum(os.stat(nodes[0].join(name)).st_size for name in names)
     before = shards.sent
@@ -112,7 +101,7 @@ def test_a_node_that_is_back_soon(zc, shards):
 
     nodes = [mount(i) for i in (1, 2, 3)]
     began = time.monotonic()
-    meet(nodes)
+    Nodes.meet(*nodes)
     names = choose(nodes, [f"shards/{i}" for i in range(24)], 66 << 20)
     total = sum(os.stat(nodes[0].join(name)).st_size for name in names)
     zc.ok("warm", "--cluster", *(nodes[0].join(name) for name in names))
@@ -122,7 +111,7 @@ def test_a_node_that_is_back_soon(zc, shards):
     wait_for(lambda: all(m.status()["cluster"]["nodes"] == 2 for m in nodes[:2]), 60, 0.1)
     assert epoch(nodes[:2], names) == []
     nodes[2] = mount(3, cache=nodes[2].cache, point=nodes[2].path)
-    meet(nodes)
+    Nodes.meet(*nodes)
     time.sleep(2)  # each cache knows by now what its node owns, and evicts the rest first
     before, twice = shards.sent, asked_twice(nodes)
     assert epoch(nodes, names) == []
@@ -140,7 +129,7 @@ def read_all(nodes, names):
 
 def test_a_second_warm_finds_all_there(zc, shards):
     nodes = [start(zc, shards, i) for i in (1, 2)]
-    meet(nodes)
+    Nodes.meet(*nodes)
     share = shares(nodes, [f"shards/{i}" for i in range(12)])
     path = nodes[0].join(next(name for name in share if all(share[name])))  # each owns a piece of it
     assert re.search(r"fetched 40\.. MiB, there before 0 B", zc.ok("warm", "--cluster", path).stdout)
@@ -177,18 +166,18 @@ def warm_meanwhile(zc, store, nodes, change):
 def test_a_node_joins_while_others_warm(zc):
     def join():
         nodes.append(start(zc, store, 3))
-        meet(nodes)
+        Nodes.meet(*nodes)
 
     with Gated(SMALL) as store:
         nodes = [start(zc, store, i) for i in (1, 2)]
-        meet(nodes)
+        Nodes.meet(*nodes)
         warm_meanwhile(zc, store, nodes, join)
 
 
 def test_a_node_leaves_while_others_warm(zc):
     with Gated(SMALL) as store:
         nodes = [start(zc, store, i) for i in (1, 2, 3)]
-        meet(nodes)
+        Nodes.meet(*nodes)
         warm_meanwhile(zc, store, nodes, lambda: nodes.pop().umount())
 
 
@@ -196,7 +185,7 @@ def test_sources_of_other_nodes_are_left_alone(zc):
     with Store(SMALL) as store:
         one, two = (start(zc, store, i + 1, "--prefetch", "off", source=f"s3://{name}")
                     for i, name in enumerate(["one", "two"]))
-        meet([one, two])
+        Nodes.meet(one, two)
         read_all([one, two], list(SMALL)[:20])
         had = two.status()["cache"]["objects"]
         assert had >= 20
