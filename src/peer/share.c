@@ -270,7 +270,8 @@ static bool op_add_others(struct share_op *op, uint64_t key)
         return false;
     op_add_holder(op, key);
     unsigned n = zc_cluster_rank(op->s->p->cfg.cluster, key, all, SHARE_RANKS);
-    if (!op->n && (!n || all[0].is_self))
+    op->foreign = n && !all[0].is_self;
+    if (!op->n && !op->foreign)
         return false;
     for (unsigned i = 0; i < n; i++)
         op_add(op, &all[i], ZC_REACH_STORE);
@@ -295,7 +296,7 @@ static void op_part(struct share_op *op)
     op->part_off = at;
     op->part_end = ZC_MIN((at / ZC_CLUSTER_GROUP + 1) * ZC_CLUSTER_GROUP, end);
     op->n = op->next = op->refers = op->shorts = op->pauses = 0;
-    op->direct = op->heirs = op->writer_asked = false;
+    op->direct = op->foreign = op->heirs = op->writer_asked = false;
     op->refused.code = 0;
     op_find_writer(op);
     op_note_read(op);

@@ -63,6 +63,7 @@ struct share_op {
     uint64_t part_off, part_end;
     struct share_candidate list[SHARE_LIST]; /* in the order in which they are asked */
     unsigned n, next;
+    bool foreign;            /* another node owns it */
     bool heirs;              /* they are asked because the store refuses this node, their owner */
     struct zc_error refused; /* what the store said to that; code 0: it was not asked */
     int64_t gone_ns; /* how long a notice of a rename is waited for; 0: the store has the file */

@@ -180,24 +180,18 @@ void peer_share_ask(struct share_op *op)
         peer_share_finish(op, -ECANCELED);
         return;
     }
-    for (;;) {
-        if (op_pause(op))
-            return;
-        if (op->next == op->n)
-            break;
-        if (op->list[op->next].node.is_self && !peer_share_writer(op)) {
+    while (!op_pause(op)) {
+        const struct share_candidate *c = op->next < op->n ? &op->list[op->next] : NULL;
+        if (c && !c->node.is_self) {
+            if (op_ask_one(op))
+                return;
+        } else if (op->refused.code || !peer_share_writer(op)) {
+            /* An owner that names this node wants it to fetch the part. */
+            zc_stat_count(&op->s->p->stats.direct, op->foreign && !(c && c->named));
             peer_share_store(op);
             return;
         }
-        if (op_ask_one(op))
-            return;
     }
-    if (!op->refused.code && peer_share_writer(op)) {
-        peer_share_ask(op);
-        return;
-    }
-    zc_stat_count(&op->s->p->stats.direct, !op->refused.code);
-    peer_share_store(op);
 }
 
 void peer_share_turn_ends(struct share_op *op)

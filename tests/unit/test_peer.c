@@ -157,6 +157,7 @@ static bool store_helps(struct pt_world *w, int m)
     w->fakes[1].mode = w->fakes[2].mode = m;
     pt_object(w, 1, 2);
     get_right(w, 0, PT_SIZE);
+    assert_int_equal(pt_stats(w).direct, mem_requests(w->mem));
     return mem_requests(w->mem) == (gives ? 0 : 1);
 }
 
@@ -211,6 +212,7 @@ static void test_comes_back(void **state)
         gets++;
     } while (ht_requests(w->fakes[1].ht) != before && gets < 50);
     assert_in_range(gets, 4, 49); /* three late words in a row */
+    assert_int_equal(pt_stats(w).direct, gets);
     w->fakes[1].mode = FAKE_GOOD;
     get_from_nodes(w);
     assert_int_equal(pt_stats(w).aside, 0);
@@ -242,6 +244,7 @@ static void test_own(void **state)
     pt_object(w, 0, 1);
     get_from_nodes(w);
     assert_true(pt_stats(w).former > 0);
+    assert_int_equal(pt_stats(w).direct, 0);
 }
 
 /* What is warmed waits for a former owner that is slow, and the store is not asked. */
