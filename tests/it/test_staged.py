@@ -77,6 +77,27 @@ def test_write_back(zc, own_server, new_bucket):
     assert stored(own_server, bucket, "f") == data
 
 
+@pytest.mark.parametrize("own_server", ["versitygw"], indirect=True)
+def test_an_unmount_does_not_wait_for_what_a_person_must_decide(zc, own_server, new_bucket):
+    bucket = new_bucket(own_server, {"both": b"x"})
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", server=own_server)
+    with open(m.join("both"), "ab", 0) as f:
+        f.write(b"mine")
+        own_server.client().put_object(Bucket=bucket, Key="both", Body=b"theirs")
+    wait_for(lambda: "has changed in the store" in zc.ok("staged", "list", m).stdout)
+    with open(m.join("f"), "wb") as f:
+        own_server.freeze()
+        f.write(b"late")
+    with subprocess.Popen([zc.binary, "umount", m.path], env=zc.env, stderr=subprocess.PIPE, text=True) as umount:
+        said = umount.stderr.readline()
+        own_server.thaw()
+        rest = umount.stderr.read()
+    m.over = True
+    assert "waiting until the store has what was written: 1 file" in said
+    assert umount.returncode == 1 and "the store does not have 1 file" in rest
+    assert stored(own_server, bucket, "f") == b"late"
+
+
 def end_by_command(zc, m):
     said = zc.fails("umount", m.path, words="the store does not have 2 files", status=1).stderr
     assert "cache list --cache-dir " + m.cache in said
