@@ -477,14 +477,17 @@ def warmed(make, n=3, **kw):
 def test_a_node_that_is_drained_takes_nothing_away(make, data):
     """The others fetch what it owns before anybody asks them for it."""
     cluster, nodes = warmed(make)
-    store = Store(cluster)
     leaver = cluster.nodes.pop(2)
+    store = Store(cluster)
     with open(leaver.join("large/0"), "rb"):
         cluster.zc.fails("umount", "--drain", leaver.path, words="in use")
     assert leaver.umount("--drain").returncode == 0
     cluster.meet([0, 1])
-    read_all(nodes[:2], data)
-    assert is_slow(cluster) or store.bytes <= 0.05 * data.bytes, (store.bytes, data.bytes)
+    nothing_from(store)
+    after = Store(cluster)
+    cluster.zc.ok("warm", "--cluster", nodes[0].path)  # each its own part, so that nobody can be late for another
+    assert after.gets == 0
+    read_all(nodes[:1], data)
 
 
 def test_nodes_are_restarted_in_turn(make, data):

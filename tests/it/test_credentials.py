@@ -140,7 +140,7 @@ def test_source_that_stays_down(setting, issuer):
     m = setting.mount("--read-timeout", "4s")
     assert epoch(m, range(3)) == []
     server.stop()
-    time.sleep(4.5)
+    issuer.outlive()
     failed = epoch(m, [10])
     assert len(failed) == 1
     assert "could not be renewed" in setting.zc.log_tail()

@@ -443,6 +443,7 @@ def folder(work):
 def test_headers_without_end(zc, folder):
     g = Gateway(zc, f"file://{folder}")
     with socket.create_connection(("127.0.0.1", g.port), 10) as s:
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 64 << 10)  # by itself it grows to MiBs, which count as sent
         sent = 0
         try:
             s.sendall(b"GET /data/f HTTP/1.1\r\nHost: x\r\n")

@@ -317,8 +317,8 @@ def test_a_cache_disk_that_others_fill(zc, folder, work):
         with open(disk + "/other", "wb") as f:
             os.posix_fallocate(f.fileno(), 0, (free.f_bavail - 16) * free.f_frsize)
         files = iter(range(1, 100))
-        wait_for(lambda: m.read(f"f{next(files)}") and m.status()["cache"]["crowded"], 10)
-        assert said(zc, "other files fill it", "--cache-dir")
+        wait_for(lambda: m.read(f"f{next(files)}") and said(zc, "other files fill it", "--cache-dir"), 10, 0.1)
+        assert m.status()["cache"]["crowded"]
         assert "other files fill the cache disk" in zc.ok("status", m).stdout
         os.unlink(disk + "/other")
         wait_for(lambda: not m.status()["cache"]["crowded"], 10)

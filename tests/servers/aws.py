@@ -83,6 +83,11 @@ class Issuer:
         except subprocess.CalledProcessError:
             pass  # it is gone already, or the server is
 
+    def outlive(self):
+        """Waits until the store has deleted all accounts so far."""
+        for timer in list(self.timers):
+            timer.join()
+
     def stop(self):
         for timer in self.timers:
             timer.cancel()
