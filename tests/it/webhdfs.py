@@ -53,8 +53,7 @@ class Shell:
             f.write(hdfs.LOG4J.replace("INFO", "ERROR"))
         source = os.path.join(os.path.dirname(hdfs.__file__), "FsShells.java")
         self.process = subprocess.Popen(
-            [hdfs.java(), *hdfs.OPENS, *hdfs.SMALL, "-Dfile.encoding=UTF-8", "-cp", f"{conf}:{hdfs.classpath(version)}",
-             source],
+            [*hdfs.java_with_hadoop(conf, version), "-Dfile.encoding=UTF-8", source],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, "LC_ALL": "C.UTF-8"},
             preexec_fn=hdfs.die_with_us)
 

@@ -7,7 +7,7 @@ import os
 import subprocess
 import time
 
-from . import hdfs, s3, s3a
+from . import hdfs, maven, s3, s3a
 
 CLIENT = "alluxio-shaded-client"
 VERSION = "2.9.3"  # the last one with a client for Spark on Maven Central
@@ -16,14 +16,7 @@ PORT = 19998
 
 def client_jar():
     """By which Spark reads alluxio:// paths."""
-    repository = os.path.join(s3.CACHE, "m2")
-    jar = os.path.join(repository, "org/alluxio", CLIENT, VERSION, f"{CLIENT}-{VERSION}.jar")
-    if not os.path.exists(jar):
-        subprocess.run(["mvn", "-B", "-q", f"-Dmaven.repo.local={repository}", "-Dtransitive=false",
-                        f"-Dartifact=org.alluxio:{CLIENT}:{VERSION}",
-                        "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:get"],
-                       stdin=subprocess.DEVNULL, check=True)
-    return jar
+    return maven.jar("org.alluxio", CLIENT, VERSION)
 
 
 def spark_settings(master, node):

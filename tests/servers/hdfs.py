@@ -19,6 +19,7 @@ From a shell, in tests/:  python3 -m servers.hdfs simple|ha|kerberos|kerberos-ha
 import argparse
 import concurrent.futures
 import ctypes
+import glob
 import http.client
 import json
 import os
@@ -26,19 +27,19 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.parse
 import urllib.request
 import zipfile
 import zlib
 
+from . import maven
 from .s3 import CACHE, free_port, freeze, thaw, wait_for_port
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 VERSION = os.environ.get("HDFS_VERSION") or "3.5.0"
 OLD_VERSION = "3.3.6"  # of HttpFS, and of clients as in Spark 3
 MORE_CLIENTS = ["2.10.2", "3.4.3"]  # whose clients tests marked `full` use as well
-POM = os.path.join(HERE, "hdfs-pom.xml")
 OPENS = [f"--add-opens={m}=ALL-UNNAMED" for m in (
     "java.base/java.lang", "java.base/java.io", "java.base/java.net", "java.base/java.nio", "java.base/java.util",
     "java.base/java.util.concurrent", "java.base/sun.nio.ch", "java.security.jgss/sun.security.krb5")]
@@ -70,32 +71,40 @@ def java():
 
 
 def classpath(version=VERSION, httpfs=False):
-    """Resolved once by Maven, then remembered."""
-    with open(POM, "rb") as f:
-        pom = zlib.crc32(f.read())  # not its time, which each clone changes
-    kept = os.path.join(CACHE, f"hdfs-{version}{'-httpfs' if httpfs else ''}-{pom:08x}.classpath")
-    if os.path.exists(kept):
-        with open(kept, encoding="utf-8") as f:
-            text = f.read().strip()
-        if all(map(os.path.exists, text.split(":"))):
-            return text
-    os.makedirs(CACHE, exist_ok=True)
-    new = f"{kept}.{os.getpid()}"
-    for attempt in (1, 2, 3):
-        r = subprocess.run(
-            ["mvn", "-B", "-q", f"-Dmaven.repo.local={os.path.join(CACHE, 'm2')}", "-f", POM,
-             *(["-P", "httpfs"] if httpfs else []),
-             "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:build-classpath",
-             f"-Dhadoop.version={version}", f"-Dmdep.outputFile={new}"],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if r.returncode == 0:
-            break
-        if attempt == 3:
-            raise RuntimeError(f"mvn could not resolve Hadoop {version}:\n{r.stdout[-3000:]}{r.stderr[-1000:]}")
-        time.sleep(2)
-    os.rename(new, kept)
-    with open(kept, encoding="utf-8") as f:
-        return f.read().strip()
+    return maven.classpath("hdfs", f"hdfs-{version}{'-httpfs' if httpfs else ''}", f"-Dhadoop.version={version}",
+                           *(["-P", "httpfs"] if httpfs else []))
+
+
+def archive(version=VERSION):
+    """The file with Hadoop's classes as the JVM has parsed them. It holds for one JVM and one class path."""
+    jvm = os.path.realpath(shutil.which(java()))
+    made_for = f"{jvm} {os.path.getmtime(jvm)} {classpath(version)}"
+    return os.path.join(CACHE, f"hdfs-{version}-{zlib.crc32(made_for.encode()):08x}.jsa")
+
+
+def make_archive():
+    """Of the classes that a small cluster loads. With it a daemon's start takes half the processor time."""
+    with tempfile.TemporaryDirectory(dir=CACHE) as folder:
+        cluster = Cluster(folder, datanodes=1)
+        cluster.jvm = [f"-XX:DumpLoadedClassList={folder}/%p.loaded"]
+        with cluster:
+            cluster.put("/f", b"x")
+            cluster.get("/f")
+        names = {}
+        for path in glob.glob(f"{glob.escape(folder)}/*.loaded"):
+            with open(path, encoding="utf-8") as f:
+                names.update(dict.fromkeys(line.partition(" id:")[0].strip() for line in f if "source:" not in line))
+        with open(f"{folder}/all", "w", encoding="utf-8") as f:
+            f.writelines(f"{name}\n" for name in names)
+        subprocess.run([java(), "-Xshare:dump", "-XX:+UseSerialGC", f"-XX:SharedClassListFile={folder}/all",
+                        f"-XX:SharedArchiveFile={folder}/jsa", "-cp", classpath()], check=True, capture_output=True)
+        os.rename(f"{folder}/jsa", archive())
+
+
+def java_with_hadoop(conf, version=VERSION):
+    """A command up to the main class. The jars come first, as in the archive."""
+    shared = [f"-XX:SharedArchiveFile={archive(version)}"] if os.path.exists(archive(version)) else []
+    return [java(), *OPENS, *SMALL, *shared, "-cp", f"{classpath(version)}:{conf}"]
 
 
 def site(properties):
@@ -118,9 +127,10 @@ class Daemon:
         self.process = None
 
     def start(self):
+        command = [java(), *OPENS, *SMALL, "-cp", self.cp] if self.cp else self.cluster.java()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                ["nice", "-n", "5", java(), *OPENS, *SMALL, *self.cluster.jvm, "-cp", self.cp or self.cluster.cp,
+                ["nice", "-n", "5", *command, *self.cluster.jvm,
                  f"-Dhadoop.log.dir={self.cluster.folder}", *(o for o in self.options if o.startswith("-Dhttpfs")),
                  self.main, *(o for o in self.options if not o.startswith("-Dhttpfs"))],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
@@ -163,7 +173,6 @@ class Cluster:
         self.version, self.host, self.extra = version, host, extra or {}
         self.n = datanodes
         self.conf = os.path.join(self.folder, "conf")
-        self.cp = None
         self.jvm = []
         self.tls = tls
         self.ca = None
@@ -256,9 +265,12 @@ class Cluster:
 
     # ---- processes
 
+    def java(self):
+        return java_with_hadoop(self.conf, self.version)
+
     def tool(self, *command, env=None):
         """Runs one of Hadoop's programs to its end."""
-        r = subprocess.run([java(), *OPENS, *SMALL, *self.jvm, "-cp", self.cp, *command], stdin=subprocess.DEVNULL,
+        r = subprocess.run([*self.java(), *self.jvm, *command], stdin=subprocess.DEVNULL,
                            capture_output=True, text=True, check=False, env={**os.environ, **(env or {})})
         if r.returncode != 0:
             raise RuntimeError(f"{' '.join(command)}: status {r.returncode}\n{r.stdout[-2000:]}{r.stderr[-3000:]}")
@@ -283,7 +295,6 @@ class Cluster:
                      f"-Ddfs.datanode.ipc.address={self.host}:{ipc}", "-Dipc.client.connect.max.retries=300")
 
     def start(self):
-        self.cp = f"{self.conf}:{classpath(self.version)}"
         self.write_conf()
         try:
             self.before()
@@ -494,7 +505,6 @@ class HACluster(Cluster):
         return p
 
     def start(self):
-        self.cp = f"{self.conf}:{classpath(self.version)}"
         self.write_conf()
         try:
             self.before()
@@ -735,6 +745,8 @@ def main():
     if a.kind.startswith("fetch"):
         for version in {VERSION, "3.5.0", OLD_VERSION}:
             classpath(version)
+        if not os.path.exists(archive()):
+            make_archive()
         if a.kind == "fetch-all":  # what tests marked `full` need: the gateway, and more clients
             classpath(OLD_VERSION, httpfs=True)
             for version in MORE_CLIENTS:

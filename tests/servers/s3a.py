@@ -5,36 +5,20 @@ file system.
 `python3 -m servers.s3a`, in tests/, only fetches."""
 
 import os
-import subprocess
 
-from . import hdfs
+from . import hdfs, maven
 from .s3 import CACHE
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def classpath(of="s3a"):
-    pom, kept = os.path.join(HERE, f"{of}-pom.xml"), os.path.join(CACHE, f"{of}-3.5.0.classpath")
-    if not os.path.exists(kept) or os.path.getmtime(kept) < os.path.getmtime(pom):
-        new = f"{kept}.{os.getpid()}"
-        subprocess.run(["mvn", "-B", "-q", f"-Dmaven.repo.local={os.path.join(CACHE, 'm2')}", "-f", pom,
-                        "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:build-classpath",
-                        f"-Dmdep.outputFile={new}"], stdin=subprocess.DEVNULL, check=True)
-        os.rename(new, kept)
-    with open(kept, encoding="utf-8") as f:
-        return f.read().strip()
+    return maven.classpath(of, of)
 
 
 def spark_classpath():
     """What Spark 4.3 lacks for S3A and its committers."""
-    name, version = "spark-hadoop-cloud_2.13", "4.3.0"
-    repository = os.path.join(CACHE, "m2")
-    cloud = os.path.join(repository, "org/apache/spark", name, version, f"{name}-{version}.jar")
-    if not os.path.exists(cloud):
-        subprocess.run(["mvn", "-B", "-q", f"-Dmaven.repo.local={repository}", "-Dtransitive=false",
-                        f"-Dartifact=org.apache.spark:{name}:{version}",
-                        "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:get"],
-                       stdin=subprocess.DEVNULL, check=True)
+    cloud = maven.jar("org.apache.spark", "spark-hadoop-cloud_2.13", "4.3.0")
     own = "/hadoop-aws/", "/awssdk/", "/analyticsaccelerator"
     return ":".join([cloud, *(jar for jar in classpath().split(":") if any(part in jar for part in own))])
 
