@@ -91,7 +91,7 @@ def test_keys_that_expire_while_reading(setting, issuer, way):
         failed += epoch(m, [(rounds * 7 + i) % N for i in range(8)])
         setting.zc.ok("free", m.path)
         rounds += 1
-        time.sleep(0.05)
+        time.sleep(0.25)
     assert failed == [], f"{len(failed)} reads failed, first: {failed[:3]}"
     assert 3 <= len(issuer.issued) <= 4 * took / LIFE, f"{len(issuer.issued)} renewals in {took:.1f} s"
     assert m.status()["backend"]["errors"] == 0

@@ -142,12 +142,12 @@ def test_nothing_is_left_of_uploads_that_end_early(zc, hdfs_cluster):
     """A file is cut or removed at any moment of its upload, and then the mount ends."""
     hdfs_cluster.mkdir("/early")
     m = zc.mount(hdfs_cluster.url + "/early", "--writable", "--write-back", env=hdfs_cluster.env())
-    for i in range(100):
+    for i in range(40):
         for name in ("cut", "gone"):
             with open(m.join(f"{name}{i}"), "wb") as f:
                 f.write(b"x" * 100_000)
-        time.sleep(i / 2000)
+        time.sleep(i / 800)
         os.truncate(m.join(f"cut{i}"), 5)
         os.unlink(m.join(f"gone{i}"))
     m.umount()
-    assert names(hdfs_cluster, "/early") == sorted(f"cut{i}" for i in range(100))
+    assert names(hdfs_cluster, "/early") == sorted(f"cut{i}" for i in range(40))

@@ -68,7 +68,8 @@ const char *ht_header(const struct ht_request *req, const char *name, char out[1
     return NULL;
 }
 
-void ht_fill(unsigned char *p, uint64_t off, size_t n)
+/* Sanitizers would spend most of some tests here. */
+__attribute__((no_sanitize("thread", "undefined"))) void ht_fill(unsigned char *p, uint64_t off, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         p[i] = ht_byte(off + i);
