@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cachetest.h"
 
+#include "unit.h"
+
 #include <errno.h>
 #include <ftw.h>
 #include <stdio.h>
@@ -106,14 +108,13 @@ void ct_object_path(struct zc_cache *c, unsigned n, uint64_t size, char out[400]
     snprintf(out, 400, "%s/objects/%.2s/%s", ct_stats(c).dir, hex, hex);
 }
 
-/* It takes most of a test's time when the thread sanitizer looks at each byte. */
-__attribute__((no_sanitize("thread"))) void ct_fill(unsigned n, uint64_t off, uint8_t *buf,
-                                                    size_t len)
+UNIT_UNWATCHED void ct_fill(unsigned n, uint64_t off, uint8_t *buf, size_t len)
 {
-    for (size_t i = 0; i < len; i++) {
+    for (size_t i = 0; i < len;) {
         uint64_t word =
             ((off + i) / 8 + 1) * 0x9e3779b97f4a7c15u + (uint64_t)(n + 1) * 0xc2b2ae3d27d4eb4fu;
-        buf[i] = (uint8_t)(word >> 8 * ((off + i) % 8));
+        for (unsigned shift = (off + i) % 8 * 8; shift < 64 && i < len; shift += 8)
+            buf[i++] = (uint8_t)(word >> shift);
     }
 }
 

@@ -2,6 +2,7 @@
 #include "httptest.h"
 
 #include "base/list.h"
+#include "unit.h"
 
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
@@ -68,11 +69,18 @@ const char *ht_header(const struct ht_request *req, const char *name, char out[1
     return NULL;
 }
 
-/* Sanitizers would spend most of some tests here. */
-__attribute__((no_sanitize("thread", "undefined"))) void ht_fill(unsigned char *p, uint64_t off, size_t n)
+UNIT_UNWATCHED void ht_fill(unsigned char *p, uint64_t off, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         p[i] = ht_byte(off + i);
+}
+
+UNIT_UNWATCHED size_t ht_wrong(const void *p, uint64_t off, size_t n)
+{
+    size_t wrong = 0;
+    for (size_t i = 0; i < n; i++)
+        wrong += ((const unsigned char *)p)[i] != ht_byte(off + i);
+    return wrong;
 }
 
 static bool ht_read_request(int fd, struct ht_request *r)

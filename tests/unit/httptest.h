@@ -36,10 +36,12 @@ bool ht_reply(int fd, int status, const char *headers, const void *body, size_t 
 /* A request header's value, or NULL. */
 const char *ht_header(const struct ht_request *req, const char *name, char out[1024]);
 /* Byte i of the test's pattern: no two offsets close by look alike. */
-static inline unsigned char ht_byte(uint64_t i)
+__attribute__((always_inline)) static inline unsigned char ht_byte(uint64_t i)
 {
     return (unsigned char)((i * 2654435761u + (i >> 12)) >> 7);
 }
 void ht_fill(unsigned char *p, uint64_t off, size_t n);
+/* How many of these bytes are not the pattern's. */
+size_t ht_wrong(const void *p, uint64_t off, size_t n);
 
 #endif

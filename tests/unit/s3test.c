@@ -101,8 +101,7 @@ struct s3t_get_call {
 static int on_data(struct zc_req *req, const void *p, size_t n)
 {
     struct s3t_get_call *g = zc_container_of(req, struct s3t_get_call, req);
-    for (size_t i = 0; i < n; i++)
-        g->wrong += ((const unsigned char *)p)[i] != ht_byte(req->off + g->got + i);
+    g->wrong += ht_wrong(p, req->off + g->got, n);
     g->got += n;
     return g->stop_with;
 }

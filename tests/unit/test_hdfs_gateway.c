@@ -132,8 +132,7 @@ struct got {
 static int on_data(struct zc_req *req, const void *p, size_t n)
 {
     struct got *g = req->user;
-    for (size_t i = 0; i < n; i++)
-        g->wrong |= ((const unsigned char *)p)[i] != ht_byte(g->n + i);
+    g->wrong |= ht_wrong(p, g->n, n) > 0;
     g->n += n;
     return 0;
 }

@@ -174,8 +174,7 @@ static void on_header(struct zc_http *http, const char *line, size_t n)
 static int on_data(struct zc_http *http, const void *p, size_t n)
 {
     struct call *c = zc_container_of(http, struct call, http);
-    for (size_t i = 0; i < n; i++)
-        c->wrong += ((const unsigned char *)p)[i] != ht_byte(c->got + i);
+    c->wrong += ht_wrong(p, c->got, n);
     pthread_mutex_lock(&c->lock);
     c->got += n;
     c->pieces++;

@@ -28,8 +28,7 @@ struct got {
 static int got_data(struct zc_req *req, const void *p, size_t n)
 {
     struct got *g = zc_container_of(req, struct got, req);
-    for (size_t i = 0; i < n; i++)
-        g->wrong = g->wrong || ((const uint8_t *)p)[i] != ht_byte(g->req.off + g->n + i);
+    g->wrong |= ht_wrong(p, g->req.off + g->n, n) > 0;
     g->n += n;
     return 0;
 }

@@ -10,6 +10,9 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
+/* For loops of the tests' own, in which the thread sanitizer would spend most of a test's time. */
+#define UNIT_UNWATCHED __attribute__((no_sanitize("thread", "undefined")))
+
 /* How often something is tried: `full` with ZC_TEST_FULL=1, which `scripts/test full` sets. */
 static inline unsigned unit_count(unsigned few, unsigned full)
 {

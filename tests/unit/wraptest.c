@@ -9,8 +9,7 @@
 static int get_data(struct zc_req *req, const void *p, size_t n)
 {
     struct wt_get *g = zc_container_of(req, struct wt_get, req);
-    for (size_t i = 0; i < n; i++)
-        g->wrong += ((const unsigned char *)p)[i] != ht_byte(req->off + g->got + i);
+    g->wrong += ht_wrong(p, req->off + g->got, n);
     g->got += n;
     return g->stop_with;
 }
