@@ -21,18 +21,17 @@ struct zc_attr *nt_find(struct nt_shop *s, const char *name)
     return NULL;
 }
 
-static struct zc_attr *nt_append(struct nt_shop *s, const char *name)
+struct zc_attr *nt_put(struct nt_shop *s, const char *name, const char *version)
 {
-    if (s->n == s->places) {
-        s->places = 2 * s->places + 16;
-        s->entries = realloc(s->entries, s->places * sizeof(*s->entries));
+    struct zc_attr *a = nt_find(s, name);
+    if (!a) {
+        if (s->n == s->places) {
+            s->places = 2 * s->places + 16;
+            s->entries = realloc(s->entries, s->places * sizeof(*s->entries));
+        }
+        s->entries[s->n].name = strdup(name);
+        a = &s->entries[s->n++].attr;
     }
-    s->entries[s->n].name = strdup(name);
-    return &s->entries[s->n++].attr;
-}
-
-static struct zc_attr *nt_set(struct zc_attr *a, const char *version)
-{
     *a = (struct zc_attr){.kind = version ? ZC_KIND_FILE : ZC_KIND_DIR,
                           .size = version ? 10 : 0,
                           .mtime_ns = 5,
@@ -41,12 +40,6 @@ static struct zc_attr *nt_set(struct zc_attr *a, const char *version)
                           .gid = 12,
                           .version = version ? version : ""};
     return a;
-}
-
-struct zc_attr *nt_put(struct nt_shop *s, const char *name, const char *version)
-{
-    struct zc_attr *a = nt_find(s, name);
-    return nt_set(a ? a : nt_append(s, name), version);
 }
 
 void nt_drop(struct nt_shop *s, const char *name)
