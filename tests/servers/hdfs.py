@@ -83,7 +83,7 @@ def archive(version=VERSION):
 
 
 def make_archive():
-    """Of the classes that a small cluster loads. With it a daemon's start takes half the processor time."""
+    """Of the classes that a small cluster loads. A JVM starts faster with it."""
     with tempfile.TemporaryDirectory(dir=CACHE) as folder:
         cluster = Cluster(folder, datanodes=1)
         cluster.jvm = [f"-XX:DumpLoadedClassList={folder}/%p.loaded"]
