@@ -240,8 +240,12 @@ def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
     assert client.get_object(Bucket=bucket, Key="run/ck")["Body"].read() == b"old"
     p.clear()
     wait_for(lambda: client.get_object(Bucket=bucket, Key="run/ck")["Body"].read() == GOOD, 90)
-    for file in json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]:
-        assert file["error"] or file["left"]
+
+    def unsent():
+        return json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]
+
+    wait_for(lambda: all("error" in file or file["left"] for file in unsent()), 90)  # "new" may be on its way
+    for file in unsent():
         zc.ok("staged", "drop", again, file["id"])
 
 
