@@ -98,9 +98,10 @@ LINES = [
 GROUPS = {}
 
 
-def group(*names):
+def group(*names, together=False):
+    """together: the function has its reference from `both`, so that with --beside the two programs run at one time."""
     def note(function):
-        GROUPS[function] = names
+        GROUPS[function] = names, together
         return function
     return note
 
@@ -112,6 +113,20 @@ def native_copy(bench, bucket):
         copy_tree(bench.data.folder(bucket), path)
         os.sync()
     return path
+
+
+@contextlib.contextmanager
+def both(bench, server, bucket, prepare, **options):
+    """The folders of the reference and of a mount. With --beside the first is a mount of the other program: a machine
+    changes its speed more from minute to minute than programs differ. prepare(mount) comes first."""
+    with contextlib.ExitStack() as stack:
+        def mounted(program):
+            m = stack.enter_context(bench.mount(server, bucket, program=program, **options))
+            prepare(m)
+            return m.path
+
+        other = bench.options.beside
+        yield mounted(other) if other else native_copy(bench, bucket), mounted(bench.zcache)
 
 
 def snapshot_of(bench, server, bucket):
@@ -194,34 +209,35 @@ def warm_large(bench, lines):
                            lambda o=options: rate(readers(*o, ours)))
 
 
-@group("hot-small")
+@contextlib.contextmanager
+def small_files(bench):
+    """-> (the readers, the reference's folder, a mount that has all files)"""
+    source = bench.data.folder("small")
+    files = FilesRead(bench, keys_of(source))
+    with bench.server() as server, both(bench, server, "small", lambda m: m.warm()) as folders:
+        want = files.sum(source)
+        for folder in folders:
+            bench.check(want, files.sum(folder))
+        yield files, *folders
+
+
+@group("hot-small", together=True)
 def hot_small(bench, lines):
-    native = native_copy(bench, "small")
-    files = FilesRead(bench, keys_of(native))
-    with bench.server() as server, bench.mount(server, "small") as m:
-        m.warm()
-        bench.check(files.sum(native), files.sum(m.path))
-        files.read(native)
-        files.read(m.path)
+    with small_files(bench) as (files, theirs, ours):
+        files.read(theirs)
+        files.read(ours)
         for n in bench.rounds():
             files.shuffle(n)
-            lines.pair("hot-small", lambda: files.read(native, "-r", 3),
-                       lambda: files.read(m.path, "-r", 3))
+            lines.pair("hot-small", lambda: files.read(theirs, "-r", 3), lambda: files.read(ours, "-r", 3))
 
 
-@group("warm-small", "warm-small-names")
+@group("warm-small", "warm-small-names", together=True)
 def warm_small(bench, lines):
-    native = native_copy(bench, "small")
-    files = FilesRead(bench, keys_of(native))
-    with bench.server() as server, bench.mount(server, "small") as m:
-        m.warm()
-        bench.check(files.sum(native), files.sum(m.path))
+    with small_files(bench) as (files, theirs, ours):
         for n in bench.rounds():
             files.shuffle(n)
-            lines.pair("warm-small", lambda: files.read(native), lambda: files.read(m.path),
-                       drop_pages, rehearse=True)
-            lines.pair("warm-small-names", lambda: files.read(native), lambda: files.read(m.path),
-                       drop_caches, rehearse=True)
+            for name, drop in ("warm-small", drop_pages), ("warm-small-names", drop_caches):
+                lines.pair(name, lambda: files.read(theirs), lambda: files.read(ours), drop, rehearse=True)
 
 
 @group("view-hot", "view-warm", "view-cpu")
@@ -265,7 +281,6 @@ def programs(bench, lines, bucket, commands, view=False):
 
     Each program opens its files before they are cached, or with `view` once the kernel serves them alone. Its first
     epoch is not measured."""
-    native = native_copy(bench, bucket)
     epochs = 1 + 2 * len(bench.rounds())  # the reference may run on both sides
     with bench.server() as server:
         for name, (script, before, after, figure) in commands.items():
@@ -273,32 +288,31 @@ def programs(bench, lines, bucket, commands, view=False):
                 continue
             names = snapshot_of(bench, server, bucket) if view else None
             with contextlib.ExitStack() as stack:
-                m = stack.enter_context(bench.mount(server, bucket, defaults=True, snapshot=names))
-                if view:
-                    m.view()
+                folders = stack.enter_context(both(bench, server, bucket, lambda m: view and m.view(),
+                                                   defaults=True, snapshot=names))
                 theirs, ours = (stack.enter_context(Program(script, *before, folder, "--epochs", epochs, *after))
-                                for folder in (native, m.path))
+                                for folder in folders)
                 theirs.epoch()
                 ours.epoch()
                 for _ in bench.rounds():
                     lines.pair(name, lambda p=theirs, f=figure: p.epoch()[f], lambda p=ours, f=figure: p.epoch()[f])
 
 
-@group("python-files", "python-images")
+@group("python-files", "python-images", together=True)
 def python_files(bench, lines):
     programs(bench, lines, "images", {
         "python-files": ("bench/programs.py", ["files"], [], "us"),
         "python-images": ("readers/epoch_torch.py", [], ["--mode", "decode", "--pause"], "seconds")})
 
 
-@group("view-python", "view-images")
+@group("view-python", "view-images", together=True)
 def view_python(bench, lines):
     programs(bench, lines, "images", {
         "view-python": ("bench/programs.py", ["files"], [], "us"),
         "view-images": ("readers/epoch_torch.py", [], ["--mode", "decode", "--pause"], "seconds")}, view=True)
 
 
-@group("python-records", "python-batches", "python-lmdb", "python-hdf5")
+@group("python-records", "python-batches", "python-lmdb", "python-hdf5", together=True)
 def python_records(bench, lines):
     programs(bench, lines, "records", {
         "python-records": ("readers/records.py", ["read", "buffered"], ["--pause"], "us"),

@@ -171,9 +171,10 @@ class Mount:
     seen = 0
 
     def __init__(self, bench, server, bucket, url=None, prefix=(), defaults=False,
-                 snapshot=None, writes=()):
+                 snapshot=None, writes=(), program=None):
         Mount.seen += 1
         self.bench, self.server, self.bucket, self.prefix = bench, server, bucket, prefix
+        self.program = program or bench.zcache
         self.url = url or server.url
         self.snapshot = snapshot  # a file with the bucket's names, which is made when it is not there
         self.options = ["--snapshot", snapshot] if snapshot else [] if defaults else ["--metadata-ttl", "indefinite"]
@@ -185,7 +186,7 @@ class Mount:
         self.mount_seconds = 0
 
     def zcache(self, *arguments, prefix=()):
-        return run([*prefix, self.bench.zcache, *arguments],
+        return run([*prefix, self.program, *arguments],
                    env={**os.environ, **self.server.env(), "AWS_ENDPOINT_URL": self.url})
 
     def __enter__(self):
