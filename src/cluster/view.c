@@ -115,6 +115,9 @@ bool cluster_view_spare(struct cluster_view *v, struct cluster_view *settled,
                         struct cluster_view *missing, uint64_t key)
 {
     uint32_t first, was;
+    if (v->nodes[v->self].weight == 0 && v->before && zc_ring_rank(v->before, key, &was, 1) == 1 &&
+        was == v->self)
+        return false; /* it is to be handed over, however short a time this node has owned it */
     if (zc_ring_rank(v->ring, key, &first, 1) != 1)
         return false;
     if (settled == v)

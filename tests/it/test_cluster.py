@@ -486,7 +486,7 @@ def test_a_node_that_is_drained_takes_nothing_away(make, data):
     nothing_from(store)
     after = Store(cluster)
     cluster.zc.ok("warm", "--cluster", nodes[0].path)  # each its own part, so that nobody can be late for another
-    assert after.gets == 0
+    assert after.gets == 0, cluster.zc.log_tail()
     read_all(nodes[:1], data)
 
 

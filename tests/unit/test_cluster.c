@@ -193,7 +193,7 @@ static void test_a_missing_node_keeps_its_share(void **state)
 static void test_spare_needs_an_owner_of_some_time(void **state)
 {
     struct zc_cluster_node nodes[N];
-    struct cluster_view *was, *is, *drains;
+    struct cluster_view *was, *is, *drains, *came;
     struct zc_cluster_node first, before;
     unsigned same = 0, moved = 0, mine = 0;
     for (unsigned i = 0; i < N; i++)
@@ -202,6 +202,7 @@ static void test_spare_needs_an_owner_of_some_time(void **state)
     assert_int_equal(cluster_view_new(nodes, N, &is), 0);
     nodes[2].weight = 0;
     assert_int_equal(cluster_view_new(nodes, N, &drains), 0);
+    assert_int_equal(cluster_view_new(nodes, N, &came), 0);
     for (uint64_t key = 0; key < KEYS; key++) {
         cluster_view_rank(is, key, &first, 1);
         cluster_view_rank(was, key, &before, 1);
@@ -215,9 +216,13 @@ static void test_spare_needs_an_owner_of_some_time(void **state)
         }
         assert_int_equal(cluster_view_spare(is, is, NULL, key), !first.is_self);
         assert_int_equal(cluster_view_spare(drains, is, NULL, key), !first.is_self);
+        /* It drains right after its start, when no former ring counts, or one in which it owned nothing. */
+        assert_int_equal(cluster_view_spare(drains, drains, NULL, key), !first.is_self);
+        assert_int_equal(cluster_view_spare(drains, came, NULL, key), !first.is_self);
         mine += first.is_self;
     }
     assert_true(same > KEYS / 2 && moved > KEYS / N / 2 && mine > KEYS / N / 2);
+    cluster_view_unref(came);
     cluster_view_unref(was);
     cluster_view_unref(is);
     cluster_view_unref(drains);
