@@ -70,7 +70,7 @@ struct zc_fuse {
     bool left;                    /* the mount is another daemon's */
     char init[FUSE_INIT_BYTES];   /* the kernel's part of the handshake, and what was agreed on */
     size_t init_len;
-    uint64_t want;
+    _Atomic uint64_t want;      /* 0 until the handshake is through */
     uint64_t life;              /* how often the mount has gone on after a kill: former.c */
     struct fuse_former *former; /* NULL in the first life */
     int folders_file;           /* folders.c */

@@ -29,7 +29,7 @@ static void session_state(struct zc_fuse *f, struct zc_state *s)
     zc_state_part(s, "session");
     ZC_STATE(s, f->init_len);
     ZC_STATE(s, f->init);
-    ZC_STATE(s, f->want);
+    ZC_STATE_ATOMIC(s, f->want);
     ZC_STATE(s, f->major);
     ZC_STATE(s, f->minor);
     ZC_STATE(s, f->mount_id);
@@ -67,7 +67,7 @@ static bool session_resends(const struct zc_fuse *f)
 
 bool zc_fuse_session(struct zc_fuse *f, struct zc_state *s)
 {
-    bool may = session_resends(f);
+    bool may = f->want && session_resends(f);
     if (may)
         session_state(f, s);
     return may;
