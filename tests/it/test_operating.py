@@ -259,7 +259,10 @@ def test_a_low_limit_of_open_files(zc, work):
                 files.enter_context(open(m.join(f"new{i}"), "wb")).write(b"n" * 100)
     written = sorted(name for name in os.listdir(source) if name.startswith("new"))
     assert len(written) > 50 and {os.path.getsize(os.path.join(source, name)) for name in written} == {100}
-    opened = [os.readlink(entry.path) for entry in os.scandir(f"/proc/{m.pid}/fd")]
+    opened = []
+    for entry in os.scandir(f"/proc/{m.pid}/fd"):
+        with contextlib.suppress(FileNotFoundError):  # the daemon still closes what was written
+            opened.append(os.readlink(entry.path))
     assert not [path for path in opened if re.search("/objects/..$", path)], opened
 
 

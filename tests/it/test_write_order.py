@@ -334,6 +334,7 @@ def test_a_crash_loses_nothing_and_replaces_nobodys_file(zc, proxy, new_bucket, 
         [file] = json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]
         assert file["path"] == "d/result"
         zc.ok("staged", "drop", again, file["id"])
+    assert again.umount().returncode == 0  # while the proxy is there: the store's answer may be on its way
 
 
 def test_a_file_that_is_saved_by_rename_is_sent_once(zc, server, new_bucket):

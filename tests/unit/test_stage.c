@@ -1099,7 +1099,8 @@ static void test_drop(void **state)
     zc_staged_close(f);
     assert_int_equal(zc_stage_drop(w->stage, info.id), 0);
     assert_int_equal(zc_stage_drop(w->stage, info.id), -ENOENT);
-    assert_true(w->dropped == 1 && w->settled == 0);
+    ST_UNTIL(w->dropped == 1); /* by the thread that has the last answer, if it is still at work */
+    assert_int_equal(w->settled, 0);
     zc_staged_unref(f);
     assert_int_equal(files_left(w), 0);
     free((char *)info.id);

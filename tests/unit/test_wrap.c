@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <string.h>
+#include <unistd.h>
 
 /* ---- retry ---- */
 
@@ -481,12 +482,20 @@ static void step_all(struct move_each *e)
     atomic_fetch_add(&zc_container_of(e, struct step, each)->ends, 1);
 }
 
+/* Spins, so that both threads go on at one moment; but not while the other one waits for a processor. */
+static void step_await(_Atomic unsigned *count, unsigned turn)
+{
+    for (unsigned spins = 0; atomic_load(count) < turn; spins++) {
+        if (spins > 2000)
+            usleep(1);
+    }
+}
+
 static void *step_answer(void *arg)
 {
     struct step *s = arg;
     for (unsigned turn = 1; turn <= TURNS; turn++) {
-        while (atomic_load(&s->turn) < turn) {
-        }
+        step_await(&s->turn, turn);
         move_each_done(&s->each, 0);
         atomic_fetch_add(&s->answered, 1);
     }
@@ -506,8 +515,7 @@ static void step_ends_once(void **state)
         move_each(&s.each);
         atomic_store(&s.turn, turn);
         move_each_done(&s.each, 0);
-        while (atomic_load(&s.answered) < turn) {
-        }
+        step_await(&s.answered, turn);
         wrong += atomic_load(&s.ends) != 1;
     }
     pthread_join(other, NULL);
