@@ -4,6 +4,8 @@
  *
  *     readers seq [-t N] [-r N] [-c] FILE       1 MiB reads; each of N threads reads its own share
  *     readers mmap [-t N] [-r N] [-c] FILE      the same through mmap
+ *     readers copy [-b] FILE                    copies the file out of a mapping, 32 MiB at a time;
+ *                                               with -b each from its end, as memcpy may do
  *     readers rand [-t N] [-n N] [-s SEED] FILE N reads of 4 KiB at random places: p50 and p99
  *     readers small [-t N] [-r N] [-s SEED] [-c] DIR LIST
  *                                               the files of LIST below DIR in shuffled order:
@@ -31,6 +33,7 @@
 
 #define UNIT ((size_t)1 << 20)
 #define SMALL ((size_t)4096)
+#define TENSOR (32 * UNIT)
 
 struct job {
     const char *path;
@@ -38,7 +41,7 @@ struct job {
     size_t count; /* files of list, or random reads */
     uint64_t size;
     int threads, repeat, dir;
-    bool check;
+    bool check, backward;
     uint64_t seed;
     _Atomic size_t next;
     _Atomic uint64_t bytes, sum, files;
@@ -146,6 +149,32 @@ static void *run_mmap(void *arg)
         }
     }
     atomic_fetch_add(&j->sum, sum);
+    munmap((void *)p, j->size);
+    close(fd);
+    return NULL;
+}
+
+static void *run_copy(void *arg)
+{
+    struct job *j = ((struct thread *)arg)->job;
+    int fd = open(j->path, O_RDONLY | O_CLOEXEC);
+    const char *p = fd < 0 ? MAP_FAILED : mmap(NULL, j->size, PROT_READ, MAP_SHARED, fd, 0);
+    if (p == MAP_FAILED)
+        die(j->path);
+    char *buf = aligned(UNIT);
+    uint64_t sum = 0;
+    for (uint64_t tensor = 0; tensor < j->size; tensor += TENSOR) {
+        for (uint64_t done = 0; done < TENSOR; done += SMALL) {
+            uint64_t at = tensor + (j->backward ? TENSOR - SMALL - done : done);
+            if (at >= j->size)
+                continue;
+            memcpy(buf + at % UNIT, p + at, SMALL);
+            sum += (unsigned char)buf[at % UNIT];
+        }
+    }
+    atomic_fetch_add(&j->sum, sum);
+    atomic_fetch_add(&j->bytes, j->size);
+    free(buf);
     munmap((void *)p, j->size);
     close(fd);
     return NULL;
@@ -273,7 +302,7 @@ int main(int argc, char **argv)
     const char *what = argc > 1 ? argv[1] : "";
     int opt;
     optind = 2;
-    while ((opt = getopt(argc, argv, "t:r:n:s:c")) != -1) {
+    while ((opt = getopt(argc, argv, "t:r:n:s:cb")) != -1) {
         switch (opt) {
         case 't':
             j.threads = atoi(optarg);
@@ -290,12 +319,15 @@ int main(int argc, char **argv)
         case 'c':
             j.check = true;
             break;
+        case 'b':
+            j.backward = true;
+            break;
         default:
             return 2;
         }
     }
     if (optind >= argc || j.threads < 1) {
-        fprintf(stderr, "usage: readers seq|mmap|rand|small|walk [OPTION...] PATH [LIST]\n");
+        fprintf(stderr, "usage: readers seq|mmap|copy|rand|small|walk [OPTION...] PATH [LIST]\n");
         return 2;
     }
     j.path = argv[optind];
@@ -304,6 +336,8 @@ int main(int argc, char **argv)
         run = run_seq;
     else if (strcmp(what, "mmap") == 0)
         run = run_mmap;
+    else if (strcmp(what, "copy") == 0)
+        run = run_copy;
     else if (strcmp(what, "rand") == 0)
         run = run_rand;
     else if (strcmp(what, "small") == 0 && optind + 1 < argc)
