@@ -8,6 +8,7 @@ import random
 
 import pytest
 from servers.oddstore import OddStore, Pattern
+from test_read import pages_of
 from zcache import wait_for
 
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
@@ -176,6 +177,53 @@ def test_sparse_small_reads_bring_nothing_more(zc, folder):
         for at in places:
             assert os.pread(f.fileno(), 4096, at) == data[at:at + 4096]
         assert fuse_reads(m) - before == len(places)
+
+
+def test_misses_of_earlier_opens_prefill_nothing(zc, folder):
+    """The page cache may lose a closed file, so sparse readers must not add up to a dense one."""
+    data = write(folder, "data.h5", 8 * MIB)
+    m = zc.mount(f"file://{folder}", "--passthrough", "off")
+    m.warm()
+    for _ in range(12):
+        with open(m.join("data.h5"), "rb", buffering=0) as f:
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            for at in MIB + 40 * KIB, MIB + 120 * KIB, MIB + 200 * KIB:
+                assert os.pread(f.fileno(), 4096, at) == data[at:at + 4096]
+            m.status()  # gives a prefill time to arrive
+            assert pages_of(f.name) == 3
+        wait_for(lambda: m.status()["sources"][0]["fetch"]["open"] == 0)
+
+
+@pytest.mark.parametrize("records, lead", [([0], 4 * MIB), ([0, 32 * MIB, 64 * MIB], 0)])
+def test_a_direct_scan_reads_the_cache_disk_ahead(zc, folder, records, lead):
+    """The application reads 12 MiB as one record or as three. Only the first is a scan."""
+    write(folder, "shard", 96 * MIB)
+    m = zc.mount(f"file://{folder}", "--passthrough", "off")
+    m.warm()
+    backing, length = m.backing_file(96 * MIB), 12 * MIB // len(records)
+
+    def read_from_disk(path, flags):
+        with open(backing, "rb") as f:
+            os.fsync(f.fileno())
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        assert pages_of(backing) == 0
+        fd = os.open(path, os.O_RDONLY | flags)
+        with mmap.mmap(-1, 512 * KIB) as buffer:
+            for record in records:
+                for at in range(record, record + length, len(buffer)):
+                    assert os.preadv(fd, [buffer], at) == len(buffer)
+        os.close(fd)
+
+    def resident():
+        return pages_of(backing) * mmap.PAGESIZE
+
+    read_from_disk(m.join("shard"), os.O_DIRECT)
+    wait_for(lambda: m.status()["sources"][0]["fetch"]["open"] == 0)  # the daemon has finished reading ahead
+    with_daemon = resident()
+    assert with_daemon >= 12 * MIB + lead
+    if not lead:  # the kernel's own read-ahead depends on the disk, and may still be in flight
+        read_from_disk(backing, 0)
+        wait_for(lambda: resident() + MIB >= with_daemon)
 
 
 def test_cached_shards_bypass_the_page_cache_after_a_scan(zc):

@@ -6,12 +6,14 @@
  * stays valid. The staging file remains the content until the last close, even after it has been
  * uploaded.
  */
-#include "base/digest.h"
 #include "fs/file/internal.h"
 
 /* Pushing a window costs as much as about four misses. One push for this many misses therefore
  * costs a reader that never returns to the window at most half of its own time. */
 #define CONTENT_MISSES_PER_PUSH 8
+/* The windows of a larger file share counters. That makes some pushes come early, but not more
+ * often. */
+#define CONTENT_MISS_COUNTERS UINT64_C(65536)
 
 struct zc_staged *content_of(const struct handle *h)
 {
@@ -65,13 +67,22 @@ bool content_set(struct zc_files *fs, struct inode *n, struct zc_staged *f, stru
     return !waits;
 }
 
-/* Windows share counters by their hash. A collision makes one push come early, but does not
- * increase the number of pushes. */
+/* The counters last only while the file is open, because its pages may be evicted afterwards, and
+ * old misses then say nothing about new ones. */
 bool content_count_miss(const struct handle *h, uint64_t off)
 {
-    uint64_t first = zc_hash64(0, &h->n->node, sizeof(h->n->node));
-    size_t counter = (first + off / ZC_FILE_PUSH_WINDOW) % FILE_MISS_COUNTERS;
-    return (atomic_fetch_add(&h->fs->misses[counter], 1) + 1) % CONTENT_MISSES_PER_PUSH == 0;
+    struct inode *n = h->n;
+    struct bucket *b = bucket_of(h->fs, n->node);
+    bool push = false;
+    pthread_mutex_lock(&b->lock);
+    if (!n->misses) {
+        n->misses_n = (uint32_t)ZC_MIN(h->size / ZC_FILE_PUSH_WINDOW + 1, CONTENT_MISS_COUNTERS);
+        n->misses = calloc(n->misses_n, sizeof(*n->misses));
+    }
+    if (n->misses)
+        push = ++n->misses[off / ZC_FILE_PUSH_WINDOW % n->misses_n] % CONTENT_MISSES_PER_PUSH == 0;
+    pthread_mutex_unlock(&b->lock);
+    return push;
 }
 
 /* Returns whether the inode's version may be pushed into the page cache, which requires that it has

@@ -113,7 +113,7 @@ int zc_file_release(struct zc_files *fs, uint64_t handle);
 
 /* ------------------------------------------------------------------ reads and writes */
 
-/* The aligned range in which small reads are counted for zc_file_bytes.alone. */
+/* The aligned range in which small reads are counted for zc_file_bytes.prefill. */
 #define ZC_FILE_PUSH_WINDOW (256 * ZC_KIB)
 
 /* The result of a read. It is valid only during the callback. */
@@ -123,7 +123,7 @@ struct zc_file_bytes {
     int fd;        /* a local file with the data at `off`, or -1 if zc_file_copy must be used */
     uint64_t size; /* the size of the whole file */
     uint64_t inode, handle;
-    bool alone; /* a small, random page cache read in a window that has had several of them */
+    bool prefill; /* a small, random page cache read in a window that has had several of them */
     const void *from;
     int (*copy)(const struct zc_file_bytes *b, void *buf, size_t len); /* private */
 };

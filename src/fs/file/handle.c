@@ -167,9 +167,12 @@ bool handle_is_open(const struct handle *h)
     return atomic_load(&h->state) & HANDLE_OPEN;
 }
 
-bool handle_is_sequential(struct handle *h, uint64_t off, size_t len)
+uint64_t handle_note_read(struct handle *h, uint64_t off, size_t len)
 {
-    return atomic_exchange(&h->read_end, off + len) == off;
+    if (atomic_exchange(&h->run_to, off + len) != off)
+        atomic_store(&h->run_from, off);
+    uint64_t from = atomic_load(&h->run_from); /* a concurrent read may have moved it */
+    return off - ZC_MIN(from, off);
 }
 
 void handle_ref(struct handle *h)

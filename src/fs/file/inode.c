@@ -71,6 +71,12 @@ static void inode_register(struct zc_files *fs, struct inode *n, int fd)
     n->backing_ino = st.st_ino;
 }
 
+static void inode_free(struct inode *n)
+{
+    free(n->misses);
+    free(n);
+}
+
 static void inode_close_fd(struct inode *n)
 {
     if (n->fd >= 0)
@@ -134,7 +140,7 @@ static void inode_drop(struct zc_files *fs, struct inode *n)
     inode_unregister(fs, n);
     zc_lease_end(&n->loan);
     zc_list_del(&n->link);
-    free(n);
+    inode_free(n);
 }
 
 /* Reactivates an idle inode if it still refers to the same file and its lease can be reused.
@@ -355,7 +361,7 @@ static void inode_release_and_unlock(struct zc_files *fs, struct bucket *b, stru
         inode_unregister(fs, n);
         zc_list_del(&n->link);
         file = n->file;
-        free(n);
+        inode_free(n);
     }
     pthread_mutex_unlock(&b->lock);
     if (file)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Internal declarations of the open-file module. Each source file uses only those listed above it:
- *       readahead.c     read-ahead of small backing files
+ *       readahead.c     read-ahead of backing files from the cache disk
  *       direct_io_formats.c    choice of direct I/O by file format
  *       inode.c     open inodes and their passthrough registration
  *       content.c   the content that the handles of an inode read
@@ -35,7 +35,6 @@
 
 #define FILE_BUCKETS 32768
 #define FILE_THREAD_CACHE 256
-#define FILE_MISS_COUNTERS 65536
 
 /* ------------------------------------------------------------------ open files */
 
@@ -76,7 +75,7 @@ struct handle {
     int format;                   /* index of a streaming format (see direct_io_formats.c), or -1 */
     _Atomic unsigned small_reads; /* number of reads that the page cache would have served better */
     _Atomic uint64_t large_bytes; /* bytes of large reads; counted only if there is a format */
-    _Atomic uint64_t read_end;    /* see handle_is_sequential */
+    _Atomic uint64_t run_from, run_to; /* the latest range that was read without a seek */
     struct failed_reads failed;
     struct access *access; /* the pending access log entry, or NULL */
     /* Bytes fetched for the object before this open. If `o` is NULL, bytes fetched during this
@@ -125,7 +124,9 @@ struct inode {
     /* The staged file that all handles read, with a reference. NULL if they read a version from the
      * store. See content.c. */
     _Atomic(struct zc_staged *) file;
-    unsigned pushing; /* number of zc_file_push calls in progress */
+    uint8_t *misses;   /* small random reads in each window, or NULL; see content_count_miss */
+    uint32_t misses_n; /* the length of `misses` */
+    unsigned pushing;  /* number of zc_file_push calls in progress */
     /* struct content_wait: writers that wait for those calls to end */
     struct zc_list waiting;
     /* struct deferred_write: writes that wait for space or for the store. The first one is running,
@@ -189,9 +190,9 @@ struct zc_files {
     /* bit masks of formats that use the page cache, and of those that have been read in large
      * blocks; see direct_io_formats.c */
     _Atomic uint32_t page_cache_formats, scanned_formats;
-    _Atomic uint8_t misses[FILE_MISS_COUNTERS]; /* see content_count_miss */
-    dev_t device;                               /* of the mount; 0 if it is unknown */
-    bool proc_usable;                           /* see process_proc_is_usable */
+    int dev_null;               /* /dev/null, for backing_readahead_of_scan; -1 if it is missing */
+    dev_t device;               /* of the mount; 0 if it is unknown */
+    bool proc_usable;           /* see process_proc_is_usable */
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
     _Atomic uint64_t hidden_closes;
@@ -204,9 +205,13 @@ struct zc_files {
 
 /* ------------------------------------------------------------------ functions */
 
-/* readahead.c: starts read-ahead of a small backing file that is not in the page cache, without
- * waiting for it. Does nothing if `fd` is -1. */
+/* readahead.c */
+/* Starts read-ahead of a small backing file that is not in the page cache, without waiting for it.
+ * Does nothing if `fd` is -1. */
 void backing_readahead(int fd, uint64_t size);
+/* Reads ahead of a direct read of a cached file that followed `run` bytes of sequential reads. Call
+ * it after the reply, because it waits for the disk. */
+void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len, uint64_t run);
 
 /* direct_io_formats.c */
 /* Returns the index of the inode's format if a file of that format and size is a candidate for
@@ -256,9 +261,9 @@ struct handle *handle_invalidate(struct zc_files *fs, uint64_t number);
 struct zc_opened handle_open_result(const struct handle *h, bool partly);
 /* Returns false if the handle was released and only waits for its last reference to be dropped. */
 bool handle_is_open(const struct handle *h);
-/* Records a read, and returns whether it starts where the handle's previous one ended. For handles
- * without read-ahead state. */
-bool handle_is_sequential(struct handle *h, uint64_t off, size_t len);
+/* Records a read, and returns the number of bytes that the handle has read sequentially up to its
+ * start. For handles without read-ahead state. */
+uint64_t handle_note_read(struct handle *h, uint64_t off, size_t len);
 void handle_ref(struct handle *h);
 void handle_unref(struct handle *h);
 void handles_free(struct zc_files *fs);

@@ -3,6 +3,8 @@
 #include "fs/file/internal.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
 
 int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out)
 {
@@ -20,6 +22,7 @@ int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out)
     maps_init(fs);
     deferred_init(&fs->deferred);
     killable_init(&fs->killable);
+    fs->dev_null = open("/dev/null", O_WRONLY | O_CLOEXEC);
     fs->proc_usable = process_proc_is_usable();
     zc_fetch_on_recall(cfg->fetch, inode_recall, fs);
     *out = fs;
@@ -57,6 +60,8 @@ void zc_files_free(struct zc_files *fs)
     inodes_drop_idle(fs);
     handles_free(fs);
     access_log_free(fs->log);
+    if (fs->dev_null >= 0)
+        close(fs->dev_null);
     free(fs);
 }
 

@@ -15,8 +15,8 @@ struct reader {
     struct zc_staged_gap gap; /* the range that is read from a version; all of it if `f` is NULL */
     uint64_t off;
     size_t len;
-    bool pages; /* the read fills the kernel's page cache */
-    bool alone; /* see struct zc_file_bytes */
+    bool pages;   /* the read fills the kernel's page cache */
+    bool prefill; /* see struct zc_file_bytes */
     unsigned again;
     zc_file_read_fn *fn;
     void *user;
@@ -103,7 +103,7 @@ static int read_answer(const struct reader *c)
                               .size = size,
                               .inode = c->h->n->node,
                               .handle = handle_number(c->h),
-                              .alone = c->alone,
+                              .prefill = c->prefill,
                               .from = c,
                               .copy = read_copy};
     int r = c->fn(c->user, 0, &b);
@@ -114,10 +114,10 @@ static int read_answer(const struct reader *c)
 
 /* Requests the range that must come from a version. Returns 1 if it is available, 0 if the waiter
  * will be called, or negative errno. */
-static int read_want(struct reader *c, bool alone)
+static int read_want(struct reader *c, bool exact)
 {
     const struct zc_staged_gap *g = &c->gap;
-    return g->o ? zc_object_request(g->o, g->from, g->to - g->from, alone, ZC_PRIO_DEMAND,
+    return g->o ? zc_object_request(g->o, g->from, g->to - g->from, exact, ZC_PRIO_DEMAND,
                                     &c->waiter)
                 : 1;
 }
@@ -177,10 +177,13 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
     }
     handle_ref(h);
     struct zc_access access = {.exact = true};
-    if (h->streams)
+    uint64_t run = 0;
+    if (h->streams) {
         access = zc_streams_record(h->streams, off, len);
-    else
-        access.sequential = handle_is_sequential(h, off, len);
+    } else {
+        run = handle_note_read(h, off, len);
+        access.sequential = off == 0 || run > 0;
+    }
     bool small_miss = pages && !access.sequential && len < READ_SMALL;
     format_note(h, len, pages, access.sequential);
     *c = (struct reader){.waiter.done = read_arrived,
@@ -189,7 +192,7 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
                          .off = off,
                          .len = len,
                          .pages = pages,
-                         .alone = small_miss && content_count_miss(h, off),
+                         .prefill = small_miss && content_count_miss(h, off),
                          .fn = fn,
                          .user = user,
                          .began_ns = zc_now_ns()};
@@ -198,6 +201,8 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
         read_step(c, r);
     if (h->streams)
         zc_streams_read_ahead(h->streams, off + len);
+    else if (!pages)
+        backing_readahead_of_scan(h, off, len, run);
     if (access.passes_half)
         zc_vfs_consumed(h->fs->cfg.vfs, h->n->node);
 }

@@ -115,7 +115,7 @@ static void fuse_init(struct zc_fuse *f)
     zc_list_init(&f->waiting);
     zc_list_init(&f->inherited);
     zc_worker_init(&f->expire.worker, "zc-expire");
-    zc_worker_init(&f->around.worker, "zc-around");
+    zc_worker_init(&f->prefill.worker, "zc-prefill");
     if (sysinfo(&machine) == 0)
         f->memory = (uint64_t)machine.totalram * machine.mem_unit;
     fuse_set_log_func(fuse_log_line);
@@ -165,7 +165,7 @@ void zc_fuse_free(struct zc_fuse *f)
         return;
     if (f->se)
         fuse_session_destroy(f->se);
-    zc_worker_free(&f->around.worker);
+    zc_worker_free(&f->prefill.worker);
     zc_worker_free(&f->expire.worker);
     fuse_pipes_close(&f->pipes);
     fuse_loop_free(f->loop);
@@ -221,7 +221,7 @@ int zc_fuse_loop(struct zc_fuse *f)
 static void fuse_shutdown(struct zc_fuse *f)
 {
     zc_vfs_shutdown(f->vfs);
-    zc_worker_end(&f->around.worker);
+    zc_worker_end(&f->prefill.worker);
     zc_worker_end(&f->expire.worker);
 }
 

@@ -91,8 +91,8 @@ struct zc_fuse {
     int open_table_fd; /* memory file with the open files; see open_table.c */
     struct fuse_open_table *open_table;
     struct fuse_old_inodes *old_inodes; /* NULL in incarnation 0 */
-    struct fuse_notifier expire, around;
-    uint64_t around_node, around_piece; /* the inode and block that `around` pushed last */
+    struct fuse_notifier expire, prefill;
+    uint64_t prefill_node, prefill_piece; /* the inode and block that `prefill` pushed last */
     uint64_t memory;                    /* the machine's RAM in bytes */
     struct fuse_pipes pipes;
     _Atomic bool ahead_raised;
@@ -281,7 +281,7 @@ void ops_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fus
 
 /* prefill.c: after a small page cache read, queues a job that pushes the surrounding data into the
  * page cache. Does not block. */
-void fuse_around_add(struct zc_fuse *f, const struct zc_file_bytes *b);
+void fuse_prefill_add(struct zc_fuse *f, const struct zc_file_bytes *b);
 
 /* pipes.c: replies with [off, off + len) of a local file by splice. Returns false without replying
  * if no pipe is available or the range cannot be read completely. */

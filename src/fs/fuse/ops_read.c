@@ -32,8 +32,8 @@ static int read_answer(void *user, int err, const struct zc_file_bytes *b)
         return 0;
     }
     zc_stat_count(&f->stats.read_bytes, b->len);
-    if (b->alone)
-        fuse_around_add(f, b);
+    if (b->prefill)
+        fuse_prefill_add(f, b);
     return 0;
 }
 

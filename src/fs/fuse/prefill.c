@@ -11,13 +11,13 @@
  */
 #include "fs/fuse/internal.h"
 
-#define AROUND_BYTES ZC_FILE_PUSH_WINDOW
-#define AROUND_MIN_BYTES (64 * ZC_KIB) /* the fallback size if AROUND_BYTES are not all cached */
+#define PREFILL_BYTES ZC_FILE_PUSH_WINDOW
+#define PREFILL_MIN_BYTES (64 * ZC_KIB) /* the fallback size if PREFILL_BYTES are not all cached */
 /* queue limit; excess jobs are dropped, as later reads add new ones */
-#define AROUND_JOBS 64u
-#define AROUND_MEMORY 4u /* the file may be at most 1/AROUND_MEMORY of the RAM */
+#define PREFILL_JOBS 64u
+#define PREFILL_MEMORY 4u /* the file may be at most 1/PREFILL_MEMORY of the RAM */
 
-static void around_store(void *user, uint64_t node, uint64_t off, void *buf, size_t len)
+static void prefill_store(void *user, uint64_t node, uint64_t off, void *buf, size_t len)
 {
     const struct zc_fuse *f = user;
     struct fuse_bufvec bv = FUSE_BUFVEC_INIT(len);
@@ -26,31 +26,31 @@ static void around_store(void *user, uint64_t node, uint64_t off, void *buf, siz
     fuse_lowlevel_notify_store(f->se, fuse_node_id(f, node), (off_t)off, &bv, 0);
 }
 
-static bool around_push(const struct fuse_notice *n, size_t len)
+static bool prefill_push(const struct fuse_notice *n, size_t len)
 {
     zc_autofree char *buf = malloc(len);
     return buf && zc_file_push(n->f->files, n->handle, n->off - n->off % len, len, buf,
-                               around_store, n->f);
+                               prefill_store, n->f);
 }
 
-static void around_run(const struct fuse_notice *n)
+static void prefill_run(const struct fuse_notice *n)
 {
     struct zc_fuse *f = n->f;
-    bool again = f->around_node == n->node && f->around_piece == n->off / AROUND_MIN_BYTES;
-    f->around_node = n->node;
-    f->around_piece = n->off / AROUND_MIN_BYTES;
-    if (!again && !around_push(n, AROUND_BYTES))
-        around_push(n, AROUND_MIN_BYTES);
+    bool again = f->prefill_node == n->node && f->prefill_piece == n->off / PREFILL_MIN_BYTES;
+    f->prefill_node = n->node;
+    f->prefill_piece = n->off / PREFILL_MIN_BYTES;
+    if (!again && !prefill_push(n, PREFILL_BYTES))
+        prefill_push(n, PREFILL_MIN_BYTES);
 }
 
-void fuse_around_add(struct zc_fuse *f, const struct zc_file_bytes *b)
+void fuse_prefill_add(struct zc_fuse *f, const struct zc_file_bytes *b)
 {
     const struct fuse_notice n = {.f = f,
-                                  .by = &f->around,
-                                  .tell = around_run,
+                                  .by = &f->prefill,
+                                  .tell = prefill_run,
                                   .node = b->inode,
                                   .off = b->off,
                                   .handle = b->handle};
-    if (b->size <= f->memory / AROUND_MEMORY)
-        fuse_notify(&n, "", AROUND_JOBS);
+    if (b->size <= f->memory / PREFILL_MEMORY)
+        fuse_notify(&n, "", PREFILL_JOBS);
 }
