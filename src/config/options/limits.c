@@ -19,6 +19,8 @@
 
 #define BASE_MEMORY (256 * ZC_MIB) /* the memory target of a small machine */
 #define MEMORY_PER_PROCESSOR (128 * ZC_MIB)
+/* Fewer processors get the same memory, because they can still keep 64 connections busy. */
+#define MEMORY_MIN_PROCESSORS UINT64_C(4)
 #define CONNECTIONS_PER_PROCESSOR 6
 #define MEMORY_PER_CONNECTION (2 * ZC_MIB) /* of the target; a connection's buffers take half */
 #define FILES_PER_CONNECTION 8             /* most descriptors are needed for backing files */
@@ -88,7 +90,8 @@ static uint64_t limit_memory_target(const struct zc_mount_opts *o)
     if (o->memory_target)
         return o->memory_target;
     uint64_t small = ZC_MIN(m->memory / 2, BASE_MEMORY);
-    uint64_t for_transfers = ZC_MIN(m->memory / 8, m->processors * MEMORY_PER_PROCESSOR);
+    uint64_t processors = ZC_MAX(m->processors, MEMORY_MIN_PROCESSORS);
+    uint64_t for_transfers = ZC_MIN(m->memory / 8, processors * MEMORY_PER_PROCESSOR);
     uint64_t for_metadata = m->memory / 128; /* large directories need no processors */
     uint64_t large = ZC_MAX(for_transfers, for_metadata) / ZC_MIB * ZC_MIB;
     return limit_clamp(LIMIT_MEMORY, ZC_MAX(small, large));

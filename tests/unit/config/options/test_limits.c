@@ -41,7 +41,8 @@ static void defaults_of_typical_machines(void **state)
         bool scales;
         uint64_t limits[11]; /* in the order of zc_limits, with sizes in MiB */
     } cases[] = {
-        {2, 24 * GIB, true, {64, 16, 256, 64, 16, 2, 10, 2, 256, 64, 32}},
+        {2, 24 * GIB, true, {64, 16, 256, 64, 16, 2, 10, 2, 512, 192, 96}},
+        {2, 2 * GIB, true, {64, 16, 256, 64, 16, 2, 10, 2, 256, 64, 32}},
         {1, 300 * MIB, true, {64, 16, 256, 64, 16, 1, 10, 2, 150, 37, 18}},
         {1, 32 * MIB, true, {64, 16, 256, 64, 16, 1, 10, 2, 64, 16, 8}},
         {192, 512 * MIB, true, {128, 32, 512, 128, 32, 8, 10, 2, 256, 64, 32}},
