@@ -5,6 +5,7 @@ fetch_read_ahead measures time."""
 import os
 import random
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -152,3 +153,19 @@ def test_a_cluster_prefetches_a_shuffled_directory(zc, readers):
         wait_for(lambda: store.sent >= 0.8 * len(objects) * 20_000, message="the nodes do not prefetch")
         read(order)
         assert store.sent <= (1.05 * len(objects) + repeated_requests(mounts)) * 20_000
+
+
+def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc):
+    """The other node resumes reading too, so files that it owns would mostly cross the network in vain."""
+    mine, theirs = [f"a/{i:03}" for i in range(128)], [f"b/{i}/0" for i in range(24)]
+    with Store({name: name.encode() * 4000 for name in mine + theirs}) as store:
+        m, other = start(zc, store, 2)
+        for name in theirs:
+            other.read(name)
+        time.sleep(1.5)
+        for name in mine[::8]:
+            m.read(name)
+        wait_for(lambda: prefetched(m) >= len(mine) // 5)
+        counts = []
+        wait_for(lambda: counts.append(prefetched(m)) or counts[-2:] == [counts[-1]] * 2, step=0.3)
+        assert counts[-1] <= 0.7 * len(mine)

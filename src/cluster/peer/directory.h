@@ -36,7 +36,7 @@ struct peer_directory {
     unsigned n_heard;
     _Atomic int64_t read_ns;  /* when a local application last waited for the network */
     _Atomic int64_t crowd_ns; /* when many nodes last wanted the same data as this node */
-    _Atomic int64_t asked_ns; /* when another node last sent a request to this node as owner */
+    _Atomic int64_t asked_ns; /* when another node last asked this one as owner or holder */
     /* Moving average, from 0 to DIRECTORY_ONE, of the share of requests for pieces that another
      * node had just requested. */
     _Atomic uint32_t repeats;

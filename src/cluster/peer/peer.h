@@ -104,7 +104,7 @@ bool zc_peer_holder(struct zc_peer *p, uint64_t key, struct zc_cluster_node *out
 /* Returns true if this node is the holder of a piece that it does not own. Its copy may then be the
  * only one in the cluster. */
 bool zc_peer_holds(struct zc_peer *p, uint64_t key);
-/* Returns true if another node has requested data from this node within the last second. */
+/* Returns true if another node has requested data from this node within the last 10 seconds. */
 bool zc_peer_is_asked(const struct zc_peer *p);
 
 #define ZC_PEER_STATS(S)                                                                           \

@@ -360,7 +360,8 @@ static void server_data(void *user, struct zc_server_req *q)
         return;
     /* A node of another release may have another name for the source, and with it for the object. */
     r->object = zc_objid_of(r->source, r->path, r->version, r->size).id;
-    if (r->reach == ZC_REACH_STORE)
+    /* An owner may ask for present bytes on behalf of this node's own reader. */
+    if (r->reach != ZC_REACH_PRESENT)
         atomic_store_explicit(&s->p->directory.asked_ns, zc_now_ns(), memory_order_relaxed);
     struct zc_object *o = server_open(s, q, r);
     if (o && r->doubt)
