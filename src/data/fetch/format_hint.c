@@ -62,5 +62,7 @@ enum format_hint fetch_format_hint(struct zc_object *o)
         known = atomic_fetch_or(&o->format, found) | found;
     if (known & IS_COLUMNAR)
         return FORMAT_COLUMNAR;
+    if (!(known & SEEN_HEADER))
+        return FORMAT_PENDING;
     return known & IS_MODEL ? FORMAT_MODEL : FORMAT_UNKNOWN;
 }

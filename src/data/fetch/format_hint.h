@@ -7,14 +7,15 @@
 struct zc_object;
 
 enum format_hint {
+    FORMAT_PENDING,  /* the first bytes have not arrived */
     FORMAT_UNKNOWN,
     FORMAT_MODEL,    /* model weights, which are read completely but in any order */
     FORMAT_COLUMNAR, /* a table whose footer has been read; queries need only some columns */
 };
 
 /* Returns the hint that the magic numbers at the object's beginning and end give. Only bytes that
- * are already present are examined, so the hint may change from FORMAT_UNKNOWN later. May wait for
- * the cache disk. Any thread, without locks. */
+ * are already present are examined, so the hint may change later. May wait for the cache disk.
+ * Any thread, without locks. */
 enum format_hint fetch_format_hint(struct zc_object *o);
 
 #endif

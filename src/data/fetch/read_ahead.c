@@ -18,8 +18,8 @@
  *
  * Reads alone cannot distinguish the first column of a table from a scan, or some tensors of a
  * model from a sample of records. The file's format (format_hint.h) therefore sets the parameters
- * of the rules; see `policies`. Backward scans come from large copies out of a mapping, so they
- * mark a file of unknown format as a model.
+ * of the rules; see `policies`. A file of unknown format counts as a model if its reader
+ * behaves like a loader; see streams_policy.
  */
 #include "data/fetch/format_hint.h"
 #include "data/fetch/internal.h"
@@ -85,6 +85,7 @@ struct zc_streams {
     const struct policy *policy;
     uint64_t reads, bytes, seeks;
     bool copies;          /* a stream has had COPY_DESCENTS */
+    bool scans;           /* a stream has scanned from the file's beginning */
     uint64_t whole_from;  /* rule 3: the offset at which the download began */
     uint64_t whole_bytes; /* rule 3: bytes requested so far */
     unsigned slots;       /* number of entries of `streams` that have ever been used */
@@ -308,6 +309,16 @@ static struct span streams_next_of_whole_file(struct zc_streams *s, uint64_t off
 
 /* ------------------------------------------------------------------ interface */
 
+/* Backward scans come from large copies out of a mapping. Seeks that do not even wait for the start
+ * of a scan need no index, so they come from threads that divide the whole file among them. */
+static const struct policy *streams_policy(const struct zc_streams *s, enum format_hint hint)
+{
+    if (hint == FORMAT_MODEL || hint == FORMAT_COLUMNAR)
+        return &policies[hint];
+    bool loader = s->copies || (s->scans && hint == FORMAT_PENDING);
+    return &policies[loader ? FORMAT_MODEL : FORMAT_UNKNOWN];
+}
+
 struct zc_streams *zc_streams_new(struct zc_object *o)
 {
     struct zc_streams *s = calloc(1, sizeof(*s));
@@ -338,7 +349,7 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     enum format_hint hint = fetch_format_hint(s->o);
     uint64_t half = s->o->size / 2;
     pthread_mutex_lock(&s->lock);
-    s->policy = &policies[hint == FORMAT_UNKNOWN && s->copies ? FORMAT_MODEL : hint];
+    s->policy = streams_policy(s, hint);
     s->reads++;
     struct stream *stream = stream_find(s, range);
     if (!stream)
@@ -347,6 +358,7 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     stream_extend(stream, range);
     stream_absorb(s, stream);
     s->copies = s->copies || stream->descents >= COPY_DESCENTS;
+    s->scans = s->scans || stream_scans_from_start(s, stream);
     uint64_t window = stream_window(s, stream);
     /* A read that is not exact also fetches the rest of its chunk. */
     struct zc_access access = {.sequential = window >= SEQUENTIAL_WINDOW_MIN,

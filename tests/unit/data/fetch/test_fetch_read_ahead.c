@@ -416,6 +416,24 @@ static void tensors_copied_backward_take_about_as_long_as_cat(void **state)
     free(p);
 }
 
+/* All threads start at once, before the header has shown the file's format. */
+static void threads_that_divide_a_file_send_no_more_requests_than_cat(void **state)
+{
+    const uint64_t share = 64 * KERNEL_READ;
+    struct program *p = program_new(PLAIN, READERS_MAX * share, READERS_MAX);
+    struct program *cat = program_cat(p->size);
+    for (uint64_t at = 0; at < share; at += KERNEL_READ) {
+        for (uint64_t thread = 0; thread < READERS_MAX; thread++)
+            program_add(p, thread * share + at, KERNEL_READ, IN_TURN);
+    }
+    struct cost x = play(*state, p, LATENCY), y = play(*state, cat, LATENCY);
+    printf("divided: %.2f s, cat %.2f s, %u GETs, cat %u\n", x.time, y.time, x.gets, y.gets);
+    assert_true(x.gets <= y.gets);
+    assert_true(x.time <= 1.1 * y.time);
+    free(p);
+    free(cat);
+}
+
 static void sparse_readers_download_little(void **state)
 {
     unsigned wasteful = 0;
@@ -539,6 +557,7 @@ int main(void)
         cmocka_unit_test(whole_files_take_about_as_long_as_cat),
         cmocka_unit_test(unknown_formats_take_at_most_twice_as_long_as_cat),
         cmocka_unit_test(tensors_copied_backward_take_about_as_long_as_cat),
+        cmocka_unit_test(threads_that_divide_a_file_send_no_more_requests_than_cat),
         cmocka_unit_test(sparse_readers_download_little),
         cmocka_unit_test(perturbed_traces_cost_at_most_a_quarter_more),
         cmocka_unit_test(heads_of_many_files_cost_at_most_ten_times_their_size),
