@@ -74,6 +74,8 @@ LINES = [
     Line("cold-large", "cold 1 GiB on loopback, of download to the disk", "MiB/s", ">=", 0.9),
     Line("cold-large-cpu", "daemon CPU for a cold GiB", "s", ratio=False),
     Line("cold-large-mmap", "cold 1 GiB through mmap, of download to the disk", "MiB/s", ">=", 0.9),
+    Line("cold-copy", "cold model copied out of a map, of read()", "MiB/s", ">=", 0.9),
+    Line("cold-copy-backward", "the same, each 32 MiB from its end", "MiB/s", ">=", 0.9),
     Line("cold-tls-cpu", "daemon CPU for a cold GiB over TLS, of the download's", "s", "<=", 1.2),
     Line("cold-small", "cold small files, 4 readers, of download with 4", "files/s", ">=", 0.7),
     Line("cold-small-cpu", "daemon CPU for a cold small file", "ms", ratio=False),
@@ -413,6 +415,23 @@ def cold_large(bench, lines):
                     return cold_read(bench, server, functools.partial(lines.add, name + "-cpu"), how)
 
                 lines.pair(name, download, ours, settle, lambda: remove(out))
+
+
+@group("cold-copy", "cold-copy-backward")
+def cold_copy(bench, lines):
+    """Both sides read the same file of a new mount."""
+    [name] = keys_of(bench.data.folder("model"))
+
+    def read(*how):
+        with bench.mount(server, "model") as m:
+            settle()
+            return rate(bench.tools.readers(*how, os.path.join(m.path, name)))
+
+    with bench.server() as server:
+        keep_hot(bench, "model")
+        for _ in bench.rounds():
+            lines.pair("cold-copy", lambda: read("seq"), lambda: read("copy"))
+            lines.pair("cold-copy-backward", lambda: read("seq"), lambda: read("copy", "-b"))
 
 
 @group("cold-tls-cpu")
