@@ -17,8 +17,9 @@
 
 /* Nobody has read of the object for so long: what was fetched ahead may go. */
 #define MEM_UNREAD_NS (10 * ZC_NS_PER_S)
-/* Queued read-ahead resumes when this much is free, so a large pool need not drain first. */
-#define MEM_PIECE_MAX (16 * ZC_MIB)
+/* The size of a read-ahead request into memory. A request holds all of its memory until it ends, so
+ * shorter ones get more throughput from the pool, at the price of more requests. */
+#define MEM_PIECE_MAX (8 * ZC_MIB)
 
 static uint64_t mem_bytes(const struct zc_fetch *f, uint64_t mask)
 {
