@@ -55,6 +55,7 @@ LINES = [
     Line("hot-small", "hot small files, shuffled, 4 threads, of native", "files/s", ">=", 0.4),
     Line("nopass-large-1", "warm 1 GiB, 1 reader, no passthrough, of native", "MiB/s", ">=", 0.85),
     Line("nopass-large-4", "warm 1 GiB, 4 readers, no passthrough, of native", "MiB/s", ">=", 0.75),
+    Line("nopass-pages", "warm model, 1 reader, no passthrough or direct I/O, of native", "MiB/s", ">=", 0.85),
     Line("nopass-random", "warm random 4 KiB, mean time, no passthrough, of native", "us", "<=", 2.0),
     Line("nopass-cpu", "daemon CPU for a warm GiB, no passthrough", "s", ratio=False),
     Line("nopass-small", "warm small files, no passthrough, of native", "files/s", ">=", 0.65),
@@ -243,6 +244,18 @@ def nopass_large(bench, lines):
             for threads in 1, 4:
                 lines.pair(f"nopass-large-{threads}", lambda t=threads: rate(readers("seq", "-t", t, native)),
                            lambda t=threads: read_ours(t), drop_caches, rehearse=True)
+
+
+@group("nopass-pages")
+def nopass_pages(bench, lines):
+    """The model's format never gets direct I/O, so it is read as every file is before Linux 6.6."""
+    [name] = keys_of(bench.data.folder("model"))
+    native = os.path.join(native_copy(bench, "model"), name)
+    with bench.server() as server, bench.mount(server, "model", passthrough=False) as m:
+        m.warm()
+        for _ in bench.rounds():
+            lines.pair("nopass-pages", lambda: rate(bench.tools.readers("seq", native)),
+                       lambda: rate(bench.tools.readers("seq", os.path.join(m.path, name))), drop_caches, rehearse=True)
 
 
 @group("nopass-random")
