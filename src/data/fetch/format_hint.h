@@ -7,7 +7,7 @@
 struct zc_object;
 
 enum format_hint {
-    FORMAT_PENDING,  /* the first bytes have not arrived */
+    FORMAT_PENDING, /* the first bytes have not arrived */
     FORMAT_UNKNOWN,
     FORMAT_MODEL,    /* model weights, which are read completely but in any order */
     FORMAT_COLUMNAR, /* a table whose footer has been read; queries need only some columns */

@@ -201,7 +201,7 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
         read_step(c, r);
     if (h->streams)
         zc_streams_read_ahead(h->streams, off + len);
-    else if (!pages)
+    else if (!pages && !h->internal)
         backing_readahead_of_scan(h, off, len, run);
     if (access.passes_half)
         zc_vfs_consumed(h->fs->cfg.vfs, h->n->node);

@@ -25,7 +25,7 @@
 
 #define READAHEAD_MAX_SIZE (512 * ZC_KIB)
 #define SCAN_LEAD (4 * ZC_MIB)
-/* A shorter run may be one record. This bounds the unused read-ahead by the bytes that were read. */
+/* A shorter run may be one record. This keeps unused read-ahead below the bytes that were read. */
 #define SCAN_MIN_RUN (2 * SCAN_LEAD)
 
 /* Older headers lack this system call number. It is the same on all architectures that use the

@@ -93,7 +93,7 @@ struct zc_fuse {
     struct fuse_old_inodes *old_inodes; /* NULL in incarnation 0 */
     struct fuse_notifier expire, prefill;
     uint64_t prefill_node, prefill_piece; /* the inode and block that `prefill` pushed last */
-    uint64_t memory;                    /* the machine's RAM in bytes */
+    uint64_t memory;                      /* the machine's RAM in bytes */
     struct fuse_pipes pipes;
     _Atomic bool ahead_raised;
     const struct fuse_lowlevel_ops *handlers; /* the handlers that waits.c wraps */
