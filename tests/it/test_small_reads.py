@@ -194,35 +194,45 @@ def test_misses_of_earlier_opens_prefill_nothing(zc, folder):
         wait_for(lambda: m.status()["sources"][0]["fetch"]["open"] == 0)
 
 
-@pytest.mark.parametrize("records, lead", [([0], 4 * MIB), ([0, 32 * MIB, 64 * MIB], 0)])
-def test_a_direct_scan_reads_the_cache_disk_ahead(zc, folder, records, lead):
-    """The application reads 12 MiB as one record or as three. Only the first is a scan."""
+def blocks(handle, start, length):
+    return [(handle, at) for at in range(start, start + length, 512 * KIB)]
+
+
+DIRECT_READS = {
+    "scan": blocks(0, 0, 12 * MIB),
+    "records": [read for start in (0, 32 * MIB, 64 * MIB) for read in blocks(0, start, 4 * MIB)],
+    "two-scans": [read for pair in zip(blocks(0, 0, 12 * MIB), blocks(1, 48 * MIB, 12 * MIB)) for read in pair],
+}
+
+
+@pytest.mark.parametrize("pattern, lead", [("scan", 4 * MIB), ("records", 0), ("two-scans", 0)])
+def test_a_single_direct_scan_reads_the_cache_disk_ahead(zc, folder, pattern, lead):
     write(folder, "shard", 96 * MIB)
     m = zc.mount(f"file://{folder}", "--passthrough", "off")
     m.warm()
-    backing, length = m.backing_file(96 * MIB), 12 * MIB // len(records)
+    backing = m.backing_file(96 * MIB)
 
-    def read_from_disk(path, flags):
+    def read_from_disk(paths, flags):
         with open(backing, "rb") as f:
             os.fsync(f.fileno())
             os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert pages_of(backing) == 0
-        fd = os.open(path, os.O_RDONLY | flags)
+        fds = [os.open(path, os.O_RDONLY | flags) for path in paths]
         with mmap.mmap(-1, 512 * KIB) as buffer:
-            for record in records:
-                for at in range(record, record + length, len(buffer)):
-                    assert os.preadv(fd, [buffer], at) == len(buffer)
-        os.close(fd)
+            for handle, at in DIRECT_READS[pattern]:
+                assert os.preadv(fds[handle % len(fds)], [buffer], at) == len(buffer)
+        for fd in fds:
+            os.close(fd)
 
     def resident():
         return pages_of(backing) * mmap.PAGESIZE
 
-    read_from_disk(m.join("shard"), os.O_DIRECT)
+    read_from_disk(2 * [m.join("shard")], os.O_DIRECT)
     wait_for(lambda: m.status()["sources"][0]["fetch"]["open"] == 0)  # the daemon has finished reading ahead
     with_daemon = resident()
-    assert with_daemon >= 12 * MIB + lead
+    assert with_daemon >= len(DIRECT_READS[pattern]) * 512 * KIB + lead
     if not lead:  # the kernel's own read-ahead depends on the disk, and may still be in flight
-        read_from_disk(backing, 0)
+        read_from_disk([backing], 0)  # with one descriptor, like the daemon
         wait_for(lambda: resident() + MIB >= with_daemon)
 
 

@@ -196,6 +196,7 @@ struct zc_files {
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
     _Atomic uint64_t hidden_closes;
+    _Atomic uint64_t last_direct_reader; /* a handle number; see backing_readahead_of_scan */
     struct deferred deferred;
     struct killable killable;
     struct handles handles;
@@ -211,7 +212,7 @@ struct zc_files {
 void backing_readahead(int fd, uint64_t size);
 /* Reads ahead of a direct read of a cached file that followed `run` bytes of sequential reads. Call
  * it after the reply, because it waits for the disk. */
-void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len, uint64_t run);
+void backing_readahead_of_scan(struct handle *h, uint64_t off, size_t len, uint64_t run);
 
 /* direct_io_formats.c */
 /* Returns the index of the inode's format if a file of that format and size is a candidate for

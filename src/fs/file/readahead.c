@@ -15,6 +15,8 @@
  * A direct reader has one request in flight, so it waits for whatever the daemon does before a
  * reply, including the kernel's read-ahead of the backing file. The thread that has replied
  * therefore reads the backing file SCAN_LEAD ahead, while another thread serves the next request.
+ * Concurrent readers overlap their waits already, and would only be slowed down by this. A direct
+ * read of another handle therefore restarts the run that makes a scan.
  */
 #include "fs/file/internal.h"
 
@@ -62,8 +64,12 @@ void backing_readahead(int fd, uint64_t size)
         readahead(fd, 0, size); /* only a hint; the application's own read reports any error */
 }
 
-void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len, uint64_t run)
+void backing_readahead_of_scan(struct handle *h, uint64_t off, size_t len, uint64_t run)
 {
+    if (atomic_exchange(&h->fs->last_direct_reader, handle_number(h)) != handle_number(h)) {
+        atomic_store(&h->run_from, off);
+        return;
+    }
     int fd = zc_object_fd(h->o);
     off_t ahead = (off_t)(off + SCAN_LEAD);
     if (fd < 0 || h->fs->dev_null < 0 || run < SCAN_MIN_RUN)
