@@ -175,6 +175,15 @@ uint64_t handle_note_read(struct handle *h, uint64_t off, size_t len)
     return off - ZC_MIN(from, off);
 }
 
+bool handle_note_direct_read(struct handle *h, uint64_t off)
+{
+    uint64_t number = handle_number(h);
+    bool alone = atomic_exchange(&h->fs->last_direct_reader, number) == number;
+    if (!alone)
+        atomic_store(&h->run_from, off);
+    return alone;
+}
+
 void handle_ref(struct handle *h)
 {
     atomic_fetch_add(&h->state, 1);

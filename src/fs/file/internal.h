@@ -196,7 +196,7 @@ struct zc_files {
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
     _Atomic uint64_t hidden_closes;
-    _Atomic uint64_t last_direct_reader; /* a handle number; see backing_readahead_of_scan */
+    _Atomic uint64_t last_direct_reader; /* a handle number; see handle_note_direct_read */
     struct deferred deferred;
     struct killable killable;
     struct handles handles;
@@ -212,7 +212,7 @@ struct zc_files {
 void backing_readahead(int fd, uint64_t size);
 /* Reads ahead of a direct read of a cached file that followed `run` bytes of sequential reads. Call
  * it after the reply, because it waits for the disk. */
-void backing_readahead_of_scan(struct handle *h, uint64_t off, size_t len, uint64_t run);
+void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len, uint64_t run);
 
 /* direct_io_formats.c */
 /* Returns the index of the inode's format if a file of that format and size is a candidate for
@@ -265,6 +265,9 @@ bool handle_is_open(const struct handle *h);
 /* Records a read, and returns the number of bytes that the handle has read sequentially up to its
  * start. For handles without read-ahead state. */
 uint64_t handle_note_read(struct handle *h, uint64_t off, size_t len);
+/* Returns true if the mount's previous direct read came from this handle too. Otherwise restarts
+ * the handle's run at `off`. Call it before the reply, which lets the next read begin. */
+bool handle_note_direct_read(struct handle *h, uint64_t off);
 void handle_ref(struct handle *h);
 void handle_unref(struct handle *h);
 void handles_free(struct zc_files *fs);

@@ -178,11 +178,13 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
     handle_ref(h);
     struct zc_access access = {.exact = true};
     uint64_t run = 0;
+    bool lone_direct = false;
     if (h->streams) {
         access = zc_streams_record(h->streams, off, len);
     } else {
         run = handle_note_read(h, off, len);
         access.sequential = off == 0 || run > 0;
+        lone_direct = !pages && !h->internal && handle_note_direct_read(h, off);
     }
     bool small_miss = pages && !access.sequential && len < READ_SMALL;
     format_note(h, len, pages, access.sequential);
@@ -201,7 +203,7 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
         read_step(c, r);
     if (h->streams)
         zc_streams_read_ahead(h->streams, off + len);
-    else if (!pages && !h->internal)
+    if (lone_direct)
         backing_readahead_of_scan(h, off, len, run);
     if (access.passes_half)
         zc_vfs_consumed(h->fs->cfg.vfs, h->n->node);

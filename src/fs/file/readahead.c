@@ -64,12 +64,8 @@ void backing_readahead(int fd, uint64_t size)
         readahead(fd, 0, size); /* only a hint; the application's own read reports any error */
 }
 
-void backing_readahead_of_scan(struct handle *h, uint64_t off, size_t len, uint64_t run)
+void backing_readahead_of_scan(const struct handle *h, uint64_t off, size_t len, uint64_t run)
 {
-    if (atomic_exchange(&h->fs->last_direct_reader, handle_number(h)) != handle_number(h)) {
-        atomic_store(&h->run_from, off);
-        return;
-    }
     int fd = zc_object_fd(h->o);
     off_t ahead = (off_t)(off + SCAN_LEAD);
     if (fd < 0 || h->fs->dev_null < 0 || run < SCAN_MIN_RUN)
