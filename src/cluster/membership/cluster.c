@@ -65,6 +65,12 @@ unsigned zc_cluster_rank(struct zc_cluster *c, uint64_t key, struct zc_cluster_n
     return cluster_view_rank(v, key, out, max);
 }
 
+bool zc_cluster_draining_owner(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out)
+{
+    autoview struct cluster_view *v = cluster_now(c);
+    return cluster_view_draining_owner(v, key, out);
+}
+
 unsigned zc_cluster_previous_owners(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out,
                                     unsigned max)
 {

@@ -115,6 +115,9 @@ uint64_t zc_cluster_key(struct zc_digest object, uint64_t off);
 unsigned zc_cluster_rank(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out,
                          unsigned max);
 
+/* Returns true, and stores the node, if another node owned the key until it began to drain. */
+bool zc_cluster_draining_owner(struct zc_cluster *c, uint64_t key, struct zc_cluster_node *out);
+
 /* Stores up to `max` other nodes that may still cache a key that this node owns, best first: a
  * draining previous owner, then the nodes ranked after this node. These nodes must be asked only
  * for data that they already have. */

@@ -93,15 +93,22 @@ unsigned cluster_view_rank(struct cluster_view *v, uint64_t key, struct zc_clust
     return n;
 }
 
+bool cluster_view_draining_owner(struct cluster_view *v, uint64_t key, struct zc_cluster_node *out)
+{
+    uint32_t was;
+    if (!v->before || zc_ring_rank(v->before, key, &was, 1) != 1 || v->nodes[was].weight > 0 ||
+        was == v->self)
+        return false;
+    *out = v->nodes[was];
+    return true;
+}
+
 unsigned cluster_view_previous_owners(struct cluster_view *v, uint64_t key,
                                       struct zc_cluster_node *out, unsigned max)
 {
     uint32_t order[16];
-    unsigned n = 0, got;
-    if (max > 0 && v->before && zc_ring_rank(v->before, key, order, 1) == 1 &&
-        v->nodes[order[0]].weight == 0 && order[0] != v->self)
-        out[n++] = v->nodes[order[0]];
-    got = zc_ring_rank(v->ring, key, order, ZC_ARRAY_SIZE(order));
+    unsigned n = max > 0 && cluster_view_draining_owner(v, key, out);
+    unsigned got = zc_ring_rank(v->ring, key, order, ZC_ARRAY_SIZE(order));
     unsigned i = 0;
     while (i < got && order[i] != v->self)
         i++;

@@ -25,9 +25,10 @@ int cluster_view_new(const struct zc_cluster_node *nodes, unsigned n, struct clu
 struct cluster_view *cluster_view_ref(struct cluster_view *v);
 void cluster_view_unref(struct cluster_view *v); /* NULL is allowed */
 
-/* These implement zc_cluster_rank and zc_cluster_previous_owners for one view. */
+/* These implement the zc_cluster functions of the same names for one view. */
 unsigned cluster_view_rank(struct cluster_view *v, uint64_t key, struct zc_cluster_node *out,
                            unsigned max);
+bool cluster_view_draining_owner(struct cluster_view *v, uint64_t key, struct zc_cluster_node *out);
 unsigned cluster_view_previous_owners(struct cluster_view *v, uint64_t key,
                                       struct zc_cluster_node *out, unsigned max);
 /* Implements zc_cluster_spare. The key must have the same owner in `settled`, which is an earlier

@@ -265,7 +265,7 @@ static void op_note_read(struct share_op *op)
 /* Another node owns the part, or holds it. */
 static bool op_add_others(struct share_op *op, uint64_t key)
 {
-    struct zc_cluster_node all[SHARE_RANKS];
+    struct zc_cluster_node all[SHARE_RANKS], draining;
     if (op->peering->owner)
         return false;
     op_add_holder(op, key);
@@ -273,6 +273,9 @@ static bool op_add_others(struct share_op *op, uint64_t key)
     op->foreign = n && !all[0].is_self;
     if (!op->n && !op->foreign)
         return false;
+    /* The new owner may not have heard of the drain yet, and would then go to the store. */
+    if (zc_cluster_draining_owner(op->s->p->cfg.cluster, key, &draining))
+        op_add(op, &draining, ZC_REACH_PRESENT);
     for (unsigned i = 0; i < n; i++)
         op_add(op, &all[i], ZC_REACH_STORE);
     return true;

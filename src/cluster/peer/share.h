@@ -20,7 +20,7 @@
 #define SHARE_TRIES 3
 #define SHARE_REFUSED_NS (10 * ZC_NS_PER_S) /* a store that denied access is tried last this long */
 #define SHARE_REFERS_MAX 8                  /* maximum consecutive referrals for one part */
-#define SHARE_LIST (PEER_REFERS + SHARE_RANKS + 1)
+#define SHARE_LIST (PEER_REFERS + SHARE_RANKS + 2) /* with a holder and a draining owner */
 
 /* A node that may have the current part. */
 struct share_candidate {

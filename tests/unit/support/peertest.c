@@ -287,6 +287,16 @@ void pt_left(struct pt_world *w)
     cluster_publish(w->cluster, &now);
 }
 
+void pt_draining(struct pt_world *w)
+{
+    struct cluster_reading now = {0};
+    now.members = zc_cluster_members(w->cluster, &now.n);
+    now.members[1].node.weight = 0;
+    struct zc_cluster_node all[] = {now.members[0].node, now.members[1].node, now.members[2].node};
+    assert_int_equal(cluster_view_new(all, 3, &now.view), 0);
+    cluster_publish(w->cluster, &now);
+}
+
 void pt_object(struct pt_world *w, unsigned first, unsigned second)
 {
     static unsigned fresh;

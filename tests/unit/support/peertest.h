@@ -86,6 +86,8 @@ void pt_object(struct pt_world *w, unsigned first, unsigned second);
 void pt_nodes(struct pt_world *w, unsigned first, uint64_t started_ms);
 /* Sets the membership so that fake 1 has left cleanly. */
 void pt_left(struct pt_world *w);
+/* Sets the membership so that fake 1 is draining. */
+void pt_draining(struct pt_world *w);
 /* The HTTP handler of a fake node, which responds according to its mode. `user` is the fake. */
 bool pt_answer(void *user, int fd, const struct ht_request *req);
 struct zc_peer_stats pt_get_stats(struct pt_world *w);

@@ -246,6 +246,27 @@ static void test_own(void **state)
     assert_int_equal(pt_stats(w).direct, 0);
 }
 
+/* The new owner may not have heard of a drain, so it is asked only if the draining owner fails. */
+static void test_a_draining_owner_is_asked_first(void **state)
+{
+    static const struct {
+        enum pt_mode draining;
+        unsigned requests_to_new_owner;
+    } cases[] = {{FAKE_GOOD, 0}, {FAKE_ABSENT, 1}, {FAKE_BROKEN, 1}, {FAKE_SILENT, 1}};
+    struct pt_world *w = *state;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        pt_nodes(w, 1, 0);
+        pt_object(w, 1, 2);
+        pt_draining(w);
+        w->fakes[1].mode = cases[i].draining;
+        unsigned before = ht_requests(w->fakes[2].ht), late = (unsigned)pt_stats(w).late;
+        get_from_nodes(w);
+        /* On a busy machine, even a good node can be late. */
+        assert_in_range(ht_requests(w->fakes[2].ht) - before, cases[i].requests_to_new_owner,
+                        cases[i].requests_to_new_owner + pt_stats(w).late - late);
+    }
+}
+
 /* What is warmed waits for a former owner that is slow, and the store is not asked. */
 static void test_warming_is_patient(void **state)
 {
@@ -400,6 +421,7 @@ int main(void)
         PT_TEST(test_comes_back),
         PT_TEST(test_a_holder_is_aside),
         PT_TEST(test_own),
+        PT_TEST(test_a_draining_owner_is_asked_first),
         PT_TEST(test_warming_is_patient),
         PT_TEST(test_cancel),
         PT_TEST(test_a_packet_is_lost),
