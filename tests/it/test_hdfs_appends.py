@@ -7,8 +7,9 @@ import http.client
 import json
 import os
 import threading
+import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http.server import ThreadingHTTPServer
 
 import pytest
@@ -26,10 +27,14 @@ class Gateway(knox.Handler):
     loses = ""
     url = ""
     halved, resume = threading.Event(), threading.Event()
+    # One item is taken for each request for the file "log" or for an inode, and is called before it is forwarded.
+    before_requests: Iterator[Callable[[], None] | None] = iter(())
 
     def ask(self, host: str, path: str, query: str) -> None:
         length, kind = int(self.headers["Content-Length"] or 0), type(self)
         kind.received += length
+        if (path.endswith("/log") or "/.inodes/" in path) and (action := next(kind.before_requests, None)):
+            action()
         loses = kind.loses if "op=APPEND" in query and "namenoderpcaddress" in query else ""
         if not loses:
             super().ask(host, path, query)
@@ -55,6 +60,7 @@ class Gateway(knox.Handler):
 def gateway(hdfs_cluster) -> Iterator[type[Gateway]]:
     class Own(Gateway):
         namenode = f"127.0.0.1:{hdfs_cluster.http}"
+        halved, resume = threading.Event(), threading.Event()
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Own)
     Own.url = f"webhdfs://127.0.0.1:{server.server_port}{knox.TOP}v1"
@@ -175,3 +181,51 @@ def test_the_daemon_is_killed(zc, hdfs_cluster, gateway, folder):
     m = zc.mount(gateway.url + folder, "--writable", "--write-back", env=hdfs_cluster.env(), point=point, cache=cache)
     wait_for(lambda: m.status()["stage"]["unsent"] == 0)
     assert hdfs_cluster.get(folder + "/log") == data + b"line\n" * 100 == m.read("log")
+
+
+def is_being_written(hdfs_cluster, path: str) -> bool:
+    return hdfs_cluster.must("GET", path, "GET_BLOCK_LOCATIONS")["LocatedBlocks"]["isUnderConstruction"]
+
+
+# HDFS has no conditional rename, so another client's append is noticed only up to the last status request.
+@pytest.mark.parametrize(("change", "step"), [*(("closed", n) for n in range(3)), *(("touched", n) for n in range(5)),
+                                              *(("foreign", n) for n in range(2))])
+def test_a_cut_append_ends_during_recovery(zc, hdfs_cluster, gateway, folder, change, step):
+    """The killed daemon's append changes the file between two requests of the next mount: HDFS closes the file, or only
+    its mtime changes, as in a lease recovery. The mount completes the append, unless another client's bytes follow."""
+    path, data, ours = folder + "/log", b"first\n", b"line\n" * 100
+    hdfs_cluster.put(path, data)
+    point, cache = zc.place()
+    arguments = (gateway.url + folder, "--writable", "--write-back")
+    m = zc.mount(*arguments, env=hdfs_cluster.env(), point=point, cache=cache)
+    gateway.loses = "half"
+    add(m.join("log"), ours)
+    assert gateway.halved.wait(30)
+    wait_for(lambda: is_being_written(hdfs_cluster, path))
+    m.kill()
+    changed = threading.Event()
+
+    def close():
+        gateway.resume.set()
+        wait_for(lambda: not is_being_written(hdfs_cluster, path))
+
+    def act():
+        close()
+        if change == "touched":
+            hdfs_cluster.must("PUT", path, "SETTIMES", modificationtime=int(time.time() * 1000) + 1000)
+        elif change == "foreign":
+            hdfs_cluster.append(path, b"theirs\n")
+        changed.set()
+
+    if change == "touched":
+        close()
+    gateway.before_requests = iter([None] * step + [act])
+    m = zc.mount(*arguments, env=hdfs_cluster.env(), point=point, cache=cache)
+    wait_for(lambda: (stage := m.status()["stage"])["unsent"] == 0 or stage["failed"])
+    assert changed.is_set()
+    if change == "foreign":
+        assert hdfs_cluster.get(path) == data + ours[:250] + b"theirs\n"
+        [file] = json.loads(zc.ok("staged", "list", "--json", m).stdout)["files"]
+        zc.ok("staged", "drop", m, file["id"])
+    else:
+        assert hdfs_cluster.get(path) == data + ours == m.read("log")

@@ -22,6 +22,7 @@ struct stage_request {
     struct {
         struct zc_attr attr; /* attributes of that version */
         uint64_t at;         /* offset of the next byte to compare */
+        bool differs;        /* a byte differed, as opposed to a failed download */
     } compare;
 };
 

@@ -84,6 +84,7 @@ static void precondition_state(struct zc_state *s, struct staged_precondition *p
     ZC_STATE_CHARS(s, "base_version", p->base.version);
     ZC_STATE(s, "base_empty", p->base.empty);
     ZC_STATE(s, "base_uncertain", p->base.uncertain);
+    ZC_STATE(s, "base_unsettled", p->base.unsettled);
     ZC_STATE(s, "base_request_change", p->base.request_change);
     ZC_STATE(s, "truncated", p->truncated);
     ZC_STATE_CHARS(s, "fingerprint", p->fingerprint);

@@ -55,6 +55,8 @@ struct stage_base {
     char version[ZC_VERSION_MAX + 1]; /* "": the store has no file at the path */
     /* An upload has an unknown outcome, so the store may have its bytes or a part of them. */
     bool uncertain;
+    /* Reconciliation found no other writer's file, but that upload may still take effect. */
+    bool unsettled;
     uint64_t request_change; /* the last change number in that upload; 0: not known */
 };
 

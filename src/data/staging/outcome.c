@@ -20,8 +20,9 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->remote.committed_ns = zc_now_ns();
     f->change.wanted = ZC_MAX(f->change.wanted, changes);
     f->change.failed = f->commit.restarts = 0;
-    f->remote.no_part_copy = f->remote.no_multipart = f->space.pressure =
-        f->precondition.base.uncertain = f->precondition.truncated = false;
+    f->remote.no_part_copy = f->remote.no_multipart = f->space.pressure = false;
+    f->precondition.base.uncertain = f->precondition.base.unsettled = false;
+    f->precondition.truncated = false;
     f->precondition.kind =
         f->precondition.kind == PRECONDITION_CREATE ? PRECONDITION_REPLACE : f->precondition.kind;
     f->confirmed = f->confirmed && f->change.last > changes;
@@ -79,6 +80,16 @@ static bool outcome_restarts(struct zc_staged *f, const struct stage_request *r,
                    (f->pending.truncation || f->change.last != r->changes);
     return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
            f->commit.restarts++ < COMMIT_MAX_RESTARTS;
+}
+
+/* Returns true if a failed write precondition may be the late effect of an upload of ours. The
+ * commit then starts again with a reconciliation. */
+static bool outcome_reconciles_again(struct zc_staged *f)
+{
+    if (!f->precondition.base.unsettled || f->commit.restarts++ >= COMMIT_MAX_RESTARTS)
+        return false;
+    f->precondition.base.uncertain = true;
+    return true;
 }
 
 static void outcome_part(struct zc_staged *f, struct stage_request *r, int err)
@@ -183,7 +194,7 @@ static void outcome_committed(struct zc_staged *f, struct stage_request *r, int 
     bool conflict = err == -ESTALE || err == -EEXIST;
     if (err == 0)
         outcome_succeeded(f, r->changes, &r->req.result.attr);
-    else if (outcome_restarts(f, r, err))
+    else if (outcome_restarts(f, r, err) || (conflict && outcome_reconciles_again(f)))
         f->commit.kind = COMMIT_NONE;
     else if (file_lacks_only_attributes(f) && !f->rename.old_path)
         outcome_attributes_failed(f, err, r->req.err.text);

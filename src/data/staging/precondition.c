@@ -81,7 +81,8 @@ void precondition_rename_begin(struct zc_staged *f, char *take_path, const struc
     f->precondition.kind = to->exclusive ? PRECONDITION_CREATE : PRECONDITION_REPLACE;
     precondition_set_base(f, to->version);
     /* A file at the new path is unrelated to this one, so its attributes are not inherited. */
-    f->precondition.base.exists = f->precondition.base.uncertain = f->set.made = false;
+    f->precondition.base.exists = f->set.made = false;
+    f->precondition.base.uncertain = f->precondition.base.unsettled = false;
 }
 
 bool precondition_rename_end(struct zc_staged *f, int err)

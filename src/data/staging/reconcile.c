@@ -12,6 +12,10 @@
  *
  * Sizes and times prove nothing, because checkpoints of one job have equal sizes. Without a proof
  * the base stays as it is, so the write precondition fails and the staged file is quarantined.
+ *
+ * The store may still be processing the upload: a DataNode closes a cut append some time after the
+ * connection broke. Unless reconciliation has seen another writer's file, the base is therefore
+ * unsettled until a commit succeeds, and a failed write precondition leads to another reconciliation.
  */
 #include "data/staging/commit.h"
 
@@ -26,6 +30,13 @@
 bool reconcile_is_due(const struct zc_staged *f)
 {
     return f->precondition.base.uncertain && !f->source->be->traits.marks;
+}
+
+/* Ends a reconciliation. `foreign`: another writer has changed the store's file. */
+static void reconcile_end(struct zc_staged *f, bool foreign)
+{
+    f->precondition.base.uncertain = false;
+    f->precondition.base.unsettled = !foreign;
 }
 
 /* ------------------------------------------------------------------ fingerprints */
@@ -98,7 +109,8 @@ static int compare_data(struct zc_req *req, const void *p, size_t n)
     for (size_t done = 0; done < n;) {
         size_t want = ZC_MIN(n - done, sizeof(local));
         ssize_t got = pread(req->fd, local, want, (off_t)r->compare.at);
-        if (got <= 0 || memcmp(local, (const char *)p + done, (size_t)got) != 0)
+        r->compare.differs = got <= 0 || memcmp(local, (const char *)p + done, (size_t)got) != 0;
+        if (r->compare.differs)
             return -ESTALE;
         done += (size_t)got;
         r->compare.at += (uint64_t)got;
@@ -160,7 +172,8 @@ void reconcile_compared(struct zc_staged *f, struct stage_request *r, int err)
         outcome_failed(f, err, r->req.err.text);
         return;
     }
-    f->precondition.base.uncertain = false;
+    /* -ESTALE without a differing byte: the version changed again after the STAT. */
+    reconcile_end(f, err < 0 && (err != -ESTALE || r->compare.differs));
     if (err == 0)
         compare_matched(f, r->changes, &r->compare.attr);
 }
@@ -176,21 +189,25 @@ void reconcile_found(struct zc_staged *f, struct stage_request *r, int err, stru
         outcome_failed(f, err, r->req.err.text);
         return;
     }
-    if (err < 0 || remote->kind != ZC_KIND_FILE ||
+    if (err < 0) {
+        reconcile_end(f, f->precondition.base.version[0] != '\0');
+        return;
+    }
+    if (remote->kind != ZC_KIND_FILE ||
         strcmp(remote->version, f->precondition.base.version) == 0) {
-        f->precondition.base.uncertain = false;
+        reconcile_end(f, remote->kind != ZC_KIND_FILE);
         return;
     }
     if (found->fingerprint && strcmp(found->fingerprint, f->precondition.fingerprint) == 0) {
-        f->precondition.base.uncertain = false;
+        reconcile_end(f, false);
         fingerprint_matched(f, remote);
         return;
     }
     int64_t start = compare_start(f, found);
     if (start < 0) {
-        f->precondition.base.uncertain = false;
+        reconcile_end(f, true);
     } else if ((uint64_t)start == remote->size) {
-        f->precondition.base.uncertain = false;
+        reconcile_end(f, false);
         compare_matched(f, f->change.last, remote);
     } else if (!file_is_discarded(f) && !atomic_load(&f->stage->stopping)) {
         compare_begin(f, todo, remote, (uint64_t)start);
