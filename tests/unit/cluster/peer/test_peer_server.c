@@ -361,6 +361,18 @@ static void test_server_strangers(void **state)
     close(known);
 }
 
+/* A request to a holder shows that other nodes are reading. One to a previous owner does not. */
+static void test_server_notices_other_readers(void **state)
+{
+    struct pt_world *w = *state;
+    assert_int_equal(
+        ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=held"), 404);
+    assert_false(zc_peer_is_asked(w->peer));
+    assert_int_equal(
+        ask_target(w, "/v1/data?source=a&path=b&version=v&size=9&off=0&len=1&reach=coming"), 404);
+    assert_true(zc_peer_is_asked(w->peer));
+}
+
 /* Bodies that nobody asked for, and questions to the daemon that are too long. */
 static void test_server_bodies(void **state)
 {
@@ -387,6 +399,7 @@ int main(void)
         PT_TEST(test_server_keeps_no_source),
         PT_TEST(test_server_flooded),
         PT_TEST(test_server_strangers),
+        PT_TEST(test_server_notices_other_readers),
         PT_TEST(test_server_bodies),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
