@@ -70,7 +70,7 @@ void peer_health_responded(struct peer_health *h, unsigned node, int64_t took_ns
     if (n) {
         health_smooth(&n->mean_ns, &n->dev_ns, took_ns);
         n->late = 0;
-        n->excluded_ns = n->until_ns = 0;
+        n->excluded_ns = n->until_ns = n->grace_ns = 0;
         n->trial = false;
     }
     pthread_mutex_unlock(&h->lock);
@@ -90,9 +90,20 @@ void peer_health_late(struct peer_health *h, unsigned node, int64_t now_ns)
     pthread_mutex_lock(&h->lock);
     struct peer_node_health *n = health_of(h, node);
     /* Questions that were asked before it was set aside say nothing new. */
-    if (n && (n->trial || (++n->late >= HEALTH_LATE && now_ns >= n->until_ns)))
+    if (n && (n->trial || (++n->late >= HEALTH_LATE && now_ns >= n->until_ns))) {
+        n->grace_ns = n->excluded_ns ? 0 : now_ns + PEER_LATE_NS + HEALTH_TRIAL_NS;
         health_aside(n, PEER_LATE_NS, PEER_EXCLUDE_NS, now_ns);
+    }
     pthread_mutex_unlock(&h->lock);
+}
+
+bool peer_health_may_recover(struct peer_health *h, unsigned node, int64_t now_ns)
+{
+    pthread_mutex_lock(&h->lock);
+    const struct peer_node_health *n = health_of(h, node);
+    bool may = n && now_ns < n->grace_ns;
+    pthread_mutex_unlock(&h->lock);
+    return may;
 }
 
 void peer_health_failed(struct peer_health *h, unsigned node, int64_t now_ns)

@@ -50,6 +50,7 @@ struct peer_node_health {
     int64_t excluded_ns;     /* length of the last exclusion; 0 if the node is healthy */
     int64_t until_ns;        /* the node is excluded until this time */
     bool trial;              /* a trial request is in flight */
+    int64_t grace_ns;        /* see peer_health_may_recover; 0 if the node is healthy */
     int64_t mean_ns, dev_ns; /* its time to first byte; 0 before the first sample */
     uint64_t bytes;          /* total bytes received from the node */
     int64_t slow_ns;         /* length of the last exclusion for low throughput */
@@ -96,6 +97,9 @@ int64_t peer_health_hedge_ns(struct peer_health *h, unsigned node);
 void peer_health_earn(struct peer_health *h);
 /* Returns true if the node is currently excluded. */
 bool peer_health_is_excluded(struct peer_health *h, unsigned node, int64_t now_ns);
+/* Returns true during a node's first exclusion for late responses, and the trial that follows it.
+ * Such a node has often only stalled for a moment. */
+bool peer_health_may_recover(struct peer_health *h, unsigned node, int64_t now_ns);
 /* Takes one token from the hedging budget. Returns false if none is left. */
 bool peer_health_hedge(struct peer_health *h);
 /* Returns the number of currently excluded nodes. */

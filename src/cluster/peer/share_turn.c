@@ -46,12 +46,24 @@ static bool op_asks_writer(const struct share_op *op)
     return share_wrote(op, &op->list[op->tries[0].at].node);
 }
 
-/* No reader waits for what is being warmed, as when a node hands over what it owned. So its former
-   owner has more time: a slow one is asked by many at once, and the store would send all of it. */
+/* Returns true if the data is being warmed, and no reader waits for it. */
+static bool op_in_background(const struct share_op *op)
+{
+    return op->outer->prio == ZC_PRIO_WARM && !atomic_load(&op->outer->promoted);
+}
+
+/* Background requests give a node more time. They come many at once, so after a short stall the
+   store would send all of their data. */
 static bool op_calm(const struct share_op *op)
 {
-    return op->tries[0].reach == ZC_REACH_PRESENT && op->outer->prio == ZC_PRIO_WARM &&
-           !atomic_load(&op->outer->promoted) && zc_now_ns() - op->asked_ns < SHARE_CALM_NS;
+    return op_in_background(op) && zc_now_ns() - op->asked_ns < SHARE_CALM_NS;
+}
+
+/* For the same reason, they wait for a node that readers have only just begun to skip. */
+static bool op_awaits_recovery(struct share_op *op, const struct zc_cluster_node *n)
+{
+    return op_in_background(op) &&
+           peer_health_may_recover(&op->s->p->health, n->index, zc_now_ns());
 }
 
 /* All are given up: the next one is asked alone. */
@@ -83,7 +95,8 @@ static bool op_hedge_pays(struct share_op *op, const struct share_candidate *c)
     const struct peer_attempt *last = op->tries[op->n_tries - 1].a;
     if (c->node.is_self && op_asks_writer(op))
         return false;
-    if (op->again || (last && peer_health_is_excluded(h, last->node.index, zc_now_ns())))
+    if (op->again || (last && peer_health_is_excluded(h, last->node.index, zc_now_ns()) &&
+                      !op_awaits_recovery(op, &last->node)))
         return true;
     return !op_starved(op) && !op_calm(op) &&
            (op->tries[0].reach == ZC_REACH_PRESENT || peer_health_hedge(h));
@@ -185,6 +198,11 @@ void peer_share_ask(struct share_op *op)
         if (c && !c->node.is_self) {
             if (op_ask_one(op))
                 return;
+            if (op_awaits_recovery(op, &c->node)) {
+                op->next--;
+                peer_share_later(op, SHARE_PAUSE_NS, peer_share_ask);
+                return;
+            }
         } else if (op->refused.code || !peer_share_writer(op)) {
             /* An owner that names this node wants it to fetch the part. */
             zc_stat_count(&op->s->p->stats.direct, op->foreign && !(c && c->named));

@@ -267,15 +267,37 @@ static void test_a_draining_owner_is_asked_first(void **state)
     }
 }
 
-/* What is warmed waits for a former owner that is slow, and the store is not asked. */
+/* What is warmed waits for a slow owner or former owner, and the store is not asked. */
 static void test_warming_is_patient(void **state)
 {
+    static const struct {
+        unsigned first, second;
+    } ranks[] = {{0, 1}, {1, 0}};
     struct pt_world *w = *state;
     struct got g;
     w->fakes[1].mode = FAKE_LATE;
     w->fakes[1].late_ms = 1500; /* a reader would wait for one second */
     w->fakes[2].mode = FAKE_ABSENT;
-    pt_object(w, 0, 1);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(ranks); i++) {
+        pt_object(w, ranks[i].first, ranks[i].second);
+        got_begin_as(w, &g, 0, PT_SIZE, ZC_PRIO_WARM);
+        got_end(&g, 60);
+        assert_int_equal(g.err, 0);
+        assert_false(g.wrong);
+        assert_int_equal(mem_requests(w->mem), 0);
+    }
+}
+
+/* Readers skip an owner that was late for a moment. Warming waits until it has recovered. */
+static void test_warming_outlasts_a_stall(void **state)
+{
+    struct pt_world *w = *state;
+    struct zc_cluster_node owner;
+    struct got g;
+    pt_object(w, 1, 0);
+    zc_cluster_rank(w->cluster, zc_cluster_key(w->object, 0), &owner, 1);
+    while (!peer_health_is_excluded(&w->peer->health, owner.index, zc_now_ns()))
+        peer_health_late(&w->peer->health, owner.index, zc_now_ns());
     got_begin_as(w, &g, 0, PT_SIZE, ZC_PRIO_WARM);
     got_end(&g, 60);
     assert_int_equal(g.err, 0);
@@ -423,6 +445,7 @@ int main(void)
         PT_TEST(test_own),
         PT_TEST(test_a_draining_owner_is_asked_first),
         PT_TEST(test_warming_is_patient),
+        PT_TEST(test_warming_outlasts_a_stall),
         PT_TEST(test_cancel),
         PT_TEST(test_a_packet_is_lost),
         cmocka_unit_test_setup_teardown(test_ends_in_a_pause, pt_setup_drains, pt_teardown),

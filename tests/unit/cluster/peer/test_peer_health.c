@@ -41,6 +41,32 @@ static void test_standstill(void **state)
     peer_health_free(&h);
 }
 
+/* Background requests wait for a late node only until its first trial has ended or timed out. */
+static void test_recovery_is_awaited_once(void **state)
+{
+    enum { RESPONDS, LATE, SILENT, TRIALS };
+    for (int trial = 0; trial < TRIALS; trial++) {
+        struct peer_health h;
+        int64_t now = 1000 * ZC_NS_PER_S;
+        peer_health_init(&h);
+        peer_health_failed(&h, 2, now);
+        assert_false(peer_health_may_recover(&h, 2, now));
+        for (int i = 0; i < 20; i++)
+            peer_health_late(&h, 1, now);
+        now += PEER_LATE_NS;
+        assert_true(peer_health_allows(&h, 1, now));
+        assert_true(peer_health_may_recover(&h, 1, now));
+        if (trial == RESPONDS)
+            peer_health_responded(&h, 1, ZC_NS_PER_MS);
+        else if (trial == LATE)
+            peer_health_late(&h, 1, now);
+        else
+            now += ZC_NS_PER_S;
+        assert_false(peer_health_may_recover(&h, 1, now));
+        peer_health_free(&h);
+    }
+}
+
 /* One that stays silent is left alone for longer and longer. */
 static void test_silent(void **state)
 {
@@ -67,6 +93,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_liar),
         cmocka_unit_test(test_standstill),
+        cmocka_unit_test(test_recovery_is_awaited_once),
         cmocka_unit_test(test_silent),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
