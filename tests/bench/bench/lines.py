@@ -211,10 +211,10 @@ def warm_large(bench, lines):
                                   ("warm-large-mmap", ("mmap",))):
                 lines.pair(name, lambda o=options: rate(readers(*o, native)),
                            lambda o=options: rate(cpu_of(ours, *o)), drop_caches,
-                           rehearse=True)
+                           attempts=3)
             options = ("rand", "-s", n + 1, "-n", bench.data.sizes.random_reads)
             lines.pair("warm-random", lambda o=options: read_time(bench, readers(*o, native)),
-                       lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, rehearse=True)
+                       lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, attempts=3)
         drop_caches()
         readers("seq", native)
         readers("seq", ours)
@@ -243,7 +243,7 @@ def nopass_large(bench, lines):
         for _ in bench.rounds():
             for threads in 1, 4:
                 lines.pair(f"nopass-large-{threads}", lambda t=threads: rate(readers("seq", "-t", t, native)),
-                           lambda t=threads: read_ours(t), drop_caches, rehearse=True)
+                           lambda t=threads: read_ours(t), drop_caches, attempts=3)
 
 
 @group("nopass-pages")
@@ -255,7 +255,7 @@ def nopass_pages(bench, lines):
         m.warm()
         for _ in bench.rounds():
             lines.pair("nopass-pages", lambda: rate(bench.tools.readers("seq", native)),
-                       lambda: rate(bench.tools.readers("seq", os.path.join(m.path, name))), drop_caches, rehearse=True)
+                       lambda: rate(bench.tools.readers("seq", os.path.join(m.path, name))), drop_caches, attempts=3)
 
 
 @group("nopass-random")
@@ -269,7 +269,7 @@ def nopass_random(bench, lines):
         for n in bench.rounds():
             options = ("rand", "-s", n + 1, "-n", bench.data.sizes.random_reads)
             lines.pair("nopass-random", lambda o=options: read_time(bench, readers(*o, native)),
-                       lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, rehearse=True)
+                       lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, attempts=3)
 
 
 @contextlib.contextmanager
@@ -300,7 +300,7 @@ def warm_small(bench, lines):
         for n in bench.rounds():
             files.shuffle(n)
             for name, drop in ("warm-small", drop_pages), ("warm-small-names", drop_caches):
-                lines.pair(name, lambda: files.read(theirs), lambda: files.read(ours), drop, rehearse=True)
+                lines.pair(name, lambda: files.read(theirs), lambda: files.read(ours), drop, attempts=3)
 
 
 @group("nopass-small", together=True)
@@ -308,7 +308,7 @@ def nopass_small(bench, lines):
     with small_files(bench, passthrough=False) as (files, theirs, ours):
         for n in bench.rounds():
             files.shuffle(n)
-            lines.pair("nopass-small", lambda: files.read(theirs), lambda: files.read(ours), drop_pages, rehearse=True)
+            lines.pair("nopass-small", lambda: files.read(theirs), lambda: files.read(ours), drop_pages, attempts=3)
 
 
 @group("view-hot", "view-warm", "view-cpu")
@@ -322,9 +322,9 @@ def view_small(bench, lines):
         for n in bench.rounds():
             files.shuffle(n)
             cpu = m.cpu()
-            lines.pair("view-warm", lambda: files.read(native), lambda: files.read(m.path), drop_pages, rehearse=True)
+            lines.pair("view-warm", lambda: files.read(native), lambda: files.read(m.path), drop_pages, attempts=3)
             lines.pair("view-hot", lambda: files.read(native, "-r", 3), lambda: files.read(m.path, "-r", 3),
-                       rehearse=True)
+                       attempts=3)
             lines.add("view-cpu", (m.cpu() - cpu) * 1e3)
 
 
@@ -341,7 +341,7 @@ def latency(bench, lines):
             for n in bench.rounds():
                 files.shuffle(n)
                 lines.pair("latency", lambda: files.read(near.path), lambda: files.read(far.path),
-                           drop_caches, rehearse=True)
+                           drop_caches, attempts=3)
             lines.add("latency-requests", proxy.stats()["requests"] - requests)
 
 

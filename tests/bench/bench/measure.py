@@ -23,6 +23,10 @@ class Line:
         sense, target = (">=", 0.9) if self.unit.endswith("/s") else ("<=", 1.1)
         return Line(self.name, self.name, self.unit, sense, target)
 
+    def best(self, values):
+        """The highest of several speeds, or the lowest of several times."""
+        return max(values) if self.unit.endswith("/s") else min(values)
+
     @property
     def measured(self):
         return bool(self.ours) and (not self.ratio or bool(self.theirs))
