@@ -224,8 +224,8 @@ void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, 
  * called. */
 bool zc_object_cancel_waiter(struct zc_object *o, struct zc_waiter *w);
 
-/* Returns true if the range is present in the backing file, as opposed to absent or in the memory
- * pool. */
+/* Returns true if the range is present in the backing file, as opposed to absent, unverified or in
+ * the memory pool. */
 bool zc_object_in_file(struct zc_object *o, uint64_t off, uint64_t len);
 /* Copies present bytes from the backing file or the memory pool. Returns the number of bytes, or a
  * negative errno. -EAGAIN: the bytes were dropped from memory, or the disk could not read them;

@@ -641,7 +641,7 @@ bool zc_object_in_file(struct zc_object *o, uint64_t off, uint64_t len)
     bool ok = fetch_present(o, off, len);
     for (uint32_t c = (uint32_t)(off / cs); ok && c < o->nchunks && (uint64_t)c * cs < off + len;
          c++)
-        ok = !fetch_chunk(o, c)->mem;
+        ok = !fetch_chunk(o, c)->mem && !fetch_chunk(o, c)->unverified;
     pthread_mutex_unlock(&o->lock);
     return ok;
 }

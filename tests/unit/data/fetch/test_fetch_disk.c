@@ -204,9 +204,13 @@ static void test_what_is_doubted_is_checked_when_used(void **state)
             close(fd);
         }
         assert_int_equal(zc_object_recorded_bytes(o, 0, CT_CHUNK), 0);
+        assert_false(zc_object_in_file(o, 0, CT_CHUNK));
         assert_int_equal(ft_want(o, &x, 100, 100, true), 1);
         assert_true(ft_good(o, 100, 100));
         assert_int_equal(w.s->n, 0);
+        /* A prefill of the page cache must not reach into the next chunk, which is unverified. */
+        assert_true(zc_object_in_file(o, 0, CT_CHUNK));
+        assert_false(zc_object_in_file(o, 0, CT_CHUNK + 1));
         assert_int_equal(zc_object_recorded_bytes(o, 0, 5 * CT_CHUNK), CT_CHUNK);
         /* A part of a chunk that was hurt is here again: the recorded sum says nothing of it. */
         struct zc_digest sum;
