@@ -4,7 +4,7 @@
  * their room is needed. Reads go on at the store's speed when the cache disk is full or broken.
  *
  * Memory is counted in blocks, and given back in chunks. The pool has a limit. Read-ahead takes
- * three quarters of it at most, and never the place of bytes that nobody has read yet. A reader
+ * it except for a reserve, and never the place of bytes that nobody has read yet. A reader
  * that waits for its bytes may have the whole pool, and waits for its turn (memory_wait.c) when others
  * are being served. Only when no bytes are on their way to memory, so that nobody would make room,
  * does it pass the limit, by the blocks that it asked for.
@@ -20,6 +20,9 @@
 /* The size of a read-ahead request into memory. A request holds all of its memory until it ends, so
  * shorter ones get more throughput from the pool, at the price of more requests. */
 #define MEM_PIECE_MAX (8 * ZC_MIB)
+/* The most memory that read-ahead leaves for demand reads. It holds a chunk for each of 64 readers,
+ * and further readers precede read-ahead in the queue. */
+#define MEM_DEMAND_RESERVE_MAX (256 * ZC_MIB)
 
 static uint64_t mem_bytes(const struct zc_fetch *f, uint64_t mask)
 {
@@ -83,7 +86,8 @@ void fetch_mem_trim(struct zc_fetch *f)
 
 bool fetch_mem_admit(struct zc_fetch *f, uint64_t bytes, bool must)
 {
-    uint64_t most = must ? f->cfg.memory : f->cfg.memory - f->cfg.memory / 4;
+    uint64_t reserve = ZC_MIN(f->cfg.memory / 4, MEM_DEMAND_RESERVE_MAX);
+    uint64_t most = must ? f->cfg.memory : f->cfg.memory - reserve;
     uint64_t others = most > bytes ? most - bytes : 0;
     if (f->shutdown) /* the request fails later on, and its waiters are told */
         return true;

@@ -214,6 +214,27 @@ static void test_a_request_in_two_parts(void **state)
     }
 }
 
+static void test_read_ahead_leaves_a_bounded_reserve_for_readers(void **state)
+{
+    static const struct {
+        uint64_t pool, read_ahead;
+    } rows[] = {{64 * ZC_MIB, 48 * ZC_MIB},
+                {ZC_GIB, 768 * ZC_MIB},
+                {4 * ZC_GIB, 4 * ZC_GIB - 256 * ZC_MIB}};
+    struct ft_world w;
+    ft_open(&w, 0);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(rows); i++) {
+        pthread_mutex_lock(&w.fetch->lock);
+        w.fetch->cfg.memory = rows[i].pool;
+        bool fits = fetch_mem_admit(w.fetch, rows[i].read_ahead, false);
+        bool more_fits = fetch_mem_admit(w.fetch, rows[i].read_ahead + 1, false);
+        pthread_mutex_unlock(&w.fetch->lock);
+        assert_true(fits);
+        assert_false(more_fits);
+    }
+    ft_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -224,6 +245,7 @@ int main(void)
         cmocka_unit_test(test_a_close_ends_what_waits_ahead),
         cmocka_unit_test(test_who_warms_the_cache_gets_no_turn),
         cmocka_unit_test(test_a_request_in_two_parts),
+        cmocka_unit_test(test_read_ahead_leaves_a_bounded_reserve_for_readers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
