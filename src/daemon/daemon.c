@@ -171,6 +171,7 @@ static int daemon_rooms(struct zc_daemon *d, struct zc_error *err)
         .stacked = zc_fs_at(d->cfg->cache_dir, &fs) == 0 && fs.kind == ZC_FS_OVERLAY,
         .allow_other = o->allow_other,
         .passthrough = (enum zc_toggle)o->passthrough,
+        .direct_io = o->direct_io,
         .multiple_sources = !zc_plan_is_single(d->cfg->plan),
         .max_threads = (unsigned)o->max_threads,
         .fetch = d->fetch,

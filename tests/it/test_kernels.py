@@ -152,6 +152,21 @@ def test_random_reads_download_less_than_twice_their_size(guest):
     assert 10 * 600_000 <= status["fetch"]["store_bytes"] < 2 * 10 * 600_000
 
 
+def test_direct_io_keeps_large_files_out_of_the_page_cache(guest):
+    """Without the option, these kernels serve the second read of a file from the page cache."""
+    script = f"""
+        cd "$(mktemp -d)"
+        mkdir source mount
+        head -c 300000 /dev/urandom >source/file
+        zcache mount $option --chunk-size 256KiB --cache-dir "$PWD/cache" --log-directory "$PWD" \
+            "file://$PWD/source" mount &>output
+        for _ in 1 2; do [ "$(md5sum <mount/file)" = "$(md5sum <source/file)" ] || exit 1; done
+        {STATUS}
+        zcache umount mount"""
+    served = [json.loads(guest.run(f"option={option}{script}"))["fuse"]["read_bytes"] for option in ("", "--direct-io")]
+    assert served == [300_000, 600_000]
+
+
 def test_redirected_output_replaces_the_file_when_the_command_ends(mount):
     """The shell of `command > file` closes a descriptor of the file before the command starts. That close must not
     upload the empty file. The command itself shows what the store has while it runs."""

@@ -77,7 +77,6 @@ static const struct {
                      "mount replaces the dead one"},
     {"fsname=", "leave it out: the mount is listed by the name of its source"},
     {"subtype=", "leave it out: the type of the mount is fuse.zcache"},
-    {"direct_io", "leave it out: files are read through the kernel's page cache"},
     {"max_read=", "leave it out: zcache and the kernel agree on the size of requests"},
 };
 

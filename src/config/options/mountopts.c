@@ -197,6 +197,10 @@ static const struct zc_opt mount_rows[] = {
      "later, root). "
      "Default: auto.",
      .choices = "auto|off"},
+    {"direct-io", 0, ZC_OPT_FLAG, AT(direct_io), NULL,
+     "Bypass the page cache for files larger than --chunk-size, unless they use passthrough. Large "
+     "reads get faster, and repeated small ones slower. Before Linux 6.6, such files cannot be "
+     "mapped with MAP_SHARED."},
     {"kernel-view", 0, ZC_OPT_CHOICE, AT(kernel_view), "auto|on|off",
      "Once all files are cached, let the kernel serve them without the daemon (Linux 6.7 or later, "
      "root). auto does so with --snapshot, 'on' also with --metadata-ttl indefinite: names then "

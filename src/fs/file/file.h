@@ -40,6 +40,9 @@ struct zc_files_config {
     void *user;
     /* maximum number of closed files that stay registered for passthrough */
     unsigned kept_files;
+    /* Files of more than one chunk bypass the page cache, even if the kernel then cannot map
+     * them. */
+    bool direct_io;
     const char *access_log; /* path of the access log (see zc_file_log), or NULL for none */
 };
 

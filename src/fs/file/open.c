@@ -38,6 +38,10 @@ static void open_choose(struct handle *h, uint64_t node, int flags)
         h->direct = true;
         return;
     }
+    if (fs->cfg.direct_io && !h->passthrough && h->size > zc_object_chunk_size(h->o)) {
+        inode_use_direct_io(h);
+        return;
+    }
     if (!h->passthrough && !h->direct) {
         h->format = format_of(fs, node, zc_object_size(h->o));
         h->direct = format_direct(fs, h->format, !h->streams);

@@ -141,6 +141,7 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .user = f,
                                           .took = &f->took,
                                           .kept_files = f->cfg.kept_files,
+                                          .direct_io = f->cfg.direct_io,
                                           .access_log = f->cfg.access_log};
     f->mountpoint = strdup(f->cfg.mountpoint);
     if (!f->mountpoint || fuse_loop_new(f, &f->loop) < 0 || zc_files_new(&files, &f->files) < 0 ||
