@@ -110,24 +110,23 @@ static void content_push_end(const struct handle *h)
         w->go(w);
 }
 
-bool zc_file_push(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len, void *buf,
+bool zc_file_push(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len,
                   zc_file_push_fn *fn, void *user)
 {
     struct handle *h = handle_get(fs, handle);
-    ssize_t n = 0;
+    bool cached = false;
     if (!h)
         return false;
     if (content_push_begin(h)) {
         uint64_t size = zc_object_size(h->o);
         len = off < size ? (size_t)ZC_MIN((uint64_t)len, size - off) : 0;
-        if (len && zc_object_in_file(h->o, off, len))
-            n = zc_object_read(h->o, buf, off, len);
-        if (n > 0)
-            fn(user, h->n->node, off, buf, (size_t)n);
+        cached = len && zc_object_in_file(h->o, off, len);
+        if (cached)
+            fn(user, h->n->node, zc_object_fd(h->o), off, len);
         content_push_end(h);
     }
     handle_unref(h);
-    return n > 0;
+    return cached;
 }
 
 bool zc_file_is_direct(struct zc_files *fs, uint64_t inode)

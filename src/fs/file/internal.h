@@ -7,6 +7,7 @@
  *       content.c   the content that the handles of an inode read
  *       access_log.c    the access log
  *       handle.c    the handle table
+ *       backward.c  detection of backward copies
  *       mmap_tracking.c      writable mappings of passthrough files
  *       process.c   inspection of callers through /proc
  *       last_close.c    last-close detection
@@ -45,13 +46,23 @@ struct failed_reads {
     int err;
 };
 
+/* The state of a handle's descending reads; see backward.c. */
+struct backward {
+    uint64_t last;       /* offset of the latest read */
+    uint64_t window_end; /* end of the latest window; before the first one, offset of the seek */
+    uint64_t covered;    /* the lowest offset that was read or prefilled since the latest seek */
+    uint64_t skipped;    /* see backward_take_skipped */
+    size_t longest;      /* length of the longest descending read */
+    unsigned descents;   /* number of descending reads, up to BACKWARD_DESCENTS */
+};
+
 /* An open file. The struct is reused for later opens and is freed only with the module, so a handle
  * number can be looked up without a lock. */
 struct handle {
     _Atomic uint64_t state; /* serial number (upper 32 bits), HANDLE_OPEN, reference count */
     _Atomic uint32_t next;  /* in the free list: slot index of the next handle, plus 1 */
     uint32_t slot;
-    pthread_mutex_t lock;     /* protects `failed` */
+    pthread_mutex_t lock;     /* protects `failed` and `backward` */
     struct zc_files *fs;      /* this and all later members are reset for each open */
     struct zc_list maps_link; /* entry in the list of `struct maps` */
     struct zc_list link;      /* entry in the inode's list of handles */
@@ -77,6 +88,7 @@ struct handle {
     _Atomic uint64_t large_bytes; /* bytes of large reads; counted only if there is a format */
     _Atomic uint64_t run_from, run_to; /* the latest range that was read without a seek */
     struct failed_reads failed;
+    struct backward backward;
     struct access *access; /* the pending access log entry, or NULL */
     /* Bytes fetched for the object before this open. If `o` is NULL, bytes fetched during this
      * open. */
@@ -271,6 +283,10 @@ bool handle_note_direct_read(struct handle *h, uint64_t off);
 void handle_ref(struct handle *h);
 void handle_unref(struct handle *h);
 void handles_free(struct zc_files *fs);
+
+/* backward.c */
+/* Returns the prefilled bytes that the reader has passed since the previous call. */
+uint64_t backward_take_skipped(struct handle *h);
 
 /* mmap_tracking.c */
 /* Starts tracking modifications through mappings. Called when a file that is open by passthrough is

@@ -179,8 +179,8 @@ static void read_object(struct handle *h, uint64_t off, size_t len, bool pages, 
     struct zc_access access = {.exact = true};
     uint64_t run = 0;
     bool lone_direct = false;
-    if (h->streams) {
-        access = zc_streams_record(h->streams, off, len);
+    if (h->streams) { /* prefilled bytes count as read, or each window would end the stream */
+        access = zc_streams_record(h->streams, off, len + backward_take_skipped(h));
     } else {
         run = handle_note_read(h, off, len);
         access.sequential = off == 0 || run > 0;
