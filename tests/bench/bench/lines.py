@@ -22,7 +22,7 @@ from .machine import (
     SERVER_HOST, TESTS, Mount, Program, ShapedLink, available_memory, drop_caches, drop_pages, run, s3, touch_memory,
     wait_in_namespace)
 from .measure import Line
-from .rival import mountpoint
+from .rival import minimal_fuse, mountpoint
 
 MIB, GIB = 1 << 20, 1 << 30
 LINK = "2gbit"
@@ -56,7 +56,11 @@ LINES = [
     Line("nopass-large-1", "warm 1 GiB, 1 reader, no passthrough, of native", "MiB/s", ">=", 0.85),
     Line("nopass-large-4", "warm 1 GiB, 4 readers, no passthrough, of native", "MiB/s", ">=", 0.75),
     Line("nopass-pages", "warm model, 1 reader, no passthrough or direct I/O, of native", "MiB/s", ">=", 0.85),
+    Line("nopass-pages-fuse", "the same, of a minimal FUSE server", "MiB/s", ">=", 0.9),
+    Line("nopass-backward", "the same file copied backward out of a map, of native", "MiB/s"),
+    Line("nopass-direct", "the same file read with --direct-io, of native", "MiB/s", ">=", 0.85),
     Line("nopass-random", "warm random 4 KiB, mean time, no passthrough, of native", "us", "<=", 2.0),
+    Line("nopass-random-fuse", "the same, of a minimal FUSE server", "us", "<=", 1.1),
     Line("nopass-cpu", "daemon CPU for a warm GiB, no passthrough", "s", ratio=False),
     Line("nopass-small", "warm small files, no passthrough, of native", "files/s", ">=", 0.65),
     Line("view-hot", "the same, with a snapshot", "files/s", ">=", 0.85),
@@ -246,30 +250,43 @@ def nopass_large(bench, lines):
                            lambda t=threads: read_ours(t), drop_caches, attempts=3)
 
 
-@group("nopass-pages")
+@group("nopass-pages", "nopass-pages-fuse", "nopass-backward", "nopass-direct")
 def nopass_pages(bench, lines):
-    """The model's format never gets direct I/O, so it is read as every file is before Linux 6.6."""
+    """The model's format gets no direct I/O by default, so it is read as every file is before Linux 6.6."""
     [name] = keys_of(bench.data.folder("model"))
     native = os.path.join(native_copy(bench, "model"), name)
-    with bench.server() as server, bench.mount(server, "model", passthrough=False) as m:
-        m.warm()
+
+    def compare(line, baseline, m, *how):
         for _ in bench.rounds():
-            lines.pair("nopass-pages", lambda: rate(bench.tools.readers("seq", native)),
-                       lambda: rate(bench.tools.readers("seq", os.path.join(m.path, name))), drop_caches, attempts=3)
+            lines.pair(line, lambda: rate(bench.tools.readers(*how, baseline)),
+                       lambda: rate(bench.tools.readers(*how, os.path.join(m.path, name))), drop_caches, attempts=3)
+
+    with bench.server() as server:
+        with bench.mount(server, "model", passthrough=False) as m, minimal_fuse(native, bench.scratch) as minimal:
+            m.warm()
+            compare("nopass-pages", native, m, "seq")
+            compare("nopass-pages-fuse", minimal, m, "seq")
+            compare("nopass-backward", native, m, "copy", "-b")
+        if "nopass-direct" in lines.wanted:  # older releases lack the option
+            with bench.mount(server, "model", passthrough=False, writes=["--direct-io"]) as m:
+                m.warm()
+                compare("nopass-direct", native, m, "seq")
 
 
-@group("nopass-random")
+@group("nopass-random", "nopass-random-fuse")
 def nopass_random(bench, lines):
     """Has its own mount, because the daemon adapts to the way in which files were read before."""
     native = os.path.join(native_copy(bench, "large"), "large.bin")
     readers = bench.tools.readers
-    with bench.server() as server, bench.mount(server, "large", passthrough=False) as m:
+    with bench.server() as server, bench.mount(server, "large", passthrough=False) as m, \
+            minimal_fuse(native, bench.scratch) as minimal:
         m.warm()
         ours = os.path.join(m.path, "large.bin")
         for n in bench.rounds():
             options = ("rand", "-s", n + 1, "-n", bench.data.sizes.random_reads)
-            lines.pair("nopass-random", lambda o=options: read_time(bench, readers(*o, native)),
-                       lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, attempts=3)
+            for name, baseline in ("nopass-random", native), ("nopass-random-fuse", minimal):
+                lines.pair(name, lambda o=options, b=baseline: read_time(bench, readers(*o, b)),
+                           lambda o=options: read_time(bench, readers(*o, ours)), drop_caches, attempts=3)
 
 
 @contextlib.contextmanager

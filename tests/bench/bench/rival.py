@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Other S3 file systems as baselines: mountpoint-s3, rclone and s3fs.
+"""Other file systems as baselines: mountpoint-s3, rclone, s3fs and a minimal FUSE server.
 
-cargo builds tests/bench/mountpoint on first use, which takes ten minutes. The other two come from Debian."""
+cargo builds tests/bench/mountpoint on first use, which takes ten minutes. rclone and s3fs come from Debian."""
 
 import contextlib
 import hashlib
@@ -87,3 +87,13 @@ def s3fs(url: str, bucket: str, parent: str) -> Iterator[str]:
             ["s3fs", "-f", "-o", f"url={url},use_path_request_style,use_cache={cache},umask=022", bucket],
             parent) as path:
         yield path
+
+
+@contextlib.contextmanager
+def minimal_fuse(file: str, parent: str) -> Iterator[str]:
+    """Serves a local file through FUSE and the page cache, and yields its path in the mount."""
+    program = os.path.join(parent, "minimal_fuse")
+    run([os.environ.get("CC") or "cc", "-D_GNU_SOURCE", "-O2", "-pthread", "-o", program,
+         os.path.join(HERE, "minimal_fuse.c")])
+    with mounted([program, file], parent) as path:
+        yield os.path.join(path, "file")
