@@ -201,10 +201,13 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j)
     char n[32];
     zc_warm_add(&j->before, &j->now);
     const struct zc_warm_stats *s = &j->before;
-    /* A file's failure is one word of the kernel's; the source says what to do about it. */
+    /* A file's error may be only an errno, and a source's health has the remedy. But that may be
+     * about another request or source, so it never replaces the file's error. */
     zc_autofree char *health = s->error[0] ? warm_health(g) : NULL;
     if (s->error[0])
-        zc_cli_fail(0, "%s: %s", g->mnt->point, health ? health : s->error);
+        zc_cli_fail(0, "%s: %s", g->mnt->point, s->error);
+    if (health)
+        zc_cli_fail(0, "%s: %s", g->mnt->point, health);
     if (s->evicted)
         zc_cli_fail(0,
                     "%s: %s files left the cache again before the end: it is too small "

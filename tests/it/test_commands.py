@@ -141,6 +141,17 @@ def test_warm_says_why_the_store_is_away(zc, own_server, new_bucket):
     zc.fails("warm", m.path, words=["[ab]: ", "check --endpoint-url"])
 
 
+def test_warm_names_the_failed_file_while_another_source_is_down(zc, own_server, new_bucket, tmp_path):
+    bucket = new_bucket(own_server, {"a": b"x"})
+    (tmp_path / "big").write_bytes(bytes(40 << 20))
+    m = zc.mount([f"/s3=s3://{bucket}", f"/dir=file://{tmp_path}"], "--read-timeout", "2s", server=own_server,
+                 size="20MiB")
+    assert os.listdir(m.join("s3")) == ["a"]
+    own_server.kill()
+    zc.fails("warm", m.join("s3/a"), words="check --endpoint-url")
+    zc.fails("warm", m.join("dir/big"), words="big: 40.0 MiB is larger than the cache")
+
+
 def names_in(value):
     """The names of all that is in a JSON value, but for options, which are in other pages."""
     found = set()
