@@ -105,6 +105,35 @@ def test_a_file_with_two_readers_is_not_prefilled(zc, source):
         assert resident(m.join("model")) == 12 * FAULT
 
 
+@pytest.mark.parametrize("event", ["write", "write-and-close", "rename", "replace", "upgrade"])
+def test_a_backward_reader_gets_the_right_bytes_after_an_event(zc, source, event):
+    """The event comes when a prefill has just started. A write changes both that window and data further down."""
+    expected = bytearray((source / "model").read_bytes())
+    m = zc.mount(f"file://{source}", "--passthrough", "off", "--writable")
+    m.warm()
+    with open_without_read_ahead(m.join("model")) as fd, contextlib.ExitStack() as writers:
+        for at in descending(SIZE, 5):
+            os.pread(fd, FAULT, at)
+        if event == "rename":
+            os.rename(m.join("model"), m.join("renamed"))
+        elif event == "replace":
+            with open(m.join("new"), "wb") as f:
+                f.write(bytes(SIZE))
+            os.rename(m.join("new"), m.join("model"))
+        elif event == "upgrade":
+            zc.ok("upgrade", m.path)
+            m.pid = m.status()["pid"]
+        else:
+            writer = writers.enter_context(open(m.join("model"), "r+b", buffering=0))
+            for at in range(MIB, SIZE, MIB):
+                expected[at:at + 4 * KIB] = bytes(4 * KIB)
+                os.pwrite(writer.fileno(), bytes(4 * KIB), at)
+            if event == "write-and-close":
+                writer.close()
+        for at in descending(SIZE, SIZE // FAULT):
+            assert os.pread(fd, FAULT, at) == expected[at:at + FAULT], at
+
+
 COPY_FOR_EVER = """
 import mmap, os, sys
 while True:
