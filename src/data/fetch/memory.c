@@ -3,8 +3,8 @@
  * Memory mode: bytes that the cache has no room for live in mapped memory until they were read and
  * their room is needed. Reads go on at the store's speed when the cache disk is full or broken.
  *
- * Memory is counted in blocks, and given back in chunks. The pool has a limit. Read-ahead takes
- * it except for a reserve, and never the place of bytes that nobody has read yet. A reader
+ * Memory is counted in blocks, and given back in chunks. The pool has a limit. Read-ahead leaves
+ * a reserve of the pool free, and never evicts data that has not been read yet. A reader
  * that waits for its bytes may have the whole pool, and waits for its turn (memory_wait.c) when others
  * are being served. Only when no bytes are on their way to memory, so that nobody would make room,
  * does it pass the limit, by the blocks that it asked for.

@@ -153,7 +153,7 @@ typedef void zc_file_push_fn(void *user, uint64_t inode, int fd, uint64_t off, s
 bool zc_file_push(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len,
                   zc_file_push_fn *fn, void *user);
 
-/* What a read means for a backward copy out of a mapping; see backward.c. */
+/* The effect of a read on a backward copy out of a mapping; see backward.c. */
 enum zc_backward_step {
     ZC_BACKWARD_NONE,
     ZC_BACKWARD_REACHES_WINDOW, /* the reply lets the reader into a window of the prefill */
