@@ -125,20 +125,6 @@ static void has_fetched(struct reading *t, uint64_t n)
     assert_true(follow(t, NULL, 0, false).fetched >= n);
 }
 
-/* Waits until the file is cached, so that the reader never overtakes the job. A file left by an
- * earlier epoch may be evicted after the job has seen it in the cache, and is then not fetched
- * again. */
-static void await_file(struct reading *t, unsigned i)
-{
-    char name[12];
-    snprintf(name, sizeof(name), "%05u", i);
-    struct zc_objid id = zc_objid_of("folder", name, "v", SIZE);
-    for (unsigned n = 0; n < 10000 && !zc_cache_has(t->w.cache, id); n++) {
-        follow(t, NULL, 0, false); /* keeps the job alive */
-        nanosleep(&(struct timespec){.tv_nsec = ZC_NS_PER_MS}, NULL);
-    }
-}
-
 /* Reads file i. Returns true if it was a cache hit. */
 static bool reads(struct reading *t, unsigned i)
 {
@@ -194,9 +180,11 @@ static void a_reader_finds_each_file(void **state)
             shuffle(files, epoch);
             follow(t, files, end, epoch == 1);
             for (unsigned i = 0; i < end; i++) {
-                unsigned file = files[readers[r].place(i)];
-                await_file(t, file);
-                hits += reads(t, file);
+                /* Only a full window proves that its files are complete: a file is in the cache
+                 * index slightly earlier. */
+                if (i % 80 == 0)
+                    has_fetched(t, epoch * end + ZC_MIN(i + WINDOW, end));
+                hits += reads(t, files[readers[r].place(i)]);
             }
         }
         struct zc_follow_stats s = follow(t, NULL, 0, true);
@@ -205,7 +193,7 @@ static void a_reader_finds_each_file(void **state)
             nanosleep(&(struct timespec){.tv_nsec = ZC_NS_PER_MS}, NULL);
             s = follow(t, NULL, 0, true);
         }
-        assert_in_range(hits, 2 * end - 20, 2 * end);
+        assert_int_equal(hits, 2 * end);
         hits = 0;
         assert_true(s.finished);
         assert_int_equal(s.read, 2 * end);
@@ -268,10 +256,8 @@ static void a_reader_goes_its_way(void **state)
     follow(t, files, FILES, false);
     has_fetched(t, WINDOW);
     assert_int_equal(follow(t, NULL, 0, false).read, 300);
-    for (unsigned i = 300; i < 500; i += 2) {
-        await_file(t, files[i]);
+    for (unsigned i = 300; i < 500; i += 2)
         assert_true(reads(t, files[i]));
-    }
     has_fetched(t, WINDOW + 100);
 }
 
