@@ -182,10 +182,18 @@ static void loop_collect(struct net_loop *l)
 
 /* ---- time ---- */
 
+/* Advances a time of last progress by how late this sweep is. While the loop is blocked in a
+   callback or has no CPU, it sends nothing, so the server is not to blame for the silence. */
+static void loop_discount_delay(const struct net_loop *l, int64_t *progress_ns)
+{
+    *progress_ns = ZC_MIN(*progress_ns + (l->now_ns - l->sweep_ns), l->now_ns);
+}
+
 /* Moves what is too late from `list` to `late`, with words. */
 static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_list *late)
 {
     zc_list_each_safe (struct zc_http_priv, p, list, link) {
+        loop_discount_delay(l, &p->progress_ns);
         int64_t still = l->now_ns - loop_still_ns(p);
         bool stalled = still > loop_stall_ns(p->req);
         if (!stalled && !(p->req->deadline_ns && l->now_ns >= p->req->deadline_ns))
@@ -205,6 +213,7 @@ static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_l
 static void loop_sweep(struct net_loop *l)
 {
     struct zc_list late = ZC_LIST_INIT(late);
+    loop_discount_delay(l, &l->moved_ns);
     loop_find_late(l, &l->active, &late);
     loop_find_late(l, &l->waiting, &late);
     /* Callbacks run now that no list is being walked. */

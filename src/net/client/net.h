@@ -68,7 +68,8 @@ struct zc_http {
     uint64_t expect; /* approximate size of the response body, only for sizing buffers; 0 = small */
     int64_t connect_timeout_ns; /* 0 = 10 s */
     /* Stall timeout: the request fails if it transfers no byte for this long. While it waits for a
-     * connection, a byte of any request on its loop counts as progress. 0 = 15 s. */
+     * connection, a byte of any request on its loop counts as progress. Time for which the loop is
+     * blocked does not count. 0 = 15 s. */
     int64_t stall_ns;
     /* Count response bytes as progress only at 1 KiB/s or more. A slower response then times out,
      * because another connection may be faster. */

@@ -655,6 +655,45 @@ static void stalls_end_what_waits_too(void **state)
     assert_in_range(ht_connections(f->server), 3, N / 2);
 }
 
+#define BLOCKED_NS (3000 * ZC_NS_PER_MS)
+
+/* Blocks the loop, as a write to a throttled disk does. */
+static void block_loop(void *arg, bool cancelled)
+{
+    usleep(BLOCKED_NS / 1000);
+}
+
+/* The requests of one test, which start on the loop just before it blocks. */
+struct blocked_calls {
+    struct zc_net *net;
+    struct call *calls[5];
+};
+
+static void start_and_block(void *arg, bool cancelled)
+{
+    struct blocked_calls *b = arg;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(b->calls); i++)
+        zc_net_start(b->net, &b->calls[i]->http);
+    zc_net_timer(b->net, 0, 0, block_loop, NULL);
+}
+
+/* The time for which the loop is blocked does not count against the server, whether a request has
+ * one of the three connections or waits for one. A silent server still times out afterwards. */
+static void a_blocked_loop_is_no_stall(void **state)
+{
+    struct fixture *f = *state;
+    struct blocked_calls b = {.net = f->net};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(b.calls); i++) {
+        b.calls[i] = call_new(f, "GET", i == 0 ? "/silent/0" : "/body/10");
+        b.calls[i]->http.stall_ns = BLOCKED_NS - 100 * ZC_NS_PER_MS;
+    }
+    assert_int_equal(zc_net_timer(f->net, 0, 0, start_and_block, &b), 0);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(b.calls); i++) {
+        assert_int_equal(call_wait(b.calls[i]), i == 0 ? -ETIMEDOUT : 0);
+        call_free(b.calls[i]);
+    }
+}
+
 static void data_can_stop_it(void **state)
 {
     struct fixture *f = *state;
@@ -805,6 +844,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(drips_are_stalls, setup_one, teardown),
         cmocka_unit_test_setup_teardown(deadlines_end_what_waits_too, setup_narrow, teardown),
         cmocka_unit_test_setup_teardown(stalls_end_what_waits_too, setup_narrow, teardown),
+        cmocka_unit_test_setup_teardown(a_blocked_loop_is_no_stall, setup_narrow, teardown),
         cmocka_unit_test_setup_teardown(data_can_stop_it, setup_one, teardown),
         cmocka_unit_test_setup_teardown(cancel_ends_it, setup_two, teardown),
         cmocka_unit_test_setup_teardown(cancel_at_any_moment, setup_two, teardown),
