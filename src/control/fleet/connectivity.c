@@ -15,10 +15,11 @@
 #include <string.h>
 
 #define CONTACT_TICK_NS (2 * ZC_NS_PER_S)
-#define CONTACT_SOON_NS (10 * ZC_NS_PER_S)   /* between the first and the second probe */
+#define CONTACT_SOON_NS (10 * ZC_NS_PER_S)   /* after the first probe, and after a failure */
 #define CONTACT_CONFIRM_NS (5 * ZC_NS_PER_S) /* delay before confirming a failure */
 #define CONTACT_INTERVAL_NS (60 * ZC_NS_PER_S)
-#define CONTACT_TIMEOUT_MS 3000
+/* Long, because either node may be overloaded. A blocked port fails earlier, when connecting. */
+#define CONTACT_TIMEOUT_MS 15000
 
 struct contact {
     uint8_t id[ZC_NODE_ID];
@@ -158,7 +159,7 @@ static void contact_failed(struct zc_contacts *r, struct contact *n, const struc
     snprintf(n->why, sizeof(n->why), "%.160s; %s", own ? own + 2 : message,
              key ? "give both nodes the same --cluster-key, or valid certificates (--tls-cert)"
                  : "open its port for data (TCP)");
-    n->next_ns = now_ns + CONTACT_INTERVAL_NS;
+    n->next_ns = now_ns + CONTACT_SOON_NS;
     if (!n->logged)
         zc_warn("cluster: node %s cannot be reached for data: %s", to->node.name, n->why);
     n->logged = true;

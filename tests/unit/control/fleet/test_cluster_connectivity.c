@@ -22,7 +22,8 @@ static char log_path[] = "/tmp/zcache-contacts-XXXXXX";
 struct bench {
     struct zc_cluster *cluster;
     struct zc_contacts *contacts;
-    int fails; /* 0, or the -errno with which all calls fail */
+    int fails;    /* 0, or the -errno with which all calls fail */
+    int delay_ms; /* how long a response takes */
     const char *answer;
     unsigned asked, by_node[NODES];
 };
@@ -34,6 +35,8 @@ static int bench_ask(void *user, const struct zc_cluster_node *to, const char *o
     assert_string_equal(op, "hello");
     __atomic_add_fetch(&b->asked, 1, __ATOMIC_RELAXED);
     __atomic_add_fetch(&b->by_node[to->id[0]], 1, __ATOMIC_RELAXED);
+    if (b->delay_ms > timeout_ms)
+        return zc_error_set(err, -ETIMEDOUT, "the deadline has passed");
     return b->fails ? zc_error_set(err, b->fails, "Connection refused")
                     : zc_buf_adds(reply, b->answer);
 }
@@ -128,6 +131,30 @@ static void a_closed_port(void **state)
         zc_contacts_round(b.contacts, i * S);
     assert_int_equal(lines("n1 cannot reach this node for data: timed out"), 1);
     bench_free(&b);
+}
+
+/* A node that is merely overloaded is not reported as unreachable. One that stays silent is, and the
+ * report ends soon after it responds again. */
+static void a_slow_node(void **state)
+{
+    static const struct {
+        int delay_ms;
+        bool reported;
+    } cases[] = {{4300, false}, {12000, false}, {60000, true}};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct bench b;
+        char buf[ZC_CONTACTS_TEXT];
+        bench_new(&b, 2);
+        b.delay_ms = cases[i].delay_ms;
+        for (int s = 1; s <= 10; s++)
+            zc_contacts_round(b.contacts, s * S);
+        assert_int_equal(*trouble(&b, 1, buf) != 0, cases[i].reported);
+        b.delay_ms = 0;
+        for (int s = 11; s <= 20; s++)
+            zc_contacts_round(b.contacts, s * S);
+        assert_string_equal(trouble(&b, 1, buf), "");
+        bench_free(&b);
+    }
 }
 
 static void another_key(void **state)
@@ -327,6 +354,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_closed_port, log_begin, log_end),
+        cmocka_unit_test_setup_teardown(a_slow_node, log_begin, log_end),
         cmocka_unit_test_setup_teardown(another_key, log_begin, log_end),
         cmocka_unit_test_setup_teardown(another_source, log_begin, log_end),
         cmocka_unit_test_setup_teardown(an_earlier_version, log_begin, log_end),
