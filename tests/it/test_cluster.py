@@ -5,6 +5,7 @@ when nodes come, go, freeze and lose sight of each other."""
 import base64
 import contextlib
 import json
+import math
 import os
 import random
 import signal
@@ -18,6 +19,7 @@ import pytest
 from cluster import Cluster, Data, Net, Reader, finish, read_all
 from loopback import said
 from servers.s3 import freeze, thaw
+from time_bounds import missed_timeout
 from zcache import wait_for, within
 
 
@@ -75,6 +77,16 @@ class Store:
     def bytes(self):
         return self.cluster.net.sent("store") - self.bytes0
 
+    def gave_at_most(self, *, gets=math.inf, size=math.inf):
+        """A node that times out on a peer reads from the store, at most one GET of 32 MiB each time. An excess that
+        such timeouts explain is a missed time bound, and any other excess is a failure."""
+        got, sent = self.gets, self.bytes
+        timeouts = all_peers(self.cluster, *TWICE) - self.twice0
+        what = f"{got} GETs and {sent} bytes after {timeouts} peer timeouts, the bounds are {gets} and {size}"
+        assert got <= gets + timeouts and sent <= size + timeouts * (32 << 20), what
+        if got > gets or sent > size:
+            missed_timeout(what)
+
 
 def all_peers(cluster, *names):
     return sum(cluster.peers(i)[name] for i in cluster.nodes for name in names)
@@ -94,8 +106,8 @@ def test_each_byte_is_read_from_the_store_once(make, data, n):
     nodes = cluster.start_all()
     store = Store(cluster)
     read_all(nodes, data)
-    assert data.bytes <= store.bytes <= 1.05 * data.bytes, (store.bytes, data.bytes)
-    assert store.gets <= 1.05 * data.chunks, (store.gets, data.chunks)
+    assert data.bytes <= store.bytes, (store.bytes, data.bytes)
+    store.gave_at_most(gets=1.05 * data.chunks, size=1.05 * data.bytes)
     assert all_peers(cluster, "bytes_in") > 0.9 * (n - 1) * data.bytes
     assert all_peers(cluster, "bad_sums") == 0
     before = Store(cluster)
@@ -150,7 +162,7 @@ def test_all_want_the_same_cold_file(make, data):
     store = Store(cluster)
     read_all(nodes, data, paths=["large/0"])
     chunks = data.sizes["large/0"] / (4 << 20)
-    assert store.gets <= chunks, (store.gets, chunks)
+    store.gave_at_most(gets=chunks)
     # What was asked twice, since a machine that is busy kept a node waiting, is a part of four chunks at most.
     twice = all_peers(cluster, "hedges", "direct", "late")
     assert store.bytes <= 1.05 * data.sizes["large/0"] + twice * (16 << 20), (store.bytes, twice)
@@ -330,7 +342,7 @@ def test_a_slow_node_and_a_flooded_one(make, data):
     finally:
         flood.kill()
         flood.wait()
-    assert store.bytes < 1.2 * data.bytes
+    store.gave_at_most(size=1.2 * data.bytes)
 
 
 def drop_pages(path):
@@ -441,7 +453,7 @@ def test_a_node_comes_back_to_what_it_owned(make, data):
     back = cluster.start(2, cache=nodes[2].cache, point=nodes[2].path)
     store = Store(cluster)
     read_all([back], data)
-    assert store.gets <= 0.01 * data.chunks
+    store.gave_at_most(gets=0.01 * data.chunks)
     assert {m["node"]: m["id"] for m in cluster.ring(0)["members"] if m["standing"] == "in"} == before
 
 
@@ -779,7 +791,7 @@ def test_several_sources(make, data):
     for path, crc in data.sums.items():
         if path.startswith("small/"):
             assert zlib.crc32(nodes[1].read("photos" + path[5:])) == crc, path
-    assert store.gets == 0
+    store.gave_at_most(gets=0)
     zc.ok("free", nodes[1].path)
     zc.ok("warm", "--cluster", nodes[0].join("photos"))
     assert cluster.nodes.pop(0).umount("--drain").returncode == 0  # it names its files as the mount does

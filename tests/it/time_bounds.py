@@ -19,6 +19,11 @@ def within(seconds_taken, bound, what="the operation"):
         missed.append(f"{what} took {seconds_taken:.2f} s, the bound is {bound} s")
 
 
+def missed_timeout(what):
+    """Fails the running test at its end, because one of the daemon's own timeouts expired and changed a result."""
+    missed.append(what)
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(call):
     if missed and call.excinfo is None:
