@@ -8,7 +8,7 @@ import os
 import subprocess
 import threading
 
-from conftest import ROOT, python_of
+from conftest import ROOT, files_below, python_of
 from servers.oddstore import OddStore, Pattern
 from zcache import wait_for
 
@@ -77,6 +77,21 @@ def test_columns_cost_what_they_hold(zc, tmp_path):
         by_kernel = len(columns) * MIB  # the kernel's own read-ahead adds 1 MiB per column
         costs[name] = (m.status()["backend"]["bytes"] - before - by_kernel) / read
     assert max(costs.values()) <= 1.2, costs
+
+
+def test_further_tables_get_long_requests(zc, tmp_path):
+    """After pyarrow has read all columns of one Parquet file, the next ones are not downloaded in short steps."""
+    def tables(*words):
+        script = os.path.join(ROOT, "tests/readers/tables.py")
+        return subprocess.run([python_of("writers"), script, *words], check=True, capture_output=True).stdout
+
+    tables("make", tmp_path, "1000000")
+    m, gets = zc.mount(f"file://{tmp_path}"), []
+    for name in sorted(files_below(tmp_path))[:3]:
+        before = m.requests()["gets"]
+        assert json.loads(tables("read", m.join(name)))["sum"] == json.loads(tables("read", tmp_path / name))["sum"]
+        gets.append(m.requests()["gets"] - before)
+    assert max(gets[1:]) <= gets[0] / 2, gets
 
 
 class WaitingStore(OddStore):

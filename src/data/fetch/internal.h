@@ -69,6 +69,7 @@ struct zc_fetch_src {
     _Atomic bool leases_blocked; /* the source is closed or closing, so leases cannot be reused */
     /* The last reader that scanned a file from its beginning closed it after only a few bytes. */
     _Atomic bool head_start_unused;
+    _Atomic int64_t table_credit;    /* bytes; see streams_use_credit */
     struct zc_fetch_src_stats stats; /* counters of this source */
 };
 

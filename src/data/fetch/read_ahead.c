@@ -19,7 +19,8 @@
  * Reads alone cannot distinguish the first column of a table from a scan, or some tensors of a
  * model from a sample of records. The file's format (format_hint.h) therefore sets the parameters
  * of the rules; see `policies`. A file of unknown format counts as a model if its reader
- * behaves like a loader; see streams_policy.
+ * behaves like a loader; see streams_policy. A table loses its cautious parameters if the source's
+ * earlier tables were read whole; see streams_use_credit.
  */
 #include "data/fetch/format_hint.h"
 #include "data/fetch/internal.h"
@@ -86,6 +87,7 @@ struct zc_streams {
     uint64_t reads, bytes, seeks;
     bool copies;          /* a stream has had COPY_DESCENTS */
     bool scans;           /* a stream has scanned from the file's beginning */
+    bool on_credit;       /* the file is a table that is expected to be read whole */
     uint64_t whole_from;  /* rule 3: the offset at which the download began */
     uint64_t whole_bytes; /* rule 3: bytes requested so far */
     unsigned slots;       /* number of entries of `streams` that have ever been used */
@@ -307,17 +309,39 @@ static struct span streams_next_of_whole_file(struct zc_streams *s, uint64_t off
     return (struct span){from, to};
 }
 
-/* ------------------------------------------------------------------ interface */
+/* ------------------------------------------------------------------ choosing the policy */
+
+/*
+ * A table of which half has been read earns its size as credit. Another table can borrow that to be
+ * read ahead like any file, and repays it by being half read too. Queries for a few columns thus
+ * lose the credit, and waste at most twice of it, however many run at once.
+ *
+ * Half the size suffices to borrow, because shards differ in size. A lookup does not borrow,
+ * because some readers open a table once for its footer and again for its columns.
+ */
+static void streams_use_credit(struct zc_streams *s, bool passes_half)
+{
+    _Atomic int64_t *credit = &streams_source(s)->table_credit;
+    int64_t size = (int64_t)s->o->size, available = atomic_load(credit);
+    if (s->bytes <= LOOKUP_BYTES || s->bytes > s->o->size / 2)
+        return;
+    while (!s->on_credit && available > size / 2)
+        s->on_credit = atomic_compare_exchange_weak(credit, &available, available - size);
+    if (passes_half)
+        atomic_fetch_add(credit, size);
+}
 
 /* Backward scans come from large copies out of a mapping. Seeks that do not even wait for the start
  * of a scan need no index, so they come from threads that divide the whole file among them. */
 static const struct policy *streams_policy(const struct zc_streams *s, enum format_hint hint)
 {
-    if (hint == FORMAT_MODEL || hint == FORMAT_COLUMNAR)
+    if (hint == FORMAT_MODEL || (hint == FORMAT_COLUMNAR && !s->on_credit))
         return &policies[hint];
     bool loader = s->copies || (s->scans && hint == FORMAT_PENDING);
     return &policies[loader ? FORMAT_MODEL : FORMAT_UNKNOWN];
 }
+
+/* ------------------------------------------------------------------ interface */
 
 struct zc_streams *zc_streams_new(struct zc_object *o)
 {
@@ -349,6 +373,9 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     enum format_hint hint = fetch_format_hint(s->o);
     uint64_t half = s->o->size / 2;
     pthread_mutex_lock(&s->lock);
+    bool passes_half = s->bytes <= half && s->bytes + len > half;
+    if (hint == FORMAT_COLUMNAR)
+        streams_use_credit(s, passes_half);
     s->policy = streams_policy(s, hint);
     s->reads++;
     struct stream *stream = stream_find(s, range);
@@ -364,7 +391,7 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     struct zc_access access = {.sequential = window >= SEQUENTIAL_WINDOW_MIN,
                                .exact = window <
                                         ZC_MIN(2 * s->o->fetch->cfg.chunk_size, SCAN_HEAD_START),
-                               .passes_half = s->bytes <= half && s->bytes + len > half};
+                               .passes_half = passes_half};
     s->bytes += len;
     pthread_mutex_unlock(&s->lock);
     return access;

@@ -449,6 +449,63 @@ static void sparse_readers_download_little(void **state)
     assert_int_equal(wasteful, 0);
 }
 
+/* A data set has many tables, so only the first one has to prove that all columns are read. */
+static void further_tables_take_about_as_long_as_cat(void **state)
+{
+    static const double latencies[] = {0.001, LATENCY, 0.050, 0.100};
+    struct program *all = program_recorded("parquet_all", PARQUET, 1);
+    struct program *cat = program_cat(all->size), *footer = program_new(PARQUET, all->size, 1);
+    program_add(footer, all->size - BLOCK, BLOCK, IN_TURN);
+    program_add(footer, all->size - 2 * BLOCK, BLOCK, IN_TURN);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(latencies); i++) {
+        double latency = latencies[i], usual = play(*state, cat, latency).time, worst = 0;
+        play_next(*state, all, latency);
+        for (unsigned seed = 0; seed < 4; seed++) {
+            struct program *other = program_perturbed(all, seed ? ALL_CHANGES : 0, seed);
+            play_next(*state, footer, latency); /* Spark and Ray open the file twice */
+            double look = seed ? latency : 0, time = play_next(*state, other, latency).time - look;
+            worst = ZC_MAX(worst, time);
+            free(other);
+        }
+        printf("further tables, %3.0f ms: %.2f of cat\n", latency * 1e3, worst / usual);
+        assert_true(worst <= 1.2 * usual);
+    }
+    free(all);
+    free(cat);
+    free(footer);
+}
+
+static void whole_tables_cost_later_queries_at_most_one_table(void **state)
+{
+    struct program *all = program_recorded("parquet_all", PARQUET, 1);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(sparse_readers); i++) {
+        const struct sparse_reader *row = &sparse_readers[i];
+        struct program *query = program_recorded(row->name, row->format, row->spread);
+        double usual = play(*state, query, LATENCY).downloaded, waste = 0;
+        for (unsigned n = 0; n < 5; n++)
+            play_next(*state, all, LATENCY);
+        for (unsigned n = 0; n < 5; n++)
+            waste += play_next(*state, query, LATENCY).downloaded - usual;
+        printf("%-13s after whole tables: %.2f tables wasted\n", row->name,
+               waste / (double)query->size);
+        assert_true(waste <= (row->format == PLAIN ? 0 : (double)query->size));
+        free(query);
+    }
+    free(all);
+}
+
+static void a_small_table_does_not_vouch_for_a_large_one(void **state)
+{
+    struct program *all = program_recorded("parquet_all", PARQUET, 1);
+    struct program *query = program_recorded("parquet_first", PARQUET, 8);
+    assert_true(query->size > 2 * all->size);
+    double usual = play(*state, query, LATENCY).downloaded;
+    play_next(*state, all, LATENCY);
+    assert_true(play_next(*state, query, LATENCY).downloaded <= usual);
+    free(all);
+    free(query);
+}
+
 /* Returns the number of perturbations of a trace that cost over a quarter more than the trace. */
 static unsigned count_fragile(struct world *w, const char *name, enum format format,
                               unsigned spread)
@@ -559,6 +616,9 @@ int main(void)
         cmocka_unit_test(tensors_copied_backward_take_about_as_long_as_cat),
         cmocka_unit_test(threads_that_divide_a_file_send_no_more_requests_than_cat),
         cmocka_unit_test(sparse_readers_download_little),
+        cmocka_unit_test(further_tables_take_about_as_long_as_cat),
+        cmocka_unit_test(whole_tables_cost_later_queries_at_most_one_table),
+        cmocka_unit_test(a_small_table_does_not_vouch_for_a_large_one),
         cmocka_unit_test(perturbed_traces_cost_at_most_a_quarter_more),
         cmocka_unit_test(heads_of_many_files_cost_at_most_ten_times_their_size),
         cmocka_unit_test(a_whole_file_restores_the_head_start),
