@@ -16,9 +16,11 @@ import stat
 import sys
 import zlib
 
-from .machine import TESTS, run
+from .machine import TESTS, run, s3
 
 MIB = 1 << 20
+# The command that runs tables.py in the tests' environment with pyarrow.
+TABLES = [os.path.join(s3.CACHE, "writers", "bin", "python"), os.path.join(TESTS, "readers", "tables.py")]
 
 
 class Sizes:
@@ -37,6 +39,7 @@ class Sizes:
         self.random_reads = 1_000 if quick else 10_000
         self.records = 1_000 if quick else 12_000
         self.images = 60 if quick else 600
+        self.table_rows = 100_000 if quick else 2_000_000
 
 
 def put(path, data):
@@ -123,6 +126,11 @@ def make_images(root, sizes):
     make_by("gen_imagenet.py", root, root, sizes.images, "--classes", 20, "--mean-kb", 102, "--manifest", os.devnull)
 
 
+def make_tables(root, sizes):
+    run([*TABLES, "make", root, str(sizes.table_rows)])
+    add_etags(root)
+
+
 def tensor_lengths(sizes):
     """The bytes of each tensor of GPT-2."""
     layer = [("ln", 3072), ("attn.w", 2304 * 3072), ("attn.b", 9216), ("proj", 768 * 3072), ("ln2", 3072),
@@ -154,7 +162,7 @@ def make_model(root, sizes):
 
 
 MAKERS = {"large": make_large, "model": make_model, "small": make_small, "million": make_million, "folder": make_folder,
-          "records": make_records, "images": make_images, "checkpoint": make_checkpoint}
+          "records": make_records, "images": make_images, "checkpoint": make_checkpoint, "tables": make_tables}
 
 
 class Data:

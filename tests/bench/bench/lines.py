@@ -17,7 +17,7 @@ import subprocess
 import time
 
 from . import packages
-from .data import copy_tree, keys_of, read_all
+from .data import TABLES, copy_tree, keys_of, read_all
 from .machine import (
     SERVER_HOST, TESTS, Mount, Program, ShapedLink, available_memory, drop_caches, drop_pages, run, s3, touch_memory,
     wait_in_namespace)
@@ -29,6 +29,7 @@ LINK = "2gbit"
 SETTLED = 3 * GIB  # more than a cold round fills
 
 PLACES = {"near": "loopback", "far": "far"}  # far: 30 ms for each request, 50 MB/s a connection
+TABLE_LATENCIES = (30, 100)  # ms
 LOADS = [
     ("file", "cold model by load_file, of cat and then load_file", "s", 1.2),
     ("open", "the same by safe_open", "s", 1.2),
@@ -90,6 +91,8 @@ LINES = [
     *(Line(f"load-{name}-{place}", f"{title}, {where}", unit, "<=", target)
       for place, where in PLACES.items() for name, title, unit, target in LOADS),
     Line("load-lmdb", "first epoch of LMDB, far, of a disk's", "us", "<=", 3),
+    *(Line(f"table-{which}-{ms}", f"{which} cold Parquet file at {ms} ms, of cat and then pyarrow", "s", "<=", 1.2)
+      for ms in TABLE_LATENCIES for which in ("first", "further")),
     Line("latency", "small files, 20 ms to the store, of 0 ms, after warm", "files/s", ">=", 0.95),
     Line("latency-requests", "requests to the store in these reads", "requests", "<=", 0,
          ratio=False),
@@ -612,6 +615,32 @@ def load_lmdb(bench, lines):
 
         for _ in bench.rounds():
             lines.pair("load-lmdb", lambda: epoch(native), ours, drop_pages)
+
+
+@group(*(line.name for line in LINES if line.name.startswith("table-")))
+def load_tables(bench, lines):
+    """Reads all columns of each file of a data set."""
+    keys, sums = keys_of(bench.data.folder("tables")), []
+    with bench.server() as server, s3.FaultProxy(server) as proxy:
+        keep_hot(bench, "tables")
+        proxy.rate(50 * 1000 * 1000)
+
+        def seconds(files, *cat):
+            with bench.mount(server, "tables", url=proxy.url) as m:
+                r = json.loads(run([*TABLES, "read", *(os.path.join(m.path, key) for key in keys[:files]), *cat]))
+            if files == len(keys):
+                sums.append(r["sum"])
+                bench.check(sums[0], r["sum"])
+            return r["seconds"]
+
+        def further(*cat):
+            return sum(seconds(len(keys), *cat)[1:]) / (len(keys) - 1)
+
+        for _ in bench.rounds():
+            for ms in TABLE_LATENCIES:
+                proxy.delay(ms)
+                lines.pair(f"table-first-{ms}", lambda: seconds(1, "--cat")[0], lambda: seconds(1)[0], settle)
+                lines.pair(f"table-further-{ms}", lambda: further("--cat"), further, settle)
 
 
 def download_list(bench, server, files, connections, url=None):
