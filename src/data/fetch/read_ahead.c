@@ -19,8 +19,8 @@
  * Reads alone cannot distinguish the first column of a table from a scan, or some tensors of a
  * model from a sample of records. The file's format (format_hint.h) therefore sets the parameters
  * of the rules; see `policies`. A file of unknown format counts as a model if its reader
- * behaves like a loader; see streams_policy. A table loses its cautious parameters if the source's
- * earlier tables were read whole; see streams_use_credit.
+ * behaves like a loader; see streams_policy. So does a table if the source's earlier tables were
+ * read whole; see streams_use_credit.
  */
 #include "data/fetch/format_hint.h"
 #include "data/fetch/internal.h"
@@ -281,7 +281,7 @@ static struct span stream_retreat(const struct zc_streams *s, struct stream *str
 
 static bool streams_want_whole_file(const struct zc_streams *s)
 {
-    bool lookup = s->seeks <= LOOKUP_SEEKS && s->bytes <= LOOKUP_BYTES;
+    bool lookup = !s->on_credit && s->seeks <= LOOKUP_SEEKS && s->bytes <= LOOKUP_BYTES;
     return !lookup && s->seeks >= s->policy->min_seeks &&
            s->seeks * s->policy->seek_cost + s->policy->read_cost * s->bytes >= s->o->size;
 }
@@ -313,17 +313,18 @@ static struct span streams_next_of_whole_file(struct zc_streams *s, uint64_t off
 
 /*
  * A table of which half has been read earns its size as credit. Another table can borrow that to be
- * read ahead like any file, and repays it by being half read too. Queries for a few columns thus
+ * read ahead like a model, and repays it by being half read too. Queries for a few columns thus
  * lose the credit, and waste at most twice of it, however many run at once.
  *
- * Half the size suffices to borrow, because shards differ in size. A lookup does not borrow,
- * because some readers open a table once for its footer and again for its columns.
+ * Half the size suffices to borrow, because shards differ in size. A stream in the footer does not
+ * borrow, because some readers open a table once for its footer and again for its columns.
  */
-static void streams_use_credit(struct zc_streams *s, bool passes_half)
+static void streams_use_credit(struct zc_streams *s, const struct stream *stream, bool passes_half)
 {
     _Atomic int64_t *credit = &streams_source(s)->table_credit;
     int64_t size = (int64_t)s->o->size, available = atomic_load(credit);
-    if (s->bytes <= LOOKUP_BYTES || s->bytes > s->o->size / 2)
+    bool in_footer = stream->read.to >= s->o->size && !passes_half;
+    if (in_footer || s->bytes > s->o->size / 2)
         return;
     while (!s->on_credit && available > size / 2)
         s->on_credit = atomic_compare_exchange_weak(credit, &available, available - size);
@@ -335,8 +336,8 @@ static void streams_use_credit(struct zc_streams *s, bool passes_half)
  * of a scan need no index, so they come from threads that divide the whole file among them. */
 static const struct policy *streams_policy(const struct zc_streams *s, enum format_hint hint)
 {
-    if (hint == FORMAT_MODEL || (hint == FORMAT_COLUMNAR && !s->on_credit))
-        return &policies[hint];
+    if (hint == FORMAT_MODEL || hint == FORMAT_COLUMNAR)
+        return &policies[s->on_credit ? FORMAT_MODEL : hint];
     bool loader = s->copies || (s->scans && hint == FORMAT_PENDING);
     return &policies[loader ? FORMAT_MODEL : FORMAT_UNKNOWN];
 }
@@ -374,9 +375,6 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     uint64_t half = s->o->size / 2;
     pthread_mutex_lock(&s->lock);
     bool passes_half = s->bytes <= half && s->bytes + len > half;
-    if (hint == FORMAT_COLUMNAR)
-        streams_use_credit(s, passes_half);
-    s->policy = streams_policy(s, hint);
     s->reads++;
     struct stream *stream = stream_find(s, range);
     if (!stream)
@@ -384,6 +382,9 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     stream->used = s->reads;
     stream_extend(stream, range);
     stream_absorb(s, stream);
+    if (hint == FORMAT_COLUMNAR)
+        streams_use_credit(s, stream, passes_half);
+    s->policy = streams_policy(s, hint);
     s->copies = s->copies || stream->descents >= COPY_DESCENTS;
     s->scans = s->scans || stream_scans_from_start(s, stream);
     uint64_t window = stream_window(s, stream);

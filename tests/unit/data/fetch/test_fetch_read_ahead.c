@@ -475,6 +475,25 @@ static void further_tables_take_about_as_long_as_cat(void **state)
     free(footer);
 }
 
+/* One thread reads the footer, which takes a round trip, and then the rest in order. */
+static void further_tables_of_any_size_take_one_round_trip_more_than_cat(void **state)
+{
+    const double latency = 0.100;
+    for (uint64_t size = 2 * ZC_MIB; size <= 2 * ZC_GIB; size *= 4) {
+        struct program *all = program_new(PARQUET, size, 2), *cat = program_cat(size);
+        program_add(all, size - BLOCK, BLOCK, IN_TURN);
+        program_add_range(all, 0, size - BLOCK);
+        double usual = play(*state, cat, latency).time;
+        play_next(*state, all, latency);
+        double time = play_next(*state, all, latency).time;
+        printf("further table of %4.0f MiB: %.2f s, cat %.2f s\n", (double)size / ZC_MIB, time,
+               usual);
+        assert_true(time <= 1.05 * usual + latency);
+        free(all);
+        free(cat);
+    }
+}
+
 static void whole_tables_cost_later_queries_at_most_one_table(void **state)
 {
     struct program *all = program_recorded("parquet_all", PARQUET, 1);
@@ -617,6 +636,7 @@ int main(void)
         cmocka_unit_test(threads_that_divide_a_file_send_no_more_requests_than_cat),
         cmocka_unit_test(sparse_readers_download_little),
         cmocka_unit_test(further_tables_take_about_as_long_as_cat),
+        cmocka_unit_test(further_tables_of_any_size_take_one_round_trip_more_than_cat),
         cmocka_unit_test(whole_tables_cost_later_queries_at_most_one_table),
         cmocka_unit_test(a_small_table_does_not_vouch_for_a_large_one),
         cmocka_unit_test(perturbed_traces_cost_at_most_a_quarter_more),
