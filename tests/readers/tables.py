@@ -3,7 +3,7 @@
 """Writes and reads a data set of Parquet files with pyarrow. Each file is in a partition of its own, so that directory
 prefetch does not download it.
 
-    tables.py make DIR ROWS         writes four files, each with eight columns of ROWS random numbers
+    tables.py make DIR ROWS           writes four files, each with eight columns of ROWS random numbers
     tables.py read FILE... [--cat]    reads all columns of each file, and prints {"seconds": [...], "sum"} as JSON
 
 With --cat, `cat` reads each file first, and its time is included."""
