@@ -516,9 +516,11 @@ static void whole_tables_cost_later_queries_at_most_one_table(void **state)
 static void a_small_table_does_not_vouch_for_a_large_one(void **state)
 {
     struct program *all = program_recorded("parquet_all", PARQUET, 1);
-    struct program *query = program_recorded("parquet_first", PARQUET, 8);
-    assert_true(query->size > 2 * all->size);
+    struct program *query = program_new(PARQUET, 3 * all->size, 1);
+    program_add(query, query->size - BLOCK, BLOCK, IN_TURN);
+    program_add_range(query, 0, 8 * ZC_MIB);
     double usual = play(*state, query, LATENCY).downloaded;
+    assert_true(usual < (double)all->size);
     play_next(*state, all, LATENCY);
     assert_true(play_next(*state, query, LATENCY).downloaded <= usual);
     free(all);
