@@ -41,9 +41,10 @@ static void test_order_and_times(void **state)
     int64_t now = zc_now_ns();
     zc_worker_init(&w, "zc-test");
     zc_worker_pause(&w, true);
+    /* All due times are explicit, so their order does not depend on how long a post takes. */
     assert_true(zc_worker_post(&w, &a.job, now + 2 * SOON));
-    assert_true(zc_worker_post(&w, &b.job, 0));
-    assert_true(zc_worker_post(&w, &c.job, 0));
+    assert_true(zc_worker_post(&w, &b.job, now));
+    assert_true(zc_worker_post(&w, &c.job, now));
     assert_true(zc_worker_post(&w, &b.job, now + LATE)); /* the earlier time applies */
     assert_false(zc_worker_flush(&w, now + SOON));       /* the worker is paused */
     assert_string_equal(log, "");
