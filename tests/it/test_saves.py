@@ -245,9 +245,12 @@ def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
     def unsent():
         return json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]
 
-    wait_for(lambda: all("error" in file or file["left"] for file in unsent()), 90)  # "new" may still be uploading
-    for file in unsent():
+    wait_for(lambda: all(file["size"] != len(GOOD) for file in unsent()), 90, message="a complete save is still staged")
+    assert client.get_object(Bucket=bucket, Key="run/new")["Body"].read() == GOOD
+    for file in unsent():  # the unfinished save, if its recovery record was written before the crash
+        assert file["path"] == "run/ck"
         zc.ok("staged", "drop", again, file["id"])
+    assert client.get_object(Bucket=bucket, Key="run/ck")["Body"].read() == GOOD
 
 
 @pytest.mark.parametrize("size", [4096, 40 * MIB], ids=["small", "in parts"])
