@@ -66,10 +66,11 @@
 #define ZCACHE_CONTROL_SOURCE_REMOVE "/v1/sources/remove"
 
 /* GET lists the staged files, which applications have written and the store does not have yet:
- * {"files": [{"id", "path", "source", "file", "size", "sent", "away", "age_s", "writing", "left",
- * "error"}...]}. "file" is the local staging file. "away" counts the bytes that are missing from
- * the staging file and exist only in the store. "left" is true for a file that an earlier mount
- * left behind. */
+ * {"files": [{"id", "path", "source", "file", "size", "sent", "away", "age_s", "writing",
+ * "uploading", "left", "error"}...]}. "file" is the local staging file. "away" counts the bytes
+ * that are missing from the staging file and exist only in the store. "uploading" is true from the
+ * request to store the file until that succeeds or fails. "left" is true for a file that an earlier
+ * mount left behind. A file with "left" or "error" may be uploading too. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
 /* POST {"id": "..."} uploads one staged file immediately. When the upload is complete, the response

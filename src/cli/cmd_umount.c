@@ -102,8 +102,10 @@ static bool umount_unsent(const char *sock, int64_t now, int64_t *told)
     json_auto_t *v = sock ? zc_client_json(sock, ZCACHE_CONTROL_STAGED, NULL, NULL) : NULL;
     json_array_foreach(json_object_get(v, "files"), i, file)
     {
-        if (zc_json_flag(file, "left") || json_object_get(file, "error"))
-            continue; /* these wait for a person */
+        /* A recovered or failed file waits for the operator, unless the daemon is uploading it. */
+        if ((zc_json_flag(file, "left") || json_object_get(file, "error")) &&
+            !zc_json_flag(file, "uploading"))
+            continue;
         n++;
         bytes += zc_json_count(file, "size");
         sent += zc_json_count(file, "sent");

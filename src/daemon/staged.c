@@ -15,12 +15,12 @@ static int staged_row(void *user, const struct zc_staged_info *i)
     json_t *list = user;
     double age = i->since_ns ? (double)(zc_wall_ns() - i->since_ns) / 1e9 : 0;
     return json_array_append_new(
-        list, json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:o*}", "id", i->id, "path",
+        list, json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:o*}", "id", i->id, "path",
                         zc_json_string(i->path), "source", zc_json_string(i->source), "file",
                         zc_json_string(i->file), "size", (json_int_t)i->size, "sent",
                         (json_int_t)i->sent, "away", (json_int_t)i->nonresident, "age_s",
-                        age > 0 ? age : 0, "writing", i->writing, "left", i->inherited, "error",
-                        *i->error ? zc_json_string(i->error) : NULL));
+                        age > 0 ? age : 0, "writing", i->writing, "uploading", i->uploading, "left",
+                        i->inherited, "error", *i->error ? zc_json_string(i->error) : NULL));
 }
 
 /* ------------------------------------------------------------------ listing without a mount */

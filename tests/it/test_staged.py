@@ -101,6 +101,43 @@ def test_an_unmount_does_not_wait_for_what_a_person_must_decide(zc, own_server, 
     assert stored(own_server, bucket, "f") == b"late"
 
 
+def stage_by_a_crash(zc, p, source, env):
+    m = zc.mount(source, "--writable", "--write-back", env=env)
+    p.fault("slowdown", 1, 0, "PUT")
+    write(m.join("f"), b"late")
+    m.kill()
+    return zc.mount(source, "--writable", "--write-back", env=env, cache=m.cache, point=m.path)
+
+
+def stage_by_a_failed_upload(zc, p, source, env):
+    m = zc.mount(source, "--writable", env=env)
+    p.fault("denied", 1, 0, "PUT")
+    with pytest.raises(OSError):
+        write(m.join("f"), b"late")
+    p.clear()
+    p.fault("slowdown", 1, 0, "PUT")
+    return m
+
+
+@pytest.mark.parametrize("stage, mark", [(stage_by_a_crash, "left"), (stage_by_a_failed_upload, "error")])
+def test_an_unmount_waits_for_every_upload(zc, proxy, new_bucket, stage, mark):
+    """The daemon also uploads files that it has recovered or has failed to upload before. The progress message shows
+    that the command counts them, which suspends its timeout."""
+    p, server = proxy
+    bucket = new_bucket(server)
+    m = stage(zc, p, f"s3://{bucket}", {**server.env(), "AWS_ENDPOINT_URL": p.url})
+    [file] = json.loads(zc.ok("staged", "list", "--json", m).stdout)["files"]
+    assert file[mark]
+    with subprocess.Popen([zc.binary, "umount", m.path], env=zc.env, stderr=subprocess.PIPE, text=True) as umount:
+        said = umount.stderr.readline()
+        p.clear()
+        rest = umount.stderr.read()
+    m.over = True
+    assert "waiting until the store has what was written: 1 file" in said
+    assert umount.returncode == 0, rest
+    assert stored(server, bucket, "f") == b"late"
+
+
 def end_by_command(zc, m):
     said = zc.fails("umount", m.path, words="the store does not have 2 files", status=1).stderr
     assert "cache list --cache-dir " + m.cache in said

@@ -134,6 +134,13 @@ static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
     }
 }
 
+/* Returns true if a commit of the file has been requested and has not ended. commit.err is set
+ * while the waiters of a failed commit have not been notified. Under the lock. */
+static bool file_is_uploading(const struct zc_staged *f)
+{
+    return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
+}
+
 /* Returns the number of files that are still being uploaded or promoted, and their size in *bytes.
  * The caller holds the stage's lock. */
 static unsigned finish_remaining(struct zc_stage *s, const struct zc_stage_source *src,
@@ -143,10 +150,7 @@ static unsigned finish_remaining(struct zc_stage *s, const struct zc_stage_sourc
     *bytes = 0;
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
-        /* commit.err is set while the waiters of a failed commit have not been notified. */
-        bool waits =
-            (!src || f->source == src) && (f->change.wanted > f->change.stored || f->commit.kind ||
-                                           f->commit.err || promote_is_due(f));
+        bool waits = (!src || f->source == src) && (file_is_uploading(f) || promote_is_due(f));
         n += waits;
         *bytes += waits ? f->size : 0;
         pthread_mutex_unlock(&f->lock);
@@ -330,6 +334,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .nonresident = spans_nonresident_bytes(&f->spans),
                                .since_ns = f->time.dirty_ns,
                                .writing = f->writers > 0,
+                               .uploading = file_is_uploading(f),
                                .inherited = f->inherited,
                                .error = error};
     bool unsent = file_is_unsent(f);

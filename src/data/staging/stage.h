@@ -301,6 +301,7 @@ struct zc_staged_info {
     uint64_t nonresident; /* bytes that are not resident, which only the store has */
     int64_t since_ns;     /* time of the oldest unsent change, since the epoch; 0: there is none */
     bool writing;         /* the file is open for writing */
+    bool uploading;       /* a commit has been requested and has not ended */
     bool inherited;       /* an earlier mount left the file behind */
     const char *error;    /* error message of the last commit, or "" */
 };
@@ -308,8 +309,8 @@ struct zc_staged_info {
 int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_staged_info *i),
                   void *user);
 /* Like zc_stage_each, but reads the recovery records in a staging directory, so it works in any
- * process and without a mount. Leaves `sent`, `away`, `writing` and `left` zero, and skips
- * unreadable records. */
+ * process and without a mount. Leaves `sent`, `nonresident`, `writing`, `uploading` and
+ * `inherited` zero, and skips unreadable records. */
 int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                      void *user);
 /* Returns true if a staged file at this path is fully uploaded and about to be promoted to the
