@@ -236,9 +236,11 @@ int64_t space_timeout_ns(const struct zc_staged *f)
 static int space_try_take(struct zc_staged *f, uint64_t bytes)
 {
     struct zc_stage *s = f->stage;
-    evict_all_spans(s);
-    /* Checked first, so that space which is freed in between is not missed. */
+    evict_all_spans(s); /* also starts the uploads that can free space */
+    /* Checked before the last eviction and the reservation, so that they find the space of any
+     * upload that has completed by then. An eviction frees one run of spans, and may leave more. */
     bool expected = !atomic_load(&s->stopping) && space_is_expected(s, f, false);
+    expected = evict_all_spans(s) > 0 || expected;
     int r = zc_cache_reserve_external(s->cfg.cache, bytes);
     return r == -ENOSPC && expected ? -EAGAIN : r;
 }
@@ -248,17 +250,20 @@ static int space_wait_and_take(struct zc_staged *f, uint64_t bytes)
     struct zc_stage *s = f->stage;
     int64_t timeout = space_timeout_ns(f);
     int64_t until = zc_now_ns() + timeout;
-    bool waits = !stage_is_thread(s); /* the worker promotes files, so it cannot wait for that */
+    bool may_wait = !stage_is_thread(s); /* the worker promotes files, so it cannot wait for that */
+    bool waits = may_wait;
     for (;;) {
         int r = zc_cache_reserve_external(s->cfg.cache, bytes);
         if (r != -ENOSPC || atomic_load(&s->stopping))
             return r;
-        if (evict_all_spans(s) > 0)
+        if (evict_all_spans(s) > 0) {
             until = zc_now_ns() + timeout;
-        else if (!waits || zc_now_ns() >= until)
+            waits = may_wait; /* other writers may take the freed space, and start more uploads */
+        } else if (!waits || zc_now_ns() >= until) {
             return r;
-        else /* Try once more even if no space is expected, as some may just have been freed. */
+        } else { /* Try once more even if no space is expected, as some may just have been freed. */
             waits = space_is_expected(s, f, true);
+        }
     }
 }
 

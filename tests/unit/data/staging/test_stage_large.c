@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/syscall.h>
 
 #define SIZE (9 * ST_PART + 777)
 
@@ -55,9 +56,10 @@ static bool reads(struct zc_staged *f, unsigned n, uint64_t off, size_t len)
     assert_true(r >= 0);
     assert_int_equal(pread(zc_staged_fd(f), is, len, (off_t)off), len);
     for (uint64_t at = gap.from; r > 0 && at < gap.to;) {
-        ST_UNTIL(zc_object_in_file(gap.o, at, gap.to - at) ||
+        /* While the cache is full, the bytes arrive in memory instead of the backing file. */
+        ssize_t k;
+        ST_UNTIL((k = zc_object_read(gap.o, is + (at - off), at, gap.to - at)) != -EAGAIN ||
                  (zc_object_prefetch(gap.o, at, gap.to - at, 0), false));
-        ssize_t k = zc_object_read(gap.o, is + (at - off), at, gap.to - at);
         assert_true(k > 0);
         at += (uint64_t)k;
     }
@@ -140,8 +142,8 @@ static void test_no_copies(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = open_large(w, "x");
+    w->store->no_copies = true; /* before the write, which may start to copy parts */
     assert_int_equal(st_write(f, 1, SIZE, 1000), 0);
-    w->store->no_copies = true;
     assert_int_equal(st_commit(f, ZC_COMMIT_NOW), 0);
     assert_true(st_has(w->store, "x", 1, 0, SIZE + 1000));
     assert_true(got(w->store) >= SIZE);
@@ -289,7 +291,11 @@ static void test_long_stream(void **state)
     assert_int_equal(st_write(f, 3, size, 10), -EFBIG);
     st_leave(f);
     ST_UNTIL(w.settled == 1);
+    st_close(&w); /* the next file needs the whole cache, so this one's space must be free */
+
     /* Even with growing parts, the file size has a limit. */
+    st_open(&w, dir, 13 * ST_PART, false);
+    w.store->be.traits.write_part_max = 8 * ST_PART;
     f = st_new(&w, "longer");
     stream(f, 3, 0, 44 * ST_PART);
     assert_int_equal(st_write(f, 3, 46 * ST_PART, 10), -EFBIG);
@@ -380,12 +386,100 @@ static void test_pressed_once(void **state)
     zc_staged_discard(g);
     st_leave(g);
     assert_int_equal(st_commit(f, ZC_COMMIT_NOW), 0);
+    ST_UNTIL(w.src.requests == 0); /* the discarded file's BEGIN may still be in flight */
     unsigned begun = st_ops(w.store, ZC_OP_BEGIN);
     stream(f, 5, 0, 5 * ST_PART);
     usleep(20000);
     assert_int_equal(st_ops(w.store, ZC_OP_BEGIN), begun);
     st_leave(f);
     st_close(&w);
+}
+
+static const struct zc_backend_ops *store_ops;
+
+/* Returns only when the store has answered, as if the caller were preempted for that long. */
+static void submit_and_wait(struct zc_backend *be, struct zc_req *req)
+{
+    store_ops->submit(be, req);
+    usleep(50000);
+}
+
+static void complete_at_once(struct st_store *s)
+{
+    static struct zc_backend_ops ops;
+    store_ops = s->be.ops;
+    ops = *store_ops;
+    ops.submit = submit_and_wait;
+    s->be.ops = &ops;
+}
+
+/* The uploads that a full cache starts can complete before the writer checks for uploads in flight.
+ * Their space is available then, although nothing is left to wait for. */
+static void test_parts_complete_at_once(void **state)
+{
+    struct st_world *old = *state, w;
+    char dir[300];
+    snprintf(dir, sizeof(dir), "%s/fast", old->dir);
+    st_open(&w, dir, 8 * ST_PART, true);
+    complete_at_once(w.store);
+    struct zc_staged *f = st_new(&w, "x");
+    assert_int_equal(st_write(f, 3, 0, 6 * ST_PART), 0);
+    assert_int_equal(st_ops(w.store, ZC_OP_BEGIN), 0);
+    int r = zc_staged_try_reserve(f, 10 * ST_PART);
+    assert_true(r == 0 || r == -EAGAIN);
+    assert_int_equal(st_write(f, 3, 6 * ST_PART, 4 * ST_PART), 0);
+    assert_int_equal(st_commit(f, ZC_COMMIT_NOW), 0);
+    assert_true(st_has(w.store, "x", 3, 0, 10 * ST_PART));
+    st_leave(f);
+    st_close(&w);
+}
+
+/* A file that is closed during the next eviction, and whose upload then takes a while. */
+static struct {
+    struct zc_staged *_Atomic file;
+    struct st_store *store;
+    pthread_t thread;
+} closing;
+
+static void *release_later(void *store)
+{
+    usleep(300000);
+    st_hold(store, false);
+    return NULL;
+}
+
+/* Overrides the call that evicts spans. */
+int fallocate(int fd, int mode, off_t off, off_t len)
+{
+    struct zc_staged *file = atomic_exchange(&closing.file, NULL);
+    if (file) {
+        st_hold(closing.store, true);
+        st_leave(file);
+        assert_int_equal(pthread_create(&closing.thread, NULL, release_later, closing.store), 0);
+    }
+    return (int)syscall(SYS_fallocate, fd, mode, off, len);
+}
+
+/* A writer that has found no upload to wait for still waits for one that starts while it evicts. */
+static void test_upload_starts_during_eviction(void **state)
+{
+    struct st_world *old = *state, w;
+    char dir[300];
+    snprintf(dir, sizeof(dir), "%s/late", old->dir);
+    st_open(&w, dir, 8 * ST_PART, true);
+    complete_at_once(w.store);
+    struct zc_staged *f = st_new(&w, "f"), *g = st_new(&w, "g");
+    assert_int_equal(st_write(g, 4, 0, ST_PUT), 0);
+    assert_int_equal(st_write(f, 3, 0, 4 * ST_PART), 0);
+    closing.store = w.store;
+    closing.file = g;
+    int r = zc_staged_reserve(f, 9 * ST_PART); /* needs its own uploaded parts' space, and g's */
+    assert_null(closing.file);
+    pthread_join(closing.thread, NULL);
+    zc_staged_discard(f);
+    st_leave(f);
+    st_close(&w);
+    assert_int_equal(r, 0);
 }
 
 /* The range of the last sync_file_range call, which this test overrides. */
@@ -506,11 +600,23 @@ static void test_length_first(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ST_TEST(test_append),       ST_TEST(test_change),         ST_TEST(test_no_change),
-        ST_TEST(test_no_copies),    ST_TEST(test_source_changed), ST_TEST(test_stream),
-        ST_TEST(test_stream_left),  ST_TEST(test_change_left),    ST_TEST(test_write_back),
-        ST_TEST(test_pressed_once), ST_TEST(test_only_grows),     ST_TEST(test_any_order),
-        ST_TEST(test_disk_begins),  ST_TEST(test_long_stream),    ST_TEST(test_length_first),
+        ST_TEST(test_append),
+        ST_TEST(test_change),
+        ST_TEST(test_no_change),
+        ST_TEST(test_no_copies),
+        ST_TEST(test_source_changed),
+        ST_TEST(test_stream),
+        ST_TEST(test_stream_left),
+        ST_TEST(test_change_left),
+        ST_TEST(test_write_back),
+        ST_TEST(test_pressed_once),
+        ST_TEST(test_parts_complete_at_once),
+        ST_TEST(test_upload_starts_during_eviction),
+        ST_TEST(test_only_grows),
+        ST_TEST(test_any_order),
+        ST_TEST(test_disk_begins),
+        ST_TEST(test_long_stream),
+        ST_TEST(test_length_first),
     };
     zc_log_set_level(ZC_LOG_ERR);
     return cmocka_run_group_tests(tests, NULL, NULL);
