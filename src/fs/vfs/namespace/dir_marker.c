@@ -78,6 +78,8 @@ static void marker_write(struct zc_job *job, bool ending)
     bool quiesced = v->cfg.stage && zc_stage_is_quiesced(v->cfg.stage);
     bool later = quiesced && !ending &&
                  zc_worker_post(&v->dir_worker, job, zc_now_ns() + MARKER_QUIESCED_RETRY_NS);
+    /* The worker also refuses the job if the handover has just failed and an unmount has begun. */
+    quiesced = quiesced && zc_stage_is_quiesced(v->cfg.stage);
     if (!later)
         v->markers++;
     pthread_mutex_unlock(&v->ops_lock);
