@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cachetest.h"
 
+#include "data/cache/cache_priv.h"
 #include "unit.h"
 
 #include <errno.h>
 #include <ftw.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -92,6 +94,12 @@ struct zc_cache *ct_open(const struct zc_cache_config *cfg)
 static void ct_path(unsigned n, char out[32])
 {
     snprintf(out, 32, "dir%u/file%u", n % 10, n);
+}
+
+void ct_crash(struct zc_cache *c)
+{
+    index_flush(c->index);
+    kill(getpid(), SIGKILL);
 }
 
 struct zc_objid ct_id(unsigned n, uint64_t size)
@@ -182,6 +190,14 @@ int ct_check(struct zc_cache *c, unsigned n, uint64_t size)
     }
     zc_cobj_release(c, o);
     return r;
+}
+
+uint64_t ct_unverified(struct zc_cache *c)
+{
+    pthread_mutex_lock(&c->lock);
+    uint64_t n = c->unverified;
+    pthread_mutex_unlock(&c->lock);
+    return n;
 }
 
 struct zc_cache_stats ct_get_stats(struct zc_cache *c)

@@ -23,6 +23,8 @@ unsigned ct_count(const char *dir);
 struct zc_cache_config ct_config(const char *dir);
 /* Opens a cache, or fails the test. */
 struct zc_cache *ct_open(const struct zc_cache_config *cfg);
+/* Kills this process once the index has committed all queued records. Call it in a child. */
+void ct_crash(struct zc_cache *c);
 
 struct zc_objid ct_id(unsigned n, uint64_t size);
 /* Stores the path of the backing file of the complete object n. */
@@ -44,6 +46,8 @@ int ct_checked(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk);
 /* Checks the data of object n. Returns 1 if it is complete and correct, 0 if it is missing or the
  * cache rejected it, and -EILSEQ if the cache returned a wrong byte. */
 int ct_check(struct zc_cache *c, unsigned n, uint64_t size);
+/* Returns the number of objects that still await verification after an unclean shutdown. */
+uint64_t ct_unverified(struct zc_cache *c);
 struct zc_cache_stats ct_get_stats(struct zc_cache *c);
 /* Wraps the result in a compound literal, because clang can read atomic members only from an
  * lvalue. */

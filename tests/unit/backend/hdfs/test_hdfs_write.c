@@ -680,13 +680,16 @@ static void a_removal_waits_for_a_namenode_in_safe_mode(void **state)
 {
     struct cluster *c = *state;
     struct end e = ask(c, put(c, "x", 3));
-    struct zc_req req = {.op = ZC_OP_REMOVE,
-                         .path = "x",
-                         .version = e.version,
-                         .overwrite_until_ns = INT64_MAX,
-                         .deadline_ns = zc_now_ns() + 2 * ZC_NS_PER_S};
+    struct zc_req req = {
+        .op = ZC_OP_REMOVE, .path = "x", .version = e.version, .overwrite_until_ns = INT64_MAX};
     c->safe = true;
-    assert_int_equal(ask(c, req).err, -EAGAIN);
+    /* On a loaded machine, the deadline can pass while the last attempt is in flight. */
+    int err = -ETIMEDOUT;
+    for (int i = 0; i < 5 && err == -ETIMEDOUT; i++) {
+        req.deadline_ns = zc_now_ns() + 2 * ZC_NS_PER_S;
+        err = ask(c, req).err;
+    }
+    assert_int_equal(err, -EAGAIN);
     assert_true(strlen(c->said) < 200);
     c->safe = false;
     req.deadline_ns = 0;

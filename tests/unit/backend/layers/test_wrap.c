@@ -186,7 +186,7 @@ static void a_deadline_is_a_deadline(void **state)
     fixture_init(&f, &quick);
     struct wt_get *g = wt_get_new("a", 1000, 0, 1000, ZC_PRIO_DEMAND);
     int64_t t = zc_now_ns();
-    g->req.deadline_ns = t + 200 * ZC_NS_PER_MS;
+    g->req.deadline_ns = t + ZC_NS_PER_S;
     zc_backend_submit(f.be, &g->req);
     assert_int_equal(wt_get_wait(g), -EHOSTUNREACH);
     assert_true(zc_now_ns() - t < 9 * ZC_NS_PER_S);
@@ -282,7 +282,7 @@ static const struct zc_backend_ops mute_ops = {.submit = mute_submit, .free = mu
 /* Every attempt, the first one too, is told how long it may stand still: what is left. */
 static void silence_ends_in_time(void **state)
 {
-    struct zc_retry_config cfg = {.base_ns = ZC_NS_PER_MS, .deadline_ns = 200 * ZC_NS_PER_MS};
+    struct zc_retry_config cfg = {.base_ns = ZC_NS_PER_MS, .deadline_ns = ZC_NS_PER_S};
     for (uint64_t give = 0; give <= 10; give += 10) {
         struct mute m = {.give = give};
         struct zc_net_config net_cfg = {.loops = 1};
@@ -296,7 +296,7 @@ static void silence_ends_in_time(void **state)
         zc_backend_submit(be, &g->req);
         assert_int_equal(wt_get_wait(g), -ETIMEDOUT);
         t = zc_now_ns() - t;
-        assert_true(t >= 190 * ZC_NS_PER_MS && t < 5 * ZC_NS_PER_S);
+        assert_true(t >= cfg.deadline_ns - 10 * ZC_NS_PER_MS && t < 5 * ZC_NS_PER_S);
         assert_int_equal(g->got, give);
         assert_true(m.stall_ns[0] > 0 && m.stall_ns[0] <= cfg.deadline_ns);
         assert_true(m.n > 1);

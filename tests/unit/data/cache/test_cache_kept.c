@@ -30,8 +30,7 @@ static void crash(const struct zc_cache_config *cfg, unsigned n, uint64_t size)
         struct zc_cache *c = ct_open(cfg);
         for (unsigned i = 0; i < n; i++)
             ct_put_all(c, i, size);
-        usleep(200000); /* let the index's writer commit */
-        kill(getpid(), SIGKILL);
+        ct_crash(c);
     }
     waitpid(pid, NULL, 0);
 }

@@ -173,8 +173,7 @@ static void crash_with(const struct zc_cache_config *cfg, unsigned from, unsigne
         struct zc_cache *c = ct_open(cfg);
         for (unsigned i = from; i < from + n; i++)
             ct_put_all(c, i, size);
-        usleep(200000); /* the index's writer is done with it */
-        kill(getpid(), SIGKILL);
+        ct_crash(c);
     }
     waitpid(pid, NULL, 0);
 }
@@ -297,10 +296,7 @@ static void crash_with_zeros(const struct zc_cache_config *cfg, const unsigned *
             for (uint32_t k = 0; k < chunks[i]; k++)
                 zc_cobj_commit(c, o, k, sum);
         }
-        while (zc_cobj_checksum(c, o, chunks[n - 1] - 1, &sum) !=
-               1) /* until the index's writer is done with it */
-            usleep(10000);
-        kill(getpid(), SIGKILL);
+        ct_crash(c);
     }
     waitpid(pid, NULL, 0);
 }
@@ -384,9 +380,10 @@ static void test_checks_by_itself(void **state)
     damage(*state, 3, size);
     c = ct_open(&cfg);
     /* 20 objects of two chunks, three of one */
-    for (int i = 0; i < 500 && ct_stats(c).checked_chunks < 43; i++)
+    for (int i = 0; i < 6000 && ct_stats(c).checked_chunks < 43; i++)
         usleep(10000);
-    usleep(50000);
+    for (int i = 0; i < 6000 && ct_unverified(c) > 0; i++)
+        usleep(10000);
     for (unsigned n = 0; n < 20; n++)
         assert_int_equal(zc_cache_has(c, ct_id(n, size)), n != 3);
     zc_cache_close(c);

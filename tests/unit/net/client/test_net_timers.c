@@ -10,6 +10,9 @@
 #include <sched.h>
 #include <stdatomic.h>
 
+/* A delay counts from its own call, so a step must outlast any pause between two calls. */
+#define STEP_NS (500 * ZC_NS_PER_MS)
+
 struct fired {
     pthread_mutex_t lock;
     unsigned n, order[8];
@@ -42,9 +45,9 @@ static void timers_fire_in_order(void **state)
     for (unsigned i = 0; i < 6; i++)
         a[i] = (struct timer_arg){.f = &f, .id = i};
     int64_t t = zc_now_ns();
-    zc_net_timer(f.net, 0, 60 * ZC_NS_PER_MS, on_timer, &a[3]);
-    zc_net_timer(f.net, 0, 20 * ZC_NS_PER_MS, on_timer, &a[1]);
-    zc_net_timer(f.net, 0, 40 * ZC_NS_PER_MS, on_timer, &a[2]);
+    zc_net_timer(f.net, 0, 3 * STEP_NS, on_timer, &a[3]);
+    zc_net_timer(f.net, 0, STEP_NS, on_timer, &a[1]);
+    zc_net_timer(f.net, 0, 2 * STEP_NS, on_timer, &a[2]);
     zc_net_timer(f.net, 0, 0, on_timer, &a[0]);
     zc_net_timer(f.net, 0, 100 * ZC_NS_PER_S, on_timer, &a[5]);
     for (unsigned n = 0; n < 4;) {
@@ -53,7 +56,7 @@ static void timers_fire_in_order(void **state)
         n = f.n;
         pthread_mutex_unlock(&f.lock);
     }
-    assert_true(zc_now_ns() - t >= 60 * ZC_NS_PER_MS);
+    assert_true(zc_now_ns() - t >= 3 * STEP_NS);
     zc_net_free(f.net);
     assert_int_equal(f.n, 5);
     for (unsigned i = 0; i < 4; i++) {
