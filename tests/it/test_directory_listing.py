@@ -135,14 +135,16 @@ def test_the_first_names_come_with_the_first_page(zc):
 
 
 def test_names_take_little_memory(zc):
-    count = 60_000
-    with GeneratedStore(2, count) as store:
+    count, directories = 60_000, 5
+    with GeneratedStore(1 + directories, count) as store:
         m = zc.mount("s3://bucket", server=store)
         # The first listing allocates buffers and other one-time memory, which the measurement excludes.
         assert len(os.listdir(m.join("d00000"))) == count
         before = memory(m)
-        assert len(os.listdir(m.join("d00001"))) == count
-        assert memory(m) - before < 100 * count, (memory(m) - before) / count
+        # Later listings may still add megabytes of buffers on other threads, so one directory is too small a sample.
+        for i in range(1, 1 + directories):
+            assert len(os.listdir(m.join(f"d{i:05}"))) == count
+        assert (memory(m) - before) / (directories * count) < 100
 
 
 def test_a_listing_that_breaks_off_is_no_shorter_folder(zc):

@@ -2,6 +2,7 @@
 """Tests of a daemon whose own files (socket, log, lock, cache) are removed or replaced while it runs, for example by a
 /tmp cleaner, a logout or `rm -rf`."""
 
+import errno
 import os
 import shutil
 import socket
@@ -19,7 +20,17 @@ PLACE = "ZCACHE_RUN_DIR"
 
 
 def remove(path):
-    (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
+    """Removes a file or a tree. The daemon may restore its lock file or socket before the directory is gone."""
+    def is_removed():
+        try:
+            (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
+        except OSError as e:
+            if e.errno != errno.ENOTEMPTY:
+                raise
+            return False
+        return True
+
+    wait_for(is_removed, message=f"{path} is still not empty")
 
 
 @pytest.fixture(scope="module")

@@ -35,8 +35,9 @@ def write_twice(m, path):
 
 def write_at_once(m, path):
     """Writes the file a second time while the first upload is still in progress."""
-    t = later(0.3, lambda: write(path, b"SECOND"))
-    write(path, b"first")
+    with open(path, "wb", buffering=0) as f:
+        f.write(b"first")
+        t = later(0.3, lambda: write(path, b"SECOND"))  # not earlier, or the two writes could interleave
     t.join()
 
 
