@@ -3,7 +3,7 @@ if get_option('b_sanitize') == 'thread'
 endif
 
 # The membership simulation on a virtual clock. Its default of 1,000 nodes takes minutes, and 10,000 nodes (--long) take
-# an hour; `scripts/test full` runs both. Sanitizer builds are much slower and use fewer nodes.
+# hours. Sanitizer builds are much slower and use fewer nodes.
 sim_nodes = get_option('b_sanitize') == 'none' ? '200' : '30'
 sim_exe = executable('sim', 'sim.c', 'simnet.c', dependencies: [member_dep, math_dep])
 test('sim', sim_exe, suite: 'sim', args: ['--nodes', sim_nodes], timeout: 900,
