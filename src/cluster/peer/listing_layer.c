@@ -3,9 +3,8 @@
  * The backend wrapper that requests listing pages from the directory's owner, which is the
  * best-ranked node that has the source with the same credentials.
  *
- * The requester alone decides which page is recent enough. A page must be younger than the caller's
- * limit, this source's mount, and the last change of the directory that this node knows of. An
- * owner that has missed a notice therefore cannot return an outdated page.
+ * A page must be younger than the caller's limit, this source's mount, and the last change of the
+ * directory that this node knows of, because the owner may have missed its notice.
  *
  * After any failure the wrapper lists the store, so errors always come from its own credentials.
  */
@@ -96,6 +95,12 @@ static void lists_from_store(struct lists_req *r)
     zc_backend_submit(r->base.layer->inner, &r->base.in);
 }
 
+static int64_t lists_last_change(const struct lists_req *r)
+{
+    const struct zc_peer *p = lists_of(r->base.layer)->p;
+    return zc_change_times_last(p->changes, r->query.source, r->query.path);
+}
+
 static void lists_handle_response(struct lists_req *r, const struct zc_buf *response)
 {
     struct zc_result page = {0};
@@ -104,7 +109,8 @@ static void lists_handle_response(struct lists_req *r, const struct zc_buf *resp
     if (!response->failed)
         status =
             peer_listing_decode_response(response->p, response->len, r->query.kind, &page, &age_ns);
-    if (status == LISTING_PENDING) {
+    /* After a change the owner would start again, and might never finish in a busy directory. */
+    if (status == LISTING_PENDING && lists_last_change(r) <= r->oldest_ns) {
         zc_layer_wait(&r->base, r->owner.is_self ? LISTS_POLL_NS : 0, lists_ask);
     } else if (status == LISTING_READY && zc_backend_accept_page(r->base.layer->inner, &page)) {
         page.listed_ns = age_ns ? ZC_MAX(r->sent_ns - age_ns, r->oldest_ns) : 0;
@@ -179,7 +185,7 @@ static void lists_begin(struct zc_layer_req *base)
     struct lists_req *r = zc_container_of(base, struct lists_req, base);
     struct lists *l = lists_of(base->layer);
     r->query = lists_query(l, &base->in);
-    int64_t changed_ns = zc_change_times_last(l->p->changes, r->query.source, r->query.path);
+    int64_t changed_ns = lists_last_change(r);
     int64_t now = zc_now_ns();
     r->oldest_ns = ZC_MAX(now - base->in.max_age_ns, ZC_MAX(changed_ns, l->mounted_ns));
     r->give_up_ns = now + LISTS_PATIENCE_NS;

@@ -6,6 +6,7 @@
  * then repeated. The requester can thus distinguish a slow store from an unresponsive owner.
  */
 #include "cluster/peer/listing_owner.h"
+#include "backend/change_times.h"
 #include "cluster/peer/peer_priv.h"
 
 #define OWNER_HOLD_NS (400 * ZC_NS_PER_MS)
@@ -75,13 +76,24 @@ void peer_listings_publish(struct listing_source *source, struct listing_page *p
     pthread_mutex_unlock(&all->lock);
 }
 
+/* Finds a page that is also newer than the last change that this node knows of. The requester's
+ * limit alone would accept an older page if this node's clock is slower or was suspended. Under the
+ * lock. */
+static struct listing_page *owner_find_page(struct peer_listings *all, struct listing_query query,
+                                            int64_t now_ns, size_t *offset)
+{
+    int64_t changed_ns = zc_change_times_last(all->p->changes, query.source, query.path);
+    query.max_age_ns = ZC_MIN(query.max_age_ns, now_ns - changed_ns - 1);
+    return peer_listing_cache_find(&all->cache, &query, now_ns, offset);
+}
+
 struct listing_page *peer_listings_query(struct peer_listings *all,
                                          const struct listing_query *query, int64_t now_ns,
                                          struct zc_buf *response)
 {
     size_t offset;
     pthread_mutex_lock(&all->lock);
-    const struct listing_page *page = peer_listing_cache_find(&all->cache, query, now_ns, &offset);
+    const struct listing_page *page = owner_find_page(all, *query, now_ns, &offset);
     owner_encode(page, offset, now_ns, response);
     struct listing_page *added = page ? NULL : peer_listing_cache_add(&all->cache, query, now_ns);
     pthread_mutex_unlock(&all->lock);
@@ -186,7 +198,7 @@ static struct owner_fill *owner_answer(struct listing_source *source,
     struct peer_listings *all = source->all;
     int64_t now = zc_now_ns();
     size_t offset;
-    struct listing_page *page = peer_listing_cache_find(&all->cache, query, now, &offset);
+    struct listing_page *page = owner_find_page(all, *query, now, &offset);
     struct owner_fill *fill = page ? NULL : owner_fill_new(source, query, now);
     if (fill)
         page = fill->page;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of relayed notices and shared listings among real peer servers with a static membership. */
+#include "backend/change_times.h"
 #include "cluster/peer/listing_wire.h"
 #include "cluster/peer/notice.h"
 #include "cluster/peer/notice_relay.h"
@@ -427,6 +428,48 @@ static void a_listing_in_flight_does_not_hide_a_change(void **state)
     list_everywhere();
 }
 
+/* Either side's knowledge of a change suffices. To the owner, a requester with a faster clock looks
+ * like one that has missed the change. */
+static void freshness_needs_no_agreement_of_clocks(void **state)
+{
+    static const struct {
+        unsigned informed_rank;
+        bool in_flight;
+    } cases[] = {{0, false}, {0, true}, {2, false}, {2, true}};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct listing before, after;
+        mount_source(&nodes[ranked(1)], false); /* it rejects the pages of earlier cases */
+        outlast_travel_time();
+        store_held = NULL;
+        list_and_hold(&before);
+        if (!cases[i].in_flight)
+            store_answer(store_held, 99);
+        outlast_travel_time();
+        struct zc_peer *informed = nodes[ranked(cases[i].informed_rank)].peer;
+        zc_change_times_note(informed->changes, "s", "d/file", ZC_CHANGED_NAME);
+        list_start(&after, ranked(2));
+        outlast_travel_time();
+        if (cases[i].in_flight)
+            store_answer(store_held, 99);
+        list_wait(&before);
+        assert_int_equal(list_wait(&after), 1);
+    }
+}
+
+static void a_change_ends_the_wait_for_a_slow_listing(void **state)
+{
+    struct listing l;
+    struct zc_peer *requester = nodes[ranked(1)].peer;
+    outlast_travel_time();
+    list_and_hold(&l);
+    zc_change_times_note(requester->changes, "s", "d/file", ZC_CHANGED_NAME);
+    zc_change_times_note(nodes[ranked(0)].peer->changes, "s", "d/file", ZC_CHANGED_NAME);
+    int64_t outcome = list_wait(&l);
+    store_answer(store_held, 99);
+    assert_int_equal(outcome, 1);
+    assert_int_equal(requester->stats.listing_pages_in, 0);
+}
+
 static void listings_stay_with_their_credentials(void **state)
 {
     for (unsigned i = 0; i < NODES; i++)
@@ -525,6 +568,8 @@ int main(void)
         T(a_change_or_mount_costs_one_listing),
         T(concurrent_listings_wait_for_a_slow_store),
         T(a_listing_in_flight_does_not_hide_a_change),
+        T(freshness_needs_no_agreement_of_clocks),
+        T(a_change_ends_the_wait_for_a_slow_listing),
         T(listings_stay_with_their_credentials),
         T(a_page_from_replaced_credentials_is_discarded),
         T(a_silent_owner_is_bypassed),
