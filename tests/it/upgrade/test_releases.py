@@ -7,6 +7,7 @@ import glob
 import os
 import shutil
 import subprocess
+import time
 
 import pytest
 from servers import s3
@@ -136,7 +137,8 @@ def test_barriers_in_a_cluster_with_a_relay(zc, release, store):
     for step, writer in enumerate([nodes[1], nodes[0], nodes[2]]):
         with open(writer.join(f"d/step-{step}"), "wb") as f:
             f.write(make_bytes(100, step))
-        assert all(f"step-{step}" in os.listdir(node.join("d")) for node in nodes)
+        stale = [i for i, node in enumerate(nodes) if f"step-{step}" not in os.listdir(node.join("d"))]
+        assert not stale, f"step {step}: {zc.log_tail()}"
     assert any(node.status()["cluster"]["peer"]["notices_relayed"] for node in nodes[1:])
 
 
@@ -158,6 +160,9 @@ def test_staged_files(zc, release, store):
     first = release.mount(source, "--writable", "--write-back", env=env)
     for method in "PUT", "POST":
         faults.fault("slowdown", 1, 0, method + " /")
+    if release.binary.endswith("a56782e"):
+        # Its records name no base version, so an object is replaced only if the store's whole seconds prove it older.
+        time.sleep(3)
     for name, data in written.items():
         with open(first.join(name), "wb") as f:
             f.write(data)
