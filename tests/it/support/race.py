@@ -37,6 +37,7 @@ DEAD = ["ENOTCONN", "ECONNABORTED"]
 NOT_EMPTY = ["ENOTEMPTY", "EEXIST"]  # POSIX allows either error for a directory that is not empty.
 TAKEN, SENT = -1, -2  # Reserved descriptor slots that hold the state of a link or write between its two atomic steps.
 PAGE = 4096
+LINK_SUFFIX = ".rclonelink"
 
 
 def short(value: object) -> str:
@@ -87,6 +88,9 @@ class Model:
 
     def tree(self) -> dict[str, str | None]:
         return {path: self.nodes[node] for path, node in self.names.items() if path}
+
+    def is_link(self, node: int) -> bool:
+        return (self.nodes[node] or "").startswith("->")
 
     def crashed(self, node: int) -> set[str | None]:
         """Returns the contents that an inode may have after a daemon crash. Changes that no close or fsync has
@@ -389,16 +393,22 @@ def resolved_before_rename(state: Model, call: Call) -> set[Call]:
 
 
 def interrupted_rename(before: Model, call: Call) -> list[Model]:
-    """Returns the state, if any, in which a crash has interrupted a file rename and left both names. Some stores
-    rename by copying and then deleting. If the latest data had not been uploaded yet, the old name holds an earlier
-    version."""
+    """Returns the states in which a crash has interrupted a file rename and left both names. Some stores rename by
+    copying and then deleting. If the latest data had not been uploaded yet, the old name holds an earlier version.
+    If a file replaces a link or vice versa, both may remain, because they are stored under different names."""
     both = type(before)(before)
     if call[0] != "rename" or result(both, call) is not None or call[1] in both.names:
         return []
     if both.nodes[both.names[call[2]]] is None:
         return []
     both.stale |= {both.add(call[1], "")}
-    return [both]
+    states = [both]
+    old, new = before.names.get(call[2]), both.names[call[2]]
+    if old is not None and before.is_link(old) != both.is_link(new):
+        twins = type(before)(both)
+        twins.names[call[2]], twins.names[call[2] + LINK_SUFFIX] = (new, old) if before.is_link(old) else (old, new)
+        states.append(twins)
+    return states
 
 
 class Play:

@@ -4,11 +4,13 @@ confirmed write may be lost, the store never shows half a file, and the next mou
 
 KILLS sets the number of kills per case, and ZCACHE_MODEL_SEED the random seed."""
 
+import itertools
 import os
 import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import race
@@ -39,6 +41,7 @@ class Crashes(race.Play):
         os.mkdir(self.mount.join("top"))
         super().__init__([self.mount.join("top")] * 3, SEED)
         self.store = folder_of(place.source, place) / "top"
+        self.replacements = itertools.count()
 
     def start_daemon(self):
         return self.place.mount(self.zc, *self.options, point=self.where[0], cache=self.where[1])
@@ -59,6 +62,9 @@ class Crashes(race.Play):
         wait_for(lambda: any(state.leaves(self.disk.tree()) for state in fit), patience, message="\n".join(
             [*self.story[-24:], f"the next mount shows {race.short(self.disk.tree())}",
              *(f"and not {race.short(state.tree())}" for state in fit)]))
+        for path in self.disk.tree():
+            if path.endswith(race.LINK_SUFFIX):  # see race.interrupted_rename
+                os.unlink(self.mount.join(f"top/{path}"))
         tree = self.disk.tree()
         files = {path: text for path, text in tree.items() if text is not None}
         wait_for(lambda: stored(self.store) == files, 20, message="\n".join(
@@ -79,10 +85,11 @@ class Crashes(race.Play):
         if same:
             time.sleep(1.1)
             path = self.random.choice(sorted(same))
-            self.place.put(f"top/{path}", b"newer")
+            newer = f"newer{next(self.replacements)}"  # Equal bytes would be the same version.
+            self.place.put(f"top/{path}", newer.encode())
             self.story.append(f"  another machine replaces {path}")
             for state in fit:
-                state.nodes[state.names[path]] = "newer"
+                state.nodes[state.names[path]] = newer
                 state.publish(state.names[path])
 
 
@@ -94,6 +101,33 @@ def test_the_daemon_is_killed(case, zc):
         play.run(play.scripts())
         play.crash()
     assert play.mount.umount().returncode == 0
+
+
+@pytest.mark.parametrize(("source", "target"), [("file", "link"), ("link", "file")])
+def test_a_crash_between_a_file_and_a_link(zc, proxy, new_bucket, source, target):
+    """The rename needs two requests. A crash between them loses nothing, and the next mount can clean up."""
+    faults, server = proxy
+    bucket = new_bucket(server, {"file": b"data", "link" + race.LINK_SUFFIX: b"elsewhere"})
+    env = {**server.env(), "AWS_ENDPOINT_URL": faults.url}
+
+    def keys():
+        return {entry["Key"] for entry in server.client().list_objects_v2(Bucket=bucket)["Contents"]}
+
+    first = zc.mount(f"s3://{bucket}", "--writable", env=env)
+    faults.fault("slowdown", 1, 0, "DELETE /")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(os.rename, first.join(source), first.join(target))
+        try:
+            wait_for(lambda: {target, target + race.LINK_SUFFIX} <= keys())
+        finally:
+            first.kill()
+    second = zc.mount(first.source, "--writable", server=server, point=first.path, cache=first.cache)
+    leftover = second.join(target + race.LINK_SUFFIX)
+    assert second.read(target) == b"data" and os.readlink(leftover) == "elsewhere"
+    os.unlink(leftover)
+    os.rename(second.join(source), second.join(target))
+    assert os.listdir(second) == [target]
+    assert keys() == {target + race.LINK_SUFFIX * (source == "link")}
 
 
 # ------------------------------------------------------------ programs
