@@ -8,6 +8,7 @@
 inside() { # ROOT COMMAND...: runs the command in a chroot with its own /proc, /sys and /run
     # shellcheck disable=SC2016
     unshare --mount --pid --fork sh -ec '
+        mount --rbind "$1" "$1" # rpm 4.20 changes the propagation of /, which must be a mount point for that
         mount -t proc proc "$1/proc"
         mount -t sysfs sysfs "$1/sys"
         mount -t tmpfs tmpfs "$1/run"
