@@ -32,6 +32,10 @@ def case(request, work):
     source.stop()
 
 
+class InvisibleWriters(race.Model):
+    truncates_after_close = True
+
+
 class Crashes(race.Play):
     """Random concurrent writers on a mount whose daemon is killed."""
 
@@ -41,6 +45,8 @@ class Crashes(race.Play):
         os.mkdir(self.mount.join("top"))
         super().__init__([self.mount.join("top")] * 3, SEED)
         self.store = folder_of(place.source, place) / "top"
+        self.model = InvisibleWriters if zc.pid_namespace else race.Model
+        self.states = [self.model()]
         self.replacements = itertools.count()
 
     def start_daemon(self):
@@ -71,7 +77,7 @@ class Crashes(race.Play):
             [*self.story[-12:], f"the store has {race.short(stored(self.store))}\nand not {race.short(files)}"]))
         drop_kept(self.zc, self.mount)
         self.run_all("forget")
-        self.states = [race.Model.of(self.disk.tree())]
+        self.states = [self.model.of(self.disk.tree())]
 
     def run_all(self, call):
         for program in self.programs:
