@@ -208,11 +208,13 @@ static bool stream_cut_behind(const struct zc_streams *s, struct stream *stream,
     return true;
 }
 
-/* Merges the streams that `stream` has reached into it. */
+/* Merges the streams that `stream` has reached into it. The slack is that of stream_find, so that
+ * the order of the requests does not matter. */
 static void stream_absorb(struct zc_streams *s, struct stream *stream)
 {
     for (struct stream *other = s->streams; other < s->streams + s->slots; other++) {
-        if (other == stream || !other->used || span_distance(other->read, stream->read) > 0)
+        if (other == stream || !other->used ||
+            span_distance(other->read, stream->read) > stream_slack(stream))
             continue;
         stream->read = span_union(stream->read, other->read);
         stream->requested = span_union(stream->requested, other->requested);

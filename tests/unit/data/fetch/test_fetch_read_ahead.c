@@ -568,6 +568,22 @@ static void perturbed_traces_cost_at_most_a_quarter_more(void **state)
     assert_int_equal(fragile, 0);
 }
 
+/* A short request overtakes a long one, and a gap separates the two. */
+static void a_scan_survives_a_request_that_overtakes(void **state)
+{
+    const uint64_t size = ZC_GIB, head = 128 * ZC_KIB, page = 4 * ZC_KIB;
+    for (uint64_t gap = 1; gap <= BLOCK; gap *= 16) {
+        struct program *p = program_new(PLAIN, size, 2);
+        uint64_t rest = head + KERNEL_READ + page;
+        program_add(p, 0, head, IN_TURN);
+        program_add(p, rest - page, page, IN_TURN);
+        program_add(p, head, KERNEL_READ - gap, IN_TURN);
+        program_add_range(p, rest, 16 * ZC_MIB);
+        assert_true(play(*state, p, LATENCY).downloaded >= 128 * ZC_MIB);
+        free(p);
+    }
+}
+
 /* The kernel requests the window that the application has reached, and the next one. */
 static void heads_of_many_files_cost_at_most_ten_times_their_size(void **state)
 {
@@ -642,6 +658,7 @@ int main(void)
         cmocka_unit_test(whole_tables_cost_later_queries_at_most_one_table),
         cmocka_unit_test(a_small_table_does_not_vouch_for_a_large_one),
         cmocka_unit_test(perturbed_traces_cost_at_most_a_quarter_more),
+        cmocka_unit_test(a_scan_survives_a_request_that_overtakes),
         cmocka_unit_test(heads_of_many_files_cost_at_most_ten_times_their_size),
         cmocka_unit_test(a_whole_file_restores_the_head_start),
         cmocka_unit_test(random_records_have_a_bounded_cost),
