@@ -236,6 +236,7 @@ static void a_thousand_pages_take_a_tenth_of_the_rounds(void **state)
         size_t page = unit_count(100, 1000);
         store_init(&s, namers[i], 1000 * page, page, QUIRK_NONE);
         store_mount(&s, &opened);
+        s.w.v->keep = s.n; /* a smaller directory cache would limit the buffer */
         assert_lists_all(&s, &opened);
         print_message("%s: %u rounds, %u requests\n", s.keys[0], s.rounds, s.requests);
         assert_in_range(s.rounds - VFS_BIG_DIR / page, 1, 96);
