@@ -3,6 +3,7 @@
 store, and the same application verifies that copy."""
 
 import os
+import pathlib
 import subprocess
 import threading
 
@@ -79,13 +80,21 @@ def test_spark(mount, copied):
     write_and_check("spark", python_of("spark"), mount, copied)
 
 
+def restore_links(folder):
+    """Turns the stored form of symbolic links into real ones, as `rclone copy --links` does. Returns the directory."""
+    for stored in list(pathlib.Path(folder).rglob("*.rclonelink")):
+        stored.with_suffix("").symlink_to(stored.read_text())
+        stored.unlink()
+    return folder
+
+
 def write_and_check(kind, python, mount, copied):
     with subprocess.Popen([python, WRITE, kind, mount], env={**os.environ, "GLOO_SOCKET_IFNAME": "lo"},
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
         assert "written\n" in iter(program.stdout.readline, "")
         if kind == "tensorboard":  # its log is uploaded up to 10 seconds late; unmounting flushes it
             assert mount.umount().returncode == 0
-        program.communicate(copied() + "\n")
+        program.communicate(restore_links(copied()) + "\n")
     assert program.returncode == 0
 
 
