@@ -26,6 +26,8 @@
 
 #define LOOP_EVENTS 128
 #define LOOP_LONG ZC_MIB /* a body of so much comes in many packets */
+/* A shorter pause does not explain a missed deadline. */
+#define LOOP_SILENCE_NS (100 * ZC_NS_PER_MS)
 
 /* The stack of a loop that has ended; never written. */
 static struct net_post net_sealed;
@@ -197,6 +199,20 @@ static void loop_discount_delay(const struct net_loop *l, int64_t *progress_ns)
     *progress_ns = ZC_MIN(*progress_ns + (l->now_ns - l->sweep_ns), l->now_ns);
 }
 
+/* A deadline can expire just before the stall timeout, so its message also names a silence. */
+static void loop_describe_timeout(struct zc_http_priv *p, bool stalled, int64_t still_ns)
+{
+    char *text = p->easy ? p->easy->err : p->req->why;
+    size_t size = p->easy ? sizeof(p->easy->err) : sizeof(p->req->why);
+    if (!stalled && still_ns < LOOP_SILENCE_NS) {
+        snprintf(text, size, "the deadline has passed");
+        return;
+    }
+    snprintf(text, size, "%s came for %.1f s%s",
+             p->slow_bytes ? "less than 1 KiB a second" : "no byte",
+             (double)still_ns / (double)ZC_NS_PER_S, stalled ? "" : " before the deadline");
+}
+
 /* Moves what is too late from `list` to `late`, with words. */
 static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_list *late)
 {
@@ -207,12 +223,7 @@ static void loop_find_late(struct net_loop *l, struct zc_list *list, struct zc_l
         if (!stalled && !(p->req->deadline_ns && l->now_ns >= p->req->deadline_ns))
             continue;
         p->err = -ETIMEDOUT;
-        snprintf(p->easy ? p->easy->err : p->req->why,
-                 p->easy ? sizeof(p->easy->err) : sizeof(p->req->why),
-                 !stalled        ? "the deadline has passed"
-                 : p->slow_bytes ? "less than 1 KiB a second came for %.1f s"
-                                 : "no byte came for %.1f s",
-                 (double)still / (double)ZC_NS_PER_S);
+        loop_describe_timeout(p, stalled, still);
         zc_list_del(&p->link);
         zc_list_push_back(late, &p->link);
     }

@@ -620,6 +620,18 @@ static void drips_are_stalls(void **state)
     }
 }
 
+static void a_missed_deadline_names_the_silence(void **state)
+{
+    struct call *c = call_new(*state, "GET", "/silent/0");
+    c->http.stall_ns = 60 * ZC_NS_PER_S;
+    c->http.deadline_ns = zc_now_ns() + ZC_NS_PER_S;
+    call_start(*state, c);
+    assert_int_equal(call_wait(c), -ETIMEDOUT);
+    assert_non_null(strstr(c->http.why, "no byte came for"));
+    assert_non_null(strstr(c->http.why, "deadline"));
+    call_free(c);
+}
+
 static void deadlines_end_what_waits_too(void **state)
 {
     struct fixture *f = *state;
@@ -841,6 +853,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(nobody_listens, setup_one, teardown),
         cmocka_unit_test_setup_teardown(stalls_end, setup_one, teardown),
         cmocka_unit_test_setup_teardown(drips_are_stalls, setup_one, teardown),
+        cmocka_unit_test_setup_teardown(a_missed_deadline_names_the_silence, setup_one, teardown),
         cmocka_unit_test_setup_teardown(deadlines_end_what_waits_too, setup_narrow, teardown),
         cmocka_unit_test_setup_teardown(stalls_end_what_waits_too, setup_narrow, teardown),
         cmocka_unit_test_setup_teardown(a_blocked_loop_is_no_stall, setup_narrow, teardown),
