@@ -49,7 +49,6 @@ class Model:
     """An in-memory model of a local file system with small text files. Its methods mirror the system calls."""
 
     links_copy = True  # True: link() copies the file, as in a mount. False: both names refer to one inode.
-    truncates_after_close = False  # True: `: > f` returns before it is committed, as if the daemon cannot see it.
 
     def __init__(self, old: "Model | None" = None) -> None:
         self.names: dict[str, int] = dict(old.names) if old else {"": 0}
@@ -89,6 +88,10 @@ class Model:
 
     def tree(self) -> dict[str, str | None]:
         return {path: self.nodes[node] for path, node in self.names.items() if path}
+
+    def may_commit_later(self, node: int) -> bool:
+        """Returns whether the close that has just returned may have left the inode's changes uncommitted."""
+        return False
 
     def is_link(self, node: int) -> bool:
         return (self.nodes[node] or "").startswith("->")
@@ -381,10 +384,10 @@ def step(before: Model, program: int, call: Call, got: Result) -> list[Model]:
     found = [str(path).rpartition("/")[0] for path in call[1:3]] + [str(call[1])] * (call[0] == "link")
     if got == "ENOENT" and before.replaced.intersection(found):
         return [before]
-    if call[0] == "close" and want is got is None and before.truncates_after_close:
+    if call[0] == "close" and want is got is None:
         pending = type(before)(before)
         node = pending.files.pop((program, call[1]))[0]
-        if pending.nodes[node] == "" and pending.safe.get(node):
+        if pending.may_commit_later(node):
             return [after, pending]
     return [after] if want == got or (want in NOT_EMPTY and got in NOT_EMPTY) or got in REFUSED else []
 

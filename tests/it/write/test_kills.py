@@ -32,8 +32,17 @@ def case(request, work):
     source.stop()
 
 
-class InvisibleWriters(race.Model):
-    truncates_after_close = True
+class VisibleWriters(race.Model):
+    def may_commit_later(self, node):
+        """A file that is being replaced waits for its last close."""
+        replaced = node in self.rewritten and self.safe[node] is not None
+        return replaced and any(other == node for other, _, _ in self.files.values())
+
+
+class InvisibleWriters(VisibleWriters):
+    def may_commit_later(self, node):
+        """`: > f` returns before its commit."""
+        return super().may_commit_later(node) or (self.nodes[node] == "" and bool(self.safe.get(node)))
 
 
 class Crashes(race.Play):
@@ -45,7 +54,7 @@ class Crashes(race.Play):
         os.mkdir(self.mount.join("top"))
         super().__init__([self.mount.join("top")] * 3, SEED)
         self.store = folder_of(place.source, place) / "top"
-        self.model = InvisibleWriters if zc.pid_namespace else race.Model
+        self.model = InvisibleWriters if zc.pid_namespace else VisibleWriters
         self.states = [self.model()]
         self.replacements = itertools.count()
 
