@@ -23,6 +23,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "base/thread.h"
+#include "base/timestamp.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -73,8 +74,7 @@ static void view_off(struct zc_view *w, const struct zc_error *err)
 static int view_set_root_attributes(struct zc_view *w, const struct zc_node *root)
 {
     bool all = w->d->cfg->plan->o.allow_other;
-    const struct timespec at = {.tv_sec = root->mtime_ns / ZC_NS_PER_S,
-                                .tv_nsec = root->mtime_ns % ZC_NS_PER_S};
+    const struct timespec at = zc_timestamp_to_timespec(root->mtime_ns);
     if (fchown(w->dir, all ? root->uid : geteuid(), all ? root->gid : getegid()) < 0 ||
         fchmod(w->dir, root->mode & (all ? 07777 : 0700)) < 0 ||
         futimens(w->dir, (const struct timespec[2]){at, at}) < 0)

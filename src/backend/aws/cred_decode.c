@@ -11,6 +11,7 @@
 #include "backend/aws/provider.h"
 #include "backend/aws/text.h"
 #include "base/text.h"
+#include "base/timestamp.h"
 #include "base/xml.h"
 
 #include <errno.h>
@@ -44,8 +45,10 @@ void s3_fields_free(struct s3_fields *f)
 int s3_fields_keys(struct s3_fields *f, int64_t skew_ns, const char *source, struct s3_keys **out,
                    struct zc_error *why)
 {
-    *out = s3_keys_new(f->id, f->secret, f->token, f->expires_ns ? f->expires_ns - skew_ns : 0,
-                       source);
+    int64_t expires_ns = 0;
+    if (f->expires_ns && __builtin_sub_overflow(f->expires_ns, skew_ns, &expires_ns))
+        expires_ns = f->expires_ns; /* centuries away by either clock */
+    *out = s3_keys_new(f->id, f->secret, f->token, expires_ns, source);
     s3_fields_free(f);
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
@@ -97,9 +100,9 @@ static int decode_end(const json_t *value, enum s3_answer_kind kind, int64_t *ou
     }
     if (json_is_integer(value) && kind == S3_ANSWER_SSO) {
         json_int_t ms = json_integer_value(value);
-        if (ms <= 0 || ms > INT64_MAX / ZC_NS_PER_MS)
+        if (ms <= 0)
             return -EBADMSG;
-        *out = (int64_t)ms * ZC_NS_PER_MS;
+        *out = zc_timestamp_from_ms(ms);
         return 0;
     }
     const char *s = json_string_value(value);

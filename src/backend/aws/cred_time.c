@@ -8,6 +8,8 @@
  */
 #include "backend/aws/provider.h"
 
+#include "base/timestamp.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <string.h>
@@ -112,11 +114,11 @@ int s3_decode_time(const char *s, int64_t *ns)
     struct parsed_time w = {0};
     size_t n = count_digits(s);
     if (!s[n] && (n == 10 || n == 13)) {
-        *ns = strtoll(s, NULL, 10) * (n == 10 ? ZC_NS_PER_S : ZC_NS_PER_MS);
+        *ns = zc_timestamp_from_ms(strtoll(s, NULL, 10) * (n == 10 ? 1000 : 1));
         return 0;
     }
     if (strncmp(s, json, strlen(json)) == 0 && count_digits(s + strlen(json)) == 13) {
-        *ns = strtoll(s + strlen(json), NULL, 10) * ZC_NS_PER_MS;
+        *ns = zc_timestamp_from_ms(strtoll(s + strlen(json), NULL, 10));
         return strcmp(s + strlen(json) + 13, ")/") == 0 ? 0 : -EINVAL;
     }
     while (s && *s) {
@@ -124,9 +126,8 @@ int s3_decode_time(const char *s, int64_t *ns)
         s = end ? end : parse_word(&w, s);
     }
     int64_t zone_s = w.tm.tm_gmtoff;
-    if (!s || w.has != (DATE | CLOCK | ZONE) || w.tm.tm_year < 70 || w.tm.tm_year > 361 ||
-        llabs(zone_s) >= 24 * 3600)
+    if (!s || w.has != (DATE | CLOCK | ZONE) || w.tm.tm_year < 70 || llabs(zone_s) >= 24 * 3600)
         return -EINVAL;
-    *ns = (timegm(&w.tm) - zone_s) * ZC_NS_PER_S + w.frac_ns;
+    *ns = zc_timestamp(timegm(&w.tm) - zone_s, w.frac_ns);
     return 0;
 }

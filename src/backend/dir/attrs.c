@@ -7,6 +7,8 @@
  */
 #include "backend/dir/internal.h"
 
+#include "base/timestamp.h"
+
 #include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>
@@ -19,9 +21,8 @@
 
 void dir_times(int64_t ns, struct timespec ts[2])
 {
-    int64_t s = ns / ZC_NS_PER_S - (ns % ZC_NS_PER_S < 0);
     ts[0] = (struct timespec){.tv_nsec = UTIME_OMIT};
-    ts[1] = (struct timespec){.tv_sec = s, .tv_nsec = ns - s * ZC_NS_PER_S};
+    ts[1] = zc_timestamp_to_timespec(ns);
 }
 
 /* ---- access control lists ---- */

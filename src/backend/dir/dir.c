@@ -18,6 +18,7 @@
 #include "backend/dir/internal.h"
 
 #include "base/errtext.h"
+#include "base/timestamp.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -49,7 +50,7 @@ static void dir_stat(struct dir_worker *w, struct zc_req *req)
         dir_fingerprint(&st, fingerprint);
         req->result.fingerprint = fingerprint;
         if (looks) /* a file that was moved or copied here may have a time from long ago */
-            req->result.attr.mtime_ns = dir_ns(&st.st_ctim);
+            req->result.attr.mtime_ns = zc_timestamp_from_timespec(&st.st_ctim);
     }
     req->done(req, r);
 }
@@ -59,7 +60,8 @@ static void dir_stat(struct dir_worker *w, struct zc_req *req)
    and look for data in it under the same lock. */
 static void dir_settle(int fd, const struct stat *st)
 {
-    int64_t age = zc_wall_ns() - ZC_MAX(dir_ns(&st->st_ctim), dir_ns(&st->st_mtim));
+    int64_t age = zc_wall_ns() - ZC_MAX(zc_timestamp_from_timespec(&st->st_ctim),
+                                        zc_timestamp_from_timespec(&st->st_mtim));
     if (age >= DIR_WRITE_NS)
         return;
     if (age >= -DIR_TICK_NS && age < DIR_TICK_NS) {

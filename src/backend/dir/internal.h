@@ -90,7 +90,6 @@ int dir_opendir(struct dir_src *src, const char *path, DIR **out);
  * *hidden for entries that the source hides: devices, FIFOs, sockets, and links that leave the
  * root, dangle, or point to one of their own ancestors. */
 int dir_stat_path(struct dir_src *src, const char *path, struct stat *st, bool *hidden);
-int64_t dir_ns(const struct timespec *ts);
 void dir_version(const struct stat *st, char out[DIR_VERSION_BYTES]);
 /* Formats the file's version without the ctime, which a rename changes. See
  * zc_result.fingerprint. */

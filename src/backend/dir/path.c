@@ -9,6 +9,7 @@
 #include "backend/dir/internal.h"
 
 #include "base/errtext.h"
+#include "base/timestamp.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -167,22 +168,23 @@ int dir_real_path(struct dir_src *src, const char *path, char **out)
     return *out ? 0 : -ENOMEM;
 }
 
-int64_t dir_ns(const struct timespec *ts)
+/* A time in a version wraps around, because clamping would make different times equal. */
+static int64_t version_ns(const struct timespec *ts)
 {
-    return (int64_t)ts->tv_sec * ZC_NS_PER_S + ts->tv_nsec;
+    return (int64_t)((uint64_t)ts->tv_sec * ZC_NS_PER_S + (uint64_t)ts->tv_nsec);
 }
 
 void dir_version(const struct stat *st, char out[DIR_VERSION_BYTES])
 {
     snprintf(out, DIR_VERSION_BYTES, "%" PRIu64 ":%" PRId64 ":%" PRId64 ":%" PRIu64,
-             (uint64_t)st->st_ino, dir_ns(&st->st_mtim), dir_ns(&st->st_ctim),
+             (uint64_t)st->st_ino, version_ns(&st->st_mtim), version_ns(&st->st_ctim),
              (uint64_t)st->st_size);
 }
 
 void dir_fingerprint(const struct stat *st, char out[DIR_VERSION_BYTES])
 {
     snprintf(out, DIR_VERSION_BYTES, "%" PRIu64 ":%" PRId64 ":%" PRIu64, (uint64_t)st->st_ino,
-             dir_ns(&st->st_mtim), (uint64_t)st->st_size);
+             version_ns(&st->st_mtim), (uint64_t)st->st_size);
 }
 
 void dir_attr(const struct stat *st, const char *version, struct zc_attr *out)
@@ -191,7 +193,7 @@ void dir_attr(const struct stat *st, const char *version, struct zc_attr *out)
     *out = (struct zc_attr){
         .kind = dir ? ZC_KIND_DIR : ZC_KIND_FILE,
         .size = dir ? 0 : (uint64_t)st->st_size,
-        .mtime_ns = dir_ns(&st->st_mtim),
+        .mtime_ns = zc_timestamp_from_timespec(&st->st_mtim),
         .mode = st->st_mode & 07777,
         .uid = st->st_uid,
         .gid = st->st_gid,

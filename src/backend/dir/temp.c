@@ -5,6 +5,8 @@
  */
 #include "backend/dir/internal.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -15,7 +17,8 @@ void dir_temp_clean(struct dir_src *src, int folder, const char *name)
 {
     struct stat st;
     if (atomic_load(&src->written) && fstatat(folder, name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-        S_ISREG(st.st_mode) && zc_wall_ns() - dir_ns(&st.st_mtim) > TEMP_LEFT_NS)
+        S_ISREG(st.st_mode) &&
+        zc_timestamp_from_timespec(&st.st_mtim) < zc_wall_ns() - TEMP_LEFT_NS)
         unlinkat(folder, name, 0);
 }
 

@@ -18,6 +18,7 @@
 #include "backend/layers/layers.h"
 
 #include "base/log.h"
+#include "base/timestamp.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -180,7 +181,7 @@ static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns)
     int64_t ms;
     int r = query ? auth_ask_any(a, "PUT", query, &body, NULL) : -ENOMEM;
     bool told = r == 0 && hdfs_json_long(body.p, body.len, &ms) == 0;
-    *life_ns = told ? ms * ZC_NS_PER_MS - zc_wall_ns() : 0;
+    *life_ns = told && ms > 0 ? zc_timestamp_from_ms(ms) - zc_wall_ns() : 0;
     return r;
 }
 

@@ -2,6 +2,8 @@
 /* Formatting and parsing of the paths, versions and addresses in WebHDFS requests and responses. */
 #include "backend/hdfs/internal.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -32,12 +34,10 @@ void hdfs_version(const struct hdfs_file *f, char out[HDFS_VERSION_BYTES])
 void hdfs_attr(const struct hdfs_file *f, struct hdfs_id id, const char *version,
                struct zc_attr *out)
 {
-    const int64_t most = INT64_MAX / ZC_NS_PER_MS; /* limit of 64-bit nanoseconds: the year 2262 */
-    int64_t ms = ZC_MIN(ZC_MAX(f->mtime_ms, -most), most);
     *out = (struct zc_attr){
         .kind = f->type == HDFS_DIR ? ZC_KIND_DIR : ZC_KIND_FILE,
         .size = f->type == HDFS_DIR ? 0 : f->length,
-        .mtime_ns = ms * ZC_NS_PER_MS,
+        .mtime_ns = zc_timestamp_from_ms(f->mtime_ms),
         .mode = f->mode == (uint32_t)-1 ? ZC_ID_UNSET : f->mode,
         .uid = id.uid,
         .gid = id.gid,

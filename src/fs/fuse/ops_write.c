@@ -2,6 +2,8 @@
 /* FUSE operations write, fallocate, flush, fsync and setattr. */
 #include "fs/fuse/internal.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
@@ -181,9 +183,8 @@ void ops_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int what,
         .mode = attr->st_mode & 07777,
         .uid = attr->st_uid,
         .gid = attr->st_gid,
-        .mtime_ns = what & FUSE_SET_ATTR_MTIME_NOW
-                        ? zc_wall_ns()
-                        : attr->st_mtim.tv_sec * ZC_NS_PER_S + attr->st_mtim.tv_nsec,
+        .mtime_ns = what & FUSE_SET_ATTR_MTIME_NOW ? zc_wall_ns()
+                                                   : zc_timestamp_from_timespec(&attr->st_mtim),
     };
     zc_file_setattr(ops_self(req)->files, ino, fi ? fi->fh : 0, &set,
                     what & FUSE_SET_ATTR_SIZE ? &size : NULL, ops_got_attr, req);

@@ -3,6 +3,8 @@
  * in-flight requests. */
 #include "fs/fuse/recovery.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <sys/stat.h>
 
@@ -32,13 +34,7 @@ static void ops_stat(const struct zc_node *n, struct stat *st)
         .st_blksize = FUSE_BLOCK,
         .st_blocks = (blkcnt_t)((n->size + 511) / 512),
     };
-    st->st_mtim.tv_sec = n->mtime_ns / ZC_NS_PER_S;
-    st->st_mtim.tv_nsec = n->mtime_ns % ZC_NS_PER_S;
-    if (st->st_mtim.tv_nsec < 0) {
-        st->st_mtim.tv_nsec += ZC_NS_PER_S;
-        st->st_mtim.tv_sec--;
-    }
-    st->st_atim = st->st_ctim = st->st_mtim;
+    st->st_atim = st->st_ctim = st->st_mtim = zc_timestamp_to_timespec(n->mtime_ns);
 }
 
 bool ops_entry(struct zc_fuse *f, const struct zc_node *n, struct fuse_entry_param *e)

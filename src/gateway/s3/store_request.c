@@ -5,6 +5,7 @@
 
 #include "backend/aws/text.h"
 #include "base/log.h"
+#include "base/timestamp.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -279,7 +280,7 @@ void gateway_set_time(const char *headers, struct zc_set *set)
     at += strlen(SEND_MTIME);
     long long s = strtoll(at, &end, 10);
     int64_t ns = 0, unit = ZC_NS_PER_S;
-    set->mtime_set = end > at && s >= 0 && s < INT64_MAX / ZC_NS_PER_S && strchr("\n.", *end);
+    set->mtime_set = end > at && s >= 0 && s < ZC_TIMESTAMP_MAX_S && strchr("\n.", *end);
     for (end += *end == '.'; *end >= '0' && *end <= '9' && unit > 1; end++)
         ns += (*end - '0') * (unit /= 10);
     set->mtime_ns = set->mtime_set ? s * ZC_NS_PER_S + ns : 0;

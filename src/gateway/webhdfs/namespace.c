@@ -8,6 +8,8 @@
  */
 #include "gateway/webhdfs/webhdfs.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <grp.h>
 #include <pwd.h>
@@ -423,7 +425,7 @@ int webhdfs_set_times(struct gateway_req *r)
     long long ms = text && *text ? strtoll(text, &end, 10) : -1;
     if (end && *end)
         return -EINVAL;
-    const struct zc_set set = {.mtime_set = ms >= 0, .mtime_ns = (int64_t)ms * ZC_NS_PER_MS};
+    const struct zc_set set = {.mtime_set = ms >= 0, .mtime_ns = zc_timestamp_from_ms(ms)};
     int e = ms > INT64_MAX / ZC_NS_PER_MS ? -EINVAL : find_owned(r, &node);
     return e < 0 ? e : change_set(r, &node, &set);
 }

@@ -12,6 +12,7 @@
  * comparisons.
  */
 #include "fs/vfs/metadata/symlink_names.h"
+#include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/version_codec.h"
 #include "fs/vfs/metadata/staged_table.h"
@@ -203,7 +204,7 @@ bool vfs_entry_time_differs(const struct vfs_dir *d, const struct vfs_entry *e, 
         return false;
     if (e->flags & VFS_DIR && (!mtime_ns || !(e->owner & VFS_LOCAL_MTIME)))
         return mtime_ns != 0;
-    return llabs(mtime_ns - vfs_entry_mtime(d, e)) > MTIME_TOLERANCE_NS;
+    return zc_timestamp_distance(mtime_ns, vfs_entry_mtime(d, e)) > MTIME_TOLERANCE_NS;
 }
 
 /* ------------------------------------------------------------------ the hash index */

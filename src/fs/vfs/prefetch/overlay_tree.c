@@ -7,6 +7,8 @@
  */
 #include "fs/vfs/prefetch/walk.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -37,8 +39,7 @@ static struct zc_node links_node(struct links *l, struct vfs_dir *d, uint32_t in
 static int links_set_attributes(int fd, const struct zc_node *node)
 {
     struct stat st;
-    const struct timespec at = {.tv_sec = node->mtime_ns / ZC_NS_PER_S,
-                                .tv_nsec = node->mtime_ns % ZC_NS_PER_S};
+    const struct timespec at = zc_timestamp_to_timespec(node->mtime_ns);
     if (fstat(fd, &st) < 0)
         return -errno;
     if (st.st_uid == node->uid && st.st_gid == node->gid && (st.st_mode & 07777) == node->mode &&

@@ -3,6 +3,7 @@
  * time formats. */
 #include "backend/aws/provider.h"
 
+#include "base/timestamp.h"
 #include "unit.h"
 
 #include <errno.h>
@@ -284,6 +285,10 @@ static void times(void **state)
         {"1795449600", 1795449600},
         {"1795449600000", 1795449600},
         {"/Date(1795449600000)/", 1795449600}, /* PowerShell */
+        {"9999999999", ZC_TIMESTAMP_MAX_S},
+        {"9999999999999", ZC_TIMESTAMP_MAX_S},
+        {"/Date(9999999999999)/", ZC_TIMESTAMP_MAX_S},
+        {"9999-12-31T23:59:59Z", ZC_TIMESTAMP_MAX_S},
         {"Mon Nov 23 16:00:00 CET 2026", 0},
         {"Mon Nov 23 16:00:00 2026", 0},
         {"2026-11-23", 0},
