@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Temporary files of the directory backend. A file that a crash leaves behind is deleted with its
- * directory, or by a listing after a week.
+ * directory, or by a listing after a week. Its age comes from the ctime, because a file gets the
+ * mtime that its writer asked for before it is renamed into place.
  */
 #include "backend/dir/internal.h"
 
@@ -18,7 +19,7 @@ void dir_temp_clean(struct dir_src *src, int folder, const char *name)
     struct stat st;
     if (atomic_load(&src->written) && fstatat(folder, name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
         S_ISREG(st.st_mode) &&
-        zc_timestamp_from_timespec(&st.st_mtim) < zc_wall_ns() - TEMP_LEFT_NS)
+        zc_timestamp_from_timespec(&st.st_ctim) < zc_wall_ns() - TEMP_LEFT_NS)
         unlinkat(folder, name, 0);
 }
 

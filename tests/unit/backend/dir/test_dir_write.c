@@ -41,6 +41,16 @@ ssize_t copy_file_range(int in, off_t *in_off, int out, off_t *out_off, size_t n
     return fails(COPY) ? -1 : syscall(SYS_copy_file_range, in, in_off, out, out_off, n, flags);
 }
 
+static atomic_int aged_s; /* files seem older by this much; no system call can set a ctime */
+
+int fstatat(int dir, const char *path, struct stat *st, int flags)
+{
+    int r = (int)syscall(SYS_newfstatat, dir, path, st, flags);
+    if (r == 0)
+        st->st_ctim.tv_sec -= atomic_load(&aged_s);
+    return r;
+}
+
 /* Returns how many bytes of a write fit on the simulated disk. */
 static size_t fits(int fd, size_t n, off_t off)
 {
@@ -745,16 +755,21 @@ static void unfinished_files_go(void **state)
     make(f, LEFT, "half", 0600);
     assert_int_equal(listed(f, "d"), 0);
     assert_int_equal(ask(f, put(f, LEFT, 1)).err, -EACCES);
+    /* After `cp -p`, a temporary file has an old mtime while it is being published. */
+    assert_int_equal(utimensat(f->dir, LEFT, old, 0), 0);
+    assert_int_equal(listed(f, "d"), 0);
+    has(f, LEFT, "half");
     /* A listing removes an old temporary file, but not in a source that only reads. */
     struct fixture reader = *f;
     struct zc_dir_config cfg = {.path = f->root};
     assert_int_equal(zc_dirsrc_new(&cfg, &reader.be, NULL), 0);
     has(f, LEFT, "half");
-    assert_int_equal(utimensat(f->dir, LEFT, old, 0), 0);
+    atomic_store(&aged_s, 8 * 24 * 3600);
     assert_int_equal(listed(&reader, "d"), 0);
     zc_backend_free(reader.be);
     has(f, LEFT, "half");
     assert_int_equal(listed(f, "d"), 0);
+    atomic_store(&aged_s, 0);
     assert_int_equal(faccessat(f->dir, LEFT, F_OK, 0), -1);
     /* Removing a directory also removes the temporary files in it. */
     make(f, LEFT, "half", 0600);
