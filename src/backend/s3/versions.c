@@ -13,6 +13,8 @@
 #include "backend/aws/provider.h"
 #include "backend/s3/internal.h"
 
+#include "base/timestamp.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -28,7 +30,8 @@ int zc_s3_time(const char *text, int64_t *s)
         char whole[64];
         int64_t ns;
         int n = snprintf(whole, sizeof(whole), "%s%s", text, ends[i]);
-        if (n < (int)sizeof(whole) && s3_decode_time(whole, &ns) == 0 && ns > 0) {
+        if (n < (int)sizeof(whole) && s3_decode_time(whole, &ns) == 0 && ns > 0 &&
+            ns < ZC_TIMESTAMP_MAX_S * ZC_NS_PER_S) {
             *s = ns / ZC_NS_PER_S;
             return 0;
         }

@@ -44,7 +44,8 @@ def test_a_snapshot_of_names_as_they_were(zc: Zcache, work: str) -> None:
 
 def test_a_time_that_is_none(zc: Zcache) -> None:
     point, _ = zc.place()
-    for options, words in (["yesterday"], "such as 2026-12-24"), (["2026-12-24", "--writable"], "leave --writable"):
+    invalid = [([text], "such as 2026-12-24") for text in ("yesterday", "2926-12-24", "9999999999")]
+    for options, words in [*invalid, (["2026-12-24", "--writable"], "leave --writable")]:
         zc.fails("mount", "--version-at", *options, "s3://bucket", point, status=2, words=words)
 
 
