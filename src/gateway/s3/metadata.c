@@ -116,9 +116,9 @@ int gateway_metadata(struct gateway_req *r, const struct gateway_object *of, boo
     /* Other stores have no metadata. Report the modification time in the header that rclone
      * compares and gateway_set_time parses. */
     if (!version_is_s3(stored->version)) {
-        int n = asprintf(lines, "x-amz-meta-mtime: %lld.%09lld\n",
-                         (long long)(stored->mtime_ns / ZC_NS_PER_S),
-                         (long long)(stored->mtime_ns % ZC_NS_PER_S));
+        int n =
+            asprintf(lines, "x-amz-meta-mtime: %s%lld.%09lld\n", stored->mtime_ns < 0 ? "-" : "",
+                     llabs(stored->mtime_ns / ZC_NS_PER_S), llabs(stored->mtime_ns % ZC_NS_PER_S));
         return n < 0 ? -ENOMEM : 0;
     }
     ask = ask || stored->size == 0;

@@ -2,15 +2,17 @@
 """Tests of modification times before 1970 and beyond the range of 64-bit nanoseconds."""
 
 import os
+from decimal import Decimal
 
 import pytest
+from support.gateway import Gateway
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.sanitized
 
 SECOND = 10**9
 EARLIEST, LATEST = -9_214_560_000 * SECOND, 9_214_646_400 * SECOND
-# file name -> (its time, the time that a mount shows); ext4 and XFS can store all of them
+# file name -> (its time, the time that a mount shows); ext4, and XFS with bigtime, can store all of them
 TIMES = {
     "1902": (-2_145_916_800 * SECOND + 1,) * 2,
     "1969": (-SECOND // 2,) * 2,
@@ -24,11 +26,15 @@ def set_time(file, ns):
     os.utime(file, ns=(ns, ns))
 
 
+def make_files(directory):
+    for name, (given, _) in TIMES.items():
+        (directory / name).write_text(name)
+        set_time(directory / name, given)
+
+
 @pytest.mark.parametrize("frozen", [False, True], ids=["fuse", "kernel-view"])
 def test_times_of_the_store(zc, tmp_path, frozen):
-    for name, (given, _) in TIMES.items():
-        (tmp_path / name).write_text(name)
-        set_time(tmp_path / name, given)
+    make_files(tmp_path)
     set_time(tmp_path, TIMES["1969"][0])
     m = zc.mount(f"file://{tmp_path}", *["--frozen"] * frozen)
     if frozen:
@@ -36,6 +42,13 @@ def test_times_of_the_store(zc, tmp_path, frozen):
         wait_for(lambda: m.status()["kernel_view"] == "on")
     for name, (_, shown) in TIMES.items():
         assert (os.stat(m.join(name)).st_mtime_ns, m.read(name)) == (shown, name.encode())
+
+
+def test_times_through_the_s3_gateway(zc, tmp_path):
+    make_files(tmp_path)
+    client = Gateway(zc, f"file://{tmp_path}").client()
+    for name, (_, shown) in TIMES.items():
+        assert Decimal(client.head_object(Bucket="data", Key=name)["Metadata"]["mtime"]) * SECOND == shown
 
 
 def test_times_that_an_application_sets(zc, tmp_path):
