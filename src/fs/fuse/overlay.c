@@ -78,7 +78,12 @@ int zc_fuse_invalidate_overlay(struct zc_fuse *f)
     if (root < 0)
         return 0; /* the overlay is not mounted any more */
     zc_autoclose int fs = (int)syscall(SYS_fspick, root, "", FSPICK_EMPTY_PATH | FSPICK_CLOEXEC);
-    if (fs < 0 || overlay_set(fs, "ro", NULL) < 0 ||
+    if (fs < 0)
+        return -errno;
+    /* The remount is slow, because it frees the evicted files. Unlike `fs`, `root` would keep the
+     * mount busy meanwhile. */
+    close(zc_steal_fd(&root));
+    if (overlay_set(fs, "ro", NULL) < 0 ||
         syscall(SYS_fsconfig, fs, FSCONFIG_CMD_RECONFIGURE, NULL, NULL, 0) < 0)
         return -errno;
     return 0;
