@@ -37,6 +37,9 @@
 #define UMOUNT_TELL_NS (5 * ZC_NS_PER_S)
 #define UMOUNT_UPGRADE_NS (10 * ZC_NS_PER_S)
 #define UMOUNT_AGAIN_NS (4 * ZC_NS_PER_S) /* for a daemon to make its socket again */
+#define UMOUNT_UNSEEN_NS                                                                           \
+    (2 * ZC_NS_PER_S) /* for a reference to the mount that /proc does not show */
+#define UMOUNT_RETRY_US (50 * 1000)
 
 static const struct zc_opt umount_rows[] = {
     {"all", 'a', ZC_OPT_FLAG, ZC_CLI(all), NULL,
@@ -60,22 +63,19 @@ static bool umount_patient(const struct zc_cli *c)
     return zc_opt_given(zc_umount_table, &c->args, "timeout");
 }
 
-static int umount_busy(const char *point)
+/* Lists the applications that use the mount, in an error message. Returns false if none is seen. */
+static bool umount_report_holders(const char *point, pid_t daemon)
 {
     zc_autobuf struct zc_buf b = {0};
-    size_t n = zc_holders(point, UMOUNT_HOLDERS, &b);
+    size_t n = zc_holders(point, daemon, UMOUNT_HOLDERS, &b);
     if (n == 0)
-        return zc_cli_fail(
-            ZC_EXIT_FAIL,
-            "'%s' is in use by a process that cannot be seen from here, or has a mount "
-            "in it; --force unmounts it all the same",
-            point);
+        return false;
     zc_cli_fail(0, "'%s' is in use by %zu process%s; --force unmounts it all the same", point, n,
                 n == 1 ? "" : "es");
     fputs(b.p, stderr);
     if (n > UMOUNT_HOLDERS)
         fprintf(stderr, "  and %zu more\n", n - UMOUNT_HOLDERS);
-    return ZC_EXIT_FAIL;
+    return true;
 }
 
 enum umount_end { UMOUNT_ENDED, UMOUNT_REMOVING, UMOUNT_HELD, UMOUNT_LATE };
@@ -190,12 +190,11 @@ static int umount_signal(int pidfd, int value)
 
 /* Has the daemon end as by SIGTERM, which hands over first. The signal tells how long that may
    take. */
-static int umount_drain(const char *point, int pidfd, const struct zc_cli *c)
+static int umount_drain(const char *point, pid_t pid, int pidfd, const struct zc_cli *c)
 {
-    zc_autobuf struct zc_buf b = {0};
     int seconds = (int)ZC_MAX(umount_drain_ns(c) / ZC_NS_PER_S, (int64_t)1);
-    if (!c->force && zc_holders(point, UMOUNT_HOLDERS, &b) > 0)
-        return umount_busy(point);
+    if (!c->force && umount_report_holders(point, pid))
+        return ZC_EXIT_FAIL;
     if (pidfd < 0 || umount_signal(pidfd, seconds) < 0)
         return zc_cli_fail(ZC_EXIT_FAIL,
                            "the daemon of '%s' cannot be told to hand over (%s): unmount without "
@@ -397,8 +396,8 @@ static int umount_stop(const struct umount_job *j, const struct zc_cli *c, struc
                         j->point);
 }
 
-/* Returns the exit status. The caller frees the job in any case. */
-static int umount_begin(const char *path, const struct zc_cli *c, struct umount_job *j)
+/* Returns the exit status, or -EBUSY without an error message. The caller frees the job. */
+static int umount_attempt(const char *path, const struct zc_cli *c, struct umount_job *j)
 {
     struct zc_error err = {0};
     *j = (struct umount_job){.pidfd = -1};
@@ -414,22 +413,63 @@ static int umount_begin(const char *path, const struct zc_cli *c, struct umount_
     if (asks && !silent)
         j->status = zc_client_json(j->sock, ZCACHE_CONTROL_STATUS, NULL, NULL);
     j->drains = c->drain && j->pid != 0 && !silent;
-    r = j->drains ? umount_drain(j->point, j->pidfd, c) : umount_stop(j, c, &err);
+    r = j->drains ? umount_drain(j->point, j->pid, j->pidfd, c) : umount_stop(j, c, &err);
     if (r == -EBUSY && umount_moved(j->sock, j->pid)) {
         umount_job_free(j);
-        return umount_begin(path, c, j);
+        return umount_attempt(path, c, j);
     }
-    if (r == -EBUSY && c->read_only_if_busy &&
-        mount(NULL, j->point, NULL, MS_REMOUNT | MS_RDONLY | MS_NOSUID | MS_NODEV, NULL) == 0)
-        return zc_cli_fail(ZC_EXIT_OK, "'%s' is in use, and was remounted read-only", j->point);
     if (r != 0)
-        return r > 0         ? r
-               : r == -EBUSY ? umount_busy(j->point)
-                             : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+        return r > 0 || r == -EBUSY ? r : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
     if (c->lazy || (!j->drains && umount_remains(j)))
         return ZC_EXIT_OK;
     umount_let_go(j, c, silent);
     return hides ? umount_hidden(j) : ZC_EXIT_OK;
+}
+
+static bool umount_daemon_holds(const struct umount_job *j)
+{
+    char found[PATH_MAX];
+    return j->pid > 0 && zc_proc_uses(j->pid, j->point, found);
+}
+
+/* Handles a mount that stays busy. Returns the exit status. */
+static int umount_busy(const struct umount_job *j, const struct zc_cli *c)
+{
+    if (c->read_only_if_busy &&
+        mount(NULL, j->point, NULL, MS_REMOUNT | MS_RDONLY | MS_NOSUID | MS_NODEV, NULL) == 0)
+        return zc_cli_fail(ZC_EXIT_OK, "'%s' is in use, and was remounted read-only", j->point);
+    if (umount_report_holders(j->point, j->pid))
+        return ZC_EXIT_FAIL;
+    if (umount_daemon_holds(j))
+        return zc_cli_fail(ZC_EXIT_FAIL,
+                           "'%s' is in use by its daemon (process %d); try again, or use --force",
+                           j->point, (int)j->pid);
+    return zc_cli_fail(ZC_EXIT_FAIL,
+                       "'%s' is in use by a process that cannot be seen from here, or has a mount "
+                       "in it; --force unmounts it all the same",
+                       j->point);
+}
+
+/* Unmounts, and retries while the mount is busy although no application is seen to use it. The
+ * daemon references its own mount for the kernel view and for crash recovery, and so does any
+ * stat(2) in progress. Each attempt identifies the mount again, because it may have been replaced.
+ * Returns the exit status. The caller frees the job in any case. */
+static int umount_begin(const char *path, const struct zc_cli *c, struct umount_job *j)
+{
+    int r = umount_attempt(path, c, j);
+    int64_t unseen_since = zc_now_ns(), end = unseen_since + c->timeout;
+    while (r == -EBUSY) {
+        int64_t now = zc_now_ns();
+        if (umount_daemon_holds(j))
+            unseen_since = now;
+        bool late = now >= ZC_MIN(end, unseen_since + UMOUNT_UNSEEN_NS);
+        if (late || j->pid == 0 || zc_holders(j->point, j->pid, 0, NULL) > 0)
+            return umount_busy(j, c);
+        umount_job_free(j);
+        usleep(UMOUNT_RETRY_US);
+        r = umount_attempt(path, c, j);
+    }
+    return r;
 }
 
 /* Returns the exit status. */

@@ -51,7 +51,7 @@ static bool holder_sees(pid_t pid, const struct zc_mnts *mnts, const char *point
     return sees;
 }
 
-size_t zc_holders(const char *point, size_t max, struct zc_buf *out)
+size_t zc_holders(const char *point, pid_t except, size_t max, struct zc_buf *out)
 {
     zc_automnts struct zc_mnts mnts = {0};
     char found[PATH_MAX];
@@ -59,8 +59,8 @@ size_t zc_holders(const char *point, size_t max, struct zc_buf *out)
     zc_mnts_read(&mnts, NULL);
     DIR *all = opendir("/proc");
     for (pid_t pid; (pid = zc_proc_next(&all));) {
-        bool uses =
-            pid != getpid() && (zc_proc_uses(pid, point, found) || holder_maps(pid, point, found));
+        bool uses = pid != getpid() && pid != except &&
+                    (zc_proc_uses(pid, point, found) || holder_maps(pid, point, found));
         if (uses && holder_sees(pid, &mnts, point) && count++ < max)
             holder_add(out, pid, found);
     }

@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An LD_PRELOAD library that orders an unmount and the daemon's calls on its own mount.
+ *
+ * The daemon pauses before a call while the directory ZC_PAUSE_AT has a file with the call's name,
+ * and appends a byte to that file. A command deletes the file ZC_RESUME when it gets EBUSY.
+ */
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/mount.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+/* sys/mount.h conflicts with linux/mount.h. */
+int umount2(const char *target, int flags);
+
+static void pause_at(const char *call)
+{
+    const char *dir = getenv("ZC_PAUSE_AT");
+    if (!dir)
+        return;
+    char control[PATH_MAX];
+    snprintf(control, sizeof(control), "%s/%s", dir, call);
+    int out = open(control, O_WRONLY | O_APPEND | O_CLOEXEC);
+    if (out < 0)
+        return;
+    if (write(out, ".", 1) != 1)
+        abort();
+    close(out);
+    while (access(control, F_OK) == 0)
+        usleep(10000);
+}
+
+long syscall(long sysno, ...)
+{
+    __typeof__(syscall) *next = (__typeof__(syscall) *)dlsym(RTLD_NEXT, "syscall");
+    long args[6];
+    va_list ap;
+    va_start(ap, sysno);
+    for (int i = 0; i < 6; i++)
+        args[i] = va_arg(ap, long);
+    va_end(ap);
+    if (sysno == SYS_fsmount)
+        pause_at("fsmount");
+    else if (sysno == SYS_move_mount)
+        pause_at("move_mount");
+    else if (sysno == SYS_fspick)
+        pause_at("fspick");
+    else if (sysno == SYS_fsconfig && (int)args[1] == FSCONFIG_CMD_RECONFIGURE)
+        pause_at("reconfigure");
+    return next(sysno, args[0], args[1], args[2], args[3], args[4], args[5]);
+}
+
+int fchdir(int fd)
+{
+    pause_at("fchdir");
+    return (int)syscall(SYS_fchdir, fd);
+}
+
+int umount2(const char *target, int flags)
+{
+    const char *control = getenv("ZC_RESUME");
+    pause_at("umount2");
+    int r = (int)syscall(SYS_umount2, target, flags);
+    if (r < 0 && errno == EBUSY && control) {
+        unlink(control);
+        errno = EBUSY;
+    }
+    return r;
+}
