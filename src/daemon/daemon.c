@@ -20,7 +20,7 @@
 #include "base/units.h"
 #include "base/fd_message.h"
 #include "base/thread.h"
-#include "cluster/peer/reuse.h"
+#include "cluster/peer/reuse/reuse.h"
 #include "control/client/ctl_path.h"
 #include "control/fleet/pins/pins.h"
 

@@ -23,7 +23,7 @@ static void gate_told(void *user)
 
 /*
  * A piece is cached by its owner, which fetches it when any node first reads it, or by the holder
- * that the owner has appointed (cluster/peer/directory.h). This node knows both without asking
+ * that the owner has appointed (cluster/peer/placement/directory.h). This node knows both without asking
  * other nodes, and it knows its own cache. It does not know about other copies, but those are the
  * first that the caches evict.
  */

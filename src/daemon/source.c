@@ -18,7 +18,7 @@
 #include "backend/layers/layers.h"
 #include "base/log.h"
 #include "base/text.h"
-#include "cluster/peer/reuse.h"
+#include "cluster/peer/reuse/reuse.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 /* What nodes say to each other: 'q' a question (a line for each parameter, "key=value"), 'a' the
    header lines of an answer, a blank line and its body, which comes in pieces of the size that the
    second byte tells. */
-#include "cluster/peer/body.h"
+#include "cluster/peer/client/body.h"
 
 #include <errno.h>
 #include <stdio.h>

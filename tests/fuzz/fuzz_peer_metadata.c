@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzz target for batches of notices, and for the requests and responses of shared listings. A
  * decoded request must encode to its input. */
-#include "cluster/peer/listing_wire.h"
-#include "cluster/peer/notice_batch.h"
+#include "cluster/peer/listing/listing_wire.h"
+#include "cluster/peer/notice/notice_batch.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

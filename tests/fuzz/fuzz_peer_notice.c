@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzz target for change notices from other nodes. A decoded notice must survive encoding and
  * decoding unchanged. */
-#include "cluster/peer/notice.h"
+#include "cluster/peer/notice/notice.h"
 
 #include <string.h>
 

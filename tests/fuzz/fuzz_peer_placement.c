@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzz target for offers, claims and their responses. A decoded message must encode to its input. */
-#include "cluster/peer/placement_wire.h"
+#include "cluster/peer/placement/placement_wire.h"
 
 #include <string.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzz target for records about equivalent names. A decoded record must encode to the same bytes. */
-#include "cluster/peer/reuse_table.h"
+#include "cluster/peer/reuse/reuse_table.h"
 
 #include <string.h>
 

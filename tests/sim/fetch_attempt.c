@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Questions to other nodes: what cluster/peer/attempt.c does over HTTP, over the simulated links. */
+/* Questions to other nodes: what cluster/peer/client/attempt.c does over HTTP, over the simulated links. */
 #include "fetch_sim.h"
 
 #include <errno.h>

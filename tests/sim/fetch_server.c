@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A node's chunks, the store that they come from, and what the node answers about them: what
- * data/fetch/node.c, cluster/peer/server.c and cluster/peer/stream.c do, without the bytes.
+ * data/fetch/node.c, cluster/peer/server/server.c and cluster/peer/server/stream.c do, without the bytes.
  */
 #include "fetch_sim.h"
 

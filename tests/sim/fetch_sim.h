@@ -2,8 +2,8 @@
 /*
  * A simulation, in virtual time, of nodes that fetch data from each other and from a store.
  *
- * The real code under test is the peer client (peer/share*.c), health tracking (cluster/peer/health.c),
- * referrals (cluster/peer/referral.c) and ownership (cluster, ring). It is compiled with the simulator's
+ * The real code under test is the peer client (peer/client/share*.c), health tracking (cluster/peer/client/health.c),
+ * referrals (cluster/peer/server/referral.c) and ownership (cluster, ring). It is compiled with the simulator's
  * clock, timers and requests instead of the network's. The links, the store, CPU time, and the
  * parts of the server and the fetcher that track cached and in-flight data are models.
  *

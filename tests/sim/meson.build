@@ -11,8 +11,9 @@ test('sim', sim_exe, suite: 'sim', args: ['--nodes', sim_nodes], timeout: 900,
 
 # These sources are compiled with the simulator's clock.
 sim_peer_sources = []
-foreach name : ['directory', 'health', 'holders', 'offers', 'placement_wire', 'pulls', 'read_ahead', 'referral',
-  'share', 'share_answer', 'share_turn', 'writers']
+foreach name : ['placement/directory', 'client/health', 'placement/holders', 'placement/offers',
+  'placement/placement_wire', 'placement/pulls', 'server/read_ahead', 'server/referral', 'client/share',
+  'client/share_answer', 'client/share_turn', 'client/writers']
   sim_peer_sources += files('../../src/cluster/peer' / name + '.c')
 endforeach
 sim_fetch = executable('sim_fetch', 'fetch_main.c', 'fetch_links.c', 'fetch_attempt.c', 'fetch_server.c',
@@ -30,7 +31,8 @@ foreach name : ['clock_gettime', 'zc_fetch_src_find', 'zc_object_open_background
   'zc_cache_get_listing', 'zc_cache_put_listing', 'zc_cache_resident_bytes', 'zc_worker_post']
   sim_placement_args += '-D@0@=sim_@0@'.format(name)
 endforeach
-foreach name : ['placement', 'reuse', 'reuse_layer', 'reuse_lookup', 'reuse_read', 'reuse_table']
+foreach name : ['placement/placement', 'reuse/reuse', 'reuse/reuse_layer', 'reuse/reuse_lookup', 'reuse/reuse_read',
+  'reuse/reuse_table']
   sim_peer_sources += files('../../src/cluster/peer' / name + '.c')
 endforeach
 sim_placement = executable('sim_placement', 'placement/main.c', 'placement/cache.c', 'placement/node.c',

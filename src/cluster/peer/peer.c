@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The room's life, questions to other daemons, figures. */
 #include "backend/change_times.h"
-#include "cluster/peer/listing_owner.h"
-#include "cluster/peer/loops.h"
-#include "cluster/peer/notice_relay.h"
+#include "cluster/peer/listing/listing_owner.h"
+#include "cluster/peer/client/loops.h"
+#include "cluster/peer/notice/notice_relay.h"
 #include "cluster/peer/peer_priv.h"
 
 #include <assert.h>

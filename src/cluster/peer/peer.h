@@ -28,7 +28,7 @@
 #include "base/stat.h"
 #include "cluster/membership/cluster.h"
 #include "data/fetch/fetch.h"
-#include "cluster/peer/tls.h"
+#include "cluster/peer/tls/tls.h"
 
 #define ZC_PEER_PROTOCOL 2
 

@@ -157,7 +157,7 @@ struct request {
     struct peer_request r;
 };
 
-/* Decides like cluster/peer/server.c, and returns the result of the attempt. */
+/* Decides like cluster/peer/server/server.c, and returns the result of the attempt. */
 static int serve(struct sim_node *n, const struct peer_request *r, struct peer_attempt *a)
 {
     struct zc_objid id = {a->object};

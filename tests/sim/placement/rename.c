@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Renames in the simulation: the production reuse layer (cluster/peer/reuse.h), with models of its
+/* Renames in the simulation: the production reuse layer (cluster/peer/reuse/reuse.h), with models of its
  * messages, its workers and its access to the local cache. */
 #include "sim.h"
 
-#include "cluster/peer/reuse_priv.h"
+#include "cluster/peer/reuse/reuse_priv.h"
 
 #define RECORDS 32768 /* per node; fewer than a daemon keeps */
 

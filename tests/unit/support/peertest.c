@@ -2,7 +2,7 @@
 #include "peertest.h"
 
 #include "cluster/membership/cluster_priv.h"
-#include "cluster/peer/notice.h"
+#include "cluster/peer/notice/notice.h"
 #include "cluster/peer/wire.h"
 #include "staticcluster.h"
 #include "unit.h"

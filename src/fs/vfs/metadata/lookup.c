@@ -68,7 +68,7 @@ static enum lookup_strategy lookup_strategy(struct zc_vfs *v, struct vfs_dir *d)
 
 /* Returns how long the kernel may cache a negative entry. On a cluster node it must not cache any:
  * another node may create the name, and when it creates many, its notice names only the directory
- * (cluster/peer/notice.h). */
+ * (cluster/peer/notice/notice.h). */
 static int64_t lookup_missing_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t said_s)
 {
     /* Nor in a writable source: a mkdir that loses against another machine must be able to stat the

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of how an owner handles a request for a piece that it does not have, and of the holders
  * that it records. */
-#include "cluster/peer/directory.h"
+#include "cluster/peer/placement/directory.h"
 #include "staticcluster.h"
 #include "unit.h"
 

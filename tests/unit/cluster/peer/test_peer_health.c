@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Whom a node leaves alone, and for how long. */
-#include "cluster/peer/health.h"
+#include "cluster/peer/client/health.h"
 #include "unit.h"
 
 /* Answers that were under way when one sent wrong bytes still come, and say nothing about that. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of the parts of shared listings: the wire format, the page cache and the change times. */
 #include "backend/change_times.h"
-#include "cluster/peer/listing_cache.h"
+#include "cluster/peer/listing/listing_cache.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of relayed notices and shared listings among real peer servers with a static membership. */
 #include "backend/change_times.h"
-#include "cluster/peer/listing_wire.h"
-#include "cluster/peer/notice.h"
-#include "cluster/peer/notice_relay.h"
+#include "cluster/peer/listing/listing_wire.h"
+#include "cluster/peer/notice/notice.h"
+#include "cluster/peer/notice/notice_relay.h"
 #include "cluster/peer/peer_priv.h"
-#include "cluster/peer/post.h"
+#include "cluster/peer/client/post.h"
 #include "peertest.h"
 #include "staticcluster.h"
 #include "unit.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of change notices: their encoding, their size limit, and when they are sent to which
  * node. */
-#include "cluster/peer/notice.h"
+#include "cluster/peer/notice/notice.h"
 #include "cluster/peer/peer_priv.h"
 #include "net/client/net_priv.h"
 #include "peertest.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Who is sent to whom: the first four receive, the others are spread over them evenly. */
-#include "cluster/peer/referral.h"
+#include "cluster/peer/server/referral.h"
 
 #include "unit.h"
 #include <string.h>

@@ -3,8 +3,8 @@
    which is GnuTLS's. */
 #include "net/server/internal.h"
 #include "net/client/net.h"
-#include "cluster/peer/tls.h"
-#include "cluster/peer/trust.h"
+#include "cluster/peer/tls/tls.h"
+#include "cluster/peer/tls/trust.h"
 
 #include "unit.h"
 

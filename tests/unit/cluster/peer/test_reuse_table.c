@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of the records about equivalent names: their format, and their bounded, persistent table. */
-#include "cluster/peer/reuse_table.h"
+#include "cluster/peer/reuse/reuse_table.h"
 
 #include "cachetest.h"
 #include "unit.h"

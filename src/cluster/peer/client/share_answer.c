@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One question to one node on behalf of a get: its first word, its bytes, its end.
+ *
+ * The first node that speaks is the one whose bytes are taken; the others are dropped, and those
+ * that were asked before it were late. From then on it is looked at now and then whether the bytes
+ * come fast enough.
+ */
+#include "cluster/peer/client/share.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+/* How often a body is looked at, and after how many looks it is too slow. */
+#define SHARE_LOOK_NS (500 * ZC_NS_PER_MS)
+#define SHARE_LOOKS 3
+#define SHARE_SHORTS_MAX 8 /* answers to one part that gave less than a frame of it */
+/* This node has no time itself: its thread waited for a processor for more than one part in so
+   many. */
+#define SHARE_STARVED_LOOK 4
+
+void peer_share_drop(struct share_op *op, unsigned i, bool late)
+{
+    struct zc_peer *p = op->s->p;
+    if (late) {
+        zc_stat_count(&p->stats.late, 1);
+        peer_health_late(&p->health, op->tries[i].a->node.index, zc_now_ns());
+    }
+    peer_attempt_cancel(op->tries[i].a);
+}
+
+/* ------------------------------------------------------------------ bytes */
+
+static void op_look_in(struct share_op *op);
+
+/* What comes, does it come fast enough? One that says that it waits itself is as fast as what it
+   waits for, and when this node has no time nobody else is slow: but bytes that lie here unread are
+   read fast, so that it takes a lot to make one look slow. */
+static void op_look(struct share_op *op)
+{
+    struct peer_health *h = &op->s->p->health;
+    struct peer_attempt *a = op->winner;
+    if (!a)
+        return;
+    uint64_t came = peer_health_bytes(h, a->node.index) - op->looked_bytes;
+    uint64_t least = PEER_SLOW_BYTES * SHARE_LOOK_NS / ZC_NS_PER_S;
+    int64_t took = zc_now_ns() - op->asked_ns;
+    int64_t waited = zc_net_starved_ns(op->s->p->net, op->loop) - op->starved_ns;
+    bool starved = took > 2 * SHARE_LOOK_NS || waited > took / SHARE_STARVED_LOOK;
+    bool slow = came < least && a->body.tick_ns < op->asked_ns && !starved;
+    op->slow = slow ? op->slow + 1 : 0;
+    if (op->slow >= SHARE_LOOKS && peer_health_slow(h, a->node.index, zc_now_ns())) {
+        zc_stat_count(&op->s->p->stats.late, 1);
+        peer_attempt_cancel(a); /* the turn ends, and the next one is asked for the rest */
+        return;
+    }
+    op_look_in(op);
+}
+
+static void op_look_in(struct share_op *op)
+{
+    op->asked_ns = zc_now_ns();
+    op->starved_ns = zc_net_starved_ns(op->s->p->net, op->loop);
+    op->looked_bytes = peer_health_bytes(&op->s->p->health, op->winner->node.index);
+    peer_share_timer(op, SHARE_LOOK_NS, op_look);
+}
+
+static bool op_speaks(struct peer_attempt *a)
+{
+    struct share_op *op = a->user;
+    /* over: another one may have given all already, and this one's cancel is on its way. */
+    if (share_cancelled(op) || op->winner || op->over)
+        return false;
+    op->winner = a;
+    op->turn++; /* the timers have nothing to do any more */
+    bool late = true;
+    for (unsigned i = 0; i < op->n_tries; i++) {
+        if (op->tries[i].a == a)
+            late = false; /* those after it had less time */
+        else if (op->tries[i].a)
+            peer_share_drop(op, i, late);
+    }
+    op->slow = 0;
+    op_look_in(op);
+    return true;
+}
+
+static int op_bytes(struct peer_attempt *a, const void *p, size_t n)
+{
+    struct share_op *op = a->user;
+    if (share_cancelled(op))
+        return -ECANCELED;
+    assert(a->off + a->body.pos == op->outer->off + op->got + n); /* never at another place */
+    op->got += n;
+    if (op->peering->pull)
+        zc_stat_count(&op->s->p->stats.pulled_bytes, n);
+    return op->theirs = op->outer->data(op->outer, p, n);
+}
+
+/* ------------------------------------------------------------------ the question */
+
+/* NULL: no memory, or such a name cannot be asked for. */
+static struct peer_request *op_request(struct share_op *op, enum zc_reach reach)
+{
+    struct share *s = op->s;
+    struct zc_req *outer = op->outer;
+    struct peer_request *r = calloc(1, sizeof(*r));
+    if (!r || strlen(s->identity) >= sizeof(r->source) || strlen(outer->path) >= sizeof(r->path)) {
+        free(r);
+        return NULL;
+    }
+    *r = (struct peer_request){.size = op->size,
+                               .off = outer->off + op->got,
+                               .len = op->part_end - outer->off - op->got,
+                               .principal = zc_backend_principal(&s->layer.be),
+                               .reach = reach,
+                               .direct = op->direct,
+                               .exact = op->peering->exact,
+                               .pull = op->peering->pull,
+                               .prio = atomic_load(&outer->promoted) ? ZC_PRIO_DEMAND : outer->prio,
+                               .has_node = true};
+    struct zc_cluster_node self;
+    zc_cluster_self(s->p->cfg.cluster, &self); /* it may take a new id */
+    memcpy(r->node, self.id, sizeof(r->node));
+    /* A store that refuses this node would refuse it again. */
+    bool refused = op->heirs || zc_now_ns() < atomic_load(&s->refused_ns);
+    r->take = reach == ZC_REACH_PRESENT ||
+              (reach == ZC_REACH_STORE && !op->peering->exact && !refused && self.weight > 0 &&
+               outer->prio != ZC_PRIO_WARM && peer_directory_takes(&s->p->directory, zc_now_ns()));
+    r->take = r->take && !op->direct;
+    if (r->take && reach == ZC_REACH_STORE && s->p->cfg.cache) {
+        uint64_t key = zc_cluster_key(op->object, r->off);
+        uint64_t piece = ZC_MIN(op->size, ZC_CLUSTER_GROUP);
+        r->take = peer_holders_has_space(&s->p->directory.holders, key, zc_now_ns());
+        r->full = zc_cache_fill_ratio(s->p->cfg.cache, piece) > PEER_HOLDER_FILL;
+    }
+    strcpy(r->source, s->identity);
+    strcpy(r->path, outer->path);
+    snprintf(r->version, sizeof(r->version), "%s", outer->version);
+    return r;
+}
+
+static bool doubt_speaks(struct peer_attempt *a)
+{
+    return false;
+}
+
+static int doubt_bytes(struct peer_attempt *a, const void *p, size_t n)
+{
+    return -ECANCELED;
+}
+
+static void doubt_done(struct peer_attempt *a, int err)
+{
+}
+
+static const struct peer_attempt_ops doubt_attempt = {
+    .headers = doubt_speaks, .bytes = doubt_bytes, .done = doubt_done};
+
+/* A chunk came that is not what the node has on record of it. Likely its disk flipped a bit: the
+   node is told, since it would send the same to all others. */
+static void op_doubt(struct share_op *op, const struct peer_attempt *a)
+{
+    struct peer_attempt *other;
+    struct peer_request *r = op_request(op, ZC_REACH_PRESENT);
+    if (!r)
+        return;
+    r->off = a->off + a->body.pos;
+    r->len = 1;
+    r->take = false;
+    r->doubt = true;
+    peer_attempt_start(op->s->p, &a->node, r, op->object, op->loop, &doubt_attempt, NULL, &other);
+    free(r);
+}
+
+/* The node that was asked with tries[i] names others: these come before it, and then it gives the bytes itself. A
+   node that was itself named goes, with all that were named beside it. */
+static void op_referred(struct share_op *op, unsigned i, const struct peer_attempt *a)
+{
+    struct zc_peer *p = op->s->p;
+    struct share_candidate list[SHARE_LIST], *from = &op->list[op->tries[i].at];
+    unsigned n = 0;
+    op->refers = op->direct ? SHARE_REFERS_MAX + 1 : op->refers + 1;
+    for (unsigned j = 0; j < a->answer.n_refers && op->refers <= SHARE_REFERS_MAX; j++) {
+        list[n] = (struct share_candidate){.reach = ZC_REACH_IN_FLIGHT, .named = true};
+        bool known = zc_cluster_find(p->cfg.cluster, a->answer.refers[j], &list[n].node);
+        /* An owner without the source does not know that the store refuses this node. */
+        n += known && !(list[n].node.is_self && op->refused.code);
+    }
+    if (n && list[0].node.is_self) /* this node is to hold it for all */
+        peer_holders_set(&p->directory.holders, zc_cluster_key(op->object, op->part_off),
+                         list[0].node.id, zc_now_ns());
+    if (a->answer.n_refers > 1) {
+        atomic_store_explicit(&p->directory.crowd_ns, zc_now_ns(), memory_order_relaxed);
+        peer_spread_crowd(p, op->object);
+    }
+    op->direct = op->refers >= SHARE_REFERS_MAX;
+    from->refers = true;
+    /* A node that refers although it was asked not to is not asked again. */
+    from += !from->named && op->refers > SHARE_REFERS_MAX;
+    while (from < op->list + op->n && from->named)
+        from++;
+    memcpy(list + n, from, (size_t)(op->list + op->n - from) * sizeof(*from));
+    op->n = n + (unsigned)(op->list + op->n - from);
+    memcpy(op->list, list, op->n * sizeof(*list));
+    op->next = 0;
+    op->over = true;
+    for (unsigned j = 0; j < op->n_tries; j++) {
+        if (op->tries[j].a)
+            peer_share_drop(op, j, j < i);
+    }
+}
+
+/* The node that was asked with tries[i] has given what it has, which may be less than it was asked for. Then it is
+   asked on, but not byte by byte. */
+static void op_gave(struct share_op *op, unsigned i)
+{
+    if (op->outer->off + op->got >= op->part_end)
+        return;
+    op->shorts += op->got - op->got_before < PEER_FRAME_MAX;
+    if (op->shorts <= SHARE_SHORTS_MAX)
+        op->next = op->tries[i].at;
+}
+
+/* What the end of a question says about those that are asked first. */
+static void op_learn(struct share_op *op, const struct peer_attempt *a, enum zc_reach reach,
+                     bool won, int err)
+{
+    struct zc_peer *p = op->s->p;
+    if (reach == ZC_REACH_IN_FLIGHT && err == -ENOENT)
+        peer_holders_remove(&p->directory.holders, zc_cluster_key(op->object, op->part_off));
+    if (share_wrote(op, &a->node)) {
+        zc_stat_count(&p->stats.from_writer, won);
+    } else if (reach == ZC_REACH_PRESENT && !op->peering->pull && (won || err == -ENOENT)) {
+        peer_share_note_previous_owner(op->s, won);
+        zc_stat_count(&p->stats.former, won);
+    }
+}
+
+static void op_done(struct peer_attempt *a, int err)
+{
+    struct share_op *op = a->user;
+    bool won = op->winner == a, left = false;
+    unsigned i = 0;
+    if (a->body.bad && a->answer.state == PEER_STATE_HIT && a->body.pos < a->len)
+        op_doubt(op, a);
+    while (op->tries[i].a != a)
+        i++;
+    op->tries[i].a = NULL;
+    op_learn(op, a, op->tries[i].reach, won, err);
+    if (won) {
+        op->winner = NULL;
+        op->over = true;
+        if (err == 0)
+            op_gave(op, i);
+    } else if (!op->winner && !op->over && err == -EXDEV) {
+        op_referred(op, i, a);
+    } else if (!op->winner && !op->over && err == -EBUSY && a->answer.again_ms) {
+        op->next = op->tries[i].at;
+        op->again_ns = zc_now_ns() + a->answer.again_ms * ZC_NS_PER_MS;
+    } else if (!op->winner && !op->over && err == -EBUSY) {
+        peer_share_busy(op, i);
+    }
+    for (unsigned j = 0; j < op->n_tries; j++)
+        left = left || op->tries[j].a;
+    if (!left)
+        peer_share_turn_ends(op);
+}
+
+static const struct peer_attempt_ops op_attempt = {
+    .headers = op_speaks, .bytes = op_bytes, .done = op_done};
+
+int peer_share_start(struct share_op *op, unsigned at)
+{
+    const struct share_candidate *c = &op->list[at];
+    struct share_try *t = &op->tries[op->n_tries];
+    op->direct = op->direct || c->refers;
+    struct peer_request *r = op_request(op, c->reach);
+    op->writer_asked = op->writer_asked || share_wrote(op, &c->node);
+    *t = (struct share_try){.at = at, .reach = c->reach};
+    int e =
+        r ? peer_attempt_start(op->s->p, &c->node, r, op->object, op->loop, &op_attempt, op, &t->a)
+          : -ENOMEM;
+    if (e < 0)
+        t->a = NULL;
+    else
+        op->n_tries++;
+    free(r);
+    return e;
+}

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Change notices: merging, size limiting, encoding and decoding. notice.h describes the format. */
+#include "cluster/peer/notice/notice.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+static const char notice_letters[ZC_CHANGED_N] = {
+    [ZC_CHANGED_NAME] = 'n', [ZC_CHANGED_DIRECTORY] = 'f', [ZC_CHANGED_TREE] = 't'};
+
+/* Returns the length of the prefix of `path` that is its parent directory. */
+static size_t notice_parent(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash ? (size_t)(slash - path) : 0;
+}
+
+static bool notice_below(const char *path, const char *dir)
+{
+    size_t n = strlen(dir);
+    return n == 0 || (strncmp(path, dir, n) == 0 && path[n] == '/');
+}
+
+/* Returns true for the extra record of a rename; see peer_notice_move. */
+static bool notice_is_move(const struct zc_peer_change *c)
+{
+    return strchr(c->source, '\n') != NULL;
+}
+
+/* Returns true if change `a` makes change `b` redundant. A rename record never does, because the
+ * same rename can happen twice. */
+static bool notice_covers(const struct zc_peer_change *a, const struct zc_peer_change *b)
+{
+    bool same = strcmp(a->path, b->path) == 0;
+    if (strcmp(a->source, b->source) != 0 || notice_is_move(a))
+        return false;
+    if (a->what == ZC_CHANGED_TREE)
+        return notice_below(b->path, a->path) || (same && b->what != ZC_CHANGED_NAME);
+    if (a->what == b->what)
+        return same;
+    return a->what == ZC_CHANGED_DIRECTORY && b->what == ZC_CHANGED_NAME &&
+           notice_below(b->path, a->path) && notice_parent(b->path) == strlen(a->path);
+}
+
+/* Adds a change for the first n bytes of `path`, unless an existing change covers it. */
+static void notice_put(struct peer_notice *to, const char *source, const char *path, size_t n,
+                       enum zc_changed what)
+{
+    size_t head = strlen(source) + 1;
+    if (!zc_grow(to->of, to->cap, to->n + 1))
+        return;
+    char *text = malloc(head + n + 1);
+    if (!text)
+        return;
+    memcpy(text, source, head);
+    memcpy(text + head, path, n);
+    text[head + n] = '\0';
+    const struct zc_peer_change c = {.source = text, .path = text + head, .what = what};
+    for (unsigned i = 0; i < to->n; i++) {
+        if (notice_covers(&to->of[i], &c)) {
+            free(text);
+            return;
+        }
+    }
+    to->of[to->n++] = c;
+}
+
+/* Returns the number of components in the path. */
+static unsigned notice_depth(const char *path)
+{
+    unsigned depth = path[0] != '\0';
+    for (; *path; path++)
+        depth += *path == '/';
+    return depth;
+}
+
+/* Makes the notice coarser: replaces each changed name by its parent directory, and drops rename
+ * records. If `depth` is not 0, each path of that depth is replaced by the whole tree of its
+ * parent. */
+static void notice_coarsen(struct peer_notice *n, unsigned depth)
+{
+    struct peer_notice old = *n;
+    *n = (struct peer_notice){0};
+    for (unsigned i = 0; i < old.n; i++) {
+        const struct zc_peer_change *c = &old.of[i];
+        if (notice_is_move(c))
+            continue;
+        bool name = c->what == ZC_CHANGED_NAME, deep = depth && notice_depth(c->path) == depth;
+        if (deep)
+            notice_put(n, c->source, c->path, notice_parent(c->path), ZC_CHANGED_TREE);
+        else if (name)
+            notice_put(n, c->source, c->path, notice_parent(c->path), ZC_CHANGED_DIRECTORY);
+        else
+            notice_put(n, c->source, c->path, strlen(c->path), c->what);
+    }
+    peer_notice_clear(&old);
+}
+
+static void notice_shorten(struct peer_notice *n)
+{
+    unsigned deepest = 0;
+    notice_coarsen(n, 0);
+    for (unsigned i = 0; i < n->n; i++)
+        deepest = ZC_MAX(deepest, notice_depth(n->of[i].path));
+    for (; n->n > PEER_NOTICE_MAX / 2 && deepest; deepest--)
+        notice_coarsen(n, deepest);
+}
+
+void peer_notice_add(struct peer_notice *n, const struct zc_peer_change *c)
+{
+    if (n->n == PEER_NOTICE_MAX)
+        notice_shorten(n);
+    if (n->n < PEER_NOTICE_MAX) /* still full only with hundreds of sources */
+        notice_put(n, c->source, c->path, strlen(c->path), c->what);
+}
+
+void peer_notice_clear(struct peer_notice *n)
+{
+    for (unsigned i = 0; i < n->n; i++)
+        free((char *)n->of[i].source); /* the path shares this allocation */
+    free(n->of);
+    *n = (struct peer_notice){0};
+}
+
+/* ------------------------------------------------------------------ renames */
+
+char *peer_notice_move(const char *identity, const char *from)
+{
+    char *text;
+    if (strlen(identity) + 1 + strlen(from) >= PEER_PATH_MAX ||
+        asprintf(&text, "%s\n%s", identity, from) < 0)
+        return NULL;
+    return text;
+}
+
+/* Returns true if the path is valid in a request: not empty, and without a leading or trailing
+ * slash. */
+static bool notice_path_ok(const char *path)
+{
+    size_t n = strlen(path);
+    return n && path[0] != '/' && path[n - 1] != '/';
+}
+
+const char *peer_notice_moved(const struct zc_peer_change *c, char identity[PEER_PATH_MAX])
+{
+    const char *from = strchr(c->source, '\n');
+    if (!from || c->what != ZC_CHANGED_NAME || !notice_path_ok(from + 1) ||
+        !notice_path_ok(c->path) || from - c->source >= PEER_PATH_MAX)
+        return NULL;
+    memcpy(identity, c->source, (size_t)(from - c->source));
+    identity[from - c->source] = '\0';
+    return from + 1;
+}
+
+/* ------------------------------------------------------------------ the body */
+
+void peer_notice_text(const struct peer_notice *n, struct zc_buf *b)
+{
+    const char *source = "";
+    for (unsigned i = 0; i < n->n; i++) {
+        const struct zc_peer_change *c = &n->of[i];
+        bool same = strcmp(source, c->source) == 0;
+        source = c->source;
+        zc_buf_addc(b, notice_letters[c->what]);
+        zc_buf_add(b, same ? "" : source, same ? 1 : strlen(source) + 1);
+        zc_buf_add(b, c->path, strlen(c->path) + 1);
+    }
+}
+
+/* Returns the NUL-terminated string at *p and advances *p past it. Returns NULL if it is
+ * unterminated or too long. */
+static const char *notice_take(const char **p, const char *end)
+{
+    const char *text = *p, *nul = memchr(text, '\0', (size_t)(end - text));
+    if (!nul || nul - text >= PEER_PATH_MAX)
+        return NULL;
+    *p = nul + 1;
+    return text;
+}
+
+int peer_notice_read(struct peer_notice *n, const char *p, size_t size)
+{
+    const char *end = p + size, *source = "";
+    for (unsigned i = 0; p < end; i++) {
+        const char *letter = memchr(notice_letters, *p++, sizeof(notice_letters));
+        const char *own = letter ? notice_take(&p, end) : NULL;
+        const char *path = own ? notice_take(&p, end) : NULL;
+        if (own && *own)
+            source = own;
+        if (!path || !*source || i == PEER_NOTICE_MAX)
+            return -EBADMSG;
+        peer_notice_add(
+            n, &(struct zc_peer_change){.source = source,
+                                        .path = path,
+                                        .what = (enum zc_changed)(letter - notice_letters)});
+    }
+    return 0;
+}

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The backend wrapper that notifies other nodes of writes. It wraps the layer that reads from peers
+ * (share.c). A failed write is announced too, without waiting, because the store may have executed
+ * it anyway. A rename in S3 deletes the old keys only after the other nodes have learned the new
+ * path, because their applications may still be reading the old keys.
+ */
+#include "backend/layers/layer.h"
+#include "cluster/peer/notice/notice.h"
+#include "cluster/peer/peer_priv.h"
+
+#include <errno.h>
+#include <string.h>
+
+struct writes {
+    struct zc_layer layer;
+    struct zc_peer *p;
+    char *identity;
+};
+
+struct write_req {
+    struct zc_layer_req base;
+    struct peer_notification told;
+    struct zc_moved moved, *above; /* above: the caller's hook, or NULL */
+    void (*then)(void *arg);       /* the continuation of the rename */
+    void *then_arg;
+    bool move_told;
+    int err;
+    /* Copy of the response's version, which outlives the callback. */
+    char version[ZC_VERSION_MAX + 1];
+};
+
+/* Selects the operations that change names. They are announced even if this node seems to be alone,
+ * because another node may have joined without its knowledge. */
+static bool writes_wants(struct zc_layer *layer, const struct zc_req *req)
+{
+    return req->op >= ZC_OP_WRITES && req->op != ZC_OP_BEGIN && req->op != ZC_OP_PART &&
+           req->op != ZC_OP_ABORT;
+}
+
+struct write_move {
+    struct peer_notification told;
+    char *source, *path;
+    void (*then)(void *arg);
+    void *then_arg;
+};
+
+static void no_continuation(void *arg)
+{
+}
+
+static void move_told(struct peer_notification *told)
+{
+    struct write_move *m = zc_container_of(told, struct write_move, told);
+    m->then(m->then_arg);
+    free(m->source);
+    free(m->path);
+    free(m);
+}
+
+/* Announces the new path of a renamed file or directory, at most once per request, and then
+ * calls then(arg). If memory is exhausted, nothing is announced and readers on other nodes get
+ * an error. */
+static void write_announce_move(struct write_req *r, void (*then)(void *arg), void *arg)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    struct write_move *m = r->move_told ? NULL : calloc(1, sizeof(*m));
+    r->move_told = true;
+    if (!m) {
+        then(arg);
+        return;
+    }
+    m->then = then;
+    m->then_arg = arg;
+    m->told.waits = then != no_continuation && zc_cluster_count(w->p->cfg.cluster) >= 2;
+    m->source = peer_notice_move(w->identity, r->base.in.path);
+    m->path = strdup(r->base.in.to);
+    m->told.of[0] = (struct zc_peer_change){m->source, m->path, ZC_CHANGED_NAME};
+    m->told.n = 1;
+    m->told.done = move_told;
+    if (m->source && m->path)
+        peer_tell(w->p->tell, &m->told);
+    else
+        move_told(&m->told);
+}
+
+static void write_moved_above(void *arg)
+{
+    struct write_req *r = arg;
+    write_announce_move(r, r->then, r->then_arg);
+}
+
+static void write_moved(struct zc_moved *moved, void (*then)(void *arg), void *arg)
+{
+    struct write_req *r = zc_container_of(moved, struct write_req, moved);
+    r->then = then;
+    r->then_arg = arg;
+    if (r->above)
+        r->above->fn(r->above, write_moved_above, r);
+    else
+        write_moved_above(r);
+}
+
+static void writes_init(struct zc_layer_req *base)
+{
+    struct write_req *r = zc_container_of(base, struct write_req, base);
+    r->above = base->in.moved;
+    r->moved.fn = write_moved;
+    if (base->in.op == ZC_OP_RENAME)
+        base->in.moved = &r->moved;
+}
+
+static void write_told(struct peer_notification *told)
+{
+    struct write_req *r = zc_container_of(told, struct write_req, told);
+    zc_layer_end(&r->base, r->err);
+}
+
+static void write_changed(struct write_req *r, const char *path, enum zc_changed what)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    r->told.of[r->told.n++] =
+        (struct zc_peer_change){.source = w->identity, .path = path, .what = what};
+}
+
+static void writes_done(struct zc_layer_req *base, int err)
+{
+    struct write_req *r = zc_container_of(base, struct write_req, base);
+    const struct writes *w = zc_container_of(base->layer, struct writes, layer);
+    struct zc_req *in = &base->in;
+    struct zc_attr *attr = &in->result.attr;
+    r->err = err;
+    if (err == 0 && attr->version) {
+        strcpy(r->version, attr->version);
+        attr->version = r->version;
+    }
+    r->told.waits = err == 0 && zc_cluster_count(w->p->cfg.cluster) >= 2;
+    r->told.done = write_told;
+    write_changed(r, in->path, ZC_CHANGED_NAME);
+    if (in->op == ZC_OP_RENAME && err == 0)
+        write_announce_move(r, no_continuation, NULL);
+    if (in->op == ZC_OP_RENAME) {
+        write_changed(r, in->to, ZC_CHANGED_NAME);
+        if (in->kind == ZC_KIND_DIR) {
+            write_changed(r, in->path, ZC_CHANGED_TREE);
+            write_changed(r, in->to, ZC_CHANGED_TREE);
+        }
+    }
+    peer_tell(w->p->tell, &r->told);
+}
+
+static void writes_free(struct zc_layer *layer)
+{
+    free(zc_container_of(layer, struct writes, layer)->identity);
+}
+
+static const struct zc_layer_ops writes_ops = {
+    .size = sizeof(struct writes),
+    .req_size = sizeof(struct write_req),
+    .wants = writes_wants,
+    .init = writes_init,
+    .done = writes_done,
+    .free = writes_free,
+};
+
+int zc_peer_share(struct zc_peer *p, struct zc_backend *inner, const char *identity,
+                  struct zc_backend **out)
+{
+    struct zc_backend *share;
+    char *copy = strdup(identity);
+    int r = copy ? peer_share_new(p, inner, identity, &share) : -ENOMEM;
+    struct writes *w = r == 0 ? zc_layer_new(&writes_ops, share, p->net) : NULL;
+    if (!w) {
+        if (r == 0) /* the caller still owns `inner` */
+            zc_layer_release(zc_container_of(share, struct zc_layer, be));
+        free(copy);
+        return -ENOMEM;
+    }
+    w->p = p;
+    w->identity = copy;
+    *out = &w->layer.be;
+    return 0;
+}
