@@ -26,6 +26,8 @@ if not fuzzing and 'thread' not in active
   planted_locks = executable('planted_locks', 'planted_locks.c', dependencies: lock_order_dep)
   test('planted-lock-ring', expect, args: ['the other way round', planted_locks, 'ring'], suite: 'sanitizers')
   test('planted-lock-kinds', expect, args: ['too many kinds', planted_locks, 'kinds'], suite: 'sanitizers')
+  test('planted-lock-not-held', expect, args: ['wrong_lock was called without', planted_locks, 'not-held'],
+    suite: 'sanitizers')
 endif
 if checks_locks
   test('daemon-checks-locks', find_program('sh'), suite: 'sanitizers',
