@@ -41,7 +41,7 @@ static void cluster_name(const struct zc_mount_opts *o, char name[ZC_NODE_NAME])
     }
     gethostname(host, sizeof(host) - 1);
     host[ZC_NODE_NAME - 1] = 0;
-    snprintf(name, ZC_NODE_NAME, "%s", cluster_name_ok(host) ? host : "node");
+    snprintf(name, ZC_NODE_NAME, "%.*s", ZC_NODE_NAME - 1, cluster_name_ok(host) ? host : "node");
 }
 
 /* ------------------------------------------------------------------ beginning and end */
