@@ -11,6 +11,7 @@
 #include "daemon/ctl_server.h"
 
 #include "base/json.h"
+#include "base/lock.h"
 #include "base/log.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
@@ -291,10 +292,11 @@ static bool ctl_is_named(struct zc_ctl *c)
     return pid != 0 || (c->other && (kill(c->other, 0) == 0 || errno == EPERM));
 }
 
-/* Listens on a new socket after the old socket was unlinked. Called with the lock held. Returns an
- * obsolete server that the caller must free, or NULL. */
+/* Listens on a new socket after the old socket was unlinked. Returns an obsolete server that the
+ * caller must free, or NULL. */
 static struct zc_server *ctl_relisten(struct zc_ctl *c)
 {
+    zc_assert_locked(&c->lock);
     struct zc_error err = {0};
     struct zc_server *s, *old = NULL;
     char *path = c->place ? zc_ctl_choose(c->place, NULL) : NULL;

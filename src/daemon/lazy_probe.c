@@ -4,6 +4,7 @@
 
 #include "backend/layers/layer.h"
 #include "backend/layers/layers.h"
+#include "base/lock.h"
 #include "base/log.h"
 #include "net/client/net.h"
 
@@ -44,9 +45,10 @@ static int lazy_request_error(int probe_error)
     return -EIO;
 }
 
-/* Records a failure. Called with the lock held. */
+/* Records a failure. */
 static void lazy_fail(struct lazy_probe *p, int err, const char *message)
 {
+    zc_assert_locked(&p->layer.lock);
     zc_error_set(&p->error, lazy_request_error(err), "%s", *message ? message : strerror(-err));
     p->failures++;
     p->failed_ns = zc_now_ns();
@@ -76,6 +78,7 @@ static void *lazy_run(void *arg)
  * to return. */
 static void lazy_start(struct lazy_probe *p)
 {
+    zc_assert_locked(&p->layer.lock);
     if (p->joinable)
         pthread_join(p->thread, NULL);
     int r = pthread_create(&p->thread, NULL, lazy_run, p);

@@ -15,6 +15,7 @@
 
 #include "base/buf.h"
 #include "base/json.h"
+#include "base/lock.h"
 #include "base/log.h"
 
 #include <signal.h>
@@ -46,6 +47,7 @@ static void stats_part(const char *name, const json_t *part)
  * d->lock held, so the mount cannot shut down meanwhile. */
 static void stats_log(struct zc_daemon *d)
 {
+    zc_assert_locked(&d->lock);
     static const char *const parts[] = {"cache",   "fetch", "vfs",   "fuse",
                                         "backend", "stage", "memory"};
     json_t *v = d->serving ? zc_daemon_status_json(d) : NULL;

@@ -3,6 +3,7 @@
 #include "daemon/source_record.h"
 
 #include "base/json.h"
+#include "base/lock.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "control/client/client.h"
@@ -80,9 +81,9 @@ json_t *zc_source_record_read(const char *mountpoint)
 
 /* ------------------------------------------------------------------ writing */
 
-/* Called with sources_lock held. */
 static bool record_is_mounted(struct zc_daemon *d, const struct zc_plan_source *plan)
 {
+    zc_assert_locked(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         if (s->plan == plan)
             return true;
@@ -144,9 +145,9 @@ static int record_replace(const char *path, const char *text, struct stat *writt
     return r;
 }
 
-/* Called with the record's lock held. */
 static int record_write(struct zc_daemon *d, struct zc_error *err)
 {
+    zc_assert_locked(&d->record->lock);
     struct zc_source_record *rec = d->record;
     zc_autofree char *text = NULL;
     zc_autofree char *path = record_path(d->cfg->mountpoint, err);

@@ -12,6 +12,7 @@
  */
 #include "gateway/internal.h"
 
+#include "base/lock.h"
 #include "base/log.h"
 #include "base/text.h"
 
@@ -245,9 +246,10 @@ static bool key_file_unchanged(const struct stat *a, const struct stat *b)
 }
 
 /* Reloads the key file if it has changed. An invalid file leaves the current keys in effect, since
- * it may be only half written. The caller holds the gateway's lock. */
+ * it may be only half written. */
 static void keys_reload(struct zc_gateway *g)
 {
+    zc_assert_locked(&g->lock);
     struct stat st;
     struct zc_error err = {0};
     struct gateway_keys *keys;

@@ -21,6 +21,7 @@
 
 #include "backend/aws/text.h"
 #include "base/digest.h"
+#include "base/lock.h"
 
 #include <pthread.h>
 #include <string.h>
@@ -66,9 +67,10 @@ static uint64_t etag_tag(const char *etag, size_t n)
 }
 
 /* Returns the slot for an ETag, evicting its previous occupant. Returns NULL if an unreliable ETag
- * occupies it. The caller holds the lock. */
+ * occupies it. */
 static struct etag_slot *etag_slot(struct s3_etags *e, uint64_t tag, uint64_t size)
 {
+    zc_assert_locked(&e->lock);
     struct etag_slot *s = &e->slots[(tag >> 1) % ETAG_SLOTS];
     if (s->tag != tag && s->unreliable)
         return NULL;

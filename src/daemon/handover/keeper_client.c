@@ -7,6 +7,7 @@
 #include "base/digest.h"
 #include "base/fd_message.h"
 #include "base/host.h"
+#include "base/lock.h"
 #include "base/text.h"
 #include "control/client/ctl_path.h"
 #include "control/client/mntinfo.h"
@@ -210,17 +211,18 @@ const char *zc_daemon_crash_recovery(const struct zc_daemon *d)
 }
 
 /* Returns true if the connection to the keeper is still open. The keeper sends nothing on it, so
- * any poll event means that it has closed. Called with keeper_lock held. */
+ * any poll event means that it has closed. */
 static bool keeper_lives(const struct zc_daemon *d)
 {
+    zc_assert_locked(&d->keeper_lock);
     struct pollfd p = {.fd = d->keeper};
     return d->keeper > 0 && poll(&p, 1, 0) == 0;
 }
 
-/* Tells the keeper to release the session, and closes the connection. Called with keeper_lock
- * held. */
+/* Tells the keeper to release the session, and closes the connection. */
 static void keeper_free(struct zc_daemon *d)
 {
+    zc_assert_locked(&d->keeper_lock);
     if (d->keeper <= 0)
         return;
     zc_fd_message_send(d->keeper, "free", NULL, 0);
@@ -228,9 +230,9 @@ static void keeper_free(struct zc_daemon *d)
     d->keeper = 0;
 }
 
-/* Called with keeper_lock held. */
 static void keeper_hold(struct zc_daemon *d)
 {
+    zc_assert_locked(&d->keeper_lock);
     bool may = !keeper_obstacle(d);
     if (!may || !keeper_lives(d))
         keeper_free(d);

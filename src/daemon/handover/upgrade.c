@@ -24,6 +24,7 @@
 #include "daemon/handover/upgrade_process.h"
 
 #include "base/fd_message.h"
+#include "base/lock.h"
 #include "base/log.h"
 #include "base/thread.h"
 
@@ -162,10 +163,10 @@ static int upgrade_lock(struct zc_daemon *d, int64_t timeout_ns, struct zc_error
     return 0;
 }
 
-/* Runs the upgrade. Called with d->upgrading held. */
 static int upgrade_locked(struct zc_daemon *d, const char *program, int64_t timeout_ns,
                           struct zc_error *err)
 {
+    zc_assert_locked(&d->upgrading);
     if (d->replaced) /* a concurrent upgrade has already done the work */
         return 0;
     if (!zc_daemon_is_serving(d))

@@ -9,9 +9,10 @@ struct zc_waits *zc_fetch_waits(struct zc_fetch *f)
 }
 
 /* Charges a reader's wait to the origin of its bytes, or to the full cache if they are queued for
- * the memory pool. Under o->lock. */
+ * the memory pool. */
 static void wait_classify(struct fetch_object *o, struct zc_waiter *w)
 {
+    zc_assert_locked(&o->lock);
     struct zc_fetch *f = o->fetch;
     struct zc_wait_clock *cause = &f->waits.store, *limit = NULL;
     uint64_t requested_end = 0;
@@ -35,6 +36,7 @@ static void wait_classify(struct fetch_object *o, struct zc_waiter *w)
 
 void fetch_wait_begin(struct fetch_object *o, struct zc_waiter *w)
 {
+    zc_assert_locked(&o->lock);
     if (w->demand)
         wait_classify(o, w);
 }

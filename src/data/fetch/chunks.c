@@ -33,6 +33,7 @@ uint64_t fetch_mask(const struct fetch_object *o, uint32_t chunk, uint64_t off, 
 
 bool fetch_present(const struct fetch_object *o, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&o->lock);
     uint64_t cs = o->fetch->cfg.chunk_size;
     for (uint32_t c = (uint32_t)(off / cs); c < o->nchunks && (uint64_t)c * cs < off + len; c++) {
         uint64_t m = fetch_mask(o, c, off, len);
@@ -44,6 +45,7 @@ bool fetch_present(const struct fetch_object *o, uint64_t off, uint64_t len)
 
 bool fetch_present_or_in_flight(const struct fetch_object *o, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&o->lock);
     uint64_t cs = o->fetch->cfg.chunk_size;
     for (uint32_t c = (uint32_t)(off / cs); c < o->nchunks && (uint64_t)c * cs < off + len; c++) {
         uint64_t m = fetch_mask(o, c, off, len);
@@ -163,6 +165,7 @@ int fetch_prepare_stored_chunks(struct fetch_object *o)
 
 void fetch_chunk_forget_stored(struct fetch_chunk *ch)
 {
+    zc_assert_locked(&ch->owner->lock);
     ch->present &= ~ch->stored;
     ch->stored = ch->charged = ch->copied = 0;
     ch->recorded = false;

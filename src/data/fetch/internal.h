@@ -12,6 +12,7 @@
 #define ZC_FETCH_INTERNAL_H
 
 #include "base/list.h"
+#include "base/lock.h"
 #include "base/worker.h"
 #include "data/cache/reclaim.h"
 #include "data/fetch/disk.h"

@@ -78,10 +78,11 @@ static void turn_add_ahead(struct fetch_mem_waiter *t, struct zc_object *via, ui
 }
 
 /* Moves the run's background waiters (prefetch and warming) to `refused`. They are not queued for
- * memory, so they would otherwise never be woken. Under o->lock. */
+ * memory, so they would otherwise never be woken. */
 static void turn_refuse(struct fetch_object *o, const struct fetch_run *run,
                         struct zc_list *refused)
 {
+    zc_assert_locked(&o->lock);
     zc_list_each_safe (struct zc_waiter, w, &o->waiters, link) {
         if (w->demand || w->node || w->off >= run->end || w->off + w->len <= run->off ||
             fetch_present_or_in_flight(o, w->off, w->len))
@@ -93,10 +94,11 @@ static void turn_refuse(struct fetch_object *o, const struct fetch_run *run,
 
 /* Computes the range that readers and peers wait for between the run's start and run->end. The
  * caller starts none of that, and a waiter may need only bytes beyond the run itself. Returns false
- * if the range is empty. Under o->lock. */
+ * if the range is empty. */
 static bool turn_needed(const struct fetch_object *o, const struct fetch_run *run, uint64_t *from,
                         uint64_t *to)
 {
+    zc_assert_locked(&o->lock);
     *from = run->end;
     *to = run->off;
     zc_list_each (const struct zc_waiter, w, &o->waiters, link) {
@@ -114,6 +116,7 @@ static bool turn_needed(const struct fetch_object *o, const struct fetch_run *ru
 int fetch_mem_enqueue(struct fetch_object *o, struct fetch_run *run, bool must,
                       struct zc_list *refused)
 {
+    zc_assert_locked(&o->fetch->lock);
     struct zc_fetch *f = o->fetch;
     bool later = run->how & FETCH_MAY_QUEUE;
     struct fetch_mem_waiter *first = malloc(sizeof(*first));
@@ -153,6 +156,7 @@ int fetch_mem_enqueue(struct fetch_object *o, struct fetch_run *run, bool must,
 
 bool fetch_mem_is_next(const struct zc_fetch *f, const struct fetch_run *run, bool must)
 {
+    zc_assert_locked(&f->lock);
     return run->how & FETCH_SKIP_QUEUE || f->shutdown ||
            (zc_list_empty(&f->turns) &&
             (must || (zc_list_empty(&f->turns_ahead) && !f->turns_busy)));
@@ -177,6 +181,7 @@ void fetch_mem_skip_read_ahead(struct fetch_object *o, uint64_t off, uint64_t le
 
 void fetch_mem_drop_waiters(struct fetch_object *o, bool all)
 {
+    zc_assert_locked(&o->fetch->lock);
     struct zc_fetch *f = o->fetch;
     struct zc_list *lists[] = {&f->turns_ahead, &f->turns};
     for (unsigned i = 0; atomic_load(&f->nturns) && i < (all ? 2 : 1); i++) {
@@ -197,9 +202,10 @@ static bool turn_awaited(const struct fetch_mem_waiter *t)
 }
 
 /* Dequeues the next range if the pool has space for it, and takes a reference to its object.
- * Otherwise returns NULL. Under f->lock. */
+ * Otherwise returns NULL. */
 static struct fetch_mem_waiter *turn_next(struct zc_fetch *f)
 {
+    zc_assert_locked(&f->lock);
     while (!zc_list_empty(&f->turns)) {
         struct fetch_mem_waiter *t = zc_list_entry(f->turns.next, struct fetch_mem_waiter, link);
         if (turn_awaited(t))

@@ -26,10 +26,10 @@ struct preserve {
     void *user;
 };
 
-/* Returns true if anything but a peer or the prefetcher has the object open. Under the fetch
- * lock. */
+/* Returns true if anything but a peer or the prefetcher has the object open. */
 static bool has_readers(const struct fetch_object *o)
 {
+    zc_assert_locked(&o->fetch->lock);
     return o->opens > o->background_opens;
 }
 

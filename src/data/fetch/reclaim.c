@@ -60,9 +60,9 @@ static void reclaim_drain(struct fetch_object *o)
         usleep(DRAIN_POLL_US);
 }
 
-/* Under fetch->lock. */
 static bool reclaim_selects(struct fetch_object *o)
 {
+    zc_assert_locked(&o->fetch->lock);
     for (const struct zc_object *via = &o->opener; via; via = via->next) {
         if (via->readers && via->src->closed) /* its readers could not download the data again */
             return false;
@@ -72,9 +72,10 @@ static bool reclaim_selects(struct fetch_object *o)
 }
 
 /* Returns true if blocks of the chunk are being copied or are on their way to the disk, or if a
- * waiter counts on those that are there. Under o->lock. */
+ * waiter counts on those that are there. */
 static bool chunk_is_busy(const struct fetch_chunk *ch)
 {
+    zc_assert_locked(&ch->owner->lock);
     uint64_t size = ch->owner->fetch->cfg.chunk_size;
     return ch->inflight & ~ch->mem_blocks || ch->mem_pins ||
            (ch->stored && fetch_awaited(ch->owner, ch->number * size, size));
@@ -86,9 +87,10 @@ struct victims {
 };
 
 /* Chooses chunks from the beginning of the file, which a scan has read already. Returns false if
- * none can be evicted now. Under o->lock. */
+ * none can be evicted now. */
 static bool reclaim_choose(struct fetch_object *o, bool all, uint64_t bytes, struct victims *v)
 {
+    zc_assert_locked(&o->lock);
     uint64_t chosen = 0;
     for (uint32_t c = 0; c < o->nchunks && (all || chosen < bytes); c++) {
         const struct fetch_chunk *ch = o->pages[c / FETCH_PAGE] ? fetch_chunk(o, c) : NULL;

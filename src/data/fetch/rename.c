@@ -42,9 +42,10 @@ static struct fetch_name *name_new(const char *path, const char *version)
     return name;
 }
 
-/* Gives the object a new name and id, which later requests use. Under the fetch lock. */
+/* Gives the object a new name and id, which later requests use. */
 static void name_set(struct fetch_object *o, struct zc_objid id, struct fetch_name *name)
 {
+    zc_assert_locked(&o->fetch->lock);
     fetch_object_rekey(o, id);
     name->before = atomic_load(&o->name);
     name->moves = o->fetch->move_serial;
@@ -182,6 +183,7 @@ bool zc_fetch_knows_move(struct zc_fetch *f, const char *identity, const char *p
 
 char *fetch_path_after_moves(const struct fetch_object *o)
 {
+    zc_assert_locked(&o->fetch->lock);
     const struct fetch_name *name = atomic_load(&o->name);
     char *moved = NULL;
     zc_list_each (const struct zc_fetch_move, m, &o->fetch->moves, link) {
@@ -198,10 +200,11 @@ char *fetch_path_after_moves(const struct fetch_object *o)
 /* Returns the rename that the object must follow next, or NULL. Several files may have had the path
  * in turn, as with rotated logs; the object's file moved with the first rename after the object got
  * its name. If there is no such rename, the object was opened by an outdated path, and the latest
- * earlier rename applies. Under the fetch lock. */
+ * earlier rename applies. */
 static struct zc_fetch_move *move_find(struct zc_fetch *f, const struct zc_fetch_src *src,
                                        const struct fetch_object *o)
 {
+    zc_assert_locked(&f->lock);
     const struct fetch_name *name = atomic_load(&o->name);
     struct zc_fetch_move *next = NULL, *former = NULL;
     for (struct zc_list *it = f->moves.prev; it != &f->moves; it = it->prev) {

@@ -4,10 +4,11 @@
 
 #define OBJECT_PIECE_MIN (128 * ZC_KIB) /* the kernel splits long reads into at least this size */
 
-/* A random reader that has asked for a quarter of a chunk, in several reads, will likely ask for the
-   rest. The kernel cuts a long read into pieces, which count as one. Under o->lock. */
+/* A random reader that has asked for a quarter of a chunk, in several reads, will likely ask for
+ * the rest. The kernel cuts a long read into pieces, which count as one. */
 bool fetch_rest_pays(struct fetch_object *o, uint32_t chunk, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&o->lock);
     struct fetch_chunk *ch = fetch_chunk(o, chunk);
     uint32_t in = (uint32_t)(off % o->fetch->cfg.chunk_size);
     /* The pieces of a long read may overtake each other. */
@@ -23,9 +24,10 @@ bool fetch_rest_pays(struct fetch_object *o, uint32_t chunk, uint64_t off, uint6
            __builtin_popcountll(fetch_full_mask(o, chunk));
 }
 
-/* Returns 1 if the range is present, 0 if it must be downloaded, or -ESTALE. Under o->lock. */
+/* Returns 1 if the range is present, 0 if it must be downloaded, or -ESTALE. */
 static int object_look(const struct fetch_object *o, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&o->lock);
     if (fetch_present(o, off, len))
         return 1;
     return atomic_load(&o->stale) ? -ESTALE : 0;
@@ -33,6 +35,7 @@ static int object_look(const struct fetch_object *o, uint64_t off, uint64_t len)
 
 void fetch_want_again(struct fetch_object *o, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&o->lock);
     uint64_t cs = o->fetch->cfg.chunk_size;
     for (uint32_t c = (uint32_t)(off / cs); c < o->nchunks && c * cs < off + len; c++) {
         struct fetch_chunk *ch = o->pages[c / FETCH_PAGE] ? fetch_chunk(o, c) : NULL;
@@ -44,6 +47,7 @@ void fetch_want_again(struct fetch_object *o, uint64_t off, uint64_t len)
 void fetch_await(struct zc_object *via, uint64_t off, uint64_t len, enum zc_prio prio,
                  struct zc_waiter *w)
 {
+    zc_assert_locked(&via->shared->lock);
     struct fetch_object *o = via->shared;
     w->via = via;
     w->off = off;

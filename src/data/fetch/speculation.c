@@ -75,6 +75,7 @@ static uint64_t mask_bytes(const struct fetch_object *o, uint64_t mask)
 
 void fetch_budget_charge(const struct fetch_run *run)
 {
+    zc_assert_locked(&run->via->shared->lock);
     const struct fetch_object *o = run->via->shared;
     uint64_t size = o->fetch->cfg.chunk_size;
     bool speculative = run->how & FETCH_SPECULATIVE;

@@ -76,6 +76,7 @@ static void behind_run(struct zc_job *job, bool ending)
 
 struct zc_job *fetch_write_behind_new(struct fetch_chunk *ch, uint64_t off, uint64_t len)
 {
+    zc_assert_locked(&ch->owner->lock);
     struct zc_fetch *f = ch->owner->fetch;
     bool skips = f->behind_bytes >= ZC_MIN(f->cfg.memory / QUEUE_SHARE, QUEUE_MAX) ||
                  fetch_disk_is_saturated(f, ZC_DISK_READ);

@@ -36,9 +36,10 @@ static bool barrier_covers(const struct zc_stage_change *c, const char *path)
     return !slash || strncmp(path, c->to, (size_t)(slash + 1 - c->to)) == 0;
 }
 
-/* Returns 1 if the change must wait for the file, 0 if not, or -EIO. Under the lock. */
+/* Returns 1 if the change must wait for the file, 0 if not, or -EIO. */
 static int barrier_check_file(const struct barrier *b, struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (f->source != b->source || f->state != STAGED_LIVE || !file_is_confirmed(f) ||
         f->seal.covered_ns > b->since_ns || !barrier_covers(&b->change, f->path))
         return 0;

@@ -12,6 +12,7 @@
 
 bool disk_writeback_is_due(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     bool due = f->source->write_back && !f->pending.disk_writeback &&
                f->run.end - f->run.flushed_to >= DISK_WRITEBACK_STEP;
     f->pending.disk_writeback = f->pending.disk_writeback || due;

@@ -73,6 +73,7 @@ struct fill {
 
 void fill_done(struct zc_staged *f, const struct zc_attr *attr)
 {
+    zc_assert_locked(&f->lock);
     f->size = attr->size;
     f->time.mtime_ns = attr->mtime_ns;
     f->change.stored = f->change.last;

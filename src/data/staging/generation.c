@@ -27,9 +27,10 @@ struct fork {
     int fd;
 };
 
-/* Returns true if the sealed generation can become a staged file of its own. Under the lock. */
+/* Returns true if the sealed generation can become a staged file of its own. */
 static bool fork_is_possible(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->state == STAGED_LIVE && file_has_seal(f) && !f->passthrough &&
            !atomic_load(&f->content.borrowers) && !f->spans.nonresident && !f->pending.span_move &&
            !f->pause && zc_list_empty(&f->waiters) && !file_is_evidence(f);
@@ -40,9 +41,10 @@ static struct stage_hole hole_before(struct stage_hole hole, uint64_t end)
     return (struct stage_hole){ZC_MIN(hole.from, end), ZC_MIN(hole.to, end)};
 }
 
-/* Returns the cache space of the file's first `end` bytes. Under the lock. */
+/* Returns the cache space of the file's first `end` bytes. */
 static uint64_t fork_space(const struct zc_staged *f, uint64_t end)
 {
+    zc_assert_locked(&f->lock);
     struct stage_hole hole = hole_before(f->space.hole, end);
     return end - (hole.to - hole.from);
 }
@@ -62,9 +64,10 @@ static int fork_copy(int from, int to, uint64_t start, uint64_t end)
     return 0;
 }
 
-/* Creates a staged file for the sealed generation, without a descriptor. Under the lock. */
+/* Creates a staged file for the sealed generation, without a descriptor. */
 static struct zc_staged *fork_previous(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     struct zc_staged *p = file_new(f->stage, f->identity, f->path, -1);
     if (!p)
         return NULL;
@@ -106,9 +109,13 @@ static void fork_retain(struct zc_staged **holder, struct zc_staged *previous)
         *holder = file_borrow(previous);
 }
 
-/* Gives the old staging file to p and the new one to f. The caller holds all locks. */
+/* Gives the old staging file to p and the new one to f. */
 static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct fork *n)
 {
+    zc_assert_locked(&f->content.lock);
+    zc_assert_locked(&f->record.lock);
+    zc_assert_locked(&f->stage->lock);
+    zc_assert_locked(&f->lock);
     p->fd = f->fd;
     f->fd = n->fd;
     memcpy(f->id, n->id, sizeof(f->id));
@@ -159,9 +166,10 @@ static bool fork_finish(struct zc_staged *f, const struct fork *n)
     return forks;
 }
 
-/* Forks the file, and returns true on success. The caller holds the content lock and a pin. */
+/* Forks the file, and returns true on success. */
 static bool fork_file(struct zc_staged *f, struct fork *n)
 {
+    zc_assert_locked(&f->content.lock);
     struct zc_stage *s = f->stage;
     if (n->reserved && share_reserve(f, n->reserved) < 0)
         return false;
@@ -181,9 +189,10 @@ static bool fork_file(struct zc_staged *f, struct fork *n)
 
 /* ------------------------------------------------------------------ modifications */
 
-/* Returns true if a modification from `off` on would change sealed bytes. Under the lock. */
+/* Returns true if a modification from `off` on would change sealed bytes. */
 static bool generation_covers(const struct zc_staged *f, uint64_t off)
 {
+    zc_assert_locked(&f->lock);
     return f->state == STAGED_LIVE && file_has_seal(f) &&
            (off < f->seal.size || file_awaits_comparison(f));
 }
@@ -233,10 +242,11 @@ void modification_end(struct zc_staged *f)
     pthread_mutex_unlock(&f->content.lock);
 }
 
-/* Handles a modification that can neither fork nor get the sealed generation uploaded. If the store has
- * refused it for good and no call has confirmed it, the new bytes take its place. Under the lock. */
+/* Handles a modification that can neither fork nor get the sealed generation uploaded. If the store
+ * has refused it for good and no call has confirmed it, the new bytes take its place. */
 static int generation_give_up(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (file_is_confirmed(f) || f->commit.kind || f->precondition.base.outcome == OUTCOME_UNKNOWN ||
         f->commit.due_ns || !zc_list_empty(&f->waiters))
         return -EIO;

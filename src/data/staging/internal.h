@@ -36,6 +36,7 @@
 #ifndef ZC_STAGE_INTERNAL_H
 #define ZC_STAGE_INTERNAL_H
 
+#include "base/lock.h"
 #include "base/wait.h"
 #include "base/worker.h"
 #include "data/staging/checksums.h"
@@ -374,9 +375,10 @@ static inline bool file_is_saved(const struct zc_staged *f)
            !file_is_evidence(f);
 }
 /* Returns true if a commit of the file has been requested and has not ended. commit.err is set
- * while the waiters of a failed commit have not been notified. Under the lock. */
+ * while the waiters of a failed commit have not been notified. */
 static inline bool file_is_uploading(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
 }
 

@@ -16,6 +16,7 @@
 
 bool file_is_closing(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     int64_t since_ns = ZC_MAX(f->remote.committed_ns, f->remote.closed_ns);
     return f->change.stored == f->change.last && !file_is_discarded(f) &&
            (f->writers == 0 || zc_now_ns() - since_ns < STAGE_CLOSING_NS);
@@ -65,9 +66,10 @@ bool zc_staged_expire(struct zc_staged *f, const char *version, int64_t asked_ns
     return expires;
 }
 
-/* Returns true if `path` is the file's path or one of its ancestors. Under the lock. */
+/* Returns true if `path` is the file's path or one of its ancestors. */
 static bool file_is_at_or_below(const struct zc_staged *f, const char *path)
 {
+    zc_assert_locked(&f->lock);
     size_t n = strlen(path);
     return strncmp(f->path, path, n) == 0 && (n == 0 || !f->path[n] || f->path[n] == '/');
 }

@@ -22,9 +22,10 @@ static int stagedir_make(const char *dir)
 }
 
 /* Recreates the staging directory if it was deleted: cleaners of /tmp remove empty directories even
- * while they are open. The caller holds the stage's lock. */
+ * while they are open. */
 static void stagedir_recreate(struct zc_stage *s)
 {
+    zc_assert_locked(&s->lock);
     struct stat st;
     if (fstat(s->dirfd, &st) < 0 || st.st_nlink > 0)
         return;
@@ -155,9 +156,9 @@ void file_enlist(struct zc_staged *f)
     pthread_mutex_unlock(&s->lock);
 }
 
-/* The caller holds the stage's lock. */
 static void stage_note_uploaded(struct zc_stage *s, const char *id)
 {
+    zc_assert_locked(&s->lock);
     if (!s->uploaded.ids)
         s->uploaded.ids = malloc(STAGE_UPLOADED_IDS * sizeof(*s->uploaded.ids));
     if (s->uploaded.ids)
@@ -202,6 +203,7 @@ struct files files_get(struct zc_stage *s)
 
 void stage_wait(struct zc_stage *s, int64_t ns)
 {
+    zc_assert_locked(&s->lock);
     zc_cond_wait_until(&s->changed, &s->lock, zc_now_ns() + ns);
 }
 
@@ -220,6 +222,7 @@ bool stage_is_thread(const struct zc_stage *s)
 
 void file_changed(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
     f->time.reported_ns = f->remote.idle_ns = 0;
     if (f->change.stored == f->change.last)
@@ -240,12 +243,14 @@ void file_set_attr(struct zc_staged *f, const struct zc_attr *attr)
 
 bool file_is_append_only(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->spans.nonresident && !f->source->be->traits.copies &&
            spans_find(&f->spans, SPAN_STORE) >= 0;
 }
 
 struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path)
 {
+    zc_assert_locked(&f->lock);
     const struct zc_traits *t = &f->source->be->traits;
     /* The store copies non-resident spans as parts, so parts must have the size of a span. */
     bool away = f->spans.nonresident > 0;
@@ -255,6 +260,7 @@ struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path)
 
 bool span_is_unmodified(const struct zc_staged *f, uint32_t span)
 {
+    zc_assert_locked(&f->lock);
     const struct stage_spans *sp = &f->spans;
     if (span >= sp->n)
         return false;
@@ -282,9 +288,10 @@ static const struct stage_upload *file_upload(const struct zc_staged *f)
 }
 
 /* Builds the recovery record for the file's current state. publishes: the next mount is to upload
- * the file. Under the lock. */
+ * the file. */
 static struct stage_record file_state(const struct zc_staged *f, bool publishes)
 {
+    zc_assert_locked(&f->lock);
     const struct stage_upload *up = file_upload(f);
     bool away = f->spans.nonresident > 0;
     /* A rename may replace a target that the mount has not seen, but its recovery after a crash
@@ -315,9 +322,10 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .error = copy(f->error)};
 }
 
-/* Removes the recovery record from the disk. The caller holds record.lock. */
+/* Removes the recovery record from the disk. */
 static void file_remove_record(struct zc_staged *f)
 {
+    zc_assert_locked(&f->record.lock);
     struct zc_stage *s = f->stage;
     int r = stagedir_remove(s->dirfd, f->id, "rec");
     if (r < 0)
@@ -328,10 +336,11 @@ static void file_remove_record(struct zc_staged *f)
     stage_run(s, &s->sync);
 }
 
-/* Makes a generation durable that was sealed without an fsync, as by a log's timer, and returns true
- * on success. The caller holds record.lock. */
+/* Makes a generation durable that was sealed without an fsync, as by a log's timer, and returns
+ * true on success. */
 static bool file_sync_seal(struct zc_staged *f, uint64_t change)
 {
+    zc_assert_locked(&f->record.lock);
     if (change > f->record.synced_change && f->fd >= 0 && fsync(f->fd) < 0)
         return false;
     f->record.synced_change = change;

@@ -78,10 +78,11 @@ static bool stage_has_uploaded(struct zc_stage *s, const char *id)
     return found;
 }
 
-/* Lets the next commit upload an incomplete file, and replace any version. Returns 1, 0 if the store
- * already has the file, or negative errno. Under the lock. */
+/* Lets the next commit upload an incomplete file, and replace any version. Returns 1, 0 if the
+ * store already has the file, or negative errno. */
 static int retry_prepare(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (file_is_discarded(f))
         return -ENOENT;
     if (!file_is_unsent(f))

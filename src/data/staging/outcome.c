@@ -70,6 +70,7 @@ void outcome_upload_stored(struct zc_staged *f, uint64_t size)
 
 void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
+    zc_assert_locked(&f->lock);
     bool ours = err == -ECANCELED && (file_is_discarded(f) || atomic_load(&f->stage->stopping));
     /* the store lost the upload, which had the only copy of some bytes */
     if (err == -ENOENT && upload_has_only_copy(f))

@@ -85,6 +85,7 @@ void turn_update_base(struct zc_staged *f)
 
 bool turn_take(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     const struct zc_staged *owner = NULL;
     if (f->overwrite.turn && !atomic_compare_exchange_strong(&f->overwrite.turn->owner, &owner, f))
         return owner == f;
@@ -94,6 +95,7 @@ bool turn_take(struct zc_staged *f)
 
 bool turn_is_unresolved(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     const struct zc_staged *save =
         f->overwrite.turn ? atomic_load(&f->overwrite.turn->unresolved) : NULL;
     return save && save != f;
@@ -101,6 +103,7 @@ bool turn_is_unresolved(const struct zc_staged *f)
 
 void turn_leave(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     struct stage_turn *turn = f->overwrite.turn;
     if (turn)
         turn_note_unresolved(turn, f);

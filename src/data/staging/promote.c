@@ -10,6 +10,7 @@
 
 bool promote_is_due(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->state == STAGED_LIVE && f->writers == 0 && f->change.stored == f->change.last &&
            !f->commit.kind && !f->pause && zc_list_empty(&f->pausers) &&
            !atomic_load(&f->stage->stopping);
@@ -23,9 +24,10 @@ struct promotion {
 };
 
 /* Computes the file's object ID in the cache. Returns false if the file cannot be cached, because
- * it differs from the store's version or has non-resident spans. Under the lock. */
+ * it differs from the store's version or has non-resident spans. */
 static bool promote_object_id(const struct zc_staged *f, struct zc_objid *id)
 {
+    zc_assert_locked(&f->lock);
     if (!f->remote.attr.version || !f->remote.attr.version[0] || f->remote.attr.size != f->size ||
         f->spans.nonresident)
         return false;

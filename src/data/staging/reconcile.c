@@ -29,6 +29,7 @@
 
 bool reconcile_is_due(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->precondition.base.outcome == OUTCOME_UNKNOWN && !f->source->be->traits.marks;
 }
 
@@ -165,6 +166,7 @@ static void compare_begin(struct zc_staged *f, struct todo *todo, const struct z
 
 void reconcile_compared(struct zc_staged *f, struct stage_request *r, int err)
 {
+    zc_assert_locked(&f->lock);
     f->commit.kind = COMMIT_NONE;
     if (zc_error_is_retryable(err) || err == -ECANCELED || err == -ENOMEM) {
         outcome_failed(f, err, r->req.err.text);
@@ -180,6 +182,7 @@ void reconcile_compared(struct zc_staged *f, struct stage_request *r, int err)
 
 void reconcile_found(struct zc_staged *f, struct stage_request *r, int err, struct todo *todo)
 {
+    zc_assert_locked(&f->lock);
     const struct zc_result *found = &r->req.result;
     const struct zc_attr *remote = &found->attr;
     f->commit.kind = COMMIT_NONE;

@@ -324,10 +324,11 @@ static int recover_order(const void *a, const void *b)
 }
 
 /* Returns the verdict for a file that `src` inherits. replaced: a newer save of the same path is
- * being uploaded. Under the lock. */
+ * being uploaded. */
 static enum verdict recover_decide(const struct zc_staged *f, const struct zc_stage_source *src,
                                    bool replaced)
 {
+    zc_assert_locked(&f->lock);
     struct publication_state state = publication_state_of(f);
     /* A legacy record names no credentials, so a failed upload may be another volume's. */
     bool foreign = src->tenant_len && !f->credentials && f->error;

@@ -22,6 +22,7 @@ static enum zc_keep request_keep(const struct zc_staged *f)
 struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum zc_op op,
                                   struct stage_upload *up, char *take_text)
 {
+    zc_assert_locked(&f->lock);
     struct stage_request *r = calloc(1, sizeof(*r));
     if (!r) {
         free(take_text);
@@ -90,6 +91,7 @@ void requests_drop(struct zc_staged *f, const struct stage_upload *up)
 
 void requests_recall_truncated(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     zc_list_each (struct stage_request, r, &f->transport.requests, link) {
         bool sends = r->req.op == ZC_OP_PART && !r->detached;
         if (sends && r->req.off + r->req.len > f->size && !atomic_load(&r->req.recalled))

@@ -45,6 +45,7 @@ static struct stage_hole hole_larger(struct stage_hole a, struct stage_hole b)
 
 struct stage_hole space_hole_after(const struct zc_staged *f, uint64_t off, uint64_t end)
 {
+    zc_assert_locked(&f->lock);
     struct stage_hole hole = f->space.hole;
     if (f->passthrough) /* a shared mapping could fill a hole without notice */
         return hole;
@@ -95,9 +96,10 @@ void span_unlock(struct zc_staged *f)
 /* ------------------------------------------------------------------ freeing space */
 
 /* Returns true if the multipart upload may get the only copy of a span. Such an upload can neither
- * move to another path, nor survive a crash, nor be compared. Under the lock. */
+ * move to another path, nor survive a crash, nor be compared. */
 static bool evict_trusts_upload(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (upload_has_only_copy(f))
         return true;
     return !file_is_confirmed(f) && !file_is_evidence(f) && !upload_is_elsewhere(f) &&
@@ -105,9 +107,10 @@ static bool evict_trusts_upload(const struct zc_staged *f)
 }
 
 /* Returns where span i would remain if it were evicted, or SPAN_RESIDENT if it cannot be evicted.
- * The file must have a multipart upload. Under the lock. */
+ * The file must have a multipart upload. */
 static enum span_where evict_target(const struct zc_staged *f, uint32_t i)
 {
+    zc_assert_locked(&f->lock);
     const struct stage_upload *up = f->upload;
     uint32_t part = upload_part_at(up, i * f->spans.size);
     const struct upload_part *p = part < up->n ? &up->parts[part] : NULL;
@@ -124,9 +127,10 @@ static enum span_where evict_target(const struct zc_staged *f, uint32_t i)
 
 /* Marks one run [*from, *to) of spans as evicted and takes the span lock; returns false if there is
  * none. The first spans always stay, because applications seek back to complete a header, and a
- * single PUT needs all of its bytes. Under the lock. */
+ * single PUT needs all of its bytes. */
 static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
 {
+    zc_assert_locked(&f->lock);
     struct stage_spans *sp = &f->spans;
     *from = *to = 0;
     if (!f->upload || atomic_load(&f->pins) || f->pending.span_move || file_is_discarded(f) ||
@@ -148,10 +152,10 @@ static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
     return f->pending.span_move;
 }
 
-/* Starts the uploads that can free the file's space. Returns true if commit_step has new work.
- * Under the lock. */
+/* Starts the uploads that can free the file's space. Returns true if commit_step has new work. */
 static bool evict_prepare(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     bool work = !f->space.pressure;
     f->space.pressure = true;
     if (f->state != STAGED_LIVE || !f->source || f->fd < 0 || f->commit.kind || f->pause)
@@ -283,18 +287,19 @@ void space_release_surplus(struct zc_staged *f)
 
 /* ------------------------------------------------------------------ reserving space */
 
-/* Returns true if the file will soon be promoted to the cache and become evictable. Under its
- * lock. */
+/* Returns true if the file will soon be promoted to the cache and become evictable. */
 static bool space_promotes_soon(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return f->writers == 0 && f->source &&
            (f->change.stored == f->change.last || f->change.wanted > f->change.stored ||
             f->commit.due_ns);
 }
 
-/* Returns true if more parts of the file will be uploaded and become evictable. Under its lock. */
+/* Returns true if more parts of the file will be uploaded and become evictable. */
 static bool space_uploads_parts(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     const struct stage_upload *up = f->upload;
     if (f->change.wanted > f->change.stored && f->source &&
         f->size > f->source->be->traits.put_size_max)
@@ -402,9 +407,10 @@ int space_refused(struct zc_staged *f, uint64_t end)
 }
 
 /* Returns true if the file cannot grow to `end`. It would exceed the store's part limit, and the
- * upload cannot restart with larger parts because some spans are non-resident. Under the lock. */
+ * upload cannot restart with larger parts because some spans are non-resident. */
 static bool space_outgrown(const struct zc_staged *f, uint64_t end)
 {
+    zc_assert_locked(&f->lock);
     end = ZC_MAX(end, f->size);
     if (!f->spans.nonresident ||
         (f->upload ? upload_fits(f->upload, end)

@@ -143,11 +143,12 @@ static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
     }
 }
 
-/* Returns the number of files that are still being uploaded or promoted, and their size in *bytes.
- * The caller holds the stage's lock. */
+/* Returns the number of files that are still being uploaded or promoted, and their size in
+ * *bytes. */
 static unsigned finish_remaining(struct zc_stage *s, const struct zc_stage_source *src,
                                  uint64_t *bytes)
 {
+    zc_assert_locked(&s->lock);
     unsigned n = 0;
     *bytes = 0;
     zc_list_each (struct zc_staged, f, &s->files, link) {

@@ -138,9 +138,10 @@ bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to)
 /* ------------------------------------------------------------------ writing */
 
 /* Notes that [off, end) was modified, and creates the multipart upload once the file needs one.
- * Returns true if a part may have become ready for an early upload. Under the lock. */
+ * Returns true if a part may have become ready for an early upload. */
 static bool staged_parts(struct zc_staged *f, uint64_t off, uint64_t end)
 {
+    zc_assert_locked(&f->lock);
     const struct zc_traits *t = &f->source->be->traits;
     int64_t now = zc_now_ns();
     f->change.first_offset = ZC_MIN(f->change.first_offset, off);
@@ -397,9 +398,10 @@ static bool staged_is_event_log(const struct zc_staged *f)
     return f->precondition.base.exists && log_is_event_file(f->path);
 }
 
-/* Schedules the upload of a generation that a close has sealed. Under the lock. */
+/* Schedules the upload of a generation that a close has sealed. */
 static void staged_schedule_commit(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (staged_is_temporary(f))
         f->commit.due_ns = zc_now_ns() + STAGE_TEMPORARY_NS;
     else if (staged_is_event_log(f))
@@ -408,10 +410,10 @@ static void staged_schedule_commit(struct zc_staged *f)
         commit_request(f);
 }
 
-/* Seals a file that has no writers, and schedules its upload unless that has failed already. Under
- * the lock. */
+/* Seals a file that has no writers, and schedules its upload unless that has failed already. */
 static void staged_released(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (f->writers)
         return;
     seal_decide(f, EVENT_CLOSE);
@@ -445,10 +447,11 @@ void zc_staged_close(struct zc_staged *f)
 
 /* ------------------------------------------------------------------ commits */
 
-/* Seals the file for a call of an application, or returns the call's error. The caller holds the
- * content lock and the lock. */
+/* Seals the file for a call of an application, or returns the call's error. */
 static int staged_seal(struct zc_staged *f, enum publication_event event)
 {
+    zc_assert_locked(&f->content.lock);
+    zc_assert_locked(&f->lock);
     if (file_is_quarantined(f)) {
         bool untouched =
             f->working.phase == PHASE_UNTOUCHED && f->precondition.kind != PRECONDITION_CREATE;
@@ -464,9 +467,10 @@ static int staged_seal(struct zc_staged *f, enum publication_event event)
     return 0;
 }
 
-/* Returns true if the call may succeed before the store has the bytes. Under the lock. */
+/* Returns true if the call may succeed before the store has the bytes. */
 static bool staged_confirms_locally(const struct zc_staged *f, enum zc_commit how)
 {
+    zc_assert_locked(&f->lock);
     if (how == ZC_COMMIT_NOW)
         return false;
     /* Bytes that exist only in an unfinished upload would not survive a crash. But only a rename
@@ -481,6 +485,8 @@ static bool staged_confirms_locally(const struct zc_staged *f, enum zc_commit ho
  * upload. The caller holds the content lock and the lock; the latter is released meanwhile. */
 static int staged_confirm(struct zc_staged *f, enum zc_commit how)
 {
+    zc_assert_locked(&f->content.lock);
+    zc_assert_locked(&f->lock);
     bool sync = how == ZC_COMMIT_SYNC || f->source->write_back;
     enum seal_promise before = f->seal.promise;
     bool record = sync || before != PROMISE_CONFIRMED || f->record.bounded;
@@ -503,10 +509,10 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
     return r;
 }
 
-/* Makes a copy of `waiter` wait for the upload of the sealed generation. Returns 1 or -ENOMEM.
- * Under the lock. */
+/* Makes a copy of `waiter` wait for the upload of the sealed generation. Returns 1 or -ENOMEM. */
 static int staged_add_waiter(struct zc_staged *f, struct stage_waiter waiter)
 {
+    zc_assert_locked(&f->lock);
     struct stage_waiter *w = malloc(sizeof(*w));
     if (!w)
         return -ENOMEM;
@@ -518,9 +524,10 @@ static int staged_add_waiter(struct zc_staged *f, struct stage_waiter waiter)
 }
 
 /* Detaches the previous save of a file that has just been sealed, unless it would survive a crash
- * and the new generation would not. The caller holds the content lock. */
+ * and the new generation would not. */
 static struct zc_staged *staged_take_superseded(struct zc_staged *f)
 {
+    zc_assert_locked(&f->content.lock);
     pthread_mutex_lock(&f->lock);
     struct zc_staged *previous = f->state == STAGED_LIVE ? f->overwrite.previous : NULL;
     bool superseded = file_is_confirmed(f);
@@ -539,11 +546,12 @@ static struct zc_staged *staged_take_superseded(struct zc_staged *f)
     return superseded ? overwrite_detach_previous(f) : NULL;
 }
 
-/* Confirms the sealed generation and returns 0, or returns 1 if fn waits for its upload. The caller
- * holds the content lock and the lock. */
+/* Confirms the sealed generation and returns 0, or returns 1 if fn waits for its upload. */
 static int staged_commit_sealed(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
                                 void *user)
 {
+    zc_assert_locked(&f->content.lock);
+    zc_assert_locked(&f->lock);
     if (staged_confirms_locally(f, how)) {
         int r = staged_confirm(f, how);
         /* Without a record, perhaps because the disk is full, a close can wait for the store. */

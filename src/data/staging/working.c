@@ -14,6 +14,7 @@ bool working_is_damaged(const struct zc_staged *f)
 
 enum working_state working_state_of(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     uint64_t unsealed = f->change.last - file_sealed_change(f);
     if (unsealed && (f->working.phase == PHASE_ABANDONED || working_is_damaged(f)))
         return WORKING_FRAGMENT;

@@ -3,6 +3,8 @@
  * with the kernel for passthrough. */
 #include "fs/file/internal.h"
 
+#include "base/lock.h"
+
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -33,6 +35,7 @@ struct bucket *bucket_of(struct zc_files *fs, uint64_t node)
 
 struct inode *inode_find(struct bucket *b, uint64_t node)
 {
+    zc_assert_locked(&b->lock);
     zc_list_each (struct inode, n, &b->list, link) {
         if (n->node == node)
             return n;

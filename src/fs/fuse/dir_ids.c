@@ -10,6 +10,8 @@
  */
 #include "fs/fuse/internal.h"
 
+#include "base/lock.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -59,9 +61,10 @@ static struct zc_list *dir_id_bucket(struct fuse_dir_ids *o, const char *path)
     return &o->old_dirs[hash % DIR_IDS_BUCKETS];
 }
 
-/* Returns the earlier-incarnation directory at this path, or NULL. The lock must be held. */
+/* Returns the earlier-incarnation directory at this path, or NULL. */
 static struct old_dir *dir_id_find(struct fuse_dir_ids *o, const char *path)
 {
+    zc_assert_locked(&o->lock);
     zc_list_each (struct old_dir, d, dir_id_bucket(o, path), link) {
         if (strcmp(d->path, path) == 0)
             return d;

@@ -8,6 +8,7 @@
  * a signal. The handler has SA_RESTART, so the system calls of a thread that is serving a request
  * are not disturbed. The restarted read returns EAGAIN.
  */
+#include "base/lock.h"
 #include "base/thread.h"
 #include "fs/fuse/internal.h"
 
@@ -66,10 +67,11 @@ static void loop_block(const struct fuse_loop *l, bool waits)
         fcntl(fd, F_SETFL, waits ? flags & ~O_NONBLOCK : flags | O_NONBLOCK);
 }
 
-/* Signals all threads. The lock must be held. Callers repeat this, because a signal is missed by a
- * thread that is just about to enter read(2). */
+/* Signals all threads. Callers repeat this, because a signal is missed by a thread that is just
+ * about to enter read(2). */
 static void loop_signal_threads(struct fuse_loop *l)
 {
+    zc_assert_locked(&l->lock);
     for (unsigned i = 0; i < l->started; i++)
         pthread_kill(l->threads[i], LOOP_SIGNAL);
 }
@@ -77,6 +79,7 @@ static void loop_signal_threads(struct fuse_loop *l)
 /* Waits at most `ns` for a state change. The lock must be held, and is released during the wait. */
 static void loop_wait(struct fuse_loop *l, int64_t ns)
 {
+    zc_assert_locked(&l->lock);
     zc_cond_wait_until(&l->changed, &l->lock, zc_now_ns() + ns);
 }
 
@@ -84,9 +87,10 @@ static void loop_wait(struct fuse_loop *l, int64_t ns)
 
 static void *loop_work(void *arg);
 
-/* Starts a thread. The lock must be held. */
+/* Starts a thread. */
 static int loop_start(struct fuse_loop *l)
 {
+    zc_assert_locked(&l->lock);
     atomic_fetch_add(&l->idle, 1);
     int r = pthread_create(&l->threads[l->started], NULL, loop_work, l);
     if (r != 0) {

@@ -17,6 +17,8 @@
 #include "fs/vfs/prefetch/engine.h"
 #include "fs/vfs/vfs.h"
 
+#include "base/lock.h"
+
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>

@@ -16,6 +16,8 @@
  */
 #include "gateway/internal.h"
 
+#include "base/lock.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -59,9 +61,10 @@ static bool key_is_below(const char *key, const char *file)
 }
 
 /* Returns false if the key conflicts with another request's reservation. Sets *same if another
- * request has reserved the same key. The caller holds the gateway's lock. */
+ * request has reserved the same key. */
 static bool reservation_is_free(const struct gateway_req *r, bool *same)
 {
+    zc_assert_locked(&r->g->lock);
     bool free = true;
     *same = false;
     zc_list_each (const struct gateway_req, o, &r->g->reservations, reservation) {

@@ -13,6 +13,7 @@
  */
 #include "net/server/internal.h"
 
+#include "base/lock.h"
 #include "base/state.h"
 #include "base/thread.h"
 
@@ -202,9 +203,10 @@ static void loops_set_quiescing(struct server_loops *a, bool quiescing)
     loops_wake(a);
 }
 
-/* Returns true if all loops have closed their connections. The caller holds the lock. */
+/* Returns true if all loops have closed their connections. */
 static bool loops_drained(const struct server_loops *a)
 {
+    zc_assert_locked(&a->lock);
     unsigned i = 0;
     while (i < a->n && a->at[i].drained)
         i++;

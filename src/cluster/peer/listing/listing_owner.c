@@ -9,6 +9,8 @@
 #include "backend/change_times.h"
 #include "cluster/peer/peer_priv.h"
 
+#include "base/lock.h"
+
 #define OWNER_HOLD_NS (400 * ZC_NS_PER_MS)
 #define OWNER_FILL_NS (15 * ZC_NS_PER_S)
 #define OWNER_ANY_GROUP UINT64_MAX /* a principal has only 63 bits */
@@ -77,11 +79,11 @@ void peer_listings_publish(struct listing_source *source, struct listing_page *p
 }
 
 /* Finds a page that is also newer than the last change that this node knows of. The requester's
- * limit alone would accept an older page if this node's clock is slower or was suspended. Under the
- * lock. */
+ * limit alone would accept an older page if this node's clock is slower or was suspended. */
 static struct listing_page *owner_find_page(struct peer_listings *all, struct listing_query query,
                                             int64_t now_ns, size_t *offset)
 {
+    zc_assert_locked(&all->lock);
     int64_t changed_ns = zc_change_times_last(all->p->changes, query.source, query.path);
     query.max_age_ns = ZC_MIN(query.max_age_ns, now_ns - changed_ns - 1);
     return peer_listing_cache_find(&all->cache, &query, now_ns, offset);
@@ -120,10 +122,11 @@ static void owner_filled(struct zc_req *req, int err)
     owner_release(fill->source, fill);
 }
 
-/* Adds an incomplete page and prepares its request. Returns NULL without memory. Under the lock. */
+/* Adds an incomplete page and prepares its request. Returns NULL without memory. */
 static struct owner_fill *owner_fill_new(struct listing_source *source,
                                          const struct listing_query *query, int64_t now_ns)
 {
+    zc_assert_locked(&source->all->lock);
     const struct zc_req req = {.op = ZC_OP_LIST,
                                .prio = ZC_PRIO_DEMAND,
                                .deadline_ns = now_ns + OWNER_FILL_NS,
@@ -160,10 +163,11 @@ static void owner_hold_expired(void *arg, bool shutting_down)
 }
 
 /* Makes the request wait for an incomplete page. If that fails, the request has no response, and
- * the server closes the connection. Under the lock. */
+ * the server closes the connection. */
 static void owner_hold(struct peer_listings *all, struct listing_page *page,
                        struct zc_server_req *q, int64_t now_ns)
 {
+    zc_assert_locked(&all->lock);
     struct owner_waiter *waiter = malloc(sizeof(*waiter));
     if (!waiter)
         return;
@@ -177,10 +181,11 @@ static void owner_hold(struct peer_listings *all, struct listing_page *page,
         zc_list_push_back(&page->waiters, &waiter->link);
 }
 
-/* Returns a source that has the requester's credentials, or NULL. Under the lock. */
+/* Returns a source that has the requester's credentials, or NULL. */
 static struct listing_source *owner_find_source(struct peer_listings *all,
                                                 const struct listing_query *query)
 {
+    zc_assert_locked(&all->lock);
     bool needs_trees = query->kind == LISTING_TREE || query->kind == LISTING_AFTER;
     zc_list_each (struct listing_source, source, &all->sources, link) {
         if (strcmp(source->identity, query->source) == 0 &&
@@ -191,10 +196,11 @@ static struct listing_source *owner_find_source(struct peer_listings *all,
     return NULL;
 }
 
-/* Answers or holds the request. Returns a fill to submit, or NULL. Under the lock. */
+/* Answers or holds the request. Returns a fill to submit, or NULL. */
 static struct owner_fill *owner_answer(struct listing_source *source,
                                        const struct listing_query *query, struct zc_server_req *q)
 {
+    zc_assert_locked(&source->all->lock);
     struct peer_listings *all = source->all;
     int64_t now = zc_now_ns();
     size_t offset;

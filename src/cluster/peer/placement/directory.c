@@ -3,6 +3,8 @@
  * and announces holders to other nodes. */
 #include "cluster/peer/placement/directory.h"
 
+#include "base/lock.h"
+
 #include <string.h>
 
 #define DIRECTORY_READS_NS ZC_NS_PER_S
@@ -67,9 +69,10 @@ static void directory_news(struct peer_directory *d, uint64_t key, const uint8_t
 }
 
 /* Returns a pointer to the count of records already announced to a node, or NULL if memory is
- * exhausted. Called with news_lock held. */
+ * exhausted. */
 static uint64_t *directory_heard(struct peer_directory *d, unsigned node)
 {
+    zc_assert_locked(&d->news_lock);
     return zc_grow(d->heard, d->n_heard, node + 1) ? &d->heard[node] : NULL;
 }
 

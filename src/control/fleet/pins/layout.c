@@ -8,6 +8,7 @@
  */
 #include "control/fleet/pins/internal.h"
 
+#include "base/lock.h"
 #include "base/text.h"
 #include "cluster/ring/ring.h"
 
@@ -60,6 +61,7 @@ static json_t *layout_nodes(const struct zc_pins *p, const json_t *rule)
 
 json_t *pin_layout(const struct zc_pins *p, const json_t *rules, const json_t *mounted)
 {
+    zc_assert_locked(&p->lock);
     size_t i;
     json_t *rule, *layout = json_array();
     json_auto_t *active = pin_rules_active(rules);

@@ -9,6 +9,7 @@
  */
 #include "control/fleet/pins/internal.h"
 
+#include "base/lock.h"
 #include "base/log.h"
 #include "base/text.h"
 
@@ -67,9 +68,10 @@ static void storage_sort(struct pin_pieces *list)
         qsort(list->at, list->n, sizeof(*list->at), zc_retained_compare);
 }
 
-/* Makes the cache retain the sorted pieces, and takes ownership of them. Under storage_lock. */
+/* Makes the cache retain the sorted pieces, and takes ownership of them. */
 static void storage_install(struct zc_pins *p, struct pin_pieces next)
 {
+    zc_assert_locked(&p->storage_lock);
     size_t size = next.n * sizeof(*next.at);
     bool changed = next.n != p->retained.n || (size && memcmp(next.at, p->retained.at, size) != 0);
     zc_cache_retain(p->cache, next.at, next.n);
@@ -118,9 +120,10 @@ void pin_storage_load(struct zc_pins *p)
     storage_load_pieces(p);
 }
 
-/* Releases the pieces that belong to none of the rules. Under storage_lock. */
+/* Releases the pieces that belong to none of the rules. */
 static void storage_release(struct zc_pins *p, const json_t *rules)
 {
+    zc_assert_locked(&p->storage_lock);
     struct pin_pieces kept = {0};
     int r = 0;
     for (size_t i = 0; i < p->retained.n && r == 0; i++) {

@@ -8,6 +8,8 @@
  */
 #include "control/fleet/pins/internal.h"
 
+#include "base/lock.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -41,10 +43,10 @@ static struct zc_call_to *sync_others(const struct zc_pins *p, size_t *n)
 
 /* ------------------------------------------------------------------ members */
 
-/* Returns a node's entry, which is created if necessary, and marks the node as present. Under the
- * lock. */
+/* Returns a node's entry, which is created if necessary, and marks the node as present. */
 static json_t *member_touch(struct zc_pins *p, const char *id)
 {
+    zc_assert_locked(&p->lock);
     if (!json_object_get(p->members, id))
         json_object_set_new(p->members, id, json_object());
     json_t *member = json_object_get(p->members, id);
@@ -94,9 +96,10 @@ static void members_update(struct zc_pins *p, int64_t grace_ns)
 
 /* ------------------------------------------------------------------ rules and layout */
 
-/* Replaces the layout, which cancels the current pass. Under the lock. */
+/* Replaces the layout, which cancels the current pass. */
 static void sync_set_layout(struct zc_pins *p, json_t *take)
 {
+    zc_assert_locked(&p->lock);
     json_decref(p->layout);
     p->layout = take;
     p->generation++;

@@ -98,9 +98,10 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
 }
 
 /* Points the handle at the directory's current order. Returns 0 or -ENOMEM, or, if `whole` is set,
- * -EAGAIN when the listing may lack a name. Under d->lock. */
+ * -EAGAIN when the listing may lack a name. */
 static int dirh_take(struct zc_dirh *dh, bool whole)
 {
+    zc_assert_locked(&dh->d->lock);
     struct vfs_dir *d = dh->d;
     if (!d->partial_order && d->state != VFS_LISTED && whole)
         return -EAGAIN;
@@ -193,9 +194,10 @@ void zc_vfs_rewinddir(struct zc_dirh *dh, zc_vfs_opendir_fn *fn, void *user)
 }
 
 /* Returns the entry to report for an index in the order: the entry itself, its successor, or
- * VFS_NO_INDEX if it was deleted. Under d->lock. */
+ * VFS_NO_INDEX if it was deleted. */
 static uint32_t dirh_shown(struct vfs_dir *d, uint32_t place)
 {
+    zc_assert_locked(&d->lock);
     if (place == VFS_NO_INDEX || !(d->entries[place].flags & VFS_GONE))
         return place;
     uint32_t successor = vfs_dir_find(d, vfs_entry_text(d, &d->entries[place]));
@@ -205,9 +207,10 @@ static uint32_t dirh_shown(struct vfs_dir *d, uint32_t place)
 }
 
 /* Refreshes the order at the first read. An application may have opened the directory long before,
- * and created names in it since. Under d->lock. */
+ * and created names in it since. */
 static void dirh_begin(struct zc_dirh *dh)
 {
+    zc_assert_locked(&dh->d->lock);
     struct vfs_dir *d = dh->d;
     const struct vfs_order *o = dh->order;
     if (dh->edits != d->edits && !o->growing && !o->err && !d->partial_order &&

@@ -13,6 +13,7 @@
 
 void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, enum vfs_time how)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_entry *e = &d->entries[index];
     int64_t known = vfs_entry_mtime(d, e);
     bool better = false;

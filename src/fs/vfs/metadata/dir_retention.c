@@ -47,6 +47,7 @@ static void note_staged_file(void *user, struct zc_staged *f)
 
 bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_entry *e = &d->entries[index];
     if ((e->flags & (VFS_DIR | VFS_GONE)) != VFS_DIR || !e->child || !d->src->keys_only)
         return false;

@@ -107,6 +107,7 @@ uint64_t vfs_number_of(struct zc_vfs *v, uint64_t place, uint64_t *serial)
 void vfs_moved_to(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
                   uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_moves *t = &v->moves;
     uint64_t was = vfs_node(d->id, from);
     pthread_mutex_lock(&t->lock);

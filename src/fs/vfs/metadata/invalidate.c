@@ -36,17 +36,19 @@ static void invalidate_dentry(struct zc_vfs *v, const struct vfs_dir *d, const c
     zc_vfs_invalidate_dentry(v, vfs_dir_node(v, d), name, dir_there);
 }
 
-/* Invalidates the directory's listing, including one in progress. Under d->lock. */
+/* Invalidates the directory's listing, including one in progress. */
 static void invalidate_listing(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     d->listed_s = 0;
     d->torn = d->torn || d->listing;
 }
 
 /* Invalidates an entry, and returns true if the kernel's entry must be invalidated too. A staged
- * file keeps its entry until its promotion, which calls vfs_invalidate_if_raced. Under d->lock. */
+ * file keeps its entry until its promotion, which calls vfs_invalidate_if_raced. */
 static bool invalidate_entry(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     if (vfs_entry_is_staged(&d->entries[index]))
         return zc_staged_invalidate(vfs_staged_at(v, d, index));
     d->entries[index].checked_s = 0;
@@ -55,6 +57,7 @@ static bool invalidate_entry(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
 
 void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, int64_t since_ns)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_entry *e = &d->entries[index];
     const char *name = vfs_entry_text(d, e);
     zc_autofree char *path = vfs_entry_path(d, name);
@@ -115,10 +118,11 @@ static void invalidate_directory(struct zc_vfs *v, struct vfs_dir *d)
 
 /* Follows the path through the directories in memory. Returns the entry to invalidate as a
  * directory and a name: the last component, or the first one that is not cached as a directory.
- * Returns false if nothing is cached that needs invalidation. Under v->lock. */
+ * Returns false if nothing is cached that needs invalidation. */
 static bool find_cached_ancestor(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
                                  struct vfs_dir **dir, char name[ZC_NAME_BYTES])
 {
+    zc_assert_locked(&v->lock);
     struct vfs_dir *d = s->root ? s->root : v->root;
     for (;;) {
         size_t n = strcspn(path, "/");
@@ -146,6 +150,7 @@ static bool find_cached_ancestor(struct zc_vfs *v, const struct zc_vfs_source *s
 struct vfs_dir *vfs_path_find(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path,
                               char name[ZC_NAME_BYTES])
 {
+    zc_assert_locked(&v->lock);
     struct vfs_dir *d;
     const char *last = strrchr(path, '/');
     if (!find_cached_ancestor(v, s, path, &d, name))
@@ -167,6 +172,7 @@ struct vfs_dir *vfs_path_pin(struct zc_vfs *v, const struct zc_vfs_source *s, co
 
 struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path)
 {
+    zc_assert_locked(&v->lock);
     char name[ZC_NAME_BYTES];
     if (!*path)
         return s->root ? s->root : v->root;

@@ -368,6 +368,7 @@ static void request_done(struct zc_req *req, int err)
 /* Sends the next request of r. Called with the lock held; drops it temporarily. */
 static void request_start(struct vfs_ranges *all, struct range *r)
 {
+    zc_assert_locked(&all->lock);
     bool head = r == range_head(all);
     struct range_request *q = calloc(1, sizeof(*q));
     char *start = q ? strdup(r->token ? r->token : r->after) : NULL;
@@ -406,6 +407,7 @@ static void request_start(struct vfs_ranges *all, struct range *r)
  * nothing to do. Called with the lock held; drops it temporarily. */
 static bool ranges_deliver(struct vfs_ranges *all)
 {
+    zc_assert_locked(&all->lock);
     struct range_page *p = range_first_page(range_head(all));
     struct zc_req *req = all->waiting;
     if (!req || (!p && !all->error.code))
@@ -443,6 +445,7 @@ static void ranges_free(struct vfs_ranges *all)
 /* Does all work that is possible. Called with the lock held and a reference; releases both. */
 static void ranges_run(struct vfs_ranges *all)
 {
+    zc_assert_locked(&all->lock);
     if (!all->running) {
         all->running = true;
         while (!all->closed) {

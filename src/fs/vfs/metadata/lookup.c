@@ -45,9 +45,10 @@ enum { LOOKUP_LINK = 1 }; /* result of lookup_merge, besides 0 and errors */
 
 /* Chooses between a single-name query, a listing, or both. A single name costs two requests, and a
  * listing one per thousand names; about the cost of one listing is spent on single names before the
- * directory is listed. Under d->lock. */
+ * directory is listed. */
 static enum lookup_strategy lookup_strategy(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     if (d->src->cfg.snapshot)
         return LOOKUP_LIST;
     if (d->src->cfg.ttl_ns == 0)
@@ -78,10 +79,11 @@ static int64_t lookup_missing_ns(struct zc_vfs *v, const struct vfs_dir *d, uint
     return vfs_negative_ttl_ns(v, d, said_s);
 }
 
-/* Answers the lookup from the directory table. Under d->lock. */
+/* Answers the lookup from the directory table. */
 static int lookup_answer(struct zc_vfs *v, struct vfs_dir *d, const char *name,
                          struct zc_node *node)
 {
+    zc_assert_locked(&d->lock);
     uint32_t i = vfs_dir_find_shown(d, name);
     if (i == UINT32_MAX) {
         *node = (struct zc_node){.valid_ns = lookup_missing_ns(v, d, d->listed_s)};
@@ -103,9 +105,10 @@ static void lookup_reply(struct lookup *l, int err, const struct zc_node *node)
 static void lookup_single(struct lookup *l);
 
 /* Handles a failed query. If the store is unreachable, the cached answer is used; `known` is the
- * index of the cached entry, or UINT32_MAX. Under d->lock. */
+ * index of the cached entry, or UINT32_MAX. */
 static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_node *node)
 {
+    zc_assert_locked(&l->d->lock);
     if (err == -EACCES || err == -ESHUTDOWN || err == -ECANCELED ||
         (known == UINT32_MAX && !vfs_dir_fresh(l->v, l->d)))
         return err;
@@ -119,9 +122,10 @@ static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_no
 
 /* Merges the store's response into the table and fills *node. `old`: another node has changed the
  * name since the request was sent. Returns LOOKUP_LINK if the name is missing but may exist as a
- * symbolic link. Under d->lock. */
+ * symbolic link. */
 static int lookup_merge(struct lookup *l, int err, bool old, struct zc_node *node)
 {
+    zc_assert_locked(&l->d->lock);
     struct zc_vfs *v = l->v;
     struct vfs_dir *d = l->d;
     if (err == 0 || err == -ENOENT)
@@ -232,9 +236,10 @@ static void lookup_listed(struct vfs_wait *w, int err)
 }
 
 /* Puts the cached version of a file into the request that revalidates it, so that the backend need
- * not also check for a directory of that name. Under d->lock. */
+ * not also check for a directory of that name. */
 static void lookup_expect(struct lookup *l)
 {
+    zc_assert_locked(&l->d->lock);
     uint32_t i = vfs_dir_find(l->d, l->name);
     const struct vfs_entry *e = i < l->d->n ? &l->d->entries[i] : NULL;
     if (e && !(e->flags & VFS_DIR) && !vfs_entry_is_staged(e)) {
@@ -301,9 +306,10 @@ static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name, b
     return 0;
 }
 
-/* Returns true if the table can answer the lookup without any wait. Under d->lock. */
+/* Returns true if the table can answer the lookup without any wait. */
 static bool lookup_is_cached(struct zc_vfs *v, struct vfs_dir *d, const char *name)
 {
+    zc_assert_locked(&d->lock);
     uint32_t i = vfs_may_await_promotion(v, d) ? vfs_dir_find(d, name) : UINT32_MAX;
     if (i != UINT32_MAX && vfs_entry_is_staged(&d->entries[i]))
         return false;

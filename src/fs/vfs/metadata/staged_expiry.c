@@ -11,6 +11,7 @@ static struct zc_staged *staged_named(struct zc_vfs *v, struct vfs_dir *d, const
 
 bool vfs_staged_is_expired(struct zc_vfs *v, struct vfs_dir *d, const char *name)
 {
+    zc_assert_locked(&d->lock);
     struct zc_staged *f = staged_named(v, d, name);
     return f && zc_staged_is_idle(f, zc_now_ns() - d->src->cfg.ttl_ns);
 }

@@ -8,6 +8,7 @@
 
 void vfs_link_visible_name(struct vfs_dir *d, const struct vfs_entry *e, char name[ZC_NAME_BYTES])
 {
+    zc_assert_locked(&d->lock);
     size_t shown;
     if (!vfs_entry_is_link(d, e) || !vfs_link_is(name, strlen(name), &shown))
         return;

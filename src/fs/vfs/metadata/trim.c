@@ -76,9 +76,10 @@ static bool trim_dir(struct zc_vfs *v, uint32_t id, uint32_t age)
     return old && !held && vfs_dir_drop(v, id);
 }
 
-/* Returns true if the store no longer has this directory or one of its ancestors. Under v->lock. */
+/* Returns true if the store no longer has this directory or one of its ancestors. */
 static bool trim_has_vanished(struct zc_vfs *v, const struct vfs_dir *d)
 {
+    zc_assert_locked(&v->lock);
     bool lost = false;
     for (; !lost && d->parent; d = v->dirs[d->parent]) {
         struct vfs_dir *above = v->dirs[d->parent];

@@ -36,11 +36,13 @@ bool vfs_fresh(struct zc_vfs *v, const struct vfs_dir *d, uint32_t checked_s)
 
 bool vfs_dir_fresh(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     return d->state == VFS_LISTED && vfs_fresh(v, d, d->listed_s);
 }
 
 bool vfs_dir_expires_soon(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     if (!d->src || d->state != VFS_LISTED || d->src->cfg.ttl_ns < REFRESH_MIN_TTL_NS ||
         atomic_load(&d->src->unreachable_until_s))
         return false;

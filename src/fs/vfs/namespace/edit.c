@@ -196,9 +196,10 @@ static void file_leave(struct edit_file *x)
         zc_staged_unref(zc_steal_ptr(&x->f));
 }
 
-/* Fills x from its directory entry. Under d->lock. */
+/* Fills x from its directory entry. */
 static void file_entry(struct zc_vfs *v, struct edit_file *x, const struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_entry *e = x->index < d->n ? &d->entries[x->index] : NULL;
     x->gone = !e || e->flags & VFS_GONE;
     x->attr = (struct zc_attr){.version = x->version};

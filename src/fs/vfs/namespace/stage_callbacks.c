@@ -38,10 +38,11 @@ static struct vfs_dir *lock_parent(struct zc_vfs *v, struct zc_staged *f)
 }
 
 /* Turns the entry of a staged file back into an ordinary entry with these attributes. If attr is
- * NULL, the entry is dropped and the next lookup queries the store. Under d->lock. */
+ * NULL, the entry is dropped and the next lookup queries the store. */
 static void entry_unstage(struct zc_vfs *v, struct vfs_dir *d, const struct zc_staged_name *n,
                           const struct zc_attr *attr)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_entry *e = &d->entries[n->index];
     if (!attr || vfs_entry_set(v, d, n->index, attr) < 0) {
         vfs_dir_mark_gone(v, d, n->index);

@@ -95,10 +95,10 @@ static int link_read_data(struct zc_req *req, const void *p, size_t n)
     return 0;
 }
 
-/* Prepares the GET for the link at entry `index`, or for the link that has replaced it. Under the
- * directory's lock. */
+/* Prepares the GET for the link at entry `index`, or for the link that has replaced it. */
 static int link_read_name(struct link_read *l, uint32_t index)
 {
+    zc_assert_locked(&l->d->lock);
     const struct vfs_entry *e = index < l->d->n ? &l->d->entries[index] : NULL;
     char version[ZC_VERSION_MAX + 1];
     if (e && e->flags & VFS_GONE) {

@@ -35,9 +35,10 @@ uint64_t engine_read_ahead(const struct zc_vfs *v)
 }
 
 /* Returns the run that starts next, or NULL if the queue is empty or begins with a path's
- * placeholder. Under the lock. */
+ * placeholder. */
 static struct engine_run *engine_first_run(const struct prefetch_engine *a)
 {
+    zc_assert_locked(&a->v->prefetch_lock);
     struct engine_run *run = zc_list_entry(a->queue.next, struct engine_run, link);
     return zc_list_empty(&a->queue) || !run->d ? NULL : run;
 }
@@ -49,6 +50,7 @@ static bool engine_wake(struct prefetch_engine *a)
 
 void engine_cancel(struct prefetch_engine *a)
 {
+    zc_assert_locked(&a->v->prefetch_lock);
     a->cancelled = true;
     while (!zc_list_empty(&a->held))
         engine_release(zc_list_entry(a->held.next, struct engine_file, link));
@@ -99,9 +101,10 @@ static void file_free(struct engine_file *f)
     free(f);
 }
 
-/* Removes the file from the list of held files. Under the lock. */
+/* Removes the file from the list of held files. */
 static void file_unhold(struct engine_file *f)
 {
+    zc_assert_locked(&f->a->v->prefetch_lock);
     zc_list_del(&f->link);
     f->a->held_n--;
     f->a->held_bytes -= f->bytes;
@@ -109,6 +112,7 @@ static void file_unhold(struct engine_file *f)
 
 void engine_release(struct engine_file *f)
 {
+    zc_assert_locked(&f->a->v->prefetch_lock);
     file_unhold(f);
     if (!f->in_flight)
         zc_list_push_back(&f->a->released, &f->link);
@@ -373,6 +377,7 @@ static void *walker_main(void *arg)
 
 int engine_add_paths(struct prefetch_engine *a, const char *const *paths, size_t n)
 {
+    zc_assert_locked(&a->v->prefetch_lock);
     if (a->cancelled)
         return 0;
     while (a->walkers_n < a->ops->walkers &&

@@ -47,9 +47,10 @@ static struct follow_job *job_of(struct prefetch_engine *a)
 /* ------------------------------------------------------------------ the reader */
 
 /* Records that the reader has reached the path with this sequence number, and releases the files
- * that it has left far behind. Under the lock. */
+ * that it has left far behind. */
 static void job_reached(struct follow_job *j, uint64_t number)
 {
+    zc_assert_locked(&j->a.v->prefetch_lock);
     j->read++;
     j->reached_ns = zc_now_ns();
     j->furthest = ZC_MAX(j->furthest, number);

@@ -72,9 +72,10 @@ static uint32_t group_bit(uint32_t index)
     return 1U << index % GROUP;
 }
 
-/* Returns the size of an entry's file, or 0 if it is not a file. Under d->lock. */
+/* Returns the size of an entry's file, or 0 if it is not a file. */
 static uint64_t entry_size(const struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_entry *e = &d->entries[index];
     return e->flags & (VFS_DIR | VFS_GONE) ? 0 : e->size;
 }
@@ -227,9 +228,10 @@ void vfs_prefetch_drain(struct zc_vfs *v)
 
 /* ------------------------------------------------------------------ access tracking */
 
-/* Grows the group array to cover all entries. Returns false without memory. Under d->lock. */
+/* Grows the group array to cover all entries. Returns false without memory. */
 static bool group_make(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     uint32_t n = (d->n + GROUP - 1) / GROUP;
     if (d->grouped == d->n)
         return true;
@@ -407,10 +409,11 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
     vfs_list(v, d, &s->wait);
 }
 
-/* Records that a small file was opened. Returns true if that makes its directory count as opened.
- * Under d->lock. */
+/* Records that a small file was opened. Returns true if that makes its directory count as
+ * opened. */
 static bool sibling_note_file(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     if (d->state != VFS_LISTED || d->n > GROUP || d->opened_files & group_bit(index) ||
         size_is_large(v, entry_size(d, index)))
         return false;

@@ -160,10 +160,10 @@ static const struct engine_ops warm_ops = {
 
 /* ------------------------------------------------------------------ the job */
 
-/* Postpones the job's self-cancellation, because its owner polls it until until_ns. Under the
- * lock. */
+/* Postpones the job's self-cancellation, because its owner polls it until until_ns. */
 static void warm_keep_alive(struct zc_warm *w, int64_t until_ns)
 {
+    zc_assert_locked(&w->a.v->prefetch_lock);
     if (w->a.part.silence_ns)
         w->a.until_ns = until_ns + w->a.part.silence_ns;
 }
