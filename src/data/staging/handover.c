@@ -340,6 +340,17 @@ static void seal_state(struct zc_state *s, struct zc_staged *f)
     zc_state_leave(s);
 }
 
+static void from_scratch_state(struct zc_state *s, struct zc_staged *f)
+{
+    /* An older release does not say. Such a file keeps no sealed or stored byte. */
+    if (s->loads && file_has_seal(f))
+        f->working.from_scratch = f->seal.size == 0;
+    else if (s->loads)
+        f->working.from_scratch =
+            f->precondition.truncated || (f->seal.size == 0 && f->remote.attr.size == 0);
+    ZC_STATE(s, "from_scratch", f->working.from_scratch);
+}
+
 /* Saves or loads a file's state. The members left out describe work in flight, and a quiesced stage
  * has none. */
 static void file_values(struct zc_state *s, struct zc_staged *f)
@@ -382,6 +393,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     spans_state(s, &f->spans);
     (s->loads ? uploads_load : uploads_save)(s, f);
     seal_state(s, f);
+    from_scratch_state(s, f);
 }
 
 /* Rebuilds the state of a loaded file that is not saved, and adds the file to the stage. */

@@ -89,9 +89,9 @@ enum working_state log_working_state(const struct zc_staged *f)
     bool replaces =
         (f->precondition.truncated && !f->precondition.base.empty) || f->overwrite.previous;
     if ((replaces && !file_has_seal(f)) || f->log.conflict)
-        return text ? WORKING_REPLACING_LOG : WORKING_DIRTY;
+        return text ? WORKING_REPLACING_LOG : WORKING_SAVE;
     if (!text && !log_is_appended(f))
-        return WORKING_DIRTY;
+        return WORKING_SAVE;
     return zc_staged_is_temporary(f->path) ? WORKING_TEMPORARY_LOG : WORKING_LOG;
 }
 

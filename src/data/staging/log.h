@@ -33,7 +33,7 @@ bool log_is_event_file(const char *path);
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends);
 /* Returns true if all unsealed changes are writes with O_APPEND. */
 bool log_is_appended(const struct zc_staged *f);
-/* Classifies a modified working copy as WORKING_DIRTY or as a kind of log. */
+/* Classifies a modified working copy as a kind of log, or else as WORKING_SAVE. */
 enum working_state log_working_state(const struct zc_staged *f);
 /* Returns true if the interval between periodic commits has passed, and starts the next one. */
 bool log_timer_expires(struct zc_staged *f);

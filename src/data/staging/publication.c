@@ -15,7 +15,8 @@ enum verdict publication_decide(struct publication_state state, enum publication
         /*                         sync     close    SIGTERM  SIGKILL  timer    unmount  conflict crash    unlink   no space */
         [WORKING_CLEAN]         = {WAIT,    WAIT,    WAIT,    WAIT,    WAIT,    WAIT,    KEEP,    DISCARD, DISCARD, WAIT},
         [WORKING_UNTOUCHED]     = {PUBLISH, PUBLISH, PUBLISH, PUBLISH, WAIT,    PUBLISH, DISCARD, DISCARD, DISCARD, WAIT},
-        [WORKING_DIRTY]         = {PUBLISH, PUBLISH, KEEP,    KEEP,    WAIT,    KEEP,    KEEP,    KEEP,    DISCARD, WAIT},
+        [WORKING_MODIFIED]      = {PUBLISH, PUBLISH, PUBLISH, PUBLISH, WAIT,    KEEP,    KEEP,    KEEP,    DISCARD, WAIT},
+        [WORKING_SAVE]          = {PUBLISH, PUBLISH, KEEP,    KEEP,    WAIT,    KEEP,    KEEP,    KEEP,    DISCARD, WAIT},
         [WORKING_LOG]           = {PUBLISH, PUBLISH, PUBLISH, PUBLISH, PUBLISH, PUBLISH, KEEP,    KEEP,    DISCARD, WAIT},
         [WORKING_TEMPORARY_LOG] = {PUBLISH, PUBLISH, PUBLISH, PUBLISH, WAIT,    KEEP,    KEEP,    KEEP,    DISCARD, WAIT},
         [WORKING_REPLACING_LOG] = {PUBLISH, PUBLISH, PUBLISH, KEEP,    WAIT,    KEEP,    KEEP,    KEEP,    DISCARD, WAIT},

@@ -10,7 +10,8 @@
 enum working_state {
     WORKING_CLEAN,     /* not at all */
     WORKING_UNTOUCHED, /* it was created or got attributes, but was neither written nor truncated */
-    WORKING_DIRTY,     /* it was written or truncated */
+    WORKING_MODIFIED,  /* it was changed in place, as a database is */
+    WORKING_SAVE,      /* it is an unfinished save: written since its creation or truncation to 0 */
     WORKING_LOG,       /* it has grown like a log, which is valid at any length */
     WORKING_TEMPORARY_LOG, /* the same under a temporary name, like a resumable download */
     WORKING_REPLACING_LOG, /* it is a log that would replace other content */

@@ -15,6 +15,7 @@ void seal_working_copy(struct zc_staged *f)
 {
     f->seal.change = f->change.requested = f->change.last;
     f->seal.size = f->size;
+    f->working.from_scratch = false;
     f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
 }
 
@@ -33,7 +34,9 @@ enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
     uint64_t requested = f->change.requested;
     if (verdict == VERDICT_PUBLISH)
         seal_working_copy(f);
-    if (event == EVENT_TIMER) /* see commit_is_periodic */
+    else if (verdict == VERDICT_WAIT && (event == EVENT_SYNC || event == EVENT_CLOSE))
+        f->working.from_scratch = false; /* the last seal already has this content */
+    if (event == EVENT_TIMER)            /* see commit_is_periodic */
         f->change.requested = requested;
     else if (f->seal.change == f->change.last)
         f->change.requested = f->change.last;

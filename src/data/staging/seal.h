@@ -35,6 +35,7 @@ enum working_phase {
 struct staged_working {
     struct stage_hole refused; /* covers the failed writes that have not been repeated */
     enum working_phase phase;
+    bool from_scratch; /* the file was created or truncated to 0, and has not been sealed since */
 };
 
 /* Sealing. All functions are called under the lock. */
@@ -44,7 +45,8 @@ struct publication_state publication_state_of(const struct zc_staged *f);
 enum verdict file_verdict(const struct zc_staged *f, enum publication_event event);
 /* Returns true if the working copy lacks a refused write. */
 bool working_is_damaged(const struct zc_staged *f);
-/* Note that [off, end) could not be written, and that it was written or truncated away. */
+/* Note that [off, end) could not be written, and that it was written or truncated away. For a
+ * truncation, `end` is UINT64_MAX. */
 void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end);
 void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end);
 /* Applies the policy's verdict for an event, and returns it. If the file has writers, the caller

@@ -276,8 +276,8 @@ enum zc_death {
     ZC_DEATH_TERMINATED, /* by SIGTERM, SIGINT, SIGHUP or SIGPIPE */
     ZC_DEATH_KILLED      /* by any other signal */
 };
-/* Handles the death of the file's writer: quarantines its unsealed changes, unless the file is a
- * log. The name then refers to the last sealed content. */
+/* Handles the death of the file's writer: seals its changes, unless they are an unfinished save or
+ * lack a refused write. Those are quarantined, and the name refers to the last sealed content. */
 void zc_staged_abandon(struct zc_staged *f, enum zc_death death);
 /* Notes that the writer appends. The commit then never replaces another machine's version, even if
  * the path did not exist when the file was opened. */

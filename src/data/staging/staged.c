@@ -36,6 +36,7 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     f->precondition.truncated = f->precondition.base.exists;
     f->log.evidence = LOG_TEXT;
     f->working.phase = cfg->untouched ? PHASE_UNTOUCHED : PHASE_WRITTEN;
+    f->working.from_scratch = !cfg->replaces || !cfg->untouched;
     zc_mark_new("", f->mark);
     f->writers = 1;
     zc_staged_ref(f);
@@ -571,6 +572,8 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
     if (how == ZC_COMMIT_CLOSE)
         f->remote.closed_ns = f->remote.idle_ns = zc_now_ns();
     int r = staged_seal(f, how == ZC_COMMIT_CLOSE ? EVENT_CLOSE : EVENT_SYNC);
+    /* The commit of an exclusive create only claims the name. The save is still to come. */
+    f->working.from_scratch |= how == ZC_COMMIT_NOW && f->size == 0;
     bool sealed = r == 0 && f->state == STAGED_LIVE && file_has_seal(f);
     if (sealed)
         r = f->source ? staged_commit_sealed(f, how, fn, user) : -ESTALE;

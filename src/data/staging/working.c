@@ -12,6 +12,25 @@ bool working_is_damaged(const struct zc_staged *f)
     return !log_is_appended(f) || log_working_state(f) != WORKING_LOG;
 }
 
+/* Returns true for the names of SQLite's journals and of their index. They are valid at any length,
+ * and a database that is published without its journal may be corrupt. With synchronous=OFF they
+ * are never sealed. */
+static bool path_is_journal(const char *path)
+{
+    const char *suffix = strrchr(path, '-');
+    return suffix && (strcmp(suffix, "-journal") == 0 || strcmp(suffix, "-wal") == 0 ||
+                      strcmp(suffix, "-shm") == 0);
+}
+
+/* Classifies an intact working copy whose bytes differ from the last seal. */
+static enum working_state working_classify(const struct zc_staged *f)
+{
+    enum working_state state = log_working_state(f);
+    if (state == WORKING_LOG || state == WORKING_TEMPORARY_LOG || f->log.conflict)
+        return state;
+    return f->working.from_scratch && !path_is_journal(f->path) ? state : WORKING_MODIFIED;
+}
+
 enum working_state working_state_of(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
@@ -22,7 +41,7 @@ enum working_state working_state_of(const struct zc_staged *f)
         return WORKING_UNTOUCHED;
     if (!unsealed)
         return WORKING_CLEAN;
-    return unsealed <= f->change.attributes ? WORKING_UNTOUCHED : log_working_state(f);
+    return unsealed <= f->change.attributes ? WORKING_UNTOUCHED : working_classify(f);
 }
 
 void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end)
@@ -44,6 +63,7 @@ void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end)
     if (refused->from >= refused->to)
         *refused = (struct stage_hole){0};
     f->working.phase = PHASE_WRITTEN;
+    f->working.from_scratch |= off == 0 && end == UINT64_MAX;
 }
 
 bool file_is_fragment(const struct zc_staged *f)

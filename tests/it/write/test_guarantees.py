@@ -89,8 +89,10 @@ def test_documents_are_not_taken_for_logs(bucket):
     assert [name for name in logs + documents if bucket.get(name)] == logs
 
 
-@pytest.mark.parametrize("change", ["os.write(f, b'tail')", "os.pwrite(f, b'X', 0)", "os.ftruncate(f, 2)"])
-def test_a_seal_survives_an_upgrade_and_a_kill(zc, bucket, change):
+@pytest.mark.parametrize(("change", "stored"), [
+    ("os.write(f, b'tail')", b"sealedtail"), ("os.pwrite(f, b'X', 0)", b"Xealed"), ("os.ftruncate(f, 2)", b"se"),
+    ("os.ftruncate(f, 0); os.pwrite(f, b'half', 0)", b"sealed")])
+def test_a_seal_survives_an_upgrade_and_a_kill(zc, bucket, change, stored):
     m = bucket.mount("--write-back")
     bucket.reject("PutObject", DENIED)
     job = Program(m.path)
@@ -100,11 +102,11 @@ def test_a_seal_survives_an_upgrade_and_a_kill(zc, bucket, change):
         job.run(change)
         zc.ok("upgrade", "--program", zc.binary, m, env=bucket.proxy.env())
         m.pid = m.status()["pid"]
+        bucket.reject(None)
         job.process.kill()
-    bucket.reject(None)
-    assert m.umount().returncode == 1  # the unsealed change stays on the disk
+    assert m.umount().returncode == (stored == b"sealed")  # an unfinished save stays on the disk
     m.over = True
-    assert bucket.get("old") == b"sealed"
+    assert bucket.get("old") == stored
 
 
 @pytest.mark.parametrize("truncates", [False, True], ids=["in-place", "truncated"])

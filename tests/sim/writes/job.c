@@ -30,6 +30,8 @@ static struct {
     struct content fragment; /* `working` at the last kill or refused write */
     bool dirty;              /* `working` has unsealed changes */
     bool only_logs;          /* all of them are writes with O_APPEND */
+    bool saving;             /* the file was created or emptied, and no call has sealed it since */
+    bool logged;             /* meanwhile it was a log, which a timer may have sealed */
     bool emptied;            /* the job has truncated the file to nothing at some time */
     bool damaged_tail;       /* the file was released with unsealed changes and `refused` */
     uint64_t refused;        /* bit mask of the blocks whose last write failed */
@@ -68,6 +70,8 @@ static size_t seal_add(void)
 /* Models an fsync, close or rename. Returns the index of the seal that its success confirms. */
 static size_t seal_working(void)
 {
+    if (!job.dirty || !job.refused)
+        job.saving = false;
     if (job.dirty && !job.refused) {
         job.dirty = false;
         job.due = seal_add();
@@ -234,7 +238,9 @@ static bool open_file(int flags)
     if (job.handle)
         return true;
     for (int tries = 0; tries < 2 && c.result == -ESTALE; tries++) {
-        if (lookup(job.name, &c) == 0)
+        bool exists = lookup(job.name, &c) == 0;
+        job.saving = !exists || flags & O_TRUNC;
+        if (exists)
             zc_file_open(machine.files, c.node.id, flags, caller.thread, call_opened, &c);
         else
             zc_file_create(machine.files, ZC_NODE_ROOT, job.name, 0644, flags, caller.thread,
@@ -246,7 +252,7 @@ static bool open_file(int flags)
     struct content before = job.working;
     job.working = read_file();
     job.dirty = flags & O_TRUNC;
-    job.only_logs = false;
+    job.only_logs = job.logged = false;
     job.emptied |= job.dirty;
     /* Until its sealed start is uploaded, a damaged file keeps its name and its damage. */
     if (job.dirty || !job.damaged_tail || strcmp(job.working.blocks, before.blocks) != 0) {
@@ -297,6 +303,7 @@ static bool write_block(size_t index, bool append)
     job.working.blocks[index] = job.letter;
     job.only_logs = append && (job.only_logs || !job.dirty || index == 0);
     job.dirty = true;
+    job.logged |= job.only_logs;
     if (job.only_logs) /* a log may be published at any length */
         seal_add();
     return true;
@@ -319,7 +326,10 @@ static bool truncate_to(size_t blocks)
         return false;
     memset(job.working.blocks + blocks, 0, MAX_BLOCKS - blocks);
     job.refused &= (UINT64_C(1) << blocks) - 1;
-    job.emptied |= blocks == 0;
+    if (blocks == 0) {
+        job.emptied = job.saving = true;
+        job.logged = false;
+    }
     job.dirty = true;
     job.only_logs = false;
     return true;
@@ -419,8 +429,10 @@ static bool die(int signal)
 {
     if (!job.handle)
         return false;
-    if (!signal)
+    if (!signal || !job.saving)
         seal_working();
+    else if (job.logged && !job.refused)
+        seal_add();
     job.disturbed = true;
     job.fragment = job.working;
     machine.signal = signal;
