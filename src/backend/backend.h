@@ -23,6 +23,9 @@
  *   -ETIMEDOUT, -ECONNREFUSED, -ECONNRESET, -EHOSTUNREACH, -EPROTO   network errors (net/client/net.h)
  *   -EAGAIN      the store throttles or is temporarily unavailable (SlowDown, 5xx)
  *   -EBADMSG     the response is malformed
+ *   -EREMOTE     a foreign response: something else answered in the store's place, which proves
+ *                nothing about any file (net/client/foreign.h)
+ *   -EKEYEXPIRED the credentials have expired, and no new ones are available yet
  *   -EEXIST      the name of a new file is taken, or a directory is not empty
  *   -ENOSPC, -EDQUOT, -EFBIG, -EROFS   the store is full, or does not accept the file
  *   -ENOTSUP     the store does not support the operation
@@ -382,6 +385,7 @@ struct zc_req {
     S(retries, COUNTER, COUNT, "requests that were retried")                                       \
     S(reissued, COUNTER, COUNT, "data requests that were reissued because they were slow")         \
     S(errors, COUNTER, COUNT, "requests that failed permanently")                                  \
+    S(foreign_responses, COUNTER, COUNT, "responses that did not come from the store")             \
     S(bytes, COUNTER, BYTES, "data received")                                                      \
     S(reused_bytes, COUNTER, BYTES,                                                                \
       "data not downloaded because it was cached under another name")                              \

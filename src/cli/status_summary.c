@@ -12,6 +12,20 @@ static const char *health_label(unsigned *problems)
     return (*problems)++ ? "" : "health";
 }
 
+/* A proxy may intercept only some requests, such as uploads, so that the source still responds. */
+static void health_of_proxy(const json_t *source, unsigned *problems)
+{
+    const double recent_s = 300;
+    const json_t *last = zc_json_at(source, "health.last_foreign_response");
+    char age[32];
+    if (!last || zc_json_real(last, "age_s") > recent_s)
+        return;
+    zc_format_time((uint64_t)zc_json_real(last, "age_s"), age, sizeof(age));
+    status_row(health_label(problems), "%s responses did not come from %s, the last %s ago: %s",
+               STATUS_COUNT(source, "backend.foreign_responses"), zc_json_text(source, "source"),
+               age, zc_json_text(last, "error"));
+}
+
 static void health_of_sources(const json_t *v, unsigned *problems)
 {
     size_t i;
@@ -19,8 +33,10 @@ static void health_of_sources(const json_t *v, unsigned *problems)
     char since[32];
     json_array_foreach(json_object_get(v, "sources"), i, source)
     {
-        if (zc_json_flag(source, "health.ok"))
+        if (zc_json_flag(source, "health.ok")) {
+            health_of_proxy(source, problems);
             continue;
+        }
         zc_format_time((uint64_t)zc_json_real(source, "health.since_s"), since, sizeof(since));
         status_row(health_label(problems), "DEGRADED: %s is not answering for %s, %s failures: %s",
                    zc_json_text(source, "source"), since, STATUS_COUNT(source, "health.failures"),

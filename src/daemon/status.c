@@ -323,6 +323,11 @@ static json_t *status_source(const struct zc_daemon_source *s)
         json_object_set_new(health, "since_s", json_real((double)(zc_now_ns() - h.since_ns) / 1e9));
         json_object_set_new(health, "error", zc_json_string(h.text));
     }
+    if (health && h.foreign_ns)
+        json_object_set_new(health, "last_foreign_response",
+                            json_pack("{s:f s:o}", "age_s",
+                                      (double)(zc_now_ns() - h.foreign_ns) / 1e9, "error",
+                                      zc_json_string(h.foreign_text)));
     struct status_loading loading = {json_array(), at};
     zc_vfs_source_progress(s->vfs, status_loads, &loading);
     json_t *fetch = zc_status_add_stats(json_object(), &zc_fetch_src_stat_table, &v.fetch);

@@ -20,6 +20,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from . import s3
+from .foreign import Foreign
 
 
 class Rejection(NamedTuple):
@@ -64,9 +65,12 @@ class Request(BaseHTTPRequestHandler):
         try:
             if rejection is None:
                 self.forward(body)
+            elif isinstance(rejection, Foreign):
+                rejection.send(self)
             elif rejection.status:
                 text = f"<Error><Code>{rejection.code}</Code><Message>rejected</Message></Error>".encode()
-                self.respond(rejection.status, [("Content-Length", str(len(text)))], text)
+                headers = [("Content-Type", "application/xml"), ("Content-Length", str(len(text)))]
+                self.respond(rejection.status, headers, text)
             else:
                 self.close_connection = True
         except ConnectionError:
@@ -101,7 +105,7 @@ class Request(BaseHTTPRequestHandler):
 
 
 class FilterProxy:
-    """`filter(request)` returns a Rejection, or None to forward the request. Its calls are serialized."""
+    """`filter(request)` returns a Rejection, a Foreign, or None to forward the request. Its calls are serialized."""
 
     def __init__(self, upstream):
         self.upstream, self.lock, self.filter = upstream, threading.Lock(), lambda request: None

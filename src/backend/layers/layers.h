@@ -19,8 +19,8 @@ struct zc_retry_config {
     int64_t deadline_ns; /* how long a request without its own deadline may stall; 0: 60 s */
 };
 /* Creates the retry wrapper. It retries -EAGAIN, -ETIMEDOUT, -ECONNREFUSED, -ECONNRESET,
- * -EHOSTUNREACH and -EBADMSG with exponential backoff and full jitter (Brooker, "Exponential
- * Backoff And Jitter", 2015).
+ * -EHOSTUNREACH, -EBADMSG, -EREMOTE and -EKEYEXPIRED with exponential backoff and full jitter
+ * (Brooker, "Exponential Backoff And Jitter", 2015).
  *
  * A GET resumes after the last byte received, and any progress resets its attempt count and its
  * timeout. If the store is unreachable (-ECONNREFUSED, -EHOSTUNREACH), only the deadline ends the
@@ -32,7 +32,11 @@ int zc_retry_new(struct zc_backend *inner, struct zc_net *net, const struct zc_r
 struct zc_retry_health {
     uint64_t failures; /* failed attempts since the last success; 0 means healthy */
     int64_t since_ns;  /* time of the first of those failures, by zc_now_ns() */
-    char text[300];    /* error message of the last failure */
+    char text[600];    /* error message of the last failure */
+    /* Time (0: never) and error message of the last foreign response. A success does not reset
+     * them, because a proxy may intercept only some requests. */
+    int64_t foreign_ns;
+    char foreign_text[600];
 };
 /* Gets the health. `be` is a retry wrapper, or a wrapper around one. Any thread may call this. */
 void zc_retry_get_health(struct zc_backend *be, struct zc_retry_health *out);

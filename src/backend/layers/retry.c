@@ -110,7 +110,7 @@ struct retry_req {
 bool zc_error_is_retryable(int err)
 {
     return err == -EAGAIN || err == -ETIMEDOUT || err == -ECONNREFUSED || err == -ECONNRESET ||
-           err == -EHOSTUNREACH || err == -EBADMSG;
+           err == -EHOSTUNREACH || err == -EBADMSG || err == -EREMOTE || err == -EKEYEXPIRED;
 }
 
 static struct retry *retry_of(const struct zc_layer_req *base)
@@ -187,8 +187,13 @@ static void retry_note(struct retry *r, int err, const struct zc_error *why)
     } else {
         if (atomic_fetch_add(&r->failures, 1) == 0)
             r->health.since_ns = zc_now_ns();
-        snprintf(r->health.text, sizeof(r->health.text), "%.299s",
+        snprintf(r->health.text, sizeof(r->health.text), "%.599s",
                  why && why->text[0] ? why->text : strerror(-err));
+    }
+    if (err == -EREMOTE) {
+        zc_stat_count(&r->layer.be.stats->foreign_responses, 1);
+        r->health.foreign_ns = zc_now_ns();
+        strcpy(r->health.foreign_text, r->health.text);
     }
     pthread_mutex_unlock(&r->layer.lock);
     if (over)

@@ -38,6 +38,10 @@ static void call_on_header(struct zc_http *http, const char *line, size_t n)
 static int call_on_data(struct zc_http *http, const void *p, size_t n)
 {
     struct s3_call *c = zc_container_of(http, struct s3_call, http);
+    if (!s3_ok(http->status) || !c->len)
+        s3_evidence_add_body(&c->response, p, n);
+    else if (!s3_evidence_found(c))
+        return c->stopped = -EREMOTE;
     if (s3_ok(http->status)) {
         c->stopped = c->data ? c->data(c, p, n) : 0;
         /* A list may be refused once the store has begun to answer with the status of a success. */
@@ -144,7 +148,7 @@ void s3_call_start(struct s3_call *c)
     zc_buf_reset(&c->body);
     c->response = (struct s3_response){0};
     c->stopped = 0;
-    c->error_in_body = false;
+    c->error_in_body = c->foreign = false;
     c->http = (struct zc_http){
         .method = c->method,
         .url = c->text.p,
@@ -422,7 +426,7 @@ static bool call_fix_request(struct s3_call *c)
         s3_call_start(c);
         return true;
     }
-    if (call_is_misdirected(c) && !s3_call_error_is_foreign(c) && call_ask_region(c))
+    if (call_is_misdirected(c) && call_ask_region(c))
         return true;
     return call_fix_body(c, s3_call_error_code(c));
 }
@@ -445,7 +449,7 @@ static void call_note_refusal(const struct s3_call *c)
 {
     struct s3 *s = c->s3;
     pthread_mutex_lock(&s->lock);
-    s->foreign = s3_call_error_is_foreign(c);
+    s->foreign = c->foreign;
     snprintf(s->refused, sizeof(s->refused), "%s", s->foreign ? "" : s3_call_error_code(c));
     pthread_mutex_unlock(&s->lock);
 }
@@ -458,6 +462,16 @@ static void call_on_done(struct zc_http *http, int err)
     c->active = false;
     pthread_mutex_unlock(&s->lock);
     if (c->error_in_body) {
+        call_note_refusal(c);
+        call_end(c, s3_call_error(c, 0));
+        return;
+    }
+    c->xml = (struct s3_xml_error){0};
+    if (err == 0 && !s3_ok(http->status))
+        s3_xml_error_parse(c->body.p ? c->body.p : "", c->body.len, &c->xml);
+    if ((err == 0 || c->stopped < 0) && !s3_evidence_found(c)) {
+        c->foreign = true;
+        c->response = (struct s3_response){.pause_ns = c->response.pause_ns};
         call_note_refusal(c);
         call_end(c, s3_call_error(c, 0));
         return;
@@ -477,9 +491,7 @@ static void call_on_done(struct zc_http *http, int err)
         call_end(c, c->stopped < 0 ? c->stopped : 0);
         return;
     }
-    c->xml = (struct s3_xml_error){0};
     if (err == 0) {
-        s3_xml_error_parse(c->body.p ? c->body.p : "", c->body.len, &c->xml);
         call_note_refusal(c);
         if (call_mend(c))
             return;

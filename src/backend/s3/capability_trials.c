@@ -231,6 +231,8 @@ static int check_deletable(struct trials *t, struct zc_error *err)
     const struct s3 *s = t->s3;
     const struct trial_request versioning = {.method = "GET", .query = "versioning="};
     int r = s->where.zone[0] ? 0 : trial_send(t, versioning); /* directory buckets have none */
+    if (t->call.foreign)
+        return zc_error_set(err, r, "%s", t->call.message.text);
     if (r < 0 && !s3_call_not_implemented(&t->call))
         return zc_error_set(err, -ENOTSUP,
                             "the versioning state of bucket %s cannot be read "

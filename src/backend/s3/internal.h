@@ -93,7 +93,8 @@ struct s3 {
     _Atomic int64_t skew_ns; /* the store's clock minus the local clock */
     atomic_uint lane;        /* round-robin counter that assigns a network loop to an operation */
     struct s3_capabilities capabilities;
-    atomic_int guard; /* enum s3_guard */
+    atomic_int guard;              /* enum s3_guard */
+    atomic_bool sends_request_ids; /* the last listing had a request ID (evidence.c) */
     pthread_mutex_t lock;
     char refused[64]; /* S3 error code of the last error response, or ""; under the lock */
     bool foreign;     /* the last error response did not come from an S3 server; under the lock */
@@ -104,7 +105,7 @@ struct s3_customer_key {
     char key[45], md5[25]; /* base64 */
 };
 
-/* The parsed headers of a response. A member is empty or 0 if its header was absent. */
+/* The parsed start of a response. A member is empty or 0 if its header was absent. */
 struct s3_response {
     char etag[ZC_VERSION_MAX + 1];
     char region[64]; /* x-amz-bucket-region */
@@ -115,6 +116,9 @@ struct s3_response {
     int64_t pause_ns;           /* Retry-After or x-amz-retry-after */
     bool archived, restored;    /* as in struct s3_xml_object */
     struct s3_sum_headers sum;
+    bool has_request_id;
+    bool is_html, is_xml; /* by Content-Type */
+    char start[160];      /* the first printable characters of the body */
 };
 
 /* The corrections that a call has already applied before sending its request again. */
@@ -167,6 +171,7 @@ struct s3_call {
     struct s3_response response;
     struct zc_error message;
     struct s3_xml_error xml; /* the parsed body of an error response */
+    bool foreign;            /* the response was not the store's, so its status means nothing */
 
     /* --- private --- */
     struct zc_buf text; /* the request's URL and header lines */
@@ -211,7 +216,7 @@ static inline bool s3_needs_payload_protection(const struct s3 *s)
 /* Did the store respond that it lacks a feature? Alibaba OSS sends that code with status 400. */
 static inline bool s3_call_not_implemented(const struct s3_call *c)
 {
-    return c->http.status == 501 || strcmp(c->xml.code, "NotImplemented") == 0;
+    return (c->http.status == 501 && !c->foreign) || strcmp(c->xml.code, "NotImplemented") == 0;
 }
 static inline bool s3_ok(int status)
 {
@@ -230,8 +235,16 @@ int s3_call_error(struct s3_call *c, int net_err);
 /* Returns the S3 error code of the response. Without a body, the code is derived from the
  * status. */
 const char *s3_call_error_code(const struct s3_call *c);
-/* Did the error response come from something other than an S3 server, such as a proxy? */
-bool s3_call_error_is_foreign(const struct s3_call *c);
+
+/* ---- evidence.c ---- */
+
+/* Records the start of a response's body, given its next n bytes. */
+void s3_evidence_add_body(struct s3_response *a, const char *p, size_t n);
+/* Does the response come from the store? An object's headers suffice to decide that. Other responses
+   must have ended, and an error's body must be parsed. */
+bool s3_evidence_found(const struct s3_call *c);
+/* Learns from a valid listing which evidence the store's responses have. */
+void s3_evidence_learn(const struct s3_call *listing);
 
 /* ---- address.c ---- */
 

@@ -42,16 +42,14 @@ static void page_done(struct s3_call *c, int err)
     struct s3_page *p = zc_container_of(c, struct s3_page, call);
     if (err == 0)
         err = s3_xml_list_end(&p->xml);
+    if (err == 0)
+        s3_evidence_learn(c);
     if (err == -EACCES && p->recursive)
         err = -ENOTSUP;
-    if (err == -EBADMSG && c->message.code == 0) {
-        const char *proxy = zc_url_proxy(c->http.url);
-        zc_error_set(
-            &c->message, err,
-            "s3://%s/%.300s: the answer to a list is not S3's XML: is --endpoint-url right%s%s%s?",
-            c->s3->bucket, p->prefix, proxy ? ", and does the proxy that " : "", proxy ? proxy : "",
-            proxy ? " names let requests through" : "");
-    }
+    if (err == -EBADMSG && c->message.code == 0)
+        zc_error_set(&c->message, err,
+                     "s3://%s/%.300s: the listing is malformed: check --endpoint-url",
+                     c->s3->bucket, p->prefix);
     p->done(p, err);
 }
 

@@ -163,7 +163,7 @@ void s3_precondition_start(struct s3_precondition *p)
 static void unquoted_test_done(struct s3_call *head, int err)
 {
     struct s3_precondition *p = precondition_of(head);
-    p->omits_quotes = err < 0 && head->http.status == 412;
+    p->omits_quotes = err == -ESTALE && head->http.status == 412;
     send_write(p);
 }
 
@@ -203,7 +203,7 @@ bool s3_precondition_handle(struct s3_precondition *p, int err)
     const struct s3_call *c = p->call;
     if (err == 0)
         learn_from_success(p);
-    if (err == 0 || !p->header.name)
+    if (err == 0 || c->foreign || !p->header.name)
         return false;
     /* Some MinIO releases respond with 304 instead of 412. */
     if (c->http.status == 412 || c->http.status == 304) {

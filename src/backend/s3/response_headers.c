@@ -24,6 +24,16 @@ static int64_t answer_pause(const char *v, size_t n, int64_t unit)
     return zc_parse_uint(text, 0, INT32_MAX, &number) < 0 ? 0 : (int64_t)number * unit;
 }
 
+/* X-Request-Id is not among these headers, because proxies add it to their own responses. */
+static bool header_is_request_id(const char *line, size_t n)
+{
+    static const char *const names[] = {
+        "x-amz-request-id",     "x-amz-id-2",       "x-amzn-requestid", "x-cos-request-id",
+        "x-guploader-uploadid", "x-obs-request-id", "x-oss-request-id", NULL};
+    const char *colon = memchr(line, ':', n);
+    return colon && s3_one_of(line, (size_t)(colon - line), names);
+}
+
 void s3_response_header(struct s3_response *a, const char *line, size_t n)
 {
     const char *v;
@@ -45,6 +55,10 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
     case 'c':
         if (zc_http_header_is(line, n, "Content-Range", &v, &len))
             answer_copy(a->content_range, sizeof(a->content_range), v, len);
+        if (zc_http_header_is(line, n, "Content-Type", &v, &len)) {
+            a->is_html = memmem(v, len, "html", strlen("html"));
+            a->is_xml = memmem(v, len, "/xml", strlen("/xml"));
+        }
         break;
     case 'd':
         if (zc_http_header_is(line, n, "Date", &v, &len) && s3_text_date(v, len, &a->date_ns) < 0)
@@ -64,6 +78,8 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
             s3_text_class(v, len, a->class);
         } else if (zc_http_header_is(line, n, "x-amz-restore", &v, &len))
             a->restored = memmem(v, len, "expiry-date", strlen("expiry-date"));
+        else if (header_is_request_id(line, n))
+            a->has_request_id = true;
         else
             s3_sum_header(&a->sum, line, n);
         break;

@@ -80,6 +80,7 @@ static bool probe_nowhere(struct s3 *s, int r)
     case -ECONNRESET:
     case -EPROTO:
     case -EBADMSG:
+    case -EREMOTE:
     case -ENOENT:
     case -EACCES: /* what lies at "/" is the list of buckets, which not everybody may see */
         return true;

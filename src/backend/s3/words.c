@@ -6,6 +6,8 @@
  */
 #include "backend/s3/internal.h"
 
+#include "net/client/foreign.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -118,12 +120,6 @@ const char *s3_call_error_code(const struct s3_call *c)
     return "";
 }
 
-/* S3 explains every refusal but that of a HEAD. */
-bool s3_call_error_is_foreign(const struct s3_call *c)
-{
-    return !c->xml.code[0] && strcmp(c->method, "HEAD") != 0;
-}
-
 static const struct words_code *words_find(const char *code)
 {
     for (size_t i = 0; i < ZC_ARRAY_SIZE(words_codes); i++)
@@ -216,19 +212,6 @@ static int words_keys(struct s3_call *c, const char *what, enum words_kind kind)
         what, id, from, text);
 }
 
-static int words_foreign(struct s3_call *c, int err, const char *what)
-{
-    const char *variable = zc_url_proxy(c->http.url);
-    if (variable)
-        return zc_error_set(&c->message, err,
-                            "%s: HTTP %d, which no S3 store has answered: it comes from the proxy "
-                            "that %s names, or from %s: check no_proxy and --endpoint-url",
-                            what, c->http.status, variable, c->address->service);
-    return zc_error_set(&c->message, err,
-                        "%s: %s answers HTTP %d, and not as S3 does: is --endpoint-url right?",
-                        what, c->address->service, c->http.status);
-}
-
 /* The code says no more than that the request is invalid. */
 static bool words_encrypted(const struct s3_call *c)
 {
@@ -271,6 +254,17 @@ static bool words_bucket_twice(struct s3_call *c, int err)
     return true;
 }
 
+static int words_foreign(struct s3_call *c)
+{
+    char what[400];
+    struct zc_error why;
+    int err = zc_foreign_error(c->http.url, c->http.status, "an S3 response", &why);
+    if (c->http.status == 404 && words_bucket_twice(c, err))
+        return err;
+    words_what(c, what, sizeof(what));
+    return zc_error_set(&c->message, err, "%s: %s; otherwise check --endpoint-url", what, why.text);
+}
+
 static int words_refusal(struct s3_call *c)
 {
     char what[400];
@@ -295,8 +289,6 @@ static int words_refusal(struct s3_call *c)
     }
     if (c->http.status == 404 && words_bucket_twice(c, err))
         return err;
-    if (s3_call_error_is_foreign(c) && c->body.len)
-        return words_foreign(c, err, what);
     switch (words_encrypted(c) ? W_ENCRYPTED : w ? w->kind : W_PLAIN) {
     case W_BUCKET:
         return zc_error_set(
@@ -407,5 +399,7 @@ static int words_network(struct s3_call *c, int err)
 
 int s3_call_error(struct s3_call *c, int net_err)
 {
+    if (c->foreign)
+        return words_foreign(c);
     return net_err < 0 ? words_network(c, net_err) : words_refusal(c);
 }

@@ -249,6 +249,26 @@ static void write_file(struct s3_write *w)
     s3_precondition_start(&w->precondition);
 }
 
+/* ---- directory markers ---- */
+
+static void marker_checked(struct s3_call *c, int err)
+{
+    /* After a failure, the request keeps the error message of its PUT. */
+    s3_op_end(&write_of(c)->op, err < 0 ? -EREMOTE : 0, NULL);
+}
+
+/* A store with real directories may have no ETag for a marker, and so no evidence of its
+ * creation. */
+static void marker_responded(struct s3_write *w, int err)
+{
+    if (w->call.foreign && s3_ok(w->call.http.status)) {
+        w->op.req->err = w->call.message;
+        write_head(w, marker_checked);
+    } else {
+        write_end(w, err);
+    }
+}
+
 /* ---- LOOK ---- */
 
 static bool look_is_version(const struct s3_call *c, const char *version)
@@ -544,7 +564,7 @@ static int write_start(struct s3_write *w)
         return 0;
     case ZC_OP_MKDIR:
         w->body = (struct s3_body){.text = ""};
-        write_send(w, write_end);
+        write_send(w, marker_responded);
         return 0;
     default: /* SET succeeds without effect, because objects have no POSIX attributes */
         write_end(w, req->op == ZC_OP_SET ? 0 : -ENOTSUP);

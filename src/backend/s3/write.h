@@ -30,8 +30,8 @@ int s3_result_data(struct s3_call *c, const void *p, size_t n);
  * negative errno and sets the call's error message. */
 int s3_result_of(struct s3_call *c, struct s3_result *out);
 /* Returns true if the outcome of a failed write is unknown: the store may have carried it out, or
- * may still do so. An error from the store itself is definite, but one from a proxy (502, 504) is
- * not. */
+ * may still do so. An error from the store itself is definite, and so is a proxy's redirect or
+ * rejection. A proxy's 2xx or 5xx is not. */
 bool s3_result_is_lost(const struct s3_call *c, int err);
 /* Returns the attributes of a written file, with the version that a listing would report. `etag` is
  * "" if the store sent none. `exact` means that modified_ns is the object's own time, not the time

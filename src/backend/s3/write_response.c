@@ -98,7 +98,7 @@ bool s3_result_is_lost(const struct s3_call *c, int err)
     int status = c->http.status;
     if (!zc_error_is_retryable(err) || err == -ECONNREFUSED || err == -EHOSTUNREACH)
         return err == -ECANCELED && status == 0;
-    return status == 0 || status == 200 || status == 502 || status == 504;
+    return status < 300 || status == 502 || status == 504 || (c->foreign && status >= 500);
 }
 
 struct zc_attr s3_write_attr(struct s3 *s, const char *etag, int64_t modified_ns, bool exact,

@@ -249,6 +249,8 @@ enum gateway_error gateway_error_of(int err)
     case -ECONNREFUSED:
     case -ECONNRESET:
     case -EHOSTUNREACH:
+    case -EREMOTE:
+    case -EKEYEXPIRED:
     case -ESHUTDOWN:
     case -ECANCELED:
         return GATEWAY_SLOW_DOWN;

@@ -1,5 +1,6 @@
 net_lib = static_library('zc_net',
   'check.c',
+  'foreign.c',
   'keystore.c',
   'loop.c',
   'net.c',

@@ -254,7 +254,7 @@ static bool script_answers(struct s3t_fixture *f, int fd, const struct ht_reques
 static void odd_answers_are_seen(void **state)
 {
     static const int expected[] = {0,        -ESTALE,  -ESTALE,     -ESTALE,     -EBADMSG, -EBADMSG,
-                                   -EBADMSG, -EBADMSG, -ECONNRESET, -ECONNRESET, -EBADMSG, -EACCES,
+                                   -EBADMSG, -EREMOTE, -ECONNRESET, -ECONNRESET, -EBADMSG, -EACCES,
                                    -EAGAIN,  -ESTALE,  -EBADMSG,    0,           -EBADMSG, -EAGAIN};
     struct s3t_fixture *f = *state;
     f->script = script_answers;
@@ -528,9 +528,9 @@ static void a_web_server_is_no_store(void **state)
     struct s3t_list_call l;
     struct s3t_stat_call s;
     f->script = script_not_s3;
-    assert_int_equal(s3t_list(f, "", NULL, &l), -EBADMSG);
+    assert_int_equal(s3t_list(f, "", NULL, &l), -EREMOTE);
     assert_non_null(strstr(l.req.err.text, "--endpoint-url"));
-    assert_int_equal(s3t_stat(f, "x", &s), -EBADMSG);
+    assert_int_equal(s3t_stat(f, "x", &s), -EREMOTE);
     assert_true(s.req.err.text[0]);
 }
 

@@ -250,9 +250,9 @@ static const struct refusal {
     {502, NULL, NULL, -EAGAIN, "502"},
     {504, NULL, NULL, -EAGAIN, "504"},
     {522, NULL, NULL, -EAGAIN, "522"},
-    {501, NULL, NULL, -EIO, "501"},
-    {401, NULL, NULL, -EACCES, "not as S3 does"},
-    {405, NULL, NULL, -EIO, "405"},
+    {501, NULL, NULL, -EREMOTE, "501"},
+    {401, NULL, NULL, -EREMOTE, "requires a login"},
+    {405, NULL, NULL, -EREMOTE, "405"},
 };
 
 static bool script_refusal(struct s3t_fixture *f, int fd, const struct ht_request *req)
@@ -325,7 +325,7 @@ static void a_proxys_answer_is_told_as_such(void **state)
     f->script = script_filter;
     setenv("http_proxy", f->url, 1);
     s3t_connect(f, (struct zc_s3_config){.endpoint_url = "http://s3.example.org"});
-    assert_int_equal(s3t_list(f, "", NULL, &l), -EACCES);
+    assert_int_equal(s3t_list(f, "", NULL, &l), -EREMOTE);
     assert_non_null(strstr(l.req.err.text, "the proxy that http_proxy names"));
     assert_null(strstr(l.req.err.text, "AKIDTEST"));
     zc_s3_get_view(f->be, &v);
