@@ -228,7 +228,9 @@ int modification_begin(struct zc_staged *f, const struct modification *m)
     bool forks = covered && fork_is_possible(f) && (n.keep == 0 || affordable);
     int r = file_is_quarantined(f) ? -ESTALE : 0;
     pthread_mutex_unlock(&f->lock);
-    if (covered)
+    if (m->may_block && stage_is_cancelled())
+        r = -ECANCELED;
+    else if (covered)
         r = forks && fork_file(f, &n) ? 0 : -EAGAIN;
     else if (r == 0)
         r = generation_update_record(f);
@@ -274,7 +276,7 @@ int modification_wait(struct zc_staged *f, struct modification *m)
         pthread_mutex_lock(&f->lock);
         m->upload_failed = f->failures.count != failures;
         /* A new seal may be waiting for its delay, so the caller has to request it again. */
-        waits = generation_covers(f, m->off) &&
+        waits = generation_covers(f, m->off) && !stage_is_cancelled() &&
                 (f->commit.err || (!m->upload_failed && f->change.wanted > f->change.stored));
         pthread_mutex_unlock(&f->lock);
         if (waits)

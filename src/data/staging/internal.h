@@ -413,6 +413,8 @@ bool span_is_unmodified(const struct zc_staged *f, uint32_t span);
 void stage_run(struct zc_stage *s, struct zc_job *job);
 /* Returns true on the module's worker thread, which must not wait for its own jobs. */
 bool stage_is_thread(const struct zc_stage *s);
+/* Returns true if the calling thread's modification is cancelled; see zc_stage_set_cancel. */
+bool stage_is_cancelled(void);
 
 /* Filling a staging file from a version in the store. */
 /* Notes that the staging file equals this version, apart from non-resident spans. Under the

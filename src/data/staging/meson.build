@@ -32,6 +32,7 @@ stage_lib = static_library('zc_stage',
   'staged.c',
   'stagedir.c',
   'temp_names.c',
+  'wait_limits.c',
   'working.c',
   include_directories: inc, dependencies: [base_dep])
 stage_dep = declare_dependency(link_with: stage_lib, dependencies: [base_dep])

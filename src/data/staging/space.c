@@ -357,6 +357,8 @@ static int space_wait_and_take(struct zc_staged *f, uint64_t bytes)
         int r = share_reserve(f, bytes);
         if (r != -ENOSPC || atomic_load(&s->stopping))
             return r;
+        if (stage_is_cancelled())
+            return -ECANCELED;
         if (evict_all_spans(f) > 0) {
             until = zc_now_ns() + timeout;
             waits = may_wait; /* other writers may take the freed space, and start more uploads */

@@ -38,7 +38,10 @@ static void stage_decide(struct zc_staged *f, enum publication_event event)
 {
     pthread_mutex_lock(&f->content.lock);
     pthread_mutex_lock(&f->lock);
-    if (f->writers && seal_decide(f, event) == VERDICT_PUBLISH)
+    /* An open that is still copying the stored version has only an empty file so far. */
+    bool filling = f->working.phase == PHASE_UNTOUCHED && f->precondition.base.exists &&
+                   !f->precondition.base.empty;
+    if (f->writers && !filling && seal_decide(f, event) == VERDICT_PUBLISH)
         commit_request(f);
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->content.lock);

@@ -241,6 +241,12 @@ int zc_staged_resize(struct zc_staged *f, uint64_t size);
 int zc_staged_try_reserve(struct zc_staged *f, uint64_t end);
 int zc_staged_try_write_begin(struct zc_staged *f, uint64_t off, uint64_t len);
 int zc_staged_try_resize(struct zc_staged *f, uint64_t size);
+/* Makes the blocking variants on the calling thread fail with -ECANCELED, without a change, once
+ * is_cancelled returns true. It is polled under locks, except during a download. NULL ends that. */
+struct zc_stage_cancel {
+    bool (*is_cancelled)(struct zc_stage_cancel *);
+};
+void zc_stage_set_cancel(struct zc_stage_cancel *cancel);
 /* Adds attributes from chmod, chown or utimens to those that the next commit sets. A modification
  * time lasts until the next write. Does not schedule a commit. Returns false if the file has lost
  * its name or has been promoted. */

@@ -139,7 +139,7 @@ static void truncate_opened(void *user, int err, const struct zc_opened *o)
         return;
     }
     c->own_handle = o->handle;
-    staged_resize(h, RESIZE_SET, c->size, truncate_resized, c);
+    staged_resize(h, RESIZE_SET, c->size, c->user, truncate_resized, c);
     handle_unref(h);
 }
 
@@ -159,7 +159,7 @@ void zc_file_setattr(struct zc_files *fs, uint64_t inode, uint64_t handle, const
         .fs = fs, .inode = inode, .size = *size, .set = *set, .fn = fn, .user = user};
     struct handle *h = handle ? handle_get(fs, handle) : NULL;
     if (h && h->staged && h->writes)
-        staged_resize(h, RESIZE_SET, *size, truncate_end, c);
+        staged_resize(h, RESIZE_SET, *size, user, truncate_end, c);
     else /* truncate(2) acts like open, ftruncate and close */
         write_open(fs, inode, O_WRONLY | (*size ? 0 : O_TRUNC), 0, false, truncate_opened, c);
     if (h)

@@ -37,6 +37,10 @@ struct zc_files_config {
      * If they are NULL, passthrough is not used. */
     int (*pass)(void *user, int fd);
     void (*unpass)(void *user, int backing);
+    /* Returns false if the application has stopped waiting for a write or a size change, which is
+     * then cancelled. `request` is the `user` argument of that call. After a true result with
+     * `claim`, the application must wait for the callback. May run under locks, and may be NULL. */
+    bool (*is_wanted)(void *user, const void *request, bool claim);
     void *user;
     /* maximum number of closed files that stay registered for passthrough */
     unsigned kept_files;
@@ -112,6 +116,9 @@ void zc_file_create(struct zc_files *fs, uint64_t dir, const char *name, uint32_
  * The user is looked up from the opening thread `by`, because the kernel does not report the user
  * on a mount that may be idmapped. Call this before the application can read from the handle. */
 void zc_file_log(struct zc_files *fs, uint64_t handle, pid_t by);
+/* Treats a handle that its application never got like that of a killed writer, so that O_TRUNC
+ * replaces nothing. Call it before zc_file_release. */
+void zc_file_abandon_open(struct zc_files *fs, uint64_t handle);
 /* Releases a handle after its last descriptor was closed. Returns 0 or -ESTALE. */
 int zc_file_release(struct zc_files *fs, uint64_t handle);
 
@@ -169,6 +176,8 @@ typedef void zc_file_written_fn(void *user, const struct zc_file_written *w);
 /* Like zc_file_write, but a write that has to wait continues on another thread. */
 void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_file_write_args *w,
                          zc_file_written_fn *fn, void *user);
+/* Notes that a write was cancelled (zc_files_config.is_wanted); see zc_staged_write_refused. */
+void zc_file_write_refused(struct zc_files *fs, uint64_t handle, uint64_t off, uint64_t len);
 /* Returns the offset for an append, which is the file's size. If the handle is not open for
  * writing, returns `off`. */
 uint64_t zc_file_append_offset(struct zc_files *fs, uint64_t handle, uint64_t off);

@@ -353,8 +353,9 @@ enum resize_mode {
     RESIZE_GROW,    /* fallocate(2): extends a shorter file */
     RESIZE_RESERVE, /* fallocate(2) with FALLOC_FL_KEEP_SIZE */
 };
-/* Changes the size of h->staged without blocking the calling thread. */
-void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, zc_vfs_done_fn *fn,
+/* Changes the size of h->staged without blocking the calling thread. For `request`, see
+ * zc_files_config.is_wanted. */
+void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request, zc_vfs_done_fn *fn,
                    void *user);
 
 /* inode.c */

@@ -103,7 +103,7 @@ static void write_opened(void *user, int err, struct zc_staged *f)
     /* The vfs has not truncated the file if the kernel passes readers through to it, or if the
        truncation has to wait. */
     if (err == 0 && c->flags & O_TRUNC)
-        staged_resize(c->h, RESIZE_SET, 0, write_ready, c);
+        staged_resize(c->h, RESIZE_SET, 0, c->user, write_ready, c);
     else
         write_ready(c, err);
 }
@@ -188,4 +188,14 @@ void zc_file_create(struct zc_files *fs, uint64_t dir, const char *name, uint32_
     }
     c->created = fn;
     zc_vfs_create(fs->cfg.vfs, dir, name, mode, flags, write_created, c);
+}
+
+void zc_file_abandon_open(struct zc_files *fs, uint64_t handle)
+{
+    struct handle *h = handle_get(fs, handle);
+    if (!h)
+        return;
+    if (h->staged && !atomic_load(&h->bystander))
+        zc_staged_abandon(h->staged, ZC_DEATH_KILLED);
+    handle_unref(h);
 }

@@ -4,13 +4,34 @@
  *
  * A write or a size change can need free space that only an upload will provide, or bytes that only
  * the store has. The asynchronous functions therefore try the operation without blocking, and pass
- * it to the thread pool in deferred.c if it would block.
+ * it to the thread pool in deferred.c if it would block. There it is cancelled if its application
+ * stops waiting, because it could otherwise overwrite later changes.
  */
 #include "fs/file/internal.h"
 
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
+
+/* ------------------------------------------------------------------ cancellation */
+
+/* The application's request for which a deferred job works. */
+struct deferred_request {
+    struct zc_stage_cancel cancel;
+    const struct zc_files_config *cfg;
+    const void *request;
+};
+
+/* Accepts NULL, for a call that was not deferred. */
+static bool request_is_wanted(const struct deferred_request *r, bool claim)
+{
+    return !r || !r->cfg->is_wanted || r->cfg->is_wanted(r->cfg->user, r->request, claim);
+}
+
+static bool request_is_cancelled(struct zc_stage_cancel *cancel)
+{
+    return !request_is_wanted(zc_container_of(cancel, struct deferred_request, cancel), false);
+}
 
 /* ------------------------------------------------------------------ writes */
 
@@ -34,6 +55,15 @@ uint64_t zc_file_append_offset(struct zc_files *fs, uint64_t handle, uint64_t of
     return off;
 }
 
+void zc_file_write_refused(struct zc_files *fs, uint64_t handle, uint64_t off, uint64_t len)
+{
+    struct handle *h = staged_writer(fs, handle);
+    if (h) {
+        zc_staged_write_refused(h->staged, off, len);
+        handle_unref(h);
+    }
+}
+
 /* Writes to the staging file. Returns the number of bytes, or negative errno if none were
    written. */
 static ssize_t staged_pwrite(int fd, uint64_t off, const char *p, size_t len)
@@ -54,13 +84,18 @@ static ssize_t staged_pwrite(int fd, uint64_t off, const char *p, size_t len)
 
 /* Without may_block, the result is -EAGAIN if the write would have to wait. */
 static struct zc_file_written staged_write(struct handle *h, const struct zc_file_write_args *w,
-                                           bool may_block)
+                                           bool may_block, const struct deferred_request *request)
 {
     struct zc_staged *f = h->staged;
     uint64_t off = w->append ? zc_staged_size(f) : w->off;
     struct zc_file_written out = {.inode = h->n->node, .stale_from = ZC_MIN(off, w->off)};
     out.result = may_block ? zc_staged_write_begin(f, off, w->len)
                            : zc_staged_try_write_begin(f, off, w->len);
+    if (!request_is_wanted(request, true)) {
+        if (out.result == 0)
+            zc_staged_write_end(f, off, 0);
+        return (struct zc_file_written){.result = -ECANCELED};
+    }
     if (out.result < 0 && out.result != -EAGAIN)
         zc_staged_write_refused(f, off, w->len);
     if (out.result < 0)
@@ -95,7 +130,7 @@ ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off, const 
         return -EBADF;
     if (by)
         w.by = *by;
-    ssize_t n = staged_write(h, &w, true).result;
+    ssize_t n = staged_write(h, &w, true, NULL).result;
     handle_unref(h);
     return n;
 }
@@ -136,10 +171,14 @@ static void deferred_write_run(struct zc_job *job, bool cancelled)
     struct bucket *b = bucket_of(fs, d->h->n->node);
     struct zc_list *all = &d->h->n->deferred_writes;
     struct zc_file_written out = {.result = -ECANCELED};
-    if (!cancelled)
-        out = staged_write(d->h, &d->args, true);
-    else
+    struct deferred_request request = {{request_is_cancelled}, &fs->cfg, d->user};
+    bool wanted = request_is_wanted(&request, false);
+    zc_stage_set_cancel(&request.cancel);
+    if (wanted && !cancelled)
+        out = staged_write(d->h, &d->args, true, &request);
+    else if (wanted)
         zc_staged_write_refused(d->h->staged, d->args.off, d->args.len);
+    zc_stage_set_cancel(NULL);
     pthread_mutex_lock(&b->lock);
     zc_list_del(&d->link);
     struct deferred_write *next = zc_list_empty(all) ? NULL : deferred_write_of(all->next);
@@ -172,7 +211,7 @@ void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_f
     struct handle *h = staged_writer(fs, handle);
     struct zc_file_written out = {.result = h ? -EAGAIN : -EBADF};
     if (h && !deferred_write_precedes(h, w->off))
-        out = staged_write(h, w, false);
+        out = staged_write(h, w, false, NULL);
     if (h && out.result == -EAGAIN) {
         struct deferred_write *d = malloc(sizeof(*d) + w->len);
         if (d) {
@@ -210,6 +249,7 @@ struct deferred_resize {
     struct handle *h; /* referenced */
     enum resize_mode mode;
     uint64_t size;
+    struct deferred_request request;
     zc_vfs_done_fn *fn;
     void *user;
 };
@@ -217,12 +257,14 @@ struct deferred_resize {
 static void deferred_resize_run(struct zc_job *job, bool cancelled)
 {
     zc_autofree struct deferred_resize *d = zc_container_of(job, struct deferred_resize, job);
+    zc_stage_set_cancel(&d->request.cancel);
     int r = cancelled ? -ECANCELED : staged_resize_now(d->h, d->mode, d->size, true);
+    zc_stage_set_cancel(NULL);
     handle_unref(d->h);
     d->fn(d->user, r);
 }
 
-void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, zc_vfs_done_fn *fn,
+void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request, zc_vfs_done_fn *fn,
                    void *user)
 {
     int r = staged_resize_now(h, mode, size, false);
@@ -237,6 +279,7 @@ void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, zc_vf
     }
     *d = (struct deferred_resize){
         .job.run = deferred_resize_run, .h = h, .mode = mode, .size = size, .fn = fn, .user = user};
+    d->request = (struct deferred_request){{request_is_cancelled}, &h->fs->cfg, request};
     handle_ref(h);
     deferred_post(&h->fs->deferred, &d->job);
 }
@@ -249,7 +292,7 @@ void zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool gr
         fn(user, -EOPNOTSUPP);
         return;
     }
-    staged_resize(h, grows ? RESIZE_GROW : RESIZE_RESERVE, end, fn, user);
+    staged_resize(h, grows ? RESIZE_GROW : RESIZE_RESERVE, end, user, fn, user);
     handle_unref(h);
 }
 

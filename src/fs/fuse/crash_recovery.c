@@ -22,8 +22,7 @@
  * Linux 6.9).
  */
 #include "fs/fuse/recovery.h"
-
-#include "base/log.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -109,14 +108,6 @@ static int recovery_directory_path(struct zc_fuse *f, uint64_t number, char path
 
 /* ------------------------------------------------------------------ requests */
 
-static void recovery_answer(struct zc_fuse *f, const struct fuse_in_header *in, int err)
-{
-    const struct fuse_out_header out = {.len = sizeof(out), .error = err, .unique = in->unique};
-    if (write(fuse_session_fd(f->se), &out, sizeof(out)) < 0 && errno != ENOENT)
-        zc_warn("cannot reply to a request on a file that the crashed daemon had open: %s",
-                strerror(errno));
-}
-
 static bool recovery_changes_names(uint32_t op)
 {
     return op == FUSE_CREATE || op == FUSE_MKNOD || op == FUSE_MKDIR || op == FUSE_SYMLINK ||
@@ -187,7 +178,7 @@ static bool recovery_refuse_open(struct zc_fuse *f, const struct fuse_in_header 
         fuse_old_inode_get(f, in->nodeid).shared || recovery_open_is_retried(f->recovery, in))
         return false;
     fuse_open_table_refuse(f, in->pid);
-    recovery_answer(f, in, -ESTALE);
+    reply_raw(f, in->unique, ESTALE);
     return true;
 }
 
@@ -238,6 +229,7 @@ static bool recovery_translate(struct zc_fuse *f, struct fuse_in_header *in)
 
 static void job_free(struct recovery_job *j)
 {
+    fuse_wait_end(j->f, j);
     if (j->node.id)
         zc_vfs_forget(j->f->vfs, j->node.id, 1);
     atomic_fetch_sub(&j->f->in_flight, 1);
@@ -247,7 +239,8 @@ static void job_free(struct recovery_job *j)
 
 static void job_fail(struct recovery_job *j, int err)
 {
-    recovery_answer(j->f, (void *)j->mem, err);
+    if (fuse_wait_claim(j->f, j))
+        reply_raw(j->f, ((struct fuse_in_header *)j->mem)->unique, -err);
     job_free(j);
 }
 
@@ -328,7 +321,8 @@ static void job_opened(void *user, int err, const struct zc_opened *o)
              .flags = (fi.direct_io ? FOPEN_DIRECT_IO : 0U) | (fi.noflush ? RECOVERY_NOFLUSH : 0) |
                       (fi.backing_id ? RECOVERY_PASSTHROUGH : 0),
              .backing = fi.backing_id};
-    if (write(fuse_session_fd(f->se), &out, sizeof(out)) < 0) { /* no RELEASE will follow */
+    if (!fuse_wait_claim(f, j) || write(fuse_session_fd(f->se), &out, sizeof(out)) < 0) {
+        zc_file_abandon_open(f->files, o->handle); /* no RELEASE will follow */
         fuse_open_table_remove(f, o->handle);
         zc_file_release(f->files, o->handle);
         fuse_old_inode_close(f, in->nodeid, true);
@@ -350,7 +344,8 @@ static void job_execute(struct recovery_job *j)
         else
             job_fail(j, -ESTALE);
     } else if (recovery_translate(f, in)) {
-        f->recovery->give(f->loop, &(struct fuse_buf){.mem = in, .size = in->len});
+        if (fuse_wait_claim(f, j))
+            f->recovery->give(f->loop, &(struct fuse_buf){.mem = in, .size = in->len});
         job_free(j);
     } else if (in->opcode == FUSE_READ) {
         zc_file_open(f->files, node, O_RDONLY | ZC_OPEN_INTERNAL, 0, job_reopened, j);
@@ -363,7 +358,7 @@ static void job_step(struct zc_job *job, bool ending)
 {
     struct recovery_job *j = zc_container_of(job, struct recovery_job, job);
     uint64_t unbound = recovery_unbound_id(j->f, (void *)j->mem);
-    if (ending || j->err < 0)
+    if (ending || j->err < 0 || fuse_wait_is_orphan(j->f, j))
         job_fail(j, -ESTALE);
     else if (j->path)
         job_walk(j);
@@ -382,6 +377,7 @@ static int recovery_post(struct zc_fuse *f, const struct fuse_in_header *in)
     j->f = f;
     memcpy(j->mem, in, in->len);
     atomic_fetch_add(&f->in_flight, 1);
+    fuse_wait_begin(f, j, in);
     job_post(j, 0);
     return 0;
 }
@@ -432,7 +428,7 @@ static bool recovery_handle_request(struct zc_fuse *f, struct fuse_in_header *in
         return false;
     else
         err = -ENOMEM;
-    recovery_answer(f, in, err);
+    reply_raw(f, in->unique, -err);
     return false;
 }
 

@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "fs/fuse/recovery.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -112,6 +113,9 @@ static void fuse_init(struct zc_fuse *f)
         zc_list_init(&f->dirs[i]);
     zc_list_init(&f->waiting);
     zc_list_init(&f->inherited);
+    pthread_mutex_init(&f->orphans.lock, NULL);
+    zc_list_init(&f->orphans.names);
+    fuse_early_init(f);
     fuse_notifier_init(&f->expire);
     fuse_set_log_func(fuse_log_line);
     atomic_init(&f->can_pass, true);
@@ -124,6 +128,11 @@ static void fuse_init(struct zc_fuse *f)
         fuse_disable_passthrough(f, "needs the host's root, not that of a user namespace");
 }
 
+static bool fuse_is_wanted(void *user, const void *request, bool claim)
+{
+    return claim ? fuse_wait_claim(user, request) : !fuse_wait_is_orphan(user, request);
+}
+
 /* Creates the libfuse session and the modules that it needs, without mounting. */
 static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
 {
@@ -133,7 +142,8 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .writable = f->cfg.writable,
                                           .pass = fuse_backing_open,
                                           .unpass = fuse_backing_close,
-                                          .user = f,
+                                          .is_wanted = fuse_is_wanted,
+.user = f,
                                           .took = &f->took,
                                           .kept_files = f->cfg.kept_files,
                                           .direct_io = f->cfg.direct_io,
@@ -162,6 +172,7 @@ void zc_fuse_free(struct zc_fuse *f)
     if (f->se)
         fuse_session_destroy(f->se);
     fuse_notifier_free(&f->expire);
+    zc_worker_free(&f->early.worker);
     fuse_pipes_close(&f->pipes);
     fuse_loop_free(f->loop);
     fuse_dir_ids_free(f);
@@ -206,8 +217,11 @@ int zc_fuse_loop(struct zc_fuse *f)
      * application that has just closed the file, and is handled together with its next open. */
     zc_thread_batch(true);
     int r = fuse_loop_run(f->loop);
-    if (!f->handed_over)
-        zc_files_unmounted(f->files);
+    if (f->handed_over)
+        return r;
+    fuse_early_stop(f);
+    fuse_early_refuse(f);
+    zc_files_unmounted(f->files);
     return r;
 }
 
@@ -221,10 +235,10 @@ static void fuse_shutdown(struct zc_fuse *f)
 
 void zc_fuse_exit(struct zc_fuse *f)
 {
+    fuse_early_stop(f);
     fuse_point_detach(f); /* fails for users other than root; zc_fuse_stop then unmounts */
     fuse_shutdown(f);
-    fuse_session_exit(f->se);
-    fuse_loop_end(f->loop);
+    fuse_loop_end(f->loop); /* after fuse_session_exit, libfuse would drop requests unanswered */
 }
 
 /* Closes /dev/fuse, which fails all further requests. The descriptor's number stays in use, because
@@ -251,6 +265,7 @@ void zc_fuse_stop(struct zc_fuse *f)
     fuse_shutdown(f);
     fuse_recovery_end(f);
     zc_files_end(f->files);
+    zc_worker_end(&f->early.worker);
     /* The daemon unmounts by itself if it has the privilege. libfuse would unmount whatever is at
      * the path, which may be another mount. */
     bool gone = fuse_point_detach(f);

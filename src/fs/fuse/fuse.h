@@ -56,7 +56,8 @@ bool zc_fuse_record_resends(struct zc_state *record);
 void zc_fuse_record_versions(struct zc_fuse *f);
 /* Returns the mount's device number, which identifies it in /proc/self/mountinfo. */
 void zc_fuse_device_number(const struct zc_fuse *f, unsigned *major, unsigned *minor);
-/* Serves requests until the unmount or zc_fuse_exit. Returns 0 or negative errno. */
+/* Serves requests until the unmount or zc_fuse_exit. Later requests fail with ENOTCONN. Returns 0
+ * or negative errno. */
 int zc_fuse_loop(struct zc_fuse *f);
 /* Replaces the mount with an overlay of the directory `dir` on top of it, so that the kernel serves
  * the files in `dir` without the daemon. Only for sources whose names never change, and only once.
@@ -109,6 +110,7 @@ void zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
     S(reads, COUNTER, COUNT, "reads that the daemon served, which excludes passthrough reads")     \
     S(read_bytes, COUNTER, BYTES, "bytes that these reads returned")                               \
     S(written_bytes, COUNTER, BYTES, "bytes that applications wrote")                              \
+    S(interrupted, COUNTER, COUNT, "waiting requests that a signal, an exit or a stop ended early") \
     S(hidden_closes, COUNTER, COUNT,                                                               \
       "closes of written files by processes that the daemon cannot inspect")
 struct zc_fuse_stats {

@@ -60,7 +60,11 @@ int zc_fuse_quiesce(struct zc_fuse *f, int64_t until_ns)
     if (!f->init_len)
         return -EOPNOTSUPP;
     int r = fuse_notifier_quiesce(&f->expire, until_ns);
-    return r < 0 ? r : fuse_loop_quiesce(f->loop, until_ns);
+    if (r == 0)
+        r = fuse_loop_quiesce(f->loop, until_ns);
+    if (r == 0) /* the next daemon answers the requests that still wait */
+        zc_worker_pause(&f->early.worker, true);
+    return r;
 }
 
 bool zc_fuse_resends(const struct zc_fuse *f)
@@ -193,6 +197,7 @@ int fuse_load(struct zc_fuse *f, struct zc_error *err)
 
 void zc_fuse_resume(struct zc_fuse *f)
 {
+    zc_worker_pause(&f->early.worker, false);
     fuse_commits_replay(f);
     fuse_loop_resume(f->loop);
     fuse_notifier_resume(&f->expire);

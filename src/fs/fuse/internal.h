@@ -51,11 +51,25 @@ struct fuse_notifier {
 };
 
 /* A bucket of the hash table of unanswered requests (waits.c). */
-#define FUSE_PENDING_BUCKETS 251
+#define FUSE_PENDING_BUCKETS 1021
 struct fuse_pending_bucket {
-    pthread_mutex_t lock; /* a leaf lock */
+    pthread_mutex_t lock; /* precedes only fuse_orphans.lock */
     struct zc_list requests;
+};
+
+/* The names that orphaned requests are changing (orphans.c). */
+struct fuse_orphans {
+    pthread_mutex_t lock; /* a leaf lock */
+    struct zc_list names;
     atomic_uint n; /* length of the list; changed under the lock */
+};
+
+/* The worker that sends early replies (early_reply.c). */
+struct fuse_early {
+    struct zc_worker worker;
+    struct zc_job check, refuse;
+    atomic_bool scheduled;   /* `check` has been posted */
+    _Atomic int64_t stop_ns; /* from then on no request may wait, because the daemon stops */
 };
 
 struct zc_fuse {
@@ -80,7 +94,7 @@ struct zc_fuse {
     struct fuse_loop *loop;
     _Atomic unsigned in_flight;   /* number of in-flight requests */
     _Atomic unsigned commits;     /* of these, the closes and fsyncs that wait for an upload */
-    pthread_mutex_t waiting_lock; /* a leaf lock; protects `waiting` */
+    pthread_mutex_t waiting_lock; /* protects `waiting`; precedes the locks of `pending` */
     struct zc_list waiting;       /* those closes and fsyncs (struct commit) */
     struct zc_list inherited;     /* those that the previous daemon left unanswered */
     _Atomic bool replaying;       /* one of `inherited` is being started again */
@@ -102,6 +116,8 @@ struct zc_fuse {
     _Atomic int read_ahead_kib; /* the window that fuse_read_ahead has set last, or 0 */
     const struct fuse_lowlevel_ops *handlers; /* the handlers that waits.c wraps */
     struct fuse_pending_bucket pending[FUSE_PENDING_BUCKETS];
+    struct fuse_orphans orphans;
+    struct fuse_early early;
     struct zc_file_latencies took;
     struct zc_fuse_stats stats; /* counters; zc_fuse_get_stats adds the other members */
 };
@@ -174,13 +190,6 @@ void fuse_read_ahead(struct zc_fuse *f, bool large);
 /* ops.c */
 extern const struct fuse_lowlevel_ops fuse_ops;
 
-/* waits.c */
-/* Initializes wait accounting, and returns a table that wraps `handlers` with it. */
-struct fuse_lowlevel_ops fuse_waits_init(struct zc_fuse *f,
-                                         const struct fuse_lowlevel_ops *handlers);
-/* Ends the request's wait, if it has one. Must precede the reply, which frees the request. */
-void fuse_wait_end(struct zc_fuse *f, fuse_req_t req);
-
 /* loop.c: the threads that read requests */
 int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out);
 /* Serves requests until the unmount or a handover. Returns 0 or negative errno. */
@@ -195,16 +204,13 @@ void fuse_loop_leave(struct fuse_loop *l); /* makes fuse_loop_run return after a
 void fuse_loop_execute(struct fuse_loop *l, const struct fuse_buf *buf);
 /* Executes a request on a thread that does not belong to the loop. */
 void fuse_loop_execute_external(struct fuse_loop *l, const struct fuse_buf *buf);
-/* Returns the raw request that the calling thread is executing. Valid only until the operation's
- * handler returns. */
-const struct fuse_buf *fuse_loop_request(void);
 
 /* handover.c: handover */
 /* Restores the session and all open files and directories from f->cfg.state. */
 int fuse_load(struct zc_fuse *f, struct zc_error *err);
 
 /* reply.c: wrappers of libfuse's reply functions that also decrement the count of in-flight
- * requests. */
+ * requests. They return -ENOENT if the kernel does not get the reply. */
 int reply_err(fuse_req_t req, int err);
 int reply_entry(fuse_req_t req, const struct fuse_entry_param *e);
 int reply_create(fuse_req_t req, const struct fuse_entry_param *e, const struct fuse_file_info *fi);
@@ -215,6 +221,8 @@ int reply_write(fuse_req_t req, size_t n);
 int reply_buf(fuse_req_t req, const char *p, size_t n);
 int reply_statfs(fuse_req_t req, const struct statvfs *st);
 int reply_data(fuse_req_t req, struct fuse_bufvec *bv, enum fuse_buf_copy_flags flags);
+/* Replies with 0 or a positive errno to the request with this ID, bypassing libfuse and the count. */
+void reply_raw(struct zc_fuse *f, uint64_t unique, int err);
 struct zc_fuse *ops_self(fuse_req_t req);
 /* Generations are reported modulo this value. Crash recovery tries each of them when it opens a
  * node ID by file handle. */

@@ -10,7 +10,7 @@
  */
 #include "base/lock.h"
 #include "base/thread.h"
-#include "fs/fuse/internal.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -49,9 +49,6 @@ struct fuse_loop {
     int err;
     pthread_t threads[];
 };
-
-/* The request that this thread is executing; see fuse_loop_request. */
-static _Thread_local const struct fuse_buf *loop_request;
 
 /* ------------------------------------------------------------------ waking threads */
 
@@ -165,9 +162,7 @@ void fuse_loop_execute(struct fuse_loop *l, const struct fuse_buf *buf)
      * precedes all other requests. */
     if (!forget && atomic_fetch_sub(&l->idle, 1) == 1 && in->opcode != FUSE_INIT)
         loop_grow(l);
-    loop_request = buf;
-    fuse_session_process_buf(f->se, buf);
-    loop_request = NULL;
+    fuse_request_dispatch(f, buf);
     if (!forget)
         atomic_fetch_add(&l->idle, 1);
 }
@@ -201,11 +196,6 @@ static void *loop_work(void *arg)
     pthread_cond_broadcast(&l->changed);
     pthread_mutex_unlock(&l->lock);
     return NULL;
-}
-
-const struct fuse_buf *fuse_loop_request(void)
-{
-    return loop_request;
 }
 
 /* ------------------------------------------------------------------ lifecycle */
@@ -245,8 +235,8 @@ int fuse_loop_run(struct fuse_loop *l)
     int r = l->ending || l->started == l->max_threads ? 0 : loop_start(l);
     while (r == 0 && !l->ending && !l->handed_over)
         pthread_cond_wait(&l->changed, &l->lock);
-    if (!l->handed_over && !l->quiesced &&
-        l->n) /* if quiesced, the device is already non-blocking and may have been handed over */
+    /* If quiesced, the device is already non-blocking and may have been handed over. */
+    if (!l->handed_over && !l->quiesced)
         loop_block(l, false);
     while (!l->handed_over && l->n) {
         loop_signal_threads(l);

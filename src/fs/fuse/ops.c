@@ -5,7 +5,7 @@
  * the kernel, so that it answers writes with EROFS itself; what is missing in the table it answers
  * with ENOSYS and does not ask again (xattrs, access).
  */
-#include "fs/fuse/internal.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -55,7 +55,7 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 
 static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    zc_vfs_lookup(ops_self(req)->vfs, parent, name, ops_looked_up, req);
+    fuse_lookup_after_orphans(ops_self(req), parent, name, ops_looked_up, req);
 }
 
 static void ops_forget(fuse_req_t req, fuse_ino_t ino, uint64_t n)

@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FUSE directory operations: opendir, readdir and releasedir, and the handover of open
  * directories. */
-#include "fs/fuse/internal.h"
+#include "fs/fuse/recovery.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <string.h>
 
 struct dir_handle {
     struct zc_list link; /* entry in a bucket of zc_fuse.dirs */
     uint64_t number;     /* the handle that the kernel uses; preserved across a handover */
     struct zc_dirh *dh;
+    atomic_uint refs; /* of the table, and of each readdir: an orphan outlives RELEASEDIR */
     _Atomic bool read; /* offset 0 has been read, so reading it again is a rewind */
 };
 
@@ -19,8 +22,8 @@ static struct zc_list *dir_bucket(struct zc_fuse *f, uint64_t number)
     return &f->dirs[number % FUSE_DIR_BUCKETS];
 }
 
-/* Looks up a directory handle, or returns NULL. No reference is needed, because the kernel sends
- * RELEASEDIR only after all other requests on the handle. */
+/* Looks up a directory handle, or returns NULL. It stays valid during a handler, because the kernel
+ * sends RELEASEDIR only after the replies to all other requests on the handle. */
 static struct dir_handle *dir_handle_get(struct zc_fuse *f, uint64_t number)
 {
     struct dir_handle *found = NULL;
@@ -31,13 +34,20 @@ static struct dir_handle *dir_handle_get(struct zc_fuse *f, uint64_t number)
     return found;
 }
 
-static void dir_handle_free(struct zc_fuse *f, struct dir_handle *h)
+static void dir_handle_unref(struct dir_handle *h)
+{
+    if (atomic_fetch_sub(&h->refs, 1) > 1)
+        return;
+    zc_vfs_closedir(h->dh);
+    free(h);
+}
+
+static void dir_handle_close(struct zc_fuse *f, struct dir_handle *h)
 {
     pthread_mutex_lock(&f->dirs_lock);
     zc_list_del(&h->link);
     pthread_mutex_unlock(&f->dirs_lock);
-    zc_vfs_closedir(h->dh);
-    free(h);
+    dir_handle_unref(h);
 }
 
 static void ops_dir_opened(void *user, int err, struct zc_dirh *dh)
@@ -52,12 +62,13 @@ static void ops_dir_opened(void *user, int err, struct zc_dirh *dh)
         return;
     }
     h->dh = dh;
+    h->refs = 1;
     pthread_mutex_lock(&f->dirs_lock);
     h->number = ++f->dir_numbers;
     zc_list_push_back(dir_bucket(f, h->number), &h->link);
     pthread_mutex_unlock(&f->dirs_lock);
     if (reply_open(req, &(struct fuse_file_info){.fh = h->number}) == -ENOENT)
-        dir_handle_free(f, h);
+        dir_handle_close(f, h);
 }
 
 void ops_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -70,7 +81,7 @@ void ops_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     struct zc_fuse *f = ops_self(req);
     struct dir_handle *h = dir_handle_get(f, fi->fh);
     if (h)
-        dir_handle_free(f, h);
+        dir_handle_close(f, h);
     reply_err(req, h ? 0 : EBADF);
 }
 
@@ -96,7 +107,7 @@ struct list_ctx {
     /* offset of the next entry: 0 is ".", 1 is "..", and then 2 + index in the listing */
     uint64_t at;
     bool plus;
-    struct zc_dirh *dh;
+    struct dir_handle *h; /* referenced */
 };
 
 /* Adds entries to the reply buffer. Returns 0 if the buffer is full or the listing has ended,
@@ -111,11 +122,13 @@ static int list_fill(struct list_ctx *c, char *buf, size_t *used)
         if (c->at < 2)
             strcpy(name, c->at ? ".." : ".");
         else
-            r = zc_vfs_readdir(c->dh, c->at - 2, c->plus, name, &node);
+            r = zc_vfs_readdir(c->h->dh, c->at - 2, c->plus, name, &node);
         if (r != 1)
             return r;
         if (!name[0])
             continue;
+        if (fuse_orphan_changes(ops_self(c->req), c->ino, name))
+            node.valid_ns = 0; /* forces a lookup, which waits for the change */
         size_t space = c->size - *used;
         size_t n = ops_add_entry(c->req, buf + *used, space, c->plus, name, &node, c->at + 1);
         if (n > space) {
@@ -124,6 +137,21 @@ static int list_fill(struct list_ctx *c, char *buf, size_t *used)
             return 0;
         }
         *used += n;
+    }
+}
+
+/* Sends the entries, or drops their references if the kernel does not get them. */
+static void list_send(const struct list_ctx *c, const char *buf, size_t used)
+{
+    struct zc_fuse *f = ops_self(c->req);
+    if (reply_buf(c->req, buf, used) != -ENOENT || !c->plus)
+        return;
+    for (size_t at = 0; at < used;) {
+        const struct fuse_direntplus *e = (const void *)(buf + at);
+        uint64_t id = e->entry_out.nodeid;
+        if (id && !fuse_is_old_id(f, id))
+            zc_vfs_forget(f->vfs, id & (((uint64_t)1 << FUSE_INCARNATION_SHIFT) - 1), 1);
+        at += FUSE_DIRENTPLUS_SIZE(e);
     }
 }
 
@@ -137,13 +165,14 @@ static void list_reply(void *user, int err)
     if (r >= 0)
         r = buf ? list_fill(c, buf, &used) : -ENOMEM;
     if (r == -EAGAIN && err == 0 && used == 0) {
-        zc_vfs_readdir_wait(c->dh, c->at - 2, list_reply, c);
+        zc_vfs_readdir_wait(c->h->dh, c->at - 2, list_reply, c);
         return;
     }
     if (used || r == 0)
-        reply_buf(c->req, buf, used);
+        list_send(c, buf, used);
     else
         reply_err(c->req, ops_errno(r));
+    dir_handle_unref(c->h);
     free(c);
 }
 
@@ -164,7 +193,8 @@ static void ops_list(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
         return;
     }
     *c = (struct list_ctx){
-        .req = req, .ino = ino, .size = size, .at = (uint64_t)off, .plus = plus, .dh = h->dh};
+        .req = req, .ino = ino, .size = size, .at = (uint64_t)off, .plus = plus, .h = h};
+    atomic_fetch_add(&h->refs, 1);
     if (off == 0 && atomic_exchange(&h->read, true))
         zc_vfs_rewinddir(h->dh, ops_rewound, c);
     else
@@ -186,7 +216,7 @@ void fuse_drop_dirs(struct zc_fuse *f)
 {
     for (size_t i = 0; i < FUSE_DIR_BUCKETS; i++) {
         zc_list_drain (struct dir_handle, handle, &f->dirs[i], link)
-            dir_handle_free(f, handle);
+            dir_handle_close(f, handle);
     }
 }
 
@@ -206,10 +236,12 @@ static void dir_handle_load(struct zc_fuse *f, struct zc_state *s)
         dir_handle_state(f, s, h);
     else
         zc_state_fail(s, -ENOMEM);
-    if (h && !s->err)
-        zc_list_push_back(dir_bucket(f, h->number), &h->link);
-    else
+    if (!h || s->err) {
         free(h);
+        return;
+    }
+    h->refs = 1;
+    zc_list_push_back(dir_bucket(f, h->number), &h->link);
 }
 
 void fuse_dirs_state(struct zc_fuse *f, struct zc_state *s)

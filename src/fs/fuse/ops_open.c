@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FUSE operations open, create and release. */
 #include "fs/fuse/recovery.h"
+#include "fs/fuse/waits.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -41,6 +42,14 @@ static void open_release(struct zc_fuse *f, uint64_t handle)
     zc_file_release(f->files, handle);
 }
 
+/* Keeps the O_TRUNC of an orphan from publishing an empty file. Must precede the reply, which lets
+ * waiting lookups of the name continue. */
+static void open_claim(struct zc_fuse *f, fuse_req_t req, const struct zc_opened *o)
+{
+    if (o->writes && !fuse_wait_claim(f, req))
+        zc_file_abandon_open(f->files, o->handle);
+}
+
 static void open_answer(void *user, int err, const struct zc_opened *o)
 {
     fuse_req_t req = user;
@@ -59,6 +68,7 @@ static void open_answer(void *user, int err, const struct zc_opened *o)
     open_count(f, o);
     zc_file_log(f->files, o->handle, fuse_req_ctx(req)->pid);
     fuse_open_table_add(f, fuse_node_id(f, o->inode), o, &fi);
+    open_claim(f, req, o);
     uint64_t handle = o->handle;
     /* the open was interrupted, so the kernel will send no RELEASE */
     if (reply_open(req, &fi) == -ENOENT)
@@ -95,6 +105,7 @@ static void open_created(void *user, int err, const struct zc_node *node, const 
     e.attr.st_blksize = ZC_FILE_DIRECT_BLOCK;
     open_count(f, o);
     zc_file_log(f->files, o->handle, fuse_req_ctx(req)->pid);
+    open_claim(f, req, o);
     uint64_t handle = o->handle;
     bool interrupted = reply_create(req, &e, &fi) == -ENOENT;
     if (interrupted)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FUSE operations write, fallocate, flush, fsync and setattr. */
-#include "fs/fuse/internal.h"
+#include "fs/fuse/waits.h"
 
 #include "base/timestamp.h"
 
@@ -96,7 +96,7 @@ static void write_commit(fuse_req_t req, uint64_t handle, enum zc_commit how,
 {
     struct zc_fuse *f = ops_self(req);
     struct commit *c = calloc(1, sizeof(*c));
-    const struct fuse_buf *raw = fuse_loop_request();
+    const struct fuse_buf *raw = fuse_request_current();
     if (!c) {
         reply_err(req, ENOMEM);
         return;
@@ -139,6 +139,8 @@ void fuse_commits_state(struct zc_fuse *f, struct zc_state *s)
 {
     pthread_mutex_lock(&f->waiting_lock);
     zc_list_each (struct commit, c, &f->waiting, link) {
+        if (fuse_wait_is_orphan(f, c->req)) /* a replay would seal later writes */
+            continue;
         if (!zc_state_enter(s, "waiting_commit"))
             break;
         zc_state_bytes(s, "request", c->raw, sizeof(c->raw), &c->len);

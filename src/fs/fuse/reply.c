@@ -2,10 +2,14 @@
 /* Replies to the kernel: conversion of attributes, timeouts and error codes, and the count of
  * in-flight requests. */
 #include "fs/fuse/recovery.h"
+#include "fs/fuse/waits.h"
 
+#include "base/log.h"
 #include "base/timestamp.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
+#include <string.h>
 #include <sys/stat.h>
 
 #define TIMEOUT_FOREVER 3e8 /* ten years, in seconds */
@@ -53,14 +57,27 @@ bool ops_entry(struct zc_fuse *f, const struct zc_node *n, struct fuse_entry_par
 
 /* ------------------------------------------------------------------ counted replies */
 
+void reply_raw(struct zc_fuse *f, uint64_t unique, int err)
+{
+    const struct fuse_out_header out = {.len = sizeof(out), .error = -err, .unique = unique};
+    if (write(fuse_session_fd(f->se), &out, sizeof(out)) < 0 && errno != ENOENT)
+        zc_warn("%s: cannot reply to a request of the kernel: %s", f->mountpoint, strerror(errno));
+}
+
+/* Frees a request that has had an early reply. */
+static int reply_drop(fuse_req_t req)
+{
+    fuse_reply_none(req);
+    return -ENOENT;
+}
+
 /* Defines reply_NAME, which calls fuse_reply_NAME and decrements the count of in-flight requests.
  * The session is fetched first, because the reply frees the request. */
 #define REPLY(name, params, ...)                                                                   \
     int reply_##name params                                                                        \
     {                                                                                              \
         struct zc_fuse *f = ops_self(req);                                                         \
-        fuse_wait_end(f, req);                                                                     \
-        int r = fuse_reply_##name(__VA_ARGS__);                                                    \
+        int r = fuse_wait_end(f, req) ? fuse_reply_##name(__VA_ARGS__) : reply_drop(req); \
         atomic_fetch_sub(&f->in_flight, 1);                                                        \
         return r;                                                                                  \
     }

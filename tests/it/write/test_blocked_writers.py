@@ -204,7 +204,8 @@ def test_a_daemon_that_is_stopped_answers_waiting_writes(scene):
     scene.call()
     os.kill(scene.mount.pid, signal.SIGTERM)
     wait_for(lambda: not os.path.ismount(scene.mount.path))
-    assert len(scene.recover()) == CALLERS
+    scene.callers.wait(60)  # while the store still fails
+    assert scene.recover() == [f"errno {errno.ENOTCONN}"] * CALLERS
     wait_for(lambda: not scene.mount.daemon_is_alive(), 120)
     scene.mount.over = True  # the callers' open files stay in the cache directory, quarantined
     with pytest.raises(OSError):
