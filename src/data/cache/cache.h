@@ -184,6 +184,9 @@ void zc_cobj_missed(struct zc_cache *c, struct zc_cobj *o, uint64_t bytes);
 /* Reports that a user explicitly wants this object cached. To make space for it, the cache evicts
  * objects that have not been used since this object was opened. */
 void zc_cobj_insist(struct zc_cache *c, struct zc_cobj *o);
+/* Reports that the store is about to lose this open object. Until its last release, it displaces
+ * any object that can be evicted, even if other nodes own its pieces. */
+void zc_cobj_preserve(struct zc_cache *c, struct zc_cobj *o);
 
 /* Records a fully written chunk with its checksum. Returns 1 if that completed the object, else
  * 0. */

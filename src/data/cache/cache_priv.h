@@ -41,6 +41,7 @@ struct zc_cobj {
     bool recorded;           /* the index has a record of the object */
     _Atomic bool unverified; /* the user must verify each chunk before using it */
     bool torn;               /* the file may hold data in chunks that are not recorded */
+    bool preserved;          /* see zc_cobj_preserve */
     _Atomic bool shared;     /* see handover_file_shared */
     _Atomic bool opened;     /* a copy of SLOT_OPENED */
     uint64_t reserved;       /* budget charged for chunks not yet recorded */

@@ -220,7 +220,7 @@ int zc_cobj_reserve(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, uint6
     uint32_t slot = o->slot;
     bool dropped = slot == SLOT_NONE; /* nobody is evicted for it */
     retain_grow(c, o, chunk);
-    bool copy = pieces_is_copy(c, o, chunk), full = copy && budget_has_copies(c);
+    bool copy = !o->preserved && pieces_is_copy(c, o, chunk), full = copy && budget_has_copies(c);
     pthread_mutex_unlock(&c->lock);
     int r = dropped ? -ESTALE : full ? -ENOSPC : budget_take(c, bytes, 0, slot, copy);
     if (r < 0)
@@ -304,6 +304,15 @@ void zc_cobj_insist(struct zc_cache *c, struct zc_cobj *o)
     pthread_mutex_lock(&c->lock);
     if (o->slot != SLOT_NONE)
         zc_policy_insist(c->policy, o->slot);
+    pthread_mutex_unlock(&c->lock);
+}
+
+void zc_cobj_preserve(struct zc_cache *c, struct zc_cobj *o)
+{
+    pthread_mutex_lock(&c->lock);
+    o->preserved = true;
+    if (o->slot != SLOT_NONE)
+        zc_policy_preserve(c->policy, o->slot, true);
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -449,6 +458,8 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
     }
     c->pinned--;
     c->pinned_copies -= o->copies;
+    if (o->preserved && o->slot != SLOT_NONE)
+        zc_policy_preserve(c->policy, o->slot, false);
     if (o->slot == SLOT_NONE) { /* dropped: the disk has the space back when the file is closed */
         pthread_mutex_unlock(&c->lock);
         close(zc_steal_fd(&o->fd));

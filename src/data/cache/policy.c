@@ -108,6 +108,7 @@ struct slot {
     bool single : 1;    /* its gap is no average yet */
     uint8_t missed : 2; /* times that it was read since `last`, and not kept */
     bool insists : 1;   /* see zc_policy_insist */
+    bool preserved : 1; /* see zc_policy_preserve */
     uint8_t copy;       /* its part: OWN or COPY */
 };
 _Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
@@ -324,7 +325,7 @@ static bool policy_replaces(struct zc_policy *p, struct slot *newcomer, bool gro
                             const struct slot *resident)
 {
     uint32_t idle = p->clock - resident->last;
-    if (newcomer->place == EXEMPT)
+    if (newcomer->place == EXEMPT || newcomer->preserved)
         return true;
     if (newcomer->insists)
         return idle > p->clock - newcomer->last;
@@ -557,6 +558,11 @@ void zc_policy_insist(struct zc_policy *p, uint32_t slot)
     slot_at(p, slot)->insists = true;
 }
 
+void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved)
+{
+    slot_at(p, slot)->preserved = preserved;
+}
+
 void zc_policy_missed(struct zc_policy *p, uint32_t slot)
 {
     struct slot *s = slot_at(p, slot);
@@ -568,7 +574,7 @@ uint64_t zc_policy_kept(const struct zc_policy *p, uint32_t grows, bool fits)
 {
     const struct part *t = &p->parts[OWN];
     const struct slot *s = grows >= ZC_POLICY_NEW ? NULL : slot_at(p, grows);
-    if (!s || s->place != MAIN || s->copy || s->insists || (fits && !p->tight))
+    if (!s || s->place != MAIN || s->copy || s->insists || s->preserved || (fits && !p->tight))
         return 0;
     uint64_t window = t->capacity - part_share(t);
     return window - ZC_MIN(window, t->window.bytes);
@@ -630,7 +636,8 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
 static uint32_t part_search(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
                             bool (*may_evict)(void *user, uint32_t slot), void *user)
 {
-    bool resident = grows && grows->place == MAIN && t->main.bytes >= part_share(t);
+    bool resident =
+        grows && grows->place == MAIN && !grows->preserved && t->main.bytes >= part_share(t);
     for (;;) {
         uint32_t w = resident ? NONE : queue_find(p, &t->window, may_evict, user);
         if (w != NONE && part_fits(t, size_of(slot_at(p, w)))) {

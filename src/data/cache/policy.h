@@ -54,6 +54,8 @@ void zc_policy_exempt(struct zc_policy *p, uint32_t slot, bool exempt);
 /* Gives an object priority: to make space for it, the policy may evict any object that has not been
  * used since this object's last use. */
 void zc_policy_insist(struct zc_policy *p, uint32_t slot);
+/* Lets an object displace any other when it grows, or ends that. */
+void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved);
 /* Records that the object was read but could not be cached for lack of space. If that happens again
  * before its next recorded use, an application is rereading the file, and the object gets priority
  * as with zc_policy_insist. */

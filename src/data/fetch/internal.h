@@ -368,6 +368,9 @@ bool fetch_bypasses_disk(const struct fetch_object *o);
  * enough to do. Under o->lock. The caller starts the job, without locks. */
 struct zc_job *fetch_write_behind_new(struct fetch_chunk *ch, uint64_t off, uint64_t len);
 void fetch_write_behind_start(struct fetch_object *o, struct zc_job *job);
+/* Copies the blocks that are only in memory to the backing file, as far as the cache has space.
+ * Called on fetch->writer, without locks. */
+void fetch_store_from_memory(struct fetch_chunk *ch);
 
 /* offload.c */
 /* Requests copies of the cached chunks within [from, to). Returns the offset at which to continue. */

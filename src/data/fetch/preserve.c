@@ -22,6 +22,8 @@ struct preserve {
     size_t n, cap;
     uint64_t pos;        /* start of the chunk that is being waited for */
     uint64_t engine_end; /* end of the range that was requested as read-ahead */
+    struct zc_job store; /* copies the chunk at `pos` from memory to the cache */
+    bool store_tried;
     zc_fetch_preserve_fn *fn;
     void *user;
 };
@@ -100,7 +102,7 @@ static int preserve_admit(struct fetch_object *o)
     zc_cache_get_stats(o->fetch->cache, &cache);
     if (!o->cobj || o->size > cache.capacity_bytes)
         return -ENOSPC;
-    zc_cobj_insist(o->fetch->cache, o->cobj);
+    zc_cobj_preserve(o->fetch->cache, o->cobj);
     return 0;
 }
 
@@ -155,9 +157,22 @@ static int preserve_advance(struct preserve *p, int err)
             o->identity, fetch_object_path(o), strerror(-err),
             err == -ENOSPC ? "; a larger --cache-size prevents that" : "");
     p->pos += len;
+    p->store_tried = false;
     if (!needed || err < 0 || p->pos == o->size)
         preserve_next_object(p);
     return 0;
+}
+
+/* Starts to copy the present chunk at p->pos to the cache, if an earlier read found the cache full
+   and left it in memory. After a return of true another thread may already have freed p. */
+static bool preserve_start_store(struct preserve *p)
+{
+    struct fetch_object *o = p->objects[p->n - 1];
+    uint64_t len = ZC_MIN(o->fetch->cfg.chunk_size, o->size - p->pos);
+    if (p->store_tried || zc_object_in_file(&o->opener, p->pos, len))
+        return false;
+    p->store_tried = true;
+    return zc_worker_post(&o->fetch->writer, &p->store, 0);
 }
 
 /* Works through the chunks until it has to wait for one (0), all objects are done (1), or an error
@@ -166,7 +181,7 @@ static int preserve_run(struct preserve *p)
 {
     while (p->n) {
         int r = preserve_request(p, p->objects[p->n - 1]);
-        if (r == 0)
+        if (r == 0 || (r == 1 && preserve_start_store(p)))
             return 0;
         r = preserve_advance(p, ZC_MIN(r, 0));
         if (r < 0)
@@ -175,12 +190,11 @@ static int preserve_run(struct preserve *p)
     return 1;
 }
 
-static void preserve_chunk_done(struct zc_waiter *w, int err)
+/* Continues after a wait, or ends the preservation if `r` is an error. */
+static void preserve_resume(struct preserve *p, int r)
 {
-    struct preserve *p = zc_container_of(w, struct preserve, waiter);
     zc_fetch_preserve_fn *fn = p->fn;
     void *user = p->user;
-    int r = preserve_advance(p, err);
     if (r == 0)
         r = preserve_run(p);
     if (r == 0)
@@ -189,13 +203,31 @@ static void preserve_chunk_done(struct zc_waiter *w, int err)
     fn(user, ZC_MIN(r, 0));
 }
 
+static void preserve_chunk_done(struct zc_waiter *w, int err)
+{
+    struct preserve *p = zc_container_of(w, struct preserve, waiter);
+    if (err < 0 || !preserve_start_store(p))
+        preserve_resume(p, preserve_advance(p, err));
+}
+
+/* The chunk is requested again afterwards, because its memory may have been freed meanwhile. */
+static void preserve_store(struct zc_job *job, bool ending)
+{
+    struct preserve *p = zc_container_of(job, struct preserve, store);
+    struct fetch_object *o = p->objects[p->n - 1];
+    if (!ending)
+        fetch_store_from_memory(fetch_chunk(o, (uint32_t)(p->pos / o->fetch->cfg.chunk_size)));
+    preserve_resume(p, ending ? -ESHUTDOWN : 0);
+}
+
 int zc_fetch_preserve(struct zc_fetch *f, const struct zc_fetch_scope *scopes, size_t n,
                       zc_fetch_preserve_fn *fn, void *user)
 {
     struct preserve *p = malloc(sizeof(*p));
     if (!p)
         return -ENOMEM;
-    *p = (struct preserve){.waiter.done = preserve_chunk_done, .fn = fn, .user = user};
+    *p = (struct preserve){
+        .waiter.done = preserve_chunk_done, .store.run = preserve_store, .fn = fn, .user = user};
     int r = preserve_collect(f, p, scopes, n);
     if (r == 0)
         r = preserve_run(p);

@@ -60,6 +60,25 @@ static void behind_store(struct fetch_object *o, const struct write_behind *w)
     pthread_mutex_unlock(&o->lock);
 }
 
+void fetch_store_from_memory(struct fetch_chunk *ch)
+{
+    struct fetch_object *o = ch->owner;
+    pthread_mutex_lock(&o->lock);
+    uint64_t blocks = ch->present & ~ch->stored;
+    ch->mem_pins++;
+    pthread_mutex_unlock(&o->lock);
+    for (; blocks; blocks &= blocks - 1) {
+        uint64_t off = ch->number * o->fetch->cfg.chunk_size +
+                       (uint64_t)__builtin_ctzll(blocks) * o->fetch->block;
+        uint64_t len = ZC_MIN(o->fetch->block, o->size - off);
+        behind_store(o, &(struct write_behind){.chunk = ch, .off = off, .len = len});
+    }
+    pthread_mutex_lock(&o->lock);
+    ch->mem_pins--;
+    pthread_mutex_unlock(&o->lock);
+    fetch_mem_run_waiters(o->fetch);
+}
+
 static void behind_run(struct zc_job *job, bool ending)
 {
     zc_autofree struct write_behind *w = zc_container_of(job, struct write_behind, job);
