@@ -9,6 +9,7 @@
  */
 #include "backend/s3/body.h"
 
+#include "backend/layers/layers.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -58,13 +59,21 @@ static int call_on_data(struct zc_http *http, const void *p, size_t n)
 
 static void call_on_done(struct zc_http *http, int err);
 
-static void call_end(struct s3_call *c, int err)
+static bool call_ask_reason(struct s3_call *c);
+
+static void call_finish(struct s3_call *c, int err)
 {
     s3_keys_unref(zc_steal_ptr(&c->keys));
     c->renewals = 0; /* the operation may use the call for another request */
     if (err < 0)
         c->req->pause_ns = c->response.pause_ns;
     c->done(c, err);
+}
+
+static void call_end(struct s3_call *c, int err)
+{
+    if ((err != -EIO && err != -EACCES) || !call_ask_reason(c))
+        call_finish(c, err);
 }
 
 static void call_count(struct s3_call *c)
@@ -181,8 +190,8 @@ void s3_call_cancel(struct s3_call *c)
 {
     if (c->active)
         zc_net_cancel(c->net, &c->http);
-    else if (c->region)
-        s3_call_cancel(c->region);
+    else if (c->nested)
+        s3_call_cancel(c->nested);
     else if (c->s3->creds)
         s3_creds_cancel(c->s3->creds, c);
 }
@@ -221,7 +230,7 @@ static void call_fail_rejected(struct s3_call *c)
     if (why.code && r != -ECANCELED) {
         zc_error_prefix(&c->message, "credentials could not be renewed (%.400s)", why.text);
         /* The provider may recover before the request's deadline. */
-        if (why.code == -EAGAIN)
+        if (why.code == -EAGAIN && r != -EKEYEXPIRED)
             r = c->message.code = -EAGAIN;
     }
     call_end(c, r);
@@ -278,23 +287,80 @@ static bool call_fix_region(struct s3_call *c)
     return true;
 }
 
-/* ---- a region that no refusal names ---- */
+/* ---- causes that an error response does not name ---- */
 
-struct call_region {
+struct call_nested {
     struct s3_call call;
     struct s3_call *outer;
+    char query[];
 };
+
+/* Sends a request to the bucket on behalf of `c`. Returns false if out of memory. */
+static bool call_nest(struct s3_call *c, const char *method, const char *query,
+                      void (*done)(struct s3_call *, int err))
+{
+    struct call_nested *n = calloc(1, sizeof(*n) + (query ? strlen(query) + 1 : 0));
+    if (!n)
+        return false;
+    n->outer = c;
+    n->call = (struct s3_call){.s3 = c->s3,
+                               .method = method,
+                               .query = query ? strcpy(n->query, query) : NULL,
+                               .net = c->net,
+                               .lane = c->lane,
+                               .req = c->req,
+                               .done = done,
+                               .fixes = c->fixes | S3_FIX_REGION};
+    pthread_mutex_lock(&c->s3->lock);
+    c->nested = &n->call;
+    pthread_mutex_unlock(&c->s3->lock);
+    s3_call_start(&n->call);
+    return true;
+}
+
+static struct s3_call *call_outer(struct s3_call *nested)
+{
+    return zc_container_of(nested, struct call_nested, call)->outer;
+}
+
+static void call_unnest(struct s3_call *nested)
+{
+    pthread_mutex_lock(&nested->s3->lock);
+    call_outer(nested)->nested = NULL;
+    pthread_mutex_unlock(&nested->s3->lock);
+    s3_call_free(nested);
+    free(zc_container_of(nested, struct call_nested, call));
+}
+
+static void call_reason_done(struct s3_call *c, int err)
+{
+    struct s3_call *outer = call_outer(c);
+    if (zc_error_is_retryable(err) || err == -ECANCELED)
+        outer->message = c->message;
+    call_unnest(c);
+    /* The listing proves nothing about credentials that have been replaced meanwhile. */
+    if (err == 0 && s3_creds_changed(outer->s3->creds, outer->keys) &&
+        outer->renewals++ < CALL_RENEWALS)
+        s3_call_start(outer);
+    else
+        call_finish(outer, outer->message.code);
+}
+
+/* Sends a listing after a rejected HEAD, because its rejection has an error code. */
+static bool call_ask_reason(struct s3_call *c)
+{
+    zc_autobuf struct zc_buf query = {0};
+    if (!s3_expiry_may_be_hidden(c))
+        return false;
+    zc_query_add(&query, "delimiter=%2F&list-type=2&max-keys=1&prefix=", c->s3->prefix);
+    return !query.failed && call_nest(c, "GET", query.p, call_reason_done);
+}
 
 static void call_region_done(struct s3_call *c, int err)
 {
-    struct call_region *r = zc_container_of(c, struct call_region, call);
-    struct s3_call *outer = r->outer;
-    pthread_mutex_lock(&c->s3->lock);
-    outer->region = NULL;
-    pthread_mutex_unlock(&c->s3->lock);
+    struct s3_call *outer = call_outer(c);
     memcpy(outer->response.region, c->response.region, sizeof(c->response.region));
-    s3_call_free(c);
-    free(r);
+    call_unnest(c);
     if (call_fix_region(outer))
         s3_call_start(outer);
     else
@@ -308,22 +374,7 @@ static bool call_ask_region(struct s3_call *c)
     if (c->fixes & S3_FIX_REGION || c->s3->where.region[0] || c->xml.region[0] ||
         c->response.region[0] || (status != 301 && status != 307 && status != 400))
         return false;
-    struct call_region *r = calloc(1, sizeof(*r));
-    if (!r)
-        return false;
-    r->outer = c;
-    r->call = (struct s3_call){.s3 = c->s3,
-                               .method = "HEAD",
-                               .net = c->net,
-                               .lane = c->lane,
-                               .req = c->req,
-                               .done = call_region_done,
-                               .fixes = c->fixes | S3_FIX_REGION};
-    pthread_mutex_lock(&c->s3->lock);
-    c->region = &r->call;
-    pthread_mutex_unlock(&c->s3->lock);
-    s3_call_start(&r->call);
-    return true;
+    return call_nest(c, "HEAD", NULL, call_region_done);
 }
 
 /* Could stale credentials be the cause of an error that does not say so? The response to a HEAD has
@@ -470,6 +521,8 @@ static void call_on_done(struct zc_http *http, int err)
     if (err == 0 && !s3_ok(http->status))
         s3_xml_error_parse(c->body.p ? c->body.p : "", c->body.len, &c->xml);
     if ((err == 0 || c->stopped < 0) && !s3_evidence_found(c)) {
+        if (c->keys) /* the page may replace the store's rejection of the credentials */
+            s3_creds_reload_if_changed(s->creds);
         c->foreign = true;
         c->response = (struct s3_response){.pause_ns = c->response.pause_ns};
         call_note_refusal(c);

@@ -188,7 +188,7 @@ struct s3_call {
     int stopped;            /* the last return value of data() */
     bool error_in_body;     /* a 2xx response had an error document as its body, parsed in `xml` */
     bool active;            /* the network module owns `http`; under s3->lock */
-    struct s3_call *region; /* a nested call that looks up the bucket's region; under s3->lock */
+    struct s3_call *nested; /* a call that looks for the cause of an error; under s3->lock */
 };
 
 /* Parses one header line of a response into `a`. */
@@ -245,6 +245,13 @@ void s3_evidence_add_body(struct s3_response *a, const char *p, size_t n);
 bool s3_evidence_found(const struct s3_call *c);
 /* Learns from a valid listing which evidence the store's responses have. */
 void s3_evidence_learn(const struct s3_call *listing);
+
+/* ---- expiry.c ---- */
+
+/* Does the error response show that the call's credentials have expired? */
+bool s3_expiry_is_reported(const struct s3_call *c);
+/* Is it a rejected HEAD, whose missing error code might have reported an expiry? */
+bool s3_expiry_may_be_hidden(const struct s3_call *c);
 
 /* ---- address.c ---- */
 

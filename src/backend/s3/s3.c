@@ -81,6 +81,7 @@ static bool probe_nowhere(struct s3 *s, int r)
     case -EPROTO:
     case -EBADMSG:
     case -EREMOTE:
+    case -EKEYEXPIRED:
     case -ENOENT:
     case -EACCES: /* what lies at "/" is the list of buckets, which not everybody may see */
         return true;

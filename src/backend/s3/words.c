@@ -190,7 +190,7 @@ static int words_keys(struct s3_call *c, const char *what, enum words_kind kind)
 {
     const char *id = c->keys ? c->keys->id : "(none)",
                *from = c->keys ? c->keys->source : "nowhere";
-    const char *text = c->xml.message[0] ? c->xml.message : c->xml.code;
+    const char *text = c->xml.message[0] ? c->xml.message : s3_call_error_code(c);
     if (kind == W_KEY_ID)
         return zc_error_set(
             &c->message, -EACCES,
@@ -252,6 +252,17 @@ static bool words_bucket_twice(struct s3_call *c, int err)
         c->s3->bucket, url, (int)(part - url) - (part[n - 1] != '.'), url,
         part[n - 1] == '.' ? part + n : "");
     return true;
+}
+
+static int words_expired(struct s3_call *c)
+{
+    char what[400];
+    const struct words_code *w = words_find(c->xml.code);
+    words_what(c, what, sizeof(what));
+    /* Credentials that the store does not know may also be those of another store. */
+    words_keys(c, what,
+               w && w->kind == W_KEY_ID && !s3_keys_expired(c->keys) ? W_KEY_ID : W_EXPIRED);
+    return c->message.code = -EKEYEXPIRED;
 }
 
 static int words_foreign(struct s3_call *c)
@@ -401,5 +412,7 @@ int s3_call_error(struct s3_call *c, int net_err)
 {
     if (c->foreign)
         return words_foreign(c);
+    if (net_err == 0 && s3_expiry_is_reported(c))
+        return words_expired(c);
     return net_err < 0 ? words_network(c, net_err) : words_refusal(c);
 }

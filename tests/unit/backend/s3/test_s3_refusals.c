@@ -137,7 +137,7 @@ static void newer_keys_are_found(void **state)
     put_keys(f, "OLD");
     s3t_connect(f, (struct zc_s3_config){0});
     f->script = script_expired;
-    assert_int_equal(s3t_list(f, "", NULL, &l), -EACCES);
+    assert_int_equal(s3t_list(f, "", NULL, &l), -EKEYEXPIRED);
     assert_non_null(strstr(l.req.err.text, "expired"));
     assert_non_null(strstr(l.req.err.text, f->credentials));
     put_keys(f, "NEWKEY");
@@ -232,7 +232,7 @@ static const struct refusal {
     {403, "InvalidAccessKeyId", NULL, -EACCES, "AWS_ACCESS_KEY_ID"},
     {403, "SignatureDoesNotMatch", NULL, -EACCES, "AWS_SECRET_ACCESS_KEY"},
     {403, "SignatureDoesNotMatch", NULL, -EACCES, "a proxy changes the host"},
-    {400, "ExpiredToken", NULL, -EACCES, "expired"},
+    {400, "ExpiredToken", NULL, -EKEYEXPIRED, "expired"},
     {301, "PermanentRedirect", "<Endpoint>b.s3-eu-x-1.example</Endpoint>", -EIO,
      "b.s3-eu-x-1.example"},
     {400, "AuthorizationHeaderMalformed", "<Region>us-east-1</Region>", -EIO, "--region us-east-1"},
