@@ -10,8 +10,10 @@
 #include "base/errtext.h"
 #include "base/release.h"
 #include "base/text.h"
+#include "net/client/foreign.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <errno.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
@@ -94,6 +96,26 @@ static int ask_once(struct s3_ctx *x, struct s3_cred_request *a)
     return a->text ? 0 : -ENOMEM;
 }
 
+/* Does the response lack the service's format, so that it proves nothing about the credentials? */
+static bool ask_is_foreign(const struct s3_cred_request *a)
+{
+    struct s3_xml_error error;
+    const char *body = a->text;
+    while (*body && !isgraph((unsigned char)*body)) /* whitespace, or a byte order mark */
+        body++;
+    if (a->format == S3_CRED_ANY)
+        return false;
+    if (a->status != 200 && a->status < 400)
+        return true;
+    if (a->format == S3_CRED_XML && a->status == 200)
+        return *body != '<' || strcasestr(body, "<html");
+    if (a->format == S3_CRED_XML)
+        return s3_xml_error_parse(a->text, a->len, &error) < 0;
+    if (a->format == S3_CRED_JSON_TEXT_ERRORS && a->status != 200)
+        return !*body || *body == '<';
+    return *body != '{';
+}
+
 int s3_cred_request_errno(const struct s3_cred_request *a)
 {
     struct s3_xml_error xml;
@@ -120,9 +142,10 @@ int s3_cred_request(struct s3_ctx *x, struct s3_cred_request *a)
         bool again = r < 0 ? r != -ECANCELED && r != -ESHUTDOWN && r != -EPROTO && r != -EBADMSG
                            : s3_cred_request_errno(a) == -EAGAIN;
         /* A service that throttles is worth waiting for. One that never answers may not exist. */
-        unanswered += r < 0;
+        bool foreign = r == 0 && !again && ask_is_foreign(a);
+        unanswered += r < 0 || foreign;
         bool in_time = zc_now_ns() < x->retry_until_ns && unanswered < a->attempts;
-        if (!again || (i >= a->attempts && !in_time))
+        if (!(again || foreign) || (i >= a->attempts && !in_time))
             return r;
         if (!zc_caller_pause(&x->caller, pause / 2 + zc_jitter(pause)))
             return -ECANCELED;
@@ -141,6 +164,12 @@ int s3_cred_request_any(struct s3_ctx *x, struct s3_cred_request *a, struct zc_e
     int r = s3_cred_request(x, a);
     if (r == -ECANCELED || r == -ESHUTDOWN)
         return zc_error_set(why, -ECANCELED, "cancelled");
+    if (r == 0 && ask_is_foreign(a)) {
+        struct zc_error cause;
+        zc_foreign_error(a->url, a->status,
+                         a->format == S3_CRED_XML ? "STS's XML" : "the service's JSON", &cause);
+        return zc_error_set(why, -EAGAIN, "%s at %s", a->name, cause.text);
+    }
     return r < 0 ? zc_error_set(why, -EAGAIN, "%s at %.200s does not answer (%s)", a->name, a->url,
                                 a->why)
                  : 0;

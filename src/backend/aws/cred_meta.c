@@ -83,6 +83,7 @@ static int imds_ask(struct imds *m, const char *path, struct s3_cred_request *a,
 {
     zc_autofree char *url = s3_url_join(m->base, path);
     *a = (struct s3_cred_request){
+        .format = S3_CRED_ANY,
         .method = m->header ? "GET" : "PUT",
         .url = url,
         .headers = {m->header ? m->header : "X-aws-ec2-metadata-token-ttl-seconds: 21600"},
@@ -187,6 +188,9 @@ int s3_from_imds(const struct s3_cred_lookup *s, struct s3_keys **out, struct zc
         r = imds_keys(&m, role, out, why);
     if (r == 0)
         s->x->imds_worked = true;
+    /* No response proves that a service which has supplied credentials is gone for good. */
+    if (s->x->imds_worked && (r == -ENOENT || r == -EACCES))
+        r = why->code = -EAGAIN;
     zc_secret_free_string(&m.header);
     return r;
 }
@@ -244,6 +248,7 @@ static int container_ask(const struct s3_cred_lookup *s, const char *setting, co
     if (r < 0)
         return r;
     zc_autorequest struct s3_cred_request a = {.name = "the container's credentials service",
+                                               .format = S3_CRED_JSON_TEXT_ERRORS,
                                                .method = "GET",
                                                .url = url,
                                                .headers = {"Accept: application/json", token},

@@ -90,6 +90,8 @@ static int sts_call(struct s3_ctx *x, struct s3_cred_request *a, const char *act
     struct s3_xml_error e;
     for (int i = 0; i < 2; i++) {
         int r = s3_cred_request_any(x, a, why);
+        if (r == -EAGAIN)
+            zc_error_prefix(why, "%s", action);
         if (r < 0 || a->status == 200)
             return r;
         s3_xml_error_parse(a->text, a->len, &e);
@@ -128,6 +130,7 @@ static int sts_ask(const struct s3_cred_lookup *s, const char *action, struct zc
     zc_autofree char *url = NULL;
     zc_autorequest struct s3_cred_request a = {
         .name = "STS",
+        .format = S3_CRED_XML,
         .method = "POST",
         .headers = {keys ? NULL : "Content-Type: " S3_FORM_CONTENT_TYPE},
         .keys = keys,

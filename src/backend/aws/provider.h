@@ -55,7 +55,16 @@ const char *s3_cred_lookup_region(const struct s3_cred_lookup *s);
 
 #define S3_FORM_CONTENT_TYPE "application/x-www-form-urlencoded; charset=utf-8"
 
+/* The format of a service's responses. A response in another format is foreign. */
+enum s3_cred_format {
+    S3_CRED_JSON,
+    S3_CRED_JSON_TEXT_ERRORS, /* Errors may be plain text, as from the EKS Pod Identity Agent. */
+    S3_CRED_XML,
+    S3_CRED_ANY, /* The caller decides. Instance metadata's own errors are empty or HTML. */
+};
+
 struct s3_cred_request {
+    enum s3_cred_format format;
     const char *name; /* The service's name, for messages. */
     const char *method, *url;
     const char *headers[3]; /* Header lines, terminated by NULL unless the array is full. */
@@ -80,7 +89,8 @@ struct s3_cred_request {
 /* Sends a request, with retries. Returns 0 for a response with any status, else -ECANCELED or a
  * network error from net.h. */
 int s3_cred_request(struct s3_ctx *x, struct s3_cred_request *a);
-/* Like s3_cred_request, but sets an error message, and reports all network errors as -EAGAIN. */
+/* Like s3_cred_request, but sets an error message, and reports network errors and foreign
+ * responses as -EAGAIN. */
 int s3_cred_request_any(struct s3_ctx *x, struct s3_cred_request *a, struct zc_error *why);
 /* Like s3_cred_request_any, but only status 200 is a success. For services that report errors in
  * JSON. Returns 0, or -EAGAIN, -EACCES or -ECANCELED with a message. */

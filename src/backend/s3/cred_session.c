@@ -31,6 +31,7 @@ static int session_create(struct session *se, struct s3_keys *keys, struct s3_ke
     const struct s3_address *place = atomic_load_explicit(&se->s->address, memory_order_acquire);
     zc_autofree char *url = zc_text_format("%s/?session=", place->base);
     zc_autorequest struct s3_cred_request a = {.name = "CreateSession",
+                                               .format = S3_CRED_ANY,
                                                .method = "GET",
                                                .url = url,
                                                .keys = keys,
