@@ -127,6 +127,11 @@ static void dir_get(struct dir_worker *w, struct zc_req *req)
 
 static void dir_run(struct dir_worker *w, struct zc_req *req)
 {
+    int r = dir_root_follow(w->src);
+    if (r < 0) {
+        req->done(req, dir_fail(w->src, &req->err, req->path, r));
+        return;
+    }
     switch (req->op) {
     case ZC_OP_LIST:
         dir_list(w, req);

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/list.h"
 #include <dirent.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/stat.h>
@@ -56,8 +57,9 @@ struct dir_src {
     size_t name_most; /* longest file name in the file system, in bytes; 0: unknown */
     unsigned max_threads;
     dir_run_fn *run;
-    _Atomic int root;    /* O_PATH descriptor, or -1 until it could be opened */
-    atomic_bool written; /* this source has handled a write request */
+    _Atomic int root;              /* O_PATH descriptor, or -1 until it could be opened */
+    atomic_int mount_point_length; /* the prefix of `path` at which the root's mount was found */
+    atomic_bool written;           /* this source has handled a write request */
 
     /* Covers all members below and req->priv. Never held across I/O or a callback. */
     pthread_mutex_t lock;
@@ -81,6 +83,13 @@ struct dir_src {
 /* Returns the descriptor of the source's root, opening it if necessary; or the system's negative
  * errno. */
 int dir_root(struct dir_src *src);
+/* Opens the root again if its file system was lazily unmounted. Returns 0, or -EREMOTE until the
+ * path leads into a new mount. */
+int dir_root_follow(struct dir_src *src);
+/* Was the file system of this descriptor, which is at or below the root, lazily unmounted? */
+bool dir_is_detached(struct dir_src *src, int fd);
+/* Gets the kernel's path of a descriptor. Returns its length, or a negative errno. */
+ssize_t dir_fd_path(int fd, char out[PATH_MAX]);
 /* Opens a path below the root. Fails with -EXDEV for absolute symbolic links, and for links and
  * ".." that leave the root. Other errors are the system's negative errno. */
 int dir_open(struct dir_src *src, const char *path, int flags);

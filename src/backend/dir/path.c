@@ -20,20 +20,6 @@
 #include <string.h>
 #include <sys/syscall.h>
 
-int dir_root(struct dir_src *src)
-{
-    int fd = atomic_load(&src->root);
-    if (fd >= 0)
-        return fd;
-    int mine = open(src->path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (mine < 0)
-        return -errno;
-    if (atomic_compare_exchange_strong(&src->root, &fd, mine))
-        return mine;
-    close(mine);
-    return fd;
-}
-
 /* Some sandboxes fail unknown system calls with EPERM. The kernel rejects this call with EINVAL. */
 static bool dir_openat2_is_blocked(void)
 {
@@ -142,16 +128,6 @@ int dir_stat_now(int fd, struct stat *st)
     return 0;
 }
 
-static ssize_t dir_fd_path(int fd, char out[PATH_MAX])
-{
-    char link[40];
-    snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    ssize_t n = readlink(link, out, PATH_MAX - 1);
-    if (n >= 0)
-        out[n] = '\0';
-    return n < 0 ? -errno : n;
-}
-
 int dir_real_path(struct dir_src *src, const char *path, char **out)
 {
     char root[PATH_MAX], real[PATH_MAX];
@@ -221,6 +197,9 @@ int dir_fail(struct dir_src *src, struct zc_error *e, const char *path, int err)
         {EFBIG, EFBIG},           {EROFS, EROFS},
         {EOPNOTSUPP, ENOTSUP},
     };
+    if (err == -EREMOTE)
+        return zc_error_set(e, err, "%s: its file system was unmounted: mount it again at %.*s",
+                            src->path, atomic_load(&src->mount_point_length), src->path);
     int code = EIO;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(map); i++)
         if (map[i].from == -err)

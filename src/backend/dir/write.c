@@ -280,6 +280,8 @@ static int write_end(struct dir_worker *w, struct zc_req *req, const struct plac
     if (fsync(fd) < 0 || fstat(fd, st) < 0)
         return -errno;
     dir_moved(w);
+    if (dir_is_detached(w->src, p->folder)) /* copying and syncing may have taken long */
+        return -EREMOTE;
     int there = r = write_check(w->src, req, &old);
     if (r < 0 || (r = dir_commit(req)) < 0)
         return r;
