@@ -32,6 +32,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from . import s3
+from .foreign import Foreign
 
 ROLE = "arn:aws:iam::123456789012:role/reader"
 
@@ -174,9 +175,13 @@ class HttpServer:
                     self.close_connection = True
                     return
                 if isinstance(fault, tuple):
-                    status, more, answer = fault
+                    response = fault
                 else:
-                    status, more, answer = outer.answer(self.command, url.path, query, headers, body)
+                    response = outer.answer(self.command, url.path, query, headers, body)
+                if isinstance(response, Foreign):
+                    response.send(self)
+                    return
+                status, more, answer = response
                 if isinstance(answer, str):
                     answer = answer.encode()
                 self.send_response(status)
