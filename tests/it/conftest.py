@@ -14,6 +14,7 @@ import tempfile
 
 import pytest
 from servers import hdfs, s3
+from servers.hdfs_router import Federation
 from servers.s3_servers import S3_SERVERS
 from support import machine, tiers
 from support.data import SIZES, make_bytes
@@ -22,7 +23,7 @@ from support.paths import ROOT
 from support.stores import STORES, TOKEN_LIFE, Stores
 from support.zcache import Zcache
 
-NEED_HDFS = ["webhdfs", "httpfs", "two"]
+NEED_HDFS = ["webhdfs", "httpfs", "router", "two"]
 # Which tests share one of HDFS's clusters, and so a worker: each worker would start its own, which takes 25 to 35 s
 # of processor time. What is named by kind (NEED_HDFS) belongs to the first.
 CLUSTERS = {
@@ -31,6 +32,7 @@ CLUSTERS = {
     "hdfs-secure": ["test_hdfs.py::TestKerberos", "test_hdfs.py::TestSecurePair", "test_doctor.py::TestKerberos",
                     "test_csi.py::test_a_keytab"],
     "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
+    "hdfs-router": ["test_router.py", "[router"],
 }
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
 WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
@@ -43,7 +45,7 @@ PID_NAMESPACE_FILES = {"test_write.py", "test_write_posix.py", "test_write_kills
 PID_NAMESPACE_BY_DEFAULT = {"test_the_last_writer_sends", "test_a_crash_in_the_second_save_leaves_the_first"}
 # These check what only /proc shows. test_last_close.py checks what holds without it.
 NEED_HOST_PID_NAMESPACE = {"test_a_writer_is_killed", "test_programs_are_killed", "test_helpers_send_nothing"}
-HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_secure", "secure_pair"}
+HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
 
 
 def pytest_xdist_make_scheduler(config, log):
@@ -214,6 +216,13 @@ def hdfs_cluster(base):
 def hdfs_pair(base):
     """Two NameNodes, of which one is active, and a DataNode."""
     with hdfs.HACluster(os.path.join(base, "hdfs-ha"), datanodes=1) as c:
+        yield c
+
+
+@pytest.fixture(scope="session")
+def hdfs_router(base):
+    """A Router in front of two nameservices."""
+    with Federation(os.path.join(base, "hdfs-router")) as c:
         yield c
 
 

@@ -38,7 +38,7 @@ from . import maven
 from .s3 import CACHE, free_port, freeze, thaw, wait_for_port
 
 VERSION = os.environ.get("HDFS_VERSION") or "3.5.0"
-OLD_VERSION = "3.3.6"  # of HttpFS, and of clients as in Spark 3
+OLD_VERSION = "3.3.6"  # of HttpFS and the Router, which Maven lacks for 3.5.0, and of clients as in Spark 3
 MORE_CLIENTS = ["2.10.2", "3.4.3"]  # whose clients tests marked `full` use as well
 OPENS = [f"--add-opens={m}=ALL-UNNAMED" for m in (
     "java.base/java.lang", "java.base/java.io", "java.base/java.net", "java.base/java.nio", "java.base/java.util",
@@ -73,6 +73,10 @@ def java():
 def classpath(version=VERSION, httpfs=False):
     return maven.classpath("hdfs", f"hdfs-{version}{'-httpfs' if httpfs else ''}", f"-Dhadoop.version={version}",
                            *(["-P", "httpfs"] if httpfs else []))
+
+
+def router_jar():
+    return maven.jar("org.apache.hadoop", "hadoop-hdfs-rbf", OLD_VERSION)
 
 
 def archive(version=VERSION):
@@ -223,7 +227,7 @@ class Cluster:
         }
 
     def write_conf(self):
-        for app in ("hdfs", "datanode", "journal", "secondary", "static"):
+        for app in ("hdfs", "datanode", "journal", "router", "secondary", "static"):
             folder = os.path.join(self.conf, "webapps", app, "WEB-INF")
             os.makedirs(folder, exist_ok=True)
             with open(os.path.join(folder, "web.xml"), "w", encoding="ascii") as f:
@@ -745,6 +749,7 @@ def main():
     if a.kind.startswith("fetch"):
         for version in {VERSION, "3.5.0", OLD_VERSION}:
             classpath(version)
+        router_jar()
         if not os.path.exists(archive()):
             make_archive()
         if a.kind == "fetch-all":  # what tests marked `full` need: the gateway, and more clients

@@ -7,8 +7,8 @@
  * HDFS has no conditional append, so the file's status is checked right before and after. If the
  * response is lost, or another writer appends in between, the appended range is read back and
  * compared. After a mismatch the append is never repeated: the caller uploads the whole file, which
- * gets a new inode. The DataNode addresses the file by inode, so a delayed append cannot reach that
- * new file.
+ * gets a new inode. Where inode IDs are usable (inodes.c), the DataNode addresses the file by its
+ * ID, so a delayed append cannot reach that new file.
  */
 #include "backend/hdfs/write.h"
 #include "backend/layers/layers.h"
@@ -148,7 +148,33 @@ static void append_found(struct hdfs_write *w, int err)
         hdfs_send(w, true, append_sent);
 }
 
+/* Handles the status of the inode path, which the append uses only if it shows the same version. */
+static void append_inode_found(struct hdfs_op *op, int err)
+{
+    struct hdfs_write *w = hdfs_write_of(op);
+    struct hdfs_file f;
+    json_auto_t *doc = NULL;
+    char version[HDFS_VERSION_BYTES] = "";
+    if (err == 0 && hdfs_json_status(op->call.body.p, op->call.body.len, &doc, &f) == 0)
+        hdfs_version(&f, version);
+    w->send.by_inode = strcmp(version, op->req->version) == 0;
+    op->req->err = (struct zc_error){0};
+    hdfs_write_stat(w, op->req->path, append_found);
+}
+
+static void append_identified(struct hdfs_op *op)
+{
+    struct hdfs *h = op->h;
+    struct hdfs_key key;
+    if (hdfs_inodes_usable(h) && !h->target.gateway &&
+        hdfs_version_parse(op->req->version, &key) == 0)
+        hdfs_call_start(op, "GETFILESTATUS", hdfs_inode_path(key.inode), strdup(""), HDFS_SMALL_MAX,
+                        &h->stats.heads, append_inode_found);
+    else
+        hdfs_write_stat(hdfs_write_of(op), op->req->path, append_found);
+}
+
 void hdfs_append(struct hdfs_write *w)
 {
-    hdfs_write_stat(w, w->op.req->path, append_found);
+    hdfs_inodes_identify(&w->op, append_identified);
 }

@@ -9,13 +9,12 @@
  * What replaces a file has another inode, so that its bytes do not come; what changes the same
  * inode (append, truncate) moves its length or time, which the look at the end sees. Holding the
  * last bytes back until then means that a read that fails late always has bytes left to fetch:
- * whoever retries it goes on from there. Through a gateway that tells no inodes a file is read by
- * name, and there every piece is small.
+ * whoever retries it goes on from there. Where inode IDs are unusable (inodes.c), a file is read by
+ * name, and every piece is small.
  *
- * Some clusters tell inodes and do not find files by them: a Router looks for them in one
- * nameservice, and a NameNode may have rules for paths. So a file that its inode does not lead to
- * is looked for by name once. If that is the version, it is read by name, and so are others for a
- * while.
+ * A NameNode or a proxy may have rules that forbid inode paths. So a file that its inode does not
+ * lead to is looked for by name once. If that is the version, it is read by name, and so are others
+ * for a while.
  *
  * HDFS makes a name of an inode, and looks for that. The two part where there are snapshots. A
  * deleted file that one still holds keeps its name, which may be another file's by now: that is why
@@ -264,8 +263,11 @@ static void get_follow(struct get *g)
 static void get_redirected(struct hdfs_op *op, int err)
 {
     struct get *g = get_of(op);
-    if (err == -EFBIG && op->call.status == 200 && g->len > HDFS_SMALL_MAX) {
+    bool has_data = op->call.status == 200 && (err == 0 || err == -EFBIG);
+    if (has_data && (!g->by_name || g->len > HDFS_SMALL_MAX)) {
+        /* This is HttpFS, behind which an inode ID may have named another nameservice's file. */
         atomic_store(&op->h->gateway, true);
+        g->by_name = true;
         op->req->err = (struct zc_error){0};
         get_next(g); /* in smaller pieces */
     } else if (err == -ENOENT) {
@@ -479,6 +481,13 @@ static void get_next(struct get *g)
     get_where(g);
 }
 
+static void get_identified(struct hdfs_op *op)
+{
+    struct get *g = get_of(op);
+    g->by_name = g->key.inode == 0 || !hdfs_inodes_usable(op->h);
+    get_next(g);
+}
+
 void hdfs_get(struct hdfs *h, struct zc_req *req)
 {
     struct get *g = hdfs_op_new(h, req, sizeof(*g));
@@ -488,10 +497,9 @@ void hdfs_get(struct hdfs *h, struct zc_req *req)
         get_finish(g, hdfs_op_fail(&g->op, -EINVAL, "a version that is none of HDFS's"));
         return;
     }
-    g->by_name = g->key.inode == 0 || zc_now_ns() < atomic_load(&h->name_ns);
     g->snapshot = get_is_snapshot(h->root) || get_is_snapshot(req->path);
     g->off = req->off;
     g->left = req->len;
     g->held.max = HDFS_SMALL_MAX;
-    get_next(g);
+    hdfs_inodes_identify(&g->op, get_identified);
 }

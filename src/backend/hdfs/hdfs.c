@@ -148,6 +148,8 @@ static void list_done(struct hdfs_op *op, int err)
 {
     struct hdfs_list *l = zc_container_of(op, struct hdfs_list, op);
     hdfs_note_refusal(op, err);
+    if (l->batch)
+        hdfs_inodes_note(op, err);
     l->job.run = list_decode;
     if (err == -ENOTSUP && l->batch) {
         atomic_store(&op->h->no_batch, true);

@@ -2,10 +2,9 @@
 /*
  * The HDFS backend talks WebHDFS over HTTP, to NameNodes and DataNodes or to an HttpFS gateway.
  *
- * A version is "fileId:mtime:length". Files are read by inode (/.reserved/.inodes/fileId), so a
- * file that has taken over the name is never read by mistake. Through a gateway that reports no
- * file IDs, files are read by name, and each piece is held back until a status request has
- * confirmed the version.
+ * A version is "fileId:mtime:length". A NameNode's files are read by inode ID, so a file that has
+ * taken over the name is never read by mistake. Through a Router or HttpFS, files are read by name,
+ * and each piece is held back until a status request has confirmed the version.
  */
 #ifndef ZC_BACKEND_HDFS_HDFS_H
 #define ZC_BACKEND_HDFS_HDFS_H

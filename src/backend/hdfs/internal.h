@@ -153,6 +153,8 @@ struct hdfs_dn *hdfs_blocks_pick(struct hdfs_nodes *n, const struct hdfs_key *ke
 
 /* ---- the source ---- */
 
+enum hdfs_server { HDFS_SERVER_UNKNOWN, HDFS_SERVER_NAMENODE, HDFS_SERVER_OTHER };
+
 struct hdfs {
     struct zc_backend be;
     struct zc_backend_stats stats;
@@ -173,6 +175,7 @@ struct hdfs {
     atomic_bool refused;     /* the last request failed on authentication */
     atomic_bool by_proxy;    /* requests use the proxy from the environment */
     int64_t probe_ns;
+    _Atomic enum hdfs_server server; /* decides whether inode IDs are used (inodes.c) */
     struct zc_worker worker; /* decodes listings and resolves owners; hdfs_auth has its own */
     struct hdfs_ids *ids;
     struct hdfs_auth *auth;
@@ -232,6 +235,7 @@ struct hdfs_op {
     struct zc_req *req;
     /* Called after a wait for credentials. On an error, the request has its error message. */
     void (*resume)(struct hdfs_op *, int err);
+    void (*identified)(struct hdfs_op *); /* the step after hdfs_inodes_identify */
     struct zc_net *net;
     unsigned lane;
     int64_t deadline_ns;    /* the request's deadline, or else the end of its stall timeout */
@@ -276,6 +280,14 @@ int hdfs_op_fail(struct hdfs_op *op, int err, const char *text);
  * was short. done() may be called before this function returns. */
 void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *args, size_t max,
                      _Atomic uint64_t *counter, void (*done)(struct hdfs_op *, int err));
+
+/* Addressing by inode ID. */
+/* Records what the result of a LISTSTATUS_BATCH call shows about the server. */
+void hdfs_inodes_note(struct hdfs_op *op, int err);
+/* Calls then(), after one request to identify the server if no listing has done so. */
+void hdfs_inodes_identify(struct hdfs_op *op, void (*then)(struct hdfs_op *));
+/* Returns true if an inode path leads to the nameservice that has the source's files. */
+bool hdfs_inodes_usable(const struct hdfs *h);
 
 /* Requests to DataNodes. */
 /* Sets op->node from the redirect that the NameNode call returned. Returns 0, or an error with a

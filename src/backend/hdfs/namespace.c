@@ -33,10 +33,14 @@ static bool rename_replaces(const struct hdfs_write *w)
     return w->temp ? !req->version || *req->version : !req->no_replace;
 }
 
-static bool rename_is_same(const struct hdfs_file *a, const struct hdfs_file *b)
+/* Returns true if the last GETFILESTATUS shows a file that looks like the one being renamed. */
+static bool rename_sees_file(const struct hdfs_write *w)
 {
-    return a->type == b->type && a->inode == b->inode && a->length == b->length &&
-           a->mtime_ms == b->mtime_ms;
+    struct hdfs_file f;
+    json_auto_t *doc = NULL;
+    return hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &f) == 0 &&
+           f.type == w->file.type && f.inode == w->file.inode && f.length == w->file.length &&
+           f.mtime_ms == w->file.mtime_ms;
 }
 
 /* Handles a RENAME that has not happened: retries it if the failure was transient. `err` is the
@@ -49,34 +53,32 @@ static void rename_not_done(struct hdfs_write *w, int err)
         hdfs_write_fail_saved(w);
 }
 
+/* Handles the status of the source. The rename has happened if the source is gone, or is a file
+ * that another client has created since. */
 static void rename_source_looked(struct hdfs_write *w, int err)
 {
-    if (err != -ENOENT) {
-        rename_not_done(w, err);
-        return;
-    }
-    w->op.req->err = (struct zc_error){0};
-    hdfs_write_end(w);
-}
-
-/* Handles the STAT of the target after a RENAME has failed, since it may have happened anyway. If
- * the server reports no file ids, a copy can have the same length and time as the file. Then the
- * source must have disappeared as well. */
-static void rename_looked(struct hdfs_write *w, int err)
-{
+    uint64_t inode = w->file.inode;
     struct hdfs_file f;
-    json_t *doc = NULL;
-    bool same = err == 0 &&
-                hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &f) == 0 &&
-                rename_is_same(&f, &w->file);
-    json_decref(doc);
+    json_auto_t *doc = NULL;
+    if (err == 0)
+        err = hdfs_json_status(w->op.call.body.p, w->op.call.body.len, &doc, &f);
     w->op.req->err = (struct zc_error){0};
-    if (!same)
-        rename_not_done(w, err);
-    else if (w->file.inode)
+    if (err == -ENOENT || (err == 0 && f.inode != inode))
         hdfs_write_end(w);
     else
+        rename_not_done(w, err);
+}
+
+/* Handles the STAT of the target after a RENAME has failed, since it may have happened anyway. A
+ * copy can have the same length and time as the file, and in another nameservice the same ID. So
+ * the source must have disappeared as well. */
+static void rename_looked(struct hdfs_write *w, int err)
+{
+    w->op.req->err = (struct zc_error){0};
+    if (err == 0 && rename_sees_file(w))
         hdfs_write_stat(w, rename_from(w), rename_source_looked);
+    else
+        rename_not_done(w, err);
 }
 
 static void rename_cleared(struct hdfs_write *w, int err)

@@ -96,7 +96,9 @@ static void send_bytes(struct hdfs_write *w)
     struct zc_req *req = w->op.req;
     struct hdfs_send *s = &w->send;
     w->op.resume = send_resume;
-    int r = hdfs_node_url(&w->op, w->op.call.op, w->op.call.path, w->op.call.args);
+    /* A redirect to a gateway is followed unchanged, and so keeps the file's path. */
+    zc_autofree char *path = s->by_inode ? hdfs_inode_path(w->file.inode) : strdup(w->op.call.path);
+    int r = hdfs_node_url(&w->op, w->op.call.op, path, w->op.call.args);
     if (r == 0)
         return;
     int latest = r > 0 ? zc_req_latest(req) : 0;
@@ -167,7 +169,7 @@ static void send_ask(struct hdfs_write *w)
     if (!s->appends)
         zc_buf_addf(&args, "&permission=%o&overwrite=true&createparent=false",
                     set->mode_set ? set->mode & 0777 : 0644);
-    char *path = s->appends ? hdfs_inode_path(w->file.inode) : hdfs_path(h, w->temp);
+    char *path = hdfs_path(h, s->appends ? w->op.req->path : w->temp);
     hdfs_call_start(&w->op, s->appends ? "APPEND" : "CREATE", path, zc_buf_steal(&args),
                     HDFS_SMALL_MAX, &h->stats.puts, send_redirected);
 }

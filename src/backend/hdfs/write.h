@@ -17,11 +17,12 @@ typedef void hdfs_call_fn(struct hdfs_write *, int err);
 
 /* The state of a data transfer to a DataNode or a gateway. */
 struct hdfs_send {
-    bool appends; /* append to w->file by its inode; otherwise create w->temp */
-    bool tried;   /* a server may have received some of the bytes */
-    bool late;    /* a connection broke, and its server may still create w->temp */
-    bool avoids;  /* the last NameNode call excluded the DataNodes that have failed */
-    bool any;     /* the next NameNode call must not exclude any DataNode */
+    bool appends;  /* append to the request's path; otherwise create w->temp */
+    bool by_inode; /* an append may name w->file to a DataNode by its inode ID */
+    bool tried;    /* a server may have received some of the bytes */
+    bool late;     /* a connection broke, and its server may still create w->temp */
+    bool avoids;   /* the last NameNode call excluded the DataNodes that have failed */
+    bool any;      /* the next NameNode call must not exclude any DataNode */
     unsigned tries;
     hdfs_call_fn *done;
 };

@@ -27,6 +27,7 @@ struct cluster {
     const char *host; /* the DataNode's host name in the NameNode's redirects */
     const char *nn;   /* the NameNode's address; NULL: the mock server's */
     enum ids ids;     /* how the server resolves file IDs */
+    bool httpfs;      /* OPEN returns the data, and for an inode path that of another file */
     atomic_uint by_id;
     atomic_bool replaced;
 };
@@ -49,6 +50,10 @@ static bool serve(void *user, int fd, const struct ht_request *req)
         return ht_reply(fd, 404, NULL, gone, sizeof(gone) - 1);
     if (by_id && c->ids == IDS_FORBIDDEN && strstr(req->target, "op=OPEN"))
         return ht_reply(fd, 403, NULL, "<html>", 6);
+    if (strstr(req->target, "op=LISTSTATUS_BATCH"))
+        return answer(fd, "{\"FileStatuses\":{\"FileStatus\":[]}}");
+    if (c->httpfs && strstr(req->target, "op=OPEN"))
+        return answer(fd, by_id ? "other\n" : TEXT);
     if (strstr(req->target, "op=GETFILESTATUS")) {
         snprintf(text, sizeof(text),
                  "{\"FileStatus\":{\"type\":\"FILE\",\"fileId\":%d,\"length\":6,"
@@ -210,12 +215,21 @@ static void files_that_ids_do_not_lead_to_are_read_by_name(void **state)
     }
 }
 
+static void httpfs_may_hide_a_router(void **state)
+{
+    struct cluster c = {.httpfs = true};
+    begin(&c);
+    assert_int_equal(read_file(&c), 0);
+    end(&c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_proxy_for_the_internet_is_not_used),
         cmocka_unit_test(a_proxy_that_is_the_only_way_is_used),
         cmocka_unit_test(a_datanode_without_a_known_name_is_found),
+        cmocka_unit_test(httpfs_may_hide_a_router),
         cmocka_unit_test(files_that_ids_do_not_lead_to_are_read_by_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,6 +17,7 @@
 
 #define SIZE (((uint64_t)4 << 20) + 1000)
 #define VERSION "7:5:4195304" /* file ID, modification time, length */
+#define NO_ENTRIES "{\"FileStatuses\":{\"FileStatus\":[]}}"
 #define GATEWAY "/gateway/default/webhdfs/"
 
 struct gateway {
@@ -61,6 +62,8 @@ static bool serve(void *user, int fd, const struct ht_request *req)
     if (strncmp(req->target, GATEWAY "v1/", strlen(GATEWAY "v1/")) != 0 ||
         strstr(req->target, "user.name"))
         atomic_store(&g->strange, true);
+    if (strstr(req->target, "op=LISTSTATUS_BATCH"))
+        return ht_reply(fd, 200, NULL, NO_ENTRIES, strlen(NO_ENTRIES));
     if (strstr(req->target, "op=GETFILESTATUS")) {
         int n = snprintf(text, sizeof(text),
                          "{\"FileStatus\":{\"type\":\"FILE\",\"fileId\":7,\"length\":%llu,"
