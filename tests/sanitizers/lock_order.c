@@ -20,7 +20,7 @@
 
 #define KINDS 256
 #define HELD 64
-#define NESTING 20
+#define NESTING 40
 #define RELAXED memory_order_relaxed
 
 #define MUTEX_KIND(m) (*(uintptr_t *)&(m)->__data.__list.__next)

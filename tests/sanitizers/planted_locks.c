@@ -6,7 +6,7 @@
 #include <pthread.h>
 #include <string.h>
 
-static pthread_mutex_t many[22] = {[0 ... 21] = PTHREAD_MUTEX_INITIALIZER};
+static pthread_mutex_t many[42] = {[0 ... 41] = PTHREAD_MUTEX_INITIALIZER};
 
 static void both(pthread_mutex_t *outer, pthread_mutex_t *inner)
 {
@@ -59,7 +59,7 @@ int main(int argc, char **argv)
         ring();
         return 0;
     }
-    for (int i = 1; i < 22; i++)
+    for (int i = 1; i < 42; i++)
         both(&many[i], &many[0]);
     return 0;
 }
