@@ -87,7 +87,11 @@ void zc_status_cluster_print(const json_t *v, const json_t *wrong)
     json_array_foreach(json_object_get(v, "sources"), i, m)
         printf("  %-18s %s: %s cached by owners, %s in copies\n", zc_json_text(m, "path"),
                zc_json_text(m, "source"), size(m, "kept_bytes", a), size(m, "copy_bytes", b));
-    json_array_foreach(json_object_get(v, "paths"), i, m) cached(zc_json_text(m, "path"), m);
+    json_array_foreach(json_object_get(v, "paths"), i, m)
+    {
+        cached(zc_json_text(m, "path"), m);
+        status_links_print(m);
+    }
     if (json_object_get(v, "all_paths"))
         cached("all paths", json_object_get(v, "all_paths"));
     status_pins_print(v, false);

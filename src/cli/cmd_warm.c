@@ -208,6 +208,9 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j)
         zc_cli_fail(0, "%s: %s", g->mnt->point, s->error);
     if (health)
         zc_cli_fail(0, "%s: %s", g->mnt->point, health);
+    if (s->links.skipped)
+        zc_cli_fail(0, "%s: symbolic links not followed: %s, such as %s", g->mnt->point,
+                    zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped);
     if (s->evicted)
         zc_cli_fail(0,
                     "%s: %s files left the cache again before the end: it is too small "

@@ -71,6 +71,7 @@ static void cached_print(const char *name, const json_t *row)
 void status_cached_row(const json_t *row)
 {
     cached_print(zc_json_text(row, "path"), row);
+    status_links_print(row);
 }
 
 /* Queries one mount, and appends its rows to `rows`. */

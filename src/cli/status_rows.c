@@ -113,6 +113,13 @@ void status_cost_print(const json_t *v)
     putchar('\n');
 }
 
+void status_links_print(const json_t *row)
+{
+    if (zc_json_count(row, "skipped_links"))
+        status_row("", "symbolic links not followed: %s, such as %s",
+                   STATUS_COUNT(row, "skipped_links"), zc_json_text(row, "first_skipped_link"));
+}
+
 void status_pins_print(const json_t *v, bool share)
 {
     size_t i;
@@ -125,6 +132,7 @@ void status_pins_print(const json_t *v, bool share)
                    STATUS_SIZE(pin, "cached_bytes"), share ? "this node's " : "",
                    STATUS_SIZE(pin, "assigned_bytes"), zc_json_real(pin, "cached_percent"),
                    STATUS_COUNT(pin, "files"), (unsigned)replicas, replicas == 1 ? "" : "s");
+        status_links_print(pin);
         if (*zc_json_text(pin, "error"))
             status_row("", "%s", zc_json_text(pin, "error"));
         if (zc_json_count(pin, "missing_nodes"))

@@ -280,6 +280,7 @@ int zc_daemon_answer(void *user, const char *op, const char *body, size_t n, str
 
 /* Sources, and paths in them, of which all nodes are asked what they keep. */
 struct wanted {
+    struct zc_daemon *d;
     json_t *kept; /* [{"source","prefix"}...] */
     json_t *rows; /* what is shown: objects with "first" and "count" of kept */
 };
@@ -291,8 +292,10 @@ static int wanted_add(struct wanted *w, const char *identity, const char *prefix
 }
 
 /* A path of the mount: in one source, or above several. */
-static void wanted_path(struct zc_daemon *d, struct wanted *w, const char *path)
+static int wanted_path(void *user, const char *path)
 {
+    struct wanted *w = user;
+    struct zc_daemon *d = w->d;
     size_t n = strlen(path);
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
@@ -304,23 +307,23 @@ static void wanted_path(struct zc_daemon *d, struct wanted *w, const char *path)
             wanted_add(w, s->identity, path + at_len + (at_len ? 1 : 0));
     }
     pthread_mutex_unlock(&d->sources_lock);
+    return 0;
 }
 
 static int wanted_count(struct zc_daemon *d, struct wanted *w, const char *path,
                         struct zc_error *err)
 {
-    uint64_t files, bytes;
+    struct zc_vfs_usage u;
     size_t first = json_array_size(w->kept);
     char shown[ZC_CTL_PATH_MAX + 2];
-    int r = zc_vfs_count(d->vfs, path, &files, &bytes, err);
+    int r = zc_vfs_count(d->vfs, path, wanted_path, w, &u, err);
     if (r < 0)
         return r;
-    wanted_path(d, w, path);
     snprintf(shown, sizeof(shown), "/%s", path);
-    json_array_append_new(w->rows,
-                          json_pack("{s:o s:I s:I s:I s:I}", "path", zc_json_string(shown), "files",
-                                    N(files), "bytes", N(bytes), "first", N(first), "count",
-                                    N(json_array_size(w->kept) - first)));
+    json_t *row = json_pack("{s:o s:I s:I s:I s:I}", "path", zc_json_string(shown), "files",
+                            N(u.files), "bytes", N(u.bytes), "first", N(first), "count",
+                            N(json_array_size(w->kept) - first));
+    json_array_append_new(w->rows, zc_links_json(row, &u.links));
     return 0;
 }
 
@@ -387,11 +390,46 @@ static void all_trouble(const struct zc_daemon *d, json_t *list)
     json_array_append_new(list, zc_json_string(line));
 }
 
+/* Returns the request for as many entries of `kept`, from `first` on, as a node accepts. */
+static json_t *all_request(const json_t *kept, size_t first)
+{
+    json_t *part = json_array();
+    for (size_t i = first; i < json_array_size(kept) && i < first + ZC_KEPT_MAX; i++)
+        json_array_append(part, json_array_get(kept, i));
+    return json_pack("{s:o}", "kept", part);
+}
+
+/* Appends the entries for a further request to "kept" in each node's status. The targets of a
+ * tree's symbolic links may need several requests. */
+static int all_continue(struct zc_daemon *d, const struct zc_calls *calls, json_t *request,
+                        json_t *own, struct zc_call_to *to, size_t n, struct zc_error *err)
+{
+    json_auto_t *mine = kept_answer(d, json_object_get(request, "kept"), err);
+    struct zc_call_to *more = mine ? calloc(n + 1, sizeof(*more)) : NULL;
+    if (!more)
+        return mine ? -ENOMEM : err->code;
+    json_array_extend(json_object_get(own, "kept"), mine);
+    for (size_t i = 0; i < n; i++) {
+        more[i].node = to[i].node;
+        more[i].body = to[i].reply ? zc_json_line(json_incref(request)) : NULL;
+    }
+    zc_calls_run(calls, "status", ANSWER_STATUS_MS, more, n);
+    for (size_t i = 0; i < n; i++) {
+        if (to[i].reply && json_array_extend(json_object_get(to[i].reply, "kept"),
+                                             json_object_get(more[i].reply, "kept")) < 0) {
+            json_decref(zc_steal_ptr(&to[i].reply));
+            to[i].err = more[i].err;
+        }
+    }
+    zc_calls_free(more, n);
+    return 0;
+}
+
 json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req,
                               struct zc_error *err)
 {
     json_auto_t *kept = json_array(), *rows = json_array(), *total = json_object();
-    struct wanted w = {kept, rows};
+    struct wanted w = {d, kept, rows};
     struct zc_calls calls;
     char id[ZC_DIGEST_HEX + 1];
     size_t n;
@@ -400,12 +438,18 @@ json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req
     wanted_sources(d, &w);
     if (wanted_paths(d, &w, req, err) < 0)
         return NULL;
-    json_auto_t *question = json_pack("{s:O}", "kept", kept),
-                *own = answer_status(d, question, err);
+    json_auto_t *question = all_request(kept, 0), *own = answer_status(d, question, err);
     struct zc_call_to *to = own ? zc_calls_others(&calls, &n) : NULL;
     if (!to)
         return NULL;
     zc_calls_all(&calls, "status", ANSWER_STATUS_MS, json_incref(question), to, n);
+    for (size_t first = ZC_KEPT_MAX; first < json_array_size(kept); first += ZC_KEPT_MAX) {
+        json_auto_t *request = all_request(kept, first);
+        if (all_continue(d, &calls, request, own, to, n, err) < 0) {
+            zc_calls_free(to, n);
+            return NULL;
+        }
+    }
     json_t *out = zc_daemon_cluster_json(d), *sources = json_array(), *paths = json_array();
     all_trouble(d, json_object_get(out, "trouble"));
     struct zc_cluster_sums sums = {

@@ -130,7 +130,8 @@ static int daemon_vfs(struct zc_daemon *d, struct zc_error *err)
                                 .memory = o->metadata_memory,
                                 .prefetch = o->prefetch == ZC_AUTO,
                                 .prefetch_files = (unsigned)o->prefetch_files,
-                                .stage = d->stage};
+                                .stage = d->stage,
+                                .mountpoint = d->cfg->server ? NULL : d->cfg->mountpoint};
     if (d->cluster) /* what others own they fetch themselves, and give it to us when we want it */
         vfs.part = zc_daemon_part_prefetch(d);
     int r = zc_vfs_new(&vfs, d->cache, d->fetch, &d->vfs);

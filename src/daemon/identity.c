@@ -95,6 +95,12 @@ char *zc_source_identity_as_spelled(const char *url, const char *service)
     return b.failed ? NULL : zc_buf_steal(&b);
 }
 
+const char *zc_identity_endpoint(const char *identity, const char *url, const char *scope)
+{
+    size_t before = (scope ? strlen(scope) + strlen("[] ") : 0) + strlen(url) + strlen(" at ");
+    return identity + strnlen(identity, before);
+}
+
 char *zc_source_credentials(const struct zc_mount_opts *o)
 {
     const char *const options[][2] = {

@@ -19,4 +19,8 @@ struct zc_mount_opts;
  * without memory. */
 char *zc_source_credentials(const struct zc_mount_opts *o);
 
+/* Returns the endpoint within the identity of a source with this URL and cache scope (or NULL), or
+ * "" if the URL alone names the store. */
+const char *zc_identity_endpoint(const char *identity, const char *url, const char *scope);
+
 #endif

@@ -153,7 +153,7 @@ static void view_shrink(struct zc_view *w, int fd, bool all)
         if (S_ISDIR(st.st_mode))
             view_shrink(w, openat(fd, e->d_name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC),
                         all);
-        else if (all || (st.st_nlink == 1 && st.st_size > 0))
+        else if (all || (S_ISREG(st.st_mode) && st.st_nlink == 1 && st.st_size > 0))
             gone |= unlinkat(fd, e->d_name, 0) == 0;
     }
     if (gone)

@@ -2,6 +2,7 @@
 /* Status document of a running daemon: collects statistics, options and the state of each source
  * into JSON. */
 #include "daemon/status.h"
+#include "daemon/identity.h"
 
 #include "control/fleet/pins/pins.h"
 #include "daemon/cluster.h"
@@ -292,9 +293,10 @@ static json_t *status_cached(struct zc_daemon *d, const char *path)
         return json_pack("{s:o s:o}", "path", json_sprintf("/%s", path), "error",
                          zc_json_string(err.text));
     double share = u.bytes ? (double)u.cached_bytes / (double)u.bytes : 1;
-    return json_pack("{s:o s:I s:I s:I s:I s:f}", "path", json_sprintf("/%s", path), "files",
-                     N(u.files), "bytes", N(u.bytes), "cached_files", N(u.cached_files),
-                     "cached_bytes", N(u.cached_bytes), "cached_percent", 100 * share);
+    json_t *row = json_pack("{s:o s:I s:I s:I s:I s:f}", "path", json_sprintf("/%s", path), "files",
+                            N(u.files), "bytes", N(u.bytes), "cached_files", N(u.cached_files),
+                            "cached_bytes", N(u.cached_bytes), "cached_percent", 100 * share);
+    return zc_links_json(row, &u.links);
 }
 
 json_t *zc_daemon_cached_json(struct zc_daemon *d, const struct zc_ctl_body *req,
@@ -342,6 +344,9 @@ static json_t *status_source(const struct zc_daemon_source *s)
         zc_meter_latency(s->meter), "fetch", fetch, "loading", loading.list, "options",
         status_table(zc_source_table, &s->plan->o));
     struct zc_limit_clocks *queued = zc_limit_get_clocks(s->be);
+    json_object_set_new(
+        out, "endpoint",
+        zc_json_string(zc_identity_endpoint(s->identity, s->be->url, s->plan->o.cache_scope)));
     json_object_set_new(out, "instance", status_instance(s->since_ns));
     json_object_set_new(out, "at_limit",
                         json_pack("{s:f s:f}", "connections_s",

@@ -7,15 +7,14 @@
 #include <string.h>
 
 #define N(v) ((json_int_t)(v))
-#define KEPT_MAX 1024
 
 /* ------------------------------------------------------------------ the node that is asked */
 
 int zc_kept_parse(const json_t *list, struct zc_kept_of **out, size_t *n, struct zc_error *err)
 {
     size_t count = json_array_size(list);
-    if (count > KEPT_MAX)
-        return zc_error_set(err, -EINVAL, "more than %d paths at once", KEPT_MAX);
+    if (count > ZC_KEPT_MAX)
+        return zc_error_set(err, -EINVAL, "more than %d paths at once", ZC_KEPT_MAX);
     zc_autofree struct zc_kept_of *of = calloc(count + 1, sizeof(*of));
     if (!of)
         return zc_error_set(err, -ENOMEM, "no memory");

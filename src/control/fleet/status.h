@@ -16,6 +16,8 @@
 
 #include <jansson.h>
 
+#define ZC_KEPT_MAX 1024 /* entries of "kept" in one request */
+
 /* ------------------------------------------------------------------ the responding node */
 
 /* A source or a path prefix in it, and how much of it is cached. */

@@ -35,17 +35,34 @@
 
 /* ------------------------------------------------------------------ figures */
 
+json_t *zc_links_json(json_t *to, const struct zc_link_stats *s)
+{
+    json_object_set_new(to, "followed_links", json_integer((json_int_t)s->followed));
+    json_object_set_new(to, "skipped_links", json_integer((json_int_t)s->skipped));
+    json_object_set_new(to, "first_skipped_link", zc_json_string(s->first_skipped));
+    return to;
+}
+
+void zc_links_unjson(const json_t *v, struct zc_link_stats *out)
+{
+    out->followed = zc_json_count(v, "followed_links");
+    out->skipped = zc_json_count(v, "skipped_links");
+    snprintf(out->first_skipped, sizeof(out->first_skipped), "%s",
+             zc_json_text(v, "first_skipped_link"));
+}
+
 /* The error may be cut in the middle of a character. */
 json_t *zc_warm_json(const struct zc_warm_stats *s)
 {
 #define N(v) ((json_int_t)(v))
-    return json_pack("{s:I s:I s:I s:I s:I s:I s:I s:I s:I s:b s:b s:o}", "files_found",
-                     N(s->files_found), "bytes_found", N(s->bytes_found), "files_done",
-                     N(s->files_done), "bytes_done", N(s->bytes_done), "files_hit", N(s->files_hit),
-                     "bytes_hit", N(s->bytes_hit), "failed", N(s->failed), "gone", N(s->evicted),
-                     "mark", N(s->mark), "listed", s->listed, "finished", s->finished, "error",
-                     zc_json_string(s->error));
+    json_t *v = json_pack("{s:I s:I s:I s:I s:I s:I s:I s:I s:I s:b s:b s:o}", "files_found",
+                          N(s->files_found), "bytes_found", N(s->bytes_found), "files_done",
+                          N(s->files_done), "bytes_done", N(s->bytes_done), "files_hit",
+                          N(s->files_hit), "bytes_hit", N(s->bytes_hit), "failed", N(s->failed),
+                          "gone", N(s->evicted), "mark", N(s->mark), "listed", s->listed,
+                          "finished", s->finished, "error", zc_json_string(s->error));
 #undef N
+    return zc_links_json(v, &s->links);
 }
 
 void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
@@ -62,6 +79,7 @@ void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
                                   .listed = zc_json_flag(v, "listed"),
                                   .finished = zc_json_flag(v, "finished")};
     snprintf(out->error, sizeof(out->error), "%s", zc_json_text(v, "error"));
+    zc_links_unjson(v, &out->links);
 }
 
 static void warm_add_failed(const struct zc_warm_stats *s, struct zc_warm_stats *out)
@@ -80,6 +98,7 @@ void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s)
     to->files_hit += s->files_hit;
     to->bytes_hit += s->bytes_hit;
     to->evicted += s->evicted;
+    zc_link_stats_add(&to->links, &s->links);
     warm_add_failed(s, to);
 }
 
@@ -118,11 +137,12 @@ static int local_start(struct zc_cluster *cluster, const struct zc_warm_request 
 struct warm_remote {
     char job[40]; /* "": it did not begin, or has ended */
     struct zc_warm_stats stats;
-    unsigned misses; /* polls in a row without an answer */
-    json_int_t ring; /* by which it does its part; 0: it does not say */
-    bool moved;      /* it has seen another one since */
-    bool forgot;     /* the job: its daemon was upgraded, or began again */
-    int64_t lost_ns; /* when it could not be reached any more; 0: it can */
+    unsigned misses;    /* polls in a row without an answer */
+    json_int_t ring;    /* by which it does its part; 0: it does not say */
+    bool moved;         /* it has seen another one since */
+    bool forgot;        /* the job: its daemon was upgraded, or began again */
+    bool ignores_links; /* its release does not follow symbolic links */
+    int64_t lost_ns;    /* when it could not be reached any more; 0: it can */
 };
 
 struct zc_cluster_warm {
@@ -275,6 +295,7 @@ static void warm_ask(struct zc_cluster_warm *w)
         if (w->to[i].reply) {
             zc_warm_unjson(w->to[i].reply, &r->stats);
             r->misses = 0;
+            r->ignores_links = !json_object_get(w->to[i].reply, "followed_links");
             r->moved |= json_integer_value(json_object_get(w->to[i].reply, "ring")) != r->ring;
         } else if (w->to[i].err.code && r->job[0] && !r->stats.finished &&
                    ++r->misses >= WARM_MISSES) {
@@ -295,6 +316,14 @@ static void warm_sum(const struct zc_cluster_warm *w, struct zc_warm_stats *out)
         if (w->remotes[i].lost_ns) { /* see warm_sum_lost */
             s.failed = 0;
             s.error[0] = 0;
+        }
+        s.links = (struct zc_link_stats){0}; /* all nodes meet the same links */
+        if (w->remotes[i].ignores_links && out->links.followed) {
+            s.failed++;
+            snprintf(s.error, sizeof(s.error),
+                     "node %s is too old to warm the targets of symbolic links: upgrade it, or "
+                     "name the targets",
+                     w->to[i].node.name);
         }
         zc_warm_add(out, &s);
         out->listed &= s.listed;

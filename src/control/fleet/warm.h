@@ -40,6 +40,10 @@ void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s);
 json_t *zc_warm_json(const struct zc_warm_stats *s);
 void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out);
 
+/* Adds "followed_links", "skipped_links" and "first_skipped_link" to an object, and returns it. */
+json_t *zc_links_json(json_t *to, const struct zc_link_stats *s);
+void zc_links_unjson(const json_t *v, struct zc_link_stats *out);
+
 /* Converts a ring digest to the value of "ring" in the responses to warm-start and warm-poll. */
 static inline json_int_t zc_warm_ring(uint64_t digest)
 {

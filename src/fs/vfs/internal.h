@@ -324,6 +324,8 @@ bool vfs_dir_fresh(struct zc_vfs *v, struct vfs_dir *d);
 bool vfs_dir_expires_soon(struct zc_vfs *v, struct vfs_dir *d);
 /* refresh.c: starts the refreshes that are due above a file that is being opened. Without locks. */
 void vfs_refresh_ancestors(struct zc_vfs *v, uint64_t node);
+/* The same for a directory that an application lists, and for its ancestors. */
+void vfs_refresh_listed(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns how long a negative entry stays valid if the store reported the name missing at
  * said_s. */
 int64_t vfs_negative_ttl_ns(struct zc_vfs *v, const struct vfs_dir *d, uint32_t said_s);
@@ -618,6 +620,10 @@ struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, co
  * has changed the same name in the meantime, invalidates the entry, because only the store knows
  * which change came last. Under d->lock. */
 void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, int64_t since_ns);
+/* Invalidates a directory or tree of a source without knowing of a change. Without locks. */
+void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, bool tree);
+/* Invalidates the kernel's entries for the deleted and replaced names of d. Without locks. */
+void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if an open must fail with ESTALE, so that the kernel looks the name up again,
  * because the entry was invalidated by a handover. Without locks. */
 bool vfs_open_needs_lookup(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
@@ -732,6 +738,8 @@ int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
 /* Calls fn for a file as zc_vfs_each_object does, unless the file has been removed. */
 int vfs_entry_report(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_vfs_object_fn *fn,
                      void *user);
+/* Like zc_fetch_progress, but the caller must set out->path. -EBUSY: the file is staged. */
+int vfs_entry_progress(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_loading *out);
 /* Opens an entry's object in order to prefetch it. -EEXIST: it is empty or cached, or is small and
  * being fetched. -ENOSPC: it is larger than `most`, or would cause an eviction. Other errors as for
  * vfs_entry_open. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The life of the module's struct; opening files. */
 #include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/symlink_names.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -197,6 +198,21 @@ void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
         return;
     vfs_follow_note(v, d, index);
     vfs_dir_unpin(v, d);
+}
+
+void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user)
+{
+    uint32_t index;
+    struct zc_objid id;
+    struct vfs_dir *d = vfs_dir_containing(v, node, &index);
+    if (d) {
+        vfs_dir_use(v, d);
+        vfs_refresh_ancestors(v, node);
+        if (v->cfg.prefetch && vfs_entry_objid(v, d, index, &id) == 0)
+            vfs_prefetch_note(v, d, index, !zc_cache_has(v->cache, id));
+        vfs_dir_unpin(v, d);
+    }
+    vfs_link_read(v, node, fn, user);
 }
 
 void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user)

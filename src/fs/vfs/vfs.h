@@ -51,6 +51,9 @@ struct zc_vfs_config {
     /* limits prefetching to this node's pieces; no limit if `mine` is NULL */
     struct zc_warm_part part;
     struct zc_stage *stage; /* holds the staged files; NULL if no source is writable */
+    /* Absolute and resolved, for following absolute symbolic links; outlives the vfs. NULL: there
+     * is no mount. */
+    const char *mountpoint;
 };
 
 /* At unmount, writes the pending markers of emptied directories and waits for them. Call it before
@@ -185,9 +188,6 @@ void zc_vfs_lookup(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_l
  * frozen. */
 void zc_vfs_revalidate(struct zc_vfs *v, uint64_t parent, const char *name, zc_vfs_lookup_fn *fn,
                        void *user);
-/* Resolves a path of the mount, component by component, and blocks while the store is queried. On
- * success the caller owns one reference to the inode. */
-int zc_vfs_find(struct zc_vfs *v, const char *path, struct zc_node *node);
 /* Creates a symbolic link. */
 void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const char *name,
                     zc_vfs_lookup_fn *fn, void *user);
@@ -419,6 +419,15 @@ int zc_vfs_cache_upload(struct zc_vfs *v, uint64_t root, const char *path,
 
 /* ------------------------------------------------------------------ warming and eviction */
 
+/* The functions below follow symbolic links within the mount, and count each file once per path. A
+ * link in a tree also counts as a small file. */
+struct zc_link_stats {
+    uint64_t followed;       /* links that led to files outside the tree */
+    uint64_t skipped;        /* links that leave the mount, dangle or loop */
+    char first_skipped[300]; /* the path and the reason */
+};
+void zc_link_stats_add(struct zc_link_stats *to, const struct zc_link_stats *s);
+
 struct zc_warm;
 struct zc_warm_stats {
     uint64_t files_found,
@@ -430,6 +439,7 @@ struct zc_warm_stats {
     uint64_t failed;
     uint64_t evicted; /* finished files that have been evicted again, possibly by this job */
     unsigned mark;    /* cache mark to pass to a job that continues this one */
+    struct zc_link_stats links;
     bool listed, finished;
     char error[300]; /* message of the first failure */
 };
@@ -475,7 +485,8 @@ struct zc_free_stats {
     uint64_t files, bytes; /* evicted from the cache */
     uint64_t busy;         /* files that were not evicted because they are open */
 };
-/* Evicts the cached objects below the paths. Blocks, because it may list directories. */
+/* Evicts the cached objects below the paths, but not the targets of links in those trees. Blocks,
+ * because it may list directories. */
 int zc_vfs_evict(struct zc_vfs *v, const char *const *paths, size_t n, struct zc_free_stats *out,
                  struct zc_error *err);
 
@@ -490,30 +501,57 @@ int zc_vfs_sources_of(struct zc_vfs *v, const char *path,
  * another lookup error. */
 int zc_vfs_progress(struct zc_vfs *v, const char *path, struct zc_loading *out);
 
-/* Counts the files and bytes below the path. Blocks, because it may list directories. */
-int zc_vfs_count(struct zc_vfs *v, const char *path, uint64_t *files, uint64_t *bytes,
-                 struct zc_error *err);
-
 /* The current version of a file in the store. */
 struct zc_vfs_object {
     struct zc_objid id;
-    const char *path; /* relative to the source */
+    const char *source; /* its identity */
+    const char *path;   /* relative to the source */
     uint64_t size;
 };
 typedef int zc_vfs_object_fn(void *user, const struct zc_vfs_object *o);
-/* Calls fn for each file at or below the path, with NULL for a staged file. A negative result of fn
- * ends the walk. Blocks like zc_vfs_count. Returns -ENOENT only if nothing else has failed. */
+/* Calls fn for each file at or below the path and each link on the way to one, with NULL for a
+ * staged file. A negative result of fn ends the walk. Blocks like zc_vfs_usage. Returns -ENOENT
+ * only if nothing else has failed. */
 int zc_vfs_each_object(struct zc_vfs *v, const char *path, zc_vfs_object_fn *fn, void *user,
-                       struct zc_error *err);
+                       struct zc_link_stats *links, struct zc_error *err);
 
 struct zc_vfs_usage {
     uint64_t files, bytes;
     uint64_t cached_files, cached_bytes; /* completely cached files; bytes in the cache */
+    struct zc_link_stats links;
 };
-/* Like zc_vfs_count, but also reports how much of the files' current versions is cached. Staged
- * and empty files count as cached. The query does not affect eviction. */
+/* Counts the files and bytes below the path, and how much of their current versions is cached.
+ * Staged and empty files count as cached. Blocks, because it may list directories and read links.
+ * It does not count as a use of other files. */
 int zc_vfs_usage(struct zc_vfs *v, const char *path, struct zc_vfs_usage *out,
                  struct zc_error *err);
+/* Like zc_vfs_usage, but leaves the cached part 0. Calls fn with disjoint paths, free of links,
+ * that contain exactly the counted files. A negative result of fn ends the call. */
+typedef int zc_vfs_path_fn(void *user, const char *path);
+int zc_vfs_count(struct zc_vfs *v, const char *path, zc_vfs_path_fn *fn, void *user,
+                 struct zc_vfs_usage *out, struct zc_error *err);
+
+/*
+ * `zcache refresh` has two steps, so that all nodes can take the first before any lists the store:
+ * cached names are expired, and then revalidated. Frozen sources and staged files are left alone.
+ * The kernel's entries are invalidated through the callback, except negative ones.
+ */
+struct zc_vfs_scope {
+    const char *source; /* an identity; the scope applies to all sources that have it */
+    const char *path;   /* of a directory, relative to the source */
+    bool tree;          /* includes the directories below it */
+};
+typedef int zc_vfs_scope_fn(void *user, const struct zc_vfs_scope *scope);
+/* Expires the trees at these paths of the mount, and the directories on the way to them. With
+ * `targets`, it lists the trees to do the same for their symbolic links. Calls fn, one call at a
+ * time, for each scope that it has expired, even if a path fails. Blocks for the store. */
+int zc_vfs_expire_paths(struct zc_vfs *v, const char *const *paths, size_t n, bool targets,
+                        zc_vfs_scope_fn *fn, void *user, struct zc_error *err);
+/* Expires one scope. Does not block. */
+void zc_vfs_expire(struct zc_vfs *v, const struct zc_vfs_scope *scope);
+/* Queries the store for the expired listings and subdirectories of a scope. Blocks, and fails if
+ * the store is unreachable. */
+int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_error *err);
 
 /* Writes the listings of all sources to a snapshot file. Blocks while it lists the directories that
  * are not cached. Returns 0, or a negative errno with a message. */

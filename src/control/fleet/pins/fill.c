@@ -9,6 +9,7 @@
 #include "control/fleet/pins/internal.h"
 
 #include "base/units.h"
+#include "control/fleet/warm.h"
 
 #include <errno.h>
 #include <string.h>
@@ -135,6 +136,7 @@ static void share_report(const struct share *s, const char *state)
     pin_json_set(report, "assigned_bytes", s->bytes);
     pin_json_set(report, "cached_bytes", s->cached);
     pin_json_set(report, "reserved_bytes", s->charge);
+    zc_links_json(report, &s->walk.links);
     pthread_mutex_lock(&p->lock);
     json_object_set_new(p->reports, pin_rule_id(s->rule, id), report);
     pthread_mutex_unlock(&p->lock);

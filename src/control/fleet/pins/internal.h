@@ -85,6 +85,7 @@ struct pin_walk {
     int (*replica)(void *user, const char *node, const struct zc_retained *piece, uint64_t charge);
     void *user;
     uint64_t files, bytes, staged; /* results; staged files are not placed */
+    struct zc_link_stats links;    /* a result too */
 };
 /* Blocks for listings. Returns 0, or a negative errno with a message. */
 int pin_walk(struct zc_pins *p, struct pin_walk *w, struct zc_error *err);

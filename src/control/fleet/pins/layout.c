@@ -106,12 +106,13 @@ static json_t *placement_overlapping(const struct pin_walk *w, const json_t *rul
 }
 
 /* Returns how many replicas of a file the earlier rules have placed. */
-static unsigned placement_covered(const struct placement *x, const char *path)
+static unsigned placement_covered(const struct placement *x, const struct zc_vfs_object *o)
 {
     unsigned covered = 0;
     for (size_t i = 0; i < json_array_size(x->overlapping); i++) {
         const json_t *rule = json_array_get(x->overlapping, i);
-        if (pin_path_within(path, zc_json_text(rule, "prefix")))
+        if (zc_json_is(rule, "source", o->source) &&
+            pin_path_within(o->path, zc_json_text(rule, "prefix")))
             covered = ZC_MAX(covered, pin_rule_replicas(rule));
     }
     return covered;
@@ -129,7 +130,7 @@ static int placement_file(void *user, const struct zc_vfs_object *o)
     }
     w->files++;
     w->bytes += o->size;
-    unsigned covered = placement_covered(x, o->path);
+    unsigned covered = placement_covered(x, o);
     for (uint64_t off = 0; off < o->size && r == 0; off += step) {
         uint32_t ranks[ZC_PIN_REPLICAS_MAX];
         const struct zc_retained piece = {.id = o->id,
@@ -181,7 +182,8 @@ int pin_walk(struct zc_pins *p, struct pin_walk *w, struct zc_error *err)
                           .overlapping = overlapping};
     if (!x.ring)
         return zc_error_set(err, -ENOMEM, "out of memory");
-    int r = zc_vfs_each_object(p->vfs, zc_json_text(rule, "path"), placement_file, &x, err);
+    int r =
+        zc_vfs_each_object(p->vfs, zc_json_text(rule, "path"), placement_file, &x, &w->links, err);
     zc_ring_free(x.ring);
     return r;
 }

@@ -46,6 +46,8 @@ json_t *zc_pins_answer(struct zc_pins *p, const json_t *request, struct zc_error
 
 /* Returns an array with this node's share of each pin; see zcache-status(1). */
 json_t *zc_pins_status(struct zc_pins *p);
+/* Returns true if there is a pin at or below this path of the mount. */
+bool zc_pins_has(struct zc_pins *p, const char *path);
 /* Like zc_pins_status for the whole cluster, from the member "pins" of the other nodes' replies. */
 json_t *zc_pins_total(struct zc_pins *p, const struct zc_call_to *others, size_t n);
 /* Like zc_pins_total, but calls the other nodes itself, which blocks. */

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The status of the pins, on one node and summed over a cluster. */
 #include "control/fleet/pins/internal.h"
+#include "control/fleet/warm.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -51,6 +53,9 @@ static json_t *report_row(const struct zc_pins *p, const json_t *rule, const jso
                             current ? zc_json_text(report, "error") : "");
     for (size_t i = 0; i < ZC_ARRAY_SIZE(counts); i++)
         pin_json_set(row, counts[i], zc_json_count(report, counts[i]));
+    struct zc_link_stats links;
+    zc_links_unjson(report, &links);
+    zc_links_json(row, &links);
     report_nodes(p, rule, row);
     report_set_percent(row);
     if (zc_json_is(row, "state", "complete") &&
@@ -79,6 +84,15 @@ json_t *zc_pins_status(struct zc_pins *p)
         json_array_append_new(rows, report_row(p, rule, report, current));
     }
     return rows;
+}
+
+bool zc_pins_has(struct zc_pins *p, const char *path)
+{
+    json_auto_t *pins = zc_pins_status(p);
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(pins) && !found; i++)
+        found = pin_path_within(zc_json_text(json_array_get(pins, i), "path") + 1, path);
+    return found;
 }
 
 /* ------------------------------------------------------------------ the cluster */
@@ -116,6 +130,12 @@ static void total_add(json_t *row, const struct zc_call_to *other)
             zc_error_prefix(&err, "node %s", other->node.name);
         bool agrees = zc_json_count(theirs, "ring") == zc_json_count(row, "ring");
         total_merge_state(row, agrees ? zc_json_text(theirs, "state") : "filling", err.text);
+        if (zc_json_count(row, "followed_links") && !json_object_get(theirs, "followed_links")) {
+            zc_error_set(&err, -ENOSYS,
+                         "node %s is too old to pin the targets of symbolic links: upgrade it",
+                         other->node.name);
+            total_merge_state(row, "degraded", err.text);
+        }
         pin_json_add(row, "assigned_bytes", zc_json_count(theirs, "assigned_bytes"));
         pin_json_add(row, "cached_bytes", zc_json_count(theirs, "cached_bytes"));
         pin_json_add(row, "reserved_bytes", zc_json_count(theirs, "reserved_bytes"));

@@ -97,6 +97,13 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
     *of = dh;
 }
 
+/* Returns true if the table has all names, so that a reader need not wait for a background refresh.
+ * Under d->lock. */
+static bool dirh_is_cached(const struct zc_dirh *dh)
+{
+    return vfs_dir_fresh(dh->v, dh->d) && !dh->d->torn;
+}
+
 /* Points the handle at the directory's current order. Returns 0 or -ENOMEM, or, if `whole` is set,
  * -EAGAIN when the listing may lack a name. */
 static int dirh_take(struct zc_dirh *dh, bool whole)
@@ -105,7 +112,7 @@ static int dirh_take(struct zc_dirh *dh, bool whole)
     struct vfs_dir *d = dh->d;
     if (!d->partial_order && d->state != VFS_LISTED && whole)
         return -EAGAIN;
-    struct vfs_order *o = d->partial_order;
+    struct vfs_order *o = dirh_is_cached(dh) ? NULL : d->partial_order;
     if (o)
         o->refs++;
     else if (!(o = vfs_order_all(d)))
@@ -145,7 +152,15 @@ static void dirh_listed(struct vfs_wait *w, int err)
 static void dirh_list(void *user)
 {
     struct dirh_request *a = user;
-    vfs_list(a->dh->v, a->dh->d, &a->wait);
+    struct zc_dirh *dh = a->dh;
+    vfs_refresh_listed(dh->v, dh->d);
+    pthread_mutex_lock(&dh->d->lock);
+    bool refreshing = dh->d->listing && dirh_is_cached(dh);
+    pthread_mutex_unlock(&dh->d->lock);
+    if (refreshing)
+        dirh_listed(&a->wait, 0);
+    else
+        vfs_list(dh->v, dh->d, &a->wait);
 }
 
 /* Waits for a valid listing and then calls fn. Consumes one reference to dh. */
@@ -213,8 +228,8 @@ static void dirh_begin(struct zc_dirh *dh)
     zc_assert_locked(&dh->d->lock);
     struct vfs_dir *d = dh->d;
     const struct vfs_order *o = dh->order;
-    if (dh->edits != d->edits && !o->growing && !o->err && !d->partial_order &&
-        d->state == VFS_LISTED)
+    if (dh->edits != d->edits && !o->growing && !o->err &&
+        (!d->partial_order || dirh_is_cached(dh)) && d->state == VFS_LISTED)
         dirh_take(dh, true);
 }
 

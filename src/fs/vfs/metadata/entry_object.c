@@ -123,31 +123,17 @@ int vfs_entry_report(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_vfs
         return r == -ESTALE ? 0 : r;
     struct zc_vfs_object o = {.id =
                                   zc_fetch_objid(d->src->fetch, name.path, name.version, name.size),
+                              .source = d->src->identity,
                               .path = name.path,
                               .size = name.size};
     return fn(user, &o);
 }
 
-int zc_vfs_progress(struct zc_vfs *v, const char *path, struct zc_loading *out)
+int vfs_entry_progress(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_loading *out)
 {
     __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.path = NULL};
-    struct zc_node node;
-    uint32_t index;
-    int r = zc_vfs_find(v, path, &node);
-    if (r < 0)
-        return r;
-    struct vfs_dir *d = vfs_dir_containing(v, node.id, &index);
-    if (d)
-        r = vfs_entry_name(v, d, index, &name);
-    else
-        r = node.kind == ZC_KIND_DIR ? -EISDIR : -ESTALE;
-    /* a staged file counts as fully cached */
-    *out = (struct zc_loading){.size = node.size, .cached = node.size};
+    int r = vfs_entry_name(v, d, index, &name);
     if (r == 0)
         zc_fetch_progress(v->fetch, d->src->fetch, name.path, name.version, name.size, out);
-    if (d)
-        vfs_dir_unpin(v, d);
-    zc_vfs_forget(v, node.id, 1);
-    out->path = path;
-    return r == -EBUSY ? 0 : r;
+    return r;
 }

@@ -103,11 +103,13 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
     pthread_mutex_unlock(&d->lock);
 }
 
-static void invalidate_directory(struct zc_vfs *v, struct vfs_dir *d)
+static void invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool spare_staged)
 {
     pthread_mutex_lock(&d->lock);
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
+        if (spare_staged && vfs_entry_is_staged(e))
+            continue;
         if (!(e->flags & VFS_GONE) && invalidate_entry(v, d, i) && e->flags & VFS_KERNEL_REF)
             invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR);
     }
@@ -209,8 +211,48 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
     } else {
         struct vfs_dir *top = vfs_path_dir(v, s, path);
         for (d = top; d; d = what == ZC_CHANGED_TREE ? vfs_dir_next(v, top, d) : NULL)
-            invalidate_directory(v, d);
+            invalidate_directory(v, d, false);
     }
+    pthread_rwlock_unlock(&v->lock);
+    vfs_op_end(v, &op);
+}
+
+/* An invalidated staged file would not be cached. Its entry is invalidated at its promotion
+ * instead, by vfs_invalidate_if_raced. */
+void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, bool tree)
+{
+    struct vfs_op op;
+    if (vfs_op_begin(v, &op, s, NULL) < 0)
+        return;
+    zc_change_times_note(s->cfg.changes, s->identity, path,
+                         tree ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
+    atomic_store(remote_change_time(v, NULL), zc_now_ns());
+    pthread_rwlock_rdlock(&v->lock);
+    struct vfs_dir *top = vfs_path_dir(v, s, path);
+    for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL)
+        invalidate_directory(v, d, true);
+    pthread_rwlock_unlock(&v->lock);
+    vfs_op_end(v, &op);
+}
+
+void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct vfs_op op;
+    if (vfs_op_begin(v, &op, d->src, NULL) < 0)
+        return;
+    pthread_rwlock_rdlock(&v->lock);
+    pthread_mutex_lock(&d->lock);
+    for (uint32_t i = 0; i < d->n; i++) {
+        const struct vfs_entry *e = &d->entries[i];
+        if (!(e->flags & VFS_GONE) || !(e->flags & VFS_KERNEL_REF) || !e->name_len ||
+            vfs_entry_is_unlinked(e))
+            continue;
+        const char *name = vfs_entry_text(d, e);
+        uint32_t now = vfs_dir_find(d, name);
+        invalidate_dentry(v, d, name,
+                          now != UINT32_MAX && d->entries[now].flags & e->flags & VFS_DIR);
+    }
+    pthread_mutex_unlock(&d->lock);
     pthread_rwlock_unlock(&v->lock);
     vfs_op_end(v, &op);
 }

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #define VFS_LINK_SUFFIX ".rclonelink"
+#define VFS_LINK_TARGET_MAX 4095 /* bytes, as in Linux */
 
 /* Returns true if the n bytes of `name` end with the link suffix, and sets *shown to the length
  * without it. */
@@ -50,5 +51,8 @@ int vfs_link_new_name(const char *name, char to_name[ZC_NAME_BYTES], char other[
 void vfs_link_stored_name(struct vfs_dir *d, char name[ZC_NAME_BYTES]);
 /* Returns true if applications already see a file or a link where this stored name would appear. */
 bool vfs_link_is_taken(struct vfs_dir *d, const char *name);
+
+/* readlink.c: like zc_vfs_readlink, but does not count as an application's use of the link. */
+void vfs_link_read(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user);
 
 #endif

@@ -136,6 +136,21 @@ static int64_t tree_time(const struct zc_entry *e, size_t n, size_t skip)
     return newest[0] ? newest[0] : newest[1];
 }
 
+/* A subdirectory is claimed only when the page arrives, and has missed any invalidation since the
+ * request. */
+static void tree_inherit_invalidation(struct vfs_dir *d, struct vfs_dir *below)
+{
+    pthread_mutex_lock(&d->lock);
+    bool torn = d->torn;
+    pthread_mutex_unlock(&d->lock);
+    if (!torn)
+        return;
+    pthread_mutex_lock(&below->lock);
+    below->torn = true;
+    vfs_changed_remotely(below, NULL);
+    pthread_mutex_unlock(&below->lock);
+}
+
 /* The entries below d, whose own paths are `skip` bytes long, are all there are. Directories first:
    they hide files of their name. */
 static void tree_fill(struct zc_vfs *v, struct vfs_dir *d, const struct zc_entry *e, size_t n,
@@ -176,6 +191,7 @@ static void tree_fill(struct zc_vfs *v, struct vfs_dir *d, const struct zc_entry
                                     : NULL;
         err = ZC_MIN(err, 0);
         if (below) {
+            tree_inherit_invalidation(d, below);
             tree_fill(v, below, e + i, next - i, skip + len + 1, listed_ns);
             vfs_dir_unpin(v, below);
         }

@@ -1,22 +1,74 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Symbolic links: symlink(2) and readlink(2). */
+/* symlink(2). A new link is cached like a written file, so reading it needs no request. */
 #include "fs/vfs/namespace/edit.h"
 #include "fs/vfs/metadata/symlink_names.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 
-#define LINK_TARGET_MAX 4095 /* bytes, as in Linux */
+/* A link that the store has accepted. A worker caches it, because that waits for the disk. */
+struct new_link {
+    struct zc_job job;
+    struct zc_vfs *v;
+    uint64_t parent;
+    struct zc_node node;
+    int content; /* a memory file with the target */
+    zc_vfs_lookup_fn *fn;
+    void *user;
+    char path[]; /* in the source */
+};
 
-/* ---- symlink ---- */
+/* A failure only costs a download at the first readlink. */
+static void symlink_cache(const struct new_link *l)
+{
+    char target[VFS_LINK_TARGET_MAX + 1];
+    struct zc_cache_stats cache;
+    struct zc_stored stored;
+    zc_cache_get_stats(l->v->cache, &cache);
+    ssize_t n = pread(l->content, target, sizeof(target), 0);
+    zc_autoclose int fd = open(cache.dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    const struct zc_uploaded_file file = {.fd = fd, .folder = cache.dir, .taken = sizeof(target)};
+    if (fd < 0 || zc_vfs_stored(l->v, l->node.id, &stored) < 0 || n != (ssize_t)stored.size ||
+        zc_cache_reserve_external(l->v->cache, file.taken) < 0)
+        return;
+    if (write(fd, target, (size_t)n) != n ||
+        zc_vfs_cache_upload(l->v, l->parent, l->path, &stored, &file) < 0)
+        zc_cache_release_external(l->v->cache, file.taken);
+}
+
+static void symlink_finish(struct zc_job *job, bool ending)
+{
+    struct new_link *l = zc_container_of(job, struct new_link, job);
+    if (!ending)
+        symlink_cache(l);
+    close(l->content);
+    l->fn(l->user, 0, &l->node);
+    free(l);
+}
 
 static void symlink_answer(const struct edit *e, int err)
 {
-    if (e->req.fd >= 0)
-        close(e->req.fd);
-    edit_answer_made(e, err);
+    size_t path_size = err == 0 ? strlen(e->path) + 1 : 0;
+    struct new_link *l = err == 0 ? malloc(sizeof(*l) + path_size) : NULL;
+    if (!l) {
+        if (e->req.fd >= 0)
+            close(e->req.fd);
+        edit_answer_made(e, err);
+        return;
+    }
+    *l = (struct new_link){.job.run = symlink_finish,
+                           .v = e->v,
+                           .parent = e->parent,
+                           .node = e->shown,
+                           .content = e->req.fd,
+                           .fn = e->made,
+                           .user = e->user};
+    memcpy(l->path, e->path, path_size);
+    if (!zc_worker_post(&e->v->dir_worker, &l->job, 0))
+        symlink_finish(&l->job, true);
 }
 
 static int symlink_begin(struct edit *e)
@@ -43,7 +95,7 @@ void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const
                                       .fd = memfd_create("link", MFD_CLOEXEC),
                                       .len = n}};
     int r = what.req.fd < 0 ? -errno : 0;
-    if (r == 0 && n > LINK_TARGET_MAX)
+    if (r == 0 && n > VFS_LINK_TARGET_MAX)
         r = -ENAMETOOLONG;
     snprintf(own, sizeof(own), "%.300s%s", name, VFS_LINK_SUFFIX);
     if (r == 0 && write(what.req.fd, target, n) != (ssize_t)n)
@@ -52,141 +104,4 @@ void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const
         symlink_answer(&what, r);
     else
         edit_start(&what, own, NULL);
-}
-
-/* ---- readlink ---- */
-
-struct link_read {
-    struct vfs_op op;
-    bool begun; /* `op` is registered */
-    struct zc_req req;
-    struct vfs_name_lock hold;
-    struct zc_vfs *v;
-    uint64_t node;
-    struct vfs_dir *d; /* pinned */
-    zc_vfs_target_fn *fn;
-    void *user;
-    char *path;
-    char version[ZC_VERSION_MAX + 1];
-    size_t n;
-    char target[LINK_TARGET_MAX + 1];
-};
-
-static void link_read_end(struct link_read *l, int err)
-{
-    if (err == 0 && (!l->n || strlen(l->target) != l->n))
-        err = -EINVAL;
-    l->fn(l->user, l->d ? vfs_dir_error(l->d, err) : err, l->target);
-    if (l->d)
-        vfs_dir_unpin(l->v, l->d);
-    if (l->begun)
-        vfs_op_end(l->v, &l->op);
-    free(l->path);
-    free(l);
-}
-
-static int link_read_data(struct zc_req *req, const void *p, size_t n)
-{
-    struct link_read *l = zc_container_of(req, struct link_read, req);
-    if (n > LINK_TARGET_MAX - l->n)
-        return -EBADMSG;
-    memcpy(l->target + l->n, p, n);
-    l->n += n;
-    return 0;
-}
-
-/* Prepares the GET for the link at entry `index`, or for the link that has replaced it. */
-static int link_read_name(struct link_read *l, uint32_t index)
-{
-    zc_assert_locked(&l->d->lock);
-    const struct vfs_entry *e = index < l->d->n ? &l->d->entries[index] : NULL;
-    char version[ZC_VERSION_MAX + 1];
-    if (e && e->flags & VFS_GONE) {
-        index = vfs_dir_find(l->d, vfs_entry_text(l->d, e));
-        e = index < l->d->n ? &l->d->entries[index] : NULL;
-    }
-    if (!e)
-        return -ESTALE;
-    if (!vfs_entry_is_link(l->d, e) || !e->size || e->size > LINK_TARGET_MAX)
-        return -EINVAL;
-    zc_autofree char *was = l->path;
-    l->path = vfs_entry_path(l->d, vfs_entry_text(l->d, e));
-    if (!l->path)
-        return -ENOMEM;
-    vfs_entry_version(l->d, e, version);
-    if (was && strcmp(was, l->path) == 0 && strcmp(version, l->version) == 0)
-        return -ESTALE; /* the store has just refused this very path and version */
-    strcpy(l->version, version);
-    l->req.path = l->path;
-    l->req.version = l->version;
-    l->req.len = l->req.size = e->size;
-    l->n = 0;
-    return 0;
-}
-
-static int link_read_find(struct link_read *l)
-{
-    uint32_t index;
-    struct vfs_dir *d = l->node == ZC_NODE_ROOT ? NULL : vfs_dir_containing(l->v, l->node, &index);
-    if (!d)
-        return -ESTALE;
-    if (l->d)
-        vfs_dir_unpin(l->v, l->d);
-    l->d = d;
-    pthread_mutex_lock(&d->lock);
-    int r = link_read_name(l, index);
-    pthread_mutex_unlock(&d->lock);
-    return r;
-}
-
-/* Retries after the store did not have the link's version. Waits for a local rename or replacement
- * in progress, then reads the current link. If another machine has changed it, the result is
- * -ESTALE. */
-static void link_read_again(struct vfs_name_lock *h)
-{
-    struct link_read *l = zc_container_of(h, struct link_read, hold);
-    if (!vfs_name_lock_wait(l->v, h))
-        return;
-    int r = link_read_find(l);
-    if (r == -ESTALE)
-        zc_vfs_stale(l->v, l->node);
-    if (r < 0)
-        link_read_end(l, r);
-    else
-        zc_backend_submit(l->d->src->cfg.be, &l->req);
-}
-
-static void link_read_done(struct zc_req *req, int err)
-{
-    struct link_read *l = zc_container_of(req, struct link_read, req);
-    if (err != -ESTALE && err != -ENOENT) {
-        link_read_end(l, err);
-        return;
-    }
-    l->hold = (struct vfs_name_lock){.src = l->d->src, .path = l->path, .go = link_read_again};
-    link_read_again(&l->hold);
-}
-
-void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void *user)
-{
-    struct link_read *l = calloc(1, sizeof(*l));
-    if (!l) {
-        fn(user, -ENOMEM, NULL);
-        return;
-    }
-    l->v = v;
-    l->node = node;
-    l->fn = fn;
-    l->user = user;
-    l->req = (struct zc_req){
-        .op = ZC_OP_GET, .prio = ZC_PRIO_DEMAND, .data = link_read_data, .done = link_read_done};
-    int r = link_read_find(l);
-    if (r == 0)
-        r = vfs_op_begin(v, &l->op, l->d->src, &l->req);
-    if (r < 0) {
-        link_read_end(l, r);
-        return;
-    }
-    l->begun = true;
-    zc_backend_submit(l->d->src->cfg.be, &l->req);
 }

@@ -337,13 +337,22 @@ static void walker_failed(void *user, const char *path, int err)
 {
     const struct engine_path *p = user;
     if (err != -ECANCELED)
-        engine_fail_path(p->a, path, strerror(-err));
+        engine_fail_path(p->a, path, vfs_resolve_error(err));
+}
+
+static void walker_links(void *user, const struct zc_link_stats *stats)
+{
+    const struct engine_path *p = user;
+    pthread_mutex_lock(&p->a->v->prefetch_lock);
+    zc_link_stats_add(&p->a->links, stats);
+    pthread_mutex_unlock(&p->a->v->prefetch_lock);
 }
 
 /* Walks a path, then removes its placeholder from the queue. Temporarily drops the lock. */
 static void walker_walk(struct prefetch_engine *a, struct engine_path *p)
 {
-    static const struct vfs_walk_ops ops = {.file = walker_found, .failed = walker_failed};
+    static const struct vfs_walk_ops ops = {
+        .file = walker_found, .failed = walker_failed, .follows = true, .links = walker_links};
     if (!a->cancelled) {
         pthread_mutex_unlock(&a->v->prefetch_lock);
         int r = vfs_walk(a->v, p->text, &ops, p);

@@ -107,6 +107,7 @@ struct prefetch_engine {
     unsigned drops;                /* number of engine_drain calls in progress */
     unsigned drains;               /* number of engine_drain calls so far */
     struct zc_timed_wait at_limit; /* runs while `parallel` keeps a file from starting */
+    struct zc_link_stats links;
     uint64_t failed;
     char error[300]; /* message of the first failure */
 

@@ -11,7 +11,7 @@
  */
 #include "base/thread.h"
 #include "data/cache/retain.h"
-#include "fs/vfs/internal.h"
+#include "fs/vfs/prefetch/resolve.h"
 
 #include <string.h>
 #include <sys/resource.h>
@@ -112,6 +112,12 @@ static bool follow_was_opened(struct zc_vfs *v, uint64_t node)
     return false;
 }
 
+/* A link is never opened, so it would not leave the window. The walker has cached it anyway. */
+static bool follow_found(struct prefetch_engine *a, struct engine_run *run)
+{
+    return !vfs_place_is_link((struct vfs_place){run->d, run->from});
+}
+
 static enum engine_decision follow_decide(struct prefetch_engine *a, struct engine_run *run)
 {
     struct vfs_follows *all = &a->v->follows;
@@ -147,6 +153,7 @@ static const struct engine_ops follow_ops = {
     .prio = ZC_PRIO_AHEAD,
     .walkers = ENGINE_WALKERS, /* each uncached directory costs a listing */
     .holds = true,
+    .found = follow_found,
     .turn = follow_decide,
     .open = follow_open,
     .ended = follow_ended,

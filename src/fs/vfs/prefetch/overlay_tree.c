@@ -5,6 +5,7 @@
  * linked only while it is complete and pinned, so no link refers to a file with holes, and a
  * complete backing file never changes.
  */
+#include "fs/vfs/metadata/symlink_names.h"
 #include "fs/vfs/prefetch/walk.h"
 
 #include "base/timestamp.h"
@@ -31,6 +32,7 @@ static struct zc_node links_node(struct links *l, struct vfs_dir *d, uint32_t in
     pthread_mutex_lock(&d->lock);
     vfs_entry_node(l->v, d, index, &node);
     memcpy(name, vfs_entry_text(d, &d->entries[index]), (size_t)d->entries[index].name_len + 1);
+    vfs_link_visible_name(d, &d->entries[index], name);
     pthread_mutex_unlock(&d->lock);
     return node;
 }
@@ -127,6 +129,21 @@ static int links_link(struct links *l, int fd, const char *name, const struct zc
                : 0;
 }
 
+/* Copies a symbolic link from its backing file. The FUSE mount underneath serves any link for which
+ * that fails. */
+static void links_symlink(struct links *l, struct zc_cobj *o, const char *name,
+                          const struct zc_node *node)
+{
+    char target[VFS_LINK_TARGET_MAX + 1] = "";
+    const struct timespec at = zc_timestamp_to_timespec(node->mtime_ns);
+    if (!o || zc_cobj_unverified(o) || pread(zc_cobj_fd(o), target, VFS_LINK_TARGET_MAX, 0) < 0 ||
+        strlen(target) != node->size || symlinkat(target, l->dir, name) < 0)
+        return;
+    if (fchownat(l->dir, name, node->uid, node->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
+        utimensat(l->dir, name, (const struct timespec[2]){at, at}, AT_SYMLINK_NOFOLLOW) < 0)
+        unlinkat(l->dir, name, 0);
+}
+
 static int links_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t size)
 {
     struct links *l = user;
@@ -145,8 +162,10 @@ static int links_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t si
     struct zc_node node = {0};
     if (r == 0 && l->root >= 0)
         node = links_node(l, d, index, name);
-    /* The FUSE mount underneath serves symbolic links, and also deduplicated files, whose common
-     * inode cannot have the attributes of each name. */
+    if (node.link)
+        links_symlink(l, o, name, &node);
+    /* The FUSE mount underneath serves deduplicated files, whose common inode cannot have the
+     * attributes of each name. */
     if (r == 0 && l->root >= 0 && !node.link && !(o && zc_cobj_is_deduplicated(l->v->cache, o))) {
         r = size ? links_link(l, zc_cobj_fd(o), name, &node) : links_empty(l, name, &node);
     }

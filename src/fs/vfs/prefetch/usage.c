@@ -13,6 +13,7 @@ struct tally {
     struct zc_free_stats sum;
     struct zc_vfs_usage usage;
     zc_vfs_object_fn *fn;
+    zc_vfs_path_fn *covered;
     void *user;
     struct zc_error *err;
     int failed;
@@ -22,14 +23,21 @@ static void tally_failed(void *user, const char *path, int err)
 {
     struct tally *t = user;
     if (t->failed == 0)
-        zc_error_set(t->err, err, "%s: %s", path[0] ? path : ".", strerror(-err));
+        zc_error_set(t->err, err, "%s: %s", path[0] ? path : ".", vfs_resolve_error(err));
     if (t->failed == 0 || err != -ENOENT) /* a missing path must not hide a failed listing */
         t->failed = err;
 }
 
-static int tally_walk(struct tally *t, const char *const *paths, size_t n, vfs_walk_file_fn *file)
+static void tally_links(void *user, const struct zc_link_stats *stats)
 {
-    const struct vfs_walk_ops ops = {.file = file, .failed = tally_failed};
+    struct tally *t = user;
+    zc_link_stats_add(&t->usage.links, stats);
+}
+
+static int tally_walk(struct tally *t, const char *const *paths, size_t n, struct vfs_walk_ops ops)
+{
+    ops.failed = tally_failed;
+    ops.links = tally_links;
     for (size_t i = 0; i < n; i++) {
         int r = vfs_walk(t->v, paths[i], &ops, t);
         if (r < 0)
@@ -67,7 +75,7 @@ int zc_vfs_evict(struct zc_vfs *v, const char *const *paths, size_t n, struct zc
     struct tally t = {.v = v, .err = err};
     vfs_prefetch_drain(v);
     zc_fetch_settle(v->fetch);
-    int r = tally_walk(&t, paths, n, drop_file);
+    int r = tally_walk(&t, paths, n, (struct vfs_walk_ops){.file = drop_file});
     *out = t.sum;
     return r;
 }
@@ -75,18 +83,25 @@ int zc_vfs_evict(struct zc_vfs *v, const char *const *paths, size_t n, struct zc
 static int count_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t size)
 {
     struct tally *t = user;
-    t->sum.files++;
-    t->sum.bytes += size;
+    t->usage.files++;
+    t->usage.bytes += size;
     return 0;
 }
 
-int zc_vfs_count(struct zc_vfs *v, const char *path, uint64_t *files, uint64_t *bytes,
-                 struct zc_error *err)
+static int count_covered(void *user, const char *path)
 {
-    struct tally t = {.v = v, .err = err};
-    int r = tally_walk(&t, &path, 1, count_file);
-    *files = t.sum.files;
-    *bytes = t.sum.bytes;
+    struct tally *t = user;
+    return t->covered(t->user, path);
+}
+
+int zc_vfs_count(struct zc_vfs *v, const char *path, zc_vfs_path_fn *fn, void *user,
+                 struct zc_vfs_usage *out, struct zc_error *err)
+{
+    struct tally t = {.v = v, .covered = fn, .user = user, .err = err};
+    const struct vfs_walk_ops ops = {.file = count_file, .follows = true, .covered = count_covered};
+    int r = tally_walk(&t, &path, 1, ops);
+    if (r == 0)
+        *out = t.usage;
     return r;
 }
 
@@ -125,7 +140,7 @@ static int measure_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t 
 int zc_vfs_usage(struct zc_vfs *v, const char *path, struct zc_vfs_usage *out, struct zc_error *err)
 {
     struct tally t = {.v = v, .err = err};
-    int r = tally_walk(&t, &path, 1, measure_file);
+    int r = tally_walk(&t, &path, 1, (struct vfs_walk_ops){.file = measure_file, .follows = true});
     if (r == 0)
         *out = t.usage;
     return r;
@@ -138,8 +153,28 @@ static int report_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t s
 }
 
 int zc_vfs_each_object(struct zc_vfs *v, const char *path, zc_vfs_object_fn *fn, void *user,
-                       struct zc_error *err)
+                       struct zc_link_stats *links, struct zc_error *err)
 {
     struct tally t = {.v = v, .fn = fn, .user = user, .err = err};
-    return tally_walk(&t, &path, 1, report_file);
+    const struct vfs_walk_ops ops = {.file = report_file, .follows = true, .self_contained = true};
+    int r = tally_walk(&t, &path, 1, ops);
+    *links = t.usage.links;
+    return r;
+}
+
+int zc_vfs_progress(struct zc_vfs *v, const char *path, struct zc_loading *out)
+{
+    struct vfs_resolution found = {.v = v};
+    int r = vfs_resolve(&found, path);
+    const struct vfs_place file = found.at;
+    if (r == 0)
+        r = file.index == VFS_PLACE_DIR ? -EISDIR : vfs_entry_progress(v, file.d, file.index, out);
+    if (r == -EBUSY && file.index != VFS_PLACE_DIR) {
+        uint64_t size = staged_size(v, file.d, file.index);
+        *out = (struct zc_loading){.size = size, .cached = size};
+        r = 0;
+    }
+    vfs_resolution_free(&found);
+    out->path = path;
+    return r;
 }

@@ -3,7 +3,7 @@
 #ifndef ZC_VFS_WALK_H
 #define ZC_VFS_WALK_H
 
-#include "fs/vfs/internal.h"
+#include "fs/vfs/prefetch/resolve.h"
 
 /* Called for the file at entry `index` of d, which is pinned during the call. A non-zero result
  * ends the walk. */
@@ -17,6 +17,21 @@ struct vfs_walk_ops {
     /* Returns true to list the directory, or false to visit only its cached entries. NULL: list all
      * directories. */
     bool (*lists)(void *user, struct vfs_dir *d);
+
+    /* Symbolic links in the walk's path are always followed, and those in the tree are visited as
+     * files. With `follows`, the walk visits their targets too, and each file only once. */
+    bool follows;
+    /* The walk covers all that applications need to reach the files: it also visits the links on
+     * the way to them, and fails if its path is a link that cannot be followed. */
+    bool self_contained;
+    /* The remaining members may be NULL. */
+    vfs_enter_fn *enter; /* may be called on several threads at once */
+    /* Called for the path and each link's target, if it is a directory, before it is listed. */
+    int (*tree)(void *user, struct vfs_dir *d);
+    /* Called at the end with disjoint paths that contain exactly the visited files. */
+    zc_vfs_path_fn *covered;
+    /* Called at the end if the walk has met links. */
+    void (*links)(void *user, const struct zc_link_stats *stats);
 };
 /* Walks the tree at `path`, listing uncached directories several at a time. Blocks. Returns 0, a
  * callback's non-zero result, or -ENOMEM. */

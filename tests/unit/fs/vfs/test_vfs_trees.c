@@ -375,6 +375,30 @@ static void a_store_that_stays_away(void **state)
     vt_free(&t.w);
 }
 
+/* A page that was requested before a refresh must not validate any directory that it fills. */
+static void a_refresh_overtakes_the_page(void **state)
+{
+    struct wood t;
+    struct zc_node dir;
+    struct vt_answer a = VT_ANSWER;
+    wood_new(&t, 9);
+    for (unsigned d = 0; d < 12; d++)
+        assert_int_equal(look(&t, d * 10, "0001"), 0);
+    assert_int_equal(vt_walk(&t.w, "d205", &dir), 0);
+    t.f.hold = true;
+    zc_vfs_lookup(t.w.v, dir.id, "in", vt_on_lookup, &a);
+    assert_non_null(t.f.held);
+    zc_vfs_expire(t.w.v, &(struct zc_vfs_scope){"forest:", "d205", true});
+    t.f.hold = false;
+    forest_answer(&t.f, t.f.held);
+    assert_true(a.done);
+    struct vfs_dir *below = vfs_dir_of_node(t.w.v, a.node.id);
+    pthread_mutex_lock(&below->lock);
+    assert_false(vfs_dir_can_answer(t.w.v, below, "it") || vfs_dir_can_answer(t.w.v, below, "new"));
+    vfs_dir_leave(t.w.v, below);
+    vt_free(&t.w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -387,6 +411,7 @@ int main(void)
         cmocka_unit_test(a_directory_and_its_successor),
         cmocka_unit_test(a_directory_that_is_a_file_too),
         cmocka_unit_test(a_store_that_stays_away),
+        cmocka_unit_test(a_refresh_overtakes_the_page),
     };
     return cmocka_run_group_tests_name("vfs_trees", tests, NULL, NULL);
 }
