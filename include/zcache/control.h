@@ -32,14 +32,15 @@
  * how much of it is cached. */
 #define ZCACHE_CONTROL_CLUSTER "/v1/cluster"
 
-/* A warm or free request with "cluster": true runs on all nodes of the cluster. The work of warming
- * is divided among the nodes. */
+/* A warm, free or refresh request with "cluster": true runs on all nodes of the cluster. The work of
+ * warming is divided among the nodes. */
 
 /* POST {"paths": [...], "parallel": N} downloads files into the cache. The response is a stream of
  * progress reports, one JSON object per line; the last report has "finished": true. Closing the
  * connection cancels the job. "gone" counts files that were evicted again before the job finished.
  * A path list that is too long for one request is split into several jobs: each later request
- * passes the first job's "mark": N, so that "gone" also covers the files of the earlier jobs. */
+ * passes the first job's "mark": N, so that "gone" also covers the files of the earlier jobs.
+ * The members about symbolic links are those of "paths" in zcache-status(1). */
 #define ZCACHE_CONTROL_WARM "/v1/warm"
 
 /* POST {"paths": [...], "parallel": N} starts a job that prefetches these files for a reader that
@@ -54,6 +55,10 @@
 /* POST {"paths": [...]} evicts these paths from the cache. The response is one JSON object that
  * reports the evicted data, with an "error" member if some data could not be evicted. */
 #define ZCACHE_CONTROL_FREE "/v1/free"
+
+/* POST {"paths": [...]} responds with {} once the names at and below these paths are current; see
+ * zcache-refresh(1). */
+#define ZCACHE_CONTROL_REFRESH "/v1/refresh"
 
 /* POST {"paths": [...], "replicas": N} pins the paths, and responds with {"ids": [...]} before their
  * data is cached. "replicas" is optional. Unpinning takes only "paths". */

@@ -40,6 +40,10 @@ const struct zc_command zc_commands[] = {
     {"free", "[OPTIONS] PATH...", "evict files from the cache",
      "The data stays in the store. Open and pinned files are not evicted.", &zc_free_table,
      zc_cmd_free},
+    {"refresh", "[OPTIONS] PATH...", "show changes in the store without waiting for the TTL",
+     "When the command returns, the mount shows the files that other clients have added, replaced "
+     "or deleted at and below the PATHs. Unchanged files stay cached.",
+     &zc_refresh_table, zc_cmd_refresh},
     {"pin", "[OPTIONS] PATH...", "download files and protect them from eviction",
      "In a cluster, the pin applies to all nodes, and each holds a share. A pin that does not fit "
      "is refused. The command returns when the data is cached; after Ctrl-C the download "

@@ -11,6 +11,7 @@
  *     hello                                       see control/fleet/connectivity.h
  *     shows                                       see control/fleet/source_match.h
  *     pins                                        see control/fleet/pins/pins.h
+ *     refresh                                     see daemon/refresh.h
  *
  * Paths are those of the mount: nodes show their sources at the same places. "source" is the
  * identity of a source's data, "prefix" a path in it.
@@ -23,6 +24,7 @@
 #include "control/fleet/source_match.h"
 #include "daemon/status.h"
 #include "daemon/ctl_body.h"
+#include "daemon/refresh.h"
 
 #include "base/json.h"
 #include "base/log.h"
@@ -253,6 +255,8 @@ static json_t *answer(struct zc_daemon *d, const char *op, const char *body, siz
         return zc_warm_jobs_end(d->warm_jobs, req, err);
     else if (strcmp(op, "pins") == 0)
         return zc_pins_answer(d->pins, req, err);
+    else if (strcmp(op, "refresh") == 0)
+        return zc_daemon_refresh_answer(d, req);
     else if (strcmp(op, "shows") == 0)
         return zc_shown_answer(d->vfs, req);
     else

@@ -2,6 +2,7 @@
 /* The operations behind the control socket: status, warm, free, and changes of sources. */
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
+#include "daemon/refresh.h"
 #include "daemon/status.h"
 #include "base/json.h"
 #include "control/fleet/pins/pins.h"
@@ -149,6 +150,8 @@ static json_t *ctl_pins(struct zc_daemon *d, const struct zc_ctl_body *req, stru
 static json_t *ctl_pin(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
     unsigned replicas = req->op == ZC_CTL_UNPIN ? 0 : ZC_MAX(req->replicas, 1U);
+    if (replicas && zc_daemon_refresh_pinned(d, req, err) < 0)
+        return NULL;
     return zc_pins_change(d->pins, req->paths, req->n, replicas, err);
 }
 
@@ -181,6 +184,7 @@ const struct zc_ctl_ops zc_daemon_ctl_ops = {
     .answer[ZC_CTL_PINS] = ctl_pins,
     .answer[ZC_CTL_PIN] = ctl_pin,
     .answer[ZC_CTL_UNPIN] = ctl_pin,
+    .answer[ZC_CTL_REFRESH] = zc_daemon_refresh,
     .warm_start = ctl_warm_start,
     .warm_poll = ctl_warm_poll,
     .warm_end = ctl_warm_end,

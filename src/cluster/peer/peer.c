@@ -3,6 +3,7 @@
 #include "backend/change_times.h"
 #include "cluster/peer/listing/listing_owner.h"
 #include "cluster/peer/client/loops.h"
+#include "cluster/peer/notice/notice.h"
 #include "cluster/peer/notice/notice_relay.h"
 #include "cluster/peer/peer_priv.h"
 
@@ -150,9 +151,10 @@ void zc_peer_free(struct zc_peer *p)
     free(p);
 }
 
-int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char *op,
-                 const char *body, size_t n, int timeout_ms, struct zc_buf *reply,
-                 struct zc_error *err)
+/* A blocking POST to `target` followed by `rest`. */
+static int peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char *target,
+                     const char *rest, const char *body, size_t n, int timeout_ms,
+                     struct zc_buf *reply, struct zc_error *err)
 {
     zc_autobuf struct zc_buf url = {0};
     struct zc_net_tls tls;
@@ -161,7 +163,7 @@ int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char
     size_t len = 0;
     int64_t timeout_ns = (int64_t)timeout_ms * ZC_NS_PER_MS;
     int r = peer_url(p, to, &url, &tls, pinned);
-    zc_buf_addf(&url, "/v1/ask/%s", op);
+    zc_buf_addf(&url, "%s%s", target, rest);
     if (r < 0 || url.failed)
         return zc_error_set(err, r < 0 ? r : -ENOMEM, "no memory");
     struct zc_http http = {.method = "POST",
@@ -177,6 +179,8 @@ int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char
     r = zc_net_wait(p->net, &http, PEER_ANSWER_MAX, &text, &len);
     if (r < 0)
         zc_error_set(err, r, "%s", http.why[0] ? http.why : strerror(-r));
+    else if (http.status == 404 && strcmp(target, PEER_NOTICE_TARGET) == 0)
+        r = zc_error_set(err, -ENOSYS, "does not support change notices");
     else if (http.status != 200 && http.status != 500)
         r = zc_error_set(err, http.status == 403 ? -EACCES : -EIO, "answers with status %d: %.200s",
                          http.status, text ? text : "");
@@ -184,6 +188,32 @@ int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char
         r = zc_buf_add(reply, text ? text : "", len);
     free(text);
     return r;
+}
+
+int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char *op,
+                 const char *body, size_t n, int timeout_ms, struct zc_buf *reply,
+                 struct zc_error *err)
+{
+    return peer_call(p, to, "/v1/ask/", op, body, n, timeout_ms, reply, err);
+}
+
+int zc_peer_notify(struct zc_peer *p, const struct zc_cluster_node *to,
+                   const struct zc_peer_change *changes, size_t n, int timeout_ms,
+                   struct zc_error *err)
+{
+    zc_autobuf struct zc_buf body = {0}, reply = {0};
+    struct peer_notice notice = {0};
+    struct zc_cluster_node self;
+    char id[ZC_DIGEST_HEX + 1];
+    for (size_t i = 0; i < n; i++)
+        peer_notice_add(&notice, &changes[i]);
+    peer_notice_text(&notice, &body);
+    peer_notice_clear(&notice);
+    if (body.failed)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    zc_cluster_self(p->cfg.cluster, &self);
+    zc_digest_hex(id, zc_digest_load(self.id));
+    return peer_call(p, to, PEER_NOTICE_TARGET, id, body.p, body.len, timeout_ms, &reply, err);
 }
 
 bool zc_peer_holder(struct zc_peer *p, uint64_t key, struct zc_cluster_node *out)

@@ -17,8 +17,8 @@
  * headers, then also asks a second node and then a third. After one second it abandons all three. A
  * slow or stalled body is abandoned for the next node after a second or two.
  *
- * Threads: any, unless stated otherwise. Only zc_peer_new, zc_peer_stop, zc_peer_free and
- * zc_peer_call block.
+ * Threads: any, unless stated otherwise. Only zc_peer_new, zc_peer_stop, zc_peer_free,
+ * zc_peer_call and zc_peer_notify block.
  */
 #ifndef ZC_PEER_H
 #define ZC_PEER_H
@@ -109,6 +109,12 @@ struct zc_change_times *zc_peer_change_times(struct zc_peer *p);
 int zc_peer_call(struct zc_peer *p, const struct zc_cluster_node *to, const char *op,
                  const char *body, size_t n, int timeout_ms, struct zc_buf *reply,
                  struct zc_error *err);
+
+/* Sends one node a change notice, and blocks like zc_peer_call until it is acknowledged. -ENOSYS:
+ * the node's release has no notices. */
+int zc_peer_notify(struct zc_peer *p, const struct zc_cluster_node *to,
+                   const struct zc_peer_change *changes, size_t n, int timeout_ms,
+                   struct zc_error *err);
 
 /* Finds the node known to hold a piece in place of its owner. `key` comes from zc_cluster_key.
  * Returns false if no holder is known, in which case only the owner is expected to have the

@@ -96,6 +96,10 @@ void zc_fuse_stop(struct zc_fuse *f);
  * the session exists. */
 void zc_fuse_free(struct zc_fuse *f);
 
+/* The longest time for which the kernel caches a negative entry. The daemon does not record such
+ * names, so `zcache refresh` cannot invalidate them, and waits for this time instead. */
+#define ZC_FUSE_NEGATIVE_NS ZC_NS_PER_S
+
 /* Waits until all invalidations queued by the vfs (zc_vfs_invalidate) have been sent to the kernel,
  * but at most 300 ms or `wait_ns`, whichever is longer. While this mount is changing a name, the
  * wait ends after `wait_ns`: that operation holds a directory lock that the kernel may need, and may

@@ -140,7 +140,7 @@ void ops_looked_up(void *user, int err, const struct zc_node *node)
     } else if (err == -ENOENT && node && node->valid_ns > 0) {
         e.entry_timeout =
             /* an entry with inode 0 lets the kernel cache the negative lookup */
-            ops_timeout(node->valid_ns);
+            ops_timeout(ZC_MIN(node->valid_ns, ZC_FUSE_NEGATIVE_NS));
         reply_entry(req, &e);
     } else {
         reply_err(req, ops_errno(err));

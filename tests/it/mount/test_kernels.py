@@ -267,3 +267,19 @@ def test_a_daemon_exits_while_writers_invalidate_each_other(guest):
         for writer in "${writers[@]}"; do wait $writer; done
         cat source/[1-4]
         zcache umount mount""").split() == ["saved"] * 4
+
+
+@pytest.mark.parametrize("mount", ["user"], indirect=True)
+def test_refresh_drops_only_deleted_directories(mount):
+    """These kernels cannot expire an entry, and dropping that of a working directory would break getcwd."""
+    assert mount.run("""
+        top=$PWD
+        mkdir store/kept store/gone
+        touch store/kept/old store/gone/f
+        ls -lR mount > /dev/null
+        rm -r store/gone store/kept/old
+        touch store/kept/new
+        cd mount/kept
+        zcache refresh "$top/mount"
+        basename "$(readlink /proc/self/cwd)"
+        for name in ../gone old new; do [ ! -e $name ] || echo $name; done""").split() == ["kept", "new"]

@@ -142,6 +142,32 @@ def test_barriers_in_a_cluster_with_a_relay(zc, release, store):
     assert any(node.status()["cluster"]["peer"]["notices_relayed"] for node in nodes[1:])
 
 
+@for_releases([*RELEASES[:5], "ff52028e"])
+def test_a_refresh_reaches_a_released_node(zc, release, store):
+    source, env, _, _ = store
+    old, new = (Nodes(z).start(i, source, "--metadata-ttl", "1h", env=env) for i, z in enumerate([release, zc], 1))
+    Nodes.meet(old, new)
+    assert reads_all_files(old)
+    zc.fails("refresh", old, words="too old")
+    if release.binary.endswith(RELEASES[0]):  # It has no change notices.
+        zc.fails("refresh", "--cluster", new, words="node n1 is too old")
+        return
+    with open(zc.mount(source, "--writable", env=env).join("d/0"), "wb") as f:
+        f.write(b"new")
+    zc.ok("refresh", "--cluster", new.join("d"))
+    assert old.read("d/0") == b"new"
+
+
+@for_releases(["ff52028e"])
+def test_a_node_that_ignores_links_is_reported(zc, release, store):
+    source, env, _, _ = store
+    old, new = Nodes(release).start(1, source, env=env), Nodes(zc).start(2, source, "--writable", env=env)
+    Nodes.meet(old, new)
+    os.symlink("d", new.join("latest"))
+    zc.fails("warm", "--cluster", new.join("latest"), words="node n1 is too old")
+    assert "node n1 is too old" in zc.fails("pin", new.join("latest")).stdout
+
+
 @for_releases(RELEASES)
 def test_a_node_stays_the_same(zc, release, store):
     source, env, _, _ = store
