@@ -45,40 +45,63 @@ char *zc_path_clean(const char *path)
     return zc_buf_steal(&b);
 }
 
-/* People name the source where the mount is meant. */
+/* Returns the part of a URL below a source, or NULL if it lies elsewhere. */
+static const char *url_below(const char *url, const char *source)
+{
+    size_t len = strlen(source);
+    while (len && source[len - 1] == '/')
+        len--;
+    if (!strstr(source, "://") || strncmp(source, url, len) != 0 || (url[len] && url[len] != '/'))
+        return NULL;
+    return strcmp(url + len, "/") == 0 ? "" : url + len;
+}
+
+/* Appends the path of a URL in a mount. Buckets at different endpoints may have the same name, so
+ * it adds the endpoint, and skips the mount if the environment selects another one. */
+static void target_suggest(const struct zc_mnts *mnts, const struct zc_mnt *m, const char *url,
+                           struct zc_buf *paths)
+{
+    const char *rest =
+        zc_mnt_is_ours(m) && strcmp(m->root, "/") == 0 ? url_below(url, m->source) : NULL;
+    if (!rest || zc_mnts_of(mnts, m->point) != m)
+        return;
+    bool is_s3 = strncmp(url, "s3", 2) == 0;
+    zc_autofree char *socket = is_s3 ? zc_target_socket(mnts, m, NULL) : NULL;
+    json_auto_t *status = socket ? zc_client_status(socket, NULL) : NULL;
+    const char *endpoint =
+        zc_json_text(json_array_get(json_object_get(status, "sources"), 0), "endpoint");
+    const char *wanted = getenv("AWS_ENDPOINT_URL_S3");
+    if (!wanted || !*wanted)
+        wanted = getenv("AWS_ENDPOINT_URL");
+    if (*endpoint && wanted && *wanted && !url_below(wanted, endpoint))
+        return;
+    zc_buf_addf(paths, "%s%s%s", paths->len ? " or " : "", m->point, rest);
+    if (is_s3)
+        zc_buf_addf(paths, " (endpoint: %s)", *endpoint ? endpoint : "unknown");
+}
+
+/* Explains a path that cannot be resolved. Users often give a URL in place of its path. */
 static int target_missing(const char *path, int e, struct zc_error *err)
 {
-    const char *scheme = strstr(path, "://");
     zc_automnts struct zc_mnts mnts = {0};
+    zc_autobuf struct zc_buf paths = {0};
     if (zc_is_server_name(path) && e == ENOENT)
         return zc_error_set(err, -e, TARGET_NO_SERVER, (int)strcspn(path, "/"), path);
-    if (!scheme || e != ENOENT)
+    if (!strstr(path, "://") || e != ENOENT)
         return zc_error_set(err, -e, "'%s': %s", path, strerror(e));
-    const struct zc_mnt *at = NULL;
-    size_t n = 0;
     if (zc_mnts_read(&mnts, NULL) == 0) {
-        for (size_t i = 0; i < mnts.n; i++) {
-            const char *source = mnts.m[i].source;
-            size_t len = strlen(source);
-            while (len && source[len - 1] == '/')
-                len--;
-            if (zc_mnt_is_ours(&mnts.m[i]) && len > n && strstr(source, "://") &&
-                strncmp(source, path, len) == 0 && (!path[len] || path[len] == '/')) {
-                at = &mnts.m[i];
-                n = len;
-            }
-        }
+        for (size_t i = 0; i < mnts.n; i++)
+            target_suggest(&mnts, &mnts.m[i], path, &paths);
     }
-    if (at)
-        zc_error_set(err, -ENOENT, "'%s' is a source, and a path in its mount is expected: %s%s",
-                     path, at->point, strcmp(path + n, "/") == 0 ? "" : path + n);
-    else
-        zc_error_set(
-            err, -ENOENT,
-            "'%s' is a source, and a path in a mount is expected; 'zcache status' lists the "
-            "mounts, and the servers, whose paths are written @NAME/PATH",
-            path);
-    return -ENOENT;
+    if (paths.len)
+        return zc_error_set(err, -ENOENT,
+                            "'%s' is a source, and a path in its mount is expected: %s", path,
+                            paths.p);
+    return zc_error_set(
+        err, -ENOENT,
+        "'%s' is a source, and a path in a mount is expected; 'zcache status' lists the "
+        "mounts, and the servers, whose paths are written @NAME/PATH",
+        path);
 }
 
 /* Does the daemon of that mount hold whoever looks at its files? */
