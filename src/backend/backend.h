@@ -37,6 +37,7 @@
 
 #include "base/base.h"
 #include "base/error.h"
+#include "base/progress.h"
 #include "base/stat.h"
 
 struct zc_backend;
@@ -49,6 +50,7 @@ struct zc_backend;
 #define ZC_MARK_TOKEN 32
 #define ZC_MARK_BYTES 50
 #define ZC_CRC32C_BYTES 9
+#define ZC_STALL_UNLIMITED (INT64_MAX / 4) /* a stall timeout that can still be added to a time */
 #define ZC_ID_UNSET ((uint32_t)-1)
 
 enum zc_kind { ZC_KIND_FILE, ZC_KIND_DIR };
@@ -348,6 +350,7 @@ struct zc_req {
     struct zc_latest *latest; /* PUT, APPEND; may be NULL */
 
     struct zc_publishing *publishing; /* PUT, FINISH; may be NULL */
+    struct zc_progress *progress; /* updated by networked stores as they send; may be NULL */
 
     /* ---- callbacks ---- */
     /* GET: receives the bytes in order, each exactly once even across retries. Returns 0, or a

@@ -110,6 +110,7 @@ static void send_bytes(struct hdfs_write *w)
             .headers = headers,
             .body_in_file = req->len > 0,
             .body_fd = req->fd,
+            .progress = req->progress,
             .body_off = req->off,
             .body_len = req->len,
             .body_fills = s->appends ? 0 : SEND_FILLS,

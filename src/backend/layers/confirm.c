@@ -51,7 +51,7 @@ struct confirm {
 struct confirm_req {
     struct zc_layer_req base;
     struct zc_req look;
-    int64_t since_ns; /* time of the first failure; 0: none yet */
+    int64_t since_ns; /* start of the stall timeout that all attempts and LOOKs share */
     unsigned tries;   /* number of retries so far */
     bool lost;        /* the outcome of the last attempt is unknown */
     int err;          /* error of the last attempt */
@@ -135,8 +135,32 @@ static void confirm_succeed(struct confirm_req *r, const struct zc_req *answer)
     zc_layer_end_as(&r->base, answer, 0);
 }
 
+static int64_t confirm_timeout_ns(const struct confirm_req *r)
+{
+    return r->base.outer->stall_ns ? r->base.outer->stall_ns : CONFIRM_STALL_NS;
+}
+
+static int64_t confirm_time_left_ns(const struct confirm_req *r)
+{
+    return zc_stall_left_ns(confirm_timeout_ns(r), zc_now_ns() - r->since_ns);
+}
+
+/* Restarts the timeout at the last progress of the attempt that has just failed. The first attempt
+ * may have queued behind other uploads, or have sent data without reporting its progress. */
+static void confirm_note_progress(struct confirm_req *r)
+{
+    const struct zc_req *in = &r->base.in;
+    int64_t at = 0;
+    if (!r->err && (!in->lost || (!in->progress && in->op != ZC_OP_REMOVE)))
+        at = zc_now_ns();
+    else if (in->progress)
+        at = r->err ? in->progress->last_ns : atomic_load(in->progress->source_ns);
+    r->since_ns = ZC_MAX(r->since_ns, at);
+}
+
 static void confirm_look(struct confirm_req *r)
 {
+    r->look.stall_ns = confirm_time_left_ns(r);
     atomic_store(&r->look.cancelled, atomic_load(&r->base.in.cancelled));
     zc_backend_submit(r->base.layer->inner, &r->look);
 }
@@ -148,11 +172,11 @@ static void confirm_send(struct zc_layer_req *base)
 
 static void confirm_retry(struct confirm_req *r)
 {
-    int64_t stall = r->look.stall_ns ? r->look.stall_ns : CONFIRM_STALL_NS;
-    if (r->since_ns && zc_now_ns() - r->since_ns >= stall) {
+    if (r->err && zc_now_ns() - r->since_ns >= confirm_timeout_ns(r)) {
         confirm_end(r, r->err);
         return;
     }
+    r->base.in.stall_ns = confirm_time_left_ns(r);
     r->base.in.crc32c[0] = '\0'; /* the file may have changed since the checksum was computed */
     /* Back off, since other writers may keep winning the race, or the store may refuse the version
      * that it has just reported. */
@@ -265,9 +289,9 @@ static void confirm_init(struct zc_layer_req *base)
 {
     struct confirm_req *r = confirm_req_of(base);
     const struct zc_req *in = &base->in;
+    r->since_ns = zc_now_ns();
     r->look = (struct zc_req){.op = ZC_OP_LOOK,
                               .prio = in->prio,
-                              .stall_ns = in->stall_ns,
                               .deadline_ns = in->deadline_ns,
                               .path = in->path,
                               .version = in->version,
@@ -301,8 +325,7 @@ static void confirm_done(struct zc_layer_req *base, int err)
         confirm_succeed(r, in);
         return;
     }
-    if (!r->since_ns)
-        r->since_ns = zc_now_ns();
+    confirm_note_progress(r);
     r->err = err;
     r->why = in->err;
     r->lost = in->lost;

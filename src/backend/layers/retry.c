@@ -37,6 +37,7 @@
 #define RETRY_ODD 10 /* answers without sense, when no number of attempts is set */
 #define RETRY_TELL_NS (30 * ZC_NS_PER_S) /* outages are told no more often than that */
 #define RETRY_ASKED_NS (5 * ZC_NS_PER_S) /* the most that a store's wish adds to a pause */
+#define RETRY_STALL_NS (60 * ZC_NS_PER_S) /* the default timeout */
 #define RETRY_PROBES 3
 #define RETRY_PROBE_NS (10 * ZC_NS_PER_S)         /* no probe begins after that */
 #define RETRY_PROBE_BUSY_NS (30 * ZC_NS_PER_S)    /* the same while the store throttles */
@@ -123,11 +124,20 @@ static struct retry_req *retry_req_of(struct zc_layer_req *base)
     return zc_container_of(base, struct retry_req, base);
 }
 
+static int64_t retry_stall_ns(const struct retry_req *req)
+{
+    const struct zc_req *o = req->base.outer;
+    int64_t ns = retry_of(&req->base)->cfg.deadline_ns;
+    if (ns == ZC_STALL_UNLIMITED && o->op >= ZC_OP_WRITES) /* an unmount may wait for a write */
+        ns = RETRY_STALL_NS;
+    return o->stall_ns ? o->stall_ns : ns;
+}
+
 static int64_t retry_give_up_ns(const struct retry_req *req)
 {
     const struct zc_req *o = req->base.outer;
     int64_t since = ZC_MAX(req->since_ns, atomic_load(&req->promoted_ns));
-    int64_t still = since + (o->stall_ns ? o->stall_ns : retry_of(&req->base)->cfg.deadline_ns);
+    int64_t still = since + retry_stall_ns(req);
     return o->deadline_ns ? ZC_MIN(o->deadline_ns, still) : still;
 }
 
@@ -246,6 +256,8 @@ static bool retry_again(struct retry_req *req, int err, int64_t *delay_ns)
     /* The first attempt may wait for its turn for long, as long as others get theirs. */
     if (req->rounds == 0)
         req->since_ns = ZC_MAX(req->since_ns, atomic_load(&req->base.in.begun_ns));
+    if (req->base.in.progress)
+        req->since_ns = ZC_MAX(req->since_ns, req->base.in.progress->last_ns);
     if (req->got > req->got_before) {
         req->attempts = req->odd = req->rounds = 0;
         req->since_ns = ZC_MAX(req->since_ns, req->moved_ns);
@@ -281,7 +293,9 @@ static void retry_tell(struct retry_req *req, int err, int64_t delay_ns)
     pthread_mutex_unlock(&r->layer.lock);
     if (!why->text[0])
         zc_error_set(why, err, "%s: %s", r->layer.be.url, strerror(-err));
-    if (tell)
+    if (tell && retry_stall_ns(req) == ZC_STALL_UNLIMITED && !req->base.outer->deadline_ns)
+        zc_warn("%s; it is tried again until the store responds", why->text);
+    else if (tell)
         zc_warn("%s; it is tried again, for %.0f s at the most while nothing comes", why->text,
                 (double)(retry_give_up_ns(req) - now) / ZC_NS_PER_S);
     else
@@ -476,7 +490,7 @@ int zc_retry_new(struct zc_backend *inner, struct zc_net *net, const struct zc_r
     int64_t base_ns = cfg->attempts ? ZC_NS_PER_S : 50 * ZC_NS_PER_MS;
     r->cfg.base_ns = cfg->base_ns ? cfg->base_ns : base_ns;
     r->cfg.cap_ns = cfg->cap_ns ? cfg->cap_ns : 5 * ZC_NS_PER_S;
-    r->cfg.deadline_ns = cfg->deadline_ns ? cfg->deadline_ns : 60 * ZC_NS_PER_S;
+    r->cfg.deadline_ns = cfg->deadline_ns ? ZC_MIN(cfg->deadline_ns, ZC_STALL_UNLIMITED) : RETRY_STALL_NS;
     *out = &r->layer.be;
     return 0;
 }

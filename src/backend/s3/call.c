@@ -164,6 +164,7 @@ void s3_call_start(struct s3_call *c)
         .headers = c->headers,
         .tls = &s->tls,
         .expect = c->expect,
+        .progress = c->req->progress,
         .stall_ns = call_stall_ns(c),
         .steady = !s3_call_writes(c),
         .deadline_ns = c->req->deadline_ns,

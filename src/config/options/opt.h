@@ -36,6 +36,8 @@ enum zc_opt_type {
 #define ZC_OPT_OBSOLETE 64u /* obsolete: accepted for compatibility and ignored */
 #define ZC_OPT_FUSE 128u    /* has no effect without a mount */
 
+#define ZC_OPT_ENDLESS 256u /* a duration that may also be "indefinite" (INT64_MAX) */
+
 struct zc_opt {
     const char *name; /* long name, without the dashes */
     char letter;      /* short name, or 0 */

@@ -82,15 +82,22 @@ static int value_choice(const struct zc_opt *o, const char *s, int *out)
 
 /* ------------------------------------------------------------------ numbers */
 
-static int value_ttl(const char *s, int64_t *out)
+static bool value_is_endless(const char *s)
 {
     static const char *const endless[] = {"indefinite", "infinite",  "infinity", "inf",
-                                          "forever",    "unlimited", "-1"};
+                                          "forever",    "unlimited"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(endless); i++) {
-        if (strcasecmp(s, endless[i]) == 0) {
-            *out = INT64_MAX;
-            return 0;
-        }
+        if (strcasecmp(s, endless[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
+static int value_ttl(const char *s, int64_t *out)
+{
+    if (value_is_endless(s) || strcmp(s, "-1") == 0) {
+        *out = INT64_MAX;
+        return 0;
     }
     if (strcasecmp(s, "minimal") == 0) {
         *out = 0;
@@ -175,12 +182,18 @@ static int value_number(const struct zc_opt *o, const char *s, uint64_t *out, st
     uint64_t v;
     const char *expected;
     int r;
+    if (o->flags & ZC_OPT_ENDLESS && value_is_endless(s)) {
+        *out = INT64_MAX;
+        return 0;
+    }
     if (o->type == ZC_OPT_SIZE) {
         r = zc_parse_size(s, &v);
         expected = "a size such as 512MiB or 100GiB";
     } else if (o->type == ZC_OPT_DURATION) {
         r = zc_parse_duration(s, (int64_t *)&v);
-        expected = "a time such as 30s, 5m or 2h, or a number of seconds";
+        expected = o->flags & ZC_OPT_ENDLESS
+                       ? "a time such as 30s, 5m or 2h, a number of seconds, or 'indefinite'"
+                       : "a time such as 30s, 5m or 2h, or a number of seconds";
     } else {
         r = zc_parse_uint(s, 0, UINT64_MAX, &v);
         expected = "a whole number";

@@ -16,6 +16,7 @@ struct stage_request {
     enum upload_outcome prior;       /* stage_base.outcome when the request was created */
     struct zc_staged *detached;      /* as in staged_commit */
     struct zc_publishing publishing; /* PUT, FINISH */
+    struct zc_progress progress;
     /* owned string that `req` points to: its path or its part list */
     char *text;
     char version[ZC_VERSION_MAX + 1]; /* storage for req.version */

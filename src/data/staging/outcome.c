@@ -88,6 +88,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     f->failures.count++;
     f->failures.last_err = err;
     f->failures.last_ns = zc_now_ns();
+    if (zc_error_is_retryable(err))
+        atomic_store(&f->source->uploads.outage_ns, f->failures.last_ns);
     free(f->error);
     f->error = strdup(why && why[0] ? why : strerror(-err));
     /* Few applications repeat a failed close, and none repeats a successful one. */
@@ -279,6 +281,12 @@ void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
     struct stage_upload *up = r->up;
     if (up)
         up->in_flight--;
+    if (err == 0 && r->req.op != ZC_OP_BEGIN && r->req.op != ZC_OP_ABORT) {
+        atomic_store(&f->source->uploads.progress_ns, zc_now_ns());
+        f->transport.parts_err = 0;
+    } else if (err < 0 && err != -ENOTSUP && err != -ECANCELED && up && up == f->upload) {
+        f->transport.parts_err = err;
+    }
     bool replaces = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_FINISH;
     bool refused = err == -EEXIST || err == -ESTALE; /* the write precondition failed */
     if (err < 0 && r->req.lost && (r->req.op == ZC_OP_APPEND || (replaces && !refused))) {

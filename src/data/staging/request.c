@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <string.h>
 
-#define COMMIT_STALL_NS (300 * ZC_NS_PER_S)
 #define COMMIT_ABORT_NS (10 * ZC_NS_PER_S) /* short, because an unmount waits for the ABORT */
 
 /* Returns what the upload preserves of the file that it replaces. */
@@ -28,16 +27,19 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
         free(take_text);
         return NULL;
     }
+    int64_t since = f->pause == PAUSE_COMMITTING ? f->transport.pause_call_ns : zc_now_ns();
     *r = (struct stage_request){
         .req = {.op = op,
                 .prio = zc_list_empty(&f->waiters) ? ZC_PRIO_AHEAD : ZC_PRIO_DEMAND,
-                .stall_ns = f->source->timeout_ns ? f->source->timeout_ns : COMMIT_STALL_NS,
+                .stall_ns = zc_stage_timeout_ns(f->source, since),
+.progress = &r->progress,
                 .path = up ? up->path : take_text,
                 .fd = f->commit.detached ? f->commit.detached->fd : f->fd,
                 .set = f->set,
                 .keep = request_keep(f),
                 .done = todo->done},
         .f = f,
+        .progress.source_ns = &f->source->uploads.progress_ns,
         .detached = file_borrow(f->commit.detached),
         .up = up,
         .prior = f->precondition.base.outcome,

@@ -385,10 +385,31 @@ int space_take(struct zc_staged *f, uint64_t bytes)
     return r;
 }
 
+/* Returns the error of a file that cannot grow because the store does not take its parts, or 0 if
+ * that is not the cause. */
+static int space_refused_by_store(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    int err = f->transport.parts_err;
+    if (!err && f->upload && f->upload->in_flight)
+        err = -ETIMEDOUT;
+    bool rejected = err == -EACCES || err == -ENOSPC || err == -EDQUOT || err == -EFBIG;
+    if (err && !f->space.refusal_logged)
+        zc_warn("%s: cannot grow: the cache is full, and the upload of its parts has failed: %s; "
+                "check the store%s",
+                f->path, strerror(-err), rejected ? "" : ", or raise --write-timeout");
+    f->space.refusal_logged |= err != 0;
+    pthread_mutex_unlock(&f->lock);
+    return !err || rejected ? err : -EIO;
+}
+
 int space_refused(struct zc_staged *f, uint64_t end)
 {
     struct zc_cache_stats st;
     char size[24], cache[24];
+    int r = space_refused_by_store(f);
+    if (r < 0)
+        return r;
     zc_cache_get_stats(f->stage->cfg.cache, &st);
     bool large = end > zc_cache_unretained_bytes(&st);
     pthread_mutex_lock(&f->lock);

@@ -33,7 +33,8 @@ int space_reserve_range(struct zc_staged *f, uint64_t off, uint64_t end, bool ma
 struct stage_hole space_hole_after(const struct zc_staged *f, uint64_t off, uint64_t end);
 /* How long a writer of the file waits for free space. */
 int64_t space_timeout_ns(const struct zc_staged *f);
-/* Logs, once per file, why the file cannot grow to `end`. Returns -ENOSPC or -EFBIG. */
+/* Logs, once per file, why the file cannot grow to `end`. Returns -ENOSPC, -EFBIG, or the error of
+ * the upload that should have freed space. */
 int space_refused(struct zc_staged *f, uint64_t end);
 /* Returns space that was reserved beyond the end of the file to the cache. */
 void space_release_surplus(struct zc_staged *f);

@@ -57,6 +57,11 @@ struct zc_stage_source {
     int64_t timeout_ns;        /* a commit fails after this long without progress; 0: 5 minutes */
     _Atomic unsigned requests; /* number of in-flight requests; maintained by this module */
     _Atomic enum zc_temporary_use temporary_use; /* maintained by this module */
+    struct { /* private to this module */
+        _Atomic int64_t progress_ns; /* when an upload last made progress */
+        _Atomic int64_t outage_ns;   /* when a commit last gave up on the store */
+        _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
+    } uploads;
 
     /* Callbacks that let the vfs update the names of staged files. */
     /* The file has been promoted to the cache as the version in `attr`, and accepts no more
@@ -78,6 +83,13 @@ struct zc_stage_config {
      * uploaded before zc_stage_unquiesce. */
     bool inherits;
 };
+
+/* Returns when an upload to the source last made progress, by zc_now_ns(), or 0. For a local
+ * directory, that is the first call after the progress. */
+int64_t zc_stage_progress_ns(struct zc_stage_source *src);
+/* Returns the stall timeout for the next request of a call that began at since_ns: the source's
+ * timeout, less the time that the call has waited in vain for commits that timed out. */
+int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t since_ns);
 
 int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out);
 /* Drains the stage for an unmount: uploads all unsent files, including those with temporary names
@@ -200,7 +212,7 @@ int zc_staged_fd(const struct zc_staged *f);
 void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns);
 uint64_t zc_staged_size(struct zc_staged *f);
 /* Reserves cache space for a file of `end` bytes, evicting cached objects if necessary. May wait
- * until uploads have freed space. Returns 0, -ENOSPC or -EFBIG. */
+ * until uploads have freed space. Returns 0, -ENOSPC, -EFBIG, or the error of its upload. */
 int zc_staged_reserve(struct zc_staged *f, uint64_t end);
 /* Prepares a write of [off, off + len) to the staging file: reserves space, and faults in the
  * non-resident spans that the range touches, which may wait for the store. So may a write over
@@ -298,6 +310,8 @@ bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to);
  * -ESTALE if the file has lost its name; the source has then been notified, and the file is not
  * paused. */
 void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user);
+/* Notes when the call began that has paused the file; see zc_stage_timeout_ns. */
+void zc_staged_paused_for(struct zc_staged *f, int64_t since_ns);
 /* Commits a paused file, which stays paused. If `to` is not NULL, the file is uploaded to that
  * path, and keeps the path on success. */
 struct zc_staged_to {

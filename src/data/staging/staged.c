@@ -610,6 +610,7 @@ void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user)
     zc_staged_ref(f); /* another thread may call fn, which may drop the caller's reference */
     pthread_mutex_lock(&f->lock);
     zc_list_push_back(&f->pausers, &w->link);
+    f->transport.pause_call_ns = zc_now_ns();
     pthread_mutex_unlock(&f->lock);
     commit_step(f);
     zc_staged_unref(f);

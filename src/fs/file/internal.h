@@ -355,8 +355,8 @@ enum resize_mode {
 };
 /* Changes the size of h->staged without blocking the calling thread. For `request`, see
  * zc_files_config.is_wanted. */
-void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request, zc_vfs_done_fn *fn,
-                   void *user);
+void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request,
+                   zc_vfs_done_fn *fn, void *user);
 
 /* inode.c */
 struct bucket *bucket_of(struct zc_files *fs, uint64_t node);

@@ -264,8 +264,8 @@ static void deferred_resize_run(struct zc_job *job, bool cancelled)
     d->fn(d->user, r);
 }
 
-void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request, zc_vfs_done_fn *fn,
-                   void *user)
+void staged_resize(struct handle *h, enum resize_mode mode, uint64_t size, const void *request,
+                   zc_vfs_done_fn *fn, void *user)
 {
     int r = staged_resize_now(h, mode, size, false);
     if (r != -EAGAIN) {

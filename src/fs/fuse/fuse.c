@@ -143,7 +143,7 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .pass = fuse_backing_open,
                                           .unpass = fuse_backing_close,
                                           .is_wanted = fuse_is_wanted,
-.user = f,
+                                          .user = f,
                                           .took = &f->took,
                                           .kept_files = f->cfg.kept_files,
                                           .direct_io = f->cfg.direct_io,

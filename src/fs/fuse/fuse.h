@@ -114,7 +114,8 @@ void zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
     S(reads, COUNTER, COUNT, "reads that the daemon served, which excludes passthrough reads")     \
     S(read_bytes, COUNTER, BYTES, "bytes that these reads returned")                               \
     S(written_bytes, COUNTER, BYTES, "bytes that applications wrote")                              \
-    S(interrupted, COUNTER, COUNT, "waiting requests that a signal, an exit or a stop ended early") \
+    S(interrupted, COUNTER, COUNT,                                                                 \
+      "waiting requests that a signal, an exit or a stop ended early")                             \
     S(hidden_closes, COUNTER, COUNT,                                                               \
       "closes of written files by processes that the daemon cannot inspect")
 struct zc_fuse_stats {

@@ -12,7 +12,7 @@ struct dir_handle {
     struct zc_list link; /* entry in a bucket of zc_fuse.dirs */
     uint64_t number;     /* the handle that the kernel uses; preserved across a handover */
     struct zc_dirh *dh;
-    atomic_uint refs; /* of the table, and of each readdir: an orphan outlives RELEASEDIR */
+    atomic_uint refs;  /* of the table, and of each readdir: an orphan outlives RELEASEDIR */
     _Atomic bool read; /* offset 0 has been read, so reading it again is a rewind */
 };
 

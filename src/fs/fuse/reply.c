@@ -77,7 +77,7 @@ static int reply_drop(fuse_req_t req)
     int reply_##name params                                                                        \
     {                                                                                              \
         struct zc_fuse *f = ops_self(req);                                                         \
-        int r = fuse_wait_end(f, req) ? fuse_reply_##name(__VA_ARGS__) : reply_drop(req); \
+        int r = fuse_wait_end(f, req) ? fuse_reply_##name(__VA_ARGS__) : reply_drop(req);          \
         atomic_fetch_sub(&f->in_flight, 1);                                                        \
         return r;                                                                                  \
     }

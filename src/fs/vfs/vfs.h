@@ -364,6 +364,8 @@ bool zc_vfs_expects_writer(struct zc_vfs *v, uint64_t node);
 bool zc_vfs_is_staged(struct zc_vfs *v, uint64_t node);
 /* Returns true if the file's source is writable. */
 bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node);
+/* Returns zc_stage_progress_ns for the source of a file or directory, or 0 if it is read-only. */
+int64_t zc_vfs_upload_progress_ns(struct zc_vfs *v, uint64_t node);
 
 /* Creates a file and opens it for writing; the inode is referenced as by a lookup. `flags` are
  * those of open(2). If the store already has the file, O_EXCL gives -EEXIST, and O_APPEND gives

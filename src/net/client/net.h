@@ -70,6 +70,7 @@ struct zc_http {
     size_t body_fills;
     int body_fd;
     uint64_t body_off;
+    struct zc_progress *progress; /* of the request body (base/progress.h); may be NULL */
     uint64_t expect; /* approximate size of the response body, only for sizing buffers; 0 = small */
     int64_t connect_timeout_ns; /* 0 = 10 s */
     /* Stall timeout: the request fails if it transfers no byte for this long. While it waits for a

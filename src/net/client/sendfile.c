@@ -10,6 +10,8 @@
  */
 #include "net/client/net_priv.h"
 
+#include "base/progress.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -55,6 +57,7 @@ void net_push(struct zc_http_priv *p, int fd)
         return;
     if (n > 0) {
         p->sent += (size_t)n;
+        zc_progress_note(req->progress, p->sent, p->loop->now_ns);
         p->progress_ns = p->loop->moved_ns = p->loop->now_ns;
         if (p->sent == req->body_len)
             curl_easy_setopt(p->easy->curl, CURLOPT_FORBID_REUSE, 0L);

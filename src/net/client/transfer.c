@@ -16,6 +16,7 @@
 #include "net/client/net_priv.h"
 
 #include "base/errtext.h"
+#include "base/progress.h"
 #include "net/client/url.h"
 
 #include <errno.h>
@@ -211,6 +212,7 @@ static size_t transfer_on_read(char *ptr, size_t size, size_t n, void *arg)
         memcpy(ptr, (const char *)p->req->body + p->sent, n);
     }
     p->sent += n;
+    zc_progress_note(p->req->progress, p->sent, p->loop->now_ns);
     transfer_moved(p);
     return n;
 }

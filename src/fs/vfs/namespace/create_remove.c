@@ -68,7 +68,7 @@ static void create_failed(struct edit *e, int err)
     }
     /* set before the answer, so that a handover waits for the removal */
     e->req.op = ZC_OP_REMOVE;
-    e->req.stall_ns = INT64_MAX / 4; /* never give up: no other party knows of the file */
+    e->req.stall_ns = ZC_STALL_UNLIMITED; /* never give up: no other party knows of the file */
     create_answer(e, err);
     e->answer = NULL;
     edit_submit(e, create_undone);

@@ -242,6 +242,8 @@ static void edit_paused(void *user, int err)
 {
     struct edit *e = user;
     e->pausing->paused = err == 0;
+    if (err == 0)
+        zc_staged_paused_for(e->pausing->f, e->since_ns);
     /* -ESTALE: the name refers to another file by now, so start again. */
     if (err == 0 || err == -ESTALE)
         edit_restart(e);
@@ -295,6 +297,8 @@ void edit_submit(struct edit *e, void (*done)(struct zc_req *, int))
     const char *to = e->req.op == ZC_OP_RENAME ? e->to_path : e->path;
     if (e->req.op == ZC_OP_RENAME || (e->req.op == ZC_OP_SET && e->req.kind == ZC_KIND_FILE))
         e->move = zc_fetch_move_begin(e->v->fetch, e->src->fetch, e->path, to);
+    if (e->req.stall_ns != ZC_STALL_UNLIMITED)
+        e->req.stall_ns = zc_stage_timeout_ns(&e->src->stage, e->since_ns);
     e->req.done = done;
     zc_backend_submit(e->src->cfg.be, &e->req);
 }

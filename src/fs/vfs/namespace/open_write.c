@@ -219,3 +219,19 @@ bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node)
         vfs_dir_unpin(v, d);
     return writable;
 }
+
+int64_t zc_vfs_upload_progress_ns(struct zc_vfs *v, uint64_t node)
+{
+    uint32_t index;
+    struct vfs_dir *d = vfs_dir_of_node(v, node);
+    if (!d && !(d = vfs_dir_containing(v, node, &index)))
+        return 0;
+    struct vfs_op op; /* keeps the source's backend from being freed */
+    int64_t ns = 0;
+    if (d->src && d->src->cfg.writable && vfs_op_begin(v, &op, d->src, NULL) == 0) {
+        ns = zc_stage_progress_ns(&d->src->stage);
+        vfs_op_end(v, &op);
+    }
+    vfs_dir_unpin(v, d);
+    return ns;
+}
