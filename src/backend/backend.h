@@ -350,7 +350,7 @@ struct zc_req {
     struct zc_latest *latest; /* PUT, APPEND; may be NULL */
 
     struct zc_publishing *publishing; /* PUT, FINISH; may be NULL */
-    struct zc_progress *progress; /* updated by networked stores as they send; may be NULL */
+    struct zc_progress *progress;     /* updated by networked stores as they send; may be NULL */
 
     /* ---- callbacks ---- */
     /* GET: receives the bytes in order, each exactly once even across retries. Returns 0, or a

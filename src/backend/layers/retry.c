@@ -35,8 +35,8 @@
 #include <string.h>
 
 #define RETRY_ODD 10 /* answers without sense, when no number of attempts is set */
-#define RETRY_TELL_NS (30 * ZC_NS_PER_S) /* outages are told no more often than that */
-#define RETRY_ASKED_NS (5 * ZC_NS_PER_S) /* the most that a store's wish adds to a pause */
+#define RETRY_TELL_NS (30 * ZC_NS_PER_S)  /* outages are told no more often than that */
+#define RETRY_ASKED_NS (5 * ZC_NS_PER_S)  /* the most that a store's wish adds to a pause */
 #define RETRY_STALL_NS (60 * ZC_NS_PER_S) /* the default timeout */
 #define RETRY_PROBES 3
 #define RETRY_PROBE_NS (10 * ZC_NS_PER_S)         /* no probe begins after that */
@@ -490,7 +490,8 @@ int zc_retry_new(struct zc_backend *inner, struct zc_net *net, const struct zc_r
     int64_t base_ns = cfg->attempts ? ZC_NS_PER_S : 50 * ZC_NS_PER_MS;
     r->cfg.base_ns = cfg->base_ns ? cfg->base_ns : base_ns;
     r->cfg.cap_ns = cfg->cap_ns ? cfg->cap_ns : 5 * ZC_NS_PER_S;
-    r->cfg.deadline_ns = cfg->deadline_ns ? ZC_MIN(cfg->deadline_ns, ZC_STALL_UNLIMITED) : RETRY_STALL_NS;
+    r->cfg.deadline_ns =
+        cfg->deadline_ns ? ZC_MIN(cfg->deadline_ns, ZC_STALL_UNLIMITED) : RETRY_STALL_NS;
     *out = &r->layer.be;
     return 0;
 }

@@ -163,8 +163,8 @@ static const struct zc_opt mount_rows[] = {
      64 * ZC_KIB, 0, .flags = ZC_OPT_SOURCE, .group = GROUP_TUNING},
     {"read-timeout", 0, ZC_OPT_DURATION, AT(read_timeout), "TIME",
      "How long a read may stall, retries included, before it fails with EIO, or 'indefinite' to "
-     "outlast any outage. Default: 60s.", SECOND,
-     86400 * SECOND, .flags = ZC_OPT_SOURCE | ZC_OPT_ENDLESS, .group = GROUP_TUNING},
+     "outlast any outage. Default: 60s.",
+     SECOND, 86400 * SECOND, .flags = ZC_OPT_SOURCE | ZC_OPT_ENDLESS, .group = GROUP_TUNING},
     {"writable", 0, ZC_OPT_FLAG, AT(writable), NULL,
      "Let programs write: close() returns when the store has the file. Default: read-only.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING, .brief = "Allow writes (default: read-only)"},

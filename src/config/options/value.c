@@ -84,8 +84,8 @@ static int value_choice(const struct zc_opt *o, const char *s, int *out)
 
 static bool value_is_endless(const char *s)
 {
-    static const char *const endless[] = {"indefinite", "infinite",  "infinity", "inf",
-                                          "forever",    "unlimited"};
+    static const char *const endless[] = {"indefinite", "infinite", "infinity",
+                                          "inf",        "forever",  "unlimited"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(endless); i++) {
         if (strcasecmp(s, endless[i]) == 0)
             return true;

@@ -188,8 +188,8 @@ struct staged_transport {
     struct zc_list abandoned_uploads; /* multipart uploads that still have to be aborted */
     struct zc_timed_wait parts_wait;  /* runs while a part waits for the limit on parts in flight */
     int64_t early_parts_ns;           /* no part is uploaded ahead of a commit before this time */
-    int64_t pause_call_ns; /* see zc_staged_paused_for */
-    int parts_err; /* why no part has been uploaded since the last one; or 0 */
+    int64_t pause_call_ns;            /* see zc_staged_paused_for */
+    int parts_err;                    /* why no part has been uploaded since the last one; or 0 */
     bool no_part_copy;                /* the store failed to copy parts from its version */
     bool no_multipart;                /* the store accepts this file only in a single PUT */
 };

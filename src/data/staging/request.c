@@ -32,7 +32,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
         .req = {.op = op,
                 .prio = zc_list_empty(&f->waiters) ? ZC_PRIO_AHEAD : ZC_PRIO_DEMAND,
                 .stall_ns = zc_stage_timeout_ns(f->source, since),
-.progress = &r->progress,
+                .progress = &r->progress,
                 .path = up ? up->path : take_text,
                 .fd = f->commit.detached ? f->commit.detached->fd : f->fd,
                 .set = f->set,

@@ -57,10 +57,10 @@ struct zc_stage_source {
     int64_t timeout_ns;        /* a commit fails after this long without progress; 0: 5 minutes */
     _Atomic unsigned requests; /* number of in-flight requests; maintained by this module */
     _Atomic enum zc_temporary_use temporary_use; /* maintained by this module */
-    struct { /* private to this module */
-        _Atomic int64_t progress_ns; /* when an upload last made progress */
-        _Atomic int64_t outage_ns;   /* when a commit last gave up on the store */
-        _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
+    struct {                                     /* private to this module */
+        _Atomic int64_t progress_ns;             /* when an upload last made progress */
+        _Atomic int64_t outage_ns;               /* when a commit last gave up on the store */
+        _Atomic uint64_t sent_bytes;             /* the backend's counter at the last poll */
     } uploads;
 
     /* Callbacks that let the vfs update the names of staged files. */

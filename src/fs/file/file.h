@@ -188,10 +188,24 @@ void zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool gr
 
 /* Uploads a file for close(2) or fsync(2); closing a read-only handle does nothing. With
    ZC_COMMIT_CLOSE the upload may be left to a later close, or the file may be quarantined because
-   its writer was killed: see last_close.c. If `by` is NULL, neither happens. If the caller is
-   killed while it waits, fn gets -EINTR and the upload continues. */
+   its writer was killed: see last_close.c. If `by` is NULL, neither happens. */
 void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
                     const struct zc_file_caller *by, zc_vfs_done_fn *fn, void *user);
+
+/* ------------------------------------------------------------------ waiting callers */
+
+enum zc_caller_state {
+    ZC_CALLER_HIDDEN, /* /proc does not show the thread */
+    ZC_CALLER_LIVE,
+    ZC_CALLER_INTERRUPTED, /* a SIGINT waits for its handler */
+    ZC_CALLER_EXITING,     /* normally, or for a reason that /proc does not show */
+    ZC_CALLER_DYING,       /* it has died, or a signal kills it when its call returns */
+};
+enum zc_caller_state zc_file_caller_state(struct zc_files *fs, pid_t thread);
+/* Whether the thread is known to wait in a system call that reads a file, and not in a page fault. */
+bool zc_file_caller_reads(pid_t thread);
+/* The process whose mapping is presumably written back through the handle, or 0. */
+pid_t zc_file_mapper(struct zc_files *fs, uint64_t handle);
 
 /* ------------------------------------------------------------------ attributes */
 

@@ -11,7 +11,7 @@
  *       process.c   inspection of callers through /proc
  *       last_close.c    last-close detection
  *       deferred.c  threads for operations that block
- *       killable.c  commits whose caller can be killed
+ *       caller.c    signals and exits of waiting callers
  *       write_commit.c    writes and commits of staged files
  *       open_write.c     opens for writing
  *       open.c      read-only opens, and release
@@ -66,6 +66,7 @@ struct handle {
     bool internal; /* opened with ZC_OPEN_INTERNAL */
     /* The process that opened it for writing; 0 if that is unknown or has closed the handle. */
     _Atomic pid_t opener;
+    pid_t mapper;         /* that process even after its close, since a mapping may remain; or 0 */
     _Atomic bool flushed; /* a descriptor of it has been closed, so there may be none left */
     /* Since the last commit, it has changed the file or was opened during a replacement. */
     _Atomic bool modifies;
@@ -162,15 +163,6 @@ struct deferred {
     bool stopped;
 };
 
-/* The callers that wait for a commit; see killable.c. */
-struct killable {
-    pthread_mutex_t lock; /* a leaf lock; protects `waiters` and `last_killed` */
-    struct zc_list waiters;
-    pid_t last_killed; /* the thread whose wait was last ended early */
-    struct zc_worker worker;
-    struct zc_job job;
-};
-
 struct zc_files {
     struct zc_files_config cfg;
     struct bucket {
@@ -198,7 +190,6 @@ struct zc_files {
     _Atomic uint64_t hidden_closes;
     _Atomic uint64_t last_direct_reader; /* a handle number; see handle_note_direct_read */
     struct deferred deferred;
-    struct killable killable;
     struct handles handles;
     struct access_log *log; /* NULL if there is no access log */
     struct maps maps;
@@ -315,17 +306,6 @@ enum process_state {
     PROCESS_KILLED,     /* by any other signal: SIGKILL, or a crash */
 };
 enum process_state process_state_of(pid_t thread);
-/* Whether a signal has terminated the thread, or will as soon as its system call returns. */
-bool process_is_dying(pid_t thread);
-
-/* killable.c */
-void killable_init(struct killable *k);
-/* Stops watching the callers. May be called again. */
-void killable_stop(struct killable *k);
-/* Like zc_staged_commit, but calls fn with -EINTR if `thread` is killed while it
- * waits. `thread` may be 0. */
-void killable_commit(struct zc_files *fs, struct zc_staged *f, enum zc_commit how, pid_t thread,
-                     zc_staged_fn *fn, void *user);
 
 /* last_close.c */
 /* Records who changes the file through this handle. */

@@ -21,7 +21,6 @@ int zc_files_new(const struct zc_files_config *cfg, struct zc_files **out)
     inodes_init(fs);
     maps_init(fs);
     deferred_init(&fs->deferred);
-    killable_init(&fs->killable);
     fs->dev_null = open("/dev/null", O_WRONLY | O_CLOEXEC);
     fs->proc_usable = process_proc_is_usable();
     zc_fetch_on_recall(cfg->fetch, inode_recall, fs);
@@ -38,7 +37,6 @@ static void files_skip_unregister(void *user, int backing)
 void zc_files_unmounted(struct zc_files *fs)
 {
     deferred_stop(&fs->deferred);
-    killable_stop(&fs->killable);
     maps_end(fs);
 }
 

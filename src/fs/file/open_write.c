@@ -31,7 +31,7 @@ static struct writer *writer_new(struct zc_files *fs, int flags, pid_t by, void 
     h->internal = flags & ZC_OPEN_INTERNAL;
     h->modifies = flags & O_TRUNC;
     h->bystander = true;
-    h->opener = process_of_thread(fs, by);
+    h->opener = h->mapper = process_of_thread(fs, by);
     c->h = h;
     c->flags = flags;
     c->thread = by;

@@ -214,16 +214,3 @@ enum process_state process_state_of(pid_t thread)
     unsigned long signal;
     return process_read_state(thread, &signal);
 }
-
-bool process_is_dying(pid_t thread)
-{
-    char name[40];
-    uint64_t pending;
-    unsigned long signal;
-    /* For any fatal signal without a core dump, the kernel makes SIGKILL pending in each thread. */
-    snprintf(name, sizeof(name), "/proc/%d/status", thread);
-    if (process_field(name, "\nSigPnd:", 16, &pending) && pending & 1U << (SIGKILL - 1))
-        return true;
-    process_read_state(thread, &signal);
-    return signal != 0;
-}

@@ -299,8 +299,7 @@ void zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool gr
 /* ------------------------------------------------------------------ commits */
 
 /* Handles fsync on a read-only descriptor, which commits the file as any other descriptor would. */
-static void reader_sync(struct zc_files *fs, uint64_t handle, pid_t thread, zc_vfs_done_fn *fn,
-                        void *user)
+static void reader_sync(struct zc_files *fs, uint64_t handle, zc_vfs_done_fn *fn, void *user)
 {
     struct handle *h = handle_get(fs, handle);
     struct zc_staged *f = h ? content_of(h) : NULL;
@@ -310,7 +309,7 @@ static void reader_sync(struct zc_files *fs, uint64_t handle, pid_t thread, zc_v
         fn(user, 0);
         return;
     }
-    killable_commit(fs, f, ZC_COMMIT_SYNC, thread, fn, user);
+    zc_staged_commit(f, ZC_COMMIT_SYNC, fn, user);
     zc_staged_unref(f);
 }
 
@@ -318,10 +317,9 @@ void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
                     const struct zc_file_caller *by, zc_vfs_done_fn *fn, void *user)
 {
     struct handle *h = staged_writer(fs, handle);
-    pid_t thread = by ? by->thread : 0;
     if (!h) {
         if (how == ZC_COMMIT_SYNC)
-            reader_sync(fs, handle, thread, fn, user);
+            reader_sync(fs, handle, fn, user);
         else
             fn(user, 0);
         return;
@@ -330,7 +328,7 @@ void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
         maps_collect(h);
     if (how != ZC_COMMIT_CLOSE || !by || by->replayed || last_close_should_commit(h, by)) {
         last_close_note_commit(h);
-        killable_commit(fs, h->staged, how, thread, fn, user);
+        zc_staged_commit(h->staged, how, fn, user);
     } else {
         fn(user, 0);
     }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Early replies, which fail a request before its operation has ended. Once the daemon has read a
- * request, the kernel keeps its caller until the reply, even after SIGKILL.
+ * request, the kernel keeps its caller until the reply, even after SIGKILL. A worker checks the
+ * waiting requests (waits.c), and answers those that callers.c selects.
  *
  * A stopping daemon may upload for minutes. Closing /dev/fuse would not free its callers, because a
  * keeper, a mount helper or a blocked notification keeps the device open. So it fails each request.
@@ -13,24 +14,37 @@
 #include <poll.h>
 
 #define EARLY_STOP_NS (5 * ZC_NS_PER_S) /* for calls in progress to get their real result */
+/* For a while after an early reply, the worker looks for the request that queued behind it. */
+#define EARLY_FOLLOW_NS (200 * ZC_NS_PER_MS)
+#define EARLY_FOLLOW_STEP_NS ZC_NS_PER_MS
 #define EARLY_REFUSE_NS (5 * ZC_NS_PER_MS)
 #define EARLY_REQUEST_BYTES (FUSE_REQUEST_MAX + 4 * ZC_KIB) /* the kernel rejects shorter reads */
 
-static void early_check_call(struct zc_fuse *f, const void *key, const struct fuse_call *c)
+static void early_check_call(struct zc_fuse *f, const void *key, const struct fuse_call *c,
+                             int64_t now)
 {
-    if (zc_now_ns() < atomic_load(&f->early.stop_ns) || !fuse_wait_orphan(f, key, c->unique))
+    bool stopped = now >= atomic_load(&f->early.stop_ns), dying = false;
+    if (!(stopped || fuse_caller_is_due(f, c, now, &dying)) || !fuse_wait_orphan(f, key, c->unique))
         return;
-    if (c->opcode == FUSE_WRITE)
+    /* A survivor may close the file with a gap. A dying writer has merely died before this write. */
+    if (c->opcode == FUSE_WRITE && !dying)
         zc_file_write_refused(f->files, c->handle, c->off, c->len);
     zc_stat_count(&f->stats.interrupted, 1);
-    reply_raw(f, c->unique, ENOTCONN);
+    /* Applications take EINTR from close(2) for success. */
+    int err = c->opcode == FUSE_FLUSH ? EIO : EINTR;
+    reply_raw(f, c->unique, stopped ? ENOTCONN : err);
+    f->early.replied_ns = now;
 }
 
 static void early_check(struct zc_job *job, bool ending)
 {
     struct zc_fuse *f = zc_container_of(job, struct zc_fuse, early.check);
-    if (!ending)
-        fuse_waits_check(f, zc_now_ns(), early_check_call);
+    int64_t now = zc_now_ns();
+    if (ending)
+        return;
+    fuse_waits_check(f, now, early_check_call);
+    if (now - f->early.replied_ns < EARLY_FOLLOW_NS)
+        zc_worker_post(&f->early.worker, job, zc_now_ns() + EARLY_FOLLOW_STEP_NS);
 }
 
 /* Fails one new request, and reschedules itself until the kernel ends the connection. */

@@ -149,8 +149,10 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .direct_io = f->cfg.direct_io,
                                           .access_log = f->cfg.access_log};
     f->mountpoint = strdup(f->cfg.mountpoint);
-    if (!f->mountpoint || fuse_loop_new(f, &f->loop) < 0 || zc_files_new(&files, &f->files) < 0 ||
-        fuse_args(f, &args) < 0 || (!f->cfg.record && fuse_dir_ids_new(f) < 0))
+    f->callers = fuse_callers_new();
+    if (!f->mountpoint || !f->callers || fuse_loop_new(f, &f->loop) < 0 ||
+        zc_files_new(&files, &f->files) < 0 || fuse_args(f, &args) < 0 ||
+        (!f->cfg.record && fuse_dir_ids_new(f) < 0))
         return zc_error_set(err, -ENOMEM, "out of memory");
     const struct fuse_lowlevel_ops ops = fuse_waits_init(f, &fuse_ops);
     f->se = fuse_session_new(&args, &ops, sizeof(ops), f);
@@ -177,6 +179,7 @@ void zc_fuse_free(struct zc_fuse *f)
     fuse_loop_free(f->loop);
     fuse_dir_ids_free(f);
     fuse_open_table_free(f);
+    free(f->callers);
     free(f->mountpoint);
     free(f);
 }

@@ -69,6 +69,7 @@ struct fuse_early {
     struct zc_worker worker;
     struct zc_job check, refuse;
     atomic_bool scheduled;   /* `check` has been posted */
+    int64_t replied_ns;      /* time of the last early reply; only for the worker */
     _Atomic int64_t stop_ns; /* from then on no request may wait, because the daemon stops */
 };
 
@@ -118,6 +119,7 @@ struct zc_fuse {
     struct fuse_pending_bucket pending[FUSE_PENDING_BUCKETS];
     struct fuse_orphans orphans;
     struct fuse_early early;
+    struct fuse_callers *callers;
     struct zc_file_latencies took;
     struct zc_fuse_stats stats; /* counters; zc_fuse_get_stats adds the other members */
 };

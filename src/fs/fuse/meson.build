@@ -1,4 +1,5 @@
 fuse_module_lib = static_library('zc_fuse',
+  'callers.c',
   'crash_recovery.c',
   'dir_ids.c',
   'early_reply.c',

@@ -32,7 +32,7 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
     conn->max_background = 16384;
     conn->congestion_threshold = 12288;
     conn->time_gran = 1;
-    conn->no_interrupt = 1; /* a read of a file is not interrupted */
+    conn->no_interrupt = 1; /* avoids libfuse's global lock; waits.c takes FUSE_INTERRUPT */
     /* Files in direct mode may be mapped, too: Linux 6.6. */
     zc_files_allow_direct_io(f->files, fuse_set_feature_flag(conn, FUSE_CAP_DIRECT_IO_ALLOW_MMAP));
     if (atomic_load(&f->can_pass)) {

@@ -39,6 +39,12 @@ static _Thread_local const struct fuse_buf *current_request;
 
 void fuse_request_dispatch(struct zc_fuse *f, const struct fuse_buf *buf)
 {
+    const struct fuse_in_header *in = buf->mem;
+    if (in->opcode == FUSE_INTERRUPT) {
+        const struct fuse_interrupt_in *args = (const void *)(in + 1);
+        fuse_callers_note_interrupt(f->callers, args->unique);
+        return;
+    }
     current_request = buf;
     fuse_session_process_buf(f->se, buf);
     current_request = NULL;
@@ -213,8 +219,8 @@ bool fuse_wait_orphan(struct zc_fuse *f, const void *key, uint64_t unique)
 
 /* Returns the key of a request whose check is due, and copies its description; or returns NULL.
  * Sets *any if a request waits in the bucket. */
-static const void *pending_next_due(struct fuse_pending_bucket *b, int64_t now, bool *any,
-                                    struct fuse_call *call)
+static const void *pending_next_due(struct zc_fuse *f, struct fuse_pending_bucket *b, int64_t now,
+                                    bool *any, struct fuse_call *call)
 {
     const void *key = NULL;
     pthread_mutex_lock(&b->lock);
@@ -225,6 +231,7 @@ static const void *pending_next_due(struct fuse_pending_bucket *b, int64_t now, 
         *any = true;
         if (w->check_ns <= now && w->call.since_ns <= now) {
             w->check_ns = now + FUSE_CHECK_NS / 2;
+            w->call.interrupted |= fuse_callers_was_interrupted(f->callers, w->call.unique);
             *call = w->call;
             key = p->key;
             break;
@@ -240,8 +247,8 @@ void fuse_waits_check(struct zc_fuse *f, int64_t now, fuse_check_fn *fn)
     bool any = false;
     atomic_store(&f->early.scheduled, false);
     for (size_t i = 0; i < FUSE_PENDING_BUCKETS; i++) {
-        for (const void *key; (key = pending_next_due(&f->pending[i], now, &any, &call));)
-            fn(f, key, &call);
+        for (const void *key; (key = pending_next_due(f, &f->pending[i], now, &any, &call));)
+            fn(f, key, &call, now);
     }
     if (any)
         waits_schedule_check(f);

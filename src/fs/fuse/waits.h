@@ -21,6 +21,7 @@ struct fuse_call {
     uint64_t owner;    /* identifies the caller's descriptor table */
     uint64_t off, len; /* of a write */
     bool pages;        /* it reads into or writes back the page cache */
+    bool interrupted;  /* the kernel has sent FUSE_INTERRUPT for it */
     int64_t since_ns;
 };
 
@@ -40,7 +41,8 @@ bool fuse_wait_is_orphan(struct zc_fuse *f, const void *key);
 bool fuse_wait_claim(struct zc_fuse *f, const void *key);
 /* Calls fn, without a lock, for each waiting request whose check is due at `now`. Schedules
  * zc_fuse.early.check again if any request waits. */
-typedef void fuse_check_fn(struct zc_fuse *f, const void *key, const struct fuse_call *call);
+typedef void fuse_check_fn(struct zc_fuse *f, const void *key, const struct fuse_call *call,
+                           int64_t now);
 void fuse_waits_check(struct zc_fuse *f, int64_t now, fuse_check_fn *fn);
 /* Makes the request an orphan. Returns true if it still waited; the caller must then reply. */
 bool fuse_wait_orphan(struct zc_fuse *f, const void *key, uint64_t unique);
@@ -55,6 +57,15 @@ bool fuse_orphan_changes(struct zc_fuse *f, uint64_t dir, const char *name);
 /* Like zc_vfs_lookup, but first waits for the orphans that change the name. */
 void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name,
                                zc_vfs_lookup_fn *fn, void *user);
+
+/* callers.c */
+struct fuse_callers *fuse_callers_new(void); /* free it with free() */
+/* Records a FUSE_INTERRUPT, which may overtake its request, until later ones displace it. */
+void fuse_callers_note_interrupt(struct fuse_callers *all, uint64_t unique);
+bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique);
+/* Returns true if the request is to get an early reply, and sets *dying if its caller will not see
+ * the error. Only for the worker of early_reply.c. */
+bool fuse_caller_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now, bool *dying);
 
 /* early_reply.c */
 void fuse_early_init(struct zc_fuse *f);

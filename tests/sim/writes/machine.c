@@ -74,8 +74,6 @@ ssize_t __wrap_pwrite64(int fd, const void *p, size_t n, off64_t off)
 
 bool __wrap_zc_worker_post(struct zc_worker *w, struct zc_job *job, int64_t at_ns)
 {
-    if (strcmp(w->name, "zc-killable") == 0)
-        return true;
     if (strcmp(w->name, "zc-stage") != 0)
         return __real_zc_worker_post(w, job, at_ns);
     if (worker_stopped)

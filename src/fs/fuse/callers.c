@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The policy that decides which waiting callers get an early reply.
+ *
+ * FUSE_INTERRUPT is sent once, for the first signal of any kind, and never for the closes of an
+ * exiting process. So the policy polls /proc, and uses that message only for invisible callers.
+ *
+ * Waits come in chains: an exiting process closes its files one by one, and the processes of a job
+ * queue for one directory lock in the kernel. A request that closely follows an early reply
+ * therefore inherits the time that its predecessor has waited.
+ */
+#include "fs/fuse/waits.h"
+
+#include <linux/fuse.h>
+
+/* Even a dying caller waits this long, so that its parent normally finds the call completed. */
+#define CALLERS_GRACE_NS (5 * ZC_NS_PER_S)
+/* The time without progress after which a caller that may or may not have been killed is freed. */
+#define CALLERS_STALL_NS (8 * ZC_NS_PER_S)
+#define CALLERS_CHAIN_NS (2 * ZC_NS_PER_S) /* the longest gap within a chain */
+#define CALLERS_SLOTS 4093
+
+/* A chain of waits with the same thread, inode, handle or descriptor table. */
+struct chain {
+    uint64_t id;
+    int64_t since_ns, last_ns;
+};
+
+/* Direct-mapped tables, in which a collision can only prolong a wait. */
+struct fuse_callers {
+    _Atomic uint64_t interrupts[CALLERS_SLOTS]; /* IDs of recently interrupted requests */
+    struct inspection {
+        pid_t thread;
+        enum zc_caller_state state;
+        int64_t at_ns;
+    } inspections[CALLERS_SLOTS];
+    struct chain threads[CALLERS_SLOTS], nodes[CALLERS_SLOTS];
+    struct chain handles[CALLERS_SLOTS], owners[CALLERS_SLOTS]; /* of invisible callers */
+    int64_t death_ns; /* when a dying caller was last freed */
+};
+
+struct fuse_callers *fuse_callers_new(void)
+{
+    return calloc(1, sizeof(struct fuse_callers));
+}
+
+void fuse_callers_note_interrupt(struct fuse_callers *all, uint64_t unique)
+{
+    atomic_store(&all->interrupts[unique % CALLERS_SLOTS], unique);
+}
+
+bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique)
+{
+    return atomic_load(&all->interrupts[unique % CALLERS_SLOTS]) == unique;
+}
+
+/* Returns the start of the chain that a wait since `since` continues, or else `since`. */
+static int64_t chain_start(const struct chain *table, uint64_t id, int64_t since)
+{
+    const struct chain *c = &table[id % CALLERS_SLOTS];
+    bool continues = id && c->id == id && since - c->last_ns < CALLERS_CHAIN_NS;
+    return continues ? ZC_MIN(c->since_ns, since) : since;
+}
+
+static void chain_extend(struct chain *table, uint64_t id, int64_t since, int64_t now)
+{
+    table[id % CALLERS_SLOTS] = (struct chain){id, since, now};
+}
+
+/* Reads /proc once per round of checks, however many read-ahead requests the thread has. */
+static enum zc_caller_state caller_state(struct zc_fuse *f, pid_t thread, int64_t now)
+{
+    struct inspection *i = &f->callers->inspections[(unsigned)thread % CALLERS_SLOTS];
+    if (i->thread != thread || i->at_ns != now)
+        *i = (struct inspection){thread, zc_file_caller_state(f->files, thread), now};
+    return i->state;
+}
+
+static bool call_may_await_uploads(const struct fuse_call *c)
+{
+    switch (c->opcode) {
+    case FUSE_LOOKUP:
+    case FUSE_GETATTR:
+    case FUSE_OPENDIR:
+    case FUSE_READDIR:
+    case FUSE_READDIRPLUS:
+    case FUSE_READLINK:
+    case FUSE_OPEN:
+    case FUSE_READ:
+        return false;
+    default:
+        return c->node != 0;
+    }
+}
+
+/* Returns true, and extends the call's chains, if it has made no progress for `limit`. */
+static bool call_has_stalled(struct zc_fuse *f, const struct fuse_call *c, int64_t since,
+                             int64_t limit, int64_t now)
+{
+    struct fuse_callers *all = f->callers;
+    since = chain_start(all->threads, (uint64_t)c->thread, since);
+    since = chain_start(all->nodes, c->node, since);
+    int64_t progress = call_may_await_uploads(c) ? zc_vfs_upload_progress_ns(f->vfs, c->node) : 0;
+    if (now - ZC_MAX(since, progress) < limit)
+        return false;
+    chain_extend(all->threads, (uint64_t)c->thread, since, now);
+    chain_extend(all->nodes, c->node, since, now);
+    return true;
+}
+
+/* All calls of a dying thread share one grace period, and so do all threads of a killed job. */
+static bool dying_is_due(struct fuse_callers *all, const struct fuse_call *c, int64_t now)
+{
+    int64_t since = chain_start(all->threads, (uint64_t)c->thread, c->since_ns);
+    chain_extend(all->threads, (uint64_t)c->thread, since, now);
+    if (now - since < CALLERS_GRACE_NS && now - all->death_ns >= CALLERS_CHAIN_NS)
+        return false;
+    all->death_ns = now;
+    return true;
+}
+
+/* Any signal may have killed an invisible caller, which then closes its files. */
+static bool hidden_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now)
+{
+    struct fuse_callers *all = f->callers;
+    int64_t since = c->since_ns;
+    if (c->opcode == FUSE_FLUSH)
+        since = chain_start(all->owners, c->owner, chain_start(all->handles, c->handle, since));
+    bool signalled = c->interrupted || since < c->since_ns;
+    if (!signalled || !call_has_stalled(f, c, since, CALLERS_STALL_NS, now))
+        return false;
+    chain_extend(all->handles, c->handle, since, now);
+    chain_extend(all->owners, c->owner, since, now);
+    return true;
+}
+
+bool fuse_caller_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now, bool *dying)
+{
+    /* Writeback names no caller, but the exit of a process with dirty mappings waits for it. */
+    if (c->opcode == FUSE_WRITE && c->pages)
+        return caller_state(f, zc_file_mapper(f->files, c->handle), now) == ZC_CALLER_DYING &&
+               call_has_stalled(f, c, c->since_ns, CALLERS_GRACE_NS, now);
+    /* A failed read of pages raises SIGBUS in a page fault, which a survivor must not get. */
+    switch (caller_state(f, c->thread, now)) {
+    case ZC_CALLER_DYING:
+        *dying = true;
+        return dying_is_due(f->callers, c, now);
+    case ZC_CALLER_EXITING: /* the kernel discards a SIGKILL for an exiting process */
+        return c->opcode != FUSE_WRITE &&
+               call_has_stalled(f, c, c->since_ns, CALLERS_STALL_NS, now);
+    case ZC_CALLER_INTERRUPTED:
+        return (!c->pages || zc_file_caller_reads(c->thread)) &&
+               call_has_stalled(f, c, c->since_ns, CALLERS_GRACE_NS, now);
+    case ZC_CALLER_HIDDEN:
+        return !c->pages && hidden_is_due(f, c, now);
+    case ZC_CALLER_LIVE:
+        break;
+    }
+    return false;
+}
