@@ -288,7 +288,8 @@ static void *server_blocking_main(void *arg)
     q->may_block = true;
     q->blocking_handler(s->cfg.user, q);
     q->answered = ends || q->response;
-    q->may_block = ends;
+    if (!ends) /* a thread that the last handler has started may still read the flag */
+        q->may_block = false;
     zc_server_resume(q);
     server_blocking_leave(s, stores);
     return NULL;
