@@ -100,10 +100,9 @@ void zc_frontend_get_stats(struct zc_daemon *d, struct zc_fuse_stats *out)
                                       .read_took = &d->server->latencies.read};
 }
 
-void zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns)
+bool zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns)
 {
-    if (d->fuse)
-        zc_fuse_wait_for_invalidations(d->fuse, wait_ns);
+    return !d->fuse || zc_fuse_wait_for_invalidations(d->fuse, wait_ns);
 }
 
 void zc_frontend_stop(struct zc_daemon *d)

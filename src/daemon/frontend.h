@@ -19,7 +19,7 @@ struct zc_files *zc_frontend_files(struct zc_daemon *d);
 void zc_frontend_get_stats(struct zc_daemon *d, struct zc_fuse_stats *out);
 
 /* These do nothing if the front end has not started. */
-void zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns);
+bool zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns);
 void zc_frontend_stop(struct zc_daemon *d);
 void zc_frontend_free(struct zc_daemon *d);
 

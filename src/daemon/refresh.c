@@ -108,9 +108,7 @@ static void refresh_relist(struct refresh *x)
         if (zc_vfs_relist(d->vfs, &scope, &err) < 0)
             refresh_note(x, &err);
     }
-    int64_t deadline = zc_now_ns() + REFRESH_KERNEL_NS;
-    zc_frontend_wait_for_invalidations(d, REFRESH_KERNEL_NS);
-    if (zc_now_ns() >= deadline)
+    if (!zc_frontend_wait_for_invalidations(d, REFRESH_KERNEL_NS))
         zc_error_set(&err, -ETIMEDOUT,
                      "the kernel still has old names, because a call in progress locks their "
                      "directory: try again");

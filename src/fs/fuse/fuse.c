@@ -234,6 +234,7 @@ static void fuse_shutdown(struct zc_fuse *f)
 {
     zc_vfs_shutdown(f->vfs);
     zc_worker_end(&f->expire.worker);
+    zc_worker_end(&f->expire.sweeper);
 }
 
 void zc_fuse_exit(struct zc_fuse *f)

@@ -103,8 +103,8 @@ void zc_fuse_free(struct zc_fuse *f);
 /* Waits until all invalidations queued by the vfs (zc_vfs_invalidate) have been sent to the kernel,
  * but at most 300 ms or `wait_ns`, whichever is longer. While this mount is changing a name, the
  * wait ends after `wait_ns`: that operation holds a directory lock that the kernel may need, and may
- * itself be waiting for the caller. */
-void zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
+ * itself be waiting for the caller. Returns true if all were sent. */
+bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
 
 #define ZC_FUSE_STATS(S)                                                                           \
     S(opens, COUNTER, COUNT, "files that applications opened")                                     \

@@ -41,13 +41,14 @@ struct fuse_pipes {
  * after the unmount. */
 struct fuse_notifier {
     struct zc_worker worker;
+    struct zc_worker sweeper; /* runs `sweep`, so that single names do not wait behind millions */
+    struct zc_job sweep;
     pthread_mutex_t lock; /* a leaf lock; protects the members below */
     pthread_cond_t idle;  /* `sending` has become 0 */
     struct zc_list unsent;
     struct zc_list held; /* the unsent notifications that wait until `closed` is cleared */
-    unsigned n_unsent;
-    unsigned sending; /* threads that are notifying the kernel */
-    bool closed;      /* no further thread may do so */
+    unsigned sending;    /* threads that are notifying the kernel */
+    bool closed;         /* no further thread may do so */
 };
 
 /* A bucket of the hash table of unanswered requests (waits.c). */

@@ -4,12 +4,14 @@
  *
  * A notification can block. Invalidating an entry locks its directory, in which a lookup may be in
  * flight, and invalidating a page waits for a read in flight. Threads that serve requests therefore
- * queue their notifications for a worker.
+ * queue their notifications for a worker. The queue has no limit, because large invalidations
+ * bypass it: a second worker takes their names from the directory cache (zc_vfs_sweep_next).
  *
  * Such a notification may wait for a request that only the next daemon will answer, which would
  * keep this one from exiting. All of them pass one gate, which a handover closes while requests are
  * still served. Those that find it closed are part of the state, and the next daemon sends them.
  */
+#include "base/log.h"
 #include "base/thread.h"
 #include "fs/fuse/internal.h"
 
@@ -17,8 +19,7 @@
 #include <string.h>
 #include <sys/uio.h>
 
-#define NOTIFY_PRUNE 9          /* FUSE_NOTIFY_PRUNE of linux/fuse.h */
-#define EXPIRE_QUEUE_MAX 65536u /* queue limit; beyond it, entries expire only by their timeout */
+#define NOTIFY_PRUNE 9 /* FUSE_NOTIFY_PRUNE of linux/fuse.h */
 /* Long enough for a lookup in the store or a busy scheduler, and shorter than the time that another
  * node waits for its notice to be acknowledged. */
 #define EXPIRE_WAIT_NS (300 * ZC_NS_PER_MS)
@@ -34,6 +35,8 @@ struct fuse_notice {
     bool dir_there; /* the entry is an existing directory */
     char name[];
 };
+
+static void sweep_run(struct zc_job *job, bool ending);
 
 /* ------------------------------------------------------------------ the gate */
 
@@ -61,6 +64,8 @@ static void gate_leave(struct fuse_notifier *by)
 void fuse_notifier_init(struct fuse_notifier *by)
 {
     zc_worker_init(&by->worker, "zc-expire");
+    zc_worker_init(&by->sweeper, "zc-dentries");
+    by->sweep = (struct zc_job){.run = sweep_run};
     pthread_mutex_init(&by->lock, NULL);
     zc_cond_init(&by->idle);
     zc_list_init(&by->unsent);
@@ -70,6 +75,7 @@ void fuse_notifier_init(struct fuse_notifier *by)
 void fuse_notifier_free(struct fuse_notifier *by)
 {
     zc_worker_free(&by->worker);
+    zc_worker_free(&by->sweeper);
     zc_list_drain (struct fuse_notice, n, &by->unsent, link)
         free(n);
     pthread_cond_destroy(&by->idle);
@@ -96,6 +102,7 @@ void fuse_notifier_resume(struct fuse_notifier *by)
     pthread_mutex_unlock(&by->lock);
     zc_list_drain (struct fuse_notice, n, &held, held_link)
         zc_worker_post(&by->worker, &n->job, 0);
+    zc_worker_post(&by->sweeper, &by->sweep, 0);
 }
 
 /* ------------------------------------------------------------------ invalidation */
@@ -105,12 +112,24 @@ void fuse_notifier_resume(struct fuse_notifier *by)
  * top of it then survive, whereas dropping an entry detaches such mounts, as does
  * FUSE_NOTIFY_INC_EPOCH. Kernels before 6.2 can only drop entries, which is done unless the entry
  * is an existing directory. */
-static void expire_name(const struct fuse_notice *n)
+static void expire_name(struct zc_fuse *f, uint64_t node, const char *name, bool dir_there)
 {
-    size_t len = strlen(n->name);
-    uint64_t dir = fuse_dir_node_id(n->f, n->node, NULL);
-    if (fuse_lowlevel_notify_expire_entry(n->f->se, dir, n->name, len) == -ENOSYS && !n->dir_there)
-        fuse_lowlevel_notify_inval_entry(n->f->se, dir, n->name, len);
+    size_t len = strlen(name);
+    uint64_t dir = fuse_dir_node_id(f, node, NULL);
+    if (fuse_lowlevel_notify_expire_entry(f->se, dir, name, len) == -ENOSYS && !dir_there)
+        fuse_lowlevel_notify_inval_entry(f->se, dir, name, len);
+}
+
+static void sweep_run(struct zc_job *job, bool ending)
+{
+    struct zc_fuse *f = zc_container_of(job, struct zc_fuse, expire.sweep);
+    struct zc_vfs_dentry e;
+    uint32_t cursor = 0;
+    for (bool more = !ending; more && gate_enter(&f->expire, NULL); gate_leave(&f->expire)) {
+        more = zc_vfs_sweep_next(f->vfs, &cursor, &e);
+        if (more)
+            expire_name(f, e.dir, e.name, e.dir_there);
+    }
 }
 
 static void notice_run(struct zc_job *job, bool ending)
@@ -120,46 +139,46 @@ static void notice_run(struct zc_job *job, bool ending)
     if (ending || !gate_enter(by, n))
         return;
     if (n->name[0])
-        expire_name(n);
+        expire_name(n->f, n->node, n->name, n->dir_there);
     else
         fuse_lowlevel_notify_inval_inode(n->f->se, fuse_node_id(n->f, n->node), (off_t)n->off, 0);
     pthread_mutex_lock(&by->lock);
     zc_list_del(&n->link);
-    by->n_unsent--;
     pthread_mutex_unlock(&by->lock);
     gate_leave(by);
     free(n);
 }
 
-/* Queues a copy of the notice with `name` appended, unless the queue is full. */
+/* Queues a copy of the notice with `name` appended. */
 static void notice_add(const struct fuse_notice *notice, const char *name)
 {
     struct fuse_notifier *by = &notice->f->expire;
     size_t size = strlen(name) + 1;
     struct fuse_notice *n = malloc(sizeof(*n) + size);
-    if (!n)
+    if (!n) {
+        zc_warn("out of memory: a changed file may appear unchanged until --metadata-ttl expires");
         return;
+    }
     *n = *notice;
     n->job.run = notice_run;
     memcpy(n->name, name, size);
     pthread_mutex_lock(&by->lock);
-    bool fits = by->n_unsent < EXPIRE_QUEUE_MAX, open = !by->closed;
-    if (fits) {
-        zc_list_push_back(&by->unsent, &n->link);
-        by->n_unsent++;
-    }
-    if (fits && !open)
+    bool open = !by->closed;
+    zc_list_push_back(&by->unsent, &n->link);
+    if (!open)
         zc_list_push_back(&by->held, &n->held_link);
     pthread_mutex_unlock(&by->lock);
-    if (!fits)
-        free(n);
-    else if (open) /* if the worker has ended, fuse_notifier_free frees the notice */
+    if (open) /* if the worker has ended, fuse_notifier_free frees the notice */
         zc_worker_post(&by->worker, &n->job, 0);
 }
 
 void fuse_expire_name(void *user, uint64_t dir, const char *name, bool dir_there)
 {
-    notice_add(&(struct fuse_notice){.f = user, .node = dir, .dir_there = dir_there}, name);
+    struct zc_fuse *f = user;
+    if (name)
+        notice_add(&(struct fuse_notice){.f = f, .node = dir, .dir_there = dir_there}, name);
+    else
+        zc_worker_post(&f->expire.sweeper, &f->expire.sweep, 0);
 }
 
 void fuse_expire_pages(struct zc_fuse *f, uint64_t node, uint64_t from)
@@ -177,6 +196,9 @@ static void notice_state(struct zc_state *s, struct fuse_notice *n, char *name, 
 
 void fuse_notices_state(struct zc_fuse *f, struct zc_state *s)
 {
+    struct zc_vfs_dentry e;
+    for (uint32_t cursor = 0; !s->loads && zc_vfs_sweep_next(f->vfs, &cursor, &e);)
+        fuse_expire_name(f, e.dir, e.name, e.dir_there);
     pthread_mutex_lock(&f->expire.lock);
     zc_list_each (struct fuse_notice, n, &f->expire.unsent, link) {
         if (s->loads || !zc_state_enter(s, "invalidation"))
@@ -194,14 +216,20 @@ void fuse_notices_state(struct zc_fuse *f, struct zc_state *s)
     }
 }
 
-void zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns)
+bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns)
 {
+    struct fuse_notifier *by = &f->expire;
     int64_t now = zc_now_ns(), end = now + EXPIRE_WAIT_NS;
-    while (!zc_worker_flush(&f->expire.worker, now + wait_ns)) {
+    while (!zc_worker_flush(&by->worker, now + wait_ns) ||
+           !zc_worker_flush(&by->sweeper, now + wait_ns)) {
         now = zc_now_ns();
         if (now >= end || zc_vfs_is_changing_names(f->vfs))
-            return;
+            return false;
     }
+    pthread_mutex_lock(&by->lock);
+    bool sent = !by->closed;
+    pthread_mutex_unlock(&by->lock);
+    return sent;
 }
 
 /* ------------------------------------------------------------------ inode eviction */

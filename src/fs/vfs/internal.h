@@ -190,6 +190,9 @@ struct vfs_dir {
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
+    struct vfs_sweep *sweep;              /* the last dentry sweep, or NULL */
+    _Atomic int64_t check_opens_until_ns; /* for vfs_open_needs_lookup; 0 without a sweep */
+
     struct vfs_hidden_name *hidden; /* names that are unlinked here, but not yet in the store */
 };
 
@@ -254,8 +257,6 @@ struct zc_vfs {
     /* Time of the last remote change of each path, indexed by the path's hash. A local change of
      * the same path that was in flight at that time may be the older of the two. */
     _Atomic int64_t remote_changes[VFS_REMOTE_CHANGE_SLOTS + 1];
-    _Atomic int64_t
-        source_invalidated_ns; /* when a whole source was last invalidated, as after a handover */
     _Atomic bool open_retry_reserved;
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */
@@ -625,7 +626,7 @@ void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, boo
 /* Invalidates the kernel's entries for the deleted and replaced names of d. Without locks. */
 void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if an open must fail with ESTALE, so that the kernel looks the name up again,
- * because the entry was invalidated by a handover. Without locks. */
+ * because its dentry is outdated (dentry_sweep.h). Without locks. */
 bool vfs_open_needs_lookup(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 
 /* promotion_wait.c: calls fn, possibly during the call, once no staged file hides a remote change

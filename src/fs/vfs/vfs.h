@@ -270,13 +270,22 @@ bool zc_vfs_invalidate_aliases(struct zc_vfs_source *s, const char *path, bool t
 bool zc_vfs_run_for_aliases(struct zc_vfs *v, struct zc_job *job);
 /* Callback that invalidates the kernel's cached entry for a name. It runs under locks, so it must
  * not block or call the vfs. dir_there: the name is a directory, and may be the working directory
- * of a process. It is not called after zc_vfs_shutdown has returned. */
+ * of a process. A NULL name asks for a pass of zc_vfs_sweep_next. It is not called after
+ * zc_vfs_shutdown has returned. */
 typedef void zc_vfs_invalidate_dentry_fn(void *user, uint64_t dir, const char *name,
                                          bool dir_there);
 void zc_vfs_on_invalidate_dentry(struct zc_vfs *v, zc_vfs_invalidate_dentry_fn *fn, void *user);
 /* Invalidates the kernel's entry for a name that was changed without the kernel's knowledge, for
  * example by a gateway. */
 void zc_vfs_invalidate_dentry(struct zc_vfs *v, uint64_t parent, const char *name, bool dir_there);
+struct zc_vfs_dentry {
+    uint64_t dir;
+    bool dir_there;
+    char name[ZC_NAME_BYTES];
+};
+/* Takes the next of the kernel's entries that large invalidations have left to the caller, or
+ * returns false at the end of the pass. *cursor starts at 0. One thread at a time may call it. */
+bool zc_vfs_sweep_next(struct zc_vfs *v, uint32_t *cursor, struct zc_vfs_dentry *out);
 /* Returns the name and kind of an inode. 0 or -ESTALE. */
 int zc_vfs_name(struct zc_vfs *v, uint64_t node, char name[ZC_NAME_BYTES], enum zc_kind *kind);
 

@@ -11,7 +11,9 @@
  * index + 1, and the remaining bits hold a part of the name's hash, which avoids most string
  * comparisons.
  */
+#include "fs/vfs/metadata/dentry_sweep.h"
 #include "fs/vfs/metadata/symlink_names.h"
+#include "base/log.h"
 #include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/version_codec.h"
@@ -452,7 +454,7 @@ void vfs_table_free(struct vfs_dir *d)
 
 /* Returns the value of vfs_entry.owner for these attributes, and adds them to v->owners if they are
  * new. `was` is the previous value (0 for a new entry). Its flags are kept, and so is its index if
- * memory is short or v->owners is full. If the store reports no mode, the previous one stays. */
+ * memory is short. If the store reports no mode, the previous one stays. */
 static uint16_t dir_owner(struct zc_vfs *v, const struct vfs_dir *d, const struct zc_attr *a,
                           uint32_t was)
 {
@@ -468,9 +470,18 @@ static uint16_t dir_owner(struct zc_vfs *v, const struct vfs_dir *d, const struc
         if (memcmp(&v->owners[i], &o, sizeof(o)) == 0)
             break;
     }
-    if (i == UINT32_MAX) {
-        struct vfs_owner *p =
-            v->owners_n < OWNERS_MAX ? realloc(v->owners, (v->owners_n + 1) * sizeof(*p)) : NULL;
+    /* The last slot is for all that do not fit. Default permissions could expose a private file. */
+    if (i == UINT32_MAX && v->owners_n == OWNERS_MAX - 1) {
+        o = (struct vfs_owner){.mode = 0700, .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET};
+        zc_warn("the mount has %u combinations of owner, group and mode, which is the limit: files "
+                "with further ones get the mount's owner and mode 0700; mount fewer directories",
+                v->owners_n);
+    }
+    if (i == UINT32_MAX && v->owners_n >= OWNERS_MAX) {
+        /* A table from an earlier release has a real owner in that slot. */
+        i = v->owners[OWNERS_MAX - 1].uid == ZC_ID_UNSET ? OWNERS_MAX - 1 : now;
+    } else if (i == UINT32_MAX) {
+        struct vfs_owner *p = realloc(v->owners, (v->owners_n + 1) * sizeof(*p));
         if (p) {
             v->owners = p;
             v->owners[v->owners_n] = o;
@@ -822,6 +833,7 @@ void vfs_entry_ref_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, str
 {
     /* Count the reference first: from then on the inode number cannot change. */
     d->entries[index].flags |= VFS_KERNEL_REF;
+    vfs_sweep_note_lookup(d, index);
     if (!vfs_moved_ref(v, vfs_node(d->id, index)))
         atomic_fetch_add(&d->krefs, 1);
     vfs_entry_node(v, d, index, out);

@@ -4,6 +4,7 @@
  * name may still refer to the same file, but both the entry and the directory's listing lose their
  * validity. The kernel's entry is invalidated too, so the next lookup queries the store.
  */
+#include "fs/vfs/metadata/dentry_sweep.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/symlink_names.h"
 
@@ -12,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define HANDOVER_GRACE_NS ZC_NS_PER_S
+#define QUEUED_NAMES_MAX 4096 /* per invalidation; the dentry sweep covers further names */
 
 /* Returns the slot that holds the time of the last remote change of a path with this hash. A NULL
  * path selects the slot for notices that name only a directory. */
@@ -69,29 +70,6 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
     invalidate_listing(d);
 }
 
-/* A request that waited during a handover may refer to an entry that another node has changed in
- * the meantime, so the new daemon invalidates all names. For a short time, an open of such an entry
- * then fails with ESTALE to make the kernel repeat the lookup. That happens only if the kernel's
- * one retry is not needed otherwise, because the application would see a second ESTALE. */
-bool vfs_open_needs_lookup(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
-{
-    int64_t source_invalidated_ns = atomic_load(&v->source_invalidated_ns);
-    if (zc_now_ns() - source_invalidated_ns > HANDOVER_GRACE_NS || v->open_retry_reserved)
-        return false;
-    pthread_mutex_lock(&d->lock);
-    const struct vfs_entry *e = index < d->n ? &d->entries[index] : NULL;
-    zc_autofree char *path =
-        e && !e->checked_s && !vfs_fresh(v, d, 0) ? vfs_entry_path(d, vfs_entry_text(d, e)) : NULL;
-    pthread_mutex_unlock(&d->lock);
-    return path && atomic_load(remote_change_time(v, path)) <= source_invalidated_ns &&
-           atomic_load(remote_change_time(v, NULL)) <= source_invalidated_ns;
-}
-
-void zc_vfs_reserve_open_retry(struct zc_vfs *v)
-{
-    v->open_retry_reserved = true;
-}
-
 static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name)
 {
     pthread_mutex_lock(&d->lock);
@@ -103,19 +81,39 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
     pthread_mutex_unlock(&d->lock);
 }
 
-static void invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool spare_staged)
+/* Queues the kernel's entries by name if they fit into *budget. Returns true if they were left to
+ * the sweep. A refresh spares staged files, and needs no check of opens because it waits for the
+ * sweep. */
+static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refresh,
+                                 uint32_t *budget)
 {
     pthread_mutex_lock(&d->lock);
+    bool swept = d->n > *budget && vfs_sweep_schedule(v, d, !refresh);
+    *budget -= ZC_MIN(d->n, *budget);
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
-        if (spare_staged && vfs_entry_is_staged(e))
+        if (refresh && vfs_entry_is_staged(e))
             continue;
-        if (!(e->flags & VFS_GONE) && invalidate_entry(v, d, i) && e->flags & VFS_KERNEL_REF)
+        if (!(e->flags & VFS_GONE) && invalidate_entry(v, d, i) && e->flags & VFS_KERNEL_REF &&
+            (!swept || vfs_entry_is_staged(e)))
             invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR);
     }
     invalidate_listing(d);
     vfs_changed_remotely(d, NULL);
     pthread_mutex_unlock(&d->lock);
+    return swept;
+}
+
+/* Invalidates the directory `top`, which may be NULL, and with `tree` all directories below it. */
+static void invalidate_directories(struct zc_vfs *v, struct vfs_dir *top, bool tree, bool refresh)
+{
+    /* A handover invalidates whole sources, and relies on the sweep's check of opens. */
+    uint32_t budget = top && tree && !refresh && !*top->path ? 0 : QUEUED_NAMES_MAX;
+    bool swept = false;
+    for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL)
+        swept |= invalidate_directory(v, d, refresh, &budget);
+    if (swept)
+        zc_vfs_invalidate_dentry(v, 0, NULL, false);
 }
 
 /* Follows the path through the directories in memory. Returns the entry to invalidate as a
@@ -196,12 +194,7 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
     if (s->cfg.frozen || vfs_op_begin(v, &op, s, NULL) < 0)
         return;
     zc_change_times_note(s->cfg.changes, s->identity, path, what);
-    int64_t now = zc_now_ns();
-    atomic_store(remote_change_time(v, what == ZC_CHANGED_NAME ? path : NULL), now);
-    if (what == ZC_CHANGED_TREE && !*path) { /* the whole source, as after a handover */
-        atomic_store(&v->source_invalidated_ns, now);
-        atomic_fetch_add(&v->epoch, 1);
-    }
+    atomic_store(remote_change_time(v, what == ZC_CHANGED_NAME ? path : NULL), zc_now_ns());
     if (what == ZC_CHANGED_NAME)
         vfs_marker_cancel(v, s, path);
     pthread_rwlock_rdlock(&v->lock);
@@ -209,9 +202,7 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
         if (find_cached_ancestor(v, s, path, &d, name))
             invalidate_name(v, d, name);
     } else {
-        struct vfs_dir *top = vfs_path_dir(v, s, path);
-        for (d = top; d; d = what == ZC_CHANGED_TREE ? vfs_dir_next(v, top, d) : NULL)
-            invalidate_directory(v, d, false);
+        invalidate_directories(v, vfs_path_dir(v, s, path), what == ZC_CHANGED_TREE, false);
     }
     pthread_rwlock_unlock(&v->lock);
     vfs_op_end(v, &op);
@@ -228,9 +219,7 @@ void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, boo
                          tree ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
     atomic_store(remote_change_time(v, NULL), zc_now_ns());
     pthread_rwlock_rdlock(&v->lock);
-    struct vfs_dir *top = vfs_path_dir(v, s, path);
-    for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL)
-        invalidate_directory(v, d, true);
+    invalidate_directories(v, vfs_path_dir(v, s, path), tree, true);
     pthread_rwlock_unlock(&v->lock);
     vfs_op_end(v, &op);
 }

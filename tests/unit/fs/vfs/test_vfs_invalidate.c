@@ -11,13 +11,16 @@ static struct nt_names t;
 
 /* The invalidations that the kernel has received. */
 static struct {
-    unsigned n;
+    unsigned n, sweeps;
     bool dir_there;
     char name[ZC_NAME_BYTES];
 } expired;
 
 static void on_expire(void *user, uint64_t dir, const char *name, bool dir_there)
 {
+    expired.sweeps += !name;
+    if (!name)
+        return;
     expired.n++;
     expired.dir_there = dir_there;
     strcpy(expired.name, name);
@@ -26,6 +29,14 @@ static void on_expire(void *user, uint64_t dir, const char *name, bool dir_there
 static void changed(const char *path, enum zc_changed what)
 {
     zc_vfs_invalidate(t.w.v, t.source, path, what);
+}
+
+/* Passes at most `limit` names of the dentry sweep to the kernel. */
+static void sweep(unsigned limit)
+{
+    struct zc_vfs_dentry e;
+    for (uint32_t cursor = 0; limit && zc_vfs_sweep_next(t.w.v, &cursor, &e); limit--)
+        on_expire(NULL, e.dir, e.name, e.dir_there);
 }
 
 static int setup(void **state)
@@ -185,6 +196,7 @@ static void a_folder_and_a_tree(void **state)
         assert_int_equal(nt_look(&t, "dir/new", &now), -ENOENT);
         nt_put(&t.shop, "new", "1");
         changed("", i ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
+        sweep(UINT32_MAX);
         assert_int_equal(expired.n,
                          i + 1 + i); /* entries that the kernel holds: "dir", then "new" as well */
     }
@@ -269,6 +281,62 @@ static void a_shared_listing_does_not_undo_later_lookups(void **state)
     }
 }
 
+/* Writers resend their recent notices to a new daemon, possibly before it reads a waiting open. */
+static void a_notice_after_a_handover_admits_no_waiting_open(void **state)
+{
+    struct zc_node a;
+    assert_int_equal(nt_look(&t, "a", &a), 0);
+    changed("", ZC_CHANGED_TREE);
+    changed("a", ZC_CHANGED_NAME);
+    assert_int_equal(opens(&a), -ESTALE);
+    changed("dir", ZC_CHANGED_DIRECTORY);
+    assert_int_equal(opens(&a), -ESTALE);
+}
+
+static void put_many(void)
+{
+    nt_drop(&t.shop, "a");
+    nt_drop(&t.shop, "b");
+    nt_drop(&t.shop, "dir");
+    nt_put_many(&t.shop);
+}
+
+static void a_large_directory_is_swept(void **state)
+{
+    const unsigned referenced = 25;
+    struct zc_node node;
+    put_many();
+    nt_listed(&t);
+    for (unsigned i = 1; i <= referenced; i++)
+        assert_int_equal(nt_look(&t, t.shop.entries[i * NT_MANY / referenced - 1].name, &node), 0);
+    vfs_expire(t.w.v, t.source, "", false);
+    assert_int_equal(opens(&node), 0);
+    changed("", ZC_CHANGED_DIRECTORY);
+    vfs_expire(t.w.v, t.source, "", false);
+    assert_int_equal(expired.n, 0);
+    assert_int_equal(expired.sweeps, 3);
+    sweep(10); /* interrupted, as by a handover that fails */
+    assert_int_equal(opens(&node), -ESTALE);
+    sweep(UINT32_MAX);
+    assert_int_equal(expired.n, referenced);
+    assert_string_equal(expired.name, t.shop.entries[NT_MANY - 1].name);
+}
+
+static void a_full_owner_table_exposes_no_file(void **state)
+{
+    struct zc_vfs *v = t.w.v;
+    struct zc_node node;
+    v->owners = reallocarray(v->owners, VFS_LOCAL_MTIME, sizeof(*v->owners));
+    assert_non_null(v->owners);
+    for (; v->owners_n < VFS_LOCAL_MTIME - 1; v->owners_n++)
+        v->owners[v->owners_n] = (struct vfs_owner){.mode = 0666, .uid = v->owners_n};
+    nt_find(&t.shop, "a")->mode = 0600;
+    nt_find(&t.shop, "b")->mode = 0400;
+    assert_int_equal(nt_look(&t, "a", &node), 0);
+    assert_int_equal(nt_look(&t, "b", &node), 0);
+    assert_int_equal(node.mode, 0700);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -276,6 +344,9 @@ int main(void)
         T(the_store_is_asked_again),
         T(the_kernel_hears_of_a_lost_race),
         T(who_waited_for_a_daemon_looks_again),
+        T(a_notice_after_a_handover_admits_no_waiting_open),
+        T(a_large_directory_is_swept),
+        T(a_full_owner_table_exposes_no_file),
         T(a_listing_is_made_again),
         T(an_answer_on_its_way_is_old),
         T(a_folder_and_a_tree),

@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The dentry sweep's state in each directory, and the check of opens that overtake the sweep. */
+#include "fs/vfs/metadata/dentry_sweep.h"
+
+#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/symlink_names.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* An open that resolved its path before the sweep may reach the daemon this much later. The check
+ * must end, because the kernel cannot repeat the lookup for an open of /proc/self/fd/N. */
+#define SWEEP_GRACE_NS ZC_NS_PER_S
+#define SWEEP_PENDING INT64_MAX
+#define SWEEP_STEP 1024 /* entries that are examined without releasing the locks */
+
+struct vfs_sweep {
+    uint32_t next, end; /* the entries that remain */
+    /* One bit per entry below `end`. The kernel retries an open only once, so an entry that was
+     * looked up since the invalidation must not be refused. */
+    uint8_t looked_up[];
+};
+
+bool vfs_sweep_schedule(struct zc_vfs *v, struct vfs_dir *d, bool check_opens)
+{
+    zc_assert_locked(&d->lock);
+    struct vfs_sweep *s = v->expire ? calloc(1, sizeof(*s) + d->n / 8 + 1) : NULL;
+    if (!s)
+        return false;
+    s->end = d->n;
+    if (!check_opens) {
+        memset(s->looked_up, 0xff, d->n / 8 + 1);
+        if (zc_now_ns() <= d->check_opens_until_ns) /* an earlier check continues */
+            memcpy(s->looked_up, d->sweep->looked_up, (ZC_MIN(d->sweep->end, d->n) + 7) / 8);
+    }
+    free(d->sweep);
+    d->sweep = s;
+    d->check_opens_until_ns = SWEEP_PENDING;
+    atomic_fetch_add(&v->epoch, 1); /* opens of leased files otherwise bypass the vfs */
+    return true;
+}
+
+void vfs_sweep_note_lookup(struct vfs_dir *d, uint32_t index)
+{
+    if (d->sweep && index < d->sweep->end)
+        d->sweep->looked_up[index / 8] |= (uint8_t)(1U << index % 8);
+}
+
+/* Fills in `out` and returns true if the kernel may have cached the entry. That includes an entry
+ * that a listing has replaced since the invalidation. */
+static bool sweep_entry(struct zc_vfs *v, struct vfs_dir *d, const struct vfs_entry *e,
+                        struct zc_vfs_dentry *out)
+{
+    if (!(e->flags & VFS_KERNEL_REF) || !e->name_len || vfs_entry_is_staged(e) ||
+        vfs_entry_is_unlinked(e))
+        return false;
+    const char *name = vfs_entry_text(d, e);
+    size_t len = e->name_len;
+    if (vfs_entry_is_link(d, e))
+        vfs_link_is(name, e->name_len, &len);
+    snprintf(out->name, sizeof(out->name), "%.*s", (int)len, name);
+    uint32_t successor = e->flags & VFS_GONE ? vfs_dir_find(d, name) : UINT32_MAX;
+    if (successor != UINT32_MAX)
+        e = &d->entries[successor];
+    out->dir = vfs_dir_node(v, d);
+    out->dir_there = (e->flags & (VFS_DIR | VFS_GONE)) == VFS_DIR;
+    return true;
+}
+
+/* Advances the directory's sweep, and returns true if it has filled in `out`. The sweep ends only
+ * in the call after its last name, when that name has reached the kernel. */
+static bool sweep_step(struct zc_vfs *v, struct vfs_dir *d, struct zc_vfs_dentry *out)
+{
+    bool found = false;
+    pthread_mutex_lock(&d->lock);
+    struct vfs_sweep *s = d->sweep;
+    uint32_t end = ZC_MIN(s->end, d->n);
+    if (s->next >= end)
+        d->check_opens_until_ns = zc_now_ns() + SWEEP_GRACE_NS;
+    for (unsigned i = 0; i < SWEEP_STEP && s->next < end && !found; i++)
+        found = sweep_entry(v, d, &d->entries[s->next++], out);
+    pthread_mutex_unlock(&d->lock);
+    return found;
+}
+
+bool zc_vfs_sweep_next(struct zc_vfs *v, uint32_t *cursor, struct zc_vfs_dentry *out)
+{
+    bool found = false, more = true;
+    while (more && !found) {
+        pthread_rwlock_rdlock(&v->lock);
+        more = *cursor < v->dirs_n;
+        struct vfs_dir *d = more ? v->dirs[*cursor] : NULL;
+        if (d && d->check_opens_until_ns == SWEEP_PENDING)
+            found = sweep_step(v, d, out);
+        else
+            ++*cursor;
+        pthread_rwlock_unlock(&v->lock);
+    }
+    return found;
+}
+
+bool vfs_open_needs_lookup(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+{
+    int64_t until_ns = d->check_opens_until_ns;
+    if (!until_ns || zc_now_ns() > until_ns || v->open_retry_reserved)
+        return false;
+    pthread_mutex_lock(&d->lock);
+    const struct vfs_sweep *s = d->sweep;
+    const struct vfs_entry *e = index < ZC_MIN(s->end, d->n) ? &d->entries[index] : NULL;
+    bool outdated =
+        e && !e->checked_s && !(s->looked_up[index / 8] & 1U << index % 8) && !vfs_fresh(v, d, 0);
+    pthread_mutex_unlock(&d->lock);
+    return outdated;
+}
+
+void zc_vfs_reserve_open_retry(struct zc_vfs *v)
+{
+    v->open_retry_reserved = true;
+}
