@@ -477,8 +477,8 @@ void gateway_checksums_echo(struct gateway_req *r);
 /* ---- emulated directory markers ---- */
 
 /* Records that a client has put or deleted a directory's marker, in a store with real directories.
- * `path` has no trailing '/'. */
-void gateway_marker_set(struct gateway_req *r, const char *path, bool marked);
+ * `path` has no trailing '/'. Returns 0, or -ENOMEM if a new marker does not fit. */
+int gateway_marker_set(struct gateway_req *r, const char *path, bool marked);
 bool gateway_marker_exists(struct gateway_req *r, const char *path, size_t n);
 /* Saves or restores the markers in a handover. */
 void gateway_markers_state(struct gateway_markers *f, struct zc_state *s);

@@ -9,12 +9,13 @@
 #include "gateway/internal.h"
 
 #include "base/digest.h"
+#include "base/log.h"
 #include "base/state.h"
 
 #include <errno.h>
 #include <string.h>
 
-#define MARKERS_MAX (1U << 20U) /* Markers beyond this number are not recorded. */
+#define MARKERS_MAX (1U << 20U)
 
 static uint64_t marker_hash(const struct gateway_req *r, const char *path, size_t n)
 {
@@ -36,10 +37,10 @@ static bool markers_find(const struct gateway_markers *f, uint64_t name, uint32_
     return *at < f->n && f->marked[*at] == name;
 }
 
-void gateway_marker_set(struct gateway_req *r, const char *path, bool marked)
+int gateway_marker_set(struct gateway_req *r, const char *path, bool marked)
 {
     struct gateway_markers *f = &r->g->markers;
-    uint64_t name = marker_hash(r, path, strlen(path)), *more;
+    uint64_t name = marker_hash(r, path, strlen(path)), *more = NULL;
     uint32_t at;
     pthread_mutex_lock(&r->g->lock);
     bool was = markers_find(f, name, &at);
@@ -53,6 +54,12 @@ void gateway_marker_set(struct gateway_req *r, const char *path, bool marked)
         *f = (struct gateway_markers){more, f->n + 1};
     }
     pthread_mutex_unlock(&r->g->lock);
+    if (was || !marked || more)
+        return 0;
+    zc_warn("S3 gateway: cannot record the directory marker of '%s' (the limit is %u): delete "
+            "unused markers",
+            path, MARKERS_MAX);
+    return -ENOMEM;
 }
 
 bool gateway_marker_exists(struct gateway_req *r, const char *path, size_t n)

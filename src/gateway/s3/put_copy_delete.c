@@ -29,7 +29,7 @@ static enum gateway_error put_directory(struct gateway_req *r, uint64_t size,
                                .set = {.mode_set = true, .mode = 0755}};
     int e = path ? gateway_store_request(r, &req, sent) : -ENOMEM;
     if (e == 0 && r->real_directories)
-        gateway_marker_set(r, path, true);
+        e = gateway_marker_set(r, path, true);
     /* A directory has no version, as in GetObject and listings. */
     sent->of = (struct zc_stored){.mtime_ns = zc_wall_ns()};
     return e == -EEXIST && req.version ? GATEWAY_PRECONDITION : gateway_error_of(e);

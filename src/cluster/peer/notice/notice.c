@@ -2,6 +2,8 @@
 /* Change notices: merging, size limiting, encoding and decoding. notice.h describes the format. */
 #include "cluster/peer/notice/notice.h"
 
+#include "base/log.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -113,6 +115,9 @@ void peer_notice_add(struct peer_notice *n, const struct zc_peer_change *c)
         notice_shorten(n);
     if (n->n < PEER_NOTICE_MAX) /* still full only with hundreds of sources */
         notice_put(n, c->source, c->path, strlen(c->path), c->what);
+    else
+        zc_warn("cluster: too many sources have changed at once; a late or joining node may show "
+                "outdated files until --metadata-ttl expires");
 }
 
 void peer_notice_clear(struct peer_notice *n)
