@@ -140,8 +140,7 @@ def zc(work, request, daemon_namespace):
 @pytest.fixture
 def idle_clock(zc):
     """Runs the test's daemons on the idle clock, so that no node times out on a peer because the machine is slow."""
-    if not zc.sanitizer_library():
-        zc.env.update(IDLE_CLOCK.environment(zc.binary))
+    zc.use_idle_clock()
     with IDLE_CLOCK:
         yield IDLE_CLOCK
 

@@ -35,8 +35,7 @@ def make(zc, work, data):
     A node that times out on a peer reads from the store. The nodes run on the idle clock, so that the store's traffic
     does not depend on the machine's speed."""
     made = []
-    if not zc.sanitizer_library():
-        zc.env.update(IDLE_CLOCK.environment(zc.binary))
+    zc.use_idle_clock()
 
     def build(n, rate=None, wide=False, **kw):
         net = Net(n, rate, wide)

@@ -79,7 +79,7 @@ class IdleClock:
         self.lock, self.users, self.ticker = threading.Lock(), 0, None
 
     def environment(self, binary):
-        """Returns the variables that put a zcache without sanitizers on this clock."""
+        """Returns the variables that put a zcache without AddressSanitizer on this clock."""
         return {"LD_PRELOAD": helper_library(binary, "idle_clock"), "IDLE_CLOCK": f"/proc/{os.getpid()}/fd/{self.fd}"}
 
     def now(self):

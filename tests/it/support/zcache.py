@@ -18,6 +18,7 @@ import urllib.parse
 
 from servers.s3 import free_port
 from support.idle_clock import Processes
+from support.idle_clock import IDLE_CLOCK
 from support.machine import missing, require
 
 HANG_S = 120
@@ -328,6 +329,17 @@ class Zcache:
         out = subprocess.run(["ldd", self.binary], capture_output=True, text=True, check=True).stdout
         found = re.search(r"lib[at]san\.so\S* => (\S+)", out)
         return found.group(1) if found else None
+
+    def asan_library(self):
+        """Returns AddressSanitizer's run time, which must come first in LD_PRELOAD, or None. ThreadSanitizer's need
+        not be preloaded, and would crash shells."""
+        library = self.sanitizer_library()
+        return library if library and "libasan" in library else None
+
+    def use_idle_clock(self):
+        """Puts later daemons on the idle clock, except with AddressSanitizer."""
+        if not self.asan_library():
+            self.env.update(IDLE_CLOCK.environment(self.binary))
 
     def ok(self, *args, **kw):
         r = self.run(*args, **kw)

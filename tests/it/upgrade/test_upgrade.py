@@ -15,9 +15,8 @@ from servers import s3
 from support.data import make_bytes
 from support.gateway import Gateway
 from support.loopback import Nodes
-from support.paths import helper_library
 from support.sources import Source
-from support.upgrade import FILES, FORMAT, Hdfs, fill, gone, job, program, readers, upgrade
+from support.upgrade import FILES, FORMAT, Hdfs, at_word, fill, gone, job, program, readers, upgrade
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -367,16 +366,6 @@ def test_a_cache_that_nobody_took(zc, work):
     with readers(m, content, 1) as count:
         wait_for(lambda: count[0] > 20)
     assert m.requests()["gets"] == 0, "the former daemon removed the cache"
-
-
-def at_word(zc, work, word, command):
-    """Returns a wrapper for the zcache binary that runs the shell command just before it sends the handover message
-    `word` to the previous daemon."""
-    library = helper_library(zc.binary, "at_word")
-    preload = " ".join(filter(None, [zc.sanitizer_library(), library]))
-    script = program(work, f"#!/bin/sh\nunset LD_PRELOAD\n{command}\n", "command")
-    return program(work, f"#!/bin/sh\nexport LD_PRELOAD='{preload}' AT_WORD={word} AT_WORD_RUN='{script}'\n"
-                         f"exec {zc.binary} \"$@\"\n")
 
 
 def test_the_old_daemon_is_killed(zc, work):

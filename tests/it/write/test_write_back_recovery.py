@@ -67,7 +67,7 @@ class Machine:
 
     def start(self):
         library = helper_library(self.zc.binary, "kill_at")
-        preload = " ".join(filter(None, [self.zc.sanitizer_library(), library]))
+        preload = " ".join(filter(None, [self.zc.asan_library(), library]))
         self.mount = self.place.mount(self.zc, "--writable", "--write-back", point=self.point, cache=self.cache,
                                       prefix=["env", f"LD_PRELOAD={preload}", f"ZC_KILL_AT={self.trigger}"])
 

@@ -208,7 +208,7 @@ def test_kill_around_each_record(zc, any_source, work, step):
     although it runs without --write-back."""
     place, number = any_source.place(), os.path.join(work, "number")
     library = helper_library(zc.binary, "kill_at")
-    preload = " ".join(filter(None, [zc.sanitizer_library(), library]))
+    preload = " ".join(filter(None, [zc.asan_library(), library]))
     killed, point_cache = 0, zc.place()
     for at in itertools.count(SEED % step, step):
         top = f"at{at}"
