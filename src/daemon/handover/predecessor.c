@@ -32,7 +32,7 @@ int zc_predecessor_listen(struct zc_predecessor *p, char text[ZC_UPGRADE_MESSAGE
 int zc_predecessor_give(struct zc_predecessor *p, struct zc_error *err)
 {
     struct zc_daemon *d = p->d;
-    int r = zc_quiesce(p, err);
+    int r = p->saved.state < 0 ? zc_quiesce(p, err) : 0; /* a fallback may reuse the state */
     if (r < 0)
         return r;
     /* A keeper starts its timer at the first message, so that is sent only after the wait. */
@@ -70,6 +70,7 @@ static void predecessor_leave(const struct zc_predecessor *p)
  * read-only. */
 static void predecessor_resume_read_only(const struct zc_predecessor *p, struct zc_error *err)
 {
+    zc_daemon_cluster_take_over(p->d); /* for the changes that this node has missed */
     if (p->saved.state >= 0)
         zc_quiesce_resume(p->d);
     zc_ctl_pause(p->d->ctl, false);

@@ -146,8 +146,12 @@ static int upgrade_run(struct zc_daemon *d, const char *program, int64_t timeout
     int r = upgrade_try(&p, program, timeout_ns, err);
     if (r < 0 && p.given && p.ended && !p.taken_over) {
         zc_warn("upgrade: %s; running this release again", err->text);
-        close(zc_steal_fd(&p.saved.state));
-        zc_quiesce_resume(d); /* keep serving while the fallback daemon starts */
+        /* Serve while the fallback daemon starts, except after leaving a cluster: this daemon would
+         * not learn of the other nodes' changes. */
+        if (!d->cluster) {
+            close(zc_steal_fd(&p.saved.state));
+            zc_quiesce_resume(d);
+        }
         if (upgrade_try(&p, UPGRADE_OWN, ZC_MAX(timeout_ns, ZC_HANDOVER_LOAD_NS), &trouble) < 0)
             zc_err("upgrade: %s", trouble.text);
     }
