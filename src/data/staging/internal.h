@@ -4,6 +4,7 @@
  *
  *     temp_names.c, record.c, stagedir.c, legacy_format.c, checksums.c, multipart.c, spans.c,
  *     publication.c     independent helpers
+ *     history.c         predictions from earlier large saves
  *     log.c             recognition of logs, and their periodic commits
  *     working.c         the states by which the publication policy decides
  *     lifecycle.c       life cycle and recovery record of a staged file
@@ -41,6 +42,7 @@
 #include "base/worker.h"
 #include "data/staging/checksums.h"
 #include "data/staging/generation.h"
+#include "data/staging/history.h"
 #include "data/staging/log.h"
 #include "data/staging/overwrite.h"
 #include "data/staging/seal.h"
@@ -52,6 +54,7 @@
 
 #define STAGE_TICK_NS (250 * ZC_NS_PER_MS)
 #define STAGE_TEMPORARY_NS (10 * ZC_NS_PER_S) /* delay before a temporary name is uploaded */
+#define STAGE_GRACE_NS (250 * ZC_NS_PER_MS)   /* delay of an upload with write-back */
 #define STAGE_LOG_NS (10 * ZC_NS_PER_S)       /* interval between commits of a TensorBoard log */
 #define STAGE_CLOSING_NS (200 * ZC_NS_PER_MS) /* time from a close's commit to its release */
 #define STAGE_RETRY_NS (60 * ZC_NS_PER_S)     /* pause of early parts after one has failed */
@@ -90,6 +93,7 @@ struct zc_stage {
         char (*ids)[RECORD_ID + 1];
         size_t count;
     } uploaded;
+    struct stage_history history;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
     uint32_t sources_n;
@@ -292,6 +296,8 @@ struct zc_staged {
 char *stage_final_path(const char *path);
 /* Returns true for a temporary name from which the final name cannot be derived. */
 bool stage_is_nameless(const char *path);
+/* Returns the length of a path up to and including its last slash. */
+size_t stage_parent_len(const char *path);
 
 /* Life cycle of a staged file. */
 /* Waits at most `ns` for zc_stage.changed. The caller holds the stage's lock. */

@@ -13,6 +13,12 @@ static void file_get_id(struct zc_staged *f, char id[RECORD_ID + 1])
     pthread_mutex_unlock(&f->lock);
 }
 
+/* Returns true if the file's upload starts within the grace period. Under the lock. */
+static bool file_uploads_soon(const struct zc_staged *f)
+{
+    return !f->error && f->commit.due_ns && f->commit.due_ns <= zc_now_ns() + STAGE_GRACE_NS;
+}
+
 static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_staged_info *i),
                     void *user)
 {
@@ -37,7 +43,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .nonresident = spans_nonresident_bytes(&f->spans),
                                .since_ns = f->time.dirty_ns,
                                .writing = f->writers > 0,
-                               .uploading = file_is_uploading(f),
+                               .uploading = file_is_uploading(f) || file_uploads_soon(f),
                                .inherited = f->inherited,
                                .error = error};
     bool unsent = file_is_unsent(f);

@@ -50,6 +50,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     if (!file_is_confirmed(f) || !file_has_seal(f))
         f->seal.promise = PROMISE_NONE;
     file_set_attr(f, attr);
+    history_note_upload(f);
     precondition_set_base(f, f->remote.version);
     f->precondition.fingerprint[0] = '\0';
     f->precondition.base.empty = attr->size == 0;

@@ -112,6 +112,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     zc_list_init(&s->moves);
     pthread_mutex_init(&s->lock, NULL);
     zc_cond_init(&s->changed);
+    stage_history_init(&s->history);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
     s->sync.run = stage_sync;
@@ -302,6 +303,7 @@ void zc_stage_free(struct zc_stage *s)
         zc_staged_unref(f);
     }
     recover_free(s);
+    stage_history_free(&s->history);
     free(s->sources);
     free(s->uploaded.ids);
     if (s->dirfd >= 0) {

@@ -265,7 +265,7 @@ void zc_stage_set_cancel(struct zc_stage_cancel *cancel);
 bool zc_staged_set(struct zc_staged *f, const struct zc_set *set);
 /* Makes sure that a commit follows zc_staged_set, in a store that sets attributes only with an
  * upload. The caller is one of the file's writers. Returns true if it should commit the file, and
- * false if another writer's close is going to. If an upload that changes only attributes fails or
+ * false if a commit is coming anyway. If an upload that changes only attributes fails or
  * finds another writer's version, it is given up, and its waiters get no error. */
 bool zc_staged_request_attributes(struct zc_staged *f);
 
@@ -375,6 +375,9 @@ bool zc_stage_is_promoting(struct zc_stage *s, const char *identity, const char 
 /* Returns true if a file at or below `path` has been invalidated, and is about to lose its name in
  * the mount because it is uploaded and closed. The store may then differ from the mount's view. */
 bool zc_stage_hides_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path);
+/* Returns true if this mount has uploaded this version of a large file within the last minute. */
+bool zc_stage_uploaded_recently(struct zc_stage *s, const struct zc_stage_source *src,
+                                const char *version);
 /* A cheap check. If it returns false, so does zc_stage_hides_change for every path. */
 bool zc_stage_has_invalid_files(struct zc_stage *s);
 /* A change of the namespace. A deletion has only `from`, and a symbolic link only `to`. */

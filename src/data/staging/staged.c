@@ -119,11 +119,7 @@ bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to)
     pthread_mutex_lock(&f->lock);
     const struct stage_upload *up = f->upload;
     bool begun = up && up->begun && strcmp(up->path, f->path) == 0 && strcmp(up->path, to) != 0;
-    if (up && zc_staged_is_temporary(f->path) && f->source->temporary_use != ZC_TEMPORARY_STORED) {
-        zc_autofree char *expected = stage_final_path(f->path);
-        bool hit = expected && strcmp(expected, to) == 0;
-        f->source->temporary_use = hit ? ZC_TEMPORARY_RENAMED : ZC_TEMPORARY_UNKNOWN;
-    }
+    history_note_rename(f, to);
     /* The store can reuse its version at the current path: it copies parts from it or appends to
      * it. */
     bool parts = f->change.stored && (f->spans.size || f->source->be->traits.appends);
@@ -150,10 +146,7 @@ static bool staged_parts(struct zc_staged *f, uint64_t off, uint64_t end)
     if (f->commit.detached) /* the upload belongs to that generation */
         return false;
     if (!f->upload && f->size > t->put_size_max) {
-        /* Parts cannot be moved to another name. A right guess saves a copy within the store, and a
-         * wrong one costs a second upload. */
-        bool guesses = f->source->temporary_use == ZC_TEMPORARY_RENAMED;
-        f->upload = file_new_upload(f, guesses ? stage_final_path(f->path) : strdup(f->path));
+        f->upload = file_new_upload(f, history_upload_path(f));
         off = 0; /* the new upload has none of the earlier bytes either */
     }
     if (!f->upload)
@@ -376,20 +369,22 @@ bool zc_staged_request_attributes(struct zc_staged *f)
         f->set.mtime_set = true; /* chmod must not change the stored mtime */
         f->set.mtime_ns = f->time.mtime_ns;
     }
+    bool scheduled = file_is_confirmed(f) && f->seal.change == f->change.last && f->commit.due_ns;
     /* An empty file that is open elsewhere is usually about to be written. */
     bool commits =
         (f->writers == 1 && f->working.phase != PHASE_ABANDONED) || (uploads && f->size > 0);
     pthread_mutex_unlock(&f->lock);
-    return commits;
+    return commits && !scheduled;
 }
 
 /* ------------------------------------------------------------------ opening and closing */
 
 /* Returns true if the upload should wait for the file's final name. A multipart upload whose final
- * name cannot be derived runs under the temporary name, and the store renames the file later. */
+ * name is unknown runs under the temporary name, and the store renames the file later. */
 static bool staged_is_temporary(const struct zc_staged *f)
 {
-    return zc_staged_is_temporary(f->path) && !(f->upload && stage_is_nameless(f->path));
+    return zc_staged_is_temporary(f->path) &&
+           !(f->upload && !upload_is_elsewhere(f) && stage_is_nameless(f->path));
 }
 
 /* Returns true for a TensorBoard log that the store already has a version of. Its writer opens and
@@ -397,6 +392,14 @@ static bool staged_is_temporary(const struct zc_staged *f)
 static bool staged_is_event_log(const struct zc_staged *f)
 {
     return f->precondition.base.exists && log_is_event_file(f->path);
+}
+
+/* Returns true if a background upload should wait briefly for the utimens, chmod or rename that
+ * often follows a close. A repeated save does not wait, or the next one could always supersede it. */
+static bool staged_has_grace(const struct zc_staged *f)
+{
+    return f->source && f->source->write_back && file_is_confirmed(f) && !file_is_uploading(f) &&
+           !f->overwrite.turn && !f->error && !atomic_load(&f->stage->draining);
 }
 
 /* Schedules the upload of a generation that a close has sealed. */
@@ -407,8 +410,10 @@ static void staged_schedule_commit(struct zc_staged *f)
         f->commit.due_ns = zc_now_ns() + STAGE_TEMPORARY_NS;
     else if (staged_is_event_log(f))
         f->commit.due_ns = f->commit.due_ns ? f->commit.due_ns : zc_now_ns() + STAGE_LOG_NS;
-    else
+    else if (!staged_has_grace(f))
         commit_request(f);
+    else if (!f->commit.due_ns || f->commit.due_ns > zc_now_ns() + STAGE_GRACE_NS)
+        f->commit.due_ns = zc_now_ns() + STAGE_GRACE_NS;
 }
 
 /* Seals a file that has no writers, and schedules its upload unless that has failed already. */

@@ -50,9 +50,12 @@ static bool is_rsync(const char *s, size_t n)
            is_random(s + n - NAMES_RANDOM);
 }
 
-/* Matches "tmp_obj_a8Fk2q" (git) and "zia8Fk2q" (zip), which do not contain the final name. */
+/* Matches "tmp_obj_a8Fk2q" (git), "zia8Fk2q" (zip) and ".tmpa8Fk2q" (Rust's tempfile, which
+ * safetensors uses). None contains the final name. */
 static bool is_nameless(const char *s, size_t n)
 {
+    if (n == NAMES_RANDOM + 4 && strncmp(s, ".tmp", 4) == 0)
+        return strspn(s + 4, letters) == NAMES_RANDOM;
     bool git = n > NAMES_RANDOM + 5 && strncmp(s, "tmp_", 4) == 0 && s[n - NAMES_RANDOM - 1] == '_';
     bool zip = n == NAMES_RANDOM + 2 && strncmp(s, "zi", 2) == 0;
     return (git || zip) && is_random(s + n - NAMES_RANDOM);
@@ -98,6 +101,11 @@ static const char *names_last(const char *path)
 {
     const char *slash = strrchr(path, '/');
     return slash ? slash + 1 : path;
+}
+
+size_t stage_parent_len(const char *path)
+{
+    return (size_t)(names_last(path) - path);
 }
 
 bool zc_staged_is_temporary(const char *path)

@@ -90,6 +90,14 @@ static void set_copied(struct zc_req *req, int err)
     set_end(e, 0);
 }
 
+/* Returns true if the call gives a file that was just uploaded an earlier time, as shutil.move and
+ * unzip do after copying it. Unlike `touch`, such a call signals nothing to other machines. */
+static bool set_backdates_upload(const struct edit *e)
+{
+    return e->req.set.mtime_ns <= e->file.attr.mtime_ns && e->v->cfg.stage &&
+           zc_stage_uploaded_recently(e->v->cfg.stage, &e->src->stage, e->file.version);
+}
+
 /* Returns true if the store must copy the file onto itself. That takes long and can change the
  * file's version, so a new mode alone does not justify it. Unsent bytes get their own upload. */
 static bool set_needs_copy(const struct edit *e)
@@ -97,7 +105,7 @@ static bool set_needs_copy(const struct edit *e)
     const struct edit_file *x = &e->file;
     return e->req.set.mtime_set && x->attr.kind == ZC_KIND_FILE && !x->unlinked &&
            !x->attr.archived && x->attr.size > e->src->cfg.be->traits.put_size_max &&
-           !(x->f && x->is.unsent);
+           !(x->f && x->is.unsent) && !set_backdates_upload(e);
 }
 
 /* Applies the attributes in a store that has only keys. */
