@@ -328,6 +328,7 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
         .dir_mode = o->dir_mode,
         .writable = o->writable,
         .write_back = o->write_back,
+        .defer_renames = o->defer_renames,
         .write_timeout_ns = o->write_timeout,
         .recovers_in_background = s->lazy != NULL,
         .frozen = d->cfg->plan->o.kernel_view == ZC_ON,

@@ -172,6 +172,10 @@ static const struct zc_opt mount_rows[] = {
      "With --writable: close() returns when the local disk has the file, and the store gets it in "
      "the background, also after a crash.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
+    {"defer-renames", 0, ZC_OPT_FLAG, AT(defer_renames), NULL,
+     "With --write-back: rename() of a file that is not uploaded yet does not wait for the store "
+     "either.",
+     .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
     {"write-timeout", 0, ZC_OPT_DURATION, AT(write_timeout), "TIME",
      "With --writable: how long a write to the store may wait while nothing goes on, retries "
      "included, before it fails. The file then stays on the local disk. Default: 5m.",

@@ -179,6 +179,8 @@ int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
                             "never change");
     if (o->write_back && !o->writable)
         return zc_error_set(err, -EINVAL, "--write-back has no effect without --writable");
+    if (o->defer_renames && !o->write_back)
+        return zc_error_set(err, -EINVAL, "--defer-renames has no effect without --write-back");
     if (o->negative_metadata_ttl >= 0 && o->metadata_ttl == 0 && o->negative_metadata_ttl > 0)
         return zc_error_set(err, -EINVAL,
                             "--negative-metadata-ttl has no effect with --metadata-ttl minimal, "

@@ -51,6 +51,7 @@ static const struct attribute {
     {"node-credentials", ATTR_FLAG, PERSISTENT | DRIVER},
     {"cache-scope", ATTR_LABEL, PERSISTENT | DRIVER},
     {"write-back", ATTR_FLAG, PERSISTENT},
+    {"defer-renames", ATTR_FLAG, PERSISTENT},
     {"write-timeout", ATTR_TEXT, PERSISTENT},
     {"read-timeout", ATTR_TEXT, PERSISTENT},
     {"max-connections", ATTR_NUMBER, PERSISTENT},

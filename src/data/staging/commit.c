@@ -41,6 +41,14 @@ static void commit_submit(struct zc_staged *f, const struct todo *todo)
     }
 }
 
+/* Schedules a pass of order.c if a file is waiting, because an upload may have ended. */
+static void commit_notify_order(struct zc_stage *s)
+{
+    int64_t delay_ns = atomic_load(&s->order.delay_ns);
+    if (delay_ns)
+        zc_worker_post(&s->worker, &s->order.job, zc_now_ns() + delay_ns);
+}
+
 static void commit_done(struct zc_req *req, int err)
 {
     struct stage_request *r = zc_container_of(req, struct stage_request, req);
@@ -61,6 +69,7 @@ static void commit_done(struct zc_req *req, int err)
     pthread_mutex_unlock(&f->lock);
     commit_submit(f, &todo);
     commit_step(f);
+    commit_notify_order(s);
     file_return(r->detached);
     free(r->text);
     free(r);
@@ -373,6 +382,8 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
         return;
     bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&
                !f->pending.truncation;
+    /* The vfs waits for earlier saves before it pauses a file, since it may pause those too. */
+    may = may && (f->order != ORDER_WAITING || f->pause);
     if (may && f->change.wanted > f->change.stored && turn_take(f))
         commit_begin(f, todo);
     if (!zc_list_empty(&f->waiters))

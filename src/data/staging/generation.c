@@ -87,6 +87,7 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->set = f->set;
     p->seal = f->seal;
     p->time = f->time;
+    p->order = f->order;
     p->precondition = f->precondition;
     p->change.last = f->seal.change;
     p->change.first_offset = 0; /* it need not extend a version that a reconciliation finds */

@@ -405,6 +405,8 @@ static void file_register(struct zc_stage *s, struct zc_staged *f)
     f->checksums.lost = f->size > 0;
     if (f->space.reserved && zc_cache_reserve_external(s->cfg.cache, f->space.reserved) < 0)
         f->space.reserved = 0;
+    if (f->record.exists && !f->change.stored && stagedir_has(s->dirfd, f->id, "ord"))
+        f->order = ORDER_WAITING;
     outcome_restore(f);
     fault_in_init(f);
     promote_keep_version(f);
@@ -549,8 +551,10 @@ static void files_load(struct zc_stage *s, struct zc_state *st)
         if (!f)
             continue;
         zc_staged_state(s, st, "previous", &f->overwrite.previous);
-        if (f->overwrite.previous)
+        if (f->overwrite.previous) {
             f->overwrite.turn = turn_join(f->overwrite.previous, f);
+            f->order = f->overwrite.previous->order; /* f may have no record yet */
+        }
         zc_staged_unref(f);
     }
 }

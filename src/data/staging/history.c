@@ -38,11 +38,11 @@ static uint64_t history_key(const char *identity, const void *p, size_t len)
 /* ------------------------------------------------------------------ final names */
 
 /* Shards of equal size are saved in the same order each time, so the least recently used name is
- * next. In its own directory, a name is expected again only once it has been repeated. The caller
- * holds the history's lock. */
+ * next. In its own directory, a name is expected again only once it has been repeated. */
 static const char *history_next_name(const struct stage_history *h, uint64_t key,
                                      uint64_t directory)
 {
+    zc_assert_locked(&h->lock);
     const struct history_name *next = NULL;
     for (const struct history_name *n = h->names; n < h->names + HISTORY_ENTRIES; n++) {
         if (!n->name || n->key != key)
@@ -72,11 +72,11 @@ char *history_upload_path(const struct zc_staged *f)
     return r < 0 ? NULL : path;
 }
 
-/* Returns the entry of this name, for which it may replace the least recently used one. The caller
- * holds the history's lock. */
+/* Returns the entry of this name, for which it may replace the least recently used one. */
 static struct history_name *history_use_name(struct stage_history *h, uint64_t key,
                                              const char *name)
 {
+    zc_assert_locked(&h->lock);
     struct history_name *oldest = h->names;
     for (struct history_name *n = h->names; n < h->names + HISTORY_ENTRIES; n++) {
         if (n->name && n->key == key && strcmp(n->name, name) == 0) {

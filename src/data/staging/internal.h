@@ -19,6 +19,7 @@
  *     commit.c          the commit state machine
  *     generation.c      protection of sealed bytes against modifications
  *     barrier.c         ordering of deletions, renames and links after confirmed saves
+ *     order.c           ordering of uploads after deferred renames
  *     fill.c            copying a version into a staging file for modification
  *     space.c           space reservation, and eviction of uploaded spans
  *     fault_in.c        faulting in non-resident spans
@@ -44,6 +45,7 @@
 #include "data/staging/generation.h"
 #include "data/staging/history.h"
 #include "data/staging/log.h"
+#include "data/staging/order.h"
 #include "data/staging/overwrite.h"
 #include "data/staging/seal.h"
 #include "data/staging/space.h"
@@ -94,6 +96,7 @@ struct zc_stage {
         size_t count;
     } uploaded;
     struct stage_history history;
+    struct stage_order order;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
     uint32_t sources_n;
@@ -261,6 +264,7 @@ struct zc_staged {
     enum stage_state state;
     enum stage_pause pause;
     enum stage_step step;
+    enum order_state order;
     bool inherited;   /* an earlier mount left this file behind */
     bool passthrough; /* the kernel may serve reads directly from the staging file */
     unsigned writers;
@@ -317,6 +321,8 @@ int stage_directory(struct zc_stage *s);
  * ownership of fd on success. Returns NULL without memory. */
 struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char *path, int fd);
 void file_enlist(struct zc_staged *f);
+/* Makes later deferred renames follow this file, even if the clock is set back. Under the lock. */
+void file_note_position(const struct zc_staged *f);
 /* Removes a promoted or discarded file from zc_stage.files, and drops the list's reference. */
 void file_delist(struct zc_staged *f);
 /* Writes the file's current state to its recovery record, or removes the record if nothing is

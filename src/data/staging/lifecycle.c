@@ -146,9 +146,19 @@ struct zc_staged *zc_staged_named(struct zc_staged_name *name)
     return zc_container_of(name, struct zc_staged, name);
 }
 
+void file_note_position(const struct zc_staged *f)
+{
+    _Atomic int64_t *latest = &f->stage->order.latest_ns;
+    int64_t seen = atomic_load(latest);
+    while (seen < f->time.dirty_ns &&
+           !atomic_compare_exchange_weak(latest, &seen, f->time.dirty_ns))
+        continue;
+}
+
 void file_enlist(struct zc_staged *f)
 {
     struct zc_stage *s = f->stage;
+    file_note_position(f);
     pthread_mutex_lock(&s->lock);
     /* Posted for every file, because posting fails whenever the worker thread cannot be started. */
     zc_worker_post(&s->worker, &s->tick, zc_now_ns() + STAGE_TICK_NS);
@@ -309,6 +319,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .safe = publishes,
         .bounded = publishes && f->record.bounded,
         .sealed = f->seal.size,
+        .ordered = f->order != ORDER_NONE,
         .mark = copy(f->mark),
         .base = copy(base),
         .fingerprint = copy(f->precondition.fingerprint[0] ? f->precondition.fingerprint : NULL),

@@ -13,9 +13,10 @@ static void file_get_id(struct zc_staged *f, char id[RECORD_ID + 1])
     pthread_mutex_unlock(&f->lock);
 }
 
-/* Returns true if the file's upload starts within the grace period. Under the lock. */
+/* Returns true if the file's upload starts within the grace period. */
 static bool file_uploads_soon(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     return !f->error && f->commit.due_ns && f->commit.due_ns <= zc_now_ns() + STAGE_GRACE_NS;
 }
 

@@ -43,8 +43,11 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->transport.no_part_copy = f->transport.no_multipart = f->space.pressure = false;
     f->precondition.base.outcome = OUTCOME_KNOWN;
     f->precondition.truncated = f->commit.detached && f->precondition.truncated;
-    if (changes == f->commit.change)
+    if (changes == f->commit.change) {
         f->seal.covered_ns = f->commit.begun_ns;
+        f->time.dirty_ns = ZC_MAX(f->time.dirty_ns, f->commit.written_ns);
+    }
+    f->order = ORDER_NONE;
     f->precondition.kind =
         f->precondition.kind == PRECONDITION_CREATE ? PRECONDITION_REPLACE : f->precondition.kind;
     if (!file_is_confirmed(f) || !file_has_seal(f))

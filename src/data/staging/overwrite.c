@@ -43,7 +43,8 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     bool follows = file_is_saved(previous);
     struct stage_turn *turn = follows ? turn_join(previous, NULL) : NULL;
     const struct zc_set set = previous->set;
-    int64_t covered_ns = previous->seal.covered_ns;
+    int64_t covered_ns = previous->seal.covered_ns, dirty_ns = previous->time.dirty_ns;
+    enum order_state order = previous->order;
     const struct stage_base base = previous->precondition.base;
     char fingerprint[sizeof(f->precondition.fingerprint)];
     strcpy(fingerprint, previous->precondition.fingerprint);
@@ -55,6 +56,8 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     f->overwrite.previous = previous;
     f->overwrite.turn = turn;
     f->seal.covered_ns = covered_ns;
+    f->time.dirty_ns = dirty_ns;
+    f->order = order;
     f->set = set;
     f->set.mtime_set = false;
     f->precondition.base = base;

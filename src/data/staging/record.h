@@ -7,6 +7,7 @@
  *     DIR/ID.move   the record of a directory rename in progress; it has the key `to`
  *     DIR/ID.cred   a symbolic link whose text names the credentials of the record's source; it is
  *                   separate from the record, which other releases would otherwise reject
+ *     DIR/ID.ord    an empty file, separate for the same reason: the upload follows earlier saves
  *
  * A file gets its record when close or fsync confirms it, or after a short delay, within which most
  * small files are uploaded. A record is written under a temporary name and then renamed, so it is
@@ -40,6 +41,7 @@ struct stage_record {
     bool bounded;      /* only the first `sealed` bytes are confirmed */
     uint64_t sealed;
     bool synced;       /* the bytes are durable across a power failure */
+    bool ordered;      /* the file got its path from a deferred rename (order.c) */
     char *mark;        /* a mark with the token of this file's uploads (zc_mark_new); or NULL */
     char *base;        /* the base version; "": the path did not exist; NULL: unknown */
     int64_t since_ns;  /* time of the oldest unsent change, since the epoch */
@@ -65,7 +67,7 @@ int stage_record_decode(const char *p, size_t n, struct stage_record *out);
 void stagedir_data_name(const char *id, char out[STAGEDIR_NAME_BYTES]);
 /* Creates an empty staging file with a new ID. Returns its descriptor or negative errno. */
 int stagedir_create(int dir, char id[RECORD_ID + 1]);
-/* Returns true if the file ID.SUFFIX exists. The suffix is "data" or "rec". */
+/* Returns true if the file ID.SUFFIX exists. The suffix is "data", "rec" or "ord". */
 bool stagedir_has(int dir, const char *id, const char *suffix);
 /* Opens an existing staging file. Returns its descriptor or negative errno. */
 int stagedir_open(int dir, const char *id);
@@ -78,7 +80,7 @@ int stagedir_read_record(int dir, const char *id, const char *suffix, struct sta
 int stagedir_read_credentials(int dir, const char *id, char **out);
 /* Returns the modification time of a file's record, since the epoch; 0 if there is no record. */
 int64_t stagedir_record_time(int dir, const char *id);
-/* Removes the file ID.SUFFIX, and with a record its ID.cred. A missing file is not an error. */
+/* Removes the file ID.SUFFIX, and with a record its ID.cred and ID.ord. They may be missing. */
 int stagedir_remove(int dir, const char *id, const char *suffix);
 /* Calls fn for each file named ID.SUFFIX. Stops at a non-zero result and returns it. */
 int stagedir_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user);

@@ -194,6 +194,7 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     else
         f->precondition.kind = r->changes ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
     f->time.dirty_ns = r->since_ns;
+    f->order = r->ordered ? ORDER_WAITING : ORDER_NONE;
     f->error = zc_steal_ptr(&r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
@@ -283,8 +284,8 @@ static int recover_found(void *user, const char *id, const char *suffix)
     struct stage_record r = {0};
     bool file = strcmp(suffix, "rec") == 0, data = strcmp(suffix, "data") == 0;
     bool half = strcmp(suffix, "new") == 0 || strcmp(suffix, "to") == 0;
-    bool orphan = strcmp(suffix, "cred") == 0 && !stagedir_has(s->dirfd, id, "rec") &&
-                  !stagedir_has(s->dirfd, id, "move");
+    bool orphan = (strcmp(suffix, "cred") == 0 || strcmp(suffix, "ord") == 0) &&
+                  !stagedir_has(s->dirfd, id, "rec") && !stagedir_has(s->dirfd, id, "move");
     if (half || orphan || (data && !scan->strays && !stagedir_has(s->dirfd, id, "rec")) ||
         (file && !stagedir_has(s->dirfd, id, "data"))) {
         stagedir_remove(s->dirfd, id, suffix);
@@ -404,6 +405,7 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
     autofiles all = recover_select(s, src);
     const struct zc_staged *last = NULL; /* the last file that was scheduled for upload */
     int sent = 0, quarantined = 0;
+    order_suspend(s);
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         enum verdict verdict =
@@ -415,6 +417,7 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
             quarantined++;
         }
     }
+    order_resume(s);
     if (sent)
         zc_warn("%s: uploading %d files that an earlier mount left behind", src->identity, sent);
     if (quarantined)

@@ -11,7 +11,8 @@
 /* Returns what the upload preserves of the file that it replaces. */
 static enum zc_keep request_keep(const struct zc_staged *f)
 {
-    if (!f->precondition.base.exists)
+    /* A renamed file is unrelated to the file that it replaces. */
+    if (!f->precondition.base.exists || f->order != ORDER_NONE)
         return ZC_KEEP_NONE;
     bool modifies = f->precondition.kind == PRECONDITION_MODIFY && f->overwrite.superseded;
     return modifies || (f->change.stored > 0 && f->remote.attr.size > 0) ? ZC_KEEP_BYTES

@@ -22,13 +22,15 @@ const struct zc_stat_table zc_stage_stat_table = ZC_STAT_TABLE(ZC_STAGE_STATS);
 /* Starts a background commit. */
 static void stage_send(struct zc_staged *f)
 {
-    if (zc_staged_open_data(f) < 0)
-        return;
+    int r = zc_staged_open_data(f);
     pthread_mutex_lock(&f->lock);
     /* Since the caller released the lock, the file may have been quarantined or lost its source. */
-    if (f->state == STAGED_LIVE && f->source)
-        commit_request(f);
+    bool live = f->state == STAGED_LIVE && f->source;
     f->commit.due_ns = 0;
+    if (live && r == 0)
+        commit_request(f);
+    else if (live && !f->commit.kind) /* other files may be waiting for this one */
+        outcome_failed(f, -EIO, strerror(-r));
     pthread_mutex_unlock(&f->lock);
     commit_step(f);
 }
@@ -54,6 +56,7 @@ static void stage_scan(struct zc_stage *s)
 {
     autofiles all = files_get(s);
     unsigned left = 0;
+    bool ordered = false;
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
@@ -62,6 +65,7 @@ static void stage_scan(struct zc_stage *s)
              waits = f->upload || f->overwrite.turn || f->pending.unname;
         bool record = !f->record.exists && file_is_unsent(f) && f->size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
+        ordered = ordered || f->order == ORDER_WAITING;
         pthread_mutex_unlock(&f->lock);
         if (record)
             file_record(f, false);
@@ -72,6 +76,8 @@ static void stage_scan(struct zc_stage *s)
         else if (waits)
             commit_step(f);
     }
+    if (ordered)
+        order_pass(s);
 }
 
 /* Runs the periodic scan, and reschedules itself while there are staged files. */
@@ -113,6 +119,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     pthread_mutex_init(&s->lock, NULL);
     zc_cond_init(&s->changed);
     stage_history_init(&s->history);
+    order_init(&s->order);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
     s->sync.run = stage_sync;
@@ -136,6 +143,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
 static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
 {
     autofiles all = files_get(s);
+    order_suspend(s);
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
@@ -145,6 +153,7 @@ static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
         if (sends)
             stage_send(f);
     }
+    order_resume(s);
 }
 
 /* Returns the number of files that are still being uploaded or promoted, and their size in

@@ -54,6 +54,7 @@ struct zc_stage_source {
     /* Sources whose identities share so many leading bytes are one tenant (share.c); 0: no limit. */
     size_t tenant_len;
     bool write_back;           /* a commit completes once the local disk has the bytes */
+    bool defer_renames;        /* with write_back: see zc_staged_rename */
     int64_t timeout_ns;        /* a commit fails after this long without progress; 0: 5 minutes */
     _Atomic unsigned requests; /* number of in-flight requests; maintained by this module */
     _Atomic enum zc_temporary_use temporary_use; /* maintained by this module */
@@ -169,6 +170,8 @@ struct zc_staged_status {
     bool discarded; /* the file will never be uploaded */
     /* The file has no writer, and has unsent bytes that are all sealed. */
     bool saved;
+    bool local;    /* the store has nothing of the file or at its path; see zc_staged_rename */
+    bool deferred; /* after such a rename, the upload still waits for earlier saves */
     bool fragment; /* the file is known to be incomplete */
     bool in_store; /* the store has a file at the path: the one to replace, or an earlier upload */
     /* Set if an upload has an unknown outcome, so that the store may have a version unknown to this
@@ -321,6 +324,10 @@ struct zc_staged_to {
 };
 void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_staged_fn *fn,
                     void *user);
+/* Seals and renames a paused file whose status is `local`, without a request. Both are durable on
+ * return, and the upload follows the earlier saves (order.c). `replaces` is as in zc_staged_config.
+ * The file stays paused, and keeps its path after an error. */
+int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces);
 /* Ends a pause. path: the file's new path, or NULL if unchanged. attr: the store's file after a
  * RENAME or SET. If attr is NULL, the store has nothing at a new path, or the same version at an
  * unchanged path. */

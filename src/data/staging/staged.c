@@ -79,6 +79,14 @@ bool zc_staged_is_replacing(struct zc_staged *f)
     return replacing;
 }
 
+/* See zc_staged_status.local. */
+static bool staged_is_local(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    return !f->change.stored && !f->precondition.base.exists && !f->overwrite.previous &&
+           f->precondition.base.outcome == OUTCOME_KNOWN && !(f->upload && f->upload->begun);
+}
+
 struct zc_staged_status zc_staged_status(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
@@ -87,6 +95,8 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .sending = f->commit.kind != COMMIT_NONE,
                                   .discarded = file_is_discarded(f),
                                   .saved = file_is_saved(f),
+                                  .local = staged_is_local(f),
+                                  .deferred = f->order == ORDER_WAITING && f->state == STAGED_LIVE,
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,
                                   .in_store = f->precondition.base.exists,
                                   .sent = f->remote.version[0] != '\0',
@@ -497,6 +507,7 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
     enum seal_promise before = f->seal.promise;
     bool record = sync || before != PROMISE_CONFIRMED || f->record.bounded;
     f->seal.promise = PROMISE_CONFIRMED;
+    file_note_position(f);
     f->record.bounded = f->record.bounded && how == ZC_COMMIT_SYNC;
     f->time.reported_ns = f->time.mtime_ns;
     pthread_mutex_unlock(&f->lock);
@@ -508,7 +519,7 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
         f->seal.promise = file_is_confirmed(f) ? before : f->seal.promise;
     else if (f->state != STAGED_LIVE)
         r = file_is_quarantined(f) ? -ESTALE : 0;
-    else if (how == ZC_COMMIT_CLOSE || staged_is_temporary(f))
+    else if (how == ZC_COMMIT_CLOSE || staged_is_temporary(f) || f->source->defer_renames)
         staged_schedule_commit(f);
     else
         commit_request(f);
@@ -646,6 +657,46 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_stage
     else
         commit_step(f);
     zc_staged_unref(f);
+}
+
+/* Gives a sealed file its new path. One write of the recovery record makes that durable, so a crash
+ * leaves exactly one of the names. The caller holds the content lock and the lock. */
+static int staged_confirm_rename(struct zc_staged *f, char *take_path, const char *replaces)
+{
+    enum order_state order = f->order;
+    int64_t position = f->time.dirty_ns;
+    precondition_rename_begin(f, take_path, &(struct zc_staged_to){.version = ""});
+    precondition_set_base(f, replaces);
+    order_enqueue(f);
+    int r = staged_confirm(f, ZC_COMMIT_CLOSE);
+    if (precondition_rename_end(f, r)) {
+        f->order = order;
+        f->time.dirty_ns = position;
+        f->record.outdated = true;
+        return r;
+    }
+    /* The upload may replace any version that is older than the rename. */
+    f->precondition.kind = PRECONDITION_REPLACE;
+    f->seal.written_ns = f->time.written_ns = zc_wall_ns();
+    if (f->working.phase == PHASE_UNTOUCHED)
+        f->working.phase = PHASE_WRITTEN;
+    upload_abandon(f);
+    return 0;
+}
+
+int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces)
+{
+    zc_autofree char *copy = strdup(path);
+    if (!copy)
+        return -ENOMEM;
+    pthread_mutex_lock(&f->content.lock);
+    pthread_mutex_lock(&f->lock);
+    int r = f->state == STAGED_LIVE ? staged_seal(f, EVENT_SYNC) : -ESTALE;
+    if (r == 0)
+        r = staged_confirm_rename(f, zc_steal_ptr(&copy), replaces);
+    pthread_mutex_unlock(&f->lock);
+    pthread_mutex_unlock(&f->content.lock);
+    return r;
 }
 
 int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr)

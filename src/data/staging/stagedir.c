@@ -90,6 +90,14 @@ static int stagedir_write_credentials(int dir, const char *id, const char *crede
     return symlinkat(credentials, dir, name) < 0 && errno != EEXIST ? -errno : 0;
 }
 
+static int stagedir_mark_ordered(int dir, const char *id)
+{
+    char name[STAGEDIR_NAME_BYTES];
+    stagedir_name(id, "ord", name);
+    zc_autoclose int fd = openat(dir, name, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    return fd < 0 ? -errno : 0;
+}
+
 /* The rename is atomic, so a crash leaves either the old record or the new one. */
 int stagedir_write_record(int dir, const char *id, const struct stage_record *r, bool sync)
 {
@@ -100,6 +108,8 @@ int stagedir_write_record(int dir, const char *id, const struct stage_record *r,
     int e = stage_record_encode(r, &text);
     if (e == 0 && r->credentials)
         e = stagedir_write_credentials(dir, id, r->credentials);
+    if (e == 0 && r->ordered)
+        e = stagedir_mark_ordered(dir, id);
     if (e == 0)
         e = stagedir_write(dir, half, &text, sync);
     if (e == 0 && renameat(dir, half, dir, name) < 0)
@@ -117,6 +127,8 @@ int stagedir_remove(int dir, const char *id, const char *suffix)
         return -errno;
     if (strcmp(suffix, "rec") == 0 || strcmp(suffix, "move") == 0) {
         stagedir_name(id, "cred", name);
+        unlinkat(dir, name, 0);
+        stagedir_name(id, "ord", name);
         unlinkat(dir, name, 0);
     }
     return 0;
@@ -155,7 +167,10 @@ int stagedir_read_record(int dir, const char *id, const char *suffix, struct sta
         return fd < 0 ? -errno : -ENOMEM;
     ssize_t n = read(fd, text, RECORD_MAX);
     int e = n < 0 ? -errno : stage_record_decode(text, (size_t)n, out);
-    return e < 0 ? e : stagedir_read_credentials(dir, id, &out->credentials);
+    if (e < 0)
+        return e;
+    out->ordered = stagedir_has(dir, id, "ord");
+    return stagedir_read_credentials(dir, id, &out->credentials);
 }
 
 int stagedir_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user)

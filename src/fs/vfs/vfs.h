@@ -120,7 +120,7 @@ struct zc_vfs_source_config {
         /* Permission bits of files and directories. ZC_ID_UNSET: the mode in the store, or else
          * 0444 and 0555 (0644 and 0755 if `writable`). */
         dir_mode;
-    bool writable, write_back;
+    bool writable, write_back, defer_renames;
     int64_t write_timeout_ns; /* see struct zc_stage_source */
     /* zc_vfs_source_add does not wait for the renames that an earlier mount left unfinished; the
      * requests for this source do. Only for a file system that is not in use yet. */

@@ -121,6 +121,7 @@ static void edit_leave(struct edit *e)
         vfs_dir_unpin(e->v, e->to);
     free(e->path);
     free(e->to_path);
+    free(e->tree_prefix);
 }
 
 void edit_start(const struct edit *what, const char *name, const char *to_name)
@@ -274,8 +275,18 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
     bool may_overtake = to ? e->src->stage.write_back : !x->f || x->is.in_store || x->is.doubt[0];
     if (e->saves_awaited || !e->v->cfg.stage || !may_overtake)
         return true;
+    edit_resume(x, NULL, NULL); /* another barrier may be waiting for these files */
+    edit_resume(&e->over, NULL, NULL);
+    /* The operation may upload the file under its current name, which must keep its order. */
+    if (to && x->f && x->is.deferred) {
+        int r = zc_staged_open_data(x->f);
+        if (r < 0)
+            edit_end(e, r);
+        else
+            zc_staged_commit(x->f, ZC_COMMIT_NOW, edit_continue, e);
+        return false;
+    }
     e->saves_awaited = true;
-    edit_resume(x, NULL, NULL); /* another barrier may be waiting for this file */
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, (struct zc_stage_change){from, to},
                      edit_continue, e);
     return false;

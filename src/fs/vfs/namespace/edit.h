@@ -64,8 +64,9 @@ struct edit {
      * (symlink_names.h). */
     char other[ZC_NAME_BYTES];
     char *path, *to_path;
-    uint32_t index; /* index of the entry of `node` in d */
-    bool asked;     /* the operation has already queried the store once, as edit_revalidate does */
+    char *tree_prefix; /* `path` with a final slash, while a directory rename needs it */
+    uint32_t index;    /* index of the entry of `node` in d */
+    bool asked; /* the operation has already queried the store once, as edit_revalidate does */
     bool marker_written; /* rename_dir.c has given the directory its marker */
     bool saves_awaited;  /* edit_await_saves has run */
     enum edit_preserved preserved;

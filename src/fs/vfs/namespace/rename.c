@@ -10,6 +10,8 @@
  * Other machines therefore see the previous file at the new name, and then the whole new file. Both
  * files are paused during the rename, so no commit of the replaced file can follow the commit of
  * the new one.
+ *
+ * With --defer-renames, a file that only this mount has is renamed without any request.
  */
 #include "base/log.h"
 #include "fs/vfs/namespace/edit.h"
@@ -160,6 +162,27 @@ static void rename_committed(void *user, int err)
     }
 }
 
+/* ------------------------------------------------------------------ deferred renames */
+
+/* Returns true if a single later upload can carry out the rename. Only the store can tell whether a
+ * name is free. An unsent target is not superseded, because a job that keeps replacing `latest`
+ * could then keep it from ever being uploaded. */
+static bool rename_may_defer(const struct edit *e)
+{
+    const struct edit_file *x = &e->file, *over = &e->over;
+    return e->src->stage.defer_renames && !e->saves_awaited && !(e->flags & O_EXCL) &&
+           !e->other[0] && x->f && x->is.local && !(over->f && over->is.unsent);
+}
+
+static void rename_defer(struct edit *e)
+{
+    int r = zc_staged_rename(e->file.f, e->to_path, e->over.gone ? NULL : e->over.version);
+    if (r < 0)
+        edit_end(e, r);
+    else
+        rename_end(e, rename_entry(e, &e->file.attr));
+}
+
 /* ------------------------------------------------------------------ starting a rename */
 
 static void rename_file(struct edit *e)
@@ -168,7 +191,9 @@ static void rename_file(struct edit *e)
     const struct zc_staged_to to = {.path = e->to_path,
                                     .version = e->other[0] ? "" : e->over.version,
                                     .exclusive = e->flags & O_EXCL};
-    if (!x->f || !x->is.unsent)
+    if (rename_may_defer(e))
+        rename_defer(e);
+    else if (!x->f || !x->is.unsent)
         edit_submit(e, rename_done);
     else if (zc_staged_uploads_before_rename(x->f, e->to_path))
         zc_staged_send(x->f, NULL, rename_sent, e);
@@ -235,8 +260,8 @@ static int rename_begin(struct edit *e)
     } else if (e->req.kind == ZC_KIND_DIR) {
         if (edit_preserve(e, NULL, NULL))
             edit_rename_tree(e);
-    } else if (edit_await_saves(e, e->path, e->to_path) && edit_pause(e, &e->over) &&
-               edit_pause(e, &e->file) && rename_preserve(e)) {
+    } else if ((rename_may_defer(e) || edit_await_saves(e, e->path, e->to_path)) &&
+               edit_pause(e, &e->over) && edit_pause(e, &e->file) && rename_preserve(e)) {
         rename_file(e);
     }
     return 0;

@@ -220,8 +220,25 @@ static void tree_marker_written(struct zc_req *req, int err)
         edit_restart(e);
 }
 
+/* Waits for the confirmed saves in the directory, because paused files would be uploaded without
+ * regard to the order of deferred renames. Returns like edit_pause. */
+static bool tree_await_saves(struct edit *e)
+{
+    if (!e->src->stage.defer_renames || e->tree_prefix)
+        return true;
+    char *prefix;
+    if (asprintf(&prefix, "%s/", e->path) < 0) {
+        edit_end(e, -ENOMEM);
+        return false;
+    }
+    e->tree_prefix = prefix;
+    return edit_await_saves(e, NULL, prefix);
+}
+
 void edit_rename_tree(struct edit *e)
 {
+    if (!tree_await_saves(e))
+        return;
     /* The store cannot rename a directory of which it has no key. */
     if (!e->marker_written && vfs_marker_is_pending(e->v, e->src, e->path, true)) {
         e->marker_written = true;
