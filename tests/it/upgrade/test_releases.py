@@ -17,6 +17,7 @@ from support.handover import Program
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loopback import Nodes
 from support.paths import ROOT
+from support.recorded_bucket import save_by_rename, staged_files
 from support.zcache import wait_for
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
@@ -301,3 +302,25 @@ def test_an_upgrade_keeps_every_kind_of_writer(zc, release, store, mode):
     assert [get(name) for name in ("new", "d/0", "synced.tmp")] == [b"onetwo"] * 3
     assert (get("d/1"), get("d/2")) == (FILES["d/1"] + b"onetwo", b"onetwo" + FILES["d/2"][6:])
     assert get("model") == b"one" + bytes(110 << 20) + b"two"
+
+
+@for_releases(TAGGED)
+@pytest.mark.parametrize("way", ["handover", "crash"])
+def test_a_rollback_completes_deferred_renames(zc, release, store, way):
+    """A release ignores the variable, and would refuse the option on the command line."""
+    source, env, faults, get = store
+    m = zc.mount(source, "--writable", "--write-back", env={**env, "ZCACHE_DEFER_RENAMES": "yes"}, keep=True)
+    faults.fault("denied", 1, 0, "PUT")
+    for name in "d/0", "d/done":
+        save_by_rename(m.join(name), name.encode())
+    if way == "handover":
+        zc.ok("upgrade", "--program", release.binary, m.path, env=env)
+        m.pid = m.status()["pid"]
+    else:
+        m.kill()
+        m = release.mount(source, "--writable", env=env, point=m.path, cache=m.cache, keep=True)
+    assert m.read("d/0") == b"d/0" and not os.path.exists(m.join("d/0.tmp"))
+    wait_for(lambda: all(file.get("error") and not file["uploading"] for file in staged_files(m).values()))
+    faults.clear()
+    assert m.umount().returncode == 0
+    assert (get("d/0"), get("d/done")) == (b"d/0", b"d/done")

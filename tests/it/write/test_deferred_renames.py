@@ -1,0 +1,173 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests of --defer-renames: a rename is local and durable, and no completion marker overtakes its shards."""
+
+import contextlib
+import errno
+import os
+import random
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+from support.fragments import drop_fragments
+from support.recorded_bucket import (
+    BUSY,
+    DEFERRED,
+    DENIED,
+    recorded_bucket,  # noqa: F401
+    save_by_rename,
+    save_in_place,
+    staged_files,
+)
+from support.upgrade import upgrade
+from support.zcache import wait_for
+
+pytestmark = [pytest.mark.sanitized, pytest.mark.usefixtures("idle_clock")]
+
+
+def wait_until_all_fail(m):
+    wait_for(lambda: all(file.get("error") and not file["uploading"] for file in staged_files(m).values()))
+
+
+def crash(bucket, m):
+    m.kill()
+    return bucket.mount(point=m.path, cache=m.cache)  # recovery does not depend on the options
+
+
+def test_the_option_needs_write_back(zc, work):
+    zc.fails("mount", "--writable", "--defer-renames", f"file://{work}", zc.place()[0], words="without --write-back")
+
+
+# An earlier save, a renamed file, and whether the second must follow the first.
+ORDERS = [("__0_0.distcp", ".metadata", True), ("step7/deep/shard", "latest", True), ("7.pt", "7.done", True),
+          ("part-0.json", "index.json", True), ("shard1.pt", "meta1.pt", True), ("c/0", "zarr.json", True),
+          ("data", "deed", True), ("c/9", "c/10", False), ("0.1.2", "0.1.3", False), ("3fa9.jpg", "b07c.jpg", False),
+          ("shard", "other/done", False), ("run10/shard", "run1/done", False)]
+
+
+@pytest.mark.parametrize("event", ["nothing", "crash", "upgrade", "rewrite"])
+def test_a_marker_follows_its_shards(bucket, event):
+    m = bucket.mount(*DEFERRED)
+    cases = [(save, f"{save.__name__}{row}/{first}", f"{save.__name__}{row}/{second}", follows)
+             for save in (save_in_place, save_by_rename)
+             for row, (first, second, follows) in enumerate(ORDERS if event == "nothing" else ORDERS[:2])]
+    for save, first, second, _ in cases:
+        bucket.rejections[first] = DENIED
+        save(m.join(first), b"shard")
+        save_by_rename(m.join(second), b"marker")
+    if event == "crash":
+        m = crash(bucket, m)
+    elif event == "upgrade":
+        upgrade(m, env=bucket.proxy.env())
+    elif event == "rewrite":
+        for _, first, second, _ in cases:
+            save_in_place(m.join(second), b"marker")
+            save_in_place(m.join(first), b"shard")
+    wait_until_all_fail(m)
+    assert set(bucket.contents()) == {second for _, _, second, follows in cases if not follows}
+    staged = staged_files(m)
+    for _, first, second, follows in cases:
+        assert m.read(second) == b"marker" and not os.path.exists(m.join(second + ".tmp"))
+        assert not follows or f"must follow {first}" in staged[second]["error"]
+    bucket.rejections.clear()
+    assert m.umount().returncode == 0
+    uploads = bucket.keys_of("PutObject")
+    assert len(uploads) == 2 * len(cases)
+    assert all((uploads.index(first) < uploads.index(second)) == follows for _, first, second, follows in cases)
+
+
+def test_no_other_call_publishes_a_waiting_marker(zc, bucket):
+    old = {"run/done": b"old", "run/previous": b"checkpoint"}
+    for key, data in old.items():
+        bucket.put(key, data, Metadata={"of": "the replaced file"})
+    m = bucket.mount(*DEFERRED)
+    os.mkdir(m.join("other"))
+    bucket.rejections["run/shard"] = DENIED
+    save_by_rename(m.join("run/shard"), b"shard")
+    save_by_rename(m.join("run/done"), b"new")
+    subprocess.run(["sync", m.join("run/done")], check=True)
+    os.chmod(m.join("run/done"), 0o600)
+    for call, *paths in [(os.rename, "run", "final"), (os.rename, "run/done", "other/done"),
+                         (os.link, "run/done", "other/done"), (os.unlink, "run/previous")]:
+        with pytest.raises(OSError) as failure:
+            call(*map(m.join, paths))
+        assert failure.value.errno in (errno.EIO, errno.EACCES)
+    assert m.umount().returncode != 0 and bucket.contents() == old
+    wait_for(lambda: not m.daemon_is_alive())
+    m.over = True
+
+    m = bucket.mount(point=m.path, cache=m.cache)
+    wait_until_all_fail(m)
+    assert bucket.contents() == old
+    zc.ok("staged", "drop", m, staged_files(m)["run/shard"]["id"])
+    wait_for(lambda: not staged_files(m))
+    assert bucket.contents() == old | {"run/done": b"new"} and "of" not in bucket.metadata("run/done")
+
+
+def test_names_end_up_as_on_a_local_disk(bucket):
+    for key in "replaced", "deleted", "moved", "stored":
+        bucket.put(key, key.encode())
+    m = bucket.mount(*DEFERRED)
+    with open(m.join("replaced"), "rb") as reader:
+        for name in "replaced", "deleted", "moved", "first", "twice", "dir/a":
+            save_by_rename(m.join(name), b"new " + name.encode())
+        assert reader.read() == b"replaced"
+    os.rename(m.join("first"), m.join("second"))
+    save_by_rename(m.join("twice"), b"again")
+    os.unlink(m.join("deleted"))
+    for name in "moved", "stored", "dir":
+        os.rename(m.join(name), m.join(name + "2"))
+    with open(m.join("open.tmp"), "wb", buffering=0) as file:
+        file.write(b"before")
+        os.rename(file.name, m.join("open"))
+        os.pwrite(file.fileno(), b"after!", 0)
+    Path(m.join("empty.tmp")).touch()
+    os.rename(m.join("empty.tmp"), m.join("empty"))
+    assert m.umount().returncode == 0
+    assert bucket.contents() == {"replaced": b"new replaced", "moved2": b"new moved", "stored2": b"stored",
+                                 "second": b"new first", "twice": b"again", "dir2/a": b"new dir/a",
+                                 "open": b"after!", "empty": b""}
+
+
+def test_another_machines_newer_file_stays(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["result"] = BUSY
+    save_by_rename(m.join("result"), b"ours")
+    bucket.put("result", b"theirs")
+    bucket.rejections.clear()
+    assert drop_fragments(m) == ["result"] and bucket.contents() == {"result": b"theirs"}
+
+
+def save_checkpoints(directory, renamed, progress):
+    with contextlib.suppress(OSError):  # the daemon was killed
+        for step in range(20):
+            for name in "shard-0", "shard-1", "shard-2", "done":
+                path = f"{directory}/{step}/{name}"
+                save_by_rename(path, path.encode())
+                renamed.append(path)
+                progress.release()
+
+
+def test_kills_lose_no_rename(bucket):
+    choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+    m, renamed = bucket.mount(*DEFERRED), []
+    for kill in range(int(os.environ.get("KILLS", "4"))):
+        progress = threading.Semaphore(0)
+        job = threading.Thread(target=save_checkpoints, args=(m.join(str(kill)), renamed, progress))
+        job.start()
+        for _ in range(choose.randrange(4, 14)):
+            assert progress.acquire(timeout=120)
+        if kill % 2:  # during the uploads
+            wait_for(lambda: f"{kill}/0/shard-0" in bucket.keys_of("PutObject"), step=0.001)  # noqa: B023
+        m.kill()
+        job.join()
+        m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
+        assert all(os.path.exists(path) and not os.path.exists(path + ".tmp") for path in renamed)
+    assert all(path.endswith(".tmp") for path in drop_fragments(m))
+    assert all(m.read(path) == path.encode() for path in renamed)
+    uploads = bucket.keys_of("PutObject")
+    assert set(renamed) <= set(map(m.join, uploads))
+    for at, key in enumerate(uploads):
+        if key.endswith("done"):
+            assert {key.replace("done", f"shard-{rank}") for rank in range(3)} <= set(uploads[:at])

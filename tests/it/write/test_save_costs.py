@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests that the store receives each saved byte once, and does not copy it. tests/bench/saves runs the frameworks
+whose system calls these tests repeat."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+from support.data import MIB
+from support.recorded_bucket import DEFERRED, recorded_bucket, save_in_place  # noqa: F401
+from support.zcache import wait_for
+
+LARGE = 16 * MIB + 1
+THEN = 1_600_000_000
+COPIES = "CopyObject", "UploadPartCopy"
+
+
+def save_like_safetensors(bucket, m, path, data):
+    """Returns how the bytes have reached their name."""
+    directory = os.path.dirname(m.join(path))
+    os.makedirs(directory, exist_ok=True)
+    bucket.requests.clear()
+    with open(directory + "/.tmp3QeDxQ", "xb", buffering=0) as file:
+        file.truncate(len(data))
+        file.write(data)
+        wait_for(lambda: bucket.keys_of("UploadPart"))
+        os.rename(file.name, m.join(path))
+    if bucket.keys_of(*COPIES):
+        return "copied"
+    return "direct" if set(bucket.keys_of("UploadPart")) == {path} else "twice"
+
+
+@pytest.mark.parametrize("saves", [
+    pytest.param([("1/a", "copied"), ("1/b", "copied"), ("2/a", "direct"), ("2/b", "direct"), ("1/c", "twice"),
+                  ("3/a", "copied")], id="shards-and-a-wrong-prediction"),
+    pytest.param([("a", "copied"), ("a", "copied"), ("a", "direct")], id="one-name", marks=pytest.mark.full),
+    pytest.param([("a", "copied"), ("b", "copied"), ("c", "copied")], id="new-names", marks=pytest.mark.full)])
+def test_the_length_predicts_the_final_name(bucket, saves):
+    m, expected = bucket.mount(), {}
+    for number, (path, way) in enumerate(saves):
+        expected[path] = bytes([number]) * LARGE
+        assert save_like_safetensors(bucket, m, path, expected[path]) == way, number
+    assert m.umount().returncode == 0
+    assert bucket.contents() == expected
+    assert not bucket.client.list_multipart_uploads(Bucket=bucket.name).get("Uploads")
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_only_touch_copies_a_file_that_was_just_uploaded(bucket, work):
+    m = bucket.mount()
+    save_in_place(work + "/local", bytes(LARGE))
+    before = os.stat(work + "/local").st_mtime_ns
+    shutil.move(work + "/local", m.join("last.ckpt"))
+    assert not bucket.keys_of(*COPIES) and os.stat(m.join("last.ckpt")).st_mtime_ns == before
+    os.utime(m.join("last.ckpt"))
+    assert bucket.keys_of(*COPIES)
+
+
+@pytest.mark.usefixtures("idle_clock")
+@pytest.mark.parametrize("options", [DEFERRED[:1], DEFERRED], ids=lambda options: options[-1])
+def test_copying_a_tree_uploads_each_file_once(bucket, work, options):
+    files = {f"{number}.jpg": b"\0%d" % number for number in range(5)}
+    for name, data in files.items():
+        save_in_place(f"{work}/tree/{name}", data)
+        os.utime(f"{work}/tree/{name}", (THEN, THEN))
+    tar, archive = (shutil.make_archive(work + "/tree", kind, work + "/tree") for kind in ("tar", "zip"))
+    commands = [["tar", "xf", tar], ["unzip", "-q", archive], ["rsync", "-a", work + "/tree/", "."],
+                ["cp", "-a", work + "/tree/.", "."]]
+    m = bucket.mount(*options)
+    shutil.copytree(work + "/tree", m.join("copytree"))
+    for command in commands:
+        os.mkdir(m.join(command[0]))
+        subprocess.run(command, cwd=m.join(command[0]), check=True)
+    expected = {f"{tool}/{name}": data for tool in os.listdir(m) for name, data in files.items()}
+    assert m.umount().returncode == 0
+    assert sorted(bucket.keys_of("PutObject", *COPIES)) == sorted(expected)
+    assert bucket.contents() == expected
+    assert {float(bucket.metadata(key)["mtime"]) for key in expected} == {THEN}
