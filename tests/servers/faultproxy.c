@@ -11,6 +11,7 @@
  *     delay MS                    before each request goes upstream
  *     rate BYTES                  bytes a second of each body; 0: no limit
  *     serial                      the server gets one request at a time, which makes each atomic
+ *     objects DIR                 where the server keeps BUCKET/KEY, for the size of a copy
  *     fault KIND EVERY TIMES SUBSTRING
  *                                 KIND at each EVERY-th request whose request line holds SUBSTRING
  * ("-": any), TIMES times at most (0: without end). Several may be set. swap FROM TO where FROM
@@ -42,6 +43,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -93,6 +95,8 @@ struct swap {
 
 /* Requests of all connections since the last reset. */
 static _Atomic uint64_t n_requests, n_gets, n_lists, n_heads, n_others, n_bytes, n_faults, n_conns;
+static _Atomic uint64_t n_uploaded, n_copied; /* bytes */
+static _Atomic int objects_dir = -1;
 static _Atomic uint64_t delay_ms, rate;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of the tables below */
 static struct fault faults[FAULTS];
@@ -516,6 +520,38 @@ static int forward(struct conn *c, uint64_t body)
     return r;
 }
 
+/* Returns the number of bytes that the request copies within the store. */
+static uint64_t copied_bytes(const struct head *req)
+{
+    const char *source = head_get(req, "x-amz-copy-source");
+    const char *range = head_get(req, "x-amz-copy-source-range");
+    unsigned long long first, last;
+    char path[4096];
+    size_t n = 0;
+    struct stat st;
+    if (range && sscanf(range, "bytes=%llu-%llu", &first, &last) == 2)
+        return last + 1 - first;
+    for (; source && *source != '\r' && n < sizeof(path) - 1; source++) {
+        unsigned char byte = (unsigned char)*source;
+        if (sscanf(source, "%%%2hhx", &byte) == 1)
+            source += 2;
+        path[n++] = (char)byte;
+    }
+    path[n] = '\0';
+    bool found = n && fstatat(objects_dir, path + strspn(path, "/"), &st, 0) == 0;
+    return found ? (uint64_t)st.st_size : 0;
+}
+
+/* Answers "Expect: 100-continue". The AWS CLI would otherwise wait a second before each body. */
+static int allow_body(struct conn *c)
+{
+    static const char response[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    if (!head_get(&c->req, "Expect"))
+        return 0;
+    head_drop(&c->req, "Expect");
+    return send_all(c->client, response, strlen(response));
+}
+
 /* One request and its response. 0 to go on with the connection. */
 static int serve(struct conn *c)
 {
@@ -546,7 +582,9 @@ static int serve(struct conn *c)
         return serve_late(c, body);
     if (kind == BEFORE)
         sleep_ns(PAUSE_NS);
-    if (forward(c, body) < 0)
+    n_uploaded += body;
+    n_copied += copied_bytes(&c->req);
+    if (allow_body(c) < 0 || forward(c, body) < 0)
         return -1;
     if (kind == LOSE) {
         hard_reset(c->client);
@@ -684,6 +722,9 @@ static bool command(char *line)
         atomic_store(&rate, v);
     } else if (strcmp(line, "serial") == 0) {
         serial = true;
+    } else if (strncmp(line, "objects ", 8) == 0) {
+        objects_dir = open(line + 8, O_PATH | O_DIRECTORY | O_CLOEXEC);
+        return objects_dir >= 0;
     } else if (strncmp(line, "fault ", 6) == 0) {
         return command_fault(line + 6);
     } else if (strncmp(line, "swap ", 5) == 0) {
@@ -697,6 +738,7 @@ static bool command(char *line)
         atomic_store(&rate, 0);
     } else if (strcmp(line, "reset") == 0) {
         n_requests = n_gets = n_lists = n_heads = n_others = n_bytes = n_faults = n_conns = 0;
+        n_uploaded = n_copied = 0;
     } else {
         return false;
     }
@@ -730,11 +772,13 @@ int main(int argc, char **argv)
         line[strcspn(line, "\n")] = '\0';
         if (strcmp(line, "stats") == 0)
             printf("{\"requests\":%llu,\"get\":%llu,\"list\":%llu,\"head\":%llu,\"other\":%llu,"
-                   "\"bytes\":%llu,\"faults\":%llu,\"connections\":%llu}\n",
+                   "\"bytes\":%llu,\"faults\":%llu,\"connections\":%llu,"
+                   "\"uploaded\":%llu,\"copied\":%llu}\n",
                    (unsigned long long)n_requests, (unsigned long long)n_gets,
                    (unsigned long long)n_lists, (unsigned long long)n_heads,
                    (unsigned long long)n_others, (unsigned long long)n_bytes,
-                   (unsigned long long)n_faults, (unsigned long long)n_conns);
+                   (unsigned long long)n_faults, (unsigned long long)n_conns,
+                   (unsigned long long)n_uploaded, (unsigned long long)n_copied);
         else
             puts(command(line) ? "ok" : "what?");
         fflush(stdout);
