@@ -218,8 +218,10 @@ def test_the_daemon_stops(outage, stall):
     assert [call for (_, call), job in jobs.items() if job.returncode == 0] == ["exit"]
     outage.proxy.clear()
     wait_for(lambda: not outage.mount.daemon_is_alive(), 120)
-    assert [outage.stored(f"stop/{call}/f") for call in ("close", "fsync", "rename-save", "write", "open-append")] == [
-        NEW, NEW, NEW, OLD, OLD]
+    for call, data in {"close": NEW, "fsync": NEW, "write": OLD, "open-append": OLD}.items():
+        assert outage.stored(f"stop/{call}/f") == data, call
+    # The full cache may have started an upload under the temporary name, whose rename the stop cancels.
+    assert outage.stored("stop/rename-save/f") == NEW or outage.stored("stop/rename-save/f.tmp") == NEW
 
 
 @pytest.mark.needs("root")
