@@ -83,7 +83,8 @@ static bool error_has_evidence(const struct s3_call *c)
 static bool object_has_evidence(const struct s3_call *c)
 {
     const struct s3_response *a = &c->response;
-    if (a->has_request_id || a->region[0] || has_s3_etag(a))
+    /* Web frameworks use the MD5 of a generated page as its ETag, but give it no time. */
+    if (a->has_request_id || a->region[0] || (has_s3_etag(a) && a->modified_ns))
         return true;
     if (c->if_match && s3_same_etag(c->if_match, strlen(c->if_match), a->etag))
         return true;

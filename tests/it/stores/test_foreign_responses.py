@@ -12,6 +12,7 @@ from servers import aws, s3
 from servers.filterproxy import FilterProxy, Rejection
 from servers.foreign import FOREIGN
 from support.credentials import Setting
+from support.gateway import KEY, SECRET, Gateway
 from support.zcache import wait_for
 
 
@@ -24,6 +25,29 @@ def front(stores):
 def contents(front, bucket):
     root = pathlib.Path(front.upstream.data, bucket)
     return {str(p.relative_to(root)): p.read_bytes() for p in root.rglob("*") if p.is_file() and ".sgwtmp" not in p.parts}
+
+
+@pytest.mark.parametrize("kind", ["gateway", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs"])
+def test_no_response_of_a_store_is_foreign(zc, stores, new_bucket, kind):
+    """The gateway's own source covers versitygw."""
+    server = stores.get("versitygw" if kind == "gateway" else kind)
+    source, env = f"s3://{new_bucket(server, {'page.html': b'<html></html>'})}", server.env()
+    if kind == "gateway":
+        url = Gateway(zc, source, "--writable", server=server).url
+        source = "s3://data"
+        env |= {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+    m = zc.mount(source, "--writable", "--metadata-ttl", "minimal", env=env)
+    top = pathlib.Path(m)
+    assert m.read("page.html") == b"<html></html>" and not (top / "missing").exists()
+    (top / "dir").mkdir()
+    (top / "dir/large").write_bytes(bytes(17 << 20))
+    (top / "page.html").write_bytes(b"new")
+    (top / "page.html").rename(top / "renamed")
+    os.link(top / "renamed", top / "linked")
+    (top / "dir/large").unlink()
+    (top / "dir").rmdir()
+    assert {mount.status()["backend"]["foreign_responses"] for mount in zc.mounts} == {0}
+    assert m.umount().returncode == 0
 
 
 def test_file_operations(zc, front, new_bucket):

@@ -26,6 +26,7 @@ static const struct response {
     {200, "", ""},
     {200, HTML "ETag: \"65a1b2c3-31\"\r\n", PAGE, true},
     {200, "ETag: W/\"0-abc\"\r\n", "", true},
+    {200, HTML "ETag: \"fedcba9876543210fedcba9876543210\"\r\n", PAGE, true},
     {202, HTML, PAGE},
     {204, "", "", true},
     {301, HTML, PAGE},
