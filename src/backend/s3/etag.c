@@ -192,3 +192,11 @@ bool s3_etags_accept(struct s3_etags *e, const struct zc_entry *entries, size_t 
     }
     return true;
 }
+
+bool s3_same_etag(const char *a, size_t n, const char *b)
+{
+    size_t m = strlen(b);
+    s3_text_etag(&a, &n);
+    s3_text_etag(&b, &m);
+    return n == m && memcmp(a, b, n) == 0;
+}

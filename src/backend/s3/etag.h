@@ -31,4 +31,7 @@ void s3_etags_version(struct s3_etags *e, const char *etag, size_t n, int64_t mt
  * that this tracker considers reliable too. */
 bool s3_etags_accept(struct s3_etags *e, const struct zc_entry *entries, size_t n);
 
+/* Compares two ETags, ignoring quotes and the weak prefix. `a` has n bytes. */
+bool s3_same_etag(const char *a, size_t n, const char *b);
+
 #endif

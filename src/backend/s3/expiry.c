@@ -3,7 +3,7 @@
  * when the provider or the user supplies new credentials. */
 #include "backend/s3/internal.h"
 
-bool s3_expiry_is_reported(const struct s3_call *c)
+bool s3_expiry_is_reported(const struct s3_call *c, const char *code)
 {
     static const char *const expired[] = {"ExpiredToken", "ExpiredTokenException",
                                           "SecurityTokenExpired", "TokenRefreshRequired", NULL};
@@ -17,7 +17,6 @@ bool s3_expiry_is_reported(const struct s3_call *c)
                                           NULL};
     static const char *const vague[] = {"400", "AccessDenied", "InvalidArgument", "Unauthorized",
                                         NULL};
-    const char *code = s3_call_error_code(c);
     size_t n = strlen(code);
     if (!c->keys)
         return false;

@@ -248,8 +248,8 @@ void s3_evidence_learn(const struct s3_call *listing);
 
 /* ---- expiry.c ---- */
 
-/* Does the error response show that the call's credentials have expired? */
-bool s3_expiry_is_reported(const struct s3_call *c);
+/* Does this result of s3_call_error_code show that the call's credentials have expired? */
+bool s3_expiry_is_reported(const struct s3_call *c, const char *code);
 /* Is it a rejected HEAD, whose missing error code might have reported an expiry? */
 bool s3_expiry_may_be_hidden(const struct s3_call *c);
 
@@ -305,8 +305,6 @@ void s3_op_end(struct s3_op *op, int err, const struct zc_error *why);
 char *s3_key(const struct s3 *s, const char *path);
 /* Returns the attributes of an object, or of a directory if `version` is NULL. */
 struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived);
-/* Compares two ETags, ignoring quotes and the weak prefix. `a` has n bytes. */
-bool s3_same_etag(const char *a, size_t n, const char *b);
 
 /* ---- list_page.c ---- */
 

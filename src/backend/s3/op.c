@@ -23,14 +23,6 @@ struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, boo
                             .version = version ? version : ""};
 }
 
-bool s3_same_etag(const char *a, size_t n, const char *b)
-{
-    size_t m = strlen(b);
-    s3_text_etag(&a, &n);
-    s3_text_etag(&b, &m);
-    return n == m && memcmp(a, b, n) == 0;
-}
-
 void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
                 void (*free_rest)(struct s3_op *))
 {

@@ -412,7 +412,7 @@ int s3_call_error(struct s3_call *c, int net_err)
 {
     if (c->foreign)
         return words_foreign(c);
-    if (net_err == 0 && s3_expiry_is_reported(c))
+    if (net_err == 0 && s3_expiry_is_reported(c, s3_call_error_code(c)))
         return words_expired(c);
     return net_err < 0 ? words_network(c, net_err) : words_refusal(c);
 }

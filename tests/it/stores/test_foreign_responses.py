@@ -24,7 +24,8 @@ def front(stores):
 
 def contents(front, bucket):
     root = pathlib.Path(front.upstream.data, bucket)
-    return {str(p.relative_to(root)): p.read_bytes() for p in root.rglob("*") if p.is_file() and ".sgwtmp" not in p.parts}
+    return {str(p.relative_to(root)): p.read_bytes() for p in root.rglob("*")
+            if p.is_file() and ".sgwtmp" not in p.parts}
 
 
 @pytest.mark.parametrize("kind", ["gateway", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs"])
