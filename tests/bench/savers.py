@@ -57,15 +57,22 @@ def lightning(directory, mib, waits):
     job.fit(Model(), torch.utils.data.DataLoader(torch.ones(1, 512)))
 
 
-def orbax(directory, mib, waits):
+def orbax(directory, mib, waits, **options):
     import numpy as np
     import orbax.checkpoint as ocp
 
     state = {f"layer{i}": np.random.default_rng(i).random(mib << 16, np.float32) for i in range(4)}
-    with ocp.CheckpointManager(directory) as manager:
+    with ocp.CheckpointManager(directory, options=ocp.CheckpointManagerOptions(**options)) as manager:
         for step in range(CHECKPOINTS):
             timed(manager.save, waits)(step, args=ocp.args.StandardSave(state))
             timed(manager.wait_until_finished, waits)()
+
+
+def orbax_marker(directory, mib, waits):
+    """Marks a checkpoint as complete with a file, instead of renaming its directories."""
+    import orbax.checkpoint as ocp
+
+    orbax(directory, mib, waits, temporary_path_class=ocp.path.atomicity.CommitFileTemporaryPath)
 
 
 def zarr(directory, chunks, waits):
@@ -77,7 +84,7 @@ def zarr(directory, chunks, waits):
 
 
 def main():
-    job = {function.__name__: function for function in (trainer, lightning, orbax, zarr)}[sys.argv[1]]
+    job = {function.__name__: function for function in (trainer, lightning, orbax, orbax_marker, zarr)}[sys.argv[1]]
     results = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # the frameworks print their progress
     for line in sys.stdin:
