@@ -64,7 +64,8 @@
  *   working set 0.9 x, after a scan of 3 x       1.000  0.000  1.000    0.988
  *   Zipf 0.8, cache holds 10 % of the objects    0.575  0.461  0.550    0.558
  *   Zipf 1.0, cache holds 10 % of the objects    0.788  0.721  0.775    0.777
- * Memory: 28 bytes a slot, and the history. All calls are O(1), amortised where a table doubles.
+ * Memory: 28 bytes a slot, and the history. A search for a victim is O(open objects), and all other
+ * calls are O(1).
  *
  * After: LIRS (Jiang and Zhang, 2002) for gaps against idleness, W-TinyLFU (Einziger, Friedman and
  * Manes, 2017) for the window in front of an admission, SHARDS (Waldspurger and others, 2015) for
@@ -87,8 +88,8 @@
 #define REQUEST_WORTH ZC_MIB      /* bytes that cost as much as a request */
 #define NEAR_MIN 1u               /* uses of others between two uses that count */
 #define NEAR_MAX 64u
-#define MISSED_MOST 2 /* read more often in a row, an object insists */
-#define ASK_MAX 1024  /* questions to may_evict in one search */
+#define MISSED_MOST 2  /* read more often in a row, an object insists */
+#define ADMIT_MAX 1024 /* objects that one search moves to the main queue */
 #define SEGMENT_BITS 14
 #define SEGMENT ((uint32_t)1 << SEGMENT_BITS)
 #define USED_ONCE 255 /* gap code in the history */
@@ -294,16 +295,17 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
     s->place = FREE;
 }
 
-/* The oldest that may go, or NONE after a bounded number of refusals. */
+/* The oldest that may go, or NONE after each was refused once. */
 static uint32_t queue_find(struct zc_policy *p, struct queue *q,
                            bool (*may_evict)(void *user, uint32_t slot), void *user)
 {
-    if (q->hand == NONE || q->searches >= q->refused) {
-        q->hand = q->oldest;
-        q->refused = q->searches = 0;
-    }
-    q->searches++;
-    for (unsigned asked = 0; q->hand != NONE && asked < ASK_MAX; asked++) {
+    if (++q->searches >= q->refused)
+        q->hand = NONE;
+    for (uint32_t asked = 0; asked < q->n; asked++) {
+        if (q->hand == NONE) {
+            q->hand = q->oldest;
+            q->refused = q->searches = 0;
+        }
         if (may_evict(user, q->hand))
             return q->hand;
         q->hand = slot_at(p, q->hand)->prev;
@@ -632,15 +634,16 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
         history_put(&p->history, p->clock, s->hash, s->last, s->gap ? s->gap : USED_ONCE);
 }
 
-/* One search; NONE also when only a part of the residents was asked. */
-static uint32_t part_search(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
+/* When a cache first runs out of files instead of bytes, millions of objects may be due to leave
+   the window. Moving them in steps costs one early eviction per ADMIT_MAX of them. */
+static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
                             bool (*may_evict)(void *user, uint32_t slot), void *user)
 {
     bool resident =
         grows && grows->place == MAIN && !grows->preserved && t->main.bytes >= part_share(t);
-    for (;;) {
+    for (unsigned admitted = 0;; admitted++) {
         uint32_t w = resident ? NONE : queue_find(p, &t->window, may_evict, user);
-        if (w != NONE && part_fits(t, size_of(slot_at(p, w)))) {
+        if (w != NONE && admitted < ADMIT_MAX && part_fits(t, size_of(slot_at(p, w)))) {
             policy_admit(p, w);
             continue;
         }
@@ -651,18 +654,6 @@ static uint32_t part_search(struct zc_policy *p, struct part *t, struct slot *gr
             return w;
         return m;
     }
-}
-
-static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
-                            bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    /* Each search goes on behind what the one before was refused, to the end of its queue, and then
-       begins at the oldest: so many ask everybody, wherever the hands stood. */
-    uint32_t searches = ZC_MAX(t->main.n, t->window.n) / ASK_MAX + 2, victim;
-    do
-        victim = part_search(p, t, grows, must, may_evict, user);
-    while (victim == NONE && --searches > 0);
-    return victim;
 }
 
 uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user, uint32_t slot),

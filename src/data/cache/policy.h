@@ -73,7 +73,7 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot);
 /* Returns the slot of the best object to evict, or UINT32_MAX if no object may be evicted or none
  * is less valuable than the growing object. may_evict(user, slot) returns false for an object that
  * is open or being downloaded; such an object is skipped and keeps its position. A successful
- * search usually makes a few calls of may_evict, and an exhaustive search about two per resident
+ * search usually makes a few calls of may_evict, and an unsuccessful one a call per skipped
  * object. The caller evicts the victim and calls zc_policy_remove. */
 uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
                           bool (*may_evict)(void *user, uint32_t slot), void *user);

@@ -578,6 +578,51 @@ static void test_refusals_cost_little(void **state)
     free(m);
 }
 
+struct open_tail {
+    uint32_t first_open;
+    uint64_t asked;
+};
+
+static bool is_before_open_tail(void *user, uint32_t slot)
+{
+    struct open_tail *tail = user;
+    tail->asked++;
+    return slot < tail->first_open;
+}
+
+/* The window holds only open shards, none of which displaces a closed file. */
+static void test_search_does_not_grow_with_the_cache(void **state)
+{
+    const uint32_t shards = 900;
+    for (uint32_t files = 6300; files <= 630000; files *= 10) {
+        struct open_tail tail = {.first_open = files};
+        uint64_t window = (uint64_t)files / 63 * 9000;
+        struct zc_policy *p;
+        assert_int_equal(zc_policy_new(64 * window, &p), 0);
+        for (uint32_t i = 0; i < files + shards; i++)
+            assert_int_equal(zc_policy_add(p, i, i, i < files ? 9000 : window / shards), 0);
+        while (zc_policy_victim(p, files, is_before_open_tail, &tail) != NONE)
+            assert_true(tail.asked < files); /* the last closed files leave the window */
+        tail.asked = 0;
+        assert_int_equal(zc_policy_victim(p, files, is_before_open_tail, &tail), NONE);
+        assert_in_range(tail.asked, 1, shards + 1);
+        zc_policy_free(p);
+    }
+}
+
+static void test_a_huge_window_drains_in_steps(void **state)
+{
+    struct open_tail tail = {.first_open = 100000};
+    struct zc_policy *p;
+    assert_int_equal(zc_policy_new(1024 * ZC_GIB, &p), 0);
+    for (uint32_t i = 0; i < tail.first_open; i++)
+        assert_int_equal(zc_policy_add(p, i, i, 4096), 0);
+    zc_policy_set_capacity(p, zc_policy_bytes(p));
+    assert_int_not_equal(zc_policy_victim(p, ZC_POLICY_NEW, is_before_open_tail, &tail), NONE);
+    assert_in_range(tail.asked, 1, 2000);
+    zc_policy_free(p);
+}
+
 /* However many are open: the only one that may go is found by one call, wherever it is. */
 static void test_last_one_is_found(void **state)
 {
@@ -664,6 +709,8 @@ int main(void)
         cmocka_unit_test(test_random_operations),
         cmocka_unit_test(test_copies_go_first),
         cmocka_unit_test(test_refusals_cost_little),
+        cmocka_unit_test(test_search_does_not_grow_with_the_cache),
+        cmocka_unit_test(test_a_huge_window_drains_in_steps),
         cmocka_unit_test(test_last_one_is_found),
         cmocka_unit_test(test_few_and_empty),
     };
