@@ -127,9 +127,8 @@ static int cache_load(struct zc_cache *c, enum index_found *found, struct zc_err
 static int cache_tables(struct zc_cache *c, struct zc_error *err)
 {
     extents_init(c);
-    int r = table_init(&c->table);
-    if (r == 0)
-        r = zc_policy_new(c->capacity, &c->policy);
+    table_init(&c->table);
+    int r = zc_policy_new(c->capacity, &c->policy);
     return r < 0 ? zc_error_set(err, r, "out of memory") : 0;
 }
 

@@ -218,6 +218,13 @@ uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits);
 /* Returns the object's slot once it is not SLOT_BUSY, or SLOT_NONE if the object is not resident.
  * Called with the lock held; drops it while waiting. */
 uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id);
+/* The state of a loop over many objects; initialize it to zero. */
+struct cache_scan {
+    unsigned steps;
+    int64_t pause_ns;
+};
+/* Counts a step of such a loop. Called with the lock held; drops it about once per millisecond. */
+void cache_scan_step(struct zc_cache *c, struct cache_scan *scan);
 /* Clears SLOT_BUSY after the I/O on the slot's file has finished. Called with the lock held. */
 void cache_idle(struct zc_cache *c, struct slot *s);
 /* Allocates an empty slot, marked SLOT_BUSY, for a new object. Called with the lock held. Returns 0

@@ -7,7 +7,6 @@
 
 #include <string.h>
 
-#define FIRST_BUCKETS 1024
 /* The pause between rounds. The index has committed an object's checksums by then. */
 #define ROUND_NS (250 * ZC_NS_PER_MS)
 #define LOAD_GROUPS_MAX 32 /* groups with one key that are told apart when a cache is opened */
@@ -34,62 +33,36 @@ static uint64_t content_scope(const char *source, size_t len)
 
 /* ------------------------------------------------------------------ the hash table */
 
-static void content_chain(struct content_index *x, uint32_t slot)
-{
-    uint32_t *bucket = &x->buckets[x->files[slot].key % x->n_buckets];
-    x->files[slot].chain = *bucket;
-    *bucket = slot;
-}
-
-static void content_grow(struct content_index *x)
-{
-    uint32_t n = x->n_buckets ? 2 * x->n_buckets : FIRST_BUCKETS;
-    if (!zc_resize(x->buckets, n))
-        return;
-    x->n_buckets = n;
-    for (uint32_t i = 0; i < n; i++)
-        x->buckets[i] = SLOT_NONE;
-    for (uint32_t slot = 0; slot < x->files_cap; slot++) {
-        if (x->files[slot].listed)
-            content_chain(x, slot);
-    }
-}
-
+/* If memory is short, the head stays unlisted, and no further file joins its group. */
 static void content_list(struct content_index *x, uint32_t slot)
 {
-    if (x->n_listed >= x->n_buckets)
-        content_grow(x);
-    if (x->n_buckets == 0)
-        return;
-    content_chain(x, slot);
-    x->files[slot].listed = true;
-    x->n_listed++;
+    struct content_file *f = content_at(x, slot);
+    f->listed = slot_map_add(&x->heads, f->key, slot) == 0;
 }
 
 static void content_unlist(struct content_index *x, uint32_t slot)
 {
-    uint32_t *link = &x->buckets[x->files[slot].key % x->n_buckets];
-    while (*link != slot)
-        link = &x->files[*link].chain;
-    *link = x->files[slot].chain;
-    x->files[slot].listed = false;
-    x->n_listed--;
+    struct content_file *f = content_at(x, slot);
+    slot_map_remove(&x->heads, f->key, slot);
+    f->listed = false;
 }
 
-/* Searches a chain, starting at `slot`. */
-static uint32_t content_search(const struct zc_cache *c, uint32_t slot, uint64_t key, uint64_t size)
+/* Returns the next listed head with this key and size; see slot_map_next. */
+static uint32_t content_next(const struct zc_cache *c, uint64_t key, uint64_t size,
+                             uint32_t *cursor)
 {
-    const struct content_file *files = c->content.files;
-    while (slot != SLOT_NONE &&
-           (files[slot].key != key || table_slot(&c->table, slot)->size != size))
-        slot = files[slot].chain;
+    uint32_t slot;
+    do
+        slot = slot_map_next(&c->content.heads, key, cursor);
+    while (slot != SLOT_NONE && (content_at(&c->content, slot)->key != key ||
+                                 table_slot(&c->table, slot)->size != size));
     return slot;
 }
 
 uint32_t content_find(const struct zc_cache *c, uint64_t key, uint64_t size)
 {
-    const struct content_index *x = &c->content;
-    return x->n_buckets ? content_search(c, x->buckets[key % x->n_buckets], key, size) : SLOT_NONE;
+    uint32_t cursor = 0;
+    return content_next(c, key, size, &cursor);
 }
 
 /* ------------------------------------------------------------------ groups */
@@ -111,7 +84,7 @@ static void content_charge(struct zc_cache *c, uint32_t slot, int64_t change)
 
 static void content_start_group(struct content_index *x, uint32_t slot)
 {
-    x->files[slot].state = CONTENT_HEAD;
+    content_at(x, slot)->state = CONTENT_HEAD;
     x->pending--;
     content_list(x, slot);
 }
@@ -119,7 +92,8 @@ static void content_start_group(struct content_index *x, uint32_t slot)
 void content_make_head(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
-    uint32_t previous = content_find(c, x->files[slot].key, table_slot(&c->table, slot)->size);
+    uint32_t previous =
+        content_find(c, content_at(x, slot)->key, table_slot(&c->table, slot)->size);
     if (previous != SLOT_NONE)
         content_unlist(x, previous);
     content_start_group(x, slot);
@@ -128,14 +102,14 @@ void content_make_head(struct zc_cache *c, uint32_t slot)
 void content_join(struct zc_cache *c, uint32_t slot, uint32_t head)
 {
     struct content_index *x = &c->content;
-    struct content_file *f = &x->files[slot];
+    struct content_file *f = content_at(x, slot);
     uint64_t saving = content_saving(c, slot);
     f->state = CONTENT_MEMBER;
-    f->serial = x->files[head].serial;
+    f->serial = content_at(x, head)->serial;
     f->prev = head;
-    f->next = x->files[head].next;
-    x->files[f->next].prev = slot;
-    x->files[head].next = slot;
+    f->next = content_at(x, head)->next;
+    content_at(x, f->next)->prev = slot;
+    content_at(x, head)->next = slot;
     x->pending--;
     x->saved_bytes += saving;
     content_charge(c, slot, -(int64_t)saving);
@@ -145,8 +119,8 @@ void content_join(struct zc_cache *c, uint32_t slot, uint32_t head)
 bool content_is_shared(const struct zc_cache *c, uint32_t slot)
 {
     const struct content_index *x = &c->content;
-    return slot < x->files_cap && x->files[slot].state != CONTENT_NONE &&
-           x->files[slot].next != slot;
+    return content_has_page(x, slot) && content_at(x, slot)->state != CONTENT_NONE &&
+           content_at(x, slot)->next != slot;
 }
 
 bool zc_cobj_is_deduplicated(struct zc_cache *c, const struct zc_cobj *o)
@@ -160,16 +134,16 @@ bool zc_cobj_is_deduplicated(struct zc_cache *c, const struct zc_cobj *o)
 static void content_leave_group(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
-    const struct content_file *f = &x->files[slot];
+    const struct content_file *f = content_at(x, slot);
     uint64_t saving = content_saving(c, slot);
-    x->files[f->prev].next = f->next;
-    x->files[f->next].prev = f->prev;
+    content_at(x, f->prev)->next = f->next;
+    content_at(x, f->next)->prev = f->prev;
     x->saved_bytes -= saving;
     if (f->state != CONTENT_HEAD)
         return;
     content_charge(c, slot, -(int64_t)saving);
     content_charge(c, f->next, (int64_t)saving);
-    x->files[f->next].state = CONTENT_HEAD;
+    content_at(x, f->next)->state = CONTENT_HEAD;
     if (f->listed)
         content_list(x, f->next);
 }
@@ -177,9 +151,9 @@ static void content_leave_group(struct zc_cache *c, uint32_t slot)
 void content_remove(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
-    if (slot >= x->files_cap)
+    if (!content_has_page(x, slot))
         return;
-    struct content_file *f = &x->files[slot];
+    struct content_file *f = content_at(x, slot);
     if (content_is_shared(c, slot))
         content_leave_group(c, slot);
     if (f->listed)
@@ -190,10 +164,10 @@ void content_remove(struct zc_cache *c, uint32_t slot)
 
 void content_distrust_group(struct zc_cache *c, uint32_t slot)
 {
-    const struct content_file *files = c->content.files;
     if (!content_is_shared(c, slot))
         return;
-    for (uint32_t other = files[slot].next; other != slot; other = files[other].next) {
+    for (uint32_t other = content_at(&c->content, slot)->next; other != slot;
+         other = content_at(&c->content, other)->next) {
         struct slot *s = table_slot(&c->table, other);
         if (s->flags & (SLOT_PINNED | SLOT_BUSY | SLOT_UNVERIFIED))
             continue;
@@ -207,14 +181,14 @@ void content_distrust_group(struct zc_cache *c, uint32_t slot)
 void content_enqueue(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
-    if (x->files[slot].queued)
+    if (content_at(x, slot)->queued)
         return;
     if (!x->enabled || !zc_grow(x->queue.slots, x->queue.cap, x->queue.n + 1)) {
         content_remove(c, slot);
         return;
     }
     x->queue.slots[x->queue.n++] = slot;
-    x->files[slot].queued = true;
+    content_at(x, slot)->queued = true;
 }
 
 void content_schedule(struct zc_cache *c)
@@ -223,21 +197,34 @@ void content_schedule(struct zc_cache *c)
         zc_worker_post(&c->content.worker, &c->content.job, zc_now_ns() + ROUND_NS);
 }
 
+/* Allocates the page of `slot`. Returns false if memory is short. */
+static bool content_add_page(struct content_index *x, uint32_t slot)
+{
+    for (; x->n_pages <= slot / TABLE_PAGE; x->n_pages++) {
+        if (!zc_resize(x->pages, x->n_pages + 1))
+            return false;
+        x->pages[x->n_pages] = NULL;
+    }
+    struct content_file **page = &x->pages[slot / TABLE_PAGE];
+    if (!*page)
+        *page = calloc(TABLE_PAGE, sizeof(**page));
+    return *page != NULL;
+}
+
 /* Returns false if the object is too small to save space, or if memory is short. */
 static bool content_track(struct zc_cache *c, uint32_t slot, enum content_state state, uint64_t key)
 {
     struct content_index *x = &c->content;
-    if (table_slot(&c->table, slot)->size <= CACHE_BLOCK ||
-        !zc_grow(x->files, x->files_cap, (size_t)slot + 1))
+    if (table_slot(&c->table, slot)->size <= CACHE_BLOCK || !content_add_page(x, slot))
         return false;
     if (++x->serial == 0)
         x->serial = 1;
-    x->files[slot] = (struct content_file){.key = key,
-                                           .serial = x->serial,
-                                           .prev = slot,
-                                           .next = slot,
-                                           .state = (uint8_t)state,
-                                           .queued = x->files[slot].queued};
+    *content_at(x, slot) = (struct content_file){.key = key,
+                                                 .serial = x->serial,
+                                                 .prev = slot,
+                                                 .next = slot,
+                                                 .state = (uint8_t)state,
+                                                 .queued = content_at(x, slot)->queued};
     x->pending++;
     return true;
 }
@@ -252,16 +239,17 @@ void content_add(struct zc_cache *c, uint32_t slot, const char *source)
         content_schedule(c);
 }
 
-/* Puts a kept object that has further links into the group of its inode, searching from `head` on,
- * or starts that group. Returns false if it has done neither. */
-static bool content_restore_group(struct zc_cache *c, uint32_t slot, uint32_t head)
+/* Puts a kept object that has further links into the group of its inode, or starts that group.
+ * Returns false if it has done neither. */
+static bool content_restore_group(struct zc_cache *c, uint32_t slot)
 {
-    const struct content_file *files = c->content.files;
+    uint32_t cursor = 0;
     const struct slot *s = table_slot(&c->table, slot);
     struct stat own, other;
     if (store_file_stat(c->store, s->id, &own) < 0 || own.st_nlink == 1)
         return false;
     for (unsigned i = 0; i < LOAD_GROUPS_MAX; i++) {
+        uint32_t head = content_next(c, content_at(&c->content, slot)->key, s->size, &cursor);
         if (head == SLOT_NONE) {
             content_start_group(&c->content, slot);
             return true;
@@ -271,7 +259,6 @@ static bool content_restore_group(struct zc_cache *c, uint32_t slot, uint32_t he
             content_join(c, slot, head);
             return true;
         }
-        head = content_search(c, files[head].chain, files[slot].key, s->size);
     }
     return false;
 }
@@ -289,32 +276,34 @@ void content_load(struct zc_cache *c, uint32_t slot, const struct index_object *
     uint32_t head = content_find(c, key, o->size);
     if (head == SLOT_NONE)
         content_start_group(&c->content, slot);
-    else if (!content_restore_group(c, slot, head))
+    else if (!content_restore_group(c, slot))
         content_enqueue(c, slot);
 }
 
 struct content_ref content_ref_of(const struct zc_cache *c, uint32_t slot)
 {
     const struct slot *s = table_slot(&c->table, slot);
-    return (struct content_ref){
-        .id = s->id, .size = s->size, .slot = slot, .serial = c->content.files[slot].serial};
+    return (struct content_ref){.id = s->id,
+                                .size = s->size,
+                                .slot = slot,
+                                .serial = content_at(&c->content, slot)->serial};
 }
 
 bool content_is_current(const struct zc_cache *c, const struct content_ref *ref)
 {
-    return !c->stop && c->content.files[ref->slot].serial == ref->serial &&
+    return !c->stop && content_at(&c->content, ref->slot)->serial == ref->serial &&
            zc_digest_eq(table_slot(&c->table, ref->slot)->id.id, ref->id.id);
 }
 
 void content_clear(struct zc_cache *c)
 {
     struct content_index *x = &c->content;
-    free(zc_steal_ptr(&x->files));
-    free(zc_steal_ptr(&x->buckets));
+    while (x->n_pages)
+        free(x->pages[--x->n_pages]);
+    free(zc_steal_ptr(&x->pages));
+    slot_map_clear(&x->heads);
     free(zc_steal_ptr(&x->extents));
     free(x->queue.slots);
     x->queue = (struct content_queue){0};
-    x->files_cap = 0;
-    x->n_buckets = x->n_listed = 0;
     x->saved_bytes = x->pending = 0;
 }

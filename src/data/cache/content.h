@@ -17,6 +17,7 @@
 
 #include "base/worker.h"
 #include "data/cache/index.h"
+#include "data/cache/table.h"
 
 enum content_state {
     CONTENT_NONE,      /* incomplete, or too small to share */
@@ -31,11 +32,8 @@ struct content_file {
     /* The hash of the chunk checksums XOR that of the cache scope; only the latter while the state
      * is CONTENT_NEW. Equal bytes in different scopes thus have different keys. */
     uint64_t key;
-    uint32_t serial; /* identifies the backing file for as long as it is complete; never 0 */
-    union {
-        uint32_t chain;    /* a listed head: the next slot in its bucket */
-        uint32_t equal_to; /* a candidate: the serial of a file with the same bytes, or 0 */
-    };
+    uint32_t serial;     /* identifies the backing file for as long as it is complete; never 0 */
+    uint32_t equal_to;   /* a candidate: the serial of a file with the same bytes, or 0 */
     uint32_t prev, next; /* the circular list of the group's slots */
     uint8_t state;       /* enum content_state */
     uint8_t failures;    /* attempts to merge that found a file open in another process */
@@ -49,10 +47,9 @@ struct content_queue {
 };
 
 struct content_index {
-    struct content_file *files; /* by slot; moves when it grows */
-    size_t files_cap;
-    uint32_t *buckets; /* first slots of the chains of heads, by key */
-    uint32_t n_buckets, n_listed;
+    struct content_file **pages; /* by slot, in pages that are allocated on demand */
+    uint32_t n_pages;
+    struct slot_map heads; /* the listed heads, by key */
     uint32_t serial;
     uint64_t saved_bytes;
     uint64_t pending; /* objects in the states CONTENT_NEW and CONTENT_CANDIDATE */
@@ -68,6 +65,16 @@ struct content_index {
     struct zc_worker worker;
     struct zc_job job;
 };
+
+static inline bool content_has_page(const struct content_index *x, uint32_t slot)
+{
+    return slot / TABLE_PAGE < x->n_pages && x->pages[slot / TABLE_PAGE];
+}
+
+static inline struct content_file *content_at(const struct content_index *x, uint32_t slot)
+{
+    return &x->pages[slot / TABLE_PAGE][slot % TABLE_PAGE];
+}
 
 /* A complete object, as seen at one moment, for work on it without the lock. */
 struct content_ref {

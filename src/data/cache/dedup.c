@@ -27,7 +27,7 @@
 static void dedup_identify(struct zc_cache *c, uint32_t slot)
 {
     const struct content_ref file = content_ref_of(c, slot);
-    uint64_t scope = c->content.files[slot].key;
+    uint64_t scope = content_at(&c->content, slot)->key;
     uint32_t n = cache_nchunks(file.size, c->shift);
     pthread_mutex_unlock(&c->lock);
     zc_autofree struct zc_digest *sums = index_wait_sums(c->index, file.id, n, NULL);
@@ -44,8 +44,8 @@ static void dedup_identify(struct zc_cache *c, uint32_t slot)
     if (!content_is_current(c, &file))
         return;
     if (sums) {
-        c->content.files[slot].key = key;
-        c->content.files[slot].state = CONTENT_CANDIDATE;
+        content_at(&c->content, slot)->key = key;
+        content_at(&c->content, slot)->state = CONTENT_CANDIDATE;
     } else if (!(table_slot(&c->table, slot)->flags & SLOT_BUSY)) { /* not in mid-rename */
         content_remove(c, slot);
     }
@@ -161,7 +161,7 @@ static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
         return -EPERM;
     if (dedup_flags(c, &p) & unavailable)
         return -EBUSY;
-    if (c->content.files[slot].equal_to != p.head.serial) {
+    if (content_at(&c->content, slot)->equal_to != p.head.serial) {
         pthread_mutex_unlock(&c->lock);
         bool equal = dedup_compare(c, &p);
         pthread_mutex_lock(&c->lock);
@@ -169,7 +169,7 @@ static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
             return -EBUSY;
         if (!equal) /* a rename in progress may have hidden a file */
             return dedup_flags(c, &p) & SLOT_BUSY ? -EBUSY : -EBADMSG;
-        c->content.files[slot].equal_to = p.head.serial;
+        content_at(&c->content, slot)->equal_to = p.head.serial;
     }
     return dedup_flags(c, &p) & unavailable ? -EBUSY : dedup_merge(c, &p);
 }
@@ -178,12 +178,12 @@ static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
 static void dedup_candidate(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
-    if (x->round % (1U << x->files[slot].failures) != 0)
+    if (x->round % (1U << content_at(x, slot)->failures) != 0)
         return;
-    uint32_t head = content_find(c, x->files[slot].key, table_slot(&c->table, slot)->size);
+    uint32_t head = content_find(c, content_at(x, slot)->key, table_slot(&c->table, slot)->size);
     int r = head == SLOT_NONE ? -ENOENT : dedup_try(c, slot, head);
     if (r == -EAGAIN)
-        x->files[slot].failures += x->files[slot].failures < FAILURES_MAX;
+        content_at(x, slot)->failures += content_at(x, slot)->failures < FAILURES_MAX;
     else if (r < 0 && r != -EBUSY)
         content_make_head(c, slot);
 }
@@ -205,12 +205,13 @@ void dedup_run(struct zc_job *job, bool ending)
         uint32_t slot = queue.slots[i];
         bool usable = !cache_bypassed(c);
         pthread_mutex_lock(&c->lock);
-        x->files[slot].queued = false;
-        if (usable && x->files[slot].state == CONTENT_NEW)
+        content_at(x, slot)->queued = false;
+        if (usable && content_at(x, slot)->state == CONTENT_NEW)
             dedup_identify(c, slot);
-        if (usable && x->files[slot].state == CONTENT_CANDIDATE)
+        if (usable && content_at(x, slot)->state == CONTENT_CANDIDATE)
             dedup_candidate(c, slot);
-        if (x->files[slot].state == CONTENT_NEW || x->files[slot].state == CONTENT_CANDIDATE)
+        if (content_at(x, slot)->state == CONTENT_NEW ||
+            content_at(x, slot)->state == CONTENT_CANDIDATE)
             content_enqueue(c, slot);
         pthread_mutex_unlock(&c->lock);
     }

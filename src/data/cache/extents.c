@@ -67,7 +67,9 @@ static const struct extent_entry *extents_find(const struct zc_cache *c, uint64_
 {
     const struct extent_entry *entries = extents_bucket(c, chunk_key);
     for (unsigned i = 0; i < BUCKET_ENTRIES; i++) {
-        const struct content_file *f = &c->content.files[entries[i].slot];
+        if (!content_has_page(&c->content, entries[i].slot)) /* an unused entry names slot 0 */
+            continue;
+        const struct content_file *f = content_at(&c->content, entries[i].slot);
         if (f->state >= CONTENT_CANDIDATE && (entries[i].check ^ f->key) == chunk_key)
             return &entries[i];
     }

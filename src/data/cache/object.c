@@ -22,6 +22,10 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#define SCAN_CLOCK_STEPS 16
+#define SCAN_HOLD_NS ZC_NS_PER_MS
+#define SCAN_PAUSE_US 50
+
 /* Hashes with SHA-256. Scopes separate parties who choose their own paths and versions, and who
  * could construct a collision of XXH3. Unlike the EVP functions, these cannot fail. */
 static struct zc_objid objid_of_scoped(const char *source, const char *path, const char *version,
@@ -116,6 +120,19 @@ uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id)
         pthread_cond_wait(&c->changed, &c->lock);
     }
     return slot;
+}
+
+void cache_scan_step(struct zc_cache *c, struct cache_scan *scan)
+{
+    if (++scan->steps % SCAN_CLOCK_STEPS != 0 || zc_now_ns() < scan->pause_ns)
+        return;
+    if (scan->pause_ns) {
+        /* Mutexes are not fair: without a pause, this thread would relock before a waiter wakes. */
+        pthread_mutex_unlock(&c->lock);
+        usleep(SCAN_PAUSE_US);
+        pthread_mutex_lock(&c->lock);
+    }
+    scan->pause_ns = zc_now_ns() + SCAN_HOLD_NS;
 }
 
 void cache_idle(struct zc_cache *c, struct slot *s)

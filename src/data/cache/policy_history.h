@@ -22,7 +22,10 @@ struct ghost {
 
 struct history {
     struct ghost *of;
-    size_t n;        /* number of entries, a power of two */
+    size_t n; /* number of entries, a power of two */
+    /* After a doubling, this many buckets at the start still hold the entries of their counterparts
+     * in the upper half. */
+    size_t unsplit;
     unsigned sample; /* one key in 2^sample is tracked */
 };
 
@@ -36,8 +39,7 @@ void history_put(struct history *h, uint32_t now, uint32_t hash, uint32_t last, 
 /* Removes the entry of an object that has become resident again, and stores it in *out. Returns
  * false if there is no entry. */
 bool history_take(struct history *h, uint32_t hash, struct ghost *out);
-/* Grows the table to match the number of resident objects. If memory is exhausted, the table keeps
- * its size. */
+/* Grows the table to match the number of resident objects, by a small step per call. */
 void history_grow(struct history *h, uint32_t now, size_t residents);
 
 #endif

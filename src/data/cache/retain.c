@@ -11,8 +11,6 @@
 #include "data/cache/cache_priv.h"
 #include "data/cache/pieces.h"
 
-#define RETAIN_BATCH 64 /* slots that are updated without dropping the lock */
-
 int zc_retained_compare(const void *a, const void *b)
 {
     const struct zc_retained *x = a, *y = b;
@@ -154,13 +152,11 @@ void zc_cache_retain(struct zc_cache *c, const struct zc_retained *pieces, size_
     c->retained = pieces;
     c->n_retained = n;
     c->retained_bytes = bytes;
+    struct cache_scan scan = {0};
     for (uint32_t slot = 0; affects_slots && slot < c->table.top; slot++) {
         if (zc_policy_knows(c->policy, slot))
             spare_mark(c, slot);
-        if (slot % RETAIN_BATCH == RETAIN_BATCH - 1) {
-            pthread_mutex_unlock(&c->lock);
-            pthread_mutex_lock(&c->lock);
-        }
+        cache_scan_step(c, &scan);
     }
     pthread_mutex_unlock(&c->lock);
 }

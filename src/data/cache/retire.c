@@ -34,7 +34,8 @@ void zc_cache_evict_retired(struct zc_cache *c, bool now)
 {
     int64_t until = zc_now_ns() - (now ? 0 : RETIRE_NS);
     pthread_mutex_lock(&c->lock);
-    while (!c->handed_over && !zc_list_empty(&c->retired)) {
+    struct cache_scan scan = {0};
+    for (; !c->handed_over && !zc_list_empty(&c->retired); cache_scan_step(c, &scan)) {
         struct retired *r = zc_list_entry(c->retired.next, struct retired, link);
         if (r->at_ns >= until)
             break;
@@ -56,7 +57,8 @@ void zc_cache_evict_retired(struct zc_cache *c, bool now)
 void zc_cache_clear(struct zc_cache *c, uint64_t *files, uint64_t *bytes)
 {
     pthread_mutex_lock(&c->lock);
-    for (uint32_t n = 0; n < c->table.top && !c->handed_over; n++) {
+    struct cache_scan scan = {0};
+    for (uint32_t n = 0; n < c->table.top && !c->handed_over; n++, cache_scan_step(c, &scan)) {
         const struct slot *s = table_slot(&c->table, n);
         while (s->flags & SLOT_BUSY && c->content.merging)
             pthread_cond_wait(&c->changed, &c->lock);

@@ -6,8 +6,6 @@
  */
 #include "data/cache/cache_priv.h"
 
-#define SPARE_BATCH 64 /* residents looked at under the lock in one go */
-
 void spare_mark(struct zc_cache *c, uint32_t slot)
 {
     const struct slot *s = table_slot(&c->table, slot);
@@ -19,15 +17,13 @@ void spare_mark(struct zc_cache *c, uint32_t slot)
 void zc_cache_reevaluate_spare(struct zc_cache *c)
 {
     pthread_mutex_lock(&c->lock);
+    struct cache_scan scan = {0};
     for (uint32_t slot = 0; slot < c->table.top && c->spare; slot++) {
         const struct slot *s = table_slot(&c->table, slot);
         /* One that is being made is marked by who makes it, one that dies has left the policy. */
         if (s->used && !(s->flags & SLOT_DYING) && zc_policy_knows(c->policy, slot))
             spare_mark(c, slot);
-        if (slot % SPARE_BATCH == SPARE_BATCH - 1) {
-            pthread_mutex_unlock(&c->lock);
-            pthread_mutex_lock(&c->lock);
-        }
+        cache_scan_step(c, &scan);
     }
     pthread_mutex_unlock(&c->lock);
 }

@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The in-memory table of resident objects. Each object has a 48-byte slot, found by object ID
- * through an open-addressing hash table of slot numbers (at most 11 bytes per object). Slot numbers
- * are dense and reused, and the policy identifies objects by them. The cache's lock protects the
- * table. A pointer to a slot stays valid until table_free.
+ * through a slot_map. Slot numbers are dense and reused, and the policy identifies objects by them.
+ * The cache's lock protects the table. A pointer to a slot stays valid until table_free.
  */
 #ifndef ZC_CACHE_TABLE_H
 #define ZC_CACHE_TABLE_H
 
 #include "data/cache/blocks.h"
-
-#define SLOT_NONE UINT32_MAX
+#include "data/cache/slot_map.h"
 
 enum slot_flag {
     SLOT_COMPLETE = 1,        /* all chunks recorded */
@@ -66,18 +64,16 @@ struct table {
     /* A SLOT_BLOCKS_SAVED object has changed, so its saved blocks may be stale. */
     bool saved_blocks_stale;
     uint32_t count; /* slots in use */
-    uint32_t *hash; /* slot number + 1; 0 is empty */
-    uint32_t mask;
+    struct slot_map by_id;
 };
 
-/* Returns 0 or -ENOMEM. */
-int table_init(struct table *t);
+void table_init(struct table *t);
 void table_free(struct table *t);
 uint32_t table_find(const struct table *t, struct zc_objid id);
 /* Adds an ID that is not in the table. Returns 0, -ENOMEM, or -ENOSPC beyond 2^31 objects. */
 int table_add(struct table *t, struct zc_objid id, uint32_t *slot);
 void table_remove(struct table *t, uint32_t slot);
-/* Changes a slot's ID. The new ID must not be in the table. */
+/* Changes a slot's ID. The new ID must just have been removed, so that no memory is needed. */
 void table_rename(struct table *t, uint32_t slot, struct zc_objid id);
 
 /* Returns the cached blocks of the object's incomplete chunks, or NULL. */

@@ -229,7 +229,9 @@ bool verify_has_unseen(const struct zc_cache *c)
    here. */
 static void verify_look(struct zc_cache *c)
 {
-    for (uint32_t n = 0; c->sealed_ns && n < c->table.top && !c->stop; n++) {
+    struct cache_scan scan = {0};
+    for (uint32_t n = 0; c->sealed_ns && n < c->table.top && !c->stop;
+         n++, cache_scan_step(c, &scan)) {
         struct slot *s = table_slot(&c->table, n);
         struct zc_objid id = s->id;
         uint64_t size = s->size;
@@ -253,7 +255,9 @@ static void verify_look(struct zc_cache *c)
 /* Everything that is doubted and that nobody has open. With the lock, which it lets go of. */
 static void verify_pass(struct zc_cache *c)
 {
-    for (uint32_t n = 0; n < c->table.top && c->unverified && !c->stop; n++) {
+    struct cache_scan scan = {0};
+    for (uint32_t n = 0; n < c->table.top && c->unverified && !c->stop;
+         n++, cache_scan_step(c, &scan)) {
         uint32_t flags = table_slot(&c->table, n)->flags;
         if ((flags & (SLOT_UNVERIFIED | SLOT_BUSY | SLOT_PINNED)) == SLOT_UNVERIFIED)
             verify_slot(c, n);
