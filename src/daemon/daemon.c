@@ -82,6 +82,7 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
                                ? NULL
                                : d->opened[0]->legacy_identity,
         .size = o->cache_size,
+        .memory = o->machine.memory,
         .free_ratio = o->free_space_ratio,
         .chunk_size = o->chunk_size,
         .seed = ZC_DAEMON_SEED,

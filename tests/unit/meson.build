@@ -84,6 +84,7 @@ unit_tests = [
   ['daemon', 'overflow', [], [peer_dep, gateway_dep, file_dep]],
   ['daemon', 'identity', [], [cli_dep]],
   ['data/cache', 'cache', ['cachetest.c'], [cache_dep]],
+  ['data/cache', 'cache_bounds', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'cache_kept', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'cache_reopen', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'cache_room', ['cachetest.c'], [cache_dep]],

@@ -35,9 +35,10 @@ void zc_cache_release_external(struct zc_cache *c, uint64_t bytes)
 }
 
 /* Allocates a SLOT_BUSY slot for the new object, or returns -EEXIST if it is resident. Called with
- * the lock held; drops it to wait if the same object is being evicted. */
+ * the lock held; may drop it temporarily. */
 static int adopt_slot(struct zc_cache *c, const struct zc_cache_file *f, uint32_t *slot)
 {
+    budget_free_slot(c);
     uint32_t old = cache_find_idle(c, f->id);
     if (old == SLOT_NONE)
         return cache_add(c, f->id, f->size, slot);

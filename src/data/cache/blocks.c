@@ -10,8 +10,6 @@
 #include <fcntl.h>
 #include <string.h>
 
-#define BLOCKS_MAX_CHUNKS (1u << 20) /* limit on incomplete chunks in total: 16 MiB of memory */
-
 uint64_t zc_blocks_charge(uint64_t chunk_size, uint64_t len, uint64_t mask)
 {
     uint64_t block = chunk_size / ZC_BLOCKS, bytes = 0;
@@ -64,7 +62,8 @@ void zc_cobj_keep_blocks(struct zc_cache *c, struct zc_cobj *o, const struct zc_
     pthread_mutex_lock(&c->lock);
     if (o->slot != SLOT_NONE) {
         table_set_partial_chunks(&c->table, o->slot, NULL);
-        if (l && l->bytes <= o->reserved && c->table.n_partial_chunks + n <= BLOCKS_MAX_CHUNKS &&
+        if (l && l->bytes <= o->reserved &&
+            c->table.n_partial_chunks + n <= c->max_partial_chunks &&
             table_set_partial_chunks(&c->table, o->slot, l) == 0)
             cobj_unreserve(c, o, o->reserved - zc_steal_ptr(&l)->bytes);
         else if (o->reserved)

@@ -118,6 +118,13 @@ static uint64_t budget_most(const struct zc_cache *c, int64_t now)
     return now < c->bound_until_ns ? ZC_MIN(c->bound, most) : most;
 }
 
+/* Returns how many more files the disk's inodes and the limit on objects allow. */
+static int64_t budget_free_files(const struct zc_cache *c)
+{
+    int64_t slots = (int64_t)c->max_objects - c->table.count;
+    return ZC_MIN(c->free_files, ZC_MAX(slots, (int64_t)0));
+}
+
 /* Bytes that must go before `bytes` and so many new files fit. For want of files it is an estimate,
    and 0 only when there is none. */
 static uint64_t budget_short(const struct zc_cache *c, int64_t now, uint64_t bytes, int64_t files)
@@ -125,9 +132,10 @@ static uint64_t budget_short(const struct zc_cache *c, int64_t now, uint64_t byt
     uint64_t most = budget_most(c, now), over = c->used + bytes > most ? c->used + bytes - most : 0;
     int64_t below = (int64_t)bytes - c->free_bytes;
     over = ZC_MAX(over, below > 0 ? (uint64_t)below : 0);
-    if (c->free_files >= files)
+    if (budget_free_files(c) >= files)
         return over;
-    uint64_t residents = ZC_MAX(c->table.count, 1u), few = (uint64_t)(files - c->free_files);
+    uint64_t residents = ZC_MAX(c->table.count, 1u);
+    uint64_t few = (uint64_t)(files - budget_free_files(c));
     return ZC_MAX(over, c->used / residents * ZC_MIN(few, residents) + 1);
 }
 
@@ -229,7 +237,8 @@ uint64_t budget_evict(struct zc_cache *c, uint32_t slot)
 static void budget_tell(struct zc_cache *c, int64_t now, unsigned files)
 {
     uint64_t most = budget_most(c, now), left = most - ZC_MIN(most, c->used);
-    uint64_t free = c->free_files < files ? 0 : ZC_MIN(left, (uint64_t)ZC_MAX(c->free_bytes, 0));
+    uint64_t free =
+        budget_free_files(c) < files ? 0 : ZC_MIN(left, (uint64_t)ZC_MAX(c->free_bytes, 0));
     zc_policy_set_capacity(c->policy, zc_policy_bytes(c->policy) + c->evicting + free);
     c->usable = c->used + free;
 }
@@ -312,6 +321,15 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
     }
     budget_bury(c, v, n);
     return true;
+}
+
+void budget_free_slot(struct zc_cache *c)
+{
+    while (c->table.count >= c->max_objects && !c->handed_over) {
+        budget_tell(c, zc_now_ns(), 1);
+        if (!budget_evict_some(c, 1, ZC_POLICY_MUST, false))
+            return;
+    }
 }
 
 void budget_shrink(struct zc_cache *c)

@@ -18,6 +18,7 @@
 #define DISK_WINDOW_NS (10 * ZC_NS_PER_S) /* so many errors (disk_errors_at) within: down */
 #define DISK_DOWN_NS (30 * ZC_NS_PER_S)   /* for so long */
 #define LISTING_MAX (64 * ZC_MIB)
+#define PARTIAL_CHUNKS_MAX (1u << 20) /* 16 MiB of memory */
 #define LOAD_ROOM ZC_MIB
 #define LOAD_TRIES 3
 #define ROOM_PATIENCE_NS (60 * ZC_NS_PER_S)
@@ -240,6 +241,8 @@ static int cache_set_limits(struct zc_cache *c, const struct zc_cache_config *cf
         zc_warn("%s: nothing can be cached: its file system has no more than %llu inodes left, and "
                 "%llu must stay free (--free-space-ratio)",
                 c->store->path, (unsigned long long)room.files, (unsigned long long)c->files_floor);
+    uint64_t affordable = cfg->memory ? cfg->memory / ZC_CACHE_MEMORY_PER_OBJECT : UINT64_MAX;
+    c->max_objects = ZC_MAX(ZC_MIN(affordable, ZC_CACHE_MAX_OBJECTS), (uint64_t)c->table.count);
     /* A mount that was not told to keep the cache does not make it smaller either. */
     c->capacity = c->store->adopted ? ZC_MAX(cfg->size, c->used) : cfg->size;
     c->takes_free = cfg->size == 0;
@@ -275,6 +278,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     c->seed = cfg->seed;
     c->keep = cfg->keep;
     c->pinned_max = pin_limit();
+    c->max_partial_chunks = PARTIAL_CHUNKS_MAX;
     c->inherited = c->guest = cfg->lock != 0;
     pthread_mutex_init(&c->lock, NULL);
     pthread_mutex_init(&c->disk_lock, NULL);
@@ -512,6 +516,7 @@ void zc_cache_get_stats(struct zc_cache *c, struct zc_cache_stats *out)
     out->spare_bytes = zc_policy_copy_bytes(c->policy);
     out->pinned_bytes = c->retained_bytes;
     out->objects = c->table.count;
+    out->max_objects = c->max_objects;
     out->complete = c->complete;
     out->deduplicated_bytes = c->content.saved_bytes;
     out->dedup_pending = c->content.pending;

@@ -31,6 +31,11 @@
 
 struct zc_cache;
 
+/* The supported number of objects, and the machine's memory per object. The daemon needs less than
+ * half of that, which leaves enough for a second daemon during an upgrade. */
+#define ZC_CACHE_MAX_OBJECTS ((uint64_t)100 * 1000 * 1000)
+#define ZC_CACHE_MEMORY_PER_OBJECT 512
+
 struct zc_cache_config {
     const char *dir; /* absolute path; created with mode 0700 if missing */
     /* The mount's canonical source(s), from which the name of the cache's subdirectory is
@@ -42,6 +47,9 @@ struct zc_cache_config {
     /* Hard limit in bytes; 0 = 90% of the free space above the floor, but at least half of the
      * free space below it, which only written data can use. */
     uint64_t size;
+    /* The memory of the machine or container in bytes, which limits the number of objects; 0 if
+     * unknown. A kept cache that has more objects keeps that number. */
+    uint64_t memory;
     double free_ratio;   /* the floor: cached data leaves this fraction of the disk free */
     uint64_t chunk_size; /* bytes; power of two, 64 KiB to 64 MiB */
     uint64_t seed;       /* seed for chunk checksums */
@@ -352,6 +360,7 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
       "cached copies of data that another live node of the cluster owns")                          \
     S(pinned_bytes, GAUGE, BYTES, "space that is reserved for zcache pin")                         \
     S(objects, GAUGE, COUNT, "files that are fully or partly cached")                              \
+    S(max_objects, GAUGE, COUNT, "number of cached files beyond which the cache evicts")           \
     S(complete, GAUGE, COUNT, "files that are fully cached")                                       \
     S(evictions, COUNTER, COUNT, "files evicted from the cache, including by zcache free")         \
     S(evicted_bytes, COUNTER, BYTES, "data evicted from the cache")                                \

@@ -101,6 +101,8 @@ struct zc_cache {
     uint64_t capacity, used, evicting; /* evicting: the part of `used` being evicted */
     uint64_t pinned_copies;            /* the sum of zc_cobj.copies */
     uint64_t complete, unverified;
+    uint64_t max_objects;
+    uint32_t max_partial_chunks; /* limit on table.n_partial_chunks */
     /* Number of pinned objects (each has an open file), and its limit. */
     uint32_t pinned, pinned_max;
     bool pin_limit_logged;
@@ -319,6 +321,9 @@ bool budget_crowded(struct zc_cache *c);
 /* Evicts spare objects until they are within their limit. Called with the lock held; drops it
  * temporarily. */
 void budget_trim(struct zc_cache *c);
+/* Evicts until the table has space for another object, or no object can be evicted. Called with the
+ * lock held; drops it temporarily. */
+void budget_free_slot(struct zc_cache *c);
 /* Evicts until a cache that was opened above its capacity is within it, or is stopped. Called
  * without the lock. */
 void budget_shrink(struct zc_cache *c);
