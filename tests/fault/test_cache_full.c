@@ -199,16 +199,10 @@ static void crash(const struct zc_cache_config *cfg)
 {
     pid_t pid = fork();
     if (pid == 0) {
-        struct zc_digest sum;
-        struct zc_cobj *o;
         struct zc_cache *c = ct_open(cfg);
         for (unsigned n = 0; n < 100; n++)
             ct_put_all(c, n, CT_CHUNK);
-        if (ct_hold(c, 99, CT_CHUNK, &o) < 0)
-            _exit(1);
-        while (zc_cobj_checksum(c, o, 0, &sum) != 1) /* until the index's writer is done with it */
-            usleep(1000);
-        _exit(0);
+        ct_crash(c);
     }
     waitpid(pid, NULL, 0);
     disk.made = 100;

@@ -200,8 +200,8 @@ void zc_cobj_preserve(struct zc_cache *c, struct zc_cobj *o);
  * 0. */
 int zc_cobj_commit(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, struct zc_digest sum);
 
-/* Looks up the checksum of a recorded chunk. Returns 1 if found, 0 if the index does not have it
- * (yet), or a negative errno. */
+/* Looks up the checksum of a recorded chunk. Returns 1 if found, 0 if the index does not have it,
+ * or a negative errno. */
 int zc_cobj_checksum(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, struct zc_digest *sum);
 
 /* Invalidates the object because its version is gone or its data is corrupt. The backing file is

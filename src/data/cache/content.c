@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-/* The pause between rounds. The index has committed an object's checksums by then. */
+/* The pause between rounds. */
 #define ROUND_NS (250 * ZC_NS_PER_MS)
 #define LOAD_GROUPS_MAX 32 /* groups with one key that are told apart when a cache is opened */
 

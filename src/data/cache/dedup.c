@@ -30,7 +30,7 @@ static void dedup_identify(struct zc_cache *c, uint32_t slot)
     uint64_t scope = content_at(&c->content, slot)->key;
     uint32_t n = cache_nchunks(file.size, c->shift);
     pthread_mutex_unlock(&c->lock);
-    zc_autofree struct zc_digest *sums = index_wait_sums(c->index, file.id, n, NULL);
+    zc_autofree struct zc_digest *sums = index_get_sums(c->index, file.id, n, NULL);
     uint64_t key = sums ? scope ^ content_hash(file.size, sums, n) : 0;
     pthread_mutex_lock(&c->lock);
     if (sums && c->content.extents) {
@@ -164,6 +164,9 @@ static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
     if (content_at(&c->content, slot)->equal_to != p.head.serial) {
         pthread_mutex_unlock(&c->lock);
         bool equal = dedup_compare(c, &p);
+        /* An object is recorded as complete before its file is linked. */
+        index_flush_key(c->index, p.head.id.id);
+        index_flush_key(c->index, p.candidate.id.id);
         pthread_mutex_lock(&c->lock);
         if (!dedup_is_current(c, &p))
             return -EBUSY;
@@ -200,7 +203,6 @@ void dedup_run(struct zc_job *job, bool ending)
     x->queue = (struct content_queue){0};
     pthread_mutex_unlock(&c->lock);
     x->round++;
-    index_flush(c->index); /* an object is recorded as complete before its file is linked */
     for (size_t i = 0; i < queue.n && !c->stop; i++) {
         uint32_t slot = queue.slots[i];
         bool usable = !cache_bypassed(c);

@@ -200,6 +200,7 @@ int index_open(const struct index_config *cfg, struct zc_index **out, enum index
     x->map_size = cfg->map_size ? cfg->map_size : index_initial_map_size();
     pthread_rwlock_init(&x->map, NULL);
     pthread_mutex_init(&x->lock, NULL);
+    index_queue_init(&x->queue);
     zc_cond_init(&x->wake);
     zc_cond_init(&x->done);
     snprintf(x->path, PATH_MAX, "%s/index.mdb", cfg->dir);
@@ -247,7 +248,6 @@ void index_close(struct zc_index *x, bool seal, bool trusted)
     pthread_cond_destroy(&x->done);
     pthread_mutex_destroy(&x->lock);
     pthread_rwlock_destroy(&x->map);
-    free(x->queue.p);
     free(x);
 }
 

@@ -12,8 +12,9 @@
  *   process reads and validates every record and writes them to a new file. If the child dies,
  *   finds an invalid record or times out, the index is discarded.
  *
- * Writes are queued in memory without blocking. One thread applies them in order, many per
- * transaction. Reads go directly to LMDB and see only committed writes.
+ * Writes are queued in memory without blocking. One thread applies them, many per transaction, and
+ * in order for each key. In a large index that can take minutes (index_queue.h), but reads see
+ * queued writes too.
  *
  * Threads: any, except that index_open, index_load and index_close must not run concurrently with
  * other calls.
@@ -111,16 +112,17 @@ int index_put_listing(struct zc_index *x, struct zc_digest dir, uint32_t page, c
 int index_del_listing(struct zc_index *x, struct zc_digest dir);
 /* Waits until all previously queued writes are committed. Returns -EIO if the index has failed. */
 int index_flush(struct zc_index *x);
+/* The same for one object or listing, which waits for at most a few transactions. */
+int index_flush_key(struct zc_index *x, struct zc_digest id);
 
-/* Looks up a chunk's checksum. Returns 1 if found, 0 if there is no record, or a negative errno. */
+/* Looks up a chunk's checksum. Returns 1 if found, 0 if there is no record, or a negative errno.
+ * After index_del_chunk, it may find the checksum until the commit. */
 int index_get_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum);
-/* Like index_get_sum, but also finds a record that is still queued, by waiting for its commit. */
-int index_wait_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum);
 /* Returns the checksums of the chunks in `bits` (NULL: all n chunks), in the form that
  * index_put_all takes. The caller frees the array. Returns NULL if a checksum is missing or memory
  * is exhausted. */
-struct zc_digest *index_wait_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
-                                  const uint64_t *bits);
+struct zc_digest *index_get_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
+                                 const uint64_t *bits);
 int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user);
 

@@ -36,9 +36,9 @@ int index_mark_linked(struct zc_index *x, struct zc_objid id, uint64_t size, uin
 {
     if (size <= ZC_CACHE_PIECE)
         return 0;
-    zc_autofree struct zc_digest *sums = index_wait_sums(x, id, n, NULL);
+    zc_autofree struct zc_digest *sums = index_get_sums(x, id, n, NULL);
     int r = sums ? linked_put_sums(x, id, sums, n) : -EBADMSG;
     for (uint32_t i = 0; i < n && r == 0; i++)
         r = index_del_chunk(x, id, i);
-    return r < 0 ? r : index_flush(x);
+    return r < 0 ? r : index_flush_key(x, id.id);
 }

@@ -6,23 +6,17 @@
 #define ZC_CACHE_INDEX_PRIV_H
 
 #include "data/cache/index.h"
+#include "data/cache/index_queue.h"
 
 #include <limits.h>
 #include <lmdb.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
-#define INDEX_LISTINGS 256
 #define INDEX_READERS 512 /* maximum number of concurrent readers */
 
 struct index_dbs {
     MDB_dbi obj, loc, lst, meta;
-};
-
-struct index_queue {
-    uint8_t *p;
-    size_t len, cap;
-    uint64_t last; /* sequence number of the last queued record */
 };
 
 struct zc_index {
@@ -38,10 +32,7 @@ struct zc_index {
     pthread_cond_t wake;  /* wakes the writer thread */
     pthread_cond_t done;  /* signaled when a batch has been applied */
     struct index_queue queue;
-    uint64_t pushed, applied; /* sequence numbers of records */
-    /* The sequence number of the last queued write to a listing, indexed by a hash of the
-     * directory. */
-    uint64_t listing[INDEX_LISTINGS];
+    size_t max_backlog; /* bytes at which index_throttle waits */
     bool urgent, stop, broken;
     bool started;
     pthread_t thread;

@@ -156,26 +156,39 @@ static int get_sum(struct reading *r)
     return read_sum(r, (struct zc_objid){*r->of}, r->chunk, r->sum);
 }
 
+/* Returns 1 if the checksum is queued, 0 if the object's deletion is, and otherwise -ENOENT. */
+static int get_queued_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk,
+                          struct zc_digest *sum)
+{
+    const struct index_op *op = NULL;
+    int r = -ENOENT;
+    pthread_mutex_lock(&x->lock);
+    while (r < 0 && (op = index_queue_previous(&x->queue, id.id, op))) {
+        if (op->kind == OP_PUT_CHUNK && op->number == chunk) {
+            *sum = op->sum;
+            r = 1;
+        } else if (op->kind == OP_DEL_OBJ) {
+            r = 0;
+        }
+    }
+    pthread_mutex_unlock(&x->lock);
+    return r;
+}
+
 int index_get_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum)
 {
+    int r = get_queued_sum(x, id, chunk, sum);
+    if (r >= 0)
+        return r;
     return index_read(x, (struct reading){.fn = get_sum, .of = &id.id, .chunk = chunk, .sum = sum});
 }
 
-int index_wait_sum(struct zc_index *x, struct zc_objid id, uint32_t chunk, struct zc_digest *sum)
-{
-    int r = index_get_sum(x, id, chunk, sum);
-    if (r != 0)
-        return r;
-    index_flush(x);
-    return index_get_sum(x, id, chunk, sum);
-}
-
-struct zc_digest *index_wait_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
-                                  const uint64_t *bits)
+struct zc_digest *index_get_sums(struct zc_index *x, struct zc_objid id, uint32_t n,
+                                 const uint64_t *bits)
 {
     zc_autofree struct zc_digest *sums = calloc((size_t)n + 1, sizeof(*sums));
     for (uint32_t i = 0; sums && i < n; i++) {
-        if (chunk_in(bits, i) && index_wait_sum(x, id, i, &sums[i]) != 1)
+        if (chunk_in(bits, i) && index_get_sum(x, id, i, &sums[i]) != 1)
             return NULL;
     }
     return zc_steal_ptr(&sums);
@@ -204,11 +217,7 @@ static int get_listing(struct reading *r)
 int index_get_listing(struct zc_index *x, struct zc_digest dir,
                       int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user)
 {
-    pthread_mutex_lock(&x->lock);
-    bool pending = x->listing[dir.lo % INDEX_LISTINGS] > x->applied;
-    pthread_mutex_unlock(&x->lock);
-    if (pending)
-        index_flush(x);
+    index_flush_key(x, dir);
     return index_read(x,
                       (struct reading){.fn = get_listing, .of = &dir, .on_page = fn, .user = user});
 }
@@ -233,7 +242,10 @@ int index_get_objects(struct zc_index *x, const struct zc_objid *only,
                       int (*fn)(void *user, struct zc_objid id, const struct rec_obj *o),
                       void *user)
 {
-    index_flush(x);
+    if (only)
+        index_flush_key(x, only->id);
+    else
+        index_flush(x);
     return index_read(
         x, (struct reading){
                .fn = get_objects, .of = only ? &only->id : NULL, .on_object = fn, .user = user});

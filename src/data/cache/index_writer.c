@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The queue of the index and its one writer thread.
+ * Writes to the index, and the thread that commits them.
  *
- * A record is copied into a flat buffer; the writer swaps the buffer for an empty one and applies
- * it in one transaction. Before it does it waits until nothing more has come for a moment
- * (INDEX_LINGER_NS), but not for ever (INDEX_STREAM_NS): records lie all over the file, and a
- * commit writes each page that it touched. Records are applied in the order of their pushes,
- * and what one push wrote never ends up in two transactions, so that the index always is some
- * earlier state of what was pushed.
+ * The thread commits the writes that the queue (index_queue.h) considers due. It first waits until
+ * nothing more has come for a moment (INDEX_LINGER_NS), but at most INDEX_STREAM_NS, because a commit
+ * writes each page that it touched. One push never spans two transactions, so the records of each
+ * object are always in some earlier state.
  *
  * When LMDB cannot write (disk full, I/O error) the batch is tried again for a while, then the
  * index gives up: it records nothing more, and the next mount checks what it says as after a crash.
@@ -25,61 +23,38 @@
 #define INDEX_STREAM_NS (200 * ZC_NS_PER_MS)
 #define INDEX_SOFT_BYTES (4 * ZC_MIB)  /* apply at once */
 #define INDEX_HARD_BYTES (32 * ZC_MIB) /* make callers wait */
-#define INDEX_KEEP_BYTES (1 * ZC_MIB)  /* a larger buffer is freed after use */
 #define INDEX_THROTTLE_NS (5 * ZC_NS_PER_S)
 #define INDEX_TXN_RECORDS 4000
 #define INDEX_TRIES 10
 #define INDEX_RETRY_NS (500 * ZC_NS_PER_MS)
 
-enum op_kind { OP_PUT_OBJ, OP_PUT_CHUNK, OP_DEL_OBJ, OP_DEL_CHUNK, OP_PUT_LISTING, OP_DEL_LISTING };
-
-struct op {
-    uint32_t bytes; /* of this struct and what follows it, rounded up to 8 */
-    uint32_t extra; /* bytes that follow */
-    enum op_kind kind;
-    uint32_t number; /* chunk or page */
-    uint32_t seen;
-    struct zc_digest id, sum;
-};
-
 /* ------------------------------------------------------------------ pushing */
 
-static int writer_push(struct zc_index *x, struct op *op, const void *extra, size_t n)
+static int writer_push(struct zc_index *x, const struct index_op *op, const void *extra, size_t n)
 {
-    size_t bytes = (sizeof(*op) + n + 7) & ~(size_t)7;
-    int r = 0;
     if (n > UINT32_MAX / 2)
         return -EMSGSIZE;
-    op->bytes = (uint32_t)bytes;
-    op->extra = (uint32_t)n;
+    zc_autofree struct index_op *copy = malloc(sizeof(*copy) + n);
+    int r = 0;
+    if (copy) {
+        *copy = *op;
+        copy->extra = (uint32_t)n;
+        if (n)
+            memcpy(copy + 1, extra, n);
+    }
     pthread_mutex_lock(&x->lock);
-    struct index_queue *q = &x->queue;
-    bool idle = q->len == 0;
     if (x->broken || x->stop) {
         r = -EIO;
-    } else if (q->cap - q->len < bytes) {
-        size_t cap = ZC_MAX(q->cap * 2, q->len + bytes + 64 * ZC_KIB);
-        uint8_t *p = realloc(q->p, cap);
-        if (p) {
-            q->p = p;
-            q->cap = cap;
-        } else {
-            r = -ENOMEM;
-        }
-    }
-    if (r == 0) {
-        memcpy(q->p + q->len, op, sizeof(*op));
-        if (n)
-            memcpy(q->p + q->len + sizeof(*op), extra, n);
-        q->len += bytes;
-        q->last = ++x->pushed;
-        if (op->kind == OP_PUT_LISTING || op->kind == OP_DEL_LISTING)
-            x->listing[op->id.lo % INDEX_LISTINGS] = x->pushed;
-        if (idle || q->len >= INDEX_SOFT_BYTES)
+    } else if (copy) {
+        bool idle = x->queue.bytes == 0;
+        index_queue_push(&x->queue, zc_steal_ptr(&copy));
+        if (idle || index_queue_backlog(&x->queue) >= INDEX_SOFT_BYTES)
             pthread_cond_signal(&x->wake);
-    } else if (r == -ENOMEM &&
-               (op->kind == OP_DEL_OBJ || op->kind == OP_DEL_CHUNK || op->kind == OP_DEL_LISTING)) {
-        x->broken = true; /* the index now speaks of what is no more */
+    } else {
+        r = -ENOMEM;
+        /* Without the delete, the index would describe data that is gone. */
+        x->broken =
+            op->kind == OP_DEL_OBJ || op->kind == OP_DEL_CHUNK || op->kind == OP_DEL_LISTING;
     }
     pthread_mutex_unlock(&x->lock);
     return r;
@@ -89,7 +64,7 @@ int index_put_obj(struct zc_index *x, struct zc_objid id, const struct rec_obj *
 {
     uint8_t buf[REC_OBJ_MAX];
     size_t n = rec_obj_encode(buf, id, o);
-    struct op op = {.kind = OP_PUT_OBJ, .id = id.id};
+    struct index_op op = {.kind = OP_PUT_OBJ, .id = id.id};
     return writer_push(x, &op, buf, n);
 }
 
@@ -98,11 +73,11 @@ int index_put_chunk(struct zc_index *x, struct zc_objid id, uint32_t chunk, stru
 {
     uint8_t buf[REC_OBJ_MAX];
     size_t n = o ? rec_obj_encode(buf, id, o) : 0;
-    struct op op = {.kind = OP_PUT_CHUNK,
-                    .id = id.id,
-                    .number = chunk,
-                    .sum = sum,
-                    .seen = (uint32_t)(zc_wall_ns() / ZC_NS_PER_S)};
+    struct index_op op = {.kind = OP_PUT_CHUNK,
+                          .id = id.id,
+                          .number = chunk,
+                          .sum = sum,
+                          .seen = (uint32_t)(zc_wall_ns() / ZC_NS_PER_S)};
     return writer_push(x, &op, buf, n);
 }
 
@@ -123,26 +98,26 @@ int index_put_all(struct zc_index *x, struct zc_objid id, const struct rec_obj *
 
 int index_del_chunk(struct zc_index *x, struct zc_objid id, uint32_t chunk)
 {
-    struct op op = {.kind = OP_DEL_CHUNK, .id = id.id, .number = chunk};
+    struct index_op op = {.kind = OP_DEL_CHUNK, .id = id.id, .number = chunk};
     return writer_push(x, &op, NULL, 0);
 }
 
 int index_del_obj(struct zc_index *x, struct zc_objid id)
 {
-    struct op op = {.kind = OP_DEL_OBJ, .id = id.id};
+    struct index_op op = {.kind = OP_DEL_OBJ, .id = id.id};
     return writer_push(x, &op, NULL, 0);
 }
 
 int index_put_listing(struct zc_index *x, struct zc_digest dir, uint32_t page, const void *p,
                       size_t n)
 {
-    struct op op = {.kind = OP_PUT_LISTING, .id = dir, .number = page};
+    struct index_op op = {.kind = OP_PUT_LISTING, .id = dir, .number = page};
     return writer_push(x, &op, p, n);
 }
 
 int index_del_listing(struct zc_index *x, struct zc_digest dir)
 {
-    struct op op = {.kind = OP_DEL_LISTING, .id = dir};
+    struct index_op op = {.kind = OP_DEL_LISTING, .id = dir};
     return writer_push(x, &op, NULL, 0);
 }
 
@@ -150,21 +125,41 @@ void index_throttle(struct zc_index *x)
 {
     pthread_mutex_lock(&x->lock);
     int64_t until = zc_now_ns() + INDEX_THROTTLE_NS;
-    while (x->queue.len >= INDEX_HARD_BYTES && !x->broken &&
+    while (index_queue_backlog(&x->queue) >= x->max_backlog && !x->broken &&
            zc_cond_wait_until(&x->done, &x->lock, until)) {
     }
     pthread_mutex_unlock(&x->lock);
 }
 
-int index_flush(struct zc_index *x)
+/* Waits for the commit of the range's writes up to `sequence`. Under the lock. */
+static void writer_await(struct zc_index *x, struct index_range *range, uint64_t sequence)
 {
-    pthread_mutex_lock(&x->lock);
-    uint64_t upto = x->pushed;
-    while (x->applied < upto && !x->broken) {
+    while (index_range_has_older(range, sequence) && !x->broken) {
+        index_queue_prioritize(&x->queue, range);
         x->urgent = true;
         pthread_cond_signal(&x->wake);
         pthread_cond_wait(&x->done, &x->lock);
     }
+}
+
+int index_flush(struct zc_index *x)
+{
+    pthread_mutex_lock(&x->lock);
+    uint64_t sequence = x->queue.pushed;
+    index_queue_expire_all(&x->queue);
+    for (unsigned i = 0; i < INDEX_RANGES; i++)
+        writer_await(x, &x->queue.ranges[i], sequence);
+    int r = x->broken ? -EIO : 0;
+    pthread_mutex_unlock(&x->lock);
+    return r;
+}
+
+int index_flush_key(struct zc_index *x, struct zc_digest id)
+{
+    pthread_mutex_lock(&x->lock);
+    const struct index_op *last = index_queue_previous(&x->queue, id, NULL);
+    if (last)
+        writer_await(x, index_queue_range(&x->queue, id), last->sequence);
     int r = x->broken ? -EIO : 0;
     pthread_mutex_unlock(&x->lock);
     return r;
@@ -178,7 +173,7 @@ static MDB_val writer_val(void *p, size_t n)
     return (MDB_val){.mv_size = n, .mv_data = p};
 }
 
-static int writer_put_chunk(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_put_chunk(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     struct zc_objid id = {op->id};
     uint8_t key[REC_LOC_KEY], val[REC_LOC_LEN];
@@ -208,7 +203,7 @@ static int writer_del_range(struct zc_index *x, MDB_txn *txn, MDB_dbi db, uint8_
     }
 }
 
-static int writer_del_chunk(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_del_chunk(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     uint8_t key[REC_LOC_KEY];
     rec_loc_key(key, (struct zc_objid){op->id}, op->number);
@@ -217,7 +212,7 @@ static int writer_del_chunk(struct zc_index *x, MDB_txn *txn, const struct op *o
     return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
-static int writer_del_obj(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_del_obj(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     struct zc_objid id = {op->id};
     uint8_t key[REC_OBJ_KEY], first[REC_LOC_KEY];
@@ -234,7 +229,7 @@ static int writer_del_obj(struct zc_index *x, MDB_txn *txn, const struct op *op)
     return writer_del_range(x, txn, x->db.loc, first, sizeof(first));
 }
 
-static int writer_put_listing(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_put_listing(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     uint8_t key[REC_LST_KEY];
     const uint8_t *p = (const uint8_t *)(op + 1);
@@ -250,14 +245,14 @@ static int writer_put_listing(struct zc_index *x, MDB_txn *txn, const struct op 
     return 0;
 }
 
-static int writer_del_listing(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_del_listing(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     uint8_t first[REC_LST_KEY];
     rec_lst_key(first, op->id, 0);
     return writer_del_range(x, txn, x->db.lst, first, sizeof(first));
 }
 
-static int writer_put_obj(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_put_obj(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     uint8_t key[REC_OBJ_KEY];
     rec_obj_key(key, (struct zc_objid){op->id});
@@ -266,7 +261,7 @@ static int writer_put_obj(struct zc_index *x, MDB_txn *txn, const struct op *op)
     return mdb_put(txn, x->db.obj, &k, &v, 0);
 }
 
-static int writer_one(struct zc_index *x, MDB_txn *txn, const struct op *op)
+static int writer_one(struct zc_index *x, MDB_txn *txn, const struct index_op *op)
 {
     int rc = 0;
     switch (op->kind) {
@@ -288,34 +283,30 @@ static int writer_one(struct zc_index *x, MDB_txn *txn, const struct op *op)
 }
 
 struct writer_work {
-    const struct index_queue *q;
-    size_t at;
+    struct index_op *ops[INDEX_TXN_RECORDS];
+    size_t n;
+    MDB_stat objects; /* of the object records, after the last transaction */
 };
 
-/* Applies records from work->at on, as many as go into one transaction. */
+/* Applies the writes in one transaction. */
 static int writer_apply(struct zc_index *x, void *arg)
 {
     struct writer_work *work = arg;
-    const struct index_queue *q = work->q;
     MDB_txn *txn;
-    size_t next = work->at;
     int rc = mdb_txn_begin(x->env, NULL, 0, &txn);
     if (rc)
         return rc;
-    for (unsigned n = 0; next < q->len && n < INDEX_TXN_RECORDS && rc == 0; n++) {
-        const struct op *op = (const struct op *)(q->p + next);
-        rc = writer_one(x, txn, op);
-        index_touched(x, 3 * INDEX_FAULT_BYTES); /* a leaf of each of two trees, and more */
-        next += op->bytes;
+    for (size_t i = 0; i < work->n && rc == 0; i++) {
+        rc = writer_one(x, txn, work->ops[i]);
+        index_touched(x, INDEX_FAULT_BYTES); /* neighboring writes share their leaf pages */
     }
+    if (rc == 0)
+        rc = mdb_stat(txn, x->db.obj, &work->objects);
     if (rc) {
         mdb_txn_abort(txn);
         return rc;
     }
-    rc = mdb_txn_commit(txn);
-    if (rc == 0)
-        work->at = next;
-    return rc;
+    return mdb_txn_commit(txn);
 }
 
 static int writer_remap(struct zc_index *x, void *arg)
@@ -338,7 +329,7 @@ static int writer_grow(struct zc_index *x)
 static bool writer_patient(struct zc_index *x, int tries)
 {
     pthread_mutex_lock(&x->lock);
-    bool go_on = !x->stop && tries < INDEX_TRIES && x->queue.len < INDEX_HARD_BYTES;
+    bool go_on = !x->stop && tries < INDEX_TRIES && index_queue_backlog(&x->queue) < x->max_backlog;
     int64_t until = zc_now_ns() + INDEX_RETRY_NS;
     while (go_on && !x->stop && zc_cond_wait_until(&x->wake, &x->lock, until)) {
     }
@@ -346,17 +337,14 @@ static bool writer_patient(struct zc_index *x, int tries)
     return go_on;
 }
 
-static int writer_batch(struct zc_index *x, const struct index_queue *q)
+static int writer_batch(struct zc_index *x, struct writer_work *work)
 {
-    int tries = 0;
-    for (struct writer_work work = {.q = q}; work.at < q->len;) {
+    for (int tries = 0;;) {
         pthread_rwlock_rdlock(&x->map);
-        int rc = index_guarded(x, writer_apply, &work);
+        int rc = index_guarded(x, writer_apply, work);
         pthread_rwlock_unlock(&x->map);
-        if (rc == 0) {
-            tries = 0;
-            continue;
-        }
+        if (rc == 0)
+            return 0;
         if (x->lost)
             return -EIO;
         if (rc == MDB_MAP_FULL && writer_grow(x) == 0)
@@ -366,65 +354,73 @@ static int writer_batch(struct zc_index *x, const struct index_queue *q)
         if (!writer_patient(x, tries))
             return index_errno(rc);
     }
-    return 0;
 }
 
 /* Under the lock. */
 static void writer_linger(struct zc_index *x)
 {
     int64_t now = zc_now_ns(), end = now + INDEX_STREAM_NS;
-    for (uint64_t seen = 0; seen != x->pushed && now < end; now = zc_now_ns()) {
+    for (uint64_t seen = 0; seen != x->queue.pushed && now < end; now = zc_now_ns()) {
         int64_t until = ZC_MIN(now + INDEX_LINGER_NS, end);
-        seen = x->pushed;
+        seen = x->queue.pushed;
         do {
-            if (x->queue.len >= INDEX_SOFT_BYTES || x->urgent || x->stop)
+            if (index_queue_backlog(&x->queue) >= INDEX_SOFT_BYTES || x->urgent || x->stop)
                 return;
         } while (zc_cond_wait_until(&x->wake, &x->lock, until));
     }
 }
 
+/* Commits the next due writes, or discards them if the index has failed. Under the lock, which it
+   drops meanwhile. */
+static void writer_commit(struct zc_index *x, struct writer_work *work)
+{
+    work->n = index_queue_take(&x->queue, work->ops, INDEX_TXN_RECORDS);
+    x->urgent = false;
+    bool skips = x->broken || work->n == 0;
+    pthread_mutex_unlock(&x->lock);
+    int r = skips ? 0 : writer_batch(x, work);
+    if (r < 0)
+        zc_err("%s: given up (%s): what is cached from now on is not known to the next mount",
+               x->path, strerror(-r));
+    pthread_mutex_lock(&x->lock);
+    for (size_t i = 0; i < work->n; i++)
+        index_queue_remove(&x->queue, work->ops[i]);
+    x->queue.objects = work->objects.ms_entries;
+    x->broken |= r < 0;
+    pthread_cond_broadcast(&x->done);
+    pthread_mutex_unlock(&x->lock);
+    for (size_t i = 0; i < work->n; i++)
+        free(work->ops[i]);
+    pthread_mutex_lock(&x->lock);
+}
+
 static void *writer_main(void *arg)
 {
     struct zc_index *x = arg;
-    struct index_queue spare = {0};
+    struct writer_work work = {0};
+    pthread_setname_np(pthread_self(), "zc-index");
     pthread_mutex_lock(&x->lock);
     for (;;) {
-        while (x->queue.len == 0 && !x->stop)
+        while (x->queue.bytes == 0 && !x->stop)
             pthread_cond_wait(&x->wake, &x->lock);
-        if (x->queue.len == 0)
+        if (x->queue.bytes == 0)
             break;
-        writer_linger(x);
-        struct index_queue q = x->queue;
-        x->queue = spare;
-        x->urgent = false;
-        bool broken = x->broken;
-        pthread_mutex_unlock(&x->lock);
-
-        int r = broken ? 0 : writer_batch(x, &q);
-        if (r < 0)
-            zc_err("%s: given up (%s): what is cached from now on is not known to the next mount",
-                   x->path, strerror(-r));
-        spare = (struct index_queue){.p = q.p, .cap = q.cap};
-        if (spare.cap > INDEX_KEEP_BYTES) {
-            free(spare.p);
-            spare = (struct index_queue){0};
-        }
-
-        pthread_mutex_lock(&x->lock);
-        x->applied = q.last;
-        if (r < 0) {
-            x->broken = true;
-            x->queue.len = 0;
-        }
-        pthread_cond_broadcast(&x->done);
+        if (work.n < INDEX_TXN_RECORDS)
+            writer_linger(x);
+        /* A backlog without a due range arises when the index shrinks. */
+        if (x->stop || x->broken ||
+            (index_queue_backlog(&x->queue) && zc_list_empty(&x->queue.due)))
+            index_queue_expire_all(&x->queue);
+        index_queue_sweep(&x->queue, zc_now_ns());
+        writer_commit(x, &work);
     }
     pthread_mutex_unlock(&x->lock);
-    free(spare.p);
     return NULL;
 }
 
 int index_writer_start(struct zc_index *x)
 {
+    x->max_backlog = INDEX_HARD_BYTES;
     int rc = pthread_create(&x->thread, NULL, writer_main, x);
     x->started = rc == 0;
     return -rc;

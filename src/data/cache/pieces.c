@@ -179,7 +179,7 @@ static int cut_index(struct zc_index *x, const struct cut *cut)
     struct cut_record o;
     if (index_get_objects(x, &cut->v.id, cut_copy_record, &o) != 1)
         return -EBADMSG;
-    zc_autofree struct zc_digest *sums = index_wait_sums(x, cut->v.id, cut->nchunks, cut->keep);
+    zc_autofree struct zc_digest *sums = index_get_sums(x, cut->v.id, cut->nchunks, cut->keep);
     int r = sums ? index_del_obj(x, cut->v.id) : -EBADMSG;
     return r < 0 ? r : index_put_all(x, cut->v.id, &o.rec, sums, cut->keep);
 }

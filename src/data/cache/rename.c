@@ -23,7 +23,7 @@ static int rename_do(struct zc_cache *c, struct zc_objid from, struct zc_objid t
         return r;
     *changed = *changed && cache_is_changed(c, &st); /* check first: the rename updates ctime */
     zc_autofree struct zc_digest *sums =
-        index_wait_sums(c->index, from, (uint32_t)rec_obj_chunks(rec), bits);
+        index_get_sums(c->index, from, (uint32_t)rec_obj_chunks(rec), bits);
     r = sums ? store_file_rename(c->store, from, to) : -EBADMSG;
     if (r < 0)
         return r;

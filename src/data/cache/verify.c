@@ -79,7 +79,7 @@ static int verify_chunk(struct verify *v, uint32_t chunk)
 {
     struct zc_cache *c = v->c;
     struct zc_digest want;
-    int r = index_wait_sum(c->index, v->id, chunk, &want);
+    int r = index_get_sum(c->index, v->id, chunk, &want);
     if (r <= 0)
         return r == -EBADMSG ? 0 : r;
     r = verify_hash(v, chunk);

@@ -362,6 +362,94 @@ static void test_scribbled_files(void **state)
     assert_true(damaged > times * 3 / 10);
 }
 
+/* Returns how many ranges are committed when an index of this size grows by a half. */
+static unsigned range_commits(unsigned objects)
+{
+    zc_autofree struct index_queue *q = malloc(sizeof(*q));
+    zc_autofree struct index_op *ops = calloc(objects / 2, sizeof(*ops));
+    struct index_op *due[100];
+    unsigned commits = 0;
+    index_queue_init(q);
+    q->objects = objects;
+    for (unsigned i = 0; i < objects / 2; i++) {
+        ops[i] = (struct index_op){.kind = OP_PUT_CHUNK, .id = sum_of(i), .extra = 80};
+        index_queue_push(q, &ops[i]);
+        size_t n = index_queue_take(q, due, ZC_ARRAY_SIZE(due));
+        commits += n > 0;
+        while (n)
+            index_queue_remove(q, due[--n]);
+        assert_int_equal(index_queue_backlog(q), 0);
+    }
+    index_queue_sweep(q, 21 * ZC_NS_PER_S);
+    while (index_queue_take(q, due, 1))
+        index_queue_remove(q, due[0]);
+    assert_int_equal(q->bytes, 0);
+    return commits;
+}
+
+/* Each page is rewritten a few times, whatever the size, and a sweep leaves nothing behind. */
+static void test_commits_do_not_grow_with_the_index(void **state)
+{
+    assert_in_range(range_commits(100000), INDEX_RANGES, 5 * INDEX_RANGES);
+    assert_in_range(range_commits(1000000), INDEX_RANGES, 5 * INDEX_RANGES);
+}
+
+static int count_record(void *user, struct zc_objid id, const struct rec_obj *o)
+{
+    ++*(unsigned *)user;
+    return 0;
+}
+
+/* Random writes and reads of an index that is large enough to defer writes. */
+static void test_reads_see_deferred_writes(void **state)
+{
+    enum index_found found;
+    struct zc_index *x = open_index(*state, &found);
+    const struct rec_obj o = object(100, true);
+    unsigned written_at[500] = {0}, objects = 80000, records = 0;
+    fill(x, 1000, objects);
+    index_flush(x);
+    for (unsigned step = 1; step < 10000; step++) {
+        unsigned n = sum_of(step).lo % ZC_ARRAY_SIZE(written_at), listed = 0;
+        const struct zc_objid id = ct_id(n, 100);
+        struct zc_digest sum;
+        assert_int_equal(index_get_sum(x, id, 0, &sum), written_at[n] != 0);
+        assert_true(!written_at[n] || zc_digest_eq(sum, sum_of(written_at[n])));
+        if (step % 100 == 0) {
+            assert_int_equal(index_get_objects(x, &id, count_record, &listed), 0);
+            assert_int_equal(listed, written_at[n] != 0);
+        }
+        objects -= written_at[n] != 0;
+        written_at[n] = step % 3 ? step : 0;
+        objects += written_at[n] != 0;
+        if (written_at[n])
+            index_put_chunk(x, id, 0, sum_of(step), &o);
+        else
+            index_del_obj(x, id);
+    }
+    assert_int_equal(index_get_objects(x, NULL, count_record, &records), 0);
+    assert_int_equal(records, objects);
+    fill(x, 100000, 100);
+    index_close(x, true, true);
+    x = open_index(*state, &found);
+    assert_int_equal(load(x).objects, objects + 100);
+    index_close(x, false, false);
+}
+
+static void test_a_full_queue_waits_and_loses_nothing(void **state)
+{
+    enum index_found found;
+    struct zc_index *x = open_index(*state, &found);
+    x->max_backlog = 1;
+    fill(x, 0, 1);
+    index_throttle(x);
+    assert_int_equal(load(x).objects, 1);
+    fill(x, 1, 100);
+    index_flush(x);
+    assert_int_equal(load(x).objects, 101);
+    index_close(x, false, false);
+}
+
 static void test_damaged_seal(void **state)
 {
     enum index_found found;
@@ -482,6 +570,9 @@ int main(void)
         CT_TEST(test_grows_its_map),
         CT_TEST(test_salvages_after_a_kill),
         CT_TEST(test_scribbled_files),
+        CT_TEST(test_commits_do_not_grow_with_the_index),
+        CT_TEST(test_reads_see_deferred_writes),
+        CT_TEST(test_a_full_queue_waits_and_loses_nothing),
         CT_TEST(test_damaged_seal),
         CT_TEST(test_unreadable_pages),
     };
