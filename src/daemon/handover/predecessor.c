@@ -11,6 +11,22 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+static int64_t predecessor_stall_limit(const struct zc_predecessor *p)
+{
+    return ZC_MIN(p->timeout, ZC_HANDOVER_LOAD_NS);
+}
+
+/* Starts the clock for the other side's loading of the cache and the state. */
+static void predecessor_begin_load(struct zc_predecessor *p)
+{
+    struct zc_cache_stats cache;
+    struct zc_vfs_stats vfs;
+    zc_cache_get_stats(p->d->cache, &cache);
+    zc_vfs_get_stats(p->d->vfs, &vfs);
+    zc_load_progress_begin(&p->progress, predecessor_stall_limit(p), cache.objects + vfs.entries);
+    p->until = zc_now_ns() + predecessor_stall_limit(p);
+}
+
 int zc_predecessor_listen(struct zc_predecessor *p, char text[ZC_UPGRADE_MESSAGE_MAX],
                           struct zc_error *err)
 {
@@ -18,6 +34,8 @@ int zc_predecessor_listen(struct zc_predecessor *p, char text[ZC_UPGRADE_MESSAGE
     while (poll(&event, 1, ZC_HANDOVER_POLL_MS) <= 0) {
         if (!p->given && !zc_daemon_is_serving(p->d))
             return zc_error_set(err, -ECANCELED, "the mount is ending");
+        if (zc_load_progress_sample(&p->progress))
+            p->until = ZC_MAX(p->until, zc_now_ns() + predecessor_stall_limit(p));
         if (zc_now_ns() >= p->until)
             return zc_error_set(err, -ETIMEDOUT, "the new program was not ready in time%s",
                                 p->given ? "" : " (--timeout)");
@@ -45,8 +63,8 @@ int zc_predecessor_give(struct zc_predecessor *p, struct zc_error *err)
         zc_daemon_cluster_quit(d);
     p->given = true;
     zc_ctl_pause(d->ctl, true);
-    p->until = zc_now_ns() + ZC_MIN(p->timeout, ZC_HANDOVER_LOAD_NS);
     p->saved.lock = zc_cache_hand_over(d->cache);
+    predecessor_begin_load(p);
     r = zc_handover_send(d, p->sock, &p->saved);
     return r < 0 ? zc_error_set(err, r, "the new program has ended") : 0;
 }

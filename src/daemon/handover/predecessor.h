@@ -7,10 +7,11 @@
 #ifndef ZC_DAEMON_PREDECESSOR_H
 #define ZC_DAEMON_PREDECESSOR_H
 
+#include "daemon/handover/load_progress.h"
 #include "daemon/internal.h"
 
-/* The time limit for the new daemon to load the index and the saved state, while applications
- * block. */
+/* How long the new daemon may make no progress in loading the index and the saved state, while
+ * applications block. */
 #define ZC_HANDOVER_LOAD_NS (30 * ZC_NS_PER_S)
 
 struct zc_predecessor {
@@ -25,6 +26,7 @@ struct zc_predecessor {
     bool keeper;              /* the handover goes to the keeper instead of a new daemon */
     bool cancelled;           /* a signal has asked for an unmount instead */
     int successor;            /* the new daemon's PID; 0 until it reports it */
+    struct zc_load_progress progress;
 };
 
 static inline bool zc_daemon_is_serving(const struct zc_daemon *d)

@@ -82,6 +82,7 @@ static int upgrade_try(struct zc_predecessor *p, const char *program, int64_t ti
     p->until = zc_now_ns() + timeout_ns;
     int r = zc_upgrade_process_start(&process, p->d, program, err);
     p->sock = process.sock;
+    p->progress = (struct zc_load_progress){.group = process.group};
     if (r == 0)
         r = upgrade_listen(p, &process, text, err);
     if (r == 0 && strcmp(text, ready) != 0)

@@ -331,7 +331,8 @@ def test_a_program_that_does_not_start(zc, work, text, timeout, words):
     (CRASHING_DAEMON, "60s", "signal 9|without a message"),
     (FAKE_DAEMON + "time.sleep(600)\n", "2s", "not ready in time"),
     (FAKE_DAEMON + "s.send(b'other')\ntime.sleep(60)\n", "60s", "in another way"),
-], ids=["killed", "hangs", "another-release"])
+    pytest.param(FAKE_DAEMON + "while True: pass\n", "2s", "not ready in time", marks=pytest.mark.full),
+], ids=["killed", "hangs", "another-release", "loops"])
 def test_a_daemon_that_ends_with_the_cache(request, zc, work, text, timeout, words):
     """If the new daemon fails after receiving the cache, the running release restarts and takes over, including files
     that are being written."""
@@ -350,6 +351,25 @@ def test_a_daemon_that_ends_with_the_cache(request, zc, work, text, timeout, wor
         # A few downloads are allowed: the job may reread data that it wrote while no daemon could add to the cache.
         assert m.requests()["gets"] < 10, "what was cached was fetched again"
         upgrade(m)
+
+
+SLOW_DAEMON = FAKE_DAEMON + """
+for _ in range(16):
+    time.sleep(0.25)
+    until = time.process_time() + 0.02
+    while time.process_time() < until:
+        pass
+raise SystemExit("loaded everything")
+"""
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_a_daemon_that_makes_progress_outlasts_the_timeout(zc, work):
+    m = zc.mount(fill(work, FILES)[0])
+    zc.fails("upgrade", "--timeout", "2s", "--program", program(work, SLOW_DAEMON), m.path, status=1,
+             words="loaded everything")
+    former, m.pid = m.pid, m.status()["pid"]
+    gone(former)
 
 
 def test_a_cache_that_nobody_took(zc, work):
