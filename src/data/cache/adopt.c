@@ -34,10 +34,10 @@ void zc_cache_release_external(struct zc_cache *c, uint64_t bytes)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* Allocates a SLOT_BUSY slot for the new object, or returns -EEXIST if it is resident. Called with
- * the lock held; may drop it temporarily. */
+/* Allocates a SLOT_BUSY slot for the new object, or returns -EEXIST if it is resident. May drop the lock temporarily. */
 static int adopt_slot(struct zc_cache *c, const struct zc_cache_file *f, uint32_t *slot)
 {
+    zc_assert_locked(&c->lock);
     budget_free_slot(c);
     uint32_t old = cache_find_idle(c, f->id);
     if (old == SLOT_NONE)

@@ -75,6 +75,7 @@ void zc_cobj_keep_blocks(struct zc_cache *c, struct zc_cobj *o, const struct zc_
 
 void blocks_drop(struct zc_cache *c, uint32_t n)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, n);
     const uint64_t *bits = slot_bits(s, c->shift);
     bool some = false;
@@ -194,10 +195,10 @@ static int blocks_slot(struct zc_cache *c, struct zc_objid id, uint64_t size, ui
     return 0;
 }
 
-/* Restores the blocks of one object after a handover. Takes ownership of `l`. Called with the lock
- * held. */
+/* Restores the blocks of one object after a handover. Takes ownership of `l`. */
 static void blocks_restore(struct zc_cache *c, struct zc_objid id, uint64_t size, struct left *l)
 {
+    zc_assert_locked(&c->lock);
     uint32_t slot = table_find(&c->table, id), n = 0;
     if (slot == SLOT_NONE && blocks_slot(c, id, size, &slot) < 0) {
         free(l);

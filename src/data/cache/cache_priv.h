@@ -20,6 +20,7 @@
 #include "data/cache/table.h"
 
 #include "base/list.h"
+#include "base/lock.h"
 
 #include <pthread.h>
 #include <stdatomic.h>

@@ -91,6 +91,7 @@ static void content_start_group(struct content_index *x, uint32_t slot)
 
 void content_make_head(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     struct content_index *x = &c->content;
     uint32_t previous =
         content_find(c, content_at(x, slot)->key, table_slot(&c->table, slot)->size);
@@ -164,6 +165,7 @@ void content_remove(struct zc_cache *c, uint32_t slot)
 
 void content_distrust_group(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     if (!content_is_shared(c, slot))
         return;
     for (uint32_t other = content_at(&c->content, slot)->next; other != slot;
@@ -193,6 +195,7 @@ void content_enqueue(struct zc_cache *c, uint32_t slot)
 
 void content_schedule(struct zc_cache *c)
 {
+    zc_assert_locked(&c->lock);
     if (c->content.queue.n > 0 && !c->stop)
         zc_worker_post(&c->content.worker, &c->content.job, zc_now_ns() + ROUND_NS);
 }
@@ -231,6 +234,7 @@ static bool content_track(struct zc_cache *c, uint32_t slot, enum content_state 
 
 void content_add(struct zc_cache *c, uint32_t slot, const char *source)
 {
+    zc_assert_locked(&c->lock);
     if (!c->content.enabled ||
         !content_track(c, slot, CONTENT_NEW, content_scope(source, strlen(source))))
         return;
@@ -291,6 +295,7 @@ struct content_ref content_ref_of(const struct zc_cache *c, uint32_t slot)
 
 bool content_is_current(const struct zc_cache *c, const struct content_ref *ref)
 {
+    zc_assert_locked(&c->lock);
     return !c->stop && content_at(&c->content, ref->slot)->serial == ref->serial &&
            zc_digest_eq(table_slot(&c->table, ref->slot)->id.id, ref->id.id);
 }

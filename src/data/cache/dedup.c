@@ -23,9 +23,10 @@
 /* ------------------------------------------------------------------ keys */
 
 /* Computes the key of a new object, and shares its chunks unless the whole file has an equal.
- * Called with the lock held; drops it temporarily. */
+ * Drops the lock temporarily. */
 static void dedup_identify(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     const struct content_ref file = content_ref_of(c, slot);
     uint64_t scope = content_at(&c->content, slot)->key;
     uint32_t n = cache_nchunks(file.size, c->shift);
@@ -115,9 +116,10 @@ static struct victim dedup_claim(struct zc_cache *c, uint32_t slot)
     return v;
 }
 
-/* Links two equal, unused objects. Called with the lock held; drops it temporarily. */
+/* Links two equal, unused objects. Drops the lock temporarily. */
 static int dedup_merge(struct zc_cache *c, const struct dedup_pair *p)
 {
+    zc_assert_locked(&c->lock);
     const struct victim both[] = {dedup_claim(c, p->head.slot), dedup_claim(c, p->candidate.slot)};
     bool shared = content_is_shared(c, p->head.slot);
     c->content.merging = true;
@@ -149,9 +151,10 @@ static uint32_t dedup_flags(const struct zc_cache *c, const struct dedup_pair *p
 }
 
 /* Merges a candidate with its head. Returns -EBUSY or -EAGAIN if that may succeed later, and another
- * error if it is to stay a separate file. Called with the lock held; drops it temporarily. */
+ * error if it is to stay a separate file. Drops the lock temporarily. */
 static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
 {
+    zc_assert_locked(&c->lock);
     const struct dedup_pair p = {content_ref_of(c, head), content_ref_of(c, slot)};
     const uint32_t unavailable =
         SLOT_PINNED | SLOT_LEASE_IN_USE | SLOT_BUSY | SLOT_UNSEEN | SLOT_UNVERIFIED;
@@ -177,9 +180,10 @@ static int dedup_try(struct zc_cache *c, uint32_t slot, uint32_t head)
     return dedup_flags(c, &p) & unavailable ? -EBUSY : dedup_merge(c, &p);
 }
 
-/* Called with the lock held; drops it temporarily. */
+/* Drops the lock temporarily. */
 static void dedup_candidate(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     struct content_index *x = &c->content;
     if (x->round % (1U << content_at(x, slot)->failures) != 0)
         return;

@@ -62,9 +62,10 @@ void extents_add(struct zc_cache *c, const struct content_ref *file, uint64_t ke
     }
 }
 
-/* Finds a cached chunk with this key, or returns NULL. Called with the lock held. */
+/* Finds a cached chunk with this key, or returns NULL. */
 static const struct extent_entry *extents_find(const struct zc_cache *c, uint64_t chunk_key)
 {
+    zc_assert_locked(&c->lock);
     const struct extent_entry *entries = extents_bucket(c, chunk_key);
     for (unsigned i = 0; i < BUCKET_ENTRIES; i++) {
         if (!content_has_page(&c->content, entries[i].slot)) /* an unused entry names slot 0 */

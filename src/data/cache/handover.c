@@ -28,6 +28,7 @@
  * lock held, so that the object cannot be released meanwhile. */
 static void handover_make_read_only(struct zc_cache *c, const struct zc_cobj *o)
 {
+    zc_assert_locked(&c->lock);
     char path[40];
     snprintf(path, sizeof(path), "/proc/self/fd/%d", o->fd);
     zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -41,10 +42,11 @@ static void handover_make_read_only(struct zc_cache *c, const struct zc_cobj *o)
 }
 
 /* Prepares all backing files for the handover, and waits for file operations in progress. Threads
- * that start later see c->handed_over and modify nothing. Called with the lock held; drops it
+ * that start later see c->handed_over and modify nothing. Drops the lock
  * temporarily. */
 static void handover_prepare_files(struct zc_cache *c)
 {
+    zc_assert_locked(&c->lock);
     for (uint32_t n = 0; n < c->table.top;) {
         struct slot *s = table_slot(&c->table, n);
         if (s->used && s->flags & SLOT_BUSY) {

@@ -22,9 +22,10 @@ static bool holdings_has_range(const struct zc_cache *c, struct slot *s, uint64_
     return true;
 }
 
-/* Sets h->units, and returns true if the piece is complete. Called with the lock held. */
+/* Sets h->units, and returns true if the piece is complete. */
 static bool holdings_describe(const struct zc_cache *c, struct slot *s, struct zc_holding *h)
 {
+    zc_assert_locked(&c->lock);
     bool complete = true;
     uint64_t off = h->piece * ZC_CACHE_PIECE;
     for (unsigned i = 0; i < ZC_HOLDING_UNITS && off < s->size; i++, off += ZC_HOLDING_UNIT) {
@@ -52,9 +53,10 @@ bool zc_cache_holding(struct zc_cache *c, struct zc_holding *h)
 }
 
 /* Describes the piece at the cursor, which may be absent, and advances the cursor. Returns false
- * at the end of the table. Called with the lock held. */
+ * at the end of the table. */
 static bool holdings_step(struct zc_cache *c, struct zc_holding_cursor *at, struct zc_holding *out)
 {
+    zc_assert_locked(&c->lock);
     if (at->slot >= c->table.top)
         return false;
     struct slot *s = table_slot(&c->table, at->slot);

@@ -30,6 +30,7 @@ static bool pieces_is_spare(const struct zc_cache *c, struct zc_objid id, uint64
 
 uint64_t pieces_own(const struct zc_cache *c, struct zc_objid id, uint64_t size)
 {
+    zc_assert_locked(&c->lock);
     uint64_t step = zc_cache_piece_size(c), n = size / step + 1, stride = n / PIECES_SAMPLED + 1,
              own = 0;
     bool all = true;
@@ -44,6 +45,7 @@ uint64_t pieces_own(const struct zc_cache *c, struct zc_objid id, uint64_t size)
 
 bool pieces_is_copy(const struct zc_cache *c, const struct zc_cobj *o, uint32_t chunk)
 {
+    zc_assert_locked(&c->lock);
     uint64_t step = zc_cache_piece_size(c);
     return c->spare && pieces_is_spare(c, o->id, ((uint64_t)chunk << c->shift) / step * step);
 }
@@ -52,6 +54,7 @@ bool pieces_is_copy(const struct zc_cache *c, const struct zc_cobj *o, uint32_t 
 
 bool pieces_in_use(const struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     for (unsigned i = 0; i < CACHE_USED; i++) {
         if (c->in_use[i].until_ns && c->in_use[i].slot == slot)
             return zc_now_ns() < c->in_use[i].until_ns;
@@ -119,6 +122,7 @@ static uint32_t cut_end(const struct zc_cache *c, uint64_t size, uint64_t *keep,
  * pieces in the object. */
 static bool cut_plan(struct zc_cache *c, uint32_t slot, uint64_t need, struct cut *cut)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     uint64_t step = zc_cache_piece_size(c);
     uint32_t n = cache_nchunks(s->size, c->shift), kept = 0, gone = 0;
@@ -197,10 +201,10 @@ static int cut_file(struct zc_cache *c, const struct cut *cut)
     return r < 0 ? r : cache_punch(fd, cut->size, c->shift, cut->keep);
 }
 
-/* Updates the slot, the budget and the statistics after a successful partial eviction. Called with
- * the lock held. */
+/* Updates the slot, the budget and the statistics after a successful partial eviction. */
 static void cut_done(struct zc_cache *c, struct cut *cut)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, cut->v.slot);
     uint64_t freed = s->bytes - cut->after;
     content_remove(c, cut->v.slot);
@@ -224,6 +228,7 @@ static void cut_done(struct zc_cache *c, struct cut *cut)
 
 int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
 {
+    zc_assert_locked(&c->lock);
     struct cut cut;
     struct slot *s = table_slot(&c->table, slot);
     if (c->handed_over || content_is_shared(c, slot) || !cut_plan(c, slot, need, &cut))

@@ -164,9 +164,10 @@ static int cobj_open(struct zc_cache *c, struct zc_cobj *o, struct open_check *l
                : 1;
 }
 
-/* Stores the result of cobj_open in the slot's flags. Called with the lock held. */
+/* Stores the result of cobj_open in the slot's flags. */
 static void pin_record_check(struct zc_cache *c, struct slot *s, const struct open_check *l)
 {
+    zc_assert_locked(&c->lock);
     if (l->doubted && !(s->flags & SLOT_UNVERIFIED))
         c->unverified++;
     s->flags = (s->flags & (UINT16_MAX & ~(uint32_t)SLOT_UNSEEN)) |
@@ -175,10 +176,11 @@ static void pin_record_check(struct zc_cache *c, struct slot *s, const struct op
 
 /* Pins the object in `slot`, which is neither pinned nor busy. Returns 1 on success, 0 if the
  * object was unusable and has been evicted, or a negative errno that does not imply a damaged
- * object. Called with the lock held; drops it temporarily. */
+ * object. Drops the lock temporarily. */
 static int pin_resident(struct zc_cache *c, uint32_t slot, const char *source, const char *path,
                         bool quick, struct zc_cobj **out)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     bool complete = s->flags & SLOT_COMPLETE;
     struct open_check check = {.doubted = s->flags & SLOT_UNVERIFIED,
@@ -228,10 +230,11 @@ static int pin_resident(struct zc_cache *c, uint32_t slot, const char *source, c
 }
 
 /* Looks up an object and pins it. Returns 1 on success, or 0 if the object is not resident. If
- * `path` is NULL, a partial object also gives 0. Called with the lock held. */
+ * `path` is NULL, a partial object also gives 0. */
 static int pin_find(struct zc_cache *c, struct zc_objid id, bool quick, const char *source,
                     const char *path, struct zc_cobj **out)
 {
+    zc_assert_locked(&c->lock);
     uint32_t slot = quick ? table_find(&c->table, id) : cache_find_idle(c, id);
     if (slot == SLOT_NONE)
         return 0;
@@ -340,6 +343,7 @@ int pin_replace_file(struct zc_cache *c, struct zc_cobj *o)
 static int pin_new(struct zc_cache *c, struct zc_objid id, const char *source, const char *path,
                    uint64_t size, struct zc_cobj **out)
 {
+    zc_assert_locked(&c->lock);
     uint32_t slot;
     if (c->handed_over)
         return -ENOSPC;

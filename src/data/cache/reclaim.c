@@ -52,9 +52,10 @@ enum zc_reclaim zc_cobj_reclaim_begin(struct zc_cache *c, struct zc_cobj *o, con
     return how;
 }
 
-/* Gives the object an empty backing file. Called with the lock held; drops it temporarily. */
+/* Gives the object an empty backing file. Drops the lock temporarily. */
 static int reclaim_file(struct zc_cache *c, struct zc_cobj *o, struct slot *s)
 {
+    zc_assert_locked(&c->lock);
     struct victim v = cache_victim(c, o->slot);
     content_remove(c, o->slot);
     s->flags &= ~(uint32_t)(SLOT_LEASED | SLOT_LEASE_IN_USE);
@@ -80,9 +81,10 @@ static int reclaim_file(struct zc_cache *c, struct zc_cobj *o, struct slot *s)
     return 0;
 }
 
-/* Punches a hole over one chunk. Called with the lock held; drops it temporarily. */
+/* Punches a hole over one chunk. Drops the lock temporarily. */
 static int reclaim_chunk(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, uint64_t bytes)
 {
+    zc_assert_locked(&c->lock);
     pthread_mutex_unlock(&c->lock);
     int r = fallocate(o->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                       (off_t)(chunk * c->chunk_size), (off_t)c->chunk_size);

@@ -37,9 +37,10 @@ static int rename_do(struct zc_cache *c, struct zc_objid from, struct zc_objid t
 }
 
 /* Returns the object's slot if it is unused, after revoking an idle lease; otherwise SLOT_NONE.
- * Called with the lock held; may drop it temporarily. */
+ * May drop the lock temporarily. */
 static uint32_t rename_find(struct zc_cache *c, struct zc_objid id)
 {
+    zc_assert_locked(&c->lock);
     uint32_t slot = cache_find_idle(c, id);
     if (slot != SLOT_NONE &&
         (table_slot(&c->table, slot)->flags & (SLOT_LEASED | SLOT_PINNED)) == SLOT_LEASED) {

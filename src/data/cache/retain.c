@@ -39,6 +39,7 @@ uint64_t zc_cache_piece_size(const struct zc_cache *c)
 static const struct zc_retained *retain_next(const struct zc_cache *c, struct zc_objid id,
                                              uint32_t from)
 {
+    zc_assert_locked(&c->lock);
     const struct zc_retained key = {.id = id, .piece = from};
     size_t low = 0, high = c->n_retained;
     while (low < high) {
@@ -74,6 +75,7 @@ static enum slot_retention retain_level(const struct zc_cache *c, const struct s
 
 void retain_mark(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     enum slot_retention level = retain_level(c, s);
     if (s->retained && !level)
@@ -85,6 +87,7 @@ void retain_mark(struct zc_cache *c, uint32_t slot)
 
 void retain_grow(struct zc_cache *c, const struct zc_cobj *o, uint32_t chunk)
 {
+    zc_assert_locked(&c->lock);
     if (o->slot != SLOT_NONE && table_slot(&c->table, o->slot)->retained == RETAIN_SOME)
         zc_policy_exempt(c->policy, o->slot, retain_has(c, o->id, chunk * c->chunk_size));
 }
@@ -122,6 +125,7 @@ bool retain_protect(struct zc_cache *c, uint32_t slot)
 
 bool retain_allows_reclaim(const struct zc_cache *c, struct slot *s)
 {
+    zc_assert_locked(&c->lock);
     if (s->retained != RETAIN_SOME)
         return s->retained == RETAIN_NONE;
     return c->reclaim.writers && s->bytes > cache_blocks(retain_object_bytes(c, s));

@@ -3,9 +3,10 @@
  * application has opened it. Nothing here affects eviction. */
 #include "data/cache/cache_priv.h"
 
-/* Returns the cached bytes of an incomplete object. Called with the lock held. */
+/* Returns the cached bytes of an incomplete object. */
 static uint64_t usage_partial_bytes(struct zc_cache *c, uint32_t slot)
 {
+    zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, slot);
     const struct left *blocks = table_partial_chunks(&c->table, slot);
     uint64_t bytes = blocks && !blocks->held ? blocks->bytes : 0;
