@@ -17,8 +17,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint64_t left;
     int64_t number;
 
-    hdfs_fault_of(403, body, size, &fault);
-    if (fault.err >= 0 || !memchr(fault.text, 0, sizeof(fault.text)))
+    struct hdfs_headers headers = {0};
+    const struct zc_http http = {.url = "http://nn", .status = size % 2 ? 200 : 403};
+    zc_autobuf struct zc_buf copy = {0};
+    const struct hdfs_response response = {
+        .op = "RENAME", .http = &http, .headers = &headers, .body = &copy};
+    zc_buf_add(&copy, body, size);
+    hdfs_headers_add(&headers, body, size);
+    if (hdfs_judge(&response, &fault) == HDFS_FAILED &&
+        (fault.err >= 0 || !memchr(fault.text, 0, sizeof(fault.text))))
         __builtin_trap();
     if (hdfs_json_status(body, size, &doc, &file) == 0) {
         char version[HDFS_VERSION_BYTES];

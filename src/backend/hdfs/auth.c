@@ -80,15 +80,29 @@ static bool auth_lock_alive(struct hdfs_auth *a)
     return false;
 }
 
-/* Sends one request that has a Kerberos login to NameNode i. */
-static int auth_send(struct hdfs_auth *a, size_t i, struct zc_http *http, const char *query,
-                     struct zc_buf *body, struct zc_error *err)
+struct auth_request {
+    struct zc_http http;
+    struct hdfs_headers headers;
+};
+
+static void auth_header(struct zc_http *http, const char *line, size_t n)
 {
+    hdfs_headers_add(&zc_container_of(http, struct auth_request, http)->headers, line, n);
+}
+
+/* Sends one request that has a Kerberos login to NameNode i. */
+static int auth_send(struct hdfs_auth *a, size_t i, const char *login, const char *op,
+                     const char *args, struct zc_buf *body, struct zc_error *err)
+{
+    const char *const headers[] = {login, NULL};
+    struct auth_request request = {
+        .http = {.method = hdfs_method(op), .headers = headers, .header = auth_header}};
+    struct zc_http *http = &request.http;
     if (!auth_lock_alive(a))
         return -ECANCELED;
     struct hdfs *h = a->h;
     zc_autosecret_string char *url =
-        zc_text_format("%s/webhdfs/v1/?%s%s", h->target.nn[i].url, query, a->doas);
+        zc_text_format("%s/webhdfs/v1/?op=%s%s%s", h->target.nn[i].url, op, args, a->doas);
     /* One of several has its share of the time that a mount has. */
     int64_t share_ns = ZC_MIN(HDFS_STALL_NS, h->probe_ns / (int64_t)h->target.n);
     http->url = url;
@@ -105,17 +119,18 @@ static int auth_send(struct hdfs_auth *a, size_t i, struct zc_http *http, const 
     int r = url ? zc_caller_run(&a->caller, http, body) : -ENOMEM;
     if (r < 0)
         return zc_error_set(err, r == -EMSGSIZE ? -EBADMSG : r, "%s: %s", a->asked, http->why);
-    if (http->status == 200)
+    const struct hdfs_response response = {
+        .op = op, .http = http, .headers = &request.headers, .body = body};
+    if (hdfs_judge(&response, &f) != HDFS_FAILED)
         return 0;
-    if (http->status == 401)
+    if (http->status == 401 && f.err == -EACCES)
         return zc_error_set(err, -EACCES, "%s does not take the Kerberos login (HTTP status 401)",
                             a->asked);
-    hdfs_fault_of(http->status, body->p, body->len, &f);
     return zc_error_set(err, f.err, "%s: %s", a->asked, f.text);
 }
 
 /* Logs in for NameNode i, and asks it. One that answers is asked first from now on. */
-static int auth_ask(struct hdfs_auth *a, size_t i, const char *method, const char *query,
+static int auth_ask(struct hdfs_auth *a, size_t i, const char *op, const char *args,
                     struct zc_buf *body, struct zc_error *err)
 {
     const struct hdfs_login login = {
@@ -128,10 +143,8 @@ static int auth_ask(struct hdfs_auth *a, size_t i, const char *method, const cha
     snprintf(a->asked, sizeof(a->asked), "a KDC, asked for HTTP/%.200s,", host);
     pthread_mutex_unlock(&a->lock);
     int r = hdfs_gss_negotiate(&login, host, &header, err);
-    const char *const headers[] = {header, NULL};
     if (r == 0)
-        r = auth_send(a, i, &(struct zc_http){.method = method, .headers = headers}, query, body,
-                      err);
+        r = auth_send(a, i, header, op, args, body, err);
     if (r == 0 && auth_lock_alive(a)) {
         atomic_store(&a->h->active, (unsigned)i);
         pthread_mutex_unlock(&a->lock);
@@ -140,8 +153,8 @@ static int auth_ask(struct hdfs_auth *a, size_t i, const char *method, const cha
 }
 
 /* Each NameNode once, beginning with the one that answered last. */
-static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *query,
-                        struct zc_buf *body, struct zc_error *err)
+static int auth_ask_any(struct hdfs_auth *a, const char *op, const char *args, struct zc_buf *body,
+                        struct zc_error *err)
 {
     int worst = -EAGAIN;
     struct zc_error one, said = {0};
@@ -151,13 +164,13 @@ static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *que
     pthread_mutex_unlock(&a->lock);
     body->max = ZC_MIB;
     for (size_t i = 0; i < n; i++) {
-        int r = auth_ask(a, (first + i) % n, method, query, body, &one);
+        int r = auth_ask(a, (first + i) % n, op, args, body, &one);
         if (r == 0 || r == -ECANCELED)
             return r;
         r = auth_code(r);
         /* As with other questions: several that are of no use now change hands, and a cause that
          * names itself outweighs "try again". */
-        if (n == 1 || !zc_error_is_retryable(r))
+        if (n == 1 || r == -EREMOTE || !zc_error_is_retryable(r))
             worst = r;
         if (!said.text[0])
             said = one;
@@ -176,10 +189,10 @@ static int auth_ask_any(struct hdfs_auth *a, const char *method, const char *que
 /* *life_ns: how long it lives from now on, by the server's word; 0: it does not say. */
 static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns)
 {
-    zc_autosecret_string char *query = zc_text_format("op=RENEWDELEGATIONTOKEN&token=%s", token);
+    zc_autosecret_string char *args = zc_text_format("&token=%s", token);
     zc_autobuf struct zc_buf body = {0};
     int64_t ms;
-    int r = query ? auth_ask_any(a, "PUT", query, &body, NULL) : -ENOMEM;
+    int r = args ? auth_ask_any(a, "RENEWDELEGATIONTOKEN", args, &body, NULL) : -ENOMEM;
     bool told = r == 0 && hdfs_json_long(body.p, body.len, &ms) == 0;
     *life_ns = told && ms > 0 ? zc_timestamp_from_ms(ms) - zc_wall_ns() : 0;
     return r;
@@ -188,7 +201,7 @@ static int auth_renew(struct hdfs_auth *a, const char *token, int64_t *life_ns)
 static int auth_obtain(struct hdfs_auth *a, char **token, int64_t *life_ns, struct zc_error *err)
 {
     zc_autobuf struct zc_buf body = {0};
-    int r = auth_ask_any(a, "GET", "op=GETDELEGATIONTOKEN", &body, err);
+    int r = auth_ask_any(a, "GETDELEGATIONTOKEN", "", &body, err);
     if (r < 0)
         return r;
     r = hdfs_json_token(body.p, body.len, token);

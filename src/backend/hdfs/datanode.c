@@ -51,6 +51,21 @@ int hdfs_node_url(struct hdfs_op *op, const char *name, const char *path, const 
                : r;
 }
 
+void hdfs_node_header(struct zc_http *http, const char *line, size_t n)
+{
+    hdfs_headers_add(&zc_container_of(http, struct hdfs_node_call, http)->headers, line, n);
+}
+
+int hdfs_node_judge(struct hdfs_op *op, const char *name, struct hdfs_fault *fault)
+{
+    const struct hdfs_response response = {.op = name,
+                                           .redirected = true,
+                                           .http = &op->node.http,
+                                           .headers = &op->node.headers,
+                                           .body = &op->node.said};
+    return hdfs_judge(&response, fault) == HDFS_FAILED ? fault->err : 0;
+}
+
 void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n)
 {
     zc_buf_add(&op->node.said, p, ZC_MIN(n, NODE_SAID_MAX - op->node.said.len));

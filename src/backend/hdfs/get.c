@@ -134,7 +134,7 @@ static void get_looked(struct hdfs_op *op, int err)
         op->req->err = (struct zc_error){0};
         err = -ESTALE;
     }
-    if (err == -ESTALE || err == -EACCES) {
+    if (err == -ESTALE || err == -EACCES || err == -EREMOTE) {
         get_lost(g, err);
         return;
     }
@@ -225,11 +225,11 @@ static void get_whole(struct get *g)
 {
     struct hdfs_call *c = &g->op.call;
     struct hdfs *h = g->op.h;
-    atomic_store(&h->gateway, true);
     atomic_fetch_add(&h->stats.bytes, c->body.len);
     if (c->body.len != g->len) {
         g->shrunk = true;
     } else {
+        atomic_store(&h->gateway, true);
         zc_buf_free(&g->held);
         g->held = c->body;
         c->body = (struct zc_buf){0};
@@ -264,16 +264,17 @@ static void get_redirected(struct hdfs_op *op, int err)
 {
     struct get *g = get_of(op);
     bool has_data = op->call.status == 200 && (err == 0 || err == -EFBIG);
-    if (has_data && (!g->by_name || g->len > HDFS_SMALL_MAX)) {
+    if (has_data && g->got) {
+        get_finish(g, hdfs_op_fail(op, -EAGAIN, "the server stopped redirecting to DataNodes"));
+    } else if (has_data && (!g->by_name || g->len > HDFS_SMALL_MAX)) {
         /* This is HttpFS, behind which an inode ID may have named another nameservice's file. */
-        atomic_store(&op->h->gateway, true);
         g->by_name = true;
         op->req->err = (struct zc_error){0};
         get_next(g); /* in smaller pieces */
     } else if (err == -ENOENT) {
         op->req->err = (struct zc_error){0};
         get_lost(g, -ESTALE);
-    } else if (err == -EACCES) {
+    } else if (err == -EACCES || err == -EREMOTE) {
         get_lost(g, err);
     } else if (err == -EIO && op->call.fault.err == -ERANGE) {
         op->req->err = (struct zc_error){0};
@@ -323,7 +324,7 @@ static void get_where(struct get *g)
 static int get_data(struct zc_http *http, const void *p, size_t n)
 {
     struct get *g = http->user;
-    if (http->status != 200) {
+    if (!hdfs_is_file_data(http, &g->op.node.headers, http->expect)) {
         hdfs_node_said(&g->op, p, n);
         return 0;
     }
@@ -367,33 +368,32 @@ static void get_elsewhere(struct get *g, int err, const char *why, bool node)
     get_where(g);
 }
 
-static void get_refused(struct get *g)
+static void get_refused(struct get *g, const struct hdfs_fault *f)
 {
-    struct hdfs_fault f;
-    hdfs_fault_of(g->op.node.http.status, g->op.node.said.p, g->op.node.said.len, &f);
-    if (f.auth && g->op.node.location && !hdfs_is_own(g->op.h, g->op.node.location)) {
+    if (f->auth && g->op.node.location && !hdfs_is_own(g->op.h, g->op.node.location)) {
         snprintf(g->why, sizeof(g->why),
                  "the gateway calls itself %.100s, which gets no login: write that address in the "
                  "source",
                  g->op.node.dn->authority);
         get_finish(g, hdfs_op_fail(&g->op, -EACCES, g->why));
-    } else if (hdfs_node_tries_again(&g->op, &f)) {
+    } else if (hdfs_node_tries_again(&g->op, f)) {
         get_from(g);
-    } else if (f.err == -ENOENT) {
+    } else if (f->err == -ENOENT) {
         get_lost(g, -ESTALE);
-    } else if (f.err == -ERANGE) {
+    } else if (f->err == -ERANGE) {
         g->shrunk = true;
         get_look(g, true);
-    } else if (f.err == -EACCES) {
-        get_lost(g, hdfs_op_fail(&g->op, f.err, f.text));
+    } else if (f->err == -EACCES || (f->err == -EREMOTE && !g->by_name)) {
+        get_lost(g, hdfs_op_fail(&g->op, f->err, f->text));
     } else {
-        get_elsewhere(g, f.err == -ENOTSUP ? -EIO : f.err, f.text, false);
+        get_elsewhere(g, f->err == -ENOTSUP ? -EIO : f->err, f->text, false);
     }
 }
 
 static void get_done(struct zc_http *http, int err)
 {
     struct get *g = http->user;
+    struct hdfs_fault fault;
     hdfs_op_ended(&g->op);
     if (g->theirs || err == -ECANCELED || err == -ENOMEM) {
         get_finish(g, g->theirs ? g->theirs : err);
@@ -402,8 +402,8 @@ static void get_done(struct zc_http *http, int err)
         if (err == -EHOSTUNREACH || strstr(http->why, "Resolving timed out"))
             atomic_store(&g->op.node.dn->unknown, true);
         get_elsewhere(g, err, http->why[0] ? http->why : strerror(-err), true);
-    } else if (http->status != 200) {
-        get_refused(g);
+    } else if (hdfs_node_judge(&g->op, "OPEN", &fault) < 0) {
+        get_refused(g, &fault);
     } else {
         hdfs_node_good(g->op.node.dn);
         g->shrunk |= g->got < g->len;
@@ -445,6 +445,7 @@ static void get_from(struct get *g)
             .connect_timeout_ns = connect_s[i] * ZC_NS_PER_S,
             .stall_ns = hdfs_op_stall_ns(&g->op, stall_s[i] * ZC_NS_PER_S),
             .steady = true,
+            .header = hdfs_node_header,
             .data = get_data,
             .done = get_done,
             .user = g,

@@ -256,6 +256,8 @@ static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
         r = probe_ask(h, &p, ZC_OP_LIST, deadline);
     else if (r == -ENOENT)
         zc_error_set(&p.req.err, r, "%s does not exist", be->url);
+    else if (r == -EREMOTE && atomic_load(&h->refused)) /* waiting would not provide a login */
+        r = p.req.err.code = -EACCES;
     if (r < 0 && err)
         *err = p.req.err;
     if (r < 0 && err)

@@ -54,6 +54,8 @@ static void keep_xattrs_received(struct hdfs_write *w, int err)
 {
     if (err == 0)
         w->keep.xattrs = json_loadb(w->op.call.body.p, w->op.call.body.len, 0, NULL);
+    if (err == 0 && !w->keep.xattrs)
+        err = hdfs_op_fail(&w->op, -EBADMSG, "malformed response");
     keep_done(w, err);
 }
 

@@ -14,7 +14,7 @@
 
 #include "backend/hdfs/hdfs.h"
 #include "backend/hdfs/conf.h"
-#include "backend/hdfs/json.h"
+#include "backend/hdfs/evidence.h"
 #include "base/buf.h"
 #include "base/worker.h"
 #include "net/client/net.h"
@@ -174,6 +174,7 @@ struct hdfs {
     atomic_bool no_batch;    /* the server does not support LISTSTATUS_BATCH */
     atomic_bool refused;     /* the last request failed on authentication */
     atomic_bool by_proxy;    /* requests use the proxy from the environment */
+    atomic_bool sees_hadoop_headers; /* see struct hdfs_response */
     int64_t probe_ns;
     _Atomic enum hdfs_server server; /* decides whether inode IDs are used (inodes.c) */
     struct zc_worker worker; /* decodes listings and resolves owners; hdfs_auth has its own */
@@ -198,10 +199,11 @@ struct hdfs_call {
     size_t max; /* largest response, in bytes */
     uint64_t expect;
     _Atomic uint64_t *counter;
-    /* If err is 0, `status` is 200, 201 or 307, and `body` holds the response. */
+    /* If err is 0, `status` is 200 or 307, and `body` holds the response. */
     void (*done)(struct hdfs_op *, int err);
 
     int status;
+    bool unproven; /* the success is HDFS_UNPROVEN */
     struct zc_buf body;
     char *location;
     struct hdfs_fault fault; /* from the last error response */
@@ -211,8 +213,7 @@ struct hdfs_call {
     struct zc_buf url;
     unsigned nn, tried, auth_tries;
     unsigned asked; /* one bit for each NameNode that was tried */
-    bool negotiate; /* the last response offered Kerberos authentication */
-    bool password;  /* the last response offered password or token authentication */
+    struct hdfs_headers headers;
     uint64_t gen;
     int worst;          /* the error to report if all NameNodes fail */
     struct zc_buf said; /* the error messages of all NameNodes tried */
@@ -224,6 +225,7 @@ struct hdfs_node_call {
     char *rpc;      /* namenoderpcaddress from the redirect; NULL if `location` is set */
     char *location; /* a gateway's Location, which is followed unchanged */
     struct zc_http http;
+    struct hdfs_headers headers;
     struct zc_buf url, said; /* `said` holds the start of an error response */
     uint64_t gen;
     unsigned auth_tries;
@@ -296,6 +298,10 @@ int hdfs_node_redirected(struct hdfs_op *op);
 /* Builds the URL of the request to op->node. NULL for `path` or `args` means that memory was short.
  * Returns the same values as hdfs_op_auth. */
 int hdfs_node_url(struct hdfs_op *op, const char *name, const char *path, const char *args);
+/* The header callback of op->node.http. */
+void hdfs_node_header(struct zc_http *http, const char *line, size_t n);
+/* Judges the DataNode's complete response to the operation `name`. Returns 0 or fault->err. */
+int hdfs_node_judge(struct hdfs_op *op, const char *name, struct hdfs_fault *fault);
 /* Collects the body of an error response from the DataNode. */
 void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n);
 /* Returns true if the DataNode refused the credentials and there are others to try. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Answers of WebHDFS and HttpFS. Nearly every failure is status 403, whatever it is about, so that
- * the name of the exception decides, and the status only where there is none.
+ * the name of the exception decides.
  */
 #include "backend/hdfs/json.h"
 
@@ -94,22 +94,7 @@ static void fault_by_message(int status, const char *message, struct hdfs_fault 
         out->err = -EIO;
 }
 
-static void fault_by_status(int status, struct hdfs_fault *out)
-{
-    out->auth = status == 401;
-    out->err = status == 401 || status == 403   ? -EACCES
-               : status == 404                  ? -ENOENT
-               : status == 429 || status >= 500 ? -EAGAIN
-                                                : -EIO;
-    snprintf(out->text, sizeof(out->text), "%s (HTTP status %d)",
-             status == 401   ? "the server wants a Kerberos login"
-             : status == 403 ? "the server forbids it"
-             : status == 404 ? "the server knows no such address; is WebHDFS switched on there?"
-                             : "an answer that is none of WebHDFS's",
-             status);
-}
-
-void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *out)
+bool hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *out)
 {
     const char *exception = NULL, *message = "";
     memset(out, 0, sizeof(*out));
@@ -118,10 +103,8 @@ void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
     exception = json_string_value(json_object_get(re, "exception"));
     if (json_is_string(json_object_get(re, "message")))
         message = json_string_value(json_object_get(re, "message"));
-    if (!exception) {
-        fault_by_status(status, out);
-        return;
-    }
+    if (!exception)
+        return false;
     const struct fault_row *row = NULL;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(fault_rows) && !row; i++) {
         if (strcmp(fault_rows[i].exception, exception) == 0)
@@ -155,6 +138,7 @@ void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *ou
         snprintf(out->text, sizeof(out->text), "%.*s", len, message);
     else
         snprintf(out->text, sizeof(out->text), "%s", exception);
+    return true;
 }
 
 /* ---- names ---- */

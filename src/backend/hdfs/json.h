@@ -38,7 +38,8 @@ struct hdfs_fault {
     char text[400];  /* error message: the exception's message, or other text from the response */
 };
 
-void hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *out);
+/* Decodes a RemoteException. Returns false if the body is not one. */
+bool hdfs_fault_of(int status, const char *body, size_t n, struct hdfs_fault *out);
 
 /* Decodes a FileStatus response. The result points into *doc, which the caller releases with
  * json_decref. Like all decoders here, returns -EBADMSG for a malformed response. */
@@ -56,8 +57,7 @@ int hdfs_name_order(const char *a, const char *b);
 bool hdfs_page_is_good(const struct hdfs_file *f, size_t n, uint64_t remaining, const char *after);
 /* Extracts the token from {"Token":{"urlString":...}}. The caller frees it. */
 int hdfs_json_token(const char *body, size_t n, char **token);
-/* Returns true for {"boolean":false}, which means that the server did not perform the operation.
- * Any other body, even an empty one, means success. */
+/* Returns true for {"boolean":false}, which means that the server did not perform the operation. */
 bool hdfs_json_is_false(const char *body, size_t n);
 /* Decodes {"long":...}. */
 int hdfs_json_long(const char *body, size_t n, int64_t *out);

@@ -217,7 +217,7 @@ static void call_note(struct hdfs_op *op, int err, const char *text)
 {
     struct hdfs_call *c = &op->call;
     if (c->said.len < 600)
-        zc_buf_addf(&c->said, "%s%s: %.200s", c->said.len ? "; " : "", op->h->target.nn[c->nn].name,
+        zc_buf_addf(&c->said, "%s%s: %.300s", c->said.len ? "; " : "", op->h->target.nn[c->nn].name,
                     text);
     if (c->worst == 0 || c->worst == -EAGAIN)
         c->worst = err;
@@ -252,13 +252,8 @@ static void call_next(struct hdfs_op *op)
     }
     /* Several that are all of no use now: not one network's fault, but a cluster that is changing
      * hands. */
-    int err = n > 1 && c->worst != -EPROTO ? -EAGAIN : c->worst;
+    int err = n > 1 && c->worst != -EPROTO && c->worst != -EREMOTE ? -EAGAIN : c->worst;
     call_finish(op, hdfs_op_fail(op, err, c->said.p));
-}
-
-static bool call_offers(const char *v, size_t n, const char *scheme)
-{
-    return n >= strlen(scheme) && strncasecmp(v, scheme, strlen(scheme)) == 0;
 }
 
 static void call_header(struct zc_http *http, const char *line, size_t n)
@@ -269,10 +264,8 @@ static void call_header(struct zc_http *http, const char *line, size_t n)
     if (http->status == 307 && zc_http_header_is(line, n, "Location", &v, &len)) {
         free(c->location);
         c->location = len && len < 65536 ? strndup(v, len) : NULL;
-    } else if (http->status == 401 && zc_http_header_is(line, n, "WWW-Authenticate", &v, &len)) {
-        c->negotiate |= call_offers(v, len, "negotiate");
-        c->password |= call_offers(v, len, "basic") || call_offers(v, len, "bearer");
     }
+    hdfs_headers_add(&c->headers, line, n);
 }
 
 static int call_data(struct zc_http *http, const void *p, size_t n)
@@ -282,17 +275,21 @@ static int call_data(struct zc_http *http, const void *p, size_t n)
     return r == -EMSGSIZE ? -EFBIG : r;
 }
 
-/* An answer that is no success. */
 static void call_answer(struct hdfs_op *op)
 {
     struct hdfs_call *c = &op->call;
     struct hdfs_fault *f = &c->fault;
-    hdfs_fault_of(c->status, c->body.p, c->body.len, f);
-    if (c->status == 401 && !c->negotiate && (c->password || op->h->target.gateway))
-        snprintf(f->text, sizeof(f->text),
-                 "the server wants a password or a token: pass --hdfs-login (HTTP status 401)");
-    if (f->auth && c->auth_tries++ < CALL_AUTH_TRIES &&
-        hdfs_auth_refused(op->h->auth, c->gen, c->negotiate)) {
+    const struct hdfs_response response = {.op = c->op,
+                                           .http = &c->http,
+                                           .headers = &c->headers,
+                                           .body = &c->body,
+                                           .sees_hadoop_headers = &op->h->sees_hadoop_headers};
+    enum hdfs_verdict verdict = hdfs_judge(&response, f);
+    c->unproven = verdict == HDFS_UNPROVEN;
+    if (verdict != HDFS_FAILED) {
+        call_finish(op, 0);
+    } else if (f->auth && c->auth_tries++ < CALL_AUTH_TRIES &&
+               hdfs_auth_refused(op->h->auth, c->gen, c->headers.negotiate)) {
         call_try(op);
     } else if (f->other_node) {
         call_note(op, f->err, f->text);
@@ -309,9 +306,7 @@ static void call_done(struct zc_http *http, int err)
     struct hdfs_op *op = zc_container_of(c, struct hdfs_op, call);
     hdfs_op_ended(op);
     c->status = http->status;
-    if (err == 0 && (c->status == 200 || c->status == 201 || c->status == 307)) {
-        call_finish(op, 0);
-    } else if (err == 0) {
+    if (err == 0) {
         call_answer(op);
     } else if (err == -ECANCELED || err == -ENOMEM || err == -EFBIG || err == -EMSGSIZE) {
         call_finish(op, err == -EFBIG ? hdfs_op_fail(op, -EFBIG, "the answer is too large") : err);
@@ -400,7 +395,6 @@ static void call_try(struct hdfs_op *op)
         return;
     zc_buf_reset(&c->url);
     zc_buf_reset(&c->body);
-    c->negotiate = c->password = false;
     c->asked_ns = zc_wall_ns();
     free(zc_steal_ptr(&c->location));
     zc_buf_adds(&c->url, h->target.nn[c->nn].url);
@@ -441,30 +435,13 @@ static void call_try(struct hdfs_op *op)
         call_finish(op, hdfs_op_fail(op, r, NULL));
 }
 
-static const char *call_method(const char *op)
-{
-    static const struct {
-        const char *op, *method;
-    } rows[] = {
-        {"CREATE", "PUT"},         {"MKDIRS", "PUT"},   {"RENAME", "PUT"},
-        {"SETPERMISSION", "PUT"},  {"SETOWNER", "PUT"}, {"SETTIMES", "PUT"},
-        {"DELETE", "DELETE"},      {"APPEND", "POST"},  {"CONCAT", "POST"},
-        {"SETREPLICATION", "PUT"}, {"SETXATTR", "PUT"}, {"SETACL", "PUT"},
-        {"REMOVEACL", "PUT"},
-    };
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(rows); i++)
-        if (strcmp(op, rows[i].op) == 0)
-            return rows[i].method;
-    return "GET";
-}
-
 void hdfs_call_start(struct hdfs_op *op, const char *name, char *path, char *args, size_t max,
                      _Atomic uint64_t *counter, void (*done)(struct hdfs_op *, int err))
 {
     struct hdfs_call *c = &op->call;
     call_free(c);
     *c = (struct hdfs_call){
-        .method = call_method(name),
+        .method = hdfs_method(name),
         .op = name,
         .path = path,
         .args = args,

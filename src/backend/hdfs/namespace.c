@@ -44,10 +44,11 @@ static bool rename_sees_file(const struct hdfs_write *w)
 }
 
 /* Handles a RENAME that has not happened: retries it if the failure was transient. `err` is the
- * result of the last GETFILESTATUS. */
+ * result of the last GETFILESTATUS. After a foreign response, the retry is left to the retry layer,
+ * which reports the cause. */
 static void rename_not_done(struct hdfs_write *w, int err)
 {
-    bool lost = zc_error_is_retryable(w->err) || zc_error_is_retryable(err);
+    bool lost = (zc_error_is_retryable(w->err) && w->err != -EREMOTE) || zc_error_is_retryable(err);
     w->op.req->err = (struct zc_error){0};
     if (!lost || !hdfs_write_later(w, hdfs_rename_file))
         hdfs_write_fail_saved(w);
@@ -108,6 +109,13 @@ static void rename_blocked(struct hdfs_write *w, int err)
 static void rename_done(struct hdfs_write *w, int err)
 {
     bool refused = err == 0 && hdfs_write_refused(w);
+    if (err == 0 && w->op.call.unproven) {
+        hdfs_write_save_error(w, hdfs_op_fail(&w->op, -EREMOTE,
+                                              "a rename was confirmed but has not happened: "
+                                              "probably a proxy answers in place of HDFS"));
+        hdfs_write_stat(w, rename_from(w), rename_source_looked);
+        return;
+    }
     if (err == 0 && !refused) {
         hdfs_write_end(w);
         return;
@@ -218,6 +226,8 @@ static void remove_listed(struct hdfs_write *w, int err)
         left = zc_text_format("%s/%s", w->op.req->path, f[0].name);
     if (left)
         hdfs_write_call(w, "DELETE", left, strdup("&recursive=true"), remove_cleared);
+    else if (zc_error_is_retryable(err))
+        hdfs_write_fail(w, err);
     else
         hdfs_write_fail_saved(w);
 }
@@ -232,6 +242,7 @@ static void remove_done(struct hdfs_write *w, int err)
         hdfs_write_stat(w, w->op.req->path, remove_looked);
     } else if (err == -EEXIST) {
         hdfs_write_save_error(w, err);
+        w->op.req->err = (struct zc_error){0};
         hdfs_write_call(w, "LISTSTATUS", w->op.req->path, strdup(""), remove_listed);
     } else {
         hdfs_write_fail(w, err);
@@ -266,7 +277,7 @@ static void remove_looked(struct hdfs_write *w, int err)
     } else if (there && !w->err) {
         remove_begin(w);
     } else if (there) { /* a NameNode in safe mode refuses changes but still answers queries */
-        if (!hdfs_write_later(w, remove_begin))
+        if (w->err == -EREMOTE || !hdfs_write_later(w, remove_begin))
             hdfs_write_fail_saved(w);
     } else {
         w->op.req->err = (struct zc_error){0};

@@ -81,6 +81,10 @@ void hdfs_put_whole(struct hdfs_write *w)
 static void put_closed(struct hdfs_write *w, int err)
 {
     err = hdfs_write_status(w, err);
+    if (err == -ENOENT) { /* a proxy may have confirmed the upload */
+        w->op.req->err = (struct zc_error){0};
+        err = hdfs_op_fail(&w->op, -EAGAIN, "the uploaded file is missing");
+    }
     if (err == 0 && w->file.length != w->op.req->len)
         err = hdfs_op_fail(&w->op, -EAGAIN, "the uploaded file has the wrong length");
     if (err < 0)

@@ -57,12 +57,11 @@ static void send_done(struct zc_http *http, int err)
     hdfs_op_ended(op);
     hdfs_op_moved(op);
     s->late = s->late || (http->status == 0 && err != -ECONNREFUSED && err != -EHOSTUNREACH);
-    if (err == 0 && (http->status == 200 || http->status == 201)) {
+    if (err == 0 && hdfs_node_judge(op, op->call.op, &f) == 0) {
         hdfs_node_good(op->node.dn);
         zc_stat_count(&op->h->stats.sent_bytes, op->req->len);
         s->done(w, 0);
     } else if (err == 0) {
-        hdfs_fault_of(http->status, op->node.said.p, op->node.said.len, &f);
         if (hdfs_node_tries_again(op, &f)) {
             send_bytes(w);
             return;
@@ -117,6 +116,7 @@ static void send_bytes(struct hdfs_write *w)
             .deadline_ns = req->deadline_ns,
             .connect_timeout_ns = SEND_CONNECT_NS,
             .stall_ns = hdfs_op_stall_ns(&w->op, SEND_STALL_NS),
+            .header = hdfs_node_header,
             .data = send_data,
             .done = send_done,
             .user = &w->op,

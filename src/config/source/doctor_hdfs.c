@@ -80,7 +80,8 @@ static void hdfs_namenode(struct zc_doctor *d, struct zc_backend *be, size_t i,
         return;
     if (status == 404) {
         zc_doc_step(d, "WebHDFS", ZC_DOC_FAILED, -1,
-                    "dfs.webhdfs.enabled may be false there, or that is another service's port",
+                    "check that this is the HTTP port (by default 9870) and not the RPC port, that "
+                    "dfs.webhdfs.enabled is true, and that a proxy has a route to the server",
                     "%s does not know WebHDFS", name);
         return;
     }

@@ -392,6 +392,7 @@ class TestSimple:
                 (simple.url + "/missing", "does not exist", ()),
                 (simple.url + "/words/f", "not a directory", ()),
                 (f"webhdfs://127.0.0.1:{simple.dn_ports[0]}/x", "Invalid operation GETFILESTATUS", ()),
+                (f"webhdfs://127.0.0.1:{simple.rpc}/words", "RPC port", ()),
                 ("webhdfs://host:port/x", "host:port", ()),
                 ("webhdfs:///x", "no host", ()),
                 ("hdfs://wrong!name/x", "nameservice", ()),
@@ -491,8 +492,11 @@ class TestSimple:
                                  env={"KRB5CCNAME": "FILE:/no/such/cache"}, server=simple)
                     for kind in kinds:
                         Doorman.refuse = kind
-                        with pytest.raises(PermissionError):
+                        if kind == "bare":  # not Hadoop's response, so the request is repeated
                             os.stat(m.join(kind))
+                        else:
+                            with pytest.raises(PermissionError):
+                                os.stat(m.join(kind))
                         assert Doorman.refuse is None
                         assert m.read(kind) == b"in", who
                     assert Doorman.tokens == 0

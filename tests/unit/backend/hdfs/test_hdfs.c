@@ -588,19 +588,36 @@ static void a_bad_user_name_is_told(void **state)
 static void answers_that_are_no_json(void **state)
 {
     static const struct {
+        const char *header;
         int status, err;
-        bool auth;
-    } cases[] = {{401, -EACCES, true}, {404, -ENOENT, false}, {503, -EAGAIN, false},
-                 {400, -EIO, false},   {403, -EACCES, false}, {429, -EAGAIN, false}};
-    const char *html = "<html><body><h2>HTTP ERROR</h2></body></html>";
+    } cases[] = {
+        {"WWW-Authenticate: Negotiate", 401, -EACCES},
+        {"Set-Cookie: hadoop.auth=; HttpOnly", 403, -EACCES},
+        {"WWW-Authenticate: Basic", 401, -EREMOTE},
+        {"Set-Cookie: session=", 403, -EREMOTE},
+        {"Location: http://sso/login?next=/webhdfs/v1/f", 307, -EREMOTE},
+        {"Content-Type: text/html", 200, -EREMOTE},
+        {"", 400, -EREMOTE},
+        {"", 404, -EREMOTE},
+        {"", 429, -EAGAIN},
+        {"", 503, -EAGAIN},
+    };
+    static const char *const ops[] = {"OPEN", "GETDELEGATIONTOKEN", "RENEWDELEGATIONTOKEN"};
+    zc_autobuf struct zc_buf html = {0};
+    zc_buf_adds(&html, "<html><body><h2>HTTP ERROR</h2></body></html>");
     for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
         struct hdfs_fault f;
-        hdfs_fault_of(cases[i].status, html, strlen(html), &f);
-        assert_int_equal(f.err, cases[i].err);
-        assert_int_equal(f.auth, cases[i].auth);
-        assert_non_null(strstr(f.text, "HTTP status"));
-        hdfs_fault_of(cases[i].status, NULL, 0, &f);
-        assert_int_equal(f.err, cases[i].err);
+        struct hdfs_headers headers = {0};
+        struct zc_http http = {.url = "http://nn", .status = cases[i].status};
+        hdfs_headers_add(&headers, cases[i].header, strlen(cases[i].header));
+        for (size_t k = 0; k < ZC_ARRAY_SIZE(ops); k++) {
+            struct hdfs_response response = {
+                .op = ops[k], .http = &http, .headers = &headers, .body = &html};
+            assert_int_equal(hdfs_judge(&response, &f), HDFS_FAILED);
+            assert_int_equal(f.err, cases[i].err);
+            assert_int_equal(f.auth, cases[i].status == 401);
+            assert_non_null(strstr(f.text, "HTTP"));
+        }
     }
     /* The first line of a message is enough. */
     struct hdfs_fault f;

@@ -228,7 +228,7 @@ static void no_other_host_gets_the_login(void **state)
 static bool serve_nobody(void *user, int fd, const struct ht_request *req)
 {
     memcpy(user, req->target, sizeof(req->target));
-    return ht_reply(fd, 403, NULL, NULL, 0);
+    return ht_reply(fd, 403, "Set-Cookie: hadoop.auth=\r\n", NULL, 0);
 }
 
 static void a_proxy_user_is_named(void **state)

@@ -19,6 +19,8 @@
 
 #define ROOT "/webhdfs/v1"
 #define FILES 16
+#define HADOOP_HEADERS                                                                             \
+    "Pragma: no-cache\r\nExpires: 0\r\nContent-Type: application/octet-stream\r\n"
 
 struct file {
     char path[100];
@@ -131,7 +133,7 @@ static bool serve_rename(struct cluster *c, int fd, const struct ht_request *req
     if (old)
         old->path[0] = '\0';
     strcpy(f->path, to);
-    return c->httpfs ? say(fd, "{\"boolean\":true}") : ht_reply(fd, 200, NULL, NULL, 0);
+    return c->httpfs ? say(fd, "{\"boolean\":true}") : ht_reply(fd, 200, HADOOP_HEADERS, NULL, 0);
 }
 
 static bool serve_delete(struct cluster *c, int fd, const struct ht_request *req, const char *path,
@@ -266,7 +268,7 @@ static bool serve_op(struct cluster *c, int fd, const struct ht_request *req, co
         snprintf(text, sizeof(text), "%.*s", user ? (int)(user - args) : 250, args);
         strcat(c->set, text);
         strcat(c->set, "\n");
-        return ht_reply(fd, 200, NULL, NULL, 0);
+        return say(fd, strcmp(op, "SETREPLICATION") == 0 ? "{\"boolean\":true}" : "");
     }
     if (strcmp(op, "GETXATTRS") == 0) {
         snprintf(text, sizeof(text), "{\"XAttrs\":[%s]}", c->xattrs ? c->xattrs : "");
