@@ -211,6 +211,7 @@ struct hdfs_call {
 
     struct zc_http http;
     struct zc_buf url;
+    bool looks_by_write; /* the last check of a NameNode's role did not use JMX */
     unsigned nn, tried, auth_tries;
     unsigned asked; /* one bit for each NameNode that was tried */
     struct hdfs_headers headers;

@@ -10,7 +10,9 @@
  *
  * An observer answers too, and may be a minute behind. So where there are several NameNodes, the
  * one that answers is asked now and then what it is, right before a question and by the same op. An
- * observer is asked only when none of the others answers.
+ * observer is asked only when none of the others answers. The role comes from JMX. If that is
+ * unavailable, as when the web UI requires Kerberos, it comes from the refusal of a write request
+ * that can change nothing.
  */
 #include "backend/hdfs/internal.h"
 
@@ -290,6 +292,7 @@ static void call_answer(struct hdfs_op *op)
         call_finish(op, 0);
     } else if (f->auth && c->auth_tries++ < CALL_AUTH_TRIES &&
                hdfs_auth_refused(op->h->auth, c->gen, c->headers.negotiate)) {
+        atomic_store(&op->h->look_ns, 0); /* the role check may have been refused too */
         call_try(op);
     } else if (f->other_node) {
         call_note(op, f->err, f->text);
@@ -318,16 +321,15 @@ static void call_done(struct zc_http *http, int err)
 
 /* ---- observers ---- */
 
-static bool call_says_observer(const struct hdfs_call *c)
+/* Returns the text that starts with the NameNode's role, or NULL if the response has none. */
+static const char *look_role(const struct hdfs_call *c)
 {
-    static const char key[] = "\"State\"", state[] = "observer";
-    const char *s = c->body.p ? strstr(c->body.p, key) : NULL;
-    if (!s)
-        return false;
-    s += sizeof(key) - 1;
-    s += strspn(s, " \t\r\n:\"");
-    return strncasecmp(s, state, sizeof(state) - 1) == 0;
+    const char *key = c->looks_by_write ? "is not supported in state" : "\"State\"";
+    const char *s = c->body.failed ? NULL : strstr(c->body.p, key);
+    return s ? s + strlen(key) + strspn(s + strlen(key), " \t\r\n:\"") : NULL;
 }
+
+static void look_by_write(struct hdfs_op *op, int err);
 
 static void look_done(struct zc_http *http, int err)
 {
@@ -345,12 +347,52 @@ static void look_done(struct zc_http *http, int err)
         return;
     }
     zc_buf_addc(&c->body, '\0');
-    bool observer = err == 0 && http->status == 200 && !c->body.failed && call_says_observer(c);
-    if (!observer)
+    const char *role = err == 0 ? look_role(c) : NULL;
+    if (!role && err == 0 && !c->looks_by_write) {
+        look_by_write(op, 0);
+        return;
+    }
+    if (!role || strncasecmp(role, "observer", strlen("observer")) != 0)
         atomic_fetch_and(&op->h->observers, ~bit);
     else if (atomic_fetch_or(&op->h->observers, bit), call_move(op, false))
         atomic_store(&op->h->look_ns, 0); /* the next one may be one too */
     call_try(op);
+}
+
+static int look_send(struct hdfs_op *op, bool by_write)
+{
+    struct hdfs_call *c = &op->call;
+    c->looks_by_write = by_write;
+    zc_buf_reset(&c->body);
+    c->http = (struct zc_http){
+        .method = by_write ? "PUT" : "GET",
+        .url = c->url.p,
+        .deadline_ns = op->req->deadline_ns,
+        .connect_timeout_ns = CALL_LOOK_STALL_NS,
+        .stall_ns = hdfs_op_stall_ns(op, by_write ? HDFS_STALL_NS : CALL_LOOK_STALL_NS),
+        .data = call_data,
+        .done = look_done,
+        .user = c,
+    };
+    return c->url.failed ? -ENOMEM : hdfs_op_start(op, &c->http);
+}
+
+/* Sends a SETTIMES without times for an inode that never exists. A NameNode checks its role before
+ * the path or any permission. `err` is the result of a wait for credentials. */
+static void look_by_write(struct hdfs_op *op, int err)
+{
+    struct hdfs_call *c = &op->call;
+    zc_buf_reset(&c->url);
+    zc_buf_addf(&c->url, "%s/webhdfs/v1/.reserved/.inodes/0?op=SETTIMES",
+                op->h->target.nn[c->nn].url);
+    op->resume = look_by_write;
+    int r = err < 0 ? err : hdfs_op_auth(op, &c->url, &c->gen);
+    if (r > 0)
+        r = look_send(op, true);
+    if (r < 0) {
+        atomic_store(&op->h->look_ns, 0);
+        call_finish(op, hdfs_op_fail(op, r, NULL));
+    }
 }
 
 /* Asks the NameNode what it is, when it is time for that. False: the call goes on at once. */
@@ -362,21 +404,12 @@ static bool call_look(struct hdfs_op *op)
     if (h->target.n == 1 || h->target.gateway || now < at ||
         !atomic_compare_exchange_strong(&h->look_ns, &at, now + CALL_LOOK_NS))
         return false;
+    if (at) /* a periodic check: an observer may have become the active NameNode */
+        atomic_store(&h->observers, 0);
     zc_buf_reset(&c->url);
-    zc_buf_reset(&c->body);
     zc_buf_adds(&c->url, h->target.nn[c->nn].url);
     zc_buf_adds(&c->url, "/jmx?qry=Hadoop:service=NameNode,name=NameNodeStatus");
-    c->http = (struct zc_http){
-        .method = "GET",
-        .url = c->url.p,
-        .deadline_ns = op->req->deadline_ns,
-        .connect_timeout_ns = CALL_LOOK_STALL_NS,
-        .stall_ns = hdfs_op_stall_ns(op, CALL_LOOK_STALL_NS),
-        .data = call_data,
-        .done = look_done,
-        .user = c,
-    };
-    return !c->url.failed && hdfs_op_start(op, &c->http) == 0;
+    return look_send(op, false) == 0;
 }
 
 static void call_resume(struct hdfs_op *op, int err)

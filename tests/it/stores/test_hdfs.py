@@ -921,6 +921,24 @@ class TestSecurePair:
             c.daemons[f"nn{standby}"].thaw()
         assert audited(c, c.active, r"ugi=alice.*cmd=cancelDelegationToken"), "its token lives on"
 
+    def test_an_observer_whose_web_ui_requires_kerberos(self, zc, secure_pair, work):
+        """An observer lags behind, so it must get no request even if it is listed first."""
+        c, token = secure_pair, os.path.join(work, "token")
+        observer = 3 - c.active
+        with open(token, "w", encoding="ascii") as f:
+            f.write(c.new_token("bob"))
+        c.mkdir("/observed")
+        c.tool("org.apache.hadoop.hdfs.tools.DFSAdmin", "-rollEdits")  # so that the observer knows both
+        c.tool(hdfs.HAADMIN, "-transitionToObserver", f"nn{observer}")
+        try:
+            hosts = ",".join(f"localhost:{c.ports[i][1]}" for i in (observer, c.active))
+            m = zc.mount(f"webhdfs://{hosts}/observed", "--metadata-ttl", "minimal", "--hdfs-token", token)
+            c.mkdir("/observed/new")
+            assert os.listdir(m) == ["new"]
+            assert not audited(c, observer, "src=/observed")
+        finally:
+            c.tool(hdfs.HAADMIN, "-transitionToStandby", f"nn{observer}")
+
     def test_failover_with_a_token(self, zc, secure_pair):
         """The token that one NameNode gave is good at the other, for its questions and for the DataNodes'."""
         c = secure_pair

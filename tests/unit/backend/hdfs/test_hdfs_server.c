@@ -173,6 +173,7 @@ static void a_slow_name_service_is_not_asked_for_ever(void **state)
 struct namenode {
     struct ht_server *server;
     const char *_Atomic state;
+    bool hides_jmx;
     atomic_uint asked, looked;
 };
 
@@ -185,6 +186,13 @@ static bool serve_namenode(void *user, int fd, const struct ht_request *req)
     struct namenode *nn = user;
     const char *state = atomic_load(&nn->state);
     char text[200];
+    if (strstr(req->target, "/jmx?") && nn->hides_jmx)
+        return ht_reply(fd, 401, "WWW-Authenticate: Negotiate\r\n", NULL, 0);
+    if (strcmp(req->method, "PUT") == 0) {
+        int n = snprintf(text, sizeof(text), "WRITE is not supported in state %s.", state);
+        atomic_fetch_add(&nn->looked, 1);
+        return ht_reply(fd, 403, NULL, text, strcmp(state, "active") == 0 ? 0 : (size_t)n);
+    }
     if (strstr(req->target, "/jmx?")) {
         int n = snprintf(text, sizeof(text),
                          "{\"beans\" : [ {\n \"NNRole\" : \"NameNode\",\n \"State\" : \"%s\" } ]}",
@@ -215,7 +223,7 @@ static int look_at_file(struct zc_backend *be)
     return g.err;
 }
 
-static void an_observer_is_the_last_to_be_asked(void **state)
+static void check_observers(bool hides_jmx)
 {
     struct namenode nn[4] = {
         {.state = "observer"}, {.state = "standby"}, {.state = "observer"}, {.state = "active"}};
@@ -226,6 +234,7 @@ static void an_observer_is_the_last_to_be_asked(void **state)
     char authority[100] = "";
     for (int i = 0; i < 4; i++) {
         size_t n = strlen(authority);
+        nn[i].hides_jmx = hides_jmx;
         nn[i].server = ht_start(serve_namenode, &nn[i]);
         snprintf(authority + n, sizeof(authority) - n, "%s127.0.0.1:%u", i ? "," : "",
                  ht_port(nn[i].server));
@@ -250,6 +259,12 @@ static void an_observer_is_the_last_to_be_asked(void **state)
     zc_net_free(net);
     for (int i = 0; i < 4; i++)
         ht_stop(nn[i].server);
+}
+
+static void an_observer_is_the_last_to_be_asked(void **state)
+{
+    check_observers(false);
+    check_observers(true);
 }
 
 int main(void)
