@@ -240,6 +240,8 @@ struct zc_result {
        in the form that PUT, FINISH and REMOVE accept as a precondition. It is set even if equal
        versions of this form do not prove equal bytes. */
     const char *text;
+    /* BEGIN: all parts but the last should be a multiple of this size; 0: any size will do. */
+    uint64_t part_unit;
     const char *mark; /* LOOK: the file's mark, or ""; NULL if the store keeps no marks */
     /* LOOK on S3: content type and user metadata, as lines "name: value" with lower-case names.
        NULL if unknown. */

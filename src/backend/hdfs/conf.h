@@ -46,7 +46,8 @@ struct hdfs_target {
     char *name;
     char *path; /* the source's path in the file system: "" or "a/b" */
     enum zc_hdfs_scheme scheme;
-    bool gateway; /* the addresses have a path, as those of Knox do */
+    uint64_t block_size; /* dfs.blocksize; 0: the servers decide */
+    bool gateway;        /* the addresses have a path, as those of Knox do */
     bool tls;
     bool kerberos;     /* the configuration enables Kerberos */
     bool port_guessed; /* no HTTP port is configured, so the default port is used */

@@ -6,6 +6,7 @@
 #include "backend/hdfs/internal.h"
 
 #include "base/log.h"
+#include "base/units.h"
 
 #include <errno.h>
 #include <string.h>
@@ -37,6 +38,9 @@ static int find_in(const char *dir, const struct zc_hdfs_config *cfg, struct hdf
         r = hdfs_resolve(c, at.scheme, at.authority, out, err);
     if (r == 0 && dir && out->tls && !cfg->ca_bundle && !cfg->no_verify_ssl)
         hdfs_trust_load(c, dir, out);
+    zc_autofree char *block_size = r == 0 ? hdfs_conf_get(c, "dfs.blocksize") : NULL;
+    if (block_size && zc_parse_size(block_size, &out->block_size) < 0)
+        zc_warn("%s: dfs.blocksize is ignored, because '%.50s' is not a size", dir, block_size);
     hdfs_conf_free(c);
     if (r < 0)
         return r;

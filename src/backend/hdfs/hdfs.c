@@ -21,7 +21,7 @@
 
 #define HDFS_PART ((uint64_t)64 << 20) /* every read is a connection of its own: long ones pay */
 #define HDFS_PARTS 16
-#define HDFS_WRITE_PART ((uint64_t)64 << 20) /* becomes a block, of which there should be few */
+#define HDFS_WRITE_PART ((uint64_t)64 << 20) /* rounded up to whole blocks (multipart.c) */
 #define HDFS_PARTS_MOST 10000                /* blocks that a NameNode allows a file */
 #define HDFS_PROBE_NS (30 * ZC_NS_PER_S)
 

@@ -177,6 +177,14 @@ static uint32_t json_mode(const json_t *o)
 
 /* ---- statuses ---- */
 
+static uint64_t json_block_span(const json_t *o)
+{
+    json_int_t size = json_integer_value(json_object_get(o, "blockSize"));
+    const json_t *policy = json_object_get(o, "ecPolicyObj");
+    json_int_t units = policy ? json_integer_value(json_object_get(policy, "numDataUnits")) : 1;
+    return size > 0 && units > 0 && size <= INT64_MAX / units ? (uint64_t)(size * units) : 0;
+}
+
 static int json_file(const json_t *o, struct hdfs_file *f)
 {
     const json_t *name = json_object_get(o, "pathSuffix");
@@ -193,6 +201,7 @@ static int json_file(const json_t *o, struct hdfs_file *f)
     f->owner = json_string_value(json_object_get(o, "owner"));
     f->group = json_string_value(json_object_get(o, "group"));
     f->mode = json_mode(o);
+    f->block_span = json_block_span(o);
     f->encrypted = json_is_true(json_object_get(o, "encBit"));
     f->acl = json_is_true(json_object_get(o, "aclBit"));
     f->replication = (unsigned)json_integer_value(json_object_get(o, "replication")) & 0xffff;

@@ -22,9 +22,11 @@ struct hdfs_file {
     uint64_t length;
     int64_t mtime_ms; /* as reported; may exceed the range that zc_attr can hold */
     uint32_t mode;
-    bool hidden;          /* the name cannot be represented in a path */
-    bool encrypted;       /* the file is in an encryption zone */
-    bool acl;             /* the file has an ACL in addition to its mode */
+    bool hidden;    /* the name cannot be represented in a path */
+    bool encrypted; /* the file is in an encryption zone */
+    bool acl;       /* the file has an ACL in addition to its mode */
+    /* Bytes of the file in a full block, or in a block group with erasure coding; 0: unknown. */
+    uint64_t block_span;
     unsigned replication; /* 0: not reported */
 };
 

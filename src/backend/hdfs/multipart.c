@@ -3,9 +3,13 @@
  * Multipart uploads to HDFS. Each part is a file in a temporary directory next to the target.
  * CONCAT joins the parts without moving data, and the result is published like the file of a PUT:
  *
- *   BEGIN   MKDIRS .zcache-X.part
+ *   BEGIN   CREATE, GETFILESTATUS and DELETE of an empty file -> MKDIRS .zcache-X.part
  *   PART    CREATE .zcache-X.part/LENGTH-N -> data to a DataNode
  *   FINISH  CONCAT onto the first part, in batches -> attributes -> RENAME -> DELETE
+ *
+ * CONCAT keeps the blocks of the parts, and HDFS's file checksum depends on where blocks end. So
+ * BEGIN reports the size of a block, or of a block group with erasure coding, as the unit of parts.
+ * The empty file reveals it; no query does so through a Router.
  *
  * A part's name contains its length, so the length of the joined file shows which parts it has,
  * even if the response to a CONCAT is lost.
@@ -54,6 +58,20 @@ static void begin_made(struct hdfs_write *w, int err)
         parts_end(w);
 }
 
+static void begin_cleared(struct hdfs_write *w, int err)
+{
+    if (err < 0)
+        hdfs_write_fail(w, err);
+    else
+        hdfs_write_call(w, "MKDIRS", w->temp, strdup("&permission=700"), begin_made);
+}
+
+static void begin_sampled(struct hdfs_write *w)
+{
+    w->op.req->result.part_unit = w->file.block_span;
+    hdfs_write_call(w, "DELETE", w->temp, strdup(""), begin_cleared);
+}
+
 /* Handles the status of the parent directory, which is checked first because MKDIRS would create
  * it. */
 static void begin_looked(struct hdfs_write *w, int err)
@@ -71,8 +89,7 @@ static void begin_looked(struct hdfs_write *w, int err)
         return;
     }
     snprintf(w->text, sizeof(w->text), "%s", name);
-    w->created = true;
-    hdfs_write_call(w, "MKDIRS", w->temp, strdup("&permission=700"), begin_made);
+    hdfs_put_temp(w, begin_sampled);
 }
 
 void hdfs_begin(struct hdfs_write *w)

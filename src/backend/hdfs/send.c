@@ -14,6 +14,7 @@
 #include "base/log.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
 #define SEND_TRIES 4
@@ -170,6 +171,8 @@ static void send_ask(struct hdfs_write *w)
     if (!s->appends)
         zc_buf_addf(&args, "&permission=%o&overwrite=true&createparent=false",
                     set->mode_set ? set->mode & 0777 : 0644);
+    if (!s->appends && h->target.block_size)
+        zc_buf_addf(&args, "&blocksize=%" PRIu64, h->target.block_size);
     char *path = hdfs_path(h, s->appends ? w->op.req->path : w->temp);
     hdfs_call_start(&w->op, s->appends ? "APPEND" : "CREATE", path, zc_buf_steal(&args),
                     HDFS_SMALL_MAX, &h->stats.puts, send_redirected);

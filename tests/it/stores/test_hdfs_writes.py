@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 
 import pytest
+from servers import hdfs, s3a
 from support.data import MIB, make_bytes
 from support.zcache import wait_for
 
@@ -40,8 +41,53 @@ def names(cluster, folder: str) -> list[str]:
 
 def parts_in(cluster, folder: str) -> list[int]:
     """Returns the sizes of the part files of the unfinished uploads in an HDFS directory."""
-    return [f["length"] for top in names(cluster, folder)
-            for f in cluster.must("GET", f"{folder}/{top}", "LISTSTATUS")["FileStatuses"]["FileStatus"]]
+    entries = cluster.must("GET", folder, "LISTSTATUS")["FileStatuses"]["FileStatus"]
+    return [f["length"] for top in entries if top["type"] == "DIRECTORY"
+            for f in cluster.must("GET", f"{folder}/{top['pathSuffix']}", "LISTSTATUS")["FileStatuses"]["FileStatus"]]
+
+
+def block_size_options(work, size: str) -> list[str]:
+    with open(os.path.join(work, "hdfs-site.xml"), "w", encoding="ascii") as f:
+        f.write(hdfs.site({"dfs.blocksize": size}))
+    return ["--hadoop-conf", work]
+
+
+def write_and_list_blocks(m, cluster, path: str, mib: int) -> list[float]:
+    """Writes a file through a mount of "/", and returns the sizes of its blocks or block groups in MiB."""
+    data = make_bytes(mib * MIB, path)
+    with open(m.path + path, "wb") as f:
+        f.write(data)
+    assert cluster.get(path) == data
+    blocks = cluster.must("GET", path, "GET_BLOCK_LOCATIONS")["LocatedBlocks"]["locatedBlocks"]
+    return [block["block"]["numBytes"] / MIB for block in blocks]
+
+
+def test_only_the_last_block_is_short(zc, hdfs_cluster, work):
+    m = zc.mount(hdfs_cluster.url + "/", "--writable", *block_size_options(work, "24m"), server=hdfs_cluster)
+    assert write_and_list_blocks(m, hdfs_cluster, "/full-blocks", 73) == [24, 24, 24, 1]
+    hdfs_cluster.delete("/full-blocks")
+
+
+@pytest.mark.full
+def test_distcp_copies_written_files(zc, work):
+    """DistCp compares checksums, which depend on the block boundaries."""
+    extra = {"dfs.blocksize": 48 * MIB, "dfs.replication": 1, "dfs.client.socket-timeout": 60000,
+             "dfs.namenode.redundancy.considerLoad": "false"}
+    with hdfs.Cluster(os.path.join(work, "hdfs"), datanodes=3, extra=extra) as c:
+        c.must("PUT", "/", "ENABLEECPOLICY", ecpolicy="XOR-2-1-1024k")
+        for top in "/from", "/to/from":
+            c.mkdir(top + "/coded")
+            c.must("PUT", top + "/coded", "SETECPOLICY", ecpolicy="XOR-2-1-1024k")
+        m = zc.mount(c.url + "/", "--writable", server=c)
+        assert write_and_list_blocks(m, c, "/from/plain", 100) == [48, 48, 4]
+        m.umount()
+        m = zc.mount(c.url + "/", "--writable", *block_size_options(work, "24m"), server=c)
+        assert write_and_list_blocks(m, c, "/from/coded/f", 100) == [48, 48, 4]
+        m.umount()
+        root = f"hdfs://{c.host}:{c.rpc}"
+        for source, target in ("/from/plain", "/to/from"), ("/from/coded/f", "/to/from/coded"):
+            subprocess.run([*s3a.distcp(work + "/conf"), root + source, root + target], check=True, timeout=600)
+            assert c.stat("/to" + source)["length"] == 100 * MIB
 
 
 def test_parts(change, hdfs_cluster, work, request):
@@ -90,11 +136,11 @@ def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
     hdfs_cluster.delete("/larger")
 
 
-def test_a_snapshot_has_parts_of_a_file(zc, hdfs_cluster):
+def test_a_snapshot_has_parts_of_a_file(zc, hdfs_cluster, work):
     """An upload completes even if a snapshot contains some of its parts, which HDFS then refuses to concatenate."""
     hdfs_cluster.mkdir("/snapped")
     hdfs_cluster.must("PUT", "/snapped", "ALLOWSNAPSHOT")
-    m = zc.mount(hdfs_cluster.url + "/snapped", "--writable", env=hdfs_cluster.env())
+    m = zc.mount(hdfs_cluster.url + "/snapped", "--writable", *block_size_options(work, "64m"), env=hdfs_cluster.env())
     data = make_bytes(140 * MIB, 2)
     with open(m.join("ckpt"), "wb") as f:
         f.write(data[:130 * MIB])
