@@ -22,7 +22,12 @@
  * a snapshot has the inode of the live one: it is read by its own name, under which nothing
  * changes.
  *
- * "Where" is a remembered replica of the block, or the DataNode that the NameNode redirects to. 
+ * Files in a snapshot or a frozen source are immutable, so their large pieces get no check at the
+ * end. By inode they get none at all, since the DataNode does not find a replaced file.
+ *
+ * "Where" is a remembered replica of the block, or the DataNode that the NameNode redirects to. A
+ * redirect costs the NameNode two operations, so a small piece at the start of a file goes to any
+ * recently used DataNode, which fetches it from a replica.
  * A DataNode that refuses, breaks off or is silent for some seconds is remembered, and the rest of
  * the piece comes from another.
  */
@@ -37,8 +42,6 @@
 
 #define GET_SMALL ((uint64_t)512 << 10) /* up to here all is held back */
 #define GET_TAIL ((uint64_t)32 << 10)   /* of larger pieces, this */
-#define GET_LOCATE                                                                                 \
-    ((uint64_t)8 << 20) /* files from here on are worth the locations of their blocks */
 #define GET_TRIES 6
 #define GET_NO_IDS_NS (600 * ZC_NS_PER_S)
 
@@ -50,14 +53,16 @@ struct get {
     uint64_t len, got;  /* got: bytes that came, held ones included */
     uint64_t hold_from; /* of the piece: bytes from here on are held */
     struct zc_buf held;
-    bool by_name;   /* and not by inode */
-    bool lost;      /* its inode did not lead to it */
-    bool snapshot;  /* the file is in one */
-    bool last_look; /* the look at the file is the one after the bytes */
-    bool looked;    /* the one before them was just made */
-    bool located;   /* locations were asked for */
-    bool shrunk;    /* the DataNode has less than the version's length */
-    int theirs;     /* what data() returned to stop */
+    bool by_name;    /* and not by inode */
+    bool lost;       /* its inode did not lead to it */
+    bool immutable;  /* the file is declared never to change */
+    bool any_node;   /* the DataNode was picked without regard to the replicas */
+    bool redirected; /* the NameNode has redirected a request for this piece */
+    bool last_look;  /* the look at the file is the one after the bytes */
+    bool looked;     /* the one before them was just made */
+    bool located;    /* locations were asked for */
+    bool shrunk;     /* the DataNode has less than the version's length */
+    int theirs;      /* what data() returned to stop */
     unsigned tries;
     struct hdfs_dn *avoid[GET_TRIES + 1];
     size_t n_avoid;
@@ -87,8 +92,7 @@ static void get_finish(struct get *g, int err)
 
 static char *get_path(struct get *g)
 {
-    return g->by_name || g->snapshot ? hdfs_path(g->op.h, g->op.req->path)
-                                     : hdfs_inode_path(g->key.inode);
+    return g->by_name ? hdfs_path(g->op.h, g->op.req->path) : hdfs_inode_path(g->key.inode);
 }
 
 static bool get_is_snapshot(const char *path)
@@ -107,7 +111,7 @@ static bool get_is_snapshot(const char *path)
 static void get_lost(struct get *g, int err)
 {
     bool passed = g->hold_from && g->got;
-    if (g->by_name || g->snapshot || passed) {
+    if (g->by_name || passed) {
         get_finish(g, err);
         return;
     }
@@ -115,6 +119,24 @@ static void get_lost(struct get *g, int err)
     g->by_name = g->lost = true;
     get_begin(g);
     get_look(g, false);
+}
+
+/* Passes the held bytes to the reader, and continues with the next piece. */
+static void get_deliver(struct get *g)
+{
+    if (g->held.len) {
+        int r = g->op.req->data(g->op.req, g->held.p, g->held.len);
+        if (r < 0) {
+            g->theirs = r;
+            get_finish(g, r);
+            return;
+        }
+    }
+    if (g->lost)
+        atomic_store(&g->op.h->name_ns, zc_now_ns() + GET_NO_IDS_NS);
+    g->off += g->len;
+    g->left -= g->len;
+    get_next(g);
 }
 
 /* ---- is it still the version? ---- */
@@ -155,19 +177,7 @@ static void get_looked(struct hdfs_op *op, int err)
         get_finish(g, -EAGAIN);
         return;
     }
-    if (g->held.len) {
-        int r = g->op.req->data(g->op.req, g->held.p, g->held.len);
-        if (r < 0) {
-            g->theirs = r;
-            get_finish(g, r);
-            return;
-        }
-    }
-    if (g->lost)
-        atomic_store(&op->h->name_ns, zc_now_ns() + GET_NO_IDS_NS);
-    g->off += g->len;
-    g->left -= g->len;
-    get_next(g);
+    get_deliver(g);
 }
 
 static void get_look(struct get *g, bool last)
@@ -250,12 +260,18 @@ static void get_follow(struct get *g)
         h->rpc = rpc;
         pthread_mutex_unlock(&h->rpc_lock);
     }
+    bool failed = hdfs_node_is_bad(node->dn), first = !g->redirected;
+    for (size_t i = 0; i < g->n_avoid; i++)
+        failed = failed || g->avoid[i] == node->dn;
+    g->redirected = true;
     /* Servers normalise names on the way (Unicode has two ways to write an é), and the bytes would
        be those of another file. */
     if (node->location && !hdfs_leads_to(node->location, g->op.call.path))
         get_lost(g, hdfs_op_fail(&g->op, -EIO, "the gateway changes the name of the file"));
-    else if (node->rpc && !g->located && g->key.inode && hdfs_node_is_bad(node->dn))
+    else if (node->rpc && !g->located && g->key.inode && failed)
         get_locate(g); /* the NameNode does not know yet that this one does not answer */
+    else if (node->rpc && g->located && failed && first)
+        get_where(g);
     else
         get_from(g);
 }
@@ -269,6 +285,7 @@ static void get_redirected(struct hdfs_op *op, int err)
     } else if (has_data && (!g->by_name || g->len > HDFS_SMALL_MAX)) {
         /* This is HttpFS, behind which an inode ID may have named another nameservice's file. */
         g->by_name = true;
+        g->immutable = false; /* its pieces must fit in memory */
         op->req->err = (struct zc_error){0};
         get_next(g); /* in smaller pieces */
     } else if (err == -ENOENT) {
@@ -293,9 +310,11 @@ static void get_where(struct get *g)
 {
     struct hdfs *h = g->op.h;
     bool known = false;
+    /* After a failure, a redirect renews the RPC address, whose NameNode or Router may be down. */
+    bool renew = g->tries && !g->redirected;
     free(g->op.node.rpc);
     pthread_mutex_lock(&h->rpc_lock);
-    const char *rpc = g->op.node.rpc = h->rpc ? strdup(h->rpc) : NULL;
+    const char *rpc = g->op.node.rpc = h->rpc && !renew ? strdup(h->rpc) : NULL;
     pthread_mutex_unlock(&h->rpc_lock);
     g->op.node.dn = NULL;
     free(zc_steal_ptr(&g->op.node.location));
@@ -304,6 +323,11 @@ static void get_where(struct get *g)
             hdfs_blocks_pick(h->nodes, &g->key, g->off + g->got,
                              atomic_fetch_add_explicit(&h->turn, 1, memory_order_relaxed), g->avoid,
                              g->n_avoid, &known);
+    bool may_use_any =
+        rpc && !known && !g->tries && !g->redirected && g->off == 0 && g->len <= GET_SMALL;
+    if (may_use_any)
+        g->op.node.dn = hdfs_nodes_pick_recent(h->nodes);
+    g->any_node = may_use_any && g->op.node.dn;
     if (g->op.node.dn) {
         get_from(g);
     } else if (known && g->located) {
@@ -311,7 +335,7 @@ static void get_where(struct get *g)
         hdfs_blocks_drop(h->nodes, &g->key, g->off + g->got);
         get_finish(g, hdfs_op_fail(&g->op, g->bad ? g->bad : -EAGAIN, g->why));
     } else if (rpc && g->key.inode && !g->located &&
-               (known || g->tries || g->key.length >= GET_LOCATE)) {
+               (known || g->tries || g->key.length > GET_SMALL)) {
         get_locate(g);
     } else {
         hdfs_call_start(&g->op, "OPEN", get_path(g), get_range(g->off + g->got, g->len - g->got),
@@ -407,7 +431,12 @@ static void get_done(struct zc_http *http, int err)
     } else {
         hdfs_node_good(g->op.node.dn);
         g->shrunk |= g->got < g->len;
-        get_look(g, true);
+        if (!g->any_node && !g->op.node.location)
+            hdfs_nodes_add_recent(g->op.h->nodes, g->op.node.dn);
+        if (g->immutable && g->hold_from && !g->shrunk)
+            get_deliver(g);
+        else
+            get_look(g, true);
     }
 }
 
@@ -423,7 +452,7 @@ static void get_resume(struct hdfs_op *op, int err)
 static void get_from(struct get *g)
 {
     struct hdfs *h = g->op.h;
-    if (g->hold_from && !g->looked) {
+    if (g->hold_from && !g->looked && (g->by_name || !g->immutable)) {
         get_look(g, false);
         return;
     }
@@ -461,13 +490,14 @@ static void get_from(struct get *g)
 
 static void get_begin(struct get *g)
 {
-    bool careful = g->by_name || atomic_load_explicit(&g->op.h->gateway, memory_order_relaxed);
+    bool careful = (g->by_name && !g->immutable) ||
+                   atomic_load_explicit(&g->op.h->gateway, memory_order_relaxed);
     g->len = careful ? ZC_MIN(g->left, (uint64_t)HDFS_SMALL_MAX) : g->left;
     g->hold_from = careful || g->len <= GET_SMALL ? 0 : g->len - GET_TAIL;
     g->got = 0;
     g->tries = g->op.node.auth_tries = 0;
     g->n_avoid = 0;
-    g->located = g->shrunk = g->looked = false;
+    g->located = g->redirected = g->shrunk = g->looked = false;
     g->op.node.dn = NULL;
     zc_buf_reset(&g->held);
 }
@@ -485,7 +515,9 @@ static void get_next(struct get *g)
 static void get_identified(struct hdfs_op *op)
 {
     struct get *g = get_of(op);
-    g->by_name = g->key.inode == 0 || !hdfs_inodes_usable(op->h);
+    bool snapshot = get_is_snapshot(op->h->root) || get_is_snapshot(op->req->path);
+    g->immutable = snapshot || op->h->frozen;
+    g->by_name = snapshot || g->key.inode == 0 || !hdfs_inodes_usable(op->h);
     get_next(g);
 }
 
@@ -498,7 +530,6 @@ void hdfs_get(struct hdfs *h, struct zc_req *req)
         get_finish(g, hdfs_op_fail(&g->op, -EINVAL, "a version that is none of HDFS's"));
         return;
     }
-    g->snapshot = get_is_snapshot(h->root) || get_is_snapshot(req->path);
     g->off = req->off;
     g->left = req->len;
     g->held.max = HDFS_SMALL_MAX;

@@ -358,6 +358,7 @@ int zc_hdfs_new(struct zc_net *net, const struct zc_hdfs_config *cfg, struct zc_
     pthread_mutex_init(&h->rpc_lock, NULL);
     zc_worker_init(&h->worker, "zc-hdfs");
     h->net = net;
+    h->frozen = cfg->frozen;
     h->probe_ns = cfg->probe_ns ? ZC_MIN(cfg->probe_ns, HDFS_PROBE_NS) : HDFS_PROBE_NS;
     h->be.ops = &hdfs_ops;
     h->be.stats = &h->stats;

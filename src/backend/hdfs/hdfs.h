@@ -40,6 +40,7 @@ struct zc_hdfs_config {
     const char *proxy_user; /* user to impersonate; NULL: HADOOP_PROXY_USER, if set */
     const char *ca_bundle;  /* certificate authorities to trust; NULL: the system's */
     bool no_verify_ssl;
+    bool frozen; /* files are declared never to change, which saves version checks */
     /* The two TLS options are shared with other sources, so they are no error if this source does
      * not use TLS. */
     bool tls_if_any;

@@ -135,6 +135,11 @@ struct hdfs_dn *hdfs_node(struct hdfs_nodes *n, const char *authority, size_t le
 void hdfs_node_good(struct hdfs_dn *dn);
 void hdfs_node_bad(struct hdfs_dn *dn);
 bool hdfs_node_is_bad(const struct hdfs_dn *dn);
+/* Adds a DataNode that has served a read to the choices of hdfs_nodes_pick_recent. */
+void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn);
+/* Picks one of the recently used DataNodes in turn. Returns NULL if that one has failed, and
+ * periodically, so that the caller asks the NameNode and the load spreads to further DataNodes. */
+struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n);
 /* Computes the window around `off`: the range of a file whose block locations are requested
  * together. */
 void hdfs_blocks_window(uint64_t off, uint64_t length, uint64_t *from, uint64_t *len);
@@ -175,6 +180,7 @@ struct hdfs {
     atomic_bool refused;     /* the last request failed on authentication */
     atomic_bool by_proxy;    /* requests use the proxy from the environment */
     atomic_bool sees_hadoop_headers; /* see struct hdfs_response */
+    bool frozen;
     int64_t probe_ns;
     _Atomic enum hdfs_server server; /* decides whether inode IDs are used (inodes.c) */
     struct zc_worker worker; /* decodes listings and resolves owners; hdfs_auth has its own */

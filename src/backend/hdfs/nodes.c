@@ -17,6 +17,7 @@
 #include <string.h>
 
 #define NODES_MAX 65536u
+#define NODES_RECENT 64u
 #define NODES_BAD_NS (5 * ZC_NS_PER_S) /* after the first failure; doubles */
 #define BLOCKS_WINDOW                                                                              \
     ((uint64_t)4 << 30)    /* bytes of a file whose locations are asked for at once */
@@ -44,6 +45,8 @@ struct hdfs_nodes {
     pthread_mutex_t lock;
     void *dns; /* of tsearch */
     size_t n_dn;
+    struct hdfs_dn *recent[NODES_RECENT]; /* a ring */
+    uint64_t recent_adds, recent_picks;
     struct zc_list buckets[BLOCKS_BUCKETS], age;
     size_t n_files;
 };
@@ -146,6 +149,24 @@ bool hdfs_node_is_bad(const struct hdfs_dn *dn)
 {
     int64_t until = atomic_load_explicit(&dn->bad_until_ns, memory_order_relaxed);
     return until && zc_now_ns() < until;
+}
+
+void hdfs_nodes_add_recent(struct hdfs_nodes *n, struct hdfs_dn *dn)
+{
+    pthread_mutex_lock(&n->lock);
+    n->recent[n->recent_adds++ % NODES_RECENT] = dn;
+    pthread_mutex_unlock(&n->lock);
+}
+
+struct hdfs_dn *hdfs_nodes_pick_recent(struct hdfs_nodes *n)
+{
+    struct hdfs_dn *dn = NULL;
+    pthread_mutex_lock(&n->lock);
+    uint64_t turn = n->recent_picks++ % (NODES_RECENT + 1);
+    if (n->recent_adds && turn < NODES_RECENT)
+        dn = n->recent[turn % n->recent_adds];
+    pthread_mutex_unlock(&n->lock);
+    return dn && atomic_load(&dn->fails) == 0 ? dn : NULL;
 }
 
 /* ---- blocks ---- */

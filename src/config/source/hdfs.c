@@ -96,6 +96,7 @@ static int hdfs_open(struct zc_net *net, const struct zc_source *src, const stru
         .proxy_user = o->hdfs_proxy_user,
         .ca_bundle = o->ca_bundle,
         .no_verify_ssl = o->no_verify_ssl,
+        .frozen = o->frozen,
         .tls_if_any = o->tls_if_any,
         .probe_ns = o->read_timeout,
     };

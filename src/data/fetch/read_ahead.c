@@ -36,6 +36,8 @@
 #define RECORD_MAX_LENGTH (64 * ZC_MIB) /* a stream becomes a scan this far past its expected end */
 /* Requests of this size or more are aligned, so that they cover whole chunks. */
 #define ALIGNED_STEP_MIN ZC_MIB
+/* A source that prefers requests of this size pays dearly for each, as HDFS does at its NameNode. */
+#define COSTLY_PART (64 * ZC_MIB)
 /* A lookup of a few small records never downloads the whole file, however small the file is. */
 #define LOOKUP_SEEKS 6U
 #define LOOKUP_BYTES ZC_MIB
@@ -299,11 +301,21 @@ static uint64_t window_step(const struct zc_streams *s, uint64_t window)
     return ZC_MIN(step, streams_source(s)->part);
 }
 
+/* Returns true if a growing window should wait for its reader, and then advance in one request. */
+static bool window_defers(const struct zc_streams *s, const struct stream *stream, uint64_t window)
+{
+    return streams_source(s)->part >= COSTLY_PART &&
+           window < ZC_MIN(2 * COSTLY_PART, streams_max_window(s)) &&
+           stream->requested.to > stream->read.to + window / 4;
+}
+
 /* Advances a stream's window toward the end of the file, and returns the range to request. */
 static struct span stream_advance(const struct zc_streams *s, struct stream *stream,
                                   uint64_t window)
 {
     uint64_t step = window_step(s, window), to = stream->read.to + window;
+    if (window_defers(s, stream, window))
+        to = 0;
     if (to < s->o->shared->size && step >= ALIGNED_STEP_MIN)
         to -= to % step;
     else if (to < s->o->shared->size && to < stream->requested.to + step)

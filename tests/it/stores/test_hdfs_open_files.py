@@ -7,7 +7,7 @@ import urllib.parse
 
 from support.data import MIB, make_bytes
 
-# Name: (size, block size). Files of 8 MiB or more are read by block locations, smaller ones by redirect.
+# Name: (size, block size). Files above 512 KiB are read by block locations.
 FILES = {"small": (100_000, 128 * MIB), "one-block": (9 * MIB, 128 * MIB), "partial-last-block": (9 * MIB, 4 * MIB),
          "full-last-block": (8 * MIB, 4 * MIB)}
 
