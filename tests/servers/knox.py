@@ -25,6 +25,7 @@ class Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
     namenode = ""
     user = "root"
+    forwarded: tuple[str, ...] = ("Expires", "Pragma")  # response headers
 
     def log_message(self, *_):
         """Suppresses the access log."""
@@ -55,6 +56,9 @@ class Handler(BaseHTTPRequestHandler):
             secret = base64.urlsafe_b64encode(json.dumps([to.netloc, to.query]).encode()).decode()
             self.send_header("Location", f"http://{self.headers['Host']}{TOP}data/v1{to.path}?_="
                              + urllib.parse.quote(secret))
+        for name in self.forwarded:
+            if name in answer.headers:
+                self.send_header(name, answer.headers[name])
         self.send_header("Content-Type", answer.headers["Content-Type"] or "application/octet-stream")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
