@@ -23,10 +23,10 @@
  * changes.
  *
  * Files in a snapshot or a frozen source are immutable, so their large pieces get no check at the
- * end. By inode they get none at all, since the DataNode does not find a replaced file.
+ * end. By inode a large file gets none at all, since the DataNode does not find a replaced file.
  *
  * "Where" is a remembered replica of the block, or the DataNode that the NameNode redirects to. A
- * redirect costs the NameNode two operations, so a small piece at the start of a file goes to any
+ * redirect costs the NameNode two operations, so the start of a file goes to any
  * recently used DataNode, which fetches it from a replica.
  * A DataNode that refuses, breaks off or is silent for some seconds is remembered, and the rest of
  * the piece comes from another.
@@ -40,8 +40,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define GET_SMALL ((uint64_t)512 << 10) /* up to here all is held back */
-#define GET_TAIL ((uint64_t)32 << 10)   /* of larger pieces, this */
+#define GET_SMALL ((uint64_t)512 << 10)  /* up to here all is held back */
+#define GET_TAIL ((uint64_t)32 << 10)    /* of larger pieces, this */
+#define GET_ANY_NODE ((uint64_t)4 << 20) /* this much of a file may come from any DataNode */
 #define GET_TRIES 6
 #define GET_NO_IDS_NS (600 * ZC_NS_PER_S)
 
@@ -324,7 +325,7 @@ static void get_where(struct get *g)
                              atomic_fetch_add_explicit(&h->turn, 1, memory_order_relaxed), g->avoid,
                              g->n_avoid, &known);
     bool may_use_any =
-        rpc && !known && !g->tries && !g->redirected && g->off == 0 && g->len <= GET_SMALL;
+        rpc && !known && !g->tries && !g->redirected && g->off + g->len <= GET_ANY_NODE;
     if (may_use_any)
         g->op.node.dn = hdfs_nodes_pick_recent(h->nodes);
     g->any_node = may_use_any && g->op.node.dn;
@@ -433,7 +434,8 @@ static void get_done(struct zc_http *http, int err)
         g->shrunk |= g->got < g->len;
         if (!g->any_node && !g->op.node.location)
             hdfs_nodes_add_recent(g->op.h->nodes, g->op.node.dn);
-        if (g->immutable && g->hold_from && !g->shrunk)
+        bool large = g->by_name ? g->hold_from > 0 : g->key.length > GET_SMALL;
+        if (g->immutable && large && !g->shrunk)
             get_deliver(g);
         else
             get_look(g, true);

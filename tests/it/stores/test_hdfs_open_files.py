@@ -7,7 +7,7 @@ import urllib.parse
 
 from support.data import MIB, make_bytes
 
-# Name: (size, block size). Files above 512 KiB are read by block locations.
+# Name: (size, block size). Files above 4 MiB are read by block locations.
 FILES = {"small": (100_000, 128 * MIB), "one-block": (9 * MIB, 128 * MIB), "partial-last-block": (9 * MIB, 4 * MIB),
          "full-last-block": (8 * MIB, 4 * MIB)}
 
