@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What every source must do, in one place, run with each of them: a folder, S3 on four servers, HDFS, HDFS
-behind its gateways, and a mount of two of these.
+behind its gateways and a Router, and a mount of two of these.
 
 CONTRACT_OVERWRITES=30   overwrites under readers
 CONTRACT_STEPS=400       length of the random walk (ZCACHE_MODEL_SEED runs one again)
@@ -28,7 +28,7 @@ NFC = unicodedata.normalize("NFC", "é/ö 한글.txt")
 NFD = unicodedata.normalize("NFD", NFC)
 ODD = ["a b%+&?#;", "100%", "+", "😀", "~{}[]|^`", "a;b=c", "*<>,@$"]
 SANITIZED = {"file", "versitygw", "webhdfs"}
-FULL = {"knox", "two", "ceph"}  # much like HttpFS, like the two kinds alone, and like versitygw
+FULL = {"knox", "router", "two", "ceph"}  # much like HttpFS (twice), like the two kinds alone, and like versitygw
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +38,7 @@ def sources(base, request):
     def get(kind):
         if kind not in made:
             made[kind] = Source(kind, os.path.join(base, "contract-" + kind),
-                                lambda: request.getfixturevalue("hdfs_cluster"))
+                                lambda: request.getfixturevalue("hdfs_router" if kind == "router" else "hdfs_cluster"))
         return made[kind]
     yield get
     for s in made.values():

@@ -4,10 +4,14 @@ inode ID, length and modification time."""
 
 import errno
 import os
+from pathlib import Path
 
 import pytest
+from servers import hdfs
 from servers.hdfs_router import SECOND
+from support import training_job
 from support.data import MIB, make_bytes
+from support.sources import RouterStore
 
 
 def test_an_append_changes_only_its_file(zc, hdfs_router):
@@ -38,3 +42,30 @@ def test_a_twin_confirms_no_rename(zc, hdfs_router):
         os.rename(m.join("second/rename/new"), m.join("twins/old"))
     assert e.value.errno == errno.EXDEV
     assert (m.read("second/rename/new"), m.read("twins/old")) == (b"new", b"old")
+
+
+@pytest.mark.full
+def test_a_multipart_upload(zc, hdfs_router, work):
+    data = make_bytes(73 * MIB, "parts")
+    Path(work, "hdfs-site.xml").write_text(hdfs.site({"dfs.blocksize": "24m"}))
+    m = zc.mount(hdfs_router.url + SECOND, "--writable", "--hadoop-conf", work, server=hdfs_router)
+    Path(m.join("large")).write_bytes(data)
+    assert hdfs_router.second.get(SECOND + "/large") == data
+    blocks = hdfs_router.must("GET", SECOND + "/large", "GET_BLOCK_LOCATIONS")["LocatedBlocks"]["locatedBlocks"]
+    assert [block["block"]["numBytes"] / MIB for block in blocks] == [24, 24, 24, 1]
+    assert m.status()["backend"]["sent_bytes"] == len(data), "the parts were copied instead of concatenated"
+
+
+@pytest.mark.full
+def test_a_training_job(zc, hdfs_router):
+    store = RouterStore(hdfs_router, SECOND)
+    store.put_many({"job/" + name: data for name, data in training_job.FILES.items()})
+
+    def stored(directory):
+        return {f"{directory}/{name}": store.get(f"job/{directory}/{name}") for name in store.names("job/" + directory)}
+
+    m = zc.mount(store.url("job"), "--writable", server=hdfs_router)
+    with open(hdfs_router.default.daemons["nn"].log, encoding="utf-8") as audit:
+        audit.seek(0, os.SEEK_END)
+        training_job.run(m, stored)
+        assert [line for line in audit if "\tsrc=/" in line] == [], "the job reached the other nameservice"

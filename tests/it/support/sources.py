@@ -8,10 +8,11 @@ import signal
 import urllib.parse
 
 from servers import hdfs, s3
+from servers.hdfs_router import SECOND
 from servers.knox import Knox
 from servers.s3_servers import S3_SERVERS
 
-KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "two"]
+KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two"]
 
 
 class FileStore:
@@ -202,6 +203,14 @@ class KnoxStore(HdfsStore):
         self.server.kill()
 
 
+class RouterStore(HdfsStore):
+    """A directory behind a Router. Each file that fills it has a twin of zeros in the default nameservice."""
+
+    def put_many(self, files):
+        for path, data in files.items():
+            self.cluster.put_twins(f"{self.folder}/{path}", data, f"/twins/{path}", bytes(len(data)))
+
+
 class Source:
     """A kind of source; .stores has the store of each prefix of the mount ("" for the whole)."""
 
@@ -217,6 +226,7 @@ class Source:
             "webhdfs": lambda: {"": HdfsStore(cluster(), "/contract")},
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},
+            "router": lambda: {"": RouterStore(cluster(), SECOND + "/contract")},
             "two": lambda: {"in/one/": S3Store("versitygw", folder),
                             "two/": HdfsStore(cluster(), "/contract-two")},
         }
