@@ -4,6 +4,7 @@
 
 #include "backend/change_times.h"
 #include "cluster/peer/client/writers.h"
+#include "cluster/peer/listing/listing_cache.h"
 #include "fs/file/internal.h"
 #include "gateway/internal.h"
 
@@ -54,6 +55,27 @@ static void writers_are_forgotten_but_not_confused(void **state)
     }
     assert_in_range(known, 1000, n - 1);
     peer_writers_free(&writers);
+}
+
+static void the_oldest_listing_pages_are_evicted(void **state)
+{
+    static struct listing_cache cache;
+    struct zc_entry entry = {.name = "file"};
+    const struct zc_result result = {.entries = &entry, .n = 1};
+    struct listing_query query = {
+        .max_age_ns = 1, .kind = LISTING_FIRST, .source = "s", .start = ""};
+    size_t offset;
+    peer_listing_cache_init(&cache, 8 * ZC_KIB);
+    for (unsigned i = 0; i < 100; i++) {
+        query.path = numbered(i);
+        struct listing_page *page = peer_listing_cache_add(&cache, &query, 0);
+        assert_true(peer_listing_cache_complete(&cache, page, &result));
+        peer_listing_cache_trim(&cache, cache.limit);
+    }
+    assert_non_null(peer_listing_cache_find(&cache, &query, 0, &offset));
+    query.path = numbered(0);
+    assert_null(peer_listing_cache_find(&cache, &query, 0, &offset));
+    peer_listing_cache_trim(&cache, 0);
 }
 
 static void a_marker_that_does_not_fit_is_refused(void **state)
@@ -108,6 +130,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(colliding_change_times_only_grow),
         cmocka_unit_test(writers_are_forgotten_but_not_confused),
+        cmocka_unit_test(the_oldest_listing_pages_are_evicted),
         cmocka_unit_test(a_marker_that_does_not_fit_is_refused),
         cmocka_unit_test(deferred_writes_wait_for_a_thread),
     };
