@@ -2,13 +2,8 @@
 /*
  * Internal declarations shared by the files of the peer module.
  *
- * Locks: zc_peer->health.lock (table of nodes), peer_server->lock (current receivers),
- * peer_directory->news_lock, peer_holders->lock,
- * peer_spread->lock, peer_stream->lock, and the layer's lock in share.c. Only two nest:
- * peer_stream->lock is taken under peer_server->lock, and peer_holders->lock under news_lock.
- * zc_server_suspend, zc_server_resume and zc_object_waits_for_peer are called under
- * peer_stream->lock; they take only their own locks and invoke no callbacks. Separately,
- * peer_replies->lock is taken under peer_listings->lock and under peer_relay->lock.
+ * docs/design/architecture.md has the lock order. zc_server_suspend, zc_server_resume and
+ * zc_object_waits_for_peer are called under peer_stream->lock; they invoke no callbacks.
  */
 #ifndef ZC_PEER_PRIV_H
 #define ZC_PEER_PRIV_H
