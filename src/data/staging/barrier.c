@@ -11,6 +11,7 @@
 #include <string.h>
 
 #define BARRIER_POLL_NS (10 * ZC_NS_PER_MS)
+#define BARRIER_DEFERRED_POLL_NS (100 * ZC_NS_PER_MS)
 
 struct barrier {
     struct zc_job job;
@@ -22,67 +23,100 @@ struct barrier {
     void *user;
 };
 
+/* How a save holds up a change. The code compares these values. */
+enum obstacle {
+    OBSTACLE_NONE,
+    OBSTACLE_CANCELLABLE, /* see zc_stage_change.cancels */
+    OBSTACLE_UPLOAD,
+    OBSTACLE_FAILURE
+};
+
+/* Returns the part of `path` below the directory of `sibling`, or NULL if it is outside. */
+static const char *path_beside(const char *path, const char *sibling)
+{
+    const char *slash = strrchr(sibling, '/');
+    size_t n = slash ? (size_t)(slash + 1 - sibling) : 0;
+    return strncmp(path, sibling, n) == 0 ? path + n : NULL;
+}
+
+static bool path_is_sibling(const char *path, const char *sibling)
+{
+    const char *rest = path_beside(path, sibling);
+    return rest && !strchr(rest, '/');
+}
+
 /* Returns true if the change must not overtake a save of `path`. */
 static bool barrier_covers(const struct zc_stage_change *c, const char *path)
 {
     if (c->from && strcmp(path, c->from) == 0)
         return false;
-    if (!c->to)
+    /* Some applications delete x before they rename x.tmp to it. */
+    if (!c->to && path_is_sibling(path, c->from))
         return true;
     /* A temporary file is not part of a checkpoint until its own rename, which uploads it. */
-    if (strcmp(path, c->to) == 0 || zc_staged_is_temporary(path) || log_is_event_file(path))
+    if (zc_staged_is_temporary(path) || log_is_event_file(path))
         return false;
-    const char *slash = strrchr(c->to, '/');
-    return !slash || strncmp(path, c->to, (size_t)(slash + 1 - c->to)) == 0;
+    return !c->to || (strcmp(path, c->to) != 0 && path_beside(path, c->to));
 }
 
-/* Returns 1 if the change must wait for the file, 0 if not, or -EIO. */
-static int barrier_check_file(const struct barrier *b, struct zc_staged *f)
+/* Also starts the upload of a save that the change waits for. */
+static enum obstacle barrier_check_file(const struct barrier *b, struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
+    const struct zc_stage_change *c = &b->change;
     if (f->source != b->source || f->state != STAGED_LIVE || !file_is_confirmed(f) ||
-        f->seal.covered_ns > b->since_ns || !barrier_covers(&b->change, f->path))
-        return 0;
-    if (f->failures.last_ns < b->since_ns) {
-        if (f->change.wanted < f->seal.change) {
-            f->commit.due_ns = b->since_ns;
-            zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
-        }
-        return 1;
+        f->seal.covered_ns > b->since_ns || !barrier_covers(c, f->path))
+        return OBSTACLE_NONE;
+    bool failed = f->failures.last_ns >= b->since_ns;
+    if (!failed && f->change.wanted < f->seal.change) {
+        f->commit.due_ns = b->since_ns;
+        zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
     /* Only a deletion can make space in a full store. */
-    const char *to = b->change.to;
-    if (!to && (f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT))
-        return 0;
+    if (failed && !c->to && (f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT))
+        return OBSTACLE_NONE;
+    if (c->cancels && (c->deferred || !path_is_sibling(f->path, c->from)))
+        return OBSTACLE_CANCELLABLE;
+    if (!failed)
+        return OBSTACLE_UPLOAD;
     zc_warn("%s/%s is not %s, because %s was saved earlier and cannot be uploaded; see "
             "'zcache staged list'",
-            f->source->be->url, to ? to : b->change.from, to ? "created" : "deleted", f->path);
-    return -EIO;
+            f->source->be->url, c->to ? c->to : c->from, c->to ? "created" : "deleted", f->path);
+    return OBSTACLE_FAILURE;
 }
 
-static int barrier_check(const struct barrier *b)
+static enum obstacle barrier_check(const struct barrier *b)
 {
-    int result = 0;
+    enum obstacle worst = OBSTACLE_NONE;
     pthread_mutex_lock(&b->stage->lock);
     zc_list_each (struct zc_staged, f, &b->stage->files, link) {
         pthread_mutex_lock(&f->lock);
-        int r = barrier_check_file(b, f);
+        enum obstacle obstacle = barrier_check_file(b, f);
         pthread_mutex_unlock(&f->lock);
-        result = r ? r : result;
-        if (r < 0)
+        worst = ZC_MAX(worst, obstacle);
+        /* Many deletions may be deferred, so each watches only the oldest save. */
+        if (worst == OBSTACLE_FAILURE || (worst != OBSTACLE_NONE && b->change.deferred))
             break;
     }
     pthread_mutex_unlock(&b->stage->lock);
-    return result;
+    return worst;
 }
 
 static void barrier_run(struct zc_job *job, bool ending)
 {
     struct barrier *b = zc_container_of(job, struct barrier, job);
-    int r = barrier_check(b);
-    if (r > 0 && zc_worker_post(&b->stage->worker, job, zc_now_ns() + BARRIER_POLL_NS))
+    enum obstacle obstacle = barrier_check(b);
+    int64_t pause = b->change.deferred ? BARRIER_DEFERRED_POLL_NS : BARRIER_POLL_NS;
+    int r = -ESHUTDOWN;
+    if (obstacle == OBSTACLE_NONE)
+        r = 0;
+    else if (obstacle == OBSTACLE_FAILURE)
+        r = -EIO;
+    else if (obstacle == OBSTACLE_CANCELLABLE && b->change.cancels(b->user))
+        r = -ECANCELED;
+    else if (zc_worker_post(&b->stage->worker, job, zc_now_ns() + pause))
         return;
-    b->fn(b->user, r > 0 ? -ESHUTDOWN : r);
+    b->fn(b->user, r);
     free(b);
 }
 
@@ -102,4 +136,24 @@ void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                           .fn = fn,
                           .user = user};
     barrier_run(&b->job, false);
+}
+
+void zc_staged_pass_on_barriers(struct zc_staged *f)
+{
+    struct zc_stage *s = f->stage;
+    pthread_mutex_lock(&f->lock);
+    const struct zc_stage_source *source = f->source;
+    bool awaited = file_is_confirmed(f) || f->overwrite.previous;
+    int64_t covered_ns = f->seal.covered_ns;
+    pthread_mutex_unlock(&f->lock);
+    if (!awaited)
+        return;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (struct zc_staged, other, &s->files, link) {
+        pthread_mutex_lock(&other->lock);
+        if (other->source == source && file_is_confirmed(other))
+            other->seal.covered_ns = ZC_MIN(other->seal.covered_ns, covered_ns);
+        pthread_mutex_unlock(&other->lock);
+    }
+    pthread_mutex_unlock(&s->lock);
 }

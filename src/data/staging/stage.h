@@ -390,12 +390,19 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 /* A change of the namespace. A deletion has only `from`, and a symbolic link only `to`. */
 struct zc_stage_change {
     const char *from, *to;
+    /* Optional, for a deletion. Saves in other directories then do not fail the barrier. While only
+     * they hold it up, this function is polled, and true ends the barrier with -ECANCELED. */
+    bool (*cancels)(void *user);
+    bool deferred; /* that applies to the saves in its own directory too */
 };
 /* Calls fn(0) once the store has the confirmed saves that the change must not overtake, or fn(-EIO)
  * if one fails. A deletion waits for all other files of the source, and a new name for those in or
  * below its directory. The paths must stay valid until then. */
 void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                       struct zc_stage_change change, zc_staged_fn *fn, void *user);
+/* Call it before discarding an unlinked file. The barriers that wait for its save then wait for
+ * the saves that were confirmed since, one of which may be its successor. */
+void zc_staged_pass_on_barriers(struct zc_staged *f);
 /* Uploads the file with this id at once, replacing any version. Also succeeds if the file was
  * uploaded recently. Returns -ENOENT for an unknown id. */
 int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user);

@@ -94,8 +94,11 @@ struct zc_vfs_source {
     int64_t since_ns; /* wall-clock time at which the source was added */
     bool keys_only;   /* the store has only keys, and no real directories */
     struct zc_fetch_src *fetch;
-    struct zc_stage_source stage; /* used only if cfg.writable */
-    struct vfs_dir *root;         /* pinned until removal; NULL for a source at "" */
+    struct zc_stage_source stage;   /* used only if cfg.writable */
+    _Atomic unsigned early_unlinks; /* its share of zc_vfs.early_unlinks */
+    /* Deferred deletions that began before this zc_now_ns() give up if their saves fail. */
+    _Atomic int64_t unlinks_due_ns;
+    struct vfs_dir *root; /* pinned until removal; NULL for a source at "" */
     /* For a source at "": the store's attributes of its root, under vfs->root's lock. Other sources
      * keep them in the entry of their root directory. */
     struct zc_attr root_attr;
@@ -275,7 +278,7 @@ struct zc_vfs {
     _Atomic int64_t
         changed_ns; /* When the store last reported a change; initially the time of the mount. */
     pthread_mutex_t ops_lock;
-    unsigned early_unlinks; /* answered, but not complete; under ops_lock */
+    _Atomic unsigned early_unlinks; /* answered, but not complete; changed under ops_lock */
     pthread_cond_t ops_idle;
     struct zc_list ops; /* struct vfs_op */
     _Atomic bool ending;
@@ -366,6 +369,13 @@ bool vfs_name_lock_acquire(struct zc_vfs *v, struct vfs_name_lock *h);
 bool vfs_name_lock_wait(struct zc_vfs *v, struct vfs_name_lock *h);
 /* Releases the name lock, if it was acquired, and calls the waiters on this thread. */
 void vfs_name_lock_release(struct zc_vfs *v, struct vfs_name_lock *h);
+/* What waits for a granted lock. */
+enum vfs_demand {
+    VFS_DEMAND_NONE,
+    VFS_DEMAND_NAME, /* a change of the locked name itself */
+    VFS_DEMAND_OTHER /* only opens, or changes of a directory above it */
+};
+enum vfs_demand vfs_name_lock_demand(struct zc_vfs *v, const struct vfs_name_lock *held);
 bool vfs_dir_is_locked(struct zc_vfs *v, const struct vfs_dir *d);
 /* Returns true if an operation has locked a name strictly below the directory `path`. */
 bool vfs_is_locked_below(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path);

@@ -11,36 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from servers.filterproxy import FilterProxy, Rejection
+from servers.filterproxy import FilterProxy
 from support.data import MIB
+from support.filtered_bucket import DENIED, Bucket
 from support.fragments import drop_fragments
 from support.gateway import Gateway
 from support.handover import Program
 from support.zcache import wait_for
-
-DENIED, BUSY = Rejection(403, "AccessDenied"), Rejection(503, "SlowDown")
-
-
-class Bucket:
-    """A bucket with the object "old", behind a proxy that can reject requests."""
-
-    def __init__(self, zc, server, name, proxy):
-        self.zc, self.client, self.name, self.proxy = zc, server.client(), name, proxy
-
-    def mount(self, *options, **settings):
-        return self.zc.mount(f"s3://{self.name}", "--writable", *options, server=self.proxy, **settings)
-
-    def put(self, key, data, **properties):
-        self.client.put_object(Bucket=self.name, Key=key, Body=data, **properties)
-
-    def get(self, key):
-        try:
-            return self.client.get_object(Bucket=self.name, Key=key)["Body"].read()
-        except self.client.exceptions.NoSuchKey:
-            return None
-
-    def reject(self, operation, rejection=BUSY):
-        self.proxy.filter = lambda request: rejection if request.operation == operation else None
 
 
 @pytest.fixture

@@ -334,13 +334,16 @@ static void owners_load(struct zc_vfs *v, struct zc_state *s)
 }
 
 /* Fails the handover with -EBUSY while a write request is in flight. Such a request may outlive the
- * reply to its application, as in create_failed. */
+ * reply to its application, as in create_failed. Deferred deletions must end for a later attempt. */
 static void ops_require_idle(struct zc_vfs *v, struct zc_state *s)
 {
     pthread_mutex_lock(&v->ops_lock);
     zc_list_each (const struct vfs_op, op, &v->ops, link) {
-        if (op->req && op->req->op >= ZC_OP_WRITES)
-            zc_state_fail(s, -EBUSY);
+        if (!op->req || op->req->op < ZC_OP_WRITES)
+            continue;
+        zc_state_fail(s, -EBUSY);
+        if (atomic_load(&op->src->unlinks_due_ns) != INT64_MAX)
+            atomic_store(&op->src->unlinks_due_ns, zc_now_ns());
     }
     pthread_mutex_unlock(&v->ops_lock);
 }

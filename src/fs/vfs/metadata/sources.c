@@ -194,7 +194,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
     return 0;
 }
 
-/* Uploads the source's written files, once they are closed. */
+/* Uploads the source's written files, once they are closed, and ends its deferred deletions. */
 static int source_drain(struct zc_vfs *v, struct zc_vfs_source *s)
 {
     int64_t until = zc_now_ns() + SOURCES_CLOSING_NS;
@@ -202,6 +202,10 @@ static int source_drain(struct zc_vfs *v, struct zc_vfs_source *s)
     int r;
     while ((r = zc_stage_drain_source(v->cfg.stage, &s->stage)) == -EBUSY && zc_now_ns() < until)
         nanosleep(&pause, NULL);
+    while (r == 0 && atomic_load(&s->early_unlinks)) {
+        atomic_store(&s->unlinks_due_ns, zc_now_ns());
+        nanosleep(&pause, NULL);
+    }
     return r;
 }
 

@@ -194,7 +194,11 @@ static int remove_begin(struct edit *e)
         return -ENOTEMPTY;
     if (kind == ZC_KIND_FILE && !edit_await_saves(e, e->path, NULL))
         return 0;
-    if (edit_pause(e, &e->file) && (kind == ZC_KIND_DIR || edit_preserve(e, &e->file, e->path)))
+    if (!edit_pause(e, &e->file) || (kind == ZC_KIND_FILE && !edit_preserve(e, &e->file, e->path)))
+        return 0;
+    if (e->saves_pending)
+        early_unlink_defer(e);
+    else
         edit_remove(e, &e->file, remove_done);
     return 0;
 }

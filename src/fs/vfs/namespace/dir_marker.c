@@ -147,6 +147,8 @@ void zc_vfs_flush_markers(struct zc_vfs *v)
 {
     zc_worker_end(&v->dir_worker);
     pthread_mutex_lock(&v->ops_lock);
+    zc_list_each (struct zc_vfs_source, src, &v->sources, link)
+        atomic_store(&src->unlinks_due_ns, INT64_MAX);
     while (v->markers || v->early_unlinks)
         pthread_cond_wait(&v->ops_idle, &v->ops_lock);
     pthread_mutex_unlock(&v->ops_lock);

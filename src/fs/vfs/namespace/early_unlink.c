@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The early answer to an unlink that waits for the download of an open file (preserve_open.c).
+ * The early answer to an unlink that waits for the download of an open file (preserve_open.c), or
+ * with write-back for the upload of saves in other directories (data/staging/barrier.c).
  *
- * The kernel locks the directory until it has the answer. So after a grace period, and if the store
- * responds, the name is hidden and the unlink succeeds. The operation keeps its name lock, and
- * deletes the file in the store when the download has ended.
+ * The kernel locks the directory until it has the answer. So after a grace period the name is hidden
+ * and the unlink succeeds. The operation keeps its name lock, and deletes the file in the store when
+ * the transfers have ended.
  */
 #include "base/log.h"
 #include "fs/vfs/namespace/edit.h"
@@ -12,7 +13,8 @@
 #include <errno.h>
 #include <string.h>
 
-#define EARLY_GRACE_NS ZC_NS_PER_S
+#define EARLY_MAX_DEFERRED 1024  /* for each source; further unlinks wait for the saves */
+#define EARLY_SMALL_BYTES ZC_MIB /* lock files and most journals are smaller */
 
 enum early_state {
     EARLY_WAITING,   /* for the download */
@@ -54,10 +56,11 @@ static void early_end(const struct edit *e, int err)
         d->state = VFS_UNLISTED;
     pthread_mutex_unlock(&d->lock);
     if (err < 0)
-        zc_warn("%s/%s was unlinked while it was open, but stays in the store: %s",
-                e->src->cfg.be->url, e->path, strerror(-err));
+        zc_warn("%s/%s was unlinked, but stays in the store: %s", e->src->cfg.be->url, e->path,
+                strerror(-err));
     pthread_mutex_lock(&e->v->ops_lock);
     e->v->early_unlinks--;
+    e->src->early_unlinks--;
     pthread_cond_broadcast(&e->v->ops_idle);
     pthread_mutex_unlock(&e->v->ops_lock);
 }
@@ -69,9 +72,46 @@ static void early_removed(struct zc_req *req, int err)
     edit_end(e, err == -ENOENT || err == -ESTALE ? 0 : err);
 }
 
+/* Tries the pending saves once more, and ends the operation if one of them fails. */
+static void early_await_saves(struct edit *e)
+{
+    const struct zc_stage_change change = {.from = e->path, .deferred = e->hidden.name != NULL};
+    e->saves_pending = false;
+    zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_continue, e);
+}
+
+/* Returns true if something waits for the deferred deletion, which therefore must end. */
+static bool early_is_awaited(void *user)
+{
+    struct edit *e = user;
+    return e->since_ns <= atomic_load(&e->src->unlinks_due_ns) || atomic_load(&e->src->removed) ||
+           atomic_load(&e->v->ending) || vfs_name_lock_demand(e->v, &e->hold) != VFS_DEMAND_NONE;
+}
+
+static void early_deferral_ended(void *user, int err)
+{
+    struct edit *e = user;
+    /* An application that takes its lock file again must not wait for another job's upload. */
+    bool reused = e->file.attr.size < EARLY_SMALL_BYTES &&
+                  vfs_name_lock_demand(e->v, &e->hold) == VFS_DEMAND_NAME;
+    e->saves_pending = false;
+    if (err != -ECANCELED)
+        edit_continue(e, err);
+    else if (reused)
+        edit_restart(e);
+    else
+        early_await_saves(e);
+}
+
 /* Deletes only the unlinked version, because another machine may have saved the file since. */
 static int early_remove(struct edit *e)
 {
+    if (e->saves_pending) {
+        const struct zc_stage_change change = {
+            .from = e->path, .cancels = early_is_awaited, .deferred = true};
+        zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, early_deferral_ended, e);
+        return 0;
+    }
     e->req.version = e->file.version;
     edit_submit(e, early_removed);
     return 0;
@@ -81,6 +121,7 @@ static void early_answer(struct edit *e)
 {
     pthread_mutex_lock(&e->v->ops_lock);
     e->v->early_unlinks++;
+    e->src->early_unlinks++;
     pthread_mutex_unlock(&e->v->ops_lock);
     pthread_mutex_lock(&e->d->lock);
     e->hidden = (struct vfs_hidden_name){.next = e->d->hidden, .name = e->name};
@@ -91,6 +132,19 @@ static void early_answer(struct edit *e)
     e->answer(e, 0);
     e->answer = early_end;
     e->begin = early_remove;
+}
+
+void early_unlink_defer(struct edit *e)
+{
+    struct edit_file *x = &e->file;
+    bool version_known = !x->gone && x->version[0] && !(x->f && x->is.doubt[0]);
+    if (version_known && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
+        early_answer(e);
+        edit_restart(e);
+        return;
+    }
+    edit_resume(x, NULL, NULL); /* another barrier may be waiting for this file */
+    early_await_saves(e);
 }
 
 static void early_probed(struct zc_req *req, int err)
@@ -136,7 +190,7 @@ int early_unlink_preserve(struct edit *e, const struct zc_fetch_scope *scopes, s
     int r = zc_fetch_preserve(v->fetch, scopes, n, early_downloaded, u);
     if (r != 0)
         free(u);
-    else if (!zc_worker_post(&v->dir_worker, &u->timer, zc_now_ns() + EARLY_GRACE_NS))
+    else if (!zc_worker_post(&v->dir_worker, &u->timer, zc_now_ns() + EDIT_GRACE_NS))
         early_unref(u);
     return r;
 }

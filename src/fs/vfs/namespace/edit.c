@@ -269,6 +269,20 @@ void edit_continue(void *user, int err)
         edit_restart(user);
 }
 
+/* Only the first of a series of unlinks spends the grace period. */
+static bool edit_grace_is_over(void *user)
+{
+    const struct edit *e = user;
+    return atomic_load(&e->src->early_unlinks) || zc_now_ns() - e->since_ns >= EDIT_GRACE_NS;
+}
+
+static void edit_saves_awaited(void *user, int err)
+{
+    struct edit *e = user;
+    e->saves_pending = err == -ECANCELED;
+    edit_continue(e, e->saves_pending ? 0 : err);
+}
+
 bool edit_await_saves(struct edit *e, const char *from, const char *to)
 {
     struct edit_file *x = &e->file;
@@ -287,8 +301,10 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
         return false;
     }
     e->saves_awaited = true;
-    zc_stage_barrier(e->v->cfg.stage, &e->src->stage, (struct zc_stage_change){from, to},
-                     edit_continue, e);
+    struct zc_stage_change change = {.from = from, .to = to};
+    if (!to && e->parent && e->src->stage.write_back)
+        change.cancels = edit_grace_is_over;
+    zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_saves_awaited, e);
     return false;
 }
 
@@ -298,6 +314,8 @@ void edit_discard(struct edit *e, struct edit_file *x)
         return;
     x->paused = false;
     vfs_staged_unnamed(&e->src->stage, x->f, NULL);
+    if (atomic_load(&e->src->early_unlinks))
+        zc_staged_pass_on_barriers(x->f);
     zc_staged_discard(x->f);
 }
 

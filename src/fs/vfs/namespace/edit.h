@@ -14,6 +14,8 @@
 
 #include "fs/vfs/metadata/staged_table.h"
 
+#define EDIT_GRACE_NS ZC_NS_PER_S /* after which an unlink may be answered early */
+
 /* A snapshot of the file or directory at one of the operation's names. */
 struct edit_file {
     uint32_t index;      /* index of its entry; UINT32_MAX if none is cached */
@@ -69,6 +71,7 @@ struct edit {
     bool asked; /* the operation has already queried the store once, as edit_revalidate does */
     bool marker_written; /* rename_dir.c has given the directory its marker */
     bool saves_awaited;  /* edit_await_saves has run */
+    bool saves_pending;  /* it has ended early, so the deletion must still follow some saves */
     enum edit_preserved preserved;
     struct vfs_hidden_name hidden; /* in d->hidden after an early answer; else `name` is NULL */
     struct edit_file file, over;   /* the files at the first and at the second name */
@@ -106,7 +109,7 @@ bool edit_lookup(struct edit *e, struct edit_file *x, struct vfs_dir *d, const c
  * the file is paused. */
 bool edit_pause(struct edit *e, struct edit_file *x);
 /* Waits for the earlier saves that the operation must not overtake (zc_stage_barrier). Call it
- * before pausing a file. Returns like edit_pause. */
+ * before pausing a file. Returns like edit_pause. For an unlink it may set e->saves_pending. */
 bool edit_await_saves(struct edit *e, const char *from, const char *to);
 /* A callback that calls `begin` of the operation `user` again, or ends it with the error. */
 void edit_continue(void *user, int err);
@@ -137,6 +140,8 @@ bool edit_preserve(struct edit *e, const struct edit_file *x, const char *path);
 
 /* early_unlink.c: like zc_fetch_preserve with edit_continue, but may answer the unlink first. */
 int early_unlink_preserve(struct edit *e, const struct zc_fetch_scope *scopes, size_t n);
+/* Continues an unlink with e->saves_pending, whose file is paused and preserved. */
+void early_unlink_defer(struct edit *e);
 
 /* create_remove.c: returns true if the directory at `path` has content that the store does not show
  * yet: a staged file, or an emptied subdirectory that waits for its marker. */

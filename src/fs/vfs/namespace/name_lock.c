@@ -101,6 +101,18 @@ void vfs_name_lock_release(struct zc_vfs *v, struct vfs_name_lock *h)
         next->go(next);
 }
 
+enum vfs_demand vfs_name_lock_demand(struct zc_vfs *v, const struct vfs_name_lock *held)
+{
+    enum vfs_demand demand = VFS_DEMAND_NONE;
+    pthread_mutex_lock(&v->name_locks_mutex);
+    zc_list_each (const struct vfs_name_lock, h, &v->name_lock_waiters, link) {
+        if (demand != VFS_DEMAND_NAME && locks_conflict(held, h))
+            demand = h->tree || h->opens ? VFS_DEMAND_OTHER : VFS_DEMAND_NAME;
+    }
+    pthread_mutex_unlock(&v->name_locks_mutex);
+    return demand;
+}
+
 bool vfs_dir_is_locked(struct zc_vfs *v, const struct vfs_dir *d)
 {
     const struct vfs_name_lock h = {.src = d->src, .path = d->path, .asks = true};
@@ -126,5 +138,5 @@ bool vfs_is_locked_below(struct zc_vfs *v, const struct zc_vfs_source *s, const 
 
 bool zc_vfs_is_changing_names(struct zc_vfs *v)
 {
-    return atomic_load(&v->name_lock_count) > 0;
+    return atomic_load(&v->name_lock_count) > atomic_load(&v->early_unlinks);
 }
