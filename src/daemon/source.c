@@ -327,6 +327,7 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
         .file_mode = o->file_mode,
         .dir_mode = o->dir_mode,
         .writable = o->writable,
+        .publish_unfinished = o->publish_unfinished,
         .write_back = o->write_back,
         .defer_renames = o->defer_renames,
         .write_timeout_ns = o->write_timeout,

@@ -180,6 +180,10 @@ static const struct zc_opt mount_rows[] = {
      "With --writable: how long a write to the store may wait while nothing goes on, retries "
      "included, before it fails. The file then stays on the local disk. Default: 5m.",
      SECOND, 86400 * SECOND, .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
+    {"publish-unfinished", 0, ZC_OPT_FLAG, AT(publish_unfinished), NULL,
+     "With --writable: upload a new or truncated file even if its writer dies before closing it, "
+     "as record streams need. Default: quarantine it, unless it is a log.",
+     .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
     {"cache-scope", 0, ZC_OPT_STRING, AT(cache_scope), "NAME",
      "Share cached data, locally and between nodes, only with sources of the same scope. Default: "
      "with all sources that have no scope.",

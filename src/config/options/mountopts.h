@@ -28,7 +28,7 @@ struct zc_mount_opts {
     int64_t metadata_ttl, negative_metadata_ttl;
     int64_t read_timeout; /* ns */
     /* Can also be set per source, like write_timeout. */
-    bool writable, write_back, defer_renames;
+    bool writable, write_back, defer_renames, publish_unfinished;
     int64_t write_timeout; /* ns */
     const char *snapshot;  /* can also be set per source */
     /* Part of the source's identity, or NULL. Can also be set per source. */

@@ -431,10 +431,11 @@ bool zc_plan_read_only(struct zc_plan *p)
 {
     bool any = p->o.writable;
     p->o.read_only = true;
-    p->o.writable = p->o.write_back = p->o.defer_renames = false;
+    p->o.writable = p->o.write_back = p->o.defer_renames = p->o.publish_unfinished = false;
     for (size_t i = 0; i < p->n; i++) {
         any |= p->s[i]->o.writable;
         p->s[i]->o.writable = p->s[i]->o.write_back = p->s[i]->o.defer_renames = false;
+        p->s[i]->o.publish_unfinished = false;
     }
     return any;
 }

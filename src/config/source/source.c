@@ -177,6 +177,8 @@ int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
         return zc_error_set(err, -EINVAL,
                             "--writable and --snapshot exclude each other: the names of a snapshot "
                             "never change");
+    if (o->publish_unfinished && !o->writable)
+        return zc_error_set(err, -EINVAL, "--publish-unfinished has no effect without --writable");
     if (o->write_back && !o->writable)
         return zc_error_set(err, -EINVAL, "--write-back has no effect without --writable");
     if (o->defer_renames && !o->write_back)

@@ -50,6 +50,7 @@ static const struct attribute {
     {"negative-metadata-ttl", ATTR_TEXT},
     {"node-credentials", ATTR_FLAG, PERSISTENT | DRIVER},
     {"cache-scope", ATTR_LABEL, PERSISTENT | DRIVER},
+    {"publish-unfinished", ATTR_FLAG, PERSISTENT},
     {"write-back", ATTR_FLAG, PERSISTENT},
     {"defer-renames", ATTR_FLAG, PERSISTENT},
     {"write-timeout", ATTR_TEXT, PERSISTENT},

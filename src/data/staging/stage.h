@@ -55,6 +55,7 @@ struct zc_stage_source {
     size_t tenant_len;
     bool write_back;           /* a commit completes once the local disk has the bytes */
     bool defer_renames;        /* with write_back: see zc_staged_rename */
+    bool publish_unfinished;   /* a writer's death publishes an unfinished save too */
     int64_t timeout_ns;        /* a commit fails after this long without progress; 0: 5 minutes */
     _Atomic unsigned requests; /* number of in-flight requests; maintained by this module */
     _Atomic enum zc_temporary_use temporary_use; /* maintained by this module */
@@ -292,9 +293,11 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 /* Whether the file was truncated to zero over an earlier version that no commit has replaced
  * yet. */
 bool zc_staged_is_replacing(struct zc_staged *f);
+/* Whether the file is an unfinished save, and has a range that was never written. */
+bool zc_staged_is_unfilled(struct zc_staged *f);
 enum zc_death {
     ZC_DEATH_NONE,
-    ZC_DEATH_TERMINATED, /* by SIGTERM, SIGINT, SIGHUP or SIGPIPE */
+    ZC_DEATH_TERMINATED, /* by SIGTERM, SIGINT, SIGHUP or SIGPIPE, or a failure status */
     ZC_DEATH_KILLED      /* by any other signal */
 };
 /* Handles the death of the file's writer: seals its changes, unless they are an unfinished save or

@@ -28,6 +28,8 @@ static enum working_state working_classify(const struct zc_staged *f)
     enum working_state state = log_working_state(f);
     if (state == WORKING_LOG || state == WORKING_TEMPORARY_LOG || f->log.conflict)
         return state;
+    if (f->source && f->source->publish_unfinished)
+        return WORKING_MODIFIED;
     return f->working.from_scratch && !path_is_journal(f->path) ? state : WORKING_MODIFIED;
 }
 
@@ -42,6 +44,14 @@ enum working_state working_state_of(const struct zc_staged *f)
     if (!unsealed)
         return WORKING_CLEAN;
     return unsealed <= f->change.attributes ? WORKING_UNTOUCHED : working_classify(f);
+}
+
+bool zc_staged_is_unfilled(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    bool unfilled = f->space.hole.from < f->space.hole.to && working_state_of(f) == WORKING_SAVE;
+    pthread_mutex_unlock(&f->lock);
+    return unfilled;
 }
 
 void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end)

@@ -47,6 +47,10 @@ static void handle_values(struct handle *h, struct zc_state *s)
     ZC_STATE(s, "flushed", h->flushed);
     ZC_STATE(s, "modifies", h->modifies);
     ZC_STATE(s, "write_owner", h->write_owner);
+    if (s->loads) /* an older release does not know, and publishes after any exit */
+        h->redirected = true;
+    ZC_STATE(s, "redirected", h->redirected);
+    ZC_STATE(s, "filler", h->filler);
     zc_vfs_staged_state(h->fs->cfg.vfs, s, "staged", &h->staged);
     access_state(h, s);
 }

@@ -73,6 +73,12 @@ struct handle {
     _Atomic bool bystander; /* it is known never to have changed the file */
     /* The descriptor table of the last write; 0 if that is unknown or has closed the file since. */
     _Atomic uint64_t write_owner;
+    /* It takes a command's output: a shell opened it, or it was a standard output or error. */
+    _Atomic bool redirected;
+    _Atomic bool paged_out; /* the kernel has written pages of a mapping through it */
+    /* The process that has closed it and still has to fill a mapping, or 0; and how that died. */
+    _Atomic pid_t filler;
+    _Atomic enum zc_death filler_death;
     bool passthrough;
     /* reads bypass the page cache, and each one is a request to the daemon */
     bool direct;
@@ -298,10 +304,16 @@ struct process_file {
 };
 /* The number of descriptors through which a thread can write to the file, or negative errno. */
 int process_count_writable_fds(pid_t thread, const struct process_file *file);
+/* Whether the file is the thread's standard output or standard error. */
+bool process_outputs_to(pid_t thread, const struct process_file *file);
+/* Whether the thread has a shared, writable mapping of the file. This can take milliseconds. */
+bool process_maps(pid_t thread, const struct process_file *file);
+bool process_is_shell(pid_t process);
 enum process_state {
     PROCESS_HIDDEN, /* /proc does not show it, or does not show why it exits */
     PROCESS_RUNNING,
-    PROCESS_EXITING,    /* by exit(2) */
+    PROCESS_EXITING,    /* by exit(2) with status 0 */
+    PROCESS_FAILED,     /* by exit(2) with another status */
     PROCESS_TERMINATED, /* by SIGHUP, SIGINT, SIGPIPE or SIGTERM */
     PROCESS_KILLED,     /* by any other signal: SIGKILL, or a crash */
 };
@@ -317,7 +329,7 @@ void last_close_note_commit(const struct handle *h);
 bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by);
 /* Called when a handle that writes is released, which uploads a file that no close has committed.
    Quarantines the file first if its writer was killed. */
-void last_close_release(const struct handle *h);
+void last_close_release(struct handle *h);
 
 /* deferred.c */
 void deferred_init(struct deferred *d);

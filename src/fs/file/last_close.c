@@ -17,9 +17,10 @@
  *   - /proc does not show the caller, and the last write came from another descriptor table, which
  *     has not closed the handle since.
  *
- * There is one exception. A shell closes a duplicate right after it has truncated the target of
+ * There are two exceptions. A shell closes a duplicate right after it has truncated the target of
  * `command > file`. If /proc does not show the caller, that close cannot be told from a last close,
- * so a file that was only truncated is uploaded at RELEASE.
+ * so a file that was only truncated is uploaded at RELEASE. So is a save whose writer has set the
+ * length and mapped the file, but has not begun to fill the mapping.
  *
  * FUSE does not say why a descriptor is closed. Only /proc shows that a writer was killed.
  */
@@ -49,6 +50,35 @@ struct flush {
 
 /* ------------------------------------------------------------------ tracking of writers */
 
+/* Returns what the state of a process means for the handle's file. A failure status counts as a
+   death only for a file that the process has opened itself: users want a failed command's output. */
+static enum zc_death death_of(const struct handle *h, pid_t process, enum process_state state)
+{
+    bool own = process == atomic_load(&h->opener) || process == atomic_load(&h->filler);
+    switch (state) {
+    case PROCESS_KILLED:
+        return ZC_DEATH_KILLED;
+    case PROCESS_TERMINATED:
+        return ZC_DEATH_TERMINATED;
+    case PROCESS_FAILED:
+        return own && !atomic_load(&h->redirected) ? ZC_DEATH_TERMINATED : ZC_DEATH_NONE;
+    default:
+        return ZC_DEATH_NONE;
+    }
+}
+
+/* The end of a mapping causes no FLUSH, and by RELEASE its process may have been reaped. But the
+   kernel writes the dirty pages back while the process exits. */
+static void filler_check(struct handle *h)
+{
+    pid_t filler = atomic_load(&h->filler);
+    if (!filler || atomic_load(&h->filler_death))
+        return;
+    enum zc_death death = death_of(h, filler, process_state_of(filler));
+    if (death)
+        atomic_store(&h->filler_death, death);
+}
+
 void last_close_note_change(struct handle *h, const struct zc_file_caller *by)
 {
     struct inode *n = h->n;
@@ -60,6 +90,10 @@ void last_close_note_change(struct handle *h, const struct zc_file_caller *by)
     if (atomic_load_explicit(&n->last_thread, memory_order_relaxed) != thread) {
         atomic_store(&n->last_thread, thread);
         atomic_store(&n->last_writer, process_of_thread(h->fs, thread));
+    }
+    if (!thread) {
+        atomic_store(&h->paged_out, true);
+        filler_check(h);
     }
 }
 
@@ -98,13 +132,6 @@ static struct siblings siblings_of(const struct handle *h, pid_t process)
     return s;
 }
 
-static enum zc_death death_of(enum process_state state)
-{
-    if (state == PROCESS_KILLED)
-        return ZC_DEATH_KILLED;
-    return state == PROCESS_TERMINATED ? ZC_DEATH_TERMINATED : ZC_DEATH_NONE;
-}
-
 /* The number of writable descriptors that a thread has of the file, or negative errno. */
 static int flush_count_fds(const struct flush *c, pid_t thread)
 {
@@ -119,7 +146,7 @@ static bool flush_is_held_by(struct flush *c, pid_t opener)
     if (flush_count_fds(c, opener) > 0)
         return true;
     if (!c->death)
-        c->death = death_of(process_state_of(opener));
+        c->death = death_of(c->h, opener, process_state_of(opener));
     return false;
 }
 
@@ -193,7 +220,10 @@ static bool flush_continues(struct flush *c, const struct zc_file_caller *by)
     struct handle *h = c->h;
     enum process_state state = c->process ? process_state_of(by->thread) : PROCESS_HIDDEN;
     int fds = state == PROCESS_RUNNING ? flush_count_fds(c, by->thread) : 0;
-    c->death = death_of(state);
+    /* A redirection closes the original descriptor after dup2. At exit, /proc shows none. */
+    if (fds > 0 && process_outputs_to(by->thread, &c->file))
+        atomic_store(&h->redirected, true);
+    c->death = death_of(h, c->process, state);
     if (c->death && atomic_load(&h->n->last_writer) == c->process)
         atomic_store(&h->n->writer_death, c->death);
     bool hidden = state == PROCESS_HIDDEN || fds == -EACCES;
@@ -214,6 +244,14 @@ static bool flush_has_survivor(struct flush *c)
     return !c->replacing && (c->siblings.open > 0 || zc_staged_size(c->h->staged) == 0);
 }
 
+/* Whether the closing process is going to fill the file through a mapping. The kernel writes dirty
+   pages back before it sends FLUSH. */
+static bool flush_precedes_mapped_save(const struct flush *c)
+{
+    return c->process && c->file.ino && !atomic_load(&c->h->paged_out) &&
+           zc_staged_is_unfilled(c->h->staged) && process_maps(c->process, &c->file);
+}
+
 bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by)
 {
     struct flush c;
@@ -227,14 +265,22 @@ bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by)
     enum zc_death death = atomic_load(&h->n->writer_death);
     if (death && !c.replacing && c.siblings.open > 0 && !atomic_load(&h->modifies))
         return false; /* other processes still share the file, as they do a database */
-    if (death || c.death)
+    if (death || c.death) {
         zc_staged_abandon(h->staged, ZC_MAX(death, c.death));
+    } else if (flush_precedes_mapped_save(&c)) {
+        atomic_store(&h->filler, c.process);
+        return false;
+    }
     return true;
 }
 
-void last_close_release(const struct handle *h)
+void last_close_release(struct handle *h)
 {
     enum zc_death death = atomic_load(&h->n->writer_death);
+    filler_check(h);
+    /* RELEASE is asynchronous, so the death may have followed the munmap of a complete file. */
+    if (!death && atomic_load(&h->filler_death) && zc_staged_is_unfilled(h->staged))
+        death = atomic_load(&h->filler_death);
     if (death && siblings_of(h, 0).open == 0)
         zc_staged_abandon(h->staged, death);
 }

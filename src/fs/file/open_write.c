@@ -32,6 +32,7 @@ static struct writer *writer_new(struct zc_files *fs, int flags, pid_t by, void 
     h->modifies = flags & O_TRUNC;
     h->bystander = true;
     h->opener = h->mapper = process_of_thread(fs, by);
+    h->redirected = h->opener && process_is_shell(h->opener);
     c->h = h;
     c->flags = flags;
     c->thread = by;

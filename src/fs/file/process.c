@@ -132,13 +132,20 @@ static bool process_link_matches(const char *target, const char *name)
     return !*suffix || strcmp(suffix, " (deleted)") == 0;
 }
 
-/* Whether descriptor `fd` in the directory /proc/PID/fd is open for writing to the file. The
-   permission bits of the link itself show the descriptor's access mode. */
-static bool process_fd_writes(int dir, const char *fd, const struct process_file *file)
+/* Returns 1 if the link `fd` of /proc/PID/fd is open for writing to the file, 0 if not, or -EACCES.
+   The permission bits of the link itself show the descriptor's access mode. */
+static int process_fd_writes(int dir, const char *fd, const struct process_file *file)
 {
+    char path[PATH_MAX];
     struct statx target;
     struct stat link;
-    return statx(dir, fd, AT_STATX_DONT_SYNC, STATX_INO, &target) == 0 &&
+    ssize_t n = readlinkat(dir, fd, path, sizeof(path) - 1);
+    if (n < 0)
+        return errno == EACCES ? -EACCES : 0;
+    path[n] = '\0';
+    /* The name is compared first, because a statx may block on another file system. */
+    return process_link_matches(path, file->name) &&
+           statx(dir, fd, AT_STATX_DONT_SYNC, STATX_INO, &target) == 0 &&
            target.stx_ino == file->ino &&
            makedev(target.stx_dev_major, target.stx_dev_minor) == file->device &&
            fstatat(dir, fd, &link, AT_SYMLINK_NOFOLLOW) == 0 && link.st_mode & S_IWUSR;
@@ -146,7 +153,7 @@ static bool process_fd_writes(int dir, const char *fd, const struct process_file
 
 int process_count_writable_fds(pid_t thread, const struct process_file *file)
 {
-    char path[40], target[PATH_MAX];
+    char path[40];
     snprintf(path, sizeof(path), "/proc/%d/fd", thread);
     DIR *d = opendir(path);
     if (!d)
@@ -155,16 +162,58 @@ int process_count_writable_fds(pid_t thread, const struct process_file *file)
     for (const struct dirent *e; count >= 0 && (e = readdir(d)) != NULL;) {
         if (e->d_type == DT_DIR)
             continue;
-        ssize_t n = readlinkat(dirfd(d), e->d_name, target, sizeof(target) - 1);
-        target[ZC_MAX(n, 0)] = '\0';
-        /* The name is compared first, because a statx may block on another file system. */
-        if (n < 0 && errno == EACCES)
-            count = -EACCES;
-        else if (process_link_matches(target, file->name))
-            count += process_fd_writes(dirfd(d), e->d_name, file);
+        int r = process_fd_writes(dirfd(d), e->d_name, file);
+        count = r < 0 ? r : count + r;
     }
     closedir(d);
     return count;
+}
+
+bool process_outputs_to(pid_t thread, const struct process_file *file)
+{
+    char path[40];
+    for (int fd = STDOUT_FILENO; fd <= STDERR_FILENO; fd++) {
+        snprintf(path, sizeof(path), "/proc/%d/fd/%d", thread, fd);
+        if (process_fd_writes(AT_FDCWD, path, file) > 0)
+            return true;
+    }
+    return false;
+}
+
+bool process_maps(pid_t thread, const struct process_file *file)
+{
+    char path[40], identity[60];
+    snprintf(path, sizeof(path), "/proc/%d/maps", thread);
+    snprintf(identity, sizeof(identity), " %02x:%02x %llu ", major(file->device),
+             minor(file->device), (unsigned long long)file->ino);
+    FILE *maps = fopen(path, "re");
+    if (!maps)
+        return false;
+    zc_autofree char *line = NULL;
+    size_t capacity = 0;
+    bool found = false;
+    while (!found && getline(&line, &capacity, maps) > 0) {
+        const char *mode = strchr(line, ' '); /* "RANGE rw-s OFFSET DEVICE INODE PATH" */
+        found = mode && strstr(mode, identity) && mode[2] == 'w' && mode[4] == 's';
+    }
+    fclose(maps);
+    return found;
+}
+
+/* The command name would not do, because a script has its own. */
+bool process_is_shell(pid_t process)
+{
+    static const char *const shells[] = {"ash", "bash",  "busybox", "csh", "dash", "fish",
+                                         "ksh", "ksh93", "mksh",    "sh",  "tcsh", "zsh"};
+    char path[40], program[PATH_MAX];
+    snprintf(path, sizeof(path), "/proc/%d/exe", process);
+    ssize_t n = readlink(path, program, sizeof(program) - 1);
+    program[ZC_MAX(n, 0)] = '\0';
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(shells); i++) {
+        if (process_link_matches(program, shells[i]))
+            return true;
+    }
+    return false;
 }
 
 /* ------------------------------------------------------------------ exits */
@@ -195,9 +244,12 @@ static enum process_state process_read_state(pid_t thread, unsigned long *signal
         return PROCESS_HIDDEN;
     if (!(strtoul(flags, NULL, 10) & PROCESS_EXITING_FLAG))
         return PROCESS_RUNNING;
-    *signal = strtoul(strrchr(flags, ' '), NULL, 10) & 0x7f;
+    unsigned long status = strtoul(strrchr(flags, ' '), NULL, 10);
+    *signal = status & 0x7f;
     switch (*signal) {
     case 0:
+        if (status)
+            return PROCESS_FAILED;
         return process_is_traceable(thread) ? PROCESS_EXITING : PROCESS_HIDDEN;
     case SIGHUP:
     case SIGINT:

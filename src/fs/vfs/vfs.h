@@ -122,6 +122,7 @@ struct zc_vfs_source_config {
         dir_mode;
     bool writable, write_back, defer_renames;
     int64_t write_timeout_ns; /* see struct zc_stage_source */
+    bool publish_unfinished;  /* likewise */
     /* zc_vfs_source_add does not wait for the renames that an earlier mount left unfinished; the
      * requests for this source do. Only for a file system that is not in use yet. */
     bool recovers_in_background;
