@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A save in another directory neither delays nor fails an unlink, but the deletion still reaches the store after it."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -62,6 +63,7 @@ def test_a_rejected_temporary_file_holds_up_only_its_directory(bucket):
 
 def test_deletions_follow_a_slow_save(bucket):
     m, released = bucket.mount("--write-back", "--metadata-ttl", "minimal"), threading.Event()
+    bucket.proxy.lock = contextlib.nullcontext()  # other requests pass the held one
 
     def hold(request):
         if request.command == "PUT" and request.key == NEW:
