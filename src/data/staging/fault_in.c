@@ -40,6 +40,9 @@ static int fault_in_span(struct zc_staged *f, uint32_t i)
         r = fill_now(f, o, i * size, (i + 1) * size);
         zc_object_close_background(o);
     }
+    /* A durable record may call the span resident only after another fsync of the data. */
+    pthread_mutex_lock(&f->record.lock);
+    f->record.synced_change = 0;
     pthread_mutex_lock(&f->lock);
     if (r == 0) {
         spans_move(&f->spans, i, SPAN_RESIDENT);
@@ -47,6 +50,7 @@ static int fault_in_span(struct zc_staged *f, uint32_t i)
     }
     bool record = r == 0 && f->record.exists;
     pthread_mutex_unlock(&f->lock);
+    pthread_mutex_unlock(&f->record.lock);
     if (r < 0)
         zc_cache_release_external(f->stage->cfg.cache, size);
     return record ? file_record(f, false) : r;

@@ -181,6 +181,19 @@ static bool evict_prepare(struct zc_staged *f)
     return work;
 }
 
+/* Handles an eviction that could not be recorded. If the record on disk lets the next mount upload
+ * the file, keeps the spans resident and returns true. Other files must be able to free a full disk. */
+static bool evict_cancel(struct zc_staged *f, uint32_t from, uint32_t to)
+{
+    pthread_mutex_lock(&f->lock);
+    bool cancels = f->record.safe;
+    for (uint32_t i = from; cancels && i < to; i++)
+        spans_move(&f->spans, i, SPAN_RESIDENT);
+    f->record.outdated = true;
+    pthread_mutex_unlock(&f->lock);
+    return cancels;
+}
+
 /* Evicts spans of the file that the store has. Returns the number of bytes freed. */
 static uint64_t evict_spans(struct zc_staged *f)
 {
@@ -194,7 +207,10 @@ static uint64_t evict_spans(struct zc_staged *f)
     if (!some)
         return 0;
     /* Record the holes first, so that recovery cannot mistake them for the file's bytes. */
-    file_record(f, false);
+    if (file_record(f, false) < 0 && evict_cancel(f, from, to)) {
+        span_unlock(f);
+        return 0;
+    }
     if (fallocate(f->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(from * size),
                   (off_t)bytes) < 0) {
         zc_warn("%s/%s.data: cannot free the space of uploaded parts: %s", f->stage->dir, f->id,
