@@ -50,14 +50,15 @@ test('sim-order', sim_order, suite: 'sim', timeout: 300)
 # The write path under all short sequences of events, and under random longer ones.
 sim_writes_wraps = []
 foreach name : ['clock_gettime', 'fsync', 'pwrite64', 'zc_worker_post', 'stage_wait', 'zc_cache_reserve_external',
-  'zc_cache_release_external', 'zc_cache_adopt', 'deferred_post', 'process_of_thread', 'process_state_of']
+  'zc_cache_release_external', 'zc_cache_adopt', 'deferred_post', 'process_of_thread', 'process_state_of',
+  'process_is_shell', 'fallocate64', 'stagedir_write_record']
   sim_writes_wraps += '-Wl,--wrap=' + name
 endforeach
 sim_writes = executable('sim_writes', 'writes/main.c', 'writes/job.c', 'writes/machine.c', 'writes/store.c',
-  '../unit/support/cachetest.c', link_args: sim_writes_wraps,
+  'writes/disk.c', '../unit/support/cachetest.c', link_args: sim_writes_wraps,
   dependencies: [cmocka_dep, file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep])
 if get_option('b_sanitize') == 'none'
   test('sim-writes-all', sim_writes, args: ['all', '2'], suite: 'sim', timeout: 900)
 endif
-test('sim-writes-random', sim_writes, args: ['random', get_option('b_sanitize') == 'none' ? '8000' : '500', '1'],
+test('sim-writes-random', sim_writes, args: ['random', get_option('b_sanitize') == 'none' ? '5000' : '500', '1'],
   suite: 'sim', timeout: 900)

@@ -9,7 +9,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -31,7 +30,7 @@ static struct {
     bool dirty;              /* `working` has unsealed changes */
     bool only_logs;          /* all of them are writes with O_APPEND */
     bool saving;             /* the file was created or emptied, and no call has sealed it since */
-    bool logged;             /* meanwhile it was a log, which a timer may have sealed */
+    bool maybe_sealed;       /* a log's timer or a call with an unclear result may have */
     bool emptied;            /* the job has truncated the file to nothing at some time */
     bool damaged_tail;       /* the file was released with unsealed changes and `refused` */
     uint64_t refused;        /* bit mask of the blocks whose last write failed */
@@ -45,6 +44,8 @@ static struct {
     size_t due;          /* must reach the store unless the daemon crashes */
 
     bool disturbed; /* a fault was injected, so calls may fail */
+    bool rejected;  /* the store has denied uploads, which only an unmount retries */
+    bool revocable; /* a later change may have replaced the last seal, if that was denied */
     bool rival;     /* another machine has written the file */
     bool ambiguous; /* a rename with an unknown outcome ends the run */
 } job;
@@ -67,16 +68,24 @@ static size_t seal_add(void)
     return job.seal_count;
 }
 
+/* Returns the index of the newest seal that the daemon must still have. */
+static size_t seal_owed(void)
+{
+    return job.revocable ? job.confirmed : job.due;
+}
+
 /* Models an fsync, close or rename. Returns the index of the seal that its success confirms. */
 static size_t seal_working(void)
 {
-    if (!job.dirty || !job.refused)
+    if (!job.refused)
         job.saving = false;
+    job.maybe_sealed |= !job.dirty;
     if (job.dirty && !job.refused) {
         job.dirty = false;
         job.due = seal_add();
+        job.revocable = false;
     }
-    return job.due;
+    return seal_owed();
 }
 
 void job_observe_publication(const char *path, const char *blocks)
@@ -237,6 +246,7 @@ static bool open_file(int flags)
     struct call c = {.result = -ESTALE};
     if (job.handle)
         return true;
+    job.revocable |= job.rejected && flags & O_TRUNC;
     for (int tries = 0; tries < 2 && c.result == -ESTALE; tries++) {
         bool exists = lookup(job.name, &c) == 0;
         job.saving = !exists || flags & O_TRUNC;
@@ -252,7 +262,7 @@ static bool open_file(int flags)
     struct content before = job.working;
     job.working = read_file();
     job.dirty = flags & O_TRUNC;
-    job.only_logs = job.logged = false;
+    job.only_logs = job.maybe_sealed = false;
     job.emptied |= job.dirty;
     /* Until its sealed start is uploaded, a damaged file keeps its name and its damage. */
     if (job.dirty || !job.damaged_tail || strcmp(job.working.blocks, before.blocks) != 0) {
@@ -293,6 +303,7 @@ static bool write_block(size_t index, bool append)
     const struct zc_file_write_args args = {
         .off = index * BLOCK, .data = block, .len = BLOCK, .append = append, .by = caller};
     block_fill(block, job.letter);
+    job.revocable = job.rejected;
     zc_file_write_async(machine.files, job.handle, &args, call_written, &c);
     if (!succeeded(call_wait(&c))) {
         job.fragment = job.working;
@@ -303,7 +314,7 @@ static bool write_block(size_t index, bool append)
     job.working.blocks[index] = job.letter;
     job.only_logs = append && (job.only_logs || !job.dirty || index == 0);
     job.dirty = true;
-    job.logged |= job.only_logs;
+    job.maybe_sealed |= job.only_logs;
     if (job.only_logs) /* a log may be published at any length */
         seal_add();
     return true;
@@ -320,6 +331,7 @@ static bool truncate_to(size_t blocks)
 {
     struct call c = {0};
     uint64_t size = blocks * BLOCK;
+    job.revocable = job.rejected;
     zc_file_setattr(machine.files, job.inode, job.handle, &(struct zc_set){0}, &size, call_found,
                     &c);
     if (!succeeded(call_wait(&c)))
@@ -328,7 +340,7 @@ static bool truncate_to(size_t blocks)
     job.refused &= (UINT64_C(1) << blocks) - 1;
     if (blocks == 0) {
         job.emptied = job.saving = true;
-        job.logged = false;
+        job.maybe_sealed = false;
     }
     job.dirty = true;
     job.only_logs = false;
@@ -339,7 +351,7 @@ static void commit(enum zc_commit how, bool seals)
 {
     struct call c = {0};
     bool modified = job.dirty;
-    size_t seal = seals ? seal_working() : job.due;
+    size_t seal = seals ? seal_working() : seal_owed();
     zc_file_commit(machine.files, job.handle, how, &caller, call_done, &c);
     if (!succeeded(call_wait(&c)) || (how == ZC_COMMIT_CLOSE && !modified))
         return;
@@ -425,36 +437,41 @@ static bool event_close(void)
 }
 
 /* Ends the job without waiting for the result of its close. */
-static bool die(int signal)
+static bool die(enum process_state state)
 {
     if (!job.handle)
         return false;
-    if (!signal || !job.saving)
+    if (state == PROCESS_EXITING || !job.saving)
         seal_working();
-    else if (job.logged && !job.refused)
+    else if (job.maybe_sealed && !job.refused)
         seal_add();
     job.disturbed = true;
     job.fragment = job.working;
-    machine.signal = signal;
+    machine.job_state = state;
     zc_file_commit(machine.files, job.handle, ZC_COMMIT_CLOSE, &caller, call_ignored, NULL);
     release_file();
-    machine.signal = 0;
+    machine.job_state = PROCESS_EXITING;
     return true;
 }
 
 static bool event_sigkill(void)
 {
-    return die(SIGKILL);
+    return die(PROCESS_KILLED);
 }
 
 static bool event_sigterm(void)
 {
-    return die(SIGTERM);
+    return die(PROCESS_TERMINATED);
+}
+
+static bool event_failed_exit(void)
+{
+    return die(PROCESS_FAILED);
 }
 
 static bool event_killed_in_close(void)
 {
-    return die(0);
+    return die(PROCESS_EXITING);
 }
 
 static bool event_rename(void)
@@ -564,7 +581,64 @@ static bool event_crash_in_upload(void)
 static bool event_crash(void)
 {
     job.disturbed = true;
-    machine_crash();
+    machine_crash(END_CRASH);
+    return true;
+}
+
+static bool event_rejection(void)
+{
+    job.rejected = true;
+    return toggle_fault(FAULT_REJECTION);
+}
+
+static bool event_crash_at_hole(void)
+{
+    job.disturbed = machine.crashes_at_hole = true;
+    return true;
+}
+
+/* Another job's file needs more space than there is, so all uploaded spans are evicted. */
+static bool evict(bool disk_is_full)
+{
+    job.disturbed = true;
+    machine.records_fail = disk_is_full;
+    machine_demand_space();
+    machine.records_fail = false;
+    return true;
+}
+
+static bool event_eviction(void)
+{
+    return evict(false);
+}
+
+static bool event_eviction_on_full_disk(void)
+{
+    return evict(true);
+}
+
+static bool lose_power(enum ending ending)
+{
+    job.disturbed = true;
+    if (!job.scenario.write_back) /* the close of a temporary file syncs nothing */
+        job.confirmed = ZC_MIN(job.confirmed, job.published);
+    machine_crash(ending);
+    return true;
+}
+
+static bool event_power_loss(void)
+{
+    return lose_power(END_POWER_LOSS);
+}
+
+static bool event_data_loss(void)
+{
+    return lose_power(END_DATA_LOSS);
+}
+
+static bool event_handover(void)
+{
+    machine_hand_over();
     return true;
 }
 
@@ -593,6 +667,14 @@ const struct event events[] = {
     {'L', "the next response is lost", event_lost_response},
     {'U', "the daemon crashes in the next upload", event_crash_in_upload},
     {'C', "the daemon crashes", event_crash},
+    {'q', "exit with a failure status", event_failed_exit, true},
+    {'N', "the store begins or ceases to reject uploads", event_rejection, true},
+    {'E', "another file needs space", event_eviction, true},
+    {'F', "another file needs space, and the disk is full", event_eviction_on_full_disk, true},
+    {'V', "the daemon crashes in the next eviction", event_crash_at_hole, true},
+    {'Z', "power loss", event_power_loss, true},
+    {'Y', "power loss that spares the metadata", event_data_loss, true},
+    {'H', "handover", event_handover, true},
 };
 const size_t event_count = ZC_ARRAY_SIZE(events);
 
@@ -661,7 +743,10 @@ static void job_finish(void)
     trace("the end");
     store_fault = FAULT_NONE;
     machine.space_limit = UINT64_MAX;
+    machine.crashes_at_hole = false;
     event_close();
+    if (job.rejected)
+        machine_retry_uploads();
     for (int round = 0; round < 4; round++) {
         event_timer();
         event_all_responses();
@@ -677,7 +762,7 @@ static void job_finish(void)
     }
     if (stored < job.confirmed)
         violation(3, "a confirmed save never reached the store");
-    else if (stored < job.due)
+    else if (stored < seal_owed())
         violation(6, "a sealed save never reached the store");
     else if (!job.seal_count && !job.rival && store_get(job.name))
         violation(1, "an unlinked file is in the store");

@@ -5,14 +5,12 @@
 
 #include "../../unit/support/cachetest.h"
 #include "data/staging/internal.h"
+#include "fs/vfs/internal.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
@@ -24,6 +22,7 @@ struct machine machine;
 static struct scenario mounted;
 static struct zc_cache *cache;
 static struct zc_fetch *fetch;
+static struct zc_vfs_source *source;
 static char *cache_dir, *staging_dir, *crash_image;
 static struct zc_list jobs = ZC_LIST_INIT(jobs);
 static bool worker_stopped;
@@ -45,6 +44,9 @@ WRAP(zc_cache_adopt);
 WRAP(deferred_post);
 WRAP(process_of_thread);
 WRAP(process_state_of);
+WRAP(process_is_shell);
+WRAP(fallocate64);
+WRAP(stagedir_write_record);
 
 int __wrap_clock_gettime(clockid_t clock, struct timespec *out)
 {
@@ -61,7 +63,22 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *out)
 
 int __wrap_fsync(int fd)
 {
+    if (simulated && store_fault != FAULT_DISCONNECTED)
+        disk_sync(fd);
     return 0;
+}
+
+int __wrap_fallocate64(int fd, int mode, off64_t off, off64_t len)
+{
+    int r = __real_fallocate64(fd, mode, off, len);
+    if (simulated && machine.crashes_at_hole && store_fault != FAULT_DISCONNECTED)
+        machine_crash(END_CRASH);
+    return r;
+}
+
+int __wrap_stagedir_write_record(int dir, const char *id, const struct stage_record *r, bool sync)
+{
+    return machine.records_fail ? -ENOSPC : __real_stagedir_write_record(dir, id, r, sync);
 }
 
 ssize_t __wrap_pwrite64(int fd, const void *p, size_t n, off64_t off)
@@ -124,9 +141,12 @@ pid_t __wrap_process_of_thread(struct zc_files *fs, pid_t thread)
 
 enum process_state __wrap_process_state_of(pid_t thread)
 {
-    if (!machine.signal)
-        return PROCESS_EXITING;
-    return machine.signal == SIGTERM ? PROCESS_TERMINATED : PROCESS_KILLED;
+    return machine.job_state;
+}
+
+bool __wrap_process_is_shell(pid_t process)
+{
+    return false;
 }
 
 /* ------------------------------------------------------------------ time */
@@ -160,18 +180,23 @@ void machine_step(void)
 
 /* ------------------------------------------------------------------ the daemon */
 
-static void daemon_start(char *take_dir)
+/* `state` is that of a handover, or NULL. */
+static void daemon_start(char *take_dir, struct zc_state *state)
 {
     static struct zc_file_latencies latencies;
-    struct zc_vfs_source *source;
     staging_dir = take_dir;
     store_fault = FAULT_NONE;
     worker_stopped = false;
     runs = 0;
     const struct zc_fetch_config fetch_config = {.chunk_size = CT_CHUNK, .seed = CT_SEED};
     REQUIRE(zc_fetch_new(&fetch_config, cache, &fetch) == 0);
-    const struct zc_stage_config stage = {
-        .dir = staging_dir, .cache = cache, .fetch = fetch, .upload_parts = 2};
+    if (state)
+        zc_fetch_state(fetch, state);
+    const struct zc_stage_config stage = {.dir = staging_dir,
+                                          .cache = cache,
+                                          .fetch = fetch,
+                                          .upload_parts = 2,
+                                          .inherits = state != NULL};
     REQUIRE(zc_stage_new(&stage, &machine.stage) == 0);
     const struct zc_vfs_config vfs = {.stage = machine.stage};
     REQUIRE(zc_vfs_new(&vfs, cache, fetch, &machine.vfs) == 0);
@@ -188,6 +213,11 @@ static void daemon_start(char *take_dir)
         .took = &latencies, .vfs = machine.vfs, .fetch = fetch, .writable = true};
     REQUIRE(zc_files_new(&files, &machine.files) == 0);
     zc_files_set_device(machine.files, 1);
+    if (state) {
+        zc_vfs_state(machine.vfs, state);
+        zc_files_state(machine.files, state);
+        zc_vfs_loaded(machine.vfs);
+    }
 }
 
 static void daemon_stop(void)
@@ -209,27 +239,59 @@ static void daemon_stop(void)
     REQUIRE(machine.space_used == 0);
 }
 
-static void copy_file(int from_dir, int to_dir, const char *name)
+void machine_demand_space(void)
 {
-    struct stat st;
-    zc_autoclose int from = openat(from_dir, name, O_RDONLY);
-    zc_autoclose int to = openat(to_dir, name, O_WRONLY | O_CREAT, 0600);
-    REQUIRE(fstat(from, &st) == 0 && sendfile(to, from, NULL, (size_t)st.st_size) == st.st_size);
-    futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
+    const struct zc_staged_config config = {.source = &source->stage, .path = "other"};
+    struct zc_staged *f;
+    uint64_t limit = machine.space_limit;
+    machine.space_limit = 0;
+    if (zc_staged_new(machine.stage, &config, &f) == 0) {
+        zc_staged_discard(f);
+        zc_staged_close(f);
+        zc_staged_unref(f);
+    }
+    machine.space_limit = limit;
 }
 
-void machine_crash(void)
+void machine_retry_uploads(void)
 {
-    crash_image = ct_mkdir();
-    zc_autoclose int image = open(crash_image, O_RDONLY | O_DIRECTORY);
-    DIR *dir = opendir(staging_dir);
-    REQUIRE(dir);
-    for (const struct dirent *e; (e = readdir(dir)) != NULL;) {
-        if (e->d_name[0] != '.')
-            copy_file(dirfd(dir), image, e->d_name);
-    }
-    closedir(dir);
+    REQUIRE(zc_stage_drain_source(machine.stage, &source->stage) == 0);
+}
+
+void machine_crash(enum ending ending)
+{
+    crash_image = disk_image(staging_dir, ending);
+    machine.crashes_at_hole = false;
     store_fault = FAULT_DISCONNECTED;
+}
+
+void machine_hand_over(void)
+{
+    struct zc_state state;
+    uint32_t count;
+    REQUIRE(zc_stage_quiesce(machine.stage, INT64_MAX) == 0);
+    machine_advance(0);
+    enum store_fault fault = store_fault;
+    if (fault == FAULT_DISCONNECTED)
+        return;
+    REQUIRE(zc_state_save(&state) == 0);
+    zc_fetch_state(fetch, &state);
+    zc_vfs_state(machine.vfs, &state);
+    zc_files_state(machine.files, &state);
+    int *fds = zc_state_fds(&state, &count);
+    for (uint32_t i = 0; i < count; i++)
+        fds[i] = dup(fds[i]);
+    zc_autoclose int saved = zc_state_saved(&state);
+    /* A real daemon just exits. This one is torn down, so its successor needs another directory. */
+    char *dir = disk_image(staging_dir, END_HANDOVER);
+    daemon_stop();
+    REQUIRE(zc_state_load(&state, saved) == 0);
+    zc_state_bring(&state, fds, count);
+    daemon_start(dir, &state);
+    REQUIRE(state.err == 0);
+    zc_state_end(&state);
+    store_fault = fault;
+    zc_stage_unquiesce(machine.stage);
 }
 
 static int check_recovered(void *user, const char *id, const char *suffix)
@@ -245,19 +307,21 @@ static int check_recovered(void *user, const char *id, const char *suffix)
 void machine_restart(void)
 {
     daemon_stop();
-    daemon_start(crash_image);
+    daemon_start(crash_image, NULL);
     stagedir_each(machine.stage->dirfd, check_recovered, NULL);
 }
 
 void machine_prepare(const struct scenario *scenario)
 {
     steps = 0;
+    machine.job_state = PROCESS_EXITING;
+    disk_clear();
     if (mounted.store == scenario->store && mounted.write_back == scenario->write_back &&
         zc_list_empty(&machine.stage->files) && runs++ < RUNS_PER_MOUNT)
         return;
     daemon_stop();
     mounted = *scenario;
-    daemon_start(ct_mkdir());
+    daemon_start(ct_mkdir(), NULL);
 }
 
 void machine_init(void)
@@ -273,7 +337,7 @@ void machine_init(void)
     config.size = 8 * ZC_MIB;
     cache = ct_open(&config);
     simulated = true;
-    daemon_start(ct_mkdir());
+    daemon_start(ct_mkdir(), NULL);
 }
 
 void machine_exit(void)

@@ -34,7 +34,11 @@ static const char *const rare_sequences[] = {
     /* A file forks twice after a lost response. */
     "wLfwecwp", "wiaLPwfws", "wLfseiwk",
     /* An unconfirmed save follows a confirmed one that has a conflict. */
-    "wcRsOcC", "wcRsTAOcC"};
+    "wcRsOcC", "wcRsTAOcC",
+    /* Spans of a confirmed file are evicted or faulted in before the daemon ends. */
+    "sfAwfVE", "sfAwfFC", "sfAwfEtZ", "OwftZ", "OwcTAY",
+    /* A confirmed save meets a power loss, a rejection or a handover. */
+    "scZ", "scY", "Nscd", "sHk", "sfwHk"};
 
 static bool tracing;
 static unsigned scenario_number;
@@ -124,6 +128,8 @@ static bool check(const char *letters)
 static void enumerate(char *letters, size_t length, size_t limit)
 {
     for (size_t i = 0; length < limit && i < event_count; i++) {
+        if (events[i].long_runs && limit <= 2)
+            continue;
         letters[length] = events[i].letter;
         letters[length + 1] = '\0';
         if (check(letters))

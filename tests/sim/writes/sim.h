@@ -4,6 +4,7 @@
  * one thread with a virtual clock, against a store in memory that answers one request at a time.
  *
  *     store.c     the store and its faults
+ *     disk.c      what remains of the staging directory when the daemon ends
  *     machine.c   the daemon, and the clock, worker, disk and /proc that the linker substitutes
  *     job.c       the events, and the model against which the invariants are checked
  *     main.c      enumeration and sampling of event sequences
@@ -45,6 +46,7 @@ _Noreturn void fatal(const char *condition);
 enum store_fault {
     FAULT_NONE,
     FAULT_OUTAGE,        /* all writes fail */
+    FAULT_REJECTION,     /* all uploads are denied, but deletions succeed */
     FAULT_LOST_RESPONSE, /* the next publication succeeds, but reports a timeout */
     FAULT_CRASH,         /* the daemon crashes right after the next publication */
     FAULT_DISCONNECTED   /* the daemon has crashed, so its requests have no effect */
@@ -62,6 +64,18 @@ void block_fill(char *block, char letter);
 /* Returns the letter of a block, or '?' if block_fill cannot have made it. */
 char block_letter(const char *block);
 
+/* disk.c */
+enum ending {
+    END_HANDOVER,   /* the next daemon gets the same files */
+    END_CRASH,      /* it gets all that was written */
+    END_POWER_LOSS, /* it gets only what was synced */
+    END_DATA_LOSS   /* a power loss that names, sizes, holes and records survive */
+};
+void disk_clear(void);
+void disk_sync(int fd);
+/* Returns a new staging directory, for ct_rmdir. */
+char *disk_image(const char *staging_dir, enum ending ending);
+
 /* machine.c */
 struct machine {
     struct zc_stage *stage;
@@ -69,7 +83,9 @@ struct machine {
     struct zc_files *files;
     uint64_t space_used, space_limit; /* of staged files */
     bool disk_fails;                  /* pwrite returns ENOSPC */
-    int signal;                       /* the signal from which the job is dying, or 0 */
+    bool records_fail;                /* so does the writing of a recovery record */
+    bool crashes_at_hole;         /* the daemon crashes right after it has punched the next hole */
+    enum process_state job_state; /* what /proc shows when the job closes its file */
 };
 extern struct machine machine;
 void machine_init(void);
@@ -77,9 +93,15 @@ void machine_exit(void);
 /* Provides a mount without staged files. */
 void machine_prepare(const struct scenario *scenario);
 /* Saves the staging directory as a crash would leave it, and disconnects the store. */
-void machine_crash(void);
+void machine_crash(enum ending ending);
+/* Hands the mount over to a new daemon, unless the old one crashes meanwhile. */
+void machine_hand_over(void);
 /* Mounts again after machine_crash. */
 void machine_restart(void);
+/* Lets a new file ask for space in a full cache, without waiting for it. */
+void machine_demand_space(void);
+/* Uploads all sealed files, as an unmount does. */
+void machine_retry_uploads(void);
 /* Advances the clock, and runs the jobs that are due. */
 void machine_advance(int64_t ns);
 /* Lets the daemon make progress while a call is blocked. */
@@ -90,6 +112,7 @@ struct event {
     char letter;
     const char *name;
     bool (*run)(void); /* returns false if the event cannot happen in the current state */
+    bool long_runs;    /* it is left out of the enumeration of pairs, to save time */
 };
 extern const struct event events[];
 extern const size_t event_count;

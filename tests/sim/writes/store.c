@@ -134,7 +134,7 @@ static int publish(struct zc_req *req, const struct content *content, unsigned l
     req->result.attr = object_attr(o);
     req->lost = store_fault != FAULT_NONE;
     if (store_fault == FAULT_CRASH)
-        machine_crash();
+        machine_crash(END_CRASH);
     else
         store_fault = FAULT_NONE;
     return req->lost ? -ETIMEDOUT : 0;
@@ -276,6 +276,8 @@ static int serve(struct zc_req *req)
     if (store_fault == FAULT_DISCONNECTED ||
         (store_fault == FAULT_OUTAGE && req->op >= ZC_OP_WRITES))
         return -ETIMEDOUT;
+    if (store_fault == FAULT_REJECTION && req->op >= ZC_OP_WRITES && req->op != ZC_OP_REMOVE)
+        return -EACCES;
     switch (req->op) {
     case ZC_OP_LIST:
         return serve_list(req);
