@@ -48,6 +48,7 @@ def deferred(bucket):
     assert os.listdir(m.join("step1")) == ["config"]
     yield m
     deny(bucket)
+    assert m.over or m.umount().returncode == 0  # while the proxy still runs
 
 
 def test_a_rejected_temporary_file_holds_up_only_its_directory(bucket):
@@ -59,6 +60,7 @@ def test_a_rejected_temporary_file_holds_up_only_its_directory(bucket):
     with pytest.raises(OSError, match="Input/output"):
         os.unlink(m.join("step2/config"))
     deny(bucket)
+    assert m.umount().returncode == 0
 
 
 def test_deletions_follow_a_slow_save(bucket):
