@@ -226,10 +226,8 @@ static bool process_is_traceable(pid_t thread)
     return readlink(path, &first, 1) >= 0 || errno != EACCES;
 }
 
-/* Like process_state_of. Sets *signal to the signal that terminates the thread, or to 0. */
-static enum process_state process_read_state(pid_t thread, unsigned long *signal)
+enum process_state process_state_of(pid_t thread)
 {
-    *signal = 0;
     char path[40], text[1024];
     snprintf(path, sizeof(path), "/proc/%d/stat", thread);
     zc_autoclose int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -245,8 +243,7 @@ static enum process_state process_read_state(pid_t thread, unsigned long *signal
     if (!(strtoul(flags, NULL, 10) & PROCESS_EXITING_FLAG))
         return PROCESS_RUNNING;
     unsigned long status = strtoul(strrchr(flags, ' '), NULL, 10);
-    *signal = status & 0x7f;
-    switch (*signal) {
+    switch (status & 0x7f) {
     case 0:
         if (status)
             return PROCESS_FAILED;
@@ -259,10 +256,4 @@ static enum process_state process_read_state(pid_t thread, unsigned long *signal
     default:
         return PROCESS_KILLED;
     }
-}
-
-enum process_state process_state_of(pid_t thread)
-{
-    unsigned long signal;
-    return process_read_state(thread, &signal);
 }
