@@ -197,8 +197,11 @@ static void notice_state(struct zc_state *s, struct fuse_notice *n, char *name, 
 void fuse_notices_state(struct zc_fuse *f, struct zc_state *s)
 {
     struct zc_vfs_dentry e;
-    for (uint32_t cursor = 0; !s->loads && zc_vfs_sweep_next(f->vfs, &cursor, &e);)
-        fuse_expire_name(f, e.dir, e.name, e.dir_there);
+    for (int pass = 0; pass < 2 && !s->loads;
+         pass++) { /* an interrupted pass may ask for another */
+        for (uint32_t cursor = 0; zc_vfs_sweep_next(f->vfs, &cursor, &e);)
+            fuse_expire_name(f, e.dir, e.name, e.dir_there);
+    }
     pthread_mutex_lock(&f->expire.lock);
     zc_list_each (struct fuse_notice, n, &f->expire.unsent, link) {
         if (s->loads || !zc_state_enter(s, "invalidation"))

@@ -13,13 +13,43 @@
 #define SWEEP_GRACE_NS ZC_NS_PER_S
 #define SWEEP_PENDING INT64_MAX
 #define SWEEP_STEP 1024 /* entries that are examined without releasing the locks */
+#define SWEEP_REFUSAL_SLOTS 32
 
 struct vfs_sweep {
-    uint32_t next, end; /* the entries that remain */
+    uint32_t next, end; /* the entries that remain in this lap */
+    bool again;         /* an invalidation arrived during this lap */
+    /* By entry index: the vfs time until which the retry of a refused open is expected. */
+    uint32_t retry_until_s[SWEEP_REFUSAL_SLOTS];
     /* One bit per entry below `end`. The kernel retries an open only once, so an entry that was
      * looked up since the invalidation must not be refused. */
     uint8_t looked_up[];
 };
+
+static bool sweep_admits(const struct vfs_sweep *s, uint32_t index)
+{
+    return index >= s->end || s->looked_up[index / 8] & 1U << index % 8;
+}
+
+static void sweep_admit(struct vfs_sweep *s, uint32_t index)
+{
+    s->looked_up[index / 8] |= (uint8_t)(1U << index % 8);
+}
+
+/* Continues from a sweep whose check of opens is still active. A restart would never reach the end
+ * of a directory that keeps changing, and could refuse the retry of an open. */
+static void sweep_continue(struct vfs_sweep *s, const struct vfs_sweep *old, bool check_opens,
+                           uint32_t now_s)
+{
+    s->next = old->next;
+    s->again = s->next > 0;
+    memcpy(s->retry_until_s, old->retry_until_s, sizeof(s->retry_until_s));
+    for (uint32_t i = 0; i < s->end; i++) {
+        /* The retry of a replaced file opens a new entry. */
+        bool retried = i >= old->end || now_s <= s->retry_until_s[i % SWEEP_REFUSAL_SLOTS];
+        if (sweep_admits(old, i) && (retried || !check_opens))
+            sweep_admit(s, i);
+    }
+}
 
 bool vfs_sweep_schedule(struct zc_vfs *v, struct vfs_dir *d, bool check_opens)
 {
@@ -28,11 +58,10 @@ bool vfs_sweep_schedule(struct zc_vfs *v, struct vfs_dir *d, bool check_opens)
     if (!s)
         return false;
     s->end = d->n;
-    if (!check_opens) {
+    if (zc_now_ns() <= d->check_opens_until_ns)
+        sweep_continue(s, d->sweep, check_opens, vfs_now_s(v));
+    else if (!check_opens)
         memset(s->looked_up, 0xff, d->n / 8 + 1);
-        if (zc_now_ns() <= d->check_opens_until_ns) /* an earlier check continues */
-            memcpy(s->looked_up, d->sweep->looked_up, (ZC_MIN(d->sweep->end, d->n) + 7) / 8);
-    }
     free(d->sweep);
     d->sweep = s;
     d->check_opens_until_ns = SWEEP_PENDING;
@@ -43,7 +72,7 @@ bool vfs_sweep_schedule(struct zc_vfs *v, struct vfs_dir *d, bool check_opens)
 void vfs_sweep_note_lookup(struct vfs_dir *d, uint32_t index)
 {
     if (d->sweep && index < d->sweep->end)
-        d->sweep->looked_up[index / 8] |= (uint8_t)(1U << index % 8);
+        sweep_admit(d->sweep, index);
 }
 
 /* Fills in `out` and returns true if the kernel may have cached the entry. That includes an entry
@@ -67,18 +96,28 @@ static bool sweep_entry(struct zc_vfs *v, struct vfs_dir *d, const struct vfs_en
     return true;
 }
 
-/* Advances the directory's sweep, and returns true if it has filled in `out`. The sweep ends only
- * in the call after its last name, when that name has reached the kernel. */
-static bool sweep_step(struct zc_vfs *v, struct vfs_dir *d, struct zc_vfs_dentry *out)
+/* Advances the directory's sweep, and returns true if it has filled in `out`. A lap ends only in the
+ * call after its last name, when that name has reached the kernel. The cursor then moves on, so
+ * that other directories come before a further lap. */
+static bool sweep_step(struct zc_vfs *v, struct vfs_dir *d, uint32_t *cursor,
+                       struct zc_vfs_dentry *out)
 {
     bool found = false;
     pthread_mutex_lock(&d->lock);
     struct vfs_sweep *s = d->sweep;
     uint32_t end = ZC_MIN(s->end, d->n);
-    if (s->next >= end)
-        d->check_opens_until_ns = zc_now_ns() + SWEEP_GRACE_NS;
-    for (unsigned i = 0; i < SWEEP_STEP && s->next < end && !found; i++)
-        found = sweep_entry(v, d, &d->entries[s->next++], out);
+    if (s->next < end) {
+        for (unsigned i = 0; i < SWEEP_STEP && s->next < end && !found; i++)
+            found = sweep_entry(v, d, &d->entries[s->next++], out);
+    } else {
+        if (s->again)
+            zc_vfs_invalidate_dentry(v, 0, NULL, false);
+        else
+            d->check_opens_until_ns = zc_now_ns() + SWEEP_GRACE_NS;
+        s->next = 0;
+        s->again = false;
+        ++*cursor;
+    }
     pthread_mutex_unlock(&d->lock);
     return found;
 }
@@ -91,7 +130,7 @@ bool zc_vfs_sweep_next(struct zc_vfs *v, uint32_t *cursor, struct zc_vfs_dentry 
         more = *cursor < v->dirs_n;
         struct vfs_dir *d = more ? v->dirs[*cursor] : NULL;
         if (d && d->check_opens_until_ns == SWEEP_PENDING)
-            found = sweep_step(v, d, out);
+            found = sweep_step(v, d, cursor, out);
         else
             ++*cursor;
         pthread_rwlock_unlock(&v->lock);
@@ -105,10 +144,10 @@ bool vfs_open_needs_lookup(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     if (!until_ns || zc_now_ns() > until_ns || v->open_retry_reserved)
         return false;
     pthread_mutex_lock(&d->lock);
-    const struct vfs_sweep *s = d->sweep;
-    const struct vfs_entry *e = index < ZC_MIN(s->end, d->n) ? &d->entries[index] : NULL;
-    bool outdated =
-        e && !e->checked_s && !(s->looked_up[index / 8] & 1U << index % 8) && !vfs_fresh(v, d, 0);
+    bool outdated = index < d->n && !d->entries[index].checked_s &&
+                    !sweep_admits(d->sweep, index) && !vfs_fresh(v, d, 0);
+    if (outdated)
+        d->sweep->retry_until_s[index % SWEEP_REFUSAL_SLOTS] = vfs_now_s(v) + 1;
     pthread_mutex_unlock(&d->lock);
     return outdated;
 }

@@ -293,6 +293,28 @@ static void a_notice_after_a_handover_admits_no_waiting_open(void **state)
     assert_int_equal(opens(&a), -ESTALE);
 }
 
+static void repeated_sweeps_advance_and_admit_retries(void **state)
+{
+    struct zc_node a, b;
+    assert_int_equal(nt_look(&t, "a", &a), 0);
+    assert_int_equal(nt_look(&t, "b", &b), 0);
+    changed("", ZC_CHANGED_TREE);
+    sweep(1);
+    nt_later(&t, 100);
+    assert_int_equal(opens(&a), -ESTALE);
+    t.w.v->start_ns += 100 * ZC_NS_PER_S; /* so that the retry is in time on a slow machine */
+    assert_int_equal(nt_look(&t, "a", &a), 0);
+    assert_int_equal(nt_look(&t, "b", &b), 0);
+    changed("", ZC_CHANGED_TREE);
+    assert_int_equal(opens(&a), 0);
+    assert_int_equal(opens(&b), -ESTALE);
+    sweep(UINT32_MAX);
+    assert_int_equal(expired.n, 2);
+    assert_int_equal(expired.sweeps, 3);
+    sweep(UINT32_MAX);
+    assert_int_equal(expired.n, 4);
+}
+
 static void put_many(void)
 {
     nt_drop(&t.shop, "a");
@@ -345,6 +367,7 @@ int main(void)
         T(the_kernel_hears_of_a_lost_race),
         T(who_waited_for_a_daemon_looks_again),
         T(a_notice_after_a_handover_admits_no_waiting_open),
+        T(repeated_sweeps_advance_and_admit_retries),
         T(a_large_directory_is_swept),
         T(a_full_owner_table_exposes_no_file),
         T(a_listing_is_made_again),
