@@ -48,7 +48,8 @@ struct zc_view {
     char message[300];
     int dir;    /* the link tree; -1 if no thread maintains it */
     char *path; /* path of the link tree */
-    bool on, began;
+    _Atomic bool on;
+    bool began;
 };
 
 /* Logs why the kernel view is off, as a warning if the user requested it explicitly. */
