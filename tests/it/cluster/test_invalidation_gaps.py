@@ -34,8 +34,7 @@ def pair(zc, source):
 
 
 @pytest.mark.usefixtures("idle_clock")
-@pytest.mark.parametrize("directories", [pytest.param(6, marks=pytest.mark.threads),
-                                         pytest.param(150, marks=pytest.mark.full)])
+@pytest.mark.parametrize("directories", [6, pytest.param(150, marks=pytest.mark.full)])
 def test_a_large_tree_is_replaced(source, pair, directories):
     for tree, content, files in (("current", OLD, 1000), ("next", NEW, 2)):
         for number in range(directories):

@@ -209,6 +209,7 @@ def test_requests_as_the_standards_have_them(writable):
         assert got == status and has in answer, (path, answer)
 
 
+@pytest.mark.threads
 def test_long_answers_begin_with_blanks(zc, proxy, new_bucket):
     """As on AWS, a slow response sends spaces to keep the connection alive, and reports errors in the document."""
     p, server = proxy

@@ -485,6 +485,7 @@ def test_warm_goes_on(zc, work):
     assert m.status()["cache"]["complete"] == len(content)
 
 
+@pytest.mark.threads
 def test_the_kernel_view(zc, work):
     source, content = fill(work, FILES)
     m = zc.mount(source, "--metadata-ttl", "indefinite", "--kernel-view", "on")

@@ -185,6 +185,7 @@ def test_writers_in_a_folder_that_moves(zc, source, rival):
         zc.ok("staged", "drop", m.path, file["id"])
 
 
+@pytest.mark.threads
 def test_a_file_in_parts_is_changed_in_a_folder_that_moves(zc, proxy, new_bucket):
     """Renaming a multipart object changes its ETag. A writer that has the file open must not see that as a conflict."""
     _, server = proxy
@@ -201,6 +202,7 @@ def test_a_file_in_parts_is_changed_in_a_folder_that_moves(zc, proxy, new_bucket
     assert client.get_object(Bucket=bucket, Key="n/f")["Body"].read() == b"changed" + data[7:]
 
 
+@pytest.mark.threads
 def test_a_file_is_truncated_while_it_moves(zc, proxy, new_bucket):
     """A file is opened with O_TRUNC under its old name during a rename, while a reader has it open. Afterwards only the
     new name exists."""
