@@ -53,6 +53,9 @@ static bool barrier_covers(const struct zc_stage_change *c, const char *path)
     /* Some applications delete x before they rename x.tmp to it. */
     if (!c->to && path_is_sibling(path, c->from))
         return true;
+    /* This deletion commits a transaction, which a journal that reappears would roll back. */
+    if (!c->to && log_is_journal(c->from))
+        return false;
     /* A temporary file is not part of a checkpoint until its own rename, which uploads it. */
     if (zc_staged_is_temporary(path) || log_is_event_file(path))
         return false;

@@ -25,6 +25,13 @@ bool log_is_event_file(const char *path)
     return strncmp(slash ? slash + 1 : path, prefix, strlen(prefix)) == 0;
 }
 
+bool log_is_journal(const char *path)
+{
+    const char *suffix = strrchr(path, '-');
+    return suffix && (strcmp(suffix, "-journal") == 0 || strcmp(suffix, "-wal") == 0 ||
+                      strcmp(suffix, "-shm") == 0);
+}
+
 /* Returns true if a write is a line that the application has flushed, as opposed to a full buffer.
  * The kernel may split a large write at page boundaries, so such fragments do not count. */
 static bool write_is_flushed_line(uint64_t off, const void *p, size_t len)

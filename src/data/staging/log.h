@@ -28,6 +28,8 @@ struct staged_log {
 /* Logs. All functions that take a file are called under the lock. */
 /* Returns true for the name of a TensorBoard event file, which is a log although it is binary. */
 bool log_is_event_file(const char *path);
+/* Returns true for the names of SQLite's journals and their index, which are valid at any length. */
+bool log_is_journal(const char *path);
 /* Examines the write that has just got the last change number, before the file's size is updated.
  * p: its bytes, or NULL if they are not known. appends: it was made with O_APPEND. */
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends);

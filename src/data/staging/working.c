@@ -12,16 +12,6 @@ bool working_is_damaged(const struct zc_staged *f)
     return !log_is_appended(f) || log_working_state(f) != WORKING_LOG;
 }
 
-/* Returns true for the names of SQLite's journals and of their index. They are valid at any length,
- * and a database that is published without its journal may be corrupt. With synchronous=OFF they
- * are never sealed. */
-static bool path_is_journal(const char *path)
-{
-    const char *suffix = strrchr(path, '-');
-    return suffix && (strcmp(suffix, "-journal") == 0 || strcmp(suffix, "-wal") == 0 ||
-                      strcmp(suffix, "-shm") == 0);
-}
-
 /* Classifies an intact working copy whose bytes differ from the last seal. */
 static enum working_state working_classify(const struct zc_staged *f)
 {
@@ -30,7 +20,8 @@ static enum working_state working_classify(const struct zc_staged *f)
         return state;
     if (f->source && f->source->publish_unfinished)
         return WORKING_MODIFIED;
-    return f->working.from_scratch && !path_is_journal(f->path) ? state : WORKING_MODIFIED;
+    /* A database without its journal may be corrupt, and synchronous=OFF never seals a journal. */
+    return f->working.from_scratch && !log_is_journal(f->path) ? state : WORKING_MODIFIED;
 }
 
 enum working_state working_state_of(const struct zc_staged *f)

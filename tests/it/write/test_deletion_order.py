@@ -99,12 +99,21 @@ def test_a_deletion_follows_the_successor_of_an_unlinked_save(bucket, deferred):
 
 def test_a_deferred_deletion_spares_a_newer_version(zc, bucket, deferred):
     os.unlink(deferred.join("other/keep"))
+    os.unlink(deferred.join("step1/config"))
     bucket.put("step1/model", b"theirs")
+    bucket.put("step1/config", OLD["step1/config"])  # the grace period has made its time differ
     (save,) = json.loads(zc.ok("staged", "list", "--json", deferred).stdout)["files"]
     deny(bucket)
     zc.ok("staged", "retry", deferred, save["id"])
     wait_for(lambda: bucket.get("other/keep") is None and os.path.exists(deferred.join("step1/model")))
-    assert bucket.get("step1/model") == b"theirs"
+    assert deferred.umount().returncode == 0
+    assert (bucket.get("step1/model"), bucket.get("step1/config")) == (b"theirs", b"1")
+
+
+def test_the_deletion_of_a_journal_is_not_deferred(bucket, deferred):
+    bucket.put("other/db-journal", b"hot")
+    os.unlink(deferred.join("other/db-journal"))
+    assert bucket.get("other/db-journal") is None
 
 
 @pytest.mark.parametrize("waiter", ["rmdir", "create", "upgrade", "umount"])
@@ -115,8 +124,8 @@ def test_nothing_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket,
             shutil.rmtree(m.join("step1"))
         assert bucket.get("step1/config")
     elif waiter == "create":
-        deny(bucket, NEW, "step1/model")
-        Path(m, "step1/model").write_bytes(b"newer")
+        with pytest.raises(OSError, match="Input/output"):
+            os.open(m.join("step1/model"), os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     elif waiter == "upgrade":
         zc.ok("upgrade", "--program", zc.binary, m, env=bucket.proxy.env())
         m.pid = m.status()["pid"]

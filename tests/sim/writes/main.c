@@ -38,7 +38,7 @@ static const char *const rare_sequences[] = {
     /* Spans of a confirmed file are evicted or faulted in before the daemon ends. */
     "sfAwfVE", "sfAwfFC", "sfAwfEtZ", "OwftZ", "OwcTAY",
     /* A confirmed save meets a power loss, a rejection or a handover. */
-    "scZ", "scY", "Nscd", "sHk", "sfwHk"};
+    "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc"};
 
 static bool tracing;
 static unsigned scenario_number;

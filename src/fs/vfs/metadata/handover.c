@@ -338,6 +338,8 @@ static void owners_load(struct zc_vfs *v, struct zc_state *s)
 static void ops_require_idle(struct zc_vfs *v, struct zc_state *s)
 {
     pthread_mutex_lock(&v->ops_lock);
+    if (v->early_unlinks) /* such an operation may be reading at the moment */
+        zc_state_fail(s, -EBUSY);
     zc_list_each (const struct vfs_op, op, &v->ops, link) {
         if (!op->req || op->req->op < ZC_OP_WRITES)
             continue;

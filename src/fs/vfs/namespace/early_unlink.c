@@ -55,9 +55,11 @@ static void early_end(const struct edit *e, int err)
     if (err < 0)
         d->state = VFS_UNLISTED;
     pthread_mutex_unlock(&d->lock);
-    if (err < 0)
+    if (err < 0) {
+        edit_refuse_waiters(e); /* they expect a free name, and would append to the old content */
         zc_warn("%s/%s was unlinked, but stays in the store: %s", e->src->cfg.be->url, e->path,
                 strerror(-err));
+    }
     pthread_mutex_lock(&e->v->ops_lock);
     e->v->early_unlinks--;
     e->src->early_unlinks--;
@@ -103,7 +105,32 @@ static void early_deferral_ended(void *user, int err)
         early_await_saves(e);
 }
 
-/* Deletes only the unlinked version, because another machine may have saved the file since. */
+static void early_probe(struct edit *e, void (*done)(struct zc_req *, int))
+{
+    e->req.op = ZC_OP_LOOK;
+    edit_submit(e, done);
+}
+
+/* Returns true if a probe with this result has found the unlinked version. */
+static bool early_found_version(const struct edit *e, int err)
+{
+    const struct zc_attr *found = &e->req.result.attr;
+    return err == 0 && found->kind == ZC_KIND_FILE && strcmp(found->version, e->file.version) == 0;
+}
+
+/* Deletes only the unlinked version, because another machine may have saved the file since. On S3,
+ * a save of equal bytes has the same version, so a changed time spares the file too. */
+static void early_remove_probed(struct zc_req *req, int err)
+{
+    struct edit *e = zc_container_of(req, struct edit, req);
+    req->op = ZC_OP_REMOVE;
+    req->version = e->file.version;
+    if (early_found_version(e, err) && req->result.attr.mtime_ns == e->file.attr.mtime_ns)
+        edit_submit(e, early_removed);
+    else
+        early_removed(req, err);
+}
+
 static int early_remove(struct edit *e)
 {
     if (e->saves_pending) {
@@ -112,13 +139,14 @@ static int early_remove(struct edit *e)
         zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, early_deferral_ended, e);
         return 0;
     }
-    e->req.version = e->file.version;
-    edit_submit(e, early_removed);
+    early_probe(e, early_remove_probed);
     return 0;
 }
 
+/* Call it after a probe that has found the file. */
 static void early_answer(struct edit *e)
 {
+    e->file.attr.mtime_ns = e->req.result.attr.mtime_ns;
     pthread_mutex_lock(&e->v->ops_lock);
     e->v->early_unlinks++;
     e->src->early_unlinks++;
@@ -134,24 +162,29 @@ static void early_answer(struct edit *e)
     e->begin = early_remove;
 }
 
-void early_unlink_defer(struct edit *e)
+static void early_defer_probed(struct zc_req *req, int err)
 {
-    struct edit_file *x = &e->file;
-    bool version_known = !x->gone && x->version[0] && !(x->f && x->is.doubt[0]);
-    if (version_known && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
+    struct edit *e = zc_container_of(req, struct edit, req);
+    req->op = ZC_OP_REMOVE;
+    if (early_found_version(e, err) && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
         early_answer(e);
         edit_restart(e);
         return;
     }
-    edit_resume(x, NULL, NULL); /* another barrier may be waiting for this file */
+    edit_resume(&e->file, NULL, NULL); /* another barrier may be waiting for this file */
     early_await_saves(e);
+}
+
+void early_unlink_defer(struct edit *e)
+{
+    early_probe(e, early_defer_probed);
 }
 
 static void early_probed(struct zc_req *req, int err)
 {
     struct early_unlink *u = req->user;
     req->op = ZC_OP_REMOVE;
-    if (err == 0 && strcmp(req->result.attr.version, u->e->file.version) == 0)
+    if (early_found_version(u->e, err))
         early_answer(u->e);
     if (atomic_exchange(&u->state, EARLY_WAITING) == EARLY_DOWNLOADED)
         early_continue(u);
@@ -166,9 +199,8 @@ static void early_timer(struct zc_job *job, bool ending)
         early_unref(u);
         return;
     }
-    u->e->req.op = ZC_OP_LOOK;
     u->e->req.user = u;
-    edit_submit(u->e, early_probed);
+    early_probe(u->e, early_probed);
 }
 
 static void early_downloaded(void *user, int err)

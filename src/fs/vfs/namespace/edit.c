@@ -110,7 +110,22 @@ void edit_lock_names(struct edit *e)
 
 static void edit_lock_released(struct vfs_name_lock *h)
 {
-    edit_lock_names(zc_container_of(h, struct edit, hold));
+    struct edit *e = zc_container_of(h, struct edit, hold);
+    if (e->refused)
+        edit_end(e, -EIO);
+    else
+        edit_lock_names(e);
+}
+
+void edit_refuse_waiters(const struct edit *e)
+{
+    pthread_mutex_lock(&e->v->name_locks_mutex);
+    zc_list_each (struct vfs_name_lock, h, &e->v->name_lock_waiters, link) {
+        if (h->go == edit_lock_released && h->src == e->src && h->path &&
+            strcmp(h->path, e->path) == 0)
+            zc_container_of(h, struct edit, hold)->refused = true;
+    }
+    pthread_mutex_unlock(&e->v->name_locks_mutex);
 }
 
 static void edit_leave(struct edit *e)

@@ -72,6 +72,7 @@ struct edit {
     bool marker_written; /* rename_dir.c has given the directory its marker */
     bool saves_awaited;  /* edit_await_saves has run */
     bool saves_pending;  /* it has ended early, so the deletion must still follow some saves */
+    bool refused;        /* see edit_refuse_waiters */
     enum edit_preserved preserved;
     struct vfs_hidden_name hidden; /* in d->hidden after an early answer; else `name` is NULL */
     struct edit_file file, over;   /* the files at the first and at the second name */
@@ -92,6 +93,8 @@ struct edit {
 void edit_start(const struct edit *what, const char *name, const char *to_name);
 /* Locks the names again and calls `begin` again, for example after e->hold.tree was set. */
 void edit_lock_names(struct edit *e);
+/* Makes the operations that wait for e's first name fail with -EIO when e ends. */
+void edit_refuse_waiters(const struct edit *e);
 /* Calls `begin` again, and ends the operation if it returns an error. */
 void edit_restart(struct edit *e);
 /* Revalidates the first name against the store, then calls `begin` again. */
