@@ -56,7 +56,7 @@ class Sqlite:
             yield
 
     def load(self):
-        with contextlib.closing(self.connect()) as db:
+        with contextlib.closing(sqlite3.connect("db")) as db:
             check = db.execute("pragma integrity_check").fetchone()[0]
             return f"{check}, {digest(data for data, in db.execute('select data from results'))}"
 

@@ -145,14 +145,14 @@ def test_machines_append_in_turns(zc, server, new_bucket):
 
 
 # The open mode, the signal that ends the writer, the store's content afterwards, and whether the file is quarantined.
-KILLED = [("wb", "KILL", GOOD, True), ("wb", "TERM", GOOD, True), ("r+b", "KILL", GOOD, True),
+KILLED = [("wb", "KILL", GOOD, True), ("wb", "TERM", GOOD, True), ("r+b", "KILL", b"half" + GOOD[4:], False),
           ("ab", "KILL", GOOD + b"half", False), ("xb", "KILL", b"", True)]
 WRITER = "import sys, time\nf = open(sys.argv[1], sys.argv[2])\nf.write(b'half')\nf.flush()\nprint()\ntime.sleep(60)"
 
 
 @pytest.mark.parametrize("kind", ["file", "versitygw"])
 def test_a_writer_is_killed(zc, work, kind):
-    """Only a log gets the unsealed bytes of a killed writer."""
+    """Only an unfinished save is withheld, and the operator can copy it."""
     source = Source(kind, os.path.join(work, "store"), None)
     place = source.place()
     [store] = source.stores.values()
@@ -174,7 +174,7 @@ def test_a_writer_is_killed(zc, work, kind):
                 assert "killed" in file["error"]
                 zc.ok("staged", "save", m, file["id"], os.path.join(work, "half"))
                 with open(os.path.join(work, "half"), "rb") as f:
-                    assert f.read() == b"half" + (GOOD[4:] if mode == "r+b" else b"")
+                    assert f.read() == b"half"
                 os.unlink(f.name)
                 zc.ok("staged", "drop", m, file["id"])
         assert m.umount().returncode == 0
