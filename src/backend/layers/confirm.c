@@ -151,7 +151,8 @@ static void confirm_note_progress(struct confirm_req *r)
 {
     const struct zc_req *in = &r->base.in;
     int64_t at = 0;
-    if (!r->err && (!in->lost || (!in->progress && in->op != ZC_OP_REMOVE)))
+    bool unreported = !in->progress && in->len > 0;
+    if (!r->err && (!in->lost || unreported))
         at = zc_now_ns();
     else if (in->progress)
         at = r->err ? in->progress->last_ns : atomic_load(in->progress->source_ns);

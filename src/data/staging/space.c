@@ -368,7 +368,8 @@ static int space_wait_and_take(struct zc_staged *f, uint64_t bytes)
     int64_t timeout = space_timeout_ns(f);
     int64_t until = zc_now_ns() + timeout;
     bool may_wait = !stage_is_thread(s); /* the worker promotes files, so it cannot wait for that */
-    bool waits = may_wait;
+    /* A write that has timed out may return a short count, and its rest then follows at once. */
+    bool waits = may_wait && zc_now_ns() - atomic_load(&f->space.timed_out_ns) > ZC_NS_PER_S;
     for (;;) {
         int r = share_reserve(f, bytes);
         if (r != -ENOSPC || atomic_load(&s->stopping))
@@ -379,8 +380,11 @@ static int space_wait_and_take(struct zc_staged *f, uint64_t bytes)
             until = zc_now_ns() + timeout;
             waits = may_wait; /* other writers may take the freed space, and start more uploads */
         } else if (!waits || zc_now_ns() >= until) {
-            if (!evict_fragment(f, bytes))
-                return r;
+            if (evict_fragment(f, bytes))
+                continue;
+            if (waits)
+                atomic_store(&f->space.timed_out_ns, zc_now_ns());
+            return r;
         } else { /* Try once more even if no space is expected, as some may just have been freed. */
             waits = space_is_expected(s, f, true);
         }

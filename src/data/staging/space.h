@@ -10,11 +10,12 @@
 struct staged_space {
     /* A range that has never been written, and for which no space is reserved. */
     struct stage_hole hole;
-    uint64_t reserved;          /* bytes taken from the cache's budget */
-    bool pressure;              /* a writer needs free space, so parts should be uploaded early */
-    bool refusal_logged;        /* a refused read or write has been logged for this file */
-    _Atomic uint64_t requested; /* reservations in progress */
-    _Atomic bool over_share;    /* the last reservation exceeded the share of its tenant */
+    uint64_t reserved;            /* bytes taken from the cache's budget */
+    bool pressure;                /* a writer needs free space, so parts should be uploaded early */
+    _Atomic int64_t timed_out_ns; /* when a wait for space last timed out */
+    bool refusal_logged;          /* a refused read or write has been logged for this file */
+    _Atomic uint64_t requested;   /* reservations in progress */
+    _Atomic bool over_share;      /* the last reservation exceeded the share of its tenant */
 };
 
 /* Acquires the span lock, which a thread needs to fault in or evict spans. If another thread holds

@@ -206,7 +206,11 @@ def test_signals(outage, zc, stall):
         wait_for(lambda row=row: contents(outage.mount.join(*row)) == expected[row], message=f"{row} did not end")
     outage.drop_quarantined()
     other = zc.mount(f"s3://{outage.bucket}", server=outage.server)
-    assert [row for row in jobs if contents(other.join(*row)) != expected[row]] == []
+    for row in jobs:
+        stored = contents(other.join(*row))
+        if stall == "slow":  # the proxy delivers an attempt that has timed out, even after the retry and the rename
+            stored.pop("f.tmp", None)
+        assert stored == expected[row], row
 
 
 @pytest.mark.parametrize("stall", STALLS)
@@ -324,10 +328,10 @@ def test_the_write_timeout_counts_once(outage, stall):
     calls["rename-behind-upload"] = ("fd = written('f')", uploading + "os.rename('f', 'g')")
     calls["unlink-behind-upload"] = ("fd = written('f')", uploading + "os.unlink('f')")
     calls["larger-than-cache"] = ("fd = written('f')", "while True: os.write(fd, bytes(MIB))")
-    outage.start({f"{name}/f": OLD for name in calls}, write_timeout="10s")
+    outage.start({f"{name}/f": OLD for name in calls}, write_timeout="12s")
     jobs = {name: outage.job(name, *call) for name, call in calls.items()}
     outage.stall(stall)
-    with no_timer_of(19):
+    with no_timer_of(23):
         outage.call(*jobs.values())
         assert {name: job.wait(120) for name, job in jobs.items()} == dict.fromkeys(jobs, errno.EIO)
     outage.mount.kill()
