@@ -196,9 +196,9 @@ static void test_opened_as_a_fill_fails(void **state)
     assert_int_equal(vt_walk(&t.w, "f", &node), 0);
 
     t.hold_fill = true;
-    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &first);
+    zc_vfs_open_write(t.w.v, node.id, 0, NULL, on_open, &first);
     assert_non_null(t.filled);
-    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &second);
+    zc_vfs_open_write(t.w.v, node.id, 0, NULL, on_open, &second);
     fill_fails();
     assert_int_equal(vt_answer_get(&first.a), -EIO);
     assert_int_equal(vt_answer_get(&second.a), 0);
@@ -219,7 +219,7 @@ static void test_replaced_while_filled(void **state)
     assert_int_equal(vt_walk(&t.w, "f", &node), 0);
 
     t.hold_fill = true;
-    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &o);
+    zc_vfs_open_write(t.w.v, node.id, 0, NULL, on_open, &o);
     assert_non_null(t.filled);
     zc_vfs_stale(t.w.v, node.id);
     t.filled(t.fill, 0);
@@ -273,7 +273,7 @@ static void test_linked_while_filled(void **state)
     assert_int_equal(vt_walk(&t.w, "f", &node), 0);
 
     t.hold_fill = true;
-    zc_vfs_open_write(t.w.v, node.id, 0, on_open, &o);
+    zc_vfs_open_write(t.w.v, node.id, 0, NULL, on_open, &o);
     assert_non_null(t.filled);
     zc_vfs_hard_link(t.w.v, node.id, ZC_NODE_ROOT, "g", on_node, &a);
     fill_fails();
@@ -291,7 +291,7 @@ static void open_again(struct opened *o, const char *name, bool trunc)
     struct zc_node node;
     *o = (struct opened){.a = VT_ANSWER};
     assert_int_equal(vt_walk(&t.w, name, &node), 0);
-    zc_vfs_open_write(t.w.v, node.id, trunc ? O_TRUNC : 0, on_open, o);
+    zc_vfs_open_write(t.w.v, node.id, trunc ? O_TRUNC : 0, NULL, on_open, o);
     assert_int_equal(vt_answer_get(&o->a), 0);
 }
 

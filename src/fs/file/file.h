@@ -37,8 +37,9 @@ struct zc_files_config {
      * If they are NULL, passthrough is not used. */
     int (*pass)(void *user, int fd);
     void (*unpass)(void *user, int backing);
-    /* Returns false if the application has stopped waiting for a write or a size change, which is
-     * then cancelled. `request` is the `user` argument of that call. After a true result with
+    /* Returns false if the application has stopped waiting for a write, a size change or an open
+     * for writing, which is then cancelled.
+     * `request` is the `user` argument of that call. After a true result with
      * `claim`, the application must wait for the callback. May run under locks, and may be NULL. */
     bool (*is_wanted)(void *user, const void *request, bool claim);
     void *user;

@@ -40,6 +40,13 @@ static struct writer *writer_new(struct zc_files *fs, int flags, pid_t by, void 
     return c;
 }
 
+static bool writer_is_wanted(void *user)
+{
+    const struct writer *c = user;
+    const struct zc_files_config *cfg = &c->h->fs->cfg;
+    return !cfg->is_wanted || cfg->is_wanted(cfg->user, c->user, false);
+}
+
 /* Calls the callback of the open and frees `c`. */
 static void writer_end(struct writer *c, int err)
 {
@@ -157,8 +164,8 @@ void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool sp
         writer_end(c, r);
     else
         zc_vfs_open_write(fs->cfg.vfs, node,
-                          c->h->passthrough ? ZC_VFS_PASSTHROUGH : flags & O_TRUNC, write_opened,
-                          c);
+                          c->h->passthrough ? ZC_VFS_PASSTHROUGH : flags & O_TRUNC,
+                          writer_is_wanted, write_opened, c);
 }
 
 static void write_created(void *user, int err, const struct zc_node *node, struct zc_staged *f)

@@ -358,8 +358,9 @@ char *zc_vfs_path(struct zc_vfs *v, uint64_t node);
  *   -ESTALE and the name gets a new inode. */
 #define ZC_VFS_PASSTHROUGH (1 << 29)
 typedef void zc_vfs_staged_fn(void *user, int err, struct zc_staged *f);
-void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, zc_vfs_staged_fn *fn,
-                       void *user);
+/* If `wanted` is not NULL and returns false after a wait, the open fails with -ECANCELED. */
+void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, bool (*wanted)(void *user),
+                       zc_vfs_staged_fn *fn, void *user);
 /* Opens a file inode for reading. Sets *o as zc_vfs_open does, or, if the file is staged, sets *f
  * to a reference to the staged file. */
 int zc_vfs_open_any(struct zc_vfs *v, uint64_t node, struct zc_object **o, struct zc_staged **f);

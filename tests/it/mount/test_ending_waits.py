@@ -275,6 +275,21 @@ def test_a_restarted_job_follows_the_calls_of_the_killed_one(outage):
     assert [outage.stored(key) for key in ("rename/f", "rename/f.tmp", "truncate/f")] == [NEW, b"next", large]
 
 
+def test_a_killed_truncation_spares_the_writer_that_it_waited_for(outage):
+    outage.start({"f": OLD})
+    writer = outage.job("", "", "fd = os.open('f', O_WRONLY | O_APPEND); os.write(fd, NEW); os.close(fd)")
+    killed = outage.job("", "", "os.open('f', O_WRONLY | O_TRUNC)")
+    outage.stall()
+    outage.call(writer)
+    outage.call(killed)
+    killed.kill()
+    killed.wait(60)
+    outage.proxy.clear()
+    assert writer.wait(60) == 0
+    assert outage.mount.umount().returncode == 0
+    assert outage.stored("f") == OLD + NEW
+
+
 def test_an_unmount_does_not_publish_the_copy_of_a_killed_open(outage):
     outage.start({"f": OLD})
     job = outage.job("", *CALLS["open-append"][:2])

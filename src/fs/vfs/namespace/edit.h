@@ -52,6 +52,7 @@ struct edit {
         zc_vfs_staged_fn *opened;
         zc_vfs_sent_fn *sent;
     };
+    bool (*wanted)(void *user); /* see zc_vfs_open_write */
     void *user;
     int flags; /* flags of open(2); O_EXCL: the new name must not exist */
 

@@ -131,6 +131,8 @@ static int write_new(struct edit *e)
 static int write_begin(struct edit *e)
 {
     struct edit_file *x = &e->file;
+    if (e->wanted && !e->wanted(e->user))
+        return -ECANCELED;
     if ((e->f = write_join(e->v, e->node, e->flags))) {
         edit_end(e, 0);
         return 0;
@@ -154,7 +156,8 @@ static int write_begin(struct edit *e)
     return 0;
 }
 
-void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, zc_vfs_staged_fn *fn, void *user)
+void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, bool (*wanted)(void *user),
+                       zc_vfs_staged_fn *fn, void *user)
 {
     uint64_t came = node; /* the retry that zc_vfs_replace_inode expected has arrived */
     atomic_compare_exchange_strong(&v->awaited[node % VFS_AWAITED].node, &came, 0);
@@ -168,6 +171,7 @@ void zc_vfs_open_write(struct zc_vfs *v, uint64_t node, int flags, zc_vfs_staged
                               .begin = write_begin,
                               .answer = write_answer,
                               .opened = fn,
+                              .wanted = wanted,
                               .user = user,
                               .flags = flags,
                               .hold.destroys = flags & O_TRUNC,

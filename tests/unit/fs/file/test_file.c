@@ -323,7 +323,7 @@ static void test_a_file_that_was_written_is_closed(void **state)
         assert_int_equal(zc_vfs_open(t.w.v, node.id, &o), 0);
         assert_true(zc_object_pin(o));
         struct vt_answer a = VT_ANSWER;
-        zc_vfs_open_write(t.w.v, node.id, 0, on_written, &a);
+        zc_vfs_open_write(t.w.v, node.id, 0, NULL, on_written, &a);
         assert_int_equal(vt_answer_get(&a), 0);
         assert_int_equal(open_node(node.id, O_RDONLY), 0);
         assert_int_equal(zc_file_release(t.fs, opened.handle), 0);
