@@ -360,7 +360,7 @@ def test_proxy_is_told(doctor, bucket):
 
 def faked(zc, shift):
     """A clock that is off, for the whole command."""
-    preload = zc.asan_library()
+    preload = zc.sanitizer_library()
     if preload:
         return {"prefix": ["env", f"LD_PRELOAD={preload} {faketime_library()}", f"FAKETIME={shift}"]}
     return {"prefix": ["faketime", "-f", shift]}

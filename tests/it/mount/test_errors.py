@@ -302,7 +302,7 @@ def test_endpoint_that_never_answers(zc, work):
 @pytest.mark.parametrize("shift", ["+3h", "-3h"])
 def test_clock_skew(zc, stores, tree, kind, shift):
     """The daemon's clock is hours off: it goes by the server's, and the log says so."""
-    prefix, preload = ["faketime", "-f", shift], zc.asan_library()
+    prefix, preload = ["faketime", "-f", shift], zc.sanitizer_library()
     if preload:  # it wants to be loaded before any other library
         prefix = ["env", f"LD_PRELOAD={preload} {faketime_library()}", f"FAKETIME={shift}"]
     server = stores.get(kind)
