@@ -13,26 +13,10 @@
 #define SWEEP_GRACE_NS ZC_NS_PER_S
 #define SWEEP_PENDING INT64_MAX
 #define SWEEP_STEP 1024 /* entries that are examined without releasing the locks */
-#define SWEEP_REFUSAL_SLOTS 32
-
-struct vfs_sweep {
-    uint32_t next, end; /* the entries that remain in this lap */
-    bool again;         /* an invalidation arrived during this lap */
-    /* By entry index: the vfs time until which the retry of a refused open is expected. */
-    uint32_t retry_until_s[SWEEP_REFUSAL_SLOTS];
-    /* One bit per entry below `end`. The kernel retries an open only once, so an entry that was
-     * looked up since the invalidation must not be refused. */
-    uint8_t looked_up[];
-};
 
 static bool sweep_admits(const struct vfs_sweep *s, uint32_t index)
 {
     return index >= s->end || s->looked_up[index / 8] & 1U << index % 8;
-}
-
-static void sweep_admit(struct vfs_sweep *s, uint32_t index)
-{
-    s->looked_up[index / 8] |= (uint8_t)(1U << index % 8);
 }
 
 /* Continues from a sweep whose check of opens is still active. A restart would never reach the end
@@ -47,7 +31,7 @@ static void sweep_continue(struct vfs_sweep *s, const struct vfs_sweep *old, boo
         /* The retry of a replaced file opens a new entry. */
         bool retried = i >= old->end || now_s <= s->retry_until_s[i % SWEEP_REFUSAL_SLOTS];
         if (sweep_admits(old, i) && (retried || !check_opens))
-            sweep_admit(s, i);
+            vfs_sweep_admit(s, i);
     }
 }
 
@@ -67,12 +51,6 @@ bool vfs_sweep_schedule(struct zc_vfs *v, struct vfs_dir *d, bool check_opens)
     d->check_opens_until_ns = SWEEP_PENDING;
     atomic_fetch_add(&v->epoch, 1); /* opens of leased files otherwise bypass the vfs */
     return true;
-}
-
-void vfs_sweep_note_lookup(struct vfs_dir *d, uint32_t index)
-{
-    if (d->sweep && index < d->sweep->end)
-        sweep_admit(d->sweep, index);
 }
 
 /* Fills in `out` and returns true if the kernel may have cached the entry. That includes an entry
@@ -111,7 +89,7 @@ static bool sweep_step(struct zc_vfs *v, struct vfs_dir *d, uint32_t *cursor,
             found = sweep_entry(v, d, &d->entries[s->next++], out);
     } else {
         if (s->again)
-            zc_vfs_invalidate_dentry(v, 0, NULL, false);
+            atomic_load (&v->expire)(v->expire_user, 0, NULL, false);
         else
             d->check_opens_until_ns = zc_now_ns() + SWEEP_GRACE_NS;
         s->next = 0;

@@ -833,7 +833,7 @@ void vfs_entry_ref_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, str
 {
     /* Count the reference first: from then on the inode number cannot change. */
     d->entries[index].flags |= VFS_KERNEL_REF;
-    vfs_sweep_note_lookup(d, index);
+    vfs_sweep_admit(d->sweep, index);
     if (!vfs_moved_ref(v, vfs_node(d->id, index)))
         atomic_fetch_add(&d->krefs, 1);
     vfs_entry_node(v, d, index, out);
