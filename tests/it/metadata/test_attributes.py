@@ -137,7 +137,11 @@ def test_attributes_that_follow_the_bytes(zc, tmp_path, options):
     os.utime(given, ns=(10**18, 10**18))
     m = zc.mount(f"file://{there}", "--writable", *options)
     for i in range(60):
-        shutil.copy2(given, m.join(f"f{i}"))
+        with open(m.join(f"f{i}"), "wb", buffering=0) as f:
+            f.write(given.read_bytes())
+            if i % 2:  # with --write-back, only fsync starts the upload at once
+                os.fsync(f.fileno())
+        shutil.copystat(given, f.name)
     assert m.umount().returncode == 0
     wrong = {p.name: (oct(p.stat().st_mode), p.stat().st_mtime_ns) for p in there.iterdir()
              if p.stat().st_mode & 0o777 != 0o751 or p.stat().st_mtime_ns != 10**18}

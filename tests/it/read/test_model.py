@@ -60,7 +60,8 @@ def test_store_that_stumbles(zc, proxy, stores, tree):
 
 
 LONG = [pytest.mark.full, pytest.mark.timeout(7200)]
-OPTIONS = [(), ("--write-back",), ("--passthrough", "off"), ("--metadata-ttl", "minimal")]
+OPTIONS = [(), ("--write-back",), ("--passthrough", "off"), ("--metadata-ttl", "minimal"),
+           ("--write-back", "--defer-renames")]
 SEEDS = range(8)
 
 

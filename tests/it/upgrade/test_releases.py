@@ -307,18 +307,19 @@ def test_an_upgrade_keeps_every_kind_of_writer(zc, release, store, mode):
 @for_releases(TAGGED)
 @pytest.mark.parametrize("way", ["handover", "crash"])
 def test_a_rollback_completes_deferred_renames(zc, release, store, way):
-    """A release ignores the variable, and would refuse the option on the command line."""
+    """A release refuses to take over a mount that has the option, but uploads the files that it has left."""
     source, env, faults, get = store
-    m = zc.mount(source, "--writable", "--write-back", env={**env, "ZCACHE_DEFER_RENAMES": "yes"}, keep=True)
+    m = zc.mount(source, "--writable", "--write-back", "--defer-renames", env=env, keep=True)
     faults.fault("denied", 1, 0, "PUT")
     for name in "d/0", "d/done":
         save_by_rename(m.join(name), name.encode())
+    zc.fails("upgrade", "--program", release.binary, m.path, env=env, words="unknown option '--defer-renames'")
+    assert m.read("d/done") == b"d/done"
+    m.kill()
+    m = (release if way == "crash" else zc).mount(source, "--writable", env=env, point=m.path, cache=m.cache, keep=True)
     if way == "handover":
         zc.ok("upgrade", "--program", release.binary, m.path, env=env)
         m.pid = m.status()["pid"]
-    else:
-        m.kill()
-        m = release.mount(source, "--writable", env=env, point=m.path, cache=m.cache, keep=True)
     assert m.read("d/0") == b"d/0" and not os.path.exists(m.join("d/0.tmp"))
     wait_for(lambda: all(file.get("error") and not file["uploading"] for file in staged_files(m).values()))
     faults.clear()

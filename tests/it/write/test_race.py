@@ -29,12 +29,13 @@ FAULTS = {
 
 @pytest.fixture(ids=lambda case: "-".join(filter(None, case)), params=[
     ("file", "", ""), ("file", "--write-back", ""), ("versitygw", "", ""), ("versitygw", "--write-back", ""),
-    ("versitygw", "", "refuses"), ("versitygw", "", "cuts"), ("versitygw", "--write-back", "cuts")])
+    ("versitygw", "", "refuses"), ("versitygw", "", "cuts"), ("versitygw", "--write-back", "cuts"),
+    pytest.param(("versitygw", "--write-back --defer-renames", "cuts"), marks=pytest.mark.full)])
 def case(request, work):
     """Provides (source, mount options, name of a fault set in FAULTS or "")."""
     kind, option, trouble = request.param
     source = Source(kind, os.path.join(work, "store"), None)
-    yield source, [option] if option else [], trouble
+    yield source, option.split(), trouble
     source.stop()
 
 

@@ -124,6 +124,7 @@ def test_nothing_waits_for_a_request_that_went_wrong(zc, proxy, new_bucket):
     with no_timer_of(30):
         p.fault("before", 1, 1, f"PUT /{bucket}/first")
         write(m.join("first"), b"first")
+        wait_for(lambda: p.stats()["faults"])
         os.truncate(m.join("first"), 2)
         p.fault("error", 1, 1, f"DELETE /{bucket}/x")
         os.remove(m.join("x"))
