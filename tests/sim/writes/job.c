@@ -433,6 +433,9 @@ static bool event_close(void)
         return false;
     commit(ZC_COMMIT_CLOSE, true);
     release_file();
+    /* The next event meets an upload in flight, or with deferred renames one that has not begun. */
+    if (job.scenario.write_back && !job.scenario.defer_renames)
+        machine_advance(ZC_NS_PER_S / 2);
     return true;
 }
 
@@ -490,7 +493,7 @@ static bool event_rename(void)
     strcpy(job.name, job.next_name);
     job.next_name[0]++;
     job.confirmed = seal;
-    if (!job.rival && !store_has_seal(job.name, seal))
+    if (!job.rival && !job.scenario.defer_renames && !store_has_seal(job.name, seal))
         violation(3, "rename succeeded, but the store lacks the data");
     return true;
 }

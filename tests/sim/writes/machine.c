@@ -207,6 +207,7 @@ static void daemon_start(char *take_dir, struct zc_state *state)
                                                 .negative_ttl_ns = -1,
                                                 .writable = true,
                                                 .write_back = mounted.write_back,
+                                                .defer_renames = mounted.defer_renames,
                                                 .write_timeout_ns = 20 * ZC_NS_PER_S};
     REQUIRE(zc_vfs_source_add(machine.vfs, &config, &source, NULL) == 0);
     const struct zc_files_config files = {
@@ -317,7 +318,8 @@ void machine_prepare(const struct scenario *scenario)
     machine.job_state = PROCESS_EXITING;
     disk_clear();
     if (mounted.store == scenario->store && mounted.write_back == scenario->write_back &&
-        zc_list_empty(&machine.stage->files) && runs++ < RUNS_PER_MOUNT)
+        mounted.defer_renames == scenario->defer_renames && zc_list_empty(&machine.stage->files) &&
+        runs++ < RUNS_PER_MOUNT)
         return;
     daemon_stop();
     mounted = *scenario;

@@ -18,7 +18,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define SCENARIOS (STORE_KINDS * 2 * BASE_KINDS * SAVE_SIZES * 2)
+/* Each store without and with write-back, and then S3 with deferred renames. */
+#define MOUNTS (STORE_KINDS * 2 + 1)
+#define SCENARIOS (MOUNTS * BASE_KINDS * SAVE_SIZES * 2)
 #define MAX_EVENTS 14
 #define MAX_REPORTS 200
 
@@ -31,6 +33,8 @@ static const char *const rare_sequences[] = {
     "wesC", "eftC", "sfettC",
     /* A write fails on top of a dead writer's tail. */
     "aUfewct", "sfekoxce", "sfeCoxkw", "RToxcw",
+    /* The daemon ends after a rename, which may be deferred. */
+    "scrC", "srwZ", "srY", "scrHC",
     /* A file forks twice after a lost response. */
     "wLfwecwp", "wiaLPwfws", "wLfseiwk",
     /* An unconfirmed save follows a confirmed one that has a conflict. */
@@ -85,9 +89,11 @@ static bool run(const char *letters)
     s.temporary = take_digit(&number, 2);
     s.size = take_digit(&number, SAVE_SIZES);
     s.base = take_digit(&number, BASE_KINDS);
-    s.write_back = take_digit(&number, 2);
+    s.defer_renames = number == MOUNTS - 1;
+    s.write_back = take_digit(&number, 2) || s.defer_renames;
     s.store = take_digit(&number, STORE_KINDS);
-    trace("store %d, write-back %d, base %d, size %d", s.store, s.write_back, s.base, s.size);
+    trace("store %d, write-back %d, deferred renames %d, base %d, size %d", s.store, s.write_back,
+          s.defer_renames, s.base, s.size);
     failure[0] = '\0';
     running = letters;
     bool happened = job_run(&s, letters);

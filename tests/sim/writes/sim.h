@@ -29,7 +29,7 @@ enum save_size { SIZE_ONE_PUT, SIZE_PARTS, SIZE_BEYOND_CACHE, SAVE_SIZES };
 
 struct scenario {
     enum store_kind store;
-    bool write_back;
+    bool write_back, defer_renames;
     enum base_kind base;
     enum save_size size;
     bool temporary; /* the file starts under a temporary name */
