@@ -44,9 +44,8 @@ static void commit_submit(struct zc_staged *f, const struct todo *todo)
 /* Schedules a pass of order.c if a file is waiting, because an upload may have ended. */
 static void commit_notify_order(struct zc_stage *s)
 {
-    int64_t delay_ns = atomic_load(&s->order.delay_ns);
-    if (delay_ns)
-        zc_worker_post(&s->worker, &s->order.job, zc_now_ns() + delay_ns);
+    if (atomic_load(&s->order.waiting))
+        zc_worker_post(&s->worker, &s->order.job, atomic_load(&s->order.next_ns));
 }
 
 static void commit_done(struct zc_req *req, int err)

@@ -4,8 +4,8 @@
  * checkpoint, so its upload waits for the saves that were confirmed earlier in and below its
  * directory, as the rename itself would have done (barrier.c).
  *
- * That alone would upload the chunks of an array one by one. So files of one series, whose names
- * differ only in numbers, do not wait for each other.
+ * That alone would upload the chunks of an array one by one. So files of one series, which are in
+ * one directory and whose names differ only in numbers, do not wait for each other.
  *
  * A file's position is its time.dirty_ns, which a deferred rename sets, and which recovery records
  * and the handover state contain. Files wait only for earlier positions, so they cannot deadlock.
@@ -17,8 +17,7 @@
 #include <errno.h>
 #include <string.h>
 
-#define ORDER_DELAY_NS ZC_NS_PER_MS
-#define ORDER_DELAY_PER_FILE_NS 20000 /* limits the share of time that passes take */
+#define ORDER_REST 4 /* the pause after a pass, as a multiple of its duration */
 
 /* A snapshot of a file that waits, or that others may wait for. */
 struct order_file {
@@ -47,10 +46,12 @@ struct order_pass {
     struct order_directory *directories; /* a hash table with linear probing */
 };
 
-/* Hashes a name without its decimal and hexadecimal numbers. */
-static uint64_t order_series(const char *name)
+/* Hashes a path without the decimal and hexadecimal numbers in its last component. */
+static uint64_t order_series(const char *path)
 {
-    uint64_t hash = 0;
+    size_t parent_len = stage_parent_len(path);
+    const char *name = path + parent_len;
+    uint64_t hash = zc_hash64(0, path, parent_len);
     while (*name) {
         size_t len = strspn(name, "0123456789abcdefABCDEF");
         bool number = strcspn(name, "0123456789") < len;
@@ -135,7 +136,7 @@ static bool order_prepare(struct order_pass *pass)
 {
     size_t directories = 1;
     for (struct order_file *file = pass->files; file < pass->files + pass->count; file++) {
-        file->series = order_series(file->path + stage_parent_len(file->path));
+        file->series = order_series(file->path);
         if (zc_staged_is_temporary(file->path) || log_is_event_file(file->path))
             file->blocks = false;
         for (const char *at = file->path; at; at = strchr(at + 1, '/'))
@@ -207,23 +208,23 @@ static void order_decide(struct order_pass *pass, struct order_file *file)
         order_apply(file, failed);
 }
 
-void order_pass(struct zc_stage *s)
+static void order_pass(struct zc_stage *s)
 {
     struct order_pass pass = {0};
-    bool waiting = false;
+    int64_t begun_ns = zc_now_ns();
+    size_t waiting = 0;
     if (order_collect(&pass, s) && order_prepare(&pass)) {
-        atomic_store(&s->order.delay_ns,
-                     ORDER_DELAY_NS + (int64_t)pass.count * ORDER_DELAY_PER_FILE_NS);
+        int64_t now_ns = zc_now_ns();
+        atomic_store(&s->order.next_ns, now_ns + ORDER_REST * (now_ns - begun_ns));
         for (struct order_file *file = pass.files; file < pass.files + pass.count; file++) {
             if (file->waits)
                 order_decide(&pass, file);
             if (file->blocks)
                 order_block_ancestors(&pass, file);
-            waiting = waiting || file->waits;
+            waiting += file->waits;
         }
     }
-    if (!waiting) /* the periodic scan finds files that start to wait later */
-        atomic_store(&s->order.delay_ns, 0);
+    atomic_store(&s->order.waiting, waiting); /* the periodic scan finds later ones */
     for (size_t i = 0; i < pass.count; i++) {
         zc_staged_unref(pass.files[i].f);
         free(pass.files[i].path);

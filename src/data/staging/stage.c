@@ -77,7 +77,7 @@ static void stage_scan(struct zc_stage *s)
             commit_step(f);
     }
     if (ordered)
-        order_pass(s);
+        zc_worker_post(&s->worker, &s->order.job, atomic_load(&s->order.next_ns));
 }
 
 /* Runs the periodic scan, and reschedules itself while there are staged files. */

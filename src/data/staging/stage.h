@@ -171,7 +171,7 @@ struct zc_staged_status {
     bool discarded; /* the file will never be uploaded */
     /* The file has no writer, and has unsent bytes that are all sealed. */
     bool saved;
-    bool local;    /* the store has nothing of the file or at its path; see zc_staged_rename */
+    bool local;    /* zc_staged_rename is possible, as the store has nothing at the path */
     bool deferred; /* after such a rename, the upload still waits for earlier saves */
     bool fragment; /* the file is known to be incomplete */
     bool in_store; /* the store has a file at the path: the one to replace, or an earlier upload */

@@ -83,6 +83,8 @@ bool zc_staged_is_replacing(struct zc_staged *f)
 static bool staged_is_local(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
+    if (atomic_load(&f->stage->order.waiting) >= ORDER_MAX_WAITING)
+        return false;
     return !f->change.stored && !f->precondition.base.exists && !f->overwrite.previous &&
            f->precondition.base.outcome == OUTCOME_KNOWN && !(f->upload && f->upload->begun);
 }
@@ -379,7 +381,9 @@ bool zc_staged_request_attributes(struct zc_staged *f)
         f->set.mtime_set = true; /* chmod must not change the stored mtime */
         f->set.mtime_ns = f->time.mtime_ns;
     }
-    bool scheduled = file_is_confirmed(f) && f->seal.change == f->change.last && f->commit.due_ns;
+    /* Deferred renames are meant for many small files, so their attributes get no extra sync. */
+    bool scheduled = f->source->defer_renames && f->order == ORDER_NONE && file_is_confirmed(f) &&
+                     f->seal.change == f->change.last && f->commit.due_ns;
     /* An empty file that is open elsewhere is usually about to be written. */
     bool commits =
         (f->writers == 1 && f->working.phase != PHASE_ABANDONED) || (uploads && f->size > 0);

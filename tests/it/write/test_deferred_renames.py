@@ -6,6 +6,7 @@ import errno
 import os
 import random
 import subprocess
+import tempfile
 import threading
 from pathlib import Path
 
@@ -43,7 +44,7 @@ def test_the_option_needs_write_back(zc, work):
 ORDERS = [("__0_0.distcp", ".metadata", True), ("step7/deep/shard", "latest", True), ("7.pt", "7.done", True),
           ("part-0.json", "index.json", True), ("shard1.pt", "meta1.pt", True), ("c/0", "zarr.json", True),
           ("data", "deed", True), ("c/9", "c/10", False), ("0.1.2", "0.1.3", False), ("3fa9.jpg", "b07c.jpg", False),
-          ("shard", "other/done", False), ("run10/shard", "run1/done", False)]
+          ("rank0/index.json", "index.json", True), ("shard", "other/done", False), ("run10/shard", "run1/done", False)]
 
 
 @pytest.mark.parametrize("event", ["nothing", "crash", "upgrade", "rewrite"])
@@ -137,6 +138,30 @@ def test_another_machines_newer_file_stays(bucket):
     bucket.put("result", b"theirs")
     bucket.rejections.clear()
     assert drop_fragments(m) == ["result"] and bucket.contents() == {"result": b"theirs"}
+
+
+@pytest.mark.full
+def test_renames_wait_once_too_many_files_do(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["shard"] = BUSY
+    save_in_place(m.join("shard"), b"shard")
+    for number in range(1024):
+        save_by_rename(m.join(str(number)), b"")
+
+    def rename_reaches_the_store():
+        with tempfile.NamedTemporaryFile(dir=m.join("other"), suffix=".tmp", delete=False) as file:
+            key = "other/" + Path(file.name).stem
+        bucket.rejections[key] = DENIED
+        try:
+            os.rename(file.name, m.join(key))
+        except PermissionError:
+            return True
+        os.unlink(m.join(key))
+        return False
+
+    os.mkdir(m.join("other"))
+    wait_for(rename_reaches_the_store)
+    m.kill()
 
 
 def save_checkpoints(directory, renamed, progress):

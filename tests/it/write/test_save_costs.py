@@ -77,3 +77,13 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, options):
     assert sorted(bucket.keys_of("PutObject", *COPIES)) == sorted(expected)
     assert bucket.contents() == expected
     assert {float(bucket.metadata(key)["mtime"]) for key in expected} == {THEN}
+
+
+def test_a_time_that_follows_the_close_survives_a_crash(bucket):
+    m = bucket.mount("--write-back")
+    save_in_place(m.join("x.tmp"), b"x")
+    wait_for(lambda: not m.status()["stage"]["writing"])
+    os.utime(m.join("x.tmp"), (THEN, THEN))
+    m.kill()
+    assert bucket.mount(point=m.path, cache=m.cache).umount().returncode == 0
+    assert float(bucket.metadata("x.tmp")["mtime"]) == THEN
