@@ -23,7 +23,7 @@ RESPONSES = FOREIGN | {
     "cut_json_200": Foreign(200, "", JSON, b'{"boolean":'),
     "empty_201": Foreign(201, ""),
 }
-QUICK = {"empty_200", "html_404"}
+QUICK = {"empty_200"}
 OLD = make_bytes(len(PAGE), "old")  # so that the length does not give a page away
 LARGE = make_bytes(MIB + 1, "large")
 
@@ -175,6 +175,10 @@ def intercept_each_request(zc, cluster, proxy, operations, response):
 @pytest.mark.parametrize("name", [pytest.param(n, marks=[] if n in QUICK else pytest.mark.full) for n in RESPONSES])
 def test_every_request_of_every_operation(zc, hdfs_cluster, proxy, name):
     intercept_each_request(zc, hdfs_cluster, proxy, OPERATIONS, RESPONSES[name])
+
+
+def test_a_404_is_not_absence(zc, hdfs_cluster, proxy):
+    intercept_each_request(zc, hdfs_cluster, proxy, [Scene.stat, Scene.read, Scene.unlink], RESPONSES["html_404"])
 
 
 def test_a_page_is_not_file_data(zc, hdfs_cluster, proxy):
