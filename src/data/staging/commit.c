@@ -9,6 +9,8 @@
  */
 #include "data/staging/commit.h"
 
+#include "base/log.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -48,6 +50,27 @@ static void commit_notify_order(struct zc_stage *s)
         zc_worker_post(&s->worker, &s->order.job, atomic_load(&s->order.next_ns));
 }
 
+/* Rounds an upload's part size up to the store's unit, before its first part is sent. In a full
+ * cache, every writer needs space for two parts, which matters more than their alignment. A third
+ * part is the margin. */
+static void commit_align_parts(struct zc_staged *f, struct stage_upload *up, uint64_t unit)
+{
+    struct zc_stage_stats stats;
+    zc_stage_get_stats(f->stage, &stats);
+    uint64_t writers = stats.writing ? stats.writing : 1;
+    uint64_t max_size = zc_cache_usable_bytes(f->stage->cfg.cache) / writers / 3;
+    pthread_mutex_lock(&f->lock);
+    bool misaligned = up == f->upload && up->part_size % unit != 0 && !f->spans.nonresident;
+    uint64_t size = (up->part_size / unit + 1) * unit;
+    if (misaligned && size <= max_size)
+        up->part_size = up->part_most = size;
+    else if (misaligned)
+        zc_warn("%s/%s gets short blocks, because the cache cannot hold three parts of %.0f MiB "
+                "for each file being written; raise --cache-size",
+                f->source->be->url, up->path, (double)size / ZC_MIB);
+    pthread_mutex_unlock(&f->lock);
+}
+
 static void commit_done(struct zc_req *req, int err)
 {
     struct stage_request *r = zc_container_of(req, struct stage_request, req);
@@ -55,6 +78,8 @@ static void commit_done(struct zc_req *req, int err)
     struct zc_stage *s = f->stage;
     struct zc_stage_source *src = f->source;
     struct todo todo = {.done = commit_done, .end = &todo.first};
+    if (req->op == ZC_OP_BEGIN && err == 0 && req->result.part_unit)
+        commit_align_parts(f, r->up, req->result.part_unit);
     pthread_mutex_lock(&f->lock);
     zc_list_del(&r->link);
     if (req->op == ZC_OP_STAT)

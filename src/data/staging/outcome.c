@@ -170,29 +170,11 @@ static void outcome_part(struct zc_staged *f, struct stage_request *r, int err)
     upload_abandon(f);
 }
 
-/* Rounds the part size up to the store's unit, before the first part is sent. A file that exceeds
- * the cache needs space for two parts, which matters more than their alignment. */
-static void outcome_align_parts(struct zc_staged *f, uint64_t unit)
-{
-    struct stage_upload *up = f->upload;
-    if (!unit || up->part_size % unit == 0 || f->spans.nonresident)
-        return;
-    uint64_t size = (up->part_size / unit + 1) * unit;
-    if (size < zc_cache_usable_bytes(f->stage->cfg.cache) / 2)
-        up->part_size = up->part_most = size;
-    else
-        zc_warn("%s/%s gets short blocks, because the cache cannot hold two parts of %.0f MiB; "
-                "raise --cache-size",
-                f->source->be->url, up->path, (double)size / ZC_MIB);
-}
-
 static void outcome_begin(struct zc_staged *f, struct stage_request *r, int err)
 {
     struct stage_upload *up = r->up;
     if (err == 0)
         up->id = strdup(r->req.result.text);
-    if (err == 0 && up == f->upload)
-        outcome_align_parts(f, r->req.result.part_unit);
     if (up->id || up != f->upload)
         return;
     if (err == -ENOTSUP) { /* no part was uploaded yet, so a single PUT can still send the file */

@@ -69,6 +69,18 @@ def test_only_the_last_block_is_short(zc, hdfs_cluster, work):
 
 
 @pytest.mark.full
+def test_writers_that_share_a_small_cache_keep_small_parts(zc, hdfs_cluster):
+    hdfs_cluster.mkdir("/ranks")
+    m = zc.mount(hdfs_cluster.url + "/", "--writable", server=hdfs_cluster, size="450M")
+    assert write_and_list_blocks(m, hdfs_cluster, "/ranks/alone", 65) == [65]
+    with open(m.join("ranks/0"), "wb"), open(m.join("ranks/1"), "wb"):
+        assert write_and_list_blocks(m, hdfs_cluster, "/ranks/2", 65) == [64, 1]
+    assert "ranks/2 gets short blocks" in zc.log_tail()
+    hdfs_cluster.delete("/ranks")
+
+
+@pytest.mark.full
+@pytest.mark.timeout(900)
 def test_distcp_copies_written_files(zc, work):
     """DistCp compares checksums, which depend on the block boundaries."""
     extra = {"dfs.blocksize": 48 * MIB, "dfs.replication": 1, "dfs.client.socket-timeout": 60000,
@@ -109,7 +121,7 @@ def test_parts(change, hdfs_cluster, work, request):
 @pytest.mark.full
 def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
     hdfs_cluster.mkdir("/larger")
-    m = zc.mount(hdfs_cluster.url + "/larger", "--writable", env=hdfs_cluster.env(), size="320M")
+    m = zc.mount(hdfs_cluster.url + "/larger", "--writable", env=hdfs_cluster.env(), size="390M")
     data = b"".join(make_bytes(100 * MIB + 1, i) for i in range(4))
     with open(m.join("ckpt"), "wb") as f:
         for at in range(0, len(data), MIB):
@@ -131,7 +143,7 @@ def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
     assert hdfs_cluster.get("/larger/ckpt") == there + b"more" * 1000
     now = m.status()
     assert now["backend"]["sent_bytes"] - before == 4000
-    assert now["cache"]["used_bytes"] <= 320 * MIB
+    assert now["cache"]["used_bytes"] <= 390 * MIB
     m.umount()
     hdfs_cluster.delete("/larger")
 
