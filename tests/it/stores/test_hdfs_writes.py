@@ -3,6 +3,7 @@
 
 import errno
 import os
+import shutil
 import subprocess
 import time
 from collections.abc import Callable
@@ -92,14 +93,12 @@ def test_distcp_copies_written_files(zc, work):
             c.must("PUT", top + "/coded", "SETECPOLICY", ecpolicy="XOR-2-1-1024k")
         m = zc.mount(c.url + "/", "--writable", server=c)
         assert write_and_list_blocks(m, c, "/from/plain", 100) == [48, 48, 4]
+        assert write_and_list_blocks(m, c, "/from/coded/f", 100) == [96, 4]
         m.umount()
-        m = zc.mount(c.url + "/", "--writable", *block_size_options(work, "24m"), server=c)
-        assert write_and_list_blocks(m, c, "/from/coded/f", 100) == [48, 48, 4]
-        m.umount()
-        root = f"hdfs://{c.host}:{c.rpc}"
-        for source, target in ("/from/plain", "/to/from"), ("/from/coded/f", "/to/from/coded"):
-            subprocess.run([*s3a.distcp(work + "/conf"), root + source, root + target], check=True, timeout=600)
-            assert c.stat("/to" + source)["length"] == 100 * MIB
+        root, distcp = f"hdfs://{c.host}:{c.rpc}", s3a.distcp(work + "/conf")
+        shutil.copy(c.conf + "/hdfs-site.xml", work + "/conf")  # its copies get the configured block size
+        subprocess.run([*distcp, root + "/from", root + "/to"], check=True, timeout=600)
+        assert c.stat("/to/from/plain")["length"] == c.stat("/to/from/coded/f")["length"] == 100 * MIB
 
 
 def test_parts(change, hdfs_cluster, work, request):
