@@ -6,7 +6,7 @@
 
 static int at_bad(const char *at, const char *why, struct zc_error *err)
 {
-    return zc_error_set(err, -EINVAL, "'/%.200s' is no path to show a source at: %s", at, why);
+    return zc_error_set(err, -EINVAL, "'/%.200s' is not a valid path for a source: %s", at, why);
 }
 
 int zc_at_check(const char *at, struct zc_error *err)

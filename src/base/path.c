@@ -41,8 +41,9 @@ int zc_path_unresolved(const char *path, char **out, struct zc_error *err)
 {
     zc_autofree char *cwd = *path == '/' ? strdup("") : getcwd(NULL, 0);
     if (!cwd)
-        return zc_error_set(err, -errno, "'%.300s' is a path from a folder that is gone: %s", path,
-                            strerror(errno));
+        return zc_error_set(err, -errno,
+                            "'%.300s' is relative to a working directory that was removed: %s",
+                            path, strerror(errno));
     if (asprintf(out, "%s%s%s", cwd, *path == '/' ? "" : "/", path) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
     return 0;

@@ -235,7 +235,7 @@ int zc_cmd_cache(struct zc_cli *c)
     while (verb < CACHE_VERBS && strcmp(zc_cli_verb(c->args.pos[0]), verbs[verb]) != 0)
         verb++;
     if (verb == CACHE_VERBS)
-        return zc_cli_usage(c, "cache has no '%.100s': there are list, remove and prune",
+        return zc_cli_usage(c, "cache has no subcommand '%.100s': use list, remove or prune",
                             c->args.pos[0]);
     const char *wrong = cache_usage_error(c, verb, by_age || by_size);
     if (wrong)

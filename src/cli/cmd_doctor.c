@@ -138,8 +138,8 @@ static int doctor_mounted(const char *word, struct zc_error *err)
     if (strstr(word, "://") || zc_mnts_read(&mnts, NULL) < 0 || !zc_target_mount(&mnts, word, NULL))
         return 0;
     return zc_error_set(err, -EINVAL,
-                        "'%.300s' is a mount: 'zcache status %.300s' tells how it is; doctor takes "
-                        "the SOURCE and options that 'zcache mount' was given",
+                        "'%.300s' is a mount: 'zcache status %.300s' shows its state; doctor takes "
+                        "the SOURCE and options of 'zcache mount'",
                         word, word);
 }
 

@@ -34,7 +34,7 @@ static int mount_understand(struct mount_job *j, char *const *words, size_t n, s
     if (r == 0 && j->plan.n == 0 && !j->plan.file)
         r = zc_error_set(err, -EINVAL, MOUNT_TAKES);
     if (r == 0 && j->plan.args.ro && zc_plan_read_only(&j->plan))
-        fputs("zcache: note: mounted read-only, as 'ro' stands beside 'writable'\n", stderr);
+        fputs("zcache: note: mounted read-only, because 'ro' overrides 'writable'\n", stderr);
     if (r == 0)
         r = zc_plan_finish(&j->plan, geteuid(), err);
     if (r < 0)
@@ -45,8 +45,8 @@ static int mount_understand(struct mount_job *j, char *const *words, size_t n, s
 static void mount_note_rw(const struct mount_job *j)
 {
     if (j->plan.args.rw && !mount_writes(j))
-        fputs("zcache: note: mounted read-only, as 'rw' is also what mount(8) says by itself; the "
-              "option 'writable' lets programs write\n",
+        fputs("zcache: note: mounted read-only, because mount(8) passes 'rw' by default; the "
+              "option 'writable' allows writes\n",
               stderr);
 }
 
@@ -111,10 +111,10 @@ static int mount_helper_understand(struct mount_job *j, char *source, struct zc_
 {
     bool none = strcmp(source, "none") == 0 || strcmp(source, "zcache") == 0;
     if (j->plan.o.config && !none) {
-        zc_error_set(err, -EINVAL,
-                     "'%.200s' and -o config name sources both: write 'zcache' in place of "
-                     "the first",
-                     source);
+        zc_error_set(
+            err, -EINVAL,
+            "'%.200s' and -o config both name sources: write 'zcache' in place of the first",
+            source);
         zc_cli_explain(&j->plan, err);
         return -EINVAL;
     }

@@ -14,7 +14,7 @@
 /* One for remove, and one for list; add has zc_source_table. */
 static const struct zc_opt source_rows[] = {
     {"force", 0, ZC_OPT_FLAG, ZC_CLI(force), NULL,
-     "remove: although files of it are open; what is not cached of them fails with ESTALE."},
+     "remove: proceed even if files are open; their uncached reads fail with ESTALE."},
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
 };
 const struct zc_opt_table zc_source_cmd_table = {source_rows, ZC_ARRAY_SIZE(source_rows)};
@@ -137,7 +137,7 @@ int zc_cmd_source(struct zc_cli *c)
     if (!removes && strcmp(word, "list") != 0)
         return c->args.help
                    ? 0
-                   : zc_cli_usage(c, "source has no '%.100s': there are add, remove and list",
+                   : zc_cli_usage(c, "source has no subcommand '%.100s': use add, remove or list",
                                   word);
     if (zc_opt_parse(removes ? remove_table : list_table, false, c->argc, c->argv, c, &c->args,
                      &c->err) < 0)

@@ -92,17 +92,16 @@ static int staged_save(const char *mount, const char *id, const char *to, struct
             continue;
         if (zc_json_count(file, "away"))
             return zc_error_set(err, -ENODATA,
-                                "%s is incomplete: the rest of the file is in the store only; "
-                                "'zcache staged retry %s %s' sends what has changed",
+                                "%s is incomplete: the rest of the file is only in the store; "
+                                "'zcache staged retry %s %s' uploads the changes",
                                 from, mount, id);
         int r = staged_copy(from, to);
         return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r))
                      : 0;
     }
-    return zc_error_set(
-        err, -ENOENT,
-        "no unsent file has the id '%s'; 'zcache staged list %s' names those that there are", id,
-        mount);
+    return zc_error_set(err, -ENOENT,
+                        "no staged file has the id '%s'; 'zcache staged list %s' shows the IDs", id,
+                        mount);
 }
 
 int zc_cmd_staged(struct zc_cli *c)

@@ -24,8 +24,7 @@
 static const struct zc_opt status_rows[] = {
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL,
      "Print one JSON object (without MOUNTPOINT: a list of them)."},
-    {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL,
-     "Ask all nodes of the cluster that the mount belongs to."},
+    {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL, "Query all nodes of the mount's cluster."},
     {"cached", 0, ZC_OPT_FLAG, ZC_CLI(cached), NULL,
      "Show how much of each PATH is cached, which lists all directories below it. This is the "
      "default for several PATHs."},
@@ -57,8 +56,8 @@ static void status_cache_rows(const json_t *v)
 static void status_stage_row(const json_t *v)
 {
     if (zc_json_count(v, "stage.unsent"))
-        printf(ROW "%s files, %s, on the local disk alone, the oldest for %s; see 'zcache staged "
-                   "list %s'\n",
+        printf(ROW
+               "%s files, %s, not uploaded yet, the oldest for %s; see 'zcache staged list %s'\n",
                "unsent", COUNT(v, "stage.unsent"), SIZE(v, "stage.unsent_bytes"),
                TIME(v, "stage.oldest_unsent_s"), zc_json_text(v, "mountpoint"));
     if (zc_json_count(v, "stage.quarantined"))
@@ -71,8 +70,8 @@ static void status_stage_row(const json_t *v)
 static void status_gate_row(const json_t *v)
 {
     if (json_object_get(v, "gate"))
-        printf(ROW "%s requests; %s sent from the cache, %s while it came from elsewhere\n",
-               "gateways", COUNT(v, "gate.requests"), SIZE(v, "gate.cached_bytes"),
+        printf(ROW "%s requests; %s sent from the cache, %s while downloading\n", "gateways",
+               COUNT(v, "gate.requests"), SIZE(v, "gate.cached_bytes"),
                SIZE(v, "gate.fetched_bytes"));
 }
 
@@ -170,7 +169,7 @@ static void status_daemon_rows(const json_t *v)
     if (zc_is_server_name(zc_json_text(v, "mountpoint")))
         return;
     if (zc_json_flag(v, "keeper"))
-        printf(ROW "holds the mount when the daemon ends\n", "keeper");
+        printf(ROW "holds the mount when the daemon exits\n", "keeper");
     const char *recovery = zc_json_text(v, "crash_recovery");
     if (*recovery && strcmp(recovery, "on") != 0)
         printf(ROW "recovery from a daemon crash is %s\n", "keeper", recovery);
@@ -207,7 +206,7 @@ static void status_print(const json_t *v)
     status_gate_row(v);
     const json_t *cluster = json_object_get(v, "cluster");
     if (cluster && zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
-        printf(ROW "this node, %s, alone: no other one is in sight\n", "cluster",
+        printf(ROW "this node, %s, alone: no other node is reachable\n", "cluster",
                zc_json_text(cluster, "node"));
     else if (cluster)
         printf(ROW "%d nodes; this one, %s, owns %.1f%%\n", "cluster",
@@ -220,10 +219,10 @@ static void status_print(const json_t *v)
     status_requests("from source", v);
     printf("\n");
     if (zc_json_count(v, "vfs.prefetched"))
-        printf(ROW "%s files, after others of their folders\n", "prefetched",
+        printf(ROW "%s files, after reads in their directories\n", "prefetched",
                COUNT(v, "vfs.prefetched"));
-    printf(ROW "%s folders and %s names in memory, %s listings\n", "metadata", COUNT(v, "vfs.dirs"),
-           COUNT(v, "vfs.entries"), COUNT(v, "vfs.listings"));
+    printf(ROW "%s directories and %s names in memory, %s listings\n", "metadata",
+           COUNT(v, "vfs.dirs"), COUNT(v, "vfs.entries"), COUNT(v, "vfs.listings"));
     printf(ROW "%s, at most %s\n", "memory", SIZE(v, "memory.rss_bytes"),
            SIZE(v, "memory.peak_rss_bytes"));
     printf(ROW "%.2f s user, %.2f s system\n", "cpu", zc_json_real(v, "cpu.user_s"),

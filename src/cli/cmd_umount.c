@@ -45,14 +45,14 @@ static const struct zc_opt umount_rows[] = {
     {"all", 'a', ZC_OPT_FLAG, ZC_CLI(all), NULL,
      "Unmount all mounts of this user (as root, of all users), and stop this user's servers."},
     {"force", 'f', ZC_OPT_FLAG, ZC_CLI(force), NULL,
-     "Unmount although it is in use: those who read from it get errors."},
+     "Unmount even if the mount is in use; its readers get errors."},
     {"lazy", 'l', ZC_OPT_FLAG, ZC_CLI(lazy), NULL,
-     "Take the mount out of sight now, and end it when nobody uses it any more. Does not wait."},
+     "Detach the mount immediately, and stop the daemon after its last use. Does not wait."},
     {"drain", 0, ZC_OPT_FLAG, ZC_CLI(drain), NULL,
      "First let the other nodes of the cluster fetch the files that this node owns."},
     {"timeout", 0, ZC_OPT_DURATION, ZC_CLI(timeout), "TIME",
-     "How long to wait for the daemon to end, and to remove its cache; with --drain, for the other "
-     "nodes. Default: 60s, 3s for a cache that is being removed, and 1h for other nodes.",
+     "How long to wait for the daemon to exit and remove its cache, or with --drain for the other "
+     "nodes. Default: 60s; 3s for the removal of the cache; 1h for other nodes.",
      0, 86400 * (uint64_t)ZC_NS_PER_S},
 };
 const struct zc_opt_table zc_umount_table = {umount_rows, ZC_ARRAY_SIZE(umount_rows)};
@@ -70,7 +70,7 @@ static bool umount_report_holders(const char *point, pid_t daemon)
     size_t n = zc_holders(point, daemon, UMOUNT_HOLDERS, &b);
     if (n == 0)
         return false;
-    zc_cli_fail(0, "'%s' is in use by %zu process%s; --force unmounts it all the same", point, n,
+    zc_cli_fail(0, "'%s' is in use by %zu process%s; --force unmounts it anyway", point, n,
                 n == 1 ? "" : "es");
     fputs(b.p, stderr);
     if (n > UMOUNT_HOLDERS)
@@ -115,9 +115,8 @@ static bool umount_unsent(const char *sock, int64_t now, int64_t *told)
     }
     if (n && now - *told >= UMOUNT_TELL_NS) {
         *told = now;
-        fprintf(stderr,
-                "zcache: waiting until the store has what was written: %zu file%s, %s left\n", n,
-                n == 1 ? "" : "s", zc_format_size(bytes - ZC_MIN(sent, bytes), left, sizeof(left)));
+        fprintf(stderr, "zcache: waiting for uploads: %zu file%s, %s left\n", n, n == 1 ? "" : "s",
+                zc_format_size(bytes - ZC_MIN(sent, bytes), left, sizeof(left)));
     }
     return n > 0;
 }
@@ -197,12 +196,13 @@ static int umount_drain(const char *point, pid_t pid, int pidfd, const struct zc
         return ZC_EXIT_FAIL;
     if (pidfd < 0 || umount_signal(pidfd, seconds) < 0)
         return zc_cli_fail(ZC_EXIT_FAIL,
-                           "the daemon of '%s' cannot be told to hand over (%s): unmount without "
+                           "cannot signal the daemon of '%s' to drain (%s): unmount without "
                            "--drain, or where the daemon runs",
                            point,
-                           pidfd < 0 ? "its process is not seen from here" : strerror(errno));
+                           pidfd < 0 ? "its process is not visible in this PID namespace"
+                                     : strerror(errno));
     if (!zc_pidfd_wait(pidfd, UMOUNT_SILENCE_NS))
-        fprintf(stderr, "zcache: '%s': the other nodes fetch what this one owns\n", point);
+        fprintf(stderr, "zcache: '%s': draining this node's data to the other nodes\n", point);
     return ZC_EXIT_OK;
 }
 
@@ -225,8 +225,7 @@ static void umount_kill(const char *point, pid_t pid, int pidfd)
         return;
     fprintf(stderr,
             "zcache: '%s': the daemon (process %d) did not answer and was killed; the next mount "
-            "with this "
-            "cache sends what the store does not have yet\n",
+            "with this cache resumes its uploads\n",
             point, (int)pid);
 }
 
@@ -254,9 +253,9 @@ static int umount_ended(const struct umount_job *j)
     if (n == 0)
         return ZC_EXIT_OK;
     return zc_cli_fail(ZC_EXIT_FAIL,
-                       "'%s' is unmounted, but the store does not have %zu file%s that programs "
-                       "wrote; 'zcache cache list --cache-dir %.*s' names what stays on the local "
-                       "disk, and the next mount of the source can send it",
+                       "'%s' is unmounted, but the store does not have %zu file%s that "
+                       "applications wrote; 'zcache cache list --cache-dir %.*s' shows the staged "
+                       "files, which the next mount of the source can upload",
                        j->point, n, n == 1 ? "" : "s", (int)(strrchr(cache, '/') - cache), cache);
 }
 
@@ -340,11 +339,10 @@ static int umount_hidden(const struct umount_job *j)
     zc_autobuf struct zc_buf holders = {0};
     if (zc_holders_mounted(j->major, j->minor, 1, &holders) > 0)
         return ZC_EXIT_OK;
-    return zc_cli_fail(
-        ZC_EXIT_FAIL,
-        "'%s' is unmounted, but its daemon is not seen from here, and may still send "
-        "what programs wrote: unmount in the container where it runs",
-        j->point);
+    return zc_cli_fail(ZC_EXIT_FAIL,
+                       "'%s' is unmounted, but its daemon is not visible in this PID namespace, "
+                       "and may still be uploading: unmount in the container where it runs",
+                       j->point);
 }
 
 /* Is the mount still where the daemon has made it? Then it was only bound to the other place, and its
@@ -445,8 +443,8 @@ static int umount_busy(const struct umount_job *j, const struct zc_cli *c)
                            "'%s' is in use by its daemon (process %d); try again, or use --force",
                            j->point, (int)j->pid);
     return zc_cli_fail(ZC_EXIT_FAIL,
-                       "'%s' is in use by a process that cannot be seen from here, or has a mount "
-                       "in it; --force unmounts it all the same",
+                       "'%s' is in use by a process that is not visible here, or contains another "
+                       "mount; --force unmounts it anyway",
                        j->point);
 }
 
@@ -486,11 +484,11 @@ static int umount_end(const struct umount_job *j, const struct zc_cli *c)
     if (j->pid > 0)
         snprintf(who, sizeof(who), " (process %d)", (int)j->pid);
     if (end == UMOUNT_LATE)
-        return zc_cli_fail(ZC_EXIT_FAIL, "'%s' is unmounted, but its daemon%s has not ended yet",
+        return zc_cli_fail(ZC_EXIT_FAIL, "'%s' is unmounted, but its daemon%s has not exited yet",
                            j->point, who);
     zc_cli_fail(0,
-                "'%s' is unmounted, but its daemon%s goes on, for the same mount in containers or "
-                "in other places:",
+                "'%s' is unmounted, but its daemon%s still serves the same mount in containers or "
+                "at other paths:",
                 j->point, who);
     fputs(holders.p, stderr);
     return ZC_EXIT_FAIL;
@@ -569,10 +567,10 @@ int zc_cmd_umount(struct zc_cli *c)
         return zc_cli_usage(c, "--all takes no MOUNTPOINT");
     if (c->drain && c->lazy)
         return zc_cli_usage(
-            c, "--drain waits for the other nodes, --lazy for nobody: give one of them");
+            c, "--drain waits for the other nodes, and --lazy does not wait: give one of them");
     if (c->force && c->lazy)
         return zc_cli_usage(
-            c, "--force ends the daemon, --lazy leaves it to its readers: give one of them");
+            c, "--force stops the daemon, and --lazy keeps it for its readers: give one of them");
     return c->all ? umount_all(c) : umount_run(c->args.pos, c->args.n_pos, c);
 }
 

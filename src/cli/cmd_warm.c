@@ -23,14 +23,13 @@
 
 static const struct zc_opt warm_rows[] = {
     {"parallel", 'p', ZC_OPT_UINT, ZC_CLI(parallel), "N",
-     "Files fetched at the same time. Default: the mount's limit, which follows the machine.", 1,
-     ZC_CTL_PARALLEL_MAX},
+     "Concurrent downloads. Default: the mount's --prefetch-files.", 1, ZC_CTL_PARALLEL_MAX},
     {"files-from", 'f', ZC_OPT_PATH, ZC_CLI(list), "LIST",
-     "Read paths from this file, one a line; - is the standard input."},
+     "Read paths from this file, one per line; - is the standard input."},
     {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL,
-     "On all nodes of the cluster: each fetches what it owns."},
+     "Run on all nodes of the cluster; each downloads the data that it owns."},
     {"follow", 0, ZC_OPT_FLAG, ZC_CLI(follow), NULL,
-     "The LIST is in the order in which a reader opens the files: stay ahead of it."},
+     "Prefetch just ahead of a reader that opens the files in the order of LIST."},
 };
 const struct zc_opt_table zc_warm_table = {warm_rows, ZC_ARRAY_SIZE(warm_rows)};
 
@@ -190,7 +189,7 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
         if (calls[i].result < 0)
             *err = calls[i].err;
         else if (!w->jobs[i].now.finished)
-            zc_error_set(err, -ECONNRESET, "the daemon ended before it had finished");
+            zc_error_set(err, -ECONNRESET, "the daemon exited before it had finished");
     }
     return any;
 }
@@ -213,8 +212,8 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j)
                     zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped);
     if (s->evicted)
         zc_cli_fail(0,
-                    "%s: %s files left the cache again before the end: it is too small "
-                    "for all (--cache-size, --free-space-ratio)",
+                    "%s: %s files were evicted before the end, because the cache is too small "
+                    "(--cache-size, --free-space-ratio)",
                     g->mnt->point, zc_format_count(s->evicted, n, sizeof(n)));
     return s->error[0] || s->evicted || s->failed ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }

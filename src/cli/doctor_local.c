@@ -60,9 +60,8 @@ static void local_fuse(struct zc_doctor *d)
         zc_doc_step(d, "/dev/fuse", ZC_DOC_OK, -1, NULL, "can be opened");
     else if (errno == ENOENT || errno == ENODEV || errno == ENXIO)
         zc_doc_step(d, "/dev/fuse", ZC_DOC_FAILED, -1,
-                    "modprobe fuse; in a container, hand the device in: --device /dev/fuse "
-                    "--cap-add SYS_ADMIN",
-                    "is not there: %s", strerror(errno));
+                    "modprobe fuse; start a container with --device /dev/fuse --cap-add SYS_ADMIN",
+                    "is missing: %s", strerror(errno));
     else if (errno == EACCES && stat("/dev/fuse", &st) == 0 && (st.st_mode & S_IWGRP))
         zc_doc_step(d, "/dev/fuse", ZC_DOC_FAILED, -1,
                     "join the group that owns it, which ls -l /dev/fuse shows",
@@ -141,11 +140,11 @@ static void local_fast(struct zc_doctor *d, unsigned kernel)
     else if (geteuid() != 0)
         zc_doc_step(d, "passthrough", ZC_DOC_WARNING, -1,
                     "mount as root: then cached files are read without the daemon",
-                    "the kernel has it, for root only");
+                    "supported, but only for root");
     else if (zc_in_user_namespace())
         zc_doc_step(d, "passthrough", ZC_DOC_WARNING, -1,
                     "mount as the host's root: then cached files are read without the daemon",
-                    "the kernel has it, but not for the root of a user namespace");
+                    "supported, but not for the root of a user namespace");
     else
         zc_doc_step(d, "passthrough", ZC_DOC_OK, -1, NULL, "the kernel has it");
 }
@@ -177,15 +176,17 @@ static void local_view(struct zc_doctor *d, unsigned kernel)
                     "none is required: the daemon serves the cached files instead", "%s", obstacle);
     else if (geteuid() != 0 && kernel < 6007)
         zc_doc_step(d, "kernel view", missing, -1,
-                    "with Linux 6.7 or newer the kernel serves such a mount's cached files alone",
-                    "this kernel has none for --snapshot and --kernel-view on");
+                    "with Linux 6.7 or newer, the kernel opens such a mount's cached files without "
+                    "the daemon",
+                    "this kernel does not support it for --snapshot and --kernel-view on");
     else if (geteuid() != 0)
-        zc_doc_step(d, "kernel view", missing, -1,
-                    "mount as root: then the kernel serves such a mount's cached files alone",
-                    "--snapshot and --kernel-view on have it for root only");
+        zc_doc_step(
+            d, "kernel view", missing, -1,
+            "mount as root: then the kernel opens such a mount's cached files without the daemon",
+            "supported for --snapshot and --kernel-view on, but only for root");
     else
         zc_doc_step(d, "kernel view", ZC_DOC_OK, -1, NULL,
-                    "the kernel has it, for --snapshot and --kernel-view on");
+                    "supported for --snapshot and --kernel-view on");
 }
 
 static void local_writers(struct zc_doctor *d)
@@ -252,31 +253,31 @@ static void local_cache(struct zc_doctor *d)
     }
     zc_autofree char *dir = strdup(want);
     if (!dir || (r = zc_path_nearest(dir)) < 0 || stat(dir, &st) < 0 || !S_ISDIR(st.st_mode)) {
-        zc_doc_step(d, "cache", ZC_DOC_FAILED, -1, "pass --cache-dir with a folder", "%s: %s", want,
-                    strerror(r < 0 ? -r : ENOTDIR));
+        zc_doc_step(d, "cache", ZC_DOC_FAILED, -1, "pass --cache-dir with a directory", "%s: %s",
+                    want, strerror(r < 0 ? -r : ENOTDIR));
         return;
     }
     if (access(dir, W_OK) < 0) {
-        zc_doc_step(d, "cache", ZC_DOC_FAILED, -1,
-                    "pass --cache-dir with a folder that you may write", "%s cannot be written: %s",
-                    dir, strerror(errno));
+        zc_doc_step(d, "cache", ZC_DOC_FAILED, -1, "pass --cache-dir with a writable directory",
+                    "%s cannot be written: %s", dir, strerror(errno));
         return;
     }
     if (zc_fs_at(dir, &fs) < 0)
-        fs = (struct zc_fs){.name = "a file system that cannot be looked at"};
+        fs = (struct zc_fs){.name = "an unknown file system"};
     if (fs.kind == ZC_FS_MEMORY && !d->o->allow_tmpfs)
         zc_doc_step(d, "cache", ZC_DOC_FAILED, -1,
-                    "pass --cache-dir with a folder on a disk, or --allow-tmpfs",
+                    "pass --cache-dir with a directory on a disk, or --allow-tmpfs",
                     "%s lies in memory (%s)", want, fs.name);
     else if (fs.kind == ZC_FS_SHARED)
         zc_doc_step(d, "cache", ZC_DOC_WARNING, -1,
-                    "pass --cache-dir with a folder on a local disk",
+                    "pass --cache-dir with a directory on a local disk",
                     "%s is on a network file system (%s): cached files are read over the network",
                     want, fs.name);
     else if (fs.kind == ZC_FS_OVERLAY)
-        zc_doc_step(
-            d, "cache", ZC_DOC_WARNING, -1, "pass --cache-dir with a folder on a local disk",
-            "%s is on %s: it goes with its container, and is slower than a disk", want, fs.name);
+        zc_doc_step(d, "cache", ZC_DOC_WARNING, -1,
+                    "pass --cache-dir with a directory on a local disk",
+                    "%s is on %s: it is deleted with its container, and is slower than a disk",
+                    want, fs.name);
     else
         zc_doc_step(d, "cache", ZC_DOC_OK, -1, NULL, "%s, on %s", want, fs.name);
     local_space(d, dir);
@@ -289,7 +290,7 @@ static void local_request_timeout(struct zc_doctor *d)
     if (ns && ns <= d->o->read_timeout)
         zc_doc_step(d, "request timeout", ZC_DOC_WARNING, -1,
                     "pass a --read-timeout that is clearly shorter",
-                    "fs.fuse.%s is %lld s: one read that waits for so long ends the whole mount",
+                    "fs.fuse.%s is %lld s: the kernel aborts the mount if a read waits that long",
                     name, (long long)(ns / ZC_NS_PER_S));
 }
 
@@ -302,8 +303,9 @@ static void local_socket(struct zc_doctor *d, const char *point)
         *strrchr(path, '/') = 0;
     err.text[strcspn(err.text, ";")] = 0; /* what follows is the remedy */
     zc_doc_step(d, "control socket", path ? ZC_DOC_OK : ZC_DOC_FAILED, -1,
-                "name a folder of yours: " ZC_CTL_VARIABLE "=DIR, for all commands of zcache", "%s",
-                path ? path : err.text);
+                "name a directory that you own: " ZC_CTL_VARIABLE
+                "=DIR, for all commands of zcache",
+                "%s", path ? path : err.text);
 }
 
 /* ------------------------------------------------------------- who reads without being asked to */
@@ -317,7 +319,7 @@ static void local_updatedb(struct zc_doctor *d)
     if (!knows)
         zc_doc_step(d, "updatedb", ZC_DOC_WARNING, -1,
                     "add fuse.zcache to PRUNEFS in /etc/updatedb.conf",
-                    "it lists every folder of a mount each night, for which a store may charge");
+                    "it lists every directory of a mount each night, for which a store may charge");
 }
 
 /* ------------------------------------------------------------------ the mount point */
@@ -337,17 +339,17 @@ static void local_point(struct zc_doctor *d, const char *path)
     const struct zc_mnt *m = clean ? zc_mnts_at(&mnts, clean) : NULL;
     zc_autofree char *sock = zc_mnt_is_ours(m) ? zc_target_socket(&mnts, m, NULL) : NULL;
     if (sock && zc_client_pid(sock, NULL))
-        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "unmount it, or name another folder",
-                    "%.300s is a mount of zcache already", path);
+        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "unmount it, or name another directory",
+                    "%.300s is already a zcache mount", path);
     else if (zc_mnt_is_ours(m)) /* not to be looked at */
-        zc_doc_step(
-            d, "mount point", ZC_DOC_NOTE, -1, NULL,
-            "%.300s has a mount of zcache whose daemon does not answer; a new mount takes the "
-            "place of a dead one",
-            path);
+        zc_doc_step(d, "mount point", ZC_DOC_NOTE, -1, NULL,
+                    "%.300s has a zcache mount whose daemon does not answer; a new mount replaces "
+                    "a dead one",
+                    path);
     else if (stat(path, &st) < 0)
-        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "make the folder, or name another one",
-                    "%.300s: %s", path, strerror(errno));
+        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1,
+                    "create the directory, or name another one", "%.300s: %s", path,
+                    strerror(errno));
     else if (geteuid() != 0 && S_ISDIR(st.st_mode) && !local_user_may_cover(path, &st))
         zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "name a directory that you own",
                     "%.300s: fusermount3 requires write permission, and no sticky bit unless you "
@@ -355,8 +357,8 @@ static void local_point(struct zc_doctor *d, const char *path)
                     path);
     else
         zc_doc_step(d, "mount point", S_ISDIR(st.st_mode) ? ZC_DOC_OK : ZC_DOC_FAILED, -1,
-                    "name a folder", S_ISDIR(st.st_mode) ? "%.300s" : "%.300s is not a folder",
-                    path);
+                    "name a directory",
+                    S_ISDIR(st.st_mode) ? "%.300s" : "%.300s is not a directory", path);
 }
 
 /* Would the mount hide what its daemon reads or writes? */
@@ -371,7 +373,7 @@ static void local_overlap(struct zc_doctor *d, const char *path)
     if (r == 0 && o->log_directory)
         r = zc_place_absolute(o->log_directory, &log, NULL);
     if (r == 0 && zc_place_overlap(point, cache, d->src->path, log, &err) < 0)
-        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "name another folder", "%s", err.text);
+        zc_doc_step(d, "mount point", ZC_DOC_FAILED, -1, "name another directory", "%s", err.text);
 }
 
 static void local_snapshot(struct zc_doctor *d)
@@ -420,20 +422,20 @@ static void options_files(struct zc_doctor *d, const char *point)
     struct zc_error err = {0};
     struct stat st;
     if (zc_daemon_check(o, &err) < 0)
-        zc_doc_step(d, "keys", ZC_DOC_FAILED, -1, "name files of yours that have them", "%s",
+        zc_doc_step(d, "keys", ZC_DOC_FAILED, -1, "name readable files with these contents", "%s",
                     err.text);
     const char *log = o->log_directory;
     if (log && (stat(log, &st) < 0 || !S_ISDIR(st.st_mode)))
-        zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "make the folder",
+        zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "create the directory",
                     "%.300s is not an existing directory", log);
     else if (log && access(log, W_OK) < 0)
-        zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "name a folder that you may write",
+        zc_doc_step(d, "log directory", ZC_DOC_FAILED, -1, "name a writable directory",
                     "%.300s: %s", log, strerror(errno));
     int r = o->access_log ? options_access_log(o->access_log, point) : 0;
     if (r < 0)
-        zc_doc_step(d, "access log", ZC_DOC_FAILED, -1, "name a file that you may write",
-                    "%.300s: %s", o->access_log,
-                    r == -ELOOP ? "it would lie in the mount itself" : strerror(-r));
+        zc_doc_step(d, "access log", ZC_DOC_FAILED, -1, "name a writable file", "%.300s: %s",
+                    o->access_log,
+                    r == -ELOOP ? "it would be inside the mount itself" : strerror(-r));
 }
 
 /* Could a mount listen there? */
@@ -446,7 +448,7 @@ static void options_port(struct zc_doctor *d, const char *name, const union zc_s
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
     if (fd >= 0 && bind(fd, &a->sa, n) < 0)
         zc_doc_step(d, name, ZC_DOC_FAILED, -1,
-                    "name another port, or stop the program that has it", "%s: %s",
+                    "name another port, or stop the process that uses it", "%s: %s",
                     zc_sockaddr_text(a, text, sizeof(text)), strerror(errno));
 }
 

@@ -68,7 +68,7 @@ static int follow_call_all(struct zc_cli *c, struct zc_paths *p, bool last)
 static int follow_summary(const struct zc_path_group *g)
 {
     char a[32], b[32];
-    printf("%s: %s files fetched ahead, %s of the list opened by the reader\n", g->mnt->point,
+    printf("%s: %s files prefetched, %s of the list opened by the reader\n", g->mnt->point,
            zc_format_count(zc_json_count(g->answer, "fetched"), a, sizeof(a)),
            zc_format_count(zc_json_count(g->answer, "read"), b, sizeof(b)));
     uint64_t failed = zc_json_count(g->answer, "failed");

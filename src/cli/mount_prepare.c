@@ -56,7 +56,7 @@ static int mount_access_log(struct mount_job *j, struct zc_error *err)
     if (!j->plan.o.access_log)
         return zc_error_set(err, -ENOMEM, "no memory");
     if (zc_path_below(path, j->point))
-        return zc_error_set(err, -EINVAL, "--access-log '%.300s' would lie in the mount itself",
+        return zc_error_set(err, -EINVAL, "--access-log '%.300s' would be inside the mount itself",
                             given);
     zc_autoclose int fd =
         open(path, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0640);
@@ -72,10 +72,11 @@ static int mount_allow_other(struct zc_error *err)
     zc_autofree char *text = allowed ? NULL : zc_proc_text("/etc/fuse.conf");
     for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
         allowed |= strcmp(strsep(&line, " \t#"), "user_allow_other") == 0;
-    return allowed ? 0
-                   : zc_error_set(err, -EPERM,
-                                  "--allow-other: only root may, unless /etc/fuse.conf has the "
-                                  "line user_allow_other");
+    return allowed
+               ? 0
+               : zc_error_set(
+                     err, -EPERM,
+                     "--allow-other requires root, or the line user_allow_other in /etc/fuse.conf");
 }
 
 /* The daemon works from another folder. */
@@ -185,8 +186,8 @@ static int mount_handed(struct mount_job *j, const char *point, struct zc_error 
     int device = j->cfg.device;
     if (fstat(device, &st) < 0 || !S_ISCHR(st.st_mode) || st.st_rdev != makedev(10, 229))
         return zc_error_set(err, -EINVAL,
-                            "'%s' is no open /dev/fuse: a program that mounts for zcache starts it "
-                            "with that descriptor",
+                            "'%s' is not an open descriptor of /dev/fuse: the mount helper must "
+                            "start zcache with that descriptor",
                             point);
     j->point = mount_handed_point(device);
     /* The helper has mounted over what was there. If that was one of ours, this one serves, too: the helper
@@ -240,7 +241,7 @@ static int mount_point(struct mount_job *j, const char *point, struct zc_error *
         return ZC_MIN(j->cfg.handover_fd, 0);
     r = zc_place_check(j->point, &j->cfg.earlier, err);
     if (r > 0)
-        fprintf(stderr, "zcache: note: the dead mount at '%s' was taken away\n", j->point);
+        fprintf(stderr, "zcache: note: the dead mount at '%s' was removed\n", j->point);
     if (r >= 0 && j->cfg.earlier)
         fprintf(stderr,
                 "zcache: note: an earlier mount at '%s' is still in use, by a program or a "

@@ -173,7 +173,7 @@ static int mount_wait(pid_t pid, int fd)
     if (WIFSIGNALED(status))
         return zc_cli_fail(ZC_EXIT_FAIL, "the daemon died of signal %d (%s) before it had mounted",
                            WTERMSIG(status), strsignal(WTERMSIG(status)));
-    return zc_cli_fail(ZC_EXIT_FAIL, "the daemon ended before it had mounted");
+    return zc_cli_fail(ZC_EXIT_FAIL, "the daemon exited before it had mounted");
 }
 
 /* One read that waits for a store may cost the whole mount. */
@@ -185,7 +185,7 @@ static void mount_note_timeout(const struct zc_plan *p)
         longest = ZC_MAX(longest, p->s[i]->o.read_timeout);
     if (ns && ns <= longest)
         fprintf(stderr,
-                "zcache: note: the kernel ends this mount when one read waits for %lld s "
+                "zcache: note: the kernel aborts this mount if a read waits for %lld s "
                 "(fs.fuse.%s): pass a --read-timeout that is clearly shorter\n",
                 (long long)(ns / ZC_NS_PER_S), name);
 }

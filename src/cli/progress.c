@@ -109,7 +109,7 @@ void zc_progress_summary(const struct zc_warm_stats *p, int64_t took_ns, bool ca
     char a[32], b[32], c[24], d[24], e[24];
     uint64_t got = p->bytes_done - ZC_MIN(p->bytes_hit, p->bytes_done);
     double s = (double)took_ns / 1e9;
-    zc_buf_addf(out, "%s %s files, %s: fetched %s, there before %s, in %.1f s (%s/s)",
+    zc_buf_addf(out, "%s %s files, %s: fetched %s, already cached %s, in %.1f s (%s/s)",
                 cancelled ? "cancelled after" : "warmed",
                 zc_format_count(p->files_done, a, sizeof(a)),
                 zc_format_size(p->bytes_done, c, sizeof(c)), zc_format_size(got, d, sizeof(d)),
@@ -118,5 +118,5 @@ void zc_progress_summary(const struct zc_warm_stats *p, int64_t took_ns, bool ca
     if (p->failed)
         zc_buf_addf(out, "; %s failed", zc_format_count(p->failed, a, sizeof(a)));
     if (p->evicted)
-        zc_buf_addf(out, "; %s left the cache again", zc_format_count(p->evicted, a, sizeof(a)));
+        zc_buf_addf(out, "; %s evicted", zc_format_count(p->evicted, a, sizeof(a)));
 }

@@ -244,7 +244,7 @@ static json_t *answer(struct zc_daemon *d, const char *op, const char *body, siz
         return answer_ring(answer_warm(d, body, n, err), ring);
     json_auto_t *req = json_loadb(body, n, JSON_REJECT_DUPLICATES, NULL);
     if (!json_is_object(req))
-        zc_error_set(err, -EINVAL, "the question is not a JSON object");
+        zc_error_set(err, -EINVAL, "the request is not a JSON object");
     else if (strcmp(op, "hello") == 0)
         return zc_contacts_answer(d->contacts, req);
     else if (strcmp(op, "status") == 0)
@@ -272,7 +272,7 @@ int zc_daemon_answer(void *user, const char *op, const char *body, size_t n, str
     if (d->serves_peers)
         v = answer(d, op, body, n, &err);
     else
-        zc_error_set(&err, -EAGAIN, "the node is starting or ending");
+        zc_error_set(&err, -EAGAIN, "the node is starting or stopping");
     int r = v ? 0 : err.code ? err.code : -ENOMEM;
     if (!v)
         v = json_pack("{s:o}", "error", zc_json_string(err.text[0] ? err.text : strerror(-r)));

@@ -241,8 +241,8 @@ static int cluster_wait(struct zc_daemon *d, struct zc_error *err)
     if (n >= wanted || d->stop)
         return 0;
     return zc_error_set(err, -ETIMEDOUT,
-                        "%u of the %u nodes of --wait-nodes are there after 5 minutes: start the "
-                        "others, or see in their logs why they do not join",
+                        "only %u of the %u nodes of --wait-nodes have joined after 5 minutes: "
+                        "start the others, or check their logs",
                         n, wanted);
 }
 
@@ -319,7 +319,7 @@ void zc_daemon_cluster_ready(struct zc_daemon *d)
 {
     int r = d->contacts ? zc_contacts_start(d->contacts) : 0;
     if (r < 0)
-        zc_warn("cluster: cannot look whether other nodes can be reached: %s", strerror(-r));
+        zc_warn("cluster: cannot check whether other nodes are reachable: %s", strerror(-r));
     d->serves_peers = d->accepts_invalidations = true;
 }
 
@@ -392,7 +392,8 @@ void zc_daemon_cluster_stop(struct zc_daemon *d)
 int zc_daemon_calls(struct zc_daemon *d, struct zc_calls *out, struct zc_error *err)
 {
     *out = (struct zc_calls){.cluster = d->cluster, .ask = cluster_ask, .user = d->peer};
-    return d->peer ? 0 : zc_error_set(err, -EINVAL, "this mount is no node of a cluster (--join)");
+    return d->peer ? 0
+                   : zc_error_set(err, -EINVAL, "this mount is not a node of a cluster (--join)");
 }
 
 void zc_daemon_cluster_free(struct zc_daemon *d)

@@ -80,7 +80,7 @@ static int body_text(const struct body_member *m, const json_t *v, const char **
         return zc_error_set(err, -EINVAL, "\"%s\" takes strings only, of at most %d bytes", m->name,
                             ZC_CTL_PATH_MAX);
     if (m->type == BODY_PROGRAM && **out != '/')
-        return zc_error_set(err, -EINVAL, "\"%s\" must be the whole path", m->name);
+        return zc_error_set(err, -EINVAL, "\"%s\" must be an absolute path", m->name);
     if ((m->type == BODY_PATH || m->type == BODY_PATHS) && !body_trim(out))
         return zc_error_set(err, -EINVAL, "path '%.200s' has an empty, '.' or '..' component",
                             json_string_value(v));

@@ -171,7 +171,7 @@ static int daemon_rooms(struct zc_daemon *d, struct zc_error *err)
     r = daemon_vfs(d, err);
     if (r == 0 && state) {
         zc_vfs_state(d->vfs, state);
-        r = state->err ? zc_error_set(err, state->err, "cannot go on with what is known: %s",
+        r = state->err ? zc_error_set(err, state->err, "cannot restore the directory cache: %s",
                                       strerror(-state->err))
                        : 0;
     }
@@ -343,12 +343,11 @@ static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *
     size_t n = idle.n;
     if (idle.bytes <= cache->capacity_bytes / 2)
         return;
-    daemon_doubt(
-        words,
-        "the cache has space for %s only, as %zu cache%s that earlier mounts kept and nobody "
-        "uses take%s %s; 'zcache cache prune --max-age 7d' removes old ones",
-        zc_format_size(cache->capacity_bytes, has, sizeof(has)), n, n == 1 ? "" : "s",
-        n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
+    daemon_doubt(words,
+                 "the cache has space for %s only, because %zu unused cache%s of earlier mounts "
+                 "take%s %s; 'zcache cache prune --max-age 7d' removes old ones",
+                 zc_format_size(cache->capacity_bytes, has, sizeof(has)), n, n == 1 ? "" : "s",
+                 n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
 }
 
 /* What this mount's cache is, where that may surprise. */
@@ -369,7 +368,7 @@ static void daemon_doubt_cache(struct zc_daemon *d, const struct zc_cache_stats 
     if (daemon_cache_is_shared(d, &fs))
         daemon_doubt(words,
                      "the cache %.300s is on a network file system (%s), so cached files are read "
-                     "over the network: name a folder on a local disk with --cache-dir",
+                     "over the network: name a directory on a local disk with --cache-dir",
                      d->cfg->cache_dir, fs.name);
 }
 
@@ -391,8 +390,8 @@ static void daemon_doubts(struct zc_daemon *d, struct zc_error *words)
     zc_cache_get_stats(d->cache, &cache);
     if (d->cfg->plan->o.cache_size > cache.disk)
         daemon_doubt(words,
-                     "--cache-size %s is more than the disk of %.300s has (%s): the cache takes "
-                     "what is free, but for --free-space-ratio",
+                     "--cache-size %s is more than the disk of %.300s has (%s): the cache is "
+                     "limited to the free space above --free-space-ratio",
                      zc_format_size(cache.capacity_bytes, size, sizeof(size)), d->cfg->cache_dir,
                      zc_format_size(cache.disk, disk, sizeof(disk)));
     daemon_doubt_cache(d, &cache, words);
@@ -473,7 +472,7 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
     if (r == 0 && d.handover_fd)
         r = daemon_succeed(&d, err);
     if (r == 0 && daemon_ready(&d, ready, user) != 0)
-        r = zc_error_set(err, -EPIPE, "the command that mounts is gone");
+        r = zc_error_set(err, -EPIPE, "the mount command has exited");
     if (r == 0) {
         zc_info("%s is %s at %s by zcache %s %s", d.name, cfg->server ? "served" : "mounted",
                 cfg->mountpoint, zc_daemon_release(), zc_daemon_commit());
@@ -498,17 +497,17 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
         daemon_leave(&d);
     if (!d.handover_fd || d.inherited.own) /* else it is not the service's process */
         zc_notify("STOPPING=1\nSTATUS=%s",
-                  d.stage ? "ends when the store has what programs wrote" : "ending");
+                  d.stage ? "exits when its uploads are complete" : "ending");
     daemon_teardown(&d);
     daemon_was_removed();
     zc_signals_end(&d);
     zc_log_flush_suppressed(true);
     if (r == 0 && d.unsent)
-        r = zc_error_set(err, -EIO,
-                         "%s: the store does not have %u file%s that programs wrote; 'zcache cache "
-                         "list --cache-dir %s' names what stays on the local disk, and the next "
-                         "mount of the source can send it",
-                         cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
+        r = zc_error_set(
+            err, -EIO,
+            "%s: the store does not have %u file%s that applications wrote; 'zcache cache list "
+            "--cache-dir %s' shows the staged files, which the next mount of the source can upload",
+            cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
     pthread_mutex_destroy(&d.exiting);
     pthread_mutex_destroy(&d.lock);
     pthread_mutex_destroy(&d.sources_lock);

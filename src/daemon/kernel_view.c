@@ -94,8 +94,8 @@ static int view_cover(struct zc_view *w, const struct zc_vfs_overlay_stats *l, s
         return r;
     w->on = true;
     atomic_store(&w->state, "on");
-    zc_info("the kernel serves %llu of %llu files alone", (unsigned long long)l->linked,
-            (unsigned long long)l->files);
+    zc_info("the kernel serves %llu of %llu files without the daemon",
+            (unsigned long long)l->linked, (unsigned long long)l->files);
     return 0;
 }
 

@@ -49,7 +49,7 @@ static void meter_refused(struct meter *m, const struct zc_req *in)
     if ((logged && now - logged < METER_LOG_NS) ||
         !atomic_compare_exchange_strong(&m->logged_ns, &logged, now))
         return;
-    zc_warn("%s/%s: the store refuses it to this mount: %s", m->layer.be.url, in->path,
+    zc_warn("%s/%s: the store denies access: %s", m->layer.be.url, in->path,
             in->err.text[0] ? in->err.text : strerror(EACCES));
 }
 

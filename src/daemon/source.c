@@ -111,10 +111,10 @@ static int source_snapshot(struct zc_daemon_source *s, struct zc_error *err)
     if (r < 0 || zc_snapshot_has(s->snapshot, s->identity))
         return r;
     const char *first = zc_snapshot_summary(s->snapshot)->sources;
-    return zc_error_set(err, -EINVAL,
-                        "the snapshot '%.300s' is not of %.200s, but of %.200s ('zcache snapshot "
-                        "show' tells all)",
-                        file, s->identity, *first ? first : "nothing");
+    return zc_error_set(
+        err, -EINVAL,
+        "the snapshot '%.300s' is not of %.200s, but of %.200s (see 'zcache snapshot show')", file,
+        s->identity, *first ? first : "nothing");
 }
 
 static int source_reach(struct zc_daemon_source *s, bool lazy, struct zc_error *err)
@@ -270,9 +270,9 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
 bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error *words)
 {
     if (s->be->traits.empty)
-        snprintf(words->text, sizeof(words->text), "nothing is there yet in '%.300s'%s", s->be->url,
+        snprintf(words->text, sizeof(words->text), "'%.300s' is empty%s", s->be->url,
                  s->plan->src.prefix && *s->plan->src.prefix
-                     ? "; if that is not meant, check the prefix"
+                     ? "; if that is unexpected, check the prefix"
                      : "");
     return s->be->traits.empty;
 }
@@ -299,8 +299,8 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
 {
     const struct zc_mount_opts *o = &s->plan->o;
     if (o->writable && !s->be->traits.writes)
-        return zc_error_set(err, -ENOTSUP, "%s takes no writes: mount it without --writable",
-                            s->be->url);
+        return zc_error_set(err, -ENOTSUP,
+                            "%s does not support writes: mount it without --writable", s->be->url);
     if (o->writable && !d->stage)
         return source_refuse_writable(err);
     zc_autofree char *location = zc_alias_location(s);

@@ -90,10 +90,8 @@ static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc
     if (d->stage)
         r = retry ? staged_retry(d, id) : zc_stage_drop(d->stage, id);
     if (r == -ENOENT)
-        return zc_error_set(err, r,
-                            "no unsent file has the id '%.60s'; `zcache staged list` names "
-                            "those that there are",
-                            id);
+        return zc_error_set(
+            err, r, "no staged file has the id '%.60s'; 'zcache staged list' shows the IDs", id);
     if (r == -ENXIO)
         return zc_error_set(err, r,
                             "the mount has no writable source with the URL and credentials of the "
@@ -104,8 +102,8 @@ static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc
         return zc_error_set(err, r, "an application is still writing the file %.60s: stop it first",
                             id);
     return r < 0 ? zc_error_set(err, r,
-                                "the store did not take the file %.60s (%s); the log says "
-                                "why, and the file stays on the local disk",
+                                "cannot upload the file %.60s (%s); the log has the cause, and the "
+                                "file stays on the local disk",
                                 id, strerror(-r))
                  : 0;
 }

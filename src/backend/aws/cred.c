@@ -202,7 +202,7 @@ static void cred_renew(struct zc_job *job, bool ending)
     pthread_mutex_unlock(&c->lock);
     if (first && r != -ECANCELED)
         zc_warn("credentials could not be renewed%s: %s",
-                left > 0 ? ", those of before still serve" : "", err.text);
+                left > 0 ? ", the current ones are still valid" : "", err.text);
     if (last)
         zc_warn("credentials could be renewed again");
     s3_keys_unref(newer ? old : keys);

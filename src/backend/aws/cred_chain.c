@@ -53,8 +53,8 @@ static int keys_check(const char *id, const char *secret, const char *token, con
                       : token && token[0] && !s3_token_ok(token, 16 << 10) ? "session token"
                                                                            : NULL;
     return bad ? zc_error_set(why, -EINVAL,
-                              "the %s in %s has a blank or another character that cannot be in one",
-                              bad, where)
+                              "the %s in %s contains a space or another invalid character", bad,
+                              where)
                : 0;
 }
 
@@ -202,8 +202,8 @@ static int role_source_profile(const struct s3_cred_lookup *up, struct s3_keys *
     }
     if (circle)
         return zc_error_set(why, -EINVAL,
-                            "the profiles' source_profile lead in a circle: %.100s%.300s: one of "
-                            "them must have keys of its own",
+                            "the source_profile settings form a cycle: %.100s%.300s: one of these "
+                            "profiles must have its own keys",
                             s.name, way.p ? way.p : "");
     return link_role(&s, out, why);
 }

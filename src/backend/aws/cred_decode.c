@@ -62,7 +62,7 @@ static int decode_check(struct s3_fields *f, const char *const names[3], struct 
     if (!bad)
         return 0;
     s3_fields_free(f);
-    return zc_error_set(why, -EBADMSG, "the answer has no %s that could be one", bad);
+    return zc_error_set(why, -EBADMSG, "the response has no valid %s", bad);
 }
 
 /* ---- JSON ---- */

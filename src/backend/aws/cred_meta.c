@@ -125,7 +125,7 @@ static int imds_open(struct imds *m, const struct s3_profile *p, struct zc_error
                             "and version 1 is not used",
                             m->base, a.status);
     if (!s3_token_ok(a.text, 1000))
-        return zc_error_set(why, -EACCES, "%.100s gives a session token that is none", m->base);
+        return zc_error_set(why, -EACCES, "%.100s returned an invalid session token", m->base);
     m->header = zc_text_format("X-aws-ec2-metadata-token: %s", a.text);
     return m->header ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }

@@ -257,10 +257,10 @@ int s3_from_process(const struct s3_cred_lookup *s, struct s3_keys **out, struct
     int status = 0;
     int r = s3_process_split(command, &argv);
     if (r < 0)
-        return zc_error_set(why, -EINVAL,
-                            "credential_process of profile '%.100s' cannot be cut into words: is a "
-                            "quote left open?",
-                            profile);
+        return zc_error_set(
+            why, -EINVAL,
+            "credential_process of profile '%.100s' cannot be parsed: check for an unclosed quote",
+            profile);
     r = process_run(s->x, argv, bufs, &status);
     if (r == -ECANCELED)
         zc_error_set(why, r, "cancelled");

@@ -31,7 +31,7 @@ static int sso_read(const struct s3_login *l, struct s3_sso_token *t, struct zc_
     struct zc_error bad;
     int r = s3_login_read(l, &text, why);
     if (r == 0 && s3_decode_sso_file(text.p, text.len, t, &bad) < 0)
-        return s3_login_required(l, why, "the login in %.300s is of no use (%.100s); log in again",
+        return s3_login_required(l, why, "the login in %.300s is invalid (%.100s); log in again",
                                  l->path, bad.text);
     return r;
 }
@@ -140,7 +140,7 @@ static int sso_keys(const struct s3_login *l, const char *token, struct s3_keys 
     if (r < 0 || (r = s3_cred_request_any(l->s->x, &a, why)) < 0)
         return r;
     if (a.status == 401)
-        return s3_login_required(l, why, "the SSO portal does not take the login any more");
+        return s3_login_required(l, why, "the SSO portal rejects the login");
     if (a.status != 200) {
         s3_decode_error(a.text, a.len, said, sizeof(said));
         return zc_error_set(why, s3_cred_request_errno(&a),

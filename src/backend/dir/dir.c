@@ -175,10 +175,9 @@ static int dir_op_probe(struct zc_backend *be, struct zc_error *e)
         return zc_error_set(e, -EACCES, "the source directory %s is not readable by user %u",
                             src->path, (unsigned)geteuid());
     if (fd == -ENOSYS)
-        return zc_error_set(
-            e, -ENOSYS,
-            "this system has no openat2 (Linux 5.6 or newer, and a sandbox that lets it "
-            "pass): a directory cannot be a source here");
+        return zc_error_set(e, -ENOSYS,
+                            "this system has no openat2, which file:// sources need: use Linux 5.6 "
+                            "or later, and allow the call in the sandbox");
     if (fd < 0)
         return zc_error_set(e, fd, "the source directory %s cannot be opened: %s", src->path,
                             zc_errtext(-fd));

@@ -13,8 +13,9 @@ int dir_name_ok(struct zc_backend *be, const char *path, enum zc_kind kind, stru
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
     size_t most = src->name_most ? src->name_most : NAME_MAX;
     if (strlen(name) > most)
-        return zc_error_set(err, -ENAMETOOLONG, "%s/%.300s...: names there have %zu bytes at most",
-                            src->path, path, most);
+        return zc_error_set(err, -ENAMETOOLONG,
+                            "%s/%.300s...: the source allows names of %zu bytes at most", src->path,
+                            path, most);
     if (strlen(path) >= PATH_MAX)
         return zc_error_set(err, -ENAMETOOLONG, "%s/%.300s...: a path has %d bytes at most",
                             src->path, path, PATH_MAX - 1);

@@ -556,7 +556,7 @@ void dir_write(struct dir_worker *w, struct zc_req *req)
         r = write_set(src, req, &st);
     }
     if (r == -EXDEV && req->op == ZC_OP_RENAME) {
-        r = zc_error_set(&req->err, r, "%s/%s cannot be moved to another file system or folder",
+        r = zc_error_set(&req->err, r, "%s/%s cannot be moved to another file system or directory",
                          src->path, req->path);
     } else if (r < 0) {
         r = dir_fail(src, &req->err, req->path, r);

@@ -124,7 +124,7 @@ static int auth_send(struct hdfs_auth *a, size_t i, const char *login, const cha
     if (hdfs_judge(&response, &f) != HDFS_FAILED)
         return 0;
     if (http->status == 401 && f.err == -EACCES)
-        return zc_error_set(err, -EACCES, "%s does not take the Kerberos login (HTTP status 401)",
+        return zc_error_set(err, -EACCES, "%s rejects the Kerberos login (HTTP status 401)",
                             a->asked);
     return zc_error_set(err, f.err, "%s: %s", a->asked, f.text);
 }
@@ -344,8 +344,7 @@ bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate)
             a->refused = zc_steal_ptr(&a->token);
             a->refused_ns = zc_now_ns();
         } else {
-            zc_info("%s: a delegation token is not taken any more; another one is obtained",
-                    a->h->be.url);
+            zc_info("%s: the delegation token was rejected; requesting a new one", a->h->be.url);
         }
         zc_secret_free_string(&a->token);
     }
@@ -394,7 +393,7 @@ static void auth_give_back(struct hdfs_auth *a, const char *token)
         int r = url ? zc_net_wait(a->h->net, &http, HDFS_SMALL_MAX, NULL, NULL) : -ENOMEM;
         if (r == 0 && http.status == 200)
             return;
-        zc_debug("%s: the delegation token is left to its end: %s", nn->name,
+        zc_debug("%s: the delegation token stays valid until it expires: %s", nn->name,
                  r < 0 ? strerror(-r) : "the NameNode does not cancel it");
     }
 }

@@ -529,7 +529,7 @@ void hdfs_get(struct hdfs *h, struct zc_req *req)
     if (!g)
         return;
     if (hdfs_version_parse(req->version, &g->key) < 0) {
-        get_finish(g, hdfs_op_fail(&g->op, -EINVAL, "a version that is none of HDFS's"));
+        get_finish(g, hdfs_op_fail(&g->op, -EINVAL, "the version is not an HDFS version"));
         return;
     }
     g->off = req->off;

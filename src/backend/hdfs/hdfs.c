@@ -125,14 +125,15 @@ static void list_decode(struct zc_job *job, bool ending)
     uint64_t remaining;
     int r = hdfs_json_list(op->call.body.p, op->call.body.len, &text, &f, &n, &remaining);
     if (r < 0) {
-        hdfs_op_fail(op, r, "a listing that cannot be understood");
+        hdfs_op_fail(op, r, "a malformed listing");
     } else if (n == 1 && !*f[0].name && f[0].type != HDFS_DIR) { /* a file lists itself */
         r = hdfs_op_fail(op, -ENOTDIR, strerror(ENOTDIR));
     } else if (!l->batch && remaining) {
-        r = hdfs_op_fail(op, -EBADMSG, "a whole listing that is none");
+        r = hdfs_op_fail(op, -EBADMSG, "a malformed unpaged listing");
     } else if (l->batch && !hdfs_page_is_good(f, n, remaining, l->after)) {
         if (!atomic_exchange(&op->h->no_batch, true))
-            zc_info("%s: the server does not page listings as it should; directories come whole",
+            zc_info("%s: the server does not paginate listings correctly; each directory is listed "
+                    "in one request",
                     op->h->be.url);
         r = -ENOTSUP;
     }

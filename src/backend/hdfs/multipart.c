@@ -79,7 +79,7 @@ static void begin_looked(struct hdfs_write *w, int err)
     char name[ZC_TEMP_BYTES];
     err = hdfs_write_status(w, err);
     if (err == 0 && w->file.encrypted)
-        err = hdfs_op_fail(&w->op, -ENOTSUP, "HDFS joins no files in an encryption zone");
+        err = hdfs_op_fail(&w->op, -ENOTSUP, "HDFS cannot concatenate files in an encryption zone");
     if (err == 0)
         err = zc_temp_name(name);
     if (err == 0 && !(w->temp = hdfs_write_sibling(w, name)))

@@ -19,11 +19,12 @@ int hdfs_path_ok(const struct hdfs *h, const char *path, struct zc_error *err)
     if (!hdfs_name_is_text(path, strlen(path)))
         return zc_error_set(err, -EILSEQ, "%s/%s: HDFS takes names in UTF-8 only", be->url, path);
     if (strchr(path, ':'))
-        return zc_error_set(err, -EINVAL, "%s/%s: HDFS takes no names with a colon", be->url, path);
+        return zc_error_set(err, -EINVAL, "%s/%s: HDFS does not allow names with a colon", be->url,
+                            path);
     if (strlen(h->root) + 1 + strlen(path) > NAME_PATH_MOST)
         return zc_error_set(err, -ENAMETOOLONG,
-                            "%s/%.300s...: HDFS takes no path of more than %d characters", be->url,
-                            path, NAME_PATH_MOST);
+                            "%s/%.300s...: HDFS does not allow a path of more than %d characters",
+                            be->url, path, NAME_PATH_MOST);
     bool top = !h->root[0];
     for (const char *at = path; *at; top = false) {
         size_t n = strcspn(at, "/");

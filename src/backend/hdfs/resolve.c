@@ -238,7 +238,7 @@ static int resolve_http(struct hdfs_target *t, const char *authority, struct zc_
         size_t n = strcspn(s, ",/");
         struct zc_url at;
         if (hdfs_hostport(s, n, &at) < 0)
-            return zc_error_set(err, -EINVAL, "'%.*s' is no address of a NameNode; write host:port",
+            return zc_error_set(err, -EINVAL, "'%.*s' is not a NameNode address; write host:port",
                                 (int)ZC_MIN(n, (size_t)200), s);
         at.port = at.port ? at.port : usual;
         int r = target_add(t, &at, NULL, path, err);

@@ -254,7 +254,7 @@ static void write_looked(struct confirm_req *r, bool there)
     } else {
         r->err = was[0] ? -ESTALE : -EEXIST;
         zc_error_set(&r->why, r->err, "%s/%.300s %s", r->base.layer->be.url, in->path,
-                     was[0] ? "has changed in the store" : "is there already");
+                     was[0] ? "has changed in the store" : "already exists");
         confirm_end(r, r->err);
     }
 }

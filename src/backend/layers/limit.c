@@ -154,11 +154,11 @@ static void limit_late(struct limit *l, struct limit_req *req)
     int64_t now = zc_now_ns();
     int r = in->deadline_ns && now >= in->deadline_ns
                 ? zc_error_set(&in->err, -ETIMEDOUT,
-                               "%s: the deadline has passed while it waited for its turn",
+                               "%s: the deadline has passed while the request was queued",
                                l->layer.be.url)
                 : zc_error_set(&in->err, -ETIMEDOUT,
-                               "%s: waited for its turn, and for %.1f s nothing came of the "
-                               "requests before it",
+                               "%s: timed out in the queue, because the earlier requests made no "
+                               "progress for %.1f s",
                                l->layer.be.url, (double)(now - limit_still_ns(req)) / ZC_NS_PER_S);
     limit_done(&req->base, r);
 }

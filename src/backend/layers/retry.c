@@ -148,7 +148,7 @@ static void retry_give_up(struct retry_req *req, int err, const struct zc_error 
 {
     const char *lost = retry_rules[req->base.in.op].lost;
     zc_error_set(&req->base.in.err, err,
-                 "%.850s; given up, as nothing came for %.1f s (attempts: %u)",
+                 "%.850s; given up after %.1f s without progress (attempts: %u)",
                  why->text[0] ? why->text : strerror(-err),
                  (double)(zc_now_ns() - req->since_ns) / ZC_NS_PER_S, ZC_MAX(req->rounds, 1u));
     if (lost)
@@ -294,12 +294,12 @@ static void retry_tell(struct retry_req *req, int err, int64_t delay_ns)
     if (!why->text[0])
         zc_error_set(why, err, "%s: %s", r->layer.be.url, strerror(-err));
     if (tell && retry_stall_ns(req) == ZC_STALL_UNLIMITED && !req->base.outer->deadline_ns)
-        zc_warn("%s; it is tried again until the store responds", why->text);
+        zc_warn("%s; retrying until the store responds", why->text);
     else if (tell)
-        zc_warn("%s; it is tried again, for %.0f s at the most while nothing comes", why->text,
+        zc_warn("%s; retrying for up to %.0f s without progress", why->text,
                 (double)(retry_give_up_ns(req) - now) / ZC_NS_PER_S);
     else
-        zc_debug("%s; it is tried again in %.3f s", why->text, (double)delay_ns / ZC_NS_PER_S);
+        zc_debug("%s; retrying in %.3f s", why->text, (double)delay_ns / ZC_NS_PER_S);
 }
 
 /* ---- slow connections ---- */

@@ -130,8 +130,8 @@ static void call_late(void *arg, bool ends)
     struct s3_call *c = arg;
     int r = atomic_load(&c->req->cancelled) ? -ECANCELED : -ETIMEDOUT;
     call_end(c, zc_error_set(&c->message, r,
-                             "%s: the credentials have expired, and who gives them did not answer "
-                             "in the request's time",
+                             "%s: the credentials have expired, and their provider did not respond "
+                             "before the request timed out",
                              c->s3->be.url));
 }
 

@@ -116,10 +116,9 @@ static bool get_sound(struct s3_get *g, const void *p, size_t n)
         return true;
     g->damaged = true;
     zc_error_set(&g->call.message, -ESTALE,
-                 "s3://%s/%.300s: the bytes that came do not have the checksum that the store has "
-                 "of them (%s)",
+                 "s3://%s/%.300s: the downloaded data does not match the store's checksum (%s)",
                  c->s3->bucket, g->op.key, c->response.sum.name);
-    zc_warn("%s: they are thrown away; where the store's checksums are wrong, set "
+    zc_warn("%s: the data is discarded; if the store's checksums are wrong, set "
             "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required",
             c->message.text);
     return false;

@@ -60,7 +60,7 @@ static void fail_as_false(struct s3_precondition *p)
     if (p->op->req->version[0])
         zc_error_set(message, -ESTALE, "s3://%s/%.300s has changed in the store", bucket, key);
     else
-        zc_error_set(message, -EEXIST, "s3://%s/%.300s is there already", bucket, key);
+        zc_error_set(message, -EEXIST, "s3://%s/%.300s already exists", bucket, key);
     p->fail(p, message->code);
 }
 

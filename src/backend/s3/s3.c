@@ -112,7 +112,7 @@ static int probe_object(struct s3 *s, struct zc_error *err)
                          .version = "",
                          .user = &object};
     zc_backend_wait(&s->be, &req, probe_found);
-    return object ? zc_error_set(err, -ENOTDIR, "%s is an object: mount the folder above it",
+    return object ? zc_error_set(err, -ENOTDIR, "%s is an object: mount its parent directory",
                                  s->be.url)
                   : 0;
 }
@@ -305,9 +305,9 @@ static int config_style(const struct s3 *s, const struct zc_s3_config *cfg,
         return cfg->force_path_style || (style && strcmp(style, "path") == 0) || bare ||
                !s3_bucket_fits_host(s->bucket, tls);
     if (cfg->force_path_style || bare)
-        return zc_error_set(
-            err, -EINVAL, "%s can only be asked for by a host name of its own: leave %s out",
-            s->bucket, bare ? "the endpoint (--endpoint-url)" : "--force-path-style");
+        return zc_error_set(err, -EINVAL, "%s requires virtual-hosted addressing: omit %s",
+                            s->bucket,
+                            bare ? "the endpoint (--endpoint-url)" : "--force-path-style");
     return 0;
 }
 

@@ -79,7 +79,7 @@ static void stat_end_file(struct s3_stat *st)
     const struct s3_response *a = &st->head.response;
     char version[ZC_VERSION_MAX + 1], by_etag[ZC_VERSION_MAX + 1];
     if (st->head.http.content_length < 0) {
-        stat_fail(st, -EBADMSG, ": the store does not tell its size");
+        stat_fail(st, -EBADMSG, ": the response has no size");
         return;
     }
     uint64_t size = (uint64_t)st->head.http.content_length;
@@ -95,7 +95,7 @@ static void stat_end_file(struct s3_stat *st)
     if (version[0])
         s3_op_end(&st->op, 0, NULL);
     else
-        stat_fail(st, -EBADMSG, ": the store tells neither ETag nor time");
+        stat_fail(st, -EBADMSG, ": the response has neither ETag nor time");
 }
 
 static void stat_size_done(struct s3_page *p, int err)
@@ -171,7 +171,7 @@ static void stat_versions_done(struct s3_page *p, int err)
     if (err < 0 || (o && s3_page_attr(p, o, version, &st->op.req->result.attr)))
         s3_op_end(&st->op, err, &p->call.message);
     else if (o)
-        stat_fail(st, -EBADMSG, ": the store tells no version");
+        stat_fail(st, -EBADMSG, ": the response has no version");
     else if (s3_versions_continue(&p->xml, st->op.key))
         s3_page_next(p);
     else

@@ -148,8 +148,8 @@ int zc_keyring_parse(const char *text, size_t n, struct zc_keyring **out, struct
         size_t key_len = key_decode(s, len, key);
         if (key_len == 0)
             r = zc_error_set(e, -EINVAL,
-                             "line %d is no key: 16, 24 or 32 bytes in base64 or hex are expected "
-                             "(openssl rand -base64 32 makes one)",
+                             "line %d is not a key: 16, 24 or 32 bytes in base64 or hex are "
+                             "expected (openssl rand -base64 32 generates one)",
                              line);
         else if (k->n == ZC_KEYRING_MAX)
             r = zc_error_set(e, -EINVAL, "more than %d keys", ZC_KEYRING_MAX);

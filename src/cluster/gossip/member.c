@@ -322,7 +322,7 @@ static int make_core(struct zc_member *m, const struct zc_member_config *c, stru
                c->advertise->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6)
                                                    : sizeof(struct sockaddr_in));
         if (!addr_from_sockaddr(&ss, &s.addr))
-            return zc_error_set(err, -EINVAL, "what is advertised is not an address");
+            return zc_error_set(err, -EINVAL, "the advertised address is invalid");
         if (s.addr.port == 0)
             s.addr.port = m->listen.port;
     }

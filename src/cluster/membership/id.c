@@ -50,7 +50,7 @@ int cluster_id_renew(const char *file, uint8_t id[ZC_NODE_ID], struct zc_error *
     char text[ID_TEXT + 1];
     zc_autofree char *temporary = NULL;
     if (getrandom(drawn, sizeof(drawn), 0) != (ssize_t)sizeof(drawn))
-        return zc_error_set(err, -EIO, "cannot draw an id for this node: %s", strerror(errno));
+        return zc_error_set(err, -EIO, "cannot generate an id for this node: %s", strerror(errno));
     if (asprintf(&temporary, "%s.new", file) < 0) {
         temporary = NULL;
         return zc_error_set(err, -ENOMEM, "no memory");
@@ -59,7 +59,7 @@ int cluster_id_renew(const char *file, uint8_t id[ZC_NODE_ID], struct zc_error *
     strcpy(text + ZC_DIGEST_HEX, "\n");
     int r = id_write(file, temporary, text);
     if (r < 0)
-        return zc_error_set(err, r, "cannot keep this node's id in '%.300s': %s", file,
+        return zc_error_set(err, r, "cannot save this node's id in '%.300s': %s", file,
                             strerror(-r));
     memcpy(id, drawn, ZC_NODE_ID);
     return 0;

@@ -107,7 +107,7 @@ static void live_read(struct cluster_live *l)
         e = cluster_read(&l->indices, seen, v->n, l->cfg.peer_protocol, &r);
     zc_member_view_unref(v);
     if (e < 0) {
-        zc_warn("cluster: the members cannot be read: %s; the former ones stay", strerror(-e));
+        zc_warn("cluster: cannot read the member list: %s; keeping the previous one", strerror(-e));
         return;
     }
     if (!r.copied)
@@ -155,9 +155,9 @@ static void live_lonely(struct cluster_live *l)
         return;
     l->lonely = true;
     if (!l->alone && zc_cluster_count(l->c) <= 1)
-        zc_warn("cluster: no node of --join has answered yet, so this one owns everything; it goes "
-                "on trying. Others must be up, have the same --cluster-key, and be reached over "
-                "UDP and TCP");
+        zc_warn("cluster: no node of --join has answered yet, so this node owns all data and keeps "
+                "retrying. The others must be running, have the same --cluster-key, and be "
+                "reachable over UDP and TCP");
 }
 
 /* ------------------------------------------------------------------ what this node says */
@@ -168,7 +168,7 @@ static void live_announce(struct cluster_live *l)
     size_t n = cluster_desc_encode(meta, &l->said);
     int r = zc_member_set_meta(l->member, meta, n);
     if (r < 0)
-        zc_warn("cluster: what this node says of itself cannot be changed: %s", strerror(-r));
+        zc_warn("cluster: cannot update this node's gossip metadata: %s", strerror(-r));
 }
 
 static void live_pace(struct cluster_live *l, bool drain)

@@ -66,7 +66,7 @@ static void news_log(struct cluster_news *news, enum news_kind kind,
     if (kinds[kind].level > zc_log_level_now)
         return;
     if (news_may_log(news, now_ns))
-        zc_log_at(kinds[kind].level, "cluster: node %s (%s) %s; %u nodes are there", n->name,
+        zc_log_at(kinds[kind].level, "cluster: node %s (%s) %s; the cluster has %u nodes", n->name,
                   news_address(n, address), kinds[kind].text, nodes);
     else
         news_count_suppressed(news, kind);

@@ -154,11 +154,11 @@ static int cluster_check_addresses(const struct zc_mount_opts *o, struct zc_erro
                             "[fd00::7]:7946",
                             o->advertise);
     if (o->advertise && zc_sockaddr_is_any(&out))
-        return zc_error_set(
-            err, -EINVAL, "--advertise '%.200s' is an address that nobody can reach", o->advertise);
+        return zc_error_set(err, -EINVAL, "--advertise '%.200s' is not a reachable address",
+                            o->advertise);
     if (o->peer_port && o->peer_port == zc_sockaddr_port(&bind))
         return zc_error_set(err, -EINVAL,
-                            "--peer-port %u is the port of --bind: give each one of its own",
+                            "--peer-port %u is the port of --bind: use two different ports",
                             (unsigned)o->peer_port);
     if (!o->peer_port && zc_sockaddr_port(&bind) == 65535)
         return zc_error_set(err, -EINVAL,

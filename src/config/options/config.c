@@ -52,7 +52,7 @@ static char *config_value(char *s, struct zc_error *err)
     *end++ = 0;
     config_uncomment(end);
     if (*config_trim(end)) {
-        zc_error_set(err, -EINVAL, "there is something behind the value's closing '\"'");
+        zc_error_set(err, -EINVAL, "unexpected text after the value's closing '\"'");
         return NULL;
     }
     return s;
@@ -75,7 +75,7 @@ static int config_section(char *s, const struct zc_config_ops *ops, void *user, 
     *end++ = 0;
     config_uncomment(end);
     if (*config_trim(end))
-        return zc_error_set(err, -EINVAL, "there is something behind the section's ']'");
+        return zc_error_set(err, -EINVAL, "unexpected text after the section's ']'");
     s = config_trim(s);
     if (!*s)
         return zc_error_set(err, -EINVAL, "the section has no name");
@@ -96,7 +96,7 @@ static int config_line(char *s, const struct zc_config_ops *ops, void *user, uns
     if (!eq)
         return zc_error_set(err, -EINVAL, "'%.60s' is neither '[section]' nor 'name = value'", s);
     if (!*in_section)
-        return zc_error_set(err, -EINVAL, "'%.60s' stands before the first section", s);
+        return zc_error_set(err, -EINVAL, "'%.60s' comes before the first section", s);
     *eq = 0;
     char *name = config_trim(s);
     if (!*name)
@@ -122,7 +122,7 @@ int zc_config_parse(const char *file, const char *text, size_t n, const struct z
         if (len >= sizeof(buf))
             r = zc_error_set(err, -EINVAL, "the line is longer than %d bytes", ZC_CONFIG_LINE_MAX);
         else if (memchr(text, 0, len))
-            r = zc_error_set(err, -EINVAL, "the line has a NUL byte: this is no text file");
+            r = zc_error_set(err, -EINVAL, "the line has a NUL byte: this is not a text file");
         if (r == 0) {
             memcpy(buf, text, len);
             buf[len] = 0;

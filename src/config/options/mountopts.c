@@ -55,14 +55,13 @@ static const struct zc_opt mount_rows[] = {
      "EC2 instance, us-east-1.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3, .brief = "Region of the bucket"},
     {"endpoint-url", 0, ZC_OPT_STRING, AT(endpoint_url), "URL",
-     "Where the S3 service is, such as https://s3.example.org:9000. Default: AWS_ENDPOINT_URL_S3, "
-     "AWS_ENDPOINT_URL, "
-     "Amazon's for the region.",
+     "URL of the S3 service, such as https://s3.example.org:9000. Default: AWS_ENDPOINT_URL_S3, "
+     "AWS_ENDPOINT_URL, or Amazon's endpoint for the region.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3,
      .brief = "URL of an S3 service other than Amazon's"},
     {"force-path-style", 0, ZC_OPT_FLAG, AT(force_path_style), NULL,
-     "Name the bucket in the path of requests and not in the host's name.",
-     .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
+     "Use path-style instead of virtual-hosted addressing.", .flags = ZC_OPT_SOURCE | ZC_OPT_S3,
+     .group = GROUP_S3},
     {"profile", 0, ZC_OPT_STRING, AT(profile), "NAME",
      "Profile of the AWS configuration and credentials files. Default: AWS_PROFILE, 'default'.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3,
@@ -77,34 +76,32 @@ static const struct zc_opt mount_rows[] = {
      "Fail unless this account owns the bucket.", .flags = ZC_OPT_SOURCE | ZC_OPT_S3,
      .group = GROUP_S3},
     {"version-at", 0, ZC_OPT_STRING, AT(version_at), "TIME",
-     "Show the bucket as it was then, from the versions that it keeps: 2026-12-24, or "
-     "2026-12-24T18:00:00Z.",
+     "Show a versioned bucket as of this time, such as 2026-12-24 or 2026-12-24T18:00:00Z.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"sse-c-key", 0, ZC_OPT_PATH, AT(sse_c_key), "FILE",
-     "Key that objects are encrypted with where the store does not keep it (SSE-C): 32 bytes, or "
-     "their base64.",
+     "File with the customer-provided encryption key (SSE-C): 32 bytes, raw or in base64.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"storage-class", 0, ZC_OPT_STRING, AT(storage_class), "CLASS",
      "With --writable: storage class of new objects, such as STANDARD_IA. Default: the bucket's.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"sse", 0, ZC_OPT_STRING, AT(sse), "METHOD",
-     "With --writable: have the store encrypt what is written: AES256, aws:kms, or aws:kms:dsse. "
-     "Default: as the bucket does it.",
+     "With --writable: server-side encryption of new objects: AES256, aws:kms or aws:kms:dsse. "
+     "Default: the bucket's.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"sse-kms-key-id", 0, ZC_OPT_STRING, AT(sse_kms_key_id), "KEY",
-     "The key of KMS for --sse aws:kms. Default: the account's.",
-     .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
+     "KMS key for --sse aws:kms. Default: the account's.", .flags = ZC_OPT_SOURCE | ZC_OPT_S3,
+     .group = GROUP_S3},
     {"acl", 0, ZC_OPT_STRING, AT(acl), "ACL",
-     "With --writable: canned ACL of what is written, such as bucket-owner-full-control. Default: "
-     "none is sent.",
+     "With --writable: canned ACL of new objects, such as bucket-owner-full-control. Default: "
+     "none.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"sign-payload", 0, ZC_OPT_FLAG, AT(sign_payload), NULL,
-     "With --writable and without TLS: sign all bytes that are sent. Default: a checksum protects "
-     "them if the store checks it, at a tenth of the cost.",
+     "With --writable and without TLS: sign the payload of uploads. Default: send a checksum, "
+     "which costs a tenth as much, if the store verifies it.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3, .group = GROUP_S3},
     {"ca-bundle", 0, ZC_OPT_PATH, AT(ca_bundle), "FILE",
-     "PEM file of the authorities to trust. Default: the system's; for S3, AWS_CA_BUNDLE before "
-     "it.",
+     "PEM file of trusted certificate authorities. Default: AWS_CA_BUNDLE for S3, otherwise the "
+     "system's.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_S3 | ZC_OPT_HDFS, .group = GROUP_TLS},
     {"no-verify-ssl", 0, ZC_OPT_FLAG, AT(no_verify_ssl), NULL,
      "Do not check the server's certificate. Anyone between this machine and the server can then "
@@ -132,13 +129,13 @@ static const struct zc_opt mount_rows[] = {
      "File with USER:PASSWORD or a token (JWT), for a gateway such as Knox.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_HDFS, .group = GROUP_HDFS},
     {"hdfs-proxy-user", 0, ZC_OPT_STRING, AT(hdfs_proxy_user), "NAME",
-     "Act for this user (doAs). Default: HADOOP_PROXY_USER, nobody.",
+     "Impersonate this user (doAs). Default: HADOOP_PROXY_USER.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_HDFS, .group = GROUP_HDFS},
     {"uid", 0, ZC_OPT_USER, AT(uid), "USER",
-     "Show all files as this user's. Default: the store's, or the mounting user's.",
+     "Owner of all files. Default: the owner in the store, or the mounting user.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"gid", 0, ZC_OPT_GROUP, AT(gid), "GROUP",
-     "Show all files as this group's. Default: the store's, or the mounting user's.",
+     "Group of all files. Default: the group in the store, or the mounting user's.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
     {"file-mode", 0, ZC_OPT_MODE, AT(file_mode), "MODE",
      "Permission bits of all files, octal. Default: the store's, or 0444.", .flags = ZC_OPT_SOURCE,
@@ -151,34 +148,34 @@ static const struct zc_opt mount_rows[] = {
      "data that does not change, or 'minimal'. Default: 60.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA},
     {"negative-metadata-ttl", 0, ZC_OPT_TTL, AT(negative_metadata_ttl), "TIME",
-     "The same for names that were not found. Default: as --metadata-ttl.", .flags = ZC_OPT_SOURCE,
+     "How long failed lookups are cached. Default: as --metadata-ttl.", .flags = ZC_OPT_SOURCE,
      .group = GROUP_METADATA},
     {"max-connections", 0, ZC_OPT_UINT, AT(max_connections), "N",
      "Requests to the source in flight at once. Default: 64; for S3, 6 per processor, from 64 to "
      "768.",
      1, 1024, .flags = ZC_OPT_SOURCE, .group = GROUP_TUNING},
     {"max-download-rate", 0, ZC_OPT_SIZE, AT(max_download_rate), "SIZE",
-     "Bytes a second that 'zcache warm' and read-ahead may take from the source. Programs that "
-     "wait for data are not held back. Default: no limit.",
+     "Bandwidth limit, in bytes per second, of 'zcache warm' and read-ahead from the source. Reads "
+     "that applications wait for are not limited. Default: no limit.",
      64 * ZC_KIB, 0, .flags = ZC_OPT_SOURCE, .group = GROUP_TUNING},
     {"read-timeout", 0, ZC_OPT_DURATION, AT(read_timeout), "TIME",
      "How long a read may stall, retries included, before it fails with EIO, or 'indefinite' to "
      "outlast any outage. Default: 60s.",
      SECOND, 86400 * SECOND, .flags = ZC_OPT_SOURCE | ZC_OPT_ENDLESS, .group = GROUP_TUNING},
     {"writable", 0, ZC_OPT_FLAG, AT(writable), NULL,
-     "Let programs write: close() returns when the store has the file. Default: read-only.",
+     "Allow writes; close() returns when the file is uploaded. Default: read-only.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING, .brief = "Allow writes (default: read-only)"},
     {"write-back", 0, ZC_OPT_FLAG, AT(write_back), NULL,
-     "With --writable: close() returns when the local disk has the file, and the store gets it in "
-     "the background, also after a crash.",
+     "With --writable: close() returns when the file is durable on the cache disk. The upload runs "
+     "in the background, and resumes after a crash.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
     {"defer-renames", 0, ZC_OPT_FLAG, AT(defer_renames), NULL,
      "With --write-back: rename() of a file that is not uploaded yet does not wait for the store "
      "either.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
     {"write-timeout", 0, ZC_OPT_DURATION, AT(write_timeout), "TIME",
-     "With --writable: how long a write to the store may wait while nothing goes on, retries "
-     "included, before it fails. The file then stays on the local disk. Default: 5m.",
+     "With --writable: how long an upload may stall, retries included, before the call fails. The "
+     "file then stays on the cache disk. Default: 5m.",
      SECOND, 86400 * SECOND, .flags = ZC_OPT_SOURCE, .group = GROUP_WRITING},
     {"publish-unfinished", 0, ZC_OPT_FLAG, AT(publish_unfinished), NULL,
      "With --writable: upload a new or truncated file even if its writer dies before closing it, "
@@ -189,9 +186,8 @@ static const struct zc_opt mount_rows[] = {
      "with all sources that have no scope.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_CACHE},
     {"snapshot", 0, ZC_OPT_PATH, AT(snapshot), "FILE",
-     "Take all names from this file, which 'zcache snapshot save' made, and ask the store for "
-     "none. "
-     "What changes there is not seen.",
+     "Read all metadata from this file of 'zcache snapshot save' instead of listing the store. "
+     "Later changes in the store are not visible.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA},
 
     /* The mount's own. */
@@ -209,7 +205,7 @@ static const struct zc_opt mount_rows[] = {
      "/etc/fuse.conf.",
      .group = GROUP_ACCESS, .brief = "Give other users access"},
     {"max-threads", 0, ZC_OPT_UINT, AT(max_threads), "N",
-     "Threads that serve the kernel. Default: half the processors, from 10 to 64.", 1, 256,
+     "FUSE worker threads. Default: half the processors, from 10 to 64.", 1, 256,
      .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"network-threads", 0, ZC_OPT_UINT, AT(network_threads), "N",
      "Threads per source that transfer and decrypt data. Default: one per 16 connections, from 4 "
@@ -232,8 +228,8 @@ static const struct zc_opt mount_rows[] = {
      "--max-connections, at least 16.",
      1, 1024, .group = GROUP_TUNING},
     {"memory-target", 0, ZC_OPT_SIZE, AT(memory_target), "SIZE",
-     "Memory that the daemon keeps to. Default: 256MiB on a small machine, and up to 16GiB "
-     "depending on processors, memory and cgroup limits; 'zcache status' shows the value.",
+     "Memory budget of the daemon. Default: 256MiB on a small machine, and up to 16GiB depending "
+     "on processors, memory and cgroup limits; 'zcache status' shows the value.",
      64 * ZC_MIB, 64 * ZC_GIB, .group = GROUP_TUNING},
     {"buffer-memory", 0, ZC_OPT_SIZE, AT(buffer_memory), "SIZE",
      "Part of --memory-target for data that the cache has no space for. Default: a quarter of the "
@@ -255,18 +251,16 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"kernel-view", 0, ZC_OPT_CHOICE, AT(kernel_view), "auto|on|off",
      "Once all files are cached, let the kernel serve them without the daemon (Linux 6.7 or later, "
-     "root). auto does so with --snapshot, 'on' also with --metadata-ttl indefinite: names then "
-     "stay as they are first seen. Default: auto.",
+     "root). 'auto' applies to --frozen and --snapshot; 'on' also to --metadata-ttl indefinite, "
+     "whose metadata is then never refreshed. Default: auto.",
      .choices = "auto|on|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"io-uring", 0, ZC_OPT_CHOICE, AT(io_uring), "auto|on|off",
      "Accepted for older command lines and files. It has no effect.", .choices = "auto|on|off",
      .flags = ZC_OPT_OBSOLETE | ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"open-cache-limit", 0, ZC_OPT_UINT, AT(open_cache_limit), "N",
-     "Closed files that stay registered with the kernel, so that they open again without a look at "
-     "the "
-     "disk; each costs the kernel about 2 KiB, and the daemon a descriptor while a quarter of "
-     "those "
-     "it may have is left. Default: 32768; 0 for none.",
+     "Closed files that stay registered for passthrough, so that they reopen without disk access. "
+     "Each costs about 2 KiB of kernel memory, and a file descriptor while the daemon has enough. "
+     "Default: 32768; 0 for none.",
      0, 1 << 24, .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"prefetch", 0, ZC_OPT_CHOICE, AT(prefetch), "auto|off",
      "Fetch the rest of a directory once some of its files were read, while the cache has free "
@@ -278,22 +272,21 @@ static const struct zc_opt mount_rows[] = {
      "~/.cache/zcache.",
      .group = GROUP_CACHE, .brief = "Directory of the cache, on a local disk"},
     {"cache-name", 0, ZC_OPT_STRING, AT(cache_name), "NAME",
-     "Name of the cache in its directory, by which --keep-cache finds it again. Default: the "
-     "source; "
-     "of several sources: the mount point.",
+     "Name by which --keep-cache finds the cache again. Default: the source, or the mount point if "
+     "there are several sources.",
      .group = GROUP_CACHE},
     {"cache-size", 0, ZC_OPT_SIZE, AT(cache_size), "SIZE",
-     "Hard limit of the cached data, at least one chunk (--chunk-size); the index comes on top. "
-     "Default: 90% of what is free above --free-space-ratio.",
+     "Hard limit of the cached data, excluding the index; at least one chunk (--chunk-size). "
+     "Default: 90% of the free space above --free-space-ratio.",
      1 * ZC_MIB, 0, .group = GROUP_CACHE, .brief = "Size limit of the cache, such as 500G"},
     {"free-space-ratio", 0, ZC_OPT_RATIO, AT(free_space_ratio), "SHARE",
-     "Share of the cache's file system, and of its inodes, that stays free. Default: 0.1.",
+     "Fraction of the cache disk's space and inodes that stays free. Default: 0.1.",
      .group = GROUP_CACHE},
     {"chunk-size", 0, ZC_OPT_SIZE, AT(chunk_size), "SIZE",
      "Unit of caching; a power of two from 64KiB to 64MiB. Default: 4MiB.", 64 * ZC_KIB,
      64 * ZC_MIB, .group = GROUP_CACHE},
     {"keep-cache", 0, ZC_OPT_FLAG, AT(keep_cache), NULL,
-     "Keep the cache when unmounting, and take over what an earlier mount of the source kept.",
+     "Keep the cache at unmount, and reuse the cache that an earlier mount of the source kept.",
      .group = GROUP_CACHE, .brief = "Keep the cache for the next run"},
     {"always-cache", 0, ZC_OPT_FLAG, AT(always_cache), NULL,
      "Let readers wait for a cache disk that is slower than the store, to download less.",
@@ -301,33 +294,33 @@ static const struct zc_opt mount_rows[] = {
     {"no-dedup", 0, ZC_OPT_FLAG, AT(no_dedup), NULL,
      "Download and store each file separately, even if an equal file is cached.",
      .group = GROUP_CACHE},
-    {"allow-tmpfs", 0, ZC_OPT_FLAG, AT(allow_tmpfs), NULL, "Let the cache lie in memory (tmpfs).",
-     .group = GROUP_CACHE},
+    {"allow-tmpfs", 0, ZC_OPT_FLAG, AT(allow_tmpfs), NULL,
+     "Allow a cache directory on tmpfs, which uses memory.", .group = GROUP_CACHE},
     {"join", 0, ZC_OPT_STRING, AT(join), "HOST[:PORT],...",
-     "Share the cache with the nodes of a cluster: some of its nodes, or a name that has the "
-     "addresses of all. The port is 7946 unless given.",
+     "Join a cluster through these seed nodes, or through a DNS name that resolves to its nodes. "
+     "The default port is 7946.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER, .brief = "Share the cache with these nodes"},
     {"bind", 0, ZC_OPT_STRING, AT(bind), "ADDRESS[:PORT]",
-     "Address to listen on for the other nodes; alone, it begins a cluster. Default: [::]:7946, "
-     "which is all addresses of IPv4 and IPv6.",
+     "Address to listen on for other nodes; without --join, starts a new cluster. Default: "
+     "[::]:7946, which is all IPv4 and IPv6 addresses.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"advertise", 0, ZC_OPT_STRING, AT(advertise), "ADDRESS[:PORT]",
-     "Address by which the others reach this node. Default: that of --bind, or of the interface "
-     "towards them.",
+     "Address that other nodes use to reach this node. Default: that of --bind, or of the "
+     "interface that routes to them.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"peer-port", 0, ZC_OPT_UINT, AT(peer_port), "PORT",
      "Port for data between nodes (TCP). Default: the one after the port of --bind.", 1, 65535,
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"node-name", 0, ZC_OPT_STRING, AT(node_name), "NAME",
-     "Name of this node for people. Default: the host's name.", .flags = ZC_OPT_CLUSTER,
-     .group = GROUP_CLUSTER},
+     "Name of this node in logs and status output. Default: the host name.",
+     .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"cluster-key", 0, ZC_OPT_PATH, AT(cluster_key), "FILE",
-     "Keys of the cluster, base64, one a line, the first one for what is sent. Required unless "
-     "--bind is a loopback address.",
+     "File with the cluster's keys in base64, one per line; the first encrypts outgoing messages. "
+     "Required unless --bind is a loopback address.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER, .brief = "Key file that all nodes have"},
     {"tls-cert", 0, ZC_OPT_PATH, AT(tls_cert), "FILE",
-     "This node's certificate (PEM), for data between nodes. Default: one made from the cluster's "
-     "key.",
+     "This node's certificate (PEM) for transfers between nodes. Default: one derived from the "
+     "cluster key.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"tls-key", 0, ZC_OPT_PATH, AT(tls_key), "FILE", "Its private key (PEM).",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
@@ -335,61 +328,58 @@ static const struct zc_opt mount_rows[] = {
      "Authorities that sign the nodes' certificates (PEM).", .flags = ZC_OPT_CLUSTER,
      .group = GROUP_CLUSTER},
     {"replicate", 0, ZC_OPT_CHOICE, AT(replicate), "local|owner-only",
-     "What a node keeps of other nodes' data that it has read: local, all that there is space for; "
-     "owner-only, up to a twentieth of its cache. Default: local.",
+     "How much data read from other nodes is also cached here: 'local', as much as fits; "
+     "'owner-only', up to 5% of the cache. Default: local.",
      .choices = "local|owner-only", .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"share-listings", 0, ZC_OPT_CHOICE, AT(share_listings), "auto|on|off",
      "Share directory listings: auto, among nodes with the same S3 credentials; on, among all "
      "nodes with this setting, which must have equal permissions. Default: auto.",
      .choices = "auto|on|off", .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"max-peer-rate", 0, ZC_OPT_SIZE, AT(max_peer_rate), "SIZE",
-     "Bytes a second that 'zcache warm' and read-ahead may take from other nodes, and those of "
-     "other "
-     "nodes from this one. Programs that wait for data are not held back. Default: no limit.",
+     "Bandwidth limit, in bytes per second, of 'zcache warm' and read-ahead to and from other "
+     "nodes. Reads that applications wait for are not limited. Default: no limit.",
      64 * ZC_KIB, 0, .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"peer-threads", 0, ZC_OPT_UINT, AT(peer_threads), "N",
      "Threads that send data to other nodes. Default: one per 8 processors, from 2 to 16.", 1, 256,
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"no-share", 0, ZC_OPT_FLAG, AT(no_share), NULL,
-     "Read from the other nodes, but own no part of the data: for a node that soon goes again.",
+     "Read from other nodes without owning any data; for short-lived nodes.",
      .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"wait-nodes", 0, ZC_OPT_UINT, AT(wait_nodes), "N",
-     "Mount when N nodes are there, this one included; fail when they are not after 5 minutes.", 1,
-     65000, .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
+     "Wait until the cluster has N nodes, including this one; fail after 5 minutes.", 1, 65000,
+     .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"drain-time", 0, ZC_OPT_DURATION, AT(drain_time), "TIME",
-     "How long to go on serving the other nodes after SIGTERM, so that they fetch what they take "
-     "over. Default: 10s.",
+     "How long to keep serving after SIGTERM, so that other nodes can take over this node's data. "
+     "Default: 10s.",
      0, 3600 * SECOND, .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"s3-gateway", 0, ZC_OPT_STRING, AT(s3_gateway), "[ADDRESS:]PORT",
-     "Serve the files over the S3 API, with the sources as buckets. Without an "
-     "address only programs of this machine reach it. Needs --gateway-keys.",
+     "Serve the files over the S3 API, with the sources as buckets. Without ADDRESS, listen only "
+     "on the loopback interface. Needs --gateway-keys.",
      .group = GROUP_GATEWAYS, .brief = "Serve the files over the S3 API"},
     {"hdfs-gateway", 0, ZC_OPT_STRING, AT(hdfs_gateway), "[ADDRESS:]PORT",
-     "Serve the files over the HDFS API, as webhdfs://localhost:PORT/. Without an "
-     "address only programs of this machine reach it.",
+     "Serve the files over the HDFS API, as webhdfs://localhost:PORT/. Without ADDRESS, listen "
+     "only on the loopback interface.",
      .group = GROUP_GATEWAYS},
     {"gateway-keys", 0, ZC_OPT_PATH, AT(gateway_keys), "FILE",
-     "Keys of the S3 gateway's clients: a line 'ACCESS_KEY SECRET_KEY' for each, and 'ro' behind "
-     "it "
-     "where the client must not write.",
+     "Credentials of the S3 gateway's clients: a line 'ACCESS_KEY SECRET_KEY' for each, followed "
+     "by 'ro' for read-only access.",
      .group = GROUP_GATEWAYS, .brief = "Access keys of the S3 clients"},
     {"gateway-domain", 0, ZC_OPT_STRING, AT(gateway_domain), "DOMAIN",
-     "Let clients of the S3 gateway name a bucket in the host's name, too: BUCKET.DOMAIN.",
+     "Also accept virtual-hosted requests to the S3 gateway, as BUCKET.DOMAIN.",
      .group = GROUP_GATEWAYS},
     {"gateway-tls-cert", 0, ZC_OPT_PATH, AT(gateway_tls_cert), "FILE",
-     "Certificate (PEM) with which the gateways speak TLS. Default: plain HTTP.",
-     .group = GROUP_GATEWAYS},
+     "TLS certificate (PEM) of the gateways. Default: plain HTTP.", .group = GROUP_GATEWAYS},
     {"gateway-tls-key", 0, ZC_OPT_PATH, AT(gateway_tls_key), "FILE", "Its private key (PEM).",
      .group = GROUP_GATEWAYS},
     {"log-directory", 0, ZC_OPT_PATH, AT(log_directory), "DIR",
-     "Write the log to a file there. Default: the system log, or the terminal with --foreground.",
+     "Write the log to a file in DIR. Default: the system log, or the terminal with --foreground.",
      .group = GROUP_LOGGING},
     {"log-level", 0, ZC_OPT_CHOICE, AT(log_level), "LEVEL",
      "error, warn, info or debug. Default: warn.", .choices = "error|warn|info|debug",
      .group = GROUP_LOGGING},
     {"access-log", 0, ZC_OPT_PATH, AT(access_log), "FILE",
-     "Append a line to FILE for each file that a program has opened and closed: the time, the "
-     "user, how many bytes came from where, and the path. Default: none is written.",
+     "Append a line to FILE whenever an application closes a file: time, user, bytes by origin, "
+     "and path. Default: no access log.",
      .flags = ZC_OPT_FUSE, .group = GROUP_LOGGING},
     {"foreground", 'f', ZC_OPT_FLAG, AT(foreground), NULL, "Stay in the foreground.",
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
@@ -450,12 +440,12 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                             "that, or a smaller --chunk-size",
                             zc_format_size(o->chunk_size, chunk, sizeof(chunk)));
     if (o->free_space_ratio > 0.99)
-        return zc_error_set(err, -EINVAL, "--free-space-ratio leaves no room for a cache");
+        return zc_error_set(err, -EINVAL, "--free-space-ratio leaves no space for a cache");
     if (o->cache_dir && strchr(o->cache_dir, ':'))
-        return zc_error_set(
-            err, -EINVAL,
-            "--cache-dir '%.200s': there can be one folder only, and no ':' in its name",
-            o->cache_dir);
+        return zc_error_set(err, -EINVAL,
+                            "--cache-dir '%.200s': only one directory is supported, and its name "
+                            "cannot contain ':'",
+                            o->cache_dir);
 
     static const enum zc_toggle auto_off[] = {ZC_AUTO, ZC_OFF},
                                 auto_on_off[] = {ZC_AUTO, ZC_ON, ZC_OFF};

@@ -167,13 +167,14 @@ static int value_range(const struct zc_opt *o, const char *s, uint64_t v, struct
     /* Other programs interpret a bare number as MiB or GiB, so explain the unit. */
     if (v && v < o->min && o->type == ZC_OPT_SIZE && s[strspn(s, "0123456789")] == 0)
         return zc_error_set(err, -EINVAL,
-                            "--%s '%.100s' is too small: a number alone counts bytes, and %s is "
-                            "the least; write the unit, such as %.100sMiB or %.100sGiB",
+                            "--%s '%.100s' is too small: a number without a unit counts bytes, and "
+                            "the minimum is %s; write the unit, such as %.100sMiB or %.100sGiB",
                             o->name, s, lo, s, s);
     if (v < o->min)
-        return zc_error_set(err, -EINVAL, "--%s '%.100s' is too small: %s is the least", o->name, s,
-                            lo);
-    return zc_error_set(err, -EINVAL, "--%s '%.100s' is too large: %s is the most", o->name, s, hi);
+        return zc_error_set(err, -EINVAL, "--%s '%.100s' is too small: the minimum is %s", o->name,
+                            s, lo);
+    return zc_error_set(err, -EINVAL, "--%s '%.100s' is too large: the maximum is %s", o->name, s,
+                        hi);
 }
 
 /* Parses a size, a duration or an integer, and checks its range. */

@@ -19,8 +19,8 @@ void source_dir_doctor(struct zc_doctor *d)
     if (stat(path, &st) < 0 || !S_ISDIR(st.st_mode)) {
         int e = stat(path, &st) < 0 ? errno : ENOTDIR;
         zc_doc_step(d, "directory", ZC_DOC_FAILED, -1,
-                    e == EACCES ? "its permissions, or those of a folder above, keep you out"
-                                : "check the path: file:// is followed by the whole path",
+                    e == EACCES ? "check its permissions, and those of its parent directories"
+                                : "check the path: file:// is followed by an absolute path",
                     "%s: %s", path, strerror(e));
         return;
     }
@@ -30,12 +30,11 @@ void source_dir_doctor(struct zc_doctor *d)
         r = zc_backend_probe(be, &err);
     if (r < 0) {
         zc_doc_step(d, "directory", ZC_DOC_FAILED, -1,
-                    r == -EACCES ? "its permissions keep you out" : NULL, "%s", err.text);
+                    r == -EACCES ? "check its permissions" : NULL, "%s", err.text);
     } else {
         zc_doc_step(d, "directory", ZC_DOC_OK, -1, NULL, "%s", path);
-        if (!zc_doc_read(d, be, "the file's permissions keep you out", &err))
-            zc_doc_step(d, "list", ZC_DOC_FAILED, -1, "its permissions keep you out", "%s",
-                        err.text);
+        if (!zc_doc_read(d, be, "check the file's permissions", &err))
+            zc_doc_step(d, "list", ZC_DOC_FAILED, -1, "check its permissions", "%s", err.text);
     }
     zc_backend_free(be);
 }

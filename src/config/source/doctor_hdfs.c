@@ -43,7 +43,7 @@ static void hdfs_state(struct zc_doctor *d, const char *name, const char *url,
     zc_autofree char *safe = hdfs_bean(d, url, tls, "NameNodeInfo", "Safemode");
     if (!state) {
         zc_doc_step(d, "state", ZC_DOC_NOTE, -1, NULL,
-                    "%s does not tell its state (it is a gateway, or wants a login for that)",
+                    "%s does not report its state (it is a gateway, or requires a login for that)",
                     name);
         return;
     }
@@ -52,7 +52,7 @@ static void hdfs_state(struct zc_doctor *d, const char *name, const char *url,
     zc_doc_step(d, "state", ZC_DOC_OK, -1, NULL, "%s is %.40s", name, state);
     if (safe && safe[0])
         zc_doc_step(d, "safe mode", ZC_DOC_WARNING, -1,
-                    "it leaves it by itself once its DataNodes have reported; else hdfs dfsadmin "
+                    "safe mode ends once the DataNodes have reported, or with hdfs dfsadmin "
                     "-safemode leave",
                     "%s is in safe mode: %.200s", name, safe);
 }
@@ -113,23 +113,25 @@ static void hdfs_source(struct zc_doctor *d, struct zc_backend *be)
     double ms = zc_doc_ms(start);
     if (r < 0) {
         zc_hdfs_look(be, &v);
-        zc_doc_step(d, v.login_failed ? "login" : "path", ZC_DOC_FAILED, ms,
-                    v.login_failed ? "kinit (klist shows what there is), or pass --hdfs-keytab and "
-                                     "--hdfs-principal, or --hdfs-token; a gateway such as Knox "
-                                     "takes --hdfs-login"
-                    : r == -ENOENT ? "check the source's path"
-                    : r == -EACCES ? "hdfs dfs -ls shows who may; on a cluster without Kerberos "
-                                     "--hdfs-user says who you are"
-                                   : NULL,
-                    "%s", err.text);
+        zc_doc_step(
+            d, v.login_failed ? "login" : "path", ZC_DOC_FAILED, ms,
+            v.login_failed
+                ? "run kinit (klist shows the tickets), or pass --hdfs-keytab and "
+                  "--hdfs-principal, or --hdfs-token; a gateway such as Knox takes --hdfs-login"
+            : r == -ENOENT ? "check the source's path"
+            : r == -EACCES ? "hdfs dfs -ls shows the permissions; on a cluster without Kerberos, "
+                             "--hdfs-user sets the user"
+                           : NULL,
+            "%s", err.text);
         return;
     }
     zc_doc_step(d, "path", ZC_DOC_OK, ms, NULL, "%s", be->url);
     if (!zc_doc_read(d, be, "a read goes to a DataNode: see those below, and hdfs dfsadmin -report",
                      &err))
         zc_doc_step(d, "list", ZC_DOC_FAILED, -1,
-                    err.code == -EACCES ? "hdfs dfs -ls shows who may; --hdfs-user says who you are"
-                                        : NULL,
+                    err.code == -EACCES
+                        ? "hdfs dfs -ls shows the permissions; --hdfs-user sets the user"
+                        : NULL,
                     "%s", err.text);
     zc_hdfs_look_datanodes(be, hdfs_datanode, d);
 }
@@ -154,7 +156,7 @@ void source_hdfs_doctor(struct zc_doctor *d)
     struct zc_backend *be = store.be;
     if (d->o->hdfs_login && strcmp(d->src->kind->scheme, "webhdfs") == 0)
         zc_doc_step(d, "login", ZC_DOC_WARNING, -1, "write swebhdfs:// when the gateway has TLS",
-                    "the login in %.300s goes out in clear text", d->o->hdfs_login);
+                    "the login in %.300s is sent in clear text", d->o->hdfs_login);
     zc_hdfs_settle(be);
     zc_hdfs_look(be, &v);
     unsigned failed = d->failed;

@@ -47,7 +47,7 @@ static void net_cert_bad(struct zc_doctor *d, const char *host, const struct zc_
         break;
     case ZC_CERT_EXPIRED:
         zc_doc_step(d, "TLS", bad, ms,
-                    "it must be renewed by whoever runs the server; if this machine's clock is "
+                    "it must be renewed by the server's administrator; if this machine's clock is "
                     "wrong, set it (timedatectl set-ntp true)",
                     "the certificate of %s, '%s', has expired on %s", host, c->subject, day);
         break;
@@ -61,8 +61,8 @@ static void net_cert_bad(struct zc_doctor *d, const char *host, const struct zc_
                     c->names[0] ? c->names : c->subject);
         break;
     case ZC_CERT_OTHER:
-        zc_doc_step(d, "TLS", bad, ms, "ask whoever runs the server",
-                    "the certificate of %s, '%s', is not good: %s", host, c->subject, c->message);
+        zc_doc_step(d, "TLS", bad, ms, "ask the server's administrator",
+                    "the certificate of %s, '%s', is invalid: %s", host, c->subject, c->message);
         break;
     }
 }
@@ -73,14 +73,15 @@ static void net_cert_good(struct zc_doctor *d, const struct zc_check_tls *c,
     char until[32];
     net_day(c->not_after_s, until);
     if (c->not_after_s - zc_wall_ns() / ZC_NS_PER_S < NET_CERT_SOON_S)
-        zc_doc_step(d, "TLS", ZC_DOC_WARNING, ms, "it must be renewed by whoever runs the server",
+        zc_doc_step(d, "TLS", ZC_DOC_WARNING, ms,
+                    "it must be renewed by the server's administrator",
                     "%s, '%s', ends soon: on %s", c->version, c->subject, until);
     else
         zc_doc_step(d, "TLS", ZC_DOC_OK, ms, NULL, "%s, '%s' signed by '%s', valid until %s",
                     c->version, c->subject, c->issuer, until);
     if (tls->no_verify)
         zc_doc_step(d, "TLS", ZC_DOC_WARNING, -1, "leave --no-verify-ssl out",
-                    "the certificate is good, and --no-verify-ssl does not look at it");
+                    "the certificate is valid, but --no-verify-ssl disables its verification");
 }
 
 static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
@@ -96,14 +97,14 @@ static bool net_tls(struct zc_doctor *d, int fd, const struct zc_url *t,
     else if (r == 0)
         net_cert_bad(d, t->host, &c, tls, ms, tls_fix);
     else if (r == -EINVAL)
-        zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms, "--ca-bundle wants a file of PEM certificates",
+        zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms, "--ca-bundle needs a file of PEM certificates",
                     "%s", err.text);
     else if (strstr(err.text, "wrong version number") || strstr(err.text, "packet length"))
         zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms, "write http:// and not https:// in the address",
                     "%s port %u does not speak TLS", t->host, t->port);
     else
         zc_doc_step(d, "TLS", ZC_DOC_FAILED, ms,
-                    "is the port right? Something on the way may also cut TLS off",
+                    "check the port; a proxy or firewall may also interrupt TLS",
                     "no TLS with %s port %u: %s", t->host, t->port, err.text);
     return r == 0 && (c.cert == ZC_CERT_OK || tls->no_verify);
 }
@@ -163,7 +164,7 @@ bool zc_doc_url(struct zc_doctor *d, const char *who, const char *url, const str
     bool by_proxy = proxy[0] && zc_url_parse(proxy, &p) == 0;
     if (proxy[0])
         zc_doc_step(d, "proxy", ZC_DOC_NOTE, -1, NULL, "requests go by the proxy that %s names%s",
-                    variable, by_proxy ? "" : ", which is none of HTTP's");
+                    variable, by_proxy ? "" : ", which is not an HTTP proxy");
     if (proxy[0] && !by_proxy)
         return true;
     const struct zc_url *to = by_proxy ? &p : &t;
@@ -232,7 +233,7 @@ void zc_doc_clock(struct zc_doctor *d, int64_t skew_ns, const char *matters)
 {
     double s = (double)skew_ns / 1e9, a = s < 0 ? -s : s;
     if (skew_ns == INT64_MIN)
-        zc_doc_step(d, "clock", ZC_DOC_NOTE, -1, NULL, "the server does not tell the time");
+        zc_doc_step(d, "clock", ZC_DOC_NOTE, -1, NULL, "the server sends no Date header");
     else if (a < 60)
         zc_doc_step(d, "clock", ZC_DOC_OK, -1, NULL, "within %.0f s of the server's",
                     a < 1 ? 1 : a);

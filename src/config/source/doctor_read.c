@@ -115,8 +115,8 @@ bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, st
     }
     if (!l.entries) {
         zc_doc_step(d, "list", ZC_DOC_WARNING, l.ms,
-                    "check the source's prefix: a prefix that nothing has is an empty directory",
-                    "nothing is there");
+                    "check the source's prefix: a prefix without objects is an empty directory",
+                    "the source is empty");
         return true;
     }
     zc_doc_step(d, "list", ZC_DOC_OK, l.ms, NULL, "%zu name%s in the first page", l.entries,

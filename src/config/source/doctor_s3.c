@@ -22,9 +22,10 @@ static void s3_provider_step(void *arg, const char *name, int err, const char *w
         zc_doc_step(d, name, ZC_DOC_NOTE, -1, NULL, "%s", words);
     else if (err < 0)
         zc_doc_step(d, name, ZC_DOC_FAILED, -1,
-                    err == -EAGAIN ? "it is set up but does not answer: is it running, and is the "
-                                     "address right?"
-                                   : "mend it, or take its setting away so that the next is asked",
+                    err == -EAGAIN
+                        ? "it is set up but does not answer: is it running, and is the "
+                          "address right?"
+                        : "fix this provider, or remove its setting so that the next one is used",
                     "%s", words);
     else
         zc_doc_step(d, name, ZC_DOC_OK, -1, NULL, "keys from %s", words);
@@ -37,7 +38,7 @@ static void s3_key_step(struct zc_doctor *d, const struct zc_s3_view *v)
     if (!v->key_expires_ns)
         zc_doc_step(d, "key", ZC_DOC_OK, -1, NULL, "%s, which does not expire", v->key);
     else if (left < 1)
-        zc_doc_step(d, "key", ZC_DOC_WARNING, -1, "has its source newer ones?",
+        zc_doc_step(d, "key", ZC_DOC_WARNING, -1, "renew them at their provider",
                     "%s, which ends within a minute", v->key);
     else
         zc_doc_step(d, "key", ZC_DOC_OK, -1, NULL, "%s, for %.0f minutes", v->key, left);
@@ -69,8 +70,8 @@ static void s3_refused(struct zc_doctor *d, const struct zc_s3_view *v, double m
         const char *codes, *step, *fix;
     } all[] = {
         {" SignatureDoesNotMatch ", "authentication",
-         "the secret key is not the one of this access key: copy both again; or a proxy in front "
-         "of the store changes the host or path, and must pass them on"},
+         "the secret key does not match this access key: copy both again; or a proxy in front of "
+         "the store changes the host or path, and must preserve them"},
         {" RequestExpired RequestTimeTooSkewed ", "authentication",
          "set the clock: timedatectl set-ntp true"},
         {" InvalidAccessKeyId ExpiredToken InvalidToken InvalidTokenId InvalidClientTokenId "
@@ -81,8 +82,7 @@ static void s3_refused(struct zc_doctor *d, const struct zc_s3_view *v, double m
         {" PermanentRedirect AuthorizationHeaderMalformed IllegalLocationConstraintException "
          "TemporaryRedirect ",
          "region", "pass the bucket's --region"},
-        {" NoSuchBucket ", "bucket",
-         "check the bucket's name; names of one store mean nothing at another (--endpoint-url)"},
+        {" NoSuchBucket ", "bucket", "check the bucket's name and --endpoint-url"},
     };
     char code[sizeof(v->refused) + 2];
     snprintf(code, sizeof(code), " %s ", v->refused);
@@ -110,15 +110,15 @@ static void s3_moved(struct zc_doctor *d, const struct zc_s3_view *before,
 {
     char fix[128];
     if (strcmp(before->region, now->region) != 0) {
-        snprintf(fix, sizeof(fix), "pass --region %s: it saves a question at each mount",
+        snprintf(fix, sizeof(fix), "pass --region %s: it saves a request at each mount",
                  now->region);
         zc_doc_step(d, "region", ZC_DOC_WARNING, -1, fix,
                     "the bucket is in %s and was asked for in %s", now->region, before->region);
     }
     if (before->path_style != now->path_style)
         zc_doc_step(d, "path style", ZC_DOC_WARNING, -1,
-                    "pass --force-path-style: it saves a question at each mount",
-                    "the store has no host names for buckets");
+                    "pass --force-path-style: it saves a request at each mount",
+                    "the store does not support virtual-hosted addressing");
 }
 
 /* Reports the capability table. Only a writable source is tested with trial writes. */
@@ -180,7 +180,7 @@ static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
     zc_s3_get_view(be, &v);
     if (r == 0) {
         zc_doc_step(d, "authentication", v.signed_requests ? ZC_DOC_OK : ZC_DOC_NOTE, ms, NULL,
-                    v.signed_requests ? "the store takes the keys" : "the bucket is public");
+                    v.signed_requests ? "the store accepts the keys" : "the bucket is public");
         s3_moved(d, before, &v);
         if (!zc_doc_read(d, be, "the key's policy must allow s3:GetObject on the bucket's objects",
                          &err))
@@ -235,7 +235,7 @@ void source_s3_doctor(struct zc_doctor *d, const struct zc_s3_config *mount)
             return;
         if (zc_doc_fetch(d, to.url, &tls, &http, NULL) == 0) {
             zc_doc_step(d, "path style", ZC_DOC_WARNING, -1,
-                        "pass --force-path-style: it saves a question at each mount",
+                        "pass --force-path-style: it saves a request at each mount",
                         "nothing answers at %s, the bucket's host name", v.url);
             cfg = in_path;
             v = to;

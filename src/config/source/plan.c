@@ -116,7 +116,7 @@ int zc_plan_add_word(struct zc_plan *p, const char *word, struct zc_error *err)
     for (const char *c = word; scheme ? c < scheme : *c && word[0] == '/'; c++)
         eq = *c == '=' ? c : eq;
     if (eq && word[0] != '/')
-        return zc_error_set(err, -EINVAL, "'%.*s' is no path in the mount: write /%.*s=%.300s",
+        return zc_error_set(err, -EINVAL, "'%.*s' is not a path in the mount: write /%.*s=%.300s",
                             (int)(eq - word), word, (int)(eq - word), word, eq + 1);
     struct zc_plan_source *s;
     int r = source_new(word, eq ? (size_t)(eq - word) : 0, eq ? eq + 1 : word, &s, err);
@@ -154,8 +154,8 @@ static int plan_section(void *user, const char *name, unsigned line, struct zc_e
     }
     if (name[0] != '/')
         return zc_error_set(err, -EINVAL,
-                            "[%.200s] is no section: there are [mount] and, for each source, its "
-                            "path in the mount, such as [/data]",
+                            "[%.200s] is not a valid section: use [mount], or a source's path in "
+                            "the mount, such as [/data]",
                             name);
     r = source_new(name, strlen(name), NULL, &s, err);
     if (r < 0)
@@ -188,8 +188,8 @@ static int plan_mount_setting(struct zc_plan *p, const char *name, const char *v
     const struct zc_opt *o = zc_opt_find(zc_mount_table, name);
     if (!o && strcasecmp(name, "source") == 0)
         return zc_error_set(err, -EINVAL,
-                            "source belongs into a section that is named by the path where it is "
-                            "to be shown, such as [/data]");
+                            "source belongs in a section that is named after its path in the "
+                            "mount, such as [/data]");
     if (!o)
         return zc_opt_unknown(zc_mount_table, name, err);
     if (o->flags & ZC_OPT_NO_FILE)
@@ -221,7 +221,7 @@ static int plan_source_setting(struct zc_plan_source *s, const char *name, const
         return zc_error_set(err, -EINVAL,
                             o->flags & ZC_OPT_NO_FILE
                                 ? "%s is for the command line only"
-                                : "%s is an option of the mount: it belongs into [mount]",
+                                : "%s is an option of the mount: it belongs in [mount]",
                             o->name);
     int r = plan_once(&s->option_line[o - zc_mount_table.opts], o->name, line, err);
     if (r == 0)

@@ -53,14 +53,14 @@ static int source_misplaced_option(const char *s, struct zc_error *err)
     for (size_t i = 0; i < ZC_ARRAY_SIZE(flags); i++) {
         if (strcasecmp(s, flags[i]) == 0)
             return zc_error_set(err, -EINVAL,
-                                "'%s' is no source; for an option such as --keep-cache write "
+                                "'%s' is not a source; for an option such as --keep-cache write "
                                 "--keep-cache or --keep-cache=%s",
                                 s, s);
     }
     if (strcmp(s, "none") == 0 || strcmp(s, "zcache") == 0)
         return zc_error_set(err, -EINVAL,
-                            "'%s' is no source: it stands for those of a configuration file, which "
-                            "config=FILE names",
+                            "'%s' is not a source: it stands for the sources of a configuration "
+                            "file, which config=FILE names",
                             s);
     if (strncmp(s, "\u2013", 3) == 0 || strncmp(s, "\u2014", 3) == 0)
         return zc_error_set(err, -EINVAL,
@@ -69,6 +69,15 @@ static int source_misplaced_option(const char *s, struct zc_error *err)
                             "an option with --",
                             s);
     return 0;
+}
+
+/* Returns the text that precedes the suggested replacement for `s`. */
+static const char *source_advice(const char *s, const char *suggestion)
+{
+    if (strstr(suggestion, "https://storage.googleapis.com "))
+        return "put an HMAC key of Google Cloud Storage in AWS_ACCESS_KEY_ID and "
+               "AWS_SECRET_ACCESS_KEY, and ";
+    return strpbrk(s, ":/.~") ? "" : "for a directory write file:///absolute/path, for a bucket ";
 }
 
 /* Sets the error message for a source without a supported scheme. `n` is the length of its scheme,
@@ -82,12 +91,10 @@ static int source_unknown(const char *s, size_t n, struct zc_error *err)
     if (r < 0)
         return r;
     if (foreign)
-        return zc_error_set(err, -EINVAL, "'%.200s' is no source: %s", s, foreign);
+        return zc_error_set(err, -EINVAL, "'%.200s' is not a source: %s", s, foreign);
     if (source_pasted(s, &suggestion) && suggestion.p)
-        return zc_error_set(
-            err, -EINVAL, "'%.200s' is no source; %swrite %.500s", s,
-            strpbrk(s, ":/.~") ? "" : "for a directory write file:///its/whole/path, for a bucket ",
-            suggestion.p);
+        return zc_error_set(err, -EINVAL, "'%.200s' is not a source; %swrite %.500s", s,
+                            source_advice(s, suggestion.p), suggestion.p);
     if (n)
         return zc_error_set(err, -EINVAL, "unknown source scheme '%.*s'; there are %s",
                             (int)ZC_MIN(n, (size_t)50), s, source_list(false, list, sizeof(list)));

@@ -435,7 +435,7 @@ bool source_pasted(const char *text, struct zc_buf *out)
 
 const char *source_pasted_foreign(const char *text)
 {
-    static const char mount[] = "mount that file system first, and write file:///ITS/FOLDER";
+    static const char mount[] = "mount that file system first, and write file:///DIR";
     static const struct {
         const char *schemes[8], *domains[3]; /* both end with NULL */
         const char *why;
@@ -446,11 +446,11 @@ const char *source_pasted_foreign(const char *text)
          "Azure's store does not speak S3"},
         {{"hf"},
          {"huggingface.co"},
-         "the Hugging Face Hub does not speak S3: download the data into a bucket or a folder"},
+         "the Hugging Face Hub does not speak S3: download the data into a bucket or a directory"},
         {{NULL},
          {"kaggle.com"},
-         "Kaggle does not speak S3: download the data into a bucket or a folder"},
-        {{NULL}, {"github.com"}, "GitHub does not speak S3: clone the repository into a folder"},
+         "Kaggle does not speak S3: download the data into a bucket or a directory"},
+        {{NULL}, {"github.com"}, "GitHub does not speak S3: clone the repository into a directory"},
         {{NULL}, {"drive.google.com"}, "Google Drive does not speak S3"},
     };
     const char *sep = strstr(text, "://");

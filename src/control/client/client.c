@@ -146,14 +146,13 @@ static void client_finish(struct zc_call *c, CURLcode code)
     if (pid) {
         c->result = client_silent(c, pid);
     } else if (code == CURLE_COULDNT_CONNECT) {
-        c->result =
-            zc_error_set(&c->err, -ENOTCONN,
-                         "the daemon is gone (nobody listens on '%s'); 'zcache umount' or a new "
-                         "mount cleans up",
-                         c->socket);
+        c->result = zc_error_set(&c->err, -ENOTCONN,
+                                 "the daemon is gone (no process listens on '%s'); 'zcache umount' "
+                                 "or a new mount cleans up",
+                                 c->socket);
     } else if (code == CURLE_GOT_NOTHING || code == CURLE_PARTIAL_FILE ||
                code == CURLE_RECV_ERROR) {
-        c->result = zc_error_set(&c->err, -ECONNRESET, "the daemon ended before it had answered");
+        c->result = zc_error_set(&c->err, -ECONNRESET, "the daemon exited before it had answered");
     } else {
         c->result = zc_error_set(&c->err, -EIO, "the daemon's answer cannot be read: %s",
                                  curl_easy_strerror(code));

@@ -115,7 +115,7 @@ static int place_taken(const char *point, const struct zc_mnt *m, pid_t pid, str
     if (pid > 0)
         snprintf(who, sizeof(who), ", process %d", (int)pid);
     return zc_error_set(err, -EBUSY,
-                        "'%s' is a mount of zcache already (%s%s); 'zcache umount %s' ends it",
+                        "'%s' is already a zcache mount (%s%s); 'zcache umount %s' removes it",
                         point, m->source, who, point);
 }
 
@@ -151,11 +151,11 @@ static int place_earlier(const char *point, pid_t *pid, struct zc_error *err)
     }
     if (zc_proc_shares(*pid, "mnt"))
         return 0;
-    return zc_error_set(err, -EBUSY,
-                        "another container or mount namespace has a mount of zcache at '%s', and "
-                        "shares the folder of its control socket with this one: name another mount "
-                        "point",
-                        point);
+    return zc_error_set(
+        err, -EBUSY,
+        "another container or mount namespace has a mount of zcache at '%s', and shares the "
+        "directory of its control socket with this one: name another mount point",
+        point);
 }
 
 /* Was something else mounted over one of ours? */
@@ -191,8 +191,9 @@ int zc_place_check(const char *point, pid_t *earlier, struct zc_error *err)
     }
     if (stat(point, &st) < 0) {
         if (errno == ENOENT)
-            return zc_error_set(
-                err, -ENOENT, "the mount point '%s' does not exist: make the folder first", point);
+            return zc_error_set(err, -ENOENT,
+                                "the mount point '%s' does not exist: create the directory first",
+                                point);
         if (errno == ENOTCONN)
             return zc_error_set(err, -ENOTCONN,
                                 "a dead mount of another file system is at '%s'; unmount it first",
@@ -210,10 +211,10 @@ int zc_place_overlap(const char *point, const char *cache_dir, const char *sourc
                      const char *log_dir, struct zc_error *err)
 {
     if (zc_path_below(cache_dir, point))
-        return zc_error_set(err, -EINVAL, "the cache '%s' would lie in the mount '%s' itself",
+        return zc_error_set(err, -EINVAL, "the cache '%s' would be inside the mount '%s' itself",
                             cache_dir, point);
     if (log_dir && zc_path_below(log_dir, point))
-        return zc_error_set(err, -EINVAL, "the log '%s' would lie in the mount '%s' itself",
+        return zc_error_set(err, -EINVAL, "the log '%s' would be inside the mount '%s' itself",
                             log_dir, point);
     if (!source_dir)
         return 0;
@@ -221,10 +222,10 @@ int zc_place_overlap(const char *point, const char *cache_dir, const char *sourc
         return zc_error_set(err, -EINVAL, "the mount '%s' would hide its own source '%s'", point,
                             source_dir);
     if (zc_path_below(point, source_dir))
-        return zc_error_set(err, -EINVAL, "the mount '%s' would lie in its own source '%s'", point,
-                            source_dir);
+        return zc_error_set(err, -EINVAL, "the mount '%s' would be inside its own source '%s'",
+                            point, source_dir);
     if (zc_path_below(cache_dir, source_dir))
-        return zc_error_set(err, -EINVAL, "the cache '%s' would lie in the source '%s' itself",
+        return zc_error_set(err, -EINVAL, "the cache '%s' would be inside the source '%s' itself",
                             cache_dir, source_dir);
     return 0;
 }
@@ -274,7 +275,8 @@ int zc_place_cache(const char *given, char **out, struct zc_error *err)
         path = zc_text_format("%s/.cache/zcache", home);
     else
         return zc_error_set(
-            err, -ENOENT, "neither HOME nor XDG_CACHE_HOME is set: name a folder with --cache-dir");
+            err, -ENOENT,
+            "neither HOME nor XDG_CACHE_HOME is set: name a directory with --cache-dir");
     if (!path)
         return zc_error_set(err, -ENOMEM, "no memory");
     zc_path_make_parents(path, 0700); /* a failure is reported when the cache is opened */

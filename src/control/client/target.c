@@ -189,7 +189,7 @@ const struct zc_mnt *zc_target_mount(const struct zc_mnts *mnts, const char *pat
     else if (!zc_mnt_is_ours(m))
         zc_error_set(err, -EINVAL, "'%s' is not a mount of zcache", point);
     else if (strcmp(m->point, point) != 0)
-        zc_error_set(err, -EINVAL, "'%s' is not a mount point, but lies in one: '%s'", point,
+        zc_error_set(err, -EINVAL, "'%s' is not a mount point, but is inside the mount '%s'", point,
                      m->point);
     else
         return m;

@@ -69,7 +69,7 @@ int zc_call_failed(const json_t *reply, struct zc_error *err)
     const char *words = json_string_value(json_object_get(reply, "error"));
     if (!words)
         return 0;
-    int r = zc_error_set(err, -EREMOTEIO, "%s", *words ? words : "fails and does not say why");
+    int r = zc_error_set(err, -EREMOTEIO, "%s", *words ? words : "failed without an error message");
     for (char *c = err ? err->text : ""; *c; c++) /* they end on a terminal */
         *c = (unsigned char)*c < 0x20 || *c == 0x7f ? ' ' : *c;
     return r;
@@ -81,7 +81,7 @@ int zc_call_reply(const char *p, size_t n, json_t **out, struct zc_error *err)
     json_t *v = json_loadb(p, n, JSON_REJECT_DUPLICATES, &je);
     int r = 0;
     if (!json_is_object(v) || !call_is_flat(v, CALL_DEPTH))
-        r = zc_error_set(err, -EBADMSG, "its answer cannot be understood");
+        r = zc_error_set(err, -EBADMSG, "its response is malformed");
     else if (json_object_size(v) == 1) /* figures may have a member of that name, too */
         r = zc_call_failed(v, err);
     if (r < 0)

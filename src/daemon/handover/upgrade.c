@@ -37,9 +37,10 @@
 
 static int upgrade_incompatible(const char *text, struct zc_error *err)
 {
-    return zc_error_set(err, -EPROTO,
-                        "the new program upgrades in another way ('%s'): unmount and mount again",
-                        text);
+    return zc_error_set(
+        err, -EPROTO,
+        "the new program has an incompatible handover protocol ('%s'): unmount and mount again",
+        text);
 }
 
 /* Waits for the next message from the new daemon. If it has exited, returns its error message. */

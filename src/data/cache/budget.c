@@ -95,11 +95,10 @@ static void budget_tell_crowd(struct zc_cache *c, int64_t now)
     zc_format_size(c->used, has, sizeof(has));
     zc_format_size(c->capacity, size, sizeof(size));
     pthread_mutex_unlock(&c->lock);
-    zc_warn(
-        "cache disk %s: other files fill it, so the cache has space for %s and not for %s; what "
-        "does not fit is read from the store each time. Free some space, or name another "
-        "--cache-dir",
-        c->store->path, has, size);
+    zc_warn("cache disk %s: other files fill it, so the cache has space for %s instead of %s; data "
+            "that does not fit is read from the store each time. Free some space, or name another "
+            "--cache-dir",
+            c->store->path, has, size);
     pthread_mutex_lock(&c->lock);
 }
 
@@ -523,8 +522,8 @@ void budget_full(struct zc_cache *c, int err)
     }
     pthread_mutex_unlock(&c->lock);
     if (say)
-        zc_warn("cache disk %s: full (%s): what is new takes the place of what is old",
-                c->store->path, strerror(err));
+        zc_warn("cache disk %s: full (%s): evicting old data to cache new data", c->store->path,
+                strerror(err));
 }
 
 /* Evicts until the file system has its floor again, which other files may have taken. */

@@ -185,8 +185,9 @@ static int index_take_or_make(struct zc_index *x, const struct index_config *cfg
     if (r == 1 || index_shortage(r))
         return r;
     if (r < 0)
-        zc_warn("%s is damaged (%s): made anew; what it spoke of is fetched again", x->path,
-                strerror(-r));
+        zc_warn(
+            "%s is damaged (%s): the index was recreated; cached files will be downloaded again",
+            x->path, strerror(-r));
     unlink(x->lock_path);
     return unlink(x->path) < 0 && errno != ENOENT ? -errno : index_attach(x, cfg, true);
 }
@@ -210,7 +211,7 @@ int index_open(const struct index_config *cfg, struct zc_index **out, enum index
     if (r >= 0)
         r = index_writer_start(x);
     if (r < 0) {
-        zc_error_set(err, r, "cannot make the cache index %s: %s (see --cache-dir)", x->path,
+        zc_error_set(err, r, "cannot create the cache index %s: %s (see --cache-dir)", x->path,
                      strerror(-r));
         index_close(x, false, false);
         return r;
@@ -232,7 +233,7 @@ void index_detach(struct zc_index *x, bool seal, bool trusted)
     pthread_rwlock_unlock(&x->map);
     int r = whole && seal ? index_seal_write(x->path, trusted, x->seal_as_of_ns) : 0;
     if (r < 0)
-        zc_warn("%s.sum: %s: all is checked at the next mount", x->path, strerror(-r));
+        zc_warn("%s.sum: %s: the next mount verifies the whole cache", x->path, strerror(-r));
     pthread_mutex_lock(&x->lock);
     x->broken = true;
     pthread_cond_broadcast(&x->done);

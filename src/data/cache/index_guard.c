@@ -66,7 +66,7 @@ static void guard_lose(struct zc_index *x)
     x->broken = true;
     pthread_cond_broadcast(&x->done);
     pthread_mutex_unlock(&x->lock);
-    zc_err("%s: the disk cannot read it: given up", x->path);
+    zc_err("%s: disk read error: the index is disabled", x->path);
 }
 
 int index_guarded(struct zc_index *x, int (*fn)(struct zc_index *x, void *arg), void *arg)

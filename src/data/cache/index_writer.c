@@ -380,7 +380,7 @@ static void writer_commit(struct zc_index *x, struct writer_work *work)
     pthread_mutex_unlock(&x->lock);
     int r = skips ? 0 : writer_batch(x, work);
     if (r < 0)
-        zc_err("%s: given up (%s): what is cached from now on is not known to the next mount",
+        zc_err("%s: the index is disabled (%s): the next mount cannot reuse newly cached files",
                x->path, strerror(-r));
     pthread_mutex_lock(&x->lock);
     for (size_t i = 0; i < work->n; i++)

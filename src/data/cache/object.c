@@ -425,7 +425,7 @@ void zc_cobj_bad(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk)
     char name[STORE_NAME_MAX];
     atomic_fetch_add(&c->stats.checked_chunks, 1);
     atomic_fetch_add(&c->stats.bad_chunks, 1);
-    zc_warn("%s/%s: chunk %u is not what was written: dropped", c->store->path,
+    zc_warn("%s/%s: chunk %u is corrupt: the file is evicted", c->store->path,
             store_file_name(o->id, name), chunk);
     pthread_mutex_lock(&c->lock);
     content_distrust_group(c, o->slot);

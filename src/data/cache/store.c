@@ -51,16 +51,15 @@ static bool store_in_memory(const char *dir)
 static int store_open_dir(const char *dir, bool allow_tmpfs, struct zc_error *err)
 {
     if (!allow_tmpfs && store_in_memory(dir))
-        return zc_error_set(
-            err, -EINVAL,
-            "%s lies in memory (tmpfs): a cache there takes what the job needs. Name a "
-            "directory on a disk with --cache-dir, or say --allow-tmpfs",
-            dir);
+        return zc_error_set(err, -EINVAL,
+                            "%s is in memory (tmpfs), where a cache competes with the job. Name a "
+                            "directory on a disk with --cache-dir, or pass --allow-tmpfs",
+                            dir);
     int r = store_mkdir_all(dir);
     if (r < 0)
-        return zc_error_set(err, r,
-                            "cannot make the cache directory %s: %s; name another with --cache-dir",
-                            dir, strerror(-r));
+        return zc_error_set(
+            err, r, "cannot create the cache directory %s: %s; name another with --cache-dir", dir,
+            strerror(-r));
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return zc_error_set(
@@ -176,8 +175,8 @@ int store_open(const struct zc_cache_config *cfg, struct store **out, struct zc_
                          "another --cache-dir",
                          STORE_PLACES, dir);
         else
-            zc_error_set(err, r, "cannot make a cache under %s: %s; name another --cache-dir", dir,
-                         strerror(-r));
+            zc_error_set(err, r, "cannot create a cache under %s: %s; name another --cache-dir",
+                         dir, strerror(-r));
         store_close(s, !cfg->keep && !cfg->lock && !s->adopted && r != -EBUSY, false);
         return r;
     }

@@ -209,7 +209,8 @@ void store_restore_lock(struct store *s)
         return;
     if (fstat(s->dirfd, &st) == 0 && st.st_nlink == 0) {
         s->removed = true;
-        zc_err("somebody removed the cache %s: nothing is cached until the next mount", s->path);
+        zc_err("another process removed the cache %s: nothing is cached until the next mount",
+               s->path);
         return;
     }
     zc_autoclose int fd = openat(s->dirfd, next, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
@@ -221,7 +222,7 @@ void store_restore_lock(struct store *s)
         return;
     }
     dup3(fd, s->lockfd, O_CLOEXEC);
-    zc_warn("somebody removed the lock of the cache %s: it is locked again", s->path);
+    zc_warn("another process removed the lock of the cache %s: it is locked again", s->path);
 }
 
 int store_claim(struct store *s, const struct zc_cache_config *cfg, int64_t until)

@@ -90,8 +90,7 @@ static int verify_chunk(struct verify *v, uint32_t chunk)
         return 1;
     char name[STORE_NAME_MAX];
     atomic_fetch_add(&c->stats.bad_chunks, 1);
-    zc_warn("%s/%s: chunk %u is not what was written", c->store->path, store_file_name(v->id, name),
-            chunk);
+    zc_warn("%s/%s: chunk %u is corrupt", c->store->path, store_file_name(v->id, name), chunk);
     return 0;
 }
 

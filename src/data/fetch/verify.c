@@ -9,7 +9,7 @@
 int fetch_chunk_lost(struct fetch_object *o, uint32_t chunk, int err)
 {
     zc_warn("%s: the cache disk cannot read it back (%s): it is fetched again",
-            fetch_object_path(o), err ? strerror(err) : "other bytes than were written");
+            fetch_object_path(o), err ? strerror(err) : "checksum mismatch");
     if (err)
         zc_cache_disk_error(o->fetch->cache, err);
     /* Unverified chunks still need their checksums, so such an object is dropped at its close. */

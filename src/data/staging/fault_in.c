@@ -64,7 +64,7 @@ void range_unpin(struct zc_staged *f)
 }
 
 /* Descriptions of where non-resident bytes are, for log messages. */
-#define ONLY_IN_UPLOAD "an unfinished upload, which nobody can read or change"
+#define ONLY_IN_UPLOAD "an unfinished upload, which cannot be read or changed"
 #define ONLY_IN_STORE "the store alone, which can only append to them"
 
 /* Pins the file and returns -1 if all of [off, end) is resident. Otherwise returns the first

@@ -65,8 +65,8 @@ static const char *fuse_mount_hint(const struct zc_fuse *f, int e)
         return "the kernel rejects the SELinux options: is SELinux enabled, and does it know the "
                "label?";
     if (access("/dev/fuse", F_OK) < 0)
-        return "there is no /dev/fuse: is the module fuse loaded, and in a container the device "
-               "handed in? 'zcache serve' needs no FUSE";
+        return "there is no /dev/fuse: run 'modprobe fuse', or start the container with --device "
+               "/dev/fuse; 'zcache serve' needs no FUSE";
     if (geteuid() == 0)
         return "a container needs the right to mount: --cap-add SYS_ADMIN, or a helper that mounts "
                "at /dev/fd/N; 'zcache serve' needs neither";
@@ -97,7 +97,7 @@ static int fuse_mount(struct zc_fuse *f, struct zc_error *err)
     int r = fuse_point_note(f);
     if (r < 0) {
         fuse_session_unmount(f->se);
-        return zc_error_set(err, r, "cannot look at the mount point %s: %s", f->mountpoint,
+        return zc_error_set(err, r, "cannot stat the mount point %s: %s", f->mountpoint,
                             strerror(-r));
     }
     return 0;

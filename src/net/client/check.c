@@ -187,7 +187,7 @@ static int check_handshake(SSL *ssl, int fd, int64_t until_ns, struct zc_error *
             r = check_wait(fd, want == SSL_ERROR_WANT_READ ? POLLIN : POLLOUT, until_ns);
             if (r == 0)
                 continue;
-            return zc_error_set(err, r, "the handshake does not end");
+            return zc_error_set(err, r, "the handshake timed out");
         }
         const char *words = ERR_reason_error_string(ERR_peek_error());
         return zc_error_set(err, -EPROTO, "%s",
@@ -248,7 +248,7 @@ int zc_check_tls(int fd, const struct zc_url *t, const struct zc_net_tls *tls, i
     if (!check_trust(ctx, tls)) {
         SSL_CTX_free(ctx);
         return zc_error_set(err, -EINVAL, "no certificate can be read from %s",
-                            tls->ca_bundle ? tls->ca_bundle : "the system's folder");
+                            tls->ca_bundle ? tls->ca_bundle : "the system's directory");
     }
     ssl = SSL_new(ctx);
     r = ssl ? check_setup(ctx, ssl, fd, t) : -ENOMEM;

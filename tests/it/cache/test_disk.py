@@ -440,8 +440,8 @@ def test_warm_of_more_than_fits(zc, stores, tree):
     server = stores.get("versitygw")
     m = zc.mount("s3://" + stores.bucket(server, "tree", tree[0]), server=server, size="12MiB")
     some = ["large/ten", "chunk", "chunk-1", "chunk+1"]  # each fits, all do not
-    r = zc.fails("warm", "-p", "1", *map(m.join, some), words="files left the cache again.*--cache-size", status=1)
-    assert "left the cache again" in r.stdout
+    r = zc.fails("warm", "-p", "1", *map(m.join, some), words="files were evicted.*--cache-size", status=1)
+    assert "evicted" in r.stdout
     r = zc.fails("warm", m.path, words="--cache-size", status=1)
     assert m.used() <= 14 * MIB
     all_right(m, tree)
@@ -461,7 +461,7 @@ def test_warm_of_a_long_list_that_does_not_fit(zc, tree, work):
     long = m.join("odd/" + "n" * 255)  # 8 MiB of them
     with open(listing, "w", encoding="utf-8") as f:
         f.write("\n".join([m.join("chunk"), *[long] * 34000, m.join("chunk-1"), ""]))
-    zc.fails("warm", "-p", "1", "-f", listing, words=": 1 files left the cache again", status=1)
+    zc.fails("warm", "-p", "1", "-f", listing, words=": 1 files were evicted", status=1)
 
 
 @pytest.mark.sanitized

@@ -73,7 +73,7 @@ def test_a_mount_that_kept_caches_leave_no_space(zc, work, sources):
         m.umount()
         words = ["--allow-tmpfs", "--cache-dir", disk, sources[1], point]
         said = zc.ok("mount", *words).stderr
-        assert "1 cache that earlier mounts kept" in said and "cache prune" in said, said
+        assert "1 unused cache of earlier mounts" in said and "cache prune" in said, said
         zc.ok("umount", point)
     finally:
         subprocess.run(["umount", "-l", disk], check=True)

@@ -137,8 +137,8 @@ def test_a_second_warm_finds_all_there(zc, shards):
     Nodes.meet(*nodes)
     share = shares(nodes, [f"shards/{i}" for i in range(24)])
     path = nodes[0].join(next(name for name in share if all(share[name])))  # each node owns a piece of this file
-    assert re.search(r"fetched 40\.. MiB, there before 0 B", zc.ok("warm", "--cluster", path).stdout)
-    assert re.search(r"fetched 0 B, there before 40\.. MiB", zc.ok("warm", "--cluster", path).stdout)
+    assert re.search(r"fetched 40\.. MiB, already cached 0 B", zc.ok("warm", "--cluster", path).stdout)
+    assert re.search(r"fetched 0 B, already cached 40\.. MiB", zc.ok("warm", "--cluster", path).stdout)
 
 
 class BlockingStore(Store):

@@ -190,5 +190,5 @@ def test_the_daemon_sees_each_open(zc, source, work):
     point, cache = zc.place()
     call = ["mount", "--cache-dir", cache, "--cache-size", "64M", f"file://{source}", point, "--access-log"]
     zc.fails(*call, log, "--kernel-view", "on", words="exclude each other", status=2)
-    zc.fails(*call, os.path.join(point, "log"), words="in the mount itself", status=1)
+    zc.fails(*call, os.path.join(point, "log"), words="inside the mount itself", status=1)
     zc.fails(*call, "/no/such/folder/log", words="cannot write --access-log", status=1)

@@ -264,8 +264,8 @@ def test_output_that_cannot_be_written(zc, tree):
 def test_scripts_that_are_called_wrongly(work):
     """They say so before they do anything."""
     root = ROOT
-    for script, args, words in (("quickstart", ["s3:/typo", work], "is no source"),
-                                ("quickstart", ["file:///no/such/folder", work], "is not a folder"),
+    for script, args, words in (("quickstart", ["s3:/typo", work], "is not a source"),
+                                ("quickstart", ["file:///no/such/folder", work], "is not a directory"),
                                 ("package", ["--deb"], "unknown argument: --deb")):
         r = subprocess.run([f"{root}/scripts/{script}", *args], capture_output=True, text=True, timeout=60, check=False)
         assert r.returncode == 1 and words in r.stderr and "\033" not in r.stderr, r

@@ -395,7 +395,7 @@ def test_credentials_that_do_not_work(doctor, bucket):
     env = {"AWS_ACCESS_KEY_ID": None, "AWS_WEB_IDENTITY_TOKEN_FILE": "/nonexistent/token",
            "AWS_ROLE_ARN": aws.ROLE}
     f = doctor(source, server=server, env=env)
-    f.only_failure("web identity", "/nonexistent/token", fix="mend it")
+    f.only_failure("web identity", "/nonexistent/token", fix="fix this provider")
     port = s3.free_port()
     env = {"AWS_ACCESS_KEY_ID": None, "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"http://127.0.0.1:{port}/x"}
     doctor(source, server=server, env=env).only_failure("container", str(port), fix="does not answer")
@@ -440,9 +440,9 @@ def test_empty_prefix_and_empty_bucket(doctor, bucket, new_bucket):
     server, source = bucket("versitygw")
     f = doctor(source + "/no/such/prefix", server=server)
     assert f.status == 0
-    f.warned("list", "nothing is there", fix="prefix")
+    f.warned("list", "the source is empty", fix="prefix")
     f = doctor("s3://" + new_bucket(server), server=server)
-    f.warned("list", "nothing is there")
+    f.warned("list", "the source is empty")
     f = doctor("s3://" + new_bucket(server, {"empty": b""}), server=server)
     assert f.of("read")["result"] == "note"
 
@@ -509,7 +509,7 @@ def test_cache_folder(doctor, bucket, zc):
         doctor(source, "--cache-dir", tmpfs, "--allow-tmpfs", server=server).only_failure(
             "free space", fix="--free-space-ratio")
         subprocess.run(["mount", "-o", "remount,ro", tmpfs], check=True)
-        doctor(source, "--cache-dir", tmpfs, server=server).only_failure("cache", "Read-only", fix="write")
+        doctor(source, "--cache-dir", tmpfs, server=server).only_failure("cache", "Read-only", fix="writable")
     finally:
         subprocess.run(["umount", tmpfs], check=True)
     path = os.path.join(zc.work, "file")
@@ -539,7 +539,7 @@ def test_what_a_user_cannot_do(doctor, bucket, zc):
         f = doctor(source, "--cache-dir", cache, server=server, env=home, prefix=user)
         assert f.status == 0, f.steps
         f.warned("passthrough", "root")
-        assert "for root only" in f.of("kernel view", "note")["text"]
+        assert "only for root" in f.of("kernel view", "note")["text"]
         f = doctor(source, "--cache-dir", cache, server=server, env={"PATH": "/nonexistent", "HOME": cache},
                    prefix=user)
         f.only_failure("fusermount3", "not in PATH", fix="fuse3")
@@ -553,7 +553,7 @@ def test_what_a_user_cannot_do(doctor, bucket, zc):
             f.only_failure("/dev/fuse", "cannot be opened", fix=fix)
         f = doctor(source, "--cache-dir", cache, server=server, env=home, prefix=[
             "unshare", "-m", "sh", "-c", 'mount -t tmpfs none /dev && exec "$@"', "sh"])
-        f.only_failure("/dev/fuse", "is not there", fix="modprobe")
+        f.only_failure("/dev/fuse", "is missing", fix="modprobe")
     finally:
         zc.binary = kept
         os.remove(binary)

@@ -312,7 +312,7 @@ def test_a_refused_read_is_told(zc, folder):
     with pytest.raises(OSError):
         m.read("f7")
     wait_for(lambda: m.status()["backend"]["refused"] >= 1)
-    assert said(zc, "/f7", "refuses it to this mount")
+    assert said(zc, "/f7", "the store denies access")
     assert "the credentials lack permission" in zc.ok("status", m).stdout
 
 

@@ -293,6 +293,6 @@ def test_a_view_in_a_container(zc, frozen):
     with subprocess.Popen(["unshare", "-m", "sh", "-c", f"cd /; echo; read x; cat {m}/d1/* {m}/empty | wc -c"],
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as other:
         other.stdout.readline()
-        zc.fails("umount", "--timeout", "1s", m, words="goes on")
+        zc.fails("umount", "--timeout", "1s", m, words="still serves")
         assert int(other.communicate("\n", timeout=60)[0]) == sum(3000 + i for i in range(1, 200, 5))
     m.ended()

@@ -163,8 +163,8 @@ def test_warm_and_free_of_a_name_that_is_not_there(zc, tree):
     m = zc.mount(f"file://{tree[0]}")
     zc.fails("warm", m.join("nowhere"), words=["nowhere"])
     zc.fails("free", m.join("nowhere"), words=["nowhere"])
-    zc.fails("umount", m.join("many"), words=f"lies in one: '{m}'")
-    zc.fails("doctor", m, words=f"'zcache status {m}' tells", status=2)
+    zc.fails("umount", m.join("many"), words=f"is inside the mount '{m}'")
+    zc.fails("doctor", m, words=f"'zcache status {m}' shows", status=2)
 
 
 def test_help_and_version(zc):
@@ -227,7 +227,7 @@ def test_wrong_prefix(zc, stores, tree, kind):
     assert os.listdir(os.path.join(point, "b")) == []
     assert "/nope" in zc.ok("source", "add", point, "/d=" + source + "/nope").stderr
     assert zc.ok("source", "add", point, "/e=" + source + "/large").stderr == ""
-    zc.fails("source", "add", point, "/f=" + source + "/page", words="/page is an object: mount the folder above it")
+    zc.fails("source", "add", point, "/f=" + source + "/page", words="/page is an object: mount its parent directory")
     zc.ok("umount", point)
     zc.fails("mount", "--cache-dir", cache, source + "/page", point, env=server.env(), words="/page is an object")
 
@@ -379,7 +379,7 @@ def test_a_label_that_the_kernel_refuses(refused, tree):
 
 def test_mount_in_its_own_source(zc, refused):
     point, _ = zc.place()
-    refused("file://" + os.path.dirname(point), words=["in its own source"], point=point)
+    refused("file://" + os.path.dirname(point), words=["inside its own source"], point=point)
     inner = os.path.join(point, "inner")
     os.mkdir(inner)
     refused("file://" + inner, words=["hide its own source"], point=point)

@@ -96,7 +96,7 @@ def test_what_the_command_notes(zc, tree):
               m.path, env={"SUDO_USER": "me"})
     zc.ok("umount", m.path)
     assert r.stderr.splitlines() == [
-        f"zcache: note: the dead mount at '{m.path}' was taken away",
+        f"zcache: note: the dead mount at '{m.path}' was removed",
         "zcache: note: only root can read this mount; --allow-other lets me and others read it"]
 
 
@@ -398,7 +398,7 @@ def test_a_device_that_a_helper_has_mounted(zc, tree, foreground):
     finally:
         os.close(device)
         subprocess.run(["umount", "-l", point], check=False, capture_output=True)
-    zc.fails("mount", f"file://{tree[0]}", "/dev/fd/0", words=["no open /dev/fuse"])
+    zc.fails("mount", f"file://{tree[0]}", "/dev/fd/0", words=["not an open descriptor of /dev/fuse"])
 
 
 # ------------------------------------------------------------ idmapped mounts

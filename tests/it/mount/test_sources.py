@@ -192,7 +192,7 @@ def test_mistakes_in_it_have_their_line(zc, folder, config):
             (a + "[/a/b]\n", r":3: .* overlap"),
             (a + a, r":3: '/a' is taken already, in line 1"),
             ("[mount]\ncache-size = 5\n" + a, r":2: cache-size '5' is too small"),
-            ("[data]\n", r":1: \[data\] is no section"),
+            ("[data]\n", r":1: \[data\] is not a valid section"),
             ("[/a]\nregion = x\n", r":1: .* no 'source"),
             ("source = x\n", r":1: .* before the first section"),
     ):
@@ -580,7 +580,7 @@ def test_what_cannot_be_added_or_removed(zc, folder, stores, config):
             (["remove", m, "/a"], "no source at '/a'", 1),
             (["remove", m, "a/b"], "/PATH", 2),
             (["remove", m], "/PATH", 2),
-            (["frobnicate", m], "add, remove and list", 2),
+            (["frobnicate", m], "add, remove or list", 2),
             ([], "add, remove and list", 2),
     ):
         zc.fails("source", *words, words=said, status=status)
@@ -592,7 +592,7 @@ def test_what_cannot_be_added_or_removed(zc, folder, stores, config):
     zc.fails("source", "add", "--writable", m, f"/d={c}", words="without a writable source", status=1)
     zc.ok("source", "add", m, f"/d={c}")
     single = zc.mount(folder.url("a"))
-    zc.fails("source", "add", single, f"/d={c}", words="as a whole", status=1)
+    zc.fails("source", "add", single, f"/d={c}", words="mounted at the root", status=1)
     zc.fails("source", "remove", single, "/", words="unmount it", status=1)
 
 

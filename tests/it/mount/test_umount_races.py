@@ -103,6 +103,6 @@ def test_a_nested_mount_is_not_waited_for(zc, work):
     m = zc.mount(fill(work, {"d/f": 1})[0])
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", m.join("d")], check=True)
     try:
-        zc.fails("umount", "--timeout", "1h", m, words="has a mount in it")
+        zc.fails("umount", "--timeout", "1h", m, words="contains another mount")
     finally:
         subprocess.run(["umount", m.join("d")], check=True)

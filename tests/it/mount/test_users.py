@@ -567,7 +567,7 @@ def test_read_only_beside_writable(zc, work, helper, line, call):
         f.write(f"file://{source} {point} zcache {line},noauto,cache_dir={cache},cache_size=64MiB 0 0\n")
     r = subprocess.run(["mount", "-T", fstab, *call, point], check=True, env={**zc.env, "PATH": os.environ["PATH"]},
                        timeout=60, capture_output=True, text=True)
-    assert "'ro' stands beside 'writable'" in r.stderr
+    assert "'ro' overrides 'writable'" in r.stderr
     zc.mounts.append(Mount(zc, "file://" + source, point, cache, False))
     with pytest.raises(OSError, match="Read-only file system"):
         open(os.path.join(point, "new"), "wb")

@@ -131,11 +131,11 @@ def test_words(through, tree, zc, kind):
     fails_with([errno.EIO], lambda: m.read("large/ten"))
     log = zc.log_tail()
     said = [line for line in log.splitlines() if "s3://tree/large/ten" in line]
-    tried = [line for line in said if "it is tried again" in line]
+    tried = [line for line in said if "; retrying " in line]
     ended = [line for line in said if "given up" in line]
     for word in WORDS[kind]:
         assert any(re.search(word, line) for line in ended), f"no {word!r} in:{log}"
-    assert ended and all(re.search("nothing came for [0-9.]+ s", line) for line in ended), log
+    assert ended and all(re.search("after [0-9.]+ s without progress", line) for line in ended), log
     if kind not in ("silent", "stall"):  # these take all the time there is
         assert len(tried) == 1 and re.search(WORDS[kind][0], tried[0]), log
     p.clear()

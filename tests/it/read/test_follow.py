@@ -46,7 +46,7 @@ def test_a_list_that_comes_while_it_is_read(zc, photos):
         for name in half:
             assert len(m.read(name)) == SIZE
     command.stdin.close()
-    assert f"{FILES} files fetched ahead, {FILES} of the list opened" in command.stdout.read()
+    assert f"{FILES} files prefetched, {FILES} of the list opened" in command.stdout.read()
     command.stdout.close()
     assert command.wait(60) == 0
     assert hits(m) == FILES

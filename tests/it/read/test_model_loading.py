@@ -172,4 +172,4 @@ def test_warm_of_one_file_does_not_pause(zc):
         m = zc.mount("s3://bucket", server=store)
         said = m.warm("model").stdout
         assert not store.paused and store.sent == SIZE
-        assert "fetched 128.0 MiB, there before 0 B" in said, said
+        assert "fetched 128.0 MiB, already cached 0 B" in said, said

@@ -232,7 +232,7 @@ def test_source_that_hangs_when_keys_have_ended(setting, issuer):
     with no_timer_of(25):  # or else it waited for the source
         assert len(epoch(m, [55, 56])) == 2
     health = m.status()["sources"][0]["health"]
-    assert not health["ok"] and "who gives them did not answer" in health["error"], health
+    assert not health["ok"] and "their provider did not respond" in health["error"], health
 
 
 def test_unmount_while_the_source_hangs(setting, issuer):

@@ -35,7 +35,7 @@ def test_not_in_ec2(setting, refused):
 
 
 @pytest.mark.parametrize("fault,words", [
-    ((200, {}, "<html>"), "session token that is none|not JSON|JSON"),
+    ((200, {}, "<html>"), "invalid session token|not JSON|JSON"),
     ((404, {}, ""), "IMDSv2"), ((405, {}, ""), "IMDSv2"), ((403, {}, ""), "switched off"),
     ((500, {}, ""), "HTTP 500"), ("no-role", "has no role"), ("hang", "no answer|hop limit"),
     ("failed", "Code is AssumeRoleUnauthorizedAccess"), ("half", "SecretAccessKey"),
@@ -125,8 +125,8 @@ def test_wrong_external_id(setting, refused):
 
 @pytest.mark.parametrize("text,words", [
     ("[default]\nrole_arn = r\nsource_profile = a\n[profile a]\nrole_arn = r\nsource_profile = b\n"
-     "[profile b]\nrole_arn = r\nsource_profile = a\n", ["circle", "a <- b <- a <- default"]),
-    ("[default]\nrole_arn = r\nsource_profile = default\n", ["circle"]),
+     "[profile b]\nrole_arn = r\nsource_profile = a\n", ["cycle", "a <- b <- a <- default"]),
+    ("[default]\nrole_arn = r\nsource_profile = default\n", ["cycle"]),
     ("[default]\nrole_arn = r\nsource_profile = none\n", ["no profile 'none'"]),
     ("[default]\nrole_arn = r\nsource_profile = a\n[profile a]\nregion = x\n", ["'a' has no keys"]),
     ("[default]\nrole_arn = r\nsource_profile = a\ncredential_source = Environment\n", ["both"]),
@@ -142,7 +142,7 @@ def test_wrong_external_id(setting, refused):
     ("[default]\nsso_start_url = u\nsso_region = r\nsso_account_id = 1\n", ["sso_role_name"]),
     ("[default]\nsso_start_url = u\nsso_region = r\nsso_account_id = 1\nsso_role_name = r\n",
      ["nobody has logged in", "aws sso login --profile default"]),
-    ("[default]\ncredential_process = \"open quote\n", ["cut into words"]),
+    ("[default]\ncredential_process = \"open quote\n", ["cannot be parsed"]),
     ("[default]\ncredential_process = /nonexistent/program\n", ["/nonexistent/program", "cannot be started"]),
     ("[default]\ncredential_process = false\n", ["status 1"]),
     ("[default]\ncredential_process = echo hello\n", ["echo", "JSON"]),
@@ -192,10 +192,10 @@ def test_sso_login_that_cannot_be_renewed(setting, refused):
 def test_sso_refusals(setting, refused):
     server = setting.sso()
     server.tokens.clear()
-    refused("does not take the login", "aws sso login")
+    refused("rejects the login", "aws sso login")
     server = setting.sso()
     server.role = "Other"
     refused("HTTP 403", "ForbiddenException", "Reader")
     with open(setting.login, "w", encoding="ascii") as f:
         f.write("{}")
-    refused("is of no use", "accessToken")
+    refused("is invalid", "accessToken")

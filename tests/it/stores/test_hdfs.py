@@ -94,7 +94,7 @@ class Tap:
 
 
 def token_was_refused(zc):
-    return "another one is obtained" in zc.log_tail()
+    return "requesting a new one" in zc.log_tail()
 
 
 class Reading(threading.Thread):
@@ -691,7 +691,7 @@ class TestKerberos:
             for name in names:
                 with open(os.path.join(top, name), encoding="utf-8", errors="replace") as f:
                     logs += f.read()
-        assert "another one is obtained" in logs
+        assert "requesting a new one" in logs
         for secret in (*tokens, *logins, "delegation=", "token=", "urlString", "Negotiate "):
             assert secret not in logs, f"{secret[:16]} stands in a log"
 

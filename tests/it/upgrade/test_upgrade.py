@@ -330,7 +330,7 @@ def test_a_program_that_does_not_start(zc, work, text, timeout, words):
 @pytest.mark.parametrize("text, timeout, words", [
     (CRASHING_DAEMON, "60s", "signal 9|without a message"),
     (FAKE_DAEMON + "time.sleep(600)\n", "2s", "not ready in time"),
-    (FAKE_DAEMON + "s.send(b'other')\ntime.sleep(60)\n", "60s", "in another way"),
+    (FAKE_DAEMON + "s.send(b'other')\ntime.sleep(60)\n", "60s", "incompatible handover protocol"),
     pytest.param(FAKE_DAEMON + "while True: pass\n", "2s", "not ready in time", marks=pytest.mark.full),
 ], ids=["killed", "hangs", "another-release", "loops"])
 def test_a_daemon_that_ends_with_the_cache(request, zc, work, text, timeout, words):

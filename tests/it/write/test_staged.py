@@ -60,7 +60,7 @@ def test_a_store_that_is_away(zc, own_server, new_bucket, work):
     assert not os.path.exists(m.join("b"))
     with open(saved, "rb") as f:
         assert f.read() == data
-    zc.fails("staged", "drop", m, files["b"], words=["no unsent file", "staged list"])
+    zc.fails("staged", "drop", m, files["b"], words=["no staged file", "staged list"])
     assert m.umount().returncode == 0  # unmounting uploads the remaining file
     assert stored(own_server, bucket, "c") == data
 
@@ -78,7 +78,7 @@ def test_write_back(zc, own_server, new_bucket):
         said = umount.stderr.readline()
         own_server.thaw()
         said += umount.stderr.read()
-    assert umount.returncode == 0 and "waiting until the store has what was written: 1 file" in said, said
+    assert umount.returncode == 0 and "waiting for uploads: 1 file" in said, said
     m.ended()
     assert stored(own_server, bucket, "f") == data
 
@@ -99,7 +99,7 @@ def test_an_unmount_does_not_wait_for_what_a_person_must_decide(zc, own_server, 
         own_server.thaw()
         rest = umount.stderr.read()
     m.over = True
-    assert "waiting until the store has what was written: 1 file" in said
+    assert "waiting for uploads: 1 file" in said
     assert umount.returncode == 1 and "the store does not have 1 file" in rest
     assert stored(own_server, bucket, "f") == b"late"
 
@@ -136,7 +136,7 @@ def test_an_unmount_waits_for_every_upload(zc, proxy, new_bucket, stage, mark):
         p.clear()
         rest = umount.stderr.read()
     m.over = True
-    assert "waiting until the store has what was written: 1 file" in said
+    assert "waiting for uploads: 1 file" in said
     assert umount.returncode == 0, rest
     assert stored(server, bucket, "f") == b"late"
 

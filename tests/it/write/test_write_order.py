@@ -283,7 +283,7 @@ def test_what_is_sent_later_replaces_nothing_newer(zc, work, request, kind):
         wait_for(lambda: len(refused()) == 2, 20)
         assert all(store.get(f"{place.name}/{name}") == b"theirs, later" for name in refused())
         assert "has changed in the store" in refused()["old.tmp"]["error"]
-        assert "is there already" in refused()["new.tmp"]["error"]
+        assert "already exists" in refused()["new.tmp"]["error"]
         assert m.read("old.tmp") == b"theirs, later"
         for file in refused().values():
             zc.ok("staged", "drop", m, file["id"])

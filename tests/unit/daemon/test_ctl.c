@@ -162,7 +162,7 @@ static void refusals_have_words(void **state)
         {"/v1/sources/remove", "{\"path\":\"a/./b\"}", "component"},
         {"/v1/staged/drop", "{}", "names no id"},
         {"/v1/upgrade", "{\"timeout_s\":0}", "from 1 to"},
-        {"/v1/upgrade", "{\"timeout_s\":1,\"program\":\"zcache\"}", "the whole path"},
+        {"/v1/upgrade", "{\"timeout_s\":1,\"program\":\"zcache\"}", "an absolute path"},
         {"/v1/cluster", "{}", "names no paths"},
         {"/v1/warm", "{\"paths\":[\"nothere\"]}", "'nothere' ? is not there"},
     };
@@ -381,7 +381,7 @@ static void a_named_folder_comes_first(void **state)
     assert_non_null(strstr(err.text, "others may write"));
     setenv(ZC_CTL_VARIABLE, "run", 1);
     assert_null(zc_ctl_choose("/mnt/a", &err));
-    assert_non_null(strstr(err.text, "the whole path"));
+    assert_non_null(strstr(err.text, "an absolute path"));
     unsetenv(ZC_CTL_VARIABLE);
     rmdir(dir);
 }

@@ -335,17 +335,18 @@ static int tls_fits(const struct zc_peer_tls *t, X509 *cert, EVP_PKEY *key, cons
         r = tls_verify(t->ca, cert, X509_PURPOSE_SSL_CLIENT);
     if (r == X509_V_ERR_INVALID_PURPOSE)
         return zc_error_set(err, -EINVAL,
-                            "--tls-cert %s: a node is server and client to others: the "
-                            "certificate must be good for both (extended key usage)",
+                            "--tls-cert %s: the certificate must be valid for both server and "
+                            "client authentication (extended key usage)",
                             cert_file);
     if (r == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY)
         return zc_error_set(err, -EINVAL,
-                            "--tls-cert %s: nobody in --tls-ca %s has signed it (intermediate "
-                            "authorities must be in there, too)",
+                            "--tls-cert %s: no authority in --tls-ca %s has signed it (that file "
+                            "must include intermediate authorities)",
                             cert_file, ca_file);
     if (r != X509_V_OK)
-        return zc_error_set(err, -EINVAL, "--tls-cert %s: not good under --tls-ca %s: %s",
-                            cert_file, ca_file, X509_verify_cert_error_string(r));
+        return zc_error_set(err, -EINVAL,
+                            "--tls-cert %s: verification against --tls-ca %s failed: %s", cert_file,
+                            ca_file, X509_verify_cert_error_string(r));
     return 0;
 }
 

@@ -127,7 +127,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
     if (err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED &&
         (d->state == VFS_LISTED || (vfs_keeps_listing(v, d) && vfs_restore(v, d, true)))) {
         if (vfs_mark_unreachable(v, d->src))
-            zc_warn("%s/%s: the listing could not be renewed (%s); old ones are used",
+            zc_warn("%s/%s: the listing could not be renewed (%s); serving expired metadata",
                     d->src->cfg.be->url, d->path, why[0] ? why : strerror(-err));
         err = 0;
         old = true;
@@ -291,7 +291,7 @@ static void listing_page(struct zc_req *req, int err)
     vfs_list_wake(&ready, 0);
     vfs_list_wake(&alone, VFS_QUERY_SINGLE);
     if (err == 0 && next_token && l->token && strcmp(next_token, l->token) == 0) {
-        zc_warn("%s: the store goes on with the same page for ever", d->path);
+        zc_warn("%s: the store keeps returning the same page", d->path);
         err = -EBADMSG;
     }
     if (err < 0 || !next_token) {

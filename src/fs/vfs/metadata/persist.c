@@ -82,7 +82,7 @@ int vfs_snapshot_list(struct zc_vfs *v, struct vfs_dir *d)
     pthread_mutex_unlock(&d->lock);
     if (err < 0)
         zc_warn(
-            "%s/%s: the snapshot does not have this folder whole (%s); copy it or save it again",
+            "%s/%s: this directory is incomplete in the snapshot (%s); copy it or save it again",
             d->src->cfg.be->url, d->path, strerror(-err));
     return err == 0 || err == -ENOMEM ? err : -EIO;
 }

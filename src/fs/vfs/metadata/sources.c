@@ -29,9 +29,7 @@ static int sources_fit(struct zc_vfs *v, const char *at, struct zc_error *err)
         const char *url = s->cfg.be->url;
         if (!*s->at)
             return zc_error_set(err, -EEXIST,
-                                "the mount shows %s as a whole: there is no place for another "
-                                "source beside it",
-                                url);
+                                "%s is mounted at the root, so no other source can be added", url);
         if (strcmp(s->at, at) == 0)
             return zc_error_set(err, -EEXIST, "'/%s' is taken by %s", at, url);
         if (zc_at_overlap(s->at, at))
@@ -230,7 +228,7 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
         return zc_error_set(err, -EBUSY, "some of its files are open for writing; close them");
     pthread_mutex_lock(&v->sources_lock);
     if (!*s->at)
-        r = zc_error_set(err, -EINVAL, "the mount shows this source as a whole: unmount it");
+        r = zc_error_set(err, -EINVAL, "this source is mounted at the root: unmount it");
     else if (source_close(s, force) < 0) {
         struct zc_fetch_src_stats st;
         zc_fetch_src_get_stats(s->fetch, &st);

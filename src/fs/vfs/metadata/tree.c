@@ -256,7 +256,7 @@ static void tree_page(struct zc_req *req, int err)
         zc_stat_count(&t->v->stats.hidden, req->result.skipped);
     } else if (!all_in_vain && tree_refused(err)) {
         atomic_store(&s->no_trees, true);
-        zc_info("%s: the store lists no trees (%s); each directory is asked for by itself",
+        zc_info("%s: recursive listing failed (%s); listing each directory separately",
                 s->cfg.be->url, req->err.text[0] ? req->err.text : strerror(-err));
     } else {
         atomic_store(&s->short_run, 0); /* the next ones are asked for alone: that may do better */

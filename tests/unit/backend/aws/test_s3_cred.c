@@ -459,7 +459,7 @@ static void circles_are_refused(void **state)
                    "[profile b]\nrole_arn = r\nsource_profile = c\n"
                    "[profile c]\nrole_arn = r\nsource_profile = a\n");
     assert_int_equal(load("a", true, &c, &err), -EINVAL);
-    assert_non_null(strstr(err.text, "circle: a <- c <- b <- a"));
+    assert_non_null(strstr(err.text, "cycle: a <- c <- b <- a"));
     s3_creds_free(c);
 }
 

@@ -230,7 +230,7 @@ static void what_waits_in_vain_ends(void **state)
         if (!wt_get_ended(q.g[i]))
             continue;
         assert_int_equal(q.g[i]->err, -ETIMEDOUT);
-        assert_non_null(strstr(q.g[i]->req.err.text, "mem:: waited for its turn"));
+        assert_non_null(strstr(q.g[i]->req.err.text, "mem:: timed out in the queue"));
     }
     assert_int_equal(mem_held(q.mem), held);
     assert_int_equal(mem_requests(q.mem), held);

@@ -616,7 +616,7 @@ static void a_list_tells_the_size_that_head_does_not(void **state)
     assert_int_equal(s.size, 77);
     for (f->step = 1; f->step < 3; f->step++) { /* another version, another object */
         assert_int_equal(s3t_stat(f, "f", &s), -EBADMSG);
-        assert_non_null(strstr(s.req.err.text, "does not tell its size"));
+        assert_non_null(strstr(s.req.err.text, "has no size"));
     }
 }
 

@@ -393,8 +393,8 @@ static void files_that_do_not_fit(void **state)
         const char *words;
     } bad[] = {{&old, "expired"},
                {&early, "not yet valid"},
-               {&client, "good for both"},
-               {&server, "good for both"},
+               {&client, "valid for both"},
+               {&server, "valid for both"},
                {&child, "intermediate"}};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(bad); i++) {
         write_certs(f.cert, bad[i].leaf, NULL);

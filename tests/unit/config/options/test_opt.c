@@ -112,7 +112,7 @@ static void wrong_words_are_refused(void **state)
     REFUSED("neither yes nor no", "--foreground=maybe");
     REFUSED("not empty", "--region", "");
     REFUSED("such as 100MiB or 100GiB", "--cache-size", "100");
-    REFUSED("'0' is too small: 1.0 MiB is the least", "--cache-size", "0");
+    REFUSED("'0' is too small: the minimum is 1.0 MiB", "--cache-size", "0");
     REFUSED("a size such as", "--cache-size", "-1GiB");
     REFUSED("too small", "--memory-target", "1MiB");
     REFUSED("too large", "--chunk-size", "1GiB");
@@ -252,15 +252,15 @@ static void dead_options_are_refused(void **state)
     DEAD("s3://bucket", "--hdfs-user has no effect", "--hdfs-user", "me");
     DEAD("hdfs://ns/d", "--region has no effect", "--region", "x");
     DEAD("webhdfs://nn:9870", "does not use TLS", "--ca-bundle", "x");
-    DEAD("hdfs://ns", "does not go with", "--hdfs-user", "me", "--hdfs-keytab", "k");
-    DEAD("hdfs://ns", "does not go with", "--hdfs-login", "f", "--hdfs-keytab", "k");
+    DEAD("hdfs://ns", "cannot be combined with", "--hdfs-user", "me", "--hdfs-keytab", "k");
+    DEAD("hdfs://ns", "cannot be combined with", "--hdfs-login", "f", "--hdfs-keytab", "k");
     DEAD("hdfs://ns", "has no effect", "--hdfs-token", "f", "--hdfs-proxy-user", "joe");
     DEAD("s3://bucket", "power of two", "--chunk-size", "3MiB");
     DEAD("s3://bucket", "smaller than one chunk", "--cache-size", "1MiB");
-    DEAD("s3://bucket", "one folder only", "--cache-dir", "/a:/b");
+    DEAD("s3://bucket", "only one directory", "--cache-dir", "/a:/b");
     DEAD("s3://bucket", "--negative-metadata-ttl has no effect", "--metadata-ttl", "minimal",
          "--negative-metadata-ttl", "5");
-    DEAD("s3://bucket", "no room", "--free-space-ratio", "1");
+    DEAD("s3://bucket", "no space", "--free-space-ratio", "1");
 }
 
 static void a_cluster_needs_a_key_and_addresses(void **state)
@@ -280,7 +280,7 @@ static void a_cluster_needs_a_key_and_addresses(void **state)
     NODE("leaves no port", "--bind", "127.0.0.1:65535");
     NODE("is the port of --bind", "--bind", "127.0.0.1:7000", "--peer-port", "7000");
     NODE("--advertise 'me' is not an address", "--bind", "127.0.0.1", "--advertise", "me");
-    NODE("nobody can reach", "--bind", "127.0.0.1", "--advertise", "0.0.0.0");
+    NODE("not a reachable address", "--bind", "127.0.0.1", "--advertise", "0.0.0.0");
     NODE("--join 'b:x' is not HOST", "--bind", "127.0.0.1", "--join", "a,b:x,c");
     NODE("--join '' is not HOST", "--bind", "127.0.0.1", "--join", "a,");
     NODE("--join 'a b' is not HOST", "--bind", "127.0.0.1", "--join", "a b");

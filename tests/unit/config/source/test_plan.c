@@ -247,19 +247,19 @@ static void mistakes_have_their_line(void **state)
     FILE_REFUSED(1, "saved as UTF-16", "\xff\xfe[");
     FILE_REFUSED(3, "unknown option 'cache-siez'; did you mean 'cache-size'?",
                  "\n[mount]\ncache-siez = 1GiB\n");
-    FILE_REFUSED(3, "it belongs into [mount]", S "cache-size = 1GiB\n");
+    FILE_REFUSED(3, "it belongs in [mount]", S "cache-size = 1GiB\n");
     FILE_REFUSED(3, "unknown option 'regoin'; did you mean 'region'?", S "regoin = x\n");
     FILE_REFUSED(3, "--hdfs-user has no effect on a s3:// source", S "hdfs-user = x\n");
     FILE_REFUSED(2, "--region has no effect on a file:// source",
                  "[/a]\nregion = x\nsource = file:///d\n");
     FILE_REFUSED(4, "--region has no effect on any", "[/a]\nsource = file:///d\n[mount]\nregion=x");
-    FILE_REFUSED(2, "source belongs into a section", "[mount]\nsource = s3://abc\n");
+    FILE_REFUSED(2, "source belongs in a section", "[mount]\nsource = s3://abc\n");
     FILE_REFUSED(3, "has a source already", S "source = s3://def\n");
     FILE_REFUSED(4, "region was given in line 3 already", S "region = x\nregion = y\n");
     FILE_REFUSED(3, "[mount] was in line 1 already", "[mount]\nuid = 5\n[mount]\n");
     FILE_REFUSED(3, "'/a' is taken already, in line 1", S "[/a/]\n");
     FILE_REFUSED(3, "'/a/b' and '/a' in line 1 overlap", S "[/a/b]\n");
-    FILE_REFUSED(3, "[b] is no section", S "[b]\n");
+    FILE_REFUSED(3, "[b] is not a valid section", S "[b]\n");
     FILE_REFUSED(1, "empty, '.' or '..'", "[/a/./b]\n");
     FILE_REFUSED(1, "has no 'source", "[/a]\nregion = x\n");
     FILE_REFUSED(3, "[/a] before has no 'source", "[/a]\nregion = x\n[/b]\nsource = s3://abc\n");
@@ -268,10 +268,10 @@ static void mistakes_have_their_line(void **state)
     FILE_REFUSED(1, "before the first section", "source = x\n");
     FILE_REFUSED(1, "ends with ']'", "[/a\n");
     FILE_REFUSED(1, "has no name", "[]\n");
-    FILE_REFUSED(1, "behind the section's ']'", "[/a] x\n");
+    FILE_REFUSED(1, "after the section's ']'", "[/a] x\n");
     FILE_REFUSED(2, "no name before", "[/a]\n= x\n");
     FILE_REFUSED(2, "is missing at the end", "[/a]\nsource = \"s3://abc\n");
-    FILE_REFUSED(2, "behind the value's closing", "[/a]\nsource = \"s3://abc\" x\n");
+    FILE_REFUSED(2, "after the value's closing", "[/a]\nsource = \"s3://abc\" x\n");
     FILE_REFUSED(3, "is neither yes nor no", S "requester-pays = maybe\n");
     FILE_REFUSED(3, "uid 'x' is not a user", S "uid = x\n");
     FILE_REFUSED(3, "must begin with '/'", S "ca-bundle = ca.pem\n");

@@ -83,7 +83,7 @@ static void wrong_sources(void **state)
         {"nfs://nas/export", "mount that file system first"},
         {"//nas/no such share", "mount that file system first"},
         {"none", "config=FILE"},
-        {"data", "for a directory write file:///its/whole/path"},
+        {"data", "for a directory write file:///absolute/path"},
         {"yes", "write --keep-cache or --keep-cache=yes"},
         {"\u2013region", "long dash"},
         {"s3://", "names no bucket"},
@@ -230,6 +230,7 @@ static void pasted_sources(void **state)
         const char *found = strstr(err.text, want);
         if (!found || (found[strlen(want)] && strcmp(cases[i].text, ".") != 0))
             fail_msg("%s: '%s' does not end in '%s'", cases[i].text, err.text, cases[i].write);
+        assert_int_equal(!strstr(err.text, "HMAC"), !strstr(cases[i].write, GOOGLE));
     }
     static const char *const foreign[] = {"abfs://c@acct.dfs.core.windows.net/a",
                                           "https://acct.blob.core.windows.net/c/a",

@@ -191,7 +191,7 @@ static void one_source_is_the_whole(void **state)
     assert_int_equal(vt_attr(&w, ZC_NODE_ROOT, &node), 0);
     assert_int_equal(node.mode, 0700);
     assert_int_equal(add(&w, "b", two, &t, &err), -EEXIST);
-    assert_non_null(strstr(err.text, "as a whole"));
+    assert_non_null(strstr(err.text, "mounted at the root"));
     assert_int_equal(zc_vfs_source_remove(w.v, s, true, &err), -EINVAL);
     assert_int_equal(slurp(&w, "f", text, sizeof(text)), 0);
     vt_free(&w);
