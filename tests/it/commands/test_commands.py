@@ -188,7 +188,8 @@ def test_json_is_described(zc, tree):
     bold = {w for line in lines for w in re.findall(r"(?<![\\\w(-])[a-z]\w*(?![\w(]|\\-)", line[3:])}
     # Values, commands, joining words, and what there is only when something failed or a large file is loading.
     other = {"on", "in", "alive", "suspect", "dead", "left", "zcache", "free", "warm", "and", "since_s", "error",
-             "alone", "or", "split", "bytes_per_s", "left_s", "threads", "filling", "degraded"}
+             "alone", "or", "split", "bytes_per_s", "left_s", "threads", "filling", "degraded",
+             "last_foreign_response", "age_s"}
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
     assert printed - bold == set(), "not in the page"
     assert bold - printed - other == set(), "not printed"
