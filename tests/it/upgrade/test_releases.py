@@ -22,7 +22,7 @@ from support.zcache import wait_for
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
-RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e"]
+RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e"]
 WRITING = RELEASES[1:]
 TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
 FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
@@ -128,7 +128,7 @@ def test_a_node_without_pins_holds_no_replica(zc, release, store):
     assert reads_all_files(downgraded) and downgraded.requests()["gets"] == 0
 
 
-@for_releases(RELEASES[-1:])
+@for_releases(["20f968e"])
 @pytest.mark.usefixtures("idle_clock")
 def test_barriers_in_a_cluster_with_a_relay(zc, release, store):
     """A released node neither relays notices nor shares listings, but changes are visible in both directions."""
@@ -143,7 +143,7 @@ def test_barriers_in_a_cluster_with_a_relay(zc, release, store):
     assert any(node.status()["cluster"]["peer"]["notices_relayed"] for node in nodes[1:])
 
 
-@for_releases([*RELEASES[:5], "ff52028e"])
+@for_releases(RELEASES[:6])
 def test_a_refresh_reaches_a_released_node(zc, release, store):
     source, env, _, _ = store
     old, new = (Nodes(z).start(i, source, "--metadata-ttl", "1h", env=env) for i, z in enumerate([release, zc], 1))
