@@ -228,11 +228,7 @@ class Mount:
             time.sleep(0.2)
 
     def cpu(self):
-        """CPU seconds of the daemon so far, including its threads that have exited."""
-        clock = ctypes.c_int()
-        if error := ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)):
-            raise OSError(error, os.strerror(error))
-        return time.clock_gettime(clock.value)
+        return cpu_seconds(self.pid)
 
     def note_rss(self):
         """Peak RSS so far, in bytes."""
@@ -254,6 +250,14 @@ class Mount:
         wait_gone(self.pid)
         if not os.path.ismount(self.path):
             shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def cpu_seconds(pid):
+    """CPU seconds of a process so far, including its threads that have exited."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
 def wait_gone(pid, seconds=20):

@@ -85,14 +85,15 @@ def by_heading(page: str) -> dict[str, str]:
     return {text.partition("\n")[0]: text for text in re.split(r"\n\n(?=## )", page.strip())}
 
 
-def render(template: str, records: dict[str, Any], commands: dict[str, str], has_chart: bool, published: str) -> str:
-    """`records` has the saved record of each section that has run, and `commands` the command of every section."""
+def render(template: str, records: dict[str, Any], commands: dict[str, str], charted: set[str], published: str) -> str:
+    """`records` has the saved record of each section that has run, `commands` the command of every section, and
+    `charted` the sections that have drawn a chart."""
     parts, previous = by_heading(template), by_heading(published)
     for heading, text in parts.items():
         if section := SECTION.search(text):
             record = records.get(section[1], {})
             if record.get("lines") or heading not in previous:
-                parts[heading] = fill(text, record, commands[section[1]], has_chart)
+                parts[heading] = fill(text, record, commands[section[1]], section[1] in charted)
             else:
                 parts[heading] = previous[heading]
     return "\n\n".join(parts.values()) + "\n"

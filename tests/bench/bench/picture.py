@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An SVG chart of trial durations, with one panel per comparison and one line per access method."""
+"""SVG charts: trial durations with one panel per comparison and one line per access method, and grouped bars."""
 
 import dataclasses
 import html
@@ -64,15 +64,30 @@ def panel(p: Panel, left: float) -> list[str]:
 
 
 def draw(title: str, panels: list[Panel]) -> str:
-    width, out, at = WIDTH * len(panels), [], float(LEFT)
-    out += [text(LEFT, 20, title, 14)]
-    names = {way.name: way for p in panels for way in p.ways}
-    for name, way in names.items():
-        out += [line(at, 35, at + 22, 35, way.colour, 'stroke-width="2"'), text(at + 28, 39, name)]
-        at += 50 + 7 * len(name)
-    for i, p in enumerate(panels):
-        out += panel(p, i * WIDTH)
+    out = [shape for i, p in enumerate(panels) for shape in panel(p, i * WIDTH)]
     out.append(text(LEFT, HEIGHT - 6, "trial; seconds: mean of the nodes, and a bar from the first to the last", 11))
+    return chart(title, {way.name: way.colour for p in panels for way in p.ways}, WIDTH * len(panels), out)
+
+
+def draw_bars(title: str, colours: dict[str, str], groups: dict[str, list[float]]) -> str:
+    """Each group has one value for each entry of the legend `colours`."""
+    bar, base, out = 34, HEIGHT - BOTTOM, []
+    pitch, scale = bar * (len(colours) + 1), (base - TOP) / max(map(max, groups.values()))
+    for g, (name, values) in enumerate(groups.items()):
+        out.append(text(LEFT + g * pitch + bar * len(values) / 2, base + 18, name, 12, "middle"))
+        for i, (value, colour) in enumerate(zip(values, colours.values())):
+            x, y = LEFT + g * pitch + bar * (i + 0.5), base - scale * value
+            out += [line(x, base, x, y, colour, f'stroke-width="{bar - 4}"'),
+                    text(x, y - 4, f"{value:.1f}", 11, "middle")]
+    return chart(title, colours, LEFT + pitch * len(groups), out)
+
+
+def chart(title: str, colours: dict[str, str], width: int, shapes: list[str]) -> str:
+    out, at = [text(LEFT, 20, title, 14)], LEFT
+    for name, colour in colours.items():
+        out += [line(at, 35, at + 22, 35, colour, 'stroke-width="6"'), text(at + 28, 39, name)]
+        at += 50 + 7 * len(name)
+    out += shapes
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {HEIGHT}" width="{width}" '
                       f'font-family="sans-serif" fill="{INK}">',
                       f'<rect width="{width}" height="{HEIGHT}" fill="white"/>', *out, "</svg>", ""])

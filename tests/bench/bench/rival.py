@@ -42,26 +42,32 @@ def build_mountpoint() -> str:
 
 
 @contextlib.contextmanager
-def mounted(command: list[str], parent: str) -> Iterator[str]:
+def daemon(command: list[str], parent: str, **variables: str) -> Iterator[tuple[str, int]]:
     """Runs a daemon in the foreground, with a new mount point below `parent` as its last argument, and yields the
-    mount point."""
+    mount point and the process ID."""
     if not shutil.which(command[0]):
         raise BenchError(f"{command[0]} is missing: apt-get install {command[0]}")
     env = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
     env.update(AWS_ACCESS_KEY_ID=s3.ACCESS_KEY, AWS_SECRET_ACCESS_KEY=s3.SECRET_KEY, AWS_EC2_METADATA_DISABLED="true")
     path = tempfile.mkdtemp(prefix="rival-", dir=parent)
-    process = subprocess.Popen([*command, path], env=env, stdout=subprocess.DEVNULL)
+    process = subprocess.Popen([*command, path], env=env | variables, stdout=subprocess.DEVNULL)
     try:
         deadline = time.monotonic() + 30
         while not os.path.ismount(path):
             if process.poll() is not None or time.monotonic() > deadline:
                 raise BenchError(f"{command[0]} did not mount {path}")
             time.sleep(0.05)
-        yield path
+        yield path, process.pid
     finally:
         subprocess.run(["umount", "--lazy", path], check=False, stderr=subprocess.DEVNULL)
         process.kill()
         process.wait()
+
+
+@contextlib.contextmanager
+def mounted(command: list[str], parent: str) -> Iterator[str]:
+    with daemon(command, parent) as (path, _):
+        yield path
 
 
 def mountpoint(url: str, bucket: str, parent: str, gbps: int = 10,

@@ -68,7 +68,7 @@ def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
     identity = {"version": "zcache 9", "cores": 1, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
     line = {"name": "put-large", "kind": "ratio", "unit": "MiB/s", "median": 0.5, "ours_median": 7}
     records = {"gateway": {"identity": identity, "lines": [line]}}
-    new = page.by_heading(page.render(template, records, {"gateway": "gateway --runs 3"}, False, published))
+    new = page.by_heading(page.render(template, records, {"gateway": "gateway --runs 3"}, set(), published))
     old = page.by_heading(published)
     assert "---|\n| PUT, 1 GiB | 0.50 | 7 MiB/s |\n\nMedian of 3 rounds with zcache 9," in new.pop("## S3 gateway")
     del old["## S3 gateway"]

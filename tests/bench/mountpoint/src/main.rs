@@ -1,10 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Mounts a bucket with mountpoint-s3, in the foreground.
+//!
+//! The variables METADATA_TTL, CACHE and MAX_CACHE_SIZE stand for the options of mount-s3 with these names.
 use anyhow::{Context, Result};
-use mountpoint_s3_client::{config::AddressingStyle, user_agent::UserAgent};
+use mountpoint_s3_client::{
+    config::{AddressingStyle, TlsConfig},
+    user_agent::UserAgent,
+};
 use mountpoint_s3_fs::{
     MountpointConfig, Runtime, S3FilesystemConfig, Superblock, SuperblockConfig,
-    data_cache::DataCacheConfig,
+    data_cache::{CacheLimit, DataCacheConfig, DiskDataCacheConfig},
+    fs::CacheConfig,
     fuse::config::{FuseOptions, FuseSessionConfig, MountPoint},
     memory::{CandidateSize, PagedPool},
     s3::{
@@ -12,9 +18,25 @@ use mountpoint_s3_fs::{
         config::{ClientConfig, MemoryLimitSetting, PartConfig, Region, TargetThroughputSetting},
     },
 };
+use std::env;
+
+const CACHE_BLOCK: usize = 1 << 20;
+
+fn data_cache() -> Result<DataCacheConfig> {
+    let mut config = DataCacheConfig::default();
+    if let Some(directory) = env::var_os("CACHE") {
+        let max_size = env::var("MAX_CACHE_SIZE")?.parse::<usize>()? << 20;
+        config.disk_cache_config = Some(DiskDataCacheConfig {
+            cache_directory: directory.into(),
+            block_size: CACHE_BLOCK as u64,
+            limit: CacheLimit::TotalSize { max_size },
+        });
+    }
+    Ok(config)
+}
 
 fn main() -> Result<()> {
-    let words: Vec<String> = std::env::args().collect();
+    let words: Vec<String> = env::args().collect();
     let [_, endpoint, gbps, memory_mib, bucket, folder] = words.as_slice() else {
         anyhow::bail!("usage: mountpoint ENDPOINT GBPS MEMORY_MIB s3://BUCKET DIRECTORY");
     };
@@ -35,9 +57,11 @@ fn main() -> Result<()> {
         part_config: PartConfig::with_part_size(8 << 20)
             .validate(MemoryLimitSetting::Default(memory))?,
         user_agent: UserAgent::new(None),
-        tls_config: None,
+        tls_config: env::var_os("AWS_CA_BUNDLE")
+            .map(|path| TlsConfig::new().with_trust_store_path(path)),
     };
     let sizes = [
+        CACHE_BLOCK,
         client_config.part_config.read_size_bytes,
         client_config.part_config.write_size_bytes,
     ];
@@ -57,7 +81,9 @@ fn main() -> Result<()> {
         clone_fd: false,
     };
     let session = FuseSessionConfig::new(MountPoint::new(folder)?, options, 16)?;
+    let ttl = env::var("METADATA_TTL").unwrap_or("minimal".to_owned());
     let files = S3FilesystemConfig {
+        cache_config: CacheConfig::new(ttl.parse()?),
         allow_delete: true,
         allow_overwrite: true,
         ..Default::default()
@@ -70,7 +96,7 @@ fn main() -> Result<()> {
             s3_personality: files.s3_personality,
         },
     );
-    MountpointConfig::new(session, files, DataCacheConfig::default())?
+    MountpointConfig::new(session, files, data_cache()?)?
         .create_fuse_session(names, client, runtime, pool)?
         .join()
 }
