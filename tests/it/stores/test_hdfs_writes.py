@@ -97,7 +97,9 @@ def test_distcp_copies_written_files(zc, work):
         m.umount()
         root, distcp = f"hdfs://{c.host}:{c.rpc}", s3a.distcp(work + "/conf")
         shutil.copy(c.conf + "/hdfs-site.xml", work + "/conf")  # its copies get the configured block size
-        subprocess.run([*distcp, root + "/from", root + "/to"], check=True, timeout=600)
+        # DistCp creates its copies in the target directory, which must have the original's erasure coding policy.
+        for source, target in ("/from/plain", "/to/from"), ("/from/coded/f", "/to/from/coded"):
+            subprocess.run([*distcp, root + source, root + target], check=True, timeout=600)
         assert c.stat("/to/from/plain")["length"] == c.stat("/to/from/coded/f")["length"] == 100 * MIB
 
 
