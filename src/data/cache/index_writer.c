@@ -21,8 +21,8 @@
 
 #define INDEX_LINGER_NS (50 * ZC_NS_PER_MS)
 #define INDEX_STREAM_NS (200 * ZC_NS_PER_MS)
-#define INDEX_SOFT_BYTES (4 * ZC_MIB)  /* apply at once */
-#define INDEX_HARD_BYTES (8 * ZC_MIB)  /* make callers wait */
+#define INDEX_SOFT_BYTES (4 * ZC_MIB) /* apply at once */
+#define INDEX_HARD_BYTES (8 * ZC_MIB) /* make callers wait */
 #define INDEX_THROTTLE_NS (5 * ZC_NS_PER_S)
 #define INDEX_TXN_RECORDS 1000 /* LMDB never frees the page buffers of its largest transaction */
 #define INDEX_TRIES 10

@@ -50,14 +50,26 @@ static void commit_notify_order(struct zc_stage *s)
         zc_worker_post(&s->worker, &s->order.job, atomic_load(&s->order.next_ns));
 }
 
+/* Counts the files that are open for writing. */
+static uint64_t commit_count_writing(struct zc_stage *s)
+{
+    uint64_t n = 0;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (struct zc_staged, f, &s->files, link) {
+        pthread_mutex_lock(&f->lock);
+        n += f->writers > 0;
+        pthread_mutex_unlock(&f->lock);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return n;
+}
+
 /* Rounds an upload's part size up to the store's unit, before its first part is sent. In a full
  * cache, every writer needs space for two parts, which matters more than their alignment. A third
  * part is the margin. */
 static void commit_align_parts(struct zc_staged *f, struct stage_upload *up, uint64_t unit)
 {
-    struct zc_stage_stats stats;
-    zc_stage_get_stats(f->stage, &stats);
-    uint64_t writers = stats.writing ? stats.writing : 1;
+    uint64_t writers = ZC_MAX(commit_count_writing(f->stage), (uint64_t)1);
     uint64_t max_size = zc_cache_usable_bytes(f->stage->cfg.cache) / writers / 3;
     pthread_mutex_lock(&f->lock);
     bool misaligned = up == f->upload && up->part_size % unit != 0 && !f->spans.nonresident;
