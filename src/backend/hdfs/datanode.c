@@ -63,7 +63,11 @@ int hdfs_node_judge(struct hdfs_op *op, const char *name, struct hdfs_fault *fau
                                            .http = &op->node.http,
                                            .headers = &op->node.headers,
                                            .body = &op->node.said};
-    return hdfs_judge(&response, fault) == HDFS_FAILED ? fault->err : 0;
+    if (hdfs_judge(&response, fault) != HDFS_FAILED)
+        return 0;
+    if (fault->auth && op->node.gen)
+        fault->err = hdfs_login_error(op->h, fault->err);
+    return fault->err;
 }
 
 void hdfs_node_said(struct hdfs_op *op, const void *p, size_t n)

@@ -405,6 +405,8 @@ static void get_refused(struct get *g, const struct hdfs_fault *f)
         get_from(g);
     } else if (f->err == -ENOENT) {
         get_lost(g, -ESTALE);
+    } else if (f->err == -EKEYEXPIRED) {
+        get_finish(g, hdfs_op_fail(&g->op, f->err, f->text));
     } else if (f->err == -ERANGE) {
         g->shrunk = true;
         get_look(g, true);

@@ -263,6 +263,8 @@ static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
         *err = p.req.err;
     if (r < 0 && err)
         probe_hint(h, r, err);
+    if (r == 0)
+        atomic_store(&h->probed, true);
     if (r == 0 && p.gateway) {
         atomic_store(&h->gateway, true);
         be->traits.part_size = HDFS_SMALL_MAX;

@@ -177,6 +177,7 @@ struct hdfs {
     atomic_bool gateway;     /* the server is HttpFS, whose OPEN returns the data itself */
     _Atomic int64_t name_ns; /* until this time files are read by name, as reading by inode fails */
     atomic_bool no_batch;    /* the server does not support LISTSTATUS_BATCH */
+    atomic_bool probed;      /* a probe has succeeded, so the credentials were valid then */
     atomic_bool refused;     /* the last request failed on authentication */
     atomic_bool by_proxy;    /* requests use the proxy from the environment */
     atomic_bool sees_hadoop_headers; /* see struct hdfs_response */
@@ -284,6 +285,9 @@ struct hdfs_id hdfs_owner(const struct hdfs_op *op, const struct hdfs_file *f);
 int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen);
 /* Sets the request's error message unless it has one. Returns err. */
 int hdfs_op_fail(struct hdfs_op *op, int err, const char *text);
+/* Returns the error for a failed login. A ticket or token that has worked can be renewed, so its
+ * refusal is an outage (-EKEYEXPIRED). */
+int hdfs_login_error(const struct hdfs *h, int err);
 
 /* Starts a NameNode call. Takes ownership of `path` and `args`; NULL for either means that memory
  * was short. done() may be called before this function returns. */

@@ -29,6 +29,11 @@
 
 /* ---- ops ---- */
 
+int hdfs_login_error(const struct hdfs *h, int err)
+{
+    return err == -EACCES && atomic_load(&h->probed) ? -EKEYEXPIRED : err;
+}
+
 static void op_waited(void *arg, int err)
 {
     struct hdfs_op *op = arg;
@@ -36,7 +41,7 @@ static void op_waited(void *arg, int err)
         err = -ECANCELED;
     if (err < 0 && err != -ECANCELED)
         hdfs_auth_why(op->h->auth, err == -ETIME, &op->req->err);
-    op->resume(op, err == -ETIME ? -ETIMEDOUT : err);
+    op->resume(op, err == -ETIME ? -ETIMEDOUT : hdfs_login_error(op->h, err));
 }
 
 void hdfs_op_moved(struct hdfs_op *op)
@@ -181,7 +186,7 @@ int hdfs_op_auth(struct hdfs_op *op, struct zc_buf *url, uint64_t *gen)
     /* With 0, op may be gone already. */
     if (r < 0 && r != -ECANCELED && r != -ENOMEM)
         hdfs_auth_why(h->auth, false, &op->req->err);
-    return r;
+    return hdfs_login_error(h, r);
 }
 
 struct hdfs_id hdfs_owner(const struct hdfs_op *op, const struct hdfs_file *f)
@@ -288,6 +293,8 @@ static void call_answer(struct hdfs_op *op)
                                            .sees_hadoop_headers = &op->h->sees_hadoop_headers};
     enum hdfs_verdict verdict = hdfs_judge(&response, f);
     c->unproven = verdict == HDFS_UNPROVEN;
+    if (verdict == HDFS_FAILED && f->auth && c->gen)
+        f->err = hdfs_login_error(op->h, f->err);
     if (verdict != HDFS_FAILED) {
         call_finish(op, 0);
     } else if (f->auth && c->auth_tries++ < CALL_AUTH_TRIES &&

@@ -7,6 +7,7 @@ HDFS_KILLS=20         DataNodes killed in mid-read (2)
 HDFS_VERSION=3.3.6    release of the daemons (3.5.0)
 """
 
+import concurrent.futures
 import errno
 import hashlib
 import http.client
@@ -836,6 +837,40 @@ class TestKerberos:
                 with pytest.raises(PermissionError):
                     m.read(f"home/own{i}")
             zc.ok("source", "remove", m, "/home")
+
+    @pytest.mark.parametrize("kind", ["token", "ticket"])
+    def test_expired_credentials_are_an_outage(self, zc, secure, work, kind):
+        path = os.path.join(work, kind)
+
+        def renew():
+            if kind == "ticket":
+                secure.kinit("alice", path + ".new")
+            else:
+                with open(path + ".new", "w", encoding="ascii") as f:
+                    f.write(secure.new_token("alice"))
+            os.replace(path + ".new", path)
+
+        def save():
+            with open(m.join("saved"), "wb") as f:
+                return f.write(b"new")
+
+        secure.put(f"/{kind}/old", b"old")
+        secure.must("PUT", f"/{kind}", "SETOWNER", owner="alice")
+        renew()
+        m = zc.mount(f"{secure.url}/{kind}", "--writable", *["--hdfs-token", path] * (kind == "token"),
+                     env=secure.krb_env(path) if kind == "ticket" else secure.krb_env())
+        assert os.listdir(m) == ["old"]
+        if kind == "ticket":
+            secure.kinit("alice", path, "-l", "1s")
+        time.sleep(TOKEN_LIFE * 2 + 1)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            calls = pool.submit(m.read, "old"), pool.submit(save)
+            wait_for(lambda: m.status()["backend"]["retries"] >= 4 or any(call.done() for call in calls))
+            assert not any(call.done() for call in calls)
+            while concurrent.futures.wait(calls, TOKEN_LIFE / 3).not_done:
+                renew()
+        assert [call.result() for call in calls] == [b"old", 3]
+        assert secure.must("GET", f"/{kind}/saved", "GETFILESTATUS")["FileStatus"]["length"] == 3
 
     def test_a_token_that_is_given(self, zc, secure, work):
         secure.put("/data/small", b"by token")  # the read must end within TOKEN_LIFE
