@@ -7,6 +7,10 @@
  * wait, which slows the sender down to the disk's speed. If the queue stops moving, its downloads
  * are aborted, which frees their connections. Their `done` is queued too, so they are not restarted
  * before the disk has recovered.
+ *
+ * A wake-up and a write for each block would cost more than the copy. While a download is in
+ * progress, the thread therefore polls its queue, and writes a piece's new blocks with one call.
+ * Loops wake it only for the first data, for a half-full queue, and for the end of a download.
  */
 #include "data/fetch/relay.h"
 
@@ -16,6 +20,8 @@
 #include <string.h>
 
 #define QUEUE_BYTES ZC_MIB
+#define PIECE_BYTES (256 * ZC_KIB)
+#define POLL_NS ZC_NS_PER_MS
 /* A stall is counted in timeouts and not in elapsed time, which also passes while the process is
  * stopped or gets no CPU. */
 #define STALL_TIMEOUTS 30U
@@ -23,9 +29,13 @@
 
 struct relay_thread {
     struct zc_worker worker;
+    struct zc_job drain;
     pthread_mutex_t lock; /* a leaf lock */
     pthread_cond_t moved;
-    _Atomic size_t queued; /* bytes; decreases under the lock */
+    struct zc_list events;
+    bool polling; /* the thread will look at `events` without a wake-up */
+    bool draining;
+    _Atomic size_t queued; /* bytes; changes under the lock */
     unsigned timeouts;     /* the most that one waiter has had since the queue last moved */
     bool batch;            /* the thread has set its scheduling class */
 };
@@ -35,12 +45,68 @@ struct relay_pool {
     struct relay_thread threads[];
 };
 
+/* A buffer that a loop fills while the disk thread consumes its beginning. */
 struct relay_piece {
-    struct zc_job job;
-    struct relay *relay;
+    struct relay_event event;
     size_t len, size;
+    size_t delivered; /* used only by the disk thread */
     char data[];
 };
+
+/* Runs an event's callback, and returns the number of bytes that leave the queue. */
+static size_t event_deliver(struct relay_event *e, size_t ready, bool last)
+{
+    struct relay *r = e->relay;
+    int data_err = r->data_err;
+    if (e->kind == RELAY_DONE) {
+        r->ops->done(r, data_err ? data_err : r->done_err);
+        return 0;
+    }
+    struct relay_piece *piece = zc_container_of(e, struct relay_piece, event);
+    size_t n = ready - piece->delivered;
+    if (e->kind == RELAY_METADATA)
+        r->ops->metadata(r, piece->data);
+    else if (n && data_err == 0)
+        r->data_err = r->ops->data(r, piece->data + piece->delivered, n);
+    piece->delivered = ready;
+    if (last)
+        free(piece);
+    return n;
+}
+
+static void queue_drain(struct zc_job *job, bool ending)
+{
+    struct relay_thread *t = zc_container_of(job, struct relay_thread, drain);
+    size_t delivered = 0;
+    if (!ending && !t->batch) { /* otherwise each wake-up would preempt the loop that causes it */
+        zc_thread_batch(true);
+        t->batch = true;
+    }
+    pthread_mutex_lock(&t->lock);
+    if (t->draining) { /* loops take the place of a thread that cannot start, one at a time */
+        pthread_mutex_unlock(&t->lock);
+        return;
+    }
+    t->draining = true;
+    zc_list_drain (struct relay_event, e, &t->events, link) {
+        size_t ready = e->ready;
+        bool last = e->closed;
+        e->queued = false;
+        pthread_mutex_unlock(&t->lock);
+        delivered = event_deliver(e, ready, last);
+        pthread_mutex_lock(&t->lock);
+        t->queued -= delivered;
+        t->timeouts = 0;
+        if (t->queued <= QUEUE_BYTES / 2)
+            pthread_cond_broadcast(&t->moved);
+    }
+    bool expects_more = delivered && !ending;
+    t->polling = expects_more;
+    t->draining = false;
+    pthread_mutex_unlock(&t->lock);
+    if (expects_more && !zc_worker_post(&t->worker, job, zc_now_ns() + POLL_NS))
+        queue_drain(job, true);
+}
 
 struct relay_pool *relay_pool_new(unsigned threads)
 {
@@ -48,6 +114,8 @@ struct relay_pool *relay_pool_new(unsigned threads)
     for (; p && p->n < threads; p->n++) {
         struct relay_thread *t = &p->threads[p->n];
         zc_worker_init(&t->worker, "zc-disk");
+        t->drain.run = queue_drain;
+        zc_list_init(&t->events);
         pthread_mutex_init(&t->lock, NULL);
         zc_cond_init(&t->moved);
     }
@@ -73,6 +141,8 @@ struct relay_thread *relay_pool_thread(struct relay_pool *p, unsigned lane)
 /* Waits until the queue has space. Returns false if it has stalled. */
 static bool queue_wait(struct relay_thread *t)
 {
+    if (t->queued < QUEUE_BYTES)
+        return true;
     pthread_mutex_lock(&t->lock);
     while (t->queued >= QUEUE_BYTES && t->timeouts < STALL_TIMEOUTS) {
         unsigned before = t->timeouts;
@@ -84,18 +154,29 @@ static bool queue_wait(struct relay_thread *t)
     return !stalled;
 }
 
-static void queue_post(struct relay_thread *t, struct zc_job *job)
+/* Delivers the first `ready` bytes of an event. The last call for an event gives up its ownership. */
+static void queue_post(struct relay_event *e, size_t ready, bool last)
 {
-    if (!zc_worker_post(&t->worker, job, 0)) /* the thread cannot start, so its queue is empty */
-        job->run(job, true);
+    struct relay_thread *t = e->relay->thread;
+    pthread_mutex_lock(&t->lock);
+    t->queued += ready - e->ready;
+    e->ready = ready;
+    e->closed = last;
+    if (!e->queued)
+        zc_list_push_back(&t->events, &e->link);
+    e->queued = true;
+    bool wakes = !t->polling || e->kind == RELAY_DONE || t->queued >= QUEUE_BYTES / 2;
+    t->polling = true;
+    pthread_mutex_unlock(&t->lock);
+    if (wakes && !zc_worker_post(&t->worker, &t->drain, 0))
+        queue_drain(&t->drain, true); /* the thread cannot start */
 }
 
-static struct relay_piece *piece_new(struct relay *r, size_t size,
-                                     void (*run)(struct zc_job *job, bool ending))
+static struct relay_piece *piece_new(struct relay *r, enum relay_kind kind, size_t size)
 {
     struct relay_piece *piece = malloc(sizeof(*piece) + size);
     if (piece)
-        *piece = (struct relay_piece){.job.run = run, .relay = r, .size = size};
+        *piece = (struct relay_piece){.event = {.relay = r, .kind = kind}, .size = size};
     return piece;
 }
 
@@ -105,51 +186,26 @@ static bool relay_is_active(struct relay *r)
     return r->active;
 }
 
-static void run_metadata(struct zc_job *job, bool ending)
-{
-    zc_autofree struct relay_piece *piece = zc_container_of(job, struct relay_piece, job);
-    piece->relay->ops->metadata(piece->relay, piece->data);
-}
-
 void relay_metadata(struct relay *r, const char *lines)
 {
     if (!relay_is_active(r)) {
         r->ops->metadata(r, lines);
         return;
     }
-    struct relay_piece *piece = piece_new(r, strlen(lines) + 1, run_metadata);
+    struct relay_piece *piece = piece_new(r, RELAY_METADATA, strlen(lines) + 1);
     if (!piece) /* readers request missing metadata from the store */
         return;
     memcpy(piece->data, lines, piece->size);
-    queue_post(r->thread, &piece->job);
+    queue_post(&piece->event, 0, true);
 }
 
-static void run_data(struct zc_job *job, bool ending)
-{
-    zc_autofree struct relay_piece *piece = zc_container_of(job, struct relay_piece, job);
-    struct relay *r = piece->relay;
-    struct relay_thread *t = r->thread;
-    if (!ending && !t->batch) { /* otherwise each piece would preempt the loop that queues it */
-        zc_thread_batch(true);
-        t->batch = true;
-    }
-    if (r->data_err == 0)
-        r->data_err = r->ops->data(r, piece->data, piece->len);
-    pthread_mutex_lock(&t->lock);
-    t->queued -= piece->len;
-    t->timeouts = 0;
-    pthread_mutex_unlock(&t->lock);
-    pthread_cond_broadcast(&t->moved);
-}
-
-/* Returns the size of a piece for which `n` bytes are available. It ends with the last unit that
- * they complete, or else with the next one. */
+/* Returns the size of the next piece, for which `n` bytes are available. */
 static size_t relay_piece_size(const struct relay *r, size_t n)
 {
     if (r->received + n >= r->len)
         return n;
-    uint64_t end = ZC_MAX(r->received + n, r->received + r->unit) / r->unit * r->unit;
-    return (size_t)(ZC_MIN(end, r->len) - r->received);
+    uint64_t step = ZC_MAX((uint64_t)PIECE_BYTES, (uint64_t)r->unit);
+    return (size_t)ZC_MIN(step - r->received % step, r->len - r->received);
 }
 
 int relay_data(struct relay *r, const void *data, size_t n)
@@ -162,7 +218,7 @@ int relay_data(struct relay *r, const void *data, size_t n)
         return -ERESTART;
     for (const char *p = data; n;) {
         if (!r->filling)
-            r->filling = piece_new(r, relay_piece_size(r, n), run_data);
+            r->filling = piece_new(r, RELAY_DATA, relay_piece_size(r, n));
         struct relay_piece *piece = r->filling;
         if (!piece)
             return -ENOMEM;
@@ -172,29 +228,26 @@ int relay_data(struct relay *r, const void *data, size_t n)
         r->received += take;
         p += take;
         n -= take;
+        size_t partial = r->received % r->unit;
         if (piece->len == piece->size) {
             r->filling = NULL;
-            r->thread->queued += piece->len;
-            queue_post(r->thread, &piece->job);
+            queue_post(&piece->event, piece->len, true);
+        } else if (partial < take) {
+            queue_post(&piece->event, piece->len - partial, false);
         }
     }
     return r->data_err;
 }
 
-static void run_done(struct zc_job *job, bool ending)
-{
-    struct relay *r = zc_container_of(job, struct relay, end);
-    int data_err = r->data_err;
-    r->ops->done(r, data_err ? data_err : r->done_err);
-}
-
 void relay_done(struct relay *r, int err)
 {
-    free(zc_steal_ptr(&r->filling));
+    struct relay_piece *piece = zc_steal_ptr(&r->filling);
+    if (piece)
+        queue_post(&piece->event, piece->event.ready, true);
     r->done_err = err;
-    r->end.run = run_done;
+    r->end = (struct relay_event){.relay = r, .kind = RELAY_DONE};
     if (relay_is_active(r))
-        queue_post(r->thread, &r->end);
+        queue_post(&r->end, 0, true);
     else
-        run_done(&r->end, false);
+        event_deliver(&r->end, 0, true);
 }

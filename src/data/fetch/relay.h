@@ -19,18 +19,30 @@ struct relay_ops {
     void (*done)(struct relay *r, int err);                   /* may free the relay */
 };
 
+enum relay_kind { RELAY_METADATA, RELAY_DATA, RELAY_DONE };
+
+/* An entry of a thread's queue; private to relay.c. */
+struct relay_event {
+    struct relay *relay;
+    enum relay_kind kind;
+    /* The other members change under the thread's lock. */
+    struct zc_list link;
+    size_t ready; /* bytes that may be delivered */
+    bool queued, closed;
+};
+
 struct relay {
     const struct relay_ops *ops;
     struct relay_thread *thread; /* NULL: nothing is relayed */
     uint64_t len;                /* of the whole download */
-    size_t unit;                 /* data is queued in multiples of this size, except at its end */
+    size_t unit;                 /* a power of two; only whole units and the end are delivered */
     /* The other members are private, and zero at first. */
     bool active;
     uint64_t received;
     struct relay_piece *filling;
     _Atomic int data_err;
     int done_err;
-    struct zc_job end;
+    struct relay_event end;
 };
 
 /* Returns NULL without memory. Each thread starts at its first use. */

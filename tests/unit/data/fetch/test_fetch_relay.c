@@ -6,13 +6,15 @@
 
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
-#define UNIT ((size_t)64)
+#define UNIT ((size_t)64 << 10) /* so that a download has several pieces */
 #define LENGTH (10 * UNIT + 7)
 
 struct download {
     struct relay relay;
-    size_t received, fails_at;
+    _Atomic size_t received;
+    size_t fails_at;
     unsigned violations, ends;
     bool described;
     int err;
@@ -41,6 +43,13 @@ static void on_done(struct relay *r, int err)
     d->err = err;
 }
 
+/* Whole units must arrive even if the store sends nothing more. */
+static void await_units(const struct download *d, size_t sent)
+{
+    while (d->received < sent / UNIT * UNIT && d->received <= d->fails_at)
+        usleep(100);
+}
+
 static void callbacks_run_in_order_on_whole_units(void **state)
 {
     static const struct relay_ops ops = {on_metadata, on_data, on_done};
@@ -67,8 +76,10 @@ static void callbacks_run_in_order_on_whole_units(void **state)
                                        .unit = UNIT},
                              .fails_at = cases[i].fails_at};
         relay_metadata(&d.relay, "a: b");
-        for (size_t at = 0; at < cases[i].sent; at += cases[i].step)
+        for (size_t at = 0; at < cases[i].sent; at += cases[i].step) {
+            await_units(&d, at);
             relay_data(&d.relay, bytes + at, ZC_MIN(cases[i].step, cases[i].sent - at));
+        }
         relay_done(&d.relay, cases[i].store_err);
         relay_pool_free(pool);
         assert_int_equal(d.violations, 0);
