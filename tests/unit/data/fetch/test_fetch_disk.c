@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -176,10 +175,7 @@ static void killed_with(const char *dir, uint64_t bytes)
         put_before(w.cache, zc_object_id(o));
         ft_want(o, &x, 0, bytes, false);
         ft_serve_all(&w);
-        struct zc_digest sum; /* until the index's writer is done with it */
-        while (zc_object_checksum(o, (uint32_t)(bytes / CT_CHUNK) - 1, &sum) != 1)
-            usleep(10000);
-        kill(getpid(), SIGKILL);
+        ct_crash(w.cache);
     }
     waitpid(pid, NULL, 0);
 }
