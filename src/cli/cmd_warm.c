@@ -23,7 +23,7 @@
 
 static const struct zc_opt warm_rows[] = {
     {"parallel", 'p', ZC_OPT_UINT, ZC_CLI(parallel), "N",
-     "Concurrent downloads. Default: the mount's --prefetch-files.", 1, ZC_CTL_PARALLEL_MAX},
+     "Concurrent downloads. Default: the mount's prefetch limit.", 1, ZC_CTL_PARALLEL_MAX},
     {"files-from", 'f', ZC_OPT_PATH, ZC_CLI(list), "LIST",
      "Read paths from this file, one per line; - is the standard input."},
     {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL,

@@ -246,7 +246,7 @@ static int value_path(const struct zc_opt *o, const char *s, const char **out,
     if (!home)
         return zc_error_set(err, -EINVAL,
                             "--%s '%.200s': there is no home directory to substitute for '%.*s'; "
-                            "write the whole path",
+                            "write an absolute path",
                             o->name, s, (int)ZC_MIN(n + 1, (size_t)64), s);
     if (asprintf(&path, "%s%s", strcmp(home, "/") == 0 && s[1 + n] ? "" : home, s + 1 + n) < 0 ||
         !zc_opt_own(args, path))

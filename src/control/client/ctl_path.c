@@ -135,7 +135,7 @@ char *zc_ctl_choose(const char *mountpoint, struct zc_error *err)
         if (place == CTL_NAMED && named && *named) {
             const char *why = strerror(-r);
             if (named[0] != '/')
-                why = "write the whole path";
+                why = "write an absolute path";
             else if (r == -EPERM)
                 why = "the directory belongs to another user, or others may write to it";
             zc_error_set(err, r, "%s '%.300s' cannot hold the control socket: %s", ZC_CTL_VARIABLE,

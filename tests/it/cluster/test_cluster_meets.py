@@ -132,7 +132,7 @@ def test_nodes_that_come_and_go_are_logged(zc, folder):
     b, c = (nodes.start(i, f"file://{folder}") for i in (2, 3))
     nodes.meet(a, b, c)
     assert b.umount().returncode == 0
-    wait_for(lambda: said(zc, "node n2", "left; 2 nodes"))
+    wait_for(lambda: said(zc, "node n2", "left; the cluster has 2 nodes"))
     c.kill()
     wait_for(lambda: said(zc, "node n3", "counts as dead; 1 node"))
     for i in 2, 3:

@@ -75,7 +75,7 @@ static void a_line_for_each(void **state)
     struct cluster_reading r = reading(was, 3);
     cluster_news_read(&news, was, 1, &r, 1);
     assert_int_equal(lines(" joined"), 2);
-    assert_int_equal(lines("n0002 (10.0.0.3) joined; 3 nodes"), 1);
+    assert_int_equal(lines("n0002 (10.0.0.3) joined; the cluster has 3 nodes"), 1);
     cluster_view_unref(r.view);
 
     memcpy(is, was, sizeof(is));

@@ -123,7 +123,7 @@ static void home_folders(void **state)
     struct zc_opt_args args;
     struct zc_error err = {0};
     assert_int_equal(type("--cache-dir=~no-such-user/x", NULL, &o, &args, &err), -EINVAL);
-    assert_non_null(strstr(err.text, "write the whole path"));
+    assert_non_null(strstr(err.text, "write an absolute path"));
     zc_opt_args_free(&args);
 }
 
