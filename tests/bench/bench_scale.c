@@ -130,13 +130,33 @@ static void on_data(struct zc_waiter *w, int err)
     sem_post(&completed);
 }
 
+static void on_lookup(void *user, int err, const struct zc_node *node)
+{
+    check(err, "lookup");
+    *(struct zc_node *)user = *node;
+    sem_post(&completed);
+}
+
+/* Looks up each component of a path. The caller owns one reference to the result. */
+static struct zc_node look_up(const char *path)
+{
+    char names[PATH_BYTES], *rest = names;
+    struct zc_node node = {.id = ZC_NODE_ROOT};
+    snprintf(names, sizeof(names), "%s", path);
+    while (rest) {
+        uint64_t parent = node.id;
+        zc_vfs_lookup(vfs, parent, strsep(&rest, "/"), on_lookup, &node);
+        sem_wait(&completed);
+        zc_vfs_forget(vfs, parent, 1);
+    }
+    return node;
+}
+
 static void list_directory(unsigned n)
 {
     char path[PATH_BYTES];
-    struct zc_node node;
     snprintf(path, sizeof(path), "%08u", n);
-    check(zc_vfs_find(vfs, path, &node), path);
-    zc_vfs_opendir(vfs, node.id, on_opendir, NULL);
+    zc_vfs_opendir(vfs, look_up(path).id, on_opendir, NULL);
     sem_wait(&completed);
 }
 
@@ -155,10 +175,9 @@ static void insert_file(unsigned n)
 static struct zc_object *read_file(unsigned n)
 {
     char path[PATH_BYTES];
-    struct zc_node node;
+    struct zc_node node = look_up(file_path(n, path));
     struct zc_object *o;
     struct zc_waiter waiter = {.done = on_data};
-    check(zc_vfs_find(vfs, file_path(n, path), &node), path);
     check(zc_vfs_open(vfs, node.id, &o), path);
     int r = zc_object_request(o, 0, FILE_SIZE, false, ZC_PRIO_DEMAND, &waiter);
     check(r, path);

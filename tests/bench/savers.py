@@ -2,7 +2,7 @@
 """savers.py FRAMEWORK: the jobs of tests/bench/saves.
 
 Each line of standard input is a JSON array of a directory and a size. The job saves there, and prints the seconds for
-which its saves have blocked it. One process serves all lines, because importing a framework takes longer than a save."""
+which its saves have blocked it. One process serves all lines, because the imports take longer than a save."""
 
 import json
 import os
