@@ -352,6 +352,14 @@ bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate)
     return again;
 }
 
+bool hdfs_auth_had_credentials(struct hdfs_auth *a)
+{
+    pthread_mutex_lock(&a->lock);
+    bool had = a->gen != 0;
+    pthread_mutex_unlock(&a->lock);
+    return had;
+}
+
 void hdfs_auth_cancel(struct hdfs_auth *a, void *arg)
 {
     pthread_mutex_lock(&a->lock);

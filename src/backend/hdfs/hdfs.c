@@ -264,7 +264,7 @@ static int hdfs_op_probe(struct zc_backend *be, struct zc_error *err)
     if (r < 0 && err)
         probe_hint(h, r, err);
     if (r == 0)
-        atomic_store(&h->probed, true);
+        atomic_store(&h->logged_in, hdfs_auth_had_credentials(h->auth));
     if (r == 0 && p.gateway) {
         atomic_store(&h->gateway, true);
         be->traits.part_size = HDFS_SMALL_MAX;

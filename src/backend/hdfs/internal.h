@@ -103,6 +103,8 @@ int hdfs_auth_query(struct hdfs_auth *a, struct zc_buf *url, struct zc_buf *head
  * again. negotiate: the server offers Kerberos. Returns false if there are no other credentials to
  * try. */
 bool hdfs_auth_refused(struct hdfs_auth *a, uint64_t gen, bool negotiate);
+/* Returns true once requests have carried a token or a gateway's login. */
+bool hdfs_auth_had_credentials(struct hdfs_auth *a);
 /* Cancels a waiter like zc_waiters_cancel. The caller may hold hdfs.lock. */
 void hdfs_auth_cancel(struct hdfs_auth *a, void *arg);
 /* Gets the error message of the last failed login, or with `late` of a login that is taking too
@@ -177,7 +179,7 @@ struct hdfs {
     atomic_bool gateway;     /* the server is HttpFS, whose OPEN returns the data itself */
     _Atomic int64_t name_ns; /* until this time files are read by name, as reading by inode fails */
     atomic_bool no_batch;    /* the server does not support LISTSTATUS_BATCH */
-    atomic_bool probed;      /* a probe has succeeded, so the credentials were valid then */
+    atomic_bool logged_in;   /* a probe has succeeded with a token or a gateway's login */
     atomic_bool refused;     /* the last request failed on authentication */
     atomic_bool by_proxy;    /* requests use the proxy from the environment */
     atomic_bool sees_hadoop_headers; /* see struct hdfs_response */

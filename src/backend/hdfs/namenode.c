@@ -31,7 +31,7 @@
 
 int hdfs_login_error(const struct hdfs *h, int err)
 {
-    return err == -EACCES && atomic_load(&h->probed) ? -EKEYEXPIRED : err;
+    return err == -EACCES && atomic_load(&h->logged_in) ? -EKEYEXPIRED : err;
 }
 
 static void op_waited(void *arg, int err)

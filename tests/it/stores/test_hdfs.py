@@ -854,10 +854,10 @@ class TestKerberos:
             with open(m.join("saved"), "wb") as f:
                 return f.write(b"new")
 
-        secure.put(f"/{kind}/old", b"old")
-        secure.must("PUT", f"/{kind}", "SETOWNER", owner="alice")
+        secure.put(f"/expired-{kind}/old", b"old")
+        secure.must("PUT", f"/expired-{kind}", "SETOWNER", owner="alice")
         renew()
-        m = zc.mount(f"{secure.url}/{kind}", "--writable", *["--hdfs-token", path] * (kind == "token"),
+        m = zc.mount(f"{secure.url}/expired-{kind}", "--writable", *["--hdfs-token", path] * (kind == "token"),
                      env=secure.krb_env(path) if kind == "ticket" else secure.krb_env())
         assert os.listdir(m) == ["old"]
         if kind == "ticket":
@@ -870,7 +870,7 @@ class TestKerberos:
             while concurrent.futures.wait(calls, TOKEN_LIFE / 3).not_done:
                 renew()
         assert [call.result() for call in calls] == [b"old", 3]
-        assert secure.must("GET", f"/{kind}/saved", "GETFILESTATUS")["FileStatus"]["length"] == 3
+        assert secure.must("GET", f"/expired-{kind}/saved", "GETFILESTATUS")["FileStatus"]["length"] == 3
 
     def test_a_token_that_is_given(self, zc, secure, work):
         secure.put("/data/small", b"by token")  # the read must end within TOKEN_LIFE
