@@ -207,10 +207,7 @@ def test_signals(outage, zc, stall):
     outage.drop_quarantined()
     other = zc.mount(f"s3://{outage.bucket}", server=outage.server)
     for row in jobs:
-        stored = contents(other.join(*row))
-        if stall == "slow":  # the proxy delivers an attempt that has timed out, even after the retry and the rename
-            stored.pop("f.tmp", None)
-        assert stored == expected[row], row
+        assert contents(other.join(*row)) == expected[row], row
 
 
 @pytest.mark.parametrize("stall", STALLS)

@@ -78,7 +78,7 @@ def test_a_kept_cache(zc, release, store):
     assert reads_all_files(second) and second.requests()["gets"] == 0
 
 
-@for_releases(RELEASES)
+@for_releases(RELEASES[:5])  # these charge each name, and so have to evict one
 def test_a_release_punches_no_holes_in_deduplicated_files(zc, release, tmp_path):
     large = make_bytes(40 << 20, 1)
     for name, data in {"a": large, "b": large, "other": large[:6 << 20]}.items():
