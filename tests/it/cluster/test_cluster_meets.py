@@ -134,7 +134,7 @@ def test_nodes_that_come_and_go_are_logged(zc, folder):
     assert b.umount().returncode == 0
     wait_for(lambda: said(zc, "node n2", "left; the cluster has 2 nodes"))
     c.kill()
-    wait_for(lambda: said(zc, "node n3", "counts as dead; 1 node"))
+    wait_for(lambda: said(zc, "node n3", "counts as dead; the cluster has 1 node"))
     for i in 2, 3:
         assert len(said(zc, f"node n{i} ({nodes.address(i)}) joined")) == 1
 
