@@ -17,6 +17,7 @@ from .machine import s3
 from .results import add_save_option
 
 MIB = 1 << 20
+COPIES_IN_MEMORY = 3  # in the application, and in the page caches of the mount and of its cache disk
 
 
 class LightStore(s3.Server):
@@ -57,10 +58,10 @@ class FileSystem:
     def counters(self) -> tuple[float, float]:
         return machine.cpu_seconds(self.pid) if self.pid else 0, self.store.transferred() / MIB
 
-    def measure(self, work: Callable[[pathlib.Path], object], memory: int) -> Sample:
-        """Times `work`, which needs about `memory` bytes of fresh pages."""
+    def measure(self, work: Callable[[pathlib.Path], object], size: int) -> Sample:
+        """Times `work`, which moves `size` bytes."""
         os.sync()
-        machine.touch_memory(memory)
+        machine.touch_memory(COPIES_IN_MEMORY * size)
         before, began = self.counters(), time.monotonic()
         work(self.path)
         return Sample(time.monotonic() - began, *(end - start for start, end in zip(before, self.counters())))
