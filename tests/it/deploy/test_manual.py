@@ -73,3 +73,9 @@ def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
     assert "---|\n| PUT, 1 GiB | 0.50 | 7 MiB/s |\n\nMedian of 3 rounds with zcache 9," in new.pop("## S3 gateway")
     del old["## S3 gateway"]
     assert new == old
+
+
+def test_the_readme_repeats_the_published_results():
+    published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\|.*\d s \|$", (TREE / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
+    assert rows and [row for row in rows if row not in published] == []
