@@ -288,6 +288,21 @@ struct writer_work {
     MDB_stat objects; /* of the object records, after the last transaction */
 };
 
+/* Whether a later write of the transaction deletes the object of write `i`. A full cache evicts most
+ * new objects that soon, and skipping their records leaves the pages of the index unchanged. */
+static bool writer_is_undone(struct zc_index *x, const struct writer_work *work, size_t i)
+{
+    const struct index_op *op = work->ops[i];
+    const struct index_range *range = index_queue_range(&x->queue, op->id);
+    if (op->kind != OP_PUT_OBJ && op->kind != OP_PUT_CHUNK)
+        return false;
+    while (++i < work->n && index_queue_range(&x->queue, work->ops[i]->id) == range) {
+        if (work->ops[i]->kind == OP_DEL_OBJ && zc_digest_eq(work->ops[i]->id, op->id))
+            return true;
+    }
+    return false;
+}
+
 /* Applies the writes in one transaction. */
 static int writer_apply(struct zc_index *x, void *arg)
 {
@@ -297,6 +312,8 @@ static int writer_apply(struct zc_index *x, void *arg)
     if (rc)
         return rc;
     for (size_t i = 0; i < work->n && rc == 0; i++) {
+        if (writer_is_undone(x, work, i))
+            continue;
         rc = writer_one(x, txn, work->ops[i]);
         index_touched(x, INDEX_FAULT_BYTES); /* neighboring writes share their leaf pages */
     }
