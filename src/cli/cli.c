@@ -97,8 +97,8 @@ const struct zc_command zc_commands[] = {
     {"doctor", "[OPTIONS] SOURCE [MOUNTPOINT | @NAME]", "diagnose why a source cannot be mounted",
      "Checks this machine, the network, the credentials and a read of one object, and suggests a "
      "fix for each failure. It takes the arguments of 'zcache mount', so 'doctor' can replace "
-     "'mount' in a command that failed. With @NAME it checks what a server needs. It changes "
-     "nothing.",
+     "'mount' in a command that failed. With @NAME it checks what a server needs. It writes to "
+     "the store only with --writable.",
      &zc_doctor_table, zc_cmd_doctor, .parses = true},
     {"upgrade", "[OPTIONS] [MOUNTPOINT...]", "hand running mounts over to a new version",
      "The new daemon takes over the mount and its cache while applications use them: no call "

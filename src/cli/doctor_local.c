@@ -267,7 +267,7 @@ static void local_cache(struct zc_doctor *d)
     if (fs.kind == ZC_FS_MEMORY && !d->o->allow_tmpfs)
         zc_doc_step(d, "cache", ZC_DOC_FAILED, -1,
                     "pass --cache-dir with a directory on a disk, or --allow-tmpfs",
-                    "%s lies in memory (%s)", want, fs.name);
+                    "%s is on a memory file system (%s)", want, fs.name);
     else if (fs.kind == ZC_FS_SHARED)
         zc_doc_step(d, "cache", ZC_DOC_WARNING, -1,
                     "pass --cache-dir with a directory on a local disk",

@@ -96,7 +96,7 @@ static int resolve_address(const struct hdfs_conf *c, const char *kind, const ch
     if (text && *text && hdfs_hostport(text, strlen(text), out) < 0)
         return zc_error_set(
             err, -EINVAL,
-            "Hadoop's configuration: dfs.namenode.%s-address%s '%.100s' is no address", kind,
+            "Hadoop's configuration: dfs.namenode.%s-address%s '%.100s' is not an address", kind,
             suffix, text);
     return 0;
 }

@@ -53,7 +53,7 @@ int fuse_backing_open(void *user, int fd)
     int e = errno;
     if (!backing_error_is_temporary(e) &&
         fuse_disable_passthrough(f, "the kernel refuses a backing file: %s%s", strerror(e),
-                                 e == ELOOP ? " (the cache directory lies on a stacked file system)"
+                                 e == ELOOP ? " (the cache directory is on a stacked file system)"
                                             : ""))
         zc_warn("passthrough is %s", atomic_load(&f->passthrough));
     return 0;
