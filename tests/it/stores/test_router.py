@@ -34,6 +34,26 @@ def test_reads_return_no_bytes_of_a_twin(zc, hdfs_router):
         assert [name for name, data in files.items() if m.read(name) != data] == []
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("option", ["--metadata-ttl=1h", "--frozen"])
+def test_a_datanode_request_costs_two_operations(zc, hdfs_router, option):
+    data = make_bytes(48 * MIB, "shard")
+    hdfs_router.second.put(SECOND + "/load/shard", data)
+    hdfs_router.second.put(SECOND + "/load/first", b"first")
+    m = zc.mount(f"{hdfs_router.url}{SECOND}/load", option, "--prefetch", "off", server=hdfs_router)
+    os.listdir(m)
+    assert m.read("first") == b"first"  # a mount's first read needs redirects
+    before = m.requests()
+    with open(hdfs_router.second.daemons["nn"].log, "rb") as audit:
+        audit.seek(0, os.SEEK_END)
+        assert m.read("shard") == data
+        operations = audit.read().count(b"\tcmd=")
+    sent = {kind: count - before[kind] for kind, count in m.requests().items()}
+    assert (sent["gets"] < len(data) / (4 * MIB)) == (option == "--frozen")
+    # The other requests are for block locations.
+    assert sent["gets"] < operations <= 2 * (sent["gets"] + sent["others"]) + 4
+
+
 def test_a_twin_confirms_no_rename(zc, hdfs_router):
     """A Router refuses to rename across nameservices, and the target looks like the renamed file."""
     hdfs_router.put_twins(SECOND + "/rename/new", b"new", "/twins/old", b"old")
