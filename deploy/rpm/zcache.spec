@@ -67,7 +67,7 @@ if [ "$1" = 0 ] && [ -x /usr/local/bin/zcache ]; then
 elif [ "$1" = 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl stop 'zcache@*.service' 'zcache-metrics*.service' zcache-keeper.service || :
     # The command lists the mounts that are in use, and the processes that use them.
-    %{_bindir}/zcache umount --all --timeout 60s || echo "zcache: these mounts go on until you unmount them with umount(8)" >&2
+    %{_bindir}/zcache umount --all --timeout 60s || echo "zcache: these mounts stay active until you unmount them with umount(8)" >&2
 fi
 
 %postun

@@ -18,7 +18,7 @@ static int find_check_tls(const struct hdfs_target *t, const struct zc_hdfs_conf
     if (t->tls || cfg->tls_if_any || !(cfg->ca_bundle || cfg->no_verify_ssl))
         return 0;
     return zc_error_set(err, -EINVAL,
-                        "--%s has no effect: the NameNodes of '%s' are asked without TLS%s",
+                        "--%s has no effect: the NameNodes of '%s' are accessed without TLS%s",
                         cfg->ca_bundle ? "ca-bundle" : "no-verify-ssl", t->name,
                         t->scheme == ZC_HDFS_HDFS ? " (dfs.http.policy is not HTTPS_ONLY)" : "");
 }
@@ -119,10 +119,9 @@ int hdfs_find(const struct zc_hdfs_config *written, struct hdfs_target *out, str
         return r;
     }
     if (t.port_guessed)
-        zc_warn(
-            "hdfs://%s: no Hadoop configuration tells its HTTP port, so that %s is asked; if that "
-            "is not the NameNode or Router that you mean, write webhdfs://HOST:PORT",
-            t.name, t.nn[0].url);
+        zc_warn("hdfs://%s: no Hadoop configuration has its HTTP port, so zcache uses %s; if that "
+                "is not the NameNode or Router that you mean, write webhdfs://HOST:PORT",
+                t.name, t.nn[0].url);
     *out = t;
     return 0;
 }

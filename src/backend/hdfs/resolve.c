@@ -278,7 +278,7 @@ int hdfs_resolve(const struct hdfs_conf *c, enum zc_hdfs_scheme scheme, const ch
             if (!fs || strncmp(fs, "hdfs://", 7) != 0 || !fs[7] || fs[7] == '/')
                 return zc_error_set(err, -EINVAL, "hdfs:/// stands for fs.defaultFS, which %s",
                                     fs ? "is no hdfs:// address in Hadoop's configuration"
-                                       : "no configuration tells (--hadoop-conf, HADOOP_CONF_DIR)");
+                                       : "no configuration sets (--hadoop-conf, HADOOP_CONF_DIR)");
             fs[7 + strcspn(fs + 7, "/")] = 0;
             authority = fs + 7;
         }

@@ -70,7 +70,7 @@ static int arn_read(const char *text, struct arn *a, struct zc_error *err)
     if (arn_is(a->service, "s3-object-lambda"))
         return zc_error_set(err, -EINVAL,
                             "'%.200s' is an access point of S3 Object Lambda, whose answers need "
-                            "not have the length that listings tell: name the access point that it "
+                            "not have the length that listings show: name the access point that it "
                             "uses",
                             text);
     if (arn_is(a->service, "s3express"))

@@ -66,7 +66,7 @@ int zc_predecessor_give(struct zc_predecessor *p, struct zc_error *err)
     p->saved.lock = zc_cache_hand_over(d->cache);
     predecessor_begin_load(p);
     r = zc_handover_send(d, p->sock, &p->saved);
-    return r < 0 ? zc_error_set(err, r, "the new program has ended") : 0;
+    return r < 0 ? zc_error_set(err, r, "the new program has exited") : 0;
 }
 
 /* Makes this process exit after another daemon or the keeper has taken the mount. */

@@ -61,7 +61,7 @@ static int upgrade_go(struct zc_predecessor *p, struct zc_upgrade_process *proce
     if (r == 0 && sscanf(text, ZC_UPGRADE_RESTORED, &p->successor) != 1)
         r = upgrade_incompatible(text, err);
     if (r == 0 && zc_fd_message_send(p->sock, "go", NULL, 0) < 0)
-        r = zc_error_set(err, -EPIPE, "the new program has ended");
+        r = zc_error_set(err, -EPIPE, "the new program has exited");
     if (r < 0)
         return r;
     p->taken_over = true;
