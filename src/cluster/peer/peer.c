@@ -201,19 +201,24 @@ int zc_peer_notify(struct zc_peer *p, const struct zc_cluster_node *to,
                    const struct zc_peer_change *changes, size_t n, int timeout_ms,
                    struct zc_error *err)
 {
-    zc_autobuf struct zc_buf body = {0}, reply = {0};
     struct peer_notice notice = {0};
     struct zc_cluster_node self;
     char id[ZC_DIGEST_HEX + 1];
     for (size_t i = 0; i < n; i++)
         peer_notice_add(&notice, &changes[i]);
-    peer_notice_text(&notice, &body);
-    peer_notice_clear(&notice);
-    if (body.failed)
-        return zc_error_set(err, -ENOMEM, "out of memory");
     zc_cluster_self(p->cfg.cluster, &self);
     zc_digest_hex(id, zc_digest_load(self.id));
-    return peer_call(p, to, PEER_NOTICE_TARGET, id, body.p, body.len, timeout_ms, &reply, err);
+    int r;
+    do {
+        zc_autobuf struct zc_buf body = {0}, reply = {0};
+        peer_notice_pop_text(&notice, &body);
+        if (body.failed)
+            r = zc_error_set(err, -ENOMEM, "out of memory");
+        else
+            r = peer_call(p, to, PEER_NOTICE_TARGET, id, body.p, body.len, timeout_ms, &reply, err);
+    } while (r >= 0 && notice.n);
+    peer_notice_clear(&notice);
+    return r;
 }
 
 bool zc_peer_holder(struct zc_peer *p, uint64_t key, struct zc_cluster_node *out)

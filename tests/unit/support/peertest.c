@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "peertest.h"
+#include "cluster/peer/notice/notice.h"
 
 #include "cluster/membership/cluster_priv.h"
 #include "cluster/peer/notice/notice.h"
@@ -193,6 +194,10 @@ static bool fake_notice(struct pt_fake *f, int fd, const struct ht_request *req)
     assert_true(req->body_len < sizeof(f->notice));
     memcpy(f->notice, req->body, req->body_len);
     f->notice_len = req->body_len;
+    struct peer_notice notice = {0};
+    if (peer_notice_read(&notice, f->notice, f->notice_len) == 0)
+        f->changes += notice.n;
+    peer_notice_clear(&notice);
     bool busy = ++f->notices < 3 && f->mode == FAKE_BUSY;
     if (f->mode == FAKE_LATE)
         fake_wait(f, fd, f->late_ms);

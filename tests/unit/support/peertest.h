@@ -55,7 +55,8 @@ struct pt_fake {
     unsigned node;           /* 1 or 2 */
     _Atomic unsigned doubts; /* requests that reported corrupt data from this fake */
     _Atomic unsigned notices;
-    char notice[4096]; /* the body of the last notice received */
+    _Atomic unsigned changes; /* in all well-formed notices */
+    char notice[4096];        /* the body of the last notice received */
     size_t notice_len;
 };
 

@@ -2,8 +2,6 @@
 /* Change notices: merging, size limiting, encoding and decoding. notice.h describes the format. */
 #include "cluster/peer/notice/notice.h"
 
-#include "base/log.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -107,17 +105,14 @@ static void notice_shorten(struct peer_notice *n)
         deepest = ZC_MAX(deepest, notice_depth(n->of[i].path));
     for (; n->n > PEER_NOTICE_MAX / 2 && deepest; deepest--)
         notice_coarsen(n, deepest);
+    n->shortened = n->n;
 }
 
 void peer_notice_add(struct peer_notice *n, const struct zc_peer_change *c)
 {
-    if (n->n == PEER_NOTICE_MAX)
+    if (n->n >= PEER_NOTICE_MAX && n->n >= 2 * n->shortened)
         notice_shorten(n);
-    if (n->n < PEER_NOTICE_MAX) /* still full only with hundreds of sources */
-        notice_put(n, c->source, c->path, strlen(c->path), c->what);
-    else
-        zc_warn("cluster: too many sources have changed at once; a late or joining node may show "
-                "outdated files until --metadata-ttl expires");
+    notice_put(n, c->source, c->path, strlen(c->path), c->what);
 }
 
 void peer_notice_clear(struct peer_notice *n)
@@ -163,7 +158,7 @@ const char *peer_notice_moved(const struct zc_peer_change *c, char identity[PEER
 void peer_notice_text(const struct peer_notice *n, struct zc_buf *b)
 {
     const char *source = "";
-    for (unsigned i = 0; i < n->n; i++) {
+    for (unsigned i = 0; i < n->n && i < PEER_NOTICE_MAX; i++) {
         const struct zc_peer_change *c = &n->of[i];
         bool same = strcmp(source, c->source) == 0;
         source = c->source;
@@ -171,6 +166,19 @@ void peer_notice_text(const struct peer_notice *n, struct zc_buf *b)
         zc_buf_add(b, same ? "" : source, same ? 1 : strlen(source) + 1);
         zc_buf_add(b, c->path, strlen(c->path) + 1);
     }
+}
+
+void peer_notice_pop_text(struct peer_notice *n, struct zc_buf *b)
+{
+    peer_notice_text(n, b);
+    if (n->n <= PEER_NOTICE_MAX) {
+        peer_notice_clear(n);
+        return;
+    }
+    for (unsigned i = 0; i < PEER_NOTICE_MAX; i++)
+        free((char *)n->of[i].source);
+    n->n -= PEER_NOTICE_MAX;
+    memmove(n->of, n->of + PEER_NOTICE_MAX, n->n * sizeof(*n->of));
 }
 
 /* Returns the NUL-terminated string at *p and advances *p past it. Returns NULL if it is

@@ -13,8 +13,9 @@
  * old path, a NUL, the new path and a NUL. A release that does not know this form sees an unknown
  * source and ignores the record.
  *
- * A notice has a bounded size. Beyond PEER_NOTICE_MAX changes, paths are replaced by their parent
- * directories, repeatedly if necessary, and the extra records for renames are dropped.
+ * A body has at most PEER_NOTICE_MAX records. Beyond that number, paths are replaced by their parent
+ * directories, repeatedly if necessary, and the extra records for renames are dropped. No record
+ * covers two sources, so a notice about hundreds of sources grows, and is sent in several bodies.
  *
  * It is not thread-safe.
  */
@@ -31,13 +32,16 @@
 struct peer_notice {           /* a zeroed struct is an empty notice */
     struct zc_peer_change *of; /* the notice owns their strings */
     unsigned n, cap;
+    unsigned shortened; /* the value of `n` after the notice was last made coarser */
 };
 
 /* Adds a change unless an existing change covers it. If memory is exhausted, the change is lost. */
 void peer_notice_add(struct peer_notice *n, const struct zc_peer_change *c);
 void peer_notice_clear(struct peer_notice *n);
-/* Encodes the notice as a request body and appends it to b. An empty notice appends nothing. */
+/* Encodes the first PEER_NOTICE_MAX changes as a request body, and appends it to b. */
 void peer_notice_text(const struct peer_notice *n, struct zc_buf *b);
+/* Like peer_notice_text, but also removes the encoded changes from the notice. */
+void peer_notice_pop_text(struct peer_notice *n, struct zc_buf *b);
 /* Decodes a request body and adds its changes. Returns -EBADMSG if it is malformed; the changes
  * before the error are still added. */
 int peer_notice_read(struct peer_notice *n, const char *p, size_t size);

@@ -208,6 +208,13 @@ static void notify_done(struct zc_http *http, int err)
     int status = err == 0 ? http->status : 0;
     if (err == -ECONNREFUSED) /* a daemon that starts later invalidates everything anyway */
         status = 200;
+    if (status == 200 && n->awaited && n->missed.n) { /* the round's changes are in the last body */
+        zc_buf_reset(&n->body);
+        peer_notice_pop_text(&n->missed, &n->body);
+        zc_stat_count(&t->p->stats.notices_out, 1);
+        notify_resend(n, false);
+        return;
+    }
     notify_finished(n, status);
     notify_run(t);
 }
@@ -300,12 +307,11 @@ static void notify_one(struct peer_tell *t, const struct zc_cluster_node *to,
         return;
     }
     if (n->missed.n)
-        peer_notice_text(&n->missed, &n->body);
+        peer_notice_pop_text(&n->missed, &n->body);
     else if (fresh->len)
         zc_buf_add(&n->body, fresh->p, fresh->len);
     else
         return;
-    peer_notice_clear(&n->missed);
     n->in_flight = notify_start(n, to) == 0;
     n->awaited = n->in_flight && !n->late;
     t->n_awaited += n->awaited;

@@ -107,13 +107,40 @@ static void a_notice_stays_short(void **state)
     }
     assert_true(has(&n, "data/out", ZC_CHANGED_TREE));
     assert_false(has(&n, "", ZC_CHANGED_TREE));
-    /* With this many sources, collapsing paths cannot shorten the notice. */
-    for (unsigned i = 0; i < 10 * PEER_NOTICE_MAX; i++) {
-        snprintf(path, sizeof(path), "s%u", i);
-        add(&n, path, "x", ZC_CHANGED_NAME);
-        assert_true(n.n <= PEER_NOTICE_MAX);
-    }
     peer_notice_clear(&n);
+}
+
+#define SOURCES (2 * PEER_NOTICE_MAX + 1)
+
+static struct zc_peer_change change_of_source(unsigned i)
+{
+    static char names[SOURCES][12];
+    snprintf(names[i], sizeof(names[i]), "%u", i);
+    return (struct zc_peer_change){names[i], "x", ZC_CHANGED_NAME};
+}
+
+static void a_notice_grows_only_with_its_sources(void **state)
+{
+    struct peer_notice n = {0};
+    const unsigned each = 5;
+    unsigned covered[SOURCES] = {0};
+    char path[32];
+    for (unsigned i = 0; i < each * SOURCES; i++) {
+        snprintf(path, sizeof(path), "%u/x", i);
+        add(&n, change_of_source(i % SOURCES).source, path, ZC_CHANGED_NAME);
+        assert_true(n.n <= 2 * SOURCES);
+    }
+    while (n.n) {
+        zc_autobuf struct zc_buf body = {0};
+        struct peer_notice part = {0};
+        peer_notice_pop_text(&n, &body);
+        assert_int_equal(peer_notice_read(&part, body.p, body.len), 0);
+        for (unsigned i = 0; i < part.n; i++)
+            covered[strtoul(part.of[i].source, NULL, 10)] += *part.of[i].path ? 1 : each;
+        peer_notice_clear(&part);
+    }
+    for (unsigned i = 0; i < SOURCES; i++)
+        assert_true(covered[i] >= each);
 }
 
 /* Many renames also collapse into their directories, although each has an extra record with its new
@@ -340,6 +367,38 @@ static void many_changes_are_few_notices(void **state)
     assert_in_range(w->fakes[1].notices, 1, rounds);
 }
 
+static void a_joining_node_hears_of_all_sources(void **state)
+{
+    struct pt_world *w = *state;
+    static struct told all[SOURCES];
+    pt_nodes(w, 3, 1);
+    for (unsigned i = 0; i < SOURCES; i++) {
+        all[i].told = (struct peer_notification){
+            .of = {change_of_source(i)}, .n = 1, .waits = true, .done = on_told};
+        peer_tell(w->peer->tell, &all[i].told);
+    }
+    for (unsigned i = 0; i < SOURCES; i++) {
+        while (!all[i].done)
+            usleep(1000);
+    }
+    pt_nodes(w, 2, 1);
+    wait_for_notices(&w->fakes[2], 3);
+    assert_int_equal(w->fakes[2].changes, SOURCES);
+}
+
+static void a_refresh_names_all_sources(void **state)
+{
+    struct pt_world *w = *state;
+    struct zc_peer_change changes[SOURCES];
+    struct zc_cluster_node to;
+    struct zc_error err;
+    for (unsigned i = 0; i < SOURCES; i++)
+        changes[i] = change_of_source(i);
+    assert_true(zc_cluster_find(w->cluster, (uint8_t[ZC_NODE_ID]){1}, &to));
+    assert_int_equal(zc_peer_notify(w->peer, &to, changes, SOURCES, 60000, &err), 0);
+    assert_int_equal(w->fakes[1].changes, SOURCES);
+}
+
 struct timer_count {
     struct zc_net *net;
     atomic_int n; /* -1 until the loop has counted */
@@ -412,6 +471,7 @@ int main(void)
         cmocka_unit_test(a_text_says_it_all),
         cmocka_unit_test(a_rename_says_where_to),
         cmocka_unit_test(a_notice_stays_short),
+        cmocka_unit_test(a_notice_grows_only_with_its_sources),
         cmocka_unit_test(many_renames_name_their_folders),
         cmocka_unit_test(writers_are_found),
         PT_TEST(all_know_when_it_ends),
@@ -419,6 +479,8 @@ int main(void)
         PT_TEST(an_old_node_is_left_alone),
         PT_TEST(a_busy_node_is_told_again),
         PT_TEST(many_changes_are_few_notices),
+        PT_TEST(a_joining_node_hears_of_all_sources),
+        PT_TEST(a_refresh_names_all_sources),
         PT_TEST(superseded_timers_are_not_rearmed),
         PT_TEST(a_node_that_is_back_is_told_at_once),
         PT_TEST(a_node_that_joins_hears_what_has_just_changed),
