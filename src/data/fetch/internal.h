@@ -174,7 +174,9 @@ struct fetch_object {
     pthread_mutex_t check;     /* lets one reader at a time verify chunks; taken before `setup` */
     pthread_mutex_t write;     /* serializes writes to the backing file; the innermost lock */
     struct zc_objid cached_id; /* the id under which the cache knows it: that of `first` */
-    struct fetch_name first;   /* last member; its strings follow in the same allocation */
+    /* The name to which forgotten renames lead, or NULL; under fetch->lock. */
+    struct fetch_name *forwarded;
+    struct fetch_name first; /* last member; its strings follow in the same allocation */
 };
 
 struct fetch_request {

@@ -9,13 +9,15 @@
  * (fetch_follow), and is then sent again with the new name. Peers, and readers that were not told
  * the new name, use the old path even later, so the most recent renames are remembered. A reader
  * never gets wrong bytes that way, because every request names its version.
+ *
+ * Before a rename is forgotten, the open objects that it applies to note its target. They keep their
+ * names until a request fails, because the rename may have failed.
  */
 #include "data/fetch/internal.h"
 
 #include "base/text.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #define MOVES_KEPT 64 /* number of completed renames that are remembered */
@@ -48,13 +50,14 @@ static void name_set(struct fetch_object *o, struct zc_objid id, struct fetch_na
     zc_assert_locked(&o->fetch->lock);
     fetch_object_rekey(o, id);
     name->before = atomic_load(&o->name);
-    name->moves = o->fetch->move_serial;
+    free(zc_steal_ptr(&o->forwarded));
     atomic_store(&o->name, name);
 }
 
 void fetch_names_free(struct fetch_object *o)
 {
     struct fetch_name *name = atomic_load(&o->name);
+    free(o->forwarded);
     while (name != &o->first) {
         struct fetch_name *before = name->before;
         free(name);
@@ -70,8 +73,10 @@ void zc_fetch_renamed(struct zc_fetch *f, struct zc_fetch_src *src,
     struct fetch_name *name = name_new(to->path, to->version);
     pthread_mutex_lock(&f->lock);
     struct fetch_object *o = name ? fetch_object_find(f, was) : NULL;
-    if (o) /* The table may already have an object with the new id; it has the same bytes. */
+    if (o) { /* The table may already have an object with the new id; it has the same bytes. */
+        name->moves = f->move_serial;
         name_set(o, now, name);
+    }
     pthread_mutex_unlock(&f->lock);
     if (o)
         return;
@@ -119,6 +124,45 @@ static void moves_restart_requests(struct zc_list *waiting)
         fetch_request_end(fl, -ERESTART);
 }
 
+/* Returns true if the rename applies to the path or to one of its ancestors. */
+static bool move_has(const struct zc_fetch_move *m, const char *identity, const char *path)
+{
+    size_t n = strlen(m->from);
+    return strcmp(m->src->identity, identity) == 0 && strncmp(path, m->from, n) == 0 &&
+           (!path[n] || path[n] == '/');
+}
+
+/* Returns the name that the rename makes of `was`, or NULL without memory. */
+static struct fetch_name *move_apply(const struct zc_fetch_move *m, const struct fetch_name *was)
+{
+    zc_autofree char *path = zc_text_format("%s%s", m->to, was->path + strlen(m->from));
+    struct fetch_name *name = path ? name_new(path, was->version) : NULL;
+    if (name)
+        name->moves = m->serial; /* later renames may apply to the new path */
+    return name;
+}
+
+static const struct fetch_name *name_after_forgotten_moves(const struct fetch_object *o)
+{
+    return o->forwarded ? o->forwarded : atomic_load(&o->name);
+}
+
+/* Notes the target of a rename in the objects that have not followed it yet. */
+static void move_forward_objects(struct zc_fetch *f, const struct zc_fetch_move *m)
+{
+    zc_assert_locked(&f->lock);
+    for (size_t i = 0; i < FETCH_BUCKETS && f->live; i++) {
+        zc_list_each (struct fetch_object, o, &f->buckets[i], hash_link) {
+            const struct fetch_name *was = name_after_forgotten_moves(o);
+            if (m->serial <= was->moves || !move_has(m, o->identity, was->path))
+                continue;
+            struct fetch_name *name = move_apply(m, was);
+            free(o->forwarded);
+            o->forwarded = name;
+        }
+    }
+}
+
 void zc_fetch_move_end(struct zc_fetch *f, struct zc_fetch_move *m)
 {
     struct zc_list waiting = ZC_LIST_INIT(waiting);
@@ -132,8 +176,11 @@ void zc_fetch_move_end(struct zc_fetch *f, struct zc_fetch_move *m)
         gone = m; /* an attribute change leads to no other path, so forget it */
     } else if (++f->moves_ended > MOVES_KEPT) {
         zc_list_each (struct zc_fetch_move, x, &f->moves, link) {
-            if (x->ended && !gone)
+            if (x->ended) {
+                move_forward_objects(f, x);
                 gone = x;
+                break;
+            }
         }
         f->moves_ended--;
     }
@@ -163,14 +210,6 @@ void fetch_moves_free(struct zc_fetch *f)
 /* ------------------------------------------------------------------ readers that still use an old
  * path */
 
-/* Returns true if the rename applies to the path or to one of its ancestors. */
-static bool move_has(const struct zc_fetch_move *m, const char *identity, const char *path)
-{
-    size_t n = strlen(m->from);
-    return strcmp(m->src->identity, identity) == 0 && strncmp(path, m->from, n) == 0 &&
-           (!path[n] || path[n] == '/');
-}
-
 bool zc_fetch_knows_move(struct zc_fetch *f, const char *identity, const char *path)
 {
     bool known = false;
@@ -184,8 +223,8 @@ bool zc_fetch_knows_move(struct zc_fetch *f, const char *identity, const char *p
 char *fetch_path_after_moves(const struct fetch_object *o)
 {
     zc_assert_locked(&o->fetch->lock);
-    const struct fetch_name *name = atomic_load(&o->name);
-    char *moved = NULL;
+    const struct fetch_name *name = name_after_forgotten_moves(o);
+    char *moved = o->forwarded ? strdup(name->path) : NULL;
     zc_list_each (const struct zc_fetch_move, m, &o->fetch->moves, link) {
         const char *path = moved ? moved : name->path;
         if (!m->ended || m->serial <= name->moves || !move_has(m, o->identity, path))
@@ -223,19 +262,13 @@ static struct zc_fetch_move *move_find(struct zc_fetch *f, const struct zc_fetch
     return name == &o->first ? former : NULL;
 }
 
-/* Renames the object as m prescribes. Returns -ERESTART, so that the request is sent again, or
- * -ENOMEM. */
-static int move_follow(struct fetch_object *o, const struct zc_fetch_move *m)
+/* Gives the object the name, and returns -ERESTART, so that the request is sent again. Returns
+ * -ESTALE if the name is NULL. */
+static int name_follow(struct fetch_object *o, struct fetch_name *name)
 {
-    const struct fetch_name *was = atomic_load(&o->name);
-    zc_autofree char *path = NULL;
-    if (asprintf(&path, "%s%s", m->to, was->path + strlen(m->from)) < 0)
-        return -ENOMEM;
-    struct fetch_name *name = name_new(path, was->version);
     if (!name)
-        return -ENOMEM;
-    name_set(o, zc_objid_of(o->identity, path, was->version, o->size), name);
-    name->moves = m->serial; /* later renames may apply to the new path */
+        return -ESTALE;
+    name_set(o, zc_objid_of(o->identity, name->path, name->version, o->size), name);
     return -ERESTART;
 }
 
@@ -254,9 +287,11 @@ int fetch_follow(struct fetch_request *fl)
     } else if (m && !m->ended) {
         zc_list_push_back(&m->waiting, &fl->link);
         r = 0;
+    } else if (o->forwarded) {
+        r = name_follow(o, zc_steal_ptr(&o->forwarded));
     } else if (m) {
-        r = move_follow(o, m);
+        r = name_follow(o, move_apply(m, name));
     }
     pthread_mutex_unlock(&f->lock);
-    return r == -ENOMEM ? -ESTALE : r;
+    return r;
 }

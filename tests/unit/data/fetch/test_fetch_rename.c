@@ -187,6 +187,32 @@ static void test_nobody_waits_for_ever(void **state)
     }
 }
 
+/* More renames follow than the fetcher remembers, while the reader is idle. */
+static void test_an_open_file_outlasts_the_recent_renames(void **state)
+{
+    struct ft_world w;
+    struct ft_want x;
+    ft_open(&w, 0);
+    zc_fetch_move_end(w.fetch, zc_fetch_move_begin(w.fetch, w.src, "d/f", "earlier file"));
+    struct zc_object *o = open_at(&w, "d/f", "v");
+    zc_fetch_move_end(w.fetch, zc_fetch_move_begin(w.fetch, w.src, "d", "e"));
+    zc_fetch_move_end(w.fetch, zc_fetch_move_begin(w.fetch, w.src, "e/f", "g"));
+    for (unsigned i = 0; i < 100; i++)
+        zc_fetch_move_end(w.fetch, zc_fetch_move_begin(w.fetch, w.src, "d/f", "later file"));
+    zc_fetch_move_end(w.fetch, zc_fetch_move_begin(w.fetch, w.src, "g", "h"));
+    assert_false(zc_fetch_knows_move(w.fetch, "script:", "e/f"));
+    assert_int_equal(ft_want(o, &x, 0, CT_CHUNK, false), 0);
+    asks(&w, 0, "d/f", "v");
+    ft_end(&w, 0, -ESTALE);
+    asks(&w, 1, "g", "v");
+    ft_end(&w, 1, -ESTALE);
+    asks(&w, 2, "h", "v");
+    ft_serve_all(&w);
+    assert_true(x.done == 1 && x.err == 0 && ft_good(o, 0, CT_CHUNK));
+    zc_object_close(o);
+    ft_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -196,6 +222,7 @@ int main(void)
         cmocka_unit_test(test_in_place_of_an_equal_one),
         cmocka_unit_test(test_one_file_by_two_names),
         cmocka_unit_test(test_nobody_waits_for_ever),
+        cmocka_unit_test(test_an_open_file_outlasts_the_recent_renames),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
