@@ -15,7 +15,8 @@
  *     another version                             fails with -ESTALE or -EEXIST
  *
  * If the response to a REMOVE is lost and the store has a different file than the one to be
- * removed, that file is new and stays.
+ * removed, that file is new and stays. Only the mark distinguishes two empty lock files, so on a
+ * mount that creates such files, a LOOK precedes the REMOVE of an empty file whose mark is unknown.
  *
  * This assumes that a store has completed or dropped a request by the time it answers the next one.
  * A request that is executed later usually has no effect, because the version that it names is
@@ -30,6 +31,7 @@
 #include "base/digest.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #define CONFIRM_PAUSE_NS (50 * ZC_NS_PER_MS) /* delay before the second retry; doubles each time */
@@ -46,6 +48,7 @@ struct recent_write {
 struct confirm {
     struct zc_layer layer;
     struct recent_write recent[CONFIRM_RECENT]; /* a hash table; the layer's lock covers it */
+    char lock_version[ZC_VERSION_MAX + 1];      /* of the last lock file; under that lock too */
 };
 
 struct confirm_req {
@@ -54,6 +57,7 @@ struct confirm_req {
     int64_t since_ns; /* start of the stall timeout that all attempts and LOOKs share */
     unsigned tries;   /* number of retries so far */
     bool lost;        /* the outcome of the last attempt is unknown */
+    bool needs_mark;  /* REMOVE: a LOOK gets the mark before the first attempt */
     int err;          /* error of the last attempt */
     struct zc_error why;
     char mark[ZC_MARK_BYTES]; /* REMOVE: mark of the file to remove; "": unknown */
@@ -92,6 +96,13 @@ static struct recent_write *recent_slot(struct confirm *c, const char *path, con
     return &c->recent[*key % CONFIRM_RECENT];
 }
 
+/* Returns true for the exclusive creation of an empty file. */
+static bool confirm_creates_lock(const struct zc_req *req)
+{
+    return req->op == ZC_OP_PUT && req->len == 0 && req->version && !req->version[0] &&
+           !req->overwrite_until_ns;
+}
+
 static void recent_add(const struct confirm_req *r, const char *version)
 {
     struct confirm *c = confirm_of(r);
@@ -103,6 +114,8 @@ static void recent_add(const struct confirm_req *r, const char *version)
         struct recent_write *at = recent_slot(c, r->base.in.path, version, &key);
         at->key = r->base.in.op == ZC_OP_REMOVE ? 0 : key;
         strcpy(at->mark, r->base.in.mark);
+        if (confirm_creates_lock(r->base.outer))
+            snprintf(c->lock_version, sizeof(c->lock_version), "%s", version);
     }
     pthread_mutex_unlock(&c->layer.lock);
 }
@@ -115,6 +128,8 @@ static void recent_find(struct confirm_req *r)
     const struct recent_write *at = recent_slot(c, r->base.in.path, r->base.in.version, &key);
     if (at->key == key)
         strcpy(r->mark, at->mark);
+    else if (c->lock_version[0] && !r->base.in.mark[0])
+        r->needs_mark = strcmp(r->base.in.version, c->lock_version) == 0;
     pthread_mutex_unlock(&c->layer.lock);
 }
 
@@ -239,6 +254,20 @@ static void remove_looked(struct confirm_req *r, bool there)
     }
 }
 
+/* Sends the first attempt of a REMOVE, unless the LOOK for its mark found the store unreachable. */
+static void remove_got_mark(struct confirm_req *r, int err)
+{
+    r->needs_mark = false;
+    if (err == 0 && r->look.result.same)
+        strcpy(r->mark, r->look.result.mark);
+    if (err == 0 || err == -ENOENT || err == -EACCES) {
+        confirm_retry(r);
+    } else {
+        r->why = r->look.err;
+        confirm_end(r, err);
+    }
+}
+
 static void write_looked(struct confirm_req *r, bool there)
 {
     const struct zc_req *in = &r->base.in;
@@ -268,7 +297,9 @@ static void confirm_looked(struct zc_req *look, int err)
         is->text = is->attr.version;
         is->same = look->version && strcmp(look->version, is->text) == 0;
     }
-    if (err == 0 || err == -ENOENT) {
+    if (r->needs_mark) {
+        remove_got_mark(r, err);
+    } else if (err == 0 || err == -ENOENT) {
         (r->base.in.op == ZC_OP_REMOVE ? remove_looked : write_looked)(r, err == 0);
     } else if (err == -EACCES && r->lost) { /* the credentials allow writing but not reading */
         confirm_retry(r);
@@ -310,7 +341,7 @@ static void confirm_begin(struct zc_layer_req *base)
         zc_mark_new("", in->mark);
     if (!marks && in->overwrite_until_ns == INT64_MAX)
         in->version = NULL;
-    if (in->op == ZC_OP_REMOVE && in->mark[0]) /* check first that the file is this writer's */
+    if (in->op == ZC_OP_REMOVE && (in->mark[0] || r->needs_mark)) /* check who wrote the file */
         confirm_look(r);
     else
         confirm_send(base);

@@ -544,6 +544,41 @@ static void an_upload_is_given_up(void **state)
     assert_int_equal(part(f, fd, upload, 0, lines), -ENOENT);
 }
 
+/* Another machine takes the lock as soon as the first DELETE has released it. */
+static bool contender(struct s3t_fixture *f, int fd, const struct ht_request *req)
+{
+    bool more = st_serve(f, fd, req);
+    if (strcmp(req->method, "DELETE") == 0 && f->step++ == 0)
+        zc_mark_new("", st_put("pre/fix/d/a b", "", 0)->mark);
+    return more;
+}
+
+static void a_lock_whose_mark_was_evicted_is_released_once(void **state)
+{
+    struct s3t_fixture *f = *state;
+    struct st_call lock;
+    zc_autoclose int fd = file_of(0);
+    f->script = contender;
+    assert_int_equal(put(f, fd, 0, 0, "", &lock), 0);
+    for (unsigned i = 0; i < ST_OBJECTS - 1; i++) { /* one of these takes the slot of the mark */
+        char path[16];
+        snprintf(path, sizeof(path), "%u", i);
+        struct st_call other = {.req = {.op = ZC_OP_PUT, .path = path, .fd = fd}};
+        assert_int_equal(st_run(f, &other), 0);
+    }
+    struct st_call release = {.req = {.op = ZC_OP_REMOVE,
+                                      .path = lock.req.path,
+                                      .version = lock.version,
+                                      .overwrite_until_ns = INT64_MAX}};
+    st.log[0] = '\0';
+    st.lose = "DELETE";
+    st.lose_times = 1;
+    assert_int_equal(st_run(f, &release), 0);
+    assert_non_null(st_find("pre/fix/d/a b"));
+    assert_int_equal(st_logged("DELETE"), 1);
+    assert_int_equal(st_logged("HEAD"), 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -568,6 +603,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(an_upload_is_given_up, setup, teardown),
         cmocka_unit_test(a_learned_refusal_expires),
         cmocka_unit_test(only_amazon_is_trusted_without_evidence),
+        cmocka_unit_test_setup_teardown(a_lock_whose_mark_was_evicted_is_released_once, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
