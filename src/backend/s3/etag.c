@@ -27,6 +27,7 @@
 #include <string.h>
 
 #define ETAG_SLOTS 8192
+#define ETAG_PROBES 16
 #define ETAG_PLACEHOLDER_RUN 8 /* a run of this many equal characters is not a digest */
 #define ETAG_SIZE_MAX ((uint64_t)1 << 62)
 
@@ -66,17 +67,19 @@ static uint64_t etag_tag(const char *etag, size_t n)
     return zc_digest_of(0, etag, n).lo | 1;
 }
 
-/* Returns the slot for an ETag, evicting its previous occupant. Returns NULL if an unreliable ETag
- * occupies it. */
+/* Returns the slot for an ETag, evicting its previous occupant. Returns NULL if other unreliable
+ * ETags occupy all its slots; it cannot be tracked then, and counts as unreliable. */
 static struct etag_slot *etag_slot(struct s3_etags *e, uint64_t tag, uint64_t size)
 {
     zc_assert_locked(&e->lock);
-    struct etag_slot *s = &e->slots[(tag >> 1) % ETAG_SLOTS];
-    if (s->tag != tag && s->unreliable)
-        return NULL;
-    if (s->tag != tag)
-        *s = (struct etag_slot){.tag = tag, .size = size};
-    return s;
+    for (unsigned i = 0; i < ETAG_PROBES; i++) {
+        struct etag_slot *s = &e->slots[((tag >> 1) + i) % ETAG_SLOTS];
+        if (s->tag != tag && !s->unreliable)
+            *s = (struct etag_slot){.tag = tag, .size = size};
+        if (s->tag == tag)
+            return s;
+    }
+    return NULL;
 }
 
 static void etag_note_time(struct s3_etags *e, uint64_t tag, int64_t mtime_ns, bool listed)
@@ -154,7 +157,7 @@ static bool etag_is_reliable(struct s3_etags *e, const char *etag, size_t n, uin
     struct etag_slot *s = etag_slot(e, tag, ZC_MIN(size, ETAG_SIZE_MAX));
     if (s && !e->distinct && e->time_changed && tag == e->first_tag)
         s->unreliable = true;
-    bool reliable = !s || !s->unreliable;
+    bool reliable = s && !s->unreliable;
     pthread_mutex_unlock(&e->lock);
     return reliable;
 }

@@ -116,6 +116,20 @@ static void a_shared_listing_counts_like_an_own_one(void **state)
     s3_etags_free(tracker);
 }
 
+static void a_full_table_trusts_no_disproved_etag(void **state)
+{
+    for (int i = 1; i < 10000; i++) {
+        char etag[40], version[48];
+        snprintf(etag, sizeof(etag), "\"%032d\"", i);
+        snprintf(version, sizeof(version), "e%s", etag);
+        note(*state, etag, 7, 5, true);
+        if (i < 1000) /* a mere collision casts no doubt on an ETag */
+            expect(*state, etag, 7, 5, version);
+        note(*state, etag, 7, 6, true);
+        expect(*state, etag, 7, 6, "t7:6");
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -125,6 +139,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(two_sizes_are_two_contents, setup, teardown),
         cmocka_unit_test_setup_teardown(the_only_etag_at_two_times, setup, teardown),
         cmocka_unit_test_setup_teardown(an_answer_can_disprove, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_full_table_trusts_no_disproved_etag, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
