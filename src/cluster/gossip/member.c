@@ -70,6 +70,10 @@ static void op_event(void *arg, const struct zc_swim_event *e)
     } else if (e->kind == ZC_SWIM_RENAMED) {
         zc_warn("cluster: a member made this node's name unusable; it is %s now",
                 e->who.node->name);
+    } else if (e->kind == ZC_SWIM_FULL) {
+        zc_warn("cluster: the member list is full, so new nodes are ignored until dead ones "
+                "expire: split the cluster");
+        return;
     } else if (e->kind == ZC_SWIM_SILENT) {
         member_silent(m, e->who.node);
         return; /* nobody was shown it */

@@ -83,12 +83,13 @@ enum zc_swim_event_kind {
     ZC_SWIM_RENAMED,   /* this node took a new name because the old name became unusable */
     ZC_SWIM_RETIRED,   /* after zc_swim_leave: the announcement has been sent */
     ZC_SWIM_CONFLICT,  /* two nodes claim one name; the earlier node keeps it */
-    ZC_SWIM_SILENT     /* a node that others know does not respond to this node */
+    ZC_SWIM_SILENT,    /* a node that others know does not respond to this node */
+    ZC_SWIM_FULL       /* the table of members has no space for a new name */
 };
 
 struct zc_swim_event {
     enum zc_swim_event_kind kind;
-    struct zc_swim_view who; /* who.node is NULL for CONNECTED and RETIRED */
+    struct zc_swim_view who; /* who.node is NULL for CONNECTED, RETIRED and FULL */
 };
 
 struct zc_swim_ops {

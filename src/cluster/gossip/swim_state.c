@@ -77,8 +77,10 @@ static void alive_unknown(struct zc_swim *s, const struct zc_wire_msg *a)
         return;
     }
     uint32_t m = member_add(s, n, a->incarnation);
-    if (m == NONE)
+    if (m == NONE) {
+        swim_event(s, ZC_SWIM_FULL, NONE);
         return;
+    }
     s->members[m].tell = (uint8_t)s->tell;
     claim_make(s, m, ZC_SWIM_PENDING, a->incarnation, NULL);
 }

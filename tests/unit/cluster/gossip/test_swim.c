@@ -872,6 +872,25 @@ static void test_replay(void **state)
     bench_free(&b);
 }
 
+static void test_a_full_table_refuses_newcomers(void **state)
+{
+    struct bench b;
+    bench_new(&b);
+    meet(&b, 1);
+    for (unsigned i = 2; i < 20000; i++) {
+        char name[32];
+        snprintf(name, sizeof(name), "x-%012u", i);
+        say_alive_as(&b, name, 3, 1, "zc\x01");
+    }
+    assert_int_equal(b.events[ZC_SWIM_FULL], 0);
+    b.answers[2] = true;
+    say_alive(&b, 2, 1);
+    assert_int_equal(b.events[ZC_SWIM_FULL], 1);
+    assert_int_equal(state_of(&b, 1), ZC_SWIM_ALIVE);
+    assert_int_equal(state_of(&b, 2), -1);
+    bench_free(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -893,6 +912,7 @@ int main(void)
         cmocka_unit_test(test_odd_versions),
         cmocka_unit_test(test_seeds_that_change),
         cmocka_unit_test(test_sleep),
+        cmocka_unit_test(test_a_full_table_refuses_newcomers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
