@@ -23,6 +23,15 @@ static _Atomic int64_t *remote_change_time(struct zc_vfs *v, const char *path)
                 : &v->remote_changes[VFS_REMOTE_CHANGE_SLOTS];
 }
 
+/* Paths share slots, so a delayed thread must not replace a later time. */
+static void remote_change_note(struct zc_vfs *v, const char *path)
+{
+    _Atomic int64_t *slot = remote_change_time(v, path);
+    int64_t now = zc_now_ns(), was = atomic_load(slot);
+    while (was < now && !atomic_compare_exchange_weak(slot, &was, now))
+        ;
+}
+
 /* Invalidates the kernel's entry. For a symbolic link this includes the name without the suffix, by
  * which the kernel knows it. */
 static void invalidate_dentry(struct zc_vfs *v, const struct vfs_dir *d, const char *name,
@@ -194,7 +203,7 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
     if (s->cfg.frozen || vfs_op_begin(v, &op, s, NULL) < 0)
         return;
     zc_change_times_note(s->cfg.changes, s->identity, path, what);
-    atomic_store(remote_change_time(v, what == ZC_CHANGED_NAME ? path : NULL), zc_now_ns());
+    remote_change_note(v, what == ZC_CHANGED_NAME ? path : NULL);
     if (what == ZC_CHANGED_NAME)
         vfs_marker_cancel(v, s, path);
     pthread_rwlock_rdlock(&v->lock);
@@ -217,7 +226,7 @@ void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, boo
         return;
     zc_change_times_note(s->cfg.changes, s->identity, path,
                          tree ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
-    atomic_store(remote_change_time(v, NULL), zc_now_ns());
+    remote_change_note(v, NULL);
     pthread_rwlock_rdlock(&v->lock);
     invalidate_directories(v, vfs_path_dir(v, s, path), tree, true);
     pthread_rwlock_unlock(&v->lock);

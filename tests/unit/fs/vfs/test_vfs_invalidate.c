@@ -359,6 +359,39 @@ static void a_full_owner_table_exposes_no_file(void **state)
     assert_int_equal(node.mode, 0700);
 }
 
+static void colliding_paths_hide_no_change(void **state)
+{
+    struct zc_node a;
+    char name[16];
+    assert_int_equal(nt_look(&t, "a", &a), 0);
+    /* Each notice below is overtaken by one with a later time. */
+    for (unsigned i = 0; i < VFS_REMOTE_CHANGE_SLOTS; i++)
+        t.w.v->remote_changes[i] = INT64_MAX;
+    for (unsigned i = 0; i < 10 * VFS_REMOTE_CHANGE_SLOTS; i++) {
+        snprintf(name, sizeof(name), "%u", i);
+        changed(name, ZC_CHANGED_NAME);
+    }
+    pthread_mutex_lock(&t.w.v->root->lock);
+    vfs_invalidate_if_raced(t.w.v, t.w.v->root, (uint32_t)a.id, INT64_MAX);
+    pthread_mutex_unlock(&t.w.v->root->lock);
+    assert_string_equal(expired.name, "a");
+}
+
+static void a_directory_without_a_number_is_not_empty_or_missing(void **state)
+{
+    struct zc_vfs *v = t.w.v;
+    struct zc_node dir, node;
+    char names[100];
+    t.shop.deep = true;
+    assert_int_equal(nt_look(&t, "dir", &dir), 0);
+    v->free_ids[v->free_n++] = VFS_DIRS_MAX; /* the next number */
+    assert_int_equal(vt_list(&t.w, dir.id, names), -ESTALE);
+    assert_int_equal(nt_look(&t, "dir/a", &node), -ESTALE);
+    v->free_n--;
+    assert_int_equal(vt_list(&t.w, dir.id, names), 0);
+    assert_string_equal(names, "a b dir ");
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -377,6 +410,8 @@ int main(void)
         T(opendir_does_not_join_an_outdated_listing),
         T(the_age_of_a_shared_listing_counts_toward_the_ttl),
         T(a_shared_listing_does_not_undo_later_lookups),
+        T(colliding_paths_hide_no_change),
+        T(a_directory_without_a_number_is_not_empty_or_missing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
