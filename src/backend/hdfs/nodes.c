@@ -121,7 +121,8 @@ struct hdfs_dn *hdfs_node(struct hdfs_nodes *n, const char *authority, size_t le
         return NULL;
     dn->authority = memcpy(dn + 1, authority, len);
     pthread_mutex_lock(&n->lock);
-    struct hdfs_dn **at = n->n_dn < NODES_MAX ? tsearch(dn, &n->dns, nodes_order) : NULL;
+    struct hdfs_dn **at =
+        n->n_dn < NODES_MAX ? tsearch(dn, &n->dns, nodes_order) : tfind(dn, &n->dns, nodes_order);
     struct hdfs_dn *found = at ? *at : NULL;
     n->n_dn += found == dn;
     pthread_mutex_unlock(&n->lock);
