@@ -187,7 +187,8 @@ static bool recovery_is_stale(struct zc_fuse *f, struct fuse_in_header *in)
 {
     bool now;
     if (recovery_uses_old_file(f, in))
-        return in->opcode != FUSE_READ || fuse_old_inode_get(f, in->nodeid).written;
+        return in->opcode != FUSE_READ || fuse_old_inode_get(f, in->nodeid).written ||
+               fuse_open_table_lacks_version(f, in->nodeid, *recovery_file_handle(in));
     return recovery_uses_dir_handle(f, in, &now) && !now;
 }
 

@@ -11,6 +11,7 @@
 #include "fs/fuse/internal.h"
 
 #include "base/lock.h"
+#include "base/log.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -33,7 +34,8 @@ struct old_dir {
 
 struct fuse_dir_ids {
     _Atomic uint64_t *numbers; /* hash table of node IDs in the memory file; 0 marks a free slot */
-    pthread_mutex_t lock;      /* a leaf lock; protects the buckets below */
+    _Atomic bool warned;
+    pthread_mutex_t lock; /* a leaf lock; protects the buckets below */
     struct zc_list old_dirs[DIR_IDS_BUCKETS];
 };
 
@@ -49,6 +51,9 @@ static void dir_id_note(struct fuse_dir_ids *o, uint64_t number)
             return;
     }
     atomic_store(&o->numbers[first], number);
+    if (!o->warned && !atomic_exchange(&o->warned, true))
+        zc_warn("the crash record has no space for all directories: even with a keeper, processes "
+                "may have to enter their working directories again if the daemon crashes");
 }
 
 /* ------------------------------------------------------------------ earlier incarnations */

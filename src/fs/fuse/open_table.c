@@ -5,7 +5,9 @@
  * and through which backing file.
  *
  * The file has one region per incarnation. A handle's slot in the region follows from its number,
- * so opens and closes need no lock.
+ * so opens and closes need no lock. A handle beyond the last slot is omitted. If it is open for
+ * writing, a hash of its node ID is flagged instead, so that recorded handles of that inode do not
+ * mix its lost writes with the stored version.
  */
 #include "fs/fuse/recovery.h"
 
@@ -19,6 +21,7 @@
 #define TABLE_SLOTS ((size_t)1 << 17U) /* handles beyond this number are not recorded */
 #define TABLE_BATCH 256
 #define TABLE_THREADS 4096
+#define TABLE_WRITER_FLAGS 16381
 
 /* A region. Its size is a multiple of every page size. */
 struct fuse_open_table {
@@ -26,9 +29,14 @@ struct fuse_open_table {
     /* By thread ID: that ID in the upper half. The lower half is twice the incarnation plus 1 after
      * a refused open, and then the request ID of the retry, which is even. */
     _Atomic uint64_t retries[TABLE_THREADS];
-    char reserved[64 * ZC_KIB - (1 + TABLE_THREADS) * sizeof(uint64_t)];
+    _Atomic uint8_t omitted_writers[TABLE_WRITER_FLAGS]; /* by node ID; never cleared */
+    _Atomic uint8_t warned;
+    uint8_t writable; /* a daemon of this incarnation had a writable source */
+    char reserved[64 * ZC_KIB - (1 + TABLE_THREADS) * sizeof(uint64_t) - TABLE_WRITER_FLAGS - 2];
     struct fuse_open slots[TABLE_SLOTS];
 };
+
+_Static_assert(offsetof(struct fuse_open_table, slots) == 64 * ZC_KIB, "shared between releases");
 
 static off_t table_region(uint64_t incarnation)
 {
@@ -55,13 +63,27 @@ uint64_t fuse_open_version(struct zc_fuse *f, uint64_t number, uint64_t node)
     return hash ? zc_hash64(number, &hash, sizeof(hash)) | 2U : FUSE_VERSION_UNSTORED;
 }
 
+static void table_note_omitted(struct fuse_open_table *t, uint64_t number, bool writes)
+{
+    if (writes)
+        t->omitted_writers[number % TABLE_WRITER_FLAGS] = 1;
+    if (!t->warned && !atomic_exchange(&t->warned, 1))
+        zc_warn("the crash record is full with %zu open files: even with a keeper, further ones "
+                "may have to be reopened if the daemon crashes",
+                TABLE_SLOTS);
+}
+
 void fuse_open_table_add(struct zc_fuse *f, uint64_t number, const struct zc_opened *o,
                          const struct fuse_file_info *fi)
 {
     struct fuse_open_table *t = f->open_table;
     size_t i = table_slot(o->handle);
-    if (!t || i >= TABLE_SLOTS)
+    if (!t)
         return;
+    if (i >= TABLE_SLOTS) {
+        table_note_omitted(t, number, o->writes);
+        return;
+    }
     struct fuse_open *slot = &t->slots[i];
     /* The fastest opens skip the version: they use passthrough, so their reads need no daemon. */
     uint64_t version = o->kept ? FUSE_VERSION_NONE : fuse_open_version(f, number, o->inode);
@@ -125,6 +147,17 @@ void fuse_open_table_inherit_retries(struct zc_fuse *f)
 
 /* ------------------------------------------------------------------ earlier incarnations */
 
+bool fuse_open_table_lacks_version(struct zc_fuse *f, uint64_t number, uint64_t handle)
+{
+    if (table_slot(handle) < TABLE_SLOTS)
+        return false;
+    /* Without a record only st_ino shows the version, and a local write does not change st_ino. */
+    uint8_t writable;
+    off_t at = table_region(fuse_handle_incarnation(number, handle)) +
+               (off_t)offsetof(struct fuse_open_table, writable);
+    return f->cfg.writable || pread(f->open_table_fd, &writable, 1, at) != 1 || writable;
+}
+
 bool fuse_open_table_remove_old(struct zc_fuse *f, uint64_t number, uint64_t handle)
 {
     const struct fuse_open none = {0};
@@ -136,7 +169,19 @@ bool fuse_open_table_remove_old(struct zc_fuse *f, uint64_t number, uint64_t han
            pwrite(f->open_table_fd, &none, sizeof(none), at) == sizeof(none);
 }
 
-static void table_each_old(struct zc_fuse *f, uint64_t incarnation, fuse_open_fn *fn)
+/* Adds the flags of a crashed incarnation's omitted writers to `all`. */
+static void table_merge_writers(struct zc_fuse *f, uint64_t incarnation, uint8_t *all)
+{
+    uint8_t flags[TABLE_WRITER_FLAGS];
+    off_t at = table_region(incarnation) + (off_t)offsetof(struct fuse_open_table, omitted_writers);
+    if (pread(f->open_table_fd, flags, sizeof(flags), at) != sizeof(flags))
+        return;
+    for (size_t i = 0; i < TABLE_WRITER_FLAGS; i++)
+        all[i] |= flags[i];
+}
+
+static void table_each_old(struct zc_fuse *f, uint64_t incarnation, const uint8_t *writers,
+                           fuse_open_fn *fn)
 {
     struct fuse_open batch[TABLE_BATCH];
     uint64_t used = 0;
@@ -147,6 +192,7 @@ static void table_each_old(struct zc_fuse *f, uint64_t incarnation, fuse_open_fn
         if (pread(f->open_table_fd, batch, sizeof(batch), at) != sizeof(batch))
             return;
         for (size_t i = 0; i < TABLE_BATCH; i++) {
+            batch[i].writes |= writers[batch[i].number % TABLE_WRITER_FLAGS];
             if (fuse_is_old_id(f, batch[i].number))
                 fn(f, &batch[i], incarnation == f->incarnation);
         }
@@ -155,8 +201,11 @@ static void table_each_old(struct zc_fuse *f, uint64_t incarnation, fuse_open_fn
 
 void fuse_open_table_each_old(struct zc_fuse *f, fuse_open_fn *fn)
 {
+    uint8_t writers[TABLE_WRITER_FLAGS] = {0};
+    for (uint64_t i = 0; f->open_table && i < f->incarnation; i++)
+        table_merge_writers(f, i, writers);
     for (uint64_t i = 0; f->open_table && i <= f->incarnation; i++)
-        table_each_old(f, i, fn);
+        table_each_old(f, i, writers, fn);
 }
 
 /* ------------------------------------------------------------------ lifecycle */
@@ -170,6 +219,8 @@ void fuse_open_table_new(struct zc_fuse *f)
     void *p = mmap(NULL, sizeof(*f->open_table), PROT_READ | PROT_WRITE, MAP_SHARED,
                    f->open_table_fd, table_region(f->incarnation));
     f->open_table = p == MAP_FAILED ? NULL : p;
+    if (f->open_table && f->cfg.writable)
+        f->open_table->writable = 1;
 }
 
 void fuse_open_table_free(struct zc_fuse *f)

@@ -56,6 +56,8 @@ void fuse_open_table_remove(struct zc_fuse *f, uint64_t handle);
 void fuse_open_table_refuse(struct zc_fuse *f, uint32_t thread);
 bool fuse_open_table_note_request(struct zc_fuse *f, uint32_t thread, uint64_t request);
 void fuse_open_table_inherit_retries(struct zc_fuse *f);
+/* Returns true if a handle of an earlier incarnation was omitted, and its version is in doubt. */
+bool fuse_open_table_lacks_version(struct zc_fuse *f, uint64_t number, uint64_t handle);
 /* Removes a handle of an earlier incarnation. Returns false if it was not recorded. */
 bool fuse_open_table_remove_old(struct zc_fuse *f, uint64_t number, uint64_t handle);
 /* Calls `fn` for each open file of an inode from an earlier incarnation. `current` means that the

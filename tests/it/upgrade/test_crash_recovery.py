@@ -66,6 +66,28 @@ def test_a_reader_gets_its_own_version_or_none(zc, work, keeper, origin, replace
         assert p.finish() == ((errno.ESTALE, None) if replaced else (0, b"old"))
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("writable", [False, True], ids=["read-only", "writable"])
+def test_more_open_files_than_the_crash_record_holds(zc, work, keeper, writable):
+    keeper()
+    source, content = fill(work, {"filler": 0, "f": 100_000})
+    options = ["--passthrough", "off", "--prefetch", "off", *["--writable"] * writable]
+    m = zc.mount(source, *options)
+    with contextlib.ExitStack() as stack:
+        *fillers, p = (stack.enter_context(Program(m.path)) for _ in range(17))
+        for filler in fillers:
+            filler.run("import resource; resource.setrlimit(resource.RLIMIT_NOFILE, (9000, 9000))")
+            filler.run("for _ in range(8192): open_in('filler', os.O_RDONLY)")
+        p.run("f = open_in('f', os.O_RDWR); os.write(f, b'new')" if writable else "f = open_in('f', os.O_RDONLY)")
+        kill(m)
+        m = remount(m, *options)
+        p.start(uncached_read(0))
+        assert p.finish() == ((errno.ESTALE, None) if writable else (0, content["f"][:3]))
+    assert "the crash record is full" in zc.log_tail()
+    if writable:
+        drop_quarantined(m)
+
+
 def test_an_open_spans_two_crashes(zc, proxy, new_bucket, keeper):
     """One daemon makes the kernel retry an open and is killed during the retry. The kernel has no second retry."""
     keeper()
