@@ -81,7 +81,7 @@ unit_tests = [
   ['control/fleet', 'cluster_warm', ['cachetest.c'], [cli_dep]],
   ['daemon', 'bottleneck', [], [daemon_dep]],
   ['daemon', 'ctl', ['idle_clock.c'], [daemon_dep]],
-  ['daemon', 'overflow', [], [peer_dep, gateway_dep, file_dep]],
+  ['daemon', 'overflow', ['cachetest.c'], [peer_dep, gateway_dep, fuse_module_dep]],
   ['daemon', 'identity', [], [cli_dep]],
   ['data/cache', 'cache', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'cache_bounds', ['cachetest.c'], [cache_dep]],

@@ -60,6 +60,15 @@ def test_refusals_change_nothing(zc, store):
     assert store.sent == 6 * MIB
 
 
+def test_too_many_pins_are_refused(zc, tmp_path):
+    names = [str(number) for number in range(257)]
+    for name in names:
+        (tmp_path / name).touch()
+    m = zc.mount(f"file://{tmp_path}")
+    zc.fails("pin", *map(m.join, names), words=["can have 256 pins"], status=1)
+    assert not pins(m)
+
+
 def test_overlapping_pins_share_their_space(zc, store):
     m = start(zc, store)
     zc.ok("pin", *(m.join(f"train/{i}") for i in range(24)))

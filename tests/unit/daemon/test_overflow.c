@@ -1,14 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of full queues and tables (docs/design/bounds.md) that no ordinary workload fills. */
+#include "cachetest.h"
+#include "staticcluster.h"
 #include "unit.h"
 
 #include "backend/change_times.h"
+#include "backend/hdfs/internal.h"
+#include "backend/s3/properties.h"
+#include "base/log.h"
+#include "base/text.h"
 #include "cluster/peer/client/writers.h"
 #include "cluster/peer/listing/listing_cache.h"
+#include "cluster/peer/peer_priv.h"
 #include "fs/file/internal.h"
+#include "fs/fuse/recovery.h"
 #include "gateway/internal.h"
 
 #include <errno.h>
+#include <pwd.h>
 #include <semaphore.h>
 #include <stdio.h>
 
@@ -125,6 +134,171 @@ static void deferred_writes_wait_for_a_thread(void **state)
     assert_int_equal(cancelled_jobs, 0);
 }
 
+static void object_headers_are_evicted_but_not_confused(void **state)
+{
+    struct s3_header_cache *cache = s3_header_cache_new();
+    const unsigned n = 2000;
+    unsigned known = 0;
+    for (unsigned i = 0; i < n; i++) {
+        const char *key = numbered(i);
+        s3_header_cache_put(cache, key, "etag", key);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        zc_autofree char *lines = s3_header_cache_get(cache, numbered(i), "etag");
+        if (lines)
+            assert_string_equal(lines, numbered(i));
+        known += lines != NULL;
+    }
+    assert_in_range(known, 1, n - 1);
+    s3_header_cache_free(cache);
+}
+
+/* Overrides the C library's function, which may query a directory server. */
+int getpwnam_r(const char *name, struct passwd *user, char *buf, size_t n, struct passwd **found)
+{
+    user->pw_uid = (uid_t)strtoul(name + strlen("directory"), NULL, 10);
+    *found = user;
+    return 0;
+}
+
+static void evicted_hdfs_users_are_resolved_again(void **state)
+{
+    struct hdfs_ids *ids = hdfs_ids_new();
+    struct hdfs_id id;
+    for (unsigned i = 0; i < 9000; i++)
+        assert_int_equal(hdfs_ids_find(ids, numbered(i), NULL).uid, i);
+    assert_false(hdfs_ids_known(ids, numbered(7), NULL, &id));
+    assert_int_equal(hdfs_ids_find(ids, numbered(7), NULL).uid, 7);
+    hdfs_ids_free(ids);
+}
+
+static void known_datanodes_stay_usable(void **state)
+{
+    struct hdfs_nodes *nodes = hdfs_nodes_new();
+    const struct hdfs_dn *first = hdfs_node(nodes, "a:1", 3);
+    for (unsigned i = 1; i < 65536; i++) {
+        const char *name = numbered(i);
+        assert_non_null(hdfs_node(nodes, name, strlen(name)));
+    }
+    assert_null(hdfs_node(nodes, "b:1", 3));
+    assert_ptr_equal(hdfs_node(nodes, "a:1", 3), first);
+    hdfs_nodes_free(nodes);
+}
+
+static void a_pull_that_does_not_fit_is_queued_by_the_next_request(void **state)
+{
+    static struct zc_peer p = {
+        .placement = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER}};
+    const unsigned limit = 65536;
+    struct zc_cluster_node nodes[] = {
+        {.id = {1}, .nominal = 100, .weight = 100, .is_self = true},
+        {.id = {2}, .nominal = 100, .features = ZC_FEATURE_PLACEMENT}};
+    const struct zc_fetch_file file = {"path", "v", 1};
+    const struct zc_objid id = ct_id(1, file.size);
+    const struct zc_cache_config cfg = ct_config(*state);
+    p.cfg.cache = ct_open(&cfg);
+    assert_int_equal(static_cluster_new(nodes, 2, &p.cfg.cluster), 0);
+    zc_list_init(&p.placement.queue);
+    peer_holders_init(&p.directory.holders);
+    peer_holders_offer(&p.directory.holders, zc_cluster_key(id.id, 0), nodes[1].id, 1, zc_now_ns());
+    for (unsigned space = 0; space < 2; space++) {
+        p.placement.pulls = limit - space;
+        peer_pull_add(&p, "s", &file, id, 0);
+        assert_int_equal(zc_list_count(&p.placement.queue), space);
+    }
+    zc_peer_cancel_pulls(&p);
+    peer_holders_free(&p.directory.holders);
+    zc_cluster_free(p.cfg.cluster);
+    zc_cache_close(p.cfg.cache);
+}
+
+static void no_handle_is_given_out_twice(void **state)
+{
+    static struct zc_files fs;
+    pthread_mutex_init(&fs.handles.grow, NULL);
+    fs.handles.chunks_n = HANDLE_CHUNKS - 1;
+    for (unsigned i = 0; i < HANDLE_CHUNK; i++)
+        assert_non_null(handle_new(&fs));
+    assert_null(handle_new(&fs));
+    free(fs.handles.chunks[HANDLE_CHUNKS - 1]);
+}
+
+static unsigned lines_with(const char *path, const char *text)
+{
+    char line[1000];
+    unsigned n = 0;
+    FILE *file = fopen(path, "r");
+    if (!file)
+        return 0;
+    while (fgets(line, sizeof(line), file))
+        n += strstr(line, text) != NULL;
+    fclose(file);
+    return n;
+}
+
+static void dropped_access_lines_are_counted(void **state)
+{
+    zc_autofree char *path = zc_text_format("%s/access", (char *)*state);
+    char *names[] = {zc_text_format("%*s", (int)ZC_MIB, "long"), strdup("short")};
+    struct access_log *log;
+    assert_int_equal(access_log_new(path, &log), 0);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(names); i++)
+        access_end(log, access_new(0, names[i]), 0, (struct zc_received){0});
+    while (!lines_with(path, "/short"))
+        usleep(1000);
+    access_log_free(log);
+    assert_int_equal(lines_with(path, " lost=1\n"), 1);
+    assert_int_equal(lines_with(path, " path="), 1);
+}
+
+static void record_open(struct zc_fuse *f, uint64_t number, uint64_t handle, bool writes)
+{
+    const struct zc_opened opened = {.handle = handle, .writes = writes, .kept = true};
+    fuse_open_table_add(f, number, &opened, &(struct fuse_file_info){0});
+}
+
+static void an_omitted_writer_fails_the_readers_of_its_file(void **state)
+{
+    static struct zc_fuse crashed = {.cfg.writable = true}, next = {.incarnation = 1};
+    const uint64_t limit = 131072, written = 10, unchanged = 11;
+    zc_autofree char *log = zc_text_format("%s/log", (char *)*state);
+    assert_int_equal(zc_log_open(log), 0);
+    fuse_open_table_new(&crashed);
+    record_open(&crashed, written, 0, false);
+    record_open(&crashed, unchanged, limit - 1, false);
+    assert_int_equal(lines_with(log, "crash record"), 0);
+    record_open(&crashed, written, limit, true);
+    record_open(&crashed, unchanged, limit + 1, false);
+    assert_int_equal(lines_with(log, "crash record"), 1);
+
+    next.open_table_fd = zc_steal_fd(&crashed.open_table_fd);
+    fuse_open_table_free(&crashed);
+    fuse_open_table_new(&next);
+    assert_int_equal(fuse_old_inodes_new(&next), 0);
+    assert_true(fuse_old_inode_get(&next, written).written);
+    assert_true(fuse_old_inode_get(&next, unchanged).shared);
+    assert_false(fuse_old_inode_get(&next, unchanged).written);
+    assert_false(fuse_open_table_lacks_version(&next, unchanged, limit - 1));
+    assert_true(fuse_open_table_lacks_version(&next, unchanged, limit + 1));
+    fuse_old_inodes_free(&next);
+    fuse_open_table_free(&next);
+}
+
+static void omitted_directories_are_logged_once(void **state)
+{
+    static struct zc_fuse f;
+    struct fuse_entry_param entry = {0};
+    zc_autofree char *log = zc_text_format("%s/log", (char *)*state);
+    assert_int_equal(zc_log_open(log), 0);
+    assert_int_equal(fuse_dir_ids_new(&f), 0);
+    for (struct zc_node dir = {.id = 2}; dir.id < 132000; dir.id++) {
+        fuse_dir_set_entry_id(&f, &dir, &entry);
+        assert_int_equal(entry.ino, dir.id);
+    }
+    assert_int_equal(lines_with(log, "crash record"), 1);
+    fuse_dir_ids_free(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -133,6 +307,14 @@ int main(void)
         cmocka_unit_test(the_oldest_listing_pages_are_evicted),
         cmocka_unit_test(a_marker_that_does_not_fit_is_refused),
         cmocka_unit_test(deferred_writes_wait_for_a_thread),
+        cmocka_unit_test(object_headers_are_evicted_but_not_confused),
+        cmocka_unit_test(evicted_hdfs_users_are_resolved_again),
+        cmocka_unit_test(known_datanodes_stay_usable),
+        cmocka_unit_test(no_handle_is_given_out_twice),
+        CT_TEST(a_pull_that_does_not_fit_is_queued_by_the_next_request),
+        CT_TEST(dropped_access_lines_are_counted),
+        CT_TEST(an_omitted_writer_fails_the_readers_of_its_file),
+        CT_TEST(omitted_directories_are_logged_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -891,6 +891,10 @@ static void blocks_are_found(void **state)
         key.inode = 100 + i;
         assert_int_equal(hdfs_blocks_put(n, &key, 0, false, json, strlen(json)), 0);
     }
+    assert_ptr_equal(hdfs_blocks_pick(n, &key, 0, 0, NULL, 0, &known), a);
+    key.inode = 100;
+    assert_null(hdfs_blocks_pick(n, &key, 0, 0, NULL, 0, &known));
+    assert_false(known);
     for (unsigned i = 0; i < 500; i++) {
         char name[32];
         int len = snprintf(name, sizeof(name), "h%u:9864", i);

@@ -380,6 +380,23 @@ static void test_jobs(void **state)
     json_decref(start_share(n, NULL, &err)); /* ended by teardown */
 }
 
+static void test_too_many_jobs_are_refused(void **state)
+{
+    static const char *const one_file[] = {"f0"};
+    struct node *n = ((struct world *)*state)->nodes;
+    struct zc_warm_request req = request_of(n);
+    struct zc_error err = {0};
+    json_auto_t *jobs = json_array();
+    req.paths = one_file;
+    for (unsigned i = 0; i < 1000 && !err.code; i++)
+        json_array_append_new(jobs, zc_warm_jobs_start(n->jobs, n->cluster, &req, NULL, &err));
+    assert_int_equal(err.code, -EBUSY);
+    assert_true(json_array_size(jobs) >= 64);
+    json_decref(zc_warm_jobs_end(n->jobs, json_array_get(jobs, 63), &err));
+    json_auto_t *next = zc_warm_jobs_start(n->jobs, n->cluster, &req, NULL, &err);
+    assert_non_null(next);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -393,6 +410,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_older_releases_are_not_substitutes, setup, teardown),
         cmocka_unit_test_setup_teardown(test_malformed_divisions_are_refused, setup, teardown),
         cmocka_unit_test_setup_teardown(test_jobs, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_too_many_jobs_are_refused, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,8 @@
 #include "unit.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 
 #define CHUNKS 3
@@ -262,6 +264,36 @@ static void test_merges_race_with_opens_and_evictions(void **state)
     zc_cache_close(c);
 }
 
+/* Overrides the C library's function, so that every file system appears to share extents. */
+int ioctl(int fd, unsigned long request, ...)
+{
+    errno = ENOTTY;
+    return request == FIDEDUPERANGE ? 0 : -1;
+}
+
+static void test_a_forgotten_chunk_is_stored_twice(void **state)
+{
+    /* The content of each file's first chunk, and the number of shared chunks afterwards. */
+    static const struct {
+        unsigned first, shared;
+    } files[] = {{100, 0}, {100, 1}, {101, 1}, {102, 1}, {103, 1}, {100, 1}, {100, 2}};
+    struct zc_cache *c = open_cache(*state, true);
+    run_round(c);
+    free(c->content.extents);
+    c->content.extents = calloc(1, ZC_KIB);
+    c->content.n_extent_buckets = 1; /* for eight chunks */
+    for (unsigned i = 0; i < ZC_ARRAY_SIZE(files); i++) {
+        struct zc_cobj *o;
+        assert_int_equal(ct_hold(c, i, SIZE, &o), 0);
+        for (uint32_t chunk = 0; chunk < CHUNKS; chunk++)
+            assert_true(ct_put(c, o, chunk ? i : files[i].first, chunk) >= 0);
+        zc_cobj_release(c, o);
+        settle(c);
+        assert_int_equal(ct_stats(c).duplicate_chunks, files[i].shared);
+    }
+    zc_cache_close(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -272,6 +304,7 @@ int main(void)
         CT_TEST(test_corruption_found_under_one_name_is_not_served_under_another),
         CT_TEST(test_a_kept_cache_is_merged_and_stays_so),
         CT_TEST(test_merges_race_with_opens_and_evictions),
+        CT_TEST(test_a_forgotten_chunk_is_stored_twice),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

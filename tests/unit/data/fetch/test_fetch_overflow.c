@@ -374,6 +374,7 @@ static void a_stalled_disk_caches_only_its_queue(void **state)
     file_read(&f, 0, 4 * CACHE);
     assert_int_equal(w.downloaded, 4 * CACHE);
     assert_int_equal(ct_stats(w.cache).used_bytes, 0);
+    assert_in_range(w.fetch->behind_bytes, 1, w.fetch->cfg.memory / 8 + CHUNK);
     zc_worker_pause(&w.fetch->writer, false);
     assert_true(zc_worker_flush(&w.fetch->writer, INT64_MAX));
     assert_int_equal(ct_stats(w.cache).used_bytes + w.fetch->stats.slow_disk_bytes, 4 * CACHE);
