@@ -221,6 +221,8 @@ def check_replacements(m, stored):
     for number, (case, (_, _, _, end)) in enumerate(REPLACED.items()):
         assert found(f"{number}/b") == end, case
         assert m.read(f"{number}/target") == b"target", case
+        if case == "link -n":  # b was only closed, and with --write-back no call has waited for its upload
+            wait_for(lambda: m.status()["stage"]["unsent"] == 0)
         left = {"target", "b" if isinstance(end, bytes) else "b.rclonelink"}
         assert set(stored(f"{number}")) - {"a", "a.rclonelink"} == left, case
         if case in ("file", "shutil", "mv", "link"):
