@@ -7,11 +7,21 @@ from typing import Any
 from .zcache import Mount, wait_for
 
 
+def _staged_files(mount: Mount) -> list[dict[str, Any]]:
+    return json.loads(mount.zc.ok("staged", "list", "--json", mount).stdout)["files"]
+
+
 def quarantined_files(mount: Mount) -> list[dict[str, Any]]:
     """Waits until all writers and uploads have ended, and lists the remaining staged files. The kernel releases a file
     only after close has returned, and the upload of a killed writer's log starts after its death."""
     wait_for(lambda: (stage := mount.status()["stage"])["unsent"] == stage["quarantined"] and not stage["writing"])
-    return json.loads(mount.zc.ok("staged", "list", "--json", mount).stdout)["files"]
+    return _staged_files(mount)
+
+
+def wait_for_running_uploads(mount: Mount) -> None:
+    """Call it when the store stops rejecting uploads. A rejection may still be on its way, and would fail an unmount or
+    a retry that joins that upload."""
+    wait_for(lambda: not any(file["uploading"] for file in _staged_files(mount)))
 
 
 def drop_fragments(mount: Mount) -> list[str]:

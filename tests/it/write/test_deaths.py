@@ -106,6 +106,7 @@ def test_the_output_of_a_failed_command_is_published(zc, work):
     fails = f"import os, sys; os.write(int(sys.argv[1]), {HALF!r}); os._exit(1)"
     for name, (shell, script) in cases.items():
         assert subprocess.run([shell, "-c", script, m.join(name), sys.executable, fails], check=False).returncode == 1
+    assert not drop_fragments(m)  # a failed process waits only a few seconds for its uploads
     assert contents(store) == dict.fromkeys(cases, HALF)
 
 

@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.fragments import drop_fragments
+from support.fragments import drop_fragments, wait_for_running_uploads
 from support.recorded_bucket import (
     BUSY,
     DEFERRED,
@@ -72,6 +72,7 @@ def test_a_marker_follows_its_shards(bucket, event):
         assert m.read(second) == b"marker" and not os.path.exists(m.join(second + ".tmp"))
         assert not follows or f"must follow {first}" in staged[second]["error"]
     bucket.rejections.clear()
+    wait_for_running_uploads(m)
     assert m.umount().returncode == 0
     uploads = bucket.keys_of("PutObject")
     assert len(uploads) == 2 * len(cases)

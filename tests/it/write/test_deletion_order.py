@@ -12,6 +12,7 @@ import pytest
 from servers.filterproxy import FilterProxy
 from support.data import MIB
 from support.filtered_bucket import DENIED, Bucket
+from support.fragments import wait_for_running_uploads
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.sanitized
@@ -27,6 +28,11 @@ def bucket(zc, server, new_bucket):
 
 def deny(bucket, *keys):
     bucket.proxy.filter = lambda request: DENIED if request.command == "PUT" and request.key in keys else None
+
+
+def stop_denying(m, bucket):
+    deny(bucket)
+    wait_for_running_uploads(m)
 
 
 def take_lock_again(m, bucket):
@@ -47,8 +53,9 @@ def deferred(bucket):
     os.unlink(m.join("step1/model"))
     assert os.listdir(m.join("step1")) == ["config"]
     yield m
-    deny(bucket)
-    assert m.over or m.umount().returncode == 0  # while the proxy still runs
+    if not m.over:
+        stop_denying(m, bucket)
+        assert m.umount().returncode == 0  # while the proxy still runs
 
 
 def test_a_rejected_temporary_file_holds_up_only_its_directory(bucket):
@@ -92,7 +99,7 @@ def test_a_deletion_follows_the_successor_of_an_unlinked_save(bucket, deferred):
     os.unlink(deferred.join(NEW))
     take_lock_again(deferred, bucket)
     assert bucket.get("step1/model")
-    deny(bucket)
+    stop_denying(deferred, bucket)
     assert deferred.umount().returncode == 0
     assert (bucket.get("step1/model"), bucket.get("step3/model")) == (None, b"newer")
 
@@ -103,7 +110,7 @@ def test_a_deferred_deletion_spares_a_newer_version(zc, bucket, deferred):
     bucket.put("step1/model", b"theirs")
     bucket.put("step1/config", OLD["step1/config"])  # the grace period has made its time differ
     (save,) = json.loads(zc.ok("staged", "list", "--json", deferred).stdout)["files"]
-    deny(bucket)
+    stop_denying(deferred, bucket)
     zc.ok("staged", "retry", deferred, save["id"])
     wait_for(lambda: bucket.get("other/keep") is None and os.path.exists(deferred.join("step1/model")))
     assert deferred.umount().returncode == 0
@@ -133,4 +140,4 @@ def test_nothing_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket,
         assert m.umount().returncode == 1
         m.over = True
     assert bucket.get("step1/model") == OLD["step1/model"]
-    assert "step1/model was unlinked, but stays in the store" in zc.log_tail()
+    wait_for(lambda: "step1/model was unlinked, but stays in the store" in zc.log_tail())

@@ -14,7 +14,7 @@ import pytest
 from servers.filterproxy import FilterProxy
 from support.data import MIB
 from support.filtered_bucket import DENIED, Bucket
-from support.fragments import drop_fragments
+from support.fragments import drop_fragments, wait_for_running_uploads
 from support.gateway import Gateway
 from support.handover import Program
 from support.zcache import wait_for
@@ -80,6 +80,7 @@ def test_a_seal_survives_an_upgrade_and_a_kill(zc, bucket, change, stored):
         zc.ok("upgrade", "--program", zc.binary, m, env=bucket.proxy.env())
         m.pid = m.status()["pid"]
         bucket.reject(None)
+        wait_for_running_uploads(m)
         job.process.kill()
     assert m.umount().returncode == (stored == b"sealed")  # an unfinished save stays on the disk
     m.over = True
