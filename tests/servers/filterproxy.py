@@ -9,6 +9,7 @@ It stands in for what the local servers lack: policy conditions, expiring sessio
 request again with the server's own credentials, so only the filter decides which credentials are valid.
 """
 
+import contextlib
 import http.client
 import threading
 import urllib.parse
@@ -64,7 +65,8 @@ class Request(BaseHTTPRequestHandler):
             rejection = self.server.proxy.filter(self)
         try:
             if rejection is None:
-                self.forward(body)
+                with self.server.proxy.forwarding:
+                    self.forward(body)
             elif isinstance(rejection, Foreign):
                 rejection.send(self)
             elif rejection.status:
@@ -79,6 +81,8 @@ class Request(BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
     def forward(self, body):
+        if len(body) < int(self.headers["Content-Length"] or 0):  # the server would wait for the rest
+            raise ConnectionAbortedError
         port = self.server.proxy.upstream.port
         query = urllib.parse.urlencode(self.query, quote_via=urllib.parse.quote)
         target = self.path.partition("?")[0] + ("?" + query if query else "")
@@ -109,6 +113,7 @@ class FilterProxy:
 
     def __init__(self, upstream):
         self.upstream, self.lock, self.filter = upstream, threading.Lock(), lambda request: None
+        self.forwarding = contextlib.nullcontext()  # with a lock here, the server gets one request at a time
         self.port = s3.free_port()
         self.url = f"http://127.0.0.1:{self.port}"
 

@@ -77,6 +77,7 @@ class IdleClock:
         self.state = memoryview(mmap.mmap(self.fd, 16)).cast("q")
         self.state[LIMIT] = NO_LIMIT
         self.lock, self.users, self.ticker = threading.Lock(), 0, None
+        self.busy_step_ns = BUSY_STEP_NS
 
     def environment(self, binary):
         """Returns the variables that put a zcache without AddressSanitizer on this clock."""
@@ -94,14 +95,14 @@ class IdleClock:
     def _tick(self):
         processes = Processes()
         while self.users:
-            self._allow(IDLE_STEP_NS if processes.are_idle() else BUSY_STEP_NS)
+            self._allow(IDLE_STEP_NS if processes.are_idle() else self.busy_step_ns)
             time.sleep(TICK_S)
 
     def __enter__(self):
         with self.lock:
             self.users += 1
             if self.users == 1:
-                self._allow(BUSY_STEP_NS)
+                self._allow(self.busy_step_ns)
                 self.ticker = threading.Thread(target=self._tick, daemon=True)
                 self.ticker.start()
         return self

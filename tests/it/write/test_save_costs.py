@@ -5,6 +5,7 @@ whose system calls these tests repeat."""
 import os
 import shutil
 import subprocess
+import threading
 
 import pytest
 from support.data import MIB
@@ -37,6 +38,7 @@ def save_like_safetensors(bucket, m, path, data):
     pytest.param([("a", "copied"), ("a", "copied"), ("a", "direct")], id="one-name", marks=pytest.mark.full),
     pytest.param([("a", "copied"), ("b", "copied"), ("c", "copied")], id="new-names", marks=pytest.mark.full)])
 def test_the_length_predicts_the_final_name(bucket, saves):
+    bucket.proxy.forwarding = threading.Lock()  # a part that is stored during an abort may outlive it
     m, expected = bucket.mount(), {}
     for number, (path, way) in enumerate(saves):
         expected[path] = bytes([number]) * LARGE
@@ -57,9 +59,8 @@ def test_only_touch_copies_a_file_that_was_just_uploaded(bucket, work):
     assert bucket.keys_of(*COPIES)
 
 
-@pytest.mark.usefixtures("idle_clock")
 @pytest.mark.parametrize("options", [DEFERRED[:1], DEFERRED], ids=lambda options: options[-1])
-def test_copying_a_tree_uploads_each_file_once(bucket, work, options):
+def test_copying_a_tree_uploads_each_file_once(bucket, work, idle_clock, monkeypatch, options):
     files = {f"{number}.jpg": b"\0%d" % number for number in range(5)}
     for name, data in files.items():
         save_in_place(f"{work}/tree/{name}", data)
@@ -68,6 +69,7 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, options):
     commands = [["tar", "xf", tar], ["unzip", "-q", archive], ["rsync", "-a", work + "/tree/", "."],
                 ["cp", "-a", work + "/tree/.", "."]]
     m = bucket.mount(*options)
+    monkeypatch.setattr(idle_clock, "busy_step_ns", 20_000)  # the grace period is shorter than other timers
     shutil.copytree(work + "/tree", m.join("copytree"))
     for command in commands:
         os.mkdir(m.join(command[0]))
