@@ -8,6 +8,7 @@ HDFS_VERSION=3.3.6    release of the daemons (3.5.0)
 """
 
 import concurrent.futures
+import contextlib
 import errno
 import hashlib
 import http.client
@@ -20,6 +21,7 @@ import stat
 import threading
 import time
 import urllib.parse
+from pathlib import Path
 
 import pytest
 from servers import hdfs
@@ -627,6 +629,29 @@ def cancelled(cluster):
         return re.findall(r"ugi=(\w+).*cmd=cancelDelegationToken", f.read())
 
 
+@contextlib.contextmanager
+def kept_valid(path, issue):
+    """Keeps replacing a file of credentials by issue(new path), because the block may take longer than TOKEN_LIFE."""
+    ended = threading.Event()
+
+    def replace():
+        issue(path + ".new")
+        os.replace(path + ".new", path)
+
+    def repeat():
+        while not ended.wait(TOKEN_LIFE / 6):
+            replace()
+
+    replace()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        replacing = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            ended.set()
+        replacing.result()
+
+
 class TestKerberos:
     """Logins, tokens, and what is said when they fail."""
 
@@ -842,13 +867,11 @@ class TestKerberos:
     def test_expired_credentials_are_an_outage(self, zc, secure, work, kind):
         path = os.path.join(work, kind)
 
-        def renew():
+        def issue(new):
             if kind == "ticket":
-                secure.kinit("alice", path + ".new")
+                secure.kinit("alice", new)
             else:
-                with open(path + ".new", "w", encoding="ascii") as f:
-                    f.write(secure.new_token("alice"))
-            os.replace(path + ".new", path)
+                Path(new).write_text(secure.new_token("alice"), "ascii")
 
         def save():
             with open(m.join("saved"), "wb") as f:
@@ -856,10 +879,10 @@ class TestKerberos:
 
         secure.put(f"/expired-{kind}/old", b"old")
         secure.must("PUT", f"/expired-{kind}", "SETOWNER", owner="alice")
-        renew()
-        m = zc.mount(f"{secure.url}/expired-{kind}", "--writable", *["--hdfs-token", path] * (kind == "token"),
-                     env=secure.krb_env(path) if kind == "ticket" else secure.krb_env())
-        assert os.listdir(m) == ["old"]
+        with kept_valid(path, issue):
+            m = zc.mount(f"{secure.url}/expired-{kind}", "--writable", *["--hdfs-token", path] * (kind == "token"),
+                         env=secure.krb_env(path) if kind == "ticket" else secure.krb_env())
+            assert os.listdir(m) == ["old"]
         if kind == "ticket":
             secure.kinit("alice", path, "-l", "1s")
         time.sleep(TOKEN_LIFE * 2 + 1)
@@ -867,27 +890,27 @@ class TestKerberos:
             calls = pool.submit(m.read, "old"), pool.submit(save)
             wait_for(lambda: m.status()["backend"]["retries"] >= 4 or any(call.done() for call in calls))
             assert not any(call.done() for call in calls)
-            while concurrent.futures.wait(calls, TOKEN_LIFE / 3).not_done:
-                renew()
+            with kept_valid(path, issue):
+                concurrent.futures.wait(calls)
         assert [call.result() for call in calls] == [b"old", 3]
         assert secure.must("GET", f"/expired-{kind}/saved", "GETFILESTATUS")["FileStatus"]["length"] == 3
 
     def test_a_token_that_is_given(self, zc, secure, work):
-        secure.put("/data/small", b"by token")  # the read must end within TOKEN_LIFE
+        secure.put("/data/small", b"by token")
         path = os.path.join(work, "token")
-        with open(path, "w", encoding="ascii") as f:
-            f.write(secure.new_token("bob") + "\n")
-        m = zc.mount(secure.url + "/data", "--hdfs-token", path, env=secure.krb_env())
-        assert m.read("small") == b"by token"
+        with kept_valid(path, lambda new: Path(new).write_text(secure.new_token("bob") + "\n", "ascii")):
+            m = zc.mount(secure.url + "/data", "--hdfs-token", path, env=secure.krb_env())
+            assert m.read("small") == b"by token"
         before = cancelled(secure)
         m.umount()
         assert cancelled(secure) == before, "it was not ours to cancel"
         # As Hadoop itself writes one for a job.
         cache, path = os.path.join(work, "cc"), os.path.join(work, "hadoop-token")
         secure.kinit("bob", cache)
-        secure.tool("org.apache.hadoop.hdfs.tools.DelegationTokenFetcher", path, env=secure.krb_env(cache))
-        m = zc.mount(secure.url + "/data", env={**secure.krb_env(), "HADOOP_TOKEN_FILE_LOCATION": path})
-        assert m.read("small") == b"by token"
+        fetcher = "org.apache.hadoop.hdfs.tools.DelegationTokenFetcher"
+        with kept_valid(path, lambda new: secure.tool(fetcher, new, env=secure.krb_env(cache))):
+            m = zc.mount(secure.url + "/data", env={**secure.krb_env(), "HADOOP_TOKEN_FILE_LOCATION": path})
+            assert m.read("small") == b"by token"
 
     def test_failures_name_their_cause(self, zc, secure, work):
         c = secure
