@@ -207,6 +207,7 @@ def test_nothing_is_left_of_uploads_that_end_early(zc, hdfs_cluster):
         for name in ("cut", "gone"):
             with open(m.join(f"{name}{i}"), "wb") as f:
                 f.write(b"x" * 100_000)
+                os.fsync(f.fileno())  # starts the upload without the grace period
         time.sleep(i / 800)
         os.truncate(m.join(f"cut{i}"), 5)
         os.unlink(m.join(f"gone{i}"))

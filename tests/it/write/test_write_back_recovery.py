@@ -232,6 +232,8 @@ def test_kill_campaign(zc, source, work):
             time.sleep(rng.uniform(0, 0.05))
         else:
             thread.join()
+            if number % 2:  # so that the step can be one of an upload, which starts after a grace period
+                wait_for(lambda: not alive(machine.mount.pid) or not machine.staged())
         machine.crash()
         thread.join()
 
