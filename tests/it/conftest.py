@@ -218,7 +218,7 @@ def hdfs_pair(base):
         yield c
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")  # five JVMs, which use the CPU even when idle
 def hdfs_router(base):
     """A Router in front of two nameservices."""
     with Federation(os.path.join(base, "hdfs-router")) as c:
