@@ -90,15 +90,13 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
     pthread_mutex_unlock(&d->lock);
 }
 
-/* Queues the kernel's entries by name if they fit into *budget. Returns true if they were left to
- * the sweep. A refresh spares staged files, and needs no check of opens because it waits for the
+/* Queues the kernel's entries by name, or with `sweep` tries to leave them to the sweep, and then
+ * returns true. A refresh spares staged files, and needs no check of opens because it waits for the
  * sweep. */
-static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refresh,
-                                 uint32_t *budget)
+static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refresh, bool sweep)
 {
     pthread_mutex_lock(&d->lock);
-    bool swept = d->n > *budget && vfs_sweep_schedule(v, d, !refresh);
-    *budget -= ZC_MIN(d->n, *budget);
+    bool swept = sweep && d->n && vfs_sweep_schedule(v, d, !refresh);
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
         if (refresh && vfs_entry_is_staged(e))
@@ -113,14 +111,27 @@ static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refre
     return swept;
 }
 
+static bool names_exceed_queue(struct zc_vfs *v, struct vfs_dir *top, bool tree)
+{
+    uint64_t names = 0;
+    for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL) {
+        pthread_mutex_lock(&d->lock);
+        names += d->n;
+        pthread_mutex_unlock(&d->lock);
+        if (names > QUEUED_NAMES_MAX)
+            return true;
+    }
+    return false;
+}
+
 /* Invalidates the directory `top`, which may be NULL, and with `tree` all directories below it. */
 static void invalidate_directories(struct zc_vfs *v, struct vfs_dir *top, bool tree, bool refresh)
 {
     /* A handover invalidates whole sources, and relies on the sweep's check of opens. */
-    uint32_t budget = top && tree && !refresh && !*top->path ? 0 : QUEUED_NAMES_MAX;
+    bool sweep = (top && tree && !refresh && !*top->path) || names_exceed_queue(v, top, tree);
     bool swept = false;
     for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL)
-        swept |= invalidate_directory(v, d, refresh, &budget);
+        swept |= invalidate_directory(v, d, refresh, sweep);
     if (swept)
         zc_vfs_invalidate_dentry(v, 0, NULL, false);
 }

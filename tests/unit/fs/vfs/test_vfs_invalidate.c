@@ -344,6 +344,21 @@ static void a_large_directory_is_swept(void **state)
     assert_string_equal(expired.name, t.shop.entries[NT_MANY - 1].name);
 }
 
+static void small_directories_of_a_large_tree_are_swept_too(void **state)
+{
+    struct zc_node a, large;
+    struct vt_answer opened = {0};
+    t.shop.deep = true;
+    assert_int_equal(nt_look(&t, "dir/a", &a), 0);
+    assert_int_equal(nt_look(&t, "dir/dir", &large), 0);
+    put_many();
+    zc_vfs_opendir(t.w.v, large.id, vt_on_opendir, &opened);
+    assert_int_equal(vt_answer_get(&opened), 0);
+    zc_vfs_closedir(opened.dh);
+    changed("dir", ZC_CHANGED_TREE);
+    assert_int_equal(opens(&a), -ESTALE);
+}
+
 static void a_full_owner_table_exposes_no_file(void **state)
 {
     struct zc_vfs *v = t.w.v;
@@ -402,6 +417,7 @@ int main(void)
         T(a_notice_after_a_handover_admits_no_waiting_open),
         T(repeated_sweeps_advance_and_admit_retries),
         T(a_large_directory_is_swept),
+        T(small_directories_of_a_large_tree_are_swept_too),
         T(a_full_owner_table_exposes_no_file),
         T(a_listing_is_made_again),
         T(an_answer_on_its_way_is_old),
