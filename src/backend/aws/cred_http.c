@@ -7,6 +7,7 @@
 #include "backend/aws/provider.h"
 #include "backend/aws/text.h"
 
+#include "base/backoff.h"
 #include "base/errtext.h"
 #include "base/release.h"
 #include "base/text.h"
@@ -135,9 +136,8 @@ int s3_cred_request_errno(const struct s3_cred_request *a)
 
 int s3_cred_request(struct s3_ctx *x, struct s3_cred_request *a)
 {
-    int64_t pause = ASK_PAUSE_NS;
     unsigned unanswered = 0;
-    for (unsigned i = 1;; i++, pause = ZC_MIN(2 * pause, ASK_PAUSE_MAX_NS)) {
+    for (unsigned i = 1;; i++) {
         int r = ask_once(x, a);
         bool again = r < 0 ? r != -ECANCELED && r != -ESHUTDOWN && r != -EPROTO && r != -EBADMSG
                            : s3_cred_request_errno(a) == -EAGAIN;
@@ -147,6 +147,7 @@ int s3_cred_request(struct s3_ctx *x, struct s3_cred_request *a)
         bool in_time = zc_now_ns() < x->retry_until_ns && unanswered < a->attempts;
         if (!(again || foreign) || (i >= a->attempts && !in_time))
             return r;
+        int64_t pause = zc_backoff_ns(ASK_PAUSE_NS, ASK_PAUSE_MAX_NS, i - 1);
         if (!zc_caller_pause(&x->caller, pause / 2 + zc_jitter(pause)))
             return -ECANCELED;
     }

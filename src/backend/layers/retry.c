@@ -25,6 +25,7 @@
 #include "backend/layers/layer.h"
 #include "backend/layers/layers.h"
 
+#include "base/backoff.h"
 #include "base/log.h"
 #include "net/client/net.h"
 
@@ -233,9 +234,7 @@ static void retry_submit(struct zc_layer_req *base)
 static int64_t retry_backoff(struct retry_req *req)
 {
     struct retry *r = retry_of(&req->base);
-    unsigned doublings = ZC_MIN(req->rounds - 1, 30u);
-    bool capped = r->cfg.base_ns > r->cfg.cap_ns >> doublings;
-    int64_t delay = zc_jitter((capped ? r->cfg.cap_ns : r->cfg.base_ns << doublings) + 1);
+    int64_t delay = zc_jitter(zc_backoff_ns(r->cfg.base_ns, r->cfg.cap_ns, req->rounds - 1) + 1);
     return ZC_MAX(delay, ZC_MIN(req->base.in.pause_ns, delay + RETRY_ASKED_NS));
 }
 
@@ -437,15 +436,16 @@ static bool retry_probe_again(const struct retry *r, int e, unsigned attempts, i
 static int retry_probe(struct zc_layer *layer, struct zc_error *err)
 {
     struct retry *r = zc_container_of(layer, struct retry, layer);
-    int64_t began = zc_now_ns(), pause = RETRY_PROBE_PAUSE_NS;
+    int64_t began = zc_now_ns();
     unsigned attempts = 0;
     int e;
-    for (;; pause = ZC_MIN(2 * pause, RETRY_PROBE_PAUSE_MAX_NS)) {
+    for (unsigned i = 0;; i++) {
         e = zc_backend_probe(layer->inner, err);
         retry_note(r, e, err);
         attempts += e != -EAGAIN || r->cfg.attempts;
         if (!retry_probe_again(r, e, attempts, zc_now_ns() - began))
             break;
+        int64_t pause = zc_backoff_ns(RETRY_PROBE_PAUSE_NS, RETRY_PROBE_PAUSE_MAX_NS, i);
         int64_t ns = pause + zc_jitter(pause);
         nanosleep(&(struct timespec){ns / ZC_NS_PER_S, ns % ZC_NS_PER_S}, NULL);
         zc_stat_count(&layer->be.stats->retries, 1);

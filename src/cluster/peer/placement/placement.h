@@ -16,6 +16,7 @@
 #include "cluster/peer/peer.h"
 #include "cluster/peer/placement/placement_wire.h"
 #include "cluster/peer/wire.h"
+#include "base/backoff.h"
 
 #include <pthread.h>
 
@@ -26,13 +27,13 @@
 
 /* An exponential backoff; initialize it to zero. */
 struct peer_backoff {
-    int64_t delay_ns, until_ns;
+    unsigned failures;
+    int64_t until_ns;
 };
 
 static inline void peer_backoff_extend(struct peer_backoff *b, int64_t most_ns)
 {
-    b->delay_ns = ZC_MIN(ZC_MAX(2 * b->delay_ns, 100 * ZC_NS_PER_MS), most_ns);
-    b->until_ns = zc_now_ns() + b->delay_ns;
+    b->until_ns = zc_now_ns() + zc_backoff_ns(100 * ZC_NS_PER_MS, most_ns, b->failures++);
 }
 
 typedef __typeof__(zc_peer_call) peer_call_fn;
