@@ -24,7 +24,9 @@
  *     space.c           space reservation, and eviction of uploaded spans
  *     fault_in.c        faulting in non-resident spans
  *     disk_writeback.c  early writeback to the local disk
- *     staged.c          operations of the vfs on one file
+ *     staged.c          creation of a staged file, and queries of its state
+ *     modify.c          writes, truncation and attribute changes
+ *     save.c            close, fsync and rename
  *     recover.c         crash recovery
  *     inspect.c         inspection of a staging directory without its mount
  *     handover.c        handover to the next daemon
