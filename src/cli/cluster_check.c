@@ -94,9 +94,9 @@ static void check_view(json_t *out, const json_t *v, const json_t *m)
     json_int_t nodes = json_integer_value(json_object_get(sees, "nodes"));
     json_int_t own = json_integer_value(json_object_get(v, "nodes"));
     if (nodes != own)
-        add(out, m, "sees %d nodes, and this one %d", (int)nodes, (int)own);
+        add(out, m, "sees %d nodes, but this node sees %d", (int)nodes, (int)own);
     else if (strcmp(zc_json_text(sees, "ring"), zc_json_text(v, "ring")) != 0)
-        add(out, m, "sees another ring: a node is joining or leaving");
+        add(out, m, "has a different hash ring: a node is joining or leaving");
 }
 
 /* Reports the problems that this node has detected itself, and reports if it is alone, since an
@@ -115,9 +115,7 @@ static void check_absent(json_t *out, const json_t *m)
     if (strncmp(standing, "another", 7) == 0)
         add(out, m, "is %s, and shares nothing", standing);
     else if (zc_json_is(m, "state", "dead"))
-        add(out, m,
-            "does not answer any more and counts as dead: it was stopped, or the network does not "
-            "lead there");
+        add(out, m, "was declared dead: check that it is running and reachable");
 }
 
 /* Returns the size of the largest group of nodes that were declared dead within CHECK_SPLIT_S of
@@ -174,24 +172,23 @@ json_t *zc_cluster_check(const json_t *v)
         bool loopback = is_loopback(m), own = is_loopback(self);
         if (loopback != own)
             add(out, loopback ? m : self,
-                "is known by an address of its own machine: start it with --advertise");
+                "advertises a loopback address: start it with --advertise");
         const char *error = zc_json_text(m, "error");
         const char *reason = strstr(error, ": "); /* skip the node's name */
         const char *trouble = zc_json_text(m, "trouble");
         if (*error)
             add(out, m, "does not answer: %.300s", reason ? reason + 2 : error);
         else if (*trouble && !json_object_get(m, "status"))
-            add(out, m, "does not fit: %.300s", trouble);
+            add(out, m, "has a problem: %.300s", trouble);
         check_view(out, v, m);
     }
     int silent = check_silent(members);
     if (silent) {
         char line[200];
-        snprintf(
-            line, sizeof(line),
-            "%d nodes fell silent at the same time: the network is split, or they were stopped "
-            "together. If they run, they say the same of this side",
-            silent);
+        snprintf(line, sizeof(line),
+                 "%d nodes stopped responding at the same time: if they are still running, check "
+                 "the network for a partition",
+                 silent);
         json_array_append_new(out, zc_json_string(line));
     }
     return out;

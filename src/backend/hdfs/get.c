@@ -9,8 +9,8 @@
  * What replaces a file has another inode, so that its bytes do not come; what changes the same
  * inode (append, truncate) moves its length or time, which the look at the end sees. Holding the
  * last bytes back until then means that a read that fails late always has bytes left to fetch:
- * whoever retries it goes on from there. Where inode IDs are unusable (inodes.c), a file is read by
- * name, and every piece is small.
+ * the retry layer resumes at that offset. Where inode IDs are unusable (inodes.c), a file is read
+ * by name, and every piece is small.
  *
  * A NameNode or a proxy may have rules that forbid inode paths. So a file that its inode does not
  * lead to is looked for by name once. If that is the version, it is read by name, and so are others

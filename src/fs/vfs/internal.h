@@ -369,7 +369,7 @@ bool vfs_name_lock_acquire(struct zc_vfs *v, struct vfs_name_lock *h);
 bool vfs_name_lock_wait(struct zc_vfs *v, struct vfs_name_lock *h);
 /* Releases the name lock, if it was acquired, and calls the waiters on this thread. */
 void vfs_name_lock_release(struct zc_vfs *v, struct vfs_name_lock *h);
-/* What waits for a granted lock. */
+/* The kinds of operation that are waiting for the release of a name lock. */
 enum vfs_demand {
     VFS_DEMAND_NONE,
     VFS_DEMAND_NAME, /* a change of the locked name itself */

@@ -26,7 +26,8 @@ class Pair(NamedTuple):
 
 PAIRS = {
     "another key": Pair(second="--cluster-key {other}", says=("same --cluster-key", "same --cluster-key")),
-    "udp closed": Pair(closed="udp", says=("UDP and TCP|is alone|does not answer", "UDP and TCP|is alone")),
+    "udp closed": Pair(closed="udp", says=("UDP and TCP|is alone|does not answer|declared dead",
+                                           "UDP and TCP|is alone")),
     "data port closed": Pair(closed="tcp 7947", says=("does not answer", "cannot reach this node for data")),
     "bound to loopback": Pair(second="--bind 127.0.0.1", says=("is alone", "is alone")),
     "known by loopback": Pair(second="--advertise 127.0.0.1", says=("--advertise", "--advertise")),

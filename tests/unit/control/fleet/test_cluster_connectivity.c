@@ -243,10 +243,9 @@ static void what_does_not_fit(void **state)
     check(MEMBER("n2", "2", "10.0.0.2:7947", "in", SEES("2", "r", "s3://b")),
           "n2 (10.0.0.2:7947) shows another source: s3://b, not s3://a");
     check(MEMBER("n2", "2", "10.0.0.2:7947", "in", SEES("3", "q", "s3://a")),
-          "n2 (10.0.0.2:7947) sees 3 nodes, and this one 2");
+          "n2 (10.0.0.2:7947) sees 3 nodes, but this node sees 2");
     check(MEMBER("n2", "2", "127.0.0.1:7947", "in", SEES("2", "r", "s3://a")),
-          "n2 (127.0.0.1:7947) is known by an address of its own machine: start it with "
-          "--advertise");
+          "n2 (127.0.0.1:7947) advertises a loopback address: start it with --advertise");
     check(MEMBER("n2", "2", "10.0.0.2:7947", "in", ",\"error\":\"node n2: timed out\""),
           "n2 (10.0.0.2:7947) does not answer: timed out");
     check(MEMBER("n2", "2", "10.0.0.2:7947", "in",
@@ -272,7 +271,7 @@ static void a_node_that_is_alone(void **state)
          {"give both the same key", "n1 (a) is alone"}},
         {",\"trouble\":[]",
          "," MEMBER("n2", "2", "b", "not here any more", ",\"state\":\"dead\""),
-         {"n1 (a) is alone", "n2 (b) does not answer any more"}},
+         {"n1 (a) is alone", "n2 (b) was declared dead"}},
         {"",
          "," MEMBER("n2", "2", "b", "not here any more", ",\"state\":\"left\""),
          {"n1 (a) is alone"}},
