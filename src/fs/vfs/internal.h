@@ -159,6 +159,8 @@ struct vfs_dir {
     uint32_t live;
     uint32_t *index; /* hash table from names to entries; index_cap is a power of two */
     uint32_t index_cap;
+    uint32_t unmigrated; /* the entries below this number are only in old_index */
+    uint32_t *old_index; /* the previous hash table, of half the size; NULL once it is migrated */
     char *text; /* names and versions of the entries */
     uint32_t text_len, text_cap;
     struct vfs_order *order; /* readdir order of all entries; NULL until it is needed */

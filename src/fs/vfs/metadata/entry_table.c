@@ -9,7 +9,8 @@
  *
  * The hash index uses open addressing. An empty slot is 0. Otherwise the low bits hold the entry's
  * index + 1, and the remaining bits hold a part of the name's hash, which avoids most string
- * comparisons.
+ * comparisons. The index is rehashed incrementally, because the directory's lock blocks readers:
+ * after it has doubled, each insertion migrates a few entries, and lookups search both tables.
  */
 #include "fs/vfs/metadata/dentry_sweep.h"
 #include "fs/vfs/metadata/symlink_names.h"
@@ -27,6 +28,8 @@
 
 #define TEXT_FIRST 256u            /* initial size of the text buffer, in bytes */
 #define ENTRIES_FIRST 8u           /* initial number of entries */
+#define MIGRATE_FIRST 4096u        /* entries that are rehashed when the index doubles */
+#define MIGRATE_STEP 8u            /* entries that each later insertion rehashes */
 #define OWNERS_MAX VFS_LOCAL_MTIME /* the higher bits of vfs_entry.owner are flags */
 #define OWNER_FLAGS (VFS_EXPLICIT_INO | VFS_LOCAL_MTIME)
 
@@ -216,23 +219,30 @@ static uint64_t name_hash(const struct vfs_dir *d, const char *name, size_t len)
     return zc_hash64(d->path_hash, name, len);
 }
 
-uint32_t vfs_dir_find(struct vfs_dir *d, const char *name)
+static uint32_t index_find(const struct vfs_dir *d, const uint32_t *index, uint32_t cap,
+                           const char *name)
 {
-    size_t len = strlen(name);
-    if (!d->index_cap)
+    if (!index)
         return UINT32_MAX;
+    size_t len = strlen(name);
     uint64_t hash = name_hash(d, name, len);
-    uint32_t mask = d->index_cap - 1, tag = (uint32_t)(hash >> 32) & ~mask;
-    for (uint32_t s = (uint32_t)hash & mask; d->index[s]; s = (s + 1) & mask) {
-        if ((d->index[s] & ~mask) != tag)
+    uint32_t mask = cap - 1, tag = (uint32_t)(hash >> 32) & ~mask;
+    for (uint32_t s = (uint32_t)hash & mask; index[s]; s = (s + 1) & mask) {
+        if ((index[s] & ~mask) != tag)
             continue;
-        uint32_t i = (d->index[s] & mask) - 1;
+        uint32_t i = (index[s] & mask) - 1;
         const struct vfs_entry *e = &d->entries[i];
         if (!(e->flags & VFS_GONE) && e->name_len == len &&
             memcmp(vfs_entry_text(d, e), name, len) == 0)
             return i;
     }
     return UINT32_MAX;
+}
+
+uint32_t vfs_dir_find(struct vfs_dir *d, const char *name)
+{
+    uint32_t i = index_find(d, d->index, d->index_cap, name);
+    return i == UINT32_MAX ? index_find(d, d->old_index, d->index_cap / 2, name) : i;
 }
 
 uint32_t vfs_link_find(struct vfs_dir *d, const char *name)
@@ -274,7 +284,26 @@ static void index_put(struct vfs_dir *d, uint32_t i)
     d->index[s] = (i + 1) | ((uint32_t)(hash >> 32) & ~mask);
 }
 
-/* Grows the hash index if it has no space for one more entry. */
+static void index_free_old(struct vfs_dir *d)
+{
+    if (d->old_index)
+        table_release(zc_steal_ptr(&d->old_index), d->index_cap / 2 * sizeof(*d->index));
+}
+
+/* Rehashes up to n entries into the current index. */
+static void index_migrate(struct vfs_dir *d, uint32_t n)
+{
+    for (; n && d->unmigrated; n--) {
+        uint32_t i = --d->unmigrated;
+        if (!(d->entries[i].flags & VFS_GONE))
+            index_put(d, i);
+    }
+    if (!d->unmigrated)
+        index_free_old(d);
+}
+
+/* Grows the hash index if it has no space for one more entry. The previous migration has ended by
+ * then, because the number of entries has doubled since it began. */
 static int index_grow(struct vfs_dir *d)
 {
     uint32_t cap = ZC_MAX(d->index_cap, 2 * ENTRIES_FIRST);
@@ -288,13 +317,12 @@ static int index_grow(struct vfs_dir *d)
         return -ENOMEM;
     if (size < TABLE_LARGE)
         memset(index, 0, size);
-    table_release(d->index, d->index_cap * sizeof(*index));
+    d->old_index = d->index;
     d->index = index;
     d->index_cap = cap;
-    for (uint32_t i = 0; i < d->n; i++) {
-        if (!(d->entries[i].flags & VFS_GONE))
-            index_put(d, i);
-    }
+    d->unmigrated = d->n;
+    /* A table from a handover has no old index in which to find its entries meanwhile. */
+    index_migrate(d, d->old_index ? MIGRATE_FIRST : d->n);
     return 0;
 }
 
@@ -445,6 +473,7 @@ void vfs_table_free(struct vfs_dir *d)
     free(d->changes);
     vfs_order_unref(d->order);
     table_release(d->entries, d->cap * sizeof(*d->entries));
+    index_free_old(d);
     table_release(d->index, d->index_cap * sizeof(*d->index));
     table_release(d->text, d->text_cap);
 }
@@ -534,6 +563,7 @@ static int table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, cons
     if (r < 0)
         return r;
     index_put(d, d->n++);
+    index_migrate(d, MIGRATE_STEP);
     d->live++;
     d->disordered = true;
     atomic_fetch_add_explicit(&v->entries, 1, memory_order_relaxed);

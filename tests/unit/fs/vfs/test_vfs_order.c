@@ -353,6 +353,38 @@ static void a_removed_source_takes_its_names_along(void **state)
     nt_free(&t);
 }
 
+static uint32_t find_numbered(struct vfs_dir *d, uint32_t number)
+{
+    char name[16];
+    snprintf(name, sizeof(name), "f%u", number);
+    return vfs_dir_find(d, name);
+}
+
+static void names_are_found_during_a_rehash(void **state)
+{
+    const struct zc_attr attr = {.kind = ZC_KIND_FILE, .version = ""};
+    struct nt_names t;
+    char name[16];
+    uint32_t index, rehashes = 0;
+    nt_new(&t, nt_believed);
+    struct vfs_dir *d = t.w.v->root;
+    pthread_mutex_lock(&d->lock);
+    for (uint32_t n = 0; n < NT_MANY && rehashes < 2; n++) {
+        bool migrating = d->old_index;
+        snprintf(name, sizeof(name), "f%u", n);
+        assert_int_equal(vfs_dir_merge(t.w.v, d, name, &attr, &index), 0);
+        if (migrating == !!d->old_index)
+            continue;
+        if (!migrating) /* delete an entry that only the old index has */
+            vfs_dir_forget(t.w.v, d, rehashes++);
+        for (uint32_t i = 0; i <= n; i++)
+            assert_int_equal(find_numbered(d, i), i < rehashes ? UINT32_MAX : i);
+    }
+    pthread_mutex_unlock(&d->lock);
+    assert_int_equal(rehashes, 2);
+    nt_free(&t); /* with both indexes */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -366,6 +398,7 @@ int main(void)
         cmocka_unit_test(what_nobody_uses_is_given_back),
         cmocka_unit_test(names_of_removed_files_take_no_memory),
         cmocka_unit_test(a_removed_source_takes_its_names_along),
+        cmocka_unit_test(names_are_found_during_a_rehash),
     };
     return cmocka_run_group_tests_name("vfs_order", tests, NULL, NULL);
 }
