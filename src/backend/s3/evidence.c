@@ -113,5 +113,6 @@ bool s3_evidence_found(const struct s3_call *c)
 
 void s3_evidence_learn(const struct s3_call *listing)
 {
+    atomic_store(&listing->s3->bucket_seen, true);
     atomic_store(&listing->s3->sends_request_ids, listing->response.has_request_id);
 }

@@ -95,6 +95,7 @@ struct s3 {
     struct s3_capabilities capabilities;
     atomic_int guard;              /* enum s3_guard */
     atomic_bool sends_request_ids; /* the last listing had a request ID (evidence.c) */
+    atomic_bool bucket_seen;       /* a listing has succeeded, such as that of the probe */
     pthread_mutex_t lock;
     char refused[64]; /* S3 error code of the last error response, or ""; under the lock */
     bool foreign;     /* the last error response did not come from an S3 server; under the lock */
@@ -243,7 +244,7 @@ void s3_evidence_add_body(struct s3_response *a, const char *p, size_t n);
 /* Does the response come from the store? An object's headers suffice to decide that. Other responses
    must have ended, and an error's body must be parsed. */
 bool s3_evidence_found(const struct s3_call *c);
-/* Learns from a valid listing which evidence the store's responses have. */
+/* Learns from a valid listing that the bucket exists, and which evidence responses have. */
 void s3_evidence_learn(const struct s3_call *listing);
 
 /* ---- expiry.c ---- */

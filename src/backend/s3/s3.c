@@ -139,6 +139,7 @@ static int probe_place(struct s3 *s, struct zc_error *err)
 static int s3_op_probe(struct zc_backend *be, struct zc_error *err)
 {
     struct s3 *s = zc_container_of(be, struct s3, be);
+    atomic_store(&s->bucket_seen, false); /* to a probe, a missing bucket is a final error */
     int r = s->creds ? s3_creds_load_first(s->creds, err) : 0;
     if (r == 0)
         r = probe_place(s, err);

@@ -276,11 +276,22 @@ static int words_foreign(struct s3_call *c)
     return zc_error_set(&c->message, err, "%s: %s; otherwise check --endpoint-url", what, why.text);
 }
 
+/* A bucket that disappears is an outage. -ENOENT would be cached as the absence of its files. */
+static int words_bucket_lost(struct s3_call *c)
+{
+    return zc_error_set(&c->message, -EREMOTE,
+                        "bucket %s no longer exists at %s: check whether it was deleted, or a "
+                        "proxy routes requests to the wrong store",
+                        c->s3->bucket, c->address->service);
+}
+
 static int words_refusal(struct s3_call *c)
 {
     char what[400];
     const char *code = s3_call_error_code(c);
     const struct words_code *w = words_find(code);
+    if (w && w->kind == W_BUCKET && atomic_load(&c->s3->bucket_seen))
+        return words_bucket_lost(c);
     int err = w ? w->err : -EIO;
     words_what(c, what, sizeof(what));
     if (!w) {

@@ -113,6 +113,18 @@ def test_a_lasting_fault_fails_calls_and_loses_nothing(zc, front, new_bucket):
     assert contents(front, bucket)["model"] == b"weights"
 
 
+def test_a_lost_bucket_is_not_an_empty_directory(zc, front, new_bucket):
+    bucket = new_bucket(front.upstream, {"dir/sample": b"sample"})
+    m = zc.mount(f"s3://{bucket}", "--frozen", "--prefetch", "off", server=front, env={"AWS_MAX_ATTEMPTS": "1"})
+    assert os.listdir(m) == ["dir"]
+    front.filter = lambda request: Rejection(404, "NoSuchBucket")
+    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+        os.listdir(m.join("dir"))
+    assert "no longer exists" in m.status()["sources"][0]["health"]["error"]
+    front.filter = lambda request: None
+    assert os.listdir(m.join("dir")) == ["sample"]
+
+
 def test_a_proxy_that_starts_to_remove_request_ids(zc, front, new_bucket):
     def remove_ids(request):
         respond = request.respond

@@ -142,6 +142,36 @@ static void a_marker_without_an_etag_is_verified(void **state)
     assert_int_equal(f->asked, 2);
 }
 
+static bool script_no_bucket(struct s3t_fixture *f, int fd, const struct ht_request *req)
+{
+    if (strcmp(req->method, "HEAD") == 0)
+        return ht_reply(fd, 404, REQUEST_ID, NULL, 0);
+    return s3t_refuse(fd, 404, REQUEST_ID, "NoSuchBucket", NULL);
+}
+
+static void a_lost_bucket_is_an_outage(void **state)
+{
+    struct s3t_fixture *f = *state;
+    struct s3t_list_call listing;
+    zc_autoclose int fd = memfd_create("body", MFD_CLOEXEC);
+    assert_int_equal(write(fd, "data", 4), 4);
+    f->script = script_no_bucket;
+    assert_int_equal(zc_backend_probe(f->be, NULL), -ENOENT); /* a wrong name fails at once */
+    f->script = script_listing;
+    assert_int_equal(s3t_list(f, "", NULL, &listing), 0);
+    f->script = script_no_bucket;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(requests); i++) {
+        struct zc_req req = requests[i];
+        req.path = "a";
+        req.fd = fd;
+        int err = zc_backend_wait(f->be, &req, NULL);
+        /* A response to HEAD has no error code, so it looks like that for a missing key. */
+        bool has_code = req.op == ZC_OP_STAT || strncmp(f->last, "HEAD", 4) != 0;
+        if (has_code && (err != -EREMOTE || !strstr(req.err.text, "no longer exists")))
+            fail_msg("request %zu: %d, %s", i, err, req.err.text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -149,6 +179,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_store_without_request_ids, s3t_setup, s3t_teardown),
         cmocka_unit_test_setup_teardown(a_marker_without_an_etag_is_verified, s3t_setup,
                                         s3t_teardown),
+        cmocka_unit_test_setup_teardown(a_lost_bucket_is_an_outage, s3t_setup, s3t_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
