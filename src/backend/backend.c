@@ -163,6 +163,7 @@ void *zc_req_copy(const struct zc_req *req, size_t size, size_t at)
 
 void zc_req_refuse(struct zc_backend *be, struct zc_req *req)
 {
+    req->result.answered_locally = true;
     req->done(req, zc_error_set(&req->err, -ENOTSUP, "%s: not supported by this store", be->url));
 }
 

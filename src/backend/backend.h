@@ -246,7 +246,8 @@ struct zc_result {
     /* LOOK on S3: content type and user metadata, as lines "name: value" with lower-case names.
        NULL if unknown. */
     const char *about;
-    /* STAT: no request reached the store, so the result says nothing about the store's health. */
+    /* No response arrived, so the outcome does not show that the store is reachable. Unlike the
+       other members, this one is also valid after a failure. */
     bool answered_locally;
     /* STAT: the file's inode number together with the parts of its version that a rename does not
        change. NULL if the store has no inode numbers. */

@@ -252,6 +252,7 @@ struct hdfs_op {
     unsigned lane;
     int64_t deadline_ns;    /* the request's deadline, or else the end of its stall timeout */
     struct zc_http *http;   /* the in-flight HTTP request; h->lock covers it */
+    bool has_response;      /* one of its HTTP requests has got a response */
     bool cleans;            /* the operation has failed, and is deleting its temporary files */
     struct zc_buf login;    /* for a gateway: "Authorization: ..."; else empty */
     const char *headers[6]; /* the request's own headers, plus the login */

@@ -63,6 +63,7 @@ void *hdfs_op_new(struct hdfs *h, struct zc_req *req, size_t size)
     struct hdfs_op *op = text ? calloc(1, size) : NULL;
     if (!op) {
         int r = text ? -ENOMEM : -ENOENT;
+        req->result.answered_locally = true;
         req->done(req, zc_error_set(&req->err, r, "%s/%s: %s", h->be.url, req->path, strerror(-r)));
         return NULL;
     }
@@ -103,6 +104,7 @@ void hdfs_op_end(struct hdfs_op *op, int err)
     if (err < 0 && err != -ENOENT && err != -ECANCELED && err != -ESTALE)
         zc_stat_count(&h->stats.errors, 1);
     atomic_fetch_sub(&h->stats.in_flight, 1);
+    op->req->result.answered_locally = !op->has_response;
     op->req->done(op->req, err);
 }
 
@@ -170,6 +172,7 @@ int hdfs_op_start(struct hdfs_op *op, struct zc_http *http)
 void hdfs_op_ended(struct hdfs_op *op)
 {
     pthread_mutex_lock(&op->h->lock);
+    op->has_response |= op->http && op->http->status;
     op->http = NULL;
     pthread_mutex_unlock(&op->h->lock);
 }

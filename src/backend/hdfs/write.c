@@ -22,6 +22,7 @@ struct hdfs_write *hdfs_write_new(struct hdfs *h, struct zc_req *req)
     int r = req->op >= ZC_OP_WRITES ? hdfs_path_ok(h, to, &req->err) : 0;
     if (r == 0)
         return hdfs_op_new(h, req, sizeof(struct hdfs_write));
+    req->result.answered_locally = true;
     req->done(req, r);
     return NULL;
 }

@@ -387,7 +387,8 @@ static void retry_done(struct zc_layer_req *base, int err)
         zc_layer_wait(base, 0, retry_submit);
         return;
     }
-    if (req->theirs == 0 && !cancelled)
+    bool shows_health = zc_error_is_retryable(err) || !base->in.result.answered_locally;
+    if (req->theirs == 0 && !cancelled && shows_health)
         retry_note(r, err, &base->in.err);
     if (base->in.lost) { /* confirm.c looks what has become of it */
         zc_layer_end(base, err);

@@ -59,6 +59,15 @@ void s3_op_add(struct s3_op *op, struct s3_call *c)
     pthread_mutex_unlock(&s->lock);
 }
 
+static bool op_has_response(const struct s3_op *op)
+{
+    for (const struct s3_call *c = op->calls; c; c = c->next) {
+        if (c->http.status)
+            return true;
+    }
+    return false;
+}
+
 void s3_op_end(struct s3_op *op, int err, const struct zc_error *why)
 {
     struct s3 *s = op->s3;
@@ -74,6 +83,7 @@ void s3_op_end(struct s3_op *op, int err, const struct zc_error *why)
     /* Retryable errors are counted by the retry wrapper when it gives up. */
     if (err == -EACCES || err == -EIO || err == -EPROTO)
         zc_stat_count(&s->stats.errors, 1);
+    req->result.answered_locally = !op_has_response(op);
     req->done(req, err);
     for (struct s3_call *c = op->calls; c; c = c->next)
         s3_call_free(c);

@@ -172,6 +172,40 @@ static void a_lost_bucket_is_an_outage(void **state)
     }
 }
 
+static bool script_hang_up(struct s3t_fixture *f, int fd, const struct ht_request *req)
+{
+    return false;
+}
+
+static bool is_healthy_after(struct zc_backend *be, struct zc_req req)
+{
+    struct zc_retry_health health;
+    zc_backend_wait(be, &req, NULL);
+    zc_retry_get_health(be, &health);
+    return health.failures == 0;
+}
+
+static void only_a_response_ends_an_outage(void **state)
+{
+    static const struct zc_req unanswered[] = {
+        {.op = ZC_OP_LIST, .path = "a"},
+        {.op = ZC_OP_STAT, .path = ""},
+        {.op = ZC_OP_SET, .path = "a"},
+        {.op = ZC_OP_RENAME, .path = "a", .to = "b"},
+    };
+    struct s3t_fixture *f = *state;
+    const struct zc_retry_config once = {.attempts = 1};
+    assert_int_equal(zc_limit_new(f->be, f->net, 4, &f->be), 0);
+    assert_int_equal(zc_retry_new(f->be, f->net, &once, &f->be), 0);
+    f->script = script_hang_up;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(unanswered); i++) {
+        if (is_healthy_after(f->be, unanswered[i]))
+            fail_msg("request %zu has ended the outage", i);
+    }
+    f->script = script_listing;
+    assert_true(is_healthy_after(f->be, unanswered[0]));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +214,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_marker_without_an_etag_is_verified, s3t_setup,
                                         s3t_teardown),
         cmocka_unit_test_setup_teardown(a_lost_bucket_is_an_outage, s3t_setup, s3t_teardown),
+        cmocka_unit_test_setup_teardown(only_a_response_ends_an_outage, s3t_setup, s3t_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
