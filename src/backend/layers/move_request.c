@@ -2,6 +2,7 @@
 /* Sub-requests of the move layer, parallel loops over them, and the completion of the original
  * request. */
 #include "backend/layers/move.h"
+#include "base/lock.h"
 
 #include <errno.h>
 #include <string.h>
@@ -43,6 +44,7 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
  * exactly once. */
 static void each_go(struct move_each *e)
 {
+    zc_assert_locked(move_lock(e->m));
     pthread_mutex_t *lock = move_lock(e->m);
     if (e->filling) {
         pthread_mutex_unlock(lock);

@@ -57,6 +57,7 @@ static const char *history_next_name(const struct stage_history *h, uint64_t key
 
 char *history_upload_path(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     struct stage_history *h = &f->stage->history;
     enum zc_temporary_use use = f->source->temporary_use;
     if (use == ZC_TEMPORARY_STORED || !stage_is_nameless(f->path))
@@ -107,6 +108,7 @@ static void history_note_name(const struct zc_staged *f, const char *to)
 
 void history_note_rename(const struct zc_staged *f, const char *to)
 {
+    zc_assert_locked(&f->lock);
     if (!f->upload || !zc_staged_is_temporary(f->path) ||
         f->source->temporary_use == ZC_TEMPORARY_STORED)
         return;
@@ -123,6 +125,7 @@ void history_note_rename(const struct zc_staged *f, const char *to)
 
 void history_note_upload(const struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     struct stage_history *h = &f->stage->history;
     if (f->remote.attr.size <= f->source->be->traits.put_size_max)
         return;

@@ -485,6 +485,7 @@ void overwrite_discard(struct zc_staged *previous);
 /* Requests a commit of the sealed generation. Call it under the lock, then call commit_step. */
 static inline void commit_request(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     f->change.wanted = file_sealed_change(f);
     f->commit.due_ns = 0;
 }

@@ -249,6 +249,7 @@ void order_init(struct stage_order *o)
 
 void order_enqueue(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     int64_t latest_ns = atomic_load(&f->stage->order.latest_ns);
     f->order = ORDER_WAITING;
     /* A damaged recovery record can contain any time. */

@@ -59,6 +59,7 @@ void precondition_apply(const struct zc_staged *f, struct zc_req *req)
 
 void file_quarantine(struct zc_staged *f)
 {
+    zc_assert_locked(&f->lock);
     if (f->state == STAGED_LIVE)
         f->state = STAGED_QUARANTINED;
     f->pending.unname = true;
@@ -71,6 +72,7 @@ void file_quarantine(struct zc_staged *f)
 
 void precondition_rename_begin(struct zc_staged *f, char *take_path, const struct zc_staged_to *to)
 {
+    zc_assert_locked(&f->lock);
     f->rename.old_path = f->path;
     f->rename.old_kind = f->precondition.kind;
     f->rename.old_base = f->precondition.base;
@@ -84,6 +86,7 @@ void precondition_rename_begin(struct zc_staged *f, char *take_path, const struc
 
 bool precondition_rename_end(struct zc_staged *f, int err)
 {
+    zc_assert_locked(&f->lock);
     char *was = zc_steal_ptr(&f->rename.old_path);
     if (!was)
         return false;

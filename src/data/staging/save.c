@@ -282,6 +282,8 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_stage
  * leaves exactly one of the names. The caller holds the content lock and the lock. */
 static int staged_confirm_rename(struct zc_staged *f, char *take_path, const char *replaces)
 {
+    zc_assert_locked(&f->content.lock);
+    zc_assert_locked(&f->lock);
     enum order_state order = f->order;
     int64_t position = f->time.dirty_ns;
     precondition_rename_begin(f, take_path, &(struct zc_staged_to){.version = ""});

@@ -28,6 +28,7 @@ void seal_revoke(struct zc_staged *f)
 
 enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
 {
+    zc_assert_locked(&f->lock);
     if (f->state != STAGED_LIVE)
         return VERDICT_WAIT;
     enum verdict verdict = file_verdict(f, event);

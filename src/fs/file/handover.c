@@ -5,6 +5,7 @@
  * kernel are unregistered first, and their next open registers them again.
  */
 #include "fs/file/internal.h"
+#include "base/lock.h"
 
 #include <errno.h>
 
@@ -101,6 +102,7 @@ static void inode_values(struct zc_files *fs, struct zc_state *s, struct inode *
 /* Saves an inode and its handles. The bucket's lock must be held. */
 static void inode_save(struct zc_files *fs, struct zc_state *s, struct inode *n)
 {
+    zc_assert_locked(&bucket_of(fs, n->node)->lock);
     if (!zc_state_enter(s, "inode"))
         return;
     ZC_STATE(s, "number", n->node);

@@ -209,6 +209,7 @@ static unsigned *inode_counter(const struct handle *h, struct inode *n)
  * held. */
 static void inode_add_handle(struct inode *n, struct handle *h)
 {
+    zc_assert_locked(&bucket_of(h->fs, n->node)->lock);
     h->passthrough = n->backing && (!h->internal || h->writes);
     *inode_counter(h, n) += 1;
     n->writers += h->writes;

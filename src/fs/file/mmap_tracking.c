@@ -11,6 +11,7 @@
  * After the last close, the daemon keeps the file open until no writable mapping remains. It
  * detects this by trying to take a read lease (F_SETLEASE), which the kernel grants only then.
  */
+#include "base/lock.h"
 #include "base/log.h"
 #include "fs/file/internal.h"
 
@@ -94,6 +95,7 @@ static bool maps_reopen(int fd, int flags)
  * the only writer. */
 static bool maps_are_gone(const struct handle *h)
 {
+    zc_assert_locked(&bucket_of(h->fs, h->n->node)->lock);
     int fd = zc_staged_fd(h->staged);
     if (!maps_reopen(fd, O_RDONLY))
         return false;

@@ -3,6 +3,7 @@
  * adjacent slots; the choice keeps the sets evenly filled. The table doubles when an entry finds no
  * slot, up to its maximum size. */
 #include "cluster/peer/placement/holders.h"
+#include "base/lock.h"
 
 #include <errno.h>
 #include <string.h>
@@ -35,6 +36,7 @@ static struct peer_holder *holders_at(struct peer_holder *of, uint32_t cap, uint
 
 static struct peer_holder *holders_find(const struct peer_holders *h, uint64_t key)
 {
+    zc_assert_locked(&h->lock);
     for (unsigned choice = 0; h->of && choice < 2; choice++) {
         struct peer_holder *at = holders_at(h->of, h->cap, key, choice);
         for (unsigned i = 0; i < WAYS; i++) {

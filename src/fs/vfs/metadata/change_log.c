@@ -44,6 +44,7 @@ static struct vfs_changes *changes_grow(struct vfs_changes *c)
 
 static void change_add(struct vfs_dir *d, uint64_t hash, bool elsewhere)
 {
+    zc_assert_locked(&d->lock);
     if (!d->listing && !d->lookups_in_flight)
         return;
     if (!d->changes || d->changes->n == d->changes->cap) {
@@ -71,11 +72,13 @@ void vfs_changed_remotely(struct vfs_dir *d, const char *name)
 
 uint32_t vfs_changes_now(const struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     return d->changes ? d->changes->last : 0;
 }
 
 static bool change_since(const struct vfs_dir *d, const char *name, uint32_t asked, bool elsewhere)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_changes *c = d->changes;
     if (!c || c->last == asked)
         return false;
@@ -104,6 +107,7 @@ bool vfs_changed_remotely_since(const struct vfs_dir *d, const char *name, uint3
 
 void vfs_changes_release(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     if (!d->listing && !d->lookups_in_flight)
         free(zc_steal_ptr(&d->changes));
 }

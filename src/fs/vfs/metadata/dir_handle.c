@@ -101,6 +101,7 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
  * Under d->lock. */
 static bool dirh_is_cached(const struct zc_dirh *dh)
 {
+    zc_assert_locked(&dh->d->lock);
     return vfs_dir_fresh(dh->v, dh->d) && !dh->d->torn;
 }
 

@@ -241,6 +241,7 @@ static uint32_t index_find(const struct vfs_dir *d, const uint32_t *index, uint3
 
 uint32_t vfs_dir_find(struct vfs_dir *d, const char *name)
 {
+    zc_assert_locked(&d->lock);
     uint32_t i = index_find(d, d->index, d->index_cap, name);
     return i == UINT32_MAX ? index_find(d, d->old_index, d->index_cap / 2, name) : i;
 }
@@ -368,6 +369,7 @@ static bool text_is_needed(const struct vfs_dir *d, const struct vfs_entry *e)
 
 void vfs_dir_compact(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     uint8_t none[1 + VFS_VERSION_BYTES] = {0};
     bool digest;
     size_t first = 1 + vfs_version_pack("", none + 1, &digest), len = first;
@@ -671,6 +673,7 @@ int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, 
 
 int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const struct zc_attr *a)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_entry *e = &d->entries[index];
     uint8_t packed[VFS_VERSION_BYTES];
     bool digest = false, had = e->flags & VFS_DIGEST;
@@ -766,6 +769,7 @@ void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 
 void vfs_dir_retire(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     for (uint32_t i = 0; i < d->n; i++) {
         if (!(d->entries[i].flags & VFS_GONE))
             table_retire(v, d, &d->entries[i]);
@@ -783,12 +787,14 @@ void vfs_dir_mark_unlinked(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 
 void vfs_dir_clear_seen(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     for (uint32_t i = 0; i < d->n; i++)
         d->entries[i].flags &= (uint8_t) ~(VFS_SEEN | VFS_ORDERED);
 }
 
 bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     bool ordered = true;
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
@@ -871,6 +877,7 @@ void vfs_entry_ref_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, str
 
 void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_node *out)
 {
+    zc_assert_locked(&d->lock);
     const struct vfs_entry *e = &d->entries[index];
     bool is_dir = e->flags & VFS_DIR;
     uint32_t checked_s = e->flags & VFS_GONE ? 1 : e->checked_s;

@@ -160,6 +160,7 @@ static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
 static void dir_save(struct zc_vfs *v, struct zc_state *s, const struct all_sources *all,
                      struct vfs_dir *d)
 {
+    zc_assert_locked(&v->lock);
     char *path = d->path;
     if (!zc_state_enter(s, "directory"))
         return;
@@ -179,6 +180,7 @@ static void dir_save(struct zc_vfs *v, struct zc_state *s, const struct all_sour
  * that the store lacks, or its source promises that listings never change. Under v->lock. */
 static bool dir_is_needed(struct zc_vfs *v, struct vfs_dir *d)
 {
+    zc_assert_locked(&v->lock);
     pthread_mutex_lock(&v->moves.lock);
     bool renamed = d->renamed_in || !zc_list_empty(&d->renamed_out);
     pthread_mutex_unlock(&v->moves.lock);

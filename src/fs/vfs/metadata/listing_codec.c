@@ -155,6 +155,7 @@ int vfs_pages_take(void *user, uint32_t page, const void *p, size_t n)
 
 void vfs_pages_end(struct vfs_pages *r, bool good, uint32_t listed_s)
 {
+    zc_assert_locked(&r->d->lock);
     struct zc_vfs *v = r->v;
     struct vfs_dir *d = r->d;
     if (good) {

@@ -143,6 +143,7 @@ static struct vfs_order *order_merge(struct vfs_dir *d, const struct vfs_order *
 
 struct vfs_order *vfs_order_all(struct vfs_dir *d)
 {
+    zc_assert_locked(&d->lock);
     if (!d->order || d->disordered) {
         struct vfs_order *o = order_merge(d, d->order);
         if (!o)
@@ -160,6 +161,7 @@ struct vfs_order *vfs_order_all(struct vfs_dir *d)
 
 int vfs_order_append(struct vfs_dir *d, uint32_t place)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_order *o = d->partial_order;
     if (!o || d->entries[place].flags & VFS_ORDERED)
         return 0;
@@ -173,6 +175,7 @@ int vfs_order_append(struct vfs_dir *d, uint32_t place)
 
 void vfs_order_remove(struct vfs_dir *d, uint32_t place)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_order *o = d->partial_order;
     if (!o || !(d->entries[place].flags & VFS_ORDERED))
         return;
@@ -201,6 +204,7 @@ static int order_append_cached(struct vfs_dir *d, struct vfs_order *o)
 
 void vfs_order_end(struct vfs_dir *d, int err, bool whole, bool old, struct zc_list *ready)
 {
+    zc_assert_locked(&d->lock);
     struct vfs_order *o = zc_steal_ptr(&d->partial_order);
     if (!o)
         return;
@@ -222,6 +226,7 @@ void vfs_order_end(struct vfs_dir *d, int err, bool whole, bool old, struct zc_l
 
 bool vfs_order_is_ready(const struct vfs_dir *d, const struct vfs_order *o, uint64_t at)
 {
+    zc_assert_locked(&d->lock);
     if (!o->growing)
         return true;
     if (at >= o->n)

@@ -44,6 +44,7 @@ static void link_read_end(struct link_read *l, int err)
  * directory's lock. */
 static int link_read_select(struct link_read *l, uint32_t index)
 {
+    zc_assert_locked(&l->d->lock);
     const struct vfs_entry *e = index < l->d->n ? &l->d->entries[index] : NULL;
     char version[ZC_VERSION_MAX + 1];
     if (e && e->flags & VFS_GONE) {

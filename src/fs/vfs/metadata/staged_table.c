@@ -51,6 +51,7 @@ static void row_add(struct zc_vfs *v, struct zc_staged *f, struct vfs_dir *d, ui
 
 struct zc_staged *vfs_staged_at(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     if (atomic_load(&v->staged_count) == 0)
         return NULL;
     pthread_mutex_lock(&v->staged_lock);
@@ -61,6 +62,7 @@ struct zc_staged *vfs_staged_at(struct zc_vfs *v, const struct vfs_dir *d, uint3
 
 void vfs_staged_attach(struct zc_vfs *v, struct zc_staged *f, struct vfs_dir *d, uint32_t index)
 {
+    zc_assert_locked(&d->lock);
     d->entries[index].checked_s = VFS_STAGED_S;
     atomic_fetch_add(&v->epoch, 1);
     pthread_mutex_lock(&v->staged_lock);

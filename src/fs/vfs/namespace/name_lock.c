@@ -55,6 +55,7 @@ static bool locks_conflict(const struct vfs_name_lock *held, const struct vfs_na
 /* Returns true if h conflicts with a granted lock. Under name_locks_mutex. */
 static bool lock_must_wait(struct zc_vfs *v, const struct vfs_name_lock *h)
 {
+    zc_assert_locked(&v->name_locks_mutex);
     zc_list_each (const struct vfs_name_lock, o, &v->name_locks, link) {
         if (locks_conflict(o, h))
             return true;

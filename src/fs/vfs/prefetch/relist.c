@@ -81,6 +81,7 @@ static int expire_scope(struct relist *x, const struct zc_vfs_source *s, const c
 /* Under x->lock. */
 static int expire_once(struct relist *x, struct vfs_dir *d, bool tree)
 {
+    zc_assert_locked(&x->lock);
     zc_autofree char *path = vfs_mount_path(d, NULL);
     if (!path)
         return -ENOMEM;
