@@ -912,6 +912,33 @@ static void some_parts_cannot_be_joined(void **state)
 
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+static void only_a_response_ends_an_outage(void **state)
+{
+    static const struct zc_req unanswered[] = {
+        {.op = ZC_OP_STAT, .path = "x"},
+        {.op = ZC_OP_STAT, .path = "\xff"},
+        {.op = ZC_OP_MKDIR, .path = "a:b"},
+        {.op = ZC_OP_CHECKSUM, .path = "x", .version = "1:5:3"},
+    };
+    struct cluster *c = *state;
+    struct zc_retry_health health;
+    const struct zc_retry_config once = {.attempts = 1};
+    assert_int_equal(zc_retry_new(c->be, c->net, &once, &c->be), 0);
+    c->lose = "GETFILESTATUS";
+    c->losses = 100;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(unanswered); i++) {
+        ask(c, unanswered[i]);
+        zc_retry_get_health(c->be, &health);
+        assert_int_equal(health.failures, 1);
+    }
+    pthread_mutex_lock(&c->lock);
+    c->losses = 0;
+    pthread_mutex_unlock(&c->lock);
+    assert_int_equal(ask(c, unanswered[0]).err, -ENOENT);
+    zc_retry_get_health(c->be, &health);
+    assert_int_equal(health.failures, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -936,6 +963,7 @@ int main(void)
         T(others_append_too),
         T(a_file_comes_in_parts),
         T(some_parts_cannot_be_joined),
+        T(only_a_response_ends_an_outage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
