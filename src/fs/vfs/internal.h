@@ -161,7 +161,7 @@ struct vfs_dir {
     uint32_t index_cap;
     uint32_t unmigrated; /* the entries below this number are only in old_index */
     uint32_t *old_index; /* the previous hash table, of half the size; NULL once it is migrated */
-    char *text; /* names and versions of the entries */
+    char *text;          /* names and versions of the entries */
     uint32_t text_len, text_cap;
     struct vfs_order *order; /* readdir order of all entries; NULL until it is needed */
     bool disordered;         /* entries were added since `order` was built */

@@ -285,6 +285,18 @@ static void index_put(struct vfs_dir *d, uint32_t i)
     d->index[s] = (i + 1) | ((uint32_t)(hash >> 32) & ~mask);
 }
 
+/* Returns an empty hash table, or NULL. A large one is prefaulted, because the first insertions
+ * would otherwise take a read fault and a write fault on each of its pages. */
+static uint32_t *index_allocate(uint32_t cap)
+{
+    size_t size = cap * sizeof(uint32_t);
+    if (size < TABLE_LARGE)
+        return calloc(1, size);
+    void *index =
+        mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+    return index == MAP_FAILED ? NULL : index;
+}
+
 static void index_free_old(struct vfs_dir *d)
 {
     if (d->old_index)
@@ -312,12 +324,9 @@ static int index_grow(struct vfs_dir *d)
         cap *= 2;
     if (cap == d->index_cap)
         return 0;
-    size_t size = cap * sizeof(*d->index);
-    uint32_t *index = table_resize(NULL, 0, size);
+    uint32_t *index = index_allocate(cap);
     if (!index)
         return -ENOMEM;
-    if (size < TABLE_LARGE)
-        memset(index, 0, size);
     d->old_index = d->index;
     d->index = index;
     d->index_cap = cap;
