@@ -69,3 +69,12 @@ pid_t zc_file_mapper(struct zc_files *fs, uint64_t handle)
     handle_unref(h);
     return process;
 }
+
+bool zc_file_is_open(struct zc_files *fs, uint64_t handle)
+{
+    struct handle *h = handle_get(fs, handle);
+    if (!h)
+        return false;
+    handle_unref(h);
+    return true;
+}

@@ -207,6 +207,8 @@ enum zc_caller_state zc_file_caller_state(struct zc_files *fs, pid_t thread);
 bool zc_file_caller_reads(pid_t thread);
 /* The process whose mapping is presumably written back through the handle, or 0. */
 pid_t zc_file_mapper(struct zc_files *fs, uint64_t handle);
+/* Returns false once the handle has been released. */
+bool zc_file_is_open(struct zc_files *fs, uint64_t handle);
 
 /* ------------------------------------------------------------------ attributes */
 

@@ -2,8 +2,9 @@
 /*
  * The policy that decides which waiting callers get an early reply.
  *
- * FUSE_INTERRUPT is sent once, for the first signal of any kind, and never for the closes of an
- * exiting process. So the policy polls /proc, and uses that message only for invisible callers.
+ * FUSE_INTERRUPT is sent once, for the first signal of any kind. The closes of an exit get one only
+ * if a signal is still pending, as after a fatal kill(2) that dumps no core. So the policy polls
+ * /proc, and uses that message only for invisible callers.
  *
  * Waits come in chains: an exiting process closes its files one by one, and the processes of a job
  * queue for one directory lock in the kernel. A request that closely follows an early reply
@@ -11,7 +12,11 @@
  */
 #include "fs/fuse/waits.h"
 
+#include "base/log.h"
+
+#include <errno.h>
 #include <linux/fuse.h>
+#include <string.h>
 
 /* Even a dying caller waits this long, so that its parent normally finds the call completed. */
 #define CALLERS_GRACE_NS (5 * ZC_NS_PER_S)
@@ -19,6 +24,10 @@
 #define CALLERS_STALL_NS (8 * ZC_NS_PER_S)
 #define CALLERS_CHAIN_NS (2 * ZC_NS_PER_S) /* the longest gap within a chain */
 #define CALLERS_SLOTS 4093
+/* From this protocol version (Linux 5.2), the ID of an interrupt is that of its request with this
+ * bit set, and the kernel refuses to repeat an interrupt that it has never sent. */
+#define CALLERS_REPEAT_MINOR 31
+#define CALLERS_INTERRUPT_BIT 1U
 
 /* A chain of waits with the same thread, inode, handle or descriptor table. */
 struct chain {
@@ -29,6 +38,10 @@ struct chain {
 /* Direct-mapped tables, in which a collision can only prolong a wait. */
 struct fuse_callers {
     _Atomic uint64_t interrupts[CALLERS_SLOTS]; /* IDs of recently interrupted requests */
+    struct close_timeout {
+        _Atomic uint64_t owner, handle;
+        _Atomic int64_t at_ns;
+    } timeouts[CALLERS_SLOTS];
     struct inspection {
         pid_t thread;
         enum zc_caller_state state;
@@ -52,6 +65,25 @@ void fuse_callers_note_interrupt(struct fuse_callers *all, uint64_t unique)
 bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique)
 {
     return atomic_load(&all->interrupts[unique % CALLERS_SLOTS]) == unique;
+}
+
+void fuse_callers_repeat_interrupt(struct zc_fuse *f, uint64_t unique)
+{
+    const struct fuse_out_header out = {
+        .len = sizeof(out), .error = -EAGAIN, .unique = unique | CALLERS_INTERRUPT_BIT};
+    struct fuse_init_in init;
+    memcpy(&init, f->init + sizeof(struct fuse_in_header), sizeof(init));
+    if (init.minor >= CALLERS_REPEAT_MINOR &&
+        write(fuse_session_fd(f->se), &out, sizeof(out)) < 0 && errno != EINVAL && errno != ENOENT)
+        zc_warn("%s: cannot check a request for signals: %s", f->mountpoint, strerror(errno));
+}
+
+void fuse_callers_note_timeout(struct fuse_callers *all, uint64_t owner, uint64_t handle)
+{
+    struct close_timeout *t = &all->timeouts[owner % CALLERS_SLOTS];
+    atomic_store(&t->owner, owner);
+    atomic_store(&t->handle, handle);
+    atomic_store(&t->at_ns, zc_now_ns());
 }
 
 /* Returns the start of the chain that a wait since `since` continues, or else `since`. */
@@ -119,15 +151,28 @@ static bool dying_is_due(struct fuse_callers *all, const struct fuse_call *c, in
     return true;
 }
 
+/* Returns true if the close continues an exit whose previous close has timed out. The first close
+ * of an exit cannot be told from close(2). But close(2) releases its handle as it returns, and an
+ * exit only after its last close. RELEASE is asynchronous, so it gets some time to arrive. */
+static bool close_continues_exit(struct zc_fuse *f, const struct fuse_call *c, int64_t now)
+{
+    struct close_timeout *t = &f->callers->timeouts[c->owner % CALLERS_SLOTS];
+    int64_t gap = c->since_ns - atomic_load(&t->at_ns);
+    return gap >= 0 && gap < CALLERS_CHAIN_NS && now - c->since_ns >= CALLERS_CHAIN_NS &&
+           zc_file_is_open(f->files, atomic_load(&t->handle)) && atomic_load(&t->owner) == c->owner;
+}
+
 /* Any signal may have killed an invisible caller, which then closes its files. */
 static bool hidden_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now)
 {
     struct fuse_callers *all = f->callers;
     int64_t since = c->since_ns;
-    if (c->opcode == FUSE_FLUSH)
+    if (c->opcode == FUSE_FLUSH && close_continues_exit(f, c, now))
+        since -= CALLERS_STALL_NS; /* the timeout counts as the stall */
+    else if (c->opcode == FUSE_FLUSH)
         since = chain_start(all->owners, c->owner, chain_start(all->handles, c->handle, since));
-    bool signalled = c->interrupted || since < c->since_ns;
-    if (!signalled || !call_has_stalled(f, c, since, CALLERS_STALL_NS, now))
+    bool may_be_dead = c->interrupted || since < c->since_ns;
+    if (!may_be_dead || !call_has_stalled(f, c, since, CALLERS_STALL_NS, now))
         return false;
     chain_extend(all->handles, c->handle, since, now);
     chain_extend(all->owners, c->owner, since, now);

@@ -75,6 +75,7 @@ void ops_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t le
 struct commit {
     struct zc_list link; /* entry in zc_fuse.waiting or zc_fuse.inherited */
     fuse_req_t req;
+    uint64_t handle, owner; /* owner is 0 for an fsync */
     size_t len;
     char raw[FUSE_COMMIT_BYTES];
 };
@@ -86,6 +87,10 @@ static void write_committed(void *user, int err)
     pthread_mutex_lock(&f->waiting_lock);
     zc_list_del(&c->link);
     pthread_mutex_unlock(&f->waiting_lock);
+    /* An upload that times out returns its last network error, which ops_errno turns into EIO. */
+    bool timed_out = err < 0 && err != -EIO && ops_errno(err) == EIO;
+    if (c->owner && timed_out && !fuse_wait_is_orphan(f, c->req))
+        fuse_callers_note_timeout(f->callers, c->owner, c->handle);
     atomic_fetch_sub(&f->commits, 1);
     reply_err(c->req, err < 0 ? ops_errno(err) : 0);
     free(c);
@@ -102,6 +107,8 @@ static void write_commit(fuse_req_t req, uint64_t handle, enum zc_commit how,
         return;
     }
     c->req = req;
+    c->handle = handle;
+    c->owner = by->owner;
     if (raw && raw->size <= sizeof(c->raw)) {
         struct fuse_in_header *in = (void *)c->raw;
         c->len = raw->size;
@@ -164,6 +171,7 @@ void fuse_commits_replay(struct zc_fuse *f)
 {
     zc_list_drain (struct commit, c, &f->inherited, link) {
         const struct fuse_buf buf = {.mem = c->raw, .size = c->len};
+        fuse_callers_repeat_interrupt(f, ((const struct fuse_in_header *)buf.mem)->unique);
         f->replaying = true;
         fuse_loop_execute(f->loop, &buf);
         f->replaying = false;
