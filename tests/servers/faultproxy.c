@@ -26,7 +26,8 @@
  * ignore-range (the Range header is taken out of the request), lose (the server does it, and the client
  * gets a reset for an answer), late (a reset at once, and the server gets the request 2 s later), before
  * and after (the server gets the request, or the client the answer, 1 s later), conflict (409
- * ConditionalRequestConflict, 1 s later), denied (403 AccessDenied).
+ * ConditionalRequestConflict, 1 s later), denied (403 AccessDenied), held (the server gets the
+ * request at the next "clear", unless its client has given up).
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -75,13 +76,14 @@ enum kind {
     AFTER,
     CONFLICT,
     DENIED,
+    HELD,
     KINDS
 };
 
 static const char *const kind_words[KINDS] = {
     "none",  "cut",      "reset",  "drop",    "stall",    "silent", "flip",
     "short", "slowdown", "error",  "garbage", "expired",  "skew",   "ignore-range",
-    "lose",  "late",     "before", "after",   "conflict", "denied"};
+    "lose",  "late",     "before", "after",   "conflict", "denied", "held"};
 
 struct fault {
     enum kind kind;
@@ -552,6 +554,27 @@ static int allow_body(struct conn *c)
     return send_all(c->client, response, strlen(response));
 }
 
+static bool is_holding(void)
+{
+    bool holding = false;
+    pthread_mutex_lock(&lock);
+    for (int i = 0; i < FAULTS; i++)
+        holding |= faults[i].kind == HELD;
+    pthread_mutex_unlock(&lock);
+    return holding;
+}
+
+/* Waits until the faults are cleared. Returns false if the client hangs up first. */
+static bool hold(int client)
+{
+    struct pollfd p = {.fd = client, .events = POLLRDHUP};
+    while (poll(&p, 1, 50) == 0) {
+        if (!is_holding())
+            return true;
+    }
+    return false;
+}
+
 /* One request and its response. 0 to go on with the connection. */
 static int serve(struct conn *c)
 {
@@ -567,6 +590,8 @@ static int serve(struct conn *c)
         sleep_ns((int64_t)atomic_load(&delay_ms) * 1000000);
 
     enum kind kind = choose(line);
+    if (kind == HELD && !hold(c->client))
+        return -1;
     if (kind == IGNORE_RANGE)
         head_drop(&c->req, "Range");
     const char *v = head_get(&c->req, "Content-Length");
@@ -592,7 +617,7 @@ static int serve(struct conn *c)
     }
     if (kind == AFTER)
         sleep_ns(PAUSE_NS);
-    if (kind == BEFORE || kind == AFTER)
+    if (kind == BEFORE || kind == AFTER || kind == HELD)
         kind = NONE;
     int status = atoi(c->res.text + 9);
     const char *chunked = head_get(&c->res, "Transfer-Encoding");
