@@ -111,11 +111,13 @@ static void early_probe(struct edit *e, void (*done)(struct zc_req *, int))
     edit_submit(e, done);
 }
 
-/* Returns true if a probe with this result has found the unlinked version. */
+/* Returns true if a probe with this result has found the unlinked version. Comparing the strings
+ * is not enough, because S3 versions change their form once an ETag turns out to be unreliable. */
 static bool early_found_version(const struct edit *e, int err)
 {
     const struct zc_attr *found = &e->req.result.attr;
-    return err == 0 && found->kind == ZC_KIND_FILE && strcmp(found->version, e->file.version) == 0;
+    return err == 0 && found->kind == ZC_KIND_FILE &&
+           (e->req.result.same || strcmp(found->version, e->file.version) == 0);
 }
 
 /* Deletes only the unlinked version, because another machine may have saved the file since. On S3,
@@ -124,7 +126,6 @@ static void early_remove_probed(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
     req->op = ZC_OP_REMOVE;
-    req->version = e->file.version;
     if (early_found_version(e, err) && req->result.attr.mtime_ns == e->file.attr.mtime_ns)
         edit_submit(e, early_removed);
     else
@@ -139,6 +140,7 @@ static int early_remove(struct edit *e)
         zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, early_deferral_ended, e);
         return 0;
     }
+    e->req.version = e->file.version;
     early_probe(e, early_remove_probed);
     return 0;
 }
