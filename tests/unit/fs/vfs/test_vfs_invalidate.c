@@ -352,6 +352,7 @@ static void small_directories_of_a_large_tree_are_swept_too(void **state)
     assert_int_equal(nt_look(&t, "dir/a", &a), 0);
     assert_int_equal(nt_look(&t, "dir/dir", &large), 0);
     put_many();
+    nt_put(&t.shop, "dir", NULL);
     zc_vfs_opendir(t.w.v, large.id, vt_on_opendir, &opened);
     assert_int_equal(vt_answer_get(&opened), 0);
     zc_vfs_closedir(opened.dh);
