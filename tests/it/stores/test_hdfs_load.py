@@ -38,7 +38,8 @@ def test_operations_per_read(zc, cluster, path, option, per_range):
     operations, _ = cost_of_reading(m, cluster, SMALL)
     assert len(SMALL) <= operations <= 2 * len(SMALL) + 4
     operations, ranges = cost_of_reading(m, cluster, LARGE)
-    assert ranges <= 6
+    backend = m.status()["backend"]
+    assert ranges - backend["reissued"] - backend["retries"] <= 6  # a stalled request is repeated
     assert operations <= per_range * ranges + 4
 
 
