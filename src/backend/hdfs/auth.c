@@ -470,6 +470,14 @@ int hdfs_auth_new(struct hdfs *h, const struct zc_hdfs_config *cfg, struct hdfs_
     return 0;
 }
 
+/* An exit handler that skips the destructors of libraries, which would destroy locks that an
+ * abandoned login still uses. */
+static void auth_exit_early(int status, void *unused)
+{
+    fflush(NULL);
+    _exit(status);
+}
+
 void hdfs_auth_free(struct hdfs_auth *a)
 {
     if (!a)
@@ -484,8 +492,10 @@ void hdfs_auth_free(struct hdfs_auth *a)
     pthread_mutex_unlock(&a->lock);
     if (token && !a->token_file && !a->login_file)
         auth_give_back(a, token);
-    if (!idle)
+    if (!idle) {
+        on_exit(auth_exit_early, NULL);
         return;
+    }
     zc_worker_end(&a->worker);
     zc_worker_free(&a->worker);
     if (a->keytab && a->cache)
