@@ -12,7 +12,7 @@
 
 enum zc_log_level zc_log_level_now = ZC_LOG_WARN;
 static int log_fd = STDERR_FILENO;
-static bool log_to_syslog;
+static _Atomic bool log_to_syslog;
 static char log_path[4096]; /* "": none */
 
 static const char *const level_words[] = {"error", "warn", "info", "debug"};

@@ -118,6 +118,7 @@ def test_the_socket_of_the_next_mount(zc, run, folder):
     p.m.over = True
 
 
+@pytest.mark.threads
 def test_the_log(zc, run, folder):
     p = Place(zc, run, folder)
 
