@@ -255,6 +255,7 @@ static int rename_begin(struct edit *e)
     if (e->req.kind == ZC_KIND_DIR && !e->hold.tree) {
         /* Nothing has been changed yet, so the names can be locked again, this time with everything
          * below them. */
+        vfs_name_lock_release(e->v, &e->hold); /* other threads read a granted lock */
         e->hold.tree = true;
         edit_lock_names(e);
     } else if (e->req.kind == ZC_KIND_DIR) {
