@@ -197,7 +197,8 @@ int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fu
     if (r == 0)
         r = cfg->record ? fuse_load(f, err) : fuse_mount(f, err);
     if (r == 0) {
-        zc_files_set_device(f->files, makedev(f->major, f->minor));
+        f->bdi = makedev(f->major, f->minor);
+        zc_files_set_device(f->files, f->bdi);
         *out = f;
         /* after a failed takeover the process exits, and must not touch the mount */
     } else if (!cfg->record) {

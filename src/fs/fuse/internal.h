@@ -83,6 +83,7 @@ struct zc_fuse {
     /* protects the next four members once threads are running; see point.c */
     pthread_mutex_t point_lock;
     unsigned major, minor; /* the mount's device number */
+    dev_t bdi;             /* that number at startup; it stays when an overlay replaces the mount */
     uint64_t mount_id;     /* the unique mount ID, or 0 if the kernel has none */
     bool unmounting;       /* the daemon itself has started or finished the unmount */
     _Atomic bool can_pass; /* passthrough is usable; cleared by fuse_disable_passthrough */

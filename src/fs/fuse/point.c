@@ -16,6 +16,7 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 /* The kernel's read-ahead on files that are still being fetched. Behind the end of each read the
@@ -185,7 +186,8 @@ void fuse_read_ahead(struct zc_fuse *f, bool large)
     if (atomic_exchange(&f->read_ahead_kib, kib) == kib)
         return;
     char path[96];
-    snprintf(path, sizeof(path), "/sys/class/bdi/%u:%u/read_ahead_kb", f->major, f->minor);
+    snprintf(path, sizeof(path), "/sys/class/bdi/%u:%u/read_ahead_kb", major(f->bdi),
+             minor(f->bdi));
     FILE *out = fopen(path, "we");
     if (out) {
         fprintf(out, "%d\n", kib);
