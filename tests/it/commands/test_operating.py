@@ -225,6 +225,7 @@ for i in range(int(sys.argv[2])):
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("count", [2000, pytest.param(200_000, marks=pytest.mark.full)])
+@pytest.mark.memory
 def test_memory_follows_the_files_that_are_there(zc, work, count):
     """Creating and removing many files does not grow the daemon's memory, even in the root directory or in a directory
     with an open file, neither of which can be evicted."""

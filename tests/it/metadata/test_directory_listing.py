@@ -134,6 +134,7 @@ def test_the_first_names_come_with_the_first_page(zc):
         assert store.pages() < 20
 
 
+@pytest.mark.memory
 def test_names_take_little_memory(zc):
     count, directories = 60_000, 5
     with GeneratedStore(1 + directories, count) as store:

@@ -110,6 +110,7 @@ def test_no_kernel_view_is_promised_without_the_mount_api(zc, store, source, err
 
 
 @pytest.mark.parametrize("stack", [8 * MIB, 1024 * MIB])
+@pytest.mark.memory
 def test_a_mount_in_8_gib_of_address_space(zc, store, source, stack):
     """The second mount rebuilds the index of a killed daemon, for which it maps two index files."""
     limited = {"server": store, "keep": True, "prefix": ["prlimit", f"--as={8 << 30}", f"--stack={stack}"]}

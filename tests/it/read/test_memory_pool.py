@@ -45,4 +45,5 @@ def test_many_readers_wait_for_their_turn(zc, work):
     for t in threads:
         t.join()
     assert not wrong
-    assert m.status()["memory"]["peak_rss_bytes"] <= (64 + 64) * MIB
+    if not zc.sanitizer_library():
+        assert m.status()["memory"]["peak_rss_bytes"] <= (64 + 64) * MIB

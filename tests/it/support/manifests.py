@@ -158,6 +158,7 @@ class Container:
         self.root = os.path.join(node.work, f"{len(node.containers)}-{name}")
         self.log = self.root + ".log"
         self.env = {"PATH": "/opt:/usr/sbin:/usr/bin", "HOME": "/root", "AWS_EC2_METADATA_DISABLED": "true",
+                    "TSAN_OPTIONS": "report_thread_leaks=0",  # as in scripts/test
                     **{e["name"]: e["value"] for e in c.get("env", [])}, **(env or {})}
         self.command = command or c.get("command", ["zcache"]) + c.get("args", [])
         self.make_root()
