@@ -346,9 +346,12 @@ static void a_large_directory_is_swept(void **state)
 
 static void small_directories_of_a_large_tree_are_swept_too(void **state)
 {
-    struct zc_node a, large;
+    struct zc_node a, small, large;
     struct vt_answer opened = {0};
+    char names[100];
     t.shop.deep = true;
+    assert_int_equal(nt_look(&t, "dir", &small), 0);
+    assert_int_equal(vt_list(&t.w, small.id, names), 0);
     assert_int_equal(nt_look(&t, "dir/a", &a), 0);
     assert_int_equal(nt_look(&t, "dir/dir", &large), 0);
     put_many();
