@@ -84,6 +84,7 @@ struct zc_stage {
     struct zc_list moves;           /* struct stage_move: renames that wait to be resumed */
     int dirfd;                      /* the staging directory; -1 until it is needed */
     _Atomic unsigned requests;      /* number of in-flight requests */
+    _Atomic unsigned space_waiters; /* writers that wait for cache space */
     _Atomic bool draining;          /* zc_stage_drain has been called */
     _Atomic bool stopping;          /* the mount is stopping, so no upload may start */
     _Atomic bool frozen;            /* quiesced for a handover, so no upload may start */

@@ -27,6 +27,8 @@
 #define SPACE_AHEAD (16 * ZC_MIB)            /* most space that is reserved ahead of a writer */
 #define SPACE_TIMEOUT_NS (300 * ZC_NS_PER_S) /* used if the source has no timeout */
 #define SPACE_POLL_NS (100 * ZC_NS_PER_MS)   /* interval at which a waiting writer checks again */
+/* Each check visits all staged files, so with many waiting writers the interval is this much each. */
+#define SPACE_POLL_PER_WRITER_NS (8 * ZC_NS_PER_MS)
 
 static uint64_t space_blocks(uint64_t bytes)
 {
@@ -339,7 +341,8 @@ static bool space_is_expected(struct zc_stage *s, const struct zc_staged *f, boo
         pthread_mutex_unlock(&other->lock);
     }
     if (soon && may_block)
-        stage_wait(s, SPACE_POLL_NS);
+        stage_wait(
+            s, ZC_MAX(SPACE_POLL_NS, atomic_load(&s->space_waiters) * SPACE_POLL_PER_WRITER_NS));
     pthread_mutex_unlock(&s->lock);
     return soon;
 }
@@ -400,7 +403,9 @@ int space_take(struct zc_staged *f, uint64_t bytes)
         return r;
     if (!stage_is_thread(s)) /* only other threads work for a blocked application */
         zc_wait_charge(&wait, &zc_fetch_waits(s->cfg.fetch)->full_cache);
+    atomic_fetch_add(&s->space_waiters, 1);
     r = space_wait_and_take(f, bytes);
+    atomic_fetch_sub(&s->space_waiters, 1);
     zc_wait_charge(&wait, NULL);
     return r;
 }

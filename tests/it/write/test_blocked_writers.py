@@ -173,6 +173,7 @@ def test_calls_wait_for_an_upload(scene, call):
     scene.check_store(NEW)
 
 
+@pytest.mark.slow  # the thread sanitizer's cost per lock grows with the number of threads
 def test_more_writers_than_the_daemon_has_threads_for_waiting(scene):
     scene.start(None, CREATE, "os.write(fd, NEW)", "--write-back", count=270)
     scene.fill_cache()
