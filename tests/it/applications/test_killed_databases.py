@@ -77,3 +77,4 @@ def test_a_restart_finds_what_a_local_disk_has(zc, work, place, run, options, ro
         for root in stored, Path(m, top):
             assert {name: run("load", name, root / name) for name in APPLICATIONS} == wanted, root
         assert quarantined == SAVES
+    assert m.umount().returncode == 0  # while the store runs, because loading a database also writes
