@@ -339,7 +339,9 @@ static struct end ask(struct cluster *c, struct zc_req req)
     sem_init(&e.ended, 0, 0);
     req.done = on_done;
     req.user = &e;
+    pthread_mutex_lock(&c->lock);
     c->said[0] = '\0';
+    pthread_mutex_unlock(&c->lock);
     zc_backend_submit(c->be, &req);
     sem_wait(&e.ended);
     assert_true(e.err == 0 || e.text[0]);

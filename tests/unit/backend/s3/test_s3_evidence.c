@@ -172,9 +172,11 @@ static void a_lost_bucket_is_an_outage(void **state)
     }
 }
 
-static bool script_hang_up(struct s3t_fixture *f, int fd, const struct ht_request *req)
+static _Atomic bool store_has_recovered;
+
+static bool script_outage(struct s3t_fixture *f, int fd, const struct ht_request *req)
 {
-    return false;
+    return store_has_recovered && script_listing(f, fd, req);
 }
 
 static bool is_healthy_after(struct zc_backend *be, struct zc_req req)
@@ -197,12 +199,12 @@ static void only_a_response_ends_an_outage(void **state)
     const struct zc_retry_config once = {.attempts = 1};
     assert_int_equal(zc_limit_new(f->be, f->net, 4, &f->be), 0);
     assert_int_equal(zc_retry_new(f->be, f->net, &once, &f->be), 0);
-    f->script = script_hang_up;
+    f->script = script_outage;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(unanswered); i++) {
         if (is_healthy_after(f->be, unanswered[i]))
             fail_msg("request %zu has ended the outage", i);
     }
-    f->script = script_listing;
+    store_has_recovered = true;
     assert_true(is_healthy_after(f->be, unanswered[0]));
 }
 
