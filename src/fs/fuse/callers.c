@@ -67,7 +67,9 @@ bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique)
     return atomic_load(&all->interrupts[unique % CALLERS_SLOTS]) == unique;
 }
 
-void fuse_callers_repeat_interrupt(struct zc_fuse *f, uint64_t unique)
+/* Makes the kernel repeat the request's FUSE_INTERRUPT, if it has sent one. The first may have gone
+ * to the previous daemon, or have lost its slot to another interrupt. */
+static void repeat_interrupt(struct zc_fuse *f, uint64_t unique)
 {
     const struct fuse_out_header out = {
         .len = sizeof(out), .error = -EAGAIN, .unique = unique | CALLERS_INTERRUPT_BIT};
@@ -167,6 +169,8 @@ static bool hidden_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t 
 {
     struct fuse_callers *all = f->callers;
     int64_t since = c->since_ns;
+    if (!c->interrupted && now - since >= FUSE_CHECK_NS)
+        repeat_interrupt(f, c->unique);
     if (c->opcode == FUSE_FLUSH && close_continues_exit(f, c, now))
         since -= CALLERS_STALL_NS; /* the timeout counts as the stall */
     else if (c->opcode == FUSE_FLUSH)

@@ -171,7 +171,6 @@ void fuse_commits_replay(struct zc_fuse *f)
 {
     zc_list_drain (struct commit, c, &f->inherited, link) {
         const struct fuse_buf buf = {.mem = c->raw, .size = c->len};
-        fuse_callers_repeat_interrupt(f, ((const struct fuse_in_header *)buf.mem)->unique);
         f->replaying = true;
         fuse_loop_execute(f->loop, &buf);
         f->replaying = false;

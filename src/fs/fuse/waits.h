@@ -63,8 +63,6 @@ struct fuse_callers *fuse_callers_new(void); /* free it with free() */
 /* Records a FUSE_INTERRUPT, which may overtake its request, until later ones displace it. */
 void fuse_callers_note_interrupt(struct fuse_callers *all, uint64_t unique);
 bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique);
-/* Makes the kernel repeat the request's FUSE_INTERRUPT, if the previous daemon has received one. */
-void fuse_callers_repeat_interrupt(struct zc_fuse *f, uint64_t unique);
 /* Records that a close by this descriptor table has failed in an outage. */
 void fuse_callers_note_timeout(struct fuse_callers *all, uint64_t owner, uint64_t handle);
 /* Returns true if the request is to get an early reply, and sets *dying if its caller will not see

@@ -103,6 +103,25 @@ def test_invisible_callers_are_killed(outage, zc):
 
 
 @pytest.mark.needs("root")
+def test_interrupts_of_invisible_callers_collide(outage, zc):
+    """The calls of statvfs scatter the IDs of the lookups, so that several share a slot in the table of interrupts."""
+    zc.pid_namespace = True
+    outage.start({"cold/f": OLD})
+    job = outage.job("", "import _thread, random; random.seed(1)", """
+for name in range(400):
+    _thread.start_new_thread(os.stat, (f'cold/{name}',))
+    for _ in range(random.randrange(40)):
+        os.statvfs('.')
+os.write(1, b'.')
+os.read(0, 1)""")
+    outage.stall()
+    outage.call(job)
+    assert job.stdout.read(1) == b"."
+    job.kill()
+    assert outage.survivors({"job": job}) == []
+
+
+@pytest.mark.needs("root")
 def test_an_invisible_exit_waits_for_one_timeout(outage, zc):
     """The kernel interrupts no close of these exits. A living caller keeps the whole timeout for each close."""
     zc.pid_namespace = True
