@@ -68,17 +68,19 @@ struct limit {
 static pthread_mutex_t limit_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct limit limits[LIMIT_KINDS];
 
-/* The entry of a format. Of too many, the one that began first gives way. */
+/* The entry of a format. A new format evicts the oldest entry that has no suppressed lines to
+ * report. NULL if there is none. */
 static struct limit *limit_of(const char *fmt, enum zc_log_level level, int64_t now)
 {
-    struct limit *old = &limits[0];
+    struct limit *old = NULL;
     for (size_t i = 0; i < LIMIT_KINDS; i++) {
         if (limits[i].fmt == fmt)
             return &limits[i];
-        if (old->fmt && (!limits[i].fmt || limits[i].since_ns < old->since_ns))
+        if (!limits[i].more && (!old || limits[i].since_ns < old->since_ns))
             old = &limits[i];
     }
-    *old = (struct limit){.fmt = fmt, .level = level, .since_ns = now};
+    if (old)
+        *old = (struct limit){.fmt = fmt, .level = level, .since_ns = now};
     return old;
 }
 
@@ -89,6 +91,10 @@ static bool limit_takes(enum zc_log_level level, int64_t now, const char *fmt, v
         return true;
     pthread_mutex_lock(&limit_lock);
     struct limit *l = limit_of(fmt, level, now);
+    if (!l) {
+        pthread_mutex_unlock(&limit_lock);
+        return true;
+    }
     if (now - l->since_ns > LIMIT_NS && !l->more) {
         l->since_ns = now;
         l->lines = 0;

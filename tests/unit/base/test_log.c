@@ -119,6 +119,21 @@ static unsigned count(const char *text, const char *word)
 }
 
 /* An outage makes every reader fail in the same way. */
+static void test_many_floods_lose_no_count(void **state)
+{
+    static char formats[100][32];
+    for (int kind = 0; kind < 100; kind++) {
+        snprintf(formats[kind], sizeof(formats[kind]), "kind %d, line %%d", kind);
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral"
+        for (int line = 1; line <= 11; line++)
+            zc_warn(formats[kind], line);
+#pragma GCC diagnostic pop
+    }
+    zc_log_flush_suppressed(true);
+    assert_int_equal(count(fresh(), "line 11\n"), 100);
+}
+
 static void test_a_flood_is_one_line(void **state)
 {
     for (int i = 0; i < 5000; i++)
@@ -188,6 +203,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_lines_of_threads_stay_whole),
         cmocka_unit_test(test_open_failures),
         cmocka_unit_test(test_a_flood_is_one_line),
+        cmocka_unit_test(test_many_floods_lose_no_count),
         cmocka_unit_test(test_the_journal_gets_priorities),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
