@@ -5,6 +5,7 @@ These kernels have no FUSE passthrough, and 5.10 shows no inode numbers in /proc
 inside the guest. It keeps each object as a file, so a test reads the store's contents without going through zcache.
 """
 
+import errno
 import json
 import os
 import shlex
@@ -27,7 +28,9 @@ STATUS = """(for _ in {1..20}; do json=$(zcache status --json mount 2>&1) && ech
 
 @pytest.fixture(scope="module", params=KERNELS)
 def guest(request, base):
-    programs = [os.environ.get("ZCACHE") or os.path.join(ROOT, "build", "zcache"), os.path.join(s3.BIN, "versitygw")]
+    zcache = os.environ.get("ZCACHE") or os.path.join(ROOT, "build", "zcache")
+    programs = [zcache, os.path.join(os.path.dirname(zcache), "tests/helpers/map_shared"),
+                os.path.join(s3.BIN, "versitygw")]
     with Guest(tempfile.mkdtemp(prefix="guest-", dir=base), request.param, programs) as booted:
         assert booted.run("uname -r").startswith(request.param + ".")
         start_store(booted)
@@ -146,18 +149,23 @@ def test_random_reads_download_less_than_twice_their_size(guest):
 
 
 def test_direct_io_keeps_large_files_out_of_the_page_cache(guest):
-    """Without the option, these kernels serve the second read of a file from the page cache."""
+    """Without the option, these kernels serve the second read of a file from the page cache. With it, they refuse
+    a shared mapping of a file above one chunk."""
     script = f"""
         cd "$(mktemp -d)"
         mkdir source mount
         head -c 300000 /dev/urandom >source/file
+        echo small >source/small
         zcache mount $option --chunk-size 256KiB --cache-dir "$PWD/cache" --log-directory "$PWD" \
             "file://$PWD/source" mount &>output
         for _ in 1 2; do [ "$(md5sum <mount/file)" = "$(md5sum <source/file)" ] || exit 1; done
         {STATUS}
+        map_shared <mount/file
+        map_shared <mount/small
         zcache umount mount"""
-    served = [json.loads(guest.run(f"option={option}{script}"))["fuse"]["read_bytes"] for option in ("", "--direct-io")]
-    assert served == [300_000, 600_000]
+    for option, expected in {"": (300_000, 0, 0), "--direct-io": (600_000, errno.ENODEV, 0)}.items():
+        status, large, small = guest.run(f"option={option}{script}").rsplit(maxsplit=2)
+        assert (json.loads(status)["fuse"]["read_bytes"], int(large), int(small)) == expected
 
 
 def test_redirected_output_replaces_the_file_when_the_command_ends(mount):

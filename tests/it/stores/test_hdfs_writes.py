@@ -11,6 +11,7 @@ from collections.abc import Callable
 import pytest
 from servers import hdfs, s3a
 from support.data import MIB, make_bytes
+from support.fragments import wait_for_running_uploads
 from support.zcache import wait_for
 
 Change = Callable[..., list[str]]
@@ -67,6 +68,37 @@ def test_only_the_last_block_is_short(zc, hdfs_cluster, work):
     m = zc.mount(hdfs_cluster.url + "/", "--writable", *block_size_options(work, "24m"), server=hdfs_cluster)
     assert write_and_list_blocks(m, hdfs_cluster, "/full-blocks", 73) == [24, 24, 24, 1]
     hdfs_cluster.delete("/full-blocks")
+
+
+def test_a_hard_link_of_a_large_file_is_refused(zc, hdfs_cluster):
+    hdfs_cluster.put("/linked/large", bytes(64 * MIB + 1))
+    hdfs_cluster.put("/linked/small", b"small")
+    m = zc.mount(hdfs_cluster.url + "/linked", "--writable", server=hdfs_cluster)
+    os.link(m.join("small"), m.join("small-link"))
+    with pytest.raises(OSError) as refused:
+        os.link(m.join("large"), m.join("large-link"))
+    assert refused.value.errno == errno.EPERM
+    assert names(hdfs_cluster, "/linked") == ["large", "small", "small-link"]
+    hdfs_cluster.delete("/linked")
+
+
+@pytest.mark.parametrize("quota", ["namespacequota", "storagespacequota"])
+def test_close_reports_an_exceeded_quota(zc, hdfs_cluster, quota):
+    hdfs_cluster.put(f"/{quota}/f", b"old")
+    hdfs_cluster.must("PUT", f"/{quota}", "SETQUOTA", **{quota: 1})
+    m = zc.mount(f"{hdfs_cluster.url}/{quota}", "--writable", server=hdfs_cluster)
+    fd = os.open(m.join("f"), os.O_WRONLY | os.O_TRUNC)
+    os.write(fd, b"new")
+    with pytest.raises(OSError) as refused:
+        os.close(fd)
+    assert refused.value.errno == errno.EDQUOT
+    assert hdfs_cluster.get(f"/{quota}/f") == b"old"
+
+    hdfs_cluster.must("PUT", f"/{quota}", "SETQUOTA", **{quota: -1})
+    wait_for_running_uploads(m)
+    assert m.umount().returncode == 0
+    assert hdfs_cluster.get(f"/{quota}/f") == b"new"
+    hdfs_cluster.delete(f"/{quota}")
 
 
 @pytest.mark.full
