@@ -3,10 +3,13 @@
 
 import base64
 import concurrent.futures
+import contextlib
 import errno
 import json
 import os
 import re
+import select
+import socket
 import subprocess
 import threading
 
@@ -124,6 +127,18 @@ def test_registration_and_malformed_calls(node):
     assert node.status(publish, b"\x0a\x05ab")[0] == "INVALID_ARGUMENT"
     assert node.status(publish, field(20, bytes(3 << 20)))[0] == "RESOURCE_EXHAUSTED"
     node.zc.fails("csi", "--kubelet-dir", node.dir, "--state-dir", node.state, node.point, words="another driver")
+
+
+def test_a_connection_beyond_the_limit_waits(node):
+    with contextlib.ExitStack() as stack:
+        *admitted, waiting = (stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(513))
+        for client in admitted:
+            client.connect(node.socket)
+            assert client.recv(1)  # the server's HTTP/2 settings
+        waiting.connect(node.socket)
+        assert select.select([waiting], [], [], 0.3)[0] == []
+        admitted[0].close()
+        assert waiting.recv(1)
 
 
 @pytest.mark.sanitized

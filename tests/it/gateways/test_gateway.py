@@ -103,6 +103,21 @@ def test_type_and_metadata(zc, bucket):
     assert s3.head_object(Bucket="data", Key="cold")["Metadata"] == {"label": "dog"}
 
 
+@pytest.mark.extended
+def test_evicted_metadata_is_requested_again(zc, bucket):
+    """Among 200 objects, about 20 pairs share one of the gateway's 1,024 slots."""
+    server, store, name = bucket({})
+    keys = [str(i) for i in range(200)]
+    for key in keys:
+        store.put_object(Bucket=name, Key=key, Body=b"", Metadata={"label": key})
+    g = Gateway(zc, f"s3://{name}", "--metadata-ttl", "1h", server=server)
+    s3 = g.client()
+    for _ in range(2):
+        before = g.mount.requests()["heads"]
+        assert [s3.head_object(Bucket="data", Key=key)["Metadata"]["label"] for key in keys] == keys
+    assert 0 < g.mount.requests()["heads"] - before < len(keys)
+
+
 def test_frozen_names_keep_their_version(zc, bucket):
     """A frozen mount keeps serving its version after the store, which alone has the metadata, has replaced it."""
     server, store, name = bucket({"f": b"old"})

@@ -12,6 +12,8 @@
 #include "cluster/peer/client/writers.h"
 #include "cluster/peer/listing/listing_cache.h"
 #include "cluster/peer/peer_priv.h"
+#include "data/fetch/block_sums.h"
+#include "data/fetch/internal.h"
 #include "fs/file/internal.h"
 #include "fs/fuse/recovery.h"
 #include "gateway/internal.h"
@@ -20,6 +22,7 @@
 #include <pwd.h>
 #include <semaphore.h>
 #include <stdio.h>
+#include <sys/mman.h>
 
 static const char *numbered(unsigned i)
 {
@@ -85,6 +88,24 @@ static void the_oldest_listing_pages_are_evicted(void **state)
     query.path = numbered(0);
     assert_null(peer_listing_cache_find(&cache, &query, 0, &offset));
     peer_listing_cache_trim(&cache, 0);
+}
+
+static void the_oldest_block_checksums_are_evicted(void **state)
+{
+    static struct zc_fetch f = {.sums_buckets = 1};
+    static struct fetch_object shared = {.fetch = &f};
+    const struct zc_object o = {.shared = &shared};
+    const uint64_t n = 20, kept = 4 * ZC_KIB / sizeof(struct zc_block_sums);
+    f.sums_fd = memfd_create("blocks.sum", MFD_CLOEXEC);
+    assert_int_equal(ftruncate(f.sums_fd, 4 * ZC_KIB), 0);
+    for (uint64_t i = 1; i <= n; i++)
+        zc_block_sums_store(&o, &(struct zc_block_sums){.chunk.lo = i, .blocks = {i}});
+    for (uint64_t i = 1; i <= n; i++) {
+        struct zc_block_sums sums = {.chunk.lo = i};
+        assert_int_equal(zc_block_sums_load(&o, &sums), i > n - kept);
+        assert_int_equal(sums.blocks[0], i > n - kept ? i : 0);
+    }
+    close(f.sums_fd);
 }
 
 static void a_marker_that_does_not_fit_is_refused(void **state)
@@ -284,6 +305,19 @@ static void an_omitted_writer_fails_the_readers_of_its_file(void **state)
     fuse_open_table_free(&next);
 }
 
+static void retried_opens_are_forgotten_but_not_confused(void **state)
+{
+    static struct zc_fuse f;
+    const uint32_t first = 7, colliding = first + 4096;
+    fuse_open_table_new(&f);
+    fuse_open_table_refuse(&f, first);
+    fuse_open_table_refuse(&f, colliding);
+    f.incarnation++;
+    assert_false(fuse_open_table_note_request(&f, first, 2));
+    assert_true(fuse_open_table_note_request(&f, colliding, 4));
+    fuse_open_table_free(&f);
+}
+
 static void omitted_directories_are_logged_once(void **state)
 {
     static struct zc_fuse f;
@@ -305,6 +339,8 @@ int main(void)
         cmocka_unit_test(colliding_change_times_only_grow),
         cmocka_unit_test(writers_are_forgotten_but_not_confused),
         cmocka_unit_test(the_oldest_listing_pages_are_evicted),
+        cmocka_unit_test(the_oldest_block_checksums_are_evicted),
+        cmocka_unit_test(retried_opens_are_forgotten_but_not_confused),
         cmocka_unit_test(a_marker_that_does_not_fit_is_refused),
         cmocka_unit_test(deferred_writes_wait_for_a_thread),
         cmocka_unit_test(object_headers_are_evicted_but_not_confused),

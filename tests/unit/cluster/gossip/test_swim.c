@@ -891,6 +891,27 @@ static void test_a_full_table_refuses_newcomers(void **state)
     bench_free(&b);
 }
 
+static void test_relayed_pings_are_limited(void **state)
+{
+    struct bench b;
+    zc_autobuf struct zc_buf p = {.max = 4096};
+    const struct zc_swim_addr target = addr_of(2);
+    bench_new(&b);
+    meet(&b, 2);
+    zc_wire_write(&p, &(struct zc_wire_msg){.type = ZC_WIRE_INDIRECT,
+                                            .node = text(name_of(2)),
+                                            .addr = {target.ip, 4},
+                                            .port = target.port});
+    for (int round = 0; round < 2; round++) {
+        unsigned before = b.pings[2];
+        for (int i = 0; i < 300; i++)
+            give(&b, 1, p.p, p.len);
+        assert_int_equal(b.pings[2] - before, 240);
+        pass(&b, S);
+    }
+    bench_free(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -913,6 +934,7 @@ int main(void)
         cmocka_unit_test(test_seeds_that_change),
         cmocka_unit_test(test_sleep),
         cmocka_unit_test(test_a_full_table_refuses_newcomers),
+        cmocka_unit_test(test_relayed_pings_are_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

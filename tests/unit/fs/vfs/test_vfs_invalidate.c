@@ -3,6 +3,8 @@
 #include "namestest.h"
 #include "unit.h"
 
+#include "fs/vfs/metadata/dentry_sweep.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -323,6 +325,28 @@ static void put_many(void)
     nt_put_many(&t.shop);
 }
 
+static void colliding_retries_are_admitted_and_swept(void **state)
+{
+    struct zc_node nodes[2 * SWEEP_REFUSAL_SLOTS];
+    const unsigned n = ZC_ARRAY_SIZE(nodes);
+    put_many();
+    nt_listed(&t);
+    for (unsigned i = 0; i < n; i++)
+        assert_int_equal(nt_look(&t, t.shop.entries[i].name, &nodes[i]), 0);
+    changed("", ZC_CHANGED_TREE);
+    nt_later(&t, 100);
+    for (unsigned i = 0; i < n; i++)
+        assert_int_equal(opens(&nodes[i]), -ESTALE);
+    t.w.v->start_ns += 100 * ZC_NS_PER_S; /* so that the retries are in time on a slow machine */
+    for (unsigned i = 0; i < n; i++)
+        assert_int_equal(nt_look(&t, t.shop.entries[i].name, &nodes[i]), 0);
+    changed("", ZC_CHANGED_TREE);
+    for (unsigned i = 0; i < n; i++)
+        assert_int_equal(opens(&nodes[i]), 0);
+    sweep(UINT32_MAX);
+    assert_int_equal(expired.n, n);
+}
+
 static void a_large_directory_is_swept(void **state)
 {
     const unsigned referenced = 25;
@@ -420,6 +444,7 @@ int main(void)
         T(who_waited_for_a_daemon_looks_again),
         T(a_notice_after_a_handover_admits_no_waiting_open),
         T(repeated_sweeps_advance_and_admit_retries),
+        T(colliding_retries_are_admitted_and_swept),
         T(a_large_directory_is_swept),
         T(small_directories_of_a_large_tree_are_swept_too),
         T(a_full_owner_table_exposes_no_file),
