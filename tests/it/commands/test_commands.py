@@ -198,6 +198,7 @@ def test_json_is_described(zc, tree):
     assert "the store has all files" in zc.ok("staged", "list", m).stdout
 
 
+@pytest.mark.extended
 def test_a_daemon_that_stands_still(zc, tree):
     """Each command about it ends by itself and names the process, and --force ends that. Other mounts are shown."""
     still, well = (zc.mount(f"file://{tree[0]}") for _ in range(2))

@@ -267,6 +267,7 @@ class Halting(OddStore):
         return super().page(names, {**query, "max-keys": min(10, int(query.get("max-keys") or 10))})
 
 
+@pytest.mark.extended
 def test_listings_cost_what_they_list(zc):
     """All pages, even those of concurrent clients, share one listing of the store."""
     keys = [f"large/{i:05}" for i in range(20_000)]
@@ -279,6 +280,7 @@ def test_listings_cost_what_they_list(zc):
         assert len(asked) <= 21, len(asked)
 
 
+@pytest.mark.extended
 def test_small_pages_with_pauses(zc):
     """The store's listing continues while the client pauses between pages."""
     keys = [f"large/{i:05}" for i in range(12_000)]
@@ -474,6 +476,7 @@ def test_headers_without_end(zc, folder):
 
 
 @pytest.mark.slow
+@pytest.mark.extended
 def test_headers_that_drip(zc, folder):
     """A client that sends its headers one byte at a time is disconnected."""
     g = Gateway(zc, f"file://{folder}")

@@ -132,6 +132,7 @@ def test_pages_of_a_listing(zc, folder):
     assert [s["pathSuffix"] for s in listed] == seen
 
 
+@pytest.mark.extended
 def test_a_listing_of_any_length(zc, work):
     """A listing is streamed, so the gateway holds only one chunk of it in memory."""
     names = [f"{i:06}" + "\x01" * 240 for i in range(50_000)]  # each \x01 takes 6 bytes in JSON

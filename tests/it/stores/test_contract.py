@@ -320,6 +320,7 @@ def test_overwrites_never_mix(zc, place):
 
 
 @pytest.mark.parametrize("source", params([k for k in KINDS if k != "file"]), indirect=True)
+@pytest.mark.extended
 def test_a_server_dies_and_comes_back(zc, place):
     """A read under way goes on when it is back. What is cached is read meanwhile, what is not fails in time;
     the other source of the mount, if there is one, notices nothing."""

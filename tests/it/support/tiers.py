@@ -7,24 +7,24 @@ import re
 # directory -> its files in the default tier, without "test_" and ".py"
 FILES = {
     "cache": "cache_scopes kept_cache prune",
-    "cluster": "cluster_meets cluster_visibility member_cluster partial_sources sharded_cache",
+    "cluster": "cluster_visibility member_cluster",
     "commands": "access_log commands doctor metrics output status",
-    "gateways": "gateway gateway_checksums gateway_responses gateway_writes serve webhdfs webhdfs_writes",
-    "metadata": "directory_listing emptied_directories empty_pages metadata modes_and_times requests versions",
+    "gateways": "gateway gateway_checksums gateway_writes serve webhdfs webhdfs_writes",
+    "metadata": "directory_listing emptied_directories empty_pages metadata versions",
     "mount": "environment_options errors mount names umount_all users",
     "read": "memory_pool read_ahead reread",
-    "stores": "contract odd_etags s3_writes webhdfs_source",
+    "stores": "contract webhdfs_source",
     "suite": "idle_clock",
     "upgrade": "handover_format",
-    "write": "closes guarantees saves staged write write_large",
+    "write": "closes guarantees saves write",
 }
 # file -> its tests in the default tier, where the whole file would take too long
 TESTS = {
-    "test_cluster.py": ["test_each_byte_is_read_from_the_store_once", "test_a_node_comes_back_to_what_it_owned",
-                        "test_several_sources"],
+    "test_cluster.py": ["test_each_byte_is_read_from_the_store_once"],
     "test_cluster_writes.py": ["test_all_ranks_write_shards"],
     "test_read.py": ["test_every_byte_from_any_store"],
     "test_unfinished_files.py": ["test_a_stopped_mount_quarantines_open_files"],
+    "test_write_large.py": ["test_a_file_that_is_larger_than_the_cache"],
 }
 
 
