@@ -221,7 +221,7 @@ def hdfs_pair(base):
 @pytest.fixture(scope="module")  # five JVMs, which use the CPU even when idle
 def hdfs_router(base):
     """A Router in front of two nameservices."""
-    with Federation(os.path.join(base, "hdfs-router")) as c:
+    with Federation(tempfile.mkdtemp(prefix="hdfs-router-", dir=base)) as c:
         yield c
 
 
