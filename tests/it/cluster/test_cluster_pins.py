@@ -32,7 +32,10 @@ def pinned_bytes(*mounts):
     return sum(m.status()["cache"]["pinned_bytes"] for m in mounts)
 
 
-@pytest.mark.parametrize("repair", ["command", pytest.param("grace period", marks=pytest.mark.full)])
+@pytest.mark.parametrize("repair", [
+    "command",
+    # Two minutes on the idle clock take up to ten times as long on a busy machine.
+    pytest.param("grace period", marks=[pytest.mark.full, pytest.mark.timeout(2100)])])
 def test_two_replicas_survive_the_death_of_a_node(zc, store, repair):
     holders = a, b, c = [start(zc, store, i, "--replicate", "owner-only", serve=i == 2) for i in (1, 2, 3)]
     reader = start(zc, store, 4, "--no-share")
@@ -55,7 +58,7 @@ def test_two_replicas_survive_the_death_of_a_node(zc, store, repair):
     store.read(reader, "train")
     if repair == "command":
         zc.ok("pin", "--replicas", "2", a.join("train"))
-    wait_for(lambda: total(zc, a)["state"] == "complete", 1800)
+    wait_for(lambda: total(zc, a)["state"] == "complete", 1800, step=2)
     assert pinned_bytes(a) == pinned_bytes(b) == 6 * MIB and store.gets("train") == downloads
 
 
