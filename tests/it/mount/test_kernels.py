@@ -22,7 +22,7 @@ USERS = ["root", "user"]
 SHELLS = ["bash", "dash"]
 # Prints the status of ./mount as JSON. `zcache status` waits five seconds, which an emulated daemon on a busy host
 # may exceed.
-STATUS = """(for _ in {1..20}; do json=$(zcache status --json mount 2>&1) && echo "$json" && exit; done
+STATUS = """(for _ in {1..20}; do json=$(zcache status --json "$PWD/mount" 2>&1) && echo "$json" && exit; done
              echo "$json"; exit 1)"""
 
 
@@ -209,7 +209,7 @@ UNDER_A_KEEPER = """
     start() {
         zcache mount --writable --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount &>output ||
             { cat output; exit 1; }
-        pid=$(zcache status --json "$PWD/mount" | sed -n 's/^  "pid": \\([0-9]*\\),/\\1/p')
+        pid=$( """ + STATUS + """ | sed -n 's/^  "pid": \\([0-9]*\\),/\\1/p')
     }
     stop() {
         kill -$1 $pid
@@ -223,8 +223,7 @@ UNDER_A_KEEPER = """
 def test_a_keeper_without_crash_recovery(guest):
     """A planned replacement keeps open files. Recovery as after a crash is impossible, which zcache says beforehand,
     so an unusable state and a kill both lead to a new mount."""
-    output = guest.run(UNDER_A_KEEPER + """
-        zcache status mount | grep 'daemon crash'
+    output = guest.run(UNDER_A_KEEPER + STATUS.replace("--json", "") + """ | grep 'daemon crash'
         zcache doctor --cache-dir "$PWD/cache" "file://$PWD/source" >doctor || true
         grep -o 'a mount ends if its daemon is killed' doctor
 
