@@ -39,6 +39,26 @@ class SeaweedFS(s3.Server):
             command += [f"-s3.cert.file={self.cert}", f"-s3.key.file={self.key}"]
         return command, {"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}  # one volume per bucket instead of seven
 
+    def client(self, *keys, **named_keys):
+        def note_bucket(params, context, **_):
+            context["new_bucket"] = params["Bucket"]
+
+        def prepare_bucket(http_response, context, **_):
+            if http_response.status_code == 200:
+                self.keep_empty_directories(context["new_bucket"])
+
+        client = super().client(*keys, **named_keys)
+        client.meta.events.register("provide-client-params.s3.CreateBucket", note_bucket)
+        client.meta.events.register("after-call.s3.CreateBucket", prepare_bucket)
+        return client
+
+    def keep_empty_directories(self, bucket):
+        """The setting that docs/reference/store-differences.md requires. Without it, the filer's cleanup of an emptied
+        directory also deletes a file that has taken its name."""
+        request = urllib.request.Request(f"http://{self.host}:{self.ports['filer.port']}/buckets/{bucket}?tagging",
+                                         headers={"Seaweed-X-Amz-Allow-Empty-Folders": "true"}, method="PUT")
+        urllib.request.urlopen(request, timeout=START_SECONDS).close()
+
     def wait_until_ready(self):
         """The gateway listens before the volume server has registered, so wait until an object can be stored."""
         from botocore.exceptions import BotoCoreError, ClientError

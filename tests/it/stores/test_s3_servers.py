@@ -8,9 +8,11 @@ import os
 
 import pytest
 from servers.ceph import Ceph
+from servers.s3 import Server
 from servers.seaweedfs import SeaweedFS
 from support.data import MIB, files_below, make_bytes
 from support.doctor import deviations, doctor
+from support.zcache import wait_for
 
 SERVERS = ["ceph", "minio", "seaweedfs"]
 SIZES = {"empty": 0, "single-request": 100_000, "multipart": 17 * MIB}
@@ -202,3 +204,18 @@ def test_the_documented_limits(zc, stores, new_bucket, kind):
     status, steps = doctor(zc, server, f"s3://{new_bucket(server, {'a': b'a'})}", "--writable")
     assert status == 0 and steps["writes"]["result"] == "ok"
     assert deviations(steps) == LIMITS[kind]
+
+
+@pytest.mark.parametrize("bucket", ["seaweedfs"], indirect=True)
+def test_a_file_survives_the_cleanup_of_its_name(bucket):
+    """The control bucket lacks the documented setting, so its emptied directory shows when the cleanup has run."""
+    control = Bucket(bucket.zc, bucket.server, bucket.name + "-control")
+    Server.client(bucket.server).create_bucket(Bucket=control.name)
+    bucket.put("name/f", b"old")
+    mount = bucket.mount()
+    os.rename(mount.join("name"), mount.join("moved"))
+    write(mount.join("name"), b"new")
+    control.put("name/f", b"old")
+    control.client.delete_object(Bucket=control.name, Key="name/f")
+    wait_for(lambda: "CommonPrefixes" not in control.client.list_objects_v2(Bucket=control.name, Delimiter="/"), step=1)
+    assert bucket.files() == {"moved/f": b"old", "name": b"new"}
