@@ -137,8 +137,10 @@ def test_a_second_warm_finds_all_there(zc, shards):
     Nodes.meet(*nodes)
     share = shares(nodes, [f"shards/{i}" for i in range(24)])
     path = nodes[0].join(next(name for name in share if all(share[name])))  # each node owns a piece of this file
-    assert re.search(r"fetched 40\.. MiB, already cached 0 B", zc.ok("warm", "--cluster", path).stdout)
-    assert re.search(r"fetched 0 B, already cached 40\.. MiB", zc.ok("warm", "--cluster", path).stdout)
+    first, second = (zc.ok("warm", "--cluster", path).stdout for _ in range(2))
+    size = re.search(r"fetched (\S+) MiB, already cached 0 B", first)[1]
+    assert float(size) == pytest.approx(os.stat(path).st_size / (1 << 20), abs=0.1)
+    assert f"fetched 0 B, already cached {size} MiB" in second
 
 
 class BlockingStore(Store):
