@@ -292,7 +292,8 @@ static void retry_tell(struct retry_req *req, int err, int64_t delay_ns)
     pthread_mutex_unlock(&r->layer.lock);
     if (!why->text[0])
         zc_error_set(why, err, "%s: %s", r->layer.be.url, strerror(-err));
-    if (tell && retry_stall_ns(req) == ZC_STALL_UNLIMITED && !req->base.outer->deadline_ns)
+    /* An outer layer may have subtracted its own waits from an unlimited timeout. */
+    if (tell && retry_give_up_ns(req) - now > ZC_STALL_UNLIMITED / 2)
         zc_warn("%s; retrying until the store responds", why->text);
     else if (tell)
         zc_warn("%s; retrying for up to %.0f s without progress", why->text,
