@@ -109,7 +109,7 @@ static void child(const char *dir, unsigned round, long steps, bool write_back, 
         must(st_write(b, 2, at, ZC_MIN(ST_PART, B_SIZE - at)) == 0);
     must(st_commit(b, ZC_COMMIT_CLOSE) == 0);
     confirm(to, 'b', 1);
-    zc_staged_pause(b, st_answered, &paused);
+    zc_staged_pause(b, zc_now_ns(), st_answered, &paused);
     must(st_wait(&paused) == 0);
     must(zc_staged_resume(b, n.b, NULL) == 0);
     must(st_commit(b, ZC_COMMIT_CLOSE) == 0);

@@ -52,7 +52,7 @@ static void pause_is_overtaken(void **state)
 {
     struct zc_staged *f = st_new(*state, "x");
     overtake_next_step = true;
-    zc_staged_pause(f, drop_reference, f);
+    zc_staged_pause(f, zc_now_ns(), drop_reference, f);
     assert_false(overtake_next_step);
 }
 
@@ -68,7 +68,7 @@ static void send_is_overtaken(void **state)
 {
     struct zc_staged *f = st_new(*state, "x");
     struct st_answer paused = ST_ANSWER;
-    zc_staged_pause(f, st_answered, &paused);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &paused);
     assert_int_equal(st_wait(&paused), 0);
     overtake_next_step = true;
     zc_staged_send(f, NULL, drop_reference, f);

@@ -80,7 +80,7 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
         return OBSTACLE_NONE;
     if (c->cancels && (c->deferred || !path_is_sibling(f->path, c->from)))
         return OBSTACLE_CANCELLABLE;
-    if (!failed)
+    if (!failed && !(c->call_ns && stage_call_timed_out(f->source, c->call_ns)))
         return OBSTACLE_UPLOAD;
     zc_warn("%s/%s is not %s, because %s was saved earlier and cannot be uploaded; see "
             "'zcache staged list'",

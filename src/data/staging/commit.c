@@ -19,6 +19,13 @@
 
 /* ------------------------------------------------------------------ responses */
 
+static void complete_waiter(struct stage_waiter *w, struct todo *todo, int err)
+{
+    w->err = err;
+    zc_list_del(&w->link);
+    zc_list_push_back(&todo->completed, &w->link);
+}
+
 static void complete_waiters(struct zc_staged *f, struct zc_list *from, struct todo *todo,
                              uint64_t until, int err)
 {
@@ -29,9 +36,7 @@ static void complete_waiters(struct zc_staged *f, struct zc_list *from, struct t
             f->pause = PAUSE_IDLE;
             todo->record |= precondition_rename_end(f, err);
         }
-        w->err = err;
-        zc_list_del(&w->link);
-        zc_list_push_back(&todo->completed, &w->link);
+        complete_waiter(w, todo, err);
     }
 }
 
@@ -359,11 +364,23 @@ static void commit_pause(struct zc_staged *f, struct todo *todo)
     if (f->pause || f->commit.kind || zc_list_empty(&f->pausers))
         return;
     if (f->state == STAGED_LIVE && turn_take(f)) {
+        struct zc_list *first = zc_list_pop_front(&f->pausers);
         f->pause = PAUSE_IDLE;
-        zc_list_push_back(&todo->completed, zc_list_pop_front(&f->pausers));
+        f->transport.pause_call_ns = zc_list_entry(first, struct stage_waiter, link)->call_ns;
+        zc_list_push_back(&todo->completed, first);
     } else if (f->state == STAGED_QUARANTINED ||
                (f->state == STAGED_CACHED && !f->pending.promotion)) {
         complete_waiters(f, &f->pausers, todo, UINT64_MAX, -ESTALE);
+    }
+}
+
+/* Fails the waiting pauses whose time is up. The commit that they wait for may have begun later
+ * than their calls, and has the whole timeout. */
+static void commit_expire_pauses(struct zc_staged *f, struct todo *todo)
+{
+    zc_list_each_safe (struct stage_waiter, w, &f->pausers, link) {
+        if (f->state == STAGED_LIVE && f->source && stage_call_timed_out(f->source, w->call_ns))
+            complete_waiter(w, todo, -EIO);
     }
 }
 
@@ -414,6 +431,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
         complete_waiters(f, &f->waiters, todo, UINT64_MAX, f->commit.err);
     f->commit.err = 0;
     commit_pause(f, todo);
+    commit_expire_pauses(f, todo);
     if (atomic_load(&f->stage->frozen))
         return;
     bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&

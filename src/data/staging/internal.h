@@ -110,8 +110,9 @@ struct zc_stage {
 /* A caller that waits for a commit, or for its turn to pause the file. */
 struct stage_waiter {
     struct zc_list link;
-    uint64_t until; /* the change number that the store must have */
-    bool paused;    /* the caller has paused the file and called zc_staged_send */
+    uint64_t until;  /* the change number that the store must have */
+    bool paused;     /* the caller has paused the file and called zc_staged_send */
+    int64_t call_ns; /* when the application's call began */
     int err;
     zc_staged_fn *fn;
     void *user;
@@ -198,7 +199,7 @@ struct staged_transport {
     struct zc_list abandoned_uploads; /* multipart uploads that still have to be aborted */
     struct zc_timed_wait parts_wait;  /* runs while a part waits for the limit on parts in flight */
     int64_t early_parts_ns;           /* no part is uploaded ahead of a commit before this time */
-    int64_t pause_call_ns;            /* see zc_staged_paused_for */
+    int64_t pause_call_ns;            /* when the call that holds the pause began */
     int parts_err;                    /* why no part has been uploaded since the last one; or 0 */
     bool no_part_copy;                /* the store failed to copy parts from its version */
     bool no_multipart;                /* the store accepts this file only in a single PUT */
@@ -432,6 +433,8 @@ void stage_run(struct zc_stage *s, struct zc_job *job);
 bool stage_is_thread(const struct zc_stage *s);
 /* Returns true if the calling thread's modification is cancelled; see zc_stage_set_cancel. */
 bool stage_is_cancelled(void);
+/* Returns true if a call that began at call_ns has used up the source's timeout in an outage. */
+bool stage_call_timed_out(const struct zc_stage_source *src, int64_t call_ns);
 
 /* Filling a staging file from a version in the store. */
 /* Notes that the staging file equals this version, apart from non-resident spans. Under the

@@ -87,13 +87,14 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     if (f->step == STEP_RUNNING)
         f->step = STEP_REPEAT; /* to notify the waiters */
     upload_abandon(f);
+    /* The retry of a superseded save is recalled, and ends with -ECANCELED even if it timed out. */
+    if (zc_error_is_retryable(err) || (ours && f->error))
+        atomic_store(&f->source->uploads.outage_ns, zc_now_ns());
     if (ours || file_is_fragment(f))
         return;
     f->failures.count++;
     f->failures.last_err = err;
     f->failures.last_ns = zc_now_ns();
-    if (zc_error_is_retryable(err))
-        atomic_store(&f->source->uploads.outage_ns, f->failures.last_ns);
     free(f->error);
     f->error = strdup(why && why[0] ? why : strerror(-err));
     /* Few applications repeat a failed close, and none repeats a successful one. */

@@ -19,6 +19,15 @@ static enum zc_keep request_keep(const struct zc_staged *f)
                                                                          : ZC_KEEP_ATTRS;
 }
 
+/* A request gets the time that the oldest waiting call has left. */
+static int64_t request_stall_ns(struct zc_staged *f)
+{
+    int64_t call_ns = zc_now_ns();
+    zc_list_each (struct stage_waiter, w, &f->waiters, link)
+        call_ns = ZC_MIN(call_ns, w->call_ns);
+    return zc_stage_timeout_ns(f->source, call_ns);
+}
+
 struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum zc_op op,
                                   struct stage_upload *up, char *take_text)
 {
@@ -28,11 +37,10 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
         free(take_text);
         return NULL;
     }
-    int64_t since = f->pause == PAUSE_COMMITTING ? f->transport.pause_call_ns : zc_now_ns();
     *r = (struct stage_request){
         .req = {.op = op,
                 .prio = zc_list_empty(&f->waiters) ? ZC_PRIO_AHEAD : ZC_PRIO_DEMAND,
-                .stall_ns = zc_stage_timeout_ns(f->source, since),
+                .stall_ns = request_stall_ns(f),
                 .progress = &r->progress,
                 .path = up ? up->path : take_text,
                 .fd = f->commit.detached ? f->commit.detached->fd : f->fd,

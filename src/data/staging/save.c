@@ -154,6 +154,7 @@ static int staged_add_waiter(struct zc_staged *f, struct stage_waiter waiter)
         return -ENOMEM;
     *w = waiter;
     w->until = f->seal.change;
+    w->call_ns = w->paused ? f->transport.pause_call_ns : zc_now_ns();
     zc_list_push_back(&f->waiters, &w->link);
     commit_request(f);
     return 1;
@@ -234,18 +235,17 @@ void zc_staged_abandon(struct zc_staged *f, enum zc_death death)
 
 /* ------------------------------------------------------------------ renaming */
 
-void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user)
+void zc_staged_pause(struct zc_staged *f, int64_t call_ns, zc_staged_fn *fn, void *user)
 {
     struct stage_waiter *w = calloc(1, sizeof(*w));
     if (!w) {
         fn(user, -ENOMEM);
         return;
     }
-    *w = (struct stage_waiter){.fn = fn, .user = user};
+    *w = (struct stage_waiter){.call_ns = call_ns, .fn = fn, .user = user};
     zc_staged_ref(f); /* another thread may call fn, which may drop the caller's reference */
     pthread_mutex_lock(&f->lock);
     zc_list_push_back(&f->pausers, &w->link);
-    f->transport.pause_call_ns = zc_now_ns();
     pthread_mutex_unlock(&f->lock);
     commit_step(f);
     zc_staged_unref(f);

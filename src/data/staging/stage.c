@@ -61,8 +61,9 @@ static void stage_scan(struct zc_stage *s)
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
         bool due = f->commit.due_ns && zc_now_ns() >= f->commit.due_ns;
-        bool timer = log_timer_expires(f),
-             waits = f->upload || f->overwrite.turn || f->pending.unname;
+        bool timer = log_timer_expires(f);
+        bool waits =
+            f->upload || f->overwrite.turn || f->pending.unname || !zc_list_empty(&f->pausers);
         bool record = !f->record.exists && file_is_unsent(f) && f->size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || f->order == ORDER_WAITING;

@@ -89,9 +89,9 @@ struct zc_stage_config {
 /* Returns when an upload to the source last made progress, by zc_now_ns(), or 0. For a local
  * directory, that is the first call after the progress. */
 int64_t zc_stage_progress_ns(struct zc_stage_source *src);
-/* Returns the stall timeout for the next request of a call that began at since_ns: the source's
+/* Returns the stall timeout for the next request of a call that began at call_ns: the source's
  * timeout, less the time that the call has waited in vain for commits that timed out. */
-int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t since_ns);
+int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t call_ns);
 
 int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out);
 /* Drains the stage for an unmount: uploads all unsent files, including those with temporary names
@@ -314,10 +314,8 @@ bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to);
 /* Pauses the file so that the vfs can rename or delete it in the store. Calls fn when a running
  * commit has ended; no other commit starts before zc_staged_resume. Callers take turns. fn gets
  * -ESTALE if the file has lost its name; the source has then been notified, and the file is not
- * paused. */
-void zc_staged_pause(struct zc_staged *f, zc_staged_fn *fn, void *user);
-/* Notes when the call began that has paused the file; see zc_stage_timeout_ns. */
-void zc_staged_paused_for(struct zc_staged *f, int64_t since_ns);
+ * paused. It gets -EIO once the call, which began at call_ns, has used up the source's timeout. */
+void zc_staged_pause(struct zc_staged *f, int64_t call_ns, zc_staged_fn *fn, void *user);
 /* Commits a paused file, which stays paused. If `to` is not NULL, the file is uploaded to that
  * path, and keeps the path on success. */
 struct zc_staged_to {
@@ -393,6 +391,7 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 /* A change of the namespace. A deletion has only `from`, and a symbolic link only `to`. */
 struct zc_stage_change {
     const char *from, *to;
+    int64_t call_ns; /* optional: the source's timeout counts from this time */
     /* Optional, for a deletion. Saves in other directories then do not fail the barrier. While only
      * they hold it up, this function is polled, and true ends the barrier with -ECANCELED. */
     bool (*cancels)(void *user);

@@ -24,17 +24,25 @@ int64_t zc_stage_progress_ns(struct zc_stage_source *src)
     return atomic_load(&src->uploads.progress_ns);
 }
 
-int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t since_ns)
+static int64_t source_timeout_ns(const struct zc_stage_source *src)
 {
-    int64_t timeout = src->timeout_ns ? src->timeout_ns : STAGE_TIMEOUT_NS;
-    int64_t progress = atomic_load(&src->uploads.progress_ns);
-    int64_t spent = atomic_load(&src->uploads.outage_ns) - ZC_MAX(since_ns, progress);
-    return spent > 0 ? zc_stall_left_ns(timeout, spent) : timeout;
+    return src->timeout_ns ? src->timeout_ns : STAGE_TIMEOUT_NS;
 }
 
-void zc_staged_paused_for(struct zc_staged *f, int64_t since_ns)
+/* Returns how long a call has waited without progress, or 0 unless a commit has timed out in that
+ * time. That evidence is needed because some long steps, such as downloads, report no progress. */
+static int64_t call_stalled_ns(const struct zc_stage_source *src, int64_t call_ns)
 {
-    pthread_mutex_lock(&f->lock);
-    f->transport.pause_call_ns = since_ns;
-    pthread_mutex_unlock(&f->lock);
+    int64_t progress = atomic_load(&src->uploads.progress_ns), since = ZC_MAX(call_ns, progress);
+    return atomic_load(&src->uploads.outage_ns) > since ? zc_now_ns() - since : 0;
+}
+
+int64_t zc_stage_timeout_ns(const struct zc_stage_source *src, int64_t call_ns)
+{
+    return zc_stall_left_ns(source_timeout_ns(src), call_stalled_ns(src, call_ns));
+}
+
+bool stage_call_timed_out(const struct zc_stage_source *src, int64_t call_ns)
+{
+    return call_stalled_ns(src, call_ns) >= source_timeout_ns(src);
 }

@@ -218,6 +218,15 @@ def test_exit_and_ctrl_c_wait_for_an_upload_that_makes_progress(outage):
     assert outage.mount.status()["fuse"]["interrupted"] == 0
 
 
+def fail_within(seconds, outage, jobs):
+    try:
+        with no_timer_of(seconds):
+            outage.call(*jobs.values())
+            assert {name: job.wait(120) for name, job in jobs.items()} == dict.fromkeys(jobs, errno.EIO)
+    finally:
+        outage.mount.kill()
+
+
 @pytest.mark.parametrize("stall", ["silent", pytest.param("slowdown", marks=pytest.mark.full)])
 def test_the_write_timeout_counts_once(outage, stall):
     uploading = "import _thread, time; _thread.start_new_thread(os.close, (fd,)); time.sleep(0.5); "
@@ -228,7 +237,43 @@ def test_the_write_timeout_counts_once(outage, stall):
     outage.start({f"{name}/f": OLD for name in calls}, write_timeout="12s")
     jobs = {name: outage.job(name, *call) for name, call in calls.items()}
     outage.stall(stall)
-    with no_timer_of(23):
-        outage.call(*jobs.values())
-        assert {name: job.wait(120) for name, job in jobs.items()} == dict.fromkeys(jobs, errno.EIO)
-    outage.mount.kill()
+    fail_within(23, outage, jobs)
+
+
+def fail_a_save(outage):
+    """Stalls the store and lets a save of f time out. The daemon retries it 10 seconds later."""
+    saver = outage.job("", "fd = written('f')", "os.close(fd)")
+    outage.stall("silent")
+    outage.call(saver)
+    assert saver.wait(120) == errno.EIO
+
+
+# name -> (mount options, the call's first obstacle, the call)
+SUCCESSIVE_WAITS = {
+    "barrier-then-retry": ([], "os.close(written('d/g.tmp')); os.rename('d/g.tmp', 'd/g')", "os.unlink('f')"),
+    "target-then-retry": ([], "os.close(written('g'))", "os.rename('f', 'g')"),
+    "name-lock-then-barrier": (["--write-back"], "os.close(written('d/e/g')); os.rename('d', 'moved')",
+                               "os.unlink('d/e/f')"),
+}
+
+
+@pytest.mark.parametrize("waits", SUCCESSIVE_WAITS)
+def test_successive_waits_share_the_write_timeout(outage, waits):
+    """The second obstacle is an upload that starts long after the call."""
+    options, obstacle, call = SUCCESSIVE_WAITS[waits]
+    outage.start(dict.fromkeys(["f", "d/e/f"], OLD), *options, write_timeout="12s")
+    first, second = (outage.job("", "list(os.walk('.')); os.stat('d/e/f')", code) for code in (obstacle, call))
+    if waits.endswith("retry"):
+        fail_a_save(outage)
+    else:
+        outage.stall("silent")
+    outage.call(first)
+    fail_within(20, outage, {waits: second})
+
+
+def test_a_save_behind_a_retry_shares_the_write_timeout(outage):
+    outage.start({"f": OLD}, write_timeout="12s")
+    fail_a_save(outage)
+    job = outage.job("", "fd = written('f')", "os.close(fd)")
+    time.sleep(10.5)  # until the retry has begun
+    fail_within(20, outage, {"close": job})

@@ -258,8 +258,6 @@ static void edit_paused(void *user, int err)
 {
     struct edit *e = user;
     e->pausing->paused = err == 0;
-    if (err == 0)
-        zc_staged_paused_for(e->pausing->f, e->since_ns);
     /* -ESTALE: the name refers to another file by now, so start again. */
     if (err == 0 || err == -ESTALE)
         edit_restart(e);
@@ -272,7 +270,7 @@ bool edit_pause(struct edit *e, struct edit_file *x)
     if (!x->f || x->paused)
         return true;
     e->pausing = x;
-    zc_staged_pause(x->f, edit_paused, e);
+    zc_staged_pause(x->f, e->since_ns, edit_paused, e);
     return false;
 }
 
@@ -316,7 +314,7 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
         return false;
     }
     e->saves_awaited = true;
-    struct zc_stage_change change = {.from = from, .to = to};
+    struct zc_stage_change change = {.from = from, .to = to, .call_ns = e->since_ns};
     if (!to && e->parent && e->src->stage.write_back)
         change.cancels = edit_grace_is_over;
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_saves_awaited, e);

@@ -270,6 +270,6 @@ void edit_rename_tree(struct edit *e)
                                .left = 1};
     vfs_staged_each_below(e->v, e->src, e->path, below_found, b);
     zc_list_each (struct below_file, one, &b->files, link)
-        zc_staged_pause(one->f, below_paused, one);
+        zc_staged_pause(one->f, e->since_ns, below_paused, one);
     below_sent(b, 0);
 }

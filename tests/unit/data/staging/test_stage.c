@@ -295,7 +295,7 @@ static void test_temporary(void **state)
     st_hold(w->store, false);
     st_await(w->store, ZC_OP_PART, 4); /* parts are uploaded nevertheless */
     assert_false(zc_staged_status(f).in_store);
-    zc_staged_pause(f, st_answered, &a);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
     assert_int_equal(zc_staged_resume(f, "d/model.pt", NULL), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_CLOSE), 0);
@@ -419,7 +419,7 @@ static void test_exclusive(void **state)
     cfg.path = ".lock.a8Fk2q";
     assert_int_equal(zc_staged_new(w->stage, &cfg, &f), 0);
     assert_int_equal(st_write(f, 2, 0, 20), 0);
-    zc_staged_pause(f, st_answered, &a);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
     assert_int_equal(zc_staged_resume(f, "lock", NULL), 0);
     assert_int_equal(st_commit(f, ZC_COMMIT_NOW), 0);
@@ -439,7 +439,7 @@ static void test_renamed_in_vain(void **state)
     char version[40];
     zc_staged_set_appending(f);
     assert_int_equal(st_write(f, 1, 0, 10), 0);
-    zc_staged_pause(f, st_answered, &a);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
     st_fail(w->store, ZC_OP_PUT, 1, -EACCES, false);
     zc_staged_send(f, &to, st_answered, &b);
@@ -459,8 +459,8 @@ static void test_pause(void **state)
     assert_int_equal(st_write(f, 1, 0, 1000), 0);
     st_hold(w->store, true);
     zc_staged_commit(f, ZC_COMMIT_CLOSE, st_answered, &commit);
-    zc_staged_pause(f, st_answered, &first);
-    zc_staged_pause(f, st_answered, &second);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &first);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &second);
     assert_false(st_is_answered(&first));
     st_hold(w->store, false);
     assert_int_equal(st_wait(&commit), 0);
@@ -481,7 +481,7 @@ static void test_pause(void **state)
     zc_staged_close(f);
     ST_UNTIL(w->settled == 1);
     struct st_answer stale = ST_ANSWER;
-    zc_staged_pause(f, st_answered, &stale);
+    zc_staged_pause(f, zc_now_ns(), st_answered, &stale);
     assert_int_equal(st_wait(&stale), -ESTALE);
     zc_staged_unref(f);
 }
@@ -1202,7 +1202,7 @@ static void *mess_main(void *arg)
                 break;
             case 2: {
                 struct st_answer a = ST_ANSWER;
-                zc_staged_pause(f, st_answered, &a);
+                zc_staged_pause(f, zc_now_ns(), st_answered, &a);
                 assert_int_equal(st_wait(&a), 0);
                 assert_int_equal(zc_staged_resume(f, NULL, NULL), 0);
                 break;
