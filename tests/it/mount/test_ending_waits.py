@@ -277,3 +277,15 @@ def test_a_save_behind_a_retry_shares_the_write_timeout(outage):
     job = outage.job("", "fd = written('f')", "os.close(fd)")
     time.sleep(10.5)  # until the retry has begun
     fail_within(20, outage, {"close": job})
+
+
+@pytest.mark.full
+def test_the_log_gives_no_limit_for_undoing_a_create(outage, zc):
+    outage.start({}, write_timeout="3s")
+    job = outage.job("", *CALLS["create"][:2])
+    outage.stall("silent")
+    outage.call(job)
+    assert job.wait(120) == errno.EIO
+    wait_for(lambda: "; retrying" in zc.log_tail())
+    outage.mount.kill()
+    assert "retrying until the store responds" in zc.log_tail()
