@@ -249,7 +249,8 @@ class Versitygw(Server):
 
     name = "versitygw"
     # 06:43:26 | vgw | 200 |     748.125µs | 127.0.0.1 | GET | /bucket1 | - | list-type=2&...
-    line = re.compile(rb"^\d\d:\d\d:\d\d \| vgw \| (\d+) \|[^|]*\|[^|]*\| ([A-Z]+) \| (.*)$")
+    # A line is written in pieces, which concurrent requests interleave. The method is one piece, and so is the rest.
+    piece = re.compile(rb"(GET|HEAD|PUT|POST|DELETE|PATCH|OPTIONS)| \| /.*\|(.*)")
 
     def command(self, binary):
         command = [binary, "--port", f"{self.host}:{self.port}", "--keep-alive"]
@@ -276,16 +277,12 @@ class Versitygw(Server):
             settle(self.process.pid)  # a line is written after its response was sent
         counts = collections.Counter()
         with open(self.log, "rb") as f:
-            for line in f:
-                m = self.line.match(line)
-                if not m:
-                    continue
-                method, rest = m.group(2), m.group(3)
-                if method == b"GET":
-                    counts["list" if b"list-type=2" in rest.rsplit(b"|", 1)[-1] else "get"] += 1
-                else:
-                    counts[{b"HEAD": "head", b"PUT": "put"}.get(method, "other")] += 1
-        return counts
+            for method, query in self.piece.findall(f.read()):
+                if method:
+                    counts[{b"GET": "get", b"HEAD": "head", b"PUT": "put"}.get(method, "other")] += 1
+                elif b"list-type=2" in query:
+                    counts.update(list=1, get=-1)
+        return +counts
 
 
 class Minio(Server):
