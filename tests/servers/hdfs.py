@@ -171,6 +171,7 @@ class Cluster:
     """A NameNode and DataNodes without security."""
 
     scheme = "webhdfs"
+    webapps = ("hdfs", "datanode", "journal", "secondary", "static")
 
     def __init__(self, folder, datanodes=2, version=VERSION, host="127.0.0.1", tls=False, extra=None):
         self.folder = os.path.abspath(folder)
@@ -227,7 +228,7 @@ class Cluster:
         }
 
     def write_conf(self):
-        for app in ("hdfs", "datanode", "journal", "router", "secondary", "static"):
+        for app in self.webapps:
             folder = os.path.join(self.conf, "webapps", app, "WEB-INF")
             os.makedirs(folder, exist_ok=True)
             with open(os.path.join(folder, "web.xml"), "w", encoding="ascii") as f:

@@ -21,6 +21,8 @@ SECOND = "/second"  # the mount table's only entry
 class Federation(hdfs.Cluster):
     """The Router, with the client methods of a cluster."""
 
+    webapps = (*hdfs.Cluster.webapps, "router")
+
     def __init__(self, folder):
         super().__init__(os.path.join(folder, "router"), datanodes=1, version=hdfs.OLD_VERSION)
         patient = {"dfs.client.socket-timeout": 60000}
