@@ -2,7 +2,7 @@
 /*
  * Internal declarations shared by the files of the peer module.
  *
- * docs/design/architecture.md has the lock order. zc_server_suspend, zc_server_resume and
+ * HACKING.md has the lock order. zc_server_suspend, zc_server_resume and
  * zc_object_waits_for_peer are called under peer_stream->lock; they invoke no callbacks.
  */
 #ifndef ZC_PEER_PRIV_H
