@@ -178,6 +178,9 @@ static void commit_append(struct zc_staged *f, struct todo *todo)
     r->req.version = r->version;
     r->req.off = f->remote.attr.size;
     r->req.len = f->commit.size - f->remote.attr.size;
+    /* The record may end at an earlier seal. After a crash, the bytes beyond that would look like
+     * another writer's. */
+    todo->record |= f->record.safe && f->record.bounded;
 }
 
 static void commit_choose_generation(struct zc_staged *f)
