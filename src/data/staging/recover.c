@@ -187,7 +187,6 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
 {
     f->inherited = f->record.exists = true;
     f->precondition.base.outcome = OUTCOME_UNKNOWN;
-    f->record.written_ns = stagedir_record_time(f->stage->dirfd, f->id);
     f->set = r->set;
     if (r->exclusive)
         f->precondition.kind = PRECONDITION_CREATE;
@@ -198,7 +197,6 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     f->error = zc_steal_ptr(&r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
-    f->record.synced = r->synced;
     f->size = (uint64_t)st->st_size;
     f->time.mtime_ns = f->time.written_ns = st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
     recover_seal(f, r);
@@ -236,11 +234,12 @@ static void recover_move(struct zc_stage *s, const char *id, struct stage_record
 }
 
 /* Loads the span map of a staging file of `size` bytes. A crash during the truncation of unconfirmed
- * bytes leaves a map that is too long. */
+ * bytes leaves a map that is too long, and so does a power failure before the size was synced. */
 static int recover_spans(struct zc_staged *f, struct stage_record *r, uint64_t size)
 {
     uint64_t count = size / r->span + (size % r->span != 0);
-    bool may_be_truncated = !r->safe || (r->bounded && r->sealed <= size);
+    bool may_be_truncated =
+        !r->safe || (r->bounded && r->sealed <= size) || (r->mark && recover_is_torn(f));
     if (may_be_truncated && count < strlen(r->away))
         r->away[count] = '\0';
     return spans_parse(&f->spans, r->span, size, r->away);
@@ -248,14 +247,22 @@ static int recover_spans(struct zc_staged *f, struct stage_record *r, uint64_t s
 
 static void recover_file(struct zc_stage *s, const char *id, struct stage_record *r)
 {
-    struct stat st;
+    struct stat st = {0};
     char name[STAGEDIR_NAME_BYTES];
     stagedir_data_name(id, name);
     struct zc_staged *f = file_new(s, r->source, r->path, -1);
-    if (!f || fstatat(s->dirfd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
-        (r->away && recover_spans(f, r, (uint64_t)st.st_size) < 0)) {
+    int err = f ? 0 : -ENOMEM;
+    if (f) {
+        f->record.written_ns = stagedir_record_time(s->dirfd, id);
+        f->record.synced = r->synced;
+        if (fstatat(s->dirfd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+            err = -errno;
+        else if (r->away)
+            err = recover_spans(f, r, (uint64_t)st.st_size);
+    }
+    if (err < 0) {
         zc_warn("%s/%s cannot be recovered, and is left untouched: %s", s->dir, name,
-                strerror(errno));
+                strerror(-err));
         if (f)
             zc_staged_unref(f);
         return;
