@@ -30,6 +30,7 @@ static struct {
     bool dirty;              /* `working` has unsealed changes */
     bool only_logs;          /* all of them are writes with O_APPEND */
     bool saving;             /* the file was created or emptied, and no call has sealed it since */
+    bool died_saving;        /* a writer died while `saving`, and the daemon still knows that */
     bool maybe_sealed;       /* a log's timer or a call with an unclear result may have */
     bool emptied;            /* the job has truncated the file to nothing at some time */
     bool damaged_tail;       /* the file was released with unsealed changes and `refused` */
@@ -104,8 +105,9 @@ void job_observe_publication(const char *path, const char *blocks)
     /* Of several equal seals, this may be the oldest. */
     while (seal > job.published && strcmp(job.seals[job.published].blocks, blocks) != 0)
         job.published++;
+    /* The response covers this seal only, not a newer one whose response was lost. */
     if (store_fault == FAULT_NONE)
-        job.acknowledged = job.published;
+        job.acknowledged = ZC_MAX(job.acknowledged, ZC_MIN(seal, job.published));
 }
 
 static bool store_has_seal(const char *path, size_t oldest)
@@ -264,6 +266,10 @@ static bool open_file(int flags)
     job.dirty = flags & O_TRUNC;
     job.only_logs = job.maybe_sealed = false;
     job.emptied |= job.dirty;
+    /* A dead writer's save stays unfinished for a writer that continues it. */
+    job.died_saving &=
+        !seal_find(job.working.blocks) && strcmp(job.working.blocks, job.fragment.blocks) == 0;
+    job.saving |= job.died_saving;
     /* Until its sealed start is uploaded, a damaged file keeps its name and its damage. */
     if (job.dirty || !job.damaged_tail || strcmp(job.working.blocks, before.blocks) != 0) {
         job.refused = 0;
@@ -355,7 +361,9 @@ static void commit(enum zc_commit how, bool seals)
     zc_file_commit(machine.files, job.handle, how, &caller, call_done, &c);
     if (!succeeded(call_wait(&c)) || (how == ZC_COMMIT_CLOSE && !modified))
         return;
-    job.confirmed = seal;
+    /* Syncing another machine's version says nothing about a save that has lost to it. */
+    if (seals || strcmp(job.working.blocks, REMOTE) != 0)
+        job.confirmed = seal;
     if (how == ZC_COMMIT_SYNC && !job.scenario.write_back && !job.rival &&
         !store_has_seal(job.name, seal))
         violation(3, "fsync succeeded, but the store lacks the data");
@@ -450,6 +458,7 @@ static bool die(enum process_state state)
         seal_add();
     job.disturbed = true;
     job.fragment = job.working;
+    job.died_saving = job.saving;
     machine.job_state = state;
     zc_file_commit(machine.files, job.handle, ZC_COMMIT_CLOSE, &caller, call_ignored, NULL);
     release_file();
@@ -722,7 +731,7 @@ static bool job_step(char letter)
     if (store_fault == FAULT_DISCONNECTED) {
         job.handle = 0;
         job.refused = 0;
-        job.dirty = false;
+        job.dirty = job.died_saving = false;
         job.due = job.confirmed;
         machine_restart();
     }

@@ -41,6 +41,12 @@ static const char *const rare_sequences[] = {
     "wcRsOcC", "wcRsTAOcC",
     /* Spans of a confirmed file are evicted or faulted in before the daemon ends. */
     "sfAwfVE", "sfAwfFC", "sfAwfEtZ", "OwftZ", "OwcTAY",
+    /* The daemon crashes in an append that extends a confirmed save. */
+    "eUcefe", "ecUef", "ecUecT", "acUaf", "ecLefC", "OecAOUei",
+    /* A power loss leaves a staging file that is shorter than its span map. */
+    "tcYZ", "OwfYZ", "LecYZ",
+    /* Calls that the model must not take for the confirmation of a newer save. */
+    "wceRcfC", "siNsfsLc", "tiskep",
     /* A confirmed save meets a power loss, a rejection or a handover. */
     "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc"};
 
