@@ -42,6 +42,8 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     pthread_mutex_lock(&previous->lock);
     bool follows = file_is_saved(previous);
     struct stage_turn *turn = follows ? turn_join(previous, NULL) : NULL;
+    if (follows) /* an append would have no fingerprint, which f needs after a crash */
+        previous->change.first_offset = 0;
     const struct zc_set set = previous->set;
     int64_t covered_ns = previous->seal.covered_ns, dirty_ns = previous->time.dirty_ns;
     enum order_state order = previous->order;

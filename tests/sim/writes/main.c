@@ -43,6 +43,8 @@ static const char *const rare_sequences[] = {
     "sfAwfVE", "sfAwfFC", "sfAwfEtZ", "OwftZ", "OwcTAY",
     /* The daemon crashes in an append that extends a confirmed save. */
     "eUcefe", "ecUef", "ecUecT", "acUaf", "ecLefC", "OecAOUei",
+    /* An extended file is uploaded while its next save is being written. */
+    "ecsdcZ", "ecsTcC", "OecAsOTcC", "ecsLTcC", "ecsETcC", "ecsPT",
     /* A power loss leaves a staging file that is shorter than its span map. */
     "tcYZ", "OwfYZ", "LecYZ",
     /* Calls that the model must not take for the confirmation of a newer save. */
