@@ -1,28 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compatibility tests against released versions: their caches, staged files, snapshots, running mounts and cluster
-protocol must work with this build. Each release is built once from this repository's history."""
+protocol must work with this build. All releases but the previous one belong to the long tests."""
 
 import copy
-import glob
 import os
 import shutil
-import subprocess
 import time
 
 import pytest
-from servers import s3
 from support.content import deduplicated
 from support.data import make_bytes
 from support.handover import Program
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loopback import Nodes
-from support.paths import ROOT
 from support.recorded_bucket import save_by_rename, staged_files
+from support.releases import PREVIOUS, RELEASES, release_binary
 from support.zcache import wait_for
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 
-RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e"]
 WRITING = RELEASES[1:]
 TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
 FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
@@ -31,18 +27,10 @@ FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_b
 @pytest.fixture
 def release(request, zc, work):
     """Provides a copy of `zc` that runs a released binary. Its mounts are cleaned up together with those of `zc`."""
-    binary = os.path.join(s3.CACHE, "bin", "zcache-" + request.param)
     if request.param == "HEAD":  # this build, as the release that it will become
         binary = shutil.copy(zc.binary, os.path.join(work, "zcache"))
-    elif not os.path.exists(binary):
-        tree = os.path.join(work, "tree")
-        subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
-        subprocess.run(["git", "checkout", "--quiet", request.param], cwd=tree, check=True)
-        os.makedirs(tree + "/subprojects/packagecache")
-        for archive in glob.glob(ROOT + "/subprojects/packagecache/*.tar.gz"):
-            shutil.copy(archive, tree + "/subprojects/packagecache")
-        subprocess.run([tree + "/scripts/build", "-Dtests=false"], check=True)
-        shutil.move(tree + "/build/zcache", binary)
+    else:
+        binary = release_binary(request.param)
     old = copy.copy(zc)
     old.binary, old.place = binary, zc.place
     return old
@@ -62,7 +50,8 @@ def store(proxy, new_bucket):
 
 
 def for_releases(releases):
-    return pytest.mark.parametrize("release", releases, indirect=True)
+    cases = [pytest.param(release, marks=[] if release == PREVIOUS else [pytest.mark.full]) for release in releases]
+    return pytest.mark.parametrize("release", cases, indirect=True)
 
 
 def reads_all_files(mount):
@@ -70,7 +59,7 @@ def reads_all_files(mount):
 
 
 @for_releases(RELEASES)
-def test_a_kept_cache(zc, release, store):
+def test_a_cache_that_a_release_kept_is_read_without_downloads(zc, release, store):
     source, env, _, _ = store
     first = release.mount(source, env=env, keep=True)
     assert reads_all_files(first) and first.umount().returncode == 0
@@ -97,7 +86,7 @@ def test_a_release_punches_no_holes_in_deduplicated_files(zc, release, tmp_path)
 @for_releases(RELEASES)
 @pytest.mark.parametrize("old_one", [1, 2], ids=["is-joined", "joins"])
 @pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
-def test_one_cluster(zc, release, store, work, old_one, secret):
+def test_a_released_and_a_current_node_share_cached_data(zc, release, store, work, old_one, secret):
     """A released node and a current node agree on the hash ring, and the second node reads the first node's cached
     data."""
     source, env, faults, _ = store
@@ -130,7 +119,7 @@ def test_a_node_without_pins_holds_no_replica(zc, release, store):
 
 @for_releases(["20f968e"])
 @pytest.mark.usefixtures("idle_clock")
-def test_barriers_in_a_cluster_with_a_relay(zc, release, store):
+def test_relayed_changes_are_visible_at_once_beside_a_released_node(zc, release, store):
     """A released node neither relays notices nor shares listings, but changes are visible in both directions."""
     source, env, _, _ = store
     nodes = [Nodes(release if i == 1 else zc).start(i, source, "--writable", env=env) for i in range(1, 11)]
@@ -170,7 +159,7 @@ def test_a_node_that_ignores_links_is_reported(zc, release, store):
 
 
 @for_releases(RELEASES)
-def test_a_node_stays_the_same(zc, release, store):
+def test_a_node_keeps_the_identity_that_a_release_gave_it(zc, release, store):
     source, env, _, _ = store
     first = Nodes(release).start(1, source, env=env)
     [was] = first.status()["cluster"]["members"]
@@ -180,7 +169,7 @@ def test_a_node_stays_the_same(zc, release, store):
 
 
 @for_releases(WRITING)
-def test_staged_files(zc, release, store):
+def test_files_that_a_killed_release_staged_are_uploaded(zc, release, store):
     """A released daemon is killed with files that were closed but could not be uploaded. This build uploads them."""
     source, env, faults, get = store
     written = {"new": make_bytes(5000, -1), "d/0": make_bytes(7000, -2), "long": make_bytes(20 << 20, -3)}
@@ -202,7 +191,7 @@ def test_staged_files(zc, release, store):
 
 
 @for_releases(WRITING)
-def test_a_snapshot(zc, release, store, work):
+def test_a_snapshot_that_a_release_saved_mounts_without_listings(zc, release, store, work):
     source, env, _, _ = store
     names = os.path.join(work, "names")
     release.ok("snapshot", "save", names, release.mount(source, env=env).path)
@@ -212,7 +201,7 @@ def test_a_snapshot(zc, release, store, work):
 
 
 @for_releases(["0761e2d"])
-def test_a_mount_goes_on(zc, release, store):
+def test_a_release_without_handover_refuses_an_upgrade_and_keeps_serving(zc, release, store):
     """A released daemon's mount keeps working after `zcache upgrade`, which it refuses."""
     source, env, _, _ = store
     m = release.mount(source, env=env)
@@ -224,7 +213,7 @@ def test_a_mount_goes_on(zc, release, store):
 
 
 @for_releases(["851bbc6"])
-def test_an_upgrade_from_the_untagged_format(zc, release, store):
+def test_an_upgrade_from_the_untagged_format_is_refused_with_a_remedy(zc, release, store):
     """The release cannot write the tagged format, so it keeps serving its readers and writers and says what to do."""
     source, env, _, get = store
     m = release.mount(source, "--writable", env=env)
@@ -262,7 +251,7 @@ def test_readers_of_the_untagged_format_continue(zc, release, store, keeper, sto
 
 
 @for_releases([*TAGGED, "HEAD"])
-def test_an_upgrade_takes_over(zc, release, store):
+def test_open_files_survive_an_upgrade_and_a_rollback(zc, release, store):
     """This build takes over a mount with a reader and a writer from every release with the tagged format, and that
     release takes it back."""
     source, env, _, get = store
@@ -304,7 +293,7 @@ def test_an_upgrade_keeps_every_kind_of_writer(zc, release, store, mode):
     assert get("model") == b"one" + bytes(110 << 20) + b"two"
 
 
-@for_releases(TAGGED)
+@for_releases(["20f968e", "ff52028e"])
 @pytest.mark.parametrize("way", ["handover", "crash"])
 def test_a_rollback_completes_deferred_renames(zc, release, store, way):
     """A release refuses to take over a mount that has the option, but uploads the files that it has left."""

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Executables of released versions, each built once from this repository's history."""
+
+import fcntl
+import glob
+import os
+import shutil
+import subprocess
+import tempfile
+
+from servers import s3
+from support.paths import ROOT
+
+RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11"]
+PREVIOUS = RELEASES[-1]
+
+
+def build(commit, binary):
+    with tempfile.TemporaryDirectory(dir=s3.CACHE) as tree:
+        subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
+        subprocess.run(["git", "checkout", "--quiet", commit], cwd=tree, check=True)
+        os.makedirs(tree + "/subprojects/packagecache")
+        for archive in glob.glob(ROOT + "/subprojects/packagecache/*.tar.gz"):
+            shutil.copy(archive, tree + "/subprojects/packagecache")
+        subprocess.run([tree + "/scripts/build", "-Dtests=false"], check=True)
+        os.rename(tree + "/build/zcache", binary)
+
+
+def release_binary(commit):
+    """Returns the path of a release's executable. The first call builds it, which takes minutes on a busy machine."""
+    binary = os.path.join(s3.CACHE, "bin", "zcache-" + commit)
+    with open(binary + ".lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(binary):
+            build(commit, binary)
+    return binary
