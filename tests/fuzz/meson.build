@@ -15,6 +15,7 @@ fuzz_targets = [
   ['ctl_body', [daemon_dep]],
   ['hdfs_json', [backend_dep]],
   ['hdfs_conf', [backend_dep]],
+  ['http_redirect', [backend_dep]],
   ['keystore', [net_dep]],
   ['record', [cache_dep]],
   ['staged', [stage_dep, fetch_dep, cache_dep, backend_dep]],
