@@ -5,7 +5,7 @@ import glob
 import os
 import signal
 
-from servers.s3_servers import S3_SERVERS
+from servers.s3_servers import ALL_S3_SERVERS
 
 STORES = ["versitygw", "minio"]
 TOKEN_LIFE = 6
@@ -20,7 +20,7 @@ class Stores:
     def get(self, kind, tls=False):
         if (kind, tls) not in self.servers:
             folder = os.path.join(self.base, f"{kind}-{'https' if tls else 'http'}")
-            self.servers[kind, tls] = S3_SERVERS[kind](folder, tls=tls).start()
+            self.servers[kind, tls] = ALL_S3_SERVERS[kind](folder, tls=tls).start()
         return self.servers[kind, tls]
 
     def bucket(self, server, name, folder):
