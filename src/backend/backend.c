@@ -167,6 +167,16 @@ void zc_req_refuse(struct zc_backend *be, struct zc_req *req)
     req->done(req, zc_error_set(&req->err, -ENOTSUP, "%s: not supported by this store", be->url));
 }
 
+enum zc_proof zc_backend_version_proof(const struct zc_backend *be, const char *version)
+{
+    return be->traits.version_proof ? be->traits.version_proof(version) : ZC_PROOF_NONE;
+}
+
+enum zc_proof zc_inode_version_proof(const char *version)
+{
+    return version[0] >= '1' && version[0] <= '9' ? ZC_PROOF_ANY_PATH : ZC_PROOF_NONE;
+}
+
 int64_t zc_clock_lead_ns(int64_t asked_ns, int64_t date_ns)
 {
     /* It was dated between the question and now, in whole seconds. */

@@ -426,6 +426,16 @@ struct zc_backend_ops {
     void (*free)(struct zc_backend *);
 };
 
+/* What a version proves about a file's bytes once the file is renamed or copied. */
+enum zc_proof {
+    ZC_PROOF_NONE,     /* nothing, as with a time and a size, which two contents can share */
+    ZC_PROOF_AT_PATH,  /* it identifies the bytes together with the path that it was seen at */
+    ZC_PROOF_ANY_PATH, /* it identifies the bytes at any path of the source */
+};
+/* traits.version_proof of stores whose versions begin with the inode number, or with 0 if the
+ * server reports none. */
+enum zc_proof zc_inode_version_proof(const char *version);
+
 /* The properties of a source. Its constructor sets them, and its probe may correct them. A wrapper
    copies those of its inner backend. */
 struct zc_traits {
@@ -434,8 +444,13 @@ struct zc_traits {
     unsigned part_limit;    /* maximum number of concurrent GETs */
     bool pages_cheap;       /* one page of a listing costs no more than a STAT */
     bool networked;         /* the store is reached over network connections */
-    bool trees; /* LIST accepts `from`, although a request may still fail with -ENOTSUP */
-    bool empty; /* the probe found no entries, which may mean a mistyped source */
+    bool trees;       /* LIST accepts `from`, although a request may still fail with -ENOTSUP */
+    bool empty;       /* the probe found no entries, which may mean a mistyped source */
+    bool directories; /* directories exist by themselves, and not only as prefixes of paths */
+    bool
+        atomic_renames; /* a rename removes the old name at once, before other nodes are notified */
+    /* Classifies a version, which is opaque outside its backend. NULL: always ZC_PROOF_NONE. */
+    enum zc_proof (*version_proof)(const char *version);
     /* Properties that concern writing. */
     bool writes; /* the store has the write operations */
     bool owned;  /* files have owners, modes and times that can be set */
@@ -478,6 +493,8 @@ int zc_backend_name_ok(struct zc_backend *be, const char *path, enum zc_kind kin
 /* Returns a 63-bit hash that is equal, on any node, for backends with the same credentials; 0 if
  * they cannot be compared. Takes no lock. */
 uint64_t zc_backend_principal(struct zc_backend *be);
+/* Applies traits.version_proof. Takes no lock. */
+enum zc_proof zc_backend_version_proof(const struct zc_backend *be, const char *version);
 /* Lets the backend learn from a listing page that another node has requested, as from its own. Returns
  * false if it might report other versions for these files; the caller must then list them itself. */
 bool zc_backend_accept_page(struct zc_backend *be, const struct zc_result *page);

@@ -294,7 +294,7 @@ void zc_daemon_gate_sources(struct zc_daemon *d)
     n = 0;
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         if (all)
-            all[n++] = (struct zc_gateway_source){s->plan->at, s->be->traits.owned};
+            all[n++] = (struct zc_gateway_source){s->plan->at, s->be->traits.directories};
     }
     if (d->gate && (!all || zc_gateway_set_sources(d->gate, all, n) < 0))
         zc_err("cannot update the S3 gateway's list of sources: no memory");

@@ -2,7 +2,6 @@
 /* Normalization of a source's URL and endpoint into its identity. */
 #include "daemon/identity.h"
 #include "base/buf.h"
-#include "config/options/mountopts.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -99,26 +98,4 @@ const char *zc_identity_endpoint(const char *identity, const char *url, const ch
 {
     size_t before = (scope ? strlen(scope) + strlen("[] ") : 0) + strlen(url) + strlen(" at ");
     return identity + strnlen(identity, before);
-}
-
-char *zc_source_credentials(const struct zc_mount_opts *o)
-{
-    const char *const options[][2] = {
-        {"profile", o->profile},
-        {"no-sign-request", o->no_sign_request ? "yes" : NULL},
-        {"hdfs-user", o->hdfs_user},
-        {"hdfs-keytab", o->hdfs_keytab},
-        {"hdfs-principal", o->hdfs_principal},
-        {"hdfs-token", o->hdfs_token},
-        {"hdfs-login", o->hdfs_login},
-        {"hdfs-proxy-user", o->hdfs_proxy_user},
-    };
-    zc_autobuf struct zc_buf b = {0};
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(options); i++) {
-        if (options[i][1])
-            zc_buf_addf(&b, "%s%s=%s", b.len ? " " : "", options[i][0], options[i][1]);
-    }
-    if (!b.len)
-        zc_buf_adds(&b, "default");
-    return b.failed ? NULL : zc_buf_steal(&b);
 }

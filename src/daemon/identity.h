@@ -13,12 +13,6 @@ char *zc_source_identity(const char *url, const char *service);
 /* Returns the identity that the first release used: the URLs exactly as the user spelled them. */
 char *zc_source_identity_as_spelled(const char *url, const char *service);
 
-struct zc_mount_opts;
-/* Returns the options that select a source's credentials as text, such as "profile=ml", or
- * "default". It contains no secret, and is stored with staged files. The caller frees it; NULL
- * without memory. */
-char *zc_source_credentials(const struct zc_mount_opts *o);
-
 /* Returns the endpoint within the identity of a source with this URL and cache scope (or NULL), or
  * "" if the URL alone names the store. */
 const char *zc_identity_endpoint(const char *identity, const char *url, const char *scope);

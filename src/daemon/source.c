@@ -57,7 +57,7 @@ static int source_wrap(struct zc_daemon_source *s, unsigned attempts, struct zc_
 static int source_identity(struct zc_daemon_source *s, const char *service, struct zc_error *err)
 {
     const char *scope = s->plan->o.cache_scope;
-    if (*s->plan->at && !(s->credentials = zc_source_credentials(&s->plan->o)))
+    if (*s->plan->at && !(s->credentials = zc_source_credentials(s->plan->src.kind, &s->plan->o)))
         return zc_error_set(err, -ENOMEM, "no memory");
     if (scope) { /* it has no legacy identity, which would lead to the data of unscoped sources */
         zc_autofree char *plain = zc_source_identity(s->be->url, service);

@@ -235,6 +235,9 @@ int zc_dirsrc_new(const struct zc_dir_config *cfg, struct zc_backend **out, stru
     src->be.traits.part_limit = src->max_threads;
     src->be.traits.writes = true;
     src->be.traits.owned = true;
+    src->be.traits.directories = true;
+    src->be.traits.atomic_renames = true;
+    src->be.traits.version_proof = zc_inode_version_proof;
     src->be.traits.put_size_max = DIR_PUT_MOST;
     src->be.traits.write_part = DIR_WRITE_PART;
     src->be.traits.part_count_max = DIR_PARTS_MOST;

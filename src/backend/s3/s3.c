@@ -194,6 +194,11 @@ static bool s3_op_accept_page(struct zc_backend *be, const struct zc_result *pag
     return s3_etags_accept(zc_container_of(be, struct s3, be)->etags, page->entries, page->n);
 }
 
+static enum zc_proof s3_version_proof(const char *version)
+{
+    return version[0] == 'e' ? ZC_PROOF_AT_PATH : ZC_PROOF_NONE; /* 'e' begins an ETag */
+}
+
 static const struct zc_backend_ops s3_ops = {
     .name = "s3",
     .probe = s3_op_probe,
@@ -470,6 +475,7 @@ int zc_s3_new(struct zc_net *net, const struct zc_s3_config *cfg, struct zc_back
     s->be.traits.copies = true;
     s->be.traits.marks = true;
     s->be.traits.flat = true;
+    s->be.traits.version_proof = s3_version_proof;
     pthread_mutex_init(&s->lock, NULL);
     s->etags = s3_etags_new();
     s->header_cache = s3_header_cache_new();

@@ -26,12 +26,11 @@ enum zc_opt_type {
     ZC_OPT_CHOICE,   /* int; index into `choices`; "yes" means "on", or else "auto" */
 };
 
-#define ZC_OPT_S3 1u       /* applies to s3:// sources */
-#define ZC_OPT_NO_O 2u     /* not allowed in an -o string */
-#define ZC_OPT_HDFS 4u     /* applies to hdfs://, webhdfs:// and swebhdfs:// sources */
-#define ZC_OPT_SOURCE 8u   /* can be set per source */
-#define ZC_OPT_NO_FILE 16u /* not allowed in a configuration file */
-#define ZC_OPT_KINDS (ZC_OPT_S3 | ZC_OPT_HDFS)
+#define ZC_OPT_KINDS 1u     /* applies only to the kinds of sources that list it (config/source) */
+#define ZC_OPT_NO_O 2u      /* not allowed in an -o string */
+#define ZC_OPT_WRITES 4u    /* does not apply to read-only kinds of sources */
+#define ZC_OPT_SOURCE 8u    /* can be set per source */
+#define ZC_OPT_NO_FILE 16u  /* not allowed in a configuration file */
 #define ZC_OPT_CLUSTER 32u  /* applies to cluster nodes */
 #define ZC_OPT_OBSOLETE 64u /* obsolete: accepted for compatibility and ignored */
 #define ZC_OPT_FUSE 128u    /* has no effect without a mount */

@@ -107,10 +107,28 @@ static int hdfs_open(struct zc_net *net, const struct zc_source *src, const stru
     return r;
 }
 
+static const struct zc_source_option hdfs_options[] = {
+    {"hadoop-conf", ZC_ROLE_SETTING},
+    SOURCE_TLS_OPTIONS,
+    {"hdfs-user", ZC_ROLE_LOGIN, ZC_VOLUMES_PERSISTENT,
+     .excludes = {"hdfs-keytab", "hdfs-principal", "hdfs-token"}},
+    {"hdfs-keytab", ZC_ROLE_LOGIN, .secret = "hdfs-keytab.base64"},
+    {"hdfs-principal", ZC_ROLE_CREDENTIAL, ZC_VOLUMES_PERSISTENT},
+    {"hdfs-token", ZC_ROLE_LOGIN, .secret = "hdfs-token",
+     .excludes = {"hdfs-keytab", "hdfs-principal", "hdfs-proxy-user"}},
+    {"hdfs-login", ZC_ROLE_LOGIN, .secret = "hdfs-login",
+     .excludes = {"hdfs-user", "hdfs-keytab", "hdfs-principal", "hdfs-token"}},
+    {"hdfs-proxy-user", ZC_ROLE_CREDENTIAL, ZC_VOLUMES_PERSISTENT},
+    {0},
+};
+
+/* All HDFS kinds are restricted to PersistentVolumes, because a cluster without Kerberos trusts any
+ * user name, and a NameNode can redirect the daemon to any address. */
 const struct zc_source_kind source_hdfs = {
     .scheme = "hdfs",
     .form = "hdfs://NAMESERVICE[/PATH]",
-    .options = ZC_OPT_HDFS,
+    .options = hdfs_options,
+    .volumes = ZC_VOLUMES_PERSISTENT,
     .parse = hdfs_parse,
     .check = hdfs_check,
     .tls = hdfs_tls,
@@ -120,7 +138,8 @@ const struct zc_source_kind source_hdfs = {
 
 const struct zc_source_kind source_viewfs = {
     .scheme = "viewfs",
-    .options = ZC_OPT_HDFS,
+    .options = hdfs_options,
+    .volumes = ZC_VOLUMES_PERSISTENT,
     .parse = hdfs_parse,
     .check = hdfs_check,
     .tls = hdfs_tls,
@@ -130,7 +149,8 @@ const struct zc_source_kind source_viewfs = {
 
 const struct zc_source_kind source_webhdfs = {
     .scheme = "webhdfs",
-    .options = ZC_OPT_HDFS,
+    .options = hdfs_options,
+    .volumes = ZC_VOLUMES_PERSISTENT,
     .parse = hdfs_parse,
     .check = hdfs_check,
     .open = hdfs_open,
@@ -139,7 +159,8 @@ const struct zc_source_kind source_webhdfs = {
 
 const struct zc_source_kind source_swebhdfs = {
     .scheme = "swebhdfs",
-    .options = ZC_OPT_HDFS,
+    .options = hdfs_options,
+    .volumes = ZC_VOLUMES_PERSISTENT,
     .parse = hdfs_parse,
     .check = hdfs_check,
     .tls = hdfs_tls,

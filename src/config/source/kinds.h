@@ -10,6 +10,13 @@ struct zc_s3_config;
 extern const struct zc_source_kind source_s3, source_hdfs, source_webhdfs, source_swebhdfs,
     source_viewfs, source_dir;
 
+/* The options of every kind that can use TLS. */
+// clang-format off
+#define SOURCE_TLS_OPTIONS \
+    {"ca-bundle", ZC_ROLE_SETTING, .secret = "ca-bundle"}, \
+    {"no-verify-ssl", ZC_ROLE_SETTING, .excludes = {"ca-bundle"}}
+// clang-format on
+
 /* Strips trailing slashes from `p`, and checks that the rest is a valid relative path of at most
  * `max_bytes` bytes. `what` names it in error messages, such as "prefix". Returns 0, or -EINVAL
  * with a message. */

@@ -269,22 +269,16 @@ static bool source_says(const struct zc_plan_source *s, const char *name)
 static void source_overrule(struct zc_plan_source *s, const struct zc_mount_opts *own,
                             zc_opt_rows *taken)
 {
-    static const char *const either[][2] = {
-        {"no-sign-request", "profile"},    {"no-sign-request", "requester-pays"},
-        {"no-verify-ssl", "ca-bundle"},    {"hdfs-user", "hdfs-keytab"},
-        {"hdfs-user", "hdfs-principal"},   {"hdfs-user", "hdfs-token"},
-        {"hdfs-token", "hdfs-keytab"},     {"hdfs-token", "hdfs-principal"},
-        {"hdfs-token", "hdfs-proxy-user"}, {"hdfs-login", "hdfs-user"},
-        {"hdfs-login", "hdfs-keytab"},     {"hdfs-login", "hdfs-principal"},
-        {"hdfs-login", "hdfs-token"},
-    };
     const struct zc_opt *negative = zc_opt_find(zc_source_table, "negative-metadata-ttl");
-    for (size_t i = 0; i < 2 * ZC_ARRAY_SIZE(either); i++) {
-        const char *mine = either[i / 2][i % 2], *other = either[i / 2][1 - i % 2];
-        if (!source_says(s, mine) || (s->args.given & source_bit(other)))
-            continue;
-        zc_opt_copy(zc_opt_find(zc_source_table, other), &s->o, own);
-        *taken &= ~source_bit(other);
+    zc_source_each_option (option, s->src.kind) {
+        for (size_t i = 0; i < 2 * ZC_ARRAY_SIZE(option->excludes); i++) {
+            const char *pair[] = {option->name, option->excludes[i / 2]};
+            const char *mine = pair[i % 2], *other = pair[1 - i % 2];
+            if (!pair[1] || !source_says(s, mine) || (s->args.given & source_bit(other)))
+                continue;
+            zc_opt_copy(zc_opt_find(zc_source_table, other), &s->o, own);
+            *taken &= ~source_bit(other);
+        }
     }
     if (source_says(s, "metadata-ttl") && s->o.metadata_ttl == 0 && !source_says(s, negative->name))
         zc_opt_copy(negative, &s->o, own);
@@ -476,6 +470,16 @@ static int plan_derive_limits(struct zc_plan *p, struct zc_error *err)
     return zc_limits_derive(&p->o, &sources, err);
 }
 
+/* Refuses a mount-wide --writable that none of the mount's sources could inherit. */
+static int plan_check_writable(const struct zc_plan *p, struct zc_error *err)
+{
+    for (size_t i = 0; i < p->n; i++) {
+        if (!p->s[i]->src.kind->read_only || (p->s[i]->args.given & source_bit("writable")))
+            return 0;
+    }
+    return p->n && p->o.writable ? zc_source_opts_finish(&p->o, 0, &p->s[0]->src, err) : 0;
+}
+
 int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
 {
     p->o.machine = zc_machine_detect();
@@ -500,7 +504,9 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
             zc_error_prefix(err, "%.300s:%u", p->file, p->option_line[i]);
         return r;
     }
-    int r = zc_mount_opts_finish(&p->o, p->args.given, euid, err);
+    int r = plan_check_writable(p, err);
+    if (r == 0)
+        r = zc_mount_opts_finish(&p->o, p->args.given, euid, err);
     if (r == 0)
         r = plan_derive_limits(p, err);
     if (r < 0 && p->mount_line && p->file)

@@ -228,10 +228,32 @@ static void s3_doctor(struct zc_doctor *d)
     source_s3_doctor(d, &cfg);
 }
 
+static const struct zc_source_option s3_options[] = {
+    {"profile", ZC_ROLE_LOGIN},
+    {"no-sign-request", ZC_ROLE_LOGIN, ZC_VOLUMES_ALL, .excludes = {"profile", "requester-pays"}},
+    {"endpoint-url", ZC_ROLE_ENDPOINT, ZC_VOLUMES_ALL},
+    {"region", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"force-path-style", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"requester-pays", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"expected-bucket-owner", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"version-at", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"storage-class", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"sse", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"sse-kms-key-id", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"acl", ZC_ROLE_SETTING, ZC_VOLUMES_ALL},
+    {"sign-payload", ZC_ROLE_SETTING},
+    SOURCE_TLS_OPTIONS,
+    {"sse-c-key", ZC_ROLE_SETTING, .secret = "sse-c-key"},
+    {0},
+};
+
 const struct zc_source_kind source_s3 = {
     .scheme = "s3",
     .form = "s3://BUCKET[/PREFIX]",
-    .options = ZC_OPT_S3,
+    .aliases = {"s3a", "s3n"}, /* Hadoop's */
+    .options = s3_options,
+    .volumes = ZC_VOLUMES_ALL,
+    .aws_credentials = true,
     .scales = true,
     .parse = s3_parse,
     .check = s3_check,

@@ -12,32 +12,40 @@
 
 /* All kinds, in the order in which error messages list them. The last entry must have a `form`,
  * because source_list puts the conjunction before it. */
-static const struct zc_source_kind *const source_kinds[] = {
-    &source_s3, &source_hdfs, &source_webhdfs, &source_swebhdfs, &source_viewfs, &source_dir,
+const struct zc_source_kind *const zc_source_kinds[] = {
+    &source_s3, &source_hdfs, &source_webhdfs, &source_swebhdfs, &source_viewfs, &source_dir, NULL,
 };
 
-/* Returns the kind whose scheme is the first n characters of `s`, ignoring case, or NULL. */
-static const struct zc_source_kind *source_kind(const char *s, size_t n)
+static bool source_has_scheme(const char *url, const char *scheme)
 {
-    if (n == 3 && (strncasecmp(s, "s3a", n) == 0 || strncasecmp(s, "s3n", n) == 0))
-        n = 2; /* Hadoop's aliases of "s3" */
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(source_kinds); i++) {
-        const char *scheme = source_kinds[i]->scheme;
-        if (strlen(scheme) == n && strncasecmp(s, scheme, n) == 0)
-            return source_kinds[i];
+    size_t n = strlen(scheme);
+    return strncasecmp(url, scheme, n) == 0 && strncmp(url + n, "://", 3) == 0;
+}
+
+/* Returns the URL's scheme as a constant if the URL is of this kind, and otherwise NULL. */
+static const char *source_scheme(const struct zc_source_kind *kind, const char *url)
+{
+    static const char *const web[] = {"http", "https"};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(kind->aliases) && kind->aliases[i]; i++) {
+        if (source_has_scheme(url, kind->aliases[i]))
+            return kind->aliases[i];
     }
-    return NULL;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(web) && kind->owns_web_url; i++) {
+        if (source_has_scheme(url, web[i]) && kind->owns_web_url(url + strlen(web[i]) + 3))
+            return web[i];
+    }
+    return source_has_scheme(url, kind->scheme) ? kind->scheme : NULL;
 }
 
 /* Lists the schemes for an error message ("s3, hdfs and file"), or their syntax if `forms` is
  * set. */
 static const char *source_list(bool forms, char *buf, size_t size)
 {
-    size_t last = ZC_ARRAY_SIZE(source_kinds) - 1, n = 0;
+    size_t last = ZC_ARRAY_SIZE(zc_source_kinds) - 2, n = 0;
     const char *conjunction = forms ? " or " : " and ";
     buf[0] = 0;
     for (size_t i = 0; i <= last; i++) {
-        const char *word = forms ? source_kinds[i]->form : source_kinds[i]->scheme;
+        const char *word = forms ? zc_source_kinds[i]->form : zc_source_kinds[i]->scheme;
         const char *between = i < last ? ", " : conjunction;
         if (word && n < size)
             n += (size_t)snprintf(buf + n, size - n, "%s%s", n ? between : "", word);
@@ -84,7 +92,7 @@ static const char *source_advice(const char *s, const char *suggestion)
  * or 0 if it has none. */
 static int source_unknown(const char *s, size_t n, struct zc_error *err)
 {
-    char list[200];
+    char list[300];
     zc_autobuf struct zc_buf suggestion = {0};
     const char *foreign = source_pasted_foreign(s);
     int r = source_misplaced_option(s, err);
@@ -109,8 +117,11 @@ int zc_source_parse(const char *s, struct zc_source *out, struct zc_error *err)
     if (!sep || sep == s)
         return source_unknown(s, 0, err);
     size_t n = (size_t)(sep - s);
-    src.kind = source_kind(s, n);
-    if (!src.kind)
+    for (size_t i = 0; zc_source_kinds[i] && !src.scheme; i++) {
+        src.kind = zc_source_kinds[i];
+        src.scheme = source_scheme(src.kind, s);
+    }
+    if (!src.scheme)
         return source_unknown(s, n, err);
     int r = src.kind->parse(sep + 3, &src, err);
     if (r < 0)
@@ -131,16 +142,50 @@ void zc_source_free(struct zc_source *s)
 
 /* ------------------------------------------------------------------ options */
 
+const struct zc_source_option *zc_source_option(const struct zc_source_kind *kind, const char *name)
+{
+    zc_source_each_option (option, kind) {
+        if (strcmp(option->name, name) == 0)
+            return option;
+    }
+    return NULL;
+}
+
+char *zc_source_credentials(const struct zc_source_kind *kind, const struct zc_mount_opts *o)
+{
+    zc_autobuf struct zc_buf all = {0};
+    zc_source_each_option (option, kind) {
+        const struct zc_opt *row = zc_opt_find(zc_source_table, option->name);
+        const void *member = (const char *)o + row->offset;
+        const char *value;
+        if (option->role != ZC_ROLE_CREDENTIAL && option->role != ZC_ROLE_LOGIN)
+            continue;
+        if (row->type == ZC_OPT_FLAG)
+            value = *(const bool *)member ? "yes" : NULL;
+        else
+            value = *(const char *const *)member;
+        if (value)
+            zc_buf_addf(&all, "%s%s=%s", all.len ? " " : "", option->name, value);
+    }
+    if (!all.len)
+        zc_buf_adds(&all, "default");
+    return all.failed ? NULL : zc_buf_steal(&all);
+}
+
 bool zc_source_opt_fits(const struct zc_opt *o, const struct zc_source_kind *kind)
 {
-    unsigned kinds = o->flags & ZC_OPT_KINDS;
-    return !kinds || (kinds & kind->options);
+    if (o->flags & ZC_OPT_WRITES)
+        return !kind->read_only;
+    return !(o->flags & ZC_OPT_KINDS) || zc_source_option(kind, o->name);
 }
 
 int zc_source_opts_fit(zc_opt_rows given, const struct zc_source_kind *kind, struct zc_error *err)
 {
     for (size_t i = 0; i < zc_source_table.n; i++) {
         const struct zc_opt *row = &zc_source_table.opts[i];
+        /* A flag for writing may have been given as "no". zc_source_opts_finish checks its value. */
+        if ((row->flags & ZC_OPT_WRITES) && row->type == ZC_OPT_FLAG)
+            continue;
         if ((given >> i & 1) && !zc_source_opt_fits(row, kind))
             return zc_error_set(err, -EINVAL, "--%s has no effect on a %s:// source", row->name,
                                 kind->scheme);
@@ -165,6 +210,11 @@ static int source_check_scope(const char *scope, struct zc_error *err)
 int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
                           const struct zc_source *src, struct zc_error *err)
 {
+    if (o->writable && src->kind->read_only)
+        return zc_error_set(err, -EINVAL,
+                            "--writable is not supported, because %s:// sources are read-only: "
+                            "omit it, and write to another source or a local directory",
+                            src->kind->scheme);
     int r = zc_source_opts_fit(given, src->kind, err);
     if (r == 0 && src->kind->check)
         r = src->kind->check(src, o, err);

@@ -12,10 +12,11 @@ struct zc_net;
 
 struct zc_source {
     const struct zc_source_kind *kind;
-    char *bucket;    /* S3 only */
-    char *authority; /* HDFS only: "host[:port]", a nameservice, or "" */
-    char *prefix;    /* S3 and HDFS: "" or "a/b", with no slash at either end */
-    char *path;      /* file:// only: the absolute path, as written */
+    const char *scheme; /* as written, in lower case: the kind's, an alias, "http" or "https" */
+    char *bucket;       /* a bucket, container or repository; NULL if the kind has none */
+    char *authority;    /* "host[:port]", an HDFS nameservice, or ""; NULL if the kind has none */
+    char *prefix;       /* "" or "a/b", with no slash at either end; NULL for file:// */
+    char *path;         /* file:// only: the absolute path, as written */
 };
 
 /* An opened store, before the retry and limit wrappers are added. */
@@ -29,14 +30,55 @@ typedef int zc_source_open_fn(struct zc_net *net, const struct zc_source *src,
                               const struct zc_mount_opts *o, struct zc_source_store *out,
                               struct zc_error *err);
 
+/* The Kubernetes volumes that may use a kind of source, or set an option as an attribute. */
+enum zc_volumes {
+    ZC_VOLUMES_NONE,
+    ZC_VOLUMES_PERSISTENT, /* only PersistentVolumes, which an administrator creates */
+    ZC_VOLUMES_ALL,        /* also inline volumes, which any tenant can create */
+};
+
+/* What an option selects. The default keeps sources with different values apart. */
+enum zc_option_role {
+    ZC_ROLE_CREDENTIAL, /* a part of the credentials */
+    ZC_ROLE_LOGIN,      /* complete credentials, or anonymous access; a volume needs exactly one */
+    ZC_ROLE_ENDPOINT,   /* the server; inline volumes are limited to an administrator's list */
+    ZC_ROLE_SETTING,    /* anything else */
+};
+
+/* How a kind of source uses a row of zc_source_table that has the flag ZC_OPT_KINDS. Values appear
+ * in status output and records, so a secret is always in a file. */
+struct zc_source_option {
+    const char *name;
+    enum zc_option_role role;
+    enum zc_volumes volumes; /* must be ZC_VOLUMES_NONE if the value names something on the node */
+    /* The key of a volume's Secret that holds the contents of this option's file, or NULL. A key
+     * that ends in ".base64" is decoded. */
+    const char *secret;
+    /* Validates those contents, which a tenant chooses. The message must not quote them.
+     * Optional. */
+    int (*check_secret)(const char *text, struct zc_error *err);
+    /* Contradicting options. A source that sets one of a pair does not inherit the other from the
+     * mount. Each pair is listed once. */
+    const char *excludes[4];
+};
+
 /* One kind of source. Each kind is defined in a file of its own, and listed in the table in
  * source.c. Members marked optional may be NULL. */
 struct zc_source_kind {
-    const char *scheme; /* the URL scheme, such as "s3" */
-    const char *form;   /* the URL's syntax, for error messages; optional */
-    unsigned options;   /* the flag of this kind's own options, such as ZC_OPT_S3 */
-    bool blocks;        /* its requests block threads of this process, as file system calls do */
-    bool scales;        /* the store serves hundreds of connections from one client */
+    const char *scheme;     /* the URL scheme, such as "s3" */
+    const char *form;       /* the URL's syntax, for error messages; optional */
+    const char *aliases[8]; /* other schemes, which volumes cannot use */
+    /* Its own options, up to one without a name; optional. The order of the credential options is
+     * part of a stored format (zc_source_credentials). */
+    const struct zc_source_option *options;
+    enum zc_volumes volumes;
+    bool aws_credentials; /* a volume's credentials become an AWS profile */
+    bool read_only;       /* options for writing are refused */
+    bool blocks;          /* its requests block threads of this process, as file system calls do */
+    bool scales;          /* the store serves hundreds of connections from one client */
+    /* Returns true if `parse` accepts an http:// or https:// URL with this text after "://".
+     * Optional. */
+    bool (*owns_web_url)(const char *rest);
     /* Parses the text after "://". Returns 0, or -EINVAL with a message. The caller frees *out even
      * after a failure. */
     int (*parse)(const char *rest, struct zc_source *out, struct zc_error *err);
@@ -54,6 +96,19 @@ struct zc_source_kind {
     /* Checks the prerequisites of such a source, for `zcache doctor`. */
     void (*doctor)(struct zc_doctor *d);
 };
+
+/* All kinds, followed by NULL. */
+extern const struct zc_source_kind *const zc_source_kinds[];
+
+#define zc_source_each_option(option, kind)                                                        \
+    for (const struct zc_source_option *option = (kind)->options; option && option->name; option++)
+/* Returns the kind's own option with exactly this name, or NULL. */
+const struct zc_source_option *zc_source_option(const struct zc_source_kind *kind,
+                                                const char *name);
+/* Returns the options that select a source's credentials as text, such as "profile=ml", or
+ * "default". It contains no secret, and is stored with staged files. The caller frees it; NULL
+ * without memory. */
+char *zc_source_credentials(const struct zc_source_kind *kind, const struct zc_mount_opts *o);
 
 /* Parses a source such as "s3://bucket[/prefix]", "file:///dir" or "webhdfs://host:port[/path]".
  * The text after the scheme is not percent-decoded. Returns 0, or -EINVAL with a message. */

@@ -3,10 +3,11 @@
  *
  * A volume must select exactly one kind of credentials. In particular, the daemon's own credentials
  * are never a default: a tenant could otherwise obtain them by emptying the Secret of a
- * PersistentVolume. Keys of the Secret that are not named here are ignored, because applications
+ * PersistentVolume. Keys of the Secret that the source does not use are ignored, because applications
  * often read the same Secret. */
 #include "control/csi/volume.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <openssl/evp.h>
 #include <string.h>
@@ -15,22 +16,6 @@
 #define CREDENTIALS_TOKEN_MAX (8 * ZC_KIB)
 #define CREDENTIALS_AGENT_AUDIENCE "pods.eks.amazonaws.com"
 #define CREDENTIALS_TOKEN_FILE "web-identity-token"
-
-/* The keys of a Secret whose values the daemon reads from files. */
-static const struct secret_file {
-    const char *key;
-    const char *option; /* also the name of the file */
-    bool s3, hdfs;      /* the types of source that use it */
-    bool login;         /* it authenticates the volume */
-    bool base64;        /* CSI transports only UTF-8 text */
-} secret_files[] = {
-    {"ca-bundle", "ca-bundle", .s3 = true, .hdfs = true},
-    {"sse-c-key", "sse-c-key", .s3 = true},
-    {"hdfs-keytab.base64", "hdfs-keytab", .hdfs = true, .login = true, .base64 = true},
-    {"hdfs-token", "hdfs-token", .hdfs = true, .login = true},
-    {"hdfs-login", "hdfs-login", .hdfs = true, .login = true},
-};
-_Static_assert(ZC_ARRAY_SIZE(secret_files) + 1 <= CSI_FILES_MAX, "these and the token must fit");
 
 /* Appends a value that the daemon must read back unchanged, without its final line break.
  *
@@ -80,6 +65,7 @@ static int credentials_add_keys(struct csi_volume *v, const json_t *secrets, str
 
 static struct zc_buf *credentials_new_file(struct csi_volume *v, const char *name)
 {
+    assert(v->n_files < CSI_FILES_MAX);
     struct csi_file *file = &v->files[v->n_files++];
     file->name = name;
     return &file->contents;
@@ -174,21 +160,40 @@ static int credentials_s3(struct csi_volume *v, const struct csi_request *reques
     return credentials_add_role(v, request, dir, err);
 }
 
-static int credentials_hdfs(const struct csi_request *request, struct zc_error *err)
+static bool credentials_has_login(const struct csi_request *request,
+                                  const struct zc_source_option *option)
 {
+    if (option->secret)
+        return csi_text(request->secrets, option->secret);
+    if (zc_opt_find(zc_source_table, option->name)->type == ZC_OPT_FLAG)
+        return csi_is_true(request->context, option->name);
+    return csi_text(request->context, option->name);
+}
+
+/* Checks that the volume selects exactly one of the logins that its kind of source declares. */
+static int credentials_check_login(const struct csi_volume *v, const struct csi_request *request,
+                                   struct zc_error *err)
+{
+    zc_autobuf struct zc_buf choices = {0};
     unsigned kinds = csi_is_true(request->context, "node-credentials");
-    kinds += csi_text(request->context, "hdfs-user") != NULL;
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(secret_files); i++)
-        kinds += secret_files[i].login && csi_text(request->secrets, secret_files[i].key);
+    zc_source_each_option (option, v->kind) {
+        if (option->role != ZC_ROLE_LOGIN)
+            continue;
+        kinds += credentials_has_login(request, option);
+        if (option->secret)
+            zc_buf_addf(&choices, "%s in its nodePublishSecretRef, ", option->secret);
+        else if (option->volumes != ZC_VOLUMES_NONE)
+            zc_buf_addf(&choices, "the attribute %s, ", option->name);
+    }
     if (csi_text(request->context, "role-arn"))
         return zc_error_set(err, -EINVAL, "role-arn applies only to s3:// sources");
     if (csi_is_true(request->context, "pod-identity"))
         return zc_error_set(err, -EINVAL, "pod-identity applies only to s3:// sources");
     if (kinds != 1)
         return zc_error_set(err, -EINVAL,
-                            "the volume needs exactly one kind of credentials: a "
-                            "nodePublishSecretRef with hdfs-keytab.base64, hdfs-token or "
-                            "hdfs-login, or one of the attributes hdfs-user and node-credentials");
+                            "the volume needs exactly one kind of credentials: %sor (in a "
+                            "PersistentVolume) the attribute node-credentials",
+                            choices.p ? choices.p : "");
     return 0;
 }
 
@@ -210,20 +215,24 @@ static bool credentials_decode(const char *text, struct zc_buf *out)
     return out->len > 0;
 }
 
-static int credentials_add_file(struct csi_volume *v, const struct secret_file *f, const char *text,
-                                const char *dir, struct zc_error *err)
+static int credentials_add_file(struct csi_volume *v, const struct zc_source_option *option,
+                                const char *text, const char *dir, struct zc_error *err)
 {
-    struct zc_buf *contents = credentials_new_file(v, f->option);
+    struct zc_buf *contents = credentials_new_file(v, option->name);
     if (!*text || strlen(text) > CREDENTIALS_FILE_MAX)
         return zc_error_set(err, -EINVAL, "%s in the Secret is empty or larger than 512 KiB",
-                            f->key);
-    if (!f->base64)
+                            option->secret);
+    if (option->check_secret && option->check_secret(text, err) < 0) {
+        zc_error_prefix(err, "%s in the Secret", option->secret);
+        return -EINVAL;
+    }
+    if (!strstr(option->secret, ".base64")) /* CSI transports only UTF-8 text */
         zc_buf_adds(contents, text);
     else if (!credentials_decode(text, contents))
         return zc_error_set(err, -EINVAL, "%s in the Secret must be the output of base64(1)",
-                            f->key);
-    json_t *path = json_sprintf("%s/%s/%s", dir, v->key, f->option);
-    if (json_object_set_new(v->options, f->option, path) < 0)
+                            option->secret);
+    json_t *path = json_sprintf("%s/%s/%s", dir, v->key, option->name);
+    if (json_object_set_new(v->options, option->name, path) < 0)
         return zc_error_set(err, -ENOMEM, "out of memory");
     return 0;
 }
@@ -231,13 +240,12 @@ static int credentials_add_file(struct csi_volume *v, const struct secret_file *
 int csi_volume_add_credentials(struct csi_volume *v, const struct csi_request *request,
                                const char *dir, const char *agent, struct zc_error *err)
 {
-    int r =
-        v->is_hdfs ? credentials_hdfs(request, err) : credentials_s3(v, request, dir, agent, err);
-    for (size_t i = 0; r == 0 && i < ZC_ARRAY_SIZE(secret_files); i++) {
-        const struct secret_file *f = &secret_files[i];
-        const char *text = csi_text(request->secrets, f->key);
-        if (text && (v->is_hdfs ? f->hdfs : f->s3))
-            r = credentials_add_file(v, f, text, dir, err);
+    int r = v->kind->aws_credentials ? credentials_s3(v, request, dir, agent, err)
+                                     : credentials_check_login(v, request, err);
+    zc_source_each_option (option, v->kind) {
+        const char *text = option->secret ? csi_text(request->secrets, option->secret) : NULL;
+        if (r == 0 && text)
+            r = credentials_add_file(v, option, text, dir, err);
     }
     bool failed = v->profile.failed;
     for (size_t i = 0; i < v->n_files; i++)

@@ -2,7 +2,7 @@
 nghttp2_dep = dependency('libnghttp2', version: '>=1.33', required: get_option('csi'))
 csi_dep = dependency('', required: false)
 if nghttp2_dep.found()
-  csi_uses = [client_dep, crypto_dep, nghttp2_dep]
+  csi_uses = [client_dep, source_dep, crypto_dep, nghttp2_dep]
   csi_lib = static_library('zc_csi',
     'bind.c',
     'credentials.c',

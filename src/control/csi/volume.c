@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The allow-list of volume attributes, and the identity of a volume's source.
  *
- * An attribute that is not in the table is refused. The table must never contain an option whose
- * value is a path on the node or the name of a profile. The daemon validates the values further. */
+ * An attribute is refused unless the table below or a kind of source allows it. Neither may allow an
+ * option whose value is a path on the node or the name of a profile. The daemon validates the values
+ * further. */
 #include "control/csi/volume.h"
 
 #include "base/hex.h"
@@ -30,18 +31,7 @@ static const struct attribute {
     {"role-arn", ATTR_TEXT, DRIVER},
     {"pod-identity", ATTR_FLAG, DRIVER},
     {"warm", ATTR_RELATIVE_PATH, DRIVER},
-    {"endpoint-url", ATTR_TEXT}, /* restricted by volume_check_endpoint */
-    {"region", ATTR_TEXT},
-    {"force-path-style", ATTR_FLAG},
-    {"no-sign-request", ATTR_FLAG},
-    {"requester-pays", ATTR_FLAG},
-    {"expected-bucket-owner", ATTR_TEXT},
-    {"version-at", ATTR_TEXT},
     {"writable", ATTR_FLAG},
-    {"storage-class", ATTR_TEXT},
-    {"sse", ATTR_TEXT},
-    {"sse-kms-key-id", ATTR_TEXT},
-    {"acl", ATTR_TEXT},
     {"uid", ATTR_NUMBER}, /* a name would be looked up in the daemon's container */
     {"gid", ATTR_NUMBER},
     {"file-mode", ATTR_NUMBER},
@@ -57,9 +47,6 @@ static const struct attribute {
     {"read-timeout", ATTR_TEXT, PERSISTENT},
     {"max-connections", ATTR_NUMBER, PERSISTENT},
     {"max-download-rate", ATTR_TEXT, PERSISTENT},
-    {"hdfs-user", ATTR_TEXT, PERSISTENT},
-    {"hdfs-principal", ATTR_TEXT, PERSISTENT},
-    {"hdfs-proxy-user", ATTR_TEXT, PERSISTENT},
 };
 
 static bool volume_starts_with(const char *text, const char *prefix)
@@ -131,58 +118,87 @@ static int volume_set(struct csi_volume *v, const char *name, json_t *take, stru
     return 0;
 }
 
+/* Returns the rule for an attribute, or one without a name if the attribute is not allowed. The
+ * daemon rejects an option that belongs to another kind of source. */
+static struct attribute volume_rule(const struct csi_volume *v, const char *name)
+{
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(attributes); i++) {
+        if (strcmp(attributes[i].name, name) == 0)
+            return attributes[i];
+    }
+    const struct zc_source_option *option = v->kind ? zc_source_option(v->kind, name) : NULL;
+    for (size_t i = 0; zc_source_kinds[i] && !option; i++)
+        option = zc_source_option(zc_source_kinds[i], name);
+    if (!option || option->volumes == ZC_VOLUMES_NONE)
+        return (struct attribute){0};
+    bool flag = zc_opt_find(zc_source_table, name)->type == ZC_OPT_FLAG;
+    return (struct attribute){name, flag ? ATTR_FLAG : ATTR_TEXT,
+                              option->volumes == ZC_VOLUMES_ALL ? 0 : PERSISTENT};
+}
+
 static int volume_attribute(struct csi_volume *v, const char *name, const char *value,
                             struct zc_error *err)
 {
-    const struct attribute *a = NULL;
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(attributes); i++) {
-        if (strcmp(attributes[i].name, name) == 0)
-            a = &attributes[i];
-    }
-    if (!a)
+    const struct attribute a = volume_rule(v, name);
+    if (!a.name)
         return zc_error_set(err, -EINVAL,
                             "the volume attribute '%.100s' is not allowed; zcache-csi(1) lists "
                             "the attributes",
                             name);
-    if ((a->flags & PERSISTENT) && v->is_inline)
+    if ((a.flags & PERSISTENT) && v->is_inline)
         return zc_error_set(err, -EINVAL,
                             "the attribute '%s' is not allowed in an inline volume; ask an "
                             "administrator for a PersistentVolume",
                             name);
-    const char *expected = volume_expected(a->type, value);
+    const char *expected = volume_expected(a.type, value);
     if (expected)
         return zc_error_set(err, -EINVAL, "the volume attribute '%s' must be %s", name, expected);
-    return a->flags & DRIVER ? 0 : volume_set(v, name, json_string(value), err);
+    return a.flags & DRIVER ? 0 : volume_set(v, name, json_string(value), err);
 }
 
-/* HDFS is restricted to PersistentVolumes, because a cluster without Kerberos trusts any user name,
- * and a NameNode can redirect the daemon to any address. */
-static int volume_check_source(struct csi_volume *v, struct zc_error *err)
+/* Returns the kind of a volume's source, or NULL if volumes cannot use it. Aliases and web URLs are
+ * not accepted, because they can name a host. */
+static const struct zc_source_kind *volume_kind(const char *source)
 {
-    static const char *const hdfs[] = {"hdfs://", "webhdfs://", "swebhdfs://", "viewfs://"};
+    for (size_t i = 0; source && zc_source_kinds[i]; i++) {
+        const struct zc_source_kind *kind = zc_source_kinds[i];
+        if (kind->volumes != ZC_VOLUMES_NONE && volume_starts_with(source, kind->scheme) &&
+            volume_starts_with(source + strlen(kind->scheme), "://"))
+            return kind;
+    }
+    return NULL;
+}
+
+static int volume_check_source(const struct csi_volume *v, struct zc_error *err)
+{
     if (!v->source)
         return zc_error_set(err, -EINVAL,
                             "the volume needs the attribute 'source', such as s3://BUCKET/PREFIX");
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(hdfs); i++)
-        v->is_hdfs |= volume_starts_with(v->source, hdfs[i]);
-    if (v->is_hdfs && v->is_inline)
+    if (!v->kind) {
+        zc_autobuf struct zc_buf schemes = {0};
+        for (size_t i = 0; zc_source_kinds[i]; i++) {
+            if (zc_source_kinds[i]->volumes != ZC_VOLUMES_NONE)
+                zc_buf_addf(&schemes, "%s%s://", schemes.len ? ", " : "",
+                            zc_source_kinds[i]->scheme);
+        }
         return zc_error_set(err, -EINVAL,
-                            "an HDFS source is not allowed in an inline volume; ask an "
-                            "administrator for a PersistentVolume");
-    if (!v->is_hdfs && !volume_starts_with(v->source, "s3://"))
+                            "the source '%.200s' is not allowed; it must begin with %s", v->source,
+                            schemes.p ? schemes.p : "a supported scheme");
+    }
+    if (v->is_inline && v->kind->volumes != ZC_VOLUMES_ALL)
         return zc_error_set(err, -EINVAL,
-                            "the source '%.200s' is not allowed; it must begin with s3://, "
-                            "hdfs://, webhdfs://, swebhdfs:// or viewfs://",
-                            v->source);
+                            "%s:// sources are not allowed in an inline volume; ask an "
+                            "administrator for a PersistentVolume",
+                            v->kind->scheme);
     return 0;
 }
 
 /* The daemon sends requests from a privileged pod, to which the tenant's network policies do not
  * apply. So an inline volume can name only the endpoints that the administrator has listed. */
-static int volume_check_endpoint(const struct csi_volume *v, const char *endpoints,
-                                 struct zc_error *err)
+static int volume_check_endpoint(const struct csi_volume *v, const char *name,
+                                 const char *endpoints, struct zc_error *err)
 {
-    const char *url = csi_text(v->options, "endpoint-url");
+    const char *url = csi_text(v->options, name);
     if (!url || !v->is_inline)
         return 0;
     for (const char *s = endpoints; s && *s;) {
@@ -192,9 +208,9 @@ static int volume_check_endpoint(const struct csi_volume *v, const char *endpoin
         s += n + (s[n] == ',');
     }
     return zc_error_set(err, -EINVAL,
-                        "the endpoint-url '%.200s' is not allowed in an inline volume; ask an "
+                        "the %s '%.200s' is not allowed in an inline volume; ask an "
                         "administrator to add it to the chart's value 'endpoints'",
-                        url);
+                        name, url);
 }
 
 /* Gives the pod's fsGroup access, unless attributes say otherwise. The group is also the default
@@ -266,6 +282,7 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
                             "CSIDriver object");
     out->is_inline = strcmp(ephemeral, "false") != 0;
     out->source = csi_text(request->context, "source");
+    out->kind = volume_kind(out->source);
     out->warm = csi_text(request->context, "warm");
     /* A volume never inherits `writable` from the mount. */
     out->options = json_pack("{s:s}", "writable", "false");
@@ -287,8 +304,12 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
     }
     out->read_only = request->read_only || !csi_is_true(given, "writable");
     int r = volume_check_source(out, err);
-    if (r == 0)
-        r = volume_check_endpoint(out, endpoints, err);
+    if (r < 0)
+        return r;
+    zc_source_each_option (option, out->kind) {
+        if (r == 0 && option->role == ZC_ROLE_ENDPOINT)
+            r = volume_check_endpoint(out, option->name, endpoints, err);
+    }
     if (r == 0)
         r = volume_apply_group(out, request->group, err);
     if (r == 0)

@@ -5,10 +5,11 @@
 #ifndef ZC_CSI_VOLUME_H
 #define ZC_CSI_VOLUME_H
 
+#include "config/source/source.h"
 #include "control/csi/request.h"
 
 #define CSI_KUBELET_PREFIX "csi.storage.k8s.io/" /* context entries that the kubelet sets */
-#define CSI_NAMESPACE_MAX 63
+#define CSI_NAMESPACE_MAX 83
 #define CSI_KEY_LEN 32
 #define CSI_PATH_SIZE (CSI_NAMESPACE_MAX + CSI_KEY_LEN + 3)
 #define CSI_FILES_MAX 6
@@ -27,7 +28,8 @@ struct csi_volume {
     const char *source;       /* the URL; points into the request */
     const char *warm;         /* the path to prefetch, or NULL; points into the request */
     json_t *options;          /* the source's options, for the control socket */
-    bool is_inline, is_hdfs;
+    const struct zc_source_kind *kind;
+    bool is_inline;
     bool read_only;        /* the bind mount is read-only */
     struct zc_buf profile; /* a section of the AWS config file; empty if there is none */
     struct csi_file files[CSI_FILES_MAX];
@@ -35,7 +37,7 @@ struct csi_volume {
 };
 
 /* Validates the attributes of a request and fills in `out`, except for the credentials. `endpoints`
- * lists the values of endpoint-url that inline volumes may use, separated by commas; it may be NULL.
+ * lists the endpoints that inline volumes may use, separated by commas; it may be NULL.
  * Returns 0, or a negative errno with a message. `out` must be zeroed before the call, and freed
  * after it, also on failure. */
 int csi_volume_from_request(const struct csi_request *request, const char *endpoints,

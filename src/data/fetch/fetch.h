@@ -301,6 +301,8 @@ struct zc_fetch_src *zc_fetch_src_find(struct zc_fetch *f, const char *identity)
  * principal. */
 struct zc_fetch_src *zc_fetch_src_find_for(struct zc_fetch *f, const char *identity,
                                            uint64_t principal);
+/* Calls zc_backend_version_proof for the open source with this identity, if there is one. */
+enum zc_proof zc_fetch_version_proof(struct zc_fetch *f, const char *identity, const char *version);
 /* Returns true if the object is open, being downloaded or partly cached. Costs two table lookups
  * and creates nothing. */
 bool zc_object_is_known(struct zc_fetch *f, struct zc_fetch_src *src, const char *path,

@@ -37,6 +37,16 @@ struct zc_fetch_src *zc_fetch_src_find_for(struct zc_fetch *f, const char *ident
     return node_find(f, identity, &principal);
 }
 
+enum zc_proof zc_fetch_version_proof(struct zc_fetch *f, const char *identity, const char *version)
+{
+    const struct zc_fetch_src *s = node_find(f, identity, NULL);
+    pthread_mutex_lock(&f->lock);
+    enum zc_proof proof =
+        s && !s->closed ? zc_backend_version_proof(s->be, version) : ZC_PROOF_NONE;
+    pthread_mutex_unlock(&f->lock);
+    return proof;
+}
+
 struct zc_objid zc_object_id(const struct zc_object *via)
 {
     return via->shared->id;

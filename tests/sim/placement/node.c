@@ -121,6 +121,16 @@ struct zc_object {
     const char *path;
 };
 
+static enum zc_proof store_version_proof(const char *version)
+{
+    return ZC_PROOF_AT_PATH;
+}
+
+enum zc_proof zc_fetch_version_proof(struct zc_fetch *f, const char *identity, const char *version)
+{
+    return store_version_proof(version);
+}
+
 struct zc_fetch_src *zc_fetch_src_find(struct zc_fetch *f, const char *identity)
 {
     return (struct zc_fetch_src *)f;
@@ -242,7 +252,8 @@ void sim_node_start(struct sim_node *n)
     n->peer = (struct zc_peer){.cfg = {.cluster = sim_checked(cluster_new()),
                                        .cache = &n->cache,
                                        .fetch = (struct zc_fetch *)n}};
-    n->store = (struct zc_backend){.ops = &store_ops, .stats = &n->store_stats};
+    n->store = (struct zc_backend){
+        .ops = &store_ops, .traits.version_proof = store_version_proof, .stats = &n->store_stats};
     sim_cache_reopen(&n->cache);
     peer_health_init(&n->peer.health);
     peer_directory_init(&n->peer.directory);

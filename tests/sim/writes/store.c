@@ -351,6 +351,7 @@ struct zc_backend *store_backend(enum store_kind kind)
                                              .put_size_max = 2 * BLOCK,
                                              .write_part = BLOCK,
                                              .owned = kind != STORE_S3,
+                                             .directories = kind != STORE_S3,
                                              .marks = kind == STORE_S3,
                                              .copies = kind != STORE_HDFS,
                                              .appends = kind == STORE_HDFS}};

@@ -147,7 +147,7 @@ static void op_gone(struct share_op *op)
     op->gone_ns = op->gone_ns ? op->gone_ns : now + SHARE_NOTICE_NS;
     if (share_cancelled(op))
         peer_share_finish(op, -ECANCELED);
-    else if (!op->s->layer.be.traits.owned || now >= op->gone_ns ||
+    else if (!op->s->layer.be.traits.atomic_renames || now >= op->gone_ns ||
              zc_fetch_knows_move(p->cfg.fetch, op->s->identity, op->outer->path))
         peer_share_finish(op, -ESTALE);
     else

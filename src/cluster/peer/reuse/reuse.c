@@ -61,13 +61,6 @@ char *reuse_translate(struct zc_reuse *reuse, enum reuse_kind kind, const char *
     return NULL;
 }
 
-/* The versions of HDFS and of directories begin with the inode number, which is 0 if the server
- * reports none. Those of S3 begin with a letter. */
-bool reuse_version_has_inode(const char *version)
-{
-    return version[0] >= '1' && version[0] <= '9';
-}
-
 static bool request_rename(struct peer_request *r, const char *path, const char *version)
 {
     if (strlen(path) >= sizeof(r->path) || strlen(version) >= sizeof(r->version))
@@ -86,10 +79,10 @@ static bool request_follow(struct zc_reuse *reuse, struct peer_request *r)
     if (reuse_table_get(&reuse->table, reuse_key(REUSE_SUCCESSOR, r->source, &name), &storage,
                         &next))
         return request_rename(r, next.texts[0], next.texts[1]);
-    if (!reuse_version_has_inode(r->version))
-        return false;
     zc_autofree char *path = reuse_translate(reuse, REUSE_NEW_PATH, r->source, r->path);
-    return path && request_rename(r, path, r->version);
+    return path &&
+           zc_fetch_version_proof(reuse->fetch, r->source, r->version) == ZC_PROOF_ANY_PATH &&
+           request_rename(r, path, r->version);
 }
 
 void reuse_follow_renames(struct zc_reuse *reuse, struct peer_request *r)

@@ -34,18 +34,12 @@ void reuse_lookup_unref(struct reuse_lookup *l)
     free(l);
 }
 
-/* Returns false for a version that consists of a time and a size, which two contents can share. */
-static bool version_is_exact(const char *version)
-{
-    return version[0] == 'e' || reuse_version_has_inode(version); /* 'e' begins an ETag */
-}
-
 /* Returns false if the name is already known, or cannot be added. */
 static bool lookup_add(struct reuse_lookup *l, const char *path, const char *version, uint64_t size)
 {
     size_t path_size = strlen(path) + 1, version_size = strlen(version) + 1;
     if (!path[0] || path_size > PEER_PATH_MAX || version_size > ZC_VERSION_MAX + 1 ||
-        l->n == REUSE_NAMES || !version_is_exact(version))
+        l->n == REUSE_NAMES || zc_backend_version_proof(l->be, version) == ZC_PROOF_NONE)
         return false;
     for (unsigned i = 0; i < l->n; i++) {
         if (strcmp(l->names[i].path, path) == 0 && strcmp(l->names[i].version, version) == 0)
@@ -196,7 +190,7 @@ static bool search_add_origin(struct search *s, const struct reuse_record *origi
         return lookup_add(l, origin->texts[0], origin->texts[1], last->size);
     zc_autofree char *old_path =
         reuse_translate(s->source->reuse, REUSE_OLD_PATH, s->source->identity, last->path);
-    return old_path && reuse_version_has_inode(last->version) &&
+    return old_path && zc_backend_version_proof(l->be, last->version) == ZC_PROOF_ANY_PATH &&
            lookup_add(l, old_path, last->version, last->size);
 }
 
@@ -242,7 +236,10 @@ static struct search *search_new(struct reuse_req *r, struct zc_objid id)
     const struct zc_req *get = &r->base.in;
     zc_autofree struct reuse_lookup *l = calloc(1, sizeof(*l));
     zc_autofree struct search *s = malloc(sizeof(*s));
-    if (!l || !s || !lookup_add(l, get->path, get->version, get->size))
+    if (!l || !s)
+        return NULL;
+    l->be = &r->base.layer->be;
+    if (!lookup_add(l, get->path, get->version, get->size))
         return NULL;
     l->refs = 1;
     l->id = id;

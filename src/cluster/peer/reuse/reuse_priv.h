@@ -47,6 +47,7 @@ struct zc_reuse {
 struct reuse_lookup {
     atomic_uint refs;
     struct zc_objid id;
+    const struct zc_backend *be; /* classifies the versions */
     /* The object's own name, then the equivalent ones. Constant once `ready` is set. */
     struct zc_fetch_file names[REUSE_NAMES];
     unsigned n;
@@ -97,8 +98,6 @@ void reuse_note_rename(struct zc_reuse *reuse, const char *identity, const char 
  * ancestor. Returns a path that the caller frees, or NULL. */
 char *reuse_translate(struct zc_reuse *reuse, enum reuse_kind kind, const char *identity,
                       const char *path);
-/* Returns true if the version contains an inode number, and thus identifies a file at any path. */
-bool reuse_version_has_inode(const char *version);
 /* If this node has renamed the requested object in its cache, changes the request's path and
  * version accordingly. `reuse` may be NULL. */
 void reuse_follow_renames(struct zc_reuse *reuse, struct peer_request *r);

@@ -135,7 +135,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                                         .gid = ZC_ID_UNSET,
                                         .version = ""};
         s->since_ns = zc_wall_ns();
-        s->keys_only = !cfg->be->traits.owned;
+        s->keys_only = !cfg->be->traits.directories;
         s->no_trees = !cfg->be->traits.trees;
         s->pages_cheap = cfg->be->traits.pages_cheap;
         s->in_order = cfg->be->traits.trees; /* which are read by the order of their names, too */

@@ -459,7 +459,7 @@ static void a_reader_waits_for_the_notice_of_a_rename(void **state)
     struct zc_fetch_src *src;
     struct zc_error err;
     w->fakes[1].mode = w->fakes[2].mode = FAKE_ABSENT;
-    w->mem->traits.owned = true; /* like HDFS and directories, which rename atomically */
+    w->mem->traits.atomic_renames = true;
     assert_int_equal(zc_backend_probe(w->be, &err), 0);
     assert_int_equal(zc_fetch_src_new(w->fetch, w->be, PT_IDENTITY, &src), 0);
     assert_int_equal(read_renamed(w, src), 1);

@@ -69,7 +69,7 @@ static void refused(int line, const char *want, const char *text, const char *co
     refused(line, want, text, (const char *const[]){__VA_ARGS__, NULL})
 #define FILE_REFUSED(line, want, text) refused(line, want, text, (const char *const[]){NULL})
 
-static void words_of_the_command_line(void **state)
+static void source_arguments_yield_paths_and_sources(void **state)
 {
     struct zc_plan p;
     GOOD(&p, NULL, "s3://bucket/prefix", "--region", "x");
@@ -91,7 +91,7 @@ static void words_of_the_command_line(void **state)
     zc_plan_free(&p);
 }
 
-static void words_that_are_wrong(void **state)
+static void invalid_source_arguments_are_refused(void **state)
 {
     REFUSED(0, "write /imagenet=s3://a/b", NULL, "imagenet=s3://a/b");
     REFUSED(0, "taken already, in the command line", NULL, "/abc=s3://abc", "/abc=s3://def");
@@ -106,7 +106,7 @@ static void words_that_are_wrong(void **state)
     REFUSED(0, "unknown source scheme", NULL, "/a=ftp://b");
 }
 
-static void options_for_several(void **state)
+static void mount_options_reach_the_sources_they_apply_to(void **state)
 {
     struct zc_plan p;
     /* What is said for all counts for those that it means something for. */
@@ -159,7 +159,7 @@ static const char whole[] = "\xef\xbb\xbf# of the whole mount\n"
                             "hadoop-conf = /etc/hadoop/conf\n"
                             "metadata-ttl = 7";
 
-static void a_file(void **state)
+static void a_configuration_file_yields_sources_and_options(void **state)
 {
     struct zc_plan p;
     GOOD(&p, whole, "--cache-dir", "/x");
@@ -197,7 +197,7 @@ static void a_file(void **state)
 }
 
 /* What a source says for itself puts out of force what was said for all and does not go with it. */
-static void its_own_section_wins(void **state)
+static void options_of_a_source_override_those_of_the_mount(void **state)
 {
     struct zc_plan p;
     GOOD(&p,
@@ -289,7 +289,7 @@ static void mistakes_have_their_line(void **state)
             "/a=s3://abc");
 }
 
-static void files_that_are_none(void **state)
+static void unreadable_configuration_files_are_refused(void **state)
 {
     struct zc_plan p;
     struct zc_error err = {0};
@@ -321,7 +321,7 @@ static void rows_of_sources_come_first(void **state)
     for (size_t i = 0; i < zc_mount_table.n; i++) {
         const struct zc_opt *o = &zc_mount_table.opts[i];
         assert_int_equal(!!(o->flags & ZC_OPT_SOURCE), i < zc_source_table.n);
-        if (o->flags & (ZC_OPT_S3 | ZC_OPT_HDFS))
+        if (o->flags & ZC_OPT_KINDS)
             assert_true(o->flags & ZC_OPT_SOURCE);
     }
 }
@@ -405,7 +405,7 @@ static void scopes_cannot_imitate_other_identities(void **state)
     REFUSED(0, "cache-scope", NULL, "s3://bkt", "--cache-scope", "");
 }
 
-static void one_by_itself(void **state)
+static void an_added_source_inherits_the_mounts_defaults(void **state)
 {
     struct zc_plan p;
     struct zc_plan_source *s;
@@ -427,7 +427,7 @@ static void one_by_itself(void **state)
     zc_plan_free(&p);
 }
 
-static void overlaps(void **state)
+static void only_equal_and_nested_paths_overlap(void **state)
 {
     assert_true(zc_at_overlap("", "a"));
     assert_true(zc_at_overlap("a/b", "a"));
@@ -451,20 +451,20 @@ static int clean(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(words_of_the_command_line),
-        cmocka_unit_test(words_that_are_wrong),
-        cmocka_unit_test(options_for_several),
-        cmocka_unit_test(a_file),
-        cmocka_unit_test(its_own_section_wins),
+        cmocka_unit_test(source_arguments_yield_paths_and_sources),
+        cmocka_unit_test(invalid_source_arguments_are_refused),
+        cmocka_unit_test(mount_options_reach_the_sources_they_apply_to),
+        cmocka_unit_test(a_configuration_file_yields_sources_and_options),
+        cmocka_unit_test(options_of_a_source_override_those_of_the_mount),
         cmocka_unit_test(mistakes_have_their_line),
-        cmocka_unit_test(files_that_are_none),
+        cmocka_unit_test(unreadable_configuration_files_are_refused),
         cmocka_unit_test(rows_of_sources_come_first),
         cmocka_unit_test(frozen_data),
         cmocka_unit_test(read_only_takes_the_right_to_write),
         cmocka_unit_test(a_file_without_sources_gives_defaults),
         cmocka_unit_test(scopes_cannot_imitate_other_identities),
-        cmocka_unit_test(one_by_itself),
-        cmocka_unit_test(overlaps),
+        cmocka_unit_test(an_added_source_inherits_the_mounts_defaults),
+        cmocka_unit_test(only_equal_and_nested_paths_overlap),
     };
     return cmocka_run_group_tests(tests, make, clean);
 }

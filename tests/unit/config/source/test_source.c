@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-static void s3_sources(void **state)
+static void s3_urls_yield_bucket_and_prefix(void **state)
 {
     static const struct {
         const char *url, *bucket, *prefix;
@@ -36,7 +36,7 @@ static void s3_sources(void **state)
     }
 }
 
-static void file_sources(void **state)
+static void file_urls_yield_their_path(void **state)
 {
     struct zc_source s;
     assert_int_equal(zc_source_parse("file:///data/set 1", &s, NULL), 0);
@@ -45,7 +45,7 @@ static void file_sources(void **state)
     zc_source_free(&s);
 }
 
-static void hdfs_sources(void **state)
+static void hdfs_urls_yield_authority_and_path(void **state)
 {
     static const struct {
         const char *url, *scheme, *authority, *prefix;
@@ -65,7 +65,7 @@ static void hdfs_sources(void **state)
     }
 }
 
-static void wrong_sources(void **state)
+static void invalid_sources_are_refused_with_a_remedy(void **state)
 {
     static const struct {
         const char *url, *words;
@@ -123,7 +123,7 @@ static void wrong_sources(void **state)
 }
 
 /* What stands in a browser, a console, a policy or another tool's command, and what to write here. */
-static void pasted_sources(void **state)
+static void pasted_addresses_get_a_suggested_source(void **state)
 {
 #define GOOGLE "--endpoint-url https://storage.googleapis.com "
 #define LOCAL "--endpoint-url http://127.0.0.1:9000 "
@@ -247,7 +247,7 @@ static void pasted_sources(void **state)
     }
 }
 
-static void a_key_has_an_end(void **state)
+static void an_overlong_prefix_is_refused(void **state)
 {
     char url[1200] = "s3://bucket/";
     struct zc_source s;
@@ -258,12 +258,70 @@ static void a_key_has_an_end(void **state)
     zc_source_free(&s);
 }
 
+static void every_kind_specific_option_is_declared_safely(void **state)
+{
+    zc_opt_rows declared = 0;
+    for (size_t i = 0; zc_source_kinds[i]; i++) {
+        zc_source_each_option (option, zc_source_kinds[i]) {
+            const struct zc_opt *row = zc_opt_find(zc_source_table, option->name);
+            assert_non_null(row);
+            declared |= (zc_opt_rows)1 << (row - zc_source_table.opts);
+            if (row->type == ZC_OPT_PATH)
+                assert_int_equal(option->volumes, ZC_VOLUMES_NONE);
+            else
+                assert_null(option->secret);
+            if (option->role != ZC_ROLE_SETTING)
+                assert_in_range(row->type, ZC_OPT_FLAG, ZC_OPT_PATH);
+            for (size_t k = 0; k < ZC_ARRAY_SIZE(option->excludes) && option->excludes[k]; k++)
+                assert_non_null(zc_source_option(zc_source_kinds[i], option->excludes[k]));
+        }
+    }
+    for (size_t i = 0; i < zc_source_table.n; i++)
+        assert_int_equal(declared >> i & 1, !!(zc_source_table.opts[i].flags & ZC_OPT_KINDS));
+}
+
+static void credential_identities_keep_their_stored_format(void **state)
+{
+    static const struct {
+        const char *url, *expected;
+        struct zc_mount_opts o;
+    } cases[] = {
+        {"file:///", "default"},
+        {"s3://bucket",
+         "default",
+         {.region = "r", .endpoint_url = "e", .sse_c_key = "/k", .ca_bundle = "/c"}},
+        {"s3://bucket", "profile=p no-sign-request=yes", {.profile = "p", .no_sign_request = true}},
+        {"hdfs:///",
+         "hdfs-user=u hdfs-keytab=/k hdfs-principal=p hdfs-token=/t hdfs-login=/l "
+         "hdfs-proxy-user=x",
+         {.hadoop_conf = "/c",
+          .hdfs_user = "u",
+          .hdfs_keytab = "/k",
+          .hdfs_principal = "p",
+          .hdfs_token = "/t",
+          .hdfs_login = "/l",
+          .hdfs_proxy_user = "x"}},
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        struct zc_source s;
+        assert_int_equal(zc_source_parse(cases[i].url, &s, NULL), 0);
+        zc_autofree char *text = zc_source_credentials(s.kind, &cases[i].o);
+        assert_string_equal(text, cases[i].expected);
+        zc_source_free(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(s3_sources),     cmocka_unit_test(file_sources),
-        cmocka_unit_test(hdfs_sources),   cmocka_unit_test(wrong_sources),
-        cmocka_unit_test(pasted_sources), cmocka_unit_test(a_key_has_an_end),
+        cmocka_unit_test(every_kind_specific_option_is_declared_safely),
+        cmocka_unit_test(credential_identities_keep_their_stored_format),
+        cmocka_unit_test(s3_urls_yield_bucket_and_prefix),
+        cmocka_unit_test(file_urls_yield_their_path),
+        cmocka_unit_test(hdfs_urls_yield_authority_and_path),
+        cmocka_unit_test(invalid_sources_are_refused_with_a_remedy),
+        cmocka_unit_test(pasted_addresses_get_a_suggested_source),
+        cmocka_unit_test(an_overlong_prefix_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
