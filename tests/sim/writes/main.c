@@ -184,6 +184,7 @@ int main(int argc, char **argv)
     setlinebuf(stdout);
     if (!tracing)
         zc_log_set_level(ZC_LOG_ERR);
+    events_init();
     machine_init();
     for (scenario_number = 0; scenario_number < SCENARIOS; scenario_number++) {
         if (all)

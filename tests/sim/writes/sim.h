@@ -3,11 +3,15 @@
  * A simulation of the write path. The production code of fs/file, fs/vfs and data/staging runs on
  * one thread with a virtual clock, against a store in memory that answers one request at a time.
  *
- *     store.c     the store and its faults
- *     disk.c      what remains of the staging directory when the daemon ends
- *     machine.c   the daemon, and the clock, worker, disk and /proc that the linker substitutes
- *     job.c       the events, and the model against which the invariants are checked
- *     main.c      enumeration and sampling of event sequences
+ *     store.c        the store and its faults
+ *     disk.c         what remains of the staging directory when the daemon ends
+ *     machine.c      the daemon, and the clock, worker, disk and /proc that the linker substitutes
+ *     model.c        the model against which the invariants are checked
+ *     calls.c        the job's system calls
+ *     job.c          the events of the job
+ *     environment.c  the other events
+ *     run.c          one sequence of events
+ *     main.c         enumeration and sampling of event sequences
  */
 #ifndef ZC_SIM_WRITES_H
 #define ZC_SIM_WRITES_H
@@ -107,17 +111,20 @@ void machine_advance(int64_t ns);
 /* Lets the daemon make progress while a call is blocked. */
 void machine_step(void);
 
-/* job.c */
+/* run.c */
 struct event {
     char letter;
     const char *name;
     bool (*run)(void); /* returns false if the event cannot happen in the current state */
     bool long_runs;    /* it is left out of the enumeration of pairs, to save time */
 };
-extern const struct event events[];
-extern const size_t event_count;
+extern struct event events[];
+extern size_t event_count;
+void events_init(void);
 /* Runs the events with these letters. Returns false if the last one could not happen. */
 bool job_run(const struct scenario *scenario, const char *letters);
+
+/* model.c */
 /* Called by the store before the daemon replaces or deletes a file. */
 void job_observe_publication(const char *path, const char *blocks);
 void job_observe_deletion(const char *path);
