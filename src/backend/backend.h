@@ -347,6 +347,9 @@ struct zc_req {
     /* SET, MKDIR, PUT, BEGIN, FINISH: the attributes to set. A file that replaces another one
        inherits the attributes that are not set here. */
     struct zc_set set;
+    /* PUT, APPEND, FINISH: the mtime that this node shows for the file, and that the other nodes of
+       its cluster should show too. 0: the store's time. Stores ignore it. */
+    int64_t shown_mtime_ns;
     struct zc_moved *moved;   /* RENAME; may be NULL */
     struct zc_copied *copied; /* RENAME of a directory; may be NULL */
     struct zc_about *about;   /* GET, PUT; may be NULL */

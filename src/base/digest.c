@@ -82,21 +82,12 @@ void zc_digest_hex(char out[ZC_DIGEST_HEX + 1], struct zc_digest d)
     zc_hex(out, b, sizeof(b));
 }
 
-static int digest_nibble(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return -1;
-}
-
 int zc_digest_parse(const char *s, struct zc_digest *out)
 {
     uint8_t b[ZC_DIGEST_BYTES];
     for (size_t i = 0; i < ZC_DIGEST_BYTES; i++) {
-        int h = digest_nibble(s[2 * i]);
-        int l = h < 0 ? -1 : digest_nibble(s[2 * i + 1]);
+        int h = zc_hex_value(s[2 * i]);
+        int l = h < 0 ? -1 : zc_hex_value(s[2 * i + 1]);
         if (l < 0)
             return -EINVAL;
         b[i] = (uint8_t)(h << 4 | l);

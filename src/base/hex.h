@@ -16,4 +16,14 @@ static inline void zc_hex(char *out, const void *p, size_t n)
     *out = '\0';
 }
 
+/* Returns the value of a digit that zc_hex writes, or -1. */
+static inline int zc_hex_value(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    if (c >= 'a' && c <= 'f')
+        return c - 'a' + 10;
+    return -1;
+}
+
 #endif

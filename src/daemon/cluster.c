@@ -301,7 +301,11 @@ int zc_daemon_cluster_start(struct zc_daemon *d, struct zc_error *err)
         d->contacts = zc_contacts_new(&contacts);
     if (r == 0 && !d->contacts)
         r = zc_error_set(err, -ENOMEM, "no memory");
-    return r == 0 ? cluster_wait(d, err) : r;
+    if (r == 0)
+        r = cluster_wait(d, err);
+    if (r == 0)
+        zc_peer_sync_mtimes(d->peer);
+    return r;
 }
 
 void zc_daemon_cluster_take_over(struct zc_daemon *d)

@@ -320,6 +320,7 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
         .tenant_len = s->be->tenant ? strlen(o->cache_scope) + strlen("[] ") : 0,
         .location = location,
         .changes = d->peer ? zc_peer_change_times(d->peer) : NULL,
+        .mtimes = d->peer ? zc_peer_mtimes(d->peer) : NULL,
         .ttl_ns = o->metadata_ttl,
         .negative_ttl_ns = o->negative_metadata_ttl,
         .uid = o->uid,

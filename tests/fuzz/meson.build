@@ -32,6 +32,7 @@ fuzz_targets = [
   ['peer_placement', [peer_dep]],
   ['peer_metadata', [peer_dep]],
   ['peer_notice', [peer_dep]],
+  ['shared_mtimes', [backend_dep]],
   ['reuse_record', [peer_dep]],
   ['s3_list', [backend_dep]],
   ['s3_error', [backend_dep]],

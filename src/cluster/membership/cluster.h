@@ -41,6 +41,7 @@ enum zc_cluster_feature {
     ZC_FEATURE_CONTENT = 1 << 1,   /* finds cached content under other names */
     ZC_FEATURE_METADATA = 1 << 2,  /* relays notices and shares listings */
     ZC_FEATURE_PINS = 1 << 3,      /* keeps pinned data sets */
+    ZC_FEATURE_MTIMES = 1 << 4,    /* shares the modification times of written files */
 };
 
 struct zc_cluster_node {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The room's life, questions to other daemons, figures. */
 #include "backend/change_times.h"
+#include "backend/shared_mtimes.h"
 #include "cluster/peer/listing/listing_owner.h"
 #include "cluster/peer/client/loops.h"
 #include "cluster/peer/notice/notice.h"
@@ -82,7 +83,9 @@ int zc_peer_new(const struct zc_peer_config *cfg, struct zc_peer **out, struct z
     p->relay = peer_relay_new(p);
     p->listings = peer_listings_new(p);
     p->changes = zc_change_times_new();
-    if (!p->relay || !p->listings || !p->changes)
+    p->mtimes = zc_shared_mtimes_new();
+    peer_mtime_sync_init(&p->mtime_sync);
+    if (!p->relay || !p->listings || !p->changes || !p->mtimes)
         r = zc_error_set(err, -ENOMEM, "no memory");
     if (r == 0 && cfg->tls)
         r = peer_trust_copy(p, cfg->tls, err);
@@ -134,6 +137,7 @@ void zc_peer_free(struct zc_peer *p)
     if (!p)
         return;
     zc_peer_stop(p);
+    peer_mtime_sync_free(&p->mtime_sync);
     peer_placement_free(p);
     peer_listings_detach_all(p->listings);
     if (p->net)
@@ -147,6 +151,7 @@ void zc_peer_free(struct zc_peer *p)
     peer_listings_free(p->listings);
     peer_replies_free(&p->replies);
     free(p->changes);
+    zc_shared_mtimes_free(p->mtimes);
     peer_trust_free(atomic_load(&p->trust));
     free(p);
 }

@@ -103,6 +103,12 @@ int zc_peer_share_listings(struct zc_peer *p, struct zc_backend *inner, const ch
 /* Returns the table of changes that outdate shared listings, which is valid until zc_peer_free.
  * This module records all notices in it, and the caller any other change that it learns of. */
 struct zc_change_times *zc_peer_change_times(struct zc_peer *p);
+/* Returns the modification times of the files that the cluster's nodes have written. The table is
+ * valid until zc_peer_free. */
+struct zc_shared_mtimes *zc_peer_mtimes(struct zc_peer *p);
+/* Copies that table from another node. Call it once, after gossip has started. It blocks for at most
+ * a second, and continues in the background until a node has responded. */
+void zc_peer_sync_mtimes(struct zc_peer *p);
 
 /* Makes a remote call to another node's daemon (see zc_peer_config.answer) and blocks for at most
  * timeout_ms. Returns 0 with the response in *reply, or a negative errno with a message. */

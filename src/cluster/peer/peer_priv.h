@@ -15,6 +15,7 @@
 #include "cluster/peer/server/checked.h"
 #include "cluster/peer/placement/directory.h"
 #include "cluster/peer/client/health.h"
+#include "cluster/peer/notice/mtime_sync.h"
 #include "cluster/peer/peer.h"
 #include "cluster/peer/placement/placement.h"
 #include "cluster/peer/server/referral.h"
@@ -44,6 +45,8 @@ struct zc_peer {
     struct peer_relay *relay;
     struct peer_listings *listings;
     struct zc_change_times *changes;
+    struct zc_shared_mtimes *mtimes;
+    struct peer_mtime_sync mtime_sync;
     struct peer_replies replies;
     struct peer_server *server;
     uint16_t port;

@@ -45,6 +45,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
                 .path = up ? up->path : take_text,
                 .fd = f->commit.detached ? f->commit.detached->fd : f->fd,
                 .set = f->set,
+                .shown_mtime_ns = file_keeps_mtime(f) ? f->time.mtime_ns : 0,
                 .keep = request_keep(f),
                 .done = todo->done},
         .f = f,

@@ -111,6 +111,7 @@ struct zc_vfs_source_config {
     const char *location;
     /* Receives the changes that outdate shared listings, and outlives the vfs; may be NULL. */
     struct zc_change_times *changes;
+    struct zc_shared_mtimes *mtimes; /* the times of the files that the cluster wrote, or NULL */
     /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0: every lookup and
      * open queries the store. */
     int64_t ttl_ns;

@@ -22,8 +22,13 @@ static bool notice_below(const char *path, const char *dir)
     return n == 0 || (strncmp(path, dir, n) == 0 && path[n] == '/');
 }
 
-/* Returns true for the extra record of a rename; see peer_notice_move. */
-static bool notice_is_move(const struct zc_peer_change *c)
+bool peer_notice_is_mtime(const struct zc_peer_change *c)
+{
+    return strcmp(c->source, PEER_NOTICE_MTIME) == 0;
+}
+
+/* Returns true for the extra record of a rename or of a modification time. */
+static bool notice_is_extra(const struct zc_peer_change *c)
 {
     return strchr(c->source, '\n') != NULL;
 }
@@ -33,7 +38,7 @@ static bool notice_is_move(const struct zc_peer_change *c)
 static bool notice_covers(const struct zc_peer_change *a, const struct zc_peer_change *b)
 {
     bool same = strcmp(a->path, b->path) == 0;
-    if (strcmp(a->source, b->source) != 0 || notice_is_move(a))
+    if (strcmp(a->source, b->source) != 0 || notice_is_extra(a))
         return false;
     if (a->what == ZC_CHANGED_TREE)
         return notice_below(b->path, a->path) || (same && b->what != ZC_CHANGED_NAME);
@@ -75,7 +80,7 @@ static unsigned notice_depth(const char *path)
     return depth;
 }
 
-/* Makes the notice coarser: replaces each changed name by its parent directory, and drops rename
+/* Makes the notice coarser: replaces each changed name by its parent directory, and drops extra
  * records. If `depth` is not 0, each path of that depth is replaced by the whole tree of its
  * parent. */
 static void notice_coarsen(struct peer_notice *n, unsigned depth)
@@ -84,7 +89,7 @@ static void notice_coarsen(struct peer_notice *n, unsigned depth)
     *n = (struct peer_notice){0};
     for (unsigned i = 0; i < old.n; i++) {
         const struct zc_peer_change *c = &old.of[i];
-        if (notice_is_move(c))
+        if (notice_is_extra(c))
             continue;
         bool name = c->what == ZC_CHANGED_NAME, deep = depth && notice_depth(c->path) == depth;
         if (deep)

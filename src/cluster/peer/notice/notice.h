@@ -13,8 +13,12 @@
  * old path, a NUL, the new path and a NUL. A release that does not know this form sees an unknown
  * source and ignores the record.
  *
+ * A written file adds a record with its modification time: 'n', PEER_NOTICE_MTIME, a NUL, the text
+ * of backend/shared_mtimes.h and a NUL. Earlier releases take it for a rename in an unknown source,
+ * which they relay and ignore.
+ *
  * A body has at most PEER_NOTICE_MAX records. Beyond that number, paths are replaced by their parent
- * directories, repeatedly if necessary, and the extra records for renames are dropped. No record
+ * directories, repeatedly if necessary, and both kinds of extra records are dropped. No record
  * covers two sources, so a notice about hundreds of sources grows, and is sent in several bodies.
  *
  * It is not thread-safe.
@@ -28,6 +32,7 @@
 
 #define PEER_NOTICE_TARGET "/v1/changed/"
 #define PEER_NOTICE_MAX 256
+#define PEER_NOTICE_MTIME "mtime\n"
 
 struct peer_notice {           /* a zeroed struct is an empty notice */
     struct zc_peer_change *of; /* the notice owns their strings */
@@ -52,5 +57,7 @@ char *peer_notice_move(const char *identity, const char *from);
 /* If `c` is the extra record of a rename, stores the source's identity and returns the old path.
  * Otherwise returns NULL. */
 const char *peer_notice_moved(const struct zc_peer_change *c, char identity[PEER_PATH_MAX]);
+/* Returns true if `c` is the extra record with a file's modification time. */
+bool peer_notice_is_mtime(const struct zc_peer_change *c);
 
 #endif

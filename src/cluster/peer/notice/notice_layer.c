@@ -6,6 +6,7 @@
  * path, because their applications may still be reading the old keys.
  */
 #include "backend/layers/layer.h"
+#include "backend/shared_mtimes.h"
 #include "cluster/peer/notice/notice.h"
 #include "cluster/peer/peer_priv.h"
 
@@ -24,10 +25,12 @@ struct write_req {
     struct zc_moved moved, *above; /* above: the caller's hook, or NULL */
     void (*then)(void *arg);       /* the continuation of the rename */
     void *then_arg;
+    struct zc_copied copied, *copied_above; /* copied_above: the caller's hook, or NULL */
     bool move_told;
     int err;
     /* Copy of the response's version, which outlives the callback. */
     char version[ZC_VERSION_MAX + 1];
+    char mtime_record[ZC_MTIME_RECORD_CHARS + 1];
 };
 
 /* Selects the operations that change names. They are announced even if this node seems to be alone,
@@ -101,13 +104,72 @@ static void write_moved(struct zc_moved *moved, void (*then)(void *arg), void *a
         write_moved_above(r);
 }
 
+/* Finds the cluster's mtime for the version that a file had before its rename. */
+static bool write_old_mtime(const struct writes *w, const char *path, const char *version,
+                            int64_t *mtime_ns)
+{
+    return zc_shared_mtimes_find(w->p->mtimes, zc_shared_mtimes_key(w->identity, "", path),
+                                 &(struct zc_attr){.version = version}, mtime_ns);
+}
+
+/* Adds the mtime of the file that the request has written to the request's notification. Even a
+ * time from the store is shared, because the time in a response can differ from that in a listing. */
+static void write_share_mtime(struct write_req *r)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    const struct zc_req *in = &r->base.in;
+    bool renamed = in->op == ZC_OP_RENAME;
+    int64_t mtime_ns = in->shown_mtime_ns ? in->shown_mtime_ns : in->result.attr.mtime_ns;
+    if (renamed && in->version && in->result.same)
+        write_old_mtime(w, in->path, in->version, &mtime_ns);
+    uint64_t key = zc_shared_mtimes_key(w->identity, "", renamed ? in->to : in->path);
+    zc_shared_mtimes_add(w->p->mtimes, key, &in->result.attr, mtime_ns, r->mtime_record);
+    r->told.of[r->told.n++] =
+        (struct zc_peer_change){PEER_NOTICE_MTIME, r->mtime_record, ZC_CHANGED_NAME};
+}
+
+struct write_copy {
+    struct peer_notification told;
+    char mtime_record[ZC_MTIME_RECORD_CHARS + 1];
+};
+
+static void copy_told(struct peer_notification *told)
+{
+    free(zc_container_of(told, struct write_copy, told));
+}
+
+/* Lets a file keep its mtime in a renamed directory. Notifications stay in order, so the rename
+ * needs to wait only for its own. */
+static void write_copied(struct zc_copied *copied, const char *path, const char *was,
+                         const struct zc_attr *now)
+{
+    struct write_req *r = zc_container_of(copied, struct write_req, copied);
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    const struct zc_req *in = &r->base.in;
+    int64_t mtime_ns;
+    if (r->copied_above)
+        r->copied_above->fn(r->copied_above, path, was, now);
+    struct write_copy *c = write_old_mtime(w, path, was, &mtime_ns) ? malloc(sizeof(*c)) : NULL;
+    if (!c)
+        return;
+    uint64_t key = zc_shared_mtimes_key(w->identity, in->to, path + strlen(in->path) + 1);
+    zc_shared_mtimes_add(w->p->mtimes, key, now, mtime_ns, c->mtime_record);
+    c->told = (struct peer_notification){
+        .of = {{PEER_NOTICE_MTIME, c->mtime_record, ZC_CHANGED_NAME}}, .n = 1, .done = copy_told};
+    peer_tell(w->p->tell, &c->told);
+}
+
 static void writes_init(struct zc_layer_req *base)
 {
     struct write_req *r = zc_container_of(base, struct write_req, base);
     r->above = base->in.moved;
     r->moved.fn = write_moved;
+    r->copied_above = base->in.copied;
+    r->copied.fn = write_copied;
     if (base->in.op == ZC_OP_RENAME)
         base->in.moved = &r->moved;
+    if (base->in.op == ZC_OP_RENAME && base->in.kind == ZC_KIND_DIR)
+        base->in.copied = &r->copied;
 }
 
 static void write_told(struct peer_notification *told)
@@ -136,6 +198,8 @@ static void writes_done(struct zc_layer_req *base, int err)
     }
     r->told.waits = err == 0 && zc_cluster_count(w->p->cfg.cluster) >= 2;
     r->told.done = write_told;
+    if (r->version[0] && attr->mtime_ns && in->kind == ZC_KIND_FILE)
+        write_share_mtime(r);
     write_changed(r, in->path, ZC_CHANGED_NAME);
     if (in->op == ZC_OP_RENAME && err == 0)
         write_announce_move(r, no_continuation, NULL);

@@ -521,7 +521,8 @@ static void notify_posted(void *arg, bool shutting_down)
     zc_cluster_self(t->p->cfg.cluster, &self);
     for (unsigned i = 0; i < w->n && queued; i++) {
         peer_notice_add(&queued->notice, &w->of[i]);
-        peer_writers_note(&t->p->writers, &w->of[i], self.id);
+        if (!peer_notice_is_mtime(&w->of[i]))
+            peer_writers_note(&t->p->writers, &w->of[i], self.id);
     }
     if (queued && w->waits)
         zc_list_push_back(&queued->waiters, &w->link);
@@ -534,8 +535,10 @@ static void notify_posted(void *arg, bool shutting_down)
 void peer_tell(struct peer_tell *t, struct peer_notification *w)
 {
     w->t = t;
-    for (unsigned i = 0; i < w->n; i++)
-        zc_change_times_note(t->p->changes, w->of[i].source, w->of[i].path, w->of[i].what);
+    for (unsigned i = 0; i < w->n; i++) {
+        if (!peer_notice_is_mtime(&w->of[i]))
+            zc_change_times_note(t->p->changes, w->of[i].source, w->of[i].path, w->of[i].what);
+    }
     if (zc_net_timer(t->p->net, NOTIFY_LOOP, 0, notify_posted, w) < 0)
         w->done(w);
 }

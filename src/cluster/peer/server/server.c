@@ -8,6 +8,7 @@
  * request is read.
  */
 #include "backend/change_times.h"
+#include "backend/shared_mtimes.h"
 #include "cluster/peer/listing/listing_owner.h"
 #include "cluster/peer/notice/notice_batch.h"
 #include "cluster/peer/notice/notice_relay.h"
@@ -454,6 +455,10 @@ static void server_moved(struct peer_server *s, const struct zc_peer_change *c)
 static void server_record_change(struct peer_server *s, const struct zc_peer_change *c,
                                  const uint8_t node[ZC_NODE_ID])
 {
+    if (peer_notice_is_mtime(c)) {
+        zc_shared_mtimes_merge(s->p->mtimes, c->path, strlen(c->path));
+        return;
+    }
     zc_change_times_note(s->p->changes, c->source, c->path, c->what);
     peer_writers_note(&s->p->writers, c, node);
     server_moved(s, c);
@@ -515,6 +520,14 @@ static void server_relayed(void *user, struct zc_server_req *q)
     peer_batch_clear(&batch);
 }
 
+static void server_mtimes(void *user, struct zc_server_req *q)
+{
+    const struct peer_server *s = user;
+    struct zc_buf reply = {0};
+    zc_shared_mtimes_encode(s->p->mtimes, &reply);
+    zc_server_bytes(q, reply.failed ? 503 : 200, NULL, reply.p, reply.len);
+}
+
 static void server_relay(void *user, struct zc_server_req *q)
 {
     const struct peer_server *s = user;
@@ -552,6 +565,7 @@ static void server_refuse(void *user, struct zc_server_req *q, unsigned status)
 static const struct zc_server_route server_routes[] = {
     {"GET", PEER_TARGET, server_data},
     {"POST", REUSE_TARGET, reuse_serve},
+    {"POST", "/v1/ask/" PEER_MTIMES_OP, server_mtimes, .blocks = true},
     {"POST", "/v1/ask/", server_ask, .blocks = true},
     {"POST", PEER_NOTICE_TARGET, server_changed, .blocks = true},
     {"POST", PEER_RELAY_TARGET, server_relay},

@@ -14,6 +14,7 @@
  */
 #include "fs/vfs/metadata/dentry_sweep.h"
 #include "fs/vfs/metadata/symlink_names.h"
+#include "backend/shared_mtimes.h"
 #include "base/log.h"
 #include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
@@ -617,10 +618,21 @@ static void table_changed(struct zc_vfs *v, const struct vfs_dir *d)
     atomic_store(&v->changed_ns, zc_now_ns());
 }
 
+/* Replaces the store's mtime with the one that the file's writer shows, if the cluster knows it. */
+static bool attr_use_shared_mtime(const struct vfs_dir *d, const char *name, struct zc_attr *a)
+{
+    if (a->kind != ZC_KIND_FILE || !d->src || zc_shared_mtimes_is_empty(d->src->cfg.mtimes))
+        return false;
+    uint64_t key = zc_shared_mtimes_key(d->src->identity, d->path, name);
+    return zc_shared_mtimes_find(d->src->cfg.mtimes, key, a, &a->mtime_ns);
+}
+
 int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
                   uint32_t *index)
 {
     bool is_dir = a->kind == ZC_KIND_DIR;
+    struct zc_attr shown = *a;
+    bool shared = attr_use_shared_mtime(d, name, &shown);
     uint32_t i = vfs_dir_find(d, name);
     if (i != UINT32_MAX) {
         struct vfs_entry *e = &d->entries[i];
@@ -637,8 +649,9 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
             /* Owner and mode can change without a new version, and a directory has no version at
              * all. */
             e->owner = dir_owner(v, d, a, e->owner);
-            if (vfs_entry_time_differs(d, e, a->mtime_ns))
-                vfs_entry_set_mtime(d, i, a->mtime_ns);
+            if ((shared && !(e->owner & VFS_LOCAL_MTIME)) ||
+                vfs_entry_time_differs(d, e, shown.mtime_ns))
+                vfs_entry_set_mtime(d, i, shown.mtime_ns);
             e->checked_s = vfs_now_s(v);
             e->flags |= VFS_SEEN;
             *index = i;
@@ -651,7 +664,7 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
         vfs_dir_mark_gone(v, d, i);
     }
     table_changed(v, d);
-    int r = table_add(v, d, name, a);
+    int r = table_add(v, d, name, &shown);
     if (r == 0)
         *index = d->n - 1;
     return r;

@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The cluster's modification times, in a set-associative table whose keys are hashes of paths. */
+#include "backend/shared_mtimes.h"
+
+#include "base/digest.h"
+#include "base/hex.h"
+#include "base/timestamp.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+
+#define MTIMES_SETS 8192
+#define MTIMES_WAYS 16
+#define MTIMES_DIGITS 16 /* of one number in a record's text */
+/* A listing may date a file this much later than the response to its upload, because the store
+ * rounds times and its servers' clocks differ. */
+#define MTIMES_STORE_SKEW_NS (2 * ZC_NS_PER_S)
+
+struct mtime_record {
+    uint64_t key, version;
+    uint64_t sequence; /* orders the records; follows the writers' clocks; 0: an empty slot */
+    int64_t stored_ns; /* the time that the store gave the upload */
+    int64_t mtime_ns;
+};
+
+struct zc_shared_mtimes {
+    pthread_mutex_t lock;
+    _Atomic bool used;
+    struct mtime_record sets[MTIMES_SETS][MTIMES_WAYS]; /* each set is filled from its start */
+};
+
+struct zc_shared_mtimes *zc_shared_mtimes_new(void)
+{
+    struct zc_shared_mtimes *table = calloc(1, sizeof(*table));
+    if (table)
+        pthread_mutex_init(&table->lock, NULL);
+    return table;
+}
+
+void zc_shared_mtimes_free(struct zc_shared_mtimes *table)
+{
+    if (table)
+        pthread_mutex_destroy(&table->lock);
+    free(table);
+}
+
+/* Hashes a path one component at a time, so that it can be given in two parts. */
+static uint64_t mtimes_hash_path(uint64_t hash, const char *path)
+{
+    while (*path) {
+        size_t n = strcspn(path, "/");
+        hash = zc_hash64(hash, path, n);
+        path += n + (path[n] == '/');
+    }
+    return hash;
+}
+
+uint64_t zc_shared_mtimes_key(const char *source, const char *dir, const char *path)
+{
+    return mtimes_hash_path(mtimes_hash_path(zc_hash64(0, source, strlen(source)), dir), path);
+}
+
+static uint64_t mtimes_hash_version(const struct zc_attr *stored)
+{
+    return zc_hash64(0, stored->version, strlen(stored->version));
+}
+
+/* Returns the key's record, or else the slot that a new record would take. Under the lock. */
+static struct mtime_record *mtimes_slot(struct zc_shared_mtimes *table, uint64_t key)
+{
+    struct mtime_record *set = table->sets[key % MTIMES_SETS], *oldest = set;
+    for (struct mtime_record *slot = set; slot < set + MTIMES_WAYS; slot++) {
+        if (slot->key == key || !slot->sequence)
+            return slot;
+        if (slot->sequence < oldest->sequence)
+            oldest = slot;
+    }
+    return oldest;
+}
+
+static void mtimes_format(const struct mtime_record *r, char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    snprintf(text, ZC_MTIME_RECORD_CHARS + 1,
+             "%016" PRIx64 "%016" PRIx64 "%016" PRIx64 "%016" PRIx64 "%016" PRIx64, r->key,
+             r->version, r->sequence, (uint64_t)r->stored_ns, (uint64_t)r->mtime_ns);
+}
+
+static int mtimes_parse(const char *text, struct mtime_record *out)
+{
+    uint64_t numbers[ZC_MTIME_RECORD_CHARS / MTIMES_DIGITS] = {0};
+    for (size_t i = 0; i < ZC_MTIME_RECORD_CHARS; i++) {
+        int digit = zc_hex_value(text[i]);
+        if (digit < 0)
+            return -EBADMSG;
+        numbers[i / MTIMES_DIGITS] = numbers[i / MTIMES_DIGITS] << 4 | (unsigned)digit;
+    }
+    *out = (struct mtime_record){.key = numbers[0],
+                                 .version = numbers[1],
+                                 .sequence = numbers[2],
+                                 .stored_ns = (int64_t)numbers[3],
+                                 .mtime_ns = (int64_t)numbers[4]};
+    return 0;
+}
+
+void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
+                          const struct zc_attr *stored, int64_t mtime_ns,
+                          char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    struct mtime_record record = {.key = key,
+                                  .version = mtimes_hash_version(stored),
+                                  .stored_ns = stored->mtime_ns,
+                                  .mtime_ns = mtime_ns};
+    pthread_mutex_lock(&table->lock);
+    struct mtime_record *slot = mtimes_slot(table, key);
+    /* The previous writer's clock may be ahead of this node's. */
+    record.sequence = ZC_MAX((uint64_t)zc_wall_ns(), slot->sequence + 1);
+    *slot = record;
+    table->used = true;
+    pthread_mutex_unlock(&table->lock);
+    mtimes_format(&record, text);
+}
+
+bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
+                           const struct zc_attr *stored, int64_t *mtime_ns)
+{
+    pthread_mutex_lock(&table->lock);
+    const struct mtime_record record = *mtimes_slot(table, key);
+    pthread_mutex_unlock(&table->lock);
+    if (record.key != key || record.version != mtimes_hash_version(stored))
+        return false;
+    if (stored->mtime_ns > record.stored_ns &&
+        zc_timestamp_distance(stored->mtime_ns, record.stored_ns) > MTIMES_STORE_SKEW_NS)
+        return false;
+    *mtime_ns = record.mtime_ns;
+    return true;
+}
+
+bool zc_shared_mtimes_is_empty(const struct zc_shared_mtimes *table)
+{
+    return !table || !table->used;
+}
+
+void zc_shared_mtimes_encode(struct zc_shared_mtimes *table, struct zc_buf *out)
+{
+    for (size_t i = 0; i < MTIMES_SETS && table->used; i++) {
+        struct mtime_record set[MTIMES_WAYS];
+        pthread_mutex_lock(&table->lock);
+        memcpy(set, table->sets[i], sizeof(set));
+        pthread_mutex_unlock(&table->lock);
+        for (size_t way = 0; way < MTIMES_WAYS && set[way].sequence; way++) {
+            char text[ZC_MTIME_RECORD_CHARS + 1];
+            mtimes_format(&set[way], text);
+            zc_buf_adds(out, text);
+        }
+    }
+}
+
+int zc_shared_mtimes_merge(struct zc_shared_mtimes *table, const char *text, size_t n)
+{
+    for (size_t at = 0; at < n; at += ZC_MTIME_RECORD_CHARS) {
+        struct mtime_record record;
+        if (n - at < ZC_MTIME_RECORD_CHARS || mtimes_parse(text + at, &record) < 0)
+            return -EBADMSG;
+        pthread_mutex_lock(&table->lock);
+        struct mtime_record *slot = mtimes_slot(table, record.key);
+        if (record.sequence > slot->sequence)
+            *slot = record;
+        table->used = true;
+        pthread_mutex_unlock(&table->lock);
+    }
+    return 0;
+}

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The table of modification times on which the nodes of a cluster agree.
+ *
+ * A writer shows the time of a file's last write, but the store dates the file by its upload. The
+ * writer cannot switch to the store's time, which tar, git and editors would take for a change. So
+ * every node keeps the writer's time in this table, and shows it in place of the store's.
+ *
+ * The table has a fixed size and one record per path. Newer records displace older ones, so its
+ * contents do not depend on the order in which the records arrive.
+ *
+ * Threads: any; the lock is a leaf lock. `source` is a source's identity.
+ */
+#ifndef ZC_BACKEND_SHARED_MTIMES_H
+#define ZC_BACKEND_SHARED_MTIMES_H
+
+#include "backend/backend.h"
+#include "base/buf.h"
+
+/* A record as text: five 64-bit numbers in hexadecimal. */
+#define ZC_MTIME_RECORD_CHARS 80
+
+struct zc_shared_mtimes;
+
+struct zc_shared_mtimes *zc_shared_mtimes_new(void); /* NULL if memory is exhausted */
+void zc_shared_mtimes_free(struct zc_shared_mtimes *table);
+
+/* Returns the key of the file at `path`, which is relative to the source's directory `dir`. */
+uint64_t zc_shared_mtimes_key(const char *source, const char *dir, const char *path);
+/* Records that this node shows `mtime_ns` for a file that it has just written. `stored` is the
+ * store's response. `text` becomes the record for the other nodes. */
+void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
+                          const struct zc_attr *stored, int64_t mtime_ns,
+                          char text[ZC_MTIME_RECORD_CHARS + 1]);
+/* Finds the time to show for a file that the store reports as `stored`. Returns false if the table
+ * has none for this version, or if another client has stored the same version again later. */
+bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
+                           const struct zc_attr *stored, int64_t *mtime_ns);
+/* Returns true if the table has no records, or is NULL. Takes no lock. */
+bool zc_shared_mtimes_is_empty(const struct zc_shared_mtimes *table);
+
+/* Appends all records to `out` as text. */
+void zc_shared_mtimes_encode(struct zc_shared_mtimes *table, struct zc_buf *out);
+/* Adds the records of another node. Returns 0, or -EBADMSG at the first malformed one. */
+int zc_shared_mtimes_merge(struct zc_shared_mtimes *table, const char *text, size_t n);
+
+#endif
