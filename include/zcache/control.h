@@ -61,7 +61,8 @@
 #define ZCACHE_CONTROL_REFRESH "/v1/refresh"
 
 /* POST {"paths": [...], "replicas": N} pins the paths, and responds with {"ids": [...]} before their
- * data is cached. "replicas" is optional. Unpinning takes only "paths". */
+ * data is cached. "replicas" is optional. Unpinning takes only "paths". The response has a
+ * "warning" if a repeated pin could not be refreshed, and counts links as a pin's status does. */
 #define ZCACHE_CONTROL_PIN "/v1/pin"
 #define ZCACHE_CONTROL_UNPIN "/v1/unpin"
 /* GET returns {"pins": [...]}, with the same objects as in the status, summed over the cluster. */

@@ -22,6 +22,15 @@ static const struct zc_opt pin_rows[] = {
 const struct zc_opt_table zc_pin_table = {pin_rows, ZC_ARRAY_SIZE(pin_rows)};
 const struct zc_opt_table zc_unpin_table = {pin_rows, 0};
 
+static void pin_warn(const json_t *answer)
+{
+    if (*zc_json_text(answer, "warning"))
+        fprintf(stderr, "zcache: warning: %s\n", zc_json_text(answer, "warning"));
+    if (zc_json_count(answer, "skipped_links"))
+        fprintf(stderr, "zcache: warning: a symbolic link is pinned without its target: %s\n",
+                zc_json_text(answer, "first_skipped_link"));
+}
+
 /* Sends each mount its paths, and stores the responses. A command line fits in one request. */
 static int pin_send(struct zc_cli *c, struct zc_paths *paths, const char *route)
 {
@@ -36,6 +45,7 @@ static int pin_send(struct zc_cli *c, struct zc_paths *paths, const char *route)
             return zc_error_set(&c->err, -ENOMEM, "out of memory");
         g->answer = zc_client_json(g->socket, route, body, &c->err);
         r = g->answer ? 0 : c->err.code;
+        pin_warn(g->answer);
         if (r == -ENOSYS)
             zc_error_set(&c->err, r,
                          "the daemon of %.300s is too old for pins: run 'zcache upgrade'",

@@ -150,9 +150,14 @@ static json_t *ctl_pins(struct zc_daemon *d, const struct zc_ctl_body *req, stru
 static json_t *ctl_pin(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
     unsigned replicas = req->op == ZC_CTL_UNPIN ? 0 : ZC_MAX(req->replicas, 1U);
-    if (replicas && zc_daemon_refresh_pinned(d, req, err) < 0)
-        return NULL;
-    return zc_pins_change(d->pins, req->paths, req->n, replicas, err);
+    /* Job scripts repeat their pins, and can run on the cached data while the store is down. */
+    struct zc_error stale = {0};
+    if (replicas && zc_daemon_refresh_pinned(d, req, &stale) < 0)
+        zc_error_prefix(&stale, "the pin may lack new and changed files");
+    json_t *reply = zc_pins_change(d->pins, req->paths, req->n, replicas, err);
+    if (reply && stale.code)
+        json_object_set_new(reply, "warning", zc_json_string(stale.text));
+    return reply;
 }
 
 static json_t *ctl_upgrade(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)

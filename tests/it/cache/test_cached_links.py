@@ -94,7 +94,12 @@ def test_commands_visit_each_target_once(zc: Zcache, bucket: WatchedBucket) -> N
         zc.ok("free", m.join("t"))
 
     assert "outside the mount" in m.warm("above/0").stderr
-    zc.fails("pin", m.join("above/0"), words="outside the mount")
+    for name, (links, _, reason) in cases.items():
+        if reason:
+            link = m.join(name, "0")
+            assert reason in zc.ok("pin", link).stderr and pins(m)[f"/{name}/0"]["files"] == 1, name
+            assert json.loads(zc.ok("status", "--json", link).stdout)["file"]["bytes"] == len(links[0]), name
+            zc.ok("unpin", link)
     for command in "pin", "status":
         assert "above/0: the link's target is outside" in zc.ok(command, m.join("above")).stdout
     assert json.loads(zc.ok("status", "--json", m.join("hop/x")).stdout)["file"]["bytes"] == len("t/d/x")
@@ -102,7 +107,17 @@ def test_commands_visit_each_target_once(zc: Zcache, bucket: WatchedBucket) -> N
     assert "freed 2 files" in zc.ok("free", m.join("hop")).stdout
 
 
-def test_a_link_that_cannot_be_read(zc: Zcache, bucket: WatchedBucket) -> None:
+@pytest.mark.parametrize("path", ["", "blobs", "blobs/0", "latest"])
+def test_a_repeated_pin_succeeds_with_a_warning_in_an_outage(zc: Zcache, bucket: WatchedBucket, path: str) -> None:
+    bucket.write(MODEL)
+    m = zc.mount(bucket.url, *OPTIONS, server=bucket)
+    assert not zc.ok("pin", m.join(path)).stderr
+    bucket.filter = lambda _: Rejection(503, "ServiceUnavailable")
+    assert "may lack new and changed files" in zc.ok("pin", m.join(path)).stderr
+    assert m.read("blobs/0") == BLOBS["blobs/0"]
+
+
+def test_an_unreadable_link_fails_a_pin_and_a_replaced_one_is_followed(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(MODEL)
     m = zc.mount(bucket.url, *OPTIONS, server=bucket)
     os.listdir(m)
@@ -114,7 +129,7 @@ def test_a_link_that_cannot_be_read(zc: Zcache, bucket: WatchedBucket) -> None:
     assert "blobs/3" in bucket.take()
 
 
-def test_links_between_sources(zc: Zcache, bucket: WatchedBucket) -> None:
+def test_links_lead_into_other_sources_except_from_a_tenant(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(MODEL)
     m = zc.mount([f"/{name}={bucket.url}/{name}" for name in ("blobs", "snapshots")], *OPTIONS, server=bucket)
     zc.ok("source", "add", "--cache-scope", "tenant", m, f"/volume={bucket.url}/snapshots")
@@ -141,7 +156,7 @@ def test_a_pin_keeps_links_and_targets(zc: Zcache, bucket: WatchedBucket, count:
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_more_targets_than_fit_in_a_request(zc: Zcache, work: str) -> None:
+def test_a_cluster_warms_more_targets_than_fit_in_a_request(zc: Zcache, work: str) -> None:
     for i in range(1030):
         for name, text in (f"blobs/{i}", str(i)), (f"links/{i}.rclonelink", f"../blobs/{i}"):
             path = Path(work, "source", name)

@@ -9,6 +9,7 @@
 #include "control/fleet/pins/internal.h"
 
 #include "base/units.h"
+#include "control/fleet/warm.h"
 
 #include <errno.h>
 #include <string.h>
@@ -22,6 +23,7 @@ struct change {
     json_t *known;  /* the rules before the change */
     json_t *rules;  /* the rules that the command names */
     json_t *needs;  /* {node ID: bytes that those rules need} */
+    struct zc_link_stats links;
     struct zc_call_to *others;
     size_t n_others;
     struct zc_error *err;
@@ -109,7 +111,9 @@ static int change_measure(struct change *c, const json_t *layout, size_t index)
                             "%.300s: --replicas %u exceeds the number of nodes that can hold it "
                             "(%zu); a node must have the source, share its cache and support pins",
                             zc_json_text(rule, "path"), c->replicas, json_object_size(nodes));
-    return pin_walk(c->p, &walk, c->err);
+    int r = pin_walk(c->p, &walk, c->err);
+    zc_link_stats_add(&c->links, &walk.links);
+    return r;
 }
 
 /* The node with the largest shortfall, and the sum over all nodes. */
@@ -227,5 +231,7 @@ json_t *zc_pins_change(struct zc_pins *p, const char *const *paths, size_t n, un
         return NULL;
     json_t *ids = json_array();
     json_object_foreach(rules, id, rule) json_array_append_new(ids, json_string(id));
-    return json_pack("{s:o}", "ids", ids);
+    json_t *reply = json_pack("{s:o}", "ids", ids);
+    zc_links_json(reply, &c.links);
+    return reply;
 }

@@ -251,6 +251,7 @@ int vfs_resolve(struct vfs_resolution *r, const char *path)
         err = resolve_step(r, name);
         if (err == 0 && vfs_place_is_link(r->at) && !vfs_link_is(name, strlen(name), &shown)) {
             r->ends_in_link = !rest;
+            r->end_link = r->n_links;
             err = resolve_follow(r);
         }
     }

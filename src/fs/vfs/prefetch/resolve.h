@@ -30,6 +30,7 @@ struct vfs_resolution {
     struct vfs_place links[VFS_LINKS_MAX]; /* the links that were followed */
     unsigned n_links;
     bool ends_in_link; /* the last component of the path is a link */
+    unsigned end_link; /* with ends_in_link: the index of that link in `links` */
     size_t above; /* above the mount: the bytes of the mount point that lie below the position */
 };
 

@@ -166,7 +166,12 @@ int zc_vfs_progress(struct zc_vfs *v, const char *path, struct zc_loading *out)
 {
     struct vfs_resolution found = {.v = v};
     int r = vfs_resolve(&found, path);
-    const struct vfs_place file = found.at;
+    struct vfs_place file = found.at;
+    /* A link that cannot be followed stands for itself. */
+    if (r < 0 && found.ends_in_link && found.end_link < found.n_links) {
+        file = found.links[found.end_link];
+        r = 0;
+    }
     if (r == 0)
         r = file.index == VFS_PLACE_DIR ? -EISDIR : vfs_entry_progress(v, file.d, file.index, out);
     if (r == -EBUSY && file.index != VFS_PLACE_DIR) {

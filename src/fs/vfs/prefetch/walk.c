@@ -106,15 +106,22 @@ static int walk_add_root(struct walk *k, struct vfs_place p)
     return r == 0 ? walk_visit(k, p) : r;
 }
 
+/* Visits the links that a resolution has followed, if the walk is self-contained. */
+static int walk_add_links(struct walk *k, const struct vfs_resolution *found)
+{
+    int r = 0;
+    /* Backwards, because a link that was replaced meanwhile precedes its successor. */
+    for (unsigned i = found->n_links; r == 0 && k->ops->self_contained && i-- > 0;)
+        r = walk_add_root(k, found->links[i]);
+    return r;
+}
+
 static int walk_add_resolved(struct walk *k, const struct vfs_resolution *found)
 {
     size_t roots = k->roots.n;
     int r = walk_add_root(k, found->at);
     k->link_stats.followed += found->n_links && k->roots.n > roots;
-    /* Backwards, because a link that was replaced meanwhile precedes its successor. */
-    for (unsigned i = found->n_links; r == 0 && k->ops->self_contained && i-- > 0;)
-        r = walk_add_root(k, found->links[i]);
-    return r;
+    return r == 0 ? walk_add_links(k, found) : r;
 }
 
 /* Reports a link that could not be followed. A fault of the link itself does not fail the walk. */
@@ -302,12 +309,14 @@ static int walk_start(struct walk *k, const char *path)
 {
     struct vfs_resolution found = {.v = k->v, .enter = k->ops->enter, .user = k->user};
     int r = 0, err = vfs_resolve(&found, path);
-    if (err == 0)
+    if (err == 0) {
         r = walk_add_resolved(k, &found);
-    else if (found.ends_in_link && !k->ops->self_contained)
+    } else if (found.ends_in_link) {
         walk_skip_link(k, path, err);
-    else
+        r = walk_add_links(k, &found);
+    } else {
         k->ops->failed(k->user, path, err);
+    }
     vfs_resolution_free(&found);
     return r;
 }

@@ -22,7 +22,7 @@ struct vfs_walk_ops {
      * files. With `follows`, the walk visits their targets too, and each file only once. */
     bool follows;
     /* The walk covers all that applications need to reach the files: it also visits the links on
-     * the way to them, and fails if its path is a link that cannot be followed. */
+     * the way to them, even if its path is a link that cannot be followed. */
     bool self_contained;
     /* The remaining members may be NULL. */
     vfs_enter_fn *enter; /* may be called on several threads at once */
