@@ -72,6 +72,13 @@ void outcome_upload_stored(struct zc_staged *f, uint64_t size)
     }
 }
 
+/* Returns true if an application waits for a rename or an exclusive create of the file. */
+static bool outcome_has_claimant(const struct zc_staged *f)
+{
+    return f->rename.old_path ||
+           (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->waiters));
+}
+
 void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
     zc_assert_locked(&f->lock);
@@ -104,6 +111,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     if (retries)
         f->commit.due_ns =
             zc_now_ns() + COMMIT_RETRY_NS * (int64_t)ZC_MIN(f->failures.count, COMMIT_RETRY_STEPS);
+    if (err == -EEXIST && outcome_has_claimant(f)) /* a lost race for a name is normal */
+        return;
     zc_stat_count(&f->stage->stats.failed, 1);
     zc_warn("%s/%s: not written: %s; its bytes stay in %s/%s.data%s", f->source->be->url, f->path,
             f->error ? f->error : "out of memory", f->stage->dir, f->id,
@@ -194,7 +203,7 @@ static void outcome_begin(struct zc_staged *f, struct stage_request *r, int err)
 static void outcome_conflict(struct zc_staged *f, int err, const char *why)
 {
     bool exclusive = f->precondition.kind == PRECONDITION_CREATE;
-    if (f->rename.old_path || (exclusive && !zc_list_empty(&f->waiters))) {
+    if (outcome_has_claimant(f)) {
         outcome_failed(f, err, why);
         return;
     }
