@@ -43,6 +43,10 @@ def test_installed_pages_link_only_to_installed_files():
                 for target, _ in links(page) if target not in installed]
 
 
+def test_installed_pages_do_not_name_the_contributors_guide():
+    assert not [page for page in files("SECURITY.md", "docs/*/*", "man/*") if matches("HACKING", page)]
+
+
 def test_the_readme_links_to_every_page():
     assert not set(files("docs/**/*.md")) - {target for target, _ in links(TREE / "README.md")}
 
