@@ -49,7 +49,7 @@ static int adopt_slot(struct zc_cache *c, const struct zc_cache_file *f, uint32_
 int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
 {
     uint32_t slot;
-    if (c->handed_over || cache_bypassed(c))
+    if (c->handed_over || zc_cache_is_bypassed(c))
         return -EIO;
     if (f->size >> c->shift >= UINT32_MAX || f->size > INT64_MAX - c->chunk_size)
         return -EFBIG;
@@ -58,6 +58,7 @@ int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
     pthread_mutex_unlock(&c->lock);
     if (r < 0)
         return r;
+    free_space_remove_fence(c, f);
     r = store_file_take(c->store, f->dir, f->name, f->id);
     struct rec_obj rec = cache_record(c, f->source, f->path, f->size, true);
     if (r == 0 && index_put_all(c->index, f->id, &rec, f->sums, NULL) < 0)

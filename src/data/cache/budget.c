@@ -54,23 +54,6 @@
  * for reservations that the file system does not know of yet. */
 #define WRITE_MARGIN_MAX ZC_GIB
 
-/* Refreshes the estimates of free space. Only a reservation may raise that of inodes: another
-   thread's answer misses a file that is reserved but not yet created. */
-static void budget_ask(struct zc_cache *c, bool reserves)
-{
-    struct store_free_space room;
-    pthread_mutex_unlock(&c->lock);
-    int r = store_space(c->store, &room);
-    pthread_mutex_lock(&c->lock);
-    if (r < 0)
-        return; /* an estimate remains; a broken disk shows itself elsewhere */
-    c->free_bytes = (int64_t)room.bytes - (int64_t)c->floor - (int64_t)c->unwritten;
-    int64_t files = (int64_t)room.files - (int64_t)c->files_floor;
-    c->free_files = reserves ? files : ZC_MIN(c->free_files, files);
-    c->statvfs_ns = zc_now_ns();
-    c->reserved_since_statvfs = 0;
-}
-
 /* Have other files taken the space that the cache had when it was opened, or all of it? Under the
    lock. */
 static bool budget_is_crowded(const struct zc_cache *c)
@@ -82,8 +65,8 @@ static bool budget_is_crowded(const struct zc_cache *c)
 
 bool budget_crowded(struct zc_cache *c)
 {
-    if (zc_now_ns() - c->statvfs_ns > CROWD_LOOK_NS && !cache_bypassed(c))
-        budget_ask(c, false);
+    if (zc_now_ns() - c->statvfs_ns > CROWD_LOOK_NS && !zc_cache_is_bypassed(c))
+        free_space_refresh(c, false);
     return budget_is_crowded(c);
 }
 
@@ -450,7 +433,7 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
             break;
         if (now - c->statvfs_ns > ROOM_NS || c->reserved_since_statvfs + bytes > ROOM_BYTES ||
             (!asked && (c->free_bytes < (int64_t)bytes || c->free_files < files))) {
-            budget_ask(c, true);
+            free_space_refresh(c, true);
             asked = true;
         }
         budget_tell(c, now, files);
@@ -495,7 +478,7 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
 
 bool zc_cache_fits(struct zc_cache *c, uint64_t bytes)
 {
-    if (c->handed_over || cache_bypassed(c))
+    if (c->handed_over || zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     int64_t now = zc_now_ns();
@@ -532,9 +515,9 @@ void budget_full(struct zc_cache *c, int err)
 /* Evicts until the file system has its floor again, which other files may have taken. */
 static void budget_restore_floor(struct zc_cache *c)
 {
-    if (zc_policy_bytes(c->policy) == 0 || cache_bypassed(c))
+    if (zc_policy_bytes(c->policy) == 0 || zc_cache_is_bypassed(c))
         return;
-    budget_ask(c, false);
+    free_space_refresh(c, false);
     while (!c->stop && c->free_bytes < 0) {
         c->pressed_ns = zc_now_ns();
         budget_tell(c, c->pressed_ns, 0);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opening and closing, the state of the disk, listings, figures. Held objects: object.c; room:
+ * Opening and closing, maintenance, listings, figures. Held objects: object.c; room:
  * budget.c.
  */
 #include "data/cache/cache_priv.h"
@@ -15,8 +15,6 @@
 #include <sys/resource.h>
 #include <sys/syscall.h>
 
-#define DISK_WINDOW_NS (10 * ZC_NS_PER_S) /* so many errors (disk_errors_at) within: down */
-#define DISK_DOWN_NS (30 * ZC_NS_PER_S)   /* for so long */
 #define LISTING_MAX (64 * ZC_MIB)
 #define PARTIAL_CHUNKS_MAX (1u << 20) /* 16 MiB of memory */
 #define LOAD_ROOM ZC_MIB
@@ -281,7 +279,8 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     c->max_partial_chunks = PARTIAL_CHUNKS_MAX;
     c->inherited = c->guest = cfg->lock != 0;
     pthread_mutex_init(&c->lock, NULL);
-    pthread_mutex_init(&c->disk_lock, NULL);
+    health_init(&c->health);
+    zc_worker_init(&c->sync.worker, "zc-syncfs");
     zc_list_init(&c->retired);
     zc_cond_init(&c->changed);
     zc_cond_init(&c->work);
@@ -294,6 +293,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     struct store_free_space room;
     if (r == 0) {
         c->keep |= c->store->adopted;
+        free_space_init(c);
         r = cache_set_floor(c, cfg, &room, err);
     }
     if (r == 0 && cfg->lock && cfg->state_lost)
@@ -323,17 +323,23 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
 
 /* ------------------------------------------------------------------ what earlier mounts left */
 
+/* Returns the default size for the current free space. Drops the lock temporarily. */
+static uint64_t cache_current_share(struct zc_cache *c)
+{
+    free_space_refresh(c, false);
+    return cache_share_of(c, (uint64_t)ZC_MAX(c->free_bytes + (int64_t)(c->floor + c->used), 0));
+}
+
 static void *cache_tidier(void *arg)
 {
     struct zc_cache *c = arg;
-    struct store_free_space room;
     budget_shrink(c);
     setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), 19);
     for (;;) {
-        uint64_t share = 0;
         int busy = store_tidy(c->store, &c->stop);
         pthread_mutex_lock(&c->lock);
-        if (c->takes_free && cache_free_share(c, &room, &share) == 0 && share > c->capacity) {
+        uint64_t share = c->takes_free ? cache_current_share(c) : 0;
+        if (share > c->capacity) {
             c->capacity = share;
             zc_policy_set_capacity(c->policy, share);
         }
@@ -384,6 +390,9 @@ void zc_cache_close(struct zc_cache *c)
     if (!c)
         return;
     cache_stop_threads(c);
+    health_free(&c->health);
+    zc_worker_end(&c->sync.worker);
+    zc_worker_free(&c->sync.worker);
     /* What was not looked at is still as old as it was. */
     if (c->index && verify_has_unseen(c))
         index_seal_as_of(c->index, c->sealed_ns);
@@ -397,76 +406,19 @@ void zc_cache_close(struct zc_cache *c)
     pthread_cond_destroy(&c->changed);
     pthread_cond_destroy(&c->work);
     pthread_cond_destroy(&c->stopping);
-    pthread_mutex_destroy(&c->disk_lock);
     pthread_mutex_destroy(&c->lock);
     free(c);
 }
 
-/* ------------------------------------------------------------------ the disk's state */
-
-bool cache_bypassed(struct zc_cache *c)
-{
-    int64_t until = atomic_load_explicit(&c->down_until_ns, memory_order_relaxed);
-    if (until == 0)
-        return false;
-    int64_t now = zc_now_ns();
-    if (now < until)
-        return true;
-    pthread_mutex_lock(&c->disk_lock);
-    if (c->disk == DISK_DOWN && now >= c->down_until_ns) {
-        c->disk = DISK_UNSTABLE;
-        c->disk_quiet_ns = now + DISK_DOWN_NS;
-        memset(c->disk_errors_at, 0, sizeof(c->disk_errors_at));
-        zc_warn("cache disk %s: tried again", c->store->path);
-    } else if (c->disk == DISK_UNSTABLE && now >= c->disk_quiet_ns) {
-        c->disk = DISK_NORMAL;
-        c->down_until_ns = 0;
-        zc_warn("cache disk %s: normal again", c->store->path);
-    }
-    pthread_mutex_unlock(&c->disk_lock);
-    return false;
-}
-
-void zc_cache_disk_error(struct zc_cache *c, int err)
-{
-    int64_t now = zc_now_ns();
-    if (c->handed_over) /* nothing can be written, which is no fault of the disk */
-        return;
-    atomic_fetch_add(&c->stats.disk_errors, 1);
-    err = err < 0 ? -err : err;
-    if (err == ENOMEM || err == EMFILE || err == ENFILE || err == EFBIG)
-        return; /* a shortage of ours, or a file larger than it may be: the disk is not to blame */
-    if (err == ENOSPC || err == EDQUOT) { /* full is not broken: what is there can be read */
-        budget_full(c, err);
-        return;
-    }
-    pthread_mutex_lock(&c->disk_lock);
-    size_t n = ZC_ARRAY_SIZE(c->disk_errors_at);
-    memmove(c->disk_errors_at, c->disk_errors_at + 1, (n - 1) * sizeof(c->disk_errors_at[0]));
-    c->disk_errors_at[n - 1] = now;
-    bool many = c->disk_errors_at[0] != 0 && now - c->disk_errors_at[0] <= DISK_WINDOW_NS;
-    if (many && c->disk != DISK_DOWN) {
-        c->disk = DISK_DOWN;
-        c->down_until_ns = now + DISK_DOWN_NS;
-        zc_err("cache disk %s: down (%s): not used for %d s", c->store->path, strerror(err),
-               (int)(DISK_DOWN_NS / ZC_NS_PER_S));
-    } else if (c->disk == DISK_NORMAL) {
-        c->disk = DISK_UNSTABLE;
-        c->down_until_ns = now; /* so that cache_bypassed looks when it is quiet again */
-        zc_warn("cache disk %s: unstable (%s)", c->store->path, strerror(err));
-    }
-    c->disk_quiet_ns = now + DISK_DOWN_NS;
-    pthread_mutex_unlock(&c->disk_lock);
-}
+/* ------------------------------------------------------------------ maintenance */
 
 /* Raises a default size when other files have left the disk. Small changes are ignored. */
 static void cache_grow(struct zc_cache *c)
 {
-    struct store_free_space room;
-    if (!c->takes_free || cache_bypassed(c) || store_space(c->store, &room) < 0)
+    if (!c->takes_free)
         return;
     pthread_mutex_lock(&c->lock);
-    uint64_t share = cache_share_of(c, room.bytes + c->used - c->unwritten);
+    uint64_t share = cache_current_share(c);
     if (share > c->capacity + c->capacity / 4)
         c->capacity = share;
     pthread_mutex_unlock(&c->lock);
@@ -474,6 +426,10 @@ static void cache_grow(struct zc_cache *c)
 
 void zc_cache_maintain(struct zc_cache *c)
 {
+    health_schedule_probe(c);
+    health_log_changes(c);
+    if (zc_cache_is_bypassed(c))
+        return;
     cache_grow(c);
     if (!c->handed_over)
         store_restore_lock(c->store);
@@ -487,6 +443,8 @@ int zc_cache_put_listing(struct zc_cache *c, struct zc_digest dir, uint32_t page
 {
     if (n > LISTING_MAX)
         return -EMSGSIZE;
+    if (health_is_hung(c) && index_is_backlogged(c->index))
+        return -EIO;
     index_throttle(c->index);
     return index_put_listing(c->index, dir, page, p, n);
 }
@@ -494,6 +452,8 @@ int zc_cache_put_listing(struct zc_cache *c, struct zc_digest dir, uint32_t page
 int zc_cache_get_listing(struct zc_cache *c, struct zc_digest dir,
                          int (*fn)(void *user, uint32_t page, const void *p, size_t n), void *user)
 {
+    if (health_is_hung(c))
+        return -EIO;
     return index_get_listing(c->index, dir, fn, user);
 }
 
@@ -527,6 +487,6 @@ void zc_cache_get_stats(struct zc_cache *c, struct zc_cache_stats *out)
     out->primary_pid = c->store->primary_pid;
     out->dir = c->store->path;
     pthread_mutex_unlock(&c->lock);
-    out->bypassed = cache_bypassed(c);
+    out->bypassed = zc_cache_is_bypassed(c);
     out->given = c->handed_over != CACHE_OURS;
 }

@@ -91,7 +91,7 @@ void zc_cache_handover_failed(struct zc_cache *c);
 void zc_cache_begin_shutdown(struct zc_cache *c);
 /* Periodic maintenance; call it about once per second. It evicts retired objects, lets a default
  * size follow the free space, and recreates the lock file if it has been deleted, because the next
- * daemon would otherwise consider the directory unused. */
+ * daemon would otherwise consider the directory unused. The first call starts the disk probes. */
 void zc_cache_maintain(struct zc_cache *c);
 /* Closes the cache; no object may be open. Removes the directory unless it is to be kept. Another
  * mount can use the directory's name immediately, but this function returns only when all files are
@@ -281,6 +281,9 @@ int64_t zc_cache_marked_gone(struct zc_cache *c, unsigned number);
  * space for them. Call zc_cache_reserve_external before a file grows; it returns 0 or -ENOSPC. */
 int zc_cache_reserve_external(struct zc_cache *c, uint64_t bytes);
 void zc_cache_release_external(struct zc_cache *c, uint64_t bytes);
+/* Keeps the file system from allocating unreserved space ahead of a file that grows beyond `size`.
+ * If it returns true, the effect lasts until the file is truncated. May change the file's mtime. */
+bool zc_cache_fence_file(const struct zc_cache *c, int fd, uint64_t size);
 /* Returns true if a reservation that was just refused is worth repeating, because cached data may
  * still give way: for example that of other mounts on the same disk. */
 bool zc_cache_expects_space(struct zc_cache *c);
@@ -316,6 +319,9 @@ int zc_cobj_yield(struct zc_cache *c, struct zc_cobj *o, int dir, const char *na
 /* Reports a failed read or write on the cache disk. After a few errors the cache bypasses the disk
  * for a while. */
 void zc_cache_disk_error(struct zc_cache *c, int err);
+/* Returns true while the disk has failed or hangs. Any access to it may then block forever. Takes
+ * no lock. */
+bool zc_cache_is_bypassed(const struct zc_cache *c);
 
 /* ------------------------------------------------------------------ records of other modules */
 

@@ -59,7 +59,24 @@ struct zc_cobj {
 /* Which daemon owns the cache's files during a handover; see handover.c. */
 enum cache_owner { CACHE_OURS, CACHE_HANDING_OVER, CACHE_HANDED_OVER };
 
-enum disk_state { DISK_NORMAL, DISK_UNSTABLE, DISK_DOWN };
+/* The state of health.c. */
+struct disk_health {
+    pthread_mutex_t lock;                     /* a leaf lock */
+    int64_t last_error_ns, previous_error_ns; /* under `lock`; 0: none */
+    _Atomic int64_t down_until_ns;
+    _Atomic int64_t probe_deadline_ns; /* 0 between probes */
+    _Atomic bool bypass_logged;
+    struct zc_worker prober;
+    struct zc_job probe;
+    int probe_fd; /* negative if there is no probe file */
+};
+
+/* The worker that syncs a file system whose free space lags; see free_space.c. */
+struct disk_sync {
+    struct zc_worker worker;
+    struct zc_job job;
+    int64_t next_ns; /* the earliest start of the next sync; under the cache's lock */
+};
 
 /* Requests to the evictor thread to reclaim data of pinned objects. Protected by the cache's lock. */
 struct cache_reclaim {
@@ -132,11 +149,9 @@ struct zc_cache {
     int64_t refused_ns; /* the last refusal of written data; 0 if some was accepted since */
     _Atomic int64_t expect_until_ns; /* see zc_cache_expects_space */
 
-    pthread_mutex_t disk_lock; /* protects the disk state below; innermost lock */
-    enum disk_state disk;
-    int64_t disk_errors_at[3];
-    int64_t disk_quiet_ns; /* time at which DISK_UNSTABLE expires */
-    _Atomic int64_t down_until_ns;
+    bool statvfs_lags, preallocates; /* traits of the file system; see free_space.c */
+    struct disk_sync sync;
+    struct disk_health health;
 
     struct zc_cache_stats stats;
 
@@ -250,8 +265,26 @@ static inline uint64_t *slot_bits(struct slot *s, unsigned shift)
 }
 /* Punches holes over the chunks that are not in the bitmap `bits`. */
 int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits);
-/* Returns true while the cache disk is bypassed after repeated errors. */
-bool cache_bypassed(struct zc_cache *c);
+
+/* health.c */
+void health_init(struct disk_health *h);
+void health_free(struct disk_health *h); /* waits for a probe in progress */
+/* Starts the periodic probes, unless they are running. */
+void health_schedule_probe(struct zc_cache *c);
+bool health_is_hung(const struct zc_cache *c);
+/* Logs that the disk hangs or has recovered, if that is new. */
+void health_log_changes(struct zc_cache *c);
+
+/* free_space.c */
+void free_space_init(struct zc_cache *c);
+/* Refreshes the estimates of free space. Only a caller that `reserves` may raise that of inodes,
+ * because statvfs misses a file that is reserved but not yet created. Called with the lock held;
+ * drops it temporarily. */
+void free_space_refresh(struct zc_cache *c, bool reserves);
+/* Returns true if the file system allocates ahead of a growing file of this size. */
+bool free_space_preallocates(const struct zc_cache *c, uint64_t size);
+/* Frees the block that zc_cache_fence_file may have allocated. */
+void free_space_remove_fence(const struct zc_cache *c, const struct zc_cache_file *f);
 
 /* mark.c */
 /* Counts an object that leaves the cache against its mark. Called with the lock held. */

@@ -209,7 +209,7 @@ void dedup_run(struct zc_job *job, bool ending)
     x->round++;
     for (size_t i = 0; i < queue.n && !c->stop; i++) {
         uint32_t slot = queue.slots[i];
-        bool usable = !cache_bypassed(c);
+        bool usable = !zc_cache_is_bypassed(c);
         pthread_mutex_lock(&c->lock);
         content_at(x, slot)->queued = false;
         if (usable && content_at(x, slot)->state == CONTENT_NEW)

@@ -41,7 +41,7 @@ bool zc_cache_holding(struct zc_cache *c, struct zc_holding *h)
 {
     bool downloading = false;
     h->units = 0;
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     uint32_t slot = table_find(&c->table, h->object);
@@ -71,7 +71,7 @@ static bool holdings_step(struct zc_cache *c, struct zc_holding_cursor *at, stru
 
 bool zc_cache_next_holding(struct zc_cache *c, struct zc_holding_cursor *at, struct zc_holding *out)
 {
-    bool more = !cache_bypassed(c);
+    bool more = !zc_cache_is_bypassed(c);
     out->units = 0;
     while (more && !out->units) {
         pthread_mutex_lock(&c->lock);
@@ -83,7 +83,7 @@ bool zc_cache_next_holding(struct zc_cache *c, struct zc_holding_cursor *at, str
 
 double zc_cache_fill_ratio(struct zc_cache *c, uint64_t bytes)
 {
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return 1;
     pthread_mutex_lock(&c->lock);
     uint64_t size = c->capacity;

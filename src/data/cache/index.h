@@ -86,6 +86,8 @@ int index_load(struct zc_index *x, int (*fn)(void *user, const struct index_obje
 /* Applies backpressure: waits, for a few seconds at most, while the write queue is too long. Call
  * it without locks before queuing writes. */
 void index_throttle(struct zc_index *x);
+/* Returns true if index_throttle would wait. */
+bool index_is_backlogged(struct zc_index *x);
 /* The following functions queue writes. They return 0, -ENOMEM, or -EIO if the index has failed
  * because of disk errors; after an error the caller must not rely on the record. If a delete cannot
  * be queued, the whole index fails. */

@@ -121,6 +121,14 @@ int index_del_listing(struct zc_index *x, struct zc_digest dir)
     return writer_push(x, &op, NULL, 0);
 }
 
+bool index_is_backlogged(struct zc_index *x)
+{
+    pthread_mutex_lock(&x->lock);
+    bool backlogged = index_queue_backlog(&x->queue) >= x->max_backlog && !x->broken;
+    pthread_mutex_unlock(&x->lock);
+    return backlogged;
+}
+
 void index_throttle(struct zc_index *x)
 {
     pthread_mutex_lock(&x->lock);

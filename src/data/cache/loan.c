@@ -48,7 +48,7 @@ static struct slot *loan_find(struct zc_cache *c, const struct zc_cache_lease *l
 
 bool zc_cache_lease_use(struct zc_cache *c, const struct zc_cache_lease *l)
 {
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     struct slot *s = loan_find(c, l);

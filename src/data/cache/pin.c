@@ -258,7 +258,7 @@ static int pin_find(struct zc_cache *c, struct zc_objid id, bool quick, const ch
 
 static int pin_complete(struct zc_cache *c, struct zc_objid id, bool quick, struct zc_cobj **out)
 {
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return 0;
     pthread_mutex_lock(&c->lock);
     int r = pin_find(c, id, quick, NULL, NULL, out);
@@ -286,7 +286,7 @@ bool zc_cache_has_some(struct zc_cache *c, struct zc_objid id)
 
 bool zc_cache_has(struct zc_cache *c, struct zc_objid id)
 {
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     uint32_t slot = table_find(&c->table, id);
@@ -313,8 +313,9 @@ static int cobj_create(struct zc_cache *c, struct zc_cobj *o)
     if (o->fd < 0)
         return o->fd;
     /* A single-chunk file needs no ftruncate: it has its full size once the chunk is complete, and
-     * the size is not checked before then. */
-    if (o->size > c->chunk_size && ftruncate(o->fd, (off_t)o->size) < 0) {
+     * the size is not checked before then. But a file that grows may take extra space. */
+    bool sets_size = o->size > c->chunk_size || free_space_preallocates(c, o->size);
+    if (sets_size && ftruncate(o->fd, (off_t)o->size) < 0) {
         int r = -errno;
         store_file_unlink(c->store, o->id);
         return r;
@@ -387,7 +388,7 @@ int zc_cache_pin(struct zc_cache *c, struct zc_objid id, const char *source, con
                  uint64_t size, struct zc_cobj **out)
 {
     struct zc_cobj *o = NULL;
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return -EIO;
     if (size >> c->shift >= UINT32_MAX || size > INT64_MAX - c->chunk_size)
         return -EFBIG;

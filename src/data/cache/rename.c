@@ -58,7 +58,7 @@ static uint32_t rename_find(struct zc_cache *c, struct zc_objid id)
 bool zc_cache_rename(struct zc_cache *c, struct zc_objid from, struct zc_objid to,
                      const char *source, const char *path)
 {
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return false;
     index_throttle(c->index);
     pthread_mutex_lock(&c->lock);

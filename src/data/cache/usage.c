@@ -22,7 +22,7 @@ static uint64_t usage_partial_bytes(struct zc_cache *c, uint32_t slot)
 uint64_t zc_cache_resident_bytes(struct zc_cache *c, struct zc_objid id)
 {
     uint64_t bytes = 0;
-    if (cache_bypassed(c))
+    if (zc_cache_is_bypassed(c))
         return 0;
     pthread_mutex_lock(&c->lock);
     uint32_t slot = table_find(&c->table, id);

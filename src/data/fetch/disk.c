@@ -37,6 +37,11 @@ static int64_t thread_starved_since_last_call(void)
     return total_ns - before;
 }
 
+bool zc_disk_is_bypassed(const struct zc_fetch *f)
+{
+    return zc_cache_is_bypassed(f->cache);
+}
+
 bool fetch_disk_is_saturated(const struct zc_fetch *f, enum zc_disk_use use)
 {
     int64_t until = f->disk[use].saturated_until_ns;

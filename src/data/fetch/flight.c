@@ -513,18 +513,27 @@ bool fetch_reserve(struct fetch_object *o, uint32_t c, uint64_t mask, bool from_
     return true;
 }
 
-/* Room for the run, or for as much of it as goes to one place: in the cache, else in memory. */
-static int flight_room(struct fetch_object *o, struct fetch_run *run, bool *in_memory)
+/* Reserves cache space for the beginning of the run, and returns the offset at which it ends. */
+static uint64_t flight_reserve(struct fetch_object *o, const struct fetch_run *run)
 {
-    struct zc_fetch *f = o->fetch;
-    uint64_t cs = f->cfg.chunk_size, to = run->off, end = run->off + run->len;
+    uint64_t cs = o->fetch->cfg.chunk_size, to = run->off, end = run->off + run->len;
+    if (run->how & FETCH_COPY || zc_disk_is_bypassed(o->fetch))
+        return to;
     pthread_mutex_lock(&o->setup);
     for (uint32_t c = (uint32_t)(to / cs);
-         to < end && !(run->how & FETCH_COPY) && !fetch_bypasses_disk(o) &&
+         to < end && !fetch_bypasses_disk(o) &&
          fetch_reserve(o, c, fetch_mask(o, c, to, end - to), false);
          c++)
         to = ZC_MIN((to / cs + 1) * cs, end);
     pthread_mutex_unlock(&o->setup);
+    return to;
+}
+
+/* Room for the run, or for as much of it as goes to one place: in the cache, else in memory. */
+static int flight_room(struct fetch_object *o, struct fetch_run *run, bool *in_memory)
+{
+    struct zc_fetch *f = o->fetch;
+    uint64_t to = flight_reserve(o, run), end = run->off + run->len;
     o->uses_memory = *in_memory = to == run->off;
     if (*in_memory && run->how & FETCH_DISK_ONLY)
         return -ENOSPC;
@@ -550,6 +559,14 @@ uint64_t fetch_wanted(const struct fetch_object *o, uint64_t off, uint64_t len, 
             end = ZC_MAX(end, w->off + w->len);
     }
     return end;
+}
+
+static struct relay_thread *flight_relay_thread(const struct fetch_object *o, unsigned lane)
+{
+    const struct zc_fetch *f = o->fetch;
+    if (!o->cobj && zc_disk_is_bypassed(f)) /* the other threads may hang */
+        return relay_pool_spare_thread(f->relays);
+    return relay_pool_thread(f->relays, lane);
 }
 
 static int flight_launch(struct zc_object *via, const struct fetch_run *run, bool in_memory)
@@ -596,7 +613,7 @@ static int flight_launch(struct zc_object *via, const struct fetch_run *run, boo
     fl->peering.origin_changed = fetch_origin_changed;
     fl->about.fn = flight_about;
     fl->relay = (struct relay){.ops = &flight_relay_ops,
-                               .thread = relay_pool_thread(f->relays, lane),
+                               .thread = flight_relay_thread(o, lane),
                                .len = len,
                                .unit = (size_t)ZC_MIN(f->block, (uint64_t)FLIGHT_TAIL_MAX)};
     const struct fetch_name *name = atomic_load(&o->name);

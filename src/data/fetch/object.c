@@ -44,6 +44,23 @@ static struct fetch_object *object_renamed(struct zc_fetch *f, struct zc_objid i
     return NULL;
 }
 
+/* Returns the object that a new open shares, or NULL. With `avoid_disk`, it skips an object that has
+ * a backing file, unless that is the only copy: its reads and downloads may hang. The caller then
+ * adds a second object of this id, which lives in memory. */
+static struct fetch_object *object_to_join(struct zc_fetch *f, struct zc_objid id, bool avoid_disk)
+{
+    struct fetch_object *diskless = NULL;
+    zc_list_each (struct fetch_object, o, &f->buckets[object_bucket(id)], hash_link) {
+        if (!zc_digest_eq(o->id.id, id.id))
+            continue;
+        if (!o->cobj)
+            diskless = o;
+        else if (!avoid_disk || o->preserved)
+            return o;
+    }
+    return diskless || avoid_disk ? diskless : object_renamed(f, id);
+}
+
 struct fetch_object *fetch_object_find(struct zc_fetch *f, struct zc_objid id)
 {
     struct fetch_object *o;
@@ -296,8 +313,7 @@ int zc_object_open_for(struct zc_fetch *f, struct zc_fetch_src *src, const char 
             r = f->shutdown ? -ESHUTDOWN : -ESTALE;
             break;
         }
-        o = object_listed(f, id);
-        o = o ? o : object_renamed(f, id);
+        o = object_to_join(f, id, zc_disk_is_bypassed(f) && !(fresh && fresh->cobj));
         if (o && o->closing && why == ZC_FOR_NOWAIT) {
             r = -EAGAIN;
             break;

@@ -41,7 +41,7 @@ struct relay_thread {
 };
 
 struct relay_pool {
-    unsigned n;
+    unsigned n; /* the last thread is the spare one */
     struct relay_thread threads[];
 };
 
@@ -110,6 +110,7 @@ static void queue_drain(struct zc_job *job, bool ending)
 
 struct relay_pool *relay_pool_new(unsigned threads)
 {
+    threads += threads > 0;
     struct relay_pool *p = calloc(1, sizeof(*p) + threads * sizeof(*p->threads));
     for (; p && p->n < threads; p->n++) {
         struct relay_thread *t = &p->threads[p->n];
@@ -135,7 +136,12 @@ void relay_pool_free(struct relay_pool *p)
 
 struct relay_thread *relay_pool_thread(struct relay_pool *p, unsigned lane)
 {
-    return p->n ? &p->threads[lane % p->n] : NULL;
+    return p->n ? &p->threads[lane % (p->n - 1)] : NULL;
+}
+
+struct relay_thread *relay_pool_spare_thread(struct relay_pool *p)
+{
+    return p->n ? &p->threads[p->n - 1] : NULL;
 }
 
 /* Waits until the queue has space. Returns false if it has stalled. */

@@ -50,6 +50,8 @@ struct relay_pool *relay_pool_new(unsigned threads);
 void relay_pool_free(struct relay_pool *p);
 /* Returns NULL if the pool has no threads. */
 struct relay_thread *relay_pool_thread(struct relay_pool *p, unsigned lane);
+/* The same for an additional thread, which no lane uses. */
+struct relay_thread *relay_pool_spare_thread(struct relay_pool *p);
 
 void relay_metadata(struct relay *r, const char *lines);
 /* Waits while the thread's queue is full. Returns 0, -ERESTART if the disk has stalled, -ENOMEM, or

@@ -65,23 +65,31 @@ void fetch_names_free(struct fetch_object *o)
     }
 }
 
-void zc_fetch_renamed(struct zc_fetch *f, struct zc_fetch_src *src,
-                      const struct zc_fetch_file *from, const struct zc_fetch_file *to)
+/* Renames one open object of the id `was`. Returns false if there is none. */
+static bool rename_open_object(struct zc_fetch *f, struct zc_objid was, struct zc_objid now,
+                               const struct zc_fetch_file *to)
 {
-    struct zc_objid was = zc_fetch_objid(src, from->path, from->version, from->size),
-                    now = zc_fetch_objid(src, to->path, to->version, to->size);
     struct fetch_name *name = name_new(to->path, to->version);
     pthread_mutex_lock(&f->lock);
     struct fetch_object *o = name ? fetch_object_find(f, was) : NULL;
     if (o) { /* The table may already have an object with the new id; it has the same bytes. */
         name->moves = f->move_serial;
-        name_set(o, now, name);
+        name_set(o, now, zc_steal_ptr(&name));
     }
     pthread_mutex_unlock(&f->lock);
-    if (o)
-        return;
     free(name);
-    zc_cache_rename(f->cache, was, now, src->identity, to->path);
+    return o != NULL;
+}
+
+void zc_fetch_renamed(struct zc_fetch *f, struct zc_fetch_src *src,
+                      const struct zc_fetch_file *from, const struct zc_fetch_file *to)
+{
+    struct zc_objid was = zc_fetch_objid(src, from->path, from->version, from->size),
+                    now = zc_fetch_objid(src, to->path, to->version, to->size);
+    if (rename_open_object(f, was, now, to))
+        rename_open_object(f, was, now, to); /* a disk failure may have added a second object */
+    else
+        zc_cache_rename(f->cache, was, now, src->identity, to->path);
 }
 
 /* ------------------------------------------------------------------ renames in progress */

@@ -235,6 +235,10 @@ int modification_begin(struct zc_staged *f, const struct modification *m)
         r = forks && fork_file(f, &n) ? 0 : -EAGAIN;
     else if (r == 0)
         r = generation_update_record(f);
+    if (forks || m->truncates)
+        f->content.fenced = false;
+    if (r == 0 && !m->truncates && !f->content.fenced)
+        f->content.fenced = zc_cache_fence_file(f->stage->cfg.cache, f->fd, ZC_MAX(n.size, m->off));
     if (r < 0)
         modification_end(f);
     return r;

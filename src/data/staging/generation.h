@@ -13,6 +13,7 @@ struct staged_content {
     _Atomic unsigned readers;   /* reads that use the descriptor */
     _Atomic unsigned borrowers; /* detached commits and requests of a later save that use it */
     _Atomic bool switching;     /* a fork is about to replace the descriptor */
+    bool fenced;                /* the result of zc_cache_fence_file; under `lock` */
 };
 
 /* A write or a size change. */

@@ -127,6 +127,13 @@ static bool inode_outdated(const struct inode *n, struct zc_object *o)
            (fd < 0 || fstat(fd, &st) < 0 || st.st_ino != n->backing_ino);
 }
 
+/* Whether a new reader would depend on the cache disk through the inode's other readers. It would
+ * get their passthrough file, or wait for the pages that their reads have locked. */
+static bool inode_reads_cache_disk(const struct inode *n)
+{
+    return !n->file && n->writers == 0 && (n->backing || (n->cached && !n->diskless));
+}
+
 /* Duplicates `fd`, or returns -1 if too many descriptors are open. The kernel assigns the lowest
  * free number, so the new descriptor shows how many are in use. */
 static int inode_dup_fd(const struct zc_files *fs, int fd)
@@ -254,9 +261,17 @@ enum inode_mode inode_open(struct handle *h, struct inode *n, struct zc_object *
     struct zc_files *fs = h->fs;
     struct bucket *b = bucket_of(fs, n->node);
     uint64_t epoch, serial = inode_lock(fs, b, n->node, &epoch);
+    bool diskless =
+        zc_object_fd(o) < 0 && zc_object_size(o) > 0 && zc_disk_is_bypassed(fs->cfg.fetch);
+    if (diskless && !h->internal && inode_reads_cache_disk(n)) {
+        pthread_mutex_unlock(&b->lock);
+        return INODE_BAD_DISK;
+    }
+    if (!h->internal)
+        n->diskless = diskless;
     /* Skip the check if there is a writer: it takes the backing file from the cache shortly before
      * that file becomes the inode's content. */
-    if (!n->file && n->writers == 0 && inode_outdated(n, o)) {
+    if (!diskless && !n->file && n->writers == 0 && inode_outdated(n, o)) {
         pthread_mutex_unlock(&b->lock);
         return INODE_STALE;
     }

@@ -137,6 +137,7 @@ struct inode {
     /* struct deferred_write: writes that wait for space or for the store. The first one is running,
      * and the others are sorted by offset. */
     struct zc_list deferred_writes;
+    bool diskless;  /* its handles were all opened while the cache disk was bypassed */
     bool mapped;    /* a writer may have mapped the backing file; see mmap_tracking.c */
     bool map_dirty; /* the file was modified through a mapping since the last commit */
     /* The backing file's mtime after the daemon's last write. Any other mtime means a modification
@@ -361,6 +362,7 @@ void inode_unpin(struct zc_files *fs, struct inode *n);
 enum inode_mode {
     INODE_FAILED,      /* memory is exhausted */
     INODE_STALE,       /* the registered backing file has left the cache; the handle is not added */
+    INODE_BAD_DISK,    /* other handles use a disk that has failed; the handle is not added */
     INODE_DAEMON,      /* the daemon serves the reads */
     INODE_PASSTHROUGH, /* passthrough to n->backing */
     INODE_LEASED,      /* passthrough with a lease, so the object need not stay open */

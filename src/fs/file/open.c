@@ -67,12 +67,14 @@ static void open_answer(struct opener *c)
         if (!atomic_load(&h->streams))
             mode = INODE_FAILED;
     }
-    if (mode == INODE_FAILED || mode == INODE_STALE) {
+    if (mode == INODE_FAILED || mode == INODE_STALE || mode == INODE_BAD_DISK) {
         if (h)
             handle_unref(h);
         zc_object_close(o);
         if (mode == INODE_STALE) /* makes the kernel repeat the lookup and get a new inode */
             zc_vfs_stale(c->fs->cfg.vfs, c->n->node);
+        if (mode == INODE_BAD_DISK)
+            zc_vfs_replace_inode(c->fs->cfg.vfs, c->n->node);
         open_end(c, mode == INODE_FAILED ? -ENOMEM : -ESTALE, NULL);
         return;
     }

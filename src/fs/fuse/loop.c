@@ -10,6 +10,7 @@
  */
 #include "base/lock.h"
 #include "base/thread.h"
+#include "data/fetch/disk.h"
 #include "fs/fuse/waits.h"
 
 #include <errno.h>
@@ -20,6 +21,8 @@
 
 #define LOOP_SIGNAL SIGRTMIN
 #define LOOP_THREADS 10
+/* Threads beyond the limit, which replace those that a hung cache disk blocks. */
+#define LOOP_SPARE_THREADS 256
 #define LOOP_POLL_NS (2 * ZC_NS_PER_MS)
 
 #define ANSWERED(op) ((uint64_t)1 << (op))
@@ -102,10 +105,10 @@ static int loop_start(struct fuse_loop *l)
 /* Starts another thread if all are busy and the limit allows it. */
 static void loop_grow(struct fuse_loop *l)
 {
-    pthread_mutex_lock(&l->lock);
-    if (l->started < l->max_threads && !l->ending && atomic_load(&l->idle) == 0)
+    zc_assert_locked(&l->lock);
+    unsigned spare = zc_disk_is_bypassed(l->f->cfg.fetch) ? LOOP_SPARE_THREADS : 0;
+    if (l->started < l->max_threads + spare && !l->ending && atomic_load(&l->idle) == 0)
         loop_start(l); /* on failure, the existing threads continue */
-    pthread_mutex_unlock(&l->lock);
 }
 
 /* Waits while the loop is quiesced. Returns false if the thread should exit. */
@@ -160,8 +163,11 @@ void fuse_loop_execute(struct fuse_loop *l, const struct fuse_buf *buf)
         atomic_fetch_add(&f->in_flight, 1);
     /* Starts another thread if this was the last idle one. That is unnecessary for INIT, which
      * precedes all other requests. */
-    if (!forget && atomic_fetch_sub(&l->idle, 1) == 1 && in->opcode != FUSE_INIT)
+    if (!forget && atomic_fetch_sub(&l->idle, 1) == 1 && in->opcode != FUSE_INIT) {
+        pthread_mutex_lock(&l->lock);
         loop_grow(l);
+        pthread_mutex_unlock(&l->lock);
+    }
     fuse_request_dispatch(f, buf);
     if (!forget)
         atomic_fetch_add(&l->idle, 1);
@@ -203,7 +209,7 @@ static void *loop_work(void *arg)
 int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out)
 {
     unsigned most = f->cfg.max_threads ? f->cfg.max_threads : LOOP_THREADS;
-    struct fuse_loop *l = calloc(1, sizeof(*l) + most * sizeof(*l->threads));
+    struct fuse_loop *l = calloc(1, sizeof(*l) + (most + LOOP_SPARE_THREADS) * sizeof(*l->threads));
     const struct sigaction call = {.sa_handler = loop_on_signal, .sa_flags = SA_RESTART};
     if (!l)
         return -ENOMEM;
@@ -232,9 +238,11 @@ int fuse_loop_run(struct fuse_loop *l)
     pthread_mutex_lock(&l->lock);
     if (!l->quiesced && !l->ending) /* the previous daemon may have left the device non-blocking */
         loop_block(l, true);
-    int r = l->ending || l->started == l->max_threads ? 0 : loop_start(l);
-    while (r == 0 && !l->ending && !l->handed_over)
-        pthread_cond_wait(&l->changed, &l->lock);
+    int r = l->ending || l->started >= l->max_threads ? 0 : loop_start(l);
+    while (r == 0 && !l->ending && !l->handed_over) {
+        loop_grow(l); /* no other thread can do this once all of them hang */
+        loop_wait(l, ZC_NS_PER_S);
+    }
     /* If quiesced, the device is already non-blocking and may have been handed over. */
     if (!l->handed_over && !l->quiesced)
         loop_block(l, false);

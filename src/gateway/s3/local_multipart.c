@@ -290,6 +290,7 @@ static int parts_join_one(struct zc_gateway *g, int dir, const char *name, int w
     if (fstat(part, &st) < 0)
         return -errno;
     uint64_t len = (uint64_t)st.st_size;
+    zc_cache_fence_file(g->cfg.cache, whole, *size + len);
     int e = parts_copy(part, 0, len, whole, *size);
     if (e < 0)
         return ftruncate(whole, (off_t)*size) < 0 ? -errno : e;

@@ -142,6 +142,7 @@ enum gateway_error gateway_body_begin(struct gateway_req *r)
     if (zc_cache_reserve_external(b->cache, space) < 0)
         return GATEWAY_SLOW_DOWN;
     b->reserved = space;
+    zc_cache_fence_file(b->cache, b->fd, b->declared);
     return GATEWAY_OK;
 }
 

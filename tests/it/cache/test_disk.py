@@ -265,6 +265,7 @@ def failing_disk(base):
                    if int(last) > middle)
         make_read_only(point)
         os.truncate(image, ends * 4096)
+        subprocess.run(["losetup", "--set-capacity", device], check=True)
         with open(path, "rb") as f:
             os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
             with pytest.raises(OSError):
@@ -314,9 +315,10 @@ def test_passthrough_of_what_cannot_be_read(failing_disk, zc, stores, tree):
     m = zc.mount("s3://" + stores.bucket(server, "tree", folder), "--free-space-ratio", "0", server=server,
                  point=zc.place()[0], cache=os.path.join(disk, "cache"), size="1GiB")
     m.warm(path)
-    fail(m.backing_file(sizes[path]))
-    with pytest.raises(OSError):
-        m.read(path)
+    with open(m.join(path), "rb") as f:
+        fail(m.backing_file(sizes[path]))
+        with pytest.raises(OSError):
+            f.read()
     wait_for_releases(m)
     zc.ok("free", m.join(path))
     for _ in range(2):
