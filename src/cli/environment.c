@@ -16,8 +16,14 @@ static bool environment_is_ours(const char *entry, size_t name)
 {
     static const char proxy[] = "_proxy";
     const size_t n = sizeof(proxy) - 1;
-    return strncmp(entry, "AWS_", 4) == 0 || strncmp(entry, "HADOOP_", 7) == 0 ||
-           strncmp(entry, "SSL_CERT_", 9) == 0 ||
+    for (const struct zc_source_kind *const *kind = zc_source_kinds; *kind; kind++) {
+        for (size_t i = 0; i < ZC_ARRAY_SIZE((*kind)->variable_prefixes); i++) {
+            const char *prefix = (*kind)->variable_prefixes[i];
+            if (prefix && strncmp(entry, prefix, strlen(prefix)) == 0)
+                return true;
+        }
+    }
+    return strncmp(entry, "SSL_CERT_", 9) == 0 ||
            (name > n && strncasecmp(entry + name - n, proxy, n) == 0);
 }
 

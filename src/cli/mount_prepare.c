@@ -150,19 +150,16 @@ static int mount_variable_list(const char *name, struct zc_error *err)
 /* These are read by the daemon, too. */
 static int mount_environment(struct zc_error *err)
 {
-    static const struct {
-        const char *name;
-        bool expand; /* AWS's tools put variables in */
-    } all[] = {{"AWS_SHARED_CREDENTIALS_FILE", true},
-               {"AWS_CONFIG_FILE", true},
-               {"AWS_CA_BUNDLE", false},
-               {"AWS_WEB_IDENTITY_TOKEN_FILE", false},
-               {"SSL_CERT_FILE", false},
-               {"HADOOP_CONF_DIR", false},
-               {"HADOOP_TOKEN_FILE_LOCATION", false}};
     int r = mount_variable_list("SSL_CERT_DIR", err);
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(all) && r == 0; i++)
-        r = mount_variable(all[i].name, all[i].expand, err);
+    if (r == 0)
+        r = mount_variable("SSL_CERT_FILE", false, err);
+    for (const struct zc_source_kind *const *kind = zc_source_kinds; *kind; kind++) {
+        for (size_t i = 0; i < ZC_ARRAY_SIZE((*kind)->path_variables) && r == 0; i++) {
+            const struct zc_path_variable *variable = &(*kind)->path_variables[i];
+            if (variable->name)
+                r = mount_variable(variable->name, variable->expands, err);
+        }
+    }
     return r;
 }
 

@@ -47,7 +47,12 @@ static int mount_say(int fd, char what, const char *words)
 {
     char msg[sizeof(((struct zc_error *)0)->text) + 1] = {what};
     snprintf(msg + 1, sizeof(msg) - 1, "%s", words);
-    return TEMP_FAILURE_RETRY(write(fd, msg, strlen(msg))) > 0 ? 0 : -1;
+    return TEMP_FAILURE_RETRY(write(fd, msg, sizeof(msg))) > 0 ? 0 : -1;
+}
+
+static void mount_waiting_pipe(void *user, const char *line)
+{
+    mount_say(*(int *)user, 'W', line);
 }
 
 /* An automounter knows by the process group who mounts for it, and has all others who look at the
@@ -96,9 +101,12 @@ static int mount_child(struct mount_job *j, int fd)
     if (!j->cfg.handover_fd ||
         j->cfg.kept) /* a service that mounts; one that is upgraded stays the service */
         unsetenv("NOTIFY_SOCKET");
+    j->cfg.waiting = mount_waiting_pipe;
+    j->cfg.waiting_user = &fd;
     int r = mount_open_log(j, &err);
     if (r == 0)
         r = zc_daemon_run(&j->cfg, mount_ready_pipe, &fd, &err);
+    j->cfg.waiting_user = NULL;
     if (r == -ERESTART)
         _exit(MOUNT_EXIT_RESTART);
     if (r < 0) {
@@ -154,12 +162,24 @@ static int mount_restart(void)
                        strerror(errno));
 }
 
+/* Prints the daemon's lines about waits, and reads its final message. Returns that one's length. */
+static ssize_t mount_receive(int fd, char *msg, size_t size)
+{
+    for (;;) {
+        /* Each message fills `size` bytes. That is less than PIPE_BUF, so it arrives in one piece. */
+        if (TEMP_FAILURE_RETRY(read(fd, msg, size)) <= 0)
+            return 0;
+        if (msg[0] != 'W')
+            return (ssize_t)strnlen(msg, size - 1);
+        mount_tell(msg + 1);
+    }
+}
+
 static int mount_wait(pid_t pid, int fd)
 {
     char msg[sizeof(((struct zc_error *)0)->text) + 1];
     int status = 0;
-    /* A message shorter than PIPE_BUF arrives in one piece. */
-    ssize_t len = TEMP_FAILURE_RETRY(read(fd, msg, sizeof(msg) - 1));
+    ssize_t len = mount_receive(fd, msg, sizeof(msg));
     msg[ZC_MAX(len, (ssize_t)0)] = 0;
     if (msg[0] == 'R') {
         mount_tell(msg + 1);

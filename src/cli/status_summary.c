@@ -33,6 +33,13 @@ static void health_of_sources(const json_t *v, unsigned *problems)
     char since[32];
     json_array_foreach(json_object_get(v, "sources"), i, source)
     {
+        if (zc_json_at(source, "health.paused_s")) {
+            zc_format_time((uint64_t)zc_json_real(source, "health.paused_s") + 1, since,
+                           sizeof(since));
+            status_row(health_label(problems),
+                       "DEGRADED: the rate limit of %s pauses new downloads for another %s",
+                       zc_json_text(source, "source"), since);
+        }
         if (zc_json_flag(source, "health.ok")) {
             health_of_proxy(source, problems);
             continue;

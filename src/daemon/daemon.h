@@ -16,6 +16,9 @@ struct zc_daemon_config {
     const char *log_file;  /* absolute path; NULL if the log is not a file */
     int handover_fd; /* socket to the daemon whose mount and cache this daemon takes over, or 0 */
     bool kept;       /* that socket leads to the keeper, because the previous daemon has exited */
+    /* Receives one line about a long wait before the mount is ready, on any thread; may be NULL. */
+    void (*waiting)(void *user, const char *line);
+    void *waiting_user;
 };
 
 /* The environment variable that passes the number of the handover socket to the new daemon. */

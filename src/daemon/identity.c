@@ -2,6 +2,7 @@
 /* Normalization of a source's URL and endpoint into its identity. */
 #include "daemon/identity.h"
 #include "base/buf.h"
+#include "base/text.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -98,4 +99,13 @@ const char *zc_identity_endpoint(const char *identity, const char *url, const ch
 {
     size_t before = (scope ? strlen(scope) + strlen("[] ") : 0) + strlen(url) + strlen(" at ");
     return identity + strnlen(identity, before);
+}
+
+char *zc_identity_cache_name(const char *identity, const char *commit, const char *revision)
+{
+    const char *at = *commit ? strstr(identity, commit) : NULL;
+    if (!at)
+        return strdup(identity);
+    return zc_text_format("%.*s%s%s", (int)(at - identity), identity, revision,
+                          at + strlen(commit));
 }

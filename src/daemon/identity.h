@@ -13,6 +13,11 @@ char *zc_source_identity(const char *url, const char *service);
 /* Returns the identity that the first release used: the URLs exactly as the user spelled them. */
 char *zc_source_identity_as_spelled(const char *url, const char *service);
 
+/* Returns the name of the cache of a mount with only this source, which the caller frees, or NULL
+ * without memory. It has the revision in place of the commit, which may be "", so that a moving
+ * branch does not leave one kept cache per commit. */
+char *zc_identity_cache_name(const char *identity, const char *commit, const char *revision);
+
 /* Returns the endpoint within the identity of a source with this URL and cache scope (or NULL), or
  * "" if the URL alone names the store. */
 const char *zc_identity_endpoint(const char *identity, const char *url, const char *scope);

@@ -221,9 +221,11 @@ int zc_daemon_source_open(struct zc_daemon *d, struct zc_plan_source *plan,
 /* The same without a request to the store or a credential provider; see lazy_probe.h. */
 int zc_daemon_source_open_lazy(struct zc_daemon *d, struct zc_plan_source *plan,
                                struct zc_daemon_source **out, struct zc_error *err);
-/* Opens the source that a ZC_CTL_SOURCE_ADD request describes, in either of these ways. */
-int zc_daemon_source_open_added(struct zc_daemon *d, const struct zc_ctl_body *req, bool lazy,
-                                struct zc_daemon_source **out, struct zc_error *err);
+/* Opens the source that a ZC_CTL_SOURCE_ADD request describes. With the source record that lists
+ * the request, it opens the source lazily. */
+int zc_daemon_source_open_added(struct zc_daemon *d, const struct zc_ctl_body *req,
+                                const json_t *record, struct zc_daemon_source **out,
+                                struct zc_error *err);
 /* Makes all current and future calls of zc_daemon_source_open fail soon with -ECANCELED. */
 void zc_daemon_sources_stop(struct zc_daemon *d);
 /* Probes the stores whose last requests failed. A store's health is derived from its responses, so

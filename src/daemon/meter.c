@@ -62,6 +62,7 @@ static enum meter_kind meter_kind_of(enum zc_op op)
         return METER_LIST;
     case ZC_OP_STAT:
     case ZC_OP_CHECKSUM:
+    case ZC_OP_LOCATE:
         return METER_STAT;
     default:
         return METER_WRITE;

@@ -24,6 +24,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#define SOURCE_PAUSE_POLL_US 100000
 #define SOURCE_LOOK_NS (10 * ZC_NS_PER_S)
 
 /* Wraps the store into what makes it bearable. */
@@ -117,7 +118,28 @@ static int source_snapshot(struct zc_daemon_source *s, struct zc_error *err)
         s->identity, *first ? first : "nothing");
 }
 
-static int source_reach(struct zc_daemon_source *s, bool lazy, struct zc_error *err)
+/* Probes the store. A new mount waits while the store's rate limit imposes a pause. */
+static int source_probe(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
+{
+    bool waits = !d->vfs && !d->handover_fd;
+    for (;;) {
+        int r = zc_backend_probe(s->be, err);
+        if (r != -EAGAIN || !waits || zc_backend_paused_until(s->be) <= zc_now_ns())
+            return r;
+        zc_error_prefix(err, "waiting");
+        zc_warn("%s", err->text);
+        if (d->cfg->waiting)
+            d->cfg->waiting(d->cfg->waiting_user, err->text);
+        while (zc_now_ns() < zc_backend_paused_until(s->be)) {
+            if (zc_net_stopped(s->net))
+                return zc_error_set(err, -ECANCELED, "the mount is ending");
+            usleep(SOURCE_PAUSE_POLL_US);
+        }
+    }
+}
+
+static int source_reach(struct zc_daemon *d, struct zc_daemon_source *s, bool lazy,
+                        struct zc_error *err)
 {
     const struct zc_source *src = &s->plan->src;
     struct zc_source_store store;
@@ -129,6 +151,8 @@ static int source_reach(struct zc_daemon_source *s, bool lazy, struct zc_error *
         return r;
     s->be = store.be;
     s->be->tenant = *s->plan->at && s->plan->o.cache_scope;
+    if (s->be->commit && !s->be->commit[0]) /* the identity needs it */
+        lazy = false;
     if (lazy) {
         if (zc_lazy_probe_new(s->be, s->net, &s->lazy) < 0)
             return zc_error_set(err, -ENOMEM, "no memory");
@@ -136,7 +160,7 @@ static int source_reach(struct zc_daemon_source *s, bool lazy, struct zc_error *
     }
     r = source_wrap(s, store.attempts, err);
     if (r == 0 && !lazy)
-        r = zc_backend_probe(s->be, err);
+        r = source_probe(d, s, err);
     if (r == 0)
         r = source_identity(s, store.service, err);
     return r == 0 && s->plan->o.snapshot ? source_snapshot(s, err) : r;
@@ -151,7 +175,7 @@ static int source_open(struct zc_daemon *d, struct zc_daemon_source *s, bool laz
     if (r < 0)
         return zc_error_set(err, r, "cannot start the network: %s", strerror(-r));
     r = source_enter(d, s, err);
-    return r == 0 ? source_left(d, s, source_reach(s, lazy, err), err) : r;
+    return r == 0 ? source_left(d, s, source_reach(d, s, lazy, err), err) : r;
 }
 
 static int source_new(struct zc_daemon *d, struct zc_plan_source *plan, bool lazy,
@@ -171,6 +195,8 @@ static int source_new(struct zc_daemon *d, struct zc_plan_source *plan, bool laz
             zc_error_prefix(err, "%.300s:%u", d->cfg->plan->file, plan->line);
         return r;
     }
+    if (s->be->commit)
+        snprintf(plan->src.commit, sizeof(plan->src.commit), "%s", s->be->commit);
     *out = s;
     return 0;
 }
@@ -213,6 +239,7 @@ static struct zc_daemon_source *source_to_look(struct zc_daemon *d, int64_t now)
                                        .prio = ZC_PRIO_DEMAND,
                                        .path = "",
                                        .max = 1,
+                                       .health_check = true,
                                        .done = source_looked,
                                        .user = d};
             s->probing = true;
@@ -399,13 +426,16 @@ static int source_plan(struct zc_daemon *d, json_t *options, bool restored,
     return r;
 }
 
-int zc_daemon_source_open_added(struct zc_daemon *d, const struct zc_ctl_body *req, bool lazy,
-                                struct zc_daemon_source **out, struct zc_error *err)
+int zc_daemon_source_open_added(struct zc_daemon *d, const struct zc_ctl_body *req,
+                                const json_t *record, struct zc_daemon_source **out,
+                                struct zc_error *err)
 {
     struct zc_plan_source *plan;
     int r = zc_plan_source_new(req->path, req->source, &plan, err);
     if (r < 0)
         return r;
+    bool lazy = record != NULL;
+    zc_source_record_restore_commit(record, plan);
     r = source_plan(d, req->options, lazy, plan, err);
     if (r == 0)
         r = source_new(d, plan, lazy, out, err);
@@ -433,7 +463,7 @@ int zc_daemon_source_add_request(struct zc_daemon *d, const struct zc_ctl_body *
                                  struct zc_error *err)
 {
     struct zc_daemon_source *s;
-    int r = zc_daemon_source_open_added(d, req, false, &s, err);
+    int r = zc_daemon_source_open_added(d, req, NULL, &s, err);
     if (r < 0)
         return r;
     struct zc_error warning = {0};

@@ -79,6 +79,20 @@ json_t *zc_source_record_read(const char *mountpoint)
     return v;
 }
 
+void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan)
+{
+    const json_t *commits = json_object_get(record, "commits");
+    json_auto_t *at = zc_json_string(plan->at), *source = zc_json_string(plan->text);
+    plan->src.commit[0] = '\0';
+    for (size_t i = 0; i < json_array_size(commits); i++) {
+        const json_t *entry = json_array_get(commits, i);
+        if (json_equal(at, json_object_get(entry, "path")) &&
+            json_equal(source, json_object_get(entry, "source")))
+            snprintf(plan->src.commit, sizeof(plan->src.commit), "%s",
+                     zc_json_text(entry, "commit"));
+    }
+}
+
 /* ------------------------------------------------------------------ writing */
 
 static bool record_is_mounted(struct zc_daemon *d, const struct zc_plan_source *plan)
@@ -98,29 +112,41 @@ static json_t *record_entry(const struct zc_daemon_source *s)
                      zc_json_string(s->identity));
 }
 
-/* Stores the record's text in *out, or NULL if the sources are those of the plan. Returns 0 or
+static int record_add_commit(json_t *commits, const struct zc_plan_source *plan)
+{
+    if (!plan->src.commit[0])
+        return 0;
+    return json_array_append_new(
+        commits, json_pack("{s:o s:o s:s}", "path", zc_json_string(plan->at), "source",
+                           zc_json_string(plan->text), "commit", plan->src.commit));
+}
+
+/* Stores the record's text in *out, or NULL if the plan describes the sources fully. Returns 0 or
  * -ENOMEM. */
 static int record_encode(struct zc_daemon *d, char **out)
 {
     const struct zc_plan *plan = d->cfg->plan;
-    json_auto_t *added = json_array(), *removed = json_array();
+    json_auto_t *added = json_array(), *removed = json_array(), *commits = json_array();
     int r = 0;
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         if (s->own_plan && r == 0)
             r = json_array_append_new(added, record_entry(s));
+        if (s->own_plan && r == 0)
+            r = record_add_commit(commits, s->plan);
     }
     for (size_t i = 0; i < plan->n && r == 0; i++) {
-        if (!record_is_mounted(d, plan->s[i]))
+        r = record_add_commit(commits, plan->s[i]);
+        if (r == 0 && !record_is_mounted(d, plan->s[i]))
             r = json_array_append_new(removed, zc_json_string(plan->s[i]->at));
     }
     pthread_mutex_unlock(&d->sources_lock);
     *out = NULL;
-    if (r == 0 && json_array_size(added) + json_array_size(removed) == 0)
+    if (r == 0 && json_array_size(added) + json_array_size(removed) + json_array_size(commits) == 0)
         return 0;
     if (r == 0)
-        *out = zc_json_line(json_pack("{s:i s:O s:O}", "version", RECORD_VERSION, "added", added,
-                                      "removed", removed));
+        *out = zc_json_line(json_pack("{s:i s:O s:O s:O}", "version", RECORD_VERSION, "added",
+                                      added, "removed", removed, "commits", commits));
     return *out ? 0 : -ENOMEM;
 }
 

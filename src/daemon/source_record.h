@@ -2,11 +2,12 @@
 /*
  * The source record, a file that tells the next daemon of a mount which sources were added or
  * removed while the mount was running. It is stored next to the control socket, as SOCKET.sources,
- * and exists only while the sources differ from the plan. Its format is JSON:
+ * and exists only while the sources differ from the plan, or one has a commit. Its format is JSON:
  *
  *     {"version": 1,
  *      "added": [{"request": {"path","source","options"}, "identity": IDENTITY}...],
- *      "removed": [PATH...]}
+ *      "removed": [PATH...],
+ *      "commits": [{"path","source","commit"}...]}
  *
  * "request" is the body of the control request that added the source. Options name credentials only
  * by profile or file, so the record holds no secrets. "removed" lists sources of the plan. Readers
@@ -23,6 +24,10 @@
 /* Reads the record that the previous daemon left. Returns a new reference, or NULL if there is no
  * record or it is unusable, which is logged. */
 json_t *zc_source_record_read(const char *mountpoint);
+
+/* Sets plan->src.commit to the commit that the previous daemon has shown for this source, so that a
+ * branch cannot move under running applications, or else clears it. `record` may be NULL. */
+void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan);
 
 /* Takes charge of the file once this daemon owns the mount, and replaces a stale one. Call it
  * before the control socket accepts requests. */

@@ -22,8 +22,9 @@
 struct startup_source {
     struct zc_daemon *d;
     struct zc_plan_source *plan;
-    const json_t *entry; /* an element of the record's "added" */
-    bool removed;        /* the record lists the plan's source as removed */
+    const json_t *record; /* the source record; set with `entry` */
+    const json_t *entry;  /* an element of the record's "added" */
+    bool removed;         /* the record lists the plan's source as removed */
     struct zc_daemon_source *opened;
     int r;
     struct zc_error err;
@@ -37,7 +38,7 @@ static int startup_restore(struct startup_source *s)
     zc_autofree char *body = json_dumps(json_object_get(s->entry, "request"), 0);
     int r = zc_ctl_body_parse(ZC_CTL_SOURCE_ADD, body, body ? strlen(body) : 0, &req, &s->err);
     if (r == 0)
-        r = zc_daemon_source_open_added(s->d, &req, true, &s->opened, &s->err);
+        r = zc_daemon_source_open_added(s->d, &req, s->record, &s->opened, &s->err);
     if (r < 0)
         return r;
     json_auto_t *identity = zc_json_string(s->opened->identity);
@@ -105,13 +106,15 @@ int zc_daemon_sources_open(struct zc_daemon *d, struct zc_error *err)
     d->n_opened = n;
     for (size_t i = 0; i < p->n; i++) {
         json_auto_t *at = zc_json_string(p->s[i]->at);
+        zc_source_record_restore_commit(record, p->s[i]);
         all[i] =
             (struct startup_source){.d = d,
                                     .plan = p->s[i],
                                     .removed = zc_json_has(json_object_get(record, "removed"), at)};
     }
     for (size_t i = p->n; i < n; i++)
-        all[i] = (struct startup_source){.d = d, .entry = json_array_get(added, i - p->n)};
+        all[i] = (struct startup_source){
+            .d = d, .record = record, .entry = json_array_get(added, i - p->n)};
 
     if (n > 0) /* in parallel, so that a slow store costs only its own time */
         zc_thread_each(n, n, startup_open_one, all);

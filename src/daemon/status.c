@@ -325,6 +325,9 @@ static json_t *status_source(const struct zc_daemon_source *s)
         json_object_set_new(health, "since_s", json_real((double)(zc_now_ns() - h.since_ns) / 1e9));
         json_object_set_new(health, "error", zc_json_string(h.text));
     }
+    int64_t paused_ns = zc_backend_paused_until(s->be) - zc_now_ns();
+    if (health && paused_ns > 0)
+        json_object_set_new(health, "paused_s", json_real((double)paused_ns / 1e9));
     if (health && h.foreign_ns)
         json_object_set_new(health, "last_foreign_response",
                             json_pack("{s:f s:o}", "age_s",
@@ -347,6 +350,8 @@ static json_t *status_source(const struct zc_daemon_source *s)
     json_object_set_new(
         out, "endpoint",
         zc_json_string(zc_identity_endpoint(s->identity, s->be->url, s->plan->o.cache_scope)));
+    if (s->be->commit)
+        json_object_set_new(out, "commit", zc_json_string(s->be->commit));
     json_object_set_new(out, "instance", status_instance(s->since_ns));
     json_object_set_new(out, "at_limit",
                         json_pack("{s:f s:f}", "connections_s",

@@ -21,6 +21,7 @@ enum mount_group {
     GROUP_GENERAL,
     GROUP_S3,
     GROUP_HDFS,
+    GROUP_HUB,
     GROUP_TLS,
     GROUP_CACHE,
     GROUP_METADATA,
@@ -36,6 +37,7 @@ static const char *const mount_groups[] = {
     [GROUP_GENERAL] = "Options",
     [GROUP_S3] = "S3",
     [GROUP_HDFS] = "HDFS",
+    [GROUP_HUB] = "Hugging Face Hub",
     [GROUP_TLS] = "TLS to the store",
     [GROUP_CACHE] = "Cache",
     [GROUP_METADATA] = "Metadata",
@@ -132,6 +134,12 @@ static const struct zc_opt mount_rows[] = {
     {"hdfs-proxy-user", 0, ZC_OPT_STRING, AT(hdfs_proxy_user), "NAME",
      "Impersonate this user (doAs). Default: HADOOP_PROXY_USER.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HDFS},
+    {"hf-token", 0, ZC_OPT_PATH, AT(hf_token), "FILE",
+     "File with an access token. Default: HF_TOKEN, the token of 'hf auth login', none.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HUB},
+    {"hf-endpoint", 0, ZC_OPT_STRING, AT(hf_endpoint), "URL",
+     "URL of a mirror. Default: HF_ENDPOINT, the Hub itself.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HUB},
     {"uid", 0, ZC_OPT_USER, AT(uid), "USER",
      "Owner of all files. Default: the owner in the store, or the mounting user.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},
@@ -387,7 +395,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 39
+#define MOUNT_SOURCE_ROWS 41
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};

@@ -18,6 +18,8 @@ struct zc_mount_opts {
     /* HDFS; ca_bundle and no_verify_ssl above apply to HDFS too */
     const char *hadoop_conf, *hdfs_user, *hdfs_keytab, *hdfs_principal, *hdfs_token;
     const char *hdfs_login, *hdfs_proxy_user;
+    /* the Hugging Face Hub */
+    const char *hf_endpoint, *hf_token;
     /* The mount. The members from uid to max_connections, except max_threads, can also be set per
      * source. */
     const char *config;

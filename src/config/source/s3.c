@@ -252,6 +252,11 @@ const struct zc_source_kind source_s3 = {
     .form = "s3://BUCKET[/PREFIX]",
     .aliases = {"s3a", "s3n"}, /* Hadoop's */
     .options = s3_options,
+    .variable_prefixes = {"AWS_"},
+    .path_variables = {{"AWS_SHARED_CREDENTIALS_FILE", .expands = true},
+                       {"AWS_CONFIG_FILE", .expands = true},
+                       {"AWS_CA_BUNDLE"},
+                       {"AWS_WEB_IDENTITY_TOKEN_FILE"}},
     .volumes = ZC_VOLUMES_ALL,
     .aws_credentials = true,
     .scales = true,

@@ -13,7 +13,8 @@
 /* All kinds, in the order in which error messages list them. The last entry must have a `form`,
  * because source_list puts the conjunction before it. */
 const struct zc_source_kind *const zc_source_kinds[] = {
-    &source_s3, &source_hdfs, &source_webhdfs, &source_swebhdfs, &source_viewfs, &source_dir, NULL,
+    &source_s3,     &source_hdfs, &source_webhdfs, &source_swebhdfs,
+    &source_viewfs, &source_hub,  &source_dir,     NULL,
 };
 
 static bool source_has_scheme(const char *url, const char *scheme)
@@ -137,6 +138,7 @@ void zc_source_free(struct zc_source *s)
     free(s->authority);
     free(s->prefix);
     free(s->path);
+    free(s->revision);
     memset(s, 0, sizeof(*s));
 }
 

@@ -17,6 +17,8 @@ struct zc_source {
     char *authority;    /* "host[:port]", an HDFS nameservice, or ""; NULL if the kind has none */
     char *prefix;       /* "" or "a/b", with no slash at either end; NULL for file:// */
     char *path;         /* file:// only: the absolute path, as written */
+    char *revision;     /* a branch, tag or commit, as written; NULL if the kind has no commits */
+    char commit[65];    /* the commit to which a daemon of this mount has resolved it, or "" */
 };
 
 /* An opened store, before the retry and limit wrappers are added. */
@@ -71,6 +73,13 @@ struct zc_source_kind {
     /* Its own options, up to one without a name; optional. The order of the credential options is
      * part of a stored format (zc_source_credentials). */
     const struct zc_source_option *options;
+    /* Prefixes of its environment variables, whose values lose stray quotes and whitespace. */
+    const char *variable_prefixes[4];
+    /* The variables that name files, which are made absolute for the daemon. */
+    struct zc_path_variable {
+        const char *name;
+        bool expands; /* the store's own tools expand $NAME in the value */
+    } path_variables[4];
     enum zc_volumes volumes;
     bool aws_credentials; /* a volume's credentials become an AWS profile */
     bool read_only;       /* options for writing are refused */

@@ -316,8 +316,8 @@ static bool pasted_arn(const char *s, struct zc_buf *out)
  * "s3:///bkt". */
 static bool pasted_mistyped_scheme(const char *s, struct zc_buf *out)
 {
-    static const char *const schemes[] = {"s3",   "s3a",     "s3n",      "hdfs",
-                                          "file", "webhdfs", "swebhdfs", "viewfs"};
+    static const char *const schemes[] = {"s3",      "s3a",      "s3n",    "hdfs", "file",
+                                          "webhdfs", "swebhdfs", "viewfs", "hf"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(schemes); i++) {
         size_t n = strlen(schemes[i]);
         bool bare = strcmp(schemes[i], "file") == 0 || strcmp(schemes[i], "hdfs") == 0;
@@ -390,6 +390,16 @@ static bool pasted_directory(const char *s, struct zc_buf *out)
     return true;
 }
 
+/* Completes the address of a page on the Hugging Face Hub, as a browser shows it. */
+static bool pasted_hub(const char *s, struct zc_buf *out)
+{
+    if (strncmp(s, "huggingface.co/", 15) != 0 && strncmp(s, "hf.co/", 6) != 0)
+        return false;
+    zc_buf_adds(out, "https://");
+    pasted_quote(out, s);
+    return true;
+}
+
 /* Translates a bare bucket name: "bkt", "bkt/a", or "bkt:/a" as s3fs writes it. */
 static bool pasted_bucket(const char *s, struct zc_buf *out)
 {
@@ -430,7 +440,8 @@ bool source_pasted(const char *text, struct zc_buf *out)
         return true;
     if (strstr(text, "://"))
         return false;
-    return pasted_directory(text, out) || source_pasted_s3(text, out) || pasted_bucket(text, out);
+    return pasted_directory(text, out) || pasted_hub(text, out) || source_pasted_s3(text, out) ||
+           pasted_bucket(text, out);
 }
 
 const char *source_pasted_foreign(const char *text)
@@ -444,9 +455,6 @@ const char *source_pasted_foreign(const char *text)
         {{"az", "azure", "abfs", "abfss", "wasb", "wasbs", "adl"},
          {".blob.core.windows.net", ".dfs.core.windows.net"},
          "Azure's store does not speak S3"},
-        {{"hf"},
-         {"huggingface.co"},
-         "the Hugging Face Hub does not speak S3: download the data into a bucket or a directory"},
         {{NULL},
          {"kaggle.com"},
          "Kaggle does not speak S3: download the data into a bucket or a directory"},

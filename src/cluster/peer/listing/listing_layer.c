@@ -7,6 +7,9 @@
  * directory that this node knows of, because the owner may have missed its notice.
  *
  * After any failure the wrapper lists the store, so errors always come from its own credentials.
+ *
+ * The location of a file (ZC_OP_LOCATE) comes from the owner of its path in the same way. Otherwise
+ * every node that downloads a piece would ask the store, whose rate limit may not allow that.
  */
 #include "backend/change_times.h"
 #include "backend/layers/layer.h"
@@ -40,6 +43,11 @@ struct lists_req {
     struct zc_cluster_node owner;
     struct zc_buf body;
     struct listing_page *claim; /* the page that this request lists for the cluster, or NULL */
+
+    /* For a GET: its callback, and the receiver of the location. */
+    struct zc_locator locator;
+    void (*located)(void *arg, const char *url);
+    void *located_arg;
 };
 
 static void lists_ask(struct zc_layer_req *base);
@@ -51,8 +59,12 @@ static struct lists *lists_of(struct zc_layer *layer)
 
 static bool lists_wants(struct zc_layer *layer, const struct zc_req *req)
 {
-    return req->op == ZC_OP_LIST && req->max_age_ns > 0 && !(req->from && req->token) &&
-           zc_cluster_count(lists_of(layer)->p->cfg.cluster) >= 2;
+    const struct zc_traits *traits = &layer->be.traits;
+    bool lists = req->op == ZC_OP_LIST && !traits->lists_locally && req->max_age_ns > 0 &&
+                 !(req->from && req->token);
+    /* Only one node downloads a file of a single piece. */
+    bool locates = req->op == ZC_OP_GET && traits->locates && req->size > ZC_CLUSTER_GROUP;
+    return (lists || locates) && zc_cluster_count(lists_of(layer)->p->cfg.cluster) >= 2;
 }
 
 static void lists_avoid(struct lists *l, uint32_t index)
@@ -180,10 +192,62 @@ static struct listing_query lists_query(const struct lists *l, const struct zc_r
                                   .start = starts[kind]};
 }
 
+static void lists_ask_location(struct lists_req *r);
+
+static void lists_got_location(void *user, const struct zc_buf *response)
+{
+    struct lists_req *r = user;
+    zc_buf_free(&r->body);
+    if (response) {
+        r->located(r->located_arg, response->len > 1 ? response->p : NULL);
+        return;
+    }
+    lists_avoid(lists_of(r->base.layer), r->owner.index);
+    lists_ask_location(r);
+}
+
+static void lists_ask_location(struct lists_req *r)
+{
+    struct lists *l = lists_of(r->base.layer);
+    r->sent_ns = zc_now_ns();
+    if (r->query.group && r->sent_ns < r->give_up_ns && !atomic_load(&r->base.in.cancelled) &&
+        lists_select_owner(l, r) && !r->owner.is_self) {
+        peer_listing_encode_query(&r->query, &r->body);
+        const struct peer_post post = {.target = PEER_LOCATE_TARGET,
+                                       .body = &r->body,
+                                       .timeout_ns = PEER_LOCATE_NS + LISTS_REQUEST_NS,
+                                       .loop = peer_loop(l->p, &r->owner, 0),
+                                       .done = lists_got_location,
+                                       .user = r};
+        if (peer_post_start(l->p, &r->owner, &post) == 0)
+            return;
+        zc_buf_free(&r->body);
+    }
+    r->located(r->located_arg, NULL);
+}
+
+static void lists_locate(struct zc_locator *locator, const char *rejected,
+                         void (*then)(void *arg, const char *url), void *arg)
+{
+    struct lists_req *r = zc_container_of(locator, struct lists_req, locator);
+    r->query = lists_query(lists_of(r->base.layer),
+                           &(struct zc_req){.path = r->base.in.path, .token = rejected});
+    r->give_up_ns = zc_now_ns() + LISTS_PATIENCE_NS;
+    r->located = then;
+    r->located_arg = arg;
+    lists_ask_location(r);
+}
+
 static void lists_begin(struct zc_layer_req *base)
 {
     struct lists_req *r = zc_container_of(base, struct lists_req, base);
     struct lists *l = lists_of(base->layer);
+    if (base->in.op == ZC_OP_GET) {
+        r->locator.fn = lists_locate;
+        base->in.locator = &r->locator;
+        lists_from_store(r);
+        return;
+    }
     r->query = lists_query(l, &base->in);
     int64_t changed_ns = lists_last_change(r);
     int64_t now = zc_now_ns();

@@ -37,7 +37,8 @@ struct owner_waiter {
 struct owner_fill {
     struct zc_list link;
     struct listing_source *source;
-    struct listing_page *page;
+    struct listing_page *page; /* for LIST */
+    struct peer_reply *reply;  /* for LOCATE */
     struct zc_req req;
 };
 
@@ -220,7 +221,11 @@ static struct owner_fill *owner_answer(struct listing_source *source,
     return NULL;
 }
 
-void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q)
+typedef struct owner_fill *owner_answer_fn(struct listing_source *source,
+                                           const struct listing_query *query,
+                                           struct zc_server_req *q);
+
+static void owner_serve(struct peer_listings *all, struct zc_server_req *q, owner_answer_fn *answer)
 {
     struct listing_query query;
     if (peer_listing_decode_query(q->body.p, q->body.len, &query) < 0) {
@@ -229,7 +234,7 @@ void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q)
     }
     pthread_mutex_lock(&all->lock);
     struct listing_source *source = owner_find_source(all, &query);
-    struct owner_fill *fill = source ? owner_answer(source, &query, q) : NULL;
+    struct owner_fill *fill = source ? answer(source, &query, q) : NULL;
     pthread_mutex_unlock(&all->lock);
     if (!source) {
         zc_server_text(q, 404, "no such source with these credentials\n");
@@ -237,6 +242,47 @@ void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q)
         zc_backend_submit(source->store, &fill->req);
         owner_release(source, NULL);
     }
+}
+
+static void owner_located(struct zc_req *req, int err)
+{
+    struct owner_fill *fill = zc_container_of(req, struct owner_fill, req);
+    const char *url = err == 0 ? req->result.text : "";
+    zc_autobuf struct zc_buf response = {0};
+    zc_buf_add(&response, url, strlen(url) + 1);
+    peer_reply_send(fill->reply, &response);
+    owner_release(fill->source, fill);
+}
+
+/* Defers the response, and prepares the request for a location. Returns NULL without memory. */
+static struct owner_fill *owner_locate(struct listing_source *source,
+                                       const struct listing_query *query, struct zc_server_req *q)
+{
+    zc_assert_locked(&source->all->lock);
+    const struct zc_req req = {.op = ZC_OP_LOCATE,
+                               .prio = ZC_PRIO_DEMAND,
+                               .deadline_ns = zc_now_ns() + PEER_LOCATE_NS,
+                               .path = query->path,
+                               .token = query->kind == LISTING_TOKEN ? query->start : NULL};
+    zc_autofree struct owner_fill *fill =
+        zc_req_copy(&req, sizeof(*fill), offsetof(struct owner_fill, req));
+    if (!fill || !(fill->reply = peer_reply_defer(&source->all->p->replies, q)))
+        return NULL;
+    fill->source = source;
+    fill->req.done = owner_located;
+    zc_list_push_back(&source->fills, &fill->link);
+    source->users += 2; /* the fill can end before its submission returns */
+    return zc_steal_ptr(&fill);
+}
+
+void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q)
+{
+    owner_serve(all, q, owner_answer);
+}
+
+void peer_listings_serve_location(struct peer_listings *all, struct zc_server_req *q)
+{
+    owner_serve(all, q, owner_locate);
 }
 
 void peer_listings_attach(struct peer_listings *all, struct listing_source *source)

@@ -12,6 +12,11 @@
  *
  * Ages refer to the arrival of the request, so clocks need not agree. Decoded strings point into
  * the input.
+ *
+ *     POST /v1/locate   the same request, for the location of the file `path` (ZC_OP_LOCATE)
+ *
+ * With LISTING_TOKEN, `start` is a location that has stopped working. The status is as above, and the
+ * body is the location as a string, which is empty if the node could not obtain one.
  */
 #ifndef ZC_PEER_LISTING_WIRE_H
 #define ZC_PEER_LISTING_WIRE_H
@@ -20,6 +25,8 @@
 #include "base/buf.h"
 
 #define PEER_LISTING_TARGET "/v1/list"
+#define PEER_LOCATE_TARGET "/v1/locate"
+#define PEER_LOCATE_NS (4 * ZC_NS_PER_S) /* the time within which the owner responds */
 
 /* The member of struct zc_req that holds the start of a page: none, `token`, `after` or `from`. */
 enum listing_kind { LISTING_FIRST, LISTING_TOKEN, LISTING_AFTER, LISTING_TREE, LISTING_KINDS };

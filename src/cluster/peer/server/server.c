@@ -534,6 +534,12 @@ static void server_relay(void *user, struct zc_server_req *q)
     peer_relay_serve(s->p->relay, q);
 }
 
+static void server_locate(void *user, struct zc_server_req *q)
+{
+    const struct peer_server *s = user;
+    peer_listings_serve_location(s->p->listings, q);
+}
+
 static void server_listing(void *user, struct zc_server_req *q)
 {
     const struct peer_server *s = user;
@@ -571,6 +577,7 @@ static const struct zc_server_route server_routes[] = {
     {"POST", PEER_RELAY_TARGET, server_relay},
     {"POST", PEER_RELAYED_TARGET, server_relayed, .blocks = true},
     {"POST", PEER_LISTING_TARGET, server_listing},
+    {"POST", PEER_LOCATE_TARGET, server_locate},
     {0},
 };
 

@@ -71,11 +71,11 @@ static void invalid_sources_are_refused_with_a_remedy(void **state)
         const char *url, *words;
     } cases[] = {
         {"", "no scheme"},
-        {"Some words", "write s3://BUCKET[/PREFIX], hdfs://NAMESERVICE[/PATH] or file:///DIR"},
+        {"Some words", "write s3://BUCKET[/PREFIX], hdfs://NAMESERVICE[/PATH], "},
         {"/data", "write file:///data"},
         {"://x", "no scheme"},
         {"ftp://nn/x",
-         "unknown source scheme 'ftp'; there are s3, hdfs, webhdfs, swebhdfs, viewfs and file"},
+         "unknown source scheme 'ftp'; there are s3, hdfs, webhdfs, swebhdfs, viewfs, "},
         {"https://knox:8443/gateway/x/webhdfs/v1/data", "write swebhdfs://"},
         {"https://minio:9000/bucket", "--endpoint-url"},
         {"webhdfs:///x", "names no host"},
@@ -233,10 +233,7 @@ static void pasted_addresses_get_a_suggested_source(void **state)
         assert_int_equal(!strstr(err.text, "HMAC"), !strstr(cases[i].write, GOOGLE));
     }
     static const char *const foreign[] = {"abfs://c@acct.dfs.core.windows.net/a",
-                                          "https://acct.blob.core.windows.net/c/a",
-                                          "az://c/a",
-                                          "https://huggingface.co/datasets/x/y",
-                                          "hf://datasets/x/y",
+                                          "https://acct.blob.core.windows.net/c/a", "az://c/a",
                                           "https://github.com/x/y"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(foreign); i++) {
         struct zc_source s;
