@@ -91,7 +91,8 @@ static int hub_parse_path(const char *s, bool web, struct zc_source *out, struct
         return zc_error_set(err, -EINVAL,
                             "the URL names a %s, and not a directory: write hf://%s@%.200s",
                             is_file ? "file" : "web page", out->bucket, out->revision);
-    if (!*out->revision || !hub_decode(out->revision) || (web && !hub_decode(out->prefix)))
+    if (!hub_decode(out->revision) || !out->revision[strspn(out->revision, "/")] ||
+        (web && !hub_decode(out->prefix)))
         return zc_error_set(
             err, -EINVAL,
             "the source has an empty revision or a control character: write " HUB_FORM);
