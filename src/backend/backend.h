@@ -118,6 +118,9 @@ enum zc_op {
      * result.text, or "" if there is none or the file has changed. Equal texts mean equal bytes. It
      * needs the permission to read the file. S3 only. */
     ZC_OP_CHECKSUM,
+    /* Returns a file's location in result.text: a URL, often signed, from which another node can
+     * download it. `token` is a location that has stopped working, or NULL. See traits.locates. */
+    ZC_OP_LOCATE,
 
     /* The remaining operations write. A file is created or replaced atomically, or not at all. */
 
@@ -214,6 +217,14 @@ struct zc_latest {
    it after a lost response or a crash. May wait for the local disk, and returns true if it did. */
 struct zc_publishing {
     bool (*fn)(struct zc_publishing *, const char *fingerprint);
+};
+
+/* Callback that asks another node for the location of a GET's file (ZC_OP_LOCATE). `rejected` is a
+   location that has stopped working, or NULL. fn() must call then() exactly once, within seconds and
+   on any thread; `url` is NULL if the backend has to ask the store. */
+struct zc_locator {
+    void (*fn)(struct zc_locator *, const char *rejected, void (*then)(void *arg, const char *url),
+               void *arg);
 };
 
 /* The result of a request. Each comment names the operations that set the member. Pointers are
@@ -355,6 +366,9 @@ struct zc_req {
     struct zc_about *about;   /* GET, PUT; may be NULL */
     struct zc_latest *latest; /* PUT, APPEND; may be NULL */
 
+    bool health_check; /* LIST: the result is unused, and the request must reach the store */
+    struct zc_locator *locator; /* GET; may be NULL */
+
     struct zc_publishing *publishing; /* PUT, FINISH; may be NULL */
     struct zc_progress *progress;     /* updated by networked stores as they send; may be NULL */
 
@@ -452,6 +466,8 @@ struct zc_traits {
     bool directories; /* directories exist by themselves, and not only as prefixes of paths */
     bool
         atomic_renames; /* a rename removes the old name at once, before other nodes are notified */
+    bool lists_locally; /* LIST needs no request, so sharing listings would save nothing */
+    bool locates;       /* the store has LOCATE, and its GETs use zc_req.locator */
     /* Classifies a version, which is opaque outside its backend. NULL: always ZC_PROOF_NONE. */
     enum zc_proof (*version_proof)(const char *version);
     /* Properties that concern writing. */
@@ -474,6 +490,10 @@ struct zc_traits {
 struct zc_backend {
     const struct zc_backend_ops *ops;
     char *url; /* canonical form such as "s3://bucket/prefix", which identifies the source's data */
+    /* The commit to which the source is fixed, which is part of `url`; "" until the probe has resolved
+       it. NULL if the store has no commits. */
+    const char *commit;
+    const _Atomic int64_t *paused_until_ns; /* see zc_backend_paused_until; may be NULL */
     struct zc_traits traits;
     uint64_t cut; /* GETs are best split at multiples of this offset; 0: no preference */
     bool tenant;  /* its credentials must not be used on behalf of other principals */
@@ -496,6 +516,12 @@ int zc_backend_name_ok(struct zc_backend *be, const char *path, enum zc_kind kin
 /* Returns a 63-bit hash that is equal, on any node, for backends with the same credentials; 0 if
  * they cannot be compared. Takes no lock. */
 uint64_t zc_backend_principal(struct zc_backend *be);
+/* Returns the zc_now_ns() at which the last pause ends that the store's rate limit has imposed, or 0.
+ * Requests may fail with -EAGAIN until then, and the pause does not count as a stall. */
+static inline int64_t zc_backend_paused_until(const struct zc_backend *be)
+{
+    return be->paused_until_ns ? *be->paused_until_ns : 0;
+}
 /* Applies traits.version_proof. Takes no lock. */
 enum zc_proof zc_backend_version_proof(const struct zc_backend *be, const char *version);
 /* Lets the backend learn from a listing page that another node has requested, as from its own. Returns

@@ -14,7 +14,8 @@ const struct zc_command zc_commands[] = {
     {"mount", "[OPTIONS] SOURCE... MOUNTPOINT",
      "mount S3 buckets, HDFS directories or local directories",
      "SOURCE is s3://BUCKET[/PREFIX], hdfs://NAMESERVICE[/PATH], webhdfs://HOST:PORT[/PATH], "
-     "swebhdfs:// or file:///DIR. Give several as /PATH=SOURCE, or in a configuration file "
+     "swebhdfs://, hf://ORG/NAME or file:///DIR. Give several as /PATH=SOURCE, or in a "
+     "configuration file "
      "(--config). The command returns when the file system is mounted, and a daemon serves it "
      "until it is unmounted. -o OPT[,OPT=VALUE...] takes the options in the syntax of mount(8). "
      "Each option also has an environment variable, such as ZCACHE_CACHE_SIZE=100G, which the "

@@ -7,6 +7,7 @@
  */
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
+#include "daemon/identity.h"
 #include "daemon/source_record.h"
 #include "daemon/source_startup.h"
 #include "daemon/status.h"
@@ -70,7 +71,8 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
     /* Several sources come and go, and their paths change; the mount point remains. */
     const char *name = o->cache_name ? o->cache_name : d->cfg->mountpoint;
     if (!o->cache_name && zc_plan_is_single(d->cfg->plan))
-        identity = strdup(d->opened[0]->identity);
+        identity = zc_identity_cache_name(d->opened[0]->identity, d->opened[0]->plan->src.commit,
+                                          d->opened[0]->plan->src.revision);
     else
         identity = zc_text_format("%s %s", o->cache_name ? "named" : "sources at", name);
     if (!identity)

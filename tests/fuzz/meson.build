@@ -16,6 +16,7 @@ fuzz_targets = [
   ['hdfs_json', [backend_dep]],
   ['hdfs_conf', [backend_dep]],
   ['http_redirect', [backend_dep]],
+  ['hub', [source_dep]],
   ['keystore', [net_dep]],
   ['record', [cache_dep]],
   ['staged', [stage_dep, fetch_dep, cache_dep, backend_dep]],

@@ -63,6 +63,7 @@ static const struct retry_rule {
     [ZC_OP_KEYS] = {.name = "list", .lost = "no listing"},
     [ZC_OP_UPLOADS] = {.name = "list the uploads of"},
     [ZC_OP_CHECKSUM] = {.name = "get the checksum of"},
+    [ZC_OP_LOCATE] = {.name = "locate"},
     /* Stores look into what an attempt without an answer has done. Those that keep marks
        leave that to confirm.c for files: zc_req.lost. */
     [ZC_OP_PUT] = {.name = "write", .lost = "not written"},
@@ -138,6 +139,7 @@ static int64_t retry_give_up_ns(const struct retry_req *req)
 {
     const struct zc_req *o = req->base.outer;
     int64_t since = ZC_MAX(req->since_ns, atomic_load(&req->promoted_ns));
+    since = ZC_MAX(since, zc_backend_paused_until(&req->base.layer->be));
     int64_t still = since + retry_stall_ns(req);
     return o->deadline_ns ? ZC_MIN(o->deadline_ns, still) : still;
 }
@@ -235,6 +237,9 @@ static int64_t retry_backoff(struct retry_req *req)
 {
     struct retry *r = retry_of(&req->base);
     int64_t delay = zc_jitter(zc_backoff_ns(r->cfg.base_ns, r->cfg.cap_ns, req->rounds - 1) + 1);
+    int64_t paused_ns = zc_backend_paused_until(&r->layer.be) - zc_now_ns();
+    if (paused_ns > 0 && req->base.in.err.code == -EAGAIN)
+        return paused_ns + delay;
     return ZC_MAX(delay, ZC_MIN(req->base.in.pause_ns, delay + RETRY_ASKED_NS));
 }
 
@@ -428,7 +433,8 @@ static void retry_probe_late(const struct retry *r, int e, int64_t took_ns, stru
    the right one, and is busy when many nodes mount at the same time. */
 static bool retry_probe_again(const struct retry *r, int e, unsigned attempts, int64_t took_ns)
 {
-    if (!zc_error_is_retryable(e) || took_ns >= r->cfg.deadline_ns)
+    if (!zc_error_is_retryable(e) || took_ns >= r->cfg.deadline_ns ||
+        zc_backend_paused_until(&r->layer.be) > zc_now_ns())
         return false;
     if (e == -EAGAIN && (!r->cfg.attempts || attempts < r->cfg.attempts))
         return took_ns < RETRY_PROBE_BUSY_NS;

@@ -10,6 +10,7 @@ import subprocess
 import textwrap
 
 import pytest
+from support.hub import hub  # noqa: F401
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
@@ -34,7 +35,8 @@ def run(*command, **kw):
 
 
 @pytest.mark.needs("root")
-def test_the_examples_of_the_readme(zc, stores, work):
+def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work):
+    hub.commit("openai-community/gpt2", {"config.json": b"{}"})
     store = stores.get("versitygw")
     client, home = store.client(), pathlib.Path(work)
     client.create_bucket(Bucket="my-bucket")
@@ -44,7 +46,7 @@ def test_the_examples_of_the_readme(zc, stores, work):
     (home / "hosts").write_text("127.0.0.1 localhost node1\n127.0.0.2 node2\n127.0.0.3 node3\n")
     (home / "cache").mkdir()
     shutil.copy(zc.binary, home / "zcache")
-    env = {**zc.env, **store.env(), "PATH": f".:{zc.env['PATH']}", "no_proxy": "*"}
+    env = {**zc.env, **store.env(), **hub.env(), "PATH": f".:{zc.env['PATH']}", "no_proxy": "*"}
     assert len(EXAMPLES) >= 4
     for example in EXAMPLES:
         script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", example)
@@ -60,7 +62,7 @@ def test_the_examples_of_the_readme(zc, stores, work):
     (["setpriv", "--bounding-set", "-sys_admin"], "CAP_SYS_ADMIN"),
 ], ids=["fuse", "no-device", "no-capability"])
 @pytest.mark.needs("root")
-def test_the_demonstration(zc, work, prefix, missing):
+def test_the_demonstration_runs_or_names_what_is_missing(zc, work, prefix, missing):
     demo, env = [*prefix, ROOT + "/scripts/demo", zc.binary], {**zc.env, "XDG_CACHE_HOME": work + "/a b"}
     result = run(*demo, env=env)
     assert result.returncode == 0 and not os.listdir(work + "/a b/zcache"), result.stdout

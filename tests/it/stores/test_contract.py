@@ -198,7 +198,11 @@ def test_warm(zc, tree):
 
 # ---------------------------------------------------------------- versions
 
+# A mount of the Hub stays on one commit, which test_hub.py checks.
+changing = pytest.mark.parametrize("source", params([k for k in KINDS if k != "hub"]), indirect=True)
 
+
+@changing
 def test_changes_are_seen(zc, place):
     """At once with a TTL of nothing, else after it: another size, the same size, gone, back as a folder."""
     files = place.fill(lambda prefix: {"x": b"first version", "other": b"other"})
@@ -221,6 +225,7 @@ def test_changes_are_seen(zc, place):
         assert sorted(os.listdir(later.join(above(path)))) == ["other", "x"]
 
 
+@changing
 def test_replaced_mid_read(zc, place):
     """The open handle ends in ESTALE; the next open has the new bytes; never a mix."""
     old, new = make_bytes(48 * MIB, 4), make_bytes(48 * MIB, 5)
@@ -247,6 +252,7 @@ def test_replaced_mid_read(zc, place):
         assert m.read(path) == new
 
 
+@changing
 def test_deleted_mid_read(zc, place):
     old = make_bytes(48 * MIB, 6)
     files = place.fill(lambda prefix: {"big": old, "other": b"other"})
@@ -272,6 +278,7 @@ def values(block):
     return set(block[:1]) if block == block[:1] * len(block) else set(block)
 
 
+@changing
 def test_overwrites_never_mix(zc, place):
     """Versions are filled with their own number, and every open sees one number only."""
     size = 5 * MIB

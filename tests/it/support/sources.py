@@ -11,8 +11,10 @@ from servers import hdfs, s3
 from servers.hdfs_router import SECOND
 from servers.knox import Knox
 from servers.s3_servers import S3_SERVERS
+from support.hub import HubStore
 
-KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two"]
+READ_ONLY = ["hub"]
+KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY]
 
 
 class FileStore:
@@ -227,6 +229,7 @@ class Source:
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},
             "router": lambda: {"": RouterStore(cluster(), SECOND + "/contract")},
+            "hub": lambda: {"": HubStore()},
             "two": lambda: {"in/one/": S3Store("versitygw", folder),
                             "two/": HdfsStore(cluster(), "/contract-two")},
         }
