@@ -12,28 +12,44 @@
 
 const struct zc_stat_table zc_backend_stat_table = ZC_STAT_TABLE(ZC_BACKEND_STATS);
 
-/* Relative, without a slash at either end. */
-static bool backend_path_ok(const char *path)
+/* A path is relative. Only a key in a flat store can end in a slash. */
+static bool backend_path_ok(const struct zc_backend *be, const char *path)
 {
     size_t n = strlen(path);
-    return n == 0 || (path[0] != '/' && path[n - 1] != '/');
+    return n == 0 || (path[0] != '/' && (be->traits.flat || path[n - 1] != '/'));
 }
 
-static void backend_check_args(const struct zc_req *req)
+static bool backend_args_ok(const struct zc_backend *be, const struct zc_req *req)
+{
+    switch (req->op) {
+    case ZC_OP_GET:
+        return req->len > 0 && req->off <= UINT64_MAX - req->len && req->version &&
+               strlen(req->version) <= ZC_VERSION_MAX;
+    case ZC_OP_RENAME:
+        return req->path[0] && req->to && req->to[0] && backend_path_ok(be, req->to);
+    case ZC_OP_PART:
+    case ZC_OP_ABORT:
+        return req->upload;
+    case ZC_OP_FINISH:
+        return req->upload && req->parts;
+    case ZC_OP_COPY:
+        return req->path[0] && req->source && req->version;
+    default:
+        return true;
+    }
+}
+
+/* Paths, versions and sizes come from stores, peers and recovery records, so an invalid one is an
+   error and not an assertion. */
+static int backend_check_args(const struct zc_backend *be, struct zc_req *req)
 {
     assert(req->op < ZC_OP_N && req->prio < ZC_PRIO_N);
-    /* Only the marker of a directory has a slash at its end. */
-    assert(req->done && (backend_path_ok(req->path) || req->op == ZC_OP_REMOVE ||
-                         req->op == ZC_OP_LOOK || (req->op == ZC_OP_PUT && req->len == 0)));
-    if (req->op == ZC_OP_GET) {
-        assert(req->data && req->len > 0 && req->off <= UINT64_MAX - req->len);
-        assert(req->version && strlen(req->version) <= ZC_VERSION_MAX);
-    }
-    assert(req->op != ZC_OP_RENAME || (req->path[0] && req->to && backend_path_ok(req->to)));
-    assert((req->op != ZC_OP_PART && req->op != ZC_OP_FINISH && req->op != ZC_OP_ABORT) ||
-           req->upload);
-    assert(req->op != ZC_OP_FINISH || req->parts);
-    assert(req->op != ZC_OP_COPY || (req->path[0] && req->source && req->version));
+    assert(req->done && (req->data || req->op != ZC_OP_GET));
+    if (backend_path_ok(be, req->path) && backend_args_ok(be, req))
+        return 0;
+    req->result.answered_locally = true;
+    return zc_error_set(&req->err, -EINVAL, "%s/%.300s: invalid path, version or range", be->url,
+                        req->path);
 }
 
 /* -ECANCELED or -ETIMEDOUT for a request that need not be tried any more. */
@@ -69,7 +85,6 @@ uint64_t zc_backend_principal(struct zc_backend *be)
 
 void zc_backend_submit(struct zc_backend *be, struct zc_req *req)
 {
-    backend_check_args(req);
     assert(!req->priv[be->layer]);
     /* Wrappers submit a request again, with what the last attempt left in it. */
     req->err.code = 0;
@@ -77,7 +92,9 @@ void zc_backend_submit(struct zc_backend *be, struct zc_req *req)
     req->lost = false;
     req->result = (struct zc_result){0};
     atomic_store(&req->begun_ns, 0);
-    int r = backend_check_time(be, req);
+    int r = backend_check_args(be, req);
+    if (r == 0)
+        r = backend_check_time(be, req);
     if (r < 0)
         req->done(req, r);
     else

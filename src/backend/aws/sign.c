@@ -119,12 +119,18 @@ int s3_sign_key(const char *secret, const char *date, const char *region, const 
     return r;
 }
 
+static void sign_header_name(const char *name, struct zc_buf *out)
+{
+    for (const char *c = name; *c; c++)
+        zc_buf_addc(out, (char)(*c >= 'A' && *c <= 'Z' ? *c | 0x20 : *c));
+}
+
 static void sign_header_names(const struct s3_sign_request *req, struct zc_buf *out)
 {
     for (size_t i = 0; i < req->n_headers; i++) {
         if (i)
             zc_buf_addc(out, ';');
-        zc_buf_adds(out, req->headers[i].name);
+        sign_header_name(req->headers[i].name, out);
     }
 }
 
@@ -145,7 +151,7 @@ static void sign_canonical(const struct s3_sign_request *req, struct zc_buf *out
     zc_buf_adds(out, req->query);
     zc_buf_addc(out, '\n');
     for (size_t i = 0; i < req->n_headers; i++) {
-        zc_buf_adds(out, req->headers[i].name);
+        sign_header_name(req->headers[i].name, out);
         zc_buf_addc(out, ':');
         sign_header_value(req->headers[i].value, out);
         zc_buf_addc(out, '\n');

@@ -15,7 +15,7 @@
 extern const char s3_empty_hash[];
 
 struct s3_sign_header {
-    const char *name;  /* In lower case. */
+    const char *name;  /* In any case. */
     const char *value; /* Without leading whitespace. */
 };
 
@@ -23,7 +23,7 @@ struct s3_sign_request {
     const char *method;
     const char *path;  /* Percent-encoded once, as in the URL. */
     const char *query; /* The canonical query: encoded, and sorted by name. "" if there is none. */
-    const struct s3_sign_header *headers; /* Sorted by name. */
+    const struct s3_sign_header *headers; /* Sorted by lower-case name. */
     size_t n_headers;
     const char *payload; /* The body's SHA-256 in hex, or "UNSIGNED-PAYLOAD". */
 };

@@ -5,7 +5,8 @@
  *   1. COPY (CopyObject), for a small file that may replace the destination.
  *   2. A multipart upload whose parts the store copies. Its completion can have a precondition,
  *      which a copy that must not replace needs, and which a bucket policy may demand.
- *   3. COPY for a large file that may replace the destination (Google has no part copies).
+ *   3. COPY for a large file (Google has no part copies). If the copy must not replace, the store
+ *      declines unless method 4 would be no safer.
  *   4. On S3, a relay: a multipart upload whose parts this machine downloads and uploads.
  *   5. Without multipart uploads or on HDFS, one GET and one PUT, for a small file only.
  *
@@ -422,8 +423,8 @@ static void copy_looked(void *arg, struct zc_req *req, int err)
 
 /* Handles the result of COPY. A store can report a missing or changed source although it made the
  * copy, if another client removed or replaced the source just afterwards. That happens when the
- * first response was lost, or when the store copies tags last (versitygw). A LOOK at the
- * destination decides. */
+ * first response was lost, or when the store copies tags last (versitygw). After a lost response,
+ * an existing destination may be the copy, too. A LOOK at the destination decides. */
 static void copy_whole_done(void *arg, struct zc_req *req, int err)
 {
     struct move_copy *c = arg;
@@ -431,7 +432,7 @@ static void copy_whole_done(void *arg, struct zc_req *req, int err)
     c->err = err;
     if (err == -EACCES || err == -ENOTSUP)
         copy_upload(c);
-    else if (err == -ENOENT || err == -ESTALE)
+    else if (err == -ENOENT || err == -ESTALE || err == -EEXIST)
         move_submit(c->m, &look, copy_looked, c);
     else if (err < 0)
         copy_end(c, err);
@@ -446,6 +447,7 @@ static void copy_whole(struct move_copy *c)
                                .source = c->from,
                                .version = c->version,
                                .headers = c->class,
+                               .no_replace = c->no_replace,
                                .size = c->attr.size};
     c->tried_whole = true;
     move_submit(c->m, &req, copy_whole_done, c);
@@ -454,8 +456,9 @@ static void copy_whole(struct move_copy *c)
 void move_copy(struct move_copy *c)
 {
     c->fd = -1;
-    c->tried_whole = !copy_traits(c)->flat || c->no_replace || c->in_place;
-    if (!c->tried_whole && c->attr.size <= COPY_OBJECT_MAX)
+    bool is_small = c->attr.size <= copy_traits(c)->put_size_max;
+    c->tried_whole = !copy_traits(c)->flat || (c->no_replace && is_small) || c->in_place;
+    if (!c->tried_whole && !c->no_replace && c->attr.size <= COPY_OBJECT_MAX)
         copy_whole(c);
     else
         copy_upload(c);

@@ -19,9 +19,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define MOVE_LOOK_NS                                                                               \
-    ZC_NS_PER_S /* a slower copy checks the source again: some stores ignore If-Match on DELETE */
-
 static struct move *move_of(struct zc_layer_req *base)
 {
     return zc_container_of(base, struct move, base);
@@ -58,7 +55,7 @@ static void file_moved(void *arg)
 {
     struct move *m = arg;
     const struct zc_req look = {.op = ZC_OP_LOOK, .path = m->base.in.path};
-    if (m->copy.err || zc_now_ns() - m->looked_ns > MOVE_LOOK_NS)
+    if (m->copy.err)
         move_submit(m, &look, file_looked_again, m);
     else
         file_remove(m);
@@ -134,7 +131,6 @@ static void move_begin(struct zc_layer_req *base)
     const struct zc_req look = {.op = ZC_OP_LOOK,
                                 .path = in->op == ZC_OP_COPY ? in->source : in->path,
                                 .version = in->version};
-    m->looked_ns = zc_now_ns();
     if (in->op == ZC_OP_MKDIR)
         move_mkdir(m);
     else if (in->op == ZC_OP_RENAME && in->kind == ZC_KIND_DIR)

@@ -133,7 +133,6 @@ struct move {
     /* State for a file. */
     struct move_copy copy;
     char version[ZC_VERSION_MAX + 1], class[64];
-    int64_t looked_ns;
     bool same;
 
     /* State for a directory. */

@@ -508,10 +508,19 @@ static void tree_list_target(struct move *m, int err)
         move_submit(m, &req, tree_target_page, m);
 }
 
+static bool path_is_within(const char *path, const char *directory)
+{
+    size_t n = strlen(directory);
+    return strncmp(path, directory, n) == 0 && (!path[n] || path[n] == '/');
+}
+
 void move_tree(struct move *m)
 {
     struct zc_req *in = &m->base.in;
     int r = move_target_init(m, in->to);
+    /* A damaged recovery record must not make the originals pass for their own copies. */
+    if (in->resumes && (path_is_within(in->to, in->path) || path_is_within(in->path, in->to)))
+        r = -EEXIST;
     if (!in->resumes && !in->mark[0])
         zc_mark_new("", in->mark);
     if (r == 0 && in->resumes && in->mark[0])

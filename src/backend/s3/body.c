@@ -166,7 +166,7 @@ void s3_body_prepare(struct s3_body *b, struct s3_call *c, void (*done)(struct s
         b->len = c->req->len;
     bool optional_sum =
         b->rule == S3_SUM_MAYBE && !b->refused && atomic_load(&s->guard) != S3_GUARD_SIGNATURE;
-    b->sums = s3_needs_payload_protection(s) && (optional_sum || b->rule == S3_SUM_ALWAYS);
+    b->sums = b->rule == S3_SUM_ALWAYS || (optional_sum && s3_needs_payload_protection(s));
     b->signs =
         s3_needs_payload_protection(s) && (!b->sums || b->refused || body_is_signed(s, b->rule));
     strcpy(b->payload, "UNSIGNED-PAYLOAD");

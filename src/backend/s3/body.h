@@ -66,8 +66,9 @@ bool s3_body_retry_signed(struct s3_call *c, void (*done)(struct s3_call *, int 
  * "ID", and their parts "ETAG". */
 /* Should a new multipart upload use part checksums? `keep` is that of the BEGIN request. */
 bool s3_upload_begins_sums(const struct s3 *s, enum zc_keep keep);
-/* Turns the upload ID from a response into the upload's name, in place. */
-void s3_upload_name(const struct s3_call *c, char *id, size_t size);
+/* Turns the upload ID from a response into the upload's name, in place. Returns false if the
+ * request announced part checksums that the upload cannot use. */
+bool s3_upload_name(const struct s3_call *c, char *id, size_t size);
 const char *s3_upload_id(const char *name);
 enum s3_sum_rule s3_upload_rule(const char *name);
 /* Builds the description of an uploaded part in place of the response's ETag. Returns 0, or

@@ -34,6 +34,7 @@ static void call_on_header(struct zc_http *http, const char *line, size_t n)
     if (c->header)
         c->header(c, line, n);
     s3_response_header(&c->response, line, n);
+    s3_redirect_header(c, line, n);
 }
 
 static int call_on_data(struct zc_http *http, const void *p, size_t n)
@@ -58,8 +59,7 @@ static int call_on_data(struct zc_http *http, const void *p, size_t n)
 /* ---- the request ---- */
 
 static void call_on_done(struct zc_http *http, int err);
-
-static bool call_ask_reason(struct s3_call *c);
+static void call_send(struct s3_call *c, const char *url);
 
 static void call_finish(struct s3_call *c, int err)
 {
@@ -72,8 +72,17 @@ static void call_finish(struct s3_call *c, int err)
 
 static void call_end(struct s3_call *c, int err)
 {
-    if ((err != -EIO && err != -EACCES) || !call_ask_reason(c))
+    if ((err != -EIO && err != -EACCES && err != -EREMOTE) || !c->settle || !c->settle(c))
         call_finish(c, err);
+}
+
+void s3_call_settled(struct s3_call *c, bool unexplained)
+{
+    if (unexplained && c->keys && s3_creds_changed(c->s3->creds, c->keys) &&
+        c->renewals++ < CALL_RENEWALS)
+        s3_call_start(c);
+    else
+        call_finish(c, c->message.code);
 }
 
 static void call_count(struct s3_call *c)
@@ -154,13 +163,20 @@ void s3_call_start(struct s3_call *c)
                                  strerror(-r)));
         return;
     }
+    s3_redirect_reset(c);
+    call_send(c, c->text.p);
+}
+
+static void call_send(struct s3_call *c, const char *url)
+{
+    struct s3 *s = c->s3;
     zc_buf_reset(&c->body);
     c->response = (struct s3_response){0};
     c->stopped = 0;
-    c->error_in_body = c->foreign = false;
+    c->error_in_body = c->foreign = c->listed = false;
     c->http = (struct zc_http){
         .method = c->method,
-        .url = c->text.p,
+        .url = url,
         .headers = c->headers,
         .tls = &s->tls,
         .expect = c->expect,
@@ -177,7 +193,7 @@ void s3_call_start(struct s3_call *c)
         s3_body_send(c->request_body, &c->http);
     /* Under the lock, so that a cancel finds the request either not started or started whole. */
     pthread_mutex_lock(&s->lock);
-    r = atomic_load(&c->req->cancelled) ? -ECANCELED : zc_net_start(c->net, &c->http);
+    int r = atomic_load(&c->req->cancelled) ? -ECANCELED : zc_net_start(c->net, &c->http);
     c->active = r == 0;
     if (r == 0)
         call_count(c);
@@ -200,6 +216,7 @@ void s3_call_cancel(struct s3_call *c)
 void s3_call_free(struct s3_call *c)
 {
     s3_keys_unref(c->keys);
+    s3_redirect_reset(c);
     zc_buf_free(&c->text);
     zc_buf_free(&c->body);
 }
@@ -290,78 +307,38 @@ static bool call_fix_region(struct s3_call *c)
 
 /* ---- causes that an error response does not name ---- */
 
-struct call_nested {
-    struct s3_call call;
-    struct s3_call *outer;
-    char query[];
-};
-
-/* Sends a request to the bucket on behalf of `c`. Returns false if out of memory. */
-static bool call_nest(struct s3_call *c, const char *method, const char *query,
-                      void (*done)(struct s3_call *, int err))
+void s3_call_nest(struct s3_call *c, struct s3_call *nested)
 {
-    struct call_nested *n = calloc(1, sizeof(*n) + (query ? strlen(query) + 1 : 0));
-    if (!n)
-        return false;
-    n->outer = c;
-    n->call = (struct s3_call){.s3 = c->s3,
-                               .method = method,
-                               .query = query ? strcpy(n->query, query) : NULL,
+    *nested = (struct s3_call){.s3 = c->s3,
                                .net = c->net,
                                .lane = c->lane,
                                .req = c->req,
-                               .done = done,
                                .fixes = c->fixes | S3_FIX_REGION};
     pthread_mutex_lock(&c->s3->lock);
-    c->nested = &n->call;
+    c->nested = nested;
     pthread_mutex_unlock(&c->s3->lock);
-    s3_call_start(&n->call);
-    return true;
 }
 
-static struct s3_call *call_outer(struct s3_call *nested)
+void s3_call_unnest(struct s3_call *c)
 {
-    return zc_container_of(nested, struct call_nested, call)->outer;
-}
-
-static void call_unnest(struct s3_call *nested)
-{
-    pthread_mutex_lock(&nested->s3->lock);
-    call_outer(nested)->nested = NULL;
-    pthread_mutex_unlock(&nested->s3->lock);
+    pthread_mutex_lock(&c->s3->lock);
+    struct s3_call *nested = zc_steal_ptr(&c->nested);
+    pthread_mutex_unlock(&c->s3->lock);
     s3_call_free(nested);
-    free(zc_container_of(nested, struct call_nested, call));
 }
 
-static void call_reason_done(struct s3_call *c, int err)
-{
-    struct s3_call *outer = call_outer(c);
-    if (zc_error_is_retryable(err) || err == -ECANCELED)
-        outer->message = c->message;
-    call_unnest(c);
-    /* The listing proves nothing about credentials that have been replaced meanwhile. */
-    if (err == 0 && s3_creds_changed(outer->s3->creds, outer->keys) &&
-        outer->renewals++ < CALL_RENEWALS)
-        s3_call_start(outer);
-    else
-        call_finish(outer, outer->message.code);
-}
-
-/* Sends a listing after a rejected HEAD, because its rejection has an error code. */
-static bool call_ask_reason(struct s3_call *c)
-{
-    zc_autobuf struct zc_buf query = {0};
-    if (!s3_expiry_may_be_hidden(c))
-        return false;
-    zc_query_add(&query, "delimiter=%2F&list-type=2&max-keys=1&prefix=", c->s3->prefix);
-    return !query.failed && call_nest(c, "GET", query.p, call_reason_done);
-}
+struct call_region {
+    struct s3_call call;
+    struct s3_call *outer;
+};
 
 static void call_region_done(struct s3_call *c, int err)
 {
-    struct s3_call *outer = call_outer(c);
+    struct call_region *head = zc_container_of(c, struct call_region, call);
+    struct s3_call *outer = head->outer;
     memcpy(outer->response.region, c->response.region, sizeof(c->response.region));
-    call_unnest(c);
+    s3_call_unnest(outer);
+    free(head);
     if (call_fix_region(outer))
         s3_call_start(outer);
     else
@@ -375,7 +352,15 @@ static bool call_ask_region(struct s3_call *c)
     if (c->fixes & S3_FIX_REGION || c->s3->where.region[0] || c->xml.region[0] ||
         c->response.region[0] || (status != 301 && status != 307 && status != 400))
         return false;
-    return call_nest(c, "HEAD", NULL, call_region_done);
+    struct call_region *head = malloc(sizeof(*head));
+    if (!head)
+        return false;
+    head->outer = c;
+    s3_call_nest(c, &head->call);
+    head->call.method = "HEAD";
+    head->call.done = call_region_done;
+    s3_call_start(&head->call);
+    return true;
 }
 
 /* Could stale credentials be the cause of an error that does not say so? The response to a HEAD has
@@ -506,6 +491,17 @@ static void call_note_refusal(const struct s3_call *c)
     pthread_mutex_unlock(&s->lock);
 }
 
+/* Returns false unless the response is a redirect, which is then followed or ends the call. */
+static bool call_follow(struct s3_call *c)
+{
+    int r = s3_redirect_prepare(c);
+    if (r > 0)
+        call_send(c, c->redirect.url);
+    else if (r < 0)
+        call_end(c, r);
+    return r != 0;
+}
+
 static void call_on_done(struct zc_http *http, int err)
 {
     struct s3_call *c = zc_container_of(http, struct s3_call, http);
@@ -521,10 +517,13 @@ static void call_on_done(struct zc_http *http, int err)
     c->xml = (struct s3_xml_error){0};
     if (err == 0 && !s3_ok(http->status))
         s3_xml_error_parse(c->body.p ? c->body.p : "", c->body.len, &c->xml);
+    if (err == 0 && call_follow(c))
+        return;
     if ((err == 0 || c->stopped < 0) && !s3_evidence_found(c)) {
         if (c->keys) /* the page may replace the store's rejection of the credentials */
             s3_creds_reload_if_changed(s->creds);
         c->foreign = true;
+        c->xml = (struct s3_xml_error){0};
         c->response = (struct s3_response){.pause_ns = c->response.pause_ns};
         call_note_refusal(c);
         call_end(c, s3_call_error(c, 0));

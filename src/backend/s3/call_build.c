@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The request builder: URL, headers and signature of a call. The URL and all header lines are
- * stored in one buffer. Only Host and the x-amz- headers are signed, which is what S3 requires.
+ * stored in one buffer. Stores are tested against the official SDKs, so requests follow botocore's;
+ * tests/it/stores/test_sdk_parity.py has the reason for each difference.
  */
 #include "backend/s3/body.h"
 #include "base/release.h"
@@ -102,10 +103,27 @@ static void call_headers(const struct s3_call *c, struct call_headers *l)
     call_add(l, "Accept-Encoding", c->accepts_gzip ? "gzip" : NULL);
 }
 
+/* An empty value keeps curl from adding its own header. Only user metadata is sent empty. */
+static bool header_is_suppressed(const struct s3_sign_header *h)
+{
+    return !h->value[0] && strncmp(h->name, "x-amz-", 6) != 0;
+}
+
 static int call_order(const void *a, const void *b)
 {
-    return strcmp(((const struct s3_sign_header *)a)->name,
-                  ((const struct s3_sign_header *)b)->name);
+    return strcasecmp(((const struct s3_sign_header *)a)->name,
+                      ((const struct s3_sign_header *)b)->name);
+}
+
+/* Every header is signed unless proxies are known to rewrite it. Caches do that to the range and
+   the conditions of a read, whose response is verified anyway. */
+static bool call_signs(const struct s3_call *c, const struct s3_sign_header *h)
+{
+    static const char *const transport[] = {"Accept-Encoding", "User-Agent", NULL};
+    static const char *const cached[] = {"If-Match", "If-Unmodified-Since", "Range", NULL};
+    size_t n = strlen(h->name);
+    return !header_is_suppressed(h) && !s3_one_of(h->name, n, transport) &&
+           (s3_call_writes(c) || !s3_one_of(h->name, n, cached));
 }
 
 /* Appends the value of the Authorization header to `out`. */
@@ -114,10 +132,10 @@ static int call_sign(struct s3_call *c, const struct call_headers *l, const char
 {
     struct s3 *s = c->s3;
     uint8_t key[S3_SHA256_BYTES];
-    struct s3_sign_header h[S3_HEADERS + 1] = {{"host", c->address->host}};
-    size_t n = 1;
+    struct s3_sign_header h[S3_HEADERS];
+    size_t n = 0;
     for (size_t i = 0; i < l->n; i++)
-        if (strncmp(l->h[i].name, "x-amz-", 6) == 0)
+        if (call_signs(c, &l->h[i]))
             h[n++] = l->h[i];
     qsort(h, n, sizeof(h[0]), call_order);
     struct s3_sign_request req = {
@@ -158,7 +176,7 @@ static const char *header_separator(const struct s3_sign_header *h)
 {
     if (h->value[0])
         return ": ";
-    return strncmp(h->name, "x-amz-", 6) == 0 ? ";" : ":";
+    return header_is_suppressed(h) ? ":" : ";";
 }
 
 /* Appends the NUL-terminated header lines to c->text, with Authorization last. */

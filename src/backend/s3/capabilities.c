@@ -19,7 +19,7 @@ static const struct capability_row {
             .name = "create",
             .feature = "If-None-Match on PutObject",
             .if_refused = CHECKS_FIRST,
-            .if_ignored = "a new file can replace one that another machine has just created",
+            .if_ignored = CHECKS_FIRST,
             .protects = true,
         },
     [S3_CAP_PUT_IF_MATCH] =
@@ -27,7 +27,7 @@ static const struct capability_row {
             .name = "replace",
             .feature = "If-Match on PutObject",
             .if_refused = CHECKS_FIRST,
-            .if_ignored = "a write can replace another machine's newer version unnoticed",
+            .if_ignored = CHECKS_FIRST,
             .protects = true,
         },
     [S3_CAP_COMPLETE_IF_NONE_MATCH] =
@@ -51,7 +51,7 @@ static const struct capability_row {
             .name = "delete",
             .feature = "If-Match on DeleteObject",
             .if_refused = CHECKS_FIRST,
-            .if_ignored = "a rename can delete a version that another machine has just written",
+            .if_ignored = CHECKS_FIRST,
             .protects = true,
         },
     [S3_CAP_QUOTED_ETAGS] =
@@ -144,6 +144,14 @@ void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
     enum zc_s3_support before = atomic_exchange(&t->entries[which].support, support);
     if (support == ZC_S3_REFUSED && before != support)
         zc_info("%s: the store does not support %s: %s", t->name, row->feature, row->if_refused);
+    if (support == ZC_S3_IGNORED && before != support)
+        zc_info("%s: the store ignores %s: %s", t->name, row->feature, row->if_ignored);
+}
+
+bool s3_capability_trial_is_due(struct s3_capabilities *t, enum s3_capability which)
+{
+    return s3_capability_get(t, which) == ZC_S3_UNKNOWN &&
+           (atomic_fetch_add(&t->entries[which].checks, 1) + 1) % S3_CHECKS_PER_TRIAL == 0;
 }
 
 bool zc_s3_capability(struct zc_backend *be, size_t index, struct zc_s3_capability *out)

@@ -3,8 +3,8 @@
  * The capability table of an S3 source: the optional features that its store supports.
  *
  * The table starts with the facts in Amazon's API reference if the store is Amazon's, and empty
- * otherwise. Operations fill it in from the responses to their own requests, so a mount sends no
- * trial writes. An entry records a refusal only after a fallback has shown which feature was
+ * otherwise. Operations fill it in from the responses to their own requests, so a mount creates no
+ * test objects. An entry records a refusal only after a fallback has shown which feature was
  * refused.
  *
  * Any thread may read and update the table. It is not part of a handover: the next daemon learns
@@ -37,12 +37,16 @@ enum s3_capability {
    that has since been upgraded, thus does not weaken a mount for the rest of its life. */
 #define S3_REFUSAL_NS (300 * ZC_NS_PER_S)
 
+/* A trial of a precondition costs one more write, which pays off only on a mount that writes often. */
+#define S3_CHECKS_PER_TRIAL 16
+
 struct s3_capabilities {
     bool amazon;      /* the store is Amazon S3, which follows the API reference */
     const char *name; /* of the source, for the log; not owned */
     struct {
         _Atomic enum zc_s3_support support;
         _Atomic int64_t expires_ns; /* by zc_now_ns(); 0: never */
+        atomic_uint checks;         /* HEADs that stood in for this unproven precondition */
     } entries[S3_CAP_N];
 };
 
@@ -52,6 +56,9 @@ void s3_capabilities_init(struct s3_capabilities *t, const char *name, const cha
 enum zc_s3_support s3_capability_get(const struct s3_capabilities *t, enum s3_capability which);
 void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
                        enum zc_s3_support support);
+/* Counts a HEAD that stood in for a precondition. Returns true if the write that follows should test
+   whether the store enforces that precondition. */
+bool s3_capability_trial_is_due(struct s3_capabilities *t, enum s3_capability which);
 
 static inline bool s3_capability_refused(const struct s3_capabilities *t, enum s3_capability which)
 {

@@ -6,7 +6,8 @@
  * guarantees that, but some stores refuse the header on a part (Cloudflare R2) or ignore it
  * (Ceph 16), or reject it although it is true (SeaweedFS, if the source was uploaded in parts).
  * Unless the store is known to enforce it, a HEAD after each part verifies that the source is
- * unchanged.
+ * unchanged. If a store refuses the header on CopyObject (Google, for a multipart ETag), HEADs
+ * verify the source before and after the copy.
  *
  * Some stores decode x-amz-copy-source twice, or cut it at an encoded '?' (Ceph 16). A key with
  * '%' or '?' then names another object, and a HEAD cannot reveal that. Outside Amazon such a key is
@@ -87,6 +88,7 @@ static int copy_init(struct s3_copy *p)
     if (req->version[0] == 'e')
         snprintf(p->etag, sizeof(p->etag), "%s", req->version + 1);
     p->key = s3_key(p->op->s3, req->source);
+    p->call.required_key = p->key;
     p->source = p->key ? s3_copy_source(p->op->s3, p->key) : NULL;
     return p->source ? 0 : -ENOMEM;
 }
@@ -133,14 +135,19 @@ static int copy_outcome(struct s3_copy *p, int err)
 
 /* ---- the source ---- */
 
-static void source_head(struct s3_copy *p, void (*done)(struct s3_call *, int err))
+static void copy_head(struct s3_copy *p, const char *key, void (*done)(struct s3_call *, int err))
 {
     if (!p->head.s3)
         s3_op_add(p->op, &p->head);
     p->head.method = "HEAD";
-    p->head.key = p->key;
+    p->head.key = key;
     p->head.done = done;
     s3_call_start(&p->head);
+}
+
+static void source_head(struct s3_copy *p, void (*done)(struct s3_call *, int err))
+{
+    copy_head(p, p->key, done);
 }
 
 static struct s3_copy *copy_of_head(struct s3_call *head)
@@ -159,6 +166,12 @@ static int source_unchanged(struct s3_copy *p, int err)
     return err;
 }
 
+static void copy_verified(struct s3_call *head, int err)
+{
+    struct s3_copy *p = copy_of_head(head);
+    p->done(p, source_unchanged(p, err));
+}
+
 /* Is the response a 412 that only a HEAD of the source can confirm? */
 static bool rejection_is_doubtful(const struct s3_copy *p)
 {
@@ -168,7 +181,7 @@ static bool rejection_is_doubtful(const struct s3_copy *p)
 
 /* ---- CopyObject ---- */
 
-/* An unconditional CopyObject would publish the copy before it can be verified. */
+/* Prefers a copy in parts, which can be verified before it is published. */
 static void object_rejection_checked(struct s3_call *head, int err)
 {
     struct s3_copy *p = copy_of_head(head);
@@ -176,19 +189,58 @@ static void object_rejection_checked(struct s3_call *head, int err)
     p->done(p, err < 0 ? err : copy_unsupported(p));
 }
 
+static void object_send(struct s3_copy *p);
+
+static void object_source_checked(struct s3_call *head, int err)
+{
+    struct s3_copy *p = copy_of_head(head);
+    err = source_unchanged(p, err);
+    p->omits_condition = true;
+    if (err < 0)
+        p->done(p, err);
+    else
+        object_send(p);
+}
+
+static bool object_condition_may_be_refused(const struct s3_copy *p)
+{
+    return p->etag[0] && !p->omits_condition && !capabilities_of(p)->amazon &&
+           (s3_call_not_implemented(&p->call) || strcmp(p->call.xml.code, "InvalidArgument") == 0);
+}
+
 static void object_copied(struct s3_call *c, int err)
 {
     struct s3_copy *p = copy_of(c);
     err = copy_outcome(p, err);
+    if (err == -ENOTSUP && object_condition_may_be_refused(p)) {
+        source_head(p, object_source_checked);
+        return;
+    }
     if (err == -ENOTSUP && s3_call_not_implemented(c))
         s3_capability_set(capabilities_of(p), S3_CAP_OBJECT_COPY, ZC_S3_REFUSED);
     if (err == -ESTALE && rejection_is_doubtful(p))
         source_head(p, object_rejection_checked);
+    else if (err == 0 && p->omits_condition)
+        source_head(p, copy_verified);
     else
         p->done(p, err);
 }
 
-static void object_described(struct s3_meta *m, int err)
+static void object_destination_checked(struct s3_call *head, int err)
+{
+    struct s3_copy *p = copy_of_head(head);
+    if (err == -ENOENT) {
+        s3_call_start(&p->call);
+    } else if (err == 0) {
+        p->done(p, zc_error_set(&p->call.message, -EEXIST, "s3://%s/%.300s already exists",
+                                p->op->s3->bucket, p->op->key));
+    } else {
+        p->call.message = head->message;
+        p->done(p, err);
+    }
+}
+
+static void object_send(struct s3_copy *p)
 {
     /* CopyObject copies metadata and tags, but resets these properties to the bucket's defaults. */
     static const char *const not_copied[] = {
@@ -197,27 +249,45 @@ static void object_described(struct s3_meta *m, int err)
         "x-amz-server-side-encryption-bucket-key-enabled",
         "x-amz-website-redirect-location",
     };
-    struct s3_copy *p = zc_container_of(m, struct s3_copy, meta);
-    if (err < 0) {
-        p->call.message = m->call.message;
-        p->done(p, err);
-        return;
-    }
-    copy_prepare(p, p->etag, object_copied);
+    const struct s3_meta *m = &p->meta;
+    copy_prepare(p, p->omits_condition ? NULL : p->etag, object_copied);
     const char *class = p->op->req->headers;
     if (!class || !class[0]) /* not every store's listings include it */
         class = s3_meta_value(m, "x-amz-storage-class");
     copy_add_header(p, "x-amz-storage-class", class);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(not_copied); i++)
         copy_add_header(p, not_copied[i], s3_meta_value(m, not_copied[i]));
-    s3_call_start(&p->call);
+    if (p->op->req->no_replace)
+        copy_head(p, p->op->key, object_destination_checked);
+    else
+        s3_call_start(&p->call);
+}
+
+static void object_described(struct s3_meta *m, int err)
+{
+    struct s3_copy *p = zc_container_of(m, struct s3_copy, meta);
+    if (err < 0) {
+        p->call.message = m->call.message;
+        p->done(p, err);
+    } else {
+        object_send(p);
+    }
+}
+
+static bool object_copy_is_usable(const struct s3_copy *p)
+{
+    const struct s3_capabilities *t = capabilities_of(p);
+    enum zc_s3_support exclusive = s3_capability_get(t, S3_CAP_COMPLETE_IF_NONE_MATCH);
+    /* Only a HEAD protects the destination, so a multipart upload is better if it may do more. */
+    if (p->op->req->no_replace && exclusive != ZC_S3_IGNORED && exclusive != ZC_S3_REFUSED)
+        return false;
+    return !s3_capability_refused(t, S3_CAP_OBJECT_COPY) && !key_may_be_misread(p);
 }
 
 void s3_copy_object(struct s3_copy *p)
 {
     int r = copy_init(p);
-    if (r == 0 &&
-        (s3_capability_refused(capabilities_of(p), S3_CAP_OBJECT_COPY) || key_may_be_misread(p)))
+    if (r == 0 && !object_copy_is_usable(p))
         r = copy_unsupported(p);
     if (r < 0) {
         p->done(p, r);
@@ -233,12 +303,6 @@ void s3_copy_object(struct s3_copy *p)
 }
 
 /* ---- UploadPartCopy ---- */
-
-static void part_verified(struct s3_call *head, int err)
-{
-    struct s3_copy *p = copy_of_head(head);
-    p->done(p, source_unchanged(p, err));
-}
 
 static bool part_condition_enforced(const struct s3_copy *p)
 {
@@ -287,7 +351,7 @@ static void part_copied(struct s3_call *c, int err)
     if (err == -ESTALE && rejection_is_doubtful(p))
         source_head(p, part_rejection_checked);
     else if (err == 0 && p->etag[0] && !part_condition_enforced(p))
-        source_head(p, part_verified);
+        source_head(p, copy_verified);
     else
         p->done(p, err);
 }

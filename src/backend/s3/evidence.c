@@ -40,7 +40,7 @@ static bool root_ends_in(const struct s3_response *a, const char *suffix)
 static bool has_document(const struct s3_response *a)
 {
     return root_ends_in(a, "Result") || root_ends_in(a, "Error") || root_ends_in(a, "Tagging") ||
-           root_ends_in(a, "VersioningConfiguration");
+           root_ends_in(a, "VersioningConfiguration") || root_ends_in(a, "MultipartUpload");
 }
 
 /* Web servers give their pages ETags too, but derive them from time and size. */
@@ -106,8 +106,22 @@ static bool success_has_evidence(const struct s3_call *c)
     return method_is(c, "DELETE") && form_suffices(c) && c->http.status == 204;
 }
 
+/* The target of a redirect can deliver an object or reject its version, but its other errors say
+   nothing about the store or the credentials. */
+static bool redirected_has_evidence(const struct s3_call *c)
+{
+    const struct s3_response *a = &c->response;
+    if (!s3_ok(c->http.status))
+        return c->http.status == 412 || c->http.status == 416;
+    if (c->if_match && s3_same_etag(c->if_match, strlen(c->if_match), a->etag))
+        return true;
+    return (a->etag[0] || a->modified_ns) && (c->redirect.from_store || !a->is_html);
+}
+
 bool s3_evidence_found(const struct s3_call *c)
 {
+    if (c->redirect.url)
+        return redirected_has_evidence(c);
     return s3_ok(c->http.status) ? success_has_evidence(c) : error_has_evidence(c);
 }
 
@@ -115,4 +129,7 @@ void s3_evidence_learn(const struct s3_call *listing)
 {
     atomic_store(&listing->s3->bucket_seen, true);
     atomic_store(&listing->s3->sends_request_ids, listing->response.has_request_id);
+    /* Google documents that its multipart uploads have no preconditions. */
+    if (listing->response.from_google)
+        s3_capability_set(&listing->s3->capabilities, S3_CAP_COMPLETE_IF_NONE_MATCH, ZC_S3_IGNORED);
 }

@@ -15,6 +15,7 @@
  */
 #include "backend/s3/internal.h"
 
+#include "backend/http/range.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -74,29 +75,16 @@ static int get_check_version(struct s3_get *g, uint64_t total)
 static int get_check(struct s3_get *g)
 {
     const struct s3_call *c = &g->call;
-    const struct zc_req *req = g->call.req;
-    uint64_t first, last, total;
-    if (c->http.status == 206) {
-        const char *range = c->response.content_range;
-        if (s3_text_content_range(range, strlen(range), &first, &last, &total) < 0)
-            return get_odd(g, "has a Content-Range that cannot be understood");
-        int r = get_check_version(g, total);
-        if (r < 0)
-            return r;
-        if (first != req->off || last != req->off + req->len - 1)
-            return get_odd(g, "is for another range than was asked for");
-        return 0;
-    }
-    /* The whole object: as good as a range that starts it, when there is enough of it. */
-    total = c->http.content_length < 0 ? UINT64_MAX : (uint64_t)c->http.content_length;
+    const char *range = c->response.content_range;
+    uint64_t total = http_range_total(&c->http, range);
     int r = get_check_version(g, total);
     if (r < 0)
         return r;
     /* Packed on the way and not in the store: then nobody knows the length before. */
-    bool passing = c->accepts_gzip && total == UINT64_MAX;
-    if (c->http.status != 200 || req->off != 0 || total < req->len || passing)
+    if (c->accepts_gzip && c->http.status == 200 && total == UINT64_MAX)
         return get_odd(g, "is not the range that was asked for");
-    return 0;
+    const char *mismatch = http_range_mismatch(&c->http, range, c->req);
+    return mismatch ? get_odd(g, mismatch) : 0;
 }
 
 /* Did the store unpack the object, which would come as it is stored if gzip were taken? */

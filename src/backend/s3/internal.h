@@ -20,6 +20,8 @@
 #include "backend/s3/etag.h"
 #include "backend/aws/checksum.h"
 #include "backend/aws/text.h"
+#include "backend/http/listing.h"
+#include "backend/http/redirect.h"
 #include "backend/s3/xml.h"
 #include "net/client/net.h"
 #include "net/client/text.h"
@@ -74,6 +76,7 @@ struct s3 {
     char *endpoint;         /* scheme://host[:port] as configured, or NULL for Amazon's */
     char *owner;            /* expected bucket owner, or NULL */
     char *ca_bundle;
+    char *redirect_endpoints; /* as in struct http_redirects */
     bool anonymous, requester_pays;
     struct s3_object_options object_options;
     struct s3_customer_key *customer_key; /* for SSE-C, or NULL */
@@ -94,6 +97,7 @@ struct s3 {
     atomic_uint lane;        /* round-robin counter that assigns a network loop to an operation */
     struct s3_capabilities capabilities;
     atomic_int guard;              /* enum s3_guard */
+    atomic_bool omits_part_sums;   /* the store has not confirmed an upload's checksum algorithm */
     atomic_bool sends_request_ids; /* the last listing had a request ID (evidence.c) */
     atomic_bool bucket_seen;       /* a listing has succeeded, such as that of the probe */
     pthread_mutex_t lock;
@@ -118,6 +122,7 @@ struct s3_response {
     bool archived, restored;    /* as in struct s3_xml_object */
     struct s3_sum_headers sum;
     bool has_request_id;
+    bool from_google;
     bool is_html, is_xml; /* by Content-Type */
     char start[160];      /* the first printable characters of the body */
 };
@@ -132,6 +137,14 @@ enum s3_fix {
     S3_FIX_BODY = 32,         /* signed the payload instead of sending a checksum */
 };
 
+/* The redirects of a call's current request. */
+struct s3_redirect {
+    char *location;  /* the Location header of the current response, or NULL */
+    char *url;       /* the target that is being requested; NULL while that is the store */
+    bool from_store; /* the first redirect had evidence that the store sent it */
+    struct http_redirects policy;
+};
+
 /* One signed HTTP request, embedded in an operation. It is sent again if its failure can be
    corrected at once: clock skew, a wrong region, or stale credentials. */
 struct s3_call {
@@ -141,6 +154,8 @@ struct s3_call {
     struct zc_net *net;
     unsigned lane;
     struct s3_call *next; /* the next call of the same operation */
+    /* Examines a failure before done(). If it returns true, s3_call_settled follows. May be NULL. */
+    bool (*settle)(struct s3_call *);
 
     /* --- set by the operation --- */
     const char *method;   /* a string literal */
@@ -151,9 +166,11 @@ struct s3_call {
     bool accepts_gzip;    /* accept gzip, so that the store does not decompress the object */
     const char *if_match; /* ETag for If-Match, or NULL */
     int64_t unmodified_s; /* time for If-Unmodified-Since, or 0 */
+    /* A write fails with status 404 if this object is missing; NULL if there is no such object. */
+    const char *required_key;
     uint64_t expect;
     struct s3_body *request_body;      /* the request body, or NULL */
-    const struct s3_sign_header *more; /* additional headers; "x-amz-" headers are signed */
+    const struct s3_sign_header *more; /* additional headers */
     size_t n_more;
     bool slow;        /* the store may take minutes to respond */
     bool copies;      /* the request is a server-side copy (copy.c) */
@@ -173,6 +190,7 @@ struct s3_call {
     struct zc_error message;
     struct s3_xml_error xml; /* the parsed body of an error response */
     bool foreign;            /* the response was not the store's, so its status means nothing */
+    bool listed; /* the request failed, but a listing shows the object, with response.etag */
 
     /* --- private --- */
     struct zc_buf text; /* the request's URL and header lines */
@@ -180,6 +198,7 @@ struct s3_call {
     const char *headers[S3_HEADERS + 1];
     struct s3_keys *keys; /* the credentials that signed the request */
     const struct s3_address *address;
+    struct s3_redirect redirect;
     int64_t skew_ns;        /* the clock correction used for the signature */
     bool wants_sum;         /* a HEAD asks for the object's checksum */
     bool summed;            /* the request asked for the object's checksum */
@@ -197,10 +216,26 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n);
 /* Builds the URL and headers, and signs them with the current credentials. 0 or negative errno. */
 int s3_call_build(struct s3_call *c);
 
+/* ---- call_redirect.c ---- */
+
+/* Records the header line of a response if it is Location. */
+void s3_redirect_header(struct s3_call *c, const char *line, size_t n);
+/* Examines a complete response. Returns 1 if the call is ready to be sent to c->redirect.url, 0 if
+   there is no redirect to follow, or a negative errno with an error message. */
+int s3_redirect_prepare(struct s3_call *c);
+void s3_redirect_reset(struct s3_call *c);
+
 /* ---- call.c ---- */
 
 /* Sends the request. The call's done() follows, possibly before this function returns. */
 void s3_call_start(struct s3_call *c);
+/* Initializes a call that looks for the cause of the failure of `c`, and is cancelled with it. */
+void s3_call_nest(struct s3_call *c, struct s3_call *nested);
+/* Detaches the nested call after its end, and frees its buffers. */
+void s3_call_unnest(struct s3_call *c);
+/* Ends a call with the error in its message. An unexplained failure is retried instead if the
+   credentials have been replaced meanwhile. */
+void s3_call_settled(struct s3_call *c, bool unexplained);
 /* Cancels the call. The caller holds s3->lock. */
 void s3_call_cancel(struct s3_call *c);
 /* Frees the call's buffers and credentials. Call it only after done(). */
@@ -304,8 +339,6 @@ void s3_op_add(struct s3_op *op, struct s3_call *c);
 void s3_op_end(struct s3_op *op, int err, const struct zc_error *why);
 /* Returns the key for a path within the source. The caller frees it. */
 char *s3_key(const struct s3 *s, const char *path);
-/* Returns the attributes of an object, or of a directory if `version` is NULL. */
-struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived);
 
 /* ---- list_page.c ---- */
 
@@ -343,6 +376,27 @@ void s3_page_record_etags(const struct s3_page *p);
    Returns false if the listing provides no usable version. */
 bool s3_page_attr(const struct s3_page *p, const struct s3_xml_object *o,
                   char version[ZC_VERSION_MAX + 1], struct zc_attr *out);
+
+/* ---- key_lookup.c ---- */
+
+enum s3_presence { S3_KEY_UNKNOWN, S3_KEY_ABSENT, S3_KEY_PRESENT };
+
+struct s3_lookup {
+    struct s3_page page; /* the caller sets up page.call as s3_op_add does, and frees the page */
+    void (*done)(struct s3_lookup *, int err); /* err is that of the listing */
+    enum s3_presence presence;                 /* may be unknown even if the listing succeeds */
+    char etag[ZC_VERSION_MAX + 1];
+};
+
+/* Looks up a key, which must stay valid. done() follows, possibly before this function returns. */
+void s3_lookup_start(struct s3_lookup *l, const char *key);
+/* Returns the object with this key on a page, or NULL. */
+const struct s3_xml_object *s3_page_find(const struct s3_page *p, const char *key);
+
+/* ---- inconclusive.c ---- */
+
+/* Implements s3_call.settle. */
+bool s3_settle(struct s3_call *c);
 
 /* ---- the read operations, one per file ---- */
 

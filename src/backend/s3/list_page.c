@@ -146,6 +146,6 @@ bool s3_page_attr(const struct s3_page *p, const struct s3_xml_object *o,
 {
     const struct s3 *s = p->call.s3;
     s3_etags_version(s->etags, page_etag(p, o), o->etag.len, o->mtime_ns, o->size, version);
-    *out = s3_attr(version, o->size, o->mtime_ns, s->archives && o->archived && !o->restored);
+    *out = http_attr(version, o->size, o->mtime_ns, s->archives && o->archived && !o->restored);
     return version[0] && (!s->at_s || page_add_id(&p->xml, o, version));
 }

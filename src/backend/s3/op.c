@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The lifecycle of an S3 operation, and helpers for keys and attributes. */
+/* The lifecycle of an S3 operation. */
 #include "backend/s3/internal.h"
 
 #include <errno.h>
@@ -8,19 +8,6 @@
 char *s3_key(const struct s3 *s, const char *path)
 {
     return zc_text_format("%s%s", s->prefix, path);
-}
-
-struct zc_attr s3_attr(const char *version, uint64_t size, int64_t mtime_ns, bool archived)
-{
-    return (struct zc_attr){.kind = version ? ZC_KIND_FILE : ZC_KIND_DIR,
-                            .size = size,
-                            /* HEAD has whole seconds; a listing must give the same time. */
-                            .mtime_ns = mtime_ns - mtime_ns % ZC_NS_PER_S,
-                            .mode = archived ? 0 : ZC_ID_UNSET,
-                            .uid = ZC_ID_UNSET,
-                            .gid = ZC_ID_UNSET,
-                            .archived = archived,
-                            .version = version ? version : ""};
 }
 
 void *s3_op_new(struct s3 *s, struct zc_req *req, size_t size, bool dir,
@@ -44,6 +31,7 @@ void s3_op_add(struct s3_op *op, struct s3_call *c)
     struct s3 *s = op->s3;
     c->s3 = s;
     c->req = op->req;
+    c->settle = s3_settle;
     if (op->calls)
         c->net = op->calls->net;
     else

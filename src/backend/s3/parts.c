@@ -15,16 +15,19 @@ bool s3_upload_begins_sums(const struct s3 *s, enum zc_keep keep)
 {
     /* An upload that may copy parts gets none: not every store returns a copied part's checksum. */
     return s3_needs_payload_protection(s) && atomic_load(&s->guard) != S3_GUARD_SIGNATURE &&
-           keep != ZC_KEEP_BYTES;
+           !atomic_load(&s->omits_part_sums) && keep != ZC_KEEP_BYTES;
 }
 
-void s3_upload_name(const struct s3_call *c, char *id, size_t size)
+bool s3_upload_name(const struct s3_call *c, char *id, size_t size)
 {
     size_t n = strlen(id);
-    if (!c->begins_sums || !c->response.sum.parts || n + 2 > size)
-        return;
+    if (!c->begins_sums)
+        return true;
+    if (!c->response.sum.parts || n + 2 > size)
+        return false;
     memmove(id + 1, id, n + 1);
     id[0] = ' ';
+    return true;
 }
 
 const char *s3_upload_id(const char *name)

@@ -3,22 +3,31 @@
  * Write preconditions, and the fallbacks for stores that deviate from the standard.
  *
  *   the store                                      fallback
+ *   may ignore the header (Garage, Google)         evaluate it with a HEAD, and send it as well
  *   refuses the header (Alibaba OSS)               evaluate it with a HEAD, then write without it
- *   may ignore it on CompleteMultipartUpload       evaluate it with a HEAD, and send it as well
- *     (Ceph 16)
  *   compares the ETag with its quotes (Ceph 16)    send the ETag without quotes
+ *   rejects a true If-Match (Ceph, if versioned)   as if it refused the header
  *
- * A 412 response never leads to a write without a precondition. The unquoted form is tried only
- * if a HEAD shows that the precondition is true, and a second HEAD shows that the store evaluates
- * unquoted ETags: a store might otherwise ignore the header as malformed.
+ * Only a 412 response proves that a store enforces a precondition, and the HEAD prevents nearly all
+ * of those. So one small write, which the HEAD has allowed, is sent with a false precondition as a
+ * trial. A store that ignores the precondition then writes just what it should.
+ *
+ * The unquoted form is tried only if a HEAD shows that the precondition is true, and a second HEAD
+ * shows that the store evaluates unquoted ETags: it might otherwise ignore the header as malformed.
+ * The header is dropped only if the object has stayed the same through repeated rejections, and a
+ * listing agrees, because a proxy may have cached the HEAD.
  */
 #include "backend/s3/precondition.h"
+
+#include "backend/s3/properties.h"
+#include "base/digest.h"
 
 #include <errno.h>
 #include <stdio.h>
 
 /* After this many 412 responses to a true precondition, both ETag forms have failed twice. */
 #define MAX_REJECTIONS 4
+#define TRIAL_BYTES_MAX (256 * ZC_KIB)
 
 static struct s3_precondition *precondition_of(struct s3_call *head)
 {
@@ -45,6 +54,8 @@ static void send_write(struct s3_precondition *p)
 {
     if (p->omits_header)
         p->header = (struct s3_sign_header){0};
+    else if (p->trial == S3_TRIAL_FALSE_ETAG)
+        p->header = (struct s3_sign_header){"If-Match", "\"" S3_IMPOSSIBLE_ETAG "\""};
     else if (!p->etag[0])
         p->header = (struct s3_sign_header){"If-None-Match", "*"};
     else
@@ -64,6 +75,21 @@ static void fail_as_false(struct s3_precondition *p)
     p->fail(p, message->code);
 }
 
+static void fail_like(struct s3_precondition *p, const struct s3_call *failed, int err)
+{
+    p->call->message = failed->message;
+    p->fail(p, err);
+}
+
+static void head_header(struct s3_call *head, const char *line, size_t n)
+{
+    static const char *const names[] = {"Last-Modified", "x-amz-version-id", S3_MARK, NULL};
+    const char *value;
+    size_t len;
+    if (s3_one_of(line, s3_line_split(line, n, &value, &len), names))
+        precondition_of(head)->identity ^= zc_hash64(0, value, len);
+}
+
 static void send_head(struct s3_precondition *p, const char *if_match,
                       void (*done)(struct s3_call *, int err))
 {
@@ -72,7 +98,9 @@ static void send_head(struct s3_precondition *p, const char *if_match,
     p->head.method = "HEAD";
     p->head.key = p->op->key;
     p->head.if_match = if_match;
+    p->head.header = head_header;
     p->head.done = done;
+    p->identity = 0;
     s3_call_start(&p->head);
 }
 
@@ -83,19 +111,30 @@ static bool head_has_expected_etag(const struct s3_precondition *p)
 
 /* ---- evaluation before the write ---- */
 
+static enum s3_trial choose_trial(struct s3_precondition *p)
+{
+    const struct zc_req *req = p->op->req;
+    const char *slash = strrchr(p->op->key, '/');
+    /* A HEAD adds little to a large upload. Stores with real directories treat markers specially. */
+    if (p->omits_header || req->op == ZC_OP_FINISH || req->len > TRIAL_BYTES_MAX ||
+        (slash && !slash[1]) || !s3_capability_trial_is_due(capabilities_of(p), p->capability))
+        return S3_TRIAL_NONE;
+    return p->etag[0] ? S3_TRIAL_FALSE_ETAG : S3_TRIAL_CREATE;
+}
+
 static void precheck_done(struct s3_call *head, int err)
 {
     struct s3_precondition *p = precondition_of(head);
-    bool absent = err == -ENOENT;
-    bool holds = absent ? !p->etag[0] : err == 0 && head_has_expected_etag(p);
-    /* Credentials that may write but not read cannot evaluate the precondition. */
-    if (holds || err == -EACCES) {
+    bool absent = err == -ENOENT, present = err == 0 || head->listed;
+    if (absent ? !p->etag[0] : present && head_has_expected_etag(p)) {
+        p->trial = choose_trial(p);
         send_write(p);
-    } else if (err == 0 || (absent && !is_delete(p))) {
+    } else if (present || (absent && !is_delete(p))) {
         fail_as_false(p);
+    } else if (err == -EACCES) { /* the credentials may write, but neither read nor list */
+        send_write(p);
     } else {
-        p->call->message = head->message;
-        p->fail(p, err);
+        fail_like(p, head, err);
     }
 }
 
@@ -150,12 +189,17 @@ void s3_precondition_start(struct s3_precondition *p)
     enum zc_s3_support support = s3_capability_get(capabilities_of(p), p->capability);
     p->omits_header = support == ZC_S3_REFUSED;
     p->omits_quotes = s3_capability_refused(capabilities_of(p), S3_CAP_QUOTED_ETAGS);
-    /* A store that ignores a precondition gives no sign of it. An extra request is cheap for a
-       multipart upload, but would double the cost of a small file. */
-    if (p->omits_header || (req->op == ZC_OP_FINISH && support != ZC_S3_SUPPORTED))
-        precheck_and_send(p);
-    else
+    if (p->etag[0])
+        p->call->required_key = p->op->key;
+    if (support == ZC_S3_SUPPORTED)
         send_write(p);
+    else
+        precheck_and_send(p);
+}
+
+void s3_precondition_free(struct s3_precondition *p)
+{
+    s3_page_free(&p->lookup.page);
 }
 
 /* ---- after a 412 response to If-Match ---- */
@@ -167,17 +211,34 @@ static void unquoted_test_done(struct s3_call *head, int err)
     send_write(p);
 }
 
+static void rejected_key_listed(struct s3_lookup *l, int err)
+{
+    struct s3_precondition *p = zc_container_of(l, struct s3_precondition, lookup);
+    if (err < 0) {
+        fail_like(p, &l->page.call, err);
+    } else if (s3_same_etag(p->etag, strlen(p->etag), l->etag)) {
+        p->header_refused = p->omits_header = true;
+        send_write(p);
+    } else {
+        p->fail(p, zc_error_set(&p->call->message, -EIO,
+                                "s3://%s/%.300s: the store rejects If-Match with the ETag %s that "
+                                "HEAD reports, so the object cannot be changed safely: check "
+                                "whether a proxy caches responses or alters ETags",
+                                p->op->s3->bucket, p->op->key, p->etag));
+    }
+}
+
 static void recheck_done(struct s3_call *head, int err)
 {
     struct s3_precondition *p = precondition_of(head);
-    if (err < 0 || !head_has_expected_etag(p)) {
+    bool rewritten = p->rejections > 1 && p->identity != p->previous_identity;
+    p->previous_identity = p->identity;
+    if (err < 0 || !head_has_expected_etag(p) || rewritten) {
         fail_as_false(p);
     } else if (p->rejections == MAX_REJECTIONS) {
-        p->fail(p, zc_error_set(&p->call->message, -EIO,
-                                "s3://%s/%.300s: the store rejects If-Match with the object's "
-                                "current ETag %s, so the object cannot be changed safely: check "
-                                "whether a proxy alters ETags",
-                                p->op->s3->bucket, p->op->key, p->etag));
+        s3_op_add(p->op, &p->lookup.page.call);
+        p->lookup.done = rejected_key_listed;
+        s3_lookup_start(&p->lookup, p->op->key);
     } else if (p->omits_quotes) {
         p->omits_quotes = false;
         send_write(p);
@@ -191,6 +252,10 @@ static void recheck_done(struct s3_call *head, int err)
 static void learn_from_success(const struct s3_precondition *p)
 {
     struct s3_capabilities *t = capabilities_of(p);
+    /* Versioning may just have been enabled, after which Ceph also ignores If-None-Match. */
+    if (p->header_refused && p->rejections &&
+        s3_capability_get(t, S3_CAP_PUT_IF_NONE_MATCH) == ZC_S3_SUPPORTED)
+        s3_capability_set(t, S3_CAP_PUT_IF_NONE_MATCH, ZC_S3_UNKNOWN);
     if (p->header_refused)
         s3_capability_set(t, p->capability, ZC_S3_REFUSED);
     else if (p->rejections)
@@ -198,16 +263,60 @@ static void learn_from_success(const struct s3_precondition *p)
                           p->omits_quotes ? ZC_S3_REFUSED : ZC_S3_SUPPORTED);
 }
 
-bool s3_precondition_handle(struct s3_precondition *p, int err)
+/* Some MinIO releases respond with 304 instead of 412. */
+static bool is_rejection(const struct s3_call *c)
+{
+    return !c->foreign && (c->http.status == 412 || c->http.status == 304);
+}
+
+static void learn_from_trial(const struct s3_precondition *p, int err)
+{
+    if (err == 0 || is_rejection(p->call))
+        s3_capability_set(capabilities_of(p), p->capability,
+                          err == 0 ? ZC_S3_IGNORED : ZC_S3_SUPPORTED);
+}
+
+/* Advances a trial after a response. Returns true if the write is sent again. */
+static bool handle_trial(struct s3_precondition *p, int *err)
+{
+    enum s3_trial trial = p->trial;
+    p->trial = S3_TRIAL_NONE;
+    switch (trial) {
+    case S3_TRIAL_FALSE_ETAG:
+        learn_from_trial(p, *err);
+        if (!is_rejection(p->call))
+            return false;
+        send_write(p);
+        return true;
+    case S3_TRIAL_CREATE:
+        if (*err < 0)
+            return false;
+        p->trial = S3_TRIAL_REPEAT;
+        p->created = p->call->response;
+        s3_call_start(p->call);
+        return true;
+    case S3_TRIAL_REPEAT:
+        learn_from_trial(p, *err);
+        if (*err < 0)
+            p->call->response = p->created;
+        *err = 0;
+        return false;
+    case S3_TRIAL_NONE:
+        break;
+    }
+    return false;
+}
+
+static bool handle_response(struct s3_precondition *p, int err)
 {
     const struct s3_call *c = p->call;
     if (err == 0)
         learn_from_success(p);
     if (err == 0 || c->foreign || !p->header.name)
         return false;
-    /* Some MinIO releases respond with 304 instead of 412. */
-    if (c->http.status == 412 || c->http.status == 304) {
-        s3_capability_set(capabilities_of(p), p->capability, ZC_S3_SUPPORTED);
+    if (is_rejection(c)) {
+        if (!s3_capability_refused(capabilities_of(p), p->capability))
+            s3_capability_set(capabilities_of(p), p->capability, ZC_S3_SUPPORTED);
         if (p->etag[0] && !capabilities_of(p)->amazon) {
             p->rejections++;
             send_head(p, NULL, recheck_done);
@@ -227,4 +336,9 @@ bool s3_precondition_handle(struct s3_precondition *p, int err)
         return true;
     }
     return false;
+}
+
+bool s3_precondition_handle(struct s3_precondition *p, int *err)
+{
+    return handle_trial(p, err) || handle_response(p, *err);
 }

@@ -8,6 +8,14 @@
 /* An ETag that no object has, for testing whether a store evaluates a precondition. */
 #define S3_IMPOSSIBLE_ETAG "0123456789abcdef0123456789abcdef"
 
+/* The state of a write that tests whether the store enforces its precondition. */
+enum s3_trial {
+    S3_TRIAL_NONE,
+    S3_TRIAL_FALSE_ETAG, /* the write is sent with an ETag that cannot match */
+    S3_TRIAL_CREATE,     /* the write creates the object, and will be repeated */
+    S3_TRIAL_REPEAT,     /* the write is sent again, although the object exists */
+};
+
 struct s3_precondition {
     /* --- set by the operation --- */
     struct s3_op *op;     /* op->req->version is the version that the store must have */
@@ -30,12 +38,19 @@ struct s3_precondition {
     bool omits_header;
     bool header_refused; /* in response to this request */
     unsigned rejections; /* 412 responses to this request */
+    /* Hashes of the headers that tell equal contents apart, from the last HEAD and the one before. */
+    uint64_t identity, previous_identity;
+    struct s3_lookup lookup;
+    enum s3_trial trial;
+    struct s3_response created; /* S3_TRIAL_REPEAT: the response to the first write */
 };
 
 /* Calls send() or fail(), possibly before it returns. */
 void s3_precondition_start(struct s3_precondition *p);
 /* Examines the response to the write request. Returns true if the response concerns the
-   precondition; send() or fail() is then called. Otherwise the caller handles the response. */
-bool s3_precondition_handle(struct s3_precondition *p, int err);
+   precondition; the request is then sent again, or fail() is called. Otherwise the caller handles
+   the response, with *err as the outcome of the write. */
+bool s3_precondition_handle(struct s3_precondition *p, int *err);
+void s3_precondition_free(struct s3_precondition *p);
 
 #endif

@@ -69,6 +69,7 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
             a->pause_ns = ZC_MAX(a->pause_ns, answer_pause(v, len, ZC_NS_PER_S));
         break;
     case 'x':
+        a->from_google |= zc_http_header_is(line, n, "x-guploader-uploadid", &v, &len);
         if (zc_http_header_is(line, n, "x-amz-bucket-region", &v, &len))
             answer_copy(a->region, sizeof(a->region), v, len);
         else if (zc_http_header_is(line, n, "x-amz-retry-after", &v, &len))

@@ -168,6 +168,7 @@ static void s3_op_free(struct zc_backend *be)
     free(s->prefix);
     free(s->endpoint);
     free(s->owner);
+    free(s->redirect_endpoints);
     free(s->ca_bundle);
     free(s->be.url);
     pthread_mutex_destroy(&s->lock);
@@ -392,9 +393,11 @@ static bool config_sums(const struct s3_profile *p)
 /* 0 or -ENOMEM. */
 static int config_wishes(struct s3 *s, const struct zc_s3_config *cfg)
 {
-    const char *from[] = {cfg->sse, cfg->sse_kms_key, cfg->acl, cfg->storage_class};
+    const char *from[] = {cfg->sse, cfg->sse_kms_key, cfg->acl, cfg->storage_class,
+                          cfg->redirect_endpoints};
     char **to[] = {&s->object_options.encryption, &s->object_options.kms_key,
-                   &s->object_options.acl, &s->object_options.storage_class};
+                   &s->object_options.acl, &s->object_options.storage_class,
+                   &s->redirect_endpoints};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(from); i++)
         if (from[i] && !(*to[i] = strdup(from[i])))
             return -ENOMEM;

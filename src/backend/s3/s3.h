@@ -16,9 +16,10 @@ struct zc_s3_config {
     /* If NULL: AWS_REGION, AWS_DEFAULT_REGION, the profile's region, the EC2 instance's region
      * (only for Amazon's endpoint), or us-east-1. */
     const char *region;
-    const char *profile;               /* if NULL: AWS_PROFILE, or "default" */
-    const char *ca_bundle;             /* if NULL: AWS_CA_BUNDLE, or the system's certificates */
-    const char *customer_key;          /* path of the file with the SSE-C key, or NULL */
+    const char *profile;            /* if NULL: AWS_PROFILE, or "default" */
+    const char *ca_bundle;          /* if NULL: AWS_CA_BUNDLE, or the system's certificates */
+    const char *redirect_endpoints; /* allowed targets of redirects; NULL: any (http/redirect.h) */
+    const char *customer_key;       /* path of the file with the SSE-C key, or NULL */
     const char *expected_bucket_owner; /* account ID, or NULL */
     /* Encryption and ACL of written objects. NULL selects the bucket's default. */
     const char *sse, *sse_kms_key, *acl;

@@ -40,7 +40,7 @@ static void stat_free(struct s3_op *op)
 
 static void stat_end_dir(struct s3_stat *st)
 {
-    st->op.req->result.attr = s3_attr(NULL, 0, 0, false);
+    st->op.req->result.attr = http_attr(NULL, 0, 0, false);
     s3_op_end(&st->op, 0, NULL);
 }
 
@@ -57,17 +57,6 @@ static void stat_list_object(struct s3_stat *st, unsigned max, void (*done)(stru
     st->list.max = max;
     st->list.done = done;
     s3_page_request_at(&st->list, NULL);
-}
-
-/* The object in such a list, or NULL. */
-static const struct s3_xml_object *stat_listed(const struct s3_stat *st)
-{
-    const struct s3_xml_list *l = &st->list.xml;
-    size_t n = strlen(st->op.key);
-    return l->n_objects && l->objects->key.len == n &&
-                   memcmp(l->text.p + l->objects->key.at, st->op.key, n) == 0
-               ? l->objects
-               : NULL;
 }
 
 /* ---- the bucket as it is ---- */
@@ -91,7 +80,7 @@ static void stat_end_file(struct s3_stat *st)
     if (req->version && by_etag[0] && strcmp(req->version, by_etag) == 0)
         strcpy(version, by_etag);
     req->result.attr =
-        s3_attr(version, size, a->modified_ns, s->archives && a->archived && !a->restored);
+        http_attr(version, size, a->modified_ns, s->archives && a->archived && !a->restored);
     if (version[0])
         s3_op_end(&st->op, 0, NULL);
     else
@@ -101,7 +90,7 @@ static void stat_end_file(struct s3_stat *st)
 static void stat_size_done(struct s3_page *p, int err)
 {
     struct s3_stat *st = stat_of(p);
-    const struct s3_xml_object *o = err == 0 ? stat_listed(st) : NULL;
+    const struct s3_xml_object *o = err == 0 ? s3_page_find(p, st->op.key) : NULL;
     if (o && s3_same_etag(p->xml.text.p + o->etag.at, o->etag.len, st->head.response.etag))
         st->head.http.content_length = (int64_t)o->size;
     stat_end_file(st);
@@ -167,7 +156,7 @@ static void stat_versions_done(struct s3_page *p, int err)
     char version[ZC_VERSION_MAX + 1];
     if (err == 0)
         err = s3_versions_pick(&p->xml, st->op.s3->at_s, p->token);
-    const struct s3_xml_object *o = err == 0 ? stat_listed(st) : NULL;
+    const struct s3_xml_object *o = err == 0 ? s3_page_find(p, st->op.key) : NULL;
     if (err < 0 || (o && s3_page_attr(p, o, version, &st->op.req->result.attr)))
         s3_op_end(&st->op, err, &p->call.message);
     else if (o)
@@ -194,7 +183,7 @@ void s3_stat(struct s3 *s, struct zc_req *req)
     if (!req->path[0] && (!req->version || !s->prefix[0])) {
         /* The root is there as long as its bucket is; an empty prefix is an empty directory. */
         req->result =
-            (struct zc_result){.attr = s3_attr(NULL, 0, 0, false), .answered_locally = true};
+            (struct zc_result){.attr = http_attr(NULL, 0, 0, false), .answered_locally = true};
         req->done(req, 0);
         return;
     }

@@ -419,8 +419,24 @@ static int words_network(struct s3_call *c, int err)
     }
 }
 
+/* The message omits the target's path and query, which may be signed. */
+static int words_redirected(struct s3_call *c, int net_err)
+{
+    char what[400], status[16];
+    struct zc_url target = {0};
+    words_what(c, what, sizeof(what));
+    zc_url_parse(c->redirect.url, &target);
+    snprintf(status, sizeof(status), "HTTP %d", c->http.status);
+    return zc_error_set(&c->message, net_err < 0 ? net_err : -EREMOTE,
+                        "%s: the store redirects to %s, which does not deliver the object (%s): "
+                        "check this machine's access to that host",
+                        what, target.authority, net_err < 0 ? c->http.why : status);
+}
+
 int s3_call_error(struct s3_call *c, int net_err)
 {
+    if (c->redirect.url && (net_err < 0 || (c->foreign && c->redirect.from_store)))
+        return words_redirected(c, net_err);
     if (c->foreign)
         return words_foreign(c);
     if (net_err == 0 && s3_expiry_is_reported(c, s3_call_error_code(c)))

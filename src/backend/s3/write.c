@@ -52,6 +52,7 @@ static void write_free(struct s3_op *op)
     s3_page_free(&w->children);
     s3_meta_free(&w->meta);
     s3_copy_free(&w->copy);
+    s3_precondition_free(&w->precondition);
     s3_body_free(&w->body);
     free(w->source);
     free(w->query);
@@ -211,7 +212,7 @@ static void write_responded(struct s3_write *w, int err)
     struct s3_call *c = &w->call;
     if (err == 0 && c->req->op == ZC_OP_FINISH)
         err = s3_result_of(c, &w->result);
-    if (s3_precondition_handle(&w->precondition, err))
+    if (s3_precondition_handle(&w->precondition, &err))
         return;
     if (c->req->op == ZC_OP_FINISH) {
         finish_responded(w, err);
@@ -306,6 +307,50 @@ static void look_done(struct s3_meta *m, int err)
 
 /* ---- multipart uploads ---- */
 
+/* Sets the query that identifies a multipart upload. `part` is a part number from 1, or 0 to omit
+ * it. */
+static int write_set_upload_query(struct s3_write *w, const char *upload, unsigned part)
+{
+    zc_autobuf struct zc_buf q = {0};
+    if (part)
+        zc_buf_addf(&q, "partNumber=%u&", part);
+    zc_query_add(&q, "uploadId=", s3_upload_id(upload));
+    w->query = zc_buf_steal(&q);
+    w->call.query = w->query;
+    return w->query ? 0 : -ENOMEM;
+}
+
+static void begin_done(struct s3_call *c, int err);
+
+static void begin_send(struct s3_write *w)
+{
+    struct s3_call *c = &w->call;
+    c->message = (struct zc_error){0};
+    c->query = "uploads=";
+    c->begins_sums = s3_upload_begins_sums(c->s3, c->req->keep);
+    write_add_headers(w);
+    write_request(w, "POST", begin_done);
+}
+
+/* The discarded upload has no parts, so it takes no space if the abort has failed. */
+static void begin_discarded(struct s3_call *c, int err)
+{
+    begin_send(write_of(c));
+}
+
+/* Replaces an upload whose checksum algorithm the store has not confirmed. Such a store may demand
+ * the checksums of the parts (Garage), or may not know them at all. */
+static void begin_without_sums(struct s3_write *w)
+{
+    atomic_store(&w->op.s3->omits_part_sums, true);
+    w->call.begins_sums = false;
+    w->call.n_more = 0;
+    if (write_set_upload_query(w, w->result.upload, 0) < 0)
+        write_end(w, -ENOMEM);
+    else
+        write_request(w, "DELETE", begin_discarded);
+}
+
 static void begin_done(struct s3_call *c, int err)
 {
     struct s3_write *w = write_of(c);
@@ -321,7 +366,10 @@ static void begin_done(struct s3_call *c, int err)
         err = zc_error_set(&c->message, -EBADMSG,
                            "s3://%s/%.300s: the response to CreateMultipartUpload has no upload ID",
                            c->s3->bucket, w->op.key);
-    s3_upload_name(c, w->result.upload, sizeof(w->result.upload));
+    if (err == 0 && !s3_upload_name(c, w->result.upload, sizeof(w->result.upload))) {
+        begin_without_sums(w);
+        return;
+    }
     c->req->result.text = w->result.upload;
     write_end(w, err);
 }
@@ -362,20 +410,6 @@ static void finish_responded(struct s3_write *w, int err)
     write_report_attributes(w);
 }
 
-/* Sets the query that identifies the multipart upload. `part` is a part number from 1, or 0 to omit
- * it. */
-static int write_set_upload_query(struct s3_write *w, unsigned part)
-{
-    zc_autobuf struct zc_buf q = {0};
-    const char *upload = s3_upload_id(w->call.req->upload);
-    if (part)
-        zc_buf_addf(&q, "partNumber=%u&", part);
-    zc_query_add(&q, "uploadId=", upload);
-    w->query = zc_buf_steal(&q);
-    w->call.query = w->query;
-    return w->query ? 0 : -ENOMEM;
-}
-
 /* ---- CopyObject ---- */
 
 static void object_copied(struct s3_copy *copy, int err)
@@ -403,7 +437,7 @@ static void remove_done(struct s3_call *c, int err)
 static void remove_responded(struct s3_call *c, int err)
 {
     struct s3_write *w = write_of(c);
-    if (s3_precondition_handle(&w->precondition, err))
+    if (s3_precondition_handle(&w->precondition, &err))
         return;
     if (err == -ENOENT)
         remove_done(c, err);
@@ -474,11 +508,7 @@ static void write_headers_collected(struct s3_meta *m, int err)
     } else if (w->call.req->op == ZC_OP_PUT) {
         write_file(w);
     } else {
-        w->call.query = "uploads=";
-        w->call.begins_sums = s3_upload_begins_sums(w->call.s3, w->call.req->keep);
-        w->call.more = m->more;
-        w->call.n_more = m->n;
-        write_request(w, "POST", begin_done);
+        begin_send(w);
     }
 }
 
@@ -504,7 +534,7 @@ static int part_begin(struct s3_write *w)
 {
     const struct zc_req *req = w->op.req;
     w->body.rule = s3_upload_rule(req->upload);
-    int r = write_set_upload_query(w, req->part + 1);
+    int r = write_set_upload_query(w, req->upload, req->part + 1);
     if (r < 0)
         return r;
     if (req->source) {
@@ -522,7 +552,7 @@ static int finish_begin(struct s3_write *w)
     w->call.slow = true;
     w->text = s3_parts_xml(w->op.req->parts, &n);
     w->body = (struct s3_body){.text = w->text, .len = n};
-    if (!w->text || write_set_upload_query(w, 0) < 0)
+    if (!w->text || write_set_upload_query(w, w->op.req->upload, 0) < 0)
         return -ENOMEM;
     write_file(w);
     return 0;
@@ -543,7 +573,7 @@ static int write_start(struct s3_write *w)
     case ZC_OP_FINISH:
         return finish_begin(w);
     case ZC_OP_ABORT:
-        if (write_set_upload_query(w, 0) < 0)
+        if (write_set_upload_query(w, req->upload, 0) < 0)
             return -ENOMEM;
         write_request(w, "DELETE", remove_done);
         return 0;
@@ -552,6 +582,7 @@ static int write_start(struct s3_write *w)
         s3_copy_object(&w->copy);
         return 0;
     case ZC_OP_REMOVE:
+        w->call.required_key = w->op.key;
         if (req->kind == ZC_KIND_DIR)
             remove_dir(w);
         else

@@ -4,7 +4,8 @@
  *
  * If a request takes long, the store sends status 200 at once, then whitespace until it has the
  * result, which may be an error. So a response is a success only if its body is a complete document
- * whose root element ends in "Result".
+ * whose root element ends in "Result", or that has a result and is not an error: the SDKs ignore
+ * the name of the root element, and rclone uses another one.
  */
 #include "backend/s3/write.h"
 
@@ -38,7 +39,9 @@ static int result_element(void *user, const char *path, const char *text)
     const char *name = strchr(path, '/');
     size_t n = strlen(path);
     if (!name) {
-        p->good = n > 6 && strcmp(path + n - 6, "Result") == 0;
+        bool has_result = p->out->upload[0] || p->out->etag[0];
+        p->good = (n > 6 && strcmp(path + n - 6, "Result") == 0) ||
+                  (has_result && strcmp(path, "Error") != 0);
         return 0;
     }
     for (size_t i = 0; i < ZC_ARRAY_SIZE(fields); i++) {
@@ -107,5 +110,5 @@ struct zc_attr s3_write_attr(struct s3 *s, const char *etag, int64_t modified_ns
     size_t n = strlen(etag);
     s3_etags_record(s->etags, etag, n, exact ? modified_ns : 0, size, false);
     s3_etags_version(s->etags, etag, n, modified_ns, size, version);
-    return s3_attr(version, size, modified_ns, false);
+    return http_attr(version, size, modified_ns, false);
 }
