@@ -100,7 +100,7 @@ static void call_headers(const struct s3_call *c, struct call_headers *l)
     /* Host must be exactly as signed, but curl would normalize a numeric address such as 127.1. */
     call_add(l, "Host", c->address->host);
     call_add(l, "User-Agent", zc_agent_header() + strlen(ZC_AGENT_NAME));
-    call_add(l, "Accept-Encoding", c->accepts_gzip ? "gzip" : NULL);
+    call_add(l, "Accept-Encoding", c->accepts_gzip ? "gzip" : "identity");
 }
 
 /* An empty value keeps curl from adding its own header. Only user metadata is sent empty. */

@@ -115,8 +115,11 @@ static void meta_header(struct s3_call *c, const char *line, size_t n)
 static int meta_split(struct s3_meta *m)
 {
     size_t capacity = 6; /* for the content type, mode, mtime, mark and the caller's precondition */
-    for (size_t i = 0; i < m->text.len; i++)
+    for (size_t i = 0; i < m->text.len; i++) {
         capacity += m->text.p[i] == '\n';
+        if (m->text.p[i] == '\t') /* stores disagree on how a tab is signed */
+            m->text.p[i] = ' ';
+    }
     m->more = calloc(capacity, sizeof(m->more[0]));
     if (!m->more || m->text.failed)
         return -ENOMEM;

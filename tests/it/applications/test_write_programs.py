@@ -8,6 +8,7 @@ import subprocess
 import threading
 
 import pytest
+from support.conditions import prove_conditions
 from support.data import files_below, make_bytes
 from support.paths import ROOT, python_of
 from support.sources import Source
@@ -291,13 +292,12 @@ def test_an_event_is_no_upload(mount, place):
     wait_for(lambda: len(place.get("events.out.tfevents.1")) == 300, 30)
 
 
-def test_amazon_needs_no_look(zc, stores, new_bucket):
-    """Amazon S3 is known to enforce If-None-Match, so an exclusive create needs no HEAD request first. That saves cp
-    and tar one request per file."""
+def test_a_proven_condition_needs_no_head(zc, stores, new_bucket):
+    """Once a store has enforced If-None-Match, an exclusive create needs no HEAD request first. That saves cp and tar
+    one request per file."""
     server = stores.get("versitygw")
     bucket = new_bucket(server, {"there": b"x"})
-    env = {**server.env(), "AWS_ENDPOINT_URL": server.url.replace("127.0.0.1", "s3.amazonaws.com.localhost")}
-    m = zc.mount(f"s3://{bucket}", "--writable", "--force-path-style", env=env)
+    m = zc.mount(f"s3://{bucket}", "--writable", server=server)
     assert os.listdir(m) == ["there"]
     server.client().put_object(Bucket=bucket, Key="new", Body=b"of another node")
 
@@ -305,8 +305,7 @@ def test_amazon_needs_no_look(zc, stores, new_bucket):
         with open(m.join(name), "xb") as f:
             f.write(name.encode())
 
-    for i in range(10):  # let zcache learn that the store's ETags differ between objects
-        create(str(i))
+    prove_conditions(m)
     before = m.requests()["heads"]
     create("last")
     assert m.requests()["heads"] == before

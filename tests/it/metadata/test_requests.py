@@ -6,6 +6,7 @@ import os
 import time
 
 from servers import s3
+from support.conditions import prove_conditions
 from support.data import make_bytes
 
 MIB = 1 << 20
@@ -61,13 +62,14 @@ def stats_when_idle(p):
     return last
 
 
-def test_requests_for_what_programs_do_most(zc, stores, new_bucket):
+def test_common_operations_send_the_expected_number_of_requests(zc, stores, new_bucket):
     server = stores.get("versitygw")
     bucket = new_bucket(server, FILES)
     with s3.FaultProxy(server) as p:
         m = zc.mount(f"s3://{bucket}", "--writable", "--metadata-ttl", "indefinite", "--prefetch", "off",
                      env={**server.env(), "AWS_ENDPOINT_URL": p.url})
         os.listdir(m.path)
+        prove_conditions(m)
         stats_when_idle(p)
         found = {}
         for name, action, _, _ in ACTIONS:

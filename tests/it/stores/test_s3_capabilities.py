@@ -61,6 +61,8 @@ CONDITIONS = {
     "refused with 400": lambda objects: WriteStore(objects, refuses=WRITES, status=400),
     "refused with 501": lambda objects: WriteStore(objects, refuses=WRITES),
     "refused on complete": lambda objects: WriteStore(objects, refuses={"complete"}),
+    "ignored": lambda objects: WriteStore(objects, ignores=WRITES),
+    "rejected": lambda objects: WriteStore(objects, rejects=WRITES),
     "ignored on complete": lambda objects: WriteStore(objects, ignores={"complete", "delete"}),
 }
 
@@ -113,7 +115,7 @@ def test_a_refusal_is_learned(zc, kind):
         write(m, "a", b"first")
         store.writes.clear()
         write(m, "b", b"second")
-        expected = {"unquoted": '{}', "refused with 400": "", "refused with 501": ""}.get(kind, '"{}"')
+        expected = {"unquoted": '{}', "refused with 400": "", "refused with 501": "", "rejected": ""}.get(kind, '"{}"')
         etag = WriteStore({"b": b"b"}).etag("b").strip('"')
         assert [headers["If-Match"] or "" for headers in store.sent_of("put")] == [expected.format(etag)]
 
@@ -133,15 +135,38 @@ def test_a_spurious_412_does_not_disable_preconditions(zc):
         assert [headers["If-Match"][0] for headers in store.sent_of("put")] == ['"'] * 3
 
 
-def test_a_precondition_that_never_holds_fails_at_once(zc):
-    with WriteStore({"a": b"a", "b": b"b"}, rejects=WRITES) as store:
+# ------------------------------------------------------------ large files
+
+
+class UnconfirmedChecksums(WriteStore):
+    """Does not repeat an upload's checksum algorithm, but demands its checksums, as Garage does."""
+
+    def on_begin(self, request):
+        request.headers["x-amz-meta-algorithm"] = request.headers["x-amz-checksum-algorithm"] or ""
+        super().on_begin(request)
+
+    def on_part(self, request):
+        if bool(self.upload(request)[1]["x-amz-meta-algorithm"]) != ("x-amz-checksum-crc32c" in request.headers):
+            raise Refusal(400, "InvalidRequest")
+        super().on_part(request)
+
+
+class LooseResponses(WriteStore):
+    """Sends ranges with status 200, and root elements without "Result", as rclone does."""
+
+    def answer(self, request):
+        request.send = lambda status, body=b"", headers=(), length=-1: type(request).send(
+            request, 200 if status == 206 else status, body.replace(b"UploadResult>", b"Upload>"), headers, length)
+        return super().answer(request)
+
+
+@pytest.mark.parametrize("make", [UnconfirmedChecksums, LooseResponses])
+def test_large_files_are_transferred_once_despite_odd_responses(zc, make):
+    data = Pattern(LARGE)[:]
+    with make({"a": data}) as store:
         m = mount(zc, store)
-        with pytest.raises(OSError) as e:
-            write(m, "a", b"new")
-        assert e.value.errno == errno.EIO and store.contents()["a"] == b"a"
-        assert len(store.sent_of("put")) <= 8 and all(headers["If-Match"] for headers in store.sent_of("put"))
-        store.rejects = ()  # lets the unmount upload the file
-        assert m.umount().returncode == 0
+        write(m, "b", m.read("a"))
+        assert store.contents()["b"] == data and len(store.sent_of("part")) == 2 and not store.uploads
 
 
 # ------------------------------------------------------------ copies
@@ -190,6 +215,52 @@ def test_renames_keep_bytes_and_properties(zc, kind):
                 assert check_renames(m, store, how, size, KMS | PROPERTIES) == (relays and size > 0), (how, size)
         if "part copy" in store.lacks:
             assert len(store.sent_of("part copy")) <= 10  # both forms of the first five parts
+
+
+class Google(WriteStore):
+    """Has no part copies and no write conditions, and refuses a condition on the source of CopyObject."""
+
+    def __init__(self, objects=None):
+        super().__init__(objects, lacks={"part copy"}, ignores=WRITES, status=400)
+
+    def answer(self, request):
+        request.send = lambda status, body=b"", headers=(), length=-1: type(request).send(
+            request, status, body, [*headers, ("X-GUploader-UploadID", "1")], length)
+        return super().answer(request)
+
+    def on_copy(self, request):
+        if request.headers["x-amz-copy-source-if-match"]:
+            raise Refusal(400, "InvalidArgument")
+        super().on_copy(request)
+
+
+def test_google_renames_large_files_without_a_download(zc):
+    with Google() as store:
+        m = mount_uncached(zc, store)
+        for how in ("replace", "no replace", "directory"):
+            assert not check_renames(m, store, how, GIB + 1, PROPERTIES), how
+
+
+def test_google_keeps_a_rivals_destination(zc):
+    with Google({"a": Pattern(GIB), "other": b"x"}) as store:
+        store.before = lambda kind, _: kind == "begin" and store.put("b", b"theirs")
+        with pytest.raises(FileExistsError):
+            rename(mount(zc, store), "a", "b", "no replace")
+        assert "a" in store.objects and store.objects["b"][0] == b"theirs"
+
+
+def test_a_source_that_changes_during_an_unpinned_copy_is_not_served_from_the_cache(zc):
+    def replace_source(kind, request):
+        if kind == "copy" and not request.headers["x-amz-copy-source-if-match"]:
+            store.before = lambda *_: None
+            store.put("a", b"new")
+
+    with Google({"a": b"old", "other": b"x"}) as store:
+        m = mount(zc, store)
+        assert m.read("a") == b"old"
+        store.before = replace_source
+        rename(m, "a", "b")
+        assert m.read("b") == store.contents()["b"] == b"new"
 
 
 def test_a_file_above_the_limit_of_copy_object_is_relayed(zc):
@@ -269,7 +340,7 @@ BUCKETS = {
 
 
 @pytest.mark.parametrize("kind", BUCKETS)
-def test_copies_in_every_kind_of_bucket(zc, kind):
+def test_renames_work_in_every_kind_of_bucket(zc, kind):
     source, host, copy_source = BUCKETS[kind]
 
     class Store(WriteStore):
@@ -320,7 +391,7 @@ def test_doctor_reports_capabilities_and_leaves_nothing(zc, make, expected):
         assert all(key.startswith("p/.zcache-doctor-") for _, key, _ in store.writes)
 
 
-def test_doctor_on_ceph(zc, stores, new_bucket):
+def test_doctor_reports_the_deviations_of_ceph(zc, stores, new_bucket):
     server = stores.get("ceph")
     bucket = new_bucket(server, {"a": b"a"})
     status, steps = doctor(zc, server, f"s3://{bucket}", "--writable")

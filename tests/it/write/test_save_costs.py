@@ -8,6 +8,7 @@ import subprocess
 import threading
 
 import pytest
+from support.conditions import prove_conditions
 from support.data import MIB
 from support.recorded_bucket import DEFERRED, recorded_bucket, save_in_place  # noqa: F401
 from support.zcache import wait_for
@@ -69,6 +70,8 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, idle_clock, monkeyp
     commands = [["tar", "xf", tar], ["unzip", "-q", archive], ["rsync", "-a", work + "/tree/", "."],
                 ["cp", "-a", work + "/tree/.", "."]]
     m = bucket.mount(*options)
+    prove_conditions(m)
+    bucket.requests.clear()
     monkeypatch.setattr(idle_clock, "busy_step_ns", 20_000)  # the grace period is shorter than other timers
     shutil.copytree(work + "/tree", m.join("copytree"))
     for command in commands:

@@ -11,6 +11,7 @@ import time
 
 import pytest
 from servers.filterproxy import FilterProxy, Rejection
+from support.conditions import prove_conditions
 from support.idle_clock import no_timer_of
 from support.sources import Source
 from support.zcache import wait_for
@@ -214,6 +215,7 @@ def test_a_file_that_nobody_knew_of_does_not_come_back(zc, proxy, new_bucket, th
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "2s",
                  env={**server.env(), "AWS_ENDPOINT_URL": p.url})
     assert os.listdir(m) == ["settled"]
+    prove_conditions(m)
     p.fault("lose", 1, losses, f"PUT /{bucket}/f")
     p.fault("drop", 1, 0, f"HEAD /{bucket}/f")
     with pytest.raises(OSError) as e:

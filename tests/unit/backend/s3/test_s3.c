@@ -551,6 +551,10 @@ static bool script_stat(struct s3t_fixture *f, int fd, const struct ht_request *
                         NULL, 77);
     if (head)
         return ht_reply(fd, what == 'p' ? 403 : 404, NULL, NULL, 0);
+    static const char denied[] =
+        "<ListBucketResult><Contents><Key>pre/fix/p</Key></Contents></ListBucketResult>";
+    if (what == 'p' && !s3t_has(req, "%2Fp%2F"))
+        return ht_reply(fd, 200, NULL, denied, strlen(denied));
     assert_true(s3t_has(req, "list-type=2&max-keys=1&prefix="));
     if (what == 'x')
         return s3t_refuse(fd, 403, NULL, "AccessDenied", NULL);
@@ -580,7 +584,7 @@ static void stat_tells_files_and_directories(void **state)
     assert_int_equal(s3t_stat(f, "p", &s), -EACCES);
     assert_int_equal(s3t_stat(f, "s", &s), -EAGAIN);
     assert_int_equal(f->be->stats->heads, 7);
-    assert_int_equal(f->be->stats->lists, 7);
+    assert_int_equal(f->be->stats->lists, 8);
     unsigned asked = f->asked;
     assert_int_equal(s3t_stat(f, "", &s), 0);
     assert_int_equal(s.kind, ZC_KIND_DIR);

@@ -108,7 +108,7 @@ static void too_many_properties_are_refused(void **state)
                                 .version = "",
                                 .headers = headers.p}};
     assert_int_equal(st_run(f, &c), -E2BIG);
-    assert_string_equal(st.log, "");
+    assert_int_equal(st_logged("PUT"), 0);
 }
 
 /* The same bytes again and again, which looks like a store whose ETags prove nothing. */

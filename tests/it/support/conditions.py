@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A warm-up for tests that count or intercept the requests of writes on S3."""
+
+import os
+
+CHECKS_PER_TRIAL = 16  # S3_CHECKS_PER_TRIAL
+
+
+def prove_conditions(m):
+    """Writes until the mount has tested the store's conditions on PutObject and DeleteObject. If the store enforces
+    them, no HEAD precedes later writes. No file remains."""
+    old, new = m.join("proof"), m.join("proved")
+    for number in range(CHECKS_PER_TRIAL):
+        for mode in "xb", "ab":
+            with open(old, mode, buffering=0) as file:
+                file.write(b"\0%d" % number)
+                os.fsync(file.fileno())
+        os.rename(old, new)
+        os.unlink(new)
