@@ -7,7 +7,7 @@
  * zc_backend_* functions below, which validate their arguments.
  *
  * Paths are relative to the source's root. They are UTF-8, without a leading or trailing '/'; ""
- * is the root itself.
+ * is the root itself. A path that is built from a result of ZC_OP_KEYS can be any key.
  *
  * Submitting a request never blocks, and any thread may do it. The callbacks of one request run one
  * at a time on a thread that the backend chooses (a network loop or an I/O worker), and must not
@@ -501,8 +501,8 @@ struct zc_backend {
     unsigned layer;                 /* index into zc_req.priv: 0 for a store, +1 for each wrapper */
 };
 
-/* The entry points for callers. They assert that the arguments are valid, and end a request at once
-   if it is cancelled or past its deadline. */
+/* The entry points for callers. They end a request at once if it has invalid arguments (-EINVAL),
+   is cancelled, or is past its deadline. */
 int zc_backend_probe(struct zc_backend *, struct zc_error *);
 void zc_backend_submit(struct zc_backend *, struct zc_req *);
 /* Submits a copy of a request and blocks until it ends. On failure the original gets the error

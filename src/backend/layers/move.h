@@ -98,12 +98,13 @@ struct move_target {
     char *marker_path, *lock_path;
     char lock_version[ZC_VERSION_MAX + 1]; /* in the form that REMOVE takes; "" if unknown */
     bool locked;                           /* the store may have a lock object of this rename */
-    bool lock_confirmed; /* the store has acknowledged the creation of that object */
-    bool created_marker; /* the target had no marker before this rename */
-    bool marker_refused; /* the store has refused to create the marker conditionally */
-    bool lock_is_proof;  /* the lock object, not the marker, carries the rename's mark */
-    bool claimed;        /* this rename owns the target and may copy keys into it */
-    move_step_fn *done;  /* callback of the step in progress */
+    bool lock_confirmed;  /* the store has acknowledged the creation of that object */
+    bool created_marker;  /* the target had no marker before this rename */
+    bool marker_refused;  /* the store has refused to create the marker conditionally */
+    bool replaces_marker; /* the source's marker has content, so its copy will erase the mark */
+    bool lock_is_proof;   /* the lock object, not the marker, carries the rename's mark */
+    bool claimed;         /* this rename owns the target and may copy keys into it */
+    move_step_fn *done;   /* callback of the step in progress */
 };
 /* Runs an exclusive MKDIR and completes the caller's request. */
 void move_mkdir(struct move *m);

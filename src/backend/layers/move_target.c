@@ -98,7 +98,7 @@ static void claim_marker_looked(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
     struct zc_req put = create_request(m->target.lock_path);
-    if (has_own_mark(m, req, err)) {
+    if (has_own_mark(m, req, err) && !m->target.replaces_marker) {
         m->target.claimed = true;
         m->target.done(m, 0);
         return;

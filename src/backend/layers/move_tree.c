@@ -50,10 +50,11 @@ static void tree_listed(struct move *m);
 static void tree_remove_file(struct move_each *e, size_t i);
 static void tree_files_removed(struct move_each *e);
 
+/* A key that ends in a slash but has content is moved like a file. */
 static bool key_is_marker(const struct move_key *k)
 {
     size_t n = strlen(k->name);
-    return n == 0 || (k->size == 0 && k->name[n - 1] == '/');
+    return k->size == 0 && (n == 0 || k->name[n - 1] == '/');
 }
 
 /* Returns the number of directory levels between the renamed directory and the key. */
@@ -125,7 +126,8 @@ static void tree_fail(struct move *m, int err)
    and the claim of the target has already written the top directory's marker. */
 static bool key_needs_copy(const struct move *m, const struct move_key *k)
 {
-    if (!k->text || move_is_lock_key(k->name) || (!k->name[0] && m->target.claimed))
+    if (!k->text || move_is_lock_key(k->name) ||
+        (!k->name[0] && key_is_marker(k) && m->target.claimed))
         return false;
     return !k->copied || strcmp(k->copied, k->text) != 0;
 }
@@ -334,10 +336,16 @@ static int tree_note(struct move *m, const struct zc_result *page, bool there)
         if (!k)
             return -ENOMEM;
         if (there) { /* the crashed daemon has copied this key */
+            free(k->made);
+            k->size = is->attr.size;
             k->made = strdup(is->text);
             k->mtime_ns = is->attr.mtime_ns;
             continue;
         }
+        /* The claim's empty marker is no copy of a marker with content. */
+        bool is_claim = !k->name[0] && k->size == 0 && is->attr.size > 0;
+        if (is_claim && !k->copied)
+            free(zc_steal_ptr(&k->made));
         bool done = k->made && !k->copied && is->attr.mtime_ns <= k->mtime_ns;
         free(k->text);
         free(k->was);
@@ -416,6 +424,7 @@ static void tree_listed(struct move *m)
     } else if (!may_copy && in->resumes) {
         tree_end(m, -EEXIST);
     } else if (!may_copy) {
+        m->target.replaces_marker = !m->keys[0].name[0] && !key_is_marker(&m->keys[0]);
         move_target_claim(m, tree_continue);
     } else if (left && m->rounds++ >= TREE_ROUNDS) {
         tree_fail(m, -EBUSY);

@@ -169,9 +169,11 @@ void s3_body_prepare(struct s3_body *b, struct s3_call *c, void (*done)(struct s
     b->sums = b->rule == S3_SUM_ALWAYS || (optional_sum && s3_needs_payload_protection(s));
     b->signs =
         s3_needs_payload_protection(s) && (!b->sums || b->refused || body_is_signed(s, b->rule));
+    b->signs |= b->is_document;
     strcpy(b->payload, "UNSIGNED-PAYLOAD");
     b->crc32c[0] = b->md5[0] = '\0';
-    body_start(b, c, s3_capability_refused(&s->capabilities, S3_CAP_UPLOAD_WITHOUT_MD5), done);
+    bool needs_md5 = s3_capability_refused(&s->capabilities, S3_CAP_UPLOAD_WITHOUT_MD5);
+    body_start(b, c, needs_md5 && !b->is_document, done);
 }
 
 static bool body_is_checked(const struct s3_call *c)

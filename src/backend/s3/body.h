@@ -24,6 +24,7 @@ struct s3_body {
     const char *text; /* the body in memory; if NULL, the body is read from `fd` at `off` */
     int fd;
     uint64_t off, len;
+    bool is_document; /* XML and not object data: always signed, and never with Content-MD5 */
     enum s3_sum_rule rule;
     const char *known_crc32c; /* the CRC32C if the caller already knows it; otherwise "" or NULL */
 

@@ -97,6 +97,7 @@ static void call_headers(const struct s3_call *c, struct call_headers *l)
         call_add(l, "x-amz-checksum-crc32c", sends->crc32c[0] ? sends->crc32c : NULL);
         call_add(l, "Content-MD5", sends->md5[0] ? sends->md5 : NULL);
     }
+    call_add(l, "Content-Length", strcmp(c->method, "DELETE") == 0 ? "0" : NULL);
     /* Host must be exactly as signed, but curl would normalize a numeric address such as 127.1. */
     call_add(l, "Host", c->address->host);
     call_add(l, "User-Agent", zc_agent_header() + strlen(ZC_AGENT_NAME));
@@ -119,7 +120,8 @@ static int call_order(const void *a, const void *b)
    the conditions of a read, whose response is verified anyway. */
 static bool call_signs(const struct s3_call *c, const struct s3_sign_header *h)
 {
-    static const char *const transport[] = {"Accept-Encoding", "User-Agent", NULL};
+    static const char *const transport[] = {"Accept-Encoding", "Content-Length", "User-Agent",
+                                            NULL};
     static const char *const cached[] = {"If-Match", "If-Unmodified-Since", "Range", NULL};
     size_t n = strlen(h->name);
     return !header_is_suppressed(h) && !s3_one_of(h->name, n, transport) &&

@@ -63,6 +63,9 @@ static int keys_add(struct keys_op *k, const struct s3_xml_object *o)
     *key = (struct zc_key){.name = s->name, .text = s->text, .class = s->class};
     s3_page_attr(&k->page, o, s->version, &key->attr);
     key->attr.mtime_ns = o->mtime_ns;
+    /* A store with real directories may list a directory's own size, which no ETag describes. */
+    if ((len == 0 || s->name[len - 1] == '/') && s->version[0] != 'e')
+        key->attr.size = 0;
     k->strings[k->n++] = s;
     return 0;
 }

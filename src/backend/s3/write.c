@@ -79,7 +79,8 @@ static void write_request(struct s3_write *w, const char *method,
 static bool write_wants_md5(const struct s3_write *w)
 {
     const struct s3_call *c = &w->call;
-    return c->http.status == 400 && !w->body.md5[0] && strstr(c->xml.message, "Content-MD5");
+    return c->http.status == 400 && !w->body.md5[0] && !w->body.is_document &&
+           strstr(c->xml.message, "Content-MD5");
 }
 
 static void write_hashed(struct s3_call *c, int err);
@@ -551,7 +552,7 @@ static int finish_begin(struct s3_write *w)
     size_t n;
     w->call.slow = true;
     w->text = s3_parts_xml(w->op.req->parts, &n);
-    w->body = (struct s3_body){.text = w->text, .len = n};
+    w->body = (struct s3_body){.text = w->text, .len = n, .is_document = true};
     if (!w->text || write_set_upload_query(w, w->op.req->upload, 0) < 0)
         return -ENOMEM;
     write_file(w);

@@ -256,7 +256,7 @@ def test_a_source_that_changes_during_an_unpinned_copy_is_not_served_from_the_ca
             store.put("a", b"new")
 
     with Google({"a": b"old", "other": b"x"}) as store:
-        m = mount(zc, store)
+        m = mount_uncached(zc, store)
         assert m.read("a") == b"old"
         store.before = replace_source
         rename(m, "a", "b")

@@ -28,6 +28,7 @@ REASONS = {
     (".*", "omits amz-sdk-.*|changes user-agent"): "These identify the client.",
     (".*", "changes x-amz-date|changes authorization"): "The time differs. check_signature verifies them.",
     (".*", "adds accept"): "libcurl sends */*, which means the same as no header.",
+    ("ListObjectsV2", r"omits \?encoding-type"): "It is dropped for a store that does not confirm it.",
     ("HeadObject", "changes accept-encoding"): "Google hides the Content-Encoding that a rewrite must preserve.",
     ("GetObject", "does not sign (range|if-match)"): "Caching proxies rewrite them, and zcache checks the response.",
     (UPLOADS, "omits expect"): "It costs a round trip, and not every store supports it.",

@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from support.conditions import prove_conditions
 from support.data import make_bytes
 from support.idle_clock import no_timer_of
 from support.zcache import wait_for
@@ -37,6 +38,7 @@ def test_one_request_in_three_fails(zc, proxy, new_bucket, kind):
     m = zc.mount(f"s3://{bucket}", "--writable", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
     for i in range(3):
         os.makedirs(m.join(f"d{i}"), exist_ok=True)
+    prove_conditions(m)  # otherwise each retry of a DELETE is a third request, after two HEADs
     p.fault(kind, 3)
     for path, data in files.items():
         write(m.join(path), data)

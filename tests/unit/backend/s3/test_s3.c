@@ -30,7 +30,7 @@ static void a_get_is_signed_and_pinned(void **state)
     assert_non_null(strstr(
         f->last, "/us-east-1/s3/aws4_request,SignedHeaders=host;x-amz-content-sha256;x-amz-date,"));
     assert_non_null(strstr(f->last, "\r\nx-amz-content-sha256: e3b0c44298fc1c14"));
-    assert_null(strstr(f->last, "Accept-Encoding"));
+    assert_null(strstr(f->last, "Accept-Encoding: gzip"));
     assert_int_equal(f->be->stats->gets, 1);
     assert_int_equal(f->be->stats->bytes, 5000);
     assert_int_equal(f->be->stats->in_flight, 0);
@@ -281,7 +281,7 @@ static bool script_unpacks(struct s3t_fixture *f, int fd, const struct ht_reques
                                    "64\r\n";
     char v[1024];
     unsigned char body[100];
-    if (!ht_header(req, "Accept-Encoding", v))
+    if (!ht_header(req, "Accept-Encoding", v) || strcmp(v, "gzip") != 0)
         return ht_write(fd, unpacked, strlen(unpacked));
     if (f->step == 0)
         return s3t_send_range(fd, req, "ETag: \"e1\"\r\n", 1000);
