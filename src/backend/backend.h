@@ -29,6 +29,7 @@
  *   -EEXIST      the name of a new file is taken, or a directory is not empty
  *   -ENOSPC, -EDQUOT, -EFBIG, -EROFS   the store is full, or does not accept the file
  *   -ENOTSUP     the store does not support the operation
+ *   -EOWNERDEAD  the caller is gone, and the store has a newer version (struct zc_requester)
  *   -ECANCELED   the request was cancelled
  *   -EIO         any other failure
  */
@@ -227,6 +228,19 @@ struct zc_locator {
                void *arg);
 };
 
+/* The application's call for which a write request works (layers/orphan.c). */
+struct zc_requester {
+    int64_t call_ns;   /* when the call was made, since the epoch */
+    _Atomic bool gone; /* the application will not see the result */
+    /* Returns the latest time, since the epoch, at which this version may have been written for the
+       request to move, replace or delete it once the caller is gone. Called without locks. */
+    int64_t (*limit_ns)(struct zc_requester *, const char *path, const char *version);
+    /* The layer reports on the call's requests: */
+    _Atomic int64_t progress_ns; /* when one last succeeded, by zc_now_ns() */
+    _Atomic bool copying;        /* one has asked the store for a copy */
+    _Atomic bool failing;        /* the last one has to be retried */
+};
+
 /* The result of a request. Each comment names the operations that set the member. Pointers are
    valid until the done() callback returns. */
 struct zc_result {
@@ -371,6 +385,7 @@ struct zc_req {
 
     struct zc_publishing *publishing; /* PUT, FINISH; may be NULL */
     struct zc_progress *progress;     /* updated by networked stores as they send; may be NULL */
+    struct zc_requester *caller;      /* may be NULL */
 
     /* ---- callbacks ---- */
     /* GET: receives the bytes in order, each exactly once even across retries. Returns 0, or a
@@ -566,6 +581,13 @@ static inline bool zc_req_is_upload(const struct zc_req *req)
 {
     return req->op == ZC_OP_PUT || req->op == ZC_OP_APPEND || req->op == ZC_OP_BEGIN ||
            req->op == ZC_OP_PART || req->op == ZC_OP_FINISH || req->op == ZC_OP_ABORT;
+}
+/* Returns true if the caller has gone during this attempt. A store without write preconditions then
+ * fails with -EOWNERDEAD before its final step, and gets the request again after the check. A FINISH
+ * continues, because it may already have consumed its parts. */
+static inline bool zc_req_needs_check(const struct zc_req *req)
+{
+    return req->caller && atomic_load(&req->caller->gone) && req->op != ZC_OP_FINISH;
 }
 /* Ends a request with -ENOTSUP. */
 void zc_req_refuse(struct zc_backend *, struct zc_req *);

@@ -37,10 +37,12 @@ static int source_wrap(struct zc_daemon_source *s, unsigned attempts, struct zc_
     if (s->plan->src.kind->blocks)
         requests = ZC_MIN(requests, s->be->traits.part_limit);
     int r = zc_meter_new(s->be, &s->be);
-    if (r == 0) {
+    if (r == 0)
         s->meter = s->be;
+    if (r == 0 && o->writable)
+        r = zc_orphan_new(s->be, s->net, &s->be);
+    if (r == 0)
         r = zc_limit_new(s->be, s->net, requests, &s->be);
-    }
     if (r == 0)
         zc_limit_pace(s->be, o->max_download_rate);
     struct zc_retry_config retry = {.attempts = attempts, .deadline_ns = o->read_timeout};
@@ -358,6 +360,7 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
         .publish_unfinished = o->publish_unfinished,
         .write_back = o->write_back,
         .defer_renames = o->defer_renames,
+        .clustered = d->peer != NULL,
         .write_timeout_ns = o->write_timeout,
         .recovers_in_background = s->lazy != NULL,
         .frozen = d->cfg->plan->o.kernel_view == ZC_ON,

@@ -71,7 +71,7 @@ static void send_is_overtaken(void **state)
     zc_staged_pause(f, zc_now_ns(), st_answered, &paused);
     assert_int_equal(st_wait(&paused), 0);
     overtake_next_step = true;
-    zc_staged_send(f, NULL, drop_reference, f);
+    zc_staged_send(f, NULL, NULL, drop_reference, f);
     assert_false(overtake_next_step);
 }
 

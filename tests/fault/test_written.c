@@ -245,7 +245,7 @@ static void test_removed_as_it_is_dropped(void **state)
     struct opened o = {.a = VT_ANSWER};
     struct zc_node node;
     char id[40] = "";
-    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, on_create, &o);
+    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, NULL, on_create, &o);
     assert_int_equal(vt_answer_get(&o.a), 0);
     append(o.f, "text");
     assert_int_equal(zc_stage_each(t.stage, drop, id), 0);
@@ -317,7 +317,7 @@ static void test_linked_while_cut(void **state)
     struct vt_answer a = VT_ANSWER;
     struct zc_node node;
     char is[20] = "";
-    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x", 0600, 0, on_create, &another);
+    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x", 0600, 0, NULL, on_create, &another);
     assert_int_equal(vt_answer_get(&another.a), 0);
     append(another.f, "text");
     open_again(&another, "x", false);
@@ -339,7 +339,7 @@ static void test_written_again_by_two(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second;
     uint64_t kept = 0;
-    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, on_create, &first);
+    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, NULL, on_create, &first);
     assert_int_equal(vt_answer_get(&first.a), 0);
     append(first.f, "safe");
     t.placed = open_another;
@@ -364,7 +364,7 @@ static void test_written_again_as_it_is_renamed(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second;
     char is[20] = "";
-    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, on_create, &first);
+    zc_vfs_create(t.w.v, ZC_NODE_ROOT, "x.tmp", 0600, 0, NULL, on_create, &first);
     assert_int_equal(vt_answer_get(&first.a), 0);
     append(first.f, "safe");
     t.placed = rename_it;

@@ -195,7 +195,7 @@ int dir_fail(struct dir_src *src, struct zc_error *e, const char *path, int err)
         {EEXIST, EEXIST},         {ENOTEMPTY, EEXIST},
         {ENOSPC, ENOSPC},         {EDQUOT, EDQUOT},
         {EFBIG, EFBIG},           {EROFS, EROFS},
-        {EOPNOTSUPP, ENOTSUP},
+        {EOPNOTSUPP, ENOTSUP},    {EOWNERDEAD, EOWNERDEAD},
     };
     if (err == -EREMOTE)
         return zc_error_set(e, err, "%s: its file system was unmounted: mount it again at %.*s",

@@ -129,6 +129,8 @@ int dir_commit(struct zc_req *in)
     struct dir_job *job = zc_container_of(in, struct dir_job, in);
     pthread_mutex_lock(&job->src->lock);
     int r = job->outer ? dir_stop(in) : -ECANCELED;
+    if (r == 0 && zc_req_needs_check(in))
+        r = -EOWNERDEAD;
     job->commit_ns = r == 0 ? zc_now_ns() : 0;
     pthread_mutex_unlock(&job->src->lock);
     return r;

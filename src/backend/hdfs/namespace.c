@@ -138,6 +138,10 @@ void hdfs_rename_file(struct hdfs_write *w)
 {
     struct hdfs *h = w->op.h;
     bool replaces = rename_replaces(w);
+    if (!w->cleared && zc_req_needs_check(w->op.req)) {
+        hdfs_write_fail(w, -EOWNERDEAD);
+        return;
+    }
     zc_autofree char *to = hdfs_path(h, rename_to(w));
     hdfs_write_call(
         w, "RENAME", rename_from(w),

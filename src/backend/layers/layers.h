@@ -74,4 +74,8 @@ int zc_confirm_new(struct zc_backend *inner, struct zc_net *net, struct zc_backe
  * serialize changes of each name, as the name locks of the vfs do. */
 int zc_move_new(struct zc_backend *inner, struct zc_net *net, struct zc_backend **out);
 
+/* Creates the wrapper that protects newer versions from the writes of callers that are gone
+ * (orphan.c). It checks each attempt just before it is sent, so it belongs inside the limit wrapper. */
+int zc_orphan_new(struct zc_backend *inner, struct zc_net *net, struct zc_backend **out);
+
 #endif

@@ -31,6 +31,7 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
     s->req.prio = in->prio;
     s->req.stall_ns = in->stall_ns;
     s->req.deadline_ns = in->deadline_ns;
+    s->req.caller = in->caller;
     s->req.done = sub_done;
     pthread_mutex_lock(move_lock(m));
     zc_list_push_back(&m->subs, &s->link);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The barrier between confirmed saves and a later change of the namespace. A job saves the shards
+ * The barrier between sealed saves and a later change of the namespace. A job saves the shards
  * of a checkpoint, marks it as complete by a rename or link, and deletes the previous one. If either
  * change overtook a background upload, the store would lack a usable checkpoint for a while.
  */
@@ -62,12 +62,28 @@ static bool barrier_covers(const struct zc_stage_change *c, const char *path)
     return !c->to || (strcmp(path, c->to) != 0 && path_beside(path, c->to));
 }
 
+/* Returns true if the change may rely on a save of this file that the store lacks. */
+static bool barrier_depends_on(const struct zc_stage_change *c, struct zc_staged *f)
+{
+    if (c->rewrites)
+        return order_is_renamed(f->order);
+    if (file_is_confirmed(f))
+        return true;
+    if (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f))
+        return false;
+    /* A writer that still waits, or has received a rejection, does not take its file for saved. That
+     * file must not hold up other jobs, but a process that cleans its directory can see it. */
+    if (file_is_awaited(f) || f->failures.reported == f->seal.change)
+        return !c->to && path_is_sibling(f->path, c->from);
+    return true;
+}
+
 /* Also starts the upload of a save that the change waits for. */
 static enum obstacle barrier_check_file(const struct barrier *b, struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     const struct zc_stage_change *c = &b->change;
-    if (f->source != b->source || f->state != STAGED_LIVE || !file_is_confirmed(f) ||
+    if (f->source != b->source || f->state != STAGED_LIVE || !barrier_depends_on(c, f) ||
         f->seal.covered_ns > b->since_ns || !barrier_covers(c, f->path))
         return OBSTACLE_NONE;
     bool failed = f->failures.last_ns >= b->since_ns;
@@ -78,7 +94,10 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     /* Only a deletion can make space in a full store. */
     if (failed && !c->to && (f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT))
         return OBSTACLE_NONE;
-    if (c->cancels && (c->deferred || !path_is_sibling(f->path, c->from)))
+    /* The rename may have failed because it follows the very save that is being corrected. */
+    if (failed && c->rewrites)
+        return OBSTACLE_NONE;
+    if (c->cancels && (c->deferred || !path_beside(f->path, c->from)))
         return OBSTACLE_CANCELLABLE;
     if (!failed && !(c->call_ns && stage_call_timed_out(f->source, c->call_ns)))
         return OBSTACLE_UPLOAD;

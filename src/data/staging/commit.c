@@ -146,7 +146,7 @@ static struct stage_request *commit_one(struct zc_staged *f, struct todo *todo, 
     return r;
 }
 
-static void commit_condition(const struct zc_staged *f, struct stage_request *r)
+static void commit_condition(struct zc_staged *f, struct stage_request *r)
 {
     r->publishing.fn = reconcile_publishing;
     r->req.publishing = &r->publishing;
@@ -154,6 +154,8 @@ static void commit_condition(const struct zc_staged *f, struct stage_request *r)
     precondition_apply(f, &r->req);
     if (r->req.version) /* copied, as the base version may change while the request is in flight */
         r->req.version = strcpy(r->version, r->req.version);
+    if (r->req.overwrite_until_ns == INT64_MAX)
+        orphan_prepare(f, r);
 }
 
 static void commit_put(struct zc_staged *f, struct todo *todo)
@@ -440,7 +442,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&
                !f->pending.truncation;
     /* The vfs waits for earlier saves before it pauses a file, since it may pause those too. */
-    may = may && (f->order != ORDER_WAITING || f->pause);
+    may = may && (!order_waits(f->order) || f->pause);
     if (may && f->change.wanted > f->change.stored && turn_take(f))
         commit_begin(f, todo);
     if (!zc_list_empty(&f->waiters))

@@ -17,6 +17,7 @@ struct stage_request {
     struct zc_staged *detached;      /* as in staged_commit */
     struct zc_publishing publishing; /* PUT, FINISH */
     struct zc_progress progress;
+    struct zc_requester caller; /* PUT, FINISH that may replace any version */
     /* owned string that `req` points to: its path or its part list */
     char *text;
     char version[ZC_VERSION_MAX + 1]; /* storage for req.version */
@@ -61,6 +62,11 @@ bool upload_is_elsewhere(const struct zc_staged *f);
 /* Sends ABORT for each abandoned upload that has no request in flight. Does nothing for an
  * inherited file until its source is mounted. */
 void uploads_abort(struct zc_staged *f, struct todo *todo);
+
+/* Makes the request spare newer versions once no application waits for it. Under the lock. */
+void orphan_prepare(struct zc_staged *f, struct stage_request *r);
+/* Tells such requests whether an application still waits. Under the lock. */
+void orphan_update(struct zc_staged *f);
 
 /* Ends the commit with an error; `why` is the error message or NULL. Under the lock, as are all
  * outcome functions. */

@@ -407,6 +407,8 @@ static void file_register(struct zc_stage *s, struct zc_staged *f)
         f->space.reserved = 0;
     if (f->record.exists && !f->change.stored && stagedir_has(s->dirfd, f->id, "ord"))
         f->order = ORDER_WAITING;
+    else if (order_may_follow(f))
+        f->order = ORDER_FOLLOWING;
     outcome_restore(f);
     fault_in_init(f);
     promote_keep_version(f);

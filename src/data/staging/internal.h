@@ -12,13 +12,14 @@
  *     promote.c         promotion of an uploaded file to the cache
  *     precondition.c    write preconditions
  *     overwrite.c       overwriting a file whose previous save is unsent
+ *     orphan.c          commits whose callers are gone
  *     request.c         requests of a commit
  *     seal.c            sealing and quarantine, by the policy in publication.c
  *     outcome.c         handling of their responses
  *     reconcile.c       the outcome of an upload whose response was lost
  *     commit.c          the commit state machine
  *     generation.c      protection of sealed bytes against modifications
- *     barrier.c         ordering of deletions, renames and links after confirmed saves
+ *     barrier.c         ordering of deletions, renames and links after earlier saves
  *     order.c           ordering of uploads after deferred renames
  *     fill.c            copying a version into a staging file for modification
  *     space.c           space reservation, and eviction of uploaded spans
@@ -113,6 +114,8 @@ struct stage_waiter {
     uint64_t until;  /* the change number that the store must have */
     bool paused;     /* the caller has paused the file and called zc_staged_send */
     int64_t call_ns; /* when the application's call began */
+    bool gone;       /* see zc_staged_orphan */
+    const struct zc_requester *caller; /* of zc_staged_send; may be NULL */
     int err;
     zc_staged_fn *fn;
     void *user;
@@ -191,6 +194,8 @@ struct staged_failures {
     uint64_t count;
     int64_t last_ns; /* by zc_now_ns() */
     int last_err;
+    bool unchecked;    /* see zc_staged_set_unchecked */
+    uint64_t reported; /* the last seal whose rejection an application has received */
 };
 
 /* The requests that carry a file to the store. No member affects which bytes are published. */
@@ -223,6 +228,7 @@ struct staged_time {
     int64_t mtime_ns;    /* the modification time, which applications can set */
     int64_t written_ns;  /* the time of the last write, whatever applications have set */
     int64_t dirty_ns;    /* the time of the oldest change that the store does not have */
+    int64_t uploaded_ns; /* see zc_staged_status */
     int64_t reported_ns; /* the mtime that stat has shown since a close; 0: the store's time */
 };
 
@@ -399,6 +405,9 @@ static inline bool file_is_uploading(const struct zc_staged *f)
     zc_assert_locked(&f->lock);
     return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
 }
+
+/* Returns true if a living application waits for the file's commit. Under the lock. */
+bool file_is_awaited(struct zc_staged *f);
 
 /* Returns true if the store has the file's bytes, but not its mode or mtime. */
 static inline bool file_lacks_only_attributes(const struct zc_staged *f)

@@ -319,7 +319,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .safe = publishes,
         .bounded = publishes && f->record.bounded,
         .sealed = f->seal.size,
-        .ordered = f->order != ORDER_NONE,
+        .ordered = order_is_renamed(f->order),
         .mark = copy(f->mark),
         .base = copy(base),
         .fingerprint = copy(f->precondition.fingerprint[0] ? f->precondition.fingerprint : NULL),

@@ -4,18 +4,20 @@
  *
  * A log is a file that only grows at its end, and that is either written with O_APPEND or is text
  * that arrives gradually. No system call tells a log from a document whose writer has stalled, so
- * the second test is a heuristic. It therefore decides only when bytes become visible, and never
- * which bytes survive: a periodic commit publishes what killing the writer would publish too, and
- * it replaces no content except the log's own.
+ * the second test is a heuristic. A periodic commit therefore replaces no content except the log's
+ * own. A wrong guess does matter when the writer dies: a text file that is rewritten slowly counts
+ * as a log, so SIGTERM replaces the previous version with its fragment, as on a local disk.
  */
 #include "data/staging/internal.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #define LOG_INTERVAL_NS (30 * ZC_NS_PER_S) /* between the commits of a log that stays open */
 #define LOG_RATE (8 * ZC_MIB)              /* the interval grows by a second for each such amount */
 #define LOG_GROWTH_NS (10 * ZC_NS_PER_S)   /* text that grows for this long arrives gradually */
 #define LOG_BULK_BYTES (16 * ZC_MIB)       /* text that exceeds this before a commit is bulk data */
+#define LOG_SAMPLE_BYTES ZC_MIB            /* a file without a NUL in so many bytes is text */
 #define LOG_BUFFER_BYTES 4096              /* the smallest stdio buffer, and the smallest page */
 
 bool log_is_event_file(const char *path)
@@ -30,6 +32,13 @@ bool log_is_journal(const char *path)
     const char *suffix = strrchr(path, '-');
     return suffix && (strcmp(suffix, "-journal") == 0 || strcmp(suffix, "-wal") == 0 ||
                       strcmp(suffix, "-shm") == 0);
+}
+
+bool log_is_text(int fd)
+{
+    zc_autofree char *start = malloc(LOG_SAMPLE_BYTES);
+    ssize_t n = start ? pread(fd, start, LOG_SAMPLE_BYTES, 0) : -1;
+    return n > 0 && !memchr(start, '\0', (size_t)n);
 }
 
 /* Returns true if a write is a line that the application has flushed, as opposed to a full buffer.

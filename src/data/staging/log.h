@@ -30,6 +30,8 @@ struct staged_log {
 bool log_is_event_file(const char *path);
 /* Returns true for the names of SQLite's journals and their index, which are valid at any length. */
 bool log_is_journal(const char *path);
+/* Returns true if the staging file is not empty, and starts like text. Reads the cache disk. */
+bool log_is_text(int fd);
 /* Examines the write that has just got the last change number, before the file's size is updated.
  * p: its bytes, or NULL if they are not known. appends: it was made with O_APPEND. */
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends);

@@ -240,8 +240,8 @@ bool zc_staged_request_attributes(struct zc_staged *f)
         f->set.mtime_ns = f->time.mtime_ns;
     }
     /* Deferred renames are meant for many small files, so their attributes get no extra sync. */
-    bool scheduled = f->source->defer_renames && f->order == ORDER_NONE && file_is_confirmed(f) &&
-                     f->seal.change == f->change.last && f->commit.due_ns;
+    bool scheduled = f->source->defer_renames && !order_is_renamed(f->order) &&
+                     file_is_confirmed(f) && f->seal.change == f->change.last && f->commit.due_ns;
     /* An empty file that is open elsewhere is usually about to be written. */
     bool commits =
         (f->writers == 1 && f->working.phase != PHASE_ABANDONED) || (uploads && f->size > 0);

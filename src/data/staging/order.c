@@ -2,7 +2,8 @@
 /*
  * The order of uploads after deferred renames. A renamed file may be the completion marker of a
  * checkpoint, so its upload waits for the saves that were confirmed earlier in and below its
- * directory, as the rename itself would have done (barrier.c).
+ * directory, as the rename itself would have done (barrier.c). Any other save may be a marker too,
+ * like Hadoop's _SUCCESS. It waits for the earlier renames there, which would otherwise have ended.
  *
  * That alone would upload the chunks of an array one by one. So files of one series, which are in
  * one directory and whose names differ only in numbers, do not wait for each other.
@@ -25,7 +26,7 @@ struct order_file {
     char *path;
     int64_t position;
     uint64_t source, series; /* hashes */
-    bool waits, blocks;
+    bool waits, blocks, renamed;
     int err; /* its upload has failed, and is not being retried at the moment */
 };
 
@@ -34,10 +35,14 @@ struct order_sample {
     const struct order_file *first, *other;
 };
 
+struct order_obstacles {
+    struct order_sample unsent, failed;
+};
+
 /* The files in and below one directory that a pass has visited. */
 struct order_directory {
-    uint64_t key; /* 0: the slot is free */
-    struct order_sample unsent, failed;
+    uint64_t key;                          /* 0: the slot is free */
+    struct order_obstacles saves, renames; /* all files, and the renamed ones among them */
 };
 
 struct order_pass {
@@ -75,6 +80,13 @@ static const struct order_file *sample_outside(const struct order_sample *sample
     return sample->first && sample->first->series == series ? sample->other : sample->first;
 }
 
+static void obstacles_add(struct order_obstacles *obstacles, const struct order_file *file)
+{
+    sample_add(&obstacles->unsent, file);
+    if (file->err)
+        sample_add(&obstacles->failed, file);
+}
+
 /* ------------------------------------------------------------------ the snapshot */
 
 static int order_error(const struct zc_staged *f)
@@ -91,7 +103,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
 {
     zc_assert_locked(&f->lock);
     /* A file that was renamed during the snapshot may depend on saves that the snapshot lacks. */
-    bool waits = f->order == ORDER_WAITING && f->time.dirty_ns <= latest_ns;
+    bool waits = order_waits(f->order) && f->time.dirty_ns <= latest_ns;
     if (f->state != STAGED_LIVE || !f->source || !(waits || file_is_confirmed(f)))
         return true;
     char *path = strdup(f->path);
@@ -103,6 +115,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
                                                      .position = f->time.dirty_ns,
                                                      .source = (uintptr_t)f->source,
                                                      .waits = waits,
+                                                     .renamed = order_is_renamed(f->order),
                                                      .blocks = file_is_confirmed(f),
                                                      .err = order_error(f)};
     return true;
@@ -168,9 +181,9 @@ static void order_block_ancestors(struct order_pass *pass, const struct order_fi
         if (len > 0 && file->path[len - 1] != '/')
             continue;
         struct order_directory *d = order_directory_of(pass, file, len);
-        sample_add(&d->unsent, file);
-        if (file->err)
-            sample_add(&d->failed, file);
+        obstacles_add(&d->saves, file);
+        if (file->renamed)
+            obstacles_add(&d->renames, file);
     }
 }
 
@@ -181,10 +194,10 @@ static void order_apply(const struct order_file *file, const struct order_file *
     struct zc_staged *f = file->f;
     struct zc_error why;
     pthread_mutex_lock(&f->lock);
-    bool unchanged = f->state == STAGED_LIVE && f->source && f->order == ORDER_WAITING &&
+    bool unchanged = f->state == STAGED_LIVE && f->source && order_waits(f->order) &&
                      f->time.dirty_ns == file->position && !f->pause;
     if (unchanged && !failed) {
-        f->order = ORDER_READY;
+        f->order = file->renamed ? ORDER_READY : ORDER_NONE;
         if (f->error && file_has_seal(f) && f->fd >= 0)
             commit_request(f);
     } else if (unchanged && !f->commit.kind && f->change.wanted > f->change.stored) {
@@ -201,8 +214,9 @@ static void order_apply(const struct order_file *file, const struct order_file *
 static void order_decide(struct order_pass *pass, struct order_file *file)
 {
     const struct order_directory *d = order_directory_of(pass, file, stage_parent_len(file->path));
-    const struct order_file *failed = sample_outside(&d->failed, file->series);
-    file->waits = sample_outside(&d->unsent, file->series) != NULL;
+    const struct order_obstacles *earlier = file->renamed ? &d->saves : &d->renames;
+    const struct order_file *failed = sample_outside(&earlier->failed, file->series);
+    file->waits = sample_outside(&earlier->unsent, file->series) != NULL;
     file->err = failed ? failed->err : 0;
     if (failed || !file->waits)
         order_apply(file, failed);
@@ -247,11 +261,17 @@ void order_init(struct stage_order *o)
     o->job.run = order_run;
 }
 
-void order_enqueue(struct zc_staged *f)
+bool order_may_follow(const struct zc_staged *f)
+{
+    return f->source && f->source->defer_renames && f->order == ORDER_NONE &&
+           file_is_confirmed(f) && !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path);
+}
+
+void order_enqueue(struct zc_staged *f, enum order_state state)
 {
     zc_assert_locked(&f->lock);
     int64_t latest_ns = atomic_load(&f->stage->order.latest_ns);
-    f->order = ORDER_WAITING;
+    f->order = state;
     /* A damaged recovery record can contain any time. */
     f->time.dirty_ns = ZC_MAX(zc_wall_ns(), latest_ns + (latest_ns < INT64_MAX));
     file_note_position(f);

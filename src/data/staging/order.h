@@ -9,12 +9,23 @@
 /* With more waiting files, renames are not deferred, because each upload costs a pass over all. */
 #define ORDER_MAX_WAITING 1024
 
-/* Whether a file got its name from a deferred rename that the store has not seen. */
+/* How a file's upload depends on the deferred renames that the store has not seen. */
 enum order_state {
     ORDER_NONE,
-    ORDER_WAITING, /* its upload waits for earlier saves */
-    ORDER_READY    /* the store has those saves */
+    ORDER_FOLLOWING, /* it was saved under its name, and waits for earlier renames */
+    ORDER_WAITING,   /* it was renamed, and waits for earlier saves */
+    ORDER_READY      /* it was renamed, and the store has those saves */
 };
+
+static inline bool order_waits(enum order_state state)
+{
+    return state == ORDER_FOLLOWING || state == ORDER_WAITING;
+}
+
+static inline bool order_is_renamed(enum order_state state)
+{
+    return state == ORDER_WAITING || state == ORDER_READY;
+}
 
 struct stage_order {
     struct zc_job job; /* a pass: starts or fails the uploads that need not wait any longer */
@@ -25,8 +36,10 @@ struct stage_order {
 };
 
 void order_init(struct stage_order *o);
-/* Makes the file wait for the saves that were confirmed so far. Under the file's lock. */
-void order_enqueue(struct zc_staged *f);
+/* Returns true for a confirmed save that deferred renames may precede. Under the file's lock. */
+bool order_may_follow(const struct zc_staged *f);
+/* Gives the file the last position, and a state that waits. Under the file's lock. */
+void order_enqueue(struct zc_staged *f, enum order_state state);
 /* Prevent passes while the caller starts the uploads of many files, one after the other. */
 void order_suspend(struct zc_stage *s);
 void order_resume(struct zc_stage *s);

@@ -38,6 +38,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->change.stored = changes;
     f->change.prior_offset = UINT64_MAX;
     f->remote.committed_ns = zc_now_ns();
+    f->time.uploaded_ns = zc_wall_ns();
     f->change.wanted = ZC_MAX(f->change.wanted, changes);
     f->change.failed = f->commit.restarts = 0;
     f->transport.no_part_copy = f->transport.no_multipart = f->space.pressure = false;
@@ -108,6 +109,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     bool retries = file_has_seal(f) && error_is_outage(err);
     if (!file_is_confirmed(f))
         f->seal.promise = retries ? PROMISE_RETRY : PROMISE_NONE;
+    if (!retries && !f->failures.unchecked && file_is_awaited(f))
+        f->failures.reported = f->seal.change;
     if (retries)
         f->commit.due_ns =
             zc_now_ns() + COMMIT_RETRY_NS * (int64_t)ZC_MIN(f->failures.count, COMMIT_RETRY_STEPS);
@@ -215,6 +218,18 @@ static void outcome_conflict(struct zc_staged *f, int err, const char *why)
     file_quarantine(f);
 }
 
+/* Handles a save that another writer has superseded since its caller was killed. A file that was
+ * being renamed loses its old name too, as it would have on a local disk. */
+static void outcome_superseded(struct zc_staged *f, const char *why)
+{
+    if (file_is_awaited(f)) { /* a later call has arrived since the check, and wins */
+        f->commit.kind = COMMIT_NONE;
+        return;
+    }
+    outcome_failed(f, -ESTALE, why);
+    file_quarantine(f);
+}
+
 /* ------------------------------------------------------------------ dispatching responses */
 
 /* Gives up an upload that was to change only the mode or mtime. The store has lost nothing, and the
@@ -268,11 +283,13 @@ static void outcome_log_conflict(struct zc_staged *f)
 
 static void outcome_committed(struct zc_staged *f, struct stage_request *r, int err)
 {
-    bool conflict = err == -ESTALE || err == -EEXIST;
+    bool conflict = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
     if (err == 0)
         outcome_succeeded(f, r->changes, &r->req.result.attr);
     else if (outcome_restarts(f, r, err) || (conflict && outcome_reconciles_again(f, r)))
         f->commit.kind = COMMIT_NONE;
+    else if (err == -EOWNERDEAD)
+        outcome_superseded(f, r->req.err.text);
     else if (err == -ENOTSUP && r->req.same_bytes)
         outcome_declined(f);
     else if (file_lacks_only_attributes(f) && !f->rename.old_path)

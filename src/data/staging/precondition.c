@@ -7,7 +7,7 @@
  *
  *     REPLACE   If an application waits for the commit, the last close wins. A background
  *               commit replaces the version only if it is older than the last local write;
- *               otherwise the staged file is quarantined.
+ *               otherwise the staged file is quarantined. See also orphan.c.
  *     MODIFY    The other version stays, and the staged file is quarantined (-ESTALE).
  *     CREATE    The other version stays (-EEXIST).
  *

@@ -37,7 +37,7 @@ struct publication_state {
 
 enum publication_event {
     EVENT_SYNC,       /* fsync, rename or link */
-    EVENT_CLOSE,      /* the last close, or a normal exit */
+    EVENT_CLOSE,      /* the last close, a normal exit, or the failure of a writer of text */
     EVENT_TERMINATED, /* the writer died from SIGTERM, SIGINT, SIGHUP or SIGPIPE, or failed */
     EVENT_KILLED,     /* the writer died from another signal */
     EVENT_TIMER,      /* the interval between the uploads of a log has passed */

@@ -371,6 +371,8 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         f->error = strdup(TORN_MESSAGE);
     f->seal.promise = sends ? PROMISE_CONFIRMED : PROMISE_NONE;
     f->state = sends ? STAGED_LIVE : STAGED_QUARANTINED;
+    if (order_may_follow(f))
+        f->order = ORDER_FOLLOWING;
     pthread_mutex_unlock(&f->lock);
     if (sends) {
         enter(user, f, f->path);

@@ -126,6 +126,8 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
     enum seal_promise before = f->seal.promise;
     bool record = sync || before != PROMISE_CONFIRMED || f->record.bounded;
     f->seal.promise = PROMISE_CONFIRMED;
+    if (before != PROMISE_CONFIRMED && !f->overwrite.previous && order_may_follow(f))
+        order_enqueue(f, ORDER_FOLLOWING);
     file_note_position(f);
     f->record.bounded = f->record.bounded && how == ZC_COMMIT_SYNC;
     f->time.reported_ns = f->time.mtime_ns;
@@ -156,6 +158,7 @@ static int staged_add_waiter(struct zc_staged *f, struct stage_waiter waiter)
     w->until = f->seal.change;
     w->call_ns = w->paused ? f->transport.pause_call_ns : zc_now_ns();
     zc_list_push_back(&f->waiters, &w->link);
+    orphan_update(f);
     commit_request(f);
     return 1;
 }
@@ -226,8 +229,12 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 void zc_staged_abandon(struct zc_staged *f, enum zc_death death)
 {
     pthread_mutex_lock(&f->content.lock);
+    enum publication_event event = death == ZC_DEATH_KILLED ? EVENT_KILLED : EVENT_TERMINATED;
+    /* A program that reports its own failure has flushed its logs and reports. */
+    if (death == ZC_DEATH_FAILED && log_is_text(f->fd))
+        event = EVENT_CLOSE;
     pthread_mutex_lock(&f->lock);
-    seal_decide(f, death == ZC_DEATH_TERMINATED ? EVENT_TERMINATED : EVENT_KILLED);
+    seal_decide(f, event);
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->content.lock);
     commit_step(f);
@@ -251,8 +258,8 @@ void zc_staged_pause(struct zc_staged *f, int64_t call_ns, zc_staged_fn *fn, voi
     zc_staged_unref(f);
 }
 
-void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_staged_fn *fn,
-                    void *user)
+void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
+                    const struct zc_requester *caller, zc_staged_fn *fn, void *user)
 {
     zc_autofree char *path = to ? strdup(to->path) : NULL;
     int r = !to == !path ? zc_staged_open_data(f) : -ENOMEM;
@@ -262,7 +269,8 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_stage
     if (r == 0)
         r = f->state == STAGED_LIVE ? staged_seal(f, EVENT_SYNC) : -ESTALE;
     if (r == 0)
-        r = staged_add_waiter(f, (struct stage_waiter){.paused = true, .fn = fn, .user = user});
+        r = staged_add_waiter(
+            f, (struct stage_waiter){.paused = true, .caller = caller, .fn = fn, .user = user});
     if (r > 0) {
         if (to)
             precondition_rename_begin(f, zc_steal_ptr(&path), to);
@@ -288,7 +296,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     int64_t position = f->time.dirty_ns;
     precondition_rename_begin(f, take_path, &(struct zc_staged_to){.version = ""});
     precondition_set_base(f, replaces);
-    order_enqueue(f);
+    order_enqueue(f, ORDER_WAITING);
     int r = staged_confirm(f, ZC_COMMIT_CLOSE);
     if (precondition_rename_end(f, r)) {
         f->order = order;

@@ -183,6 +183,7 @@ struct zc_staged_status {
     /* `version` is a version of this staged file, and `attr` is valid */
     bool sent;
     struct zc_attr attr; /* attributes of that version; attr.version is NULL */
+    int64_t uploaded_ns; /* when the last commit succeeded, since the epoch; 0: unknown */
 };
 struct zc_staged_status zc_staged_status(struct zc_staged *f);
 /* Returns the file's path in the source, which the caller frees; NULL without memory. */
@@ -290,6 +291,13 @@ enum zc_commit {
  * zc_commit and write-back allow. All waiters get an error; the bytes then stay sealed, and are
  * retried in the background. A file that is known to be incomplete fails with -EIO or -ESTALE. */
 void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn, void *user);
+/* Notes that the applications that called zc_staged_commit until this zc_now_ns() are gone. Their
+ * commit continues as a background upload. */
+void zc_staged_orphan(struct zc_staged *f, int64_t before_ns);
+/* Does the same for each zc_staged_send whose `caller` is gone. */
+void zc_stage_update_orphans(struct zc_stage *s);
+/* Notes that the result of the file's close may be ignored, as it is by an exit or a shell. */
+void zc_staged_set_unchecked(struct zc_staged *f);
 /* Whether the file was truncated to zero over an earlier version that no commit has replaced
  * yet. */
 bool zc_staged_is_replacing(struct zc_staged *f);
@@ -297,7 +305,8 @@ bool zc_staged_is_replacing(struct zc_staged *f);
 bool zc_staged_is_unfilled(struct zc_staged *f);
 enum zc_death {
     ZC_DEATH_NONE,
-    ZC_DEATH_TERMINATED, /* by SIGTERM, SIGINT, SIGHUP or SIGPIPE, or a failure status */
+    ZC_DEATH_FAILED,     /* by an exit with a failure status, which withholds only binary saves */
+    ZC_DEATH_TERMINATED, /* by SIGTERM, SIGINT, SIGHUP or SIGPIPE */
     ZC_DEATH_KILLED      /* by any other signal */
 };
 /* Handles the death of the file's writer: seals its changes, unless they are an unfinished save or
@@ -317,14 +326,14 @@ bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to);
  * paused. It gets -EIO once the call, which began at call_ns, has used up the source's timeout. */
 void zc_staged_pause(struct zc_staged *f, int64_t call_ns, zc_staged_fn *fn, void *user);
 /* Commits a paused file, which stays paused. If `to` is not NULL, the file is uploaded to that
- * path, and keeps the path on success. */
+ * path, and keeps the path on success. `caller` may be NULL, and must be valid until fn. */
 struct zc_staged_to {
     const char *path;
     const char *version; /* the version to replace at that path; "": none is known */
     bool exclusive;      /* fail with -EEXIST if the path exists */
 };
-void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to, zc_staged_fn *fn,
-                    void *user);
+void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
+                    const struct zc_requester *caller, zc_staged_fn *fn, void *user);
 /* Seals and renames a paused file whose status is `local`, without a request. Both are durable on
  * return, and the upload follows the earlier saves (order.c). `replaces` is as in zc_staged_config.
  * The file stays paused, and keeps its path after an error. */
@@ -392,12 +401,13 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 struct zc_stage_change {
     const char *from, *to;
     int64_t call_ns; /* optional: the source's timeout counts from this time */
-    /* Optional, for a deletion. Saves in other directories then do not fail the barrier. While only
-     * they hold it up, this function is polled, and true ends the barrier with -ECANCELED. */
+    /* Optional, for a deletion. Saves outside its directory's tree then do not fail the barrier.
+     * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */
     bool (*cancels)(void *user);
-    bool deferred; /* that applies to the saves in its own directory too */
+    bool deferred; /* that applies to the saves in that tree too */
+    bool rewrites; /* `to` is saved again, which must follow only the deferred renames */
 };
-/* Calls fn(0) once the store has the confirmed saves that the change must not overtake, or fn(-EIO)
+/* Calls fn(0) once the store has the sealed saves that the change must not overtake, or fn(-EIO)
  * if one fails. A deletion waits for all other files of the source, and a new name for those in or
  * below its directory. The paths must stay valid until then. */
 void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,

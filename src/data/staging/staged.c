@@ -102,6 +102,7 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,
                                   .in_store = f->precondition.base.exists,
                                   .sent = f->remote.version[0] != '\0',
+                                  .uploaded_ns = f->time.uploaded_ns,
                                   .attr = f->remote.attr};
     /* A previous save may have replaced the version of this file. */
     if (f->overwrite.turn && strcmp(f->remote.version, f->precondition.base.version) != 0)

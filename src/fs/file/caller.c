@@ -26,6 +26,7 @@ static enum zc_caller_state caller_exit_state(pid_t thread)
     case PROCESS_RUNNING: /* a kernel thread */
         return ZC_CALLER_LIVE;
     case PROCESS_HIDDEN:
+        return ZC_CALLER_HIDDEN;
     case PROCESS_EXITING:
         return ZC_CALLER_EXITING;
     default:

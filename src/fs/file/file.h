@@ -196,10 +196,10 @@ void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
 /* ------------------------------------------------------------------ waiting callers */
 
 enum zc_caller_state {
-    ZC_CALLER_HIDDEN, /* /proc does not show the thread */
+    ZC_CALLER_HIDDEN, /* /proc does not show the thread, or why it exits */
     ZC_CALLER_LIVE,
     ZC_CALLER_INTERRUPTED, /* a SIGINT waits for its handler */
-    ZC_CALLER_EXITING,     /* normally, or for a reason that /proc does not show */
+    ZC_CALLER_EXITING,     /* with status 0 */
     ZC_CALLER_DYING,       /* it has died, or a signal kills it when its call returns */
 };
 enum zc_caller_state zc_file_caller_state(struct zc_files *fs, pid_t thread);
@@ -207,6 +207,8 @@ enum zc_caller_state zc_file_caller_state(struct zc_files *fs, pid_t thread);
 bool zc_file_caller_reads(pid_t thread);
 /* The process whose mapping is presumably written back through the handle, or 0. */
 pid_t zc_file_mapper(struct zc_files *fs, uint64_t handle);
+/* Applies zc_staged_orphan to the inode, if it is being written. */
+void zc_file_orphan(struct zc_files *fs, uint64_t inode, int64_t before_ns);
 /* Returns false once the handle has been released. */
 bool zc_file_is_open(struct zc_files *fs, uint64_t handle);
 

@@ -317,6 +317,9 @@ enum process_state {
     PROCESS_FAILED,     /* by exit(2) with another status */
     PROCESS_TERMINATED, /* by SIGHUP, SIGINT, SIGPIPE or SIGTERM */
     PROCESS_KILLED,     /* by any other signal: SIGKILL, or a crash */
+    /* By exit(2) with 128 plus the number of such a signal, as the JVM and shells do. */
+    PROCESS_EXITED_TERMINATED,
+    PROCESS_EXITED_KILLED,
 };
 enum process_state process_state_of(pid_t thread);
 

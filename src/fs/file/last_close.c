@@ -44,6 +44,7 @@ struct flush {
     struct process_file file; /* ino is 0 if descriptors cannot be matched to the file */
     pid_t process;            /* the closing process, or 0 if it is not visible */
     enum zc_death death;      /* of that process, or of one that has the file open */
+    bool unchecked;           /* the result of this close may be ignored */
     bool replacing;           /* see zc_staged_is_replacing */
     struct siblings siblings;
 };
@@ -51,17 +52,23 @@ struct flush {
 /* ------------------------------------------------------------------ tracking of writers */
 
 /* Returns what the state of a process means for the handle's file. A failure status counts as a
-   death only for a file that the process has opened itself: users want a failed command's output. */
+   death only for a file that the process has opened itself: users want a failed command's output.
+   For the same reason, a script that passes on its killed child's status keeps its log. */
 static enum zc_death death_of(const struct handle *h, pid_t process, enum process_state state)
 {
     bool own = process == atomic_load(&h->opener) || process == atomic_load(&h->filler);
+    own = own && !atomic_load(&h->redirected);
     switch (state) {
     case PROCESS_KILLED:
         return ZC_DEATH_KILLED;
     case PROCESS_TERMINATED:
         return ZC_DEATH_TERMINATED;
+    case PROCESS_EXITED_KILLED:
+        return own ? ZC_DEATH_KILLED : ZC_DEATH_FAILED;
+    case PROCESS_EXITED_TERMINATED:
+        return own ? ZC_DEATH_TERMINATED : ZC_DEATH_FAILED;
     case PROCESS_FAILED:
-        return own && !atomic_load(&h->redirected) ? ZC_DEATH_TERMINATED : ZC_DEATH_NONE;
+        return own ? ZC_DEATH_FAILED : ZC_DEATH_NONE;
     default:
         return ZC_DEATH_NONE;
     }
@@ -223,6 +230,7 @@ static bool flush_continues(struct flush *c, const struct zc_file_caller *by)
     /* A redirection closes the original descriptor after dup2. At exit, /proc shows none. */
     if (fds > 0 && process_outputs_to(by->thread, &c->file))
         atomic_store(&h->redirected, true);
+    c->unchecked = state != PROCESS_RUNNING || atomic_load(&h->redirected);
     c->death = death_of(h, c->process, state);
     if (c->death && atomic_load(&h->n->last_writer) == c->process)
         atomic_store(&h->n->writer_death, c->death);
@@ -271,6 +279,8 @@ bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by)
         atomic_store(&h->filler, c.process);
         return false;
     }
+    if (c.unchecked)
+        zc_staged_set_unchecked(h->staged);
     return true;
 }
 

@@ -47,6 +47,13 @@ static bool writer_is_wanted(void *user)
     return !cfg->is_wanted || cfg->is_wanted(cfg->user, c->user, false);
 }
 
+static bool writer_claim(void *user)
+{
+    const struct writer *c = user;
+    const struct zc_files_config *cfg = &c->h->fs->cfg;
+    return !cfg->is_wanted || cfg->is_wanted(cfg->user, c->user, true);
+}
+
 /* Calls the callback of the open and frees `c`. */
 static void writer_end(struct writer *c, int err)
 {
@@ -195,7 +202,7 @@ void zc_file_create(struct zc_files *fs, uint64_t dir, const char *name, uint32_
         return;
     }
     c->created = fn;
-    zc_vfs_create(fs->cfg.vfs, dir, name, mode, flags, write_created, c);
+    zc_vfs_create(fs->cfg.vfs, dir, name, mode, flags, writer_claim, write_created, c);
 }
 
 void zc_file_abandon_open(struct zc_files *fs, uint64_t handle)

@@ -19,9 +19,11 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
-#define PROCESS_EXITING_FLAG 0x4 /* PF_EXITING in the flags field of /proc/PID/stat */
+#define PROCESS_SIGNAL_STATUS 128 /* plus N is the exit status that reports signal N */
+#define PROCESS_EXITING_FLAG 0x4  /* PF_EXITING in the flags field of /proc/PID/stat */
 
 bool process_proc_is_usable(void)
 {
@@ -226,6 +228,23 @@ static bool process_is_traceable(pid_t thread)
     return readlink(path, &first, 1) >= 0 || errno != EACCES;
 }
 
+/* The usual ways to stop a command that writes output for as long as it runs. */
+static bool signal_terminates(int number)
+{
+    return number == SIGHUP || number == SIGINT || number == SIGPIPE || number == SIGTERM;
+}
+
+/* Interprets a non-zero status in the format of wait(2). */
+static enum process_state process_state_after(int status)
+{
+    if (!WIFEXITED(status))
+        return signal_terminates(WTERMSIG(status)) ? PROCESS_TERMINATED : PROCESS_KILLED;
+    int number = WEXITSTATUS(status) - PROCESS_SIGNAL_STATUS;
+    if (number <= 0 || number >= NSIG)
+        return PROCESS_FAILED;
+    return signal_terminates(number) ? PROCESS_EXITED_TERMINATED : PROCESS_EXITED_KILLED;
+}
+
 enum process_state process_state_of(pid_t thread)
 {
     char path[40], text[1024];
@@ -242,18 +261,8 @@ enum process_state process_state_of(pid_t thread)
         return PROCESS_HIDDEN;
     if (!(strtoul(flags, NULL, 10) & PROCESS_EXITING_FLAG))
         return PROCESS_RUNNING;
-    unsigned long status = strtoul(strrchr(flags, ' '), NULL, 10);
-    switch (status & 0x7f) {
-    case 0:
-        if (status)
-            return PROCESS_FAILED;
-        return process_is_traceable(thread) ? PROCESS_EXITING : PROCESS_HIDDEN;
-    case SIGHUP:
-    case SIGINT:
-    case SIGPIPE:
-    case SIGTERM: /* the usual ways to stop a command that writes output for as long as it runs */
-        return PROCESS_TERMINATED;
-    default:
-        return PROCESS_KILLED;
-    }
+    int status = (int)strtol(strrchr(flags, ' '), NULL, 10);
+    if (status)
+        return process_state_after(status);
+    return process_is_traceable(thread) ? PROCESS_EXITING : PROCESS_HIDDEN;
 }

@@ -313,6 +313,15 @@ static void reader_sync(struct zc_files *fs, uint64_t handle, zc_vfs_done_fn *fn
     zc_staged_unref(f);
 }
 
+void zc_file_orphan(struct zc_files *fs, uint64_t inode, int64_t before_ns)
+{
+    struct zc_staged *f = content_of_node(fs, inode);
+    if (f) {
+        zc_staged_orphan(f, before_ns);
+        zc_staged_unref(f);
+    }
+}
+
 void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
                     const struct zc_file_caller *by, zc_vfs_done_fn *fn, void *user)
 {

@@ -110,14 +110,15 @@ static enum zc_caller_state caller_state(struct zc_fuse *f, pid_t thread, int64_
     return i->state;
 }
 
-static bool call_may_await_uploads(const struct fuse_call *c)
+static bool call_may_await_uploads(struct zc_fuse *f, const struct fuse_call *c)
 {
     switch (c->opcode) {
     case FUSE_LOOKUP:
-    case FUSE_GETATTR:
     case FUSE_OPENDIR:
     case FUSE_READDIR:
     case FUSE_READDIRPLUS:
+        return fuse_orphan_changes(f, c->node, NULL);
+    case FUSE_GETATTR:
     case FUSE_READLINK:
     case FUSE_OPEN:
     case FUSE_READ:
@@ -127,6 +128,12 @@ static bool call_may_await_uploads(const struct fuse_call *c)
     }
 }
 
+static bool call_may_copy(const struct fuse_call *c)
+{
+    return c->opcode == FUSE_RENAME || c->opcode == FUSE_RENAME2 || c->opcode == FUSE_LINK ||
+           c->opcode == FUSE_SETATTR;
+}
+
 /* Returns true, and extends the call's chains, if it has made no progress for `limit`. */
 static bool call_has_stalled(struct zc_fuse *f, const struct fuse_call *c, int64_t since,
                              int64_t limit, int64_t now)
@@ -134,7 +141,8 @@ static bool call_has_stalled(struct zc_fuse *f, const struct fuse_call *c, int64
     struct fuse_callers *all = f->callers;
     since = chain_start(all->threads, (uint64_t)c->thread, since);
     since = chain_start(all->nodes, c->node, since);
-    int64_t progress = call_may_await_uploads(c) ? zc_vfs_upload_progress_ns(f->vfs, c->node) : 0;
+    int64_t progress =
+        call_may_await_uploads(f, c) ? zc_vfs_upload_progress_ns(f->vfs, c->node) : 0;
     if (now - ZC_MAX(since, progress) < limit)
         return false;
     chain_extend(all->threads, (uint64_t)c->thread, since, now);
@@ -151,6 +159,19 @@ static bool dying_is_due(struct fuse_callers *all, const struct fuse_call *c, in
         return false;
     all->death_ns = now;
     return true;
+}
+
+/* The parent of a process that succeeds relies on its output. So its closes wait like any others,
+ * but share one timeout, because the kernel discards a SIGKILL for an exiting process. */
+static bool exit_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now)
+{
+    if (c->opcode != FUSE_FLUSH)
+        return c->opcode != FUSE_WRITE &&
+               call_has_stalled(f, c, c->since_ns, CALLERS_STALL_NS, now);
+    int64_t since = chain_start(f->callers->threads, (uint64_t)c->thread, c->since_ns);
+    int64_t progress = zc_vfs_upload_progress_ns(f->vfs, c->node);
+    chain_extend(f->callers->threads, (uint64_t)c->thread, since, now);
+    return now - ZC_MAX(since, progress) >= zc_vfs_write_timeout_ns(f->vfs, c->node);
 }
 
 /* Returns true if the close continues an exit whose previous close has timed out. The first close
@@ -183,20 +204,26 @@ static bool hidden_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t 
     return true;
 }
 
-bool fuse_caller_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now, bool *dying)
+bool fuse_caller_is_due(struct zc_fuse *f, const void *key, const struct fuse_call *c, int64_t now,
+                        bool *dying)
 {
     /* Writeback names no caller, but the exit of a process with dirty mappings waits for it. */
     if (c->opcode == FUSE_WRITE && c->pages)
         return caller_state(f, zc_file_mapper(f->files, c->handle), now) == ZC_CALLER_DYING &&
                call_has_stalled(f, c, c->since_ns, CALLERS_GRACE_NS, now);
+    enum zc_caller_state state = caller_state(f, c->thread, now);
+    *dying = state == ZC_CALLER_DYING;
+    /* Even a killed caller waits for a rename that the store is working on. Its successor would find
+     * half a directory, and no precondition could keep a copy from replacing the successor's file. */
+    if (state != ZC_CALLER_LIVE && call_may_copy(c) &&
+        zc_vfs_is_advancing(f->vfs, key, now - CALLERS_GRACE_NS))
+        return false;
     /* A failed read of pages raises SIGBUS in a page fault, which a survivor must not get. */
-    switch (caller_state(f, c->thread, now)) {
+    switch (state) {
     case ZC_CALLER_DYING:
-        *dying = true;
         return dying_is_due(f->callers, c, now);
-    case ZC_CALLER_EXITING: /* the kernel discards a SIGKILL for an exiting process */
-        return c->opcode != FUSE_WRITE &&
-               call_has_stalled(f, c, c->since_ns, CALLERS_STALL_NS, now);
+    case ZC_CALLER_EXITING:
+        return exit_is_due(f, c, now);
     case ZC_CALLER_INTERRUPTED:
         return (!c->pages || zc_file_caller_reads(c->thread)) &&
                call_has_stalled(f, c, c->since_ns, CALLERS_GRACE_NS, now);

@@ -20,11 +20,24 @@
 #define EARLY_REFUSE_NS (5 * ZC_NS_PER_MS)
 #define EARLY_REQUEST_BYTES (FUSE_REQUEST_MAX + 4 * ZC_KIB) /* the kernel rejects shorter reads */
 
+/* Turns the request's operation into a background operation. The request may have ended since `now`,
+ * and that time excludes a later one with the same key. */
+static void early_disown(struct zc_fuse *f, const void *key, const struct fuse_call *c, int64_t now)
+{
+    if (c->opcode == FUSE_FLUSH || c->opcode == FUSE_FSYNC || c->opcode == FUSE_SETATTR)
+        zc_file_orphan(f->files, c->node, now);
+    else
+        zc_vfs_orphan(f->vfs, key, now);
+}
+
 static void early_check_call(struct zc_fuse *f, const void *key, const struct fuse_call *c,
                              int64_t now)
 {
     bool stopped = now >= atomic_load(&f->early.stop_ns), dying = false;
-    if (!(stopped || fuse_caller_is_due(f, c, now, &dying)) || !fuse_wait_orphan(f, key, c->unique))
+    bool due = stopped || fuse_caller_is_due(f, key, c, now, &dying);
+    if (due || dying) /* a successor on another node need not wait for the grace period */
+        early_disown(f, key, c, now);
+    if (!due || !fuse_wait_orphan(f, key, c->unique))
         return;
     /* A survivor may close the file with a gap. A dying writer has merely died before this write. */
     if (c->opcode == FUSE_WRITE && !dying)

@@ -154,10 +154,15 @@ static void mknod_made(void *user, int err, const struct zc_node *node, struct z
     }
 }
 
+static bool mknod_claim(void *user)
+{
+    return fuse_wait_claim(ops_self(user), user);
+}
+
 static void ops_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t dev)
 {
     if (S_ISREG(mode))
-        zc_vfs_create(ops_self(req)->vfs, parent, name, mode, O_EXCL, mknod_made, req);
+        zc_vfs_create(ops_self(req)->vfs, parent, name, mode, O_EXCL, mknod_claim, mknod_made, req);
     else
         reply_err(req, EPERM);
 }

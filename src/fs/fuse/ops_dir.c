@@ -71,9 +71,17 @@ static void ops_dir_opened(void *user, int err, struct zc_dirh *dh)
         dir_handle_close(f, h);
 }
 
+static void dir_open(void *user, int err, uint64_t dir)
+{
+    if (err < 0)
+        ops_dir_opened(user, err, NULL);
+    else
+        zc_vfs_opendir(ops_self(user)->vfs, dir, ops_dir_opened, user);
+}
+
 void ops_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
-    zc_vfs_opendir(ops_self(req)->vfs, ino, ops_dir_opened, req);
+    fuse_list_after_orphans(ops_self(req), ino, dir_open, req);
 }
 
 void ops_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -181,8 +189,17 @@ static void ops_rewound(void *user, int err, struct zc_dirh *dh)
     list_reply(user, err);
 }
 
-/* Handles READDIR and READDIRPLUS. The kernel has no request for rewinddir(3), so a second read at
- * offset 0 counts as a rewind. */
+/* The kernel has no request for rewinddir(3), so a second read at offset 0 counts as a rewind. */
+static void list_start(void *user, int err, uint64_t dir)
+{
+    struct list_ctx *c = user;
+    if (err == 0 && atomic_exchange(&c->h->read, true))
+        zc_vfs_rewinddir(c->h->dh, ops_rewound, c);
+    else
+        list_reply(c, err);
+}
+
+/* Handles READDIR and READDIRPLUS. */
 static void ops_list(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
                      struct fuse_file_info *fi, bool plus)
 {
@@ -195,8 +212,8 @@ static void ops_list(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
     *c = (struct list_ctx){
         .req = req, .ino = ino, .size = size, .at = (uint64_t)off, .plus = plus, .h = h};
     atomic_fetch_add(&h->refs, 1);
-    if (off == 0 && atomic_exchange(&h->read, true))
-        zc_vfs_rewinddir(h->dh, ops_rewound, c);
+    if (off == 0)
+        fuse_list_after_orphans(ops_self(req), ino, list_start, c);
     else
         list_reply(c, 0);
 }

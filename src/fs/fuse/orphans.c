@@ -4,8 +4,9 @@
  *
  * The kernel takes such a request for failed, and unlocks its directory. A restarted job could then
  * find the source of a pending rename, and overwrite the file under its new name. So lookups of the
- * affected names wait here, as they would have for the directory's lock; EINTR has made the kernel
- * drop those entries. When the change ends, the kernel's view of it is invalidated.
+ * affected names and listings of their directories wait here, as they would have for the
+ * directory's lock; EINTR has made the kernel drop those entries. When the change ends, the kernel's
+ * view of it is invalidated.
  */
 #include "fs/fuse/waits.h"
 
@@ -18,8 +19,8 @@
 struct change_name {
     uint64_t dir;
     char name[ZC_NAME_BYTES];
-    struct zc_list link;    /* in fuse_orphans.names */
-    struct zc_list lookups; /* struct parked_lookup */
+    struct zc_list link;  /* in fuse_orphans.names */
+    struct zc_list calls; /* struct parked_call */
 };
 
 struct fuse_change {
@@ -28,9 +29,11 @@ struct fuse_change {
     struct change_name names[];
 };
 
-struct parked_lookup {
+/* A lookup or a listing that waits for an orphan. */
+struct parked_call {
     struct zc_list link;
-    zc_vfs_lookup_fn *fn;
+    zc_vfs_lookup_fn *lookup;
+    fuse_list_fn *list;
     void *user;
 };
 
@@ -51,7 +54,7 @@ static struct fuse_change *change_of_names(const struct fuse_in_header *in, size
         struct change_name *to = &c->names[c->n];
         to->dir = c->n ? ((const struct fuse_rename_in *)(in + 1))->newdir : in->nodeid;
         snprintf(to->name, sizeof(to->name), "%s", name);
-        zc_list_init(&to->lookups);
+        zc_list_init(&to->calls);
     }
     return c;
 }
@@ -105,23 +108,27 @@ void fuse_orphan_end(struct zc_fuse *f, struct fuse_change *c)
         atomic_fetch_sub(&f->orphans.n, 1);
         pthread_mutex_unlock(&f->orphans.lock);
         fuse_expire_name(f, at->dir, at->name, false);
-        zc_list_drain (struct parked_lookup, l, &at->lookups, link) {
-            fuse_lookup_after_orphans(f, at->dir, at->name, l->fn, l->user);
-            free(l);
+        zc_list_drain (struct parked_call, call, &at->calls, link) {
+            if (call->lookup)
+                fuse_lookup_after_orphans(f, at->dir, at->name, call->lookup, call->user);
+            else
+                fuse_list_after_orphans(f, at->dir, call->list, call->user);
+            free(call);
         }
     }
 }
 
-/* Returns true if an orphan changes the name, and then parks `lookup` unless that is NULL. */
+/* Returns true if an orphan changes the name (NULL: any name), and then parks `call` unless that is
+ * NULL. */
 static bool orphans_find(struct fuse_orphans *o, uint64_t dir, const char *name,
-                         struct parked_lookup *lookup)
+                         struct parked_call *call)
 {
     bool found = false;
     pthread_mutex_lock(&o->lock);
     zc_list_each (struct change_name, at, &o->names, link) {
-        found = at->dir == dir && strcmp(at->name, name) == 0;
-        if (found && lookup)
-            zc_list_push_back(&at->lookups, &lookup->link);
+        found = at->dir == dir && (!name || strcmp(at->name, name) == 0);
+        if (found && call)
+            zc_list_push_back(&at->calls, &call->link);
         if (found)
             break;
     }
@@ -134,19 +141,34 @@ bool fuse_orphan_changes(struct zc_fuse *f, uint64_t dir, const char *name)
     return atomic_load(&f->orphans.n) && orphans_find(&f->orphans, dir, name, NULL);
 }
 
+/* Returns 1 if a copy of `call` waits for an orphan, 0 if it need not wait, or -ENOMEM. */
+static int orphans_park(struct zc_fuse *f, uint64_t dir, const char *name, struct parked_call call)
+{
+    if (!fuse_orphan_changes(f, dir, name))
+        return 0;
+    struct parked_call *copy = malloc(sizeof(*copy));
+    if (!copy)
+        return -ENOMEM;
+    *copy = call;
+    if (orphans_find(&f->orphans, dir, name, copy))
+        return 1;
+    free(copy);
+    return 0;
+}
+
 void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name,
                                zc_vfs_lookup_fn *fn, void *user)
 {
-    if (fuse_orphan_changes(f, dir, name)) {
-        struct parked_lookup *l = malloc(sizeof(*l));
-        if (!l) {
-            fn(user, -ENOMEM, NULL);
-            return;
-        }
-        *l = (struct parked_lookup){.fn = fn, .user = user};
-        if (orphans_find(&f->orphans, dir, name, l))
-            return;
-        free(l);
-    }
-    zc_vfs_lookup(f->vfs, dir, name, fn, user);
+    int r = orphans_park(f, dir, name, (struct parked_call){.lookup = fn, .user = user});
+    if (r < 0)
+        fn(user, r, NULL);
+    else if (r == 0)
+        zc_vfs_lookup(f->vfs, dir, name, fn, user);
+}
+
+void fuse_list_after_orphans(struct zc_fuse *f, uint64_t dir, fuse_list_fn *fn, void *user)
+{
+    int r = orphans_park(f, dir, NULL, (struct parked_call){.list = fn, .user = user});
+    if (r <= 0)
+        fn(user, r, dir);
 }

@@ -53,10 +53,14 @@ struct fuse_change *fuse_change_of(const struct fuse_in_header *in);
 /* Called before the early reply to such a request, and when its operation has ended. */
 void fuse_orphan_begin(struct zc_fuse *f, struct fuse_change *c);
 void fuse_orphan_end(struct zc_fuse *f, struct fuse_change *c);
+/* Returns true if an orphan changes this name, or with NULL any name, in the directory. */
 bool fuse_orphan_changes(struct zc_fuse *f, uint64_t dir, const char *name);
 /* Like zc_vfs_lookup, but first waits for the orphans that change the name. */
 void fuse_lookup_after_orphans(struct zc_fuse *f, uint64_t dir, const char *name,
                                zc_vfs_lookup_fn *fn, void *user);
+/* Calls fn once no orphan changes a name in the directory, or with -ENOMEM. */
+typedef void fuse_list_fn(void *user, int err, uint64_t dir);
+void fuse_list_after_orphans(struct zc_fuse *f, uint64_t dir, fuse_list_fn *fn, void *user);
 
 /* callers.c */
 struct fuse_callers *fuse_callers_new(void); /* free it with free() */
@@ -67,7 +71,8 @@ bool fuse_callers_was_interrupted(struct fuse_callers *all, uint64_t unique);
 void fuse_callers_note_timeout(struct fuse_callers *all, uint64_t owner, uint64_t handle);
 /* Returns true if the request is to get an early reply, and sets *dying if its caller will not see
  * the error. Only for the worker of early_reply.c. */
-bool fuse_caller_is_due(struct zc_fuse *f, const struct fuse_call *c, int64_t now, bool *dying);
+bool fuse_caller_is_due(struct zc_fuse *f, const void *key, const struct fuse_call *c, int64_t now,
+                        bool *dying);
 
 /* early_reply.c */
 void fuse_early_init(struct zc_fuse *f);

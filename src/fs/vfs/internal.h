@@ -280,6 +280,7 @@ struct zc_vfs {
     _Atomic int64_t
         changed_ns; /* When the store last reported a change; initially the time of the mount. */
     pthread_mutex_t ops_lock;
+    struct zc_list edits;           /* struct edit: those in progress; under ops_lock */
     _Atomic unsigned early_unlinks; /* answered, but not complete; changed under ops_lock */
     pthread_cond_t ops_idle;
     struct zc_list ops; /* struct vfs_op */

@@ -38,6 +38,7 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     for (size_t i = 0; i < VFS_STAGED_BUCKETS; i++)
         zc_list_init(&v->written[i]);
     zc_list_init(&v->ops);
+    zc_list_init(&v->edits);
     zc_list_init(&v->sources);
     zc_list_init(&v->removed);
     v->owners = malloc(sizeof(*v->owners));

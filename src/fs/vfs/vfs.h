@@ -122,6 +122,7 @@ struct zc_vfs_source_config {
          * 0444 and 0555 (0644 and 0755 if `writable`). */
         dir_mode;
     bool writable, write_back, defer_renames;
+    bool clustered;           /* other nodes must see a change when its call returns */
     int64_t write_timeout_ns; /* see struct zc_stage_source */
     bool publish_unfinished;  /* likewise */
     /* zc_vfs_source_add does not wait for the renames that an earlier mount left unfinished; the
@@ -378,13 +379,22 @@ bool zc_vfs_is_staged(struct zc_vfs *v, uint64_t node);
 bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node);
 /* Returns zc_stage_progress_ns for the source of a file or directory, or 0 if it is read-only. */
 int64_t zc_vfs_upload_progress_ns(struct zc_vfs *v, uint64_t node);
+/* Returns the write timeout of a file's source, or 0 if it has none. */
+int64_t zc_vfs_write_timeout_ns(struct zc_vfs *v, uint64_t node);
+/* Notes that no application waits for the change that was started with `user` until this
+ * zc_now_ns(). It continues, but spares the versions that were written since it began. */
+void zc_vfs_orphan(struct zc_vfs *v, const void *user, int64_t before_ns);
+/* Returns true if the store is copying for the change that was started with `user`, or has completed
+ * one of its requests since this zc_now_ns(). */
+bool zc_vfs_is_advancing(struct zc_vfs *v, const void *user, int64_t since_ns);
 
 /* Creates a file and opens it for writing; the inode is referenced as by a lookup. `flags` are
  * those of open(2). If the store already has the file, O_EXCL gives -EEXIST, and O_APPEND gives
- * -ESTALE, which makes the kernel open the existing file. */
+ * -ESTALE, which makes the kernel open the existing file. An exclusive create calls `claim`, unless
+ * it is NULL, before it succeeds; false undoes it and gives -ECANCELED. */
 typedef void zc_vfs_create_fn(void *user, int err, const struct zc_node *node, struct zc_staged *f);
 void zc_vfs_create(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode, int flags,
-                   zc_vfs_create_fn *fn, void *user);
+                   bool (*claim)(void *user), zc_vfs_create_fn *fn, void *user);
 void zc_vfs_mkdir(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode,
                   zc_vfs_lookup_fn *fn, void *user);
 /* Makes `uid` the owner of an inode that this user has just created, and updates *node, if the

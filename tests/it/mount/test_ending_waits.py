@@ -21,13 +21,13 @@ from support.idle_clock import no_timer_of
 from support.outage import CALLS, LOGS, NEW, OLD, outage  # noqa: F401
 from support.zcache import wait_for
 
-CANCELLED = {"write", "writeback"}  # all other calls take effect although their caller is gone
+CANCELLED = {"write", "writeback", "create", "mknod"}  # all other calls take effect although their caller is gone
 # name -> (the signals, the calls that they do not end)
 ENDINGS = {
-    "kill": ([signal.SIGKILL], ()),
-    "term-after-handled": ([signal.SIGUSR1, signal.SIGTERM], ()),
-    "ctrl-c": ([signal.SIGINT], ("page-fault", "writeback")),
-    "handled": ([signal.SIGUSR1], CALLS.keys() - {"exit"}),
+    "kill": ([signal.SIGKILL], ("exit",)),
+    "term-after-handled": ([signal.SIGUSR1, signal.SIGTERM], ("exit",)),
+    "ctrl-c": ([signal.SIGINT], ("exit", "page-fault", "writeback")),
+    "handled": ([signal.SIGUSR1], CALLS.keys()),
 }
 STALLS = ["slowdown", *(pytest.param(kind, marks=pytest.mark.full) for kind in ("silent", "drop", "held"))]
 
@@ -48,7 +48,7 @@ def references(m):
 
 @pytest.mark.sanitized
 @pytest.mark.parametrize("stall", STALLS)
-def test_signals(outage, zc, stall):
+def test_fatal_signals_and_ctrl_c_end_stalled_calls(outage, zc, stall):
     jobs = outage.table(stall, ["kill", "ctrl-c", "handled"] if stall == "slowdown" else ENDINGS)
     for (ending, _), job in jobs.items():
         for number in ENDINGS[ending][0]:
@@ -60,7 +60,8 @@ def test_signals(outage, zc, stall):
 
     outage.proxy.clear()
     assert outage.survivors(waiting, 120) == [] and outage.filler.wait(120) == 0
-    assert [row for row, job in waiting.items() if job.returncode != (row[0] == "ctrl-c") * -signal.SIGINT] == []
+    for row, job in waiting.items():
+        assert job.returncode == (-signal.SIGINT if row[0] == "ctrl-c" and row[1] != "exit" else 0), row
     del jobs["ctrl-c", "writeback"]  # its outcome depends on how the interpreter exits
     expected = {}
     for row in jobs:
@@ -75,7 +76,7 @@ def test_signals(outage, zc, stall):
 
 
 @pytest.mark.parametrize("stall", STALLS)
-def test_the_daemon_stops(outage, stall):
+def test_a_stopping_daemon_fails_stalled_calls_and_uploads_their_seals(outage, stall):
     jobs = outage.table(stall, ["stop"])
     os.kill(outage.mount.pid, signal.SIGTERM)
     outage.mount.over = True  # the open files stay in the cache directory, quarantined
@@ -90,7 +91,7 @@ def test_the_daemon_stops(outage, stall):
 
 
 @pytest.mark.needs("root")
-def test_invisible_callers_are_killed(outage, zc):
+def test_sigkill_ends_the_stalled_calls_of_invisible_callers(outage, zc):
     zc.pid_namespace = True
     jobs = outage.table("slowdown", ["kill"], [call for call in CALLS if call not in ("exit", "writeback")])
     for job in jobs.values():
@@ -103,7 +104,7 @@ def test_invisible_callers_are_killed(outage, zc):
 
 
 @pytest.mark.needs("root")
-def test_interrupts_of_invisible_callers_collide(outage, zc):
+def test_an_invisible_job_dies_although_its_interrupts_collide(outage, zc):
     """The calls of statvfs scatter the IDs of the lookups, so that several share a slot in the table of interrupts."""
     zc.pid_namespace = True
     outage.start({"cold/f": OLD})
@@ -140,6 +141,17 @@ for fd in fds:
     outage.call(*jobs.values())
     assert outage.survivors(jobs) == []
     assert [float(seconds) > 3 for seconds in jobs["living"].stdout] == [True, True]
+    outage.mount.kill()
+
+
+def test_the_closes_of_a_successful_exit_share_one_write_timeout(outage):
+    outage.start({}, write_timeout="12s")
+    job = outage.job("", "[written(str(i)) for i in range(15)]", "os._exit(0)")
+    outage.stall()
+    began = time.monotonic()
+    outage.call(job)
+    assert outage.survivors({"exit": job}, 22) == []
+    assert time.monotonic() - began > 11
     outage.mount.kill()
 
 

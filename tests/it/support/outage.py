@@ -150,7 +150,7 @@ class Outage:
         self.stall(stall)
         self.call(self.filler)
         self.call(*jobs.values())
-        assert [row for row, job in jobs.items() if job.poll() is not None and row[1] != "exit"] == []
+        assert [row for row, job in jobs.items() if job.poll() is not None] == []
         return jobs
 
     def stored(self, key):

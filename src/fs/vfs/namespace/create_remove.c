@@ -45,12 +45,13 @@ static void create_answer(const struct edit *e, int err)
 
 static void create_undone(struct zc_req *req, int err)
 {
-    edit_end(zc_container_of(req, struct edit, req), 0);
+    edit_end(zc_container_of(req, struct edit, req), -ECANCELED);
 }
 
 static void create_failed(struct edit *e, int err)
 {
-    strcpy(e->req.mark, zc_staged_status(e->f).doubt);
+    const struct zc_staged_status is = zc_staged_status(e->f);
+    strcpy(e->req.mark, is.doubt);
     zc_staged_discard(e->f);
     zc_staged_close(e->f);
     zc_staged_unref(zc_steal_ptr(&e->f));
@@ -58,6 +59,13 @@ static void create_failed(struct edit *e, int err)
         pthread_mutex_lock(&e->d->lock);
         e->d->state = VFS_UNLISTED;
         pthread_mutex_unlock(&e->d->lock);
+    }
+    /* The answer follows the removal, so that a repeated create does not find its own lock. */
+    if (err == -ECANCELED && is.sent) {
+        e->req.op = ZC_OP_REMOVE;
+        e->req.version = strcpy(e->file.version, is.version);
+        edit_submit(e, create_undone);
+        return;
     }
     /* After a lost response the store may have the file, which would be a lock file that no
      * process owns, so remove it. Without marks it cannot be told from another machine's file,
@@ -78,6 +86,8 @@ static void create_end(void *user, int err)
 {
     struct edit *e = user;
     const struct zc_attr a = made_attr(e, ZC_KIND_FILE);
+    if (err == 0 && e->flags & O_EXCL && e->wanted && !e->wanted(e->user))
+        err = -ECANCELED;
     if (err == 0)
         err = edit_add_entry(e->v, e->d, e->name, &a, e->f, &e->shown);
     if (err < 0) {
@@ -121,13 +131,14 @@ static int create_begin(struct edit *e)
 }
 
 void zc_vfs_create(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode, int flags,
-                   zc_vfs_create_fn *fn, void *user)
+                   bool (*claim)(void *user), zc_vfs_create_fn *fn, void *user)
 {
     const struct edit what = {.v = v,
                               .parent = parent,
                               .begin = create_begin,
                               .answer = create_answer,
                               .created = fn,
+                              .wanted = claim,
                               .user = user,
                               .flags = flags,
                               .req.set = {.mode_set = true, .made = true, .mode = mode & 07777}};

@@ -157,6 +157,7 @@ void edit_start(const struct edit *what, const char *name, const char *to_name)
         return;
     }
     e->since_ns = zc_now_ns();
+    edit_caller_begin(e);
     e->req.stall_ns = e->src->cfg.write_timeout_ns;
     e->hold.src = e->src;
     /* use the operation's own copy of the path */
@@ -239,6 +240,8 @@ bool edit_lookup(struct edit *e, struct edit_file *x, struct vfs_dir *d, const c
     if (f && other)
         zc_staged_ref(f);
     pthread_mutex_unlock(&d->lock);
+    if (other && x->f) /* for caller.c, if the file has been uploaded and promoted */
+        x->is = zc_staged_status(x->f);
     if (other)
         file_leave(x);
     x->f = f;
@@ -296,10 +299,18 @@ static void edit_saves_awaited(void *user, int err)
     edit_continue(e, e->saves_pending ? 0 : err);
 }
 
+/* Other nodes would still find the file, and a symbolic link may lead to any directory. */
+static bool edit_may_defer_deletion(const struct edit *e)
+{
+    size_t shown;
+    return e->parent && e->src->stage.write_back && !e->src->cfg.clustered &&
+           !vfs_link_is(e->name, strlen(e->name), &shown);
+}
+
 bool edit_await_saves(struct edit *e, const char *from, const char *to)
 {
     struct edit_file *x = &e->file;
-    bool may_overtake = to ? e->src->stage.write_back : !x->f || x->is.in_store || x->is.doubt[0];
+    bool may_overtake = to || !x->f || x->is.in_store || x->is.doubt[0];
     if (e->saves_awaited || !e->v->cfg.stage || !may_overtake)
         return true;
     edit_resume(x, NULL, NULL); /* another barrier may be waiting for these files */
@@ -315,7 +326,7 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
     }
     e->saves_awaited = true;
     struct zc_stage_change change = {.from = from, .to = to, .call_ns = e->since_ns};
-    if (!to && e->parent && e->src->stage.write_back)
+    if (!to && edit_may_defer_deletion(e))
         change.cancels = edit_grace_is_over;
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_saves_awaited, e);
     return false;
@@ -341,6 +352,7 @@ void edit_submit(struct edit *e, void (*done)(struct zc_req *, int))
         e->move = zc_fetch_move_begin(e->v->fetch, e->src->fetch, e->path, to);
     if (e->req.stall_ns != ZC_STALL_UNLIMITED)
         e->req.stall_ns = zc_stage_timeout_ns(&e->src->stage, e->since_ns);
+    e->req.caller = e->d ? &e->caller : NULL;
     e->req.done = done;
     zc_backend_submit(e->src->cfg.be, &e->req);
 }
@@ -410,6 +422,7 @@ void edit_end(struct edit *e, int err)
 {
     file_leave(&e->file);
     file_leave(&e->over);
+    edit_caller_end(e, err);
     if (e->answer)
         e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);
     zc_fetch_move_end(e->v->fetch, e->move);

@@ -52,14 +52,16 @@ struct edit {
         zc_vfs_staged_fn *opened;
         zc_vfs_sent_fn *sent;
     };
-    bool (*wanted)(void *user); /* see zc_vfs_open_write */
+    bool (*wanted)(void *user); /* see zc_vfs_open_write and zc_vfs_create */
     void *user;
     int flags; /* flags of open(2); O_EXCL: the new name must not exist */
 
     /* ---- state of the running operation ---- */
+    struct zc_list link; /* in zc_vfs.edits */
     struct vfs_op op;
     struct vfs_name_lock hold;
     int64_t since_ns;
+    struct zc_requester caller;
     struct vfs_dir *d, *to; /* pinned parent directories of the two names */
     char name[ZC_NAME_BYTES], to_name[ZC_NAME_BYTES];
     /* Stored name of the symbolic link that the renamed file replaces, or of the file that the
@@ -135,6 +137,10 @@ void edit_remove_entry(struct edit *e, struct edit_file *x, struct vfs_dir *d, c
  * file. If `node` is not NULL, fills it and counts a kernel reference. */
 int edit_add_entry(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
                    struct zc_staged *f, struct zc_node *node);
+
+/* caller.c: between these calls, zc_vfs_orphan can find the operation. */
+void edit_caller_begin(struct edit *e);
+void edit_caller_end(struct edit *e, int err);
 
 /* preserve_open.c: prepares the deletion or replacement of the file x at `path`, by caching all of
  * it if an application has it open. x may be NULL; if it is staged, it must be paused. `path` is

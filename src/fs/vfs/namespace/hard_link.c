@@ -82,7 +82,7 @@ static int link_begin(struct edit *e)
     else if (size <= LINK_SMALL)
         return link_put(e, size);
     else
-        zc_staged_send(x->f, NULL, link_copy, e);
+        zc_staged_send(x->f, NULL, &e->caller, link_copy, e);
     return 0;
 }
 

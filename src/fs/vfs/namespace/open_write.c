@@ -144,6 +144,15 @@ static int write_begin(struct edit *e)
     /* The staged file is losing its name: wait for that, then let the kernel retry. */
     if (x->f && !(e->flags & O_TRUNC && x->is.saved))
         return edit_pause(e, x) ? -ESTALE : 0;
+    /* The new save takes over the unsent one's position among the deferred renames. */
+    if (x->f && e->src->stage.defer_renames && !e->saves_awaited) {
+        const struct zc_stage_change change = {
+            .to = e->path, .call_ns = e->since_ns, .rewrites = true};
+        e->saves_awaited = true;
+        edit_resume(x, NULL, NULL);
+        zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_continue, e);
+        return 0;
+    }
     /* Readers keep the old version, which the first commit of the truncated file destroys. */
     if (e->flags & O_TRUNC && !edit_preserve(e, NULL, e->path))
         return 0;
@@ -222,6 +231,17 @@ bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node)
     if (d)
         vfs_dir_unpin(v, d);
     return writable;
+}
+
+int64_t zc_vfs_write_timeout_ns(struct zc_vfs *v, uint64_t node)
+{
+    uint32_t index;
+    struct vfs_dir *d = vfs_dir_containing(v, node, &index);
+    if (!d)
+        return 0;
+    int64_t ns = d->src ? zc_stage_timeout_ns(&d->src->stage, zc_now_ns()) : 0;
+    vfs_dir_unpin(v, d);
+    return ns;
 }
 
 int64_t zc_vfs_upload_progress_ns(struct zc_vfs *v, uint64_t node)

@@ -147,7 +147,9 @@ static void rename_committed(void *user, int err)
 {
     struct edit *e = user;
     const struct edit_file *x = &e->file; /* the state from before the upload, under the old name */
-    if (err < 0) {                        /* the file keeps its old name and its bytes */
+    if (err == -ESTALE)                   /* the caller is gone, and the target is newer */
+        zc_vfs_invalidate(e->v, e->src, e->to_path, ZC_CHANGED_NAME);
+    if (err < 0) {
         edit_end(e, err);
     } else if (x->is.in_store || x->is.doubt[0]) {
         /* After a lost response, the old name has either the base version or a version with this
@@ -196,9 +198,9 @@ static void rename_file(struct edit *e)
     else if (!x->f || !x->is.unsent)
         edit_submit(e, rename_done);
     else if (zc_staged_uploads_before_rename(x->f, e->to_path))
-        zc_staged_send(x->f, NULL, rename_sent, e);
+        zc_staged_send(x->f, NULL, &e->caller, rename_sent, e);
     else
-        zc_staged_send(x->f, &to, rename_committed, e);
+        zc_staged_send(x->f, &to, &e->caller, rename_committed, e);
 }
 
 /* Looks up what applications see at the new name. That may be a symbolic link although a file is

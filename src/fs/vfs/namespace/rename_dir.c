@@ -161,6 +161,10 @@ static void below_sent(void *user, int err)
         return;
     if (b->err) {
         tree_end(e, b->err);
+    } else if (atomic_load(&e->caller.gone)) {
+        /* A successor on another node may have removed some of the files during the uploads. The
+         * rest must not appear as a complete checkpoint. */
+        tree_end(e, -ECANCELED);
     } else if (b->again) {
         below_end(e, false);
         edit_restart(e);
@@ -169,6 +173,7 @@ static void below_sent(void *user, int err)
             b->note = zc_stage_move_begin(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
         strcpy(e->req.mark, zc_stage_move_mark(b->note));
         e->req.copied = &b->copied;
+        e->caller.call_ns = zc_wall_ns(); /* the uploads so far are not a successor's */
         edit_submit(e, tree_done);
     }
 }
@@ -180,7 +185,7 @@ static void below_paused(void *user, int err)
     if (err == -ESTALE)
         one->b->again = true;
     if (err == 0)
-        zc_staged_send(one->f, NULL, below_sent, one->b);
+        zc_staged_send(one->f, NULL, &one->b->e->caller, below_sent, one->b);
     else
         below_sent(one->b, err == -ESTALE ? 0 : err);
 }

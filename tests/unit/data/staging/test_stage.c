@@ -442,7 +442,7 @@ static void test_renamed_in_vain(void **state)
     zc_staged_pause(f, zc_now_ns(), st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
     st_fail(w->store, ZC_OP_PUT, 1, -EACCES, false);
-    zc_staged_send(f, &to, st_answered, &b);
+    zc_staged_send(f, &to, NULL, st_answered, &b);
     assert_int_equal(st_wait(&b), -EACCES);
     assert_int_equal(zc_staged_resume(f, NULL, NULL), 0);
     st_put(w->store, "log", 2, 20, &attr, version);
