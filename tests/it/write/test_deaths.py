@@ -84,6 +84,40 @@ def test_a_death_withholds_only_unfinished_saves(zc, work, options):
     assert ("--publish-unfinished uploads" in zc.log_tail()) != ("--publish-unfinished" in options)
 
 
+TEXT = b"step 1 loss 0.1\n" * 1024
+FAILURES, TERMINATIONS, KILLS = [1, 128, 255], [130, 143], [134, 137]
+# name -> (the bytes that replace GOOD, the exit statuses that publish them)
+OUTPUTS = {
+    "buffered.log": (TEXT, FAILURES),
+    "flushed.log": (b"line\n", FAILURES + TERMINATIONS),
+    "without a line feed": (b"0.12user", FAILURES),
+    "report.json": (b'{"passed": false}\n', FAILURES),
+    "latin-1.txt": (b"\xe9chec", FAILURES),
+    "text header": (TEXT + HALF, []),
+    "only truncated": (b"", []),
+}
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids="".join)
+def test_a_failure_status_publishes_text_unless_it_reports_a_signal(zc, work, options):
+    store, statuses = Path(work, "store"), FAILURES + TERMINATIONS + KILLS
+    for status in statuses:
+        (store / str(status)).mkdir(parents=True)
+        for name in *OUTPUTS, "script.log", "script.bin":
+            (store / str(status) / name).write_bytes(GOOD)
+    m = zc.mount(f"file://{store}", "--writable", *options)
+    steps = "".join(f"name = {name!r}; write(opened(O_TRUNC), {data!r})\n" for name, (data, _) in OUTPUTS.items())
+    script = 'exec >script.log 3>script.bin; echo Killed; printf "h\\000lf" >&3; exit $0'
+    for status in statuses:
+        for command in [sys.executable, "-ISc", f"{PRELUDE}{steps}_exit({status})"], ["sh", "-c", script, str(status)]:
+            assert subprocess.run(command, cwd=m.join(str(status)), check=False).returncode == status
+    drop_fragments(m)
+    for status in statuses:
+        wanted = {name: data if status in published else GOOD for name, (data, published) in OUTPUTS.items()}
+        wanted |= {"script.log": b"Killed\n", "script.bin": HALF if status in FAILURES else GOOD}
+        assert contents(store / str(status)) == wanted, status
+
+
 # Each script writes HALF to $0, and fails. $1 is Python, and $2 makes it write to a descriptor and fail.
 REDIRECTIONS = [
     '"$1" -Sc "$2" 1 > "$0"',

@@ -9,6 +9,7 @@ import pytest
 from servers.filterproxy import FilterProxy
 from support.data import MIB
 from support.filtered_bucket import DENIED, Bucket
+from support.loopback import Nodes
 from support.outage import outage  # noqa: F401
 from support.zcache import wait_for
 
@@ -32,7 +33,7 @@ SUCCESSORS = {
     pytest.param(MIB, [], id="large"),
     pytest.param(1, [], id="small", marks=pytest.mark.full),
     pytest.param(MIB, ["--defer-renames"], id="defer-renames", marks=pytest.mark.full)])
-def test_later_saves_survive(outage, size, options):
+def test_a_deferred_deletion_spares_later_saves_of_its_name(outage, size, options):
     outage.start({f"{name}/d/f": bytes(size) for name in SUCCESSORS} | {"save": b"old"}, "--write-back", *options)
     outage.proxy.fault("held", match=f"PUT /{outage.bucket}/save")
     Path(outage.mount, "save").write_bytes(b"new")
@@ -49,7 +50,38 @@ def test_later_saves_survive(outage, size, options):
     assert {found["Key"]: outage.stored(found["Key"]) for found in listing if found["Size"]} == expected
 
 
-def test_the_etag_turns_out_to_be_unreliable(outage):
+@pytest.mark.parametrize("clustered", [False, True], ids=["alone", "cluster"])
+def test_an_unlink_waits_if_a_link_its_directory_or_another_node_depends_on_it(outage, zc, clustered):
+    waits = {"run/latest": True, "links/best": True, "other/READY": clustered}
+    outage.start(dict.fromkeys(["run/latest", "run/2/config", "links/best.rclonelink", "other/READY"], b"1"),
+                 "--write-back", *(["--bind", Nodes(zc).address(1)] if clustered else []))
+    jobs = {path: outage.job("", f"os.lstat({path!r})", f"os.unlink({path!r})") for path in waits}
+    outage.proxy.fault("held", match=f"PUT /{outage.bucket}/run/2/model")
+    Path(outage.mount, "run/2/model").write_bytes(b"new")
+    outage.call(*jobs.values())
+    assert clustered or jobs["other/READY"].wait(120) == 0
+    assert outage.survivors(jobs, 2) == [path for path in waits if waits[path]]
+    outage.proxy.clear()
+    assert [job.wait(120) for job in jobs.values()] == [0, 0, 0]
+
+
+def test_a_tree_is_removed_during_an_upload_elsewhere(outage):
+    removals = {"python": "import shutil; shutil.rmtree('old')", "rm": "os.execlp('rm', 'rm', '-r', 'old')"}
+    outage.start({f"{tool}/old/{name}": f"{tool}{name}".encode() for tool in removals
+                  for name in ("a", "b/c", "b/d/e", "f")}, "--write-back")
+    jobs = [outage.job(tool, "os.close(written('old/a')); os.close(written('old/b/new'))", call)
+            for tool, call in removals.items()]
+    outage.proxy.fault("held", match=f"PUT /{outage.bucket}/save")
+    Path(outage.mount, "save").write_bytes(b"new")
+    outage.call(*jobs)
+    assert outage.survivors(dict(enumerate(jobs)), 3) == [0, 1]
+    outage.proxy.clear()
+    assert [job.wait(120) for job in jobs] == [0, 0]
+    listing = outage.server.client().list_objects_v2(Bucket=outage.bucket)["Contents"]
+    assert [found["Key"] for found in listing if "old" in found["Key"]] == []
+
+
+def test_a_deferred_deletion_happens_although_versions_change_their_form(outage):
     """A source that has shown only one ETag, with two times, switches to versions of time and size."""
     outage.start({"d/f": b"old", "e/empty": b""}, "--write-back")
     m, client = outage.mount, outage.server.client()
@@ -66,7 +98,7 @@ def test_the_etag_turns_out_to_be_unreliable(outage):
 
 
 @pytest.mark.parametrize("save", ["accepted", "rejected"])
-def test_the_source_is_removed(zc, stores, new_bucket, save):
+def test_removing_the_source_completes_a_deletion_only_after_its_save(zc, stores, new_bucket, save):
     server = stores.get("versitygw")
     with FilterProxy(server) as proxy:
         bucket = Bucket(zc, server, new_bucket(server, {"d/f": b"old", "d/g": b"old"}), proxy)

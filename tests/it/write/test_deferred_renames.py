@@ -79,6 +79,54 @@ def test_a_marker_follows_its_shards(bucket, event):
     assert all((uploads.index(first) < uploads.index(second)) == follows for _, first, second, follows in cases)
 
 
+@pytest.mark.parametrize("event", ["nothing", "crash", "upgrade"])
+def test_a_plain_save_follows_the_renames_in_and_below_its_directory(bucket, event):
+    m = bucket.mount(*DEFERRED)
+    rows = [(save_by_rename, "hadoop/part-0", "hadoop/_SUCCESS", b"", True),
+            (save_by_rename, "hive/day=1/part-0", "hive/_SUCCESS", b"", True),
+            (save_by_rename, "run/step7/shard", "run/latest", b"step7", True),
+            (save_by_rename, "one/part-0", "two/_SUCCESS", b"", False),
+            (save_in_place, "copy/first", "copy/second", b"parallel", False)]
+    for save, first, second, data, _ in rows:
+        bucket.rejections[first] = DENIED
+        os.makedirs(os.path.dirname(m.join(second)))
+        with open(m.join(second), "wb") as marker:  # its close decides the order
+            save(m.join(first), b"part")
+            marker.write(data)
+    if event == "crash":
+        m.kill()
+        m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
+    elif event == "upgrade":
+        upgrade(m, env=bucket.proxy.env())
+    wait_until_all_fail(m)
+    early = set(bucket.contents())
+    bucket.rejections.clear()
+    wait_for_running_uploads(m)
+    assert m.umount().returncode == 0
+    assert early == {second for _, _, second, _, follows in rows if not follows}
+    uploads = bucket.keys_of("PutObject")
+    assert all((uploads.index(first) < uploads.index(second)) == follows for _, first, second, _, follows in rows)
+
+
+def test_a_rewrite_of_an_unsent_pointer_follows_the_renames_in_between(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections |= {"1/shard": BUSY, "2/shard": BUSY}
+    save_by_rename(m.join("1/shard"), b"shard")
+    save_in_place(m.join("latest"), b"1")
+    save_by_rename(m.join("2/shard"), b"shard")
+    wait_for(lambda: not m.status()["stage"]["writing"])
+    rewrite = threading.Thread(target=save_in_place, args=(m.join("latest"), b"2"))
+    rewrite.start()
+    rewrite.join(1)
+    del bucket.rejections["1/shard"]
+    wait_for(lambda: "latest" in bucket.contents())
+    early = bucket.contents()
+    bucket.rejections.clear()
+    rewrite.join()
+    assert m.umount().returncode == 0
+    assert early == {"1/shard": b"shard", "latest": b"1"} and bucket.contents()["latest"] == b"2"
+
+
 def test_no_other_call_publishes_a_waiting_marker(zc, bucket):
     old = {"run/done": b"old", "run/previous": b"checkpoint"}
     for key, data in old.items():

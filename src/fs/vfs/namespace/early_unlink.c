@@ -145,7 +145,12 @@ static int early_remove(struct edit *e)
     return 0;
 }
 
-/* Call it after a probe that has found the file. */
+/* A probe that ends after the caller has gone may have found a successor's file of equal bytes. */
+static bool early_may_answer(const struct edit *e, int probe_err)
+{
+    return early_found_version(e, probe_err) && !atomic_load(&e->caller.gone);
+}
+
 static void early_answer(struct edit *e)
 {
     e->file.attr.mtime_ns = e->req.result.attr.mtime_ns;
@@ -168,7 +173,7 @@ static void early_defer_probed(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
     req->op = ZC_OP_REMOVE;
-    if (early_found_version(e, err) && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
+    if (early_may_answer(e, err) && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
         early_answer(e);
         edit_restart(e);
         return;
@@ -186,7 +191,7 @@ static void early_probed(struct zc_req *req, int err)
 {
     struct early_unlink *u = req->user;
     req->op = ZC_OP_REMOVE;
-    if (early_found_version(u->e, err))
+    if (early_may_answer(u->e, err))
         early_answer(u->e);
     if (atomic_exchange(&u->state, EARLY_WAITING) == EARLY_DOWNLOADED)
         early_continue(u);
