@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of the publication policy. docs/reference/semantics.md presents it to users. */
+/* The table of the publication policy. docs/reference/writing.md presents it to users. */
 #include "data/staging/publication.h"
 
 #define WAIT VERDICT_WAIT

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The file system layer below FUSE: inodes, directories, lookups, listings, writes, warming and
- * eviction. docs/reference/semantics.md describes the behaviour.
+ * eviction. docs/reference/reading.md describes the behaviour.
  *
  * An inode number (a `node` in this API) has 64 bits: the number of the parent directory and the
  * index of the entry in that directory's table. So no extra memory is needed for each inode that

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Attributes and names as time goes by: what docs/reference/semantics.md says of when changes are seen, and of what
+"""Attributes and names as time goes by: what docs/reference/reading.md says of when changes are seen, and of what
 the store is asked for them."""
 
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Statements of the semantics page about system calls that the tested applications seldom make."""
+"""Statements of the reference pages about system calls that the tested applications seldom make."""
 
 import contextlib
 import ctypes

@@ -45,7 +45,7 @@ def fails_with(number, call, *args):
 
 @pytest.mark.parametrize("options", [[], ["--passthrough", "off"]], ids=["kernel", "daemon"])
 def test_calls_that_are_not_reads(zc, tree, options):
-    """Of docs/reference/semantics.md what no other test asks for."""
+    """Of docs/reference/reading.md what no other test asks for."""
     m = zc.mount(f"file://{tree[0]}", *options)
     path = m.join("page")
     fs = os.statvfs(m.path)

@@ -2,7 +2,7 @@
 """A model test that applies the same random changes to a writable mount and to a local directory. Every call must
 have the same result in both, and so must every check of the open files.
 
-Where docs/reference/semantics.md specifies behaviour that differs from a local disk, the model imitates it in the local
+Where docs/reference/writing.md specifies behaviour that differs from a local disk, the model imitates it in the local
 directory: link() makes a copy, and a read-only descriptor keeps the old contents when another open truncates the
 file."""
 

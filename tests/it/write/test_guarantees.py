@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The guarantees of docs/reference/semantics.md that tests/sim/writes cannot show, because they involve the kernel,
+"""The guarantees of docs/reference/writing.md that tests/sim/writes cannot show, because they involve the kernel,
 a gateway, a handover or the S3 protocol."""
 
 import base64

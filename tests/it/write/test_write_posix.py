@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs third-party file system test suites on a mount: libfuse's test_syscalls, fio, fsx and pjdfstest. The cases that
-zcache does not support are listed here and documented in docs/reference/semantics.md."""
+zcache does not support are listed here and documented in docs/reference/writing.md."""
 
 import glob
 import os

@@ -40,7 +40,7 @@ struct scenario {
 };
 
 /* main.c */
-/* Reports that an invariant, numbered as in docs/reference/semantics.md, does not hold. */
+/* Reports that an invariant, numbered as in docs/reference/writing.md, does not hold. */
 void violation(unsigned invariant, const char *what);
 void trace(const char *format, ...) __attribute__((format(printf, 1, 2)));
 #define REQUIRE(condition) ((condition) ? (void)0 : fatal(#condition))
