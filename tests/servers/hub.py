@@ -240,7 +240,7 @@ class Hub:
         self.repositories, self.blobs, self.renamed, self.tokens = {}, {}, {}, set()
         self.mirror = False  # serve all bytes without a redirect, and without a header that identifies them
         self.ignores_ranges = False  # of files in git
-        self.latency, self.stream_rate = 0, 0  # seconds per request, and bytes per second of each response
+        self.latency, self.stream_rate = 0.0, 0.0  # seconds per request, and bytes per second of each response
         self.lock, self.filter = threading.Lock(), lambda request: None
         self.counts, self.seen_tokens = collections.Counter(), collections.defaultdict(set)  # by kind of request
         self.sent = self.valid_from = 0

@@ -203,7 +203,7 @@ static void hub_examine(struct zc_doctor *d, struct zc_backend *be)
 
 static void hub_doctor(struct zc_doctor *d)
 {
-    struct zc_source_store store;
+    struct zc_source_store store = {0};
     struct zc_error err = {0};
     zc_doc_group(d, "Hugging Face Hub");
     if (hub_open(d->net, d->src, d->o, &store, &err) < 0) {

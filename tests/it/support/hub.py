@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The mock of the Hugging Face Hub as a fixture, and as a store of the contract tests."""
 
+import os
+import pathlib
+
 import pytest
+from servers import s3
 from servers.hub import Hub
 
 
@@ -9,6 +13,19 @@ from servers.hub import Hub
 def hub():
     with Hub() as server:
         yield server
+
+
+def model_files(name):
+    """Returns the files of a real model that `tests/servers/install --full` has downloaded."""
+    [top] = pathlib.Path(s3.CACHE, "huggingface/hub", "models--" + name.replace("/", "--"), "snapshots").iterdir()
+    return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
+
+
+def client_env(server, work):
+    """Returns an environment in which Hugging Face's libraries use the mock, and the cache `work`/hf."""
+    env = {name: value for name, value in os.environ.items() if name not in (*server.env(), "HF_HUB_OFFLINE")}
+    return env | {"HF_ENDPOINT": server.url, "HF_HOME": work + "/hf", "HF_HUB_CACHE": work + "/hf/hub",
+                  "HF_HUB_DISABLE_TELEMETRY": "1", "HF_HUB_DISABLE_PROGRESS_BARS": "1", "no_proxy": "*"}
 
 
 class HubStore:
