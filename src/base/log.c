@@ -4,15 +4,19 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <syslog.h>
 
 enum zc_log_level zc_log_level_now = ZC_LOG_WARN;
 static int log_fd = STDERR_FILENO;
 static _Atomic bool log_to_syslog;
+static bool log_captures_stderr;
 static char log_path[4096]; /* "": none */
 
 static const char *const level_words[] = {"error", "warn", "info", "debug"};
@@ -38,6 +42,8 @@ int zc_log_open(const char *path)
         dup3(fd, log_fd, O_CLOEXEC);
         close(fd);
     }
+    if (log_captures_stderr)
+        dup2(log_fd, STDERR_FILENO);
     if (path != log_path)
         snprintf(log_path, sizeof(log_path), "%s", path);
     log_to_syslog = false;
@@ -47,6 +53,54 @@ int zc_log_open(const char *path)
 int zc_log_reopen(void)
 {
     return log_path[0] && !log_to_syslog ? zc_log_open(log_path) : 0;
+}
+
+/* ------------------------------------------------------------------ crashes */
+
+static const struct {
+    int number;
+    const char *name;
+} crash_signals[] = {{SIGABRT, "SIGABRT"},
+                     {SIGBUS, "SIGBUS"},
+                     {SIGFPE, "SIGFPE"},
+                     {SIGILL, "SIGILL"},
+                     {SIGSEGV, "SIGSEGV"}};
+
+/* The crashed thread may hold any lock, which rules out syslog(3) and formatting the time. */
+static void crash_caught(int number)
+{
+    static const struct sockaddr_un system_log = {.sun_family = AF_UNIX, .sun_path = "/dev/log"};
+    char line[160];
+    char *end = stpcpy(line, log_to_syslog ? "<26>zcache: " : ""); /* LOG_DAEMON | LOG_CRIT */
+    end = stpcpy(end, "fatal error: the daemon has crashed with ");
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(crash_signals); i++) {
+        if (crash_signals[i].number == number)
+            end = stpcpy(end, crash_signals[i].name);
+    }
+    end = stpcpy(end, "; mount again, and report this bug\n");
+    if (log_to_syslog) {
+        zc_autoclose int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+        sendto(fd, line, (size_t)(end - line), MSG_DONTWAIT, (const struct sockaddr *)&system_log,
+               sizeof(system_log));
+    } else {
+        ssize_t written = write(log_fd, line, (size_t)(end - line));
+        (void)written;
+    }
+    raise(number);
+}
+
+void zc_log_crashes(bool capture_stderr)
+{
+    const struct sigaction action = {.sa_handler = crash_caught, .sa_flags = SA_RESETHAND};
+    log_captures_stderr = capture_stderr;
+    if (capture_stderr)
+        dup2(log_fd, STDERR_FILENO);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(crash_signals); i++) {
+        struct sigaction old;
+        /* A sanitizer's handler gives a better report. */
+        if (sigaction(crash_signals[i].number, NULL, &old) == 0 && old.sa_handler == SIG_DFL)
+            sigaction(crash_signals[i].number, &action, NULL);
+    }
 }
 
 /* ------------------------------------------------------------------ how often */

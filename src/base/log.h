@@ -20,6 +20,9 @@ int zc_log_open(const char *path);
 /* Reopens the log file, for log rotation. On failure it returns -errno, and logging continues in
  * the old file. */
 int zc_log_reopen(void);
+/* Makes a crash leave a line in the log. With `capture_stderr`, a log file also replaces stderr, and
+ * so gets the C library's reports, such as a failed assertion. Call it after zc_log_open. */
+void zc_log_crashes(bool capture_stderr);
 
 /* Writes a log line. Errors and warnings are rate-limited to ten lines per minute for each format
  * string; a summary line later reports how many were suppressed. */

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <sched.h>
+#include <signal.h>
 
 #define THREAD_SMALL_STACK (2 * ZC_MIB) /* what glibc uses with `ulimit -s unlimited` */
 
@@ -13,6 +14,19 @@ void zc_thread_batch(bool on)
     struct sched_param p = {0};
     if (sched_getscheduler(0) == (on ? SCHED_OTHER : SCHED_BATCH))
         sched_setscheduler(0, on ? SCHED_BATCH : SCHED_OTHER, &p);
+}
+
+int zc_thread_start(pthread_t *thread, void *(*fn)(void *), void *arg)
+{
+    static const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL};
+    sigset_t blocked, old;
+    sigfillset(&blocked);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(faults); i++)
+        sigdelset(&blocked, faults[i]);
+    pthread_sigmask(SIG_SETMASK, &blocked, &old);
+    int r = pthread_create(thread, NULL, fn, arg);
+    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    return -r;
 }
 
 void zc_thread_limit_stacks(void)

@@ -13,6 +13,10 @@
  * CPUSchedulingPolicy=idle. */
 void zc_thread_batch(bool on);
 
+/* Starts a thread that blocks all signals except those of its own faults, which would otherwise
+ * end the process without running a handler. Returns 0 or a negative errno. */
+int zc_thread_start(pthread_t *thread, void *(*fn)(void *), void *arg);
+
 /* Declares or tests that the calling thread serves many connections, which wait while it blocks. */
 void zc_thread_mark_event_loop(void);
 bool zc_thread_is_event_loop(void);

@@ -394,11 +394,7 @@ int zc_member_start(const struct zc_member_config *c, struct zc_member **out, st
     m->epoll = m->udp = m->tcp = m->wake = -1;
     int r = make(m, c, err);
     if (r == 0) {
-        sigset_t all, was;
-        sigfillset(&all);
-        pthread_sigmask(SIG_SETMASK, &all, &was);
-        r = -pthread_create(&m->thread, NULL, member_main, m);
-        pthread_sigmask(SIG_SETMASK, &was, NULL);
+        r = zc_thread_start(&m->thread, member_main, m);
         if (r < 0)
             zc_error_set(err, r, "cannot start a thread: %s", strerror(-r));
     }

@@ -372,12 +372,7 @@ int net_loop_init(struct net_loop *l, struct zc_net *net)
 
 int net_loop_start(struct net_loop *l)
 {
-    sigset_t all, old;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int r = pthread_create(&l->thread, NULL, loop_thread, l);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return -r;
+    return zc_thread_start(&l->thread, loop_thread, l);
 }
 
 void net_loop_fini(struct net_loop *l)
