@@ -307,28 +307,17 @@ static void *worker_thread(void *arg)
     return NULL;
 }
 
-/* Locked. Signals stay with the threads that want them. */
-static int pool_thread(pthread_t *thread, void *(*fn)(void *), void *arg)
-{
-    sigset_t all, old;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int r = pthread_create(thread, NULL, fn, arg);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return -r;
-}
-
 /* Locked. One more thread if all are busy. */
 static int pool_grow(struct dir_src *src)
 {
     if (src->idle > src->queued || src->n_threads == src->max_threads)
         return 0;
-    if (!src->kept && pool_thread(&src->keeper, keeper_thread, src) < 0)
+    if (!src->kept && zc_thread_start(&src->keeper, keeper_thread, src) < 0)
         return -EAGAIN;
     src->kept = true;
     struct dir_worker *w = &src->workers[src->n_threads];
     w->src = src;
-    if (pool_thread(&w->thread, worker_thread, w) == 0) {
+    if (zc_thread_start(&w->thread, worker_thread, w) == 0) {
         src->n_threads++;
         src->refs++;
     }

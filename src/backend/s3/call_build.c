@@ -240,6 +240,8 @@ int s3_call_build(struct s3_call *c)
         zc_buf_addc(t, '/');
     if (c->key)
         zc_buf_add_urlenc(t, c->key, strlen(c->key), true);
+    if (c->key && c->key[0] && c->key[strlen(c->key) - 1] == '/' && atomic_load(&s->names_markers))
+        zc_buf_adds(t, S3_MARKER_NAME);
     size_t host = strlen(c->address->base) - strlen(c->address->path);
     zc_autofree char *path = t->failed ? NULL : strndup(t->p + host, t->len - host);
     if (c->query) {

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 
+#define TRIAL_RETRY_CHECKS 1024 /* between two trials, if the first was inconclusive */
 #define CHECKS_FIRST "zcache checks with a HEAD first, so two simultaneous writers can both succeed"
 
 static const struct capability_row {
@@ -151,7 +152,8 @@ void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
 bool s3_capability_trial_is_due(struct s3_capabilities *t, enum s3_capability which)
 {
     return s3_capability_get(t, which) == ZC_S3_UNKNOWN &&
-           (atomic_fetch_add(&t->entries[which].checks, 1) + 1) % S3_CHECKS_PER_TRIAL == 0;
+           (atomic_fetch_add(&t->entries[which].checks, 1) + 1) % TRIAL_RETRY_CHECKS ==
+               S3_CHECKS_BEFORE_TRIAL;
 }
 
 bool zc_s3_capability(struct zc_backend *be, size_t index, struct zc_s3_capability *out)

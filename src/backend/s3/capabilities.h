@@ -38,7 +38,7 @@ enum s3_capability {
 #define S3_REFUSAL_NS (300 * ZC_NS_PER_S)
 
 /* A trial of a precondition costs one more write, which pays off only on a mount that writes often. */
-#define S3_CHECKS_PER_TRIAL 16
+#define S3_CHECKS_BEFORE_TRIAL 16
 
 struct s3_capabilities {
     bool amazon;      /* the store is Amazon S3, which follows the API reference */

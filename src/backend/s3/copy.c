@@ -20,6 +20,7 @@
 #include "backend/layers/layers.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -65,6 +66,16 @@ static struct s3_capabilities *capabilities_of(const struct s3_copy *p)
 static bool key_may_be_misread(const struct s3_copy *p)
 {
     return !capabilities_of(p)->amazon && strpbrk(p->key, "%?");
+}
+
+/* Ceph 16 misreads such a key as empty and then crashes, so it is unfit even for a trial. */
+static bool key_may_be_read_as_empty(const char *key)
+{
+    for (const char *c = key; (c = strchr(c, '%')); c++) {
+        if (!isxdigit((unsigned char)c[1]) || !isxdigit((unsigned char)c[2]))
+            return true;
+    }
+    return key[0] == '?';
 }
 
 static int copy_unsupported(struct s3_copy *p)
@@ -400,7 +411,8 @@ void s3_copy_part(struct s3_copy *p)
                  req->off + req->len - 1);
     enum zc_s3_support condition = s3_capability_get(t, S3_CAP_PART_COPY_IF_MATCH);
     p->omits_condition = condition == ZC_S3_REFUSED;
-    if (condition == ZC_S3_UNKNOWN && p->etag[0] && key_may_be_misread(p)) {
+    if (condition == ZC_S3_UNKNOWN && p->etag[0] && key_may_be_misread(p) &&
+        !key_may_be_read_as_empty(p->key)) {
         copy_prepare(p, "\"" S3_IMPOSSIBLE_ETAG "\"", part_trial_done);
         copy_add_header(p, "x-amz-copy-source-range", p->range);
         s3_call_start(&p->call);

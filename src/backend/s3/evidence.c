@@ -129,6 +129,8 @@ void s3_evidence_learn(const struct s3_call *listing)
 {
     atomic_store(&listing->s3->bucket_seen, true);
     atomic_store(&listing->s3->sends_request_ids, listing->response.has_request_id);
+    if (listing->response.from_rclone)
+        atomic_store(&listing->s3->names_markers, true);
     /* Google documents that its multipart uploads have no preconditions. */
     if (listing->response.from_google)
         s3_capability_set(&listing->s3->capabilities, S3_CAP_COMPLETE_IF_NONE_MATCH, ZC_S3_IGNORED);

@@ -33,6 +33,10 @@
 _Static_assert(S3_VERSION_MAX == ZC_VERSION_MAX && S3_CRC32C_TEXT == ZC_CRC32C_BYTES,
                "the module aws fills in the fields of requests");
 
+/* rclone's server strips a key's trailing slash, so a directory marker would become a file. There
+   the marker "d/" is stored as an object of this name in d. Only requests and listings see that. */
+#define S3_MARKER_NAME ".zcache-directory"
+
 #define S3_HEADERS 128
 #define S3_ERROR_BODY ((size_t)64 << 10)
 
@@ -98,6 +102,7 @@ struct s3 {
     struct s3_capabilities capabilities;
     atomic_int guard;              /* enum s3_guard */
     atomic_bool omits_part_sums;   /* the store has not confirmed an upload's checksum algorithm */
+    atomic_bool names_markers;     /* markers are stored as S3_MARKER_NAME */
     atomic_bool sends_request_ids; /* the last listing had a request ID (evidence.c) */
     atomic_bool bucket_seen;       /* a listing has succeeded, such as that of the probe */
     pthread_mutex_t lock;
@@ -122,7 +127,7 @@ struct s3_response {
     bool archived, restored;    /* as in struct s3_xml_object */
     struct s3_sum_headers sum;
     bool has_request_id;
-    bool from_google;
+    bool from_google, from_rclone;
     bool is_html, is_xml; /* by Content-Type */
     char start[160];      /* the first printable characters of the body */
 };
@@ -354,6 +359,7 @@ struct s3_page {
     /* List without a delimiter. Bucket policies often deny that, so a caller that sets this needs a
        fallback with a delimiter for when the page ends with -ENOTSUP. */
     bool recursive;
+    bool versions;                           /* list object versions even without s3->at_s */
     bool raw;                                /* do not request URL-encoded keys */
     void (*done)(struct s3_page *, int err); /* on failure, `call` has the error message */
 

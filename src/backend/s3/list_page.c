@@ -37,6 +37,18 @@ static int page_data(struct s3_call *c, const void *p, size_t n)
     return s3_xml_list_feed(&zc_container_of(c, struct s3_page, call)->xml, p, n);
 }
 
+/* Turns the keys of markers that are stored under a name back into "DIRECTORY/". */
+static void page_restore_markers(struct s3_xml_list *l)
+{
+    const size_t n = strlen("/" S3_MARKER_NAME);
+    for (size_t i = 0; i < l->n_objects; i++) {
+        struct s3_xml_span *key = &l->objects[i].key;
+        if (l->objects[i].size == 0 && key->len >= n &&
+            memcmp(l->text.p + key->at + key->len - n, "/" S3_MARKER_NAME, n) == 0)
+            key->len -= strlen(S3_MARKER_NAME);
+    }
+}
+
 static void page_done(struct s3_call *c, int err)
 {
     struct s3_page *p = zc_container_of(c, struct s3_page, call);
@@ -44,6 +56,8 @@ static void page_done(struct s3_call *c, int err)
         err = s3_xml_list_end(&p->xml);
     if (err == 0)
         s3_evidence_learn(c);
+    if (err == 0 && atomic_load(&c->s3->names_markers))
+        page_restore_markers(&p->xml);
     if (err == -EACCES && p->recursive)
         err = -ENOTSUP;
     if (err == -EBADMSG && c->message.code == 0)
@@ -56,7 +70,7 @@ static void page_done(struct s3_call *c, int err)
 void s3_page_request(struct s3_page *p)
 {
     struct zc_buf q = {0};
-    if (p->call.s3->at_s)
+    if (p->versions || p->call.s3->at_s)
         s3_versions_query(&q, p);
     else
         page_query(&q, p);

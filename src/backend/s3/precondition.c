@@ -7,6 +7,8 @@
  *   refuses the header (Alibaba OSS)               evaluate it with a HEAD, then write without it
  *   compares the ETag with its quotes (Ceph 16)    send the ETag without quotes
  *   rejects a true If-Match (Ceph, if versioned)   as if it refused the header
+ *   counts a delete marker as an object            write without If-None-Match, for that key only
+ *     (versitygw)
  *
  * Only a 412 response proves that a store enforces a precondition, and the HEAD prevents nearly all
  * of those. So one small write, which the HEAD has allowed, is sent with a false precondition as a
@@ -247,6 +249,50 @@ static void recheck_done(struct s3_call *head, int err)
     }
 }
 
+/* ---- after a 412 response to If-None-Match ---- */
+
+/* Returns a hash of the delete marker that is the key's current version, or 0. */
+static uint64_t delete_marker_identity(const struct s3_page *page)
+{
+    const struct s3_xml_object *o = s3_page_find(page, page->prefix);
+    if (!o || !o->deleted || page->xml.n_objects != 1)
+        return 0;
+    return zc_hash64((uint64_t)o->mtime_ns, page->xml.text.p + o->version.at, o->version.len) | 1;
+}
+
+/* Rivals may take and release a lock between any two requests. So a rejection is wrong only if the
+   same delete marker was current before and after it. */
+static void versions_listed(struct s3_page *page, int err)
+{
+    struct s3_precondition *p = zc_container_of(page, struct s3_precondition, lookup.page);
+    uint64_t marker = err == 0 ? delete_marker_identity(page) : 0;
+    if (marker && p->rejections == 1) {
+        p->previous_identity = marker;
+        send_write(p);
+    } else if ((marker && marker == p->previous_identity) || (err == -EACCES && is_advisory(p))) {
+        p->omits_header = true;
+        send_write(p);
+    } else {
+        fail_as_false(p);
+    }
+}
+
+static void absence_rechecked(struct s3_call *head, int err)
+{
+    struct s3_precondition *p = precondition_of(head);
+    struct s3_page *page = &p->lookup.page;
+    if (err != -ENOENT) {
+        fail_as_false(p);
+        return;
+    }
+    if (!page->call.s3) {
+        *page = (struct s3_page){
+            .prefix = p->op->key, .max = 1, .versions = true, .done = versions_listed};
+        s3_op_add(p->op, &page->call);
+    }
+    s3_page_request(page);
+}
+
 /* ---- the response ---- */
 
 static void learn_from_success(const struct s3_precondition *p)
@@ -258,7 +304,7 @@ static void learn_from_success(const struct s3_precondition *p)
         s3_capability_set(t, S3_CAP_PUT_IF_NONE_MATCH, ZC_S3_UNKNOWN);
     if (p->header_refused)
         s3_capability_set(t, p->capability, ZC_S3_REFUSED);
-    else if (p->rejections)
+    else if (p->rejections && p->etag[0])
         s3_capability_set(t, S3_CAP_QUOTED_ETAGS,
                           p->omits_quotes ? ZC_S3_REFUSED : ZC_S3_SUPPORTED);
 }
@@ -317,9 +363,9 @@ static bool handle_response(struct s3_precondition *p, int err)
     if (is_rejection(c)) {
         if (!s3_capability_refused(capabilities_of(p), p->capability))
             s3_capability_set(capabilities_of(p), p->capability, ZC_S3_SUPPORTED);
-        if (p->etag[0] && !capabilities_of(p)->amazon) {
+        if (!capabilities_of(p)->amazon) {
             p->rejections++;
-            send_head(p, NULL, recheck_done);
+            send_head(p, NULL, p->etag[0] ? recheck_done : absence_rechecked);
         } else {
             fail_as_false(p);
         }

@@ -38,7 +38,7 @@ struct s3_precondition {
     bool omits_header;
     bool header_refused; /* in response to this request */
     unsigned rejections; /* 412 responses to this request */
-    /* Hashes of the headers that tell equal contents apart, from the last HEAD and the one before. */
+    /* Hashes that tell equal contents, or two deletions, apart: from the last check and the one before. */
     uint64_t identity, previous_identity;
     struct s3_lookup lookup;
     enum s3_trial trial;

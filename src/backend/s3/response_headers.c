@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#define GOFAKES3_HEADERS "x-amz-meta-from, x-amz-meta-private, x-amz-meta-to"
+
 /* Copies a header value. A value that does not fit is treated as absent. */
 static void answer_copy(char *out, size_t size, const char *v, size_t n)
 {
@@ -42,6 +44,10 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
     case 'h': /* a new status line: discard the headers of earlier responses */
         if (n >= 5 && memcmp(line, "HTTP/", 5) == 0)
             *a = (struct s3_response){0};
+        break;
+    case 'a': /* rclone calls itself AmazonS3, but its library gofakes3 has a fixed CORS header */
+        if (zc_http_header_is(line, n, "Access-Control-Allow-Headers", &v, &len))
+            a->from_rclone = memmem(v, len, GOFAKES3_HEADERS, strlen(GOFAKES3_HEADERS));
         break;
     case 'e':
         if (zc_http_header_is(line, n, "ETag", &v, &len))

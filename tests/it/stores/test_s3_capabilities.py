@@ -4,6 +4,7 @@
 import ctypes
 import errno
 import os
+import shutil
 import time
 
 import pytest
@@ -169,6 +170,21 @@ def test_large_files_are_transferred_once_despite_odd_responses(zc, make):
         assert store.contents()["b"] == data and len(store.sent_of("part")) == 2 and not store.uploads
 
 
+@pytest.mark.full
+def test_directories_work_on_rclone_which_strips_trailing_slashes(zc, stores, new_bucket):
+    server = stores.get("rclone")
+    bucket = new_bucket(server, {"old/a": b"a"})
+    m, other = (mount_uncached(zc, server, f"s3://{bucket}") for _ in range(2))
+    rename(m, "old", "run")
+    os.makedirs(m.join("run/step/empty"))
+    write(m, "run/step/large", Pattern(LARGE)[:])
+    rename(m, "run", "done")
+    assert os.listdir(other) == ["done"] and os.listdir(other.join("done/step/empty")) == []
+    assert other.read("done/step/large") == Pattern(LARGE)[:]
+    shutil.rmtree(m.join("done"))
+    assert "Contents" not in server.client().list_objects_v2(Bucket=bucket)
+
+
 # ------------------------------------------------------------ copies
 
 KMS = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": "team-key",
@@ -304,7 +320,7 @@ def test_a_copy_never_mixes_versions(zc, kind):
 
 # Each name, and the names that a store may mistake it for.
 ODD_NAMES = {"a%2Fb": ["a/b"], "c%41": ["cA"], "d?e": ["d"], "f?versionId=1": ["f"], "g?h+i": ["g", "g?h i"],
-             "100%": ["100"], "j k+l&m=é#": ["j k l&m=é#"]}
+             "100%": ["100"], "50%_done": ["50"], "j k+l&m=é#": ["j k l&m=é#"]}
 
 
 @pytest.mark.parametrize("kind", ["versitygw", "ceph"])

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from servers.writestore import Refusal, WriteStore
-from support.conditions import CHECKS_PER_TRIAL, prove_conditions
+from support.conditions import CHECKS_BEFORE_TRIAL, prove_conditions
 
 WRITES = {"put", "complete", "delete"}
 
@@ -88,7 +88,7 @@ def test_only_an_unproven_condition_costs_a_head(zc, kind, heads):
         m = mount(zc, store)
         os.listdir(m)
         prove_conditions(m)
-        for name in map(str, range(2 * CHECKS_PER_TRIAL)):
+        for name in map(str, range(2 * CHECKS_BEFORE_TRIAL)):
             open(m.join(name), "xb").close()
             assert (store.count("HEAD", name), store.count("PUT", name)) == (heads, 1)
         assert m.umount().returncode == 0
@@ -103,9 +103,9 @@ def test_a_failed_trial_neither_fails_its_write_nor_proves_the_condition(zc):
         store.before = fail_repeats
         m = mount(zc, store)
         os.listdir(m)
-        for name in map(str, range(CHECKS_PER_TRIAL + 1)):
+        for name in map(str, range(CHECKS_BEFORE_TRIAL + 1)):
             open(m.join(name), "xb").close()
-        assert len(store.sent_of("put")) == CHECKS_PER_TRIAL + 2
+        assert len(store.sent_of("put")) == CHECKS_BEFORE_TRIAL + 2
         assert store.count("HEAD", name) == 1
         assert m.umount().returncode == 0
 
@@ -141,6 +141,27 @@ def test_rivals_that_restore_the_same_bytes_do_not_disable_the_condition(zc):
         m = mount(zc, store)
         append(m, "log", b"\0ours")
         assert store.contents()["log"] == b"old\0ours" and all(h["If-Match"] for h in store.sent_of("put"))
+        assert m.umount().returncode == 0
+
+
+@pytest.mark.parametrize("has_rivals", [False, True])
+def test_if_none_match_is_dropped_only_if_one_delete_marker_outlasts_a_412(zc, has_rivals):
+    """Each rival takes the lock just before the PUT, and releases it just after."""
+    class Store(WriteStore):
+        def listing(self, query):
+            if "versions" not in query:
+                return super().listing(query)
+            return (f"<ListVersionsResult><DeleteMarker><Key>lock</Key><VersionId>{has_rivals * len(self.writes)}"
+                    "</VersionId></DeleteMarker></ListVersionsResult>").encode()
+
+        def check_destination(self, kind, request):
+            if request.headers["If-None-Match"] and len(self.writes) <= 5:
+                raise Refusal(412, "PreconditionFailed")
+
+    with Store() as store:
+        m = mount(zc, store)
+        open(m.join("lock"), "xb").close()
+        assert [h["If-None-Match"] for h in store.sent_of("put")] == (["*"] * 6 if has_rivals else ["*", "*", None])
         assert m.umount().returncode == 0
 
 

@@ -5,14 +5,14 @@ import os
 
 from support.zcache import wait_for
 
-CHECKS_PER_TRIAL = 16  # S3_CHECKS_PER_TRIAL
+CHECKS_BEFORE_TRIAL = 16  # S3_CHECKS_BEFORE_TRIAL
 
 
 def prove_conditions(m):
     """Writes until the mount has tested the store's conditions on PutObject and DeleteObject. If the store enforces
     them, no HEAD precedes later writes. No file remains. The mount must not use --write-back."""
     old, new = m.join("proof"), m.join("proved")
-    for number in range(CHECKS_PER_TRIAL):
+    for number in range(CHECKS_BEFORE_TRIAL):
         for mode in "xb", "ab":
             with open(old, mode, buffering=0) as file:
                 file.write(b"\0%d" % number)

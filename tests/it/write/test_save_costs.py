@@ -8,7 +8,6 @@ import subprocess
 import threading
 
 import pytest
-from support.conditions import CHECKS_PER_TRIAL
 from support.data import MIB
 from support.recorded_bucket import DEFERRED, recorded_bucket, save_in_place  # noqa: F401
 from support.zcache import wait_for
@@ -70,13 +69,7 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, idle_clock, monkeyp
     commands = [["tar", "xf", tar], ["unzip", "-q", archive], ["rsync", "-a", work + "/tree/", "."],
                 ["cp", "-a", work + "/tree/.", "."]]
     m = bucket.mount(*options)
-    trial = [m.join(f"{number}.jpg") for number in range(CHECKS_PER_TRIAL)]  # one of them tests If-None-Match
-    for path in trial:
-        save_in_place(path, b"\0")
-    wait_for(lambda: len(bucket.keys_of("PutObject")) > len(trial))
-    for path in trial:
-        os.unlink(path)
-    bucket.requests.clear()
+    bucket.prove_creation(m)
     monkeypatch.setattr(idle_clock, "busy_step_ns", 20_000)  # the grace period is shorter than other timers
     shutil.copytree(work + "/tree", m.join("copytree"))
     for command in commands:
