@@ -67,6 +67,8 @@ static const char *frozen_source(const struct zc_daemon *d, const struct zc_daem
     if (s->snapshot)
         return "names never change with --snapshot: mount again with a new snapshot, or without "
                "one";
+    if (s->be->commit)
+        return "names never change within a commit: mount again for the latest one";
     if (s->plan->o.version_at)
         return "names never change with --version-at: mount again with a later time, or without "
                "one";

@@ -125,8 +125,9 @@ static int source_probe(struct zc_daemon *d, struct zc_daemon_source *s, struct 
 {
     bool waits = !d->vfs && !d->handover_fd;
     for (;;) {
+        int64_t began_ns = zc_now_ns();
         int r = zc_backend_probe(s->be, err);
-        if (r != -EAGAIN || !waits || zc_backend_paused_until(s->be) <= zc_now_ns())
+        if (r != -EAGAIN || !waits || zc_backend_paused_until(s->be) <= began_ns)
             return r;
         zc_error_prefix(err, "waiting");
         zc_warn("%s", err->text);

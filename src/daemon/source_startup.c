@@ -50,12 +50,24 @@ static int startup_restore(struct startup_source *s)
     return r;
 }
 
+/* Without the record, an upgrade could change a source's commit under running applications. */
+static bool startup_lacks_commit(const struct startup_source *s)
+{
+    return s->d->handover_fd && !s->d->cfg->kept && s->plan->src.revision &&
+           !s->plan->src.commit[0];
+}
+
 static void startup_open_one(void *all, size_t i)
 {
     struct startup_source *s = (struct startup_source *)all + i;
     bool lazy = s->removed || (s->d->handover_fd && s->d->cfg->kept);
     if (s->entry)
         s->r = startup_restore(s);
+    else if (startup_lacks_commit(s))
+        s->r = zc_error_set(&s->err, -EIO,
+                            "the commit of %.300s is not recorded next to the control socket: "
+                            "check the log, and try again",
+                            s->plan->text);
     else if (lazy)
         s->r = zc_daemon_source_open_lazy(s->d, s->plan, &s->opened, &s->err);
     else

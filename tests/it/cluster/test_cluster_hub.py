@@ -35,7 +35,7 @@ def sample(nodes, shards, pieces):
             return response.read() == bytes([shard]) * 9
 
     with ThreadPoolExecutor(8) as pool:
-        assert all(pool.map(lambda job: read(*job), [(shard, piece) for shard in range(shards) for piece in pieces]))
+        assert all(pool.map(lambda job: read(*job), [(shard, piece) for piece in pieces for shard in range(shards)]))
 
 
 @pytest.mark.usefixtures("idle_clock")
@@ -54,15 +54,15 @@ def test_three_nodes_download_a_model_once(zc, hub):
 @pytest.mark.threads
 @pytest.mark.usefixtures("idle_clock")
 def test_one_node_resolves_each_shard_for_all_and_a_death_fails_no_read(zc, hub):
-    nodes = start_servers(zc, hub, 3, 6)
-    sample(nodes, 6, range(9))
-    assert hub.counts["resolve"] == 6
-    hub.expire_signatures()
-    sample(nodes, 6, range(9, 18))
+    nodes = start_servers(zc, hub, 3, 12, "--max-connections", "1")  # a busy node must still answer
+    sample(nodes, 12, range(9))
     assert hub.counts["resolve"] == 12
+    hub.expire_signatures()
+    sample(nodes, 12, range(9, 18))
+    assert hub.counts["resolve"] == 24
     nodes.pop().kill()
     hub.expire_signatures()
-    sample(nodes, 6, range(18, 22))
+    sample(nodes, 12, range(18, 22))
 
 
 def test_nodes_with_different_tokens_share_no_signed_url(zc, hub):

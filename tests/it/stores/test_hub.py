@@ -106,6 +106,17 @@ def test_a_new_mount_follows_the_branch_and_reuses_the_kept_cache(zc, hub):
     m = remount(m, server=hub, keep=True)
     assert m.read("model.bin") == b"WEIGHTS" and m.status()["cache"]["dir"] == directory
     assert commit in zc.ok("status", m).stdout
+    zc.fails("refresh", m, words="mount again for the latest")
+
+
+def test_an_upgrade_without_the_recorded_commit_fails_and_the_mount_continues(zc, hub):
+    commit = hub.commit("org/unrecorded", FILES)  # killed daemons of other tests may have left their records
+    m = zc.mount("hf://org/unrecorded", server=hub)
+    hub.commit("org/unrecorded", {"model.bin": b"WEIGHTS"})
+    [record] = [path for path in pathlib.Path("/run/zcache").glob("*.sources") if commit in path.read_text()]
+    record.write_text("damaged")
+    zc.fails("upgrade", "--program", zc.binary, m, words="is not recorded")
+    assert contents(m) == FILES
 
 
 # ---------------------------------------------------------------- tokens
