@@ -15,6 +15,7 @@ import tempfile
 import pytest
 from servers import hdfs, s3
 from servers.hdfs_router import Federation
+from servers.hub import Hub
 from servers.s3_servers import S3_SERVERS
 from support import machine, tiers
 from support.data import SIZES, make_bytes
@@ -201,6 +202,13 @@ def own_server(request, work):
     """A server of this test's own, which it may kill."""
     with S3_SERVERS[request.param](os.path.join(work, "server")) as s:
         yield s
+
+
+@pytest.fixture
+def hub():
+    """A mock of the Hugging Face Hub without repositories."""
+    with Hub() as mock:
+        yield mock
 
 
 @pytest.fixture(scope="session")

@@ -277,6 +277,13 @@ static void limit_enqueue(struct limit *l, struct limit_req *req)
     limit_push(req, atomic_load(&in->cancelled) ? &l->dropped : &l->queue[in->prio]);
 }
 
+/* Another node's GET waits for a LOCATE. If that queued behind this node's GETs, two nodes at their
+   limits would wait for each other. */
+static bool limit_wants(struct zc_layer *layer, const struct zc_req *req)
+{
+    return req->op != ZC_OP_LOCATE;
+}
+
 static void limit_init(struct zc_layer_req *base)
 {
     struct limit_req *req = limit_req_of(base);
@@ -361,6 +368,7 @@ static void limit_promote(struct zc_layer_req *base)
 static const struct zc_layer_ops limit_ops = {
     .size = sizeof(struct limit),
     .req_size = sizeof(struct limit_req),
+    .wants = limit_wants,
     .init = limit_init,
     .begin = limit_begin,
     .data = limit_data,

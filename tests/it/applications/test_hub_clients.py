@@ -7,7 +7,7 @@ import pathlib
 import subprocess
 
 import pytest
-from support.hub import client_env, hub, model_files  # noqa: F401
+from support.hub import client_env, model_files
 from support.paths import ROOT, python_of
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
@@ -50,8 +50,8 @@ def test_a_mounted_model_has_the_output_of_a_downloaded_one_and_skips_other_form
     m = zc.mount("hf://" + name, server=hub)
     hub.commit("plain/copy", files)
     hub.page_size = 3
-    mounted, downloaded = python("writers-full", client_env(hub, work), os.path.join(ROOT, "tests/readers/run_model.py"),
-                                 stdin=f"{m}\nplain/copy\n")
+    script = os.path.join(ROOT, "tests/readers/run_model.py")
+    mounted, downloaded = python("writers-full", client_env(hub, work), script, stdin=f"{m}\nplain/copy\n")
     assert mounted == downloaded
     assert m.status()["backend"]["bytes"] <= 1.05 * sum(map(len, files.values()))
 

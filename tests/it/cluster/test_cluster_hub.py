@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from servers.hub import ANONYMOUS_LIMITS, Filled
 from support.data import MIB, make_bytes
-from support.hub import hub  # noqa: F401
 from support.loopback import Nodes
 
 NAME = "org/model"

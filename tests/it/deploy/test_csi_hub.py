@@ -2,7 +2,6 @@
 """Kubernetes volumes whose source is on the Hugging Face Hub."""
 
 import pytest
-from support.hub import hub  # noqa: F401
 from support.kubelet import Node
 
 PUBLIC, GATED = {"source": "hf://org/public"}, {"source": "hf://org/gated"}

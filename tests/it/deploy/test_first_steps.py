@@ -10,7 +10,6 @@ import subprocess
 import textwrap
 
 import pytest
-from support.hub import hub  # noqa: F401
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from servers.foreign import FOREIGN, HTML, Foreign
 from support.data import MIB, files_below, make_bytes
-from support.hub import hub  # noqa: F401
 from support.idle_clock import no_timer_of
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.upgrade import gone, upgrade
@@ -78,7 +77,7 @@ def test_a_large_repository_costs_one_request_per_page(zc, hub):
 
 
 @pytest.mark.parametrize("event", ["upgrade", "restart", "kill"])
-def test_the_commit_outlives_the_daemon_when_the_branch_moves(zc, hub, keeper, event):
+def test_the_commit_outlives_the_daemon_when_the_branch_moves(zc, hub, keeper, event):  # noqa: F811
     keeper()
     first = hub.commit(NAME, FILES)
     m = zc.mount([f"/planned={SOURCE}", f"/removed={SOURCE}/onnx"], "--prefetch", "off", server=hub)

@@ -129,7 +129,7 @@ def test_an_open_file_is_read_across_an_upgrade(zc, front, url):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_kept_cache_serves_a_pin_across_an_outage_and_a_restart(zc, front, url, keeper):
+def test_a_kept_cache_serves_a_pin_across_an_outage_and_a_restart(zc, front, url, keeper):  # noqa: F811
     keeper()
     options = ("--prefetch", "off", "--read-timeout", "2s", "--metadata-ttl", "indefinite")
     m = zc.mount(url, *options, server=front, keep=True)

@@ -1,18 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The mock of the Hugging Face Hub as a fixture, and as a store of the contract tests."""
+"""Real models and clients for the mock of the Hugging Face Hub, and that mock as a store of the contract tests."""
 
 import os
 import pathlib
 
-import pytest
 from servers import s3
 from servers.hub import Hub
-
-
-@pytest.fixture
-def hub():
-    with Hub() as server:
-        yield server
 
 
 def model_files(name):
