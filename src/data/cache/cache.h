@@ -124,6 +124,10 @@ bool zc_cache_has(struct zc_cache *c, struct zc_objid id);
 /* Returns true if any part of the object is resident. This too is only a hint. */
 bool zc_cache_has_some(struct zc_cache *c, struct zc_objid id);
 
+/* Opens an object's backing file for posix_fadvise, which does not count as a use. The file's content
+ * is undefined. Returns a descriptor or a negative errno. */
+int zc_cache_open_for_advice(struct zc_cache *c, struct zc_objid id);
+
 /* Pins the object. If it is not resident, creates it as an empty partial object with a backing
  * file. `source` and `path` are stored in the index for reports on the cache's contents. Returns
  * -ENOSPC if the budget has no space for the object, or an error such as -EIO if the disk fails;

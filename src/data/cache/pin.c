@@ -276,6 +276,13 @@ int zc_cache_pin_nowait(struct zc_cache *c, struct zc_objid id, struct zc_cobj *
     return pin_complete(c, id, true, out);
 }
 
+int zc_cache_open_for_advice(struct zc_cache *c, struct zc_objid id)
+{
+    if (c->handed_over || zc_cache_is_bypassed(c))
+        return -EIO;
+    return store_file_open(c->store, id, O_RDONLY | O_NONBLOCK);
+}
+
 bool zc_cache_has_some(struct zc_cache *c, struct zc_objid id)
 {
     pthread_mutex_lock(&c->lock);

@@ -36,6 +36,8 @@ int zc_fetch_new(const struct zc_fetch_config *cfg, struct zc_cache *cache, stru
     zc_worker_init(&f->sweeper, "zc-sweep");
     zc_worker_init(&f->writer, "zc-write-behind");
     pthread_mutex_init(&f->disk_lock, NULL);
+    pthread_mutex_init(&f->paged.lock, NULL);
+    zc_worker_init(&f->paged.worker, "zc-page-cache");
     f->sweep.run = fetch_sweep;
     zc_cache_on_reclaim(cache, fetch_reclaim, f);
     *out = f;
@@ -78,6 +80,9 @@ void zc_fetch_free(struct zc_fetch *f)
         pthread_cond_wait(&f->idle, &f->lock);
     pthread_mutex_unlock(&f->lock);
     relay_pool_free(f->relays);
+    zc_worker_end(&f->paged.worker);
+    zc_worker_free(&f->paged.worker);
+    pthread_mutex_destroy(&f->paged.lock);
     if (f->sums_buckets)
         close(f->sums_fd);
     zc_cache_drop_blocks(f->cache);

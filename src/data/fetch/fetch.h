@@ -244,8 +244,10 @@ void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, 
 bool zc_object_charge_prefetch(struct zc_object *o);
 /* Returns true if that budget allows the kernel a large read-ahead window for the open file. */
 bool zc_object_affords_kernel_window(const struct zc_object *o);
-/* Reports that a range within the backing file was copied into the mount's page cache. */
-void zc_object_note_paged(struct zc_object *o, uint64_t off, uint64_t len);
+/* Reports that a range within the backing file was copied into the mount's page cache, so that
+ * its own pages can be dropped. With `only_if_open`, the next open would read these pages, and they
+ * stay unless the object is still open some seconds later. */
+void zc_object_note_paged(struct zc_object *o, uint64_t off, uint64_t len, bool only_if_open);
 /* Cancels a waiter. Returns true if it was still queued, in which case `done` will not be
  * called. */
 bool zc_object_cancel_waiter(struct zc_object *o, struct zc_waiter *w);

@@ -569,6 +569,14 @@ static struct relay_thread *flight_relay_thread(const struct fetch_object *o, un
     return relay_pool_thread(f->relays, lane);
 }
 
+/* The reader of a small file waits for all of it, so one wake-up and one write are enough. */
+static size_t flight_relay_unit(const struct fetch_object *o)
+{
+    if (o->nchunks == 1 && o->size <= FLIGHT_TAIL_MAX)
+        return FLIGHT_TAIL_MAX;
+    return (size_t)ZC_MIN(o->fetch->block, (uint64_t)FLIGHT_TAIL_MAX);
+}
+
 static int flight_launch(struct zc_object *via, const struct fetch_run *run, bool in_memory)
 {
     struct fetch_object *o = via->shared;
@@ -615,7 +623,7 @@ static int flight_launch(struct zc_object *via, const struct fetch_run *run, boo
     fl->relay = (struct relay){.ops = &flight_relay_ops,
                                .thread = flight_relay_thread(o, lane),
                                .len = len,
-                               .unit = (size_t)ZC_MIN(f->block, (uint64_t)FLIGHT_TAIL_MAX)};
+                               .unit = flight_relay_unit(o)};
     const struct fetch_name *name = atomic_load(&o->name);
     fl->req = (struct zc_req){
         .op = ZC_OP_GET,

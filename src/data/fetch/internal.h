@@ -39,8 +39,6 @@ struct fetch_chunk {
     uint64_t stored;  /* the present blocks that are in the backing file; the others are in `mem` */
     uint64_t charged; /* blocks for which the cache has reserved space */
     uint64_t speculative; /* blocks that were charged to the speculation budget, and not read yet */
-    uint32_t paged;       /* bytes that were read into the mount's page cache */
-    uint32_t drop_sweep;  /* the sweep that drops it from the backing file's page cache, or 0 */
     uint32_t number;
     uint32_t asked;    /* offset in the chunk at which the last read ended */
     uint32_t longest;  /* length of the longest read that had to wait for the chunk */
@@ -145,7 +143,6 @@ struct fetch_object {
     struct zc_streams *parked;  /* the state that the next open may resume; under `lock` */
     struct zc_list linger_link; /* in fetch->lingering, with a reference; under fetch->lock */
     int64_t linger_until_ns;    /* 0 if it does not linger; under fetch->lock */
-    _Atomic uint32_t first_drop, last_drop; /* the range of its chunks' `drop_sweep` */
     _Atomic bool offloaded, offload_failed; /* a FETCH_COPY was requested; one has failed */
     /* The state of reclaim.c. */
     _Atomic unsigned evictable_opens;      /* see zc_object_allow_eviction */
@@ -228,6 +225,14 @@ struct disk_meter {
     int64_t period_ns, blocked_ns, blocked_until_ns;
 };
 
+/* The ranges that are in the page cache twice; see page_cache.c. */
+struct fetch_paged {
+    pthread_mutex_t lock;
+    struct paged_batch *filling; /* under `lock` */
+    _Atomic size_t ranges;       /* in all batches */
+    struct zc_worker worker;
+};
+
 struct zc_fetch {
     struct zc_fetch_config cfg;
     struct zc_cache *cache;
@@ -271,14 +276,15 @@ struct zc_fetch {
     _Atomic uint64_t behind_bytes; /* in the writer's queue */
     struct zc_worker sweeper;
     struct zc_job sweep;
-    _Atomic bool sweep_scheduled;
-    _Atomic uint32_t sweeps; /* number of sweeps so far */
+    struct fetch_paged paged;
     struct zc_waits waits;
     struct zc_fetch_stats stats; /* the counters that do not belong to a source */
 };
 
 /* object.c */
 void fetch_object_ref(struct fetch_object *o);
+/* Returns true if the object that the cache knows by this id is open. Without locks. */
+bool fetch_object_is_open(struct zc_fetch *f, struct zc_objid id);
 /* Returns the object with this id if it is open or being downloaded, else NULL. Under fetch->lock,
  * which it drops while it waits for a closing object to disappear. */
 struct fetch_object *fetch_object_find(struct zc_fetch *f, struct zc_objid id);
@@ -380,7 +386,6 @@ uint64_t fetch_offload(struct zc_object *via, uint64_t from, uint64_t to);
 
 /* sweep.c */
 void fetch_sweep(struct zc_job *job, bool ending);
-void fetch_sweep_schedule(struct zc_fetch *f);
 /* Stops the sweeps, and releases all lingering objects. */
 void fetch_sweep_end(struct zc_fetch *f);
 /* Keeps an open object and its read-ahead for a few seconds beyond its last close. */

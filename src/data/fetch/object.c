@@ -69,6 +69,15 @@ struct fetch_object *fetch_object_find(struct zc_fetch *f, struct zc_objid id)
     return o;
 }
 
+bool fetch_object_is_open(struct zc_fetch *f, struct zc_objid id)
+{
+    pthread_mutex_lock(&f->lock);
+    const struct fetch_object *o = object_to_join(f, id, false);
+    bool open = o && o->opens;
+    pthread_mutex_unlock(&f->lock);
+    return open;
+}
+
 void fetch_object_rekey(struct fetch_object *o, struct zc_objid id)
 {
     struct zc_fetch *f = o->fetch;

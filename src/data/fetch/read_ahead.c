@@ -460,7 +460,6 @@ struct zc_streams *zc_streams_new(struct zc_object *o)
     pthread_mutex_init(&s->lock, NULL);
     if (o->shared->streams++ == 0)
         o->shared->fetch->streamed_bytes += o->shared->size;
-    fetch_sweep_schedule(o->shared->fetch);
     return s;
 }
 

@@ -37,6 +37,7 @@ struct zc_files_config {
      * If they are NULL, passthrough is not used. */
     int (*pass)(void *user, int fd);
     void (*unpass)(void *user, int backing);
+    const _Atomic bool *can_pass; /* whether `pass` can succeed; may be NULL */
     /* Returns false if the application has stopped waiting for a write, a size change or an open
      * for writing, which is then cancelled.
      * `request` is the `user` argument of that call. After a true result with

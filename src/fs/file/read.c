@@ -102,6 +102,13 @@ static int read_fd(struct reader *c, size_t len)
     return len && zc_object_in_file(c->gap.o, c->off, len) ? zc_object_fd(c->gap.o) : -1;
 }
 
+/* Whether the next open of the handle's file will probably read the backing file itself. */
+static bool kernel_reads_next_open(const struct handle *h)
+{
+    const struct zc_files_config *cfg = &h->fs->cfg;
+    return cfg->can_pass && *cfg->can_pass;
+}
+
 /* Passes the fetched data to the callback. Returns -EAGAIN if the data has been evicted in
  * the meantime. */
 static int read_answer(struct reader *c)
@@ -118,7 +125,7 @@ static int read_answer(struct reader *c)
         zc_disk_end(c->h->fs->cfg.fetch, &op, len);
     read_release_file(c);
     if (r == 0 && c->pages && b.fd >= 0)
-        zc_object_note_paged(c->gap.o, c->off, len);
+        zc_object_note_paged(c->gap.o, c->off, len, kernel_reads_next_open(c->h));
     if (r == 0 && c->h->access)
         zc_stat_count(&c->h->access->read, len);
     return r;

@@ -142,6 +142,7 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .writable = f->cfg.writable,
                                           .pass = fuse_backing_open,
                                           .unpass = fuse_backing_close,
+                                          .can_pass = &f->can_pass,
                                           .is_wanted = fuse_is_wanted,
                                           .user = f,
                                           .took = &f->took,

@@ -52,6 +52,39 @@ def test_prefetch_crosses_the_directories_of_samples(zc, order, files, prefetche
         wait_for(lambda: store.sent == 4 * (96 if prefetches else 32))
 
 
+# The files of each sample that the job reads, and those that it skips. {} is the sample's number.
+SAMPLE_LAYOUTS = {
+    "subdirectories": ("images/0 images/1 masks/0 masks/1", ""),
+    "deep": ("a/b/c/d/e/0", ""),
+    "files-at-each-level": ("meta a/0 a/b/0 c/0", ""),
+    "unique-names": ("study-{}/series-{}a/0 study-{}/series-{}b/0", ""),
+    "one-subdirectory": ("masks/0 masks/1", "images/0 raw/0 meta"),
+    "only-files": ("label meta", "raw/0 raw/1"),
+    "deep-subset": ("a/x/0 b/y/0", "a/y/0 b/x/0"),
+    "first-series": ("{}a/0", "{}b/0 {}c/0"),
+}
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("layout", SAMPLE_LAYOUTS)
+def test_prefetch_takes_only_the_parts_of_nested_samples_that_are_read(zc, layout):
+    def keys(names, samples):
+        return [f"train/{i:02}/{name.replace('{}', str(i))}" for i in samples for name in names.split()]
+
+    def downloaded():
+        return {key for method, key, *_ in list(store.requests) if method == "GET" and key}
+
+    read, skipped = SAMPLE_LAYOUTS[layout]
+    with OddStore(dict.fromkeys(keys(f"{read} {skipped}", range(40)), b"data")) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", server=store)
+        os.listdir(m.join("train"))
+        for samples, prefetched in ([9, 2, 30, 17], 32), ([5, 0, 21, 12], 40):
+            assert all(m.read(key) == b"data" for key in keys(read, samples))
+            expected = set(keys(read, range(prefetched)))
+            wait_for(lambda expected=expected: downloaded() >= expected, 10)
+            assert downloaded() == expected
+
+
 @pytest.mark.parametrize("fanout, depth, files", [(4, 4, 10), (2, 8, 10), (8, 3, 5)])
 def test_a_deep_walk_lists_long_pages(zc, fanout, depth, files):
     leaves = ["/".join(path) for path in itertools.product("abcdefgh"[:fanout], repeat=depth)]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the mount's page cache without passthrough: backward copies, and --direct-io."""
+"""Tests of the mount's page cache without passthrough: backward copies, duplicates, and --direct-io."""
 
 import contextlib
 import mmap
@@ -121,6 +121,31 @@ def test_read_ahead_follows_a_backward_reader(zc):
                     wait_for(lambda: m.status()["sources"][0]["loading"] == [])
             status = m.status()
     assert status["fetch"]["store_bytes"] > 8 * (length - 4 * MIB)  # a scan's window is 8 times what it has read
+
+
+@pytest.mark.sanitized
+@pytest.mark.threads
+@pytest.mark.parametrize("cached", [True, False], ids=["cached", "uncached"])
+def test_data_that_the_daemon_serves_stays_in_the_page_cache_once(zc, tmp_path, cached):
+    def read(file):
+        return file.read()
+
+    def copy_backward(file):
+        with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as mapped:
+            return mapped[::-1][::-1]
+
+    readers = {110_000: read, 3 * MIB + 1: read, 9 * MIB + 1: read, 16 * MIB: copy_backward}
+    for size in readers:
+        (tmp_path / str(size)).write_bytes(os.urandom(size))
+    m = zc.mount(f"file://{tmp_path}", "--passthrough", "off")
+    if cached:
+        m.warm()
+    for size, reader in readers.items():
+        with open(m.join(str(size)), "rb") as file:
+            assert reader(file) == (tmp_path / str(size)).read_bytes()
+        with open(m.backing_file(size), "rb") as backing:
+            os.fsync(backing.fileno())  # the daemon does not wait for a busy disk
+    wait_for(lambda: all(resident(m.backing_file(size)) <= size / 5 for size in readers), 20, step=0.5)
 
 
 @pytest.mark.parametrize("options, size, cached, bypasses", [

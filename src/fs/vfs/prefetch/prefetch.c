@@ -17,8 +17,10 @@
  * its group if the reader has consumed a good share of that.
  *
  * A directory of at most one group, such as one sample of a data set, counts like a small file of its
- * parent, which is opened when more than half of its files are. Fetching the parent's group then
- * lists the sibling directories, and fetches their small files.
+ * parent. It is opened when more than half of its files are, or one of its subdirectories. Fetching
+ * the parent's group then lists the sibling directories, and fetches of each what was opened of an
+ * earlier one, the "example". A job that reads only some subdirectories of each sample therefore
+ * gets only those, at any depth.
  *
  * In a cluster, prefetches take the same route as reads, so the store still sends each file once.
  * Nodes that share a shuffled directory each need only a part of it, so each node prefetches only
@@ -34,6 +36,7 @@
 #include "backend/layers/layers.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #define GROUP 32u
@@ -43,7 +46,8 @@
 #define RUN_BYTES (256 * ZC_MIB) /* maximum number of bytes fetched at once */
 #define PREFETCH_RUNS 2048u      /* maximum queue length; further runs are dropped */
 #define PREFETCH_WAIT_NS ZC_NS_PER_S
-#define PREFETCH_PAUSE_S 10u /* length of the pause after a failure, in seconds */
+#define PREFETCH_PAUSE_S 10u            /* length of the pause after a failure, in seconds */
+#define SIBLING_BYTES_MIN (64 * ZC_KIB) /* limits the directories that share a sample's bytes */
 #define LARGE_GAIN 4U
 #define LARGE_REQUESTS 16U /* estimated maximum of requests in flight for one large file */
 #define LARGE_IN_ORDER 3U  /* consecutive consumed files that make a reader an in-order reader */
@@ -373,69 +377,168 @@ static unsigned large_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t i
 
 /* ------------------------------------------------------------------ sibling directories */
 
-/* A directory whose files are prefetched as soon as it is listed. */
-struct sibling {
-    struct vfs_wait wait;
-    struct zc_vfs *v;
-    struct engine_run run; /* its directory is pinned */
+/* The entries of a directory of at most one group, with one bit each. */
+struct sample {
+    uint32_t files, dirs, opened;
 };
 
-static void sibling_listed(struct vfs_wait *w, int err)
+/* Returns no entries for a directory that is larger or not listed. */
+static struct sample sample_of(const struct vfs_dir *d)
 {
-    struct sibling *s = zc_container_of(w, struct sibling, wait);
-    struct vfs_dir *d = s->run.d;
-    pthread_mutex_lock(&d->lock);
-    if (err == 0 && d->state == VFS_LISTED && d->n <= GROUP && group_make(d))
-        group_take(d, 0, 1, &s->run);
-    pthread_mutex_unlock(&d->lock);
-    if (s->run.from < s->run.to)
-        prefetch_submit(s->v, &s->run);
-    vfs_dir_unpin(s->v, d);
-    free(s);
-}
-
-/* Prefetches entry `index` of a run if it is a directory. */
-static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uint32_t index)
-{
-    struct sibling *s = malloc(sizeof(*s));
-    struct vfs_dir *d = s ? vfs_dir_of_node(v, vfs_node(run->d->id, index)) : NULL;
-    if (!d) {
-        free(s);
-        return;
+    zc_assert_locked(&d->lock);
+    struct sample s = {0};
+    for (uint32_t i = 0; d->state == VFS_LISTED && d->n <= GROUP && i < d->n; i++) {
+        if (d->entries[i].flags & VFS_GONE)
+            continue;
+        if (d->entries[i].flags & VFS_DIR)
+            s.dirs |= group_bit(i);
+        else
+            s.files |= group_bit(i);
     }
-    *s = (struct sibling){.wait = {.first = true, .done = sibling_listed},
-                          .v = v,
-                          .run = {.d = d, .bytes = RUN_BYTES / GROUP, .in_order = run->in_order}};
-    vfs_list(v, d, &s->wait);
+    s.opened = d->opened_files & (s.files | s.dirs);
+    return s;
 }
 
-/* Records that a small file was opened. Returns true if that makes its directory count as
- * opened. */
-static bool sibling_note_file(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+static bool sample_files_are_opened(struct sample s)
+{
+    return __builtin_popcount(s.opened & s.files) > __builtin_popcount(s.files) / 2;
+}
+
+static bool sample_is_opened(struct sample s)
+{
+    return s.opened & s.dirs || sample_files_are_opened(s);
+}
+
+/* Records that an entry was opened. Returns true if that makes its directory count as opened. */
+static bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     zc_assert_locked(&d->lock);
     if (d->state != VFS_LISTED || d->n > GROUP || d->opened_files & group_bit(index) ||
         size_is_large(v, entry_size(d, index)))
         return false;
+    bool was_opened = sample_is_opened(sample_of(d));
     d->opened_files |= group_bit(index);
-    return (unsigned)__builtin_popcount(d->opened_files) == d->live / 2 + 1;
+    return !was_opened && sample_is_opened(sample_of(d));
 }
 
-/* Records in its parent that the directory was opened. */
+/* A directory that is prefetched as soon as it is listed. */
+struct sibling {
+    struct vfs_wait wait;
+    struct zc_vfs *v;
+    struct engine_run run;   /* its directory is pinned */
+    struct vfs_dir *example; /* pinned */
+};
+
+static void sibling_listed(struct vfs_wait *w, int err);
+
+/* Prefetches entry `index` of the run's directory if it is a directory, like the inode `example`. */
+static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uint32_t index,
+                             uint64_t example)
+{
+    struct vfs_dir *d = vfs_dir_of_node(v, vfs_node(run->d->id, index));
+    if (!d)
+        return;
+    struct sibling *s = malloc(sizeof(*s));
+    struct vfs_dir *example_dir = s ? vfs_dir_of_node(v, example) : NULL;
+    if (!example_dir) {
+        free(s);
+        vfs_dir_unpin(v, d);
+        return;
+    }
+    *s = (struct sibling){.wait = {.first = true, .done = sibling_listed},
+                          .v = v,
+                          .run = {.d = d, .bytes = run->bytes, .in_order = run->in_order},
+                          .example = example_dir};
+    vfs_list(v, d, &s->wait);
+}
+
+/* Returns the inode of the example's subdirectory that corresponds to entry `index` of the sibling, or
+ * 0 if that was not opened. Names that differ between samples, such as IDs, correspond by position. */
+static uint64_t sibling_counterpart(const struct sibling *s, struct sample example, uint32_t index)
+{
+    char name[ZC_NAME_BYTES] = "";
+    struct vfs_dir *d = s->run.d;
+    uint32_t opened = example.opened & example.dirs;
+    if (!opened)
+        return 0;
+    pthread_mutex_lock(&d->lock);
+    if (index < d->n && !(d->entries[index].flags & VFS_GONE))
+        snprintf(name, sizeof(name), "%s", vfs_entry_text(d, &d->entries[index]));
+    pthread_mutex_unlock(&d->lock);
+    pthread_mutex_lock(&s->example->lock);
+    uint32_t found = vfs_dir_find(s->example, name);
+    pthread_mutex_unlock(&s->example->lock);
+    if (found >= GROUP)
+        found = index;
+    if (opened == example.dirs && !(opened & group_bit(found))) /* the job reads all of them */
+        found = (uint32_t)__builtin_ctz(opened);
+    return opened & group_bit(found) ? vfs_node(s->example->id, found) : 0;
+}
+
+/* Prefetches the parts of a listed sibling that were opened of its example. They share its bytes. */
+static void sibling_imitate(struct sibling *s)
+{
+    struct vfs_dir *d = s->run.d;
+    uint64_t counterparts[GROUP] = {0};
+    pthread_mutex_lock(&s->example->lock);
+    struct sample example = sample_of(s->example);
+    pthread_mutex_unlock(&s->example->lock);
+    pthread_mutex_lock(&d->lock);
+    struct sample sample = sample_of(d);
+    if (sample.files && (!example.files || sample_files_are_opened(example)) && group_make(d))
+        group_take(d, 0, 1, &s->run);
+    pthread_mutex_unlock(&d->lock);
+
+    bool has_files = s->run.from < s->run.to;
+    unsigned parts = has_files;
+    for (uint32_t i = 0; i < GROUP; i++) {
+        if (sample.dirs & group_bit(i))
+            counterparts[i] = sibling_counterpart(s, example, i);
+        parts += counterparts[i] != 0;
+    }
+    s->run.bytes /= ZC_MAX(parts, 1U);
+    if (has_files && !prefetch_submit(s->v, &s->run))
+        return;
+    for (uint32_t i = 0; i < GROUP && s->run.bytes >= SIBLING_BYTES_MIN; i++) {
+        if (counterparts[i])
+            sibling_prefetch(s->v, &s->run, i, counterparts[i]);
+    }
+}
+
+static void sibling_listed(struct vfs_wait *w, int err)
+{
+    struct sibling *s = zc_container_of(w, struct sibling, wait);
+    if (err == 0)
+        sibling_imitate(s);
+    vfs_dir_unpin(s->v, s->example);
+    vfs_dir_unpin(s->v, s->run.d);
+    free(s);
+}
+
+/* Records in its parent that the directory was opened, and so on upward. */
 static void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
 {
-    uint32_t index;
-    struct engine_run run = {.d = vfs_dir_pin_parent(v, d, &index), .bytes = RUN_BYTES};
-    if (!run.d)
+    uint32_t index = 0;
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    struct engine_run run = {.d = parent, .bytes = RUN_BYTES};
+    if (!parent)
         return;
-    pthread_mutex_lock(&run.d->lock);
-    bool more = group_note(run.d, index, miss, &run);
-    pthread_mutex_unlock(&run.d->lock);
+    pthread_mutex_lock(&parent->lock);
+    bool more = group_note(parent, index, miss, &run);
+    bool opens_parent = sample_note(v, parent, index);
+    /* The reader has only begun this directory, so it becomes the example of the next batch. */
+    uint64_t example = vfs_node(parent->id, parent->example ? parent->example - 1 : index);
+    if (more || !parent->example)
+        parent->example = index + 1;
+    pthread_mutex_unlock(&parent->lock);
     if (more && prefetch_submit(v, &run)) {
+        run.bytes /= GROUP;
         for (uint32_t i = run.from; i < run.to; i++)
-            sibling_prefetch(v, &run, i);
+            sibling_prefetch(v, &run, i, example);
     }
-    vfs_dir_unpin(v, run.d);
+    if (opens_parent)
+        sibling_note_dir(v, parent, miss);
+    vfs_dir_unpin(v, parent);
 }
 
 /* ------------------------------------------------------------------ events */
@@ -445,7 +548,7 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
     struct engine_run small = {.d = d, .bytes = RUN_BYTES}, large[LARGE_GAIN];
     pthread_mutex_lock(&d->lock);
     bool more = group_note(d, index, miss, &small);
-    bool opens_dir = sibling_note_file(v, d, index);
+    bool opens_dir = sample_note(v, d, index);
     unsigned n = miss ? 0 : large_note(v, d, index, false, large);
     pthread_mutex_unlock(&d->lock);
     if (more)
