@@ -45,7 +45,7 @@ def root(zc, server, bucket):
     return pathlib.Path(zc.mount(f"s3://{bucket}", "--writable", "--metadata-ttl", "minimal", server=server))
 
 
-def test_derived_attributes(root):
+def test_stat_derives_the_attributes_that_s3_lacks(root):
     info = (root / "data").stat()
     assert info.st_atime_ns == info.st_ctime_ns == info.st_mtime_ns
     assert info.st_nlink == 1 and 0 <= info.st_blocks * 512 - len(DATA) < 4096
@@ -55,7 +55,7 @@ def test_derived_attributes(root):
     assert (root / "data").stat().st_uid == info.st_uid
 
 
-def test_copies_in_the_kernel(root, work):
+def test_sendfile_and_splice_work_but_copy_file_range_gives_exdev(root, work):
     copy = pathlib.Path(work, "copy")
     with open(root / "data", "rb") as source, open(copy, "wb") as target:
         assert error_of(os.copy_file_range, source.fileno(), target.fileno(), MIB) == errno.EXDEV
@@ -68,7 +68,7 @@ def test_copies_in_the_kernel(root, work):
     assert copy.read_bytes() == DATA
 
 
-def test_unsupported_calls_and_flags(root):
+def test_unsupported_calls_and_flags_give_the_documented_errors(root):
     at_fdcwd, exchange = -100, 2
     assert libc.renameat2(at_fdcwd, bytes(root / "data"), at_fdcwd, bytes(root / "names/0"), exchange) == -1
     assert ctypes.get_errno() == errno.EINVAL
@@ -141,7 +141,7 @@ def test_a_failed_download_gives_a_correct_prefix_and_then_an_error(zc, server, 
         m.umount()
 
 
-def test_locks_and_inode_numbers_on_two_mounts(zc, server, bucket, root):
+def test_two_mounts_share_inode_numbers_but_not_locks(zc, server, bucket, root):
     other = pathlib.Path(zc.mount(f"s3://{bucket}", "--metadata-ttl", "minimal", server=server))
     number = (root / "data").stat().st_ino
     assert (other / "data").stat().st_ino == number

@@ -181,6 +181,44 @@ def test_no_signal_ends_a_rename_during_its_copy(outage, zc, number):
     assert outage.stored("file/copy") == outage.stored("directory/e/copy") == OLD
 
 
+@pytest.mark.parametrize("recovers", [True, pytest.param(False, marks=pytest.mark.full)])
+def test_failing_copies_hold_only_the_killed_caller_of_a_directory_rename(outage, recovers):
+    outage.start({"file/f": OLD, "directory/d/copy": OLD}, write_timeout="24h" if recovers else "20s")
+    jobs = {"file": outage.job("file", "", "os.rename('f', 'copy')"),
+            "directory": outage.job("directory", "", "os.rename('d', 'e')")}
+    for key in "file/copy", "directory/e/copy":
+        outage.proxy.fault("slowdown", match=f"PUT /{outage.bucket}/{key}")
+    outage.proxy.fault("slowdown", match="DELETE")  # the rollback stalls too
+    outage.call(*jobs.values())
+    for job in jobs.values():
+        job.kill()
+    jobs["file"].wait(120)
+    if recovers:
+        assert outage.survivors(jobs, 3) == ["directory"]
+        outage.proxy.clear()
+    assert outage.survivors(jobs, 25) == []
+    outage.proxy.clear()
+    assert outage.stored("directory/e/copy" if recovers else "directory/d/copy") == OLD
+
+
+@pytest.mark.full
+def test_a_killed_close_in_a_directory_source_takes_effect_unless_a_successor_has_written(outage, zc):
+    """Another mount stands for a network file system that hangs while the upload's temporary file is written."""
+    rows = "alone", "followed"
+    outage.start({f"{row}/f": OLD for row in rows})
+    lower = outage.mount
+    upper = outage.mount = zc.mount(f"file://{lower.path}", "--writable")
+    jobs = {row: outage.job(row, *CALLS["close"][:2]) for row in rows}
+    with open(lower.join("followed/f"), "r+b") as successor:
+        outage.proxy.fault("held", match=".zcache-")
+        kill_in_calls(outage, jobs)
+        successor.write(NEXT)
+    outage.proxy.clear()
+    assert drop_fragments(upper) == ["followed/f"]
+    assert upper.umount().returncode == 0
+    assert [lower.read(f"{row}/f") for row in rows] == [NEW, NEXT]
+
+
 def test_a_directory_keeps_its_name_if_the_caller_dies_during_the_uploads(outage):
     """Meanwhile a successor removes what it can see of the unfinished checkpoint."""
     outage.start({"d/first": OLD}, "--write-back")

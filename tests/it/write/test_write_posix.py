@@ -54,7 +54,7 @@ def syscalls(base):
     return binary
 
 
-def test_syscalls(mount, syscalls):
+def test_libfuse_syscalls_fail_only_in_the_listed_cases(mount, syscalls):
     os.mkdir(mount.join("t"))
     r = subprocess.run([syscalls, mount.join("t")], capture_output=True, text=True, timeout=120, check=False)
     said = r.stdout + r.stderr
@@ -90,7 +90,7 @@ direct=1
 """
 
 
-def test_fio_verify(place, mount, work):
+def test_fio_verifies_what_it_has_written(place, mount, work):
     """fio writes checksummed blocks at random offsets and verifies them. The store must then have the same data."""
     jobs = os.path.join(work, "verify.fio")
     with open(jobs, "w", encoding="utf-8") as f:
@@ -121,7 +121,7 @@ posix_fallocate = 1
 @pytest.mark.full
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("size", [1_000_000, 40_000_000], ids=["small", "large"])
-def test_fsx(place, mount, work, size):
+def test_fsx_finds_no_mismatch(place, mount, work, size):
     """fsx randomly reads, writes, maps and truncates one file. Every close uploads the file, or the changed parts of a
     large one. With the small file, fsx also calls msync(2) after each mapped write, which uploads it as well."""
     config, large = os.path.join(work, "fsx.toml"), size > 16 << 20
@@ -171,7 +171,7 @@ def open_folder():
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
-def test_pjdfstest(open_folder, zc, source, place, work):
+def test_pjdfstest_fails_only_in_the_listed_cases(open_folder, zc, source, place, work):
     config, is_s3 = os.path.join(work, "pjdfstest.toml"), source.kind == "versitygw"
     with open(config, "w", encoding="utf-8") as f:
         # `nap` must exceed the resolution of the store's timestamps.

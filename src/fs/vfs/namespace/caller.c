@@ -63,16 +63,25 @@ void zc_vfs_orphan(struct zc_vfs *v, const void *user, int64_t before_ns)
         zc_stage_update_orphans(v->cfg.stage);
 }
 
+static bool caller_must_wait(const struct edit *e, int64_t since_ns)
+{
+    int64_t progress_ns = e->caller.progress_ns, now = zc_now_ns();
+    if (progress_ns && progress_ns > since_ns)
+        return true;
+    if (!e->caller.copying || now - progress_ns >= zc_stage_timeout_ns(&e->src->stage, now))
+        return false;
+    /* A working store is silent until a copy ends. Half a directory is worth waiting out an outage,
+     * because a successor would resume from it, and delete the whole one. */
+    return !e->caller.failing || e->moves_tree;
+}
+
 bool zc_vfs_is_advancing(struct zc_vfs *v, const void *user, int64_t since_ns)
 {
     bool advancing = false;
     pthread_mutex_lock(&v->ops_lock);
     zc_list_each (struct edit, e, &v->edits, link) {
-        const struct zc_requester *c = &e->caller;
-        /* A working store is silent until a copy ends. */
         if (e->user == user)
-            advancing |=
-                (c->progress_ns && c->progress_ns > since_ns) || (c->copying && !c->failing);
+            advancing |= caller_must_wait(e, since_ns);
     }
     pthread_mutex_unlock(&v->ops_lock);
     return advancing;

@@ -62,7 +62,8 @@ struct edit {
     struct vfs_name_lock hold;
     int64_t since_ns;
     struct zc_requester caller;
-    struct vfs_dir *d, *to; /* pinned parent directories of the two names */
+    _Atomic bool moves_tree; /* the rename of a directory has been submitted */
+    struct vfs_dir *d, *to;  /* pinned parent directories of the two names */
     char name[ZC_NAME_BYTES], to_name[ZC_NAME_BYTES];
     /* Stored name of the symbolic link that the renamed file replaces, or of the file that the
      * renamed link replaces; otherwise "". The store keeps links and files under different names

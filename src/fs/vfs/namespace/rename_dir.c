@@ -174,6 +174,7 @@ static void below_sent(void *user, int err)
         strcpy(e->req.mark, zc_stage_move_mark(b->note));
         e->req.copied = &b->copied;
         e->caller.call_ns = zc_wall_ns(); /* the uploads so far are not a successor's */
+        e->moves_tree = true;
         edit_submit(e, tree_done);
     }
 }
