@@ -231,6 +231,7 @@ struct zc_locator {
 /* The application's call for which a write request works (layers/orphan.c). */
 struct zc_requester {
     int64_t call_ns;   /* when the call was made, since the epoch */
+    bool needs_target; /* once the caller is gone, the deletion of the target counts as newer */
     _Atomic bool gone; /* the application will not see the result */
     /* Returns the latest time, since the epoch, at which this version may have been written for the
        request to move, replace or delete it once the caller is gone. Called without locks. */

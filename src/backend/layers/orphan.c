@@ -96,7 +96,7 @@ static void orphan_looked(struct zc_req *look, int err)
 {
     struct orphan_req *r = look->user;
     struct zc_req *in = &r->base.in;
-    if (err == 0 && orphan_found_newer(r, look))
+    if (err == 0 ? orphan_found_newer(r, look) : err == -ENOENT && r->caller->needs_target)
         err = zc_error_set(&look->err, -EOWNERDEAD,
                            "%s/%.300s has changed in the store since the interrupted call",
                            r->base.layer->be.url, look->path);

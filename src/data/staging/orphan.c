@@ -31,6 +31,7 @@ void orphan_prepare(struct zc_staged *f, struct stage_request *r)
         if (w->caller && f->rename.old_path)
             r->caller.call_ns = w->caller->call_ns;
     }
+    r->caller.needs_target = precondition_continues_base(f);
     r->caller.limit_ns = orphan_limit_ns;
     r->caller.gone = !file_is_awaited(f);
     r->req.caller = &r->caller;

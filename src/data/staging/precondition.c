@@ -39,6 +39,17 @@ static bool commit_is_background(const struct zc_staged *f)
     return flushes || zc_list_empty(&f->waiters);
 }
 
+/* A deletion leaves no time to compare. But if it has removed this file's own upload, a local disk
+ * would have lost the later writes too. Confirmed ones are uploaded anyway, except to a journal,
+ * which would roll back a successor's transactions. */
+bool precondition_continues_base(const struct zc_staged *f)
+{
+    if (!f->precondition.base.version[0] || f->rename.old_path)
+        return false;
+    return log_is_journal(f->path) ||
+           (f->change.stored && !f->precondition.truncated && !file_is_confirmed(f));
+}
+
 void precondition_apply(const struct zc_staged *f, struct zc_req *req)
 {
     if (f->precondition.kind == PRECONDITION_CREATE)
@@ -50,6 +61,8 @@ void precondition_apply(const struct zc_staged *f, struct zc_req *req)
     if (f->precondition.kind != PRECONDITION_REPLACE || commit_is_periodic(f) ||
         ((file_lacks_only_attributes(f) || !f->commit.written_ns) && !f->rename.old_path) ||
         (f->inherited && f->precondition.base.known && !f->rename.old_path))
+        return;
+    if (commit_is_background(f) && precondition_continues_base(f))
         return;
     req->overwrite_until_ns = commit_is_background(f) ? f->commit.written_ns : INT64_MAX;
     /* Expect no file, as most renames create a new name. After a refusal the backend checks. */

@@ -56,6 +56,8 @@ void precondition_rename_begin(struct zc_staged *f, char *take_path, const struc
 bool precondition_rename_end(struct zc_staged *f, int err);
 /* Quarantines the file, and schedules the removal of its name from the mount. */
 void file_quarantine(struct zc_staged *f);
+/* Returns true if a background commit must not recreate a base version that was deleted. */
+bool precondition_continues_base(const struct zc_staged *f);
 /* Sets the write precondition of a PUT or FINISH request. */
 void precondition_apply(const struct zc_staged *f, struct zc_req *req);
 

@@ -132,6 +132,28 @@ def test_a_killed_call_on_hdfs_takes_effect_unless_a_successor_has_written(outag
         assert differences({path: store.get(f"run/{path}") for path in store.names("run")}, expected) == {}
 
 
+@pytest.mark.parametrize("ending", ["kill", pytest.param("timeout", marks=pytest.mark.full)])
+def test_a_late_upload_does_not_restore_a_file_that_a_successor_has_deleted(outage, ending):
+    setups = {"synced": "fd = written('synced'); os.fsync(fd); os.write(fd, NEW)",
+              "exclusive": "fd = written('exclusive', NEW, O_EXCL)",
+              "exclusive-truncated": "fd = written('exclusive-truncated', NEW, O_EXCL | O_TRUNC)",
+              "db-journal": "fd = written('db-journal')",
+              "rewritten": "fd = written('rewritten')"}  # its deletion might have preceded the open
+    outage.start({"db-journal": OLD, "rewritten": OTHER}, write_timeout="24h" if ending == "kill" else "10s")
+    jobs = {name: outage.job("", setup, "os.close(fd)") for name, setup in setups.items()}
+    outage.stall()
+    if ending == "kill":
+        kill_in_calls(outage, jobs)
+    else:
+        outage.call(*jobs.values())
+        assert {job.wait(120) for job in jobs.values()} == {errno.EIO}
+    for name in setups:
+        outage.server.client().delete_object(Bucket=outage.bucket, Key=name)
+    outage.proxy.clear()
+    assert drop_fragments(outage.mount) == sorted(setups.keys() - {"rewritten"})
+    assert os.listdir(outage.mount) == ["rewritten"] and outage.stored("rewritten") == NEW
+
+
 def test_a_restarted_job_lists_the_result_of_the_killed_call(outage):
     listings = {"opendir": ("", "os.listdir()"), "rewind": ("d = os.open('.', 0); os.listdir(d)", "os.listdir(d)")}
     calls = "mkdir", "rmdir", "unlink", "rename", "rename-save", "rename-directory", "symlink", "link"
