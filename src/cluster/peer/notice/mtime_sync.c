@@ -50,6 +50,7 @@ static void sync_run(struct zc_job *job, bool ending)
 
 void zc_peer_sync_mtimes(struct zc_peer *p)
 {
+    p->mtime_sync.job.run = sync_run;
     if (zc_worker_post(&p->mtime_sync.worker, &p->mtime_sync.job, 0))
         zc_worker_flush(&p->mtime_sync.worker, zc_now_ns() + SYNC_WAIT_NS);
 }
@@ -57,16 +58,4 @@ void zc_peer_sync_mtimes(struct zc_peer *p)
 struct zc_shared_mtimes *zc_peer_mtimes(struct zc_peer *p)
 {
     return p->mtimes;
-}
-
-void peer_mtime_sync_init(struct peer_mtime_sync *sync)
-{
-    zc_worker_init(&sync->worker, "zc-mtimes");
-    sync->job.run = sync_run;
-}
-
-void peer_mtime_sync_free(struct peer_mtime_sync *sync)
-{
-    zc_worker_end(&sync->worker);
-    zc_worker_free(&sync->worker);
 }

@@ -18,8 +18,4 @@ struct peer_mtime_sync {
     unsigned failures;
 };
 
-void peer_mtime_sync_init(struct peer_mtime_sync *sync);
-/* Waits for a request in flight. Call it before the peer network is freed. */
-void peer_mtime_sync_free(struct peer_mtime_sync *sync);
-
 #endif
