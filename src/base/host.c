@@ -105,21 +105,15 @@ bool zc_in_user_namespace(void)
     return stat("/proc/self/ns/user", &st) == 0 && st.st_ino != HOST_INITIAL_USER_NAMESPACE;
 }
 
-/* Tests the feature instead of the kernel's version, because distributions backport it. */
 const char *zc_overlay_obstacle(void)
 {
-    static const char too_old[] = "needs Linux 6.7 or later";
     zc_autoclose int fs = (int)syscall(SYS_fsopen, "overlay", FSOPEN_CLOEXEC);
-    if (fs < 0 && errno == ENOSYS)
-        return too_old;
     if (fs < 0 && errno == ENODEV)
-        return "needs overlayfs (modprobe overlay) of Linux 6.7 or later";
-    if (fs < 0)
+        return "needs overlayfs (modprobe overlay)";
+    if (fs < 0 && errno != ENOSYS)
         return "needs CAP_SYS_ADMIN, and a sandbox that allows fsopen(2)";
-    /* Before Linux 6.5, overlayfs accepts any option here and parses them only when it mounts. */
-    if (syscall(SYS_fsconfig, fs, FSCONFIG_SET_FLAG, "no-such-option", NULL, 0) == 0 ||
-        syscall(SYS_fsconfig, fs, FSCONFIG_SET_STRING, "lowerdir+", "/dev", 0) < 0)
-        return too_old;
+    if (fs < 0 || (syscall(SYS_openat2, -1, "", NULL, 0) < 0 && errno == ENOSYS))
+        return "needs Linux 5.6 or later";
     return NULL;
 }
 

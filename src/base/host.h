@@ -29,7 +29,7 @@ bool zc_may_mount(void);
 /* Returns true if this process is in a user namespace, whose root has no privileges on the host. */
 bool zc_in_user_namespace(void);
 
-/* Checks that this process can build an overlayfs mount layer by layer, as the kernel view does.
+/* Checks that this process has overlayfs and the system calls that the kernel view needs.
  * Returns NULL if it can, or else the reason. Nothing is mounted. */
 const char *zc_overlay_obstacle(void);
 

@@ -10,6 +10,9 @@
  * (daemon/kernel_view.c). A mount whose options contain this name is recognized as a zcache
  * mount. */
 #define ZC_VIEW_DIR "zcache-view"
+/* The device name of one source's kernel view begins with the device number of its FUSE mount. The
+ * source's path in that mount follows. */
+#define ZC_VIEW_SOURCE "zcache:%u:%u"
 /* The subdirectory of a cache in which the gateway stores parts of multipart uploads
  * (gateway/s3/local_multipart.c). */
 #define ZC_UPLOADS_DIR "uploads"

@@ -539,7 +539,8 @@ static int umount_all(struct zc_cli *c)
         return -ENOMEM;
     for (size_t i = mnts.n; i-- > 0;) {
         const struct zc_mnt *m = &mnts.m[i];
-        if (!zc_mnt_is_ours(m) || (m->server && !umount_server_is_local(m)))
+        if (!zc_mnt_is_ours(m) || zc_mnt_is_inner_view(&mnts, m) ||
+            (m->server && !umount_server_is_local(m)))
             continue;
         if (geteuid() != 0 && geteuid() != m->uid)
             others++;

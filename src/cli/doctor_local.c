@@ -159,34 +159,25 @@ static void local_recovery(struct zc_doctor *d, unsigned kernel)
     else if (geteuid() != 0 || zc_in_user_namespace())
         zc_doc_step(d, step, ZC_DOC_NOTE, -1, "mount as the host's root; see zcache-keep(1)",
                     "open files must be reopened if the daemon is killed, even under a keeper");
-    else if (d->o->kernel_view == ZC_ON || (d->o->snapshot && d->o->kernel_view != ZC_OFF))
-        zc_doc_step(d, step, ZC_DOC_NOTE, -1, "it needs --kernel-view off; see zcache-keep(1)",
-                    "a mount with the kernel view ends if its daemon is killed");
     else
         zc_doc_step(d, step, ZC_DOC_OK, -1, NULL, "available under a keeper");
 }
 
-static void local_view(struct zc_doctor *d, unsigned kernel)
+static void local_view(struct zc_doctor *d)
 {
-    bool asked = d->o->snapshot || d->o->kernel_view == ZC_ON;
+    bool asked = d->o->frozen || d->o->snapshot || d->o->kernel_view == ZC_ON;
     enum zc_doc_result missing = asked ? ZC_DOC_WARNING : ZC_DOC_NOTE;
     const char *obstacle = geteuid() == 0 ? zc_overlay_obstacle() : NULL;
     if (obstacle)
         zc_doc_step(d, "kernel view", missing, -1,
                     "none is required: the daemon serves the cached files instead", "%s", obstacle);
-    else if (geteuid() != 0 && kernel < 6007)
-        zc_doc_step(d, "kernel view", missing, -1,
-                    "with Linux 6.7 or newer, the kernel opens such a mount's cached files without "
-                    "the daemon",
-                    "this kernel does not support it for --snapshot and --kernel-view on");
     else if (geteuid() != 0)
-        zc_doc_step(
-            d, "kernel view", missing, -1,
-            "mount as root: then the kernel opens such a mount's cached files without the daemon",
-            "supported for --snapshot and --kernel-view on, but only for root");
+        zc_doc_step(d, "kernel view", missing, -1,
+                    "run zcache and the job under 'unshare -Urm' (Linux 5.11): then the kernel "
+                    "opens cached files without the daemon",
+                    "supported for frozen sources, but only for root or in a user namespace");
     else
-        zc_doc_step(d, "kernel view", ZC_DOC_OK, -1, NULL,
-                    "supported for --snapshot and --kernel-view on");
+        zc_doc_step(d, "kernel view", ZC_DOC_OK, -1, NULL, "supported for frozen sources");
 }
 
 static void local_writers(struct zc_doctor *d)
@@ -519,7 +510,7 @@ void zc_doc_local(struct zc_doctor *d, const char *point)
             local_trial(d);
     }
     local_fast(d, kernel);
-    local_view(d, kernel);
+    local_view(d);
     local_recovery(d, kernel);
     local_writers(d);
     local_request_timeout(d);

@@ -36,8 +36,9 @@ void status_row(const char *label, const char *fmt, ...)
 
 void status_kernel_view_print(const json_t *v)
 {
-    if (zc_json_is(v, "kernel_view", "on"))
-        status_row("not counted", "hits since the kernel view came on (--frozen, --snapshot): "
+    if (zc_json_count(v, "cache.view_files") ||
+        (zc_json_is(v, "kernel_view", "on") && zc_json_count(v, "cache.complete")))
+        status_row("not counted", "hits through the kernel view (--frozen, --snapshot): "
                                   "these epochs bypass the daemon");
 }
 

@@ -2,6 +2,7 @@
 /* The operations behind the control socket: status, warm, free, and changes of sources. */
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
+#include "daemon/kernel_view.h"
 #include "daemon/refresh.h"
 #include "daemon/status.h"
 #include "base/json.h"
@@ -22,12 +23,9 @@ static json_t *ctl_sources(struct zc_daemon *d, const struct zc_ctl_body *req, s
 static int ctl_sources_change(struct zc_daemon *d, const struct zc_ctl_body *req,
                               struct zc_error *err)
 {
-    int r;
-    if (d->cfg->plan->o.kernel_view ==
-        ZC_ON) /* the kernel asks nobody for the names that it serves alone */
-        return zc_error_set(err, -EBUSY,
-                            "a mount with --kernel-view on keeps its sources: unmount it, and "
-                            "mount again with others");
+    int r = zc_views_check_change(d, err);
+    if (r < 0)
+        return r;
     /* An upgrade hands on the sources that it found when it began. */
     bool locked = pthread_rwlock_tryrdlock(&d->changing) == 0;
     if (!locked || d->replaced)

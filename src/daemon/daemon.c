@@ -8,6 +8,7 @@
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
 #include "daemon/identity.h"
+#include "daemon/kernel_view.h"
 #include "daemon/source_record.h"
 #include "daemon/source_startup.h"
 #include "daemon/status.h"
@@ -177,6 +178,8 @@ static int daemon_rooms(struct zc_daemon *d, struct zc_error *err)
                                       strerror(-state->err))
                        : 0;
     }
+    if (r == 0 && zc_views_prepare(d) < 0)
+        r = zc_error_set(err, -ENOMEM, "no memory");
     return r < 0 ? r : zc_frontend_start(d, state, err);
 }
 
@@ -187,7 +190,7 @@ static int daemon_doors(struct zc_daemon *d, struct zc_error *err)
     struct zc_calls calls;
     zc_daemon_calls(d, &calls, NULL); /* fails outside a cluster, and leaves calls.cluster NULL */
     zc_pins_start(d->pins, d->vfs, &calls);
-    zc_view_start(d);
+    zc_views_start(d);
 
     /* Several processes may have been handed a device, each by the same number. */
     bool unseen = zc_path_fd(d->cfg->mountpoint) >= 0;
@@ -213,7 +216,7 @@ static int daemon_doors(struct zc_daemon *d, struct zc_error *err)
 static void daemon_teardown(struct zc_daemon *d)
 {
     zc_pins_stop(d->pins);
-    zc_view_end(d->view);
+    zc_views_stop(d);
     /* Before the socket goes: a new mount at this place waits for the one, then for the other. */
     if (d->cache)
         zc_cache_begin_shutdown(d->cache);
@@ -233,7 +236,6 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_watch_end(d->watch);           /* so late, as it may wait for what zc_vfs_shutdown ends */
     zc_ctl_free(d->ctl);
     zc_source_record_end(d);
-    zc_view_free(d->view);
     zc_pins_end(d->pins);
     zc_daemon_cluster_stop(d);
     zc_frontend_stop(d);
@@ -248,6 +250,7 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_daemon_cluster_free(d);
     if (d->cache)
         zc_cache_close(d->cache);
+    zc_views_free(d);
     zc_pins_free(d->pins);
     zc_list_drain (struct zc_daemon_source, src, &d->sources, link)
         zc_daemon_source_close(src);

@@ -6,6 +6,7 @@
 
 #include "base/host.h"
 #include "fs/file/file.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <semaphore.h>
@@ -42,6 +43,9 @@ static int frontend_start_mount(struct zc_daemon *d, struct zc_state *state, str
         .record = d->handover_fd ? &d->inherited.record : NULL,
         .state = state,
         .inherited_device = d->inherited.device,
+        .covered = d->inherited.view,
+        .covered_root = d->inherited.root,
+        .has_overlays = zc_vfs_has_views(d->vfs),
     };
     return zc_fuse_new(&fuse, d->vfs, &d->fuse, err);
 }

@@ -62,7 +62,8 @@ struct zc_inherited {
     int lock;     /* descriptor of the cache's lock file; 0 if nothing was inherited */
     int device;   /* descriptor of /dev/fuse */
     bool own;     /* the takeover is complete, and this daemon owns the mount */
-    bool view;    /* the kernel view was active (kernel_view.c) */
+    bool view;    /* an overlay covers the whole mount (kernel_view.c) */
+    int root;     /* then the FUSE mount, or -1; see zc_fuse_is_covered */
     bool killed;  /* there is no usable state, so the mount is recovered as after a crash */
     int state_fd; /* the file that `state` is loaded from; 0 if there is none */
     struct zc_state record; /* the crash record */
@@ -100,7 +101,7 @@ struct zc_daemon {
     struct zc_fuse *fuse;              /* NULL in a server; see frontend.h */
     struct zc_frontend_server *server; /* NULL in a mount */
     struct zc_ctl *ctl;
-    struct zc_view *view;
+    struct zc_views *views;
     struct zc_gateway *gate, *hdfs_gate; /* the S3 and HDFS gateways; NULL if disabled */
     int64_t started_ns;
     char program[PATH_MAX]; /* the path of the executable at startup; "" if it is unknown */
@@ -183,7 +184,7 @@ struct zc_handover {
  * that is NULL. Returns 0 or negative errno. */
 int zc_handover_send(struct zc_daemon *d, int sock, const struct zc_handover *h);
 /* Saves or loads the daemon's own fields of the crash record. */
-void zc_daemon_record_state(struct zc_daemon *d, struct zc_state *record, bool *view);
+void zc_daemon_record_state(struct zc_daemon *d, struct zc_state *record, bool *view, int *root);
 /* Returns "on" if a keeper lets applications continue after this daemon crashes, or else the
  * limitation. */
 const char *zc_daemon_crash_recovery(const struct zc_daemon *d);
@@ -195,6 +196,8 @@ int zc_legacy_record_load(struct zc_state *record, int state, int *fds, uint32_t
 bool zc_daemon_may_keep(const struct zc_daemon *d);
 /* Asks the keeper to hold the mount in case this daemon crashes. Call it about once a second. */
 void zc_keeper_hold(struct zc_daemon *d);
+/* Makes the keeper drop an outdated crash record. The next zc_keeper_hold sends a new one. */
+void zc_keeper_renew(struct zc_daemon *d);
 bool zc_keeper_holds(struct zc_daemon *d); /* whether the keeper currently holds the mount */
 void zc_keeper_free(struct zc_daemon *d);  /* disconnects from the keeper for good */
 
@@ -262,19 +265,6 @@ void zc_daemon_gate_free(struct zc_daemon *d);
  * descriptor, which the caller closes, and sets *len. On failure returns negative errno and sets
  * `err`. */
 int zc_daemon_snapshot(struct zc_daemon *d, uint64_t *len, struct zc_error *err);
-
-/* kernel_view.c: creates d->view, and starts the kernel view if possible. In the kernel view,
- * cached files are served without the daemon. */
-void zc_view_start(struct zc_daemon *d);
-/* Returns the status text: "on", the condition that the view is waiting for, or "off: " and the
- * reason. */
-const char *zc_view_state(const struct zc_view *w);
-/* Whether the kernel view is active. */
-bool zc_view_is_on(const struct zc_view *w);
-void zc_view_resume(struct zc_view *w); /* resumes after zc_view_end */
-/* Stop and free the view; both accept NULL. zc_view_state may be called until zc_view_free. */
-void zc_view_end(struct zc_view *w);
-void zc_view_free(struct zc_view *w);
 
 /* Frees a source that the vfs does not use, or does not use any more. */
 void zc_daemon_source_close(struct zc_daemon_source *s);

@@ -1,364 +1,561 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The kernel view, in which the kernel serves cached files without any request to the daemon. It is
- * for mounts whose names never change: those with a snapshot or with --kernel-view on. Once almost
- * all files are cached, a thread builds a tree of hard links to the backing files in a subdirectory
- * of the cache. It then covers the FUSE mount with an overlay of that tree and the FUSE mount. From
- * then on the tree tracks the cache: the link to an evicted file is removed, so the file is served
- * through FUSE again.
+ * The daemon's kernel views (docs/design/kernel-view.md): which sources get one, and when its
+ * overlay is mounted and withdrawn.
  *
- * The daemon does not see opens in the view, and an open file keeps its disk space when it is
- * evicted. The tree is therefore empty while the cache is short of space, which subjects further
- * opens to the limit on passthrough.
- *
- * This cannot work if names change, because overlayfs caches lookups forever, both positive and
- * negative. Two simpler designs are worse. The tree alone, without the FUSE mount below it, loses
- * files when they are evicted. Layers that redirect to each file's data by attributes (metacopy)
- * need several requests to the daemon per name.
+ * The descriptors of a view keep the FUSE session alive, so a thread watches the mount table and
+ * closes them after the unmount. It never accesses the cache disk, whose failure it handles too.
  */
-#include "daemon/internal.h"
+#include "daemon/kernel_view.h"
 #include "daemon/frontend.h"
 
 #include "base/host.h"
+#include "base/json.h"
 #include "base/log.h"
-#include "base/path.h"
-#include "base/thread.h"
-#include "base/timestamp.h"
+#include "base/text.h"
+#include "control/client/mntinfo.h"
+#include "data/cache/view.h"
+#include "fs/fuse/overlay.h"
+#include "fs/vfs/view.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
+#include <poll.h>
 #include <string.h>
-#include <sys/stat.h>
+#include <sys/eventfd.h>
 
-#define VIEW_POLL_NS (500 * ZC_NS_PER_MS)
-#define VIEW_QUIET_NS (2 * ZC_NS_PER_S) /* this long without new files ends an epoch */
-/* Pause between rounds, as a multiple of the last round's time. */
-#define VIEW_PAUSE 20
-#define VIEW_THRESHOLD(files) ((files) - (files) / 100) /* files cached before the view starts */
+#define VIEWS_POLL_MS 500
 
-struct zc_view {
-    struct zc_daemon *d;
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t wake;
-    _Atomic bool stop;
-    _Atomic(const char *) state; /* the text for the status */
-    char message[300];
-    int dir;    /* the link tree; -1 if no thread maintains it */
-    char *path; /* path of the link tree */
-    _Atomic bool on;
-    bool began;
+enum view_state {
+    VIEW_PREPARED,  /* its overlay is yet to be mounted */
+    VIEW_INHERITED, /* the previous daemon has mounted its overlay */
+    VIEW_ON,
+    VIEW_WITHDRAWN, /* until the cache disk works again */
+    VIEW_OFF,
 };
 
-/* Logs why the kernel view is off, as a warning if the user requested it explicitly. */
-static void view_log_state(const struct zc_view *w)
+struct view {
+    struct zc_list link;
+    struct zc_vfs_source *src; /* NULL if it covers the whole mount */
+    struct zc_vfs_view *upkeep;
+    enum view_state state;
+    bool wanted;      /* false for an inherited overlay that this daemon's options rule out */
+    int withdrawn;    /* the detached overlay, or -1 */
+    int control;      /* see zc_overlay_open; changed under flush_lock */
+    char status[300]; /* changed under status_lock */
+    char at[];
+};
+
+struct zc_views {
+    struct zc_daemon *d;
+    bool whole; /* one view covers the whole mount */
+    _Atomic bool exist;
+    pthread_mutex_t changing; /* protects the rest; taken before zc_daemon.sources_lock */
+    pthread_mutex_t flush_lock, status_lock;
+    struct zc_list views; /* changed under all three locks */
+    bool paused;
+    pthread_t watcher;
+    int wake; /* an eventfd that stops the watcher; -1 if it is not running */
+};
+
+/* ------------------------------------------------------------------ status */
+
+static void view_set_state(struct zc_views *all, struct view *w, enum view_state state,
+                           const char *why)
 {
-    const char *why = atomic_load(&w->state);
-    if (w->d->cfg->plan->o.kernel_view == ZC_ON && w->d->fuse)
-        zc_warn("the daemon serves cached files itself, and not the kernel: kernel view %s", why);
-    else
-        zc_info("kernel view %s", why);
+    w->state = state;
+    if (w->upkeep)
+        zc_vfs_view_activate(w->upkeep, state == VIEW_ON);
+    pthread_mutex_lock(&all->status_lock);
+    snprintf(w->status, sizeof(w->status), "%s%.290s", why ? "off: " : "on", why ? why : "");
+    pthread_mutex_unlock(&all->status_lock);
+    zc_log_at(why && all->exist ? ZC_LOG_WARN : ZC_LOG_INFO, "%s/%s: kernel view %s",
+              all->d->cfg->mountpoint, w->at, w->status);
 }
 
-static void view_off(struct zc_view *w, const struct zc_error *err)
+static struct view *views_find(struct zc_views *all, const struct zc_daemon_source *s)
 {
-    snprintf(w->message, sizeof(w->message), "off: %.290s", err->text);
-    atomic_store(&w->state, w->message);
-    view_log_state(w);
-}
-
-/* Gives the link tree's root, which becomes the root of the mount, the attributes of the FUSE root.
- * Without --allow-other it is restricted to the mounting user, as the kernel does for the FUSE
- * mount. */
-static int view_set_root_attributes(struct zc_view *w, const struct zc_node *root)
-{
-    bool all = w->d->cfg->plan->o.allow_other;
-    const struct timespec at = zc_timestamp_to_timespec(root->mtime_ns);
-    if (fchown(w->dir, all ? root->uid : geteuid(), all ? root->gid : getegid()) < 0 ||
-        fchmod(w->dir, root->mode & (all ? 07777 : 0700)) < 0 ||
-        futimens(w->dir, (const struct timespec[2]){at, at}) < 0)
-        return -errno;
-    return 0;
-}
-
-/* Mounts the overlay, once the link tree contains almost all files. */
-static int view_cover(struct zc_view *w, const struct zc_vfs_overlay_stats *l, struct zc_error *err)
-{
-    int r = view_set_root_attributes(w, &l->root);
-    if (r < 0)
-        return zc_error_set(err, r, "%s: %s", w->path, strerror(-r));
-    r = zc_fuse_mount_overlay(w->d->fuse, w->path, err);
-    if (r < 0)
-        return r;
-    w->on = true;
-    atomic_store(&w->state, "on");
-    zc_info("the kernel serves %llu of %llu files without the daemon",
-            (unsigned long long)l->linked, (unsigned long long)l->files);
-    return 0;
-}
-
-/* Makes the kernel look up names again, so that it sees the changes in the link tree. */
-static void view_invalidate(struct zc_view *w)
-{
-    int r = zc_fuse_invalidate_overlay(w->d->fuse);
-    if (r < 0)
-        zc_warn("kernel view: cannot invalidate the kernel's cached lookups: %s", strerror(-r));
-}
-
-/* Adds newly cached files to the link tree. Before the view is on, nothing is linked until almost
- * all files are cached, because a link keeps an evicted file's space allocated. Returns false if
- * the view has failed permanently. */
-static bool view_grow(struct zc_view *w)
-{
-    struct zc_vfs_overlay_stats l;
-    struct zc_error err = {0};
-    int r = w->on ? 0 : zc_vfs_build_overlay(w->d->vfs, -1, &w->stop, &l);
-    if (r == 0 && !w->on && (l.linked == 0 || l.linked < VIEW_THRESHOLD(l.files)))
-        return true;
-    if (r == 0)
-        r = zc_vfs_build_overlay(w->d->vfs, w->dir, &w->stop, &l);
-    if (r == -ECANCELED || atomic_load(&w->stop))
-        return true;
-    if (r < 0)
-        zc_error_set(&err, r, "%s: %s", w->path, strerror(-r));
-    else if (w->on)
-        view_invalidate(w);
-    else
-        r = view_cover(w, &l, &err);
-    if (r < 0 && !w->on)
-        view_off(w, &err);
-    else if (r < 0)
-        zc_warn("kernel view: %s", err.text);
-    return r == 0 || w->on;
-}
-
-/* Removes the links to evicted files, which are the files' last links, to free their space. If
- * `all` is set, removes all links. Preserves the directory's timestamps and closes fd. */
-static void view_shrink(struct zc_view *w, int fd, bool all)
-{
-    struct stat dir_st, st;
-    const struct dirent *e;
-    DIR *in = fd < 0 || fstat(fd, &dir_st) < 0 ? NULL : fdopendir(fd);
-    if (!in) {
-        if (fd >= 0)
-            close(fd);
-        return;
-    }
-    bool gone = false;
-    while (!atomic_load(&w->stop) && (e = readdir(in))) {
-        if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0 ||
-            fstatat(fd, e->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-            continue;
-        if (S_ISDIR(st.st_mode))
-            view_shrink(w, openat(fd, e->d_name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC),
-                        all);
-        else if (all || (S_ISREG(st.st_mode) && st.st_nlink == 1 && st.st_size > 0))
-            gone |= unlinkat(fd, e->d_name, 0) == 0;
-    }
-    if (gone)
-        futimens(fd, (const struct timespec[2]){dir_st.st_atim, dir_st.st_mtim});
-    closedir(in);
-}
-
-static int view_open_dir(const struct zc_view *w)
-{
-    return openat(w->dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-}
-
-/* Returns a number that changes when there may be new files to link, because more files are cached
- * or more directories have been listed. */
-static uint64_t view_known(const struct zc_view *w, const struct zc_cache_stats *cache)
-{
-    struct zc_vfs_stats names;
-    zc_vfs_get_stats(w->d->vfs, &names);
-    return cache->complete + names.listings;
-}
-
-static void view_wait(struct zc_view *w)
-{
-    pthread_mutex_lock(&w->lock);
-    if (!atomic_load(&w->stop))
-        zc_cond_wait_until(&w->wake, &w->lock, zc_now_ns() + VIEW_POLL_NS);
-    pthread_mutex_unlock(&w->lock);
-}
-
-static void view_suspend(struct zc_view *w)
-{
-    zc_info("kernel view: the daemon serves all opens while the cache is short of space");
-    view_shrink(w, view_open_dir(w), true);
-    view_invalidate(w);
-}
-
-static void *view_main(void *arg)
-{
-    struct zc_view *w = arg;
-    uint64_t seen = 0, done = 0, evicted = 0;
-    int64_t since = zc_now_ns(), next = 0;
-    bool suspended = false;
-    zc_thread_batch(true);
-    for (; !atomic_load(&w->stop); view_wait(w)) {
-        bool pressure = zc_cache_under_pressure(w->d->cache);
-        if (pressure && !suspended && w->on)
-            view_suspend(w);
-        suspended = pressure;
-        if (suspended) {
-            done = 0;
-            continue;
-        }
-        struct zc_cache_stats s;
-        zc_cache_get_stats(w->d->cache, &s);
-        int64_t now = zc_now_ns();
-        uint64_t known = view_known(w, &s);
-        if (known != seen) {
-            seen = known;
-            since = now;
-        }
-        bool left = w->on && s.evictions != evicted;
-        bool added = seen != done && now - since >= VIEW_QUIET_NS;
-        if (now < next || !(left || added))
-            continue;
-        evicted = s.evictions;
-        if (left) {
-            view_shrink(w, view_open_dir(w), false);
-            view_invalidate(w);
-        }
-        if (added && !view_grow(w)) {
-            view_shrink(w, view_open_dir(w), true); /* no thread will maintain the links */
-            break;
-        }
-        if (added)
-            done = seen = view_known(w, &s);
-        next = zc_now_ns() + VIEW_PAUSE * (zc_now_ns() - now);
+    zc_list_each (struct view, w, &all->views, link) {
+        if (!w->src || w->src == s->vfs)
+            return w;
     }
     return NULL;
 }
 
-/* Returns true if the mount has the same source at two paths. The view cannot support that: two
- * links to a file share one owner and mode, and keep its space allocated after eviction. */
-static bool view_has_duplicate_source(struct zc_daemon *d)
+/* Returns the reason why the options rule out any view, or NULL. */
+static const char *views_disabled(const struct zc_daemon *d)
 {
-    bool duplicate = false;
+    if (d->cfg->server)
+        return &ZC_FRONTEND_NO_MOUNT[strlen("off: ")];
+    if (d->cfg->plan->o.access_log)
+        return "--access-log, for which the daemon must see each open";
+    return d->cfg->plan->o.kernel_view == ZC_OFF ? "--kernel-view off" : NULL;
+}
+
+json_t *zc_views_source_status(struct zc_daemon *d, const struct zc_daemon_source *s)
+{
+    const char *why = views_disabled(d);
+    if (!why && (!s || !zc_source_is_frozen(s)))
+        why = "names may change (--frozen, --snapshot, --kernel-view on)";
+    if (why)
+        return json_sprintf("off: %s", why);
+    pthread_mutex_lock(&d->views->status_lock);
+    const struct view *w = views_find(d->views, s);
+    json_t *status = zc_json_string(w && *w->status ? w->status : "off: not mounted yet");
+    pthread_mutex_unlock(&d->views->status_lock);
+    return status;
+}
+
+json_t *zc_views_status(struct zc_daemon *d)
+{
+    size_t n = 0, on = 0;
+    json_auto_t *failure = NULL;
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_each (struct zc_daemon_source, a, &d->sources, link) {
-        zc_list_each (struct zc_daemon_source, b, &d->sources, link)
-            duplicate = duplicate || (a != b && strcmp(a->identity, b->identity) == 0);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
+        json_auto_t *status = zc_source_is_frozen(s) ? zc_views_source_status(d, s) : NULL;
+        n++;
+        if (status && strcmp(json_string_value(status), "on") == 0)
+            on++;
+        else if (!failure)
+            failure = json_incref(status);
     }
     pthread_mutex_unlock(&d->sources_lock);
-    return duplicate;
+    if (on == 0)
+        return failure ? json_incref(failure) : zc_views_source_status(d, NULL);
+    if (on == n)
+        return json_string("on");
+    return json_sprintf("partial: %zu of %zu sources%s%s", on, n, failure ? "; one is " : "",
+                        failure ? json_string_value(failure) : "");
 }
 
-/* Returns the reason why this mount cannot have a kernel view, or NULL if it can. */
-static const char *view_why_not(struct zc_daemon *d)
+/* ------------------------------------------------------------------ flushing */
+
+/* Flushes the overlay that shows `path`, or all overlays if it is NULL. */
+static void views_flush_path(struct zc_views *all, const char *path, bool unlinked)
 {
-    const struct zc_plan *p = d->cfg->plan;
-    if (d->cfg->server)
-        return ZC_FRONTEND_NO_MOUNT;
-    if (p->o.access_log)
-        return "off: --access-log, for which the daemon must see each open";
-    if (p->o.kernel_view == ZC_OFF)
-        return "off: --kernel-view off";
-    if (p->o.kernel_view != ZC_ON && !zc_plan_is_single(p))
-        return "off: the mount shows several sources (--kernel-view on)";
-    if (p->o.kernel_view != ZC_ON && !p->s[0]->o.snapshot)
-        return "off: names may change (--frozen, --snapshot, --kernel-view on)";
+    pthread_mutex_lock(&all->flush_lock);
+    zc_list_each (struct view, w, &all->views, link) {
+        if (w->control < 0 || (path && *w->at && !zc_path_below(path, w->at)))
+            continue;
+        int r = zc_overlay_flush(w->control);
+        if (r < 0)
+            zc_warn("kernel view: cannot drop the kernel's cached lookups: %s", strerror(-r));
+        if (unlinked)
+            zc_vfs_views_flush_later(all->d->vfs);
+    }
+    pthread_mutex_unlock(&all->flush_lock);
+}
+
+static void views_flush(void *user)
+{
+    views_flush_path(user, NULL, false);
+}
+
+static void views_unlinked(void *user, const char *path)
+{
+    views_flush_path(user, path, true);
+}
+
+static void view_set_control(struct zc_views *all, struct view *w, int control)
+{
+    pthread_mutex_lock(&all->flush_lock);
+    int previous = w->control;
+    w->control = control;
+    pthread_mutex_unlock(&all->flush_lock);
+    if (previous >= 0)
+        close(previous);
+}
+
+/* ------------------------------------------------------------------ one view */
+
+/* Returns the reason why this daemon cannot mount an overlay, or NULL. */
+static const char *views_obstacle(const struct zc_daemon *d)
+{
+    struct zc_fs fs;
+    if (views_disabled(d))
+        return views_disabled(d);
     if (geteuid() != 0)
-        return "off: needs root (CAP_SYS_ADMIN)";
+        return "needs root, or a user namespace (unshare -Urm)";
     if (d->cfg->device >= 0)
-        return "off: another program made the mount";
-    if (p->args.context)
-        return "off: options of SELinux";
-    if (view_has_duplicate_source(d))
-        return "off: the mount shows a source twice";
+        return "another program made the mount";
+    if (d->cfg->plan->args.context)
+        return "options of SELinux";
+    /* NFS renames an open file that is unlinked, and listings would show that name. */
+    if (zc_fs_at(d->cfg->cache_dir, &fs) == 0 && fs.kind == ZC_FS_SHARED)
+        return "the cache is on a network file system";
+    return zc_overlay_obstacle();
+}
+
+/* Adds the view of a source, or of the whole mount if `s` is NULL. `takeover` means that the layers
+ * may be in use, even if only by a container. */
+static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enum view_state state,
+                     bool frozen, bool takeover)
+{
+    struct zc_daemon *d = all->d;
+    struct zc_error err = {0};
+    const char *at = s ? s->plan->at : "", *obstacle = views_obstacle(d);
+    struct view *w = calloc(1, sizeof(*w) + strlen(at) + 1);
+    if (!w)
+        return -ENOMEM;
+    *w = (struct view){.src = s ? s->vfs : NULL,
+                       .state = state,
+                       .wanted = frozen && !obstacle,
+                       .withdrawn = -1,
+                       .control = -1};
+    memcpy(w->at, at, strlen(at) + 1);
+    pthread_mutex_lock(&all->flush_lock);
+    pthread_mutex_lock(&all->status_lock);
+    zc_list_push_back(&all->views, &w->link);
+    pthread_mutex_unlock(&all->status_lock);
+    pthread_mutex_unlock(&all->flush_lock);
+    if (obstacle && state == VIEW_PREPARED) {
+        view_set_state(all, w, VIEW_OFF, obstacle);
+        return 0;
+    }
+    if (!atomic_exchange(&all->exist, true))
+        zc_cache_view_on_flush(d->cache, views_unlinked, all);
+    int r = zc_vfs_view_new(d->vfs, w->src, takeover, !d->cfg->plan->o.allow_other, &w->upkeep);
+    if (r < 0)
+        zc_error_set(&err, r, "cannot prepare its directory in the cache: %s", strerror(-r));
+    else if (!takeover)
+        r = zc_vfs_view_create_root(w->upkeep, &err);
+    if (r < 0)
+        view_set_state(all, w, VIEW_OFF, err.text);
+    return 0;
+}
+
+static int view_mount(struct zc_views *all, struct view *w, bool takeover, struct zc_error *err)
+{
+    struct zc_daemon *d = all->d;
+    int r = takeover ? zc_vfs_view_create_root(w->upkeep, err) : 0;
+    if (r < 0)
+        return r;
+    zc_autoclose int directories = zc_cache_view_open(d->cache, ZC_VIEW_DIRECTORIES, w->at);
+    zc_autoclose int links = zc_cache_view_open(d->cache, ZC_VIEW_LINKS, w->at);
+    zc_autoclose int overlay = zc_overlay_create(d->fuse, w->at, directories, links, err);
+    if (overlay < 0)
+        return overlay;
+    zc_vfs_view_activate(w->upkeep, true);
+    r = zc_overlay_attach(d->fuse, w->at, overlay, takeover);
+    if (r == -EINVAL && takeover)
+        return zc_error_set(err, r, "before Linux 6.5 it cannot join a running mount; mount again");
+    return r < 0 ? zc_error_set(err, r, "cannot mount the overlay: %s", strerror(-r)) : 0;
+}
+
+/* Uncovers the FUSE mount. Bind mounts of the overlay remain, and are still flushed. */
+static void view_withdraw(struct zc_views *all, struct view *w, enum view_state state,
+                          const char *why)
+{
+    w->withdrawn = zc_overlay_detach(all->d->fuse, w->at);
+    if (w->withdrawn < 0)
+        zc_warn("%s/%s: cannot remove the overlay (%s): unmount and mount again",
+                all->d->cfg->mountpoint, w->at, strerror(-w->withdrawn));
+    view_set_state(all, w, state, why);
+}
+
+static void view_restore(struct zc_views *all, struct view *w)
+{
+    zc_autoclose int overlay = zc_steal_fd(&w->withdrawn);
+    views_flush_path(all, w->at, true); /* files may have got new inodes meanwhile */
+    if (overlay < 0 || zc_overlay_attach(all->d->fuse, w->at, overlay, true) == 0)
+        view_set_state(all, w, VIEW_ON, NULL);
+    else
+        view_set_state(all, w, VIEW_OFF, "the cache disk failed for a while; mount again");
+}
+
+static void view_start(struct zc_views *all, struct view *w, bool takeover)
+{
+    struct zc_error err = {0};
+    if (w->state == VIEW_PREPARED && view_mount(all, w, takeover, &err) < 0) {
+        view_set_state(all, w, VIEW_OFF, err.text);
+        return;
+    }
+    view_set_control(all, w, zc_overlay_open(all->d->fuse, w->at));
+    if (w->control < 0)
+        view_set_state(all, w, VIEW_OFF, "its overlay is not at the mount point");
+    else if (!w->wanted)
+        view_withdraw(all, w, VIEW_OFF, "the options of this daemon rule it out");
+    else
+        view_set_state(all, w, VIEW_ON, NULL);
+}
+
+static void view_close(struct zc_views *all, struct view *w)
+{
+    w->state = VIEW_OFF;
+    if (w->upkeep)
+        zc_vfs_view_activate(w->upkeep, false);
+    view_set_control(all, w, -1);
+    if (w->withdrawn >= 0)
+        close(zc_steal_fd(&w->withdrawn));
+}
+
+/* ------------------------------------------------------------------ the watcher */
+
+static void view_check(struct zc_views *all, struct view *w, bool mounted)
+{
+    enum view_state before = w->state;
+    bool failed = zc_cache_is_bypassed(all->d->cache);
+    if (!mounted)
+        view_close(all, w);
+    else if (w->state == VIEW_ON && zc_vfs_view_is_lost(w->upkeep))
+        view_withdraw(all, w, VIEW_OFF, "another process has removed the cache");
+    else if (w->state == VIEW_ON && failed)
+        view_withdraw(all, w, VIEW_WITHDRAWN, "the cache disk has failed");
+    else if (w->state == VIEW_WITHDRAWN && !failed)
+        view_restore(all, w);
+    if (!w->src && (w->state != before || !mounted))
+        zc_keeper_renew(all->d);
+}
+
+static void *views_watch(void *arg)
+{
+    struct zc_views *all = arg;
+    zc_autoclose int table = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
+    struct pollfd events[] = {{.fd = all->wake, .events = POLLIN},
+                              {.fd = table, .events = POLLPRI, .revents = POLLPRI}};
+    pthread_setname_np(pthread_self(), "zc-view");
+    for (bool mounted = true; mounted && !events[0].revents;) {
+        pthread_mutex_lock(&all->changing);
+        if (table < 0 || events[1].revents)
+            mounted = zc_fuse_is_mounted(all->d->fuse);
+        if (!mounted)
+            zc_fuse_release_covered(all->d->fuse);
+        zc_list_each (struct view, w, &all->views, link)
+            view_check(all, w, mounted);
+        pthread_mutex_unlock(&all->changing);
+        poll(events, ZC_ARRAY_SIZE(events), VIEWS_POLL_MS);
+    }
     return NULL;
 }
 
-const char *zc_view_state(const struct zc_view *w)
+/* Starts the watcher if it is not running. Returns false if that fails. */
+static bool views_start_watcher(struct zc_views *all)
 {
-    return w ? atomic_load(&w->state) : "off: no memory";
+    if (all->wake >= 0)
+        return true;
+    all->wake = eventfd(0, EFD_CLOEXEC);
+    if (all->wake >= 0 && pthread_create(&all->watcher, NULL, views_watch, all) != 0)
+        close(zc_steal_fd(&all->wake));
+    return all->wake >= 0;
 }
 
-bool zc_view_is_on(const struct zc_view *w)
+/* Starts the views that have not been started. */
+static void views_run(struct zc_views *all, bool takeover)
 {
-    return w && w->on;
-}
-
-/* Creates the link tree's directory and starts the thread. Returns 0 or a positive errno. */
-static int view_begin(struct zc_view *w)
-{
-    if (mkdir(w->path, 0700) == 0 || errno == EEXIST)
-        w->dir = open(w->path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    int r = w->dir < 0 ? errno : pthread_create(&w->thread, NULL, view_main, w);
-    if (r != 0 && w->dir >= 0)
-        close(zc_steal_fd(&w->dir));
-    return r;
-}
-
-void zc_view_start(struct zc_daemon *d)
-{
-    struct zc_view *w = calloc(1, sizeof(*w));
-    struct zc_cache_stats cache;
-    struct zc_error err = {0};
-    if (!w)
+    if (!all->exist || all->paused)
         return;
-    d->view = w;
-    w->d = d;
-    w->dir = -1;
-    pthread_mutex_init(&w->lock, NULL);
-    zc_cond_init(&w->wake);
-    const char *obstacle = view_why_not(d);
-    w->on = d->inherited.view;
-    if (obstacle) {
-        atomic_store(&w->state, obstacle);
-        view_log_state(w);
-        return;
+    bool running = views_start_watcher(all);
+    zc_list_each (struct view, w, &all->views, link) {
+        if (!running) {
+            view_close(all, w);
+            view_set_state(all, w, VIEW_OFF, "cannot start a thread");
+            zc_fuse_release_covered(all->d->fuse);
+        } else if (w->state == VIEW_PREPARED || w->state == VIEW_INHERITED) {
+            view_start(all, w, takeover);
+        }
     }
-    obstacle = w->on ? NULL : zc_overlay_obstacle();
-    if (obstacle) {
-        zc_error_set(&err, -ENOTSUP, "%s", obstacle);
-        view_off(w, &err);
-        return;
+    zc_vfs_views_start(all->d->vfs, views_flush, all);
+}
+
+/* ------------------------------------------------------------------ changes of sources */
+
+int zc_views_check_change(struct zc_daemon *d, struct zc_error *err)
+{
+    const struct zc_plan *p = d->cfg->plan;
+    if (p->o.kernel_view != ZC_ON && (!d->views->whole || zc_plan_is_single(p)))
+        return 0;
+    return zc_error_set(err, -EBUSY,
+                        "a mount with --%s keeps its sources: mount again with others, or make "
+                        "each source frozen instead",
+                        p->o.frozen ? "frozen" : "kernel-view on");
+}
+
+int zc_views_check_removal(struct zc_daemon *d, const struct zc_daemon_source *s, bool force,
+                           struct zc_error *err)
+{
+    if (!zc_source_is_frozen(s))
+        return 0;
+    pthread_mutex_lock(&d->views->changing); /* waits until its view has been set up */
+    const struct view *w = views_find(d->views, s);
+    bool busy = !force && w && w->src && w->state == VIEW_ON && zc_overlay_is_busy(d->fuse, w->at);
+    pthread_mutex_unlock(&d->views->changing);
+    return busy ? zc_error_set(err, -EBUSY, "the source is in use; --force removes it anyway") : 0;
+}
+
+static bool views_overlap(struct zc_views *all, const char *at)
+{
+    zc_list_each (struct view, w, &all->views, link) {
+        if (!w->src || zc_path_below(at, w->at) || zc_path_below(w->at, at))
+            return true;
     }
-    atomic_store(&w->state, w->on ? "on" : "waits until all files are cached");
-    zc_cache_get_stats(d->cache, &cache);
-    if (asprintf(&w->path, "%s/%s", cache.dir, ZC_VIEW_DIR) < 0) {
-        w->path = NULL;
-        return;
+    return false;
+}
+
+/* Returns a frozen source without a view, or NULL. It stays while `changing` is held. */
+static const struct zc_daemon_source *views_next_source(struct zc_views *all)
+{
+    const struct zc_daemon_source *found = NULL;
+    pthread_mutex_lock(&all->d->sources_lock);
+    zc_list_each (struct zc_daemon_source, s, &all->d->sources, link) {
+        if (!found && zc_source_is_frozen(s) && !s->leaving && !views_overlap(all, s->plan->at))
+            found = s;
     }
-    int r = view_begin(w);
-    w->began = r == 0;
-    if (r == 0)
-        return;
-    zc_error_set(&err, -r, "%s: %s", w->path, strerror(r));
-    view_off(w, &err);
+    pthread_mutex_unlock(&all->d->sources_lock);
+    return found;
 }
 
-void zc_view_end(struct zc_view *w)
+static bool view_has_source(struct zc_daemon *d, const struct view *w)
 {
-    if (!w || w->dir < 0)
-        return;
-    pthread_mutex_lock(&w->lock);
-    atomic_store(&w->stop, true);
-    pthread_cond_signal(&w->wake);
-    pthread_mutex_unlock(&w->lock);
-    pthread_join(w->thread, NULL);
-    close(zc_steal_fd(&w->dir));
+    bool has = !w->src;
+    pthread_mutex_lock(&d->sources_lock);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link)
+        has = has || s->vfs == w->src;
+    pthread_mutex_unlock(&d->sources_lock);
+    return has;
 }
 
-void zc_view_resume(struct zc_view *w)
+/* Frees the view of a removed source. The kernel has unmounted the overlay with its directory. */
+static void views_remove(struct zc_views *all, struct view *w)
 {
-    if (!w || !w->path || !w->began)
-        return;
-    atomic_store(&w->stop, false);
-    int r = view_begin(w);
-    if (r != 0)
-        zc_warn("kernel view: %s: %s", w->path, strerror(r));
-}
-
-void zc_view_free(struct zc_view *w)
-{
-    if (w)
-        free(w->path);
+    if (w->upkeep)
+        zc_vfs_view_remove(w->upkeep);
+    views_flush_path(all, w->at, false);
+    view_close(all, w);
+    pthread_mutex_lock(&all->flush_lock);
+    pthread_mutex_lock(&all->status_lock);
+    zc_list_del(&w->link);
+    pthread_mutex_unlock(&all->status_lock);
+    pthread_mutex_unlock(&all->flush_lock);
     free(w);
+}
+
+void zc_views_update(struct zc_daemon *d)
+{
+    struct zc_views *all = d->views;
+    const struct zc_daemon_source *s;
+    pthread_mutex_lock(&all->changing);
+    zc_list_each_safe (struct view, w, &all->views, link) {
+        if (!view_has_source(d, w))
+            views_remove(all, w);
+    }
+    while (!views_disabled(d) && (s = views_next_source(all)) &&
+           views_add(all, s, VIEW_PREPARED, true, false) == 0)
+        views_run(all, false);
+    pthread_mutex_unlock(&all->changing);
+}
+
+/* ------------------------------------------------------------------ lifecycle */
+
+/* Returns true if the mount as a whole has been declared frozen. */
+static bool mount_is_frozen(struct zc_daemon *d)
+{
+    const struct zc_plan *p = d->cfg->plan;
+    bool frozen =
+        p->n > 0 && !d->stage && (zc_plan_is_single(p) || p->o.frozen || p->o.kernel_view == ZC_ON);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link)
+        frozen = frozen && zc_source_is_frozen(s);
+    return frozen;
+}
+
+static int views_prepare_sources(struct zc_views *all)
+{
+    struct zc_daemon *d = all->d;
+    zc_automnts struct zc_mnts mounts = {0};
+    if (d->handover_fd)
+        zc_mnts_read(&mounts, NULL);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
+        zc_autofree char *point = zc_text_format("%s/%s", d->cfg->mountpoint, s->plan->at);
+        const struct zc_mnt *m = point ? zc_mnts_at(&mounts, point) : NULL;
+        bool inherited = m && m->view, frozen = zc_source_is_frozen(s) && !views_disabled(d);
+        if ((inherited || frozen) &&
+            views_add(all, *s->plan->at ? s : NULL, inherited ? VIEW_INHERITED : VIEW_PREPARED,
+                      frozen, d->handover_fd) < 0)
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+int zc_views_prepare(struct zc_daemon *d)
+{
+    struct zc_views *all = malloc(sizeof(*all));
+    if (!all)
+        return -ENOMEM;
+    bool frozen = mount_is_frozen(d) && !views_disabled(d);
+    *all = (struct zc_views){.d = d, .whole = frozen || d->inherited.view, .wake = -1};
+    pthread_mutex_init(&all->changing, NULL);
+    pthread_mutex_init(&all->flush_lock, NULL);
+    pthread_mutex_init(&all->status_lock, NULL);
+    zc_list_init(&all->views);
+    d->views = all;
+    if (!all->whole)
+        return views_prepare_sources(all);
+    return views_add(all, NULL, d->inherited.view ? VIEW_INHERITED : VIEW_PREPARED, frozen,
+                     d->handover_fd);
+}
+
+void zc_views_start(struct zc_daemon *d)
+{
+    struct zc_views *all = d->views;
+    if (!all->exist)
+        return;
+    pthread_mutex_lock(&all->changing);
+    zc_list_each (struct view, w, &all->views, link) { /* lookups may be waiting already */
+        if (w->state == VIEW_INHERITED)
+            zc_vfs_view_activate(w->upkeep, w->wanted);
+    }
+    if (zc_fuse_start(d->fuse) == 0)
+        views_run(all, d->handover_fd);
+    pthread_mutex_unlock(&all->changing);
+    if (d->inherited.killed) { /* inodes from before a crash are slow to open */
+        views_flush(all);
+        zc_overlay_flush_fuse(d->fuse);
+    }
+    if (d->handover_fd && zc_fuse_is_covered(d->fuse, NULL) != d->inherited.view)
+        zc_keeper_renew(d);
+}
+
+void zc_views_pause(struct zc_daemon *d)
+{
+    struct zc_views *all = d->views;
+    pthread_mutex_lock(&all->changing);
+    all->paused = true;
+    pthread_mutex_unlock(&all->changing);
+    if (all->wake >= 0) {
+        eventfd_write(all->wake, 1);
+        pthread_join(all->watcher, NULL);
+        close(zc_steal_fd(&all->wake));
+    }
+    zc_vfs_views_stop(d->vfs);
+}
+
+void zc_views_resume(struct zc_daemon *d)
+{
+    pthread_mutex_lock(&d->views->changing);
+    d->views->paused = false;
+    views_run(d->views, false);
+    pthread_mutex_unlock(&d->views->changing);
+}
+
+void zc_views_stop(struct zc_daemon *d)
+{
+    if (!d->views)
+        return;
+    zc_views_pause(d);
+    pthread_mutex_lock(&d->views->changing);
+    zc_list_each (struct view, w, &d->views->views, link)
+        view_close(d->views, w);
+    pthread_mutex_unlock(&d->views->changing);
+}
+
+void zc_views_free(struct zc_daemon *d)
+{
+    struct zc_views *all = d->views;
+    if (!all)
+        return;
+    zc_list_drain (struct view, w, &all->views, link)
+        free(w);
+    pthread_mutex_destroy(&all->changing);
+    pthread_mutex_destroy(&all->flush_lock);
+    pthread_mutex_destroy(&all->status_lock);
+    free(all);
 }

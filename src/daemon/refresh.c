@@ -51,17 +51,7 @@ static struct zc_vfs_scope scope_at(const json_t *scopes, size_t i)
 
 /* ------------------------------------------------------------------ frozen sources */
 
-/* These return why the names never change, with the remedy, or NULL if they can. */
-static const char *frozen_mount(const struct zc_daemon *d)
-{
-    if (d->cfg->plan->o.frozen)
-        return "names never change with --frozen: mount again, or use --metadata-ttl indefinite "
-               "instead";
-    if (d->cfg->plan->o.kernel_view == ZC_ON)
-        return "names never change with --kernel-view on: mount again without it";
-    return NULL;
-}
-
+/* Returns why the names never change, with the remedy, or NULL if they can. */
 static const char *frozen_source(const struct zc_daemon *d, const struct zc_daemon_source *s)
 {
     if (s->snapshot)
@@ -72,7 +62,12 @@ static const char *frozen_source(const struct zc_daemon *d, const struct zc_daem
     if (s->plan->o.version_at)
         return "names never change with --version-at: mount again with a later time, or without "
                "one";
-    return frozen_mount(d);
+    if (d->cfg->plan->o.kernel_view == ZC_ON && !d->cfg->plan->o.frozen)
+        return "names never change with --kernel-view on: mount again without it";
+    if (s->plan->o.frozen)
+        return "names never change with --frozen: mount again, or use --metadata-ttl indefinite "
+               "instead";
+    return NULL;
 }
 
 static bool paths_overlap(const char *a, const char *b)

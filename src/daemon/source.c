@@ -11,6 +11,7 @@
 #include "daemon/internal.h"
 #include "daemon/alias.h"
 #include "daemon/identity.h"
+#include "daemon/kernel_view.h"
 #include "daemon/lazy_probe.h"
 #include "daemon/meter.h"
 #include "daemon/source_record.h"
@@ -364,7 +365,7 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
         .clustered = d->peer != NULL,
         .write_timeout_ns = o->write_timeout,
         .recovers_in_background = s->lazy != NULL,
-        .frozen = d->cfg->plan->o.kernel_view == ZC_ON,
+        .frozen = o->frozen,
         .snapshot = s->snapshot,
     };
     int r = zc_vfs_source_add(d->vfs, &cfg, &s->vfs, err);
@@ -472,6 +473,7 @@ int zc_daemon_source_add_request(struct zc_daemon *d, const struct zc_ctl_body *
         return r;
     struct zc_error warning = {0};
     bool empty = zc_daemon_source_warning(s, &warning);
+    bool frozen = zc_source_is_frozen(s);
     r = zc_daemon_source_mount(d, s, err);
     if (r < 0) {
         zc_daemon_source_close(s);
@@ -480,6 +482,8 @@ int zc_daemon_source_add_request(struct zc_daemon *d, const struct zc_ctl_body *
     if (empty)
         zc_warn("%s", warning.text);
     source_record_change(d, &warning);
+    if (frozen)
+        zc_views_update(d);
     *err = warning;
     return 0;
 }
@@ -545,7 +549,9 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     struct zc_daemon_source *s = source_claim(d, at, err);
     if (!s)
         return err->code;
-    int r = zc_vfs_source_remove(d->vfs, s->vfs, force, err);
+    int r = zc_views_check_removal(d, s, force, err);
+    if (r == 0)
+        r = zc_vfs_source_remove(d->vfs, s->vfs, force, err);
     pthread_mutex_lock(&d->sources_lock);
     s->leaving = false;
     if (r == 0)
@@ -558,6 +564,8 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     zc_daemon_gate_sources(d);
     zc_info("%s is not shown at %s/%s any more", s->be->url, d->cfg->mountpoint, at);
     source_record_change(d, err);
+    if (zc_source_is_frozen(s))
+        zc_views_update(d);
     r = source_check_unsent(d, s, err);
     zc_daemon_source_close(s);
     return r;

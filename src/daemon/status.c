@@ -7,6 +7,7 @@
 #include "control/fleet/pins/pins.h"
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
+#include "daemon/kernel_view.h"
 #include "daemon/meter.h"
 #include "config/options/clusteropts.h"
 #include "config/options/limits.h"
@@ -364,8 +365,11 @@ json_t *zc_daemon_sources_json(struct zc_daemon *d)
 {
     json_t *list = json_array();
     pthread_mutex_lock(&d->sources_lock);
-    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
-        json_array_append_new(list, status_source(src));
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
+        json_t *source = status_source(src);
+        json_object_set_new(source, "kernel_view", zc_views_source_status(d, src));
+        json_array_append_new(list, source);
+    }
     pthread_mutex_unlock(&d->sources_lock);
     return list;
 }
@@ -485,6 +489,7 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
     zc_frontend_get_stats(d, &s);
     zc_fetch_get_stats(d->fetch, &fetch);
     zc_vfs_get_stats(d->vfs, &vfs);
+    json_auto_t *view = zc_views_status(d);
     json_t *sources = zc_daemon_sources_json(d);
     json_t *latency = json_pack("{s:o s:o}", "open", zc_status_hist(s.open_took), "read",
                                 zc_status_hist(s.read_took));
@@ -496,7 +501,7 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
         "uptime_s", (double)(zc_now_ns() - d->started_ns) / 1e9, "taken_over", (int)d->takeovers,
         "keeper", zc_keeper_holds(d), "crash_recovery", zc_daemon_crash_recovery(d), "read_only",
         !d->stage, "passthrough", s.passthrough ? s.passthrough : "unknown", "io_uring",
-        s.io_uring ? s.io_uring : "unknown", "kernel_view", zc_view_state(d->view), "cache",
+        s.io_uring ? s.io_uring : "unknown", "kernel_view", json_string_value(view), "cache",
         status_cache(d), "fetch", zc_status_add_stats(json_object(), &zc_fetch_stat_table, &fetch),
         "vfs", zc_status_add_stats(json_object(), &zc_vfs_stat_table, &vfs), "fuse",
         zc_status_add_stats(json_object(), &zc_fuse_stat_table, &s), "backend",

@@ -45,13 +45,7 @@ long syscall(long sysno, ...)
     for (int i = 0; i < 6; i++)
         args[i] = va_arg(ap, long);
     va_end(ap);
-    if (sysno == SYS_fsmount)
-        pause_at("fsmount");
-    else if (sysno == SYS_move_mount)
-        pause_at("move_mount");
-    else if (sysno == SYS_fspick)
-        pause_at("fspick");
-    else if (sysno == SYS_fsconfig && (int)args[1] == FSCONFIG_CMD_RECONFIGURE)
+    if (sysno == SYS_fsconfig && (int)args[1] == FSCONFIG_CMD_RECONFIGURE)
         pause_at("reconfigure");
     return next(sysno, args[0], args[1], args[2], args[3], args[4], args[5]);
 }
@@ -65,7 +59,6 @@ int fchdir(int fd)
 int umount2(const char *target, int flags)
 {
     const char *control = getenv("ZC_RESUME");
-    pause_at("umount2");
     int r = (int)syscall(SYS_umount2, target, flags);
     if (r < 0 && errno == EBUSY && control) {
         unlink(control);

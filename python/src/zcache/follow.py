@@ -32,7 +32,7 @@ def _is_mounted() -> bool:
     """Returns whether any zcache mount exists."""
     try:
         with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as f:
-            return any(" - fuse.zcache " in line for line in f)
+            return any(mark in line for line in f for mark in (" - fuse.zcache ", " - overlay zcache:", "/zcache-view"))
     except OSError:
         return False
 

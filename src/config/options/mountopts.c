@@ -195,6 +195,11 @@ static const struct zc_opt mount_rows[] = {
      "Share cached data, locally and between nodes, only with sources of the same scope. Default: "
      "with all sources that have no scope.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_CACHE},
+    {"frozen", 0, ZC_OPT_FLAG, AT(frozen), NULL,
+     "The data never changes. Implies --metadata-ttl indefinite, and lets the kernel serve the "
+     "source's cached files without the daemon where it can.",
+     .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA,
+     .brief = "The data never changes; reads are fastest"},
     {"snapshot", 0, ZC_OPT_PATH, AT(snapshot), "FILE",
      "Read all metadata from this file of 'zcache snapshot save' instead of listing the store. "
      "Later changes in the store are not visible.",
@@ -206,10 +211,6 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_FILE},
     {"read-only", 0, ZC_OPT_FLAG, AT(read_only), NULL, "Mount read-only, which is the default.",
      .group = GROUP_WRITING},
-    {"frozen", 0, ZC_OPT_FLAG, AT(frozen), NULL,
-     "The data never changes. Implies --metadata-ttl indefinite, and lets the kernel serve a "
-     "mount's cached files without the daemon where it can.",
-     .group = GROUP_METADATA, .brief = "The data never changes; reads are fastest"},
     {"allow-other", 0, ZC_OPT_FLAG, AT(allow_other), NULL,
      "Give other users access. For a mount, this needs root, or user_allow_other in "
      "/etc/fuse.conf.",
@@ -260,9 +261,8 @@ static const struct zc_opt mount_rows[] = {
      "mapped with MAP_SHARED.",
      .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"kernel-view", 0, ZC_OPT_CHOICE, AT(kernel_view), "auto|on|off",
-     "Once all files are cached, let the kernel serve them without the daemon (Linux 6.7 or later, "
-     "root). 'auto' applies to --frozen and --snapshot; 'on' also to --metadata-ttl indefinite, "
-     "whose metadata is then never refreshed. Default: auto.",
+     "Let the kernel open the cached files of frozen sources without the daemon (root, or a user "
+     "namespace). 'on' also freezes sources with --metadata-ttl indefinite. Default: auto.",
      .choices = "auto|on|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"io-uring", 0, ZC_OPT_CHOICE, AT(io_uring), "auto|on|off",
      "Accepted for older command lines and files. It has no effect.", .choices = "auto|on|off",
@@ -395,7 +395,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 41
+#define MOUNT_SOURCE_ROWS 42
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};
@@ -469,9 +469,6 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
         return zc_error_set(err, -EINVAL,
                             "--access-log and --kernel-view on exclude each other: the kernel then "
                             "opens files without the daemon");
-    /* Names are frozen without the kernel's help, too. */
-    if (o->frozen && o->kernel_view == ZC_AUTO && !o->access_log)
-        o->kernel_view = ZC_ON;
     int r = zc_gate_opts_check(o, err);
     return r < 0 ? r : mount_check_cluster(o, given, err);
 }

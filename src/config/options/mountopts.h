@@ -24,7 +24,7 @@ struct zc_mount_opts {
      * source. */
     const char *config;
     bool read_only, allow_other, foreground;
-    bool frozen; /* names and data never change; implies metadata_ttl and kernel_view */
+    bool frozen;                            /* names and data never change; implies metadata_ttl */
     uint32_t uid, gid, file_mode, dir_mode; /* ZC_ID_UNSET: not given */
     /* In nanoseconds. negative_metadata_ttl is -1 if it follows metadata_ttl. */
     int64_t metadata_ttl, negative_metadata_ttl;

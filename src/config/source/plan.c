@@ -320,6 +320,27 @@ static bool plan_writes(const struct zc_plan *p)
     return writes;
 }
 
+static bool args_have(const struct zc_opt_args *args, const char *name)
+{
+    return zc_opt_given(zc_source_table, args, name);
+}
+
+/* Settles `frozen` against `writable` and the TTLs. A source's own value overrules the mount's. */
+static void source_settle_frozen(const struct zc_plan *p, struct zc_plan_source *s)
+{
+    bool own = args_have(&s->args, "frozen"), own_writable = args_have(&s->args, "writable");
+    if (!own && own_writable && s->o.writable)
+        s->o.frozen = false;
+    if (!s->o.frozen)
+        return;
+    if (own && !own_writable)
+        s->o.writable = false;
+    if (own && !args_have(&s->args, "negative-metadata-ttl"))
+        s->o.negative_metadata_ttl = -1;
+    if (!args_have(&s->args, "metadata-ttl") && (own || !args_have(&p->args, "metadata-ttl")))
+        s->o.metadata_ttl = INT64_MAX;
+}
+
 /* Takes the mount's values for what it has none of its own; used: rows that mean something here. */
 static void source_inherit(const struct zc_plan *p, struct zc_plan_source *s, bool alone,
                            zc_opt_rows *used)
@@ -336,6 +357,7 @@ static void source_inherit(const struct zc_plan *p, struct zc_plan_source *s, bo
             taken |= p->args.given & (zc_opt_rows)1 << i;
     }
     source_overrule(s, &own, &taken);
+    source_settle_frozen(p, s);
     if (!alone && plan_writes(p))
         source_drop_write_defaults(s, &own, &taken);
     /* How to check certificates, said for all, is not said for those without any. */
@@ -386,12 +408,6 @@ static int source_finish(const struct zc_plan *p, struct zc_plan_source *s, bool
     return r;
 }
 
-int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, struct zc_error *err)
-{
-    zc_opt_rows used = 0;
-    return source_finish(p, s, false, &used, err);
-}
-
 /* The kernel asks nobody for the names that it serves alone: they must not change. */
 static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_source *s,
                                struct zc_error *err)
@@ -400,14 +416,14 @@ static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_sou
     bool may_change =
         !o->snapshot && (o->metadata_ttl != INT64_MAX || o->negative_metadata_ttl >= 0);
     int r = 0;
+    if (!o->frozen && p->o.kernel_view != ZC_ON)
+        return 0;
     if (o->writable)
         r = zc_error_set(err, -EINVAL,
-                         "--writable and --%s exclude each other: mount the writable source "
-                         "separately, at another mount point, or omit --%s and give the read-only "
-                         "sources --metadata-ttl indefinite",
-                         p->o.frozen ? "frozen" : "kernel-view on",
-                         p->o.frozen ? "frozen" : "kernel-view on");
-    else if (may_change && p->o.frozen)
+                         "--writable and --%s exclude each other: make one source frozen and "
+                         "another writable, with 'zcache source add' or in zcache.conf(5)",
+                         o->frozen ? "frozen" : "kernel-view on");
+    else if (may_change && o->frozen)
         r = zc_error_set(err, -EINVAL,
                          "--%smetadata-ttl has no effect with --frozen, whose names never change",
                          o->metadata_ttl != INT64_MAX ? "" : "negative-");
@@ -419,6 +435,13 @@ static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_sou
     if (r < 0)
         source_say_where(p, s, err);
     return r;
+}
+
+int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, struct zc_error *err)
+{
+    zc_opt_rows used = 0;
+    int r = source_finish(p, s, false, &used, err);
+    return r < 0 ? r : source_check_frozen(p, s, err);
 }
 
 bool zc_plan_read_only(struct zc_plan *p)
@@ -486,9 +509,6 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
     plan_drop_variables(p);
     bool alone = zc_plan_is_single(p) && !p->s[0]->line;
     zc_opt_rows used = 0;
-    const struct zc_opt *ttl = zc_opt_find(zc_source_table, "metadata-ttl");
-    if (p->o.frozen && !(p->args.given >> (ttl - zc_source_table.opts) & 1))
-        p->o.metadata_ttl = INT64_MAX;
     for (size_t i = 0; i < p->n; i++) {
         int r = source_finish(p, p->s[i], alone, &used, err);
         if (r < 0)
@@ -511,12 +531,16 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
         r = plan_derive_limits(p, err);
     if (r < 0 && p->mount_line && p->file)
         zc_error_prefix(err, "%.300s:%u", p->file, p->mount_line);
-    if (r == 0 && p->n == 0 && (p->o.frozen || p->o.kernel_view == ZC_ON))
-        return zc_error_set(err, -EINVAL,
-                            "--%s needs a source, because none can be added to such a mount",
-                            p->o.frozen ? "frozen" : "kernel-view on");
-    for (size_t i = 0; i < p->n && r == 0 && (p->o.frozen || p->o.kernel_view == ZC_ON); i++)
+    if (r == 0 && p->n == 0 && p->o.kernel_view == ZC_ON)
+        return zc_error_set(
+            err, -EINVAL,
+            "--kernel-view on needs a source, because none can be added to such a mount");
+    for (size_t i = 0; i < p->n && r == 0; i++) {
         r = source_check_frozen(p, p->s[i], err);
+        p->s[i]->o.frozen |= p->o.kernel_view == ZC_ON;
+    }
+    if (p->o.frozen && zc_plan_is_single(p))
+        p->o.metadata_ttl = p->s[0]->o.metadata_ttl; /* for the status */
     return r;
 }
 

@@ -9,10 +9,12 @@
 
 #include "base/path.h"
 #include "base/proc.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 
 /* The next field, its octal escapes undone in place; NULL at the end of the line. */
 static char *mnt_field(char **line)
@@ -41,6 +43,25 @@ static uid_t mnt_user(const char *options)
     return v < UINT32_MAX ? (uid_t)v : 0;
 }
 
+/* Translates the entry if it is the kernel view of one source. */
+static void mnt_translate_view(struct zc_mnt *m)
+{
+    unsigned major, minor;
+    int path = 0;
+    if (strcmp(m->fstype, "overlay") != 0 || !m->minor ||
+        sscanf(m->source, ZC_VIEW_SOURCE "%n", &major, &minor, &path) != 2 ||
+        m->source[path] != '/')
+        return;
+    char *root = zc_text_format("%s%s", m->source + path, strcmp(m->root, "/") == 0 ? "" : m->root);
+    if (!root)
+        return;
+    m->root = root;
+    m->view = makedev(m->major, m->minor);
+    m->major = major;
+    m->minor = minor;
+    m->ours = true;
+}
+
 /* False: the line cannot be understood. */
 static bool mnt_line(char *line, struct zc_mnt *m)
 {
@@ -63,7 +84,10 @@ static bool mnt_line(char *line, struct zc_mnt *m)
                          .uid = super ? mnt_user(super) : 0};
     m->ours = strcmp(type, ZC_FSTYPE) == 0 ||
               (strcmp(type, "overlay") == 0 && super && strstr(super, "/" ZC_VIEW_DIR));
-    return sscanf(dev, "%u:%u", &m->major, &m->minor) == 2;
+    if (sscanf(dev, "%u:%u", &m->major, &m->minor) != 2)
+        return false;
+    mnt_translate_view(m);
+    return true;
 }
 
 int zc_mnts_parse(const char *text, struct zc_mnts *out)
@@ -93,6 +117,8 @@ void zc_mnts_free(struct zc_mnts *m)
     for (size_t i = 0; i < m->n; i++) {
         if (m->m[i].server)
             free(m->m[i].point);
+        if (m->m[i].view)
+            free(m->m[i].root);
     }
     free(m->m);
     free(m->text);
@@ -148,4 +174,15 @@ const struct zc_mnt *zc_mnts_of(const struct zc_mnts *m, const char *path)
 bool zc_mnt_is_ours(const struct zc_mnt *m)
 {
     return m && m->ours;
+}
+
+bool zc_mnt_is_inner_view(const struct zc_mnts *all, const struct zc_mnt *m)
+{
+    for (size_t i = 0; m->view && i < all->n; i++) {
+        const struct zc_mnt *parent = &all->m[i];
+        if (parent->id == m->parent)
+            return !parent->view && parent->major == m->major && parent->minor == m->minor &&
+                   strcmp(parent->point, m->point) != 0;
+    }
+    return false;
 }

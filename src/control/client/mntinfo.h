@@ -17,7 +17,10 @@ struct zc_mnt {
     char *root;  /* the mounted directory of the file system: "/" except for bind mounts */
     char *point; /* the mount point */
     const char *fstype, *source;
-    bool ours;   /* this is a zcache mount */
+    bool ours; /* this is a zcache mount */
+    /* For the kernel view of one source, and its bind mounts: the overlay's device number, else 0.
+     * The rest of the entry then describes a bind mount of the FUSE mount, and owns `root`. */
+    dev_t view;
     bool server; /* the entry stands for a server (servers.h), and owns `point` */
     uid_t uid;   /* the mounting user (FUSE's user_id=), or 0 if not given */
 };
@@ -41,5 +44,7 @@ const struct zc_mnt *zc_mnts_of(const struct zc_mnts *m, const char *path);
 /* Returns the first mount of the file system on this device, or NULL. */
 const struct zc_mnt *zc_mnts_device(const struct zc_mnts *m, unsigned major, unsigned minor);
 bool zc_mnt_is_ours(const struct zc_mnt *m); /* false for NULL */
+/* Returns true if `m` is the kernel view of one source, at its place inside the mount. */
+bool zc_mnt_is_inner_view(const struct zc_mnts *all, const struct zc_mnt *m);
 
 #endif

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "control/client/place.h"
 
+#include "base/mount.h"
 #include "base/proc.h"
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/target.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
@@ -73,22 +75,45 @@ static int place_fusermount(const char *point, bool detach, struct zc_error *err
              : 0;
 }
 
+/* Unmounts an idle mount, after those kernel views in it that the table lists from `first` on. If
+ * any of them is busy, all stay. */
+static int place_unmount_idle(const struct zc_mnts *mnts, const char *point, size_t first)
+{
+    const struct zc_mnt *whole = zc_mnts_at(mnts, point);
+    for (size_t i = first; whole && i < mnts->n; i++) {
+        const struct zc_mnt *m = &mnts->m[i];
+        if (!m->view || m->parent != whole->id)
+            continue;
+        zc_autoclose int copy = zc_mount_clone(AT_FDCWD, m->point);
+        if (copy < 0) /* the kernel unmounts the views of a dead daemon at their next lookup */
+            continue;
+        if (umount2(m->point, UMOUNT_NOFOLLOW) < 0)
+            return -errno;
+        int r = place_unmount_idle(mnts, point, i + 1);
+        if (r < 0)
+            zc_mount_attach(copy, AT_FDCWD, m->point);
+        return r;
+    }
+    return umount2(point, UMOUNT_NOFOLLOW) < 0 ? -errno : 0;
+}
+
 int zc_place_unmount(const char *point, enum zc_unmount how, struct zc_error *err)
 {
-    static const int flags[] = {
-        [ZC_UNMOUNT_IDLE] = 0,
-        [ZC_UNMOUNT_DETACH] = MNT_DETACH,
-        [ZC_UNMOUNT_ABORT] = MNT_DETACH | MNT_FORCE,
-    };
+    zc_automnts struct zc_mnts mnts = {0};
     if (geteuid() != 0)
         return place_fusermount(point, how != ZC_UNMOUNT_IDLE, err);
-    if (umount2(point, UMOUNT_NOFOLLOW | flags[how]) == 0)
-        return 0;
-    if (errno == EINVAL && how == ZC_UNMOUNT_ABORT)
+    int r = 0, flags = UMOUNT_NOFOLLOW | MNT_DETACH | (how == ZC_UNMOUNT_ABORT ? MNT_FORCE : 0);
+    if (how == ZC_UNMOUNT_IDLE) {
+        zc_mnts_read(&mnts, NULL);
+        r = place_unmount_idle(&mnts, point, 0);
+    } else if (umount2(point, flags) < 0) {
+        r = -errno;
+    }
+    if (r == -EINVAL && how == ZC_UNMOUNT_ABORT)
         return 0; /* The daemon noticed the abort, and removed the mount first. */
-    if (errno == EBUSY)
-        return zc_error_set(err, -EBUSY, "'%s' is in use", point);
-    return zc_error_set(err, -errno, "cannot unmount '%s': %s", point, strerror(errno));
+    if (r == -EBUSY)
+        return zc_error_set(err, r, "'%s' is in use", point);
+    return r < 0 ? zc_error_set(err, r, "cannot unmount '%s': %s", point, strerror(-r)) : 0;
 }
 
 /* ------------------------------------------------------------------ checking */

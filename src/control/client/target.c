@@ -184,6 +184,9 @@ const struct zc_mnt *zc_target_mount(const struct zc_mnts *mnts, const char *pat
     if (zc_target_point(path, &point, err) < 0)
         return NULL;
     const struct zc_mnt *m = zc_mnts_of(mnts, point);
+    zc_autofree char *above = m && zc_mnt_is_inner_view(mnts, m) ? strdup(m->point) : NULL;
+    if (above)
+        m = zc_mnts_of(mnts, dirname(above));
     if (!zc_mnt_is_ours(m) && zc_is_server_name(path))
         zc_error_set(err, -EINVAL, TARGET_NO_SERVER, (int)strcspn(path, "/"), path);
     else if (!zc_mnt_is_ours(m))

@@ -6,6 +6,7 @@
  * and then attached. Older C libraries have neither the functions nor the constants. */
 #include "control/csi/bind.h"
 
+#include "base/mount.h"
 #include "base/text.h"
 #include "control/client/mntinfo.h"
 
@@ -19,13 +20,7 @@
 #ifndef SYS_mount_setattr
 #define SYS_mount_setattr 442
 #endif
-#ifndef SYS_open_tree
-#define SYS_open_tree 428
-#define SYS_move_mount 429
-#endif
 
-#define BIND_OPEN_TREE_CLONE 1
-#define BIND_MOVE_FROM_EMPTY_PATH 4
 #define BIND_ATTR_RDONLY 1
 #define BIND_ATTR_NOSUID 2
 #define BIND_ATTR_NODEV 4
@@ -34,6 +29,14 @@
 struct bind_attributes {
     uint64_t set, clear, propagation, userns_fd;
 };
+
+/* Returns true for a bind mount of a kernel view that the daemon has withdrawn. */
+static bool bind_is_withdrawn(const struct zc_mnts *mounts, const char *mountpoint,
+                              const struct zc_mnt *m)
+{
+    zc_autofree char *origin = m->view ? zc_text_format("%s%s", mountpoint, m->root) : NULL;
+    return origin && !zc_mnts_at(mounts, origin);
+}
 
 int csi_bind_is_current(const char *mountpoint, const char *target, struct zc_error *err)
 {
@@ -44,10 +47,10 @@ int csi_bind_is_current(const char *mountpoint, const char *target, struct zc_er
     const struct zc_mnt *whole = zc_mnts_at(&mounts, mountpoint);
     const struct zc_mnt *part = zc_mnts_at(&mounts, target);
     return zc_mnt_is_ours(whole) && part && part->major == whole->major &&
-           part->minor == whole->minor;
+           part->minor == whole->minor && !bind_is_withdrawn(&mounts, mountpoint, part);
 }
 
-int csi_bind_was_lost(const char *mountpoint, const char *target, struct zc_error *err)
+int csi_bind_condition(const char *mountpoint, const char *target, struct zc_error *err)
 {
     zc_automnts struct zc_mnts mounts = {0};
     int r = zc_mnts_read(&mounts, err);
@@ -55,16 +58,20 @@ int csi_bind_was_lost(const char *mountpoint, const char *target, struct zc_erro
         return r;
     const struct zc_mnt *whole = zc_mnts_at(&mounts, mountpoint);
     if (!zc_mnt_is_ours(whole) || !zc_mnts_at(&mounts, target))
-        return 1;
+        return CSI_BIND_LOST;
     for (const struct zc_mnt *m = mounts.m; m < mounts.m + mounts.n; m++) {
-        if (strcmp(m->point, target) == 0 && (m->major != whole->major || m->minor != whole->minor))
-            return 1;
+        if (strcmp(m->point, target) != 0)
+            continue;
+        if (m->major != whole->major || m->minor != whole->minor)
+            return CSI_BIND_LOST;
+        if (bind_is_withdrawn(&mounts, mountpoint, m))
+            return CSI_BIND_WITHDRAWN;
     }
-    return 0;
+    return CSI_BIND_INTACT;
 }
 
 /* Checks that a cloned tree belongs to the zcache mount, and not to the directory underneath it. */
-static int bind_check_tree(int tree, const char *mountpoint, struct zc_error *err)
+static int bind_check_tree(int tree, const char *mountpoint, const char *from, struct zc_error *err)
 {
     zc_automnts struct zc_mnts mounts = {0};
     struct stat st;
@@ -72,16 +79,16 @@ static int bind_check_tree(int tree, const char *mountpoint, struct zc_error *er
     if (r < 0)
         return r;
     const struct zc_mnt *whole = zc_mnts_at(&mounts, mountpoint);
+    const struct zc_mnt *inner = zc_mnts_at(&mounts, from);
     if (fstat(tree, &st) < 0 || !zc_mnt_is_ours(whole) ||
-        st.st_dev != makedev(whole->major, whole->minor))
+        (st.st_dev != makedev(whole->major, whole->minor) && !(inner && st.st_dev == inner->view)))
         return zc_error_set(err, -ENODEV, "zcache is not mounted at '%.300s' in the driver's pod",
                             mountpoint);
     return 0;
 }
 
-static int bind_failed(const char *target, struct zc_error *err)
+static int bind_failed(const char *target, int code, struct zc_error *err)
 {
-    int code = errno;
     return zc_error_set(err, -code, "cannot mount the volume on '%.400s': %s", target,
                         code == ENOSYS ? "the driver needs Linux 5.12 or later" : strerror(code));
 }
@@ -96,17 +103,16 @@ int csi_bind(const char *mountpoint, const char *path, const char *target, bool 
     zc_autofree char *from = zc_text_format("%s%s", mountpoint, path);
     if (!from)
         return zc_error_set(err, -ENOMEM, "out of memory");
-    zc_autoclose int tree = (int)syscall(SYS_open_tree, AT_FDCWD, from,
-                                         BIND_OPEN_TREE_CLONE | O_CLOEXEC | AT_SYMLINK_NOFOLLOW);
+    zc_autoclose int tree = zc_mount_clone(AT_FDCWD, from);
     if (tree < 0)
-        return bind_failed(target, err);
-    int r = bind_check_tree(tree, mountpoint, err);
+        return bind_failed(target, -tree, err);
+    int r = bind_check_tree(tree, mountpoint, from, err);
     if (r < 0)
         return r;
-    if (syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, &attributes, sizeof(attributes)) < 0 ||
-        syscall(SYS_move_mount, tree, "", AT_FDCWD, target, BIND_MOVE_FROM_EMPTY_PATH) < 0)
-        return bind_failed(target, err);
-    return 0;
+    if (syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, &attributes, sizeof(attributes)) < 0)
+        return bind_failed(target, errno, err);
+    r = zc_mount_attach(tree, AT_FDCWD, target);
+    return r < 0 ? bind_failed(target, -r, err) : 0;
 }
 
 int csi_unbind(const char *target, struct zc_error *err)

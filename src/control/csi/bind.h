@@ -17,8 +17,14 @@ int csi_bind(const char *mountpoint, const char *path, const char *target, bool 
 int csi_unbind(const char *target, struct zc_error *err);
 /* Returns true if `target` certainly does not exist. It does not wait for the daemon. */
 bool csi_target_is_gone(const char *target);
-/* Returns 1 if the target has no mount, or has one of an earlier zcache mount, and otherwise 0. A
- * new bind mount only covers such a mount, and running containers keep using the old one. */
-int csi_bind_was_lost(const char *mountpoint, const char *target, struct zc_error *err);
+
+enum csi_bind_condition {
+    CSI_BIND_INTACT,
+    CSI_BIND_LOST,      /* the target has no mount, or one of an earlier zcache mount */
+    CSI_BIND_WITHDRAWN, /* it has a kernel view whose cache disk has failed */
+};
+/* Returns the condition, or -errno with a message. A new bind mount only covers a broken one, which
+ * running containers keep using. */
+int csi_bind_condition(const char *mountpoint, const char *target, struct zc_error *err);
 
 #endif

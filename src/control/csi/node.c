@@ -225,10 +225,13 @@ int csi_node_condition(struct csi_node *node, const struct csi_request *request,
     if (r == 0 && !*path)
         return zc_error_set(err, -ENOENT, "no volume is published at '%.400s'", request->target);
     if (r == 0)
-        r = csi_bind_was_lost(node->config->mountpoint, target, err);
+        r = csi_bind_condition(node->config->mountpoint, target, err);
     if (r < 0)
         return node_retryable(r);
-    if (r > 0)
+    if (r == CSI_BIND_WITHDRAWN)
+        *problem = "the node's cache disk has failed, so containers that were running then get "
+                   "errors from this frozen volume: delete the pod";
+    else if (r == CSI_BIND_LOST)
         *problem = "the node has lost its zcache mount, so containers that were running then get "
                    "errors from this volume: delete the pod";
     else if (!csi_daemon_is_running(node->config->mountpoint))

@@ -11,6 +11,8 @@
 #include "base/text.h"
 #include "control/client/ctl_path.h"
 #include "control/client/mntinfo.h"
+#include "fs/fuse/overlay.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -134,14 +136,10 @@ int zc_keeper_begin(struct zc_daemon *d)
 
 /* ------------------------------------------------------------------ sending the mount */
 
-static bool daemon_has_view(const struct zc_daemon *d)
-{
-    return d->view ? zc_view_is_on(d->view) : d->inherited.view;
-}
-
-void zc_daemon_record_state(struct zc_daemon *d, struct zc_state *record, bool *view)
+void zc_daemon_record_state(struct zc_daemon *d, struct zc_state *record, bool *view, int *root)
 {
     ZC_STATE(record, "kernel_view", *view);
+    zc_state_socket(record, "covered_root", root);
     ZC_STATE(record, "takeovers", d->takeovers);
 }
 
@@ -157,12 +155,13 @@ static int send_descriptors(int sock, const int *fds, size_t n)
 int zc_handover_send(struct zc_daemon *d, int sock, const struct zc_handover *h)
 {
     struct zc_state s;
-    bool view = daemon_has_view(d);
+    zc_autoclose int root = -1;
+    bool view = zc_fuse_is_covered(d->fuse, &root);
     uint32_t n;
     int r = zc_state_save(&s);
     if (r < 0)
         return r;
-    zc_daemon_record_state(d, &s, &view);
+    zc_daemon_record_state(d, &s, &view, &root);
     zc_fuse_save_record(d->fuse, &s);
     zc_autofree int *fds = zc_state_fds(&s, &n);
     zc_autoclose int record = zc_state_saved(&s);
@@ -195,7 +194,10 @@ static const char *keeper_obstacle(const struct zc_daemon *d)
         return "off: another program made the mount, or it has SELinux options";
     if (!zc_fuse_resends(d->fuse))
         return "off: needs Linux 6.9 or later";
-    if (daemon_has_view(d)) /* the overlay that covers the mount would remain */
+    /* Below an overlay, recovery must find the path of every inode, through the FUSE mount. */
+    zc_autoclose int root = -1;
+    if ((zc_fuse_is_covered(d->fuse, &root) && root < 0) ||
+        (zc_vfs_has_views(d->vfs) && zc_in_user_namespace()))
         return "off: the kernel view is on";
     return NULL;
 }
@@ -250,6 +252,13 @@ void zc_keeper_hold(struct zc_daemon *d)
     pthread_mutex_unlock(&d->keeper_lock);
     if (holds)
         zc_fuse_record_versions(d->fuse);
+}
+
+void zc_keeper_renew(struct zc_daemon *d)
+{
+    pthread_mutex_lock(&d->keeper_lock);
+    keeper_free(d);
+    pthread_mutex_unlock(&d->keeper_lock);
 }
 
 bool zc_keeper_reserve(struct zc_daemon *d)

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "control/fleet/pins/pins.h"
 #include "daemon/cluster.h"
+#include "daemon/kernel_view.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -100,6 +101,8 @@ static void predecessor_resume_read_only(const struct zc_predecessor *p, struct 
 
 void zc_predecessor_finish(struct zc_predecessor *p, struct zc_error *err)
 {
+    if (!p->taken_over)
+        zc_views_resume(p->d);
     if (p->taken_over)
         predecessor_leave(p);
     else if (p->given)

@@ -5,6 +5,7 @@
  * waits longer for the kind of request that was too slow.
  */
 #include "daemon/handover/predecessor.h"
+#include "daemon/kernel_view.h"
 
 #include "base/log.h"
 
@@ -192,7 +193,7 @@ int zc_quiesce(struct zc_predecessor *p, struct zc_error *err)
     struct quiesce_limits limits = {QUIESCE_PARTS_NS, QUIESCE_REQUESTS_NS, QUIESCE_SENT_NS};
     int64_t disconnect = INT64_MAX; /* when gateway clients have delayed the handover too long */
     int r;
-    zc_view_end(d->view);
+    zc_views_pause(d);
     for (;;) {
         r = quiesce_prepare(p, limits.parts);
         int64_t began = zc_now_ns();
@@ -212,8 +213,6 @@ int zc_quiesce(struct zc_predecessor *p, struct zc_error *err)
             break;
         quiesce_adapt(p, &limits, r);
     }
-    if (r < 0 && !p->given)
-        zc_view_resume(d->view);
     if (r >= 0)
         *err = (struct zc_error){0};
     p->saved.state = r;

@@ -21,6 +21,7 @@
  */
 #include "daemon/internal.h"
 
+#include "base/host.h"
 #include "base/log.h"
 #include "base/fd_message.h"
 
@@ -85,7 +86,7 @@ static int successor_load(struct zc_inherited *in, bool has_state, int *fds, uin
 static void successor_start_afresh(struct zc_daemon *d)
 {
     struct zc_inherited *in = &d->inherited;
-    const int fds[] = {in->lock, in->device, in->state_fd, d->handover_fd};
+    const int fds[] = {in->lock, in->device, in->root, in->state_fd, d->handover_fd};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(fds); i++) {
         if (fds[i] > 0)
             close(fds[i]);
@@ -115,7 +116,7 @@ static int successor_without_state(struct zc_daemon *d, int r, struct zc_error *
         return zc_error_set(err, -EBADMSG, "cannot read the state of the running daemon");
     if (r < 0)
         obstacle = "its crash record is corrupt";
-    else if (in->view)
+    else if (in->view && (in->root < 0 || zc_in_user_namespace()))
         obstacle = "the kernel view is on";
     else if (!zc_fuse_record_resends(&in->record))
         obstacle = "that needs Linux 6.9 or later";
@@ -165,7 +166,8 @@ int zc_successor_take(struct zc_daemon *d, struct zc_error *err)
     }
     if (r < 0 && r != -EBADMSG)
         return zc_error_set(err, r, "cannot load the previous daemon's state: %s", strerror(-r));
-    zc_daemon_record_state(d, &in->record, &in->view);
+    in->root = -1;
+    zc_daemon_record_state(d, &in->record, &in->view, &in->root);
     d->takeovers++;
     return in->killed ? successor_without_state(d, r, err) : 0;
 }

@@ -20,6 +20,7 @@ int zc_cache_reserve_external(struct zc_cache *c, uint64_t bytes)
         return r;
     /* The caller writes these bytes immediately, so statvfs accounts for them. */
     c->unwritten -= bytes;
+    view_note_demand(c, ZC_POLICY_MUST, bytes);
     pthread_mutex_unlock(&c->lock);
     return 0;
 }

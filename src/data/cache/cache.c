@@ -279,6 +279,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     c->max_partial_chunks = PARTIAL_CHUNKS_MAX;
     c->inherited = c->guest = cfg->lock != 0;
     pthread_mutex_init(&c->lock, NULL);
+    pthread_mutex_init(&c->view.tree_lock, NULL);
     health_init(&c->health);
     zc_worker_init(&c->sync.worker, "zc-syncfs");
     zc_list_init(&c->retired);
@@ -390,6 +391,7 @@ void zc_cache_close(struct zc_cache *c)
     if (!c)
         return;
     cache_stop_threads(c);
+    view_close(c, c->keep && !c->guest);
     health_free(&c->health);
     zc_worker_end(&c->sync.worker);
     zc_worker_free(&c->sync.worker);
@@ -478,6 +480,7 @@ void zc_cache_get_stats(struct zc_cache *c, struct zc_cache_stats *out)
     out->objects = c->table.count;
     out->max_objects = c->max_objects;
     out->complete = c->complete;
+    out->view_files = c->view.linked;
     out->deduplicated_bytes = c->content.saved_bytes;
     out->dedup_pending = c->content.pending;
     out->rebuilt = c->rebuilt;

@@ -372,6 +372,7 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
     S(objects, GAUGE, COUNT, "files that are fully or partly cached")                              \
     S(max_objects, GAUGE, COUNT, "number of cached files beyond which the cache evicts")           \
     S(complete, GAUGE, COUNT, "files that are fully cached")                                       \
+    S(view_files, GAUGE, COUNT, "of these, files that the kernel view serves")                     \
     S(evictions, COUNTER, COUNT, "files evicted from the cache, including by zcache free")         \
     S(evicted_bytes, COUNTER, BYTES, "data evicted from the cache")                                \
     S(disk_errors, ERRORS, COUNT, "reads and writes of the cache disk that failed")                \

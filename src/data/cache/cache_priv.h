@@ -18,6 +18,7 @@
 #include "data/cache/reclaim.h"
 #include "data/cache/store.h"
 #include "data/cache/table.h"
+#include "data/cache/view_priv.h"
 
 #include "base/list.h"
 #include "base/lock.h"
@@ -116,6 +117,7 @@ struct zc_cache {
     pthread_cond_t changed; /* a slot is no longer SLOT_BUSY, or space was freed */
     struct table table;
     struct content_index content;
+    struct cache_view view;
     uint64_t capacity, used, evicting; /* evicting: the part of `used` being evicted */
     uint64_t pinned_copies;            /* the sum of zc_cobj.copies */
     uint64_t complete, unverified;

@@ -127,6 +127,7 @@ static int dedup_merge(struct zc_cache *c, const struct dedup_pair *p)
     for (size_t i = 0; i < ZC_ARRAY_SIZE(both); i++) {
         if (both[i].lent)
             budget_recall(c, both[i].borrower);
+        view_unlink(c, both[i].slot);
     }
     int r = dedup_prepare(c, &p->candidate);
     if (r == 0 && !shared)

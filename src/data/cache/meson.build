@@ -43,5 +43,8 @@ cache_lib = static_library('zc_cache',
   'trash.c',
   'usage.c',
   'verify.c',
+  'view_adopt.c',
+  'view_links.c',
+  'view_tree.c',
   include_directories: inc, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])
 cache_dep = declare_dependency(link_with: cache_lib, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])

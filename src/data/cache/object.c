@@ -238,6 +238,8 @@ int zc_cobj_reserve(struct zc_cache *c, struct zc_cobj *o, uint32_t chunk, uint6
     bool dropped = slot == SLOT_NONE; /* nobody is evicted for it */
     retain_grow(c, o, chunk);
     bool copy = !o->preserved && pieces_is_copy(c, o, chunk), full = copy && budget_has_copies(c);
+    if (!copy && !dropped)
+        view_note_demand(c, slot, bytes);
     pthread_mutex_unlock(&c->lock);
     int r = dropped ? -ESTALE : full ? -ENOSPC : budget_take(c, bytes, 0, slot, copy);
     if (r < 0)

@@ -94,7 +94,7 @@
 #define SEGMENT ((uint32_t)1 << SEGMENT_BITS)
 #define USED_ONCE 255 /* gap code in the history */
 
-enum place { FREE, WINDOW, MAIN, EXEMPT };
+enum place { FREE, WINDOW, MAIN, UNOBSERVED, EXEMPT };
 enum part_of { OWN, COPY, PARTS };
 
 struct slot {
@@ -129,6 +129,7 @@ struct queue {
 /* Copies have queues of their own, and compete among themselves only. */
 struct part {
     struct queue window, main;
+    struct queue unobserved; /* counts as a part of `main`; see zc_policy_set_observed */
     uint64_t capacity;
     bool pressed; /* of copies: a victim was asked for since the last growth */
 };
@@ -233,13 +234,20 @@ static struct queue *queue_of(struct zc_policy *p, const struct slot *s)
     struct part *t = &p->parts[s->copy];
     if (s->place == EXEMPT)
         return &p->exempt;
+    if (s->place == UNOBSERVED)
+        return &t->unobserved;
     return s->place == MAIN ? &t->main : &t->window;
+}
+
+static uint64_t part_main_bytes(const struct part *t)
+{
+    return t->main.bytes + t->unobserved.bytes;
 }
 
 /* Residents that have proven themselves, and all of them. */
 static uint32_t policy_mains(const struct zc_policy *p)
 {
-    return p->parts[OWN].main.n + p->parts[COPY].main.n;
+    return p->parts[OWN].main.n + p->parts[OWN].unobserved.n + p->parts[COPY].main.n;
 }
 
 static uint32_t policy_residents(const struct zc_policy *p)
@@ -357,14 +365,14 @@ static void policy_admit(struct zc_policy *p, uint32_t i)
 /* Has the main queue space for a newcomer? */
 static bool part_fits(const struct part *t, uint64_t bytes)
 {
-    return t->main.bytes + bytes <= part_share(t);
+    return part_main_bytes(t) + bytes <= part_share(t);
 }
 
 /* After growth. A few at a time move on, so that no call takes long. */
 static void policy_fill(struct zc_policy *p, struct part *t)
 {
     t->pressed = false;
-    t->capacity = ZC_MAX(t->capacity, t->window.bytes + t->main.bytes);
+    t->capacity = ZC_MAX(t->capacity, t->window.bytes + part_main_bytes(t));
     uint64_t share = part_share(t);
     for (int i = 0; i < 4 && t->window.bytes > t->capacity - share &&
                     part_fits(t, size_of(slot_at(p, t->window.oldest)));
@@ -376,7 +384,7 @@ static void policy_fill(struct zc_policy *p, struct part *t)
 static bool part_crowded(const struct part *t)
 {
     uint64_t share = part_share(t);
-    return t->main.bytes > share + (t->capacity - share) / 2;
+    return part_main_bytes(t) > share + (t->capacity - share) / 2;
 }
 
 /* ---- the interface ---- */
@@ -392,7 +400,8 @@ int zc_policy_new(uint64_t capacity, struct zc_policy **out)
     }
     for (int i = 0; i < PARTS; i++) {
         struct part *t = &p->parts[i];
-        t->window = t->main = (struct queue){.newest = NONE, .oldest = NONE, .hand = NONE};
+        t->window = t->main = t->unobserved =
+            (struct queue){.newest = NONE, .oldest = NONE, .hand = NONE};
         t->capacity = capacity;
     }
     p->exempt = (struct queue){.newest = NONE, .oldest = NONE, .hand = NONE};
@@ -508,7 +517,7 @@ static void policy_change(struct zc_policy *p, uint32_t slot, uint32_t size, uin
     s->own = own;
     s->copy = (uint8_t)size_part(s);
     if (moves)
-        queue_push(p, place, slot);
+        queue_push(p, place == UNOBSERVED ? MAIN : place, slot);
     if (moves || size_of(s) > before)
         policy_fill(p, &p->parts[s->copy]);
 }
@@ -543,7 +552,7 @@ uint64_t zc_policy_bytes(const struct zc_policy *p)
 {
     uint64_t sum = 0;
     for (int i = 0; i < PARTS; i++)
-        sum += p->parts[i].window.bytes + p->parts[i].main.bytes;
+        sum += p->parts[i].window.bytes + part_main_bytes(&p->parts[i]);
     return sum;
 }
 
@@ -553,6 +562,42 @@ void zc_policy_exempt(struct zc_policy *p, uint32_t slot, bool exempt)
         return;
     queue_unlink(p, slot);
     queue_push(p, exempt ? EXEMPT : MAIN, slot);
+}
+
+void zc_policy_set_observed(struct zc_policy *p, uint32_t slot, bool observed)
+{
+    struct slot *s = slot_at(p, slot);
+    if (s->place == EXEMPT || s->copy == COPY || observed == (s->place != UNOBSERVED))
+        return;
+    queue_unlink(p, slot);
+    queue_push(p, observed ? MAIN : UNOBSERVED, slot);
+    if (observed)
+        s->last = p->clock;
+}
+
+uint32_t zc_policy_next_unobserved(struct zc_policy *p)
+{
+    uint32_t oldest = p->parts[OWN].unobserved.oldest;
+    if (oldest != NONE) {
+        queue_unlink(p, oldest);
+        queue_push(p, UNOBSERVED, oldest);
+    }
+    return oldest;
+}
+
+bool zc_policy_is_admitted(const struct zc_policy *p, uint32_t slot)
+{
+    return slot_at(p, slot)->place != WINDOW;
+}
+
+static bool slot_has_priority(const struct slot *s)
+{
+    return s && (s->insists || s->preserved || s->place == EXEMPT);
+}
+
+bool zc_policy_has_priority(const struct zc_policy *p, uint32_t grows)
+{
+    return grows < ZC_POLICY_NEW && slot_has_priority(slot_at(p, grows));
 }
 
 void zc_policy_insist(struct zc_policy *p, uint32_t slot)
@@ -634,13 +679,21 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
         history_put(&p->history, p->clock, s->hash, s->last, s->gap ? s->gap : USED_ONCE);
 }
 
+/* Returns the slot whose last known use is earlier. Either may be NONE. */
+static uint32_t policy_older(const struct zc_policy *p, uint32_t a, uint32_t b)
+{
+    if (a == NONE || b == NONE)
+        return a == NONE ? b : a;
+    return p->clock - slot_at(p, a)->last >= p->clock - slot_at(p, b)->last ? a : b;
+}
+
 /* When a cache first runs out of files instead of bytes, millions of objects may be due to leave
    the window. Moving them in steps costs one early eviction per ADMIT_MAX of them. */
 static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
                             bool (*may_evict)(void *user, uint32_t slot), void *user)
 {
     bool resident =
-        grows && grows->place == MAIN && !grows->preserved && t->main.bytes >= part_share(t);
+        grows && grows->place == MAIN && !grows->preserved && part_main_bytes(t) >= part_share(t);
     for (unsigned admitted = 0;; admitted++) {
         uint32_t w = resident ? NONE : queue_find(p, &t->window, may_evict, user);
         if (w != NONE && admitted < ADMIT_MAX && part_fits(t, size_of(slot_at(p, w)))) {
@@ -649,6 +702,8 @@ static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *gr
         }
         uint32_t m = queue_find(p, &t->main, may_evict, user);
         struct slot *newcomer = w == NONE ? grows : slot_at(p, w);
+        if (t->unobserved.n && ((m == NONE && w == NONE && must) || slot_has_priority(newcomer)))
+            m = policy_older(p, m, queue_find(p, &t->unobserved, may_evict, user));
         if (m == NONE || (!(w == NONE && must) && (resident || !part_crowded(t)) &&
                           !(newcomer && policy_replaces(p, newcomer, w == NONE, slot_at(p, m)))))
             return w;
@@ -663,7 +718,7 @@ uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user
     if (t->window.n + t->main.n == 0)
         return NONE;
     if (!t->pressed)
-        t->capacity = t->window.bytes + t->main.bytes;
+        t->capacity = t->window.bytes + part_main_bytes(t);
     t->pressed = true;
     return part_victim(p, t, NULL, true, may_evict, user);
 }

@@ -51,6 +51,16 @@ uint64_t zc_policy_own_bytes(const struct zc_policy *p);
 /* Exempts an object from eviction, or ends that. An exempt object displaces any other when it
  * grows, and counts toward neither zc_policy_bytes nor the capacity. */
 void zc_policy_exempt(struct zc_policy *p, uint32_t slot, bool exempt);
+/* Declares whether the policy learns of the object's uses. An unobserved object is presumed to be in
+ * use: it gives way only to objects with priority, and last of all to written data. When it is
+ * observed again, it counts as just used. Has no effect on copies and exempt objects. */
+void zc_policy_set_observed(struct zc_policy *p, uint32_t slot, bool observed);
+/* Returns the unobserved objects in turn, the oldest first, or UINT32_MAX if there is none. */
+uint32_t zc_policy_next_unobserved(struct zc_policy *p);
+/* Returns true if the object has left the window of newcomers. */
+bool zc_policy_is_admitted(const struct zc_policy *p, uint32_t slot);
+/* Returns true if `grows` is the slot of an object that insists, is preserved or is exempt. */
+bool zc_policy_has_priority(const struct zc_policy *p, uint32_t grows);
 /* Gives an object priority: to make space for it, the policy may evict any object that has not been
  * used since this object's last use. */
 void zc_policy_insist(struct zc_policy *p, uint32_t slot);

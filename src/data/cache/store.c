@@ -132,7 +132,7 @@ static int store_start(struct store *s, const struct zc_cache_config *cfg, int64
         r = marker_write(s->lockfd, &m, cfg->identity);
     if (r < 0)
         return r;
-    if (!cfg->lock && /* a view that is in use goes on */
+    if (!cfg->lock && !cfg->state_lost && /* a view that is in use goes on */
         faccessat(s->dirfd, ZC_VIEW_DIR, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
         store_move_out(s, ZC_VIEW_DIR); /* its links would keep what this mount evicts */
     if (!cfg->lock && faccessat(s->dirfd, ZC_UPLOADS_DIR, F_OK, AT_SYMLINK_NOFOLLOW) == 0)

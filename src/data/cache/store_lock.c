@@ -18,6 +18,7 @@
 #include "data/cache/store_priv.h"
 
 #include "base/log.h"
+#include "base/path.h"
 #include "data/cache/trash.h"
 #include "data/cache/index.h"
 #include "data/cache/lock_file.h"
@@ -112,7 +113,9 @@ static int store_try(struct store *s, const struct zc_cache_config *cfg, const c
         zc_info("the kept cache %s has another --chunk-size: left as it is", name);
         return -EWOULDBLOCK;
     }
-    if (!cfg->keep && !s->adopted && !s->fresh)
+    /* The kernel view of a recovered mount still uses its directories. */
+    bool in_use = cfg->state_lost && faccessat(dir_fd, ZC_VIEW_DIR, F_OK, 0) == 0;
+    if (!cfg->keep && !s->adopted && !s->fresh && !in_use)
         return trash_put(s->parent, name, trash);
     s->copied = known && m.inode && fstat(lock, &st) == 0 && m.inode != st.st_ino;
     s->dirfd = zc_steal_fd(&dir_fd);

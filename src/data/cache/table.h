@@ -11,19 +11,20 @@
 #include "data/cache/slot_map.h"
 
 enum slot_flag {
-    SLOT_COMPLETE = 1,        /* all chunks recorded */
-    SLOT_UNVERIFIED = 2,      /* checksums must be verified before use */
-    SLOT_PINNED = 4,          /* pinned; u.obj is valid */
-    SLOT_BUSY = 8,            /* a thread accesses the file without the lock; wait on c->changed */
-    SLOT_DYING = 16,          /* with SLOT_BUSY: being evicted */
-    SLOT_SEEN = 32,           /* the startup scan found the backing file */
-    SLOT_WANTED = 64,         /* with SLOT_BUSY: another thread is waiting for the slot */
-    SLOT_LEASED = 128,        /* leased: revoke the lease before unlinking the file */
-    SLOT_LEASE_IN_USE = 256,  /* the lease is in use, so the object must not be evicted */
-    SLOT_UNSEEN = 512,        /* from an earlier mount; the file was not yet checked for changes */
-    SLOT_BLOCKS_SAVED = 1024, /* its blocks were saved for a handover; leave the file unchanged */
-    SLOT_RETIRED = 2048,      /* the store no longer has this version; see retire.c */
-    SLOT_OPENED = 4096,       /* see zc_cobj_set_opened */
+    SLOT_COMPLETE = 1,         /* all chunks recorded */
+    SLOT_UNVERIFIED = 2,       /* checksums must be verified before use */
+    SLOT_PINNED = 4,           /* pinned; u.obj is valid */
+    SLOT_BUSY = 8,             /* a thread accesses the file without the lock; wait on c->changed */
+    SLOT_DYING = 16,           /* with SLOT_BUSY: being evicted */
+    SLOT_SEEN = 32,            /* the startup scan found the backing file */
+    SLOT_WANTED = 64,          /* with SLOT_BUSY: another thread is waiting for the slot */
+    SLOT_LEASED = 128,         /* leased: revoke the lease before unlinking the file */
+    SLOT_LEASE_IN_USE = 256,   /* the lease is in use, so the object must not be evicted */
+    SLOT_UNSEEN = 512,         /* from an earlier mount; the file was not yet checked for changes */
+    SLOT_BLOCKS_SAVED = 1024,  /* its blocks were saved for a handover; leave the file unchanged */
+    SLOT_RETIRED = 2048,       /* the store no longer has this version; see retire.c */
+    SLOT_OPENED = 4096,        /* see zc_cobj_set_opened */
+    SLOT_VIEW_DEFERRED = 8192, /* it gets its link in the kernel view at the next attempt */
 };
 
 /* How many of an object's pieces are retained; see retain.h. */

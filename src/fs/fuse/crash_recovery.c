@@ -21,6 +21,7 @@
  * resends the requests that the crashed daemon had read but not answered (FUSE_NOTIFY_RESEND, since
  * Linux 6.9).
  */
+#include "fs/fuse/overlay.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
 
@@ -77,7 +78,10 @@ static int recovery_path(struct zc_fuse *f, uint64_t number, char path[PATH_MAX]
     } x = {.h = {.handle_bytes = sizeof(x.at), .handle_type = RECOVERY_HANDLE},
            .at = {(uint32_t)(number >> 32), (uint32_t)number}};
     char link[40];
-    zc_autoclose int root = fuse_point_open(f);
+    zc_autoclose int root = -1;
+    bool covered = zc_fuse_is_covered(f, &root); /* paths then start at a detached mount */
+    if (!covered)
+        root = fuse_point_open(f);
     if (root < 0 || fchdir(root) < 0)
         return -ESTALE;
     zc_autoclose int fd = -1;
@@ -88,7 +92,7 @@ static int recovery_path(struct zc_fuse *f, uint64_t number, char path[PATH_MAX]
     snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
     ssize_t n = readlink(link, path, PATH_MAX - 1);
     path[ZC_MAX(n, (ssize_t)0)] = '\0';
-    size_t above = strlen(f->mountpoint);
+    size_t above = covered ? 0 : strlen(f->mountpoint);
     if (strncmp(path, f->mountpoint, above) != 0 ||
         statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, st) < 0)
         return -ESTALE;
@@ -171,11 +175,12 @@ static bool recovery_open_is_retried(struct fuse_recovery *o, const struct fuse_
 }
 
 /* Refuses the open of an old inode if a new inode can serve it, which is faster. Returns true if it
- * has done so. */
+ * has done so. overlayfs cannot switch to another inode, and would pass the error on. */
 static bool recovery_refuse_open(struct zc_fuse *f, const struct fuse_in_header *in)
 {
     if (fuse_open_table_note_request(f, in->pid, in->unique) || !fuse_is_old_id(f, in->nodeid) ||
-        fuse_old_inode_get(f, in->nodeid).shared || recovery_open_is_retried(f->recovery, in))
+        f->cfg.has_overlays || fuse_old_inode_get(f, in->nodeid).shared ||
+        recovery_open_is_retried(f->recovery, in))
         return false;
     fuse_open_table_refuse(f, in->pid);
     reply_raw(f, in->unique, ESTALE);
@@ -267,8 +272,13 @@ static void job_locate(struct recovery_job *j, uint64_t number)
     char path[PATH_MAX];
     j->number = number;
     j->node = (struct zc_node){.id = ZC_NODE_ROOT, .kind = ZC_KIND_DIR};
+    /* recovery_path expires the kernel's entry. Its lookup must wait until the inode is shared. */
+    atomic_store(&j->f->recovery->knows, !j->f->cfg.has_overlays);
     if (recovery_path(j->f, number, path, &j->st) >= 0)
         j->path = strdup(path + (*path == '/'));
+    if (j->path && j->f->cfg.has_overlays && !S_ISDIR(j->st.stx_mode))
+        fuse_old_inode_share(j->f, number, recovery_path);
+    atomic_store(&j->f->recovery->knows, true);
     j->rest = j->path;
     job_post(j, j->path ? 0 : -ESTALE);
 }

@@ -3,6 +3,7 @@
 #include "base/host.h"
 #include "base/log.h"
 #include "base/thread.h"
+#include "fs/fuse/overlay.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
 
@@ -14,7 +15,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -193,12 +193,14 @@ int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fu
         return zc_error_set(err, -ENOMEM, "out of memory");
     f->cfg = *cfg;
     f->vfs = v;
+    f->covered = cfg->covered;
+    f->covered_root = cfg->covered ? cfg->covered_root : -1;
     fuse_init(f);
     int r = fuse_prepare(f, err);
     if (r == 0)
         r = cfg->record ? fuse_load(f, err) : fuse_mount(f, err);
     if (r == 0) {
-        f->bdi = makedev(f->major, f->minor);
+        f->bdi = fuse_point_own_device(f);
         zc_files_set_device(f->files, f->bdi);
         *out = f;
         /* after a failed takeover the process exits, and must not touch the mount */
@@ -216,8 +218,18 @@ struct zc_files *zc_fuse_files(struct zc_fuse *f)
     return f->files;
 }
 
+int zc_fuse_start(struct zc_fuse *f)
+{
+    f->started_early = true;
+    zc_thread_batch(true); /* as in zc_fuse_loop */
+    int r = fuse_loop_start(f->loop);
+    zc_thread_batch(false);
+    return r;
+}
+
 int zc_fuse_loop(struct zc_fuse *f)
 {
+    f->started_early = false;
     /* The FUSE threads inherit SCHED_BATCH from this one. So a RELEASE does not preempt the
      * application that has just closed the file, and is handled together with its next open. */
     zc_thread_batch(true);
@@ -268,6 +280,11 @@ static void fuse_unmount_taken(struct zc_fuse *f)
 
 void zc_fuse_stop(struct zc_fuse *f)
 {
+    if (f->started_early) {
+        zc_fuse_exit(f);
+        zc_fuse_loop(f);
+    }
+    zc_fuse_release_covered(f);
     fuse_shutdown(f);
     fuse_recovery_end(f);
     zc_files_end(f->files);

@@ -33,6 +33,10 @@ struct zc_fuse_config {
     /* With `record`: its state (zc_fuse_save), or NULL to recover as after a crash. */
     struct zc_state *state;
     int inherited_device; /* with `record`: its descriptor of /dev/fuse */
+    /* With `record`: the results of its zc_fuse_is_covered. The session takes the descriptor. */
+    bool covered;
+    int covered_root;
+    bool has_overlays; /* a kernel view may be stacked on any part of the mount */
 };
 
 /* Mounts the file system, or prepares to take it over if cfg->record is set. On failure returns
@@ -55,17 +59,12 @@ bool zc_fuse_record_resends(struct zc_state *record);
  * thread. */
 void zc_fuse_record_versions(struct zc_fuse *f);
 /* Returns the mount's device number, which identifies it in /proc/self/mountinfo. */
-void zc_fuse_device_number(const struct zc_fuse *f, unsigned *major, unsigned *minor);
+void zc_fuse_device_number(struct zc_fuse *f, unsigned *major, unsigned *minor);
 /* Serves requests until the unmount or zc_fuse_exit. Later requests fail with ENOTCONN. Returns 0
  * or negative errno. */
 int zc_fuse_loop(struct zc_fuse *f);
-/* Replaces the mount with an overlay of the directory `dir` on top of it, so that the kernel serves
- * the files in `dir` without the daemon. Only for sources whose names never change, and only once.
- * Returns 0, or negative errno and sets `err`. */
-int zc_fuse_mount_overlay(struct zc_fuse *f, const char *dir, struct zc_error *err);
-/* Makes the kernel drop the overlay's cached lookups. Call it after files were added to or removed
- * from the overlay's directory. */
-int zc_fuse_invalidate_overlay(struct zc_fuse *f);
+/* Starts to serve in the background, before zc_fuse_loop. Returns 0 or negative errno. */
+int zc_fuse_start(struct zc_fuse *f);
 /* First step of a handover (handover.c): stops notifying the kernel, then stops reading requests,
  * and waits until all requests that were read are answered, except closes and fsyncs that wait for
  * an upload. Returns -ETIMEDOUT if a notification or request is still in flight, and may then be

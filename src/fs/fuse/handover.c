@@ -74,10 +74,12 @@ bool zc_fuse_resends(const struct zc_fuse *f)
 
 void zc_fuse_save_record(struct zc_fuse *f, struct zc_state *record)
 {
+    pthread_mutex_lock(&f->point_lock);
     if (f->capabilities)
         session_state(f, record);
     else
         zc_state_fail(record, -EAGAIN);
+    pthread_mutex_unlock(&f->point_lock);
 }
 
 void zc_fuse_save(struct zc_fuse *f, struct zc_state *s)

@@ -80,11 +80,13 @@ struct zc_fuse {
     struct zc_files *files;
     struct fuse_session *se;
     char *mountpoint;
-    /* protects the next four members once threads are running; see point.c */
+    /* protects the next members, up to `unmounting`, once threads are running; see point.c */
     pthread_mutex_t point_lock;
     unsigned major, minor; /* the mount's device number */
     dev_t bdi;             /* that number at startup; it stays when an overlay replaces the mount */
     uint64_t mount_id;     /* the unique mount ID, or 0 if the kernel has none */
+    bool covered;          /* an overlay has replaced the mount */
+    int covered_root;      /* then a detached clone of the FUSE mount, or -1 */
     bool unmounting;       /* the daemon itself has started or finished the unmount */
     _Atomic bool can_pass; /* passthrough is usable; cleared by fuse_disable_passthrough */
     _Atomic(const char *) passthrough; /* the text for `zcache status` */
@@ -95,6 +97,7 @@ struct zc_fuse {
     uint64_t dir_numbers;
 
     struct fuse_loop *loop;
+    bool started_early;           /* by zc_fuse_start, and zc_fuse_loop has not been called */
     _Atomic unsigned in_flight;   /* number of in-flight requests */
     _Atomic unsigned commits;     /* of these, the closes and fsyncs that wait for an upload */
     pthread_mutex_t waiting_lock; /* protects `waiting`; precedes the locks of `pending` */
@@ -183,9 +186,11 @@ bool fuse_point_detach(struct zc_fuse *f);
 /* Opens the mount's root directory. Returns -1 if another file system is visible at the mount
  * point. */
 int fuse_point_open(struct zc_fuse *f);
-/* Replaces the mount with the detached mount `mount`, which the daemon treats as its own from then
- * on. Returns 0 or negative errno. */
-int fuse_point_swap(struct zc_fuse *f, int mount);
+/* zc_overlay_attach and zc_overlay_detach for an overlay of the whole mount. */
+int fuse_point_cover(struct zc_fuse *f, int overlay, bool in_use);
+int fuse_point_uncover(struct zc_fuse *f);
+/* Returns the device number of the FUSE mount, even if it is covered. Only during startup. */
+dev_t fuse_point_own_device(const struct zc_fuse *f);
 /* Sets the kernel's read-ahead window for files that are opened next; without the privilege for
  * that, its 128 KiB remain. Called before the reply to the open of an uncached file. A concurrent
  * open may get the other size. */
@@ -198,6 +203,8 @@ extern const struct fuse_lowlevel_ops fuse_ops;
 int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out);
 /* Serves requests until the unmount or a handover. Returns 0 or negative errno. */
 int fuse_loop_run(struct fuse_loop *l);
+/* Starts the first thread ahead of fuse_loop_run. */
+int fuse_loop_start(struct fuse_loop *l);
 void fuse_loop_end(struct fuse_loop *l);
 void fuse_loop_free(struct fuse_loop *l); /* accepts NULL */
 /* Quiesces the loop for a handover. See zc_fuse_quiesce for the conditions and errors. */

@@ -233,12 +233,20 @@ void fuse_loop_free(struct fuse_loop *l)
     free(l);
 }
 
-int fuse_loop_run(struct fuse_loop *l)
+int fuse_loop_start(struct fuse_loop *l)
 {
     pthread_mutex_lock(&l->lock);
     if (!l->quiesced && !l->ending) /* the previous daemon may have left the device non-blocking */
         loop_block(l, true);
     int r = l->ending || l->started >= l->max_threads ? 0 : loop_start(l);
+    pthread_mutex_unlock(&l->lock);
+    return r;
+}
+
+int fuse_loop_run(struct fuse_loop *l)
+{
+    int r = fuse_loop_start(l);
+    pthread_mutex_lock(&l->lock);
     while (r == 0 && !l->ending && !l->handed_over) {
         loop_grow(l); /* no other thread can do this once all of them hang */
         loop_wait(l, ZC_NS_PER_S);

@@ -8,10 +8,14 @@
  * its path return the old node ID, and new opens use the same inode. That includes a file that was
  * being written, whatever is at its path afterwards, because most lock files are of that kind. Its
  * earlier handles fail, and new ones bypass its page cache.
+ *
+ * overlayfs fails with ESTALE if a lookup returns another inode than before. An old inode in a kernel
+ * view is therefore shared until the kernel forgets it.
  */
 #include "fs/fuse/recovery.h"
 
 #include "base/digest.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <string.h>
@@ -148,6 +152,7 @@ bool fuse_old_inode_bind(struct zc_fuse *f, uint64_t number, const struct statx 
     if (is_dir != S_ISDIR(st->stx_mode) || zc_vfs_ref(f->vfs, node->id) < 0)
         return false;
     uint64_t version = is_dir ? 0 : fuse_open_version(f, number, node->id);
+    bool in_view = zc_vfs_has_view(f->vfs, node->id);
     pthread_mutex_lock(&t->lock);
     struct old_inode *n = old_add(t, number);
     bool binds = n && !n->is.node && (is_dir || old_matches(n, st, node, version));
@@ -155,7 +160,7 @@ bool fuse_old_inode_bind(struct zc_fuse *f, uint64_t number, const struct statx 
         n->is.node = node->id;
     bool bound = n && n->is.node;
     if (n) {
-        n->is.shared = n->is.shared && bound;
+        n->is.shared = n->is.shared && bound && (n->opens || in_view);
         old_relink(t, n);
     }
     pthread_mutex_unlock(&t->lock);
@@ -217,7 +222,9 @@ bool fuse_old_inode_set_entry_id(struct zc_fuse *f, const struct zc_node *node,
                                  struct fuse_entry_param *e)
 {
     struct fuse_old_inodes *t = f->old_inodes;
-    zc_autofree char *path = t && t->shared && !node->link ? zc_vfs_path(f->vfs, node->id) : NULL;
+    zc_autofree char *path = t && t->shared && (!node->link || f->cfg.has_overlays)
+                                 ? zc_vfs_path(f->vfs, node->id)
+                                 : NULL;
     uint64_t unbound = 0;
     if (!path)
         return false;
@@ -271,16 +278,25 @@ void fuse_old_inode_close(struct zc_fuse *f, uint64_t number, bool current)
 {
     struct fuse_old_inodes *t = f->old_inodes;
     int backing = 0;
+    uint64_t handle = 0;
+    bool in_view = zc_vfs_has_view(f->vfs, fuse_old_inode_get(f, number).node);
     pthread_mutex_lock(&t->lock);
     struct old_inode *n = old_find(t, number);
     if (n && current && n->current)
         n->current--;
     if (n && n->opens && --n->opens == 0) {
-        old_unshare(t, n);
+        if (in_view) { /* the handle would keep the file from getting its link */
+            handle = n->is.handle;
+            n->is.handle = 0;
+        } else {
+            old_unshare(t, n);
+        }
         backing = n->backing;
         n->backing = 0;
     }
     pthread_mutex_unlock(&t->lock);
+    if (handle)
+        zc_file_release(f->files, handle);
     if (backing)
         fuse_backing_close(f, backing);
 }
@@ -367,6 +383,18 @@ static void old_locate(struct zc_fuse *f, uint64_t number, fuse_locate_fn *locat
         old_relink(t, n);
     }
     pthread_mutex_unlock(&t->lock);
+}
+
+void fuse_old_inode_share(struct zc_fuse *f, uint64_t number, fuse_locate_fn *locate)
+{
+    struct fuse_old_inodes *t = f->old_inodes;
+    pthread_mutex_lock(&t->lock);
+    struct old_inode *n = old_find(t, number) ? NULL : old_add(t, number);
+    if (n)
+        n->is.shared = true;
+    pthread_mutex_unlock(&t->lock);
+    if (n)
+        old_locate(f, number, locate);
 }
 
 void fuse_old_inodes_locate(struct zc_fuse *f, fuse_locate_fn *locate)

@@ -6,6 +6,7 @@
  * with ENOSYS and does not ask again (xattrs, access).
  */
 #include "fs/fuse/waits.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -53,9 +54,17 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
     f->capabilities = conn->want_ext;
 }
 
+static void lookup_done(void *user, int err, const struct zc_node *node)
+{
+    if (err < 0)
+        ops_looked_up(user, err, node);
+    else
+        zc_vfs_view_looked_up(ops_self(user)->vfs, node, ops_looked_up, user);
+}
+
 static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    fuse_lookup_after_orphans(ops_self(req), parent, name, ops_looked_up, req);
+    fuse_lookup_after_orphans(ops_self(req), parent, name, lookup_done, req);
 }
 
 static void ops_forget(fuse_req_t req, fuse_ino_t ino, uint64_t n)

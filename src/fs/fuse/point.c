@@ -6,6 +6,9 @@
  * when the mount is made, and nothing is unmounted, or tuned, that has another one.
  */
 #include "fs/fuse/internal.h"
+#include "fs/fuse/overlay.h"
+
+#include "base/mount.h"
 #include "base/proc.h"
 
 #include <errno.h>
@@ -13,9 +16,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -72,10 +73,12 @@ void fuse_point_find(struct zc_fuse *f)
         f->mount_id = id;
 }
 
-void zc_fuse_device_number(const struct zc_fuse *f, unsigned *major, unsigned *minor)
+void zc_fuse_device_number(struct zc_fuse *f, unsigned *major, unsigned *minor)
 {
+    pthread_mutex_lock(&f->point_lock);
     *major = f->major;
     *minor = f->minor;
+    pthread_mutex_unlock(&f->point_lock);
 }
 
 /* Is our file system mounted anywhere? Where an automounter has unmounted it and is asked for it
@@ -109,19 +112,11 @@ static int point_ours(const struct zc_fuse *f)
     return poll(&p, 1, 0) == 1 && (p.revents & POLLERR) ? -1 : zc_steal_fd(&fd);
 }
 
-static int point_detach(int fd)
-{
-    char path[64];
-    /* By the descriptor: what takes our place from here on is not hit. */
-    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    return umount2(path, MNT_DETACH) < 0 ? -errno : 0;
-}
-
 bool fuse_point_detach(struct zc_fuse *f)
 {
     pthread_mutex_lock(&f->point_lock);
     zc_autoclose int fd = f->cfg.device >= 0 ? -1 : point_ours(f);
-    bool gone = fd < 0 || point_detach(fd) == 0;
+    bool gone = fd < 0 || zc_mount_detach(fd) == 0;
     f->unmounting = true;
     pthread_mutex_unlock(&f->point_lock);
     return gone;
@@ -135,20 +130,27 @@ int fuse_point_open(struct zc_fuse *f)
     return fd;
 }
 
-/* linux/mount.h, which does not go together with sys/mount.h; the last one since 6.5. */
-#define POINT_FROM_FD 0x4
-#define POINT_TO_FD 0x40
-#define POINT_BENEATH 0x200
-
-/* It comes beneath the other one, which then goes: no reader sees an empty folder in between. */
-static int point_replace(int mount, int former)
+bool zc_fuse_is_mounted(struct zc_fuse *f)
 {
-    if (syscall(SYS_move_mount, mount, "", former, "",
-                POINT_FROM_FD | POINT_TO_FD | POINT_BENEATH) < 0)
-        return -errno;
-    int r = point_detach(former);
-    if (r < 0)
-        point_detach(mount);
+    pthread_mutex_lock(&f->point_lock);
+    bool mounted = point_listed(f->major, f->minor);
+    pthread_mutex_unlock(&f->point_lock);
+    return mounted;
+}
+
+/* Replaces the mount with the root `current` by a detached one. Kernels before 6.5 can do that only
+ * with a `gap`, in which the mount point is empty. `copy` is a clone of the current mount. */
+static int point_replace(struct zc_fuse *f, int mount, int current, int copy, bool gap)
+{
+    int r = zc_mount_attach_beneath(mount, current);
+    if (r == 0 && (r = zc_mount_detach(current)) < 0)
+        zc_mount_detach(mount);
+    if (r != -EINVAL || !gap)
+        return r;
+    r = zc_mount_detach(current);
+    if (r == 0 && (r = zc_mount_attach(mount, AT_FDCWD, f->mountpoint)) < 0 &&
+        zc_mount_attach(copy, AT_FDCWD, f->mountpoint) == 0)
+        fuse_point_note(f);
     return r;
 }
 
@@ -166,15 +168,69 @@ static bool point_has_mounts(int root)
     return found;
 }
 
-int fuse_point_swap(struct zc_fuse *f, int mount)
+/* Puts a detached mount in the place of ours. Returns a clone of the previous one. */
+static int point_swap(struct zc_fuse *f, int mount, bool gap)
+{
+    zc_autoclose int current = f->unmounting ? -1 : point_ours(f);
+    if (current < 0 || point_has_mounts(current))
+        return -EBUSY;
+    zc_autoclose int copy = zc_mount_clone(current, "");
+    int r = copy < 0 ? copy : point_replace(f, mount, current, copy, gap);
+    if (r < 0)
+        return r;
+    point_device(mount, &f->major, &f->minor, &f->mount_id);
+    return zc_steal_fd(&copy);
+}
+
+int fuse_point_cover(struct zc_fuse *f, int overlay, bool in_use)
 {
     pthread_mutex_lock(&f->point_lock);
-    zc_autoclose int fd = f->unmounting ? -1 : point_ours(f);
-    int r = fd < 0 || point_has_mounts(fd) ? -EBUSY : point_replace(mount, fd);
-    if (r == 0)
-        r = fuse_point_note(f);
+    int root = point_swap(f, overlay, !in_use);
+    if (root >= 0) {
+        f->covered = true;
+        f->covered_root = root;
+    }
     pthread_mutex_unlock(&f->point_lock);
-    return r;
+    return ZC_MIN(root, 0);
+}
+
+int fuse_point_uncover(struct zc_fuse *f)
+{
+    pthread_mutex_lock(&f->point_lock);
+    int overlay = f->covered_root < 0 ? -ENOTSUP : point_swap(f, f->covered_root, true);
+    if (overlay >= 0) {
+        f->covered = false;
+        close(zc_steal_fd(&f->covered_root));
+    }
+    pthread_mutex_unlock(&f->point_lock);
+    return overlay;
+}
+
+bool zc_fuse_is_covered(struct zc_fuse *f, int *root)
+{
+    pthread_mutex_lock(&f->point_lock);
+    bool covered = f->covered;
+    if (root)
+        *root = f->covered_root < 0 ? -1 : fcntl(f->covered_root, F_DUPFD_CLOEXEC, 0);
+    pthread_mutex_unlock(&f->point_lock);
+    return covered;
+}
+
+void zc_fuse_release_covered(struct zc_fuse *f)
+{
+    pthread_mutex_lock(&f->point_lock);
+    if (f->covered_root >= 0)
+        close(zc_steal_fd(&f->covered_root));
+    pthread_mutex_unlock(&f->point_lock);
+}
+
+dev_t fuse_point_own_device(const struct zc_fuse *f)
+{
+    unsigned major = f->major, minor = f->minor;
+    uint64_t id;
+    if (f->covered_root >= 0)
+        point_device(f->covered_root, &major, &minor, &id);
+    return makedev(major, minor);
 }
 
 void fuse_read_ahead(struct zc_fuse *f, bool large)

@@ -88,6 +88,8 @@ void fuse_old_inodes_state(struct zc_fuse *f, struct zc_state *s);
 /* Finds the paths of the inodes that are open. Must run before any file is returned to the
  * kernel. */
 void fuse_old_inodes_locate(struct zc_fuse *f, fuse_locate_fn *locate);
+/* Shares and locates a file that was not open, because it may belong to a kernel view. */
+void fuse_old_inode_share(struct zc_fuse *f, uint64_t number, fuse_locate_fn *locate);
 /* Unregisters the backing IDs up to `last`, except those of inodes that are open. */
 void fuse_old_inodes_close_backing(struct zc_fuse *f, int last);
 

@@ -16,6 +16,7 @@
 
 #include "fs/vfs/prefetch/engine.h"
 #include "fs/vfs/vfs.h"
+#include "fs/vfs/view/views.h"
 
 #include "base/lock.h"
 
@@ -94,6 +95,8 @@ struct zc_vfs_source {
     int64_t since_ns; /* wall-clock time at which the source was added */
     bool keys_only;   /* the store has only keys, and no real directories */
     struct zc_fetch_src *fetch;
+    struct zc_vfs_view *_Atomic view; /* its own kernel view, or NULL */
+
     struct zc_stage_source stage;   /* used only if cfg.writable */
     _Atomic unsigned early_unlinks; /* its share of zc_vfs.early_unlinks */
     /* Deferred deletions that began before this zc_now_ns() give up if their saves fail. */
@@ -152,6 +155,8 @@ struct vfs_dir {
     uint32_t asked;        /* vfs->round in which the kernel was last asked to prune its inodes */
     _Atomic bool opened;   /* a file in it has been opened, and may still be open */
     _Atomic bool unlinked; /* this mount has removed the directory */
+
+    _Atomic bool prefetched; /* directory prefetch has fetched a file in it */
 
     pthread_mutex_t lock;
     struct vfs_entry *entries;
@@ -290,6 +295,7 @@ struct zc_vfs {
     pthread_mutex_t prefetch_lock;
     struct prefetch_engine prefetch;
     struct vfs_follows follows;
+    struct vfs_views views;
     _Atomic uint64_t refresh_checks[256]; /* see refresh_should_check */
     struct zc_worker dir_worker; /* writes directory markers and finishes directory renames */
     struct zc_list emptied;      /* struct vfs_pending_marker; under ops_lock */

@@ -22,6 +22,7 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     /* Far back, so that a listing kept from an earlier mount has an age on the same clock. */
     v->start_ns = zc_now_ns() - ((int64_t)1 << 30) * ZC_NS_PER_S;
     vfs_trim_init(v);
+    vfs_views_init(v);
     zc_worker_init(&v->dir_worker, "zc-folders");
     zc_list_init(&v->emptied);
     zc_worker_init(&v->alias_worker, "zc-alias");
@@ -62,6 +63,7 @@ void zc_vfs_free(struct zc_vfs *v)
     if (!v)
         return;
     vfs_staged_free(v);
+    vfs_views_free(v);
     zc_worker_free(&v->dir_worker);
     zc_worker_free(&v->alias_worker);
     zc_worker_free(&v->trimmer);
@@ -94,6 +96,7 @@ void zc_vfs_shutdown(struct zc_vfs *v)
     zc_worker_end(&v->dir_worker);
     zc_worker_end(&v->alias_worker);
     vfs_ops_wait(v, NULL);
+    vfs_views_end(v);
 }
 
 /* ------------------------------------------------------------------ files */
@@ -115,8 +118,10 @@ static int vfs_open(struct zc_vfs *v, uint64_t node, enum zc_opener who, struct 
     int r = vfs_open_needs_lookup(v, d, index) ? -ESTALE : vfs_entry_open(v, d, index, who, &o, f);
     if (r == 0 && v->cfg.prefetch)
         vfs_prefetch_note(v, d, index, !zc_object_complete(o));
-    if (r == 0)
+    if (r == 0) {
         vfs_follow_note(v, d, index);
+        vfs_view_note(v, d, index, zc_object_complete(o) ? VIEW_OPENED : VIEW_FETCHED);
+    }
     pthread_mutex_lock(&d->lock);
     bool former = vfs_entry_is_unlinked(&d->entries[index]);
     pthread_mutex_unlock(&d->lock);
@@ -194,10 +199,12 @@ void zc_vfs_opened(struct zc_vfs *v, uint64_t node)
 {
     uint32_t index;
     vfs_refresh_ancestors(v, node);
-    struct vfs_dir *d = atomic_load(&v->follows.n) ? vfs_dir_containing(v, node, &index) : NULL;
+    bool watched = atomic_load(&v->follows.n) || v->views.all;
+    struct vfs_dir *d = watched ? vfs_dir_containing(v, node, &index) : NULL;
     if (!d)
         return;
     vfs_follow_note(v, d, index);
+    vfs_view_note(v, d, index, VIEW_OPENED);
     vfs_dir_unpin(v, d);
 }
 
@@ -211,6 +218,7 @@ void zc_vfs_readlink(struct zc_vfs *v, uint64_t node, zc_vfs_target_fn *fn, void
         vfs_refresh_ancestors(v, node);
         if (v->cfg.prefetch && vfs_entry_objid(v, d, index, &id) == 0)
             vfs_prefetch_note(v, d, index, !zc_cache_has(v->cache, id));
+        vfs_view_note(v, d, index, VIEW_OPENED | VIEW_FETCHED);
         vfs_dir_unpin(v, d);
     }
     vfs_link_read(v, node, fn, user);

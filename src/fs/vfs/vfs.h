@@ -581,18 +581,6 @@ int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_
  * are not cached. Returns 0, or a negative errno with a message. */
 int zc_vfs_snapshot(struct zc_vfs *v, FILE *to, struct zc_error *err);
 
-struct zc_vfs_overlay_stats {
-    uint64_t files, linked; /* all files; files that were, or would be, linked */
-    struct zc_node root;    /* attributes of the mount's root directory */
-};
-/* Builds a copy of the mount's tree in the directory `dir`, from hard links to the backing files of
- * all fully cached files. If `dir` is -1, only counts these files. Names, owners, modes and times
- * match the mount, except those of `dir` itself. Intended for frozen sources, whose names never
- * change; names that have not been seen yet are left out. Blocks; setting *stop cancels it. Returns
- * 0 or a negative errno. */
-int zc_vfs_build_overlay(struct zc_vfs *v, int dir, const _Atomic bool *stop,
-                         struct zc_vfs_overlay_stats *out);
-
 #define ZC_VFS_STATS(S)                                                                            \
     S(dirs, GAUGE, COUNT, "directories in memory")                                                 \
     S(entries, GAUGE, COUNT, "names in memory")                                                    \

@@ -114,15 +114,20 @@ def test_a_data_set_that_fits_a_read_only_mount_keeps_passthrough(zc, tmp_path):
     assert status["fuse"]["opens_passthrough"] == len(names) * (status["passthrough"] == "on")
 
 
-def test_the_kernel_view_pins_nothing_more_once_space_is_short(zc, tmp_path):
+def test_files_that_are_open_in_the_kernel_view_stay_charged_when_space_is_short(zc, tmp_path):
     for directory in "first", "later":
         (tmp_path / directory).mkdir()
         names = shards(tmp_path / directory, 3)
-    m = zc.mount(f"file://{tmp_path}", "--frozen", size="20MiB")
+    m = zc.mount(f"file://{tmp_path}", "--frozen", "--no-dedup", size="20MiB")
     m.warm("first")
-    wait_for(lambda: m.status()["kernel_view"] == "on")
-    assert m.read(f"later/{names[0]}") == DATA
-    wait_for(lambda: not os.listdir(os.path.join(m.view(), "first")))
+
+    def links_after_an_epoch():
+        assert all(m.read(f"later/{name}") == DATA for name in names)
+        return os.listdir(os.path.join(m.view(), "first"))
+
+    with open(m.join("first", names[0]), "rb") as held:
+        wait_for(lambda: links_after_an_epoch() == names[:1], step=0.5)
+        assert os.fstat(held.fileno()).st_nlink == 2
     assert all(m.read(f"first/{name}") == DATA for name in names)
 
 

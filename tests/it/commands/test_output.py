@@ -69,7 +69,6 @@ def test_uncounted_epochs_are_pointed_out(zc, source):
     mount = zc.mount(source, "--frozen")
     assert "not counted" not in zc.ok("status", mount).stdout
     mount.warm()
-    wait_for(lambda: not mount.status()["kernel_view"].startswith("waits"))
     bypassed = mount.status()["kernel_view"] == "on"
     assert bool(re.search(r"hit ratio.*\n +not counted .*bypass the daemon", zc.ok("status", mount).stdout)) == bypassed
     zc.serve(source)

@@ -17,7 +17,7 @@ USAGE = pathlib.Path(ROOT, "README.md").read_text().partition("\n## Usage\n")[2]
 EXAMPLES = [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", USAGE, re.M)]
 TRAIN = """
 import pathlib, sys
-assert pathlib.Path("/mnt/data/train/1.jpg").read_bytes() == b"image"
+assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"
 if "--output" in sys.argv:
     pathlib.Path(sys.argv[-1], "model").write_bytes(b"weights")
 """

@@ -3,6 +3,7 @@
 
 Each of the two nodes has its own network, host name and mounts. The controller runs beside the store."""
 
+import json
 import os
 import pathlib
 import shutil
@@ -170,6 +171,14 @@ def test_a_job_reads_on_each_node_of_one_cluster(slurm, nodes, unshare):
     job = slurm.submit(nodes, "s3://data", TRAINING, UNSHARE=unshare)
     assert slurm.finish(job) == "COMPLETED"
     assert slurm.output(job).count("has read the data") == nodes
+
+
+def test_a_frozen_job_in_a_user_namespace_bypasses_the_daemon(slurm):
+    script = 'zcache warm "$DATA"; cmp expected "$DATA/sample"; zcache status --json "$DATA" >status.json'
+    job = slurm.submit(1, "s3://data", script, UNSHARE="1", ZCACHE_FROZEN="yes")
+    assert slurm.finish(job) == "COMPLETED"
+    status = json.loads((slurm.top / "home/status.json").read_text())
+    assert (status["kernel_view"], status["fuse"]["opens"]) == ("on", 0)
 
 
 @WAYS

@@ -104,10 +104,13 @@ def test_a_view_of_several_sources(zc, work):
     zc.fails("source", "remove", m, "/b", words="keeps its sources")
 
 
-def test_no_view_of_a_source_that_is_shown_twice(zc, work):
+def test_a_source_that_is_shown_twice_has_the_view_at_both_paths(zc, work):
     url = put(os.path.join(work, "one"), "f", b"x")
     m = zc.mount([f"/a={url}", f"/b={url}"], "--metadata-ttl", "indefinite", "--kernel-view", "on")
-    assert m.status()["kernel_view"] == "off: the mount shows a source twice"
+    view(m)
+    assert m.read("a/f") == m.read("b/f") == b"x" and opens(m) == 0
+    zc.ok("free", m.join("a"))
+    assert not [name for _, _, names in os.walk(m.view()) for name in names]
 
 
 def test_several_sources(zc, work):

@@ -16,6 +16,7 @@ from servers import s3
 from servers.vm import Guest
 from support.guests import start_store
 from support.paths import ROOT
+from support.view import SOAK
 
 KERNELS = ["5.10", "6.1"]
 USERS = ["root", "user"]
@@ -104,15 +105,21 @@ def test_read_write_and_rename(mount):
     assert mount.run("ls -A cache mount | grep -v : || true").split() == []
 
 
-def test_a_frozen_mount_promises_no_kernel_view(guest):
-    status = json.loads(guest.run(f"""
-        cd "$(mktemp -d)"
-        mkdir source mount
-        zcache mount --frozen --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount &>output
-        {STATUS}
-        zcache umount mount"""))
-    assert status["kernel_view"].startswith("off: ")
-    assert "Linux 6.7" in status["kernel_view"]
+@pytest.mark.parametrize(("layout", "user", "steps"), [
+    ("whole", "root", 0),
+    *(pytest.param(layout, user, 10, marks=pytest.mark.full) for layout in ("whole", "source") for user in USERS)])
+def test_the_kernel_view_bypasses_the_daemon_and_survives_a_soak(guest, layout, user, steps):
+    """An ordinary user needs a user namespace, in which Linux 5.10 allows no overlay."""
+    start = 'cd "$(mktemp -d -p ~)"; ' + ("" if user == "root" else "unshare -Urm ")
+    if user == "user" and guest.run("uname -r").startswith("5.10."):
+        script = f"""
+            mkdir source mount; echo data >source/f
+            zcache mount --frozen --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount
+            cmp source/f mount/f; {STATUS}; zcache umount mount"""
+        status = json.loads(guest.run(f"{start} bash -ec {shlex.quote(script)}", user))
+        assert status["kernel_view"] == "off: needs Linux 5.11 or later in a user namespace"
+    else:
+        assert guest.run(f"{start} bash -c {shlex.quote(SOAK)} soak {layout} 1 {steps}", user) == "passed\n"
 
 
 def test_closes_on_a_read_only_mount_need_no_request(guest):

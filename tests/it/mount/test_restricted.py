@@ -94,7 +94,7 @@ def test_a_directory_source_is_refused_without_openat2(zc, old):
     assert any("openat2" in step["text"] for step in steps.values() if step["result"] == "failed"), steps
 
 
-@pytest.mark.parametrize(("error", "reason"), [("ENOSYS", "Linux 6.7"), ("EPERM", "sandbox")])
+@pytest.mark.parametrize(("error", "reason"), [("ENOSYS", "Linux 5.6"), ("EPERM", "sandbox")])
 def test_no_kernel_view_is_promised_without_the_mount_api(zc, store, source, error, reason):
     old = old_kernel.prefix(error)
     m = zc.mount(source, "--frozen", server=store, prefix=old)

@@ -20,16 +20,9 @@ def preload(zc, setting):
     return ["env", f"LD_PRELOAD={helper_library(zc.binary, 'pause_at')}", setting]
 
 
-def start_view(zc, source, prefix):
-    m = zc.mount(source, *VIEW, prefix=prefix)
-    m.warm()
-    return m
-
-
 def invalidate_view(zc, source, prefix):
-    m = start_view(zc, source, prefix)
-    wait_for(lambda: m.status()["kernel_view"] == "on", message="no view")
-    zc.ok("free", m.join("d"))
+    m = zc.mount(source, *VIEW, prefix=prefix)
+    m.read("d/f")
     return m
 
 
@@ -41,8 +34,7 @@ def recover(zc, source, prefix):
 
 
 # a call that the daemon makes on its own mount -> what causes it
-CALLS = {"fsmount": start_view, "move_mount": start_view, "umount2": start_view, "fspick": invalidate_view,
-         "reconfigure": invalidate_view, "fchdir": recover}
+CALLS = {"reconfigure": invalidate_view, "fchdir": recover}
 
 
 @pytest.fixture
@@ -72,7 +64,7 @@ def test_an_unmount_waits_for_the_daemon(zc, paused):
     m.ended()
 
 
-@pytest.mark.parametrize("paused", ["fspick"], indirect=True)
+@pytest.mark.parametrize("paused", ["fchdir"], indirect=True)
 def test_a_drain_waits_for_the_daemon(zc, paused):
     m, control = paused
     with subprocess.Popen([zc.binary, "umount", "--drain", m.path], env=zc.env, stderr=subprocess.PIPE) as unmount:
@@ -91,11 +83,12 @@ def test_an_invalidation_leaves_the_mount_idle(paused):
     m.ended()
 
 
-@pytest.mark.parametrize("paused", ["fspick"], indirect=True)
+@pytest.mark.parametrize("paused", ["fchdir"], indirect=True)
 def test_an_error_names_who_uses_the_mount(zc, paused):
     m, _ = paused
-    with open(m.join("d/f"), "rb"):
-        zc.fails("umount", "--timeout", "1h", m, words=f"in use by 1 process; .*\n  {os.getpid()} ")
+    root = os.open(m, os.O_PATH)
+    zc.fails("umount", "--timeout", "1h", m, words=f"in use by 1 process; .*\n  {os.getpid()} ")
+    os.close(root)
     zc.fails("umount", "--timeout", "200ms", m, words=rf"in use by its daemon \(process {m.pid}\)")
 
 

@@ -127,3 +127,9 @@ def test_invalidation(zc, bucket, scene):
         pass
     recorded(120)
     check(scene, "fuse.invalidation.name")
+
+
+def test_view(zc, work, scene):
+    """A mount that its kernel view covers."""
+    record(zc.mount(fill(work, SCENE)[0], "--frozen"), scene)
+    check(scene, "covered_root")

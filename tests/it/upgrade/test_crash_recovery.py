@@ -2,6 +2,7 @@
 """Tests of what survives under the keeper when a daemon is killed, its state is unusable, or a request is slow."""
 
 import contextlib
+import copy
 import errno
 import glob
 import http.client
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 from support.handover import Program
 from support.keeper import drop_quarantined, end, keeper, kill, later, remount  # noqa: F401
+from support.releases import release_binary
 from support.upgrade import Hdfs, fill, gone, upgrade
 from support.webhdfs import HdfsGateway
 from support.zcache import alive, mounts_below, wait_for
@@ -227,18 +229,17 @@ def test_an_unusable_state_is_recovered_as_after_a_crash(zc, work, keeper, damag
     assert m.read("new") == b"confirmed" and m.read("d/f") == content["d/f"]
 
 
-def test_the_kernel_view_rules_out_recovery(zc, work, keeper):
+def test_a_view_of_an_earlier_release_rules_out_recovery(zc, work, keeper):
     """The status says so beforehand, and a daemon that cannot use the state creates a new mount."""
     process = keeper()
     source, content = fill(work, {"f": 1000})
-    plain = zc.mount(source)
-    assert plain.status()["crash_recovery"] == "on"
-    plain.umount()
-    options = ["--metadata-ttl", "indefinite", "--kernel-view", "on"]
-    assert "a mount with the kernel view ends" in zc.run("doctor", "--cache-dir", plain.cache, *options, source).stdout
-    m = zc.mount(source, *options)
+    earlier, options = copy.copy(zc), ["--frozen"]
+    earlier.binary = release_binary("96df7a11")
+    m = earlier.mount(source, *options)
     m.warm()
     wait_for(lambda: m.status()["kernel_view"] == "on")
+    m.zc = zc
+    upgrade(m)
     assert "recovery from a daemon crash is off" in zc.ok("status", m).stdout
     assert m.status()["crash_recovery"] == "off: the kernel view is on"
     end(m)

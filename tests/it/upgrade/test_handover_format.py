@@ -24,7 +24,8 @@ from support.paths import ROOT
 from support.upgrade import FILES, FORMAT, fill, gone, job, readers
 from support.zcache import wait_for
 
-RELEASES = sorted((Path(__file__).parent / "handover_states").iterdir())
+SCENES = sorted(Path(__file__).parent.glob("handover_states/*/*"))
+RELEASES = [scene.parent for scene in SCENES if scene.name == "files"]  # the others only add a field
 for_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 
 VARYING = ("partial_objects.", "fuse.directory_handle.order")  # present or not, by timing and listing order
@@ -40,7 +41,7 @@ def test_every_field_is_recorded():
     texts = (path.read_text(encoding="utf-8") for path in Path(ROOT, "src").rglob("*.c"))
     in_code = {name for text in texts if re.search("zc_state|ZC_STATE", text) for name in calls.findall(text)}
     in_code |= {"s3_gateway", "hdfs_gateway"}  # named through a variable
-    paths = {path for path, _ in fields(*(scene for release in RELEASES for scene in release.iterdir()))}
+    paths = {path for path, _ in fields(*SCENES)}
     recorded = {path.rpartition(".")[2] for path in paths - RETIRED}
     assert in_code - recorded == set(), "record these fields with record_handover_states.py"
     assert recorded - in_code == set(), "these fields were renamed or removed"
@@ -49,7 +50,7 @@ def test_every_field_is_recorded():
 def test_no_field_is_moved(zc, work):
     """A daemon would silently use the default for a field with another path, and refuse one of another type."""
     written = fields(record_files(zc, work, Path(work, "now")))
-    assert written - fields(*(scene for release in RELEASES for scene in release.iterdir())) == set()
+    assert written - fields(*SCENES) == set()
     lost = fields(*(release / "files" for release in RELEASES)) - written
     assert {path for path, _ in lost if not path.startswith(VARYING)} - RETIRED == set()
 

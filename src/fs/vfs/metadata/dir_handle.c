@@ -252,7 +252,7 @@ int zc_vfs_readdir(struct zc_dirh *dh, uint64_t at, bool ref, char name[ZC_NAME_
         memcpy(name, vfs_entry_text(d, e), (size_t)e->name_len + 1);
         vfs_link_visible_name(d, e, name);
         (ref ? vfs_entry_ref_node : vfs_entry_node)(dh->v, d, i, node);
-        if (e->flags & VFS_GONE)
+        if (e->flags & VFS_GONE || (e->flags & VFS_DIR && vfs_view_needs_lookup(dh->v, d, name)))
             node->valid_ns = 0;
     }
     pthread_mutex_unlock(&d->lock);

@@ -99,6 +99,7 @@ int vfs_entry_open_for_prefetch(struct zc_vfs *v, struct vfs_dir *d, uint32_t in
         return -EEXIST;
     if (name.size > most || !zc_cache_fits(v->cache, name.size))
         return -ENOSPC;
+    d->prefetched = true;
     return zc_object_open_background(v->fetch, d->src->fetch, name.path, name.version, name.size,
                                      out);
 }

@@ -133,6 +133,12 @@ static enum engine_decision follow_decide(struct prefetch_engine *a, struct engi
 
 static int follow_open(struct engine_file *f, struct engine_run *run)
 {
+    if (vfs_view_serves(f->a->v, f->d, f->index)) { /* no open would release it from the window */
+        pthread_mutex_lock(&f->a->v->prefetch_lock);
+        job_of(f->a)->fetched++;
+        pthread_mutex_unlock(&f->a->v->prefetch_lock);
+        return 1;
+    }
     int r = vfs_entry_open(f->a->v, f->d, f->index, ZC_FOR_WARM, &f->o, NULL);
     return r == -ESTALE || r == -EBUSY ? 1 : r; /* skip a file that was replaced or is staged */
 }

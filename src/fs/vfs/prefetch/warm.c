@@ -20,6 +20,7 @@ struct zc_warm {
     struct prefetch_engine a;
     /* evictions that the job's mark had counted before the job started */
     int64_t gone_before;
+    uint64_t view_ticket;       /* see vfs_views_sync */
     uint64_t capacity;          /* capacity of the cache, in bytes */
     struct zc_warm_stats stats; /* under zc_vfs.prefetch_lock, except for the constant `mark` */
 };
@@ -134,6 +135,7 @@ static int warm_open(struct engine_file *f, struct engine_run *run)
         pthread_mutex_unlock(&f->d->lock);
         warm_progress(f, warm_mine_bytes(f->a, f->id, size));
         warm_count(f, false);
+        vfs_view_note(v, f->d, f->index, VIEW_REQUESTED);
         return 1;
     }
     if (f->a->parallel == 1) /* the file may need the space of the previous one */
@@ -142,6 +144,7 @@ static int warm_open(struct engine_file *f, struct engine_run *run)
         r = vfs_entry_open(v, f->d, f->index, ZC_FOR_WARM, &f->o, NULL);
     if (r < 0)
         return r;
+    vfs_view_note(v, f->d, f->index, VIEW_REQUESTED);
     zc_container_of(f, struct warm_file, f)->came = warm_received(f->o);
     return zc_object_complete(f->o) || zc_object_fd(f->o) >= 0 ? 0 : -ENOSPC;
 }
@@ -223,6 +226,9 @@ void zc_warm_poll(struct zc_warm *w, int timeout_ms, struct zc_warm_stats *out)
     pthread_mutex_unlock(&a->v->prefetch_lock);
     if (out->finished && !a->part.mine) /* other nodes poll a partial job, and must not block */
         zc_fetch_settle(a->v->fetch);
+    /* A file that is opened before it has its link stays with the daemon until it is closed. */
+    if (out->finished && !a->part.mine)
+        out->finished = vfs_views_sync(a->v, &w->view_ticket);
     int64_t gone = zc_cache_marked_gone(a->v->cache, out->mark);
     if (gone > w->gone_before)
         out->evicted += (uint64_t)(gone - w->gone_before);

@@ -279,7 +279,6 @@ static void mistakes_have_their_line(void **state)
     FILE_REFUSED(3, "command line only", S "config = /x\n");
     FILE_REFUSED(3, "needs a value", S "region =\n");
     FILE_REFUSED(1, "power of two", "[mount]\nchunk-size = 3MiB\n" S);
-    FILE_REFUSED(0, "--frozen needs a source", "[mount]\nfrozen = yes\n");
     FILE_REFUSED(0, "--kernel-view on needs a source", "[mount]\nkernel-view = on\n");
     FILE_REFUSED(3, "--no-sign-request uses none", S "profile = x\nno-sign-request = yes\n");
     /* The command line wins, but a wrong value in the file is wrong. */
@@ -332,7 +331,7 @@ static void frozen_data(void **state)
     struct zc_plan p;
     struct zc_error err;
     GOOD(&p, NULL, "s3://bucket", "--frozen");
-    assert_true(p.s[0]->o.metadata_ttl == INT64_MAX && p.o.kernel_view == ZC_ON);
+    assert_true(p.s[0]->o.metadata_ttl == INT64_MAX && p.s[0]->o.frozen);
     zc_plan_free(&p);
     GOOD(&p, NULL, "s3://bucket", "--frozen", "--metadata-ttl", "indefinite", "--kernel-view",
          "off");
@@ -340,6 +339,15 @@ static void frozen_data(void **state)
     zc_plan_free(&p);
     GOOD(&p, "[mount]\nfrozen = yes\n[/a]\nsource = s3://bkt\n[/b]\nsource = file:///d\n", "-f");
     assert_true(p.s[0]->o.metadata_ttl == INT64_MAX && p.s[1]->o.metadata_ttl == INT64_MAX);
+    zc_plan_free(&p);
+    /* A source's own option overrules a conflicting default of the mount. */
+    GOOD(&p, "[/a]\nsource = s3://bkt\nfrozen = yes\n[/b]\nsource = s3://out\n", "--writable",
+         "--write-back", "--metadata-ttl", "5", "--negative-metadata-ttl", "1");
+    assert_true(p.s[0]->o.frozen && !p.s[0]->o.writable && p.s[0]->o.metadata_ttl == INT64_MAX);
+    assert_true(!p.s[1]->o.frozen && p.s[1]->o.writable && p.s[1]->o.metadata_ttl < INT64_MAX);
+    zc_plan_free(&p);
+    GOOD(&p, "[/a]\nsource = s3://bkt\n[/b]\nsource = s3://out\nwritable = yes\n", "--frozen");
+    assert_true(p.s[0]->o.frozen && !p.s[1]->o.frozen && p.s[1]->o.metadata_ttl < INT64_MAX);
     zc_plan_free(&p);
     /* The kernel's part needs root, the names do not. */
     zc_plan_init(&p);

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Internal declarations of the kernel view's layers (view.h). */
+#ifndef ZC_CACHE_VIEW_PRIV_H
+#define ZC_CACHE_VIEW_PRIV_H
+
+#include "data/cache/view.h"
+
+#include <dirent.h>
+#include <pthread.h>
+#include <sys/stat.h>
+
+struct cache_view {
+    /* Serializes changes of the layers, each of which restores a directory's mtime. A leaf lock. */
+    pthread_mutex_t tree_lock;
+    _Atomic uint64_t directories; /* that are charged to the budget */
+    /* The remaining members are protected by the cache's lock. */
+    struct view_link **links; /* a list per slot */
+    size_t n_slots;
+    uint64_t linked;     /* objects that have a link */
+    int64_t aging_bytes; /* linked data that zc_cache_view_age is to unlink */
+    zc_view_flush_fn *flush;
+    void *flush_user;
+};
+
+/* view_tree.c; called without the cache's lock */
+/* Links a backing file, whose attributes are `st`. */
+int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st,
+                   const struct zc_view_entry *e);
+int view_tree_unlink(struct zc_cache *c, const char *path);
+/* Charges one directory to the budget. */
+int view_tree_charge(struct zc_cache *c);
+/* Calls fn for each entry below `path`, for a directory after its contents, until fn fails. */
+typedef int view_visit_fn(void *user, int dir, const struct dirent *e, const char *path);
+int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *path,
+                   view_visit_fn *fn, void *user);
+/* Removes a tree from both layers, but gives up at until_ns. */
+int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns);
+
+/* view_links.c */
+/* Records an existing link of the object in `slot`. Called with the lock held. */
+int view_record(struct zc_cache *c, uint32_t slot, const char *path);
+/* Removes the links of an object whose slot is SLOT_BUSY. Called without the lock. */
+void view_unlink(struct zc_cache *c, uint32_t slot);
+/* Reports that `grows` (see zc_policy_victim) asks for space. Called with the lock held. */
+void view_note_demand(struct zc_cache *c, uint32_t grows, uint64_t bytes);
+/* Returns true if a complete backing file of several pieces may have been linked at some time. The
+ * kernel may then still reach it, for example through a bind mount, so it must not get holes. */
+bool view_may_show(struct zc_cache *c, int fd);
+/* Frees the records. With `unlink` it removes the links too, which changes the ctime of their files:
+ * after the index is sealed, that would make the next mount verify them. */
+void view_close(struct zc_cache *c, bool unlink);
+
+#endif

@@ -1,0 +1,396 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""The kernel view of frozen sources, as an overlay of the whole mount and of one source."""
+
+import contextlib
+import copy
+import json
+import os
+import random
+import shutil
+import subprocess
+import types
+from pathlib import Path
+
+import pytest
+from servers import s3
+from support.cluster import Cluster, Net
+from support.content import deduplicated
+from support.data import MIB, make_bytes
+from support.keeper import end, keeper, kill, remount  # noqa: F401
+from support.kubelet import Node, field
+from support.loop_disk import loop_disk  # noqa: F401
+from support.releases import release_binary
+from support.upgrade import fill, gone, readers, upgrade
+from support.view import SOAK, await_view, daemon_opens, linked, volume
+from support.zcache import mounts_below, wait_for
+
+pytestmark = pytest.mark.needs("fuse", "root")
+
+FILES = {f"set/{split}/c{i % 2}/{i}": 5000 + i for split in ("train", "test") for i in range(10)}
+layouts = pytest.mark.parametrize("layout", ["whole", "source"])
+
+
+def mount(zc, layout, url, *options, **kw):
+    """Returns the mount and the path of the frozen source. The layout "source" has a writable one at /out."""
+    if layout == "whole":
+        m = zc.mount([url, "--frozen", *options], **kw)
+        return m, Path(m.path)
+    config, out = Path(zc.work, "zcache.conf"), Path(zc.work, "out")
+    out.mkdir(exist_ok=True)
+    config.write_text(f"[/in/data]\nsource = {url}\nfrozen = yes\n[/out]\nsource = file://{out}\nwritable = yes\n")
+    m = zc.mount(["--config", str(config), *options], **kw)
+    return m, Path(m.join("in/data"))
+
+
+def below(content, directory):
+    return {os.path.relpath(name, directory): data for name, data in content.items() if name.startswith(directory)}
+
+
+# ------------------------------------------------------------------ who gets the view
+
+
+@layouts
+@pytest.mark.parametrize("listed", [False, True], ids=["looked-up", "listed"])
+def test_a_deep_bind_mount_from_before_the_first_read_bypasses_the_daemon(zc, stores, new_bucket, layout, listed):
+    server = stores.get("versitygw")
+    content = {name: make_bytes(size, name) for name, size in FILES.items()}
+    m, data = mount(zc, layout, f"s3://{new_bucket(server, content)}", "--passthrough", "off", server=server)
+    if listed:
+        assert len(list(data.rglob("*"))) > len(FILES)
+    train = below(content, "set/train")
+    with volume(zc.work, data / "set/train") as top, open(Path(top, "c0/0"), "rb") as held:
+        assert held.read() == train.pop("c0/0")
+        await_view(m, top, train)
+        assert int(os.stat(f"{top}/c1").st_mtime) == max(int(f.stat().st_mtime) for f in Path(top, "c1").iterdir())
+
+
+@layouts
+def test_the_first_open_after_warm_bypasses_the_daemon(zc, work, layout):
+    url, content = fill(work, {**FILES, "set/train/empty": 0, "set/train/a,b:c\\ d\n": 9})
+    m, data = mount(zc, layout, url)
+    zc.ok("warm", data / "set/train")
+    assert daemon_opens(m, data / "set/train", below(content, "set/train")) == 0
+
+
+def test_directories_with_many_siblings_join_the_view_later(zc, work):
+    url, content = fill(work, {f"{i}/images/x": 100 + i for i in range(300)})
+    m, data = mount(zc, "whole", url)
+    assert os.listdir(m.view()) == []
+    await_view(m, data, content)
+
+
+def test_a_kept_cache_is_linked_by_directory(zc, work):
+    url, content = fill(work, {f"d/{i}": 5000 + i for i in range(50)})
+    m, data = mount(zc, "whole", url, keep=True)
+    m.warm()
+    m.umount()
+    assert {path.stat().st_nlink for path in Path(m.cache).glob("*/objects/*/*")} == {1}
+    m = remount(m, keep=True)
+    assert m.read("d/0") == content["d/0"]
+    wait_for(lambda: linked(m) > 1)
+    await_view(m, data, content)
+    assert m.requests()["gets"] == 0
+
+
+def test_cluster_nodes_link_their_own_files_and_their_copies(zc, work):
+    url, content = fill(work, {**FILES, "set/shard": 70 * MIB})
+    with Net(2) as net:
+        cluster = Cluster(zc, net, None, None, sources=url)
+        cluster.start_all("--frozen")
+        for node in cluster.nodes.values():
+            await_view(node, node.path, content)
+        zc.finish()
+
+
+def test_linking_changes_no_time_of_a_directory(zc, work):
+    """tar fails if the ctime of a directory changes while it archives the contents."""
+    m, data = mount(zc, "whole", fill(work, FILES)[0])
+
+    def times():
+        return {top: (os.stat(top).st_mtime_ns, os.stat(top).st_ctime_ns) for top, _, _ in os.walk(data)}
+
+    before = times()
+    m.warm()
+    assert linked(m) == len(FILES) and times() == before
+
+
+def test_other_users_get_the_permissions_of_each_source(zc, work):
+    url, _ = fill(work, {"open/f": 10, "open/secret": 11, "closed/f": 12})
+    Path(work, "source/open/secret").chmod(0o600)
+    Path(work, "source/closed").chmod(0o700)
+    m, _ = mount(zc, "source", url, "--allow-other")
+    zc.ok("source", "add", "--frozen", "--file-mode", "0400", m, f"/private={url}")
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.close, root := os.open(m, os.O_PATH))
+
+        def readable(name):
+            command = ["setpriv", "--reuid", "65534", "--clear-groups", "cat", f"/proc/self/fd/{root}/{name}"]
+            return subprocess.run(command, capture_output=True, check=False, pass_fds=[root]).returncode == 0
+
+        names = ["in/data/open/f", "in/data/open/secret", "in/data/closed/f", "private/open/f"]
+        for _ in "cold", "linked":
+            assert list(filter(readable, names)) == ["in/data/open/f"]
+            m.warm()
+    assert linked(m) == 3
+
+
+def test_a_linked_file_is_merged_with_a_later_equal_one(zc, work):
+    url, content = fill(work, {"v1": MIB})
+    shutil.copy(Path(work, "source/v1"), Path(work, "source/v2"))
+    m, _ = mount(zc, "whole", url, "--prefetch", "off")
+    m.warm("v1")
+    m.warm("v2")
+    assert deduplicated(m, 2)["deduplicated_bytes"] > 0
+    assert m.read("v1") == m.read("v2") == content["v1"]
+
+
+def test_a_follow_job_passes_files_that_the_view_serves(zc, work):
+    url, content = fill(work, {**{f"warm/{i}": 200_000 for i in range(20)}, "cold/last": 1000})
+    m, data = mount(zc, "whole", url, "--chunk-size", "256KiB", size="8MiB")
+    m.warm("warm")
+    Path(work, "order").write_text("".join(f"{data / name}\n" for name in content))
+    with subprocess.Popen([zc.binary, "warm", "--follow", "--files-from", f"{work}/order"], env=zc.env) as follow:
+        wait_for(lambda: m.status()["cache"]["complete"] == len(content), 30)
+        assert daemon_opens(m, data, content) == 1
+        assert follow.wait(50) == 0
+
+
+# ------------------------------------------------------------------ space
+
+
+def test_checkpoints_in_a_full_cache_do_not_displace_the_data_set(zc, work):
+    url, content = fill(work, {f"d/{i}": 100_000 for i in range(40)})
+    m, data = mount(zc, "source", url, size="24MiB")
+    zc.ok("warm", data)
+    for step in range(30):
+        Path(m.join(f"out/{step}")).write_bytes(make_bytes(2 * MIB, step))
+        daemon_opens(m, data, content)
+    assert m.status()["cache"]["evictions"] > 10 and m.requests()["gets"] == len(content)
+    await_view(m, data, content)
+
+
+@pytest.mark.parametrize("how", ["read", "warm", "write"])
+def test_unused_links_give_way_to_new_data(zc, work, how):
+    url, content = fill(work, {f"{name}/{i}": 250_000 for name in ("old", "new") for i in range(28)})
+    m, data = mount(zc, "source", url, "--chunk-size", "256KiB", size="8MiB")
+    zc.ok("warm", data / "old")
+    assert linked(m) == 28
+    if how == "write":
+        Path(m.join("out/checkpoint")).write_bytes(bytes(6 * MIB))
+        assert linked(m) < 10
+        return
+    if how == "warm":
+        zc.ok("warm", data / "new")
+    await_view(m, data / "new", below(content, "new"))
+
+
+@pytest.mark.full
+def test_a_data_set_above_the_cache_size_keeps_its_hit_ratio(zc, work):
+    url, content = fill(work, {f"d/{i}": 32_000 for i in range(500)})
+    gets = {}
+    for view in "off", "auto":
+        m, data = mount(zc, "whole", url, "--kernel-view", view, "--chunk-size", "64KiB", size="8MiB")
+        order, shuffle, opens = list(content), random.Random(1).shuffle, 0
+        for _ in range(6):
+            shuffle(order)
+            for at in range(0, len(order), 50):
+                opens += daemon_opens(m, data, {name: content[name] for name in order[at:at + 50]})
+                m.warm(order[at + 49])  # waits for the upkeep of the view
+        gets[view] = m.requests()["gets"]
+    assert opens < 6 * len(order) and gets["auto"] <= 1.05 * gets["off"]
+
+
+@layouts
+def test_freed_files_return_their_disk_space(zc, work, layout):
+    """The kernel's cached lookups would keep unlinked files allocated."""
+    url, content = fill(work, {f"d/{i}": MIB for i in range(8)})
+    disk = Path(work, "disk")
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "none", disk], check=True)
+    try:
+        m, data = mount(zc, layout, url, "--allow-tmpfs", cache=str(disk / "cache"), size="32MiB")
+        zc.ok("warm", data)
+        upgrade(m)
+        wait_for(lambda: linked(m) == len(content))
+        assert daemon_opens(m, data, content) == 0
+        with open(data / "d/0", "rb") as held:
+            zc.ok("free", data)
+            assert MIB < shutil.disk_usage(disk).used < 2 * MIB
+            assert held.read() == content["d/0"]
+        wait_for(lambda: shutil.disk_usage(disk).used < MIB)
+        m.umount()
+    finally:
+        subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+# ------------------------------------------------------------------ sources and commands
+
+
+def test_commands_treat_the_view_of_a_source_as_a_part_of_its_mount(zc, work):
+    url, content = fill(work, FILES)
+    m, data = mount(zc, "source", url)
+    status = m.status()
+    assert status["kernel_view"] == "partial: 1 of 2 sources"
+    assert [source["kernel_view"][:21] for source in status["sources"]] == ["on", "off: names may change"]
+    assert str(data) not in json.dumps(json.loads(zc.ok("list", "--json").stdout))
+    zc.fails("umount", data, words="inside the mount")
+    zc.fails("refresh", data, words="never change")
+    zc.ok("refresh", m.join("out"))
+    for path in data, m.join("out"):
+        with os.scandir(path):
+            zc.fails("umount", m, words="in use")
+    await_view(m, data, content)
+    assert m.umount().returncode == 0
+
+
+def test_a_removed_source_leaves_nothing_to_the_next_one_at_its_path(zc, work):
+    url, content = fill(work, {"a/f": 100, "a/only": 200, "b/f": 300})
+    m, data = mount(zc, "source", url + "/a")
+    m.warm()
+    with open(data / "f", "rb"):
+        zc.fails("source", "remove", m, "/in/data", words="in use")
+    zc.ok("source", "remove", m, "/in/data")
+    assert mounts_below(m.path) == [m.path] and linked(m) == 0
+    zc.ok("source", "add", "--frozen", m, f"/in/data={url}/b")
+    assert os.listdir(data) == ["f"]
+    await_view(m, data, below(content, "b"))
+
+
+@layouts
+def test_a_deleted_cache_uncovers_the_fuse_mount(zc, work, layout):
+    url, content = fill(work, FILES)
+    m, data = mount(zc, layout, url)
+    m.warm()
+    shutil.rmtree(m.view())
+    wait_for(lambda: "removed the cache" in m.status()["kernel_view"])
+    assert os.listdir(data) == ["set"] and daemon_opens(m, data, content) == len(content)
+
+
+@layouts
+def test_a_dead_cache_disk_uncovers_the_fuse_mount(loop_disk, zc, work, layout):
+    url, content = fill(work, FILES)
+    disk = loop_disk()
+    m, data = mount(zc, layout, url, cache=disk.cache, size="64MiB", keep=True)
+    m.warm()
+    disk.evict()
+    disk.shut_down()
+    wait_for(lambda: m.status()["kernel_view"] == "off: the cache disk has failed")
+    assert os.listdir(data) == ["set"] and daemon_opens(m, data, content) == len(content)
+
+
+@pytest.mark.full
+@layouts
+def test_the_view_returns_when_a_hung_disk_recovers(loop_disk, zc, work, layout):
+    url, content = fill(work, FILES)
+    disk = loop_disk(nested=True)
+    m, data = mount(zc, layout, url, cache=disk.cache, size="64MiB")
+    m.warm()
+    disk.evict()
+    with disk.hung():
+        wait_for(lambda: m.status()["kernel_view"] == "off: the cache disk has failed")
+        assert daemon_opens(m, data, content) == len(content)
+    wait_for(lambda: m.status()["sources"][0]["kernel_view"] == "on", 120)
+    await_view(m, data, content)
+
+
+def test_frozen_csi_volumes_bypass_the_daemon_and_are_abnormal_on_a_dead_disk(loop_disk, zc, stores, new_bucket):
+    def is_abnormal(pod):
+        return b"cache disk" in node.call("/csi.v1.Node/NodeGetVolumeStats", field(1, pod.id) + field(2, pod.target))
+
+    server, disk = stores.get("versitygw"), loop_disk()
+    content = {name: make_bytes(size, name) for name, size in FILES.items()}
+    attributes = {"source": f"s3://{new_bucket(server, content)}", "endpoint-url": server.url, "frozen": "true"}
+    secret = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
+    node = Node(zc, server.url)
+    node.cache = disk.cache
+    with node:
+        pods = [node.publish(node.volume(attributes, secret, namespace=tenant)) for tenant in ("alice", "bob")]
+        for pod in pods:
+            assert daemon_opens(node.daemon, pod.target, content) == len(content), "tenants share links"
+            await_view(node.daemon, pod.target, content)
+        node.unpublish(pods.pop())
+        pod = node.publish(pods.pop())
+        assert linked(node.daemon) == len(content) and mounts_below(pod.target) == [pod.target]
+        assert not is_abnormal(pod)
+        disk.shut_down()
+        node.daemon.keep = True  # nothing can be removed from this disk
+        wait_for(lambda: is_abnormal(pod))
+        node.publish(pod)  # for containers that start from here on
+        assert daemon_opens(node.daemon, pod.target, content) == len(content) and is_abnormal(pod)
+        node.unpublish(pod)
+        assert node.is_clean()
+
+
+# ------------------------------------------------------------------ replaced daemons
+
+
+@layouts
+@pytest.mark.parametrize("stop", [end, kill])
+def test_readers_survive_a_replacement_under_the_keeper(zc, work, keeper, layout, stop):
+    keeper()
+    url, content = fill(work, {**FILES, "set/large": 9 * MIB})
+    m, data = mount(zc, layout, url, "--prefetch", "off")
+    zc.ok("warm", data / "set/train")
+    with volume(work, data) as top:
+        with open(Path(top, "set/large"), "rb") as held:
+            for _ in range(2):
+                assert all(Path(top, name).exists() for name in content)
+                with readers(types.SimpleNamespace(join=data.joinpath), {name: content[name] for name in FILES}):
+                    stop(m)
+                    m = remount(m)
+            assert m.status()["taken_over"] == 2 and held.read() == content["set/large"]
+        assert sorted(os.listdir(Path(top, "set"))) == ["large", "test", "train"]
+        await_view(m, top, content)
+    wait_for(lambda: m.status()["keeper"])
+    assert m.umount().returncode == 0
+
+
+@layouts
+def test_a_replacement_with_the_view_off_uncovers_the_fuse_mount(zc, work, keeper, layout):
+    keeper()
+    url, content = fill(work, FILES)
+    m, data = mount(zc, layout, url)
+    m.warm()
+    end(m)
+    m = remount(m, "--kernel-view", "off")
+    assert m.status()["taken_over"] == 1 and daemon_opens(m, data, content) == len(content)
+
+
+@pytest.mark.parametrize("cached", [False, True], ids=["waiting", "on"])
+def test_the_late_view_of_an_earlier_release_survives_an_upgrade_and_a_rollback(zc, work, cached):
+    url, content = fill(work, FILES)
+    earlier = copy.copy(zc)
+    earlier.binary = release_binary("96df7a11")
+    m, data = mount(earlier, "whole", url)
+    m.zc = zc
+    if cached:
+        m.warm()
+        wait_for(lambda: m.status()["kernel_view"] == "on")
+    upgrade(m)
+    await_view(m, data, content)
+    wait_for(lambda: linked(m) == len(content))
+    zc.ok("free", data / "set/test")
+    assert linked(m) == len(content) // 2
+    with readers(m, content):
+        zc.ok("upgrade", "--program", earlier.binary, m)
+    gone(m.pid)
+    m.pid = m.status()["pid"]
+    assert m.status()["kernel_view"] == "on" and m.umount().returncode == 0
+
+
+# ------------------------------------------------------------------ soak
+
+
+@pytest.mark.parametrize(("layout", "unshare", "steps"), [
+    ("whole", "-Urm", 9), ("source", "-m", 9),
+    pytest.param("whole", "-m", 100, marks=pytest.mark.full),
+    pytest.param("source", "-Urm", 100, marks=pytest.mark.full)])
+def test_readers_see_the_same_bytes_and_listings_during_a_soak(zc, work, layout, unshare, steps):
+    top = Path(work, "soak")
+    top.mkdir()
+    env = {**zc.env, "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}"}
+    seed = os.environ.get("ZCACHE_MODEL_SEED", "1")
+    r = subprocess.run(["unshare", unshare, "bash", "-c", SOAK, "soak", layout, seed, str(steps)], cwd=top, env=env,
+                       capture_output=True, text=True, check=False)
+    assert (r.returncode, r.stdout) == (0, "passed\n"), r.stderr

@@ -1,0 +1,91 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+#
+# view_soak.sh whole|source SEED STEPS
+#
+# Checks a kernel view of the whole mount or of one source, in the working directory, with nothing but zcache and
+# busybox. A cached epoch through an early bind mount must bypass the daemon. Then readers verify bytes and listings
+# while random steps fill the cache, evict, free and upgrade.
+set -euo pipefail
+RANDOM=$2
+export LC_ALL=C
+top=$PWD
+
+fail() {
+    echo "$*" | tee -a "$top/failed"
+    cat "$top"/zcache-*.log
+    exit 1
+}
+
+# counter SECTION NAME. An emulated daemon may exceed the time for which the command waits.
+counter() {
+    for _ in {1..20}; do zcache status --json "$top/mount" >"$top/status" && break; done
+    sed -n "/^  \"$1\"/,/^  }/s/^    \"$2\": \([0-9]*\).*/\1/p" "$top/status"
+}
+
+# The names in the order of readdir, with the attributes that the view preserves.
+listing() {
+    find . -type d -exec stat -c '%n %a %u' {} + && find . -type f -exec stat -c '%n %a %u %s %Y' {} +
+}
+
+await_view() {
+    local before
+    for _ in {1..60}; do
+        before=$(counter fuse opens)
+        (cd volume && md5sum -c "$top/sums0" >/dev/null) || fail "wrong bytes in an epoch"
+        [ "$(counter fuse opens)" != "$before" ] || return 0
+        sleep 1
+    done
+    fail "the daemon keeps serving cached files: $(grep kernel_view status)"
+}
+
+reader() {
+    RANDOM=$1
+    cd volume
+    until [ -e "$top/done" ]; do
+        exec 3<"d$((RANDOM % 3))/f$((RANDOM % 16))" # keeps its lookups in use
+        md5sum -c "$top/sums$((RANDOM % 3))" >/dev/null || fail "wrong bytes"
+        listing | cmp - "$top/listing" || fail "the listing has changed"
+    done
+}
+
+# 6 MiB in six directories, for a cache of 4 MiB.
+mkdir -p mount volume source/set/d{0..5}
+for d in {0..5}; do
+    for f in {0..15}; do printf "$d $f %65000s" "$RANDOM" >"source/set/d$d/f$f"; done
+    : >"source/set/d$d/empty"
+    (cd source/set && md5sum "d$d"/*) >"sums$d"
+done
+at=$([ "$1" = whole ] || echo /data)
+printf '[%s]\nsource = file://%s\nfrozen = yes\n' "${at:-/}" "$top/source" >zcache.conf
+zcache mount --config zcache.conf --cache-dir "$top/cache" --cache-size 4MiB --chunk-size 64KiB --passthrough off \
+    --log-directory "$top" mount
+trap 'touch "$top/done"; wait; umount "$top/volume"; zcache umount "$top/mount"' EXIT
+data=$top/mount$at/set
+mount --bind "$data" volume
+(cd volume && listing) >listing
+await_view
+
+readers=()
+for _ in 1 2; do
+    seed=$RANDOM
+    reader $seed &
+    readers+=($!)
+done
+for ((step = 1; step <= $3; step++)); do
+    d=$((RANDOM % 6))
+    case $((step % 8 ? RANDOM % 4 : 4)) in
+    0 | 1) zcache warm "$data/d$d" &>output || grep -q 'evicted\|space\|fit' output || fail "$(cat output)" ;;
+    2) zcache free "$data/d$d" &>output || grep -q open output || fail "$(cat output)" ;;
+    3) (cd volume && cat "$top"/sums[3-5] | md5sum -c >/dev/null) || fail "wrong bytes in a scan" ;;
+    4) zcache upgrade --timeout 120s mount >/dev/null ;;
+    esac
+done
+touch "done"
+for pid in "${readers[@]}"; do wait "$pid"; done
+
+zcache free mount >/dev/null
+zcache warm "$data/d0" &>/dev/null
+await_view
+[ -z "$(find cache/*/zcache-view -type f -size +0 -links 1)" ] || fail "links keep evicted files"
+echo passed
