@@ -7,9 +7,10 @@
 
 #include <errno.h>
 #include <expat.h>
+#include <stdio.h>
 #include <string.h>
 
-#define XML_PATH 256
+#define XML_PATH 8448 /* Azure uses metadata names of up to 8 KiB as element names */
 
 struct xml {
     XML_Parser expat;
@@ -17,6 +18,7 @@ struct xml {
     struct zc_buf text;
     zc_xml_fn *fn;
     void *user;
+    bool attributes; /* fn receives attributes too */
     int err;
 };
 
@@ -24,6 +26,18 @@ static void xml_stop(struct xml *x, int err)
 {
     x->err = err;
     XML_StopParser(x->expat, XML_FALSE);
+}
+
+static void xml_report_attributes(struct xml *x, const XML_Char **attrs)
+{
+    size_t n = strlen(x->path);
+    for (; *attrs && !x->err; attrs += 2) {
+        snprintf(x->path + n, sizeof(x->path) - n, "/@%s", attrs[0]);
+        int r = x->fn(x->user, x->path, attrs[1]);
+        if (r < 0)
+            xml_stop(x, r);
+    }
+    x->path[n] = '\0';
 }
 
 static void XMLCALL xml_start(void *arg, const XML_Char *name, const XML_Char **attrs)
@@ -38,6 +52,8 @@ static void XMLCALL xml_start(void *arg, const XML_Char *name, const XML_Char **
         x->path[n++] = '/';
     strcpy(x->path + n, name);
     zc_buf_reset(&x->text);
+    if (x->attributes)
+        xml_report_attributes(x, attrs);
 }
 
 static void XMLCALL xml_chars(void *arg, const XML_Char *s, int n)
@@ -64,9 +80,10 @@ static void XMLCALL xml_doctype(void *arg, const XML_Char *name, const XML_Char 
     xml_stop(arg, -EINVAL);
 }
 
-int zc_xml_read(const char *p, size_t n, zc_xml_fn *fn, void *user)
+static int xml_read(const char *p, size_t n, bool attributes, zc_xml_fn *fn, void *user)
 {
-    struct xml x = {.expat = XML_ParserCreate("UTF-8"), .fn = fn, .user = user};
+    struct xml x = {
+        .expat = XML_ParserCreate("UTF-8"), .fn = fn, .user = user, .attributes = attributes};
     if (!x.expat)
         return -ENOMEM;
     XML_SetUserData(x.expat, &x);
@@ -81,4 +98,14 @@ int zc_xml_read(const char *p, size_t n, zc_xml_fn *fn, void *user)
     if (x.err)
         return x.err;
     return whole ? 0 : -EINVAL;
+}
+
+int zc_xml_read(const char *p, size_t n, zc_xml_fn *fn, void *user)
+{
+    return xml_read(p, n, false, fn, user);
+}
+
+int zc_xml_read_with_attributes(const char *p, size_t n, zc_xml_fn *fn, void *user)
+{
+    return xml_read(p, n, true, fn, user);
 }

@@ -13,5 +13,7 @@ typedef int zc_xml_fn(void *user, const char *path, const char *text);
  * or -EINVAL if the document is malformed or has a DOCTYPE declaration. fn may already have been
  * called when an error is detected. */
 int zc_xml_read(const char *p, size_t n, zc_xml_fn *fn, void *user);
+/* The same, but fn also receives each attribute, before its element, as "Blob/Name/@Encoded". */
+int zc_xml_read_with_attributes(const char *p, size_t n, zc_xml_fn *fn, void *user);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Access to response headers, and the messages for foreign and missing responses. */
+/* Access to a call's headers, and the messages for foreign and missing responses. */
 #include "backend/http/store.h"
 
 #include "base/errtext.h"
@@ -9,9 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-const char *http_response_header(const struct http_call *c, const char *name)
+static const char *header_value(const struct zc_buf *lines, const char *name)
 {
-    const struct zc_buf *lines = &c->response_headers;
     for (size_t at = 0; at < lines->len;) {
         const char *value;
         size_t len, n = strlen(lines->p + at);
@@ -20,6 +19,16 @@ const char *http_response_header(const struct http_call *c, const char *name)
         at += n + 1;
     }
     return "";
+}
+
+const char *http_request_header(const struct http_call *c, const char *name)
+{
+    return header_value(&c->headers, name);
+}
+
+const char *http_response_header(const struct http_call *c, const char *name)
+{
+    return header_value(&c->response_headers, name);
 }
 
 int http_response_foreign(struct http_call *c)

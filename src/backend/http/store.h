@@ -139,9 +139,10 @@ void http_call_header(struct http_call *c, const char *fmt, ...) ZC_PRINTF(2, 3)
 /* Sends the request. done() follows, possibly before this function returns. */
 void http_call_start(struct http_call *c);
 
-/* ---- for check() and done() ---- */
+/* ---- for the callbacks ---- */
 
-/* Returns the value of a response header, or "". */
+/* These return the value of a header, or "". */
+const char *http_request_header(const struct http_call *c, const char *name);
 const char *http_response_header(const struct http_call *c, const char *name);
 /* Sets the message for a response that lacks the store's evidence, and returns its errno. */
 int http_response_foreign(struct http_call *c);

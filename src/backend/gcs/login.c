@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Google's Application Default Credentials: the file that the environment names, gcloud's file, or
+ * the metadata server of a VM or of GKE. */
+#include "backend/gcs/internal.h"
+
+#include <pwd.h>
+#include <stdio.h>
+#include <strings.h>
+
+#define GCLOUD_FILE "application_default_credentials.json"
+#define METADATA_HEADER "Metadata-Flavor: Google"
+#define METADATA_TIMEOUT_NS (3 * ZC_NS_PER_S)
+#define METADATA_URL_MAX 400
+
+static struct s3_cred_request metadata_request(const char *name, char url[METADATA_URL_MAX])
+{
+    const char *host = cloud_variable("GCE_METADATA_HOST");
+    if (!host)
+        host = cloud_variable("GCE_METADATA_IP");
+    snprintf(url, METADATA_URL_MAX,
+             "http://%.270s/computeMetadata/v1/instance/service-accounts/default/%s",
+             host ? host : "metadata.google.internal", name);
+    return (struct s3_cred_request){.format = S3_CRED_ANY,
+                                    .method = "GET",
+                                    .url = url,
+                                    .headers = {METADATA_HEADER},
+                                    .timeout_ns = METADATA_TIMEOUT_NS,
+                                    .attempts = 3,
+                                    .direct = true};
+}
+
+/* GKE returns the name of its identity pool for a pod without a Google service account. That name has
+ * no '@', and does not identify the pod. */
+static void metadata_set_principal(struct cloud_login *l, struct s3_keys *keys)
+{
+    char url[METADATA_URL_MAX];
+    zc_autorequest struct s3_cred_request request = metadata_request("email", url);
+    if (s3_cred_request(&l->context, &request) == 0 && request.status == 200 &&
+        strchr(request.text, '@'))
+        s3_keys_set_principal(keys, "metadata server", request.text);
+}
+
+/* *present tells whether a metadata server with a service account may exist. */
+static int metadata_token(struct cloud_login *l, bool *present, struct s3_keys **out,
+                          struct zc_error *why)
+{
+    char url[METADATA_URL_MAX];
+    zc_autorequest struct s3_cred_request request = metadata_request("token", url);
+    int r = cloud_token_request(l, &request, "this machine's service account", out, why);
+    if (r == 0)
+        metadata_set_principal(l, *out);
+    *present = r == -ECANCELED || (request.status != 0 && request.status != 404);
+    return r;
+}
+
+static int login_from_metadata(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
+{
+    bool present;
+    return metadata_token(l, &present, out, why);
+}
+
+static int login_search(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
+{
+    const char *disabled = cloud_variable("NO_GCE_CHECK");
+    struct zc_error cause = {.text = "NO_GCE_CHECK disables the metadata server"};
+    bool present = false;
+    int r = 0;
+    if (access(l->file, F_OK) == 0) {
+        l->load = gcs_login_from_file;
+        return l->load(l, out, why);
+    }
+    if (!disabled || strcasecmp(disabled, "true") != 0)
+        r = metadata_token(l, &present, out, &cause);
+    if (!present)
+        return zc_error_set(
+            why, -EACCES,
+            "no Google credentials were found: run 'gcloud auth application-default "
+            "login', or pass --gcs-credentials FILE, or --no-sign-request for a "
+            "public bucket (%s)",
+            cause.text);
+    l->load = login_from_metadata;
+    return r < 0 ? zc_error_set(why, r, "%s", cause.text) : 0;
+}
+
+/* A mount from fstab has no HOME. Returns NULL if memory is short. */
+static char *login_gcloud_file(void)
+{
+    const char *directory = cloud_variable("CLOUDSDK_CONFIG"), *home = cloud_variable("HOME");
+    struct passwd entry, *user = NULL;
+    char strings[4096];
+    if (directory)
+        return zc_text_format("%s/" GCLOUD_FILE, directory);
+    if (!home && getpwuid_r(geteuid(), &entry, strings, sizeof(strings), &user) == 0 && user)
+        home = user->pw_dir;
+    return zc_text_format("%s/.config/gcloud/" GCLOUD_FILE, home ? home : "");
+}
+
+int gcs_login_new(struct http_store *store, const char *file, struct zc_error *err)
+{
+    if (!file)
+        file = cloud_variable("GOOGLE_APPLICATION_CREDENTIALS");
+    if (file)
+        return cloud_login_new(store, gcs_login_from_file, file, err);
+    zc_autofree char *gcloud = login_gcloud_file();
+    if (!gcloud)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    return cloud_login_new(store, login_search, gcloud, err);
+}
