@@ -7,8 +7,7 @@
 #include <openssl/hmac.h>
 #include <stdio.h>
 
-/* Returns the expiry time of a SAS, or 0 if a stored access policy has it. */
-static int64_t sas_expiry_ns(const char *sas)
+int64_t azure_sas_expiry_ns(const char *sas)
 {
     char text[64], full[] = "0000-00-00T00:00:00Z";
     int64_t ns = 0;
@@ -42,7 +41,7 @@ int azure_login(struct cloud_login *l, struct s3_keys **out, struct zc_error *wh
         return zc_error_set(why, -EINVAL, "an account key needs --azure-account NAME");
     snprintf(origin, sizeof(origin), "the %s in %.300s", s.key ? "account key" : "SAS token",
              l->file ? l->file : "the environment");
-    int64_t expiry_ns = s.key ? 0 : sas_expiry_ns(s.sas);
+    int64_t expiry_ns = s.key ? 0 : azure_sas_expiry_ns(s.sas);
     if (expiry_ns && expiry_ns <= zc_wall_ns())
         return zc_error_set(why, -EACCES, "%s has expired: replace it", origin);
     *out = s.key ? s3_keys_new(AZURE_SHARED_KEY, s.key, NULL, 0, origin)

@@ -51,6 +51,8 @@ size_t azure_key_decode(const char *base64, uint8_t out[AZURE_KEY_MAX]);
 
 /* ---- credentials ---- */
 
+/* Returns the expiry time of a SAS, or 0 if a stored access policy has it. */
+int64_t azure_sas_expiry_ns(const char *sas);
 /* Loads a key or a SAS from the settings, or else obtains a token. */
 cloud_login_fn azure_login;
 /* Obtains a token from Microsoft Entra ID with the first method that the environment offers. */

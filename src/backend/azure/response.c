@@ -64,7 +64,7 @@ int azure_error(struct http_call *c)
     snprintf(description, sizeof(description), "%.80s%s%.300s", code, xml.message[0] ? ": " : "",
              xml.message);
 
-    bool denied = status == 401 || status == 403;
+    bool denied = status == 401 || status == 403 || strcmp(code, "InvalidAuthenticationInfo") == 0;
     if (strcmp(code, "BlobNotFound") == 0 && c->kind != HTTP_CALL_LIST)
         return -ENOENT;
     if (strcmp(code, "ContainerNotFound") == 0)

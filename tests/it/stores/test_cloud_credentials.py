@@ -1,0 +1,292 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Credentials for gs:// and az:// sources: each type, their renewal, their errors, and their limits in CSI volumes."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+from servers.cloud_identity import AUDIENCE, CLIENT, EMAIL, SECRET, TENANT, Identity
+from servers.clouds import ACCOUNT, KEY, Sdk
+from support.clouds import FILES
+from support.kubelet import Node
+from support.zcache import wait_for
+
+pytestmark = pytest.mark.sanitized
+on_azure = pytest.mark.parametrize("cloud", ["azure"], indirect=True)
+on_gcs = pytest.mark.parametrize("cloud", ["gcs"], indirect=True)
+
+
+class Logins:
+    """Each method in LOGINS sets up one type of credentials, and returns its environment."""
+
+    def __init__(self, identity, work):
+        self.identity, self.work = identity, work
+        self.subject_file = self.write("subject", identity.subject)
+        self.key = {"type": "service_account", "client_email": EMAIL, "private_key_id": "k1",
+                    "private_key": identity.key.read_text(), "token_uri": identity.url + "/token"}
+        self.impersonation = {"service_account_impersonation_url":
+                              f"{identity.url}/v1/projects/-/serviceAccounts/{EMAIL}:generateAccessToken"}
+        self.azure = {"AZURE_AUTHORITY_HOST": identity.url + "/", "AZURE_TENANT_ID": TENANT, "AZURE_CLIENT_ID": CLIENT,
+                      "AZURE_POD_IDENTITY_AUTHORITY_HOST": identity.metadata_url, "AZURE_TOKEN_CREDENTIALS": "prod"}
+
+    def write(self, name, content, encoding="utf-8"):
+        path = Path(self.work, name)
+        path.write_text(content if isinstance(content, str) else json.dumps(content, indent=2), encoding=encoding)
+        return str(path)
+
+    def google_file(self, content, **kw):
+        return {"GOOGLE_APPLICATION_CREDENTIALS": self.write("google.json", content, **kw)}
+
+    def service_account(self, **changes):
+        return self.google_file({**self.key, **changes})
+
+    def gcloud(self, token=SECRET):
+        self.write("application_default_credentials.json", {
+            "type": "authorized_user", "client_id": CLIENT, "client_secret": "public", "refresh_token": token,
+            "token_uri": self.key["token_uri"]})
+        return {"CLOUDSDK_CONFIG": self.work}
+
+    def federation(self, source=None, **more):
+        return self.google_file({
+            "type": "external_account", "audience": AUDIENCE, "token_url": self.key["token_uri"],
+            "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
+            "credential_source": source or {"file": self.subject_file}, **more})
+
+    def federation_by_url(self):
+        return self.federation({"url": self.identity.metadata_url + "/subject", "headers": {"X-Proof": SECRET},
+                                "format": {"type": "json", "subject_token_field_name": "value"}}, **self.impersonation)
+
+    def impersonated(self):
+        return self.google_file({"type": "impersonated_service_account", "source_credentials": self.key,
+                                 "delegates": [], **self.impersonation})
+
+    def google_vm(self):
+        host = self.identity.metadata_url.removeprefix("http://")
+        return {"GCE_METADATA_HOST": host, "GCE_METADATA_IP": host, "NO_GCE_CHECK": ""}
+
+    def client_secret(self, secret=SECRET):
+        return {**self.azure, "AZURE_CLIENT_SECRET": secret}
+
+    def certificate(self):
+        return {**self.azure, "AZURE_CLIENT_CERTIFICATE_PATH": str(self.identity.pem)}
+
+    def aks(self):
+        return {**self.azure, "AZURE_FEDERATED_TOKEN_FILE": self.subject_file}
+
+    def azure_vm(self):
+        return self.azure
+
+    def app_service(self):
+        return {**self.azure, "IDENTITY_ENDPOINT": self.identity.metadata_url + "/msi", "IDENTITY_HEADER": SECRET}
+
+    def azure_ml(self):
+        return {**self.azure, "MSI_ENDPOINT": self.identity.metadata_url + "/msi", "MSI_SECRET": SECRET}
+
+    def az_login(self, script=None):
+        script = script or f'exec curl -sf --noproxy "*" -d "$*" {self.identity.metadata_url}/cli'
+        os.chmod(self.write("az", f"#!/bin/sh\n{script}\n"), 0o755)
+        return {**self.azure, "AZURE_TOKEN_CREDENTIALS": "AzureCliCredential", "PATH": f"{self.work}:{os.environ['PATH']}"}
+
+
+LOGINS = [*(("gcs", name) for name in ("service_account", "gcloud", "federation", "federation_by_url", "impersonated",
+                                       "google_vm")),
+          *(("azure", name) for name in ("client_secret", "certificate", "aks", "azure_vm", "app_service", "azure_ml",
+                                         "az_login"))]
+
+
+@pytest.fixture
+def identity(zc, emulators):
+    with Identity(emulators.directory) as mock:
+        zc.env["SSL_CERT_FILE"] = mock.ca
+        yield mock
+
+
+@pytest.fixture
+def logins(identity, work):
+    return Logins(identity, work)
+
+
+def require_tokens(cloud, identity):
+    cloud.rule = lambda request: None if identity.accepts(request) else cloud.error(401, "InvalidAuthenticationInfo")
+
+
+def visible_text(m):
+    logs = "".join(path.read_text() for path in Path(m.zc.logs).iterdir())
+    return logs + json.dumps(m.status()) + Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace")
+
+
+# ------------------------------------------------------------------ access tokens
+
+
+@pytest.mark.parametrize("cloud, login", LOGINS, indirect=["cloud"])
+def test_a_revoked_token_is_replaced_and_no_secret_is_shown(cloud, identity, logins, login):
+    require_tokens(cloud, identity)
+    m = cloud.mount("--log-level", "debug", env=getattr(logins, login)())
+    for name, data in FILES.items():
+        assert m.read(name) == data
+        identity.valid.clear()
+        identity.subject = "federated-" + name
+        logins.write("subject", identity.subject + "\n")
+    text = visible_text(m)
+    assert not [secret for secret in ("hush", "federated-", "PRIVATE KEY", *identity.issued) if secret in text]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("cloud, login", LOGINS, indirect=["cloud"])
+def test_the_vendors_sdk_gets_a_token_from_the_mock(cloud, identity, logins, login):
+    env = {**getattr(logins, login)(), "REQUESTS_CA_BUNDLE": identity.ca, "HOME": logins.work}
+    with Sdk(cloud.emulator.sdk_arguments(), env) as sdk:
+        assert sdk("token") in identity.valid
+
+
+@pytest.mark.parametrize("cloud, login", [("gcs", "google_vm"), ("gcs", "impersonated"), ("azure", "azure_vm"),
+                                          ("azure", "az_login")], indirect=["cloud"])
+def test_an_expiring_token_is_renewed_without_a_rejection(cloud, identity, logins, login):
+    """Each of these logins states the expiry in another way."""
+    identity.lifetime, used = 1, set()
+    cloud.rule = lambda request: used.add(request.headers["Authorization"])
+    m = cloud.mount("--metadata-ttl", "minimal", env=getattr(logins, login)())
+    wait_for(lambda: m.read("f0") == FILES["f0"] and len(used) > 1, step=0.3)
+
+
+@pytest.mark.parametrize("cloud, login", [("gcs", "google_vm"), ("azure", "aks")], indirect=["cloud"])
+def test_a_read_outlasts_an_outage_of_the_token_service(cloud, identity, logins, login):
+    def reject_old_token(request):
+        if identity.requests >= before + 3:  # all attempts of one renewal have failed
+            identity.failure = 0
+        return None if identity.accepts(request) else cloud.error(401, "InvalidAuthenticationInfo")
+
+    identity.lifetime = 6
+    m = cloud.mount(env=getattr(logins, login)())
+    before, identity.failure, cloud.rule = identity.requests, 503, reject_old_token
+    identity.valid.clear()
+    assert m.read("f0") == FILES["f0"]
+    assert "could not be renewed" in cloud.zc.log_tail()
+
+
+@on_azure
+def test_a_vm_without_an_identity_uses_az_login(cloud, logins):
+    m = cloud.mount(env={**logins.az_login(), "AZURE_TOKEN_CREDENTIALS": "", "AZURE_CLIENT_ID": ""})
+    assert m.read("f0") == FILES["f0"]
+
+
+BAD_LOGINS = [
+    ("gcs", "no Google credentials.*--no-sign-request", lambda _: {}),
+    ("gcs", "'gdch_service_account' is not supported", lambda x: x.service_account(type="gdch_service_account")),
+    ("gcs", "'executable' is not supported", lambda x: x.federation({"executable": {"command": "true"}})),
+    ("gcs", "'AWS' is not supported", lambda x: x.federation({"environment_id": "aws1"})),
+    ("gcs", "'client_email' is missing", lambda x: x.service_account(client_email=None)),
+    ("gcs", "not an unencrypted RSA key", lambda x: x.service_account(private_key=SECRET)),
+    ("gcs", "not a Google credential file", lambda x: {**x.google_vm(), **x.google_file(SECRET)}),
+    ("gcs", "save it as UTF-8", lambda x: x.google_file(x.key, encoding="utf-16")),
+    ("gcs", "save them in a file", lambda _: {"GOOGLE_APPLICATION_CREDENTIALS": json.dumps({"private_key": SECRET})}),
+    ("gcs", "log in again.*invalid_grant", lambda x: x.gcloud("hush")),
+    ("azure", "no Azure credentials.*az login", lambda _: {}),
+    ("azure", "service principal.*invalid_grant", lambda x: x.client_secret("hush")),
+    ("azure", "set AZURE_TENANT_ID", lambda x: {**x.client_secret(), "AZURE_TENANT_ID": ""}),
+    ("azure", "Azure Arc is not supported", lambda x: {**x.app_service(), "IDENTITY_HEADER": ""}),
+    ("azure", "AZURE_PASSWORD is not supported", lambda x: {**x.azure, "AZURE_PASSWORD": SECRET}),
+    ("azure", "PKCS #12", lambda x: {**x.azure, "AZURE_CLIENT_CERTIFICATE_PATH": x.write("c.pfx", "0\2\0hush")}),
+    ("azure", "Please log in", lambda x: x.az_login("echo Please log in >&2; exit 1")),
+    ("azure", "not base64", lambda _: {"AZURE_STORAGE_KEY": SECRET}),
+    ("azure", "check the key", lambda _: {"AZURE_STORAGE_KEY": "hush" * 22}),
+    ("azure", "quote it in a shell", lambda _: {"AZURE_STORAGE_SAS_TOKEN": "sv=hush"}),
+    ("azure", "has expired", lambda _: {"AZURE_STORAGE_SAS_TOKEN": "se=2020-01-01T10%3A00Z&sig=hush"}),
+    ("azure", "no Azure credentials", lambda _: {"AZURE_STORAGE_ACCOUNT": "another", "AZURE_STORAGE_KEY": KEY}),
+]
+
+
+@pytest.mark.parametrize("cloud, words, make", BAD_LOGINS, indirect=["cloud"])
+def test_bad_credentials_are_explained_but_not_shown(cloud, logins, words, make):
+    assert "hush" not in cloud.refuses(words, env=make(logins))
+
+
+@on_gcs
+def test_a_file_from_windows_under_a_relative_quoted_name_works(zc, cloud, identity, logins, monkeypatch):
+    require_tokens(cloud, identity)
+    logins.google_file(json.dumps(logins.key, indent=2).replace("\n", "\r\n"), encoding="utf-8-sig")
+    monkeypatch.chdir(zc.work)
+    m = cloud.mount(env={"GOOGLE_APPLICATION_CREDENTIALS": '"google.json"\r'})
+    identity.valid.clear()
+    assert m.read("f0") == FILES["f0"]
+
+
+@on_gcs
+def test_a_requester_pays_bucket_needs_a_billing_project(cloud, logins):
+    refusal = cloud.error(400, "Bucket is a requester pays bucket but no user project provided.")
+    cloud.rule = lambda request: None if request.query.get("userProject") == "a&b" else refusal
+    cloud.refuses("--gcs-billing-project", env=logins.google_vm())
+    options = ["--gcs-billing-project", "a&b", "--gcs-credentials", logins.write("key", logins.key)]
+    assert cloud.mount(*options).read("f0") == FILES["f0"]
+
+
+# ------------------------------------------------------------------ keys and SAS
+
+
+@on_azure
+@pytest.mark.parametrize("text", [
+    "\ufeff{key}\r\n", "?{sas}\n", '"{sas}"\n', "{endpoint}/container?{sas}",
+    "BlobEndpoint={endpoint};SharedAccessSignature={sas}", '{{"appId": "{client}", "password": "{secret}", "tenant": "{tenant}"}}',
+], ids=["key", "portal_sas", "cli_sas", "sas_url", "connection_string", "principal"])
+def test_each_form_of_credential_file_works_over_tls(zc, cloud, logins, text):
+    azurite = cloud.emulator
+    text = text.format(key=KEY, sas=azurite.sdk("sas", cloud.bucket.name), endpoint=azurite.endpoint(), client=CLIENT,
+                       secret=SECRET, tenant=TENANT)
+    m = zc.mount(cloud.bucket.url, *azurite.options(), "--azure-credentials", logins.write("login", text),
+                 "--ca-bundle", azurite.ca, env={**logins.client_secret("wrong"), "SSL_CERT_FILE": ""})
+    assert m.read("f0") == FILES["f0"]
+
+
+@on_azure
+def test_a_replaced_sas_is_used_and_never_shown(cloud, logins):
+    path = logins.write("sas", cloud.emulator.sdk("sas", cloud.bucket.name, "l"))
+    m = cloud.mount("--azure-credentials", path, "--log-level", "debug", env={})
+    with pytest.raises(PermissionError):
+        m.read("f0")
+    logins.write("sas", cloud.emulator.sdk("sas", cloud.bucket.name))
+    assert m.read("f1") == FILES["f1"]
+    assert "permissions read and list" in visible_text(m) and "sig=" not in visible_text(m)
+
+
+@on_azure
+def test_only_a_public_container_is_read_anonymously(cloud):
+    cloud.refuses("not public.*omit --no-sign-request", "--no-sign-request")
+    public = cloud.emulator.bucket(FILES, public=True)
+    assert cloud.mount("--no-sign-request", source=public.url).read("f0") == FILES["f0"]
+
+
+# ------------------------------------------------------------------ CSI volumes
+
+
+@pytest.mark.needs("root")
+def test_a_volume_cannot_use_the_nodes_identity_files_or_network(zc, cloud, identity, logins):
+    federation = Path(logins.federation()["GOOGLE_APPLICATION_CREDENTIALS"]).read_text(encoding="utf-8")
+    secrets = {
+        "gcs": ["", "{}", json.dumps(logins.key), federation,
+                json.dumps({"type": "impersonated_service_account", "source_credentials": logins.key})],
+        "azure": ["", "\n", f"AccountName={ACCOUNT};", json.dumps({"appId": CLIENT, "tenant": TENANT}),
+                  f"AccountName={ACCOUNT};AccountKey={KEY};BlobEndpoint={identity.url}"]}[cloud.kind]
+    endpoint, credentials = f"{cloud.kind}-endpoint", f"{cloud.kind}-credentials"
+    attributes = {"source": cloud.bucket.url, endpoint: cloud.options[1]}
+    require_tokens(cloud, identity)
+    with Node(zc, cloud.options[1], {**logins.google_vm(), **logins.azure_vm()}) as node:
+        cases = [({}, {}), ({"node-credentials": "true"}, {}), ({credentials: logins.subject_file}, {}),
+                 ({endpoint: identity.metadata_url, "no-sign-request": "true"}, {}),
+                 *(({}, {credentials: text}) for text in secrets)]
+        for more, secret in cases:
+            assert node.try_publish(node.volume({**attributes, **more}, secret))[0] == "INVALID_ARGUMENT", (more, secret)
+        assert "not public" in node.try_publish(node.volume({**attributes, "no-sign-request": "true"}, {}))[1]
+        assert identity.requests == 0
+        granted = node.publish(node.volume({**attributes, "node-credentials": "true"}, {}, claim="data"))
+        assert granted.read("f0") == FILES["f0"]
+
+
+@pytest.mark.needs("root")
+@on_azure
+def test_a_volume_reads_with_its_own_secret(zc, cloud):
+    attributes = {"source": cloud.bucket.url, "azure-endpoint": cloud.options[1]}
+    with Node(zc, cloud.options[1], cloud.env) as node:
+        assert "check the key" in node.try_publish(node.volume(attributes, {"azure-credentials": "hush" * 22}))[1]
+        sas = cloud.emulator.sdk("sas", cloud.bucket.name)
+        assert node.publish(node.volume(attributes, {"azure-credentials": sas})).read("f0") == FILES["f0"]

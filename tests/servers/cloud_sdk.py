@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Google's and Microsoft's SDKs as a child process of the tests, because they have a Python environment of their own.
+
+Usage: cloud_sdk.py Google|Azure ARGUMENT...
+It reads pickled (method, arguments) from stdin, and writes pickled (error, result) to stdout.
+"""
+
+import datetime
+import json
+import os
+import pickle
+import sys
+import traceback
+
+
+class Google:
+    def __init__(self, endpoint):
+        from google.auth.credentials import AnonymousCredentials
+        from google.cloud import storage
+        self.client = storage.Client("tests", AnonymousCredentials(), client_options={"api_endpoint": endpoint})
+
+    def create(self, bucket, _public):
+        self.client.create_bucket(bucket)
+
+    def put(self, bucket, objects, metadata, encoding):
+        for key, data in objects.items():
+            blob = self.client.bucket(bucket).blob(key)
+            blob.metadata, blob.content_encoding = metadata, encoding
+            blob.upload_from_string(data)
+
+    def get(self, bucket, key):
+        return self.client.bucket(bucket).blob(key).download_as_bytes(raw_download=True)
+
+    def keys(self, bucket, prefix):
+        return [blob.name for blob in self.client.list_blobs(bucket, prefix=prefix)]
+
+    def delete(self, bucket, key):
+        self.client.bucket(bucket).delete_blob(key)
+
+    def token(self):
+        """google.auth.default() would ignore a user's token_uri, and look up the project at Google."""
+        from google.auth import compute_engine, identity_pool, impersonated_credentials
+        from google.auth.transport.requests import Request
+        from google.oauth2 import credentials, service_account
+        path = os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
+        if "CLOUDSDK_CONFIG" in os.environ:
+            path = os.environ["CLOUDSDK_CONFIG"] + "/application_default_credentials.json"
+        login = compute_engine.Credentials()
+        if path:
+            with open(path, encoding="utf-8") as f:
+                info = json.load(f)
+            login = {
+                "service_account": service_account.Credentials.from_service_account_info,
+                "external_account": identity_pool.Credentials.from_info,
+                "authorized_user": lambda info, scopes: credentials.Credentials.from_authorized_user_info(
+                    info, scopes).with_token_uri(info["token_uri"]),
+                "impersonated_service_account": lambda info, scopes: impersonated_credentials.Credentials(
+                    service_account.Credentials.from_service_account_info(info["source_credentials"]), "reader", scopes,
+                    iam_endpoint_override=info["service_account_impersonation_url"]),
+            }[info["type"]](info, scopes=["https://www.googleapis.com/auth/devstorage.read_only"])
+        login.refresh(Request())
+        return login.token
+
+
+class Azure:
+    def __init__(self, endpoint, account, key):
+        from azure.storage import blob
+        self.sdk, self.account, self.key = blob, account, key
+        self.client = blob.BlobServiceClient(endpoint, {"account_name": account, "account_key": key})
+
+    def create(self, container, public):
+        self.client.create_container(container, public_access="container" if public else None)
+
+    def put(self, container, objects, metadata, encoding):
+        client = self.client.get_container_client(container)
+        for key, data in objects.items():
+            client.upload_blob(key, data, overwrite=True, metadata=metadata,
+                               content_settings=self.sdk.ContentSettings(content_encoding=encoding))
+
+    def get(self, container, key):
+        return self.client.get_blob_client(container, key).download_blob().readall()
+
+    def keys(self, container, prefix):
+        return list(self.client.get_container_client(container).list_blob_names(name_starts_with=prefix))
+
+    def delete(self, container, key):
+        self.client.get_blob_client(container, key).delete_blob()
+
+    def archive(self, container, key):
+        self.client.get_blob_client(container, key).set_standard_blob_tier("Archive")
+
+    def sas(self, container, permissions="rl", hours=1):
+        expiry = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=hours)
+        return self.sdk.generate_container_sas(self.account, container, self.key, permission=permissions, expiry=expiry)
+
+    def token(self):
+        from azure.identity import DefaultAzureCredential
+        login = DefaultAzureCredential(disable_instance_discovery=True, process_timeout=120)
+        return login.get_token("https://storage.azure.com/.default").token
+
+
+def allow_only_loopback(event, arguments):
+    if event == "socket.getaddrinfo" and arguments[0] != "127.0.0.1":
+        raise RuntimeError(f"the SDK tried to reach {arguments[0]}")
+
+
+def main():
+    sys.addaudithook(allow_only_loopback)
+    sdk = {"Google": Google, "Azure": Azure}[sys.argv[1]](*sys.argv[2:])
+    while sys.stdin.buffer.peek(1):
+        method, arguments = pickle.load(sys.stdin.buffer)
+        try:
+            reply = None, getattr(sdk, method)(*arguments)
+        except Exception:
+            reply = traceback.format_exc(), None
+        pickle.dump(reply, sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+
+
+if __name__ == "__main__":
+    main()
