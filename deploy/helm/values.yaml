@@ -5,7 +5,7 @@
 image: ""
 imagePullSecrets: []
 
-# The values of the attribute endpoint-url that inline volumes may use, such as https://s3.example.org.
+# The endpoints that inline volumes may name or be redirected to, such as https://s3.example.org.
 endpoints: []
 
 # The directory of the cache on each node. Put it on the fastest local disk. Default: HOSTDIR/cache.

@@ -20,7 +20,7 @@ static const struct zc_opt csi_rows[] = {
     {"node-name", 0, ZC_OPT_STRING, AT(node_name), "NAME",
      "The name of this node in Kubernetes. Default: the host name."},
     {"endpoints", 0, ZC_OPT_STRING, AT(endpoints), "URL,...",
-     "The values of endpoint-url that inline volumes may use. Default: none."},
+     "The endpoints that inline volumes may name or be redirected to. Default: none."},
     {"pod-identity-endpoint", 0, ZC_OPT_STRING, AT(pod_identity_endpoint), "URL",
      "The URL of the EKS Pod Identity Agent, for volumes with pod-identity. Default: none."},
     {"kubelet-dir", 0, ZC_OPT_PATH, AT(kubelet_dir), "DIR",

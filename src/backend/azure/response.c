@@ -34,17 +34,21 @@ static bool response_correct_clock(const struct http_call *c)
     return true;
 }
 
-/* The codes do not reliably tell stale credentials from missing permissions, so both are renewed. */
+/* Any denial may be due to stale credentials, except that a new token would have the same roles. */
 static int response_denied(struct http_call *c, const char *description)
 {
     const char *remedy = "grant it the role Storage Blob Data Reader";
+    int r = -EKEYREJECTED;
     if (response_correct_clock(c))
         return zc_error_set(&c->message, -EAGAIN, "this machine's clock differs from the store's");
     if (strcmp(c->keys->id, AZURE_SAS) == 0)
         remedy = "use a valid SAS with the permissions read and list";
     else if (strcmp(c->keys->id, AZURE_SHARED_KEY) == 0)
         remedy = "check the key";
-    return zc_error_set(&c->message, -EKEYREJECTED,
+    else if (strstr(description, "AuthorizationPermissionMismatch"))
+        r = -EACCES;
+    s3_creds_reload_if_changed(c->op->store->creds);
+    return zc_error_set(&c->message, r,
                         "access is denied to %s (%s): %s, and check the account's firewall",
                         c->keys->source, description, remedy);
 }
