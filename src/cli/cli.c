@@ -13,7 +13,8 @@
 const struct zc_command zc_commands[] = {
     {"mount", "[OPTIONS] SOURCE... MOUNTPOINT",
      "mount S3 buckets, HDFS directories or local directories",
-     "SOURCE is s3://BUCKET[/PREFIX], hdfs://NAMESERVICE[/PATH], webhdfs://HOST:PORT[/PATH], "
+     "SOURCE is s3://BUCKET[/PREFIX], gs://BUCKET[/PREFIX], az://CONTAINER[/PREFIX], "
+     "hdfs://NAMESERVICE[/PATH], webhdfs://HOST:PORT[/PATH], "
      "swebhdfs://, hf://ORG/NAME or file:///DIR. Give several as /PATH=SOURCE, or in a "
      "configuration file "
      "(--config). The command returns when the file system is mounted, and a daemon serves it "

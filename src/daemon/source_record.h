@@ -5,7 +5,8 @@
  * and exists only while the sources differ from the plan, or one has a commit. Its format is JSON:
  *
  *     {"version": 1,
- *      "added": [{"request": {"path","source","options"}, "identity": IDENTITY}...],
+ *      "added": [{"request": {"path","source","options"}, "more_options": {...},
+ *                 "identity": IDENTITY}...],
  *      "removed": [PATH...],
  *      "commits": [{"path","source","commit"}...]}
  *

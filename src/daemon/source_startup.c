@@ -35,6 +35,10 @@ struct startup_source {
 static int startup_restore(struct startup_source *s)
 {
     zc_autobody struct zc_ctl_body req = {0};
+    json_t *more = json_object_get(s->entry, "more_options");
+    if (json_object_size(more) &&
+        json_object_update(zc_json_at(s->entry, "request.options"), more) < 0)
+        return zc_error_set(&s->err, -EINVAL, "its options cannot be restored");
     zc_autofree char *body = json_dumps(json_object_get(s->entry, "request"), 0);
     int r = zc_ctl_body_parse(ZC_CTL_SOURCE_ADD, body, body ? strlen(body) : 0, &req, &s->err);
     if (r == 0)

@@ -15,6 +15,8 @@ fuzz_targets = [
   ['ctl_body', [daemon_dep]],
   ['hdfs_json', [backend_dep]],
   ['hdfs_conf', [backend_dep]],
+  ['cloud_credentials', [source_dep]],
+  ['cloud_response', [backend_dep]],
   ['http_redirect', [backend_dep]],
   ['hub', [source_dep]],
   ['keystore', [net_dep]],

@@ -18,6 +18,7 @@ from servers.hdfs_router import Federation
 from servers.hub import Hub
 from servers.s3_servers import S3_SERVERS
 from support import machine, tiers
+from support.clouds import Cloud, Emulators
 from support.data import SIZES, make_bytes
 from support.idle_clock import IDLE_CLOCK
 from support.paths import ROOT
@@ -34,6 +35,7 @@ CLUSTERS = {
                     "test_csi.py::test_a_keytab"],
     "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
     "hdfs-router": ["test_router.py", "[router"],
+    "clouds": ["test_cloud_"],  # these share the emulators
 }
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
 WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
@@ -144,6 +146,18 @@ def idle_clock(zc):
     zc.use_idle_clock()
     with IDLE_CLOCK:
         yield IDLE_CLOCK
+
+
+@pytest.fixture(scope="session")
+def emulators(base):
+    with Emulators(os.path.join(base, "emulators")) as started:
+        yield started
+
+
+@pytest.fixture(params=["gcs", "azure"])
+def cloud(zc, emulators, request):
+    with Cloud(zc, emulators, request.param) as front:
+        yield front
 
 
 # ---------------------------------------------------------------- data

@@ -13,6 +13,7 @@ unit_tests = [
   ['backend/aws', 's3_cred', ['idle_clock.c'], [backend_dep]],
   ['backend/aws', 's3_profile', [], [backend_dep]],
   ['backend/aws', 's3_sign', [], [backend_dep]],
+  ['backend/cloud', 'cloud', [], [source_dep]],
   ['backend/dir', 'dir', ['idle_clock.c'], [backend_dep]],
   ['backend/dir', 'dir_write', ['idle_clock.c'], [backend_dep]],
   ['backend/hdfs', 'hdfs', [], [backend_dep]],

@@ -164,6 +164,8 @@ void s3_decode_error(const char *p, size_t n, char *out, size_t size)
         code = json_string_value(json_object_get(o, codes[i]));
     for (size_t i = 0; i < ZC_ARRAY_SIZE(texts) && !text; i++)
         text = json_string_value(json_object_get(o, texts[i]));
+    if (!text) /* Google's APIs nest the message */
+        text = json_string_value(json_object_get(json_object_get(o, "error"), "message"));
     snprintf(out, size, "%.80s%s%.200s", code ? code : "", code && text ? ": " : "",
              text ? text : "");
     zc_one_line(out);

@@ -228,21 +228,33 @@ static void process_said(struct zc_buf *b, char *out, size_t n)
     zc_one_line(out);
 }
 
-static int process_answer(const char *name, int status, struct zc_buf bufs[2],
-                          struct s3_fields *out, struct zc_error *why)
+int s3_process_output(struct s3_ctx *x, const char *what, char **argv, struct zc_buf *out,
+                      struct zc_error *why)
 {
+    struct zc_buf bufs[2] = {{.max = S3_CRED_RESPONSE_MAX}, {.max = S3_CRED_RESPONSE_MAX}};
     char said[300];
+    int status = 0;
+    int r = process_run(x, argv, bufs, &status);
     process_said(&bufs[1], said, sizeof(said));
+    zc_secret_free(&bufs[1]);
+    *out = bufs[0];
+    if (r == -ECANCELED)
+        return zc_error_set(why, r, "cancelled");
+    if (r == -ETIMEDOUT)
+        return zc_error_set(why, -EAGAIN, "%s (%.200s) did not end within %d s", what, argv[0],
+                            (int)(PROCESS_TIME_NS / ZC_NS_PER_S));
+    if (r == -EMSGSIZE)
+        return zc_error_set(why, -EACCES, "%s (%.200s) prints too much", what, argv[0]);
+    if (r < 0)
+        return zc_error_set(why, r == -ENOENT ? r : -EACCES, "%s (%.200s) cannot be started: %s",
+                            what, argv[0], strerror(-r));
     if (WIFSIGNALED(status))
-        return zc_error_set(why, -EACCES, "credential_process (%.200s) died of signal %d", name,
+        return zc_error_set(why, -EACCES, "%s (%.200s) died of signal %d", what, argv[0],
                             WTERMSIG(status));
     if (WEXITSTATUS(status) != 0)
-        return zc_error_set(why, -EACCES, "credential_process (%.200s) ended with status %d%s%s",
-                            name, WEXITSTATUS(status), said[0] ? ": " : "", said);
-    int r = s3_decode_json(S3_ANSWER_PROCESS, bufs[0].p ? bufs[0].p : "", bufs[0].len, out, why);
-    if (r < 0)
-        zc_error_prefix(why, "credential_process (%.200s)", name);
-    return r < 0 ? -EACCES : 0;
+        return zc_error_set(why, -EACCES, "%s (%.200s) ended with status %d%s%s", what, argv[0],
+                            WEXITSTATUS(status), said[0] ? ": " : "", said);
+    return 0;
 }
 
 int s3_from_process(const struct s3_cred_lookup *s, struct s3_keys **out, struct zc_error *why)
@@ -250,30 +262,24 @@ int s3_from_process(const struct s3_cred_lookup *s, struct s3_keys **out, struct
     const char *command = s->p->v[S3_SET_CREDENTIAL_PROCESS], *profile = s->name;
     if (!command)
         return zc_error_set(why, -ENOENT, "profile '%.50s' has none", profile);
-    struct zc_buf bufs[2] = {{.max = S3_CRED_RESPONSE_MAX}, {.max = S3_CRED_RESPONSE_MAX}};
+    zc_autosecret struct zc_buf output = {0};
     struct s3_fields f = {0};
     char source[400];
     char **argv;
-    int status = 0;
     int r = s3_process_split(command, &argv);
     if (r < 0)
         return zc_error_set(
             why, -EINVAL,
             "credential_process of profile '%.100s' cannot be parsed: check for an unclosed quote",
             profile);
-    r = process_run(s->x, argv, bufs, &status);
-    if (r == -ECANCELED)
-        zc_error_set(why, r, "cancelled");
-    else if (r == -ETIMEDOUT)
-        r = zc_error_set(why, -EAGAIN, "credential_process (%.200s) did not end within %d s",
-                         argv[0], (int)(PROCESS_TIME_NS / ZC_NS_PER_S));
-    else if (r == -EMSGSIZE)
-        r = zc_error_set(why, -EACCES, "credential_process (%.200s) prints too much", argv[0]);
-    else if (r < 0)
-        r = zc_error_set(why, -EACCES, "credential_process (%.200s) cannot be started: %s", argv[0],
-                         strerror(-r));
-    else
-        r = process_answer(argv[0], status, bufs, &f, why);
+    r = s3_process_output(s->x, "credential_process", argv, &output, why);
+    if (r == -ENOENT) /* the chain must not continue with another provider */
+        r = why->code = -EACCES;
+    if (r == 0 &&
+        s3_decode_json(S3_ANSWER_PROCESS, output.p ? output.p : "", output.len, &f, why) < 0) {
+        zc_error_prefix(why, "credential_process (%.200s)", argv[0]);
+        r = -EACCES;
+    }
     if (r == 0 && f.expires_ns && f.expires_ns <= zc_wall_ns()) {
         s3_fields_free(&f);
         r = zc_error_set(why, -EACCES, "credential_process (%.200s) prints keys that have expired",
@@ -284,8 +290,6 @@ int s3_from_process(const struct s3_cred_lookup *s, struct s3_keys **out, struct
                  argv[0]);
         r = s3_fields_keys(&f, 0, source, out, why);
     }
-    zc_secret_free(&bufs[0]);
-    zc_secret_free(&bufs[1]);
     s3_process_split_free(argv);
     return r;
 }

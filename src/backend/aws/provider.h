@@ -214,5 +214,9 @@ char *s3_service_url(const struct s3_profile *p, const char *env, enum s3_settin
  * without running a shell. Returns -EINVAL for an unclosed quote. */
 int s3_process_split(const char *command, char ***argv);
 void s3_process_split_free(char **argv);
+/* Runs a program for at most a minute, and returns its standard output, which the caller frees even
+ * after a failure. `what` names it in messages. -ENOENT means that the program does not exist. */
+int s3_process_output(struct s3_ctx *x, const char *what, char **argv, struct zc_buf *out,
+                      struct zc_error *why);
 
 #endif

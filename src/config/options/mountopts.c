@@ -20,6 +20,7 @@
 enum mount_group {
     GROUP_GENERAL,
     GROUP_S3,
+    GROUP_CLOUDS,
     GROUP_HDFS,
     GROUP_HUB,
     GROUP_TLS,
@@ -36,9 +37,10 @@ enum mount_group {
 static const char *const mount_groups[] = {
     [GROUP_GENERAL] = "Options",
     [GROUP_S3] = "S3",
+    [GROUP_CLOUDS] = "Google Cloud Storage and Azure",
     [GROUP_HDFS] = "HDFS",
     [GROUP_HUB] = "Hugging Face Hub",
-    [GROUP_TLS] = "TLS to the store",
+    [GROUP_TLS] = "Connections to the store",
     [GROUP_CACHE] = "Cache",
     [GROUP_METADATA] = "Metadata",
     [GROUP_WRITING] = "Writing",
@@ -110,6 +112,28 @@ static const struct zc_opt mount_rows[] = {
      "Do not check the server's certificate. Anyone between this machine and the server can then "
      "read and change the data.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_TLS},
+    {"redirect-endpoints", 0, ZC_OPT_STRING, AT(redirect_endpoints), "URL,...",
+     "The only other servers to which the store may redirect, or 'none'. Default: any.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_TLS},
+    {"gcs-credentials", 0, ZC_OPT_PATH, AT(gcs_credentials), "FILE",
+     "Google credential file in JSON. Default: the Application Default Credentials.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
+    {"gcs-billing-project", 0, ZC_OPT_STRING, AT(gcs_billing_project), "PROJECT",
+     "Project that pays for reading a Requester Pays bucket.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
+    {"gcs-endpoint", 0, ZC_OPT_STRING, AT(gcs_endpoint), "URL",
+     "URL of Cloud Storage. Default: STORAGE_EMULATOR_HOST, or Google's.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
+    {"azure-account", 0, ZC_OPT_STRING, AT(azure_account), "NAME",
+     "Storage account. Default: that of the URL or the credentials, or AZURE_STORAGE_ACCOUNT.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
+    {"azure-credentials", 0, ZC_OPT_PATH, AT(azure_credentials), "FILE",
+     "File with an account key, a SAS token, a connection string or a service principal.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
+    {"azure-endpoint", 0, ZC_OPT_STRING, AT(azure_endpoint), "URL",
+     "URL of the account's Blob service. Default: that of the connection string, "
+     "AZURE_STORAGE_BLOB_ENDPOINT, or Azure's.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_CLOUDS},
     {"hadoop-conf", 0, ZC_OPT_PATH, AT(hadoop_conf), "DIR",
      "Directory of core-site.xml and hdfs-site.xml, for hdfs:// sources. Default: HADOOP_CONF_DIR, "
      "this machine's configuration.",
@@ -395,7 +419,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 42
+#define MOUNT_SOURCE_ROWS 49
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};

@@ -15,6 +15,10 @@ struct zc_mount_opts {
     bool force_path_style, no_sign_request, requester_pays, no_verify_ssl, sign_payload;
     /* ca_bundle and no_verify_ssl were set for all sources, even those without TLS */
     bool tls_if_any;
+    const char *redirect_endpoints;
+    /* Google Cloud Storage and Azure Blob Storage */
+    const char *gcs_credentials, *gcs_billing_project, *gcs_endpoint;
+    const char *azure_account, *azure_credentials, *azure_endpoint;
     /* HDFS; ca_bundle and no_verify_ssl above apply to HDFS too */
     const char *hadoop_conf, *hdfs_user, *hdfs_keytab, *hdfs_principal, *hdfs_token;
     const char *hdfs_login, *hdfs_proxy_user;

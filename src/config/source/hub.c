@@ -156,6 +156,7 @@ static int hub_open(struct zc_net *net, const struct zc_source *src, const struc
         .token_file = o->hf_token,
         .anonymous = o->no_sign_request,
         .ca_bundle = o->ca_bundle,
+        .redirect_endpoints = o->redirect_endpoints,
         .no_verify_ssl = o->no_verify_ssl,
         .probe_ns = o->read_timeout,
     };
@@ -218,6 +219,7 @@ static const struct zc_source_option hub_options[] = {
     {"hf-token", ZC_ROLE_LOGIN, .secret = "HF_TOKEN"},
     {"no-sign-request", ZC_ROLE_LOGIN, ZC_VOLUMES_ALL, .excludes = {"hf-token"}},
     {"hf-endpoint", ZC_ROLE_ENDPOINT, ZC_VOLUMES_ALL},
+    {"redirect-endpoints", ZC_ROLE_SETTING},
     SOURCE_TLS_OPTIONS,
     {0},
 };
@@ -228,6 +230,7 @@ const struct zc_source_kind source_hub = {
     .options = hub_options,
     .variable_prefixes = {"HF_", "HUGGING_FACE_"},
     .path_variables = {{"HF_TOKEN_PATH", .expands = true}, {"HF_HOME", .expands = true}},
+    .download_endpoints = "https://*.hf.co,https://*.huggingface.co",
     .volumes = ZC_VOLUMES_ALL,
     .read_only = true,
     .owns_web_url = hub_owns_web_url,

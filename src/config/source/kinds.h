@@ -8,7 +8,7 @@
 struct zc_s3_config;
 
 extern const struct zc_source_kind source_s3, source_hdfs, source_webhdfs, source_swebhdfs,
-    source_viewfs, source_hub, source_dir;
+    source_viewfs, source_gcs, source_azure, source_hub, source_dir;
 
 /* The options of every kind that can use TLS. */
 // clang-format off

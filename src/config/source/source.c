@@ -13,8 +13,8 @@
 /* All kinds, in the order in which error messages list them. The last entry must have a `form`,
  * because source_list puts the conjunction before it. */
 const struct zc_source_kind *const zc_source_kinds[] = {
-    &source_s3,     &source_hdfs, &source_webhdfs, &source_swebhdfs,
-    &source_viewfs, &source_hub,  &source_dir,     NULL,
+    &source_s3,  &source_hdfs,  &source_webhdfs, &source_swebhdfs, &source_viewfs,
+    &source_gcs, &source_azure, &source_hub,     &source_dir,      NULL,
 };
 
 static bool source_has_scheme(const char *url, const char *scheme)
@@ -81,11 +81,8 @@ static int source_misplaced_option(const char *s, struct zc_error *err)
 }
 
 /* Returns the text that precedes the suggested replacement for `s`. */
-static const char *source_advice(const char *s, const char *suggestion)
+static const char *source_advice(const char *s)
 {
-    if (strstr(suggestion, "https://storage.googleapis.com "))
-        return "put an HMAC key of Google Cloud Storage in AWS_ACCESS_KEY_ID and "
-               "AWS_SECRET_ACCESS_KEY, and ";
     return strpbrk(s, ":/.~") ? "" : "for a directory write file:///absolute/path, for a bucket ";
 }
 
@@ -103,7 +100,7 @@ static int source_unknown(const char *s, size_t n, struct zc_error *err)
         return zc_error_set(err, -EINVAL, "'%.200s' is not a source: %s", s, foreign);
     if (source_pasted(s, &suggestion) && suggestion.p)
         return zc_error_set(err, -EINVAL, "'%.200s' is not a source; %swrite %.500s", s,
-                            source_advice(s, suggestion.p), suggestion.p);
+                            source_advice(s), suggestion.p);
     if (n)
         return zc_error_set(err, -EINVAL, "unknown source scheme '%.*s'; there are %s",
                             (int)ZC_MIN(n, (size_t)50), s, source_list(false, list, sizeof(list)));

@@ -74,13 +74,15 @@ struct zc_source_kind {
      * part of a stored format (zc_source_credentials). */
     const struct zc_source_option *options;
     /* Prefixes of its environment variables, whose values lose stray quotes and whitespace. */
-    const char *variable_prefixes[4];
+    const char *variable_prefixes[6];
     /* The variables that name files, which are made absolute for the daemon. */
     struct zc_path_variable {
         const char *name;
         bool expands; /* the store's own tools expand $NAME in the value */
     } path_variables[4];
     enum zc_volumes volumes;
+    /* The service's own servers, to which it may redirect even an inline volume. Optional. */
+    const char *download_endpoints;
     bool aws_credentials; /* a volume's credentials become an AWS profile */
     bool read_only;       /* options for writing are refused */
     bool blocks;          /* its requests block threads of this process, as file system calls do */

@@ -147,7 +147,6 @@ static bool pasted_console(const char *host, const char *path, const char *query
         {"console.cloud.google.com", "/storage/browser/_details/",
          "https://storage.googleapis.com"},
         {"console.cloud.google.com", "/storage/browser/", "https://storage.googleapis.com"},
-        {"storage.cloud.google.com", "/", "https://storage.googleapis.com"},
     };
     for (size_t i = 0; i < ZC_ARRAY_SIZE(all); i++) {
         size_t n = strlen(all[i].path);
@@ -234,15 +233,16 @@ static size_t pasted_service_offset(const char *host)
 static bool pasted_suggest(const struct pasted *p, struct zc_buf *out)
 {
     char source[sizeof(p->bucket) + sizeof(p->prefix) + 8];
-    if (p->service[0]) {
+    bool google = strcmp(p->service, "https://storage.googleapis.com") == 0;
+    if (p->service[0] && !google) {
         zc_buf_adds(out, "--endpoint-url ");
         pasted_quote(out, p->service);
         zc_buf_addc(out, ' ');
     } else if (p->region[0]) {
         zc_buf_addf(out, "--region %s ", p->region);
     }
-    snprintf(source, sizeof(source), "s3://%s%s%s", p->bucket[0] ? p->bucket : "BUCKET",
-             p->prefix[0] ? "/" : "", p->prefix);
+    snprintf(source, sizeof(source), "%s://%s%s%s", google ? "gs" : "s3",
+             p->bucket[0] ? p->bucket : "BUCKET", p->prefix[0] ? "/" : "", p->prefix);
     pasted_quote(out, source);
     return true;
 }
@@ -316,8 +316,8 @@ static bool pasted_arn(const char *s, struct zc_buf *out)
  * "s3:///bkt". */
 static bool pasted_mistyped_scheme(const char *s, struct zc_buf *out)
 {
-    static const char *const schemes[] = {"s3",      "s3a",      "s3n",    "hdfs", "file",
-                                          "webhdfs", "swebhdfs", "viewfs", "hf"};
+    static const char *const schemes[] = {"s3",       "s3a",    "s3n", "hdfs", "file", "webhdfs",
+                                          "swebhdfs", "viewfs", "hf",  "gs",   "az"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(schemes); i++) {
         size_t n = strlen(schemes[i]);
         bool bare = strcmp(schemes[i], "file") == 0 || strcmp(schemes[i], "hdfs") == 0;
@@ -341,14 +341,12 @@ static bool pasted_mistyped_scheme(const char *s, struct zc_buf *out)
     return false;
 }
 
-/* Translates the schemes that other tools use for S3-compatible stores, such as gs://. */
+/* Translates the schemes that other tools use for S3-compatible stores, such as r2://. */
 static bool pasted_scheme(const char *s, struct zc_buf *out)
 {
     static const struct {
         const char *scheme, *service;
     } all[] = {
-        {"gs", "https://storage.googleapis.com"},
-        {"gcs", "https://storage.googleapis.com"},
         {"r2", "https://ACCOUNT.r2.cloudflarestorage.com"},
         {"b2", "https://s3.REGION.backblazeb2.com"},
         {"oss", "https://oss-REGION.aliyuncs.com"},
@@ -452,9 +450,9 @@ const char *source_pasted_foreign(const char *text)
         const char *why;
     } all[] = {
         {{"nfs", "smb", "cifs", "sftp", "ssh", "dav", "davs"}, {NULL}, mount},
-        {{"az", "azure", "abfs", "abfss", "wasb", "wasbs", "adl"},
+        {{"adl"},
          {".blob.core.windows.net", ".dfs.core.windows.net"},
-         "Azure's store does not speak S3"},
+         "for Azure Blob Storage, write az://CONTAINER[/PREFIX] and pass --azure-account"},
         {{NULL},
          {"kaggle.com"},
          "Kaggle does not speak S3: download the data into a bucket or a directory"},

@@ -214,6 +214,18 @@ static int volume_check_endpoint(const struct csi_volume *v, const char *name,
                         name, url);
 }
 
+/* Applies the same list to redirects. */
+static int volume_limit_redirects(struct csi_volume *v, const char *endpoints, struct zc_error *err)
+{
+    const char *own = v->kind->download_endpoints;
+    if (!v->is_inline || !zc_source_option(v->kind, "redirect-endpoints"))
+        return 0;
+    if (endpoints && own)
+        return volume_set(v, "redirect-endpoints", json_sprintf("%s,%s", endpoints, own), err);
+    const char *only = endpoints ? endpoints : own;
+    return volume_set(v, "redirect-endpoints", json_string(only ? only : "none"), err);
+}
+
 /* Gives the pod's fsGroup access, unless attributes say otherwise. The group is also the default
  * owner, because the kubelet does not pass the pod's user. With these modes, the daemon gives a
  * new file to its creator, who can then call chmod. */
@@ -311,6 +323,8 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
         if (r == 0 && option->role == ZC_ROLE_ENDPOINT)
             r = volume_check_endpoint(out, option->name, endpoints, err);
     }
+    if (r == 0)
+        r = volume_limit_redirects(out, endpoints, err);
     if (r == 0)
         r = volume_apply_group(out, request->group, err);
     if (r == 0)

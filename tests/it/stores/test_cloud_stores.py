@@ -109,8 +109,12 @@ def test_a_name_that_azure_would_normalize_is_no_alias(cloud):
     def normalize(request):
         request.path = re.sub(r"\.+\?", "?", request.path, count=1)
     cloud.rule = normalize
-    with pytest.raises(FileNotFoundError):
-        os.stat(cloud.mount(*UNCACHED, env=changeable(cloud)).join("f0."))
+    cloud.bucket.put({"a\\b": b"data"})
+    assert cloud.bucket.keys("a") == ["a/b"]
+    m = cloud.mount(*UNCACHED, env=changeable(cloud))
+    for name in "f0.", "a\\b":
+        with pytest.raises(FileNotFoundError):
+            os.stat(m.join(name))
 
 
 def test_a_gzip_encoded_object_is_read_as_stored(cloud):

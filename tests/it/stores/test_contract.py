@@ -29,6 +29,7 @@ NFD = unicodedata.normalize("NFD", NFC)
 ODD = ["a b%+&?#;", "100%", "+", "😀", "~{}[]|^`", "a;b=c", "*<>,@$"]
 SANITIZED = {"file", "versitygw", "webhdfs"}
 FULL = {"knox", "router", "two", "ceph"}  # much like HttpFS (twice), like the two kinds alone, and like versitygw
+FULL |= {"gcs", "azure"}  # the emulators are slow with large files
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +72,7 @@ def tree(source, base):
         files |= {f"many/{i % 4}/f{i:03d}": make_bytes(500 + i * 37, f"{prefix}{i}") for i in range(80)}
         files |= {f"forms/{NFC}": b"composed", f"forms/{NFD}": b"decomposed, and longer"}
         files |= {f"odd/more/{name}": name.encode() for name in ODD}
-        if source.kind == "seaweedfs":  # it stores a backslash as a slash, which test_s3_servers.py asserts
+        if source.kind in ("seaweedfs", "azure"):  # they store a backslash as a slash, which their own tests assert
             files["odd/back/slash"] = files.pop("odd/back\\slash")
         return files
     files = place.fill(make)

@@ -7,13 +7,13 @@ import shutil
 import signal
 import urllib.parse
 
-from servers import hdfs, s3
+from servers import clouds, hdfs, s3
 from servers.hdfs_router import SECOND
 from servers.knox import Knox
 from servers.s3_servers import S3_SERVERS
 from support.hub import HubStore
 
-READ_ONLY = ["hub"]
+READ_ONLY = ["hub", "gcs", "azure"]
 KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY]
 
 
@@ -109,6 +109,39 @@ class S3Store:
 
     def stop(self):
         self.server.stop(signal.SIGKILL)
+
+
+class CloudStore:
+    """A bucket of an emulator. The emulator keeps its data in memory, so an outage stops a proxy in front of it."""
+
+    served = True
+
+    def __init__(self, emulator):
+        self.emulator = emulator.start()
+        self.bucket = emulator.bucket({})
+        self.front = s3.FaultProxy(emulator)
+        self.port, self.env_via = self.front.port, emulator.env
+        self.env = emulator.env(self.port)
+        self.put_many, self.get, self.delete = self.bucket.put, self.bucket.get, self.bucket.delete
+
+    def url(self, place):
+        return f"{self.bucket.url}/{place}"
+
+    def put(self, path, data):
+        self.bucket.put({path: data})
+
+    def names(self, place):
+        return [key[len(place) + 1:] for key in self.bucket.keys(place + "/")]
+
+    def kill(self):
+        self.front.close()
+
+    def start(self):
+        self.front = s3.FaultProxy(self.emulator, self.port)
+
+    def stop(self):
+        self.front.close()
+        self.emulator.stop()
 
 
 class HdfsStore:
@@ -225,6 +258,8 @@ class Source:
             "ceph": lambda: {"": S3Store("ceph", folder)},
             "minio": lambda: {"": S3Store("minio", folder)},
             "seaweedfs": lambda: {"": S3Store("seaweedfs", folder)},
+            "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder))},
+            "azure": lambda: {"": CloudStore(clouds.Azurite(folder))},
             "webhdfs": lambda: {"": HdfsStore(cluster(), "/contract")},
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},

@@ -16,6 +16,7 @@ import threading
 import time
 import urllib.parse
 
+from servers import clouds
 from servers.s3 import free_port
 from support.idle_clock import Processes
 from support.idle_clock import IDLE_CLOCK
@@ -312,6 +313,7 @@ class Zcache:
         reports = os.path.join(self.logs, "sanitizer")
         self.env = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "ZCACHE_", "SSL_CERT_"))}
         self.env["AWS_EC2_METADATA_DISABLED"] = "true"
+        self.env = clouds.isolated(self.env)
         self.env["HOME"] = work  # no configuration of the person who runs the tests
         for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS"):
             self.env[name] = ":".join(filter(None, [os.environ.get(name), f"log_path={reports}"]))

@@ -125,7 +125,6 @@ static void invalid_sources_are_refused_with_a_remedy(void **state)
 /* What stands in a browser, a console, a policy or another tool's command, and what to write here. */
 static void pasted_addresses_get_a_suggested_source(void **state)
 {
-#define GOOGLE "--endpoint-url https://storage.googleapis.com "
 #define LOCAL "--endpoint-url http://127.0.0.1:9000 "
     static const struct {
         const char *text, *write;
@@ -176,12 +175,10 @@ static void pasted_addresses_get_a_suggested_source(void **state)
         {"http://127.0.0.1:9001/browser/bkt/a%2Fb%2F", LOCAL "s3://bkt/a/b"},
         {"http://127.0.0.1:9001/browser/bkt/YS9iLw==", LOCAL "s3://bkt"},
         {"http://127.0.0.1:9000/browser/a", LOCAL "s3://browser/a"},
-        {"https://storage.googleapis.com/bkt/a", GOOGLE "s3://bkt/a"},
-        {"https://bkt.storage.googleapis.com/a", GOOGLE "s3://bkt/a"},
-        {"https://storage.cloud.google.com/bkt/a", GOOGLE "s3://bkt/a"},
+        {"https://bkt.storage.googleapis.com/a", "gs://bkt/a"},
         {"https://console.cloud.google.com/storage/browser/bkt/a;tab=objects?project=p",
-         GOOGLE "s3://bkt/a"},
-        {"gs://bkt/a", GOOGLE "s3://bkt/a"},
+         "gs://bkt/a"},
+        {"gs:/bkt/a", "gs://bkt/a"},
         {"https://0a1b.r2.cloudflarestorage.com/bkt/a",
          "--endpoint-url https://0a1b.r2.cloudflarestorage.com s3://bkt/a"},
         {"https://bkt.nyc3.digitaloceanspaces.com/a",
@@ -230,11 +227,8 @@ static void pasted_addresses_get_a_suggested_source(void **state)
         const char *found = strstr(err.text, want);
         if (!found || (found[strlen(want)] && strcmp(cases[i].text, ".") != 0))
             fail_msg("%s: '%s' does not end in '%s'", cases[i].text, err.text, cases[i].write);
-        assert_int_equal(!strstr(err.text, "HMAC"), !strstr(cases[i].write, GOOGLE));
     }
-    static const char *const foreign[] = {"abfs://c@acct.dfs.core.windows.net/a",
-                                          "https://acct.blob.core.windows.net/c/a", "az://c/a",
-                                          "https://github.com/x/y"};
+    static const char *const foreign[] = {"https://www.kaggle.com/x", "https://github.com/x/y"};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(foreign); i++) {
         struct zc_source s;
         struct zc_error err = {0};
