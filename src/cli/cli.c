@@ -96,7 +96,7 @@ const struct zc_command zc_commands[] = {
      "Prints the statistics of all mounts and servers in Prometheus's text format. A daemon that "
      "is dead or frozen has zcache_up 0.",
      &zc_metrics_table, zc_cmd_metrics},
-    {"doctor", "[OPTIONS] SOURCE [MOUNTPOINT | @NAME]", "diagnose why a source cannot be mounted",
+    {"doctor", "[OPTIONS] SOURCE [MOUNTPOINT | @NAME]", "diagnose a failed mount, or test a store",
      "Checks this machine, the network, the credentials and a read of one object, and suggests a "
      "fix for each failure. It takes the arguments of 'zcache mount', so 'doctor' can replace "
      "'mount' in a command that failed. With @NAME it checks what a server needs. It writes to "

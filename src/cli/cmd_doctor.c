@@ -5,6 +5,7 @@
  * sources one by one.
  */
 #include "cli/cli.h"
+#include "cli/doctor_signals.h"
 #include "control/client/ctl_path.h"
 #include "control/client/target.h"
 #include "config/source/doctor.h"
@@ -12,17 +13,22 @@
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "daemon/status.h"
+#include "doctor/thorough.h"
 
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/utsname.h>
 
 /* What it has besides the options of mount. */
 static const struct zc_opt doctor_rows[] = {
     {"json", 0, ZC_OPT_FLAG, 0, NULL, "Print a JSON object for each source."},
+    {"thorough", 0, ZC_OPT_FLAG, 0, NULL,
+     "Also test file operations on the store, without mounting."},
 };
 const struct zc_opt_table zc_doctor_table = {doctor_rows, ZC_ARRAY_SIZE(doctor_rows)};
 
@@ -31,32 +37,56 @@ const struct zc_opt_table zc_doctor_table = {doctor_rows, ZC_ARRAY_SIZE(doctor_r
 struct doctor_output {
     json_t *steps;     /* NULL: as text */
     const char *group; /* whose name was printed last */
+    bool thorough;
 };
 
-static const char *const doctor_words[] = {"ok", "-", "warning", "FAILED"};
+static const struct {
+    const char *plain, *thorough, *json;
+} doctor_words[] = {
+    [ZC_DOC_OK] = {"ok", "passed", "ok"},
+    [ZC_DOC_NOTE] = {"-", "-", "note"},
+    [ZC_DOC_WARNING] = {"warning", "warning", "warning"},
+    [ZC_DOC_FAILED] = {"FAILED", "FAILED", "failed"},
+    [ZC_DOC_UNTESTED] = {"-", "not tested", "note"},
+};
+
+static const char *doctor_text_prefix(const struct zc_doc_step *s)
+{
+    return s->result == ZC_DOC_UNTESTED ? "not tested: " : "";
+}
 
 static void doctor_print(void *user, const struct zc_doc_step *s)
 {
     struct doctor_output *out = user;
+    int indent;
     if (out->group != s->group)
         printf("%s\n", s->group);
     out->group = s->group;
-    printf("  %-8s %-19s %s", doctor_words[s->result], s->name, s->text);
+    if (out->thorough)
+        indent = printf("  %-10s  %-19s ", doctor_words[s->result].thorough, s->name);
+    else
+        indent = printf("  %-8s %-19s ", doctor_words[s->result].plain, s->name);
+    printf("%s%s", out->thorough ? "" : doctor_text_prefix(s), s->text);
     if (s->ms >= 0)
         printf(s->ms < 10 ? " (%.1f ms)" : " (%.0f ms)", s->ms);
     putchar('\n');
+    if (s->consequence)
+        printf("%*sconsequence: %s\n", indent, "", s->consequence);
     if (s->fix)
-        printf("  %-8s %-19s -> %s\n", "", "", s->fix);
+        printf("%*s-> %s\n", indent, "", s->fix);
     fflush(stdout);
 }
 
 static void doctor_collect(void *user, const struct zc_doc_step *s)
 {
-    static const char *const results[] = {"ok", "note", "warning", "failed"};
     struct doctor_output *out = user;
-    json_t *o = json_pack("{s:s s:s s:s s:o s:o*}", "group", s->group, "step", s->name, "result",
-                          results[s->result], "text", zc_json_string(s->text), "fix",
-                          s->fix ? zc_json_string(s->fix) : NULL);
+    zc_autofree char *text = zc_text_format("%s%s", doctor_text_prefix(s), s->text);
+    json_t *o =
+        json_pack("{s:s s:s s:s s:o s:s* s:o*}", "group", s->group, "step", s->name, "result",
+                  doctor_words[s->result].json, "text", zc_json_string(text ? text : s->text),
+                  "consequence", s->consequence, "fix", s->fix ? zc_json_string(s->fix) : NULL);
+    if (s->result == ZC_DOC_UNTESTED)
+        json_object_set_new(o, "untested", json_true());
     if (s->ms >= 0)
         json_object_set_new(o, "ms", json_real((double)(int64_t)(s->ms * 1000) / 1000));
     json_array_append_new(out->steps, o);
@@ -65,20 +95,29 @@ static void doctor_collect(void *user, const struct zc_doc_step *s)
 /* Takes the steps over. */
 static void doctor_end_json(const struct zc_doctor *d, const char *source, json_t *steps)
 {
-    json_auto_t *o = json_pack("{s:o s:s s:b s:i s:i s:o}", "source", zc_json_string(source),
-                               "version", zc_daemon_release(), "ok", d->failed == 0, "failed",
-                               (int)d->failed, "warnings", (int)d->warnings, "steps", steps);
+    struct utsname system = {0};
+    uname(&system);
+    json_auto_t *o = json_pack("{s:o s:s s:s s:o s:b s:i s:i s:i s:o}", "source",
+                               zc_json_string(source), "version", zc_daemon_release(), "commit",
+                               zc_daemon_commit(), "kernel", zc_json_string(system.release), "ok",
+                               !d->failed && !d->interrupted, "failed", (int)d->failed, "warnings",
+                               (int)d->warnings, "untested", (int)d->untested, "steps", steps);
     zc_cli_json(o);
 }
 
 static void doctor_end_text(const struct zc_doctor *d)
 {
-    if (d->failed)
-        printf("\n%u failed, %u warning%s\n", d->failed, d->warnings, d->warnings == 1 ? "" : "s");
+    const char *plural = d->warnings == 1 ? "" : "s";
+    if (d->thorough)
+        printf("\n%u failed, %u warning%s, %u not tested\n", d->failed, d->warnings, plural,
+               d->untested);
+    else if (d->failed)
+        printf("\n%u failed, %u warning%s\n", d->failed, d->warnings, plural);
     else if (d->warnings)
-        printf("\nit would mount; %u warning%s\n", d->warnings, d->warnings == 1 ? "" : "s");
+        printf("\nit would mount; %u warning%s; --thorough tests file operations\n", d->warnings,
+               plural);
     else
-        printf("\nall is well\n");
+        printf("\nit would mount; --thorough tests file operations\n");
 }
 
 /* ------------------------------------------------------------------ the command */
@@ -86,34 +125,67 @@ static void doctor_end_text(const struct zc_doctor *d)
 struct doctor_call {
     struct zc_plan plan;
     const char *point; /* NULL: none was named */
-    bool json;
+    bool json, thorough;
 };
 
-static int doctor_run(const struct doctor_call *c, const struct zc_plan_source *s,
-                      const char *source)
+static void doctor_check(struct zc_doctor *d, const struct doctor_call *c, struct zc_plan_source *s)
 {
-    const struct zc_source *src = &s->src;
-    bool json = c->json;
-    struct zc_net_config net = {.loops = 1};
-    struct doctor_output out = {.steps = json ? json_array() : NULL};
-    struct zc_doctor d = {
-        .o = &s->o, .src = src, .report = json ? doctor_collect : doctor_print, .user = &out};
+    if (c->thorough && !c->point) { /* a machine without FUSE can test a store too */
+        zc_doc_group(d, "this machine");
+        zc_doc_step(d, "mounting", ZC_DOC_UNTESTED, -1, NULL, "no MOUNTPOINT was given");
+    } else {
+        zc_doc_local(d, c->point);
+    }
+    unsigned failed = d->failed;
+    s->src.kind->doctor(d);
+    bool reachable = d->listed || d->failed == failed;
+    if (c->thorough)
+        zc_doc_thorough(d, &c->plan, s, reachable ? NULL : "the source cannot be listed");
+    else if (reachable && s->o.writable && !d->writes_reported)
+        zc_doc_step(d, "writes", ZC_DOC_UNTESTED, -1, NULL, "pass --thorough to test them");
+}
+
+static int doctor_report(struct zc_doctor *d, const struct doctor_call *c, struct zc_plan_source *s,
+                         const char *source)
+{
+    struct doctor_output *out = d->user;
+    int r = zc_net_new(&(struct zc_net_config){.loops = 1}, &d->net);
+    if (r < 0)
+        return r;
+    if (c->json)
+        out->steps = json_array();
+    else
+        printf("zcache %s looks at %s\n\n", zc_daemon_release(), source);
+    doctor_check(d, c, s);
+    if (c->json)
+        doctor_end_json(d, source, out->steps);
+    else
+        doctor_end_text(d);
+    zc_net_free(d->net);
+    return 0;
+}
+
+static int doctor_run(const struct doctor_call *c, struct zc_plan_source *s, const char *source)
+{
+    char random[ZC_MARK_BYTES];
+    struct doctor_signals signals;
+    struct doctor_output out = {.thorough = c->thorough};
+    struct zc_doctor d = {.o = &s->o,
+                          .src = &s->src,
+                          .thorough = c->thorough,
+                          .report = c->json ? doctor_collect : doctor_print,
+                          .user = &out};
+    zc_mark_new("", random);
+    snprintf(d.scratch, sizeof(d.scratch), ".zcache-doctor-%.*s", ZC_MARK_TOKEN, random);
     signal(SIGPIPE, SIG_IGN);
     zc_log_set_level(ZC_LOG_ERR);
-    int r = zc_net_new(&net, &d.net);
-    if (r < 0) {
-        json_decref(out.steps);
-        return zc_cli_fail(ZC_EXIT_FAIL, "cannot start the network's thread: %s", strerror(-r));
+    int r = doctor_signals_start(&signals, &d);
+    if (r == 0) {
+        r = doctor_report(&d, c, s, source);
+        doctor_signals_end(&signals);
     }
-    if (!json)
-        printf("zcache %s looks at %s\n\n", zc_daemon_release(), source);
-    zc_doc_local(&d, c->point);
-    src->kind->doctor(&d);
-    if (json)
-        doctor_end_json(&d, source, out.steps);
-    else
-        doctor_end_text(&d);
-    zc_net_free(d.net);
+    if (r < 0)
+        return zc_cli_fail(ZC_EXIT_FAIL, "cannot start a thread: %s", strerror(-r));
     return d.failed ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }
 
@@ -182,7 +254,7 @@ static int doctor_all(const struct doctor_call *c, size_t n)
     const struct zc_plan *p = &c->plan;
     int status = ZC_EXIT_OK;
     for (size_t i = 0, shown = 0; i < p->n; i++) {
-        const struct zc_plan_source *s = p->s[i];
+        struct zc_plan_source *s = p->s[i];
         zc_autobuf struct zc_buf name = {0};
         if (p->o.config && !doctor_named(s, p->args.pos, n))
             continue;
@@ -201,9 +273,11 @@ static int doctor_parse(struct zc_cli *c, struct doctor_call *call)
 {
     struct zc_opt_args *args = &call->plan.args;
     int words = 0;
-    for (int i = 0; i < c->argc; i++) { /* its own option goes, and mount's remain */
+    for (int i = 0; i < c->argc; i++) { /* its own options go, and mount's remain */
         if (strcmp(c->argv[i], "--json") == 0)
             call->json = true;
+        else if (strcmp(c->argv[i], "--thorough") == 0)
+            call->thorough = true;
         else
             c->argv[words++] = c->argv[i];
     }

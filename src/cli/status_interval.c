@@ -8,10 +8,14 @@
  */
 #include "cli/status.h"
 
+#include "base/text.h"
 #include "daemon/status.h"
+#include "net/client/text.h"
 
 #include <errno.h>
 #include <string.h>
+
+#define SINCE_FILE_MAX (512 * ZC_MIB)
 
 /* ------------------------------------------------------------------ arithmetic */
 
@@ -288,14 +292,26 @@ static bool since_matches(const json_t *now, const json_t *before, bool cluster)
            !json_object_get(before, "error") && !json_object_get(before, "interval_s");
 }
 
+/* Reads a saved status, which may be a pipe. *out is NULL if the text is not JSON. */
+static int since_load(const char *path, json_t **out, struct zc_error *err)
+{
+    zc_autobuf struct zc_buf text = {.max = 2 * SINCE_FILE_MAX};
+    int r = zc_secret_read(path, SINCE_FILE_MAX, &text);
+    if (r < 0)
+        return zc_error_set(err, r, "cannot read '%s': %s", path, strerror(-r));
+    size_t mark = zc_text_bom_length(text.p, text.len);
+    if (mark == ZC_TEXT_UTF16)
+        return zc_error_set(err, -EINVAL, "'%s' is saved as UTF-16: save it as UTF-8", path);
+    *out = json_loadb(text.p + mark, text.len - mark, 0, NULL);
+    return 0;
+}
+
 int status_since(struct zc_cli *c, const json_t *now)
 {
-    json_error_t syntax;
-    FILE *f = fopen(c->since, "re");
-    if (!f)
-        return zc_error_set(&c->err, -errno, "cannot read '%s': %s", c->since, strerror(errno));
-    json_auto_t *saved = json_loadf(f, 0, &syntax);
-    fclose(f);
+    json_auto_t *saved = NULL;
+    int r = since_load(c->since, &saved, &c->err);
+    if (r < 0)
+        return r;
     /* A status of all mounts is an array. */
     const json_t *before = saved;
     for (size_t i = 0; i < json_array_size(saved) && !since_matches(now, before, c->cluster); i++)

@@ -6,6 +6,7 @@
  * may hold an unmount up.
  */
 #include "daemon/cluster.h"
+#include "daemon/embedded.h"
 #include "daemon/frontend.h"
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
@@ -25,6 +26,7 @@
 #include "cluster/peer/reuse/reuse.h"
 #include "control/client/ctl_path.h"
 #include "control/fleet/pins/pins.h"
+#include "fs/file/file.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -445,6 +447,67 @@ static _Noreturn void daemon_leave(struct zc_daemon *d)
     _exit(0);
 }
 
+static void daemon_init(struct zc_daemon *d)
+{
+    pthread_mutex_init(&d->exiting, NULL);
+    pthread_mutex_init(&d->lock, NULL);
+    pthread_mutex_init(&d->sources_lock, NULL);
+    pthread_mutex_init(&d->upgrading, NULL);
+    pthread_mutex_init(&d->keeper_lock, NULL);
+    pthread_rwlock_init(&d->changing, NULL);
+    zc_list_init(&d->sources);
+    zc_list_init(&d->opening);
+    daemon_process();
+}
+
+static void daemon_destroy(struct zc_daemon *d)
+{
+    pthread_mutex_destroy(&d->exiting);
+    pthread_mutex_destroy(&d->lock);
+    pthread_mutex_destroy(&d->sources_lock);
+    pthread_mutex_destroy(&d->upgrading);
+    pthread_mutex_destroy(&d->keeper_lock);
+    pthread_rwlock_destroy(&d->changing);
+}
+
+int zc_embedded_start(const struct zc_daemon_config *cfg, struct zc_embedded *out,
+                      struct zc_error *err)
+{
+    struct zc_daemon *d = malloc(sizeof(*d));
+    if (!d)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    *d = (struct zc_daemon){.cfg = cfg, .started_ns = zc_now_ns()};
+    daemon_init(d);
+    int r = zc_daemon_sources_open(d, err);
+    const struct zc_daemon_source *source = r == 0 ? d->opened[0] : NULL;
+    if (r == 0)
+        r = daemon_cache(d, err);
+    if (r == 0)
+        r = daemon_rooms(d, err);
+    if (r != 0) {
+        zc_embedded_stop(&(struct zc_embedded){.daemon = d});
+        return r;
+    }
+    *out = (struct zc_embedded){.daemon = d,
+                                .files = zc_frontend_files(d),
+                                .vfs = d->vfs,
+                                .stage = d->stage,
+                                .be = source->be};
+    return 0;
+}
+
+void zc_embedded_stop(struct zc_embedded *e)
+{
+    if (!e->daemon)
+        return;
+    if (e->files)
+        zc_files_unmounted(e->files);
+    daemon_teardown(e->daemon);
+    daemon_destroy(e->daemon);
+    free(e->daemon);
+    *e = (struct zc_embedded){0};
+}
+
 int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, const char *words),
                   void *user, struct zc_error *err)
 {
@@ -453,16 +516,8 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
                            .handover_fd = cfg->handover_fd,
                            .started_ns = zc_now_ns(),
                            .nothing_to_undo = true};
-    pthread_mutex_init(&d.exiting, NULL);
-    pthread_mutex_init(&d.lock, NULL);
-    pthread_mutex_init(&d.sources_lock, NULL);
-    pthread_mutex_init(&d.upgrading, NULL);
-    pthread_mutex_init(&d.keeper_lock, NULL);
-    pthread_rwlock_init(&d.changing, NULL);
+    daemon_init(&d);
     pthread_mutex_lock(&d.upgrading);
-    zc_list_init(&d.sources);
-    zc_list_init(&d.opening);
-    daemon_process();
     zc_proc_program(d.program);
 
     int r = daemon_start(&d, err);
@@ -513,11 +568,6 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
             "%s: the store does not have %u file%s that applications wrote; 'zcache cache list "
             "--cache-dir %s' shows the staged files, which the next mount of the source can upload",
             cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
-    pthread_mutex_destroy(&d.exiting);
-    pthread_mutex_destroy(&d.lock);
-    pthread_mutex_destroy(&d.sources_lock);
-    pthread_mutex_destroy(&d.upgrading);
-    pthread_mutex_destroy(&d.keeper_lock);
-    pthread_rwlock_destroy(&d.changing);
+    daemon_destroy(&d);
     return r;
 }

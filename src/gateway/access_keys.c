@@ -142,6 +142,12 @@ int gateway_keys_parse(char *text, const char *name, bool allow_other, struct ga
     for (char *at = text; r == 0 && left; at += next, left -= next, number++) {
         const char *line = at;
         size_t n = zc_text_line(at, left, &next);
+        /* A concatenation of key files can have a byte order mark on any line. */
+        size_t mark = zc_text_bom_length(line, n);
+        if (mark != ZC_TEXT_UTF16) {
+            line += mark;
+            n -= mark;
+        }
         zc_text_trim(&line, &n);
         at[line - at + (ptrdiff_t)n] = '\0';
         if (n == 0 || *line == '#')
@@ -183,7 +189,12 @@ int gateway_keys_load(const char *path, bool allow_other, struct gateway_keys **
     while (all < (ssize_t)KEYS_FILE_MAX &&
            (n = read(fd, text + all, KEYS_FILE_MAX - (size_t)all)) > 0)
         all += n;
-    int r = gateway_keys_parse(text, path, allow_other, out, err);
+    int r;
+    if (zc_text_bom_length(text, (size_t)all) == ZC_TEXT_UTF16 || strlen(text) != (size_t)all)
+        r = zc_error_set(err, -EINVAL,
+                         "%.300s is saved as UTF-16, or has a NUL byte: save it as UTF-8", path);
+    else
+        r = gateway_keys_parse(text, path, allow_other, out, err);
     explicit_bzero(text, (size_t)all);
     return r;
 }

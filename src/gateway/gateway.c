@@ -5,6 +5,7 @@
 
 #include "base/state.h"
 #include "base/thread.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -87,6 +88,8 @@ static int pem_read(const char *path, char **out, struct zc_error *err)
         return zc_error_set(err, -errno, "cannot read %.300s: %s", path, strerror(errno));
     if (!text)
         return zc_error_set(err, -ENOMEM, "out of memory");
+    if (zc_text_bom_length(text, GATEWAY_PEM_MAX) == ZC_TEXT_UTF16)
+        return zc_error_set(err, -EINVAL, "%.300s is saved as UTF-16: save it as UTF-8", path);
     *out = zc_steal_ptr(&text);
     return 0;
 }

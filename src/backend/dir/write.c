@@ -25,8 +25,10 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 
-#define WRITE_STEP (16 * ZC_MIB) /* bytes copied per system call */
+#define WRITE_STEP (16 * ZC_MIB)  /* bytes copied per system call */
+#define WRITE_LOCK_NS ZC_NS_PER_S /* an unrelated process may keep a directory locked */
 
 /* ---- directory entries ---- */
 
@@ -255,16 +257,33 @@ static int write_into(struct dir_worker *w, const struct place *p, const char *t
     return 0;
 }
 
-/* Reports the fingerprint of the temporary file `st` to the requester. If the requester has waited
- * for its disk meanwhile, checks the write precondition again. Returns 0 or negative errno. */
-static int write_announce(struct dir_src *src, const struct zc_req *req, const struct stat *st)
+/* Locks the directory if the file system allows it, or gives up after WRITE_LOCK_NS. */
+static void place_lock(const struct place *p)
+{
+    int64_t until = zc_now_ns() + WRITE_LOCK_NS;
+    while (flock(p->folder, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK && zc_now_ns() < until)
+        usleep(200);
+}
+
+/* Reports the fingerprint of the temporary file `st` to the requester, and renames the file if the
+ * write precondition still holds. No system call replaces a file conditionally, so the directory's
+ * lock keeps other mounts from coming between the check and the rename. */
+static int write_publish(struct dir_src *src, const struct zc_req *req, const struct place *p,
+                         const char *temp, const struct stat *st)
 {
     struct stat old;
     char fingerprint[DIR_VERSION_BYTES];
     dir_fingerprint(st, fingerprint);
     bool waited = req->publishing && req->publishing->fn(req->publishing, fingerprint);
-    int r = waited ? write_check(src, req, &old) : 0;
-    return ZC_MIN(r, 0);
+    bool replaces = req->version && *req->version;
+    if (replaces)
+        place_lock(p);
+    int r = waited || replaces ? write_check(src, req, &old) : 0;
+    if (r >= 0)
+        r = write_name(req, p, temp, st);
+    if (replaces)
+        flock(p->folder, LOCK_UN);
+    return r;
 }
 
 /* Publishes a complete temporary file: sets its attributes, syncs it, and renames it into place. */
@@ -287,9 +306,7 @@ static int write_end(struct dir_worker *w, struct zc_req *req, const struct plac
         return r;
     if (there && old.st_nlink > 1)
         return write_into(w, p, temp, &old, st);
-    if ((r = write_announce(w->src, req, st)) < 0)
-        return r;
-    if ((r = write_name(req, p, temp, st)) < 0 || (r = place_sync(p)) < 0 ||
+    if ((r = write_publish(w->src, req, p, temp, st)) < 0 || (r = place_sync(p)) < 0 ||
         (r = dir_stat_now(fd, &now)) < 0)
         return r;
     /* Take only the new ctime from the rename. If another process has written the file since, the

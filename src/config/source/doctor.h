@@ -10,20 +10,36 @@
 #include "config/options/mountopts.h"
 #include "config/source/source.h"
 
+struct zc_doctor;
+
 enum zc_doc_result {
     ZC_DOC_OK,
     ZC_DOC_NOTE, /* information that is neither a success nor a problem */
     ZC_DOC_WARNING,
     ZC_DOC_FAILED,
+    ZC_DOC_UNTESTED, /* the text gives the reason */
 };
 
 struct zc_doc_step {
     const char *group; /* the heading under which the step appears, such as "this machine" */
     const char *name;  /* the step's name: one or two words */
     enum zc_doc_result result;
-    double ms;        /* duration in milliseconds; negative if not worth reporting */
-    const char *fix;  /* the suggested remedy, or NULL */
-    const char *text; /* the finding */
+    double ms;               /* duration in milliseconds; negative if not worth reporting */
+    const char *fix;         /* the suggested remedy, or NULL */
+    const char *text;        /* the finding */
+    const char *consequence; /* of a failure for applications, or NULL */
+};
+
+/* What the checks of a kind of source tell --thorough about the store. All members are optional. */
+struct zc_doc_store {
+    /* Conditional writes are known not to be atomic, for new files or for existing ones. */
+    bool create_races, replace_races;
+    int64_t cleanup_ns; /* the store may delete an emptied directory within this time */
+    /* These two come together, and take a probed backend without layers. The first reports trials
+     * in the scratch directory. The second deletes the versions and uploads that listings of a
+     * directory do not show; its error message says what remains. */
+    void (*test_capabilities)(struct zc_doctor *d, struct zc_backend *be);
+    int (*purge)(struct zc_backend *be, const char *dir, struct zc_error *err);
 };
 
 struct zc_doctor {
@@ -34,13 +50,24 @@ struct zc_doctor {
     void *user;
     const char *group; /* the group of the steps that follow */
     bool direct;       /* requests to this source never use a proxy */
-    unsigned failed, warnings;
+    bool thorough;
+    bool listed;          /* the source's root could be listed */
+    bool writes_reported; /* the kind's checks have said whether writes work */
+    char access_key[64];  /* an identifier of the credentials that --thorough masks, or "" */
+    char scratch[48];     /* a random name in the source's root, for everything that is written */
+    struct zc_doc_store store;
+    _Atomic bool must_clean_up; /* a signal sets `interrupted` instead of ending the process */
+    _Atomic int interrupted;    /* that signal, or 0 */
+    unsigned failed, warnings, untested;
 };
 
 /* Starts a new group of steps. */
 void zc_doc_group(struct zc_doctor *d, const char *name);
+/* Reports a step in the current group. Its remedy and consequence are dropped unless the result is a
+ * warning or a failure. */
+void zc_doc_report(struct zc_doctor *d, struct zc_doc_step step);
 /* Reports a step. The parameters are the members of struct zc_doc_step; `fmt` and its arguments
- * form the text. `fix` is dropped unless the result is a warning or a failure. */
+ * form the text. */
 void zc_doc_step(struct zc_doctor *d, const char *name, enum zc_doc_result r, double ms,
                  const char *fix, const char *fmt, ...) ZC_PRINTF(6, 7);
 static inline double zc_doc_ms(int64_t since_ns)

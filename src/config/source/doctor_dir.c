@@ -4,6 +4,7 @@
 #include "config/source/kinds.h"
 
 #include "backend/dir/dir.h"
+#include "base/host.h"
 
 #include <errno.h>
 #include <string.h>
@@ -24,6 +25,8 @@ void source_dir_doctor(struct zc_doctor *d)
                     "%s: %s", path, strerror(e));
         return;
     }
+    struct zc_fs fs; /* the lock of a directory does not reach other machines */
+    d->store.replace_races = zc_fs_at(path, &fs) == 0 && fs.kind == ZC_FS_SHARED;
     struct zc_dir_config cfg = {.path = path};
     int r = zc_dirsrc_new(&cfg, &be, &err);
     if (r == 0)

@@ -94,7 +94,7 @@ static void read_file(struct zc_doctor *d, struct zc_backend *be, const char *pa
         .req = {
             .op = ZC_OP_GET, .path = path, .version = s.version, .len = len, .data = read_data}};
     if (len == 0)
-        zc_doc_step(d, "read", ZC_DOC_NOTE, -1, NULL, "%.200s is empty: nothing to read", path);
+        zc_doc_step(d, "read", ZC_DOC_UNTESTED, -1, NULL, "%.200s is empty", path);
     else if (read_ask(be, &g) < 0)
         zc_doc_step(d, "read", ZC_DOC_FAILED, g.ms, fix, "%s", g.req.err.text);
     else
@@ -113,10 +113,12 @@ bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, st
         *err = l.req.err;
         return false;
     }
+    d->listed = true;
     if (!l.entries) {
         zc_doc_step(d, "list", ZC_DOC_WARNING, l.ms,
                     "check the source's prefix: a prefix without objects is an empty directory",
                     "the source is empty");
+        zc_doc_step(d, "read", ZC_DOC_UNTESTED, -1, NULL, "no file was found");
         return true;
     }
     zc_doc_step(d, "list", ZC_DOC_OK, l.ms, NULL, "%zu name%s in the first page", l.entries,
@@ -131,6 +133,6 @@ bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, st
     if (l.file[0] && zc_buf_addf(&path, "%s%s", path.len ? "/" : "", l.file) == 0)
         read_file(d, be, path.p, fix);
     else
-        zc_doc_step(d, "read", ZC_DOC_NOTE, -1, NULL, "nothing was read: no file was found");
+        zc_doc_step(d, "read", ZC_DOC_UNTESTED, -1, NULL, "no file was found");
     return true;
 }

@@ -7,7 +7,7 @@
 #include "config/source/doctor.h"
 #include "config/source/kinds.h"
 
-#include "backend/s3/s3.h"
+#include "backend/s3/trials.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -121,40 +121,81 @@ static void s3_moved(struct zc_doctor *d, const struct zc_s3_view *before,
                     "the store does not support virtual-hosted addressing");
 }
 
-/* Reports the capability table. Only a writable source is tested with trial writes. */
-static void s3_capability_steps(struct zc_doctor *d, struct zc_backend *be)
+/* ------------------------------------------------------------------ capabilities */
+
+static void s3_trial_step(void *user, const struct zc_s3_trial *trial)
 {
-    struct zc_s3_capability row;
-    struct zc_error err = {0};
-    zc_doc_group(d, "capabilities");
-    int r = d->o->writable ? zc_s3_test_capabilities(be, &err) : 0;
-    if (!d->o->writable)
-        zc_doc_step(d, "writes", ZC_DOC_NOTE, -1, NULL, "not tested: pass --writable to test them");
-    else if (r == -ENOTSUP)
-        zc_doc_step(d, "writes", ZC_DOC_NOTE, -1, NULL, "not tested: %s", err.text);
-    else if (r == -ENOTEMPTY)
-        zc_doc_step(d, "clean-up", ZC_DOC_FAILED, -1, "delete it by hand", "%s", err.text);
-    else if (r < 0)
-        zc_doc_step(d, "writes", ZC_DOC_FAILED, -1, NULL, "%s", err.text);
-    else
-        zc_doc_step(d, "writes", ZC_DOC_OK, -1, NULL, "a trial object was written and deleted");
-    for (size_t i = 0; zc_s3_capability(be, i, &row); i++) {
-        enum zc_doc_result lacking = row.protects ? ZC_DOC_WARNING : ZC_DOC_NOTE;
-        switch (row.support) {
-        case ZC_S3_UNKNOWN:
-            break;
-        case ZC_S3_SUPPORTED:
-            zc_doc_step(d, row.name, ZC_DOC_OK, -1, NULL, "the store supports %s", row.feature);
-            break;
-        case ZC_S3_REFUSED:
-        case ZC_S3_IGNORED:
-            zc_doc_step(d, row.name, lacking, -1, "let only one machine at a time write a name",
-                        "the store %s %s: %s", row.support == ZC_S3_REFUSED ? "refuses" : "ignores",
-                        row.feature, row.consequence);
-            break;
-        }
+    struct zc_doctor *d = user;
+    const struct zc_s3_capability *row = &trial->row;
+    if (trial->failure) {
+        zc_doc_step(
+            d, row->name, row->protects ? ZC_DOC_FAILED : ZC_DOC_WARNING, -1,
+            "check the bucket's policy and any proxy; --thorough shows which file operations fail",
+            "the trial of %s failed: %s", row->feature, trial->failure);
+        return;
+    }
+    switch (row->support) {
+    case ZC_S3_UNKNOWN:
+        zc_doc_step(d, row->name, ZC_DOC_UNTESTED, -1, NULL,
+                    "%s depends on a feature that is missing", row->feature);
+        break;
+    case ZC_S3_SUPPORTED:
+        zc_doc_step(d, row->name, ZC_DOC_OK, -1, NULL, "the store supports %s", row->feature);
+        break;
+    case ZC_S3_REFUSED:
+    case ZC_S3_IGNORED:
+        d->store.create_races |= trial->guards_create;
+        d->store.replace_races |= trial->guards_replace;
+        zc_doc_step(d, row->name, row->protects ? ZC_DOC_WARNING : ZC_DOC_NOTE, -1,
+                    "let only one machine at a time write a name", "the store %s %s: %s",
+                    row->support == ZC_S3_REFUSED ? "refuses" : "ignores", row->feature,
+                    row->consequence);
+        break;
     }
 }
+
+static void s3_test_capabilities(struct zc_doctor *d, struct zc_backend *be)
+{
+    struct zc_error err = {0};
+    char path[sizeof(d->scratch) + 16];
+    snprintf(path, sizeof(path), "%s%s", d->scratch, d->thorough ? "/trial" : "");
+    zc_doc_group(d, "capabilities");
+    int r = d->thorough ? 0 : zc_s3_check_deletable(be, path, &err);
+    if (r == -ENOTSUP) {
+        zc_doc_step(d, "writes", ZC_DOC_UNTESTED, -1, NULL,
+                    "%s; --thorough tests them, and deletes those versions", err.text);
+        return;
+    }
+    d->must_clean_up = true;
+    if (r == 0)
+        r = zc_s3_test_capabilities(be, path, s3_trial_step, d, &err);
+    if (r == -ENOTEMPTY)
+        zc_doc_step(d, "clean-up", ZC_DOC_FAILED, -1, "delete it by hand", "%s", err.text);
+    else if (r < 0)
+        zc_doc_step(d, "writes", ZC_DOC_FAILED, -1,
+                    "check the bucket's policy and any proxy, or mount without --writable", "%s",
+                    err.text);
+    else
+        zc_doc_step(d, "writes", ZC_DOC_OK, -1, NULL, "a trial object was written and deleted");
+}
+
+/* --thorough runs the trials later, in its scratch directory. */
+static void s3_capabilities(struct zc_doctor *d, struct zc_backend *be)
+{
+    d->writes_reported = true;
+    if (d->thorough) {
+        d->store.test_capabilities = s3_test_capabilities;
+        d->store.purge = zc_s3_purge;
+        d->store.cleanup_ns = d->o->writable ? zc_s3_directory_cleanup_ns(be) : 0;
+    } else if (d->o->writable) {
+        s3_test_capabilities(d, be);
+    } else {
+        zc_doc_group(d, "capabilities");
+        zc_doc_step(d, "writes", ZC_DOC_UNTESTED, -1, NULL, "pass --writable to test them");
+    }
+}
+
+/* ------------------------------------------------------------------ the sequence */
 
 static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
                       const struct zc_s3_view *before)
@@ -168,6 +209,7 @@ static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
         return;
     }
     zc_s3_get_view(be, &v);
+    snprintf(d->access_key, sizeof(d->access_key), "%s", v.key);
     if (v.key[0])
         s3_key_step(d, &v);
     zc_doc_group(d, "bucket");
@@ -185,7 +227,7 @@ static void s3_bucket(struct zc_doctor *d, const struct zc_s3_config *cfg,
         if (!zc_doc_read(d, be, "the key's policy must allow s3:GetObject on the bucket's objects",
                          &err))
             s3_refused(d, &v, -1, &err);
-        s3_capability_steps(d, be);
+        s3_capabilities(d, be);
     } else {
         s3_refused(d, &v, ms, &err);
     }

@@ -247,7 +247,8 @@ int zc_check_tls(int fd, const struct zc_url *t, const struct zc_net_tls *tls, i
         return zc_error_set(err, r, "out of memory");
     if (!check_trust(ctx, tls)) {
         SSL_CTX_free(ctx);
-        return zc_error_set(err, -EINVAL, "no certificate can be read from %s",
+        return zc_error_set(err, -EINVAL,
+                            "no certificate can be read from %s: save it as PEM, in UTF-8",
                             tls->ca_bundle ? tls->ca_bundle : "the system's directory");
     }
     ssl = SSL_new(ctx);

@@ -7,6 +7,7 @@
 #include "cluster/peer/tls/tls.h"
 
 #include "base/hex.h"
+#include "base/text.h"
 
 #include <errno.h>
 #include <openssl/bio.h>
@@ -296,7 +297,10 @@ static char *tls_file(const char *path, const char *option, int *e, struct zc_er
     if (!bad)
         return text;
     *e = text ? -EINVAL : -ENOMEM;
-    zc_error_set(err, *e, "--%s %s: cannot be read, or is not a PEM file", option, path);
+    if (text && zc_text_bom_length(text, n) == ZC_TEXT_UTF16)
+        zc_error_set(err, *e, "--%s %s is saved as UTF-16: save it as UTF-8", option, path);
+    else
+        zc_error_set(err, *e, "--%s %s: cannot be read, or is not a PEM file", option, path);
     if (text)
         OPENSSL_cleanse(text, n);
     free(text);
