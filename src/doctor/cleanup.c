@@ -74,7 +74,8 @@ void cleanup_scratch(struct thorough *t)
     if (r == 0)
         r = cleanup_verify(t);
     step.ms = zc_doc_ms(start);
-    if (retained.code) {
+    /* Some stores show a directory for as long as it has old versions. */
+    if (retained.code == -ENOTEMPTY || (retained.code && r == 0)) {
         snprintf(text, sizeof(text), "%.300s/%s: %s", url, d->scratch, retained.text);
         step.result = ZC_DOC_WARNING;
         step.fix = "delete them with other credentials, or when their retention period has ended";

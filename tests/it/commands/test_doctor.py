@@ -566,7 +566,7 @@ def test_directory(doctor, tree, zc):
     assert f.of("directory")["result"] == f.of("list")["result"] == "ok"
     os.makedirs(f"{zc.work}/folders/a/b")
     f = doctor(f"file://{zc.work}/folders")
-    assert f.status == 0 and f.of("read")["text"] == "nothing was read: no file was found"
+    assert f.status == 0 and f.of("read")["text"] == "not tested: no file was found"
     doctor(f"file://{zc.work}/nowhere").only_failure("directory", "No such file", fix="path")
     doctor(f"file://{tree[0]}/one").only_failure("directory", "Not a directory")
 

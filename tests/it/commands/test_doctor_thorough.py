@@ -13,6 +13,7 @@ import pytest
 from servers.filterproxy import FilterProxy, Rejection
 from support.data import make_bytes
 from support.doctor import PATIENT, WRITABLE, Report, doctor, thorough
+from support.sources import READ_ONLY, Source
 from support.users import AS_USER, USER, open_place  # noqa: F401 (open_place is a fixture)
 from support.zcache import wait_for
 
@@ -67,6 +68,18 @@ def test_without_writable_nothing_is_written_and_writes_are_not_tested(bucket):
     written = bucket.record_writes()
     report = bucket.thorough()
     assert report.status == 0 and not report.problems and report.untested == {"writes"} and not written
+
+
+@pytest.mark.parametrize("kind", READ_ONLY)
+def test_each_read_only_type_of_source_passes(zc, work, kind):
+    source = Source(kind, f"{work}/store", None)
+    try:
+        place = source.place()
+        place.fill(lambda _: FILES)
+        report = thorough(zc, *place.words(), env=place.env())
+    finally:
+        source.stop()
+    assert report.status == 0 and not report.problems and report.untested == {"writes"}
 
 
 def test_checks_without_files_are_not_tested(zc, work):
