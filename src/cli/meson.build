@@ -23,6 +23,7 @@ cli_lib = static_library('zc_cli',
   'cmd_warm.c',
   'common.c',
   'doctor_local.c',
+  'doctor_signals.c',
   'environment.c',
   'follow.c',
   'holders.c',
@@ -39,7 +40,7 @@ cli_lib = static_library('zc_cli',
   'trial_mount.c',
   include_directories: inc, dependencies: [base_dep, csi_dep, curl_dep, jansson_dep, thread_dep])
 
-cli_dep = declare_dependency(link_with: cli_lib, dependencies: [daemon_dep, csi_dep, source_dep, options_dep, client_dep, snapshot_dep, curl_dep,
+cli_dep = declare_dependency(link_with: cli_lib, dependencies: [doctor_dep, daemon_dep, csi_dep, source_dep, options_dep, client_dep, snapshot_dep, curl_dep,
   jansson_dep, thread_dep])
 # Only main.c is recompiled after each commit.
 zcache_main = [files('main.c'), vcs_tag(input: 'commit.h.in', output: 'commit.h', fallback: '',

@@ -5,6 +5,9 @@ if get_option('b_sanitize') == 'thread'
   subdir_done() # the targets are single-threaded
 endif
 
+# Lets a target supply the headers of a request that no server has received.
+fake_headers = declare_dependency(link_args: '-Wl,--wrap=zc_server_request_header,--wrap=zc_server_headers')
+
 fuzz_targets = [
   ['units', [base_dep]],
   ['digest', [base_dep]],
@@ -23,6 +26,8 @@ fuzz_targets = [
   ['record', [cache_dep]],
   ['staged', [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['gateway', [gateway_dep]],
+  ['gateway_auth', [gateway_dep, fake_headers]],
+  ['snapshot', [snapshot_dep]],
   ['listing', [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['member', [member_dep]],
   ['member_sealed', [member_dep]],

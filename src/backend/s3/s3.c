@@ -373,7 +373,8 @@ static int config_customer_key(struct s3 *s, const char *path, struct zc_error *
             EVP_DecodeBlock(raw, raw + mark, 44) != 33)
             return zc_error_set(
                 err, -EINVAL,
-                "the key file %s must have a key of 32 bytes, as they are or in base64", path);
+                "the key file %s must have a key of 32 bytes, as they are or in base64 (UTF-8)",
+                path);
     }
     s->customer_key = calloc(1, sizeof(*s->customer_key));
     if (!s->customer_key || !EVP_Digest(raw, S3_CUSTOMER_KEY, md5, NULL, EVP_md5(), NULL))

@@ -88,12 +88,6 @@ struct zc_s3_capability {
 };
 /* Gets row `index` of the table; returns false after the last row. `be` must be an S3 source. */
 bool zc_s3_capability(struct zc_backend *be, size_t index, struct zc_s3_capability *out);
-/* Fills in the capability table by trial requests on two temporary objects with random names,
-   which it deletes again. Blocks. Returns 0, or a negative errno with a message:
-     -ENOTSUP    nothing was written, because the bucket may keep deleted objects as versions
-     -ENOTEMPTY  a temporary object or upload could not be deleted; the message names it
-     other       the store accepts no write or no delete */
-int zc_s3_test_capabilities(struct zc_backend *be, struct zc_error *err);
 
 /* Returns AWS_MAX_ATTEMPTS or the profile's max_attempts, for zc_retry_config. Returns 0 if neither
  * is set, or if `be` is not the S3 backend itself, so call it before adding wrappers. */
