@@ -21,3 +21,5 @@ shared_module('hung_reads', 'hung_reads.c', dependencies: cc.find_library('dl', 
 shared_module('pause_at', 'pause_at.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
 executable('map_shared', 'map_shared.c', override_options: ['b_sanitize=none'])
+executable('stdio_jobs', 'stdio_jobs.c', override_options: ['b_sanitize=none'])
+executable('step_calls', 'step_calls.c', override_options: ['b_sanitize=none'])

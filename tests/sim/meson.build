@@ -57,7 +57,7 @@ foreach name : ['clock_gettime', 'fsync', 'pwrite64', 'zc_worker_post', 'stage_w
 endforeach
 sim_writes = executable('sim_writes', 'writes/main.c', 'writes/job.c', 'writes/machine.c', 'writes/store.c',
   'writes/disk.c', 'writes/model.c', 'writes/calls.c', 'writes/environment.c', 'writes/run.c',
-  '../unit/support/cachetest.c', link_args: sim_writes_wraps,
+  'writes/released.c', '../unit/support/cachetest.c', link_args: sim_writes_wraps,
   dependencies: [cmocka_dep, file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep])
 if get_option('b_sanitize') == 'none'
   test('sim-writes-all', sim_writes, args: ['all', '2'], suite: 'sim', timeout: 900)

@@ -2,6 +2,8 @@
 /* The events outside the job: time, other machines, and faults of the store, disk and daemon. */
 #include "job.h"
 
+#include <string.h>
+
 static bool event_pressure(void)
 {
     job.disturbed = true;
@@ -24,10 +26,17 @@ bool event_all_responses(void)
     return any;
 }
 
-static bool event_remote_write(void)
+void write_remotely(const char *path)
 {
     job.disturbed = job.rival = true;
-    store_put(job.name, REMOTE);
+    store_put(path, REMOTE);
+    if (job.dead)
+        strcpy(job.successor_file, path);
+}
+
+static bool event_remote_write(void)
+{
+    write_remotely(job.name);
     return true;
 }
 
@@ -113,7 +122,9 @@ static bool event_data_loss(void)
 
 static bool event_handover(void)
 {
-    machine_hand_over();
+    orphan_wait();
+    if (store_fault != FAULT_DISCONNECTED)
+        machine_hand_over();
     return true;
 }
 

@@ -83,20 +83,20 @@ bool event_close(void)
     return true;
 }
 
-/* Ends the job without waiting for the result of its close. */
-static bool die(enum process_state state)
+bool die(enum process_state state)
 {
     if (!job.handle)
         return false;
     if (state == PROCESS_EXITING || !job.saving)
-        seal_working();
+        job.abandoned = seal_working();
     else if (job.maybe_sealed && !job.refused)
         seal_add();
-    job.disturbed = true;
+    job.disturbed = job.dead = true;
     job.fragment = job.working;
     job.died_saving = job.saving;
     machine.job_state = state;
     zc_file_commit(machine.files, job.handle, ZC_COMMIT_CLOSE, &caller, call_ignored, NULL);
+    zc_file_orphan(machine.files, job.inode, zc_now_ns());
     release_file();
     machine.job_state = PROCESS_EXITING;
     return true;
@@ -135,8 +135,7 @@ static bool event_rename(void)
         job.ambiguous = risky;
         return true;
     }
-    strcpy(job.name, job.next_name);
-    job.next_name[0]++;
+    model_rename();
     job.confirmed = seal;
     if (!job.rival && !job.scenario.defer_renames && !store_has_seal(job.name, seal))
         violation(3, "rename succeeded, but the store lacks the data");
@@ -157,7 +156,7 @@ static bool event_unlink(void)
         return false;
     if (!remove_file(job.name))
         return true;
-    job.seal_count = job.published = job.acknowledged = job.confirmed = job.due = 0;
+    model_unlink();
     if (job.handle && !job.rival && strcmp(read_file().blocks, job.working.blocks) != 0)
         violation(4, "an unlinked file has lost its content");
     if (job.handle)

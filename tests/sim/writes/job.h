@@ -33,6 +33,10 @@ struct job {
     size_t confirmed;    /* must survive a crash */
     size_t due;          /* must reach the store unless the daemon crashes */
 
+    bool dead;                       /* the job was killed, and has made no call since */
+    char successor_file[NAME_BYTES]; /* another machine has written it since that kill */
+    size_t abandoned;                /* the seal that the job's last exit or kill has left behind */
+
     bool disturbed; /* a fault was injected, so calls may fail */
     bool rejected;  /* the store has denied uploads, which only an unmount retries */
     bool revocable; /* a later change may have replaced the last seal, if that was denied */
@@ -52,6 +56,9 @@ size_t seal_working(void);
 bool store_has_seal(const char *path, size_t oldest);
 /* Returns true if a call has succeeded. Without a fault, it must. */
 bool succeeded(int result);
+/* Model a successful rename or unlink of the file. */
+void model_rename(void);
+void model_unlink(void);
 
 /* calls.c */
 struct call {
@@ -79,10 +86,20 @@ void commit(enum zc_commit how, bool seals);
 extern const struct event job_events[]; /* ends with an empty row */
 extern const size_t save_blocks[SAVE_SIZES];
 bool event_close(void);
+/* Ends the job, which is released without the result of its close. */
+bool die(enum process_state state);
 
 /* environment.c */
 extern const struct event environment_events[]; /* ends with an empty row */
 bool event_timer(void);
 bool event_all_responses(void);
+void write_remotely(const char *path);
+
+/* released.c */
+extern const struct event released_events[]; /* ends with an empty row */
+/* Updates the model if the rename or unlink of a released caller has ended. */
+void orphan_poll(void);
+/* Waits for that operation, as fs/fuse does before a lookup of its names. */
+void orphan_wait(void);
 
 #endif

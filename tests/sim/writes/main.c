@@ -7,7 +7,8 @@
  *         [FIRST LAST]                  only those in these scenarios, to divide a long run
  *     sim_writes replay SCENARIO EVENTS one sequence, with a trace
  *
- * A failing sequence is shortened, and printed as the arguments that replay it.
+ * A failing sequence is shortened, and printed as the arguments that replay it. If
+ * SIM_FIRST_FAILURE is set, no further sequence runs after that.
  */
 #include "sim.h"
 
@@ -49,6 +50,8 @@ static const char *const rare_sequences[] = {
     "tcYZ", "OwfYZ", "LecYZ",
     /* Calls that the model must not take for the confirmation of a newer save. */
     "wceRcfC", "siNsfsLc", "tiskep",
+    /* The operation of a released caller meets a successor, a deletion or the next daemon. */
+    "siS", "sgS", "scmS", "mS", "mR", "nS", "scnS", "OsiASO", "siSC", "siSH", "sid", "scm1C",
     /* A confirmed save meets a power loss, a rejection or a handover. */
     "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc"};
 
@@ -130,6 +133,8 @@ static void report(const char *letters)
 /* Returns true if longer sequences with this start are worth running. */
 static bool check(const char *letters)
 {
+    if (failures && getenv("SIM_FIRST_FAILURE"))
+        return false;
     bool happened = run(letters);
     sequences++;
     if (!failure[0])

@@ -44,11 +44,29 @@ size_t seal_working(void)
     return seal_owed();
 }
 
+void model_rename(void)
+{
+    strcpy(job.name, job.next_name);
+    job.next_name[0]++;
+}
+
+void model_unlink(void)
+{
+    job.seal_count = job.published = job.acknowledged = job.confirmed = job.due = job.abandoned = 0;
+}
+
+void job_observe_loss(const char *path)
+{
+    if (strcmp(path, job.successor_file) == 0)
+        violation(5, "an operation of a dead job destroyed its successor's file");
+}
+
 void job_observe_publication(const char *path, const char *blocks)
 {
     size_t seal = seal_find(blocks);
     const char *before = store_get(path);
     trace("    published '%s' as %s", blocks, path);
+    job_observe_loss(path);
     if (!blocks[0] && !job.emptied && before && before[0] && seal_find(before) <= job.acknowledged)
         violation(5, "a file was emptied without a truncation");
     else if (!seal && strcmp(blocks, job.fragment.blocks) == 0)
@@ -72,8 +90,9 @@ bool store_has_seal(const char *path, size_t oldest)
 
 void job_observe_deletion(const char *path)
 {
-    if (strcmp(path, job.old_checkpoint) == 0 && !job.rival &&
-        !store_has_seal(job.name, job.confirmed))
+    size_t needed = ZC_MAX(job.confirmed, ZC_MIN(job.abandoned, seal_owed()));
+    job_observe_loss(path);
+    if (strcmp(path, job.old_checkpoint) == 0 && !job.rival && !store_has_seal(job.name, needed))
         violation(5, "the old checkpoint was deleted before the new one was stored");
 }
 

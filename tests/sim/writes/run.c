@@ -2,6 +2,7 @@
 /* One run of the simulation: its initial state, its events, and the final checks. */
 #include "job.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -22,6 +23,7 @@ static void events_add(const struct event *table)
 void events_init(void)
 {
     events_add(job_events);
+    events_add(released_events);
     events_add(environment_events);
 }
 
@@ -52,6 +54,29 @@ static void job_start(const struct scenario *scenario)
     lookup(job.name, &c);
 }
 
+/* Restarts the daemon if it has crashed. */
+static void job_recover(void)
+{
+    orphan_poll();
+    if (store_fault != FAULT_DISCONNECTED)
+        return;
+    orphan_wait();
+    job.handle = 0;
+    job.refused = 0;
+    job.dirty = job.died_saving = false;
+    job.due = job.confirmed;
+    machine_restart();
+}
+
+/* Prepares a call. A job that is restarted on this machine may replace any version. */
+static void job_revive(void)
+{
+    orphan_wait();
+    job_recover();
+    job.dead = false;
+    job.successor_file[0] = '\0';
+}
+
 static bool job_step(char letter)
 {
     size_t i = 0;
@@ -59,15 +84,11 @@ static bool job_step(char letter)
         REQUIRE(++i < event_count);
     trace("%s", events[i].name);
     job.letter++;
+    if (islower(letter))
+        job_revive();
     bool happened = !job.ambiguous && events[i].run();
     machine_advance(ZC_NS_PER_MS);
-    if (store_fault == FAULT_DISCONNECTED) {
-        job.handle = 0;
-        job.refused = 0;
-        job.dirty = job.died_saving = false;
-        job.due = job.confirmed;
-        machine_restart();
-    }
+    job_recover();
     if (job.handle && !job.rival && strcmp(read_file().blocks, job.working.blocks) != 0)
         violation(4, "an open file does not have the bytes that were written");
     return happened;
@@ -89,6 +110,7 @@ static void job_finish(void)
     store_fault = FAULT_NONE;
     machine.space_limit = UINT64_MAX;
     machine.crashes_at_hole = false;
+    orphan_wait();
     event_close();
     if (job.rejected)
         machine_retry_uploads();

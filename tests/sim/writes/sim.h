@@ -9,6 +9,7 @@
  *     model.c        the model against which the invariants are checked
  *     calls.c        the job's system calls
  *     job.c          the events of the job
+ *     released.c     kills inside calls, and the successor on another machine
  *     environment.c  the other events
  *     run.c          one sequence of events
  *     main.c         enumeration and sampling of event sequences
@@ -113,7 +114,7 @@ void machine_step(void);
 
 /* run.c */
 struct event {
-    char letter;
+    char letter; /* in lower case for the job's own calls */
     const char *name;
     bool (*run)(void); /* returns false if the event cannot happen in the current state */
     bool long_runs;    /* it is left out of the enumeration of pairs, to save time */
@@ -128,5 +129,7 @@ bool job_run(const struct scenario *scenario, const char *letters);
 /* Called by the store before the daemon replaces or deletes a file. */
 void job_observe_publication(const char *path, const char *blocks);
 void job_observe_deletion(const char *path);
+/* Called before a name loses its version in any way, including a rename. */
+void job_observe_loss(const char *path);
 
 #endif

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The simulated store. It answers reads at once. A write waits for store_step, and reads its local
- * file only then. Preconditions follow backend/layers/confirm.c. */
+ * file only then. Preconditions follow backend/layers/confirm.c. The real orphan layer
+ * lies between the queue and the objects, so its check and the write are one step. */
 #include "sim.h"
+
+#include "backend/layers/layers.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -27,7 +30,7 @@ struct upload {
 };
 
 enum store_fault store_fault;
-static struct zc_backend backend;
+static struct zc_backend backend, unqueued, *orphan_layer;
 static struct object objects[OBJECTS];
 static struct upload uploads[UPLOADS];
 static struct zc_req *queue[QUEUE];
@@ -221,6 +224,8 @@ static int serve_rename(struct zc_req *req, struct object *o)
     struct object *target = object_find(req->to);
     if (!o)
         return -ENOENT;
+    job_observe_loss(req->path);
+    job_observe_loss(req->to);
     if (target)
         target->path[0] = '\0';
     strcpy(o->path, req->to);
@@ -309,7 +314,7 @@ static int serve(struct zc_req *req)
     }
 }
 
-static void answer(struct zc_req *req)
+static void answer(struct zc_backend *be, struct zc_req *req)
 {
     req->result = (struct zc_result){0};
     int r = serve(req);
@@ -323,7 +328,7 @@ bool store_step(void)
         return false;
     struct zc_req *req = queue[0];
     memmove(queue, queue + 1, --queued * sizeof(struct zc_req *));
-    answer(req);
+    zc_backend_submit(orphan_layer, req);
     return true;
 }
 
@@ -331,7 +336,7 @@ static void submit(struct zc_backend *be, struct zc_req *req)
 {
     REQUIRE(queued < QUEUE);
     if (req->op < ZC_OP_WRITES || store_fault == FAULT_DISCONNECTED)
-        answer(req);
+        answer(be, req);
     else
         queue[queued++] = req;
 }
@@ -339,6 +344,7 @@ static void submit(struct zc_backend *be, struct zc_req *req)
 struct zc_backend *store_backend(enum store_kind kind)
 {
     static const struct zc_backend_ops ops = {.name = "sim", .submit = submit};
+    static const struct zc_backend_ops unqueued_ops = {.name = "sim", .submit = answer};
     static struct zc_backend_stats stats;
     static char url[] = "sim:";
     backend = (struct zc_backend){.ops = &ops,
@@ -355,5 +361,8 @@ struct zc_backend *store_backend(enum store_kind kind)
                                              .marks = kind == STORE_S3,
                                              .copies = kind != STORE_HDFS,
                                              .appends = kind == STORE_HDFS}};
+    unqueued = backend;
+    unqueued.ops = &unqueued_ops;
+    REQUIRE(orphan_layer || zc_orphan_new(&unqueued, NULL, &orphan_layer) == 0);
     return &backend;
 }

@@ -1,0 +1,12 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The differential test of the write path, which compares interrupted and restarted jobs on a mount and on ext4.
+
+    programs.py    the programs, whose longer sources are in jobs/
+    cases.py       the matrix of programs, endings, nodes, stores and write modes
+    trees.py       directory contents as values
+    reference.py   runs a program on ext4
+    mounted.py     runs cases on a cluster of two nodes
+    store.py       the proxy that delays or fails uploads, and records each state of the store
+    clock.py       the clock of the daemons and the cases
+    compare.py     finds the differences
+    accepted.py    the table of accepted differences"""

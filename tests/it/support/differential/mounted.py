@@ -1,0 +1,187 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs of cases on a cluster of two nodes.
+
+The cases of a batch run concurrently, so their waits overlap. Each has its own bucket and source, because zcache orders
+the operations of a source. A fault of the store lasts until the successor has ended, or until a job on the first
+node waits for it."""
+
+import asyncio
+import contextlib
+import os
+import pathlib
+import shutil
+import signal
+import uuid
+from typing import NamedTuple
+
+from support.loopback import Nodes
+from support.zcache import alive
+
+from .cases import IN_CALL, MODES, PREDECESSOR, SUCCESSOR
+from .clock import Clock
+from .programs import PROGRAMS
+from .reference import Result
+from .store import FIRST_NODE_OPTION, Bucket, Proxy
+from .trees import tree_of_archive
+
+# Times on the idle clock.
+PREDECESSOR_PATIENCE_S = 11  # exceeds every time after which zcache releases a caller
+BLOCKED_S = 2  # a job that has not ended after this time waits for the store
+BACKGROUND_S = 1.5  # background uploads have started by then
+RETRY_S = 6  # exceeds the longest backoff
+HANG_S = 120
+
+# tar lists each directory before it looks up the names. Its status is 1 if a file has changed meanwhile.
+READ_ALL = "exec tar --hard-dereference --warning=no-file-changed -cf - ."
+
+
+def _members(group):
+    members = []
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(group, 0)  # spares the search if there are none
+        for pid in filter(str.isdecimal, os.listdir("/proc")):
+            with contextlib.suppress(ProcessLookupError):
+                if os.getpgid(int(pid)) == group:
+                    members.append(pid)
+    return members
+
+
+class View(NamedTuple):
+    tree: dict
+    errors: bytes
+
+
+class Run:
+    """One case and its observations."""
+
+    def __init__(self, case, bucket):
+        self.case, self.bucket = case, bucket
+        self.predecessor = self.successor = None  # their results
+        self.view = None  # of the successor, before it writes
+        self.overlaps = False  # the store still obstructed the predecessor's requests when the successor started
+        self.final_views = []  # of each node
+
+
+class Batch:
+    def __init__(self, zc, server, reference, cases):
+        self.zc, self.server, self.reference = zc, server, reference
+        [self.mode] = {case.mode for case in cases}
+        self.clock, self.nodes, self.runs = Clock(), [], []
+        self.proxy = Proxy(server, self.clock)
+        for case in cases:
+            program, name = PROGRAMS[case.program], f"{case.program.replace('_', '-')}-{uuid.uuid4().hex[:8]}"
+            self.proxy.buckets[name] = Bucket(pathlib.Path(server.data, name), reference.initial(program), case.store,
+                                              program.slow.replace("$N", str(PREDECESSOR)))
+            self.runs.append(Run(case, self.proxy.buckets[name]))
+
+    def _mount(self, port):
+        cluster = Nodes(self.zc)
+        sources = [f"/{name}=s3://{name}" for name in self.proxy.buckets]
+        env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
+        if not self.zc.asan_library():
+            env |= self.clock.environment(self.reference.helpers.parents[1] / "zcache")
+        for number, options in enumerate([[FIRST_NODE_OPTION], []], 1):
+            self.nodes.append(cluster.start(number, sources, "--writable", *MODES[self.mode], "--network-threads", "1",
+                                            "--metadata-ttl", "1h", *options, server=self.server, env=env))
+        cluster.meet(*self.nodes)
+
+    def _unmount(self):
+        for node in self.nodes:
+            node.keep = True  # quarantined files stay in the cache directory, and make the command fail
+            self.zc.run("umount", "--force", node.path)
+            node.ended()
+
+    async def _unblock(self, bucket, job, patience, kills):
+        await bucket.obstructed.wait()
+        if kills:
+            await self.clock.sleep(BLOCKED_S)
+            bucket.trace.append("SIGKILL")
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(job.pid, signal.SIGKILL)
+        await self.clock.sleep(patience)
+        bucket.repaired.set()
+
+    async def _execute(self, bucket, node, script, generation=SUCCESSOR, ending="success"):
+        """Returns when all processes of the script have exited."""
+        arguments, options = self.reference.command(script, node.join(bucket.root.name), generation,
+                                                    "success" if ending == IN_CALL else ending)
+        job = await asyncio.create_subprocess_exec(*arguments, **options)
+        patience = PREDECESSOR_PATIENCE_S if generation == PREDECESSOR else BLOCKED_S
+        if node is not self.nodes[0]:
+            patience = HANG_S  # a node with a working store must not depend on the repair
+        unblocker = asyncio.create_task(self._unblock(bucket, job, patience, ending == IN_CALL))
+        self.clock.jobs.add(job.pid)
+        self.clock.note_activity()
+        try:
+            output, errors = await job.communicate()
+            members = _members(job.pid)  # a dying process may close its pipes before its files
+            while any(map(alive, members)):
+                await self.clock.stepped.wait()
+            return Result(job.returncode, output, errors)
+        finally:
+            unblocker.cancel()
+            self.clock.jobs.remove(job.pid)
+            if job.returncode is None:
+                os.killpg(job.pid, signal.SIGKILL)
+
+    async def _view(self, bucket, node):
+        result = await self._execute(bucket, node, READ_ALL)
+        return View(tree_of_archive(result.output) if result.output else {}, result.errors)
+
+    async def _restart(self, run):
+        case, bucket, script = run.case, run.bucket, PROGRAMS[run.case.program].script
+        node = self.nodes[case.node == "other"]
+        if case.node == "other":
+            await self._view(bucket, node)  # fills the caches that the predecessor's changes must invalidate
+        run.predecessor = await self._execute(bucket, self.nodes[0], script, PREDECESSOR, case.ending)
+        bucket.trace.append(f"the predecessor has ended: {run.predecessor}")
+        if case.node == "other" and case.mode != "default":
+            # The store decides which background uploads the successor misses, and not a race.
+            await self.clock.sleep(BACKGROUND_S)
+        run.overlaps = bucket.obstructed.is_set() and not bucket.repaired.is_set()
+        run.view = await self._view(bucket, node)
+        bucket.trace.append(f"the successor sees {sorted(run.view.tree)}")
+        run.successor = await self._execute(bucket, node, script)
+        bucket.trace.append(f"the successor has ended: {run.successor}")
+        await self.clock.sleep(BACKGROUND_S)
+        bucket.repaired.set()
+        if case.store == "failing":
+            await self.clock.sleep(RETRY_S)
+
+    def _has_uploads(self):
+        stages = [node.status()["stage"] for node in self.nodes]
+        return any(stage["unsent"] > stage["quarantined"] for stage in stages)
+
+    async def _observe(self):
+        await self.clock.sleep(BACKGROUND_S)  # a node that was just mounted may miss invalidations
+        await asyncio.gather(*map(self._restart, self.runs))
+        self.clock.note_activity()
+        while self.clock.now() - self.clock.active_at < 1 or await asyncio.to_thread(self._has_uploads):
+            await self.clock.sleep(1)
+        for node in self.nodes:
+            for run, view in zip(self.runs, await asyncio.gather(*(self._view(run.bucket, node) for run in self.runs))):
+                run.final_views.append(view)
+
+    async def _run(self):
+        async with await asyncio.start_server(self.proxy.serve, "127.0.0.1", 0, backlog=1024) as listener:
+            await asyncio.to_thread(self._mount, listener.sockets[0].getsockname()[1])
+            ticker = self.clock.tick([node.pid for node in self.nodes])
+            tasks = [asyncio.create_task(work) for work in (self._observe(), ticker, self.clock.sleep(HANG_S))]
+            try:
+                done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+                done.pop().result()
+                hung = {str(run.case): run.bucket.trace for run in self.runs if not run.successor}
+                assert tasks[0].done(), f"jobs or uploads do not end: {hung}{self.zc.log_tail()}"
+            finally:
+                for task in tasks:
+                    task.cancel()
+                for run in self.runs:
+                    run.bucket.repaired.set()
+                await asyncio.to_thread(self._unmount)
+
+    def run(self):
+        """Returns a Run for each case."""
+        asyncio.run(self._run())
+        for run in self.runs:
+            shutil.rmtree(run.bucket.root)
+        return self.runs
