@@ -417,7 +417,7 @@ void zc_cache_close(struct zc_cache *c)
 /* Raises a default size when other files have left the disk. Small changes are ignored. */
 static void cache_grow(struct zc_cache *c)
 {
-    if (!c->takes_free)
+    if (!c->takes_free || zc_cache_is_bypassed(c))
         return;
     pthread_mutex_lock(&c->lock);
     uint64_t share = cache_current_share(c);
@@ -430,7 +430,7 @@ void zc_cache_maintain(struct zc_cache *c)
 {
     health_schedule_probe(c);
     health_log_changes(c);
-    if (zc_cache_is_bypassed(c))
+    if (health_is_hung(c))
         return;
     cache_grow(c);
     if (!c->handed_over)

@@ -326,6 +326,8 @@ void zc_cache_disk_error(struct zc_cache *c, int err);
 /* Returns true while the disk has failed or hangs. Any access to it may then block forever. Takes
  * no lock. */
 bool zc_cache_is_bypassed(const struct zc_cache *c);
+/* Returns true if the last probe of the disk has failed, so that its files cannot be read. */
+bool zc_cache_is_dead(const struct zc_cache *c);
 
 /* ------------------------------------------------------------------ records of other modules */
 

@@ -66,7 +66,7 @@ struct disk_health {
     int64_t last_error_ns, previous_error_ns; /* under `lock`; 0: none */
     _Atomic int64_t down_until_ns;
     _Atomic int64_t probe_deadline_ns; /* 0 between probes */
-    _Atomic bool bypass_logged;
+    _Atomic bool probe_failed, bypass_logged;
     struct zc_worker prober;
     struct zc_job probe;
     int probe_fd; /* negative if there is no probe file */

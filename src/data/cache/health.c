@@ -39,6 +39,11 @@ bool zc_cache_is_bypassed(const struct zc_cache *c)
     return health_is_down(&c->health) || health_is_hung(c);
 }
 
+bool zc_cache_is_dead(const struct zc_cache *c)
+{
+    return c->health.probe_failed;
+}
+
 void zc_cache_disk_error(struct zc_cache *c, int err)
 {
     struct disk_health *h = &c->health;
@@ -122,7 +127,8 @@ static void probe_run(struct zc_job *job, bool ending)
     if (ending)
         return;
     c->health.probe_deadline_ns = zc_now_ns() + PROBE_TIMEOUT_S * ZC_NS_PER_S;
-    if (!probe_disk(c))
+    c->health.probe_failed = !probe_disk(c);
+    if (c->health.probe_failed)
         zc_cache_disk_error(c, EIO);
     c->health.probe_deadline_ns = 0;
     health_schedule_probe(c);

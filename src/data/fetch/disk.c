@@ -42,6 +42,11 @@ bool zc_disk_is_bypassed(const struct zc_fetch *f)
     return zc_cache_is_bypassed(f->cache);
 }
 
+bool zc_disk_is_dead(const struct zc_fetch *f)
+{
+    return zc_cache_is_dead(f->cache);
+}
+
 bool fetch_disk_is_saturated(const struct zc_fetch *f, enum zc_disk_use use)
 {
     int64_t until = f->disk[use].saturated_until_ns;

@@ -26,6 +26,7 @@ void zc_disk_end(struct zc_fetch *f, struct zc_disk_op *op, uint64_t bytes);
 
 /* Returns true while the disk has failed or hangs, so that new opens get no backing file. */
 bool zc_disk_is_bypassed(const struct zc_fetch *f);
+bool zc_disk_is_dead(const struct zc_fetch *f); /* see zc_cache_is_dead */
 /* Returns true if a backing file should not use passthrough, which would hide its reads of a slow
  * disk. `fd` is -1 if the file is not open. */
 bool zc_disk_needs_metering(const struct zc_fetch *f, int fd, uint64_t size);

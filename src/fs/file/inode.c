@@ -4,6 +4,7 @@
 #include "fs/file/internal.h"
 
 #include "base/lock.h"
+#include "fs/vfs/view.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -260,15 +261,20 @@ enum inode_mode inode_open(struct handle *h, struct inode *n, struct zc_object *
 {
     struct zc_files *fs = h->fs;
     struct bucket *b = bucket_of(fs, n->node);
-    uint64_t epoch, serial = inode_lock(fs, b, n->node, &epoch);
     bool diskless =
         zc_object_fd(o) < 0 && zc_object_size(o) > 0 && zc_disk_is_bypassed(fs->cfg.fetch);
-    if (diskless && !h->internal && inode_reads_cache_disk(n)) {
+    bool in_view = diskless && zc_vfs_has_view(fs->cfg.vfs, n->node);
+    uint64_t epoch, serial = inode_lock(fs, b, n->node, &epoch);
+    bool blocked = diskless && !h->internal && inode_reads_cache_disk(n);
+    /* overlayfs answers a replaced inode with ESTALE, so there it is the last resort: the kernel
+     * cannot even open a passthrough file on a dead disk. Direct I/O avoids the disk for read(2). */
+    if (blocked && (!in_view || (n->backing && zc_disk_is_dead(fs->cfg.fetch)))) {
         pthread_mutex_unlock(&b->lock);
         return INODE_BAD_DISK;
     }
+    h->avoids_disk = blocked;
     if (!h->internal)
-        n->diskless = diskless;
+        n->diskless = diskless && !blocked;
     /* Skip the check if there is a writer: it takes the backing file from the cache shortly before
      * that file becomes the inode's content. */
     if (!diskless && !n->file && n->writers == 0 && inode_outdated(n, o)) {

@@ -82,7 +82,8 @@ struct handle {
     bool passthrough;
     /* reads bypass the page cache, and each one is a request to the daemon */
     bool direct;
-    int format;                   /* index of a streaming format (see direct_io_formats.c), or -1 */
+    bool avoids_disk; /* it prefers direct I/O, because its inode depends on a failed cache disk */
+    int format;       /* index of a streaming format (see direct_io_formats.c), or -1 */
     _Atomic unsigned small_reads; /* number of reads that the page cache would have served better */
     _Atomic uint64_t large_bytes; /* bytes of large reads; counted only if there is a format */
     _Atomic uint64_t run_from, run_to; /* the latest range that was read without a seek */

@@ -33,7 +33,7 @@ static void open_end(struct opener *c, int err, const struct zc_opened *o)
 static void open_choose(struct handle *h, uint64_t node, int flags)
 {
     struct zc_files *fs = h->fs;
-    h->direct = flags & O_DIRECT;
+    h->direct = flags & O_DIRECT || h->avoids_disk;
     if (h->internal) {
         h->direct = true;
         return;

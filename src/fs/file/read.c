@@ -3,6 +3,8 @@
  * passthrough. */
 #include "fs/file/internal.h"
 
+#include "fs/vfs/view.h"
+
 #include <errno.h>
 #include <unistd.h>
 
@@ -106,7 +108,7 @@ static int read_fd(struct reader *c, size_t len)
 static bool kernel_reads_next_open(const struct handle *h)
 {
     const struct zc_files_config *cfg = &h->fs->cfg;
-    return cfg->can_pass && *cfg->can_pass;
+    return (cfg->can_pass && *cfg->can_pass) || zc_vfs_has_view(cfg->vfs, h->n->node);
 }
 
 /* Passes the fetched data to the callback. Returns -EAGAIN if the data has been evicted in

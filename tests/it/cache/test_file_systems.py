@@ -29,7 +29,7 @@ def excess(mount):
 
 
 @pytest.mark.parametrize("history", ["new", "truncated", "synced", "rewritten", "existing"])
-def test_a_growing_file_takes_only_its_size_on_xfs(loop_disk, zc, tmp_path, history):
+def test_a_growing_file_takes_only_its_size_on_xfs(loop_disk, zc, tmp_path, history):  # noqa: F811
     if history == "existing":
         (tmp_path / "file").write_bytes(BLOCK)
     m = zc.mount(f"file://{tmp_path}", "--writable", "--write-back", point=zc.place()[0], cache=loop_disk("xfs").cache)
@@ -47,7 +47,7 @@ def test_a_growing_file_takes_only_its_size_on_xfs(loop_disk, zc, tmp_path, hist
     assert (tmp_path / "file").stat().st_size == size
 
 
-def test_saved_and_downloaded_files_take_only_their_size_on_xfs(loop_disk, zc, tmp_path):
+def test_saved_and_downloaded_files_take_only_their_size_on_xfs(loop_disk, zc, tmp_path):  # noqa: F811
     disk = loop_disk("xfs")
     m = zc.mount(f"file://{tmp_path}", "--writable", point=zc.place()[0], cache=disk.cache)
     Path(m, "saved").write_bytes(BLOCK)
@@ -61,7 +61,7 @@ def test_saved_and_downloaded_files_take_only_their_size_on_xfs(loop_disk, zc, t
             assert excess(m) <= 128 * KIB
 
 
-def test_an_upload_to_the_gateway_takes_only_its_size_on_xfs(loop_disk, zc, tmp_path):
+def test_an_upload_to_the_gateway_takes_only_its_size_on_xfs(loop_disk, zc, tmp_path):  # noqa: F811
     gateway = Gateway(zc, f"file://{tmp_path}", "--writable", point=zc.place()[0], cache=loop_disk("xfs").cache)
     client = gateway.client()
 
@@ -80,7 +80,7 @@ def test_an_upload_to_the_gateway_takes_only_its_size_on_xfs(loop_disk, zc, tmp_
 
 
 @pytest.mark.parametrize("kind", ["btrfs", *(pytest.param(kind, marks=pytest.mark.full) for kind in ("xfs", "ext4"))])
-def test_a_data_set_leaves_the_free_space_ratio_for_saves(loop_disk, zc, tmp_path, kind):
+def test_a_data_set_leaves_the_free_space_ratio_for_saves(loop_disk, zc, tmp_path, kind):  # noqa: F811
     disk, names = loop_disk(kind, "1G"), [f"shard-{i}" for i in range(20)]
     for name in names:
         with open(tmp_path / name, "wb") as file:
