@@ -130,8 +130,9 @@ json_t *zc_views_status(struct zc_daemon *d)
 
 /* ------------------------------------------------------------------ flushing */
 
-/* Flushes the overlay that shows `path`, or all overlays if it is NULL. */
-static void views_flush_path(struct zc_views *all, const char *path, bool unlinked)
+/* Flushes the overlay that shows `path`, or all overlays if it is NULL. With `repeat`, later
+ * flushes follow for the lookups that are in use. */
+static void views_flush_path(struct zc_views *all, const char *path, bool repeat)
 {
     pthread_mutex_lock(&all->flush_lock);
     zc_list_each (struct view, w, &all->views, link) {
@@ -140,7 +141,7 @@ static void views_flush_path(struct zc_views *all, const char *path, bool unlink
         int r = zc_overlay_flush(w->control);
         if (r < 0)
             zc_warn("kernel view: cannot drop the kernel's cached lookups: %s", strerror(-r));
-        if (unlinked)
+        if (repeat)
             zc_vfs_views_flush_later(all->d->vfs);
     }
     pthread_mutex_unlock(&all->flush_lock);
@@ -270,6 +271,7 @@ static void view_start(struct zc_views *all, struct view *w, bool takeover)
         view_set_state(all, w, VIEW_OFF, err.text);
         return;
     }
+    zc_vfs_view_anchor(w->upkeep, zc_overlay_clone(all->d->fuse, w->at));
     view_set_control(all, w, zc_overlay_open(all->d->fuse, w->at));
     if (w->control < 0)
         view_set_state(all, w, VIEW_OFF, "its overlay is not at the mount point");
@@ -282,8 +284,10 @@ static void view_start(struct zc_views *all, struct view *w, bool takeover)
 static void view_close(struct zc_views *all, struct view *w)
 {
     w->state = VIEW_OFF;
-    if (w->upkeep)
+    if (w->upkeep) {
         zc_vfs_view_activate(w->upkeep, false);
+        zc_vfs_view_anchor(w->upkeep, -1);
+    }
     view_set_control(all, w, -1);
     if (w->withdrawn >= 0)
         close(zc_steal_fd(&w->withdrawn));
@@ -507,7 +511,7 @@ void zc_views_start(struct zc_daemon *d)
         views_run(all, d->handover_fd);
     pthread_mutex_unlock(&all->changing);
     if (d->inherited.killed) { /* inodes from before a crash are slow to open */
-        views_flush(all);
+        views_flush_path(all, NULL, true);
         zc_overlay_flush_fuse(d->fuse);
     }
     if (d->handover_fd && zc_fuse_is_covered(d->fuse, NULL) != d->inherited.view)

@@ -175,7 +175,7 @@ void cache_unlink(struct zc_cache *c, const struct victim *v)
     pthread_mutex_unlock(&c->lock);
     if (!may)
         return;
-    view_unlink(c, v->slot);
+    view_discard(c, v->slot);
     int r = store_file_unlink(c->store, v->id);
     pthread_mutex_lock(&c->lock);
     c->unlinking--;

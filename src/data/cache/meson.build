@@ -44,6 +44,7 @@ cache_lib = static_library('zc_cache',
   'usage.c',
   'verify.c',
   'view_adopt.c',
+  'view_inodes.c',
   'view_links.c',
   'view_tree.c',
   include_directories: inc, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])

@@ -16,6 +16,7 @@
 /* The number of descriptors reserved for connections and commands. */
 #define RESERVED_FDS 192u
 #define PIN_LIMIT_MIN 16u
+#define SET_ASIDE_MAX 256 /* bounds the delay of one new file; see view_inodes.c */
 
 /* ------------------------------------------------------------------ struct zc_cobj */
 
@@ -315,6 +316,10 @@ static int cobj_create(struct zc_cache *c, struct zc_cobj *o)
         int r = store_file_unlink(c->store, o->id);
         if (r < 0)
             return r;
+        o->fd = store_file_open(c->store, o->id, O_RDWR | O_CREAT | O_EXCL);
+    }
+    for (int i = 0; i < SET_ASIDE_MAX && view_inodes_set_aside(c, o->id, o->fd); i++) {
+        close(o->fd);
         o->fd = store_file_open(c->store, o->id, O_RDWR | O_CREAT | O_EXCL);
     }
     if (o->fd < 0)

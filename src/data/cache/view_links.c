@@ -66,6 +66,7 @@ int view_record(struct zc_cache *c, uint32_t slot, const char *path)
     l->next = w->links[slot];
     memcpy(l->path, path, size);
     links_set(c, slot, l);
+    table_slot(&c->table, slot)->flags |= SLOT_VIEW_SHOWN;
     return 0;
 }
 
@@ -168,7 +169,8 @@ static int link_file(struct zc_cache *c, uint32_t slot, const struct zc_view_ent
     bool intact = store_file_stat(c->store, before.id, &st) == 0 && S_ISREG(st.st_mode) &&
                   (uint64_t)st.st_size == before.size &&
                   !(before.flags & SLOT_UNSEEN && cache_is_changed(c, &st));
-    int r = intact ? view_tree_link(c, before.id, &st, e) : -EPERM;
+    int r =
+        intact && !view_inodes_has(c, st.st_ino) ? view_tree_link(c, before.id, &st, e) : -EPERM;
     pthread_mutex_lock(&c->lock);
     if (intact) /* the new ctime is no reason to verify the file */
         s->flags &= ~(uint32_t)SLOT_UNSEEN;
@@ -218,6 +220,19 @@ void view_unlink(struct zc_cache *c, uint32_t slot)
     links_remove(c, slot, true);
 }
 
+void view_discard(struct zc_cache *c, uint32_t slot)
+{
+    struct stat st;
+    pthread_mutex_lock(&c->lock);
+    const struct slot s = *table_slot(&c->table, slot);
+    pthread_mutex_unlock(&c->lock);
+    if (!(s.flags & SLOT_VIEW_SHOWN))
+        return;
+    if (store_file_stat(c->store, s.id, &st) == 0)
+        view_inodes_add(c, st.st_ino);
+    view_unlink(c, slot);
+}
+
 void view_note_demand(struct zc_cache *c, uint32_t grows, uint64_t bytes)
 {
     zc_assert_locked(&c->lock);
@@ -254,6 +269,7 @@ static bool links_age(struct zc_cache *c, uint32_t slot)
 void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop)
 {
     bool unlinked = false;
+    view_inodes_expire(c, stop);
     pthread_mutex_lock(&c->lock);
     for (uint64_t n = c->view.linked; n && c->view.aging_bytes > 0 && !*stop; n--) {
         uint32_t slot = zc_policy_next_unobserved(c->policy);
@@ -280,7 +296,9 @@ int zc_cache_view_remove(struct zc_cache *c, const char *path)
 
 void view_close(struct zc_cache *c, bool unlink)
 {
-    if (unlink && c->view.flush && !c->handed_over && !zc_cache_is_bypassed(c))
+    unlink = unlink && c->view.flush && !c->handed_over && !zc_cache_is_bypassed(c);
+    view_inodes_close(c, unlink);
+    if (unlink)
         view_tree_remove(c, "", zc_now_ns() + CLOSE_NS);
     links_forget(c, "");
     free(c->view.links);

@@ -3,11 +3,19 @@
 #ifndef ZC_CACHE_VIEW_PRIV_H
 #define ZC_CACHE_VIEW_PRIV_H
 
+#include "base/list.h"
 #include "data/cache/view.h"
 
 #include <dirent.h>
 #include <pthread.h>
 #include <sys/stat.h>
+
+struct view_inodes {
+    void *tree; /* for tsearch(3) */
+    struct zc_list by_age;
+    _Atomic size_t n;
+    bool loaded; /* only for view_inodes_expire */
+};
 
 struct cache_view {
     /* Serializes changes of the layers, each of which restores a directory's mtime. A leaf lock. */
@@ -18,6 +26,7 @@ struct cache_view {
     size_t n_slots;
     uint64_t linked;     /* objects that have a link */
     int64_t aging_bytes; /* linked data that zc_cache_view_age is to unlink */
+    struct view_inodes inodes;
     zc_view_flush_fn *flush;
     void *flush_user;
 };
@@ -36,11 +45,21 @@ int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *pat
 /* Removes a tree from both layers, but gives up at until_ns. */
 int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns);
 
+/* view_inodes.c: the quarantine of inode numbers; called without the cache's lock */
+void view_inodes_add(struct zc_cache *c, uint64_t inode);
+bool view_inodes_has(struct zc_cache *c, uint64_t inode);
+/* Moves a new, empty backing file away if its number is quarantined. Returns true if it has. */
+bool view_inodes_set_aside(struct zc_cache *c, struct zc_objid id, int fd);
+void view_inodes_expire(struct zc_cache *c, const _Atomic bool *stop);
+void view_inodes_close(struct zc_cache *c, bool remove);
+
 /* view_links.c */
 /* Records an existing link of the object in `slot`. Called with the lock held. */
 int view_record(struct zc_cache *c, uint32_t slot, const char *path);
 /* Removes the links of an object whose slot is SLOT_BUSY. Called without the lock. */
 void view_unlink(struct zc_cache *c, uint32_t slot);
+/* The same, before its backing file is deleted. */
+void view_discard(struct zc_cache *c, uint32_t slot);
 /* Reports that `grows` (see zc_policy_victim) asks for space. Called with the lock held. */
 void view_note_demand(struct zc_cache *c, uint32_t grows, uint64_t bytes);
 /* Returns true if a complete backing file of several pieces may have been linked at some time. The

@@ -279,7 +279,9 @@ void fuse_old_inode_close(struct zc_fuse *f, uint64_t number, bool current)
     struct fuse_old_inodes *t = f->old_inodes;
     int backing = 0;
     uint64_t handle = 0;
-    bool in_view = zc_vfs_has_view(f->vfs, fuse_old_inode_get(f, number).node);
+    const struct fuse_old_inode is = fuse_old_inode_get(f, number);
+    /* For an unbound inode, fuse_old_inode_bind decides later. */
+    bool in_view = is.node ? zc_vfs_has_view(f->vfs, is.node) : f->cfg.has_overlays && !is.written;
     pthread_mutex_lock(&t->lock);
     struct old_inode *n = old_find(t, number);
     if (n && current && n->current)

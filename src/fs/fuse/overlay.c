@@ -89,6 +89,12 @@ int zc_overlay_attach(struct zc_fuse *f, const char *at, int overlay, bool in_us
     return place < 0 ? place : zc_mount_attach(overlay, place, "");
 }
 
+int zc_overlay_clone(struct zc_fuse *f, const char *at)
+{
+    zc_autoclose int place = overlay_open_place(f, at);
+    return place < 0 ? place : zc_mount_clone(place, "");
+}
+
 int zc_overlay_detach(struct zc_fuse *f, const char *at)
 {
     if (!*at)

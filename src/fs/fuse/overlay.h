@@ -18,6 +18,8 @@ int zc_overlay_create(struct zc_fuse *f, const char *at, int directories, int li
 /* Mounts a detached overlay; the caller then closes it. Before Linux 6.5, the mount point is empty
  * for a moment, so that is refused if the mount may be `in_use`. */
 int zc_overlay_attach(struct zc_fuse *f, const char *at, int overlay, bool in_use);
+/* Returns a detached copy of the mounted overlay, or a negative errno. */
+int zc_overlay_clone(struct zc_fuse *f, const char *at);
 /* Uncovers the FUSE mount, and returns a detached copy of the overlay or a negative errno. */
 int zc_overlay_detach(struct zc_fuse *f, const char *at);
 /* Returns true if a process uses the overlay of a source at its own mount point. */

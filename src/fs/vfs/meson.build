@@ -1,5 +1,6 @@
 vfs_lib = static_library('zc_vfs',
   'vfs.c',
+  'view/anchors.c',
   'view/links.c',
   'view/skeleton.c',
   'view/views.c',

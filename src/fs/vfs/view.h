@@ -21,6 +21,9 @@ int zc_vfs_view_new(struct zc_vfs *v, struct zc_vfs_source *s, bool inherited, b
 int zc_vfs_view_create_root(struct zc_vfs_view *w, struct zc_error *err);
 /* Starts or suspends the upkeep. Does not block. */
 void zc_vfs_view_activate(struct zc_vfs_view *w, bool active);
+/* Takes a detached clone of the overlay, through which the view keeps the inode numbers of its
+ * directories stable. That keeps the FUSE session alive until a call with -1. */
+void zc_vfs_view_anchor(struct zc_vfs_view *w, int root);
 /* Ends the upkeep, and removes the view's part of the layers. Blocks on disk I/O. */
 void zc_vfs_view_remove(struct zc_vfs_view *w);
 /* Returns true if another process has deleted the layers. Does not block. */
@@ -36,7 +39,7 @@ bool zc_vfs_has_view(struct zc_vfs *v, uint64_t node);
 void zc_vfs_views_start(struct zc_vfs *v, void (*flush)(void *user), void *user);
 /* Stops the linking, and waits for it. */
 void zc_vfs_views_stop(struct zc_vfs *v);
-/* Schedules flushes for removed links whose files may still be open. Does not block. */
+/* Schedules flushes for outdated lookups that may still be in use. Does not block. */
 void zc_vfs_views_flush_later(struct zc_vfs *v);
 
 /* Completes a successful lookup by the kernel. Calls fn(user, 0, node) once the layers are ready

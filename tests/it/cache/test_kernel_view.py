@@ -103,16 +103,32 @@ def test_cluster_nodes_link_their_own_files_and_their_copies(zc, work):
         zc.finish()
 
 
-def test_linking_changes_no_time_of_a_directory(zc, work):
-    """tar fails if the ctime of a directory changes while it archives the contents."""
+def test_linking_changes_no_time_or_inode_number_of_a_directory(zc, work):
+    """tar fails if the ctime of a directory changes while it archives the contents, and rsync if its number does."""
     m, data = mount(zc, "whole", fill(work, FILES)[0])
 
-    def times():
-        return {top: (os.stat(top).st_mtime_ns, os.stat(top).st_ctime_ns) for top, _, _ in os.walk(data)}
+    def identities():
+        return {path: (st.st_ino, st.st_mtime_ns, st.st_ctime_ns) for path in data.glob("**") if (st := path.stat())}
 
-    before = times()
+    before = identities()
     m.warm()
-    assert linked(m) == len(FILES) and times() == before
+    assert linked(m) == len(FILES) and identities() == before
+    upgrade(m)
+    zc.ok("free", data)
+    assert linked(m) == 0 and identities() == before
+
+
+def test_a_new_file_does_not_show_the_inode_number_of_an_evicted_one(loop_disk, zc, work):
+    """`cp -a` and tar would store it as a hard link to the evicted file."""
+    url, content = fill(work, {f"{part}/{i}": 100 for part in "ab" for i in range(50)})
+    m, data = mount(zc, "whole", url, cache=loop_disk().cache, size="64MiB")
+    numbers = set()
+    for part in "ab":
+        m.warm(part)
+        assert linked(m) == 50
+        numbers |= {path.stat().st_ino for path in (data / part).iterdir()}
+        zc.ok("free", data / part)
+    assert len(numbers) == len(content)
 
 
 def test_other_users_get_the_permissions_of_each_source(zc, work):

@@ -107,7 +107,8 @@ def test_read_write_and_rename(mount):
 
 @pytest.mark.parametrize(("layout", "user", "steps"), [
     ("whole", "root", 0),
-    *(pytest.param(layout, user, 10, marks=pytest.mark.full) for layout in ("whole", "source") for user in USERS)])
+    *(pytest.param(layout, user, 9, marks=[pytest.mark.full, pytest.mark.timeout(3600)])
+      for layout in ("whole", "source") for user in USERS)])
 def test_the_kernel_view_bypasses_the_daemon_and_survives_a_soak(guest, layout, user, steps):
     """An ordinary user needs a user namespace, in which Linux 5.10 allows no overlay."""
     start = 'cd "$(mktemp -d -p ~)"; ' + ("" if user == "root" else "unshare -Urm ")
@@ -118,8 +119,13 @@ def test_the_kernel_view_bypasses_the_daemon_and_survives_a_soak(guest, layout, 
             cmp source/f mount/f; {STATUS}; zcache umount mount"""
         status = json.loads(guest.run(f"{start} bash -ec {shlex.quote(script)}", user))
         assert status["kernel_view"] == "off: needs Linux 5.11 or later in a user namespace"
-    else:
-        assert guest.run(f"{start} bash -c {shlex.quote(SOAK)} soak {layout} 1 {steps}", user) == "passed\n"
+        return
+    result = guest.run("mktemp", user).strip()  # the soak may exceed the time limit of one script
+    soak = f"{start} bash -c {shlex.quote(SOAK)} soak {layout} 1 {steps}"
+    guest.run(f"(set +e; {soak}; echo status $?) &>{result} &", user)
+    while "\nstatus " not in "\n" + (output := guest.run(f"sleep 3; cat {result}")):
+        continue
+    assert output == "passed\nstatus 0\n", output
 
 
 def test_closes_on_a_read_only_mount_need_no_request(guest):

@@ -3,7 +3,7 @@
 #
 # view_soak.sh whole|source SEED STEPS
 #
-# Checks a kernel view of the whole mount or of one source, in the working directory, with nothing but zcache and
+# Checks a kernel view of the whole mount or of one source, in the working directory, with zcache and at least
 # busybox. A cached epoch through an early bind mount must bypass the daemon. Then readers verify bytes and listings
 # while random steps fill the cache, evict, free and upgrade.
 set -euo pipefail
@@ -49,6 +49,27 @@ reader() {
     done
 }
 
+# Tools that compare inodes. cp and tar may refuse a file that enters or leaves the view at that moment, but they must
+# say so, and every file that they copy must be right.
+copier() {
+    until [ -e "done" ]; do
+        rm -rf copy && mkdir -p copy/tar
+        cp -a volume/d[0-2] copy 2>complaints || true
+        { tar -C volume -cf - d0 d1 d2 2>>complaints || true; } | tar -C copy/tar -xf -
+        du -s volume >/dev/null || fail "du has failed"
+        ! grep -v 'replaced while being copied\|/f[0-9]*: file changed as we read it' complaints || fail "a copy failed"
+        sed -n "s|.*'volume/\(.*\)', as it was replaced.*|\1|p" complaints | xargs -r -I@ cp source/set/@ copy/@
+        copies=(copy copy/tar)
+        if command -v rsync >/dev/null; then
+            rsync -aH volume/d[0-2] copy/rsync || fail "rsync has failed"
+            copies+=(copy/rsync)
+        fi
+        for to in "${copies[@]}"; do
+            cat sums[0-2] | (cd "$to" && md5sum -c >/dev/null) || fail "wrong bytes in $to"
+        done
+    done
+}
+
 # 6 MiB in six directories, for a cache of 4 MiB.
 mkdir -p mount volume source/set/d{0..5}
 for d in {0..5}; do
@@ -65,13 +86,16 @@ data=$top/mount$at/set
 mount --bind "$data" volume
 (cd volume && listing) >listing
 await_view
+[ "$3" != 0 ] || { echo passed && exit; }
 
-readers=()
+copier &
+readers=($!)
 for _ in 1 2; do
     seed=$RANDOM
     reader $seed &
     readers+=($!)
 done
+renice -n 5 -p "${readers[@]}" >/dev/null # a guest has one processor
 for ((step = 1; step <= $3; step++)); do
     d=$((RANDOM % 6))
     case $((step % 8 ? RANDOM % 4 : 4)) in

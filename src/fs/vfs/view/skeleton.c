@@ -179,6 +179,7 @@ static void expansion_run(struct zc_job *job, bool ending)
     if (x->fn)
         x->fn(x->user, 0, &x->node);
     x->fn = NULL;
+    zc_worker_post(&w->v->views.anchor_worker, &w->anchors.job, 0);
     if (!arrived)
         return;
     vfs_dir_unpin(w->v, x->d);

@@ -113,6 +113,7 @@ void zc_vfs_views_start(struct zc_vfs *v, void (*flush)(void *user), void *user)
     v->views.flush_user = user;
     v->views.stopped = false;
     zc_worker_pause(&v->views.link_worker, false);
+    zc_worker_pause(&v->views.anchor_worker, false);
     zc_worker_post(&v->views.link_worker, &v->views.tick, 0);
 }
 
@@ -120,6 +121,7 @@ void zc_vfs_views_stop(struct zc_vfs *v)
 {
     v->views.stopped = true;
     zc_worker_pause(&v->views.link_worker, true);
+    zc_worker_pause(&v->views.anchor_worker, true);
 }
 
 /* ------------------------------------------------------------------ lifecycle */
@@ -141,6 +143,8 @@ int zc_vfs_view_new(struct zc_vfs *v, struct zc_vfs_source *s, bool inherited, b
     if (!w)
         return -ENOMEM;
     *w = (struct zc_vfs_view){.v = v, .src = s, .at = at, .exclusive = exclusive};
+    w->anchors = (struct view_anchors){.job.run = view_anchors_run, .root = -1};
+    pthread_mutex_init(&w->anchors.lock, NULL);
     pthread_mutex_init(&w->changing, NULL);
     if (inherited) { /* earlier releases have no directory layer */
         zc_cache_view_directories(v->cache, at, view_inherit_directory, w);
@@ -203,6 +207,7 @@ void vfs_views_init(struct zc_vfs *v)
     v->views.stopped = true;
     pthread_mutex_init(&v->views.lock, NULL);
     zc_worker_init(&v->views.skeleton_worker, "zc-view-dirs");
+    zc_worker_init(&v->views.anchor_worker, "zc-view-anchor");
     zc_worker_init(&v->views.link_worker, "zc-view-links");
 }
 
@@ -210,6 +215,7 @@ void vfs_views_end(struct zc_vfs *v)
 {
     v->views.stopped = true;
     zc_worker_end(&v->views.skeleton_worker);
+    zc_worker_end(&v->views.anchor_worker);
     zc_worker_end(&v->views.link_worker);
 }
 
@@ -220,9 +226,12 @@ void vfs_views_free(struct zc_vfs *v)
         path_set_free(&w->skeleton);
         path_set_free(&w->expanded);
         pthread_mutex_destroy(&w->changing);
+        pthread_mutex_destroy(&w->anchors.lock);
+        free(w->anchors.fds);
         free(w);
     }
     zc_worker_free(&v->views.skeleton_worker);
+    zc_worker_free(&v->views.anchor_worker);
     zc_worker_free(&v->views.link_worker);
     pthread_mutex_destroy(&v->views.lock);
     free(v->views.notes.at);

@@ -10,12 +10,22 @@
 
 struct vfs_dir;
 
+struct view_anchors {
+    struct zc_job job;
+    pthread_mutex_t lock; /* held across lookups in the overlay, so no request may need it */
+    int root;             /* see zc_vfs_view_anchor */
+    int *fds;
+    size_t n, cap;
+    size_t done; /* the expanded directories that have been handled */
+};
+
 struct zc_vfs_view {
     struct zc_vfs *v;
     struct zc_vfs_view *next;  /* in vfs_views.all */
     struct zc_vfs_source *src; /* NULL if it covers the whole mount */
     const char *at;            /* its path in the mount */
     bool exclusive;
+    struct view_anchors anchors;
     _Atomic bool active, was_active, removed, lost;
     pthread_mutex_t changing; /* held while entries are added to its layers */
     /* The paths in the directory layer, and those whose subdirectories are there too. Protected by
@@ -36,7 +46,8 @@ struct view_notes {
 
 struct vfs_views {
     struct zc_vfs_view *_Atomic all, *_Atomic whole; /* whole: the view without a source */
-    struct zc_worker skeleton_worker, link_worker;
+    struct zc_worker skeleton_worker, anchor_worker, link_worker;
+    _Atomic size_t anchors; /* of all views */
     struct zc_job tick;
     _Atomic bool stopped, must_adopt;
     _Atomic bool stale;          /* the kernel's cached lookups may bypass links */
@@ -61,6 +72,9 @@ void vfs_views_free(struct zc_vfs *v);
 /* Has the noted files linked without delay, and returns true once that is done. *ticket is 0 in the
  * first of a series of calls. Does not block. */
 bool vfs_views_sync(struct zc_vfs *v, uint64_t *ticket);
+
+/* anchors.c: the job that anchors newly expanded directories. */
+void view_anchors_run(struct zc_job *job, bool ending);
 
 /* skeleton.c */
 /* Returns the active view that shows the entries of d, or NULL. Takes no lock. */
