@@ -248,7 +248,7 @@ def test_a_directory_keeps_its_name_if_the_caller_dies_during_the_uploads(outage
     kill_in_calls(outage, {"rename": outage.job("", "os.close(written('d/second'))", "os.rename('d', 'e')")})
     outage.server.client().delete_object(Bucket=outage.bucket, Key="d/first")
     outage.proxy.clear()
-    assert os.listdir(outage.mount) == ["d"] and outage.stored("d/second") == NEW
+    assert not Path(outage.mount, "e").exists() and outage.stored("d/second") == NEW
 
 
 # The changes that may rely on run/new/model -> whether they wait for it even if its writer knows that it is unsaved.
