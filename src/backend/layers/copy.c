@@ -143,7 +143,8 @@ static void copy_aborted(void *arg, struct zc_req *req, int err)
 {
     struct move_copy *c = arg;
     copy_clear(c);
-    if (c->err == -ENOTSUP)
+    bool empty_part_refused = c->relays && c->attr.size == 0 && c->err == -EIO; /* Garage */
+    if (c->err == -ENOTSUP || empty_part_refused)
         copy_without_parts(c);
     else if (c->err == -ENOENT && ++c->tries < COPY_TRIES)
         copy_upload(c);

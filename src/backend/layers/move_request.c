@@ -3,6 +3,7 @@
  * request. */
 #include "backend/layers/move.h"
 #include "base/lock.h"
+#include "base/log.h"
 
 #include <errno.h>
 #include <string.h>
@@ -88,6 +89,8 @@ void move_end(struct move *m, int err)
     if (err < 0 && (!m->why.text[0] || m->why.code != err))
         zc_error_set(&in->err, err, "%s/%.300s: cannot be %s: %s", m->base.layer->be.url, in->path,
                      in->op == ZC_OP_RENAME ? "renamed" : "created", strerror(-err));
+    if (err == -EIO) /* the application learns nothing from this errno */
+        zc_warn("%s", in->err.text);
     in->result = (struct zc_result){.attr = m->copy.attr, .same = m->same};
     zc_layer_end(&m->base, err);
 }

@@ -279,6 +279,20 @@ def test_a_source_that_changes_during_an_unpinned_copy_is_not_served_from_the_ca
         assert m.read("b") == store.contents()["b"] == b"new"
 
 
+def test_an_empty_file_is_renamed_if_the_store_refuses_empty_parts(zc):
+    def refuse_parts(kind, _):
+        if kind in ("part", "part copy"):
+            raise Refusal(400, "InvalidRequest")
+
+    with WriteStore({"a": b"", "c": b"c"}) as store:
+        store.before = refuse_parts
+        m = mount(zc, store)
+        rename(m, "a", "b", "no replace")
+        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+            rename(m, "c", "d", "no replace")
+        assert store.contents() == {"b": b"", "c": b"c"} and not store.uploads and "InvalidRequest" in zc.log_tail()
+
+
 def test_a_file_above_the_limit_of_copy_object_is_relayed(zc):
     with WriteStore(lacks={"part copy"}) as store:
         store.copy_limit = 64 * MIB
