@@ -353,6 +353,10 @@ static void part_copied(struct s3_call *c, int err)
     }
     if (err == 0 && p->condition_refused)
         s3_capability_set(t, S3_CAP_PART_COPY_IF_MATCH, ZC_S3_REFUSED);
+    /* Ceph 16 denies a part copy that only a bucket policy allows. A real denial also stops the
+       download or the upload that replaces the copy. */
+    if (err == -EACCES && !t->amazon && strcmp(c->xml.code, "AccessDenied") == 0)
+        err = copy_unsupported(p);
     /* -ENOENT is reserved for an upload that is gone. */
     if (err == -ENOENT && strcmp(c->xml.code, "NoSuchUpload") != 0)
         err = copy_stale(p);
