@@ -69,7 +69,7 @@ def sh(script, **names):
 
 @s3_only
 @pytest.mark.parametrize("kind", DEBIAN + PYPI + [pytest.param(kind, marks=large) for kind in LARGE])
-def test_library(mount, copied, kind):
+def test_a_library_reads_back_its_output(mount, copied, kind):
     python = "/usr/bin/python3" if kind in DEBIAN else python_of(LARGE.get(kind, "writers"))
     write_and_check(kind, python, mount, copied)
 
@@ -77,7 +77,7 @@ def test_library(mount, copied, kind):
 @pytest.mark.full
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("source", ["versitygw", "file"], indirect=True)
-def test_spark(mount, copied):
+def test_spark_reads_back_its_output(mount, copied):
     write_and_check("spark", python_of("spark"), mount, copied)
 
 
@@ -100,7 +100,7 @@ def write_and_check(kind, python, mount, copied):
 
 
 @pytest.mark.full
-def test_datasets_on_a_read_only_mount(zc, work):
+def test_datasets_works_on_a_read_only_mount_without_its_cache(zc, work):
     """Hugging Face's datasets library writes cache files next to the data, which fails on a read-only mount. It works
     once its caching is disabled."""
     script = """
@@ -136,7 +136,7 @@ def tree(base):
 
 
 @each
-def test_copies(mount, copied, tree):
+def test_cp_rsync_and_tar_copy_a_tree_correctly(mount, copied, tree):
     """cp, rsync and tar copy a tree correctly, and a repeated rsync transfers only the changed files."""
     said = sh('''
         mkdir "$M/cp" "$M/tar"
@@ -178,7 +178,7 @@ def test_a_folder_moves_and_then_gets_files(place, mount):
 
 
 @each
-def test_git(mount, copied, tree):
+def test_git_changes_reach_the_store(mount, copied, tree):
     sh('''
         git clone -q --no-local "$T" "$M/r"
         cd "$M/r"
@@ -202,7 +202,7 @@ def test_git(mount, copied, tree):
 
 
 @s3_only
-def test_a_bare_repository(mount, place, tree, work):
+def test_a_bare_repository_is_cloned_once_it_has_refs(mount, place, tree, work):
     """A bare repository with packed references has an empty refs directory, which an upload to S3 omits. git can clone
     the repository once that directory has been recreated."""
     sh('git clone -q --bare "$T" "$W/bare"; git -C "$W/bare" pack-refs --all', T=tree, W=work)
@@ -220,7 +220,7 @@ def test_a_bare_repository(mount, place, tree, work):
 
 @each
 @pytest.mark.parametrize("journal", ["delete", "wal"])
-def test_sqlite(mount, copied, journal):
+def test_sqlite_commits_reach_the_store(mount, copied, journal):
     """SQLite's committed transactions reach the store in both journal modes, and no journal files remain after
     closing."""
     sh('''
@@ -234,7 +234,7 @@ def test_sqlite(mount, copied, journal):
 
 
 @s3_only
-def test_zip_and_vim(mount, copied, tree):
+def test_zip_and_vim_update_their_files(mount, copied, tree):
     sh('''
         cd "$T"
         zip -qr "$M/a.zip" d0
@@ -251,7 +251,7 @@ def test_zip_and_vim(mount, copied, tree):
 
 
 @s3_only
-def test_tail(mount, place):
+def test_tail_follows_a_local_log(mount, place):
     """`tail -f` follows a log on the node that writes it. The store gets the new lines on fsync and on close."""
     with open(mount.join("log"), "w", encoding="ascii", buffering=1) as log:
         with subprocess.Popen(["tail", "-n", "+1", "-s", "0.1", "-f", mount.join("log")], stdout=subprocess.PIPE,
@@ -267,7 +267,7 @@ def test_tail(mount, place):
 
 
 @s3_only
-def test_buffers(place, mount):
+def test_a_written_file_reports_a_large_block_size(place, mount):
     """Files that are open for writing report a large st_blksize. Python and stdio size their buffers by it, and every
     write is a FUSE request."""
     place.put("old", b"x")
@@ -277,7 +277,7 @@ def test_buffers(place, mount):
 
 
 @s3_only
-def test_an_event_is_no_upload(mount, place):
+def test_tensorboard_events_are_uploaded_in_batches(mount, place):
     """TensorBoard reopens its log for each event. The first event is uploaded at once, and later ones in batches."""
     def log(i):
         with open(mount.join("events.out.tfevents.1"), "ab" if i else "wb") as f:
@@ -314,7 +314,7 @@ def test_a_proven_condition_needs_no_head(zc, stores, new_bucket):
     assert m.read("new") == b"of another node"
 
 
-def test_many_files_with_write_back(zc, own_server, new_bucket, tree):
+def test_cp_with_write_back_finishes_while_the_store_is_frozen(zc, own_server, new_bucket, tree):
     """cp creates each file with O_EXCL, which normally needs a request to the store. With --write-back it does not, so
     cp finishes even though the store is frozen."""
     bucket = new_bucket(own_server, {"there": b"x"})

@@ -9,8 +9,8 @@ import shutil
 import pytest
 from servers.writestore import WriteStore
 
-COMPONENTS = ["", "", ".", "..", "a", "a", "b", " ", "a b", "a+b", "%2F", "%", "?x=1", "#", "\\", "<&>", "é", "\n", "\t",
-              "a.rclonelink", ".rclonelink", "a_$folder$", "n" * 255, "n" * 256]
+COMPONENTS = ["", "", ".", "..", "a", "a", "b", " ", "a b", "a+b", "%2F", "%", "?x=1", "#", "\\", "<&>", "é", "\n",
+              "\t", "a.rclonelink", ".rclonelink", "a_$folder$", "n" * 255, "n" * 256]
 ALWAYS = {"logs//": b"", "/": b"", "full/": b"bytes in a marker", "../up": b"up", "file": b"file", "file/below": b"x"}
 
 
@@ -48,8 +48,8 @@ def check_operations(m, objects, contents):
 @pytest.mark.sanitized
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(2, 20))])
 def test_renames_keep_every_odd_key(zc, seed):
-    objects = generate(seed)
-    with WriteStore(below("run", objects) | {"up": b"outside"}, lacks={"copy", "part copy"} if seed % 2 else ()) as store:
+    objects, lacks = generate(seed), {"copy", "part copy"} if seed % 2 else ()
+    with WriteStore(below("run", objects) | {"up": b"outside"}, lacks=lacks) as store:
         check_operations(zc.mount("s3://bucket", "--writable", server=store), objects, store.contents)
 
 

@@ -52,8 +52,10 @@ def check_new_names(m):
 
 @pytest.mark.parametrize("replacement", REPLACEMENTS)
 def test_new_names_work_if_a_404_is_replaced(zc, replacement):
-    with HidesAbsence({"old": b"old", "log.d/a": b"a"} | {f"new{i}": b"%d" % i for i in range(20)}, replacement) as store:
-        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "minimal", server=store, env={"AWS_MAX_ATTEMPTS": "1"})
+    objects = {"old": b"old", "log.d/a": b"a"} | {f"new{i}": b"%d" % i for i in range(20)}
+    with HidesAbsence(objects, replacement) as store:
+        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "minimal", server=store,
+                     env={"AWS_MAX_ATTEMPTS": "1"})
         check_new_names(m)
         assert m.umount().returncode == 0
 

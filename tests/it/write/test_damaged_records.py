@@ -32,7 +32,7 @@ def test_a_mount_recovers_good_records_among_damaged_ones(zc):
             raise Refusal(503, "SlowDown")
 
     bystanders = {"file": b"file", "kept/a": b"a", "kept/sub/a": b"b"}
-    with WriteStore(bystanders | {"run/model": b"model", "run/logs//": b""}) as store:
+    with WriteStore(bystanders | {"run/model": b"model", "run/logs//": b"", "run/": b"bytes", "done/": b""}) as store:
         store.before = refuse_writes
         m = zc.mount("s3://bucket", "--writable", "--write-back", server=store, keep=True)
         Path(m, "saved").write_bytes(b"\0saved")
@@ -54,4 +54,5 @@ def test_a_mount_recovers_good_records_among_damaged_ones(zc):
         zc.ok("staged", "list", m)
         assert m.umount().returncode == 1  # some files are quarantined
         m.ended()
-        assert (bystanders | {"saved": b"\0saved", "done/logs//": b""}).items() <= store.contents().items()
+        recovered = {"saved": b"\0saved", "done/logs//": b"", "done/": b"bytes"}
+        assert (bystanders | recovered).items() <= store.contents().items()

@@ -30,7 +30,7 @@ def stored(server, bucket):
 
 
 @pytest.mark.parametrize("kind", ["cut", "reset", "drop", "slowdown", "error", "garbage"])
-def test_one_request_in_three_fails(zc, proxy, new_bucket, kind):
+def test_writes_succeed_if_one_request_in_three_fails(zc, proxy, new_bucket, kind):
     p, server = proxy
     files = {f"d{i % 3}/{i}": make_bytes(70_000 * i, i) for i in range(9)}
     files["large"] = make_bytes(40 * MIB, 9)
@@ -53,7 +53,7 @@ def test_one_request_in_three_fails(zc, proxy, new_bucket, kind):
     m.umount()
 
 
-def test_written_while_it_is_sent(zc, own_server, new_bucket):
+def test_a_file_modified_during_its_upload_is_uploaded_again(zc, own_server, new_bucket):
     """A file is modified during its upload. The next close uploads it again, with a new checksum."""
     bucket = new_bucket(own_server, {"there": b"x"})
     m = zc.mount(f"s3://{bucket}", "--writable", server=own_server)
@@ -77,7 +77,7 @@ def test_written_while_it_is_sent(zc, own_server, new_bucket):
         assert stored(own_server, bucket)["f"] == data
 
 
-def test_written_over_before_it_is_sent_again(zc, proxy, new_bucket):
+def test_a_retry_uploads_the_closed_contents_despite_an_overwrite(zc, proxy, new_bucket):
     """A file is overwritten with longer contents between a failed upload and its retry. The retry must upload the
     contents that were closed, and the next close the new ones."""
     p, server = proxy
@@ -95,7 +95,7 @@ def test_written_over_before_it_is_sent_again(zc, proxy, new_bucket):
     assert stored(server, bucket)["f"] == data
 
 
-def test_a_store_that_does_not_answer(zc, proxy, new_bucket):
+def test_close_times_out_if_the_store_does_not_respond(zc, proxy, new_bucket):
     p, server = proxy
     bucket, data = new_bucket(server, {"there": b"x"}), make_bytes(300_000, 1)
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "3s",
@@ -134,7 +134,7 @@ def test_a_removed_file_leaves_no_upload(zc, proxy, new_bucket):
     assert m.umount().returncode == 0 and list(stored(server, bucket)) == ["there"]
 
 
-def test_a_full_store(zc, work):
+def test_a_full_store_gives_enospc_and_the_file_stays_staged(zc, work):
     """The store, a directory on a small tmpfs, is full. close fails with ENOSPC, and the staged file can be uploaded
     later."""
     folder, data = os.path.join(work, "small"), make_bytes(12 * MIB, 1)
@@ -159,7 +159,7 @@ def test_a_full_store(zc, work):
 
 
 @pytest.mark.parametrize("own_server", ["minio"], indirect=True)
-def test_a_store_that_keeps_the_marker_of_a_folder(zc, own_server):
+def test_a_rename_succeeds_if_the_store_keeps_the_old_marker(zc, own_server):
     """A directory rename succeeds even if the store does not delete the old directory marker, as MinIO with Object Lock
     and a default retention period does not."""
     client = own_server.client()

@@ -78,7 +78,7 @@ CASES = [(method, fault, does, end)
 
 
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
-def test_one_request_goes_wrong(zc, proxy, new_bucket, options):
+def test_the_last_change_wins_after_one_failed_request(zc, proxy, new_bucket, options):
     p, server = proxy
     bucket = new_bucket(server, {"settled": b""})
     m = zc.mount(f"s3://{bucket}", "--writable", *options, env={**server.env(), "AWS_ENDPOINT_URL": p.url})
@@ -157,7 +157,7 @@ def test_a_file_that_was_renamed_leaves_nothing(zc, proxy, new_bucket, former):
 
 
 @pytest.mark.parametrize("fault", ["conflict", "slowdown", "error", "before", "lose", "late"])
-def test_two_nodes_get_one_lock_file(zc, proxy, new_bucket, fault):
+def test_only_one_of_two_nodes_gets_a_lock_despite_a_fault(zc, proxy, new_bucket, fault):
     p, server = proxy
     bucket = new_bucket(server, {"d/x": b""})
     one = zc.mount(f"s3://{bucket}", "--writable", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
@@ -180,7 +180,7 @@ def test_two_nodes_get_one_lock_file(zc, proxy, new_bucket, fault):
 
 
 @pytest.mark.parametrize("data", [b"", b"theirs"], ids=["lock", "file"])
-def test_what_others_make_again_is_not_removed(zc, proxy, new_bucket, data):
+def test_a_lost_delete_spares_a_recreated_file(zc, proxy, new_bucket, data):
     """The response to a DELETE is lost, and another mount recreates the file before zcache checks the outcome. zcache
     must not repeat the DELETE on the new file."""
     p, server = proxy
@@ -207,7 +207,7 @@ def test_what_others_make_again_is_not_removed(zc, proxy, new_bucket, data):
 
 @pytest.mark.parametrize(("then", "losses"), [("remove", 1), ("remove", 2), ("rename", 1), ("lock", 1)])
 @pytest.mark.usefixtures("idle_clock")
-def test_a_file_that_nobody_knew_of_does_not_come_back(zc, proxy, new_bucket, then, losses):
+def test_an_unconfirmed_upload_is_deleted_with_its_file(zc, proxy, new_bucket, then, losses):
     """An upload reaches the store, but both its response and the verifying HEAD are lost, so the application gets EIO.
     The object must disappear when the application removes or renames the file, or if it was a failed O_EXCL create."""
     p, server = proxy
@@ -230,7 +230,7 @@ def test_a_file_that_nobody_knew_of_does_not_come_back(zc, proxy, new_bucket, th
     wait_for(lambda: [o["Key"] for o in client.list_objects_v2(Bucket=bucket)["Contents"]] == left, 10)
 
 
-def test_a_folder_is_renamed_while_others_write_there(zc, stores, new_bucket):
+def test_a_directory_rename_keeps_concurrent_remote_writes(zc, stores, new_bucket):
     server = stores.get("versitygw")
     files = {f"job/f{i:02}": b"old" for i in range(40)}
     bucket, client = new_bucket(server, files), server.client()
@@ -259,7 +259,7 @@ def test_a_folder_is_renamed_while_others_write_there(zc, stores, new_bucket):
 
 
 @pytest.mark.parametrize("kind", ["file", "versitygw", pytest.param("webhdfs", marks=pytest.mark.full)])
-def test_what_is_sent_later_replaces_nothing_newer(zc, work, request, kind):
+def test_a_background_upload_replaces_nothing_newer(zc, work, request, kind):
     """A deferred upload does not overwrite a newer file from another machine. The test uses temporary names, whose
     uploads are deferred by ten seconds, much like those of --write-back."""
     source = Source(kind, os.path.join(work, "store"), lambda: request.getfixturevalue("hdfs_cluster"))

@@ -421,6 +421,15 @@ static bool st_delete(const struct st_request *r)
     return st_answer(r, 204, NULL, NULL, 0);
 }
 
+static bool st_get(const struct st_request *r, const struct st_object *o)
+{
+    char etag[100];
+    if (!o || !o->body)
+        return st_refuse(r, 404, "NoSuchKey");
+    snprintf(etag, sizeof(etag), "ETag: %s\r\n", o->etag);
+    return st_answer(r, 200, etag, (const char *)o->body, o->size);
+}
+
 static bool st_do(const struct st_request *r)
 {
     const char *m = r->http->method;
@@ -433,7 +442,7 @@ static bool st_do(const struct st_request *r)
         return strncmp(r->query, "uploads", 7) == 0 ? st_begin(r) : st_complete(r);
     if (strcmp(m, "HEAD") == 0)
         return o ? st_answer_object(r, o, true) : st_refuse(r, 404, "NoSuchKey");
-    return st_list(r);
+    return r->key[0] ? st_get(r, o) : st_list(r);
 }
 
 static bool st_hits(const char *line, const char *start, unsigned *times)

@@ -112,7 +112,7 @@ static void too_many_properties_are_refused(void **state)
 }
 
 /* The same bytes again and again, which looks like a store whose ETags prove nothing. */
-static void one_file_that_stays_the_same(void **state)
+static void equal_rewrites_keep_the_version(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -162,7 +162,7 @@ static void a_file_that_is_cut_is_sent_again_later(void **state)
     assert_null(st_find("pre/fix/d/a b"));
 }
 
-static void a_cancel_ends_it(void **state)
+static void a_cancel_ends_a_write(void **state)
 {
     zc_autoclose int fd = file_of(3 << 20);
     st.hang = "PUT";
@@ -175,7 +175,7 @@ static void a_cancel_ends_it(void **state)
 
 /* ---- conditions ---- */
 
-static void conditions_decide(void **state)
+static void a_false_precondition_fails_the_write(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -216,7 +216,7 @@ static void what_was_written_later_stays(void **state)
 }
 
 /* Another writer comes between the look and the write. */
-static void the_stores_word_counts(void **state)
+static void a_rejected_create_fails_only_if_the_object_exists(void **state)
 {
     struct st_call c;
     zc_autoclose int fd = file_of(1000);
@@ -239,7 +239,7 @@ static void the_stores_word_counts(void **state)
     assert_int_equal(put(*state, fd, 0, 10, "", &c), 0);
 }
 
-static void a_lost_answer_is_looked_into(void **state)
+static void a_head_resolves_a_lost_put(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -490,7 +490,7 @@ static void whatever_is_written_has_the_customers_key(void **state)
     assert_object("pre/fix/d/a b", 0, PART);
 }
 
-static void an_error_after_the_status_is_one(void **state)
+static void an_error_after_status_200_fails_the_write(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -505,7 +505,7 @@ static void an_error_after_the_status_is_one(void **state)
     assert_object("pre/fix/big", 0, 2 * PART + LAST);
 }
 
-static void a_lost_end_is_looked_into(void **state)
+static void a_head_resolves_a_lost_completion(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -584,22 +584,23 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_file_is_written, setup, teardown),
         cmocka_unit_test_setup_teardown(too_many_properties_are_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(one_file_that_stays_the_same, setup, teardown),
+        cmocka_unit_test_setup_teardown(equal_rewrites_keep_the_version, setup, teardown),
         cmocka_unit_test_setup_teardown(the_signature_covers_the_bytes, setup, teardown),
         cmocka_unit_test_setup_teardown(a_bucket_may_want_the_md5, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_that_is_cut_is_sent_again_later, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_cancel_ends_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(conditions_decide, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_cancel_ends_a_write, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_false_precondition_fails_the_write, setup, teardown),
         cmocka_unit_test_setup_teardown(what_was_written_later_stays, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_stores_word_counts, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lost_answer_is_looked_into, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_rejected_create_fails_only_if_the_object_exists, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_head_resolves_a_lost_put, setup, teardown),
         cmocka_unit_test_setup_teardown(a_change_ends_without_a_look, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_is_written_in_parts, setup, teardown),
         cmocka_unit_test_setup_teardown(a_part_is_copied, setup, teardown),
         cmocka_unit_test_setup_teardown(a_copy_names_the_customers_key, setup, teardown),
         cmocka_unit_test_setup_teardown(whatever_is_written_has_the_customers_key, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_error_after_the_status_is_one, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lost_end_is_looked_into, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_error_after_status_200_fails_the_write, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_head_resolves_a_lost_completion, setup, teardown),
         cmocka_unit_test_setup_teardown(an_upload_is_given_up, setup, teardown),
         cmocka_unit_test(a_learned_refusal_expires),
         cmocka_unit_test(only_amazon_is_trusted_without_evidence),
