@@ -149,11 +149,16 @@ void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
         zc_info("%s: the store ignores %s: %s", t->name, row->feature, row->if_ignored);
 }
 
-bool s3_capability_trial_is_due(struct s3_capabilities *t, enum s3_capability which)
+void s3_capability_count_check(struct s3_capabilities *t, enum s3_capability which)
 {
-    return s3_capability_get(t, which) == ZC_S3_UNKNOWN &&
-           (atomic_fetch_add(&t->entries[which].checks, 1) + 1) % TRIAL_RETRY_CHECKS ==
-               S3_CHECKS_BEFORE_TRIAL;
+    atomic_fetch_add(&t->entries[which].checks, 1);
+}
+
+bool s3_capability_claim_trial(struct s3_capabilities *t, enum s3_capability which)
+{
+    long long checks = atomic_load(&t->entries[which].checks);
+    return checks >= S3_CHECKS_BEFORE_TRIAL && s3_capability_get(t, which) == ZC_S3_UNKNOWN &&
+           atomic_compare_exchange_strong(&t->entries[which].checks, &checks, -TRIAL_RETRY_CHECKS);
 }
 
 bool zc_s3_capability(struct zc_backend *be, size_t index, struct zc_s3_capability *out)

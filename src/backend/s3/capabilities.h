@@ -46,7 +46,7 @@ struct s3_capabilities {
     struct {
         _Atomic enum zc_s3_support support;
         _Atomic int64_t expires_ns; /* by zc_now_ns(); 0: never */
-        atomic_uint checks;         /* HEADs that stood in for this unproven precondition */
+        atomic_llong checks;        /* HEADs that stood in for this unproven precondition */
     } entries[S3_CAP_N];
 };
 
@@ -56,9 +56,10 @@ void s3_capabilities_init(struct s3_capabilities *t, const char *name, const cha
 enum zc_s3_support s3_capability_get(const struct s3_capabilities *t, enum s3_capability which);
 void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
                        enum zc_s3_support support);
-/* Counts a HEAD that stood in for a precondition. Returns true if the write that follows should test
-   whether the store enforces that precondition. */
-bool s3_capability_trial_is_due(struct s3_capabilities *t, enum s3_capability which);
+/* Counts a HEAD that stood in for a precondition. */
+void s3_capability_count_check(struct s3_capabilities *t, enum s3_capability which);
+/* Returns true, to one caller, once a write should test whether the store enforces a precondition. */
+bool s3_capability_claim_trial(struct s3_capabilities *t, enum s3_capability which);
 
 static inline bool s3_capability_refused(const struct s3_capabilities *t, enum s3_capability which)
 {

@@ -11,8 +11,10 @@
  *     (versitygw)
  *
  * Only a 412 response proves that a store enforces a precondition, and the HEAD prevents nearly all
- * of those. So one small write, which the HEAD has allowed, is sent with a false precondition as a
- * trial. A store that ignores the precondition then writes just what it should.
+ * of those. So one small write is first sent with a false precondition as a trial: a wrong ETag
+ * after the HEAD has allowed the write, or If-None-Match on an overwrite that may replace any
+ * version. A store that ignores the precondition then writes just what it should. A creation is
+ * never repeated as a trial, because that could restore a file that another client has deleted.
  *
  * The unquoted form is tried only if a HEAD shows that the precondition is true, and a second HEAD
  * shows that the store evaluates unquoted ETags: it might otherwise ignore the header as malformed.
@@ -21,6 +23,7 @@
  */
 #include "backend/s3/precondition.h"
 
+#include "backend/layers/layers.h"
 #include "backend/s3/properties.h"
 #include "base/digest.h"
 
@@ -56,9 +59,9 @@ static void send_write(struct s3_precondition *p)
 {
     if (p->omits_header)
         p->header = (struct s3_sign_header){0};
-    else if (p->trial == S3_TRIAL_FALSE_ETAG)
+    else if (p->trial == S3_TRIAL_IF_MATCH)
         p->header = (struct s3_sign_header){"If-Match", "\"" S3_IMPOSSIBLE_ETAG "\""};
-    else if (!p->etag[0])
+    else if (!p->etag[0] || p->trial == S3_TRIAL_IF_NONE_MATCH)
         p->header = (struct s3_sign_header){"If-None-Match", "*"};
     else
         p->header = (struct s3_sign_header){"If-Match", p->omits_quotes ? p->unquoted : p->etag};
@@ -113,15 +116,14 @@ static bool head_has_expected_etag(const struct s3_precondition *p)
 
 /* ---- evaluation before the write ---- */
 
-static enum s3_trial choose_trial(struct s3_precondition *p)
+static bool claim_trial(const struct s3_precondition *p, enum s3_capability which)
 {
     const struct zc_req *req = p->op->req;
     const char *slash = strrchr(p->op->key, '/');
     /* A HEAD adds little to a large upload. Stores with real directories treat markers specially. */
-    if (p->omits_header || req->op == ZC_OP_FINISH || req->len > TRIAL_BYTES_MAX ||
-        (slash && !slash[1]) || !s3_capability_trial_is_due(capabilities_of(p), p->capability))
-        return S3_TRIAL_NONE;
-    return p->etag[0] ? S3_TRIAL_FALSE_ETAG : S3_TRIAL_CREATE;
+    return p->etag[0] && !p->omits_header && req->op != ZC_OP_FINISH &&
+           req->len <= TRIAL_BYTES_MAX && (!slash || slash[1]) &&
+           s3_capability_claim_trial(capabilities_of(p), which);
 }
 
 static void precheck_done(struct s3_call *head, int err)
@@ -129,7 +131,9 @@ static void precheck_done(struct s3_call *head, int err)
     struct s3_precondition *p = precondition_of(head);
     bool absent = err == -ENOENT, present = err == 0 || head->listed;
     if (absent ? !p->etag[0] : present && head_has_expected_etag(p)) {
-        p->trial = choose_trial(p);
+        s3_capability_count_check(capabilities_of(p), p->capability);
+        if (claim_trial(p, p->capability))
+            p->trial = S3_TRIAL_IF_MATCH;
         send_write(p);
     } else if (present || (absent && !is_delete(p))) {
         fail_as_false(p);
@@ -193,6 +197,8 @@ void s3_precondition_start(struct s3_precondition *p)
     p->omits_quotes = s3_capability_refused(capabilities_of(p), S3_CAP_QUOTED_ETAGS);
     if (p->etag[0])
         p->call->required_key = p->op->key;
+    if (req->op == ZC_OP_PUT && is_advisory(p) && claim_trial(p, S3_CAP_PUT_IF_NONE_MATCH))
+        p->trial = S3_TRIAL_IF_NONE_MATCH;
     if (support == ZC_S3_SUPPORTED)
         send_write(p);
     else
@@ -315,47 +321,25 @@ static bool is_rejection(const struct s3_call *c)
     return !c->foreign && (c->http.status == 412 || c->http.status == 304);
 }
 
-static void learn_from_trial(const struct s3_precondition *p, int err)
+/* Learns from the response to a trial. Returns true if the write is sent again. */
+static bool handle_trial(struct s3_precondition *p, int err)
 {
-    if (err == 0 || is_rejection(p->call))
-        s3_capability_set(capabilities_of(p), p->capability,
-                          err == 0 ? ZC_S3_IGNORED : ZC_S3_SUPPORTED);
-}
-
-/* Advances a trial after a response. Returns true if the write is sent again. */
-static bool handle_trial(struct s3_precondition *p, int *err)
-{
-    enum s3_trial trial = p->trial;
+    enum s3_capability tested =
+        p->trial == S3_TRIAL_IF_MATCH ? p->capability : S3_CAP_PUT_IF_NONE_MATCH;
     p->trial = S3_TRIAL_NONE;
-    switch (trial) {
-    case S3_TRIAL_FALSE_ETAG:
-        learn_from_trial(p, *err);
-        if (!is_rejection(p->call))
-            return false;
-        send_write(p);
-        return true;
-    case S3_TRIAL_CREATE:
-        if (*err < 0)
-            return false;
-        p->trial = S3_TRIAL_REPEAT;
-        p->created = p->call->response;
-        s3_call_start(p->call);
-        return true;
-    case S3_TRIAL_REPEAT:
-        learn_from_trial(p, *err);
-        if (*err < 0)
-            p->call->response = p->created;
-        *err = 0;
+    if (err == 0 || is_rejection(p->call))
+        s3_capability_set(capabilities_of(p), tested, err == 0 ? ZC_S3_IGNORED : ZC_S3_SUPPORTED);
+    if (err == 0 || err == -ECANCELED || zc_error_is_retryable(err))
         return false;
-    case S3_TRIAL_NONE:
-        break;
-    }
-    return false;
+    send_write(p);
+    return true;
 }
 
-static bool handle_response(struct s3_precondition *p, int err)
+bool s3_precondition_handle(struct s3_precondition *p, int err)
 {
     const struct s3_call *c = p->call;
+    if (p->trial != S3_TRIAL_NONE)
+        return handle_trial(p, err);
     if (err == 0)
         learn_from_success(p);
     if (err == 0 || c->foreign || !p->header.name)
@@ -382,9 +366,4 @@ static bool handle_response(struct s3_precondition *p, int err)
         return true;
     }
     return false;
-}
-
-bool s3_precondition_handle(struct s3_precondition *p, int *err)
-{
-    return handle_trial(p, err) || handle_response(p, *err);
 }

@@ -8,13 +8,8 @@
 /* An ETag that no object has, for testing whether a store evaluates a precondition. */
 #define S3_IMPOSSIBLE_ETAG "0123456789abcdef0123456789abcdef"
 
-/* The state of a write that tests whether the store enforces its precondition. */
-enum s3_trial {
-    S3_TRIAL_NONE,
-    S3_TRIAL_FALSE_ETAG, /* the write is sent with an ETag that cannot match */
-    S3_TRIAL_CREATE,     /* the write creates the object, and will be repeated */
-    S3_TRIAL_REPEAT,     /* the write is sent again, although the object exists */
-};
+/* The false precondition with which a write tests the store, before it is sent with its own. */
+enum s3_trial { S3_TRIAL_NONE, S3_TRIAL_IF_MATCH, S3_TRIAL_IF_NONE_MATCH };
 
 struct s3_precondition {
     /* --- set by the operation --- */
@@ -42,15 +37,13 @@ struct s3_precondition {
     uint64_t identity, previous_identity;
     struct s3_lookup lookup;
     enum s3_trial trial;
-    struct s3_response created; /* S3_TRIAL_REPEAT: the response to the first write */
 };
 
 /* Calls send() or fail(), possibly before it returns. */
 void s3_precondition_start(struct s3_precondition *p);
 /* Examines the response to the write request. Returns true if the response concerns the
-   precondition; the request is then sent again, or fail() is called. Otherwise the caller handles
-   the response, with *err as the outcome of the write. */
-bool s3_precondition_handle(struct s3_precondition *p, int *err);
+   precondition; send() or fail() is then called. Otherwise the caller handles the response. */
+bool s3_precondition_handle(struct s3_precondition *p, int err);
 void s3_precondition_free(struct s3_precondition *p);
 
 #endif

@@ -213,7 +213,7 @@ static void write_responded(struct s3_write *w, int err)
     struct s3_call *c = &w->call;
     if (err == 0 && c->req->op == ZC_OP_FINISH)
         err = s3_result_of(c, &w->result);
-    if (s3_precondition_handle(&w->precondition, &err))
+    if (s3_precondition_handle(&w->precondition, err))
         return;
     if (c->req->op == ZC_OP_FINISH) {
         finish_responded(w, err);
@@ -438,7 +438,7 @@ static void remove_done(struct s3_call *c, int err)
 static void remove_responded(struct s3_call *c, int err)
 {
     struct s3_write *w = write_of(c);
-    if (s3_precondition_handle(&w->precondition, &err))
+    if (s3_precondition_handle(&w->precondition, err))
         return;
     if (err == -ENOENT)
         remove_done(c, err);

@@ -94,19 +94,24 @@ def test_only_an_unproven_condition_costs_a_head(zc, kind, heads):
         assert m.umount().returncode == 0
 
 
-def test_a_failed_trial_neither_fails_its_write_nor_proves_the_condition(zc):
-    def fail_repeats(kind, request):
-        if kind == "put" and request.key in store.objects:
-            raise Refusal(503, "SlowDown")
+@pytest.mark.parametrize("refusal", [(503, "SlowDown"), (403, "AccessDenied")], ids=lambda refusal: refusal[1])
+def test_a_failed_trial_neither_fails_its_write_nor_proves_the_condition(zc, refusal):
+    def fail_the_trial(_, request):
+        if request.headers["If-None-Match"] and request.key in store.objects:
+            trials.append(request.key)
+            raise Refusal(*refusal)
 
+    trials = []
     with WriteStore({"a": b"a", "b": b"b"}, ignores=WRITES) as store:
-        store.before = fail_repeats
+        store.before = fail_the_trial
         m = mount(zc, store)
         os.listdir(m)
-        for name in map(str, range(CHECKS_BEFORE_TRIAL + 1)):
+        for name in map(str, range(CHECKS_BEFORE_TRIAL)):
             open(m.join(name), "xb").close()
-        assert len(store.sent_of("put")) == CHECKS_BEFORE_TRIAL + 2
-        assert store.count("HEAD", name) == 1
+        assert not trials  # a repeated creation could restore a deleted file
+        Path(m, "a").write_bytes(b"new")
+        open(m.join("last"), "xb").close()
+        assert set(trials) == {"a"} and store.contents()["a"] == b"new" and store.count("HEAD", "last") == 1
         assert m.umount().returncode == 0
 
 

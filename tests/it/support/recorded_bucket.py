@@ -6,8 +6,6 @@ import os
 
 import pytest
 from servers.filterproxy import FilterProxy, Rejection
-from support.conditions import CHECKS_BEFORE_TRIAL
-from support.zcache import wait_for
 
 DENIED, BUSY = Rejection(403, "AccessDenied"), Rejection(503, "SlowDown")
 DEFERRED = "--write-back", "--defer-renames"
@@ -28,16 +26,6 @@ class RecordedBucket:
 
     def mount(self, *options, **settings):
         return self.zc.mount(f"s3://{self.name}", "--writable", *options, server=self.proxy, **settings)
-
-    def prove_creation(self, m):
-        """Lets a new mount with --write-back test If-None-Match, for which it uploads one file twice."""
-        paths = [m.join(f"{number}.jpg") for number in range(CHECKS_BEFORE_TRIAL)]
-        for path in paths:
-            save_in_place(path, b"\0")
-        wait_for(lambda: len(self.keys_of("PutObject")) > len(paths) and not staged_files(m))
-        for path in paths:
-            os.unlink(path)
-        self.requests.clear()
 
     def keys_of(self, *operations):
         """The files that got one of these operations, in order."""

@@ -50,8 +50,6 @@ ORDERS = [("__0_0.distcp", ".metadata", True), ("step7/deep/shard", "latest", Tr
 @pytest.mark.parametrize("event", ["nothing", "crash", "upgrade", "rewrite"])
 def test_a_marker_follows_its_shards(bucket, event):
     m = bucket.mount(*DEFERRED)
-    if event == "nothing":
-        bucket.prove_creation(m)
     cases = [(save, f"{save.__name__}{row}/{first}", f"{save.__name__}{row}/{second}", follows)
              for save in (save_in_place, save_by_rename)
              for row, (first, second, follows) in enumerate(ORDERS if event == "nothing" else ORDERS[:2])]

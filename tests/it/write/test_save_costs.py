@@ -69,7 +69,6 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, idle_clock, monkeyp
     commands = [["tar", "xf", tar], ["unzip", "-q", archive], ["rsync", "-a", work + "/tree/", "."],
                 ["cp", "-a", work + "/tree/.", "."]]
     m = bucket.mount(*options)
-    bucket.prove_creation(m)
     monkeypatch.setattr(idle_clock, "busy_step_ns", 20_000)  # the grace period is shorter than other timers
     shutil.copytree(work + "/tree", m.join("copytree"))
     for command in commands:
