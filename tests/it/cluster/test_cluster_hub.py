@@ -49,7 +49,6 @@ def test_three_nodes_download_a_model_once(zc, hub):
     assert hub.sent <= 1.05 * sum(map(len, files.values()))
 
 
-@pytest.mark.sanitized
 @pytest.mark.threads
 @pytest.mark.usefixtures("idle_clock")
 def test_one_node_resolves_each_shard_for_all_and_a_death_fails_no_read(zc, hub):
@@ -64,10 +63,11 @@ def test_one_node_resolves_each_shard_for_all_and_a_death_fails_no_read(zc, hub)
     sample(nodes, 12, range(18, 22))
 
 
+@pytest.mark.sanitized
 def test_nodes_with_different_tokens_share_no_signed_url(zc, hub):
     hub.tokens = {"token0", "token1"}
-    nodes = start_servers(zc, hub, 2, 1, env=lambda i: {"HF_TOKEN": f"token{i}"})
-    sample(nodes, 1, range(40))
+    nodes = start_servers(zc, hub, 3, 1, env=lambda i: {"HF_TOKEN": f"token{i % 2}"})
+    sample(nodes, 1, range(60))
     assert hub.seen_tokens["resolve"] == hub.tokens
 
 

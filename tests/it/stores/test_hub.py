@@ -18,8 +18,6 @@ from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.upgrade import gone, upgrade
 from support.zcache import mounts_below, wait_for
 
-pytestmark = pytest.mark.sanitized
-
 NAME = "org/model"
 SOURCE = "hf://" + NAME
 FILES = {"config.json": b"{}", "model.bin": b"weights", "onnx/a b+%.bin": b"other", ".gitattributes": b"*"}
@@ -43,6 +41,7 @@ def rate_limit(seconds):
     return Foreign(429, "", (("RateLimit", f'"resolvers";r=0;t={seconds}'),))
 
 
+@pytest.mark.sanitized
 def test_each_spelling_shows_its_revision_and_directory(zc, hub):
     first = hub.commit(NAME, FILES)
     hub.commit(NAME, {"new": b"new"})
@@ -66,6 +65,7 @@ def test_each_spelling_shows_its_revision_and_directory(zc, hub):
     assert os.stat(m.join("0/new")).st_mtime == 1708340265
 
 
+@pytest.mark.full
 def test_a_large_repository_costs_one_request_per_page(zc, hub):
     """The Link headers name another server, as a mirror's do. The flat directory is large enough for key ranges."""
     files = {f"flat/{i}": b"" for i in range(27000)} | {f"d{i}{end}": b"" for i in range(90) for end in ("/x/y", ".z")}
@@ -150,6 +150,7 @@ def test_anonymous_access_sends_no_token(zc, hub, env, options):
     assert contents(zc.mount(SOURCE, *options, server=hub, env={"HF_TOKEN": "unknown", **env})) == FILES
 
 
+@pytest.mark.sanitized
 def test_a_revoked_token_denies_reads_until_its_file_is_replaced(zc, work, hub):
     hub.commit(NAME, FILES)
     hub.restrict(NAME, "private", "first", "second")
@@ -192,6 +193,7 @@ def test_each_refusal_names_its_cause_and_remedy(zc, hub):
 
 
 @pytest.mark.threads
+@pytest.mark.sanitized
 def test_concurrent_ranges_share_one_signed_url_until_it_expires(zc, hub):
     data = make_bytes(32 * MIB, 2)
     hub.commit(NAME, {"model.bin": data})
@@ -208,6 +210,7 @@ def test_concurrent_ranges_share_one_signed_url_until_it_expires(zc, hub):
 
 
 @pytest.mark.parametrize("mirror, ignores_ranges", [(True, False), (True, True), (False, True)])
+@pytest.mark.sanitized
 def test_mirrors_and_ignored_ranges_give_the_right_bytes(zc, hub, mirror, ignores_ranges):
     files = FILES | {name: make_bytes(2 * MIB, name) for name in ("tokenizer.json", "large.bin")}
     hub.commit(NAME, files)
@@ -236,6 +239,7 @@ def test_a_response_with_other_bytes_fails_the_read_and_is_not_cached(zc, hub, k
     assert m.read("model.bin") == b"weights"
 
 
+@pytest.mark.sanitized
 def test_each_foreign_response_to_a_page_or_from_the_cdn_is_retried(zc, hub):
     files = {f"{name}.bin": make_bytes(MIB, name) for name in FOREIGN}
     commit = hub.commit(NAME, files)
@@ -287,6 +291,7 @@ def test_a_pause_outlasts_the_read_timeout_and_sends_no_request(zc, hub, respons
     assert times[1] - times[0] >= 3 and "paused_s" not in health(m)
 
 
+@pytest.mark.sanitized
 def test_a_pause_is_visible_and_killable_and_spares_resolved_files(zc, hub):
     data = make_bytes(16 * MIB, 3)
     hub.commit(NAME, FILES | {"large.bin": data})
@@ -304,6 +309,7 @@ def test_a_pause_is_visible_and_killable_and_spares_resolved_files(zc, hub):
     assert hub.counts["resolve"] == 2
 
 
+@pytest.mark.sanitized
 def test_a_mount_waits_for_a_pause_and_continues_its_listing(zc, hub):
     hub.commit(NAME, FILES)
     hub.page_size = 1

@@ -119,6 +119,11 @@ def test_doctor_reads_a_file_and_names_a_proxy(zc, work, front, url):
     assert report.returncode == 1 and FOREIGN["html_200"].cause in report.stdout
 
 
+@pytest.mark.full
+def test_a_thorough_doctor_finds_no_fault(zc, work, front, url):
+    zc.ok("doctor", "--thorough", "--cache-dir", f"{work}/cache", url, env=front.env())
+
+
 def test_an_open_file_is_read_across_an_upgrade(zc, front, url):
     m = zc.mount(url, "--prefetch", "off", server=front)
     with open(m.join("dir/large.bin"), "rb", buffering=0) as f:
