@@ -21,18 +21,22 @@ static void client_isolate(struct zc_mount_opts *o, const char *cache_name)
     o->network_threads = ZC_MIN(o->network_threads, CLIENT_NETWORK_THREADS);
 }
 
-/* Makes each call return the store's result, and soon, unless the user has chosen a timeout. */
-static void client_expose_store(struct zc_mount_opts *o, bool caches_metadata)
+static bool client_option_given(const struct client_config *cfg, const char *name)
 {
-    struct zc_mount_opts defaults;
-    zc_mount_opts_init(&defaults);
-    if (o->read_timeout == defaults.read_timeout)
+    return zc_opt_given(zc_source_table, &cfg->plan->args, name) ||
+           zc_opt_given(zc_source_table, &cfg->source->args, name);
+}
+
+/* Makes each call return the store's result, and soon, unless the user has chosen a timeout. */
+static void client_expose_store(struct zc_mount_opts *o, const struct client_config *cfg)
+{
+    if (!client_option_given(cfg, "read-timeout"))
         o->read_timeout = CLIENT_TIMEOUT_NS;
-    if (o->write_timeout == defaults.write_timeout)
+    if (!client_option_given(cfg, "write-timeout"))
         o->write_timeout = CLIENT_TIMEOUT_NS;
     o->write_back = o->defer_renames = false;
     o->snapshot = NULL;
-    if (!caches_metadata)
+    if (!cfg->caches_metadata)
         o->metadata_ttl = o->negative_metadata_ttl = 0;
 }
 
@@ -41,7 +45,7 @@ int client_start(struct client *c, const struct client_config *cfg, struct zc_er
     c->source = *cfg->source;
     c->source.at += strlen(c->source.at); /* the source fills the whole mount */
     c->source.line = 0;
-    client_expose_store(&c->source.o, cfg->caches_metadata);
+    client_expose_store(&c->source.o, cfg);
     c->sources[0] = &c->source;
     c->plan = (struct zc_plan){.o = cfg->plan->o, .s = c->sources, .n = 1};
     client_isolate(&c->plan.o, cfg->cache_name);

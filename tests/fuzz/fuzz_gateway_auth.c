@@ -20,6 +20,7 @@ struct request {
     size_t n;
 };
 
+// NOLINTBEGIN(bugprone-reserved-identifier): the linker sets the names
 const char *__wrap_zc_server_request_header(struct zc_server_req *q, const char *name)
 {
     const struct request *r = zc_container_of(q, struct request, q);
@@ -41,6 +42,7 @@ void __wrap_zc_server_headers(struct zc_server_req *q,
             break;
     }
 }
+// NOLINTEND(bugprone-reserved-identifier)
 
 static char *insert_times(const uint8_t *data, size_t size)
 {

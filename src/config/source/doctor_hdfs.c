@@ -143,6 +143,7 @@ void source_hdfs_doctor(struct zc_doctor *d)
     struct zc_hdfs_view v;
     struct hdfs_seen seen = {0};
     d->direct = true;
+    d->store.replace_races = true; /* HDFS has no conditional rename or append */
     zc_doc_group(d, "name nodes");
     if (d->src->kind->open(d->net, d->src, d->o, &store, &err) < 0) {
         zc_doc_step(d, "configuration", ZC_DOC_FAILED, -1,

@@ -11,6 +11,7 @@ import threading
 
 import pytest
 from servers.filterproxy import FilterProxy, Rejection
+from servers.s3 import free_port
 from support.data import make_bytes
 from support.doctor import PATIENT, WRITABLE, Report, doctor, thorough
 from support.sources import READ_ONLY, Source
@@ -80,6 +81,22 @@ def test_each_read_only_type_of_source_passes(zc, work, kind):
     finally:
         source.stop()
     assert report.status == 0 and not report.problems and report.untested == {"writes"}
+
+
+def test_each_source_of_a_cluster_node_is_tested_beside_its_running_mount(zc, work):
+    for name in "data", "out":
+        os.mkdir(f"{work}/{name}")
+    for i in range(3500):  # more than the pages that the check reads
+        pathlib.Path(work, "data", str(i)).touch()
+    config = pathlib.Path(work, "zcache.conf")
+    config.write_text(f"[mount]\nbind = 127.0.0.1:{free_port()}\npeer-port = {free_port()}\n"
+                      f"[/data]\nsource = file://{work}/data\n[/out]\nsource = file://{work}/out\nwritable = true\n"
+                      "write-timeout = 200s\n")
+    mount = zc.mount(["--config", config])
+    caches = os.listdir(mount.cache)
+    text = zc.ok("doctor", "--thorough", *PATIENT, "--cache-dir", mount.cache, "--config", config).stdout
+    assert text.count("passed      paging") == 2 and text.count("passed      create") == 1
+    assert os.listdir(mount.cache) == caches and not os.listdir(mount.join("out"))
 
 
 def test_checks_without_files_are_not_tested(zc, work):
@@ -217,6 +234,19 @@ def test_other_versions_survive_a_listing_that_ignores_its_prefix(bucket):
     after = bucket.client.list_object_versions(Bucket=bucket.name)
     assert after["Versions"] == before["Versions"] and "DeleteMarkers" not in after
     assert bucket.leftovers() == {"team/unfinished"}
+
+
+@pytest.mark.full
+def test_a_store_that_goes_down_ends_the_run_and_its_directory_is_named(bucket):
+    def go_down(request):
+        if request.key.endswith("/appended"):
+            bucket.proxy.filter = lambda request: Rejection(503, "ServiceUnavailable")
+
+    bucket.proxy.filter = go_down
+    report = bucket.thorough("--writable", "--read-timeout", "15s")
+    scratch, = {key.split("/")[1] for key in bucket.leftovers()}
+    assert report.problems > {"append", "clean-up"} and f"{scratch} remains" in report.checks["clean-up"]["text"]
+    assert "used up the time" in report.checks["links"]["text"]
 
 
 def test_an_unlistable_source_passes_no_check(bucket):
