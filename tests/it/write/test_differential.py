@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1
 RELEASES = {"ff52028e": ["default", "write_back"], "96df7a11": list(MODES)}
 # Release 96df7a11 fails each of these.
 REGRESSIONS = """
-    default-failing-success-other-export_and_rm
+    default-slow-success-other-export_and_rm
     default-failing-SIGKILL_in_call-other-python_replace
     default-slow-SIGKILL_in_call-same-python_rotate_directories
     default-failing-SIGKILL_in_call-other-python_rotate_directories

@@ -51,6 +51,8 @@ ACCEPTED = [
         "view:missing store:late store:extra", files="*.tmp *.part", nodes="other", endings="failure"),
     Row("SQLite's index is uploaded when the kernel releases its mapping, after the exit. SQLite rebuilds it.",
         "view:missing store:late", files="sqlite_wal:db-shm", nodes="other", endings="failure SIG*", worse_than="*"),
+    Row("A killed caller does not wait for the stalled uploads that precede its call, so other nodes lack them.",
+        NOT_UPLOADED, endings="SIGKILL_in_call", modes=WRITE_BACK, nodes="other", overlaps=True, worse_than="ff52028e"),
     Row("With --write-back, other nodes see a save only after its upload.",
         NOT_UPLOADED, modes=WRITE_BACK, nodes="other", overlaps=True),
     Row("A dying process does not wait for a stalled store. Other nodes see its unconfirmed save after the upload.",
