@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A mock of Google's and Microsoft's token services and metadata servers, for which no emulator exists.
 
-It verifies secrets, signatures and required parameters. test_cloud_credentials.py runs the vendors' SDKs against it too.
+It verifies secrets, signatures and parameters. test_cloud_credentials.py runs the vendors' SDKs against it too.
 """
 
 import base64
@@ -126,7 +126,8 @@ class Identity(contextlib.ExitStack):
     def entra(self, request):
         endpoint, form = f"{self.url}/{TENANT}/oauth2/v2.0/token", request.form
         if request.route.endswith("/openid-configuration"):
-            return {"token_endpoint": endpoint, "authorization_endpoint": endpoint, "issuer": f"{self.url}/{TENANT}/v2.0"}
+            return {"token_endpoint": endpoint, "authorization_endpoint": endpoint,
+                    "issuer": f"{self.url}/{TENANT}/v2.0"}
         assert self.url + request.route == endpoint
         assert (form["grant_type"], form["client_id"], form["scope"]) == (
             "client_credentials", CLIENT, STORAGE + "/.default")
@@ -137,7 +138,8 @@ class Identity(contextlib.ExitStack):
         if form["client_assertion"] != self.subject:
             assert "." in form["client_assertion"]
             header, claims = self.verify(form["client_assertion"])
-            assert decode(header["x5t"]) == hashlib.sha1(ssl.PEM_cert_to_DER_cert(self.certificate.read_text())).digest()
+            certificate = ssl.PEM_cert_to_DER_cert(self.certificate.read_text())
+            assert decode(header["x5t"]) == hashlib.sha1(certificate).digest()
             assert (claims["aud"], claims["iss"], claims["sub"]) == (endpoint, CLIENT, CLIENT) and claims["jti"]
         return self.issue()
 

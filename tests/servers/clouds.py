@@ -118,9 +118,10 @@ class FakeGcs(Emulator):
     scheme = "gs"
 
     def command(self):
-        return [os.path.join(s3.BIN, "fake-gcs-server"), "-scheme", "http", "-host", "127.0.0.1", "-port", str(self.port),
-                "-backend", "memory", "-log-level", "error", "-public-host", f"127.0.0.1:{self.port}",
-                "-external-url", self.origin(self.public_port)], {"GCE_METADATA_HOST": f"127.0.0.1:{self.port}", "GOGC": "100"}
+        host = f"127.0.0.1:{self.port}"
+        return [os.path.join(s3.BIN, "fake-gcs-server"), "-scheme", "http", "-host", "127.0.0.1",
+                "-port", str(self.port), "-backend", "memory", "-log-level", "error", "-public-host", host,
+                "-external-url", self.origin(self.public_port)], {"GCE_METADATA_HOST": host, "GOGC": "100"}
 
     def sdk_arguments(self):
         return ["Google", self.origin()]

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 from servers.cloud_identity import AUDIENCE, CLIENT, EMAIL, SECRET, TENANT, Identity
 from servers.clouds import ACCOUNT, KEY, Sdk
-from support.clouds import FILES
+from support.clouds import FILES, is_listing
 from support.kubelet import Node
+from support.loopback import Nodes
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.sanitized
@@ -86,7 +87,8 @@ class Logins:
     def az_login(self, script=None):
         script = script or f'exec curl -sf --noproxy "*" -d "$*" {self.identity.metadata_url}/cli'
         os.chmod(self.write("az", f"#!/bin/sh\n{script}\n"), 0o755)
-        return {**self.azure, "AZURE_TOKEN_CREDENTIALS": "AzureCliCredential", "PATH": f"{self.work}:{os.environ['PATH']}"}
+        return {**self.azure, "AZURE_TOKEN_CREDENTIALS": "AzureCliCredential",
+                "PATH": f"{self.work}:{os.environ['PATH']}"}
 
 
 LOGINS = [*(("gcs", name) for name in ("service_account", "gcloud", "federation", "federation_by_url", "impersonated",
@@ -165,6 +167,19 @@ def test_a_read_outlasts_an_outage_of_the_token_service(cloud, identity, logins,
     assert "could not be renewed" in cloud.zc.log_tail()
 
 
+@pytest.mark.full
+@pytest.mark.usefixtures("idle_clock")
+@pytest.mark.parametrize("cloud, login", [("gcs", "google_vm"), ("azure", "aks")], indirect=["cloud"])
+def test_nodes_with_one_identity_and_different_tokens_share_listings(zc, cloud, logins, login):
+    cluster, listings = Nodes(zc), []
+    nodes = [cluster.start(i, cloud.bucket.url, *cloud.options, "--metadata-ttl", "1h", env=getattr(logins, login)())
+             for i in (1, 2)]
+    cluster.meet(*nodes)
+    cloud.rule = lambda request: listings.append(is_listing(request))
+    assert [sorted(os.listdir(node)) for node in nodes] == [list(FILES)] * 2
+    assert sum(listings) == 1
+
+
 @on_azure
 def test_a_vm_without_an_identity_uses_az_login(cloud, logins):
     m = cloud.mount(env={**logins.az_login(), "AZURE_TOKEN_CREDENTIALS": "", "AZURE_CLIENT_ID": ""})
@@ -227,7 +242,8 @@ def test_a_requester_pays_bucket_needs_a_billing_project(cloud, logins):
 @on_azure
 @pytest.mark.parametrize("text", [
     "\ufeff{key}\r\n", "?{sas}\n", '"{sas}"\n', "{endpoint}/container?{sas}",
-    "BlobEndpoint={endpoint};SharedAccessSignature={sas}", '{{"appId": "{client}", "password": "{secret}", "tenant": "{tenant}"}}',
+    "BlobEndpoint={endpoint};SharedAccessSignature={sas}",
+    '{{"appId": "{client}", "password": "{secret}", "tenant": "{tenant}"}}',
 ], ids=["key", "portal_sas", "cli_sas", "sas_url", "connection_string", "principal"])
 def test_each_form_of_credential_file_works_over_tls(zc, cloud, logins, text):
     azurite = cloud.emulator
@@ -275,7 +291,8 @@ def test_a_volume_cannot_use_the_nodes_identity_files_or_network(zc, cloud, iden
                  ({endpoint: identity.metadata_url, "no-sign-request": "true"}, {}),
                  *(({}, {credentials: text}) for text in secrets)]
         for more, secret in cases:
-            assert node.try_publish(node.volume({**attributes, **more}, secret))[0] == "INVALID_ARGUMENT", (more, secret)
+            status, _ = node.try_publish(node.volume({**attributes, **more}, secret))
+            assert status == "INVALID_ARGUMENT", (more, secret)
         assert "not public" in node.try_publish(node.volume({**attributes, "no-sign-request": "true"}, {}))[1]
         assert identity.requests == 0
         granted = node.publish(node.volume({**attributes, "node-credentials": "true"}, {}, claim="data"))

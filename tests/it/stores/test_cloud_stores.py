@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What is particular to gs:// and az:// sources. test_contract.py has the behavior that they share with other sources."""
+"""What is particular to gs:// and az:// sources. test_contract.py has the behavior of all sources."""
 
+import bisect
 import email.utils
 import errno
 import gzip
 import json
 import os
 import re
+import threading
 import time
 import urllib.parse
 
@@ -14,6 +16,8 @@ import pytest
 from servers.clouds import ACCOUNT, Listener
 from support.clouds import FILES, is_download, is_listing, walk
 from support.data import MIB, make_bytes
+from support.idle_clock import no_timer_of
+from support.zcache import wait_for
 
 pytestmark = pytest.mark.sanitized
 on_azure = pytest.mark.parametrize("cloud", ["azure"], indirect=True)
@@ -83,6 +87,25 @@ def test_many_small_directories_need_few_listings(cloud):
 
 
 @on_gcs
+def test_a_large_directory_is_listed_completely_in_parallel_ranges(cloud):
+    """The proxy generates the listing, because filling the emulator would take a minute."""
+    keys, starts = [f"{i:05d}" for i in range(30_000)], []
+
+    def rule(request):
+        if not is_listing(request):
+            return None
+        starts.append(request.query.get("startOffset", ""))
+        first = bisect.bisect_left(keys, request.query.get("pageToken", starts[-1]))
+        end = first + int(request.query["maxResults"])
+        items = [{"name": key, "size": "1", "generation": "1"} for key in keys[first:end]]
+        more = {"nextPageToken": keys[end]} if end < len(keys) else {}
+        return 200, {}, json.dumps({"kind": "storage#objects", "items": items, **more}).encode()
+    cloud.rule = rule
+    assert sorted(os.listdir(cloud.mount(*PINNED))) == keys
+    assert any(starts) and len(starts) < 90
+
+
+@on_gcs
 def test_an_empty_folder_of_a_hierarchical_bucket_appears(cloud):
     def rule(request):
         if request.route.endswith("/storageLayout"):
@@ -141,8 +164,8 @@ def test_an_archived_blob_has_mode_0_and_is_denied(cloud):
 def test_all_spellings_of_a_container_share_cached_data(cloud):
     cloud.bucket.put({"a b/f": b"data"})
     name, host = cloud.bucket.name, ACCOUNT + ".{}.core.windows.net"
-    urls = [f"az://{name}/a b", f"abfss://{name}@{host.format('dfs')}/a b/", f"wasbs://{name}@{host.format('blob')}/a b",
-            f"https://{host.format('blob')}/{name}/a%20b"]
+    urls = [f"az://{name}/a b", f"abfss://{name}@{host.format('dfs')}/a b/",
+            f"wasbs://{name}@{host.format('blob')}/a b", f"https://{host.format('blob')}/{name}/a%20b"]
     downloads = []
     cloud.rule = lambda request: downloads.append(is_download(request))
     m = cloud.mount(source=[f"/{i}={url}" for i, url in enumerate(urls)], env=cloud.env)
@@ -172,14 +195,30 @@ def test_an_open_file_that_changes_is_stale(cloud, change):
     assert failure.value.errno == errno.ESTALE
 
 
+def test_unmounting_cancels_downloads_that_the_store_holds(cloud):
+    released = threading.Event()
+
+    def hold(request):
+        if is_download(request):
+            released.wait()
+    m, cloud.rule = cloud.mount(), hold
+    try:
+        cloud.zc.ok("pin", "--no-wait", m)
+        wait_for(lambda: m.requests()["gets"])
+        with no_timer_of(10):
+            assert m.umount().returncode == 0
+    finally:
+        released.set()
+
+
 def test_faulty_responses_are_retried_and_never_delivered(cloud):
     def damaged(request, body, **changes):
         status, headers, _ = cloud.forward(request)
         return status, {**headers, **{name.replace("_", "-"): value for name, value in changes.items()}}, body
 
     gone = "The specified bucket does not exist." if cloud.kind == "gcs" else "ContainerNotFound"
-    faults = [lambda _: cloud.error(503, "ServerBusy"), lambda _: cloud.error(429, "Slow"), lambda _: cloud.error(404, gone),
-              lambda r: damaged(r, b"wrong", content_range="bytes 1-5/6"),
+    faults = [lambda _: cloud.error(503, "ServerBusy"), lambda _: cloud.error(429, "Slow"),
+              lambda _: cloud.error(404, gone), lambda r: damaged(r, b"wrong", content_range="bytes 1-5/6"),
               lambda r: damaged(r, b"wrong!", content_range="bytes 0-5/60"), lambda r: damaged(r, b"dat")]
     if cloud.kind == "gcs":
         faults += [lambda r: damaged(r, b"wrong!"),
