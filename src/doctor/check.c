@@ -37,8 +37,9 @@ static char *check_read_log(struct thorough *t)
     zc_log_flush_suppressed(true);
     clearerr(t->log);
     while (getline(&line, &cap, t->log) > 0) {
-        if (!message && sscanf(line, "%*s %*s %m[^\n]", &message) != 1) /* skips time and level */
-            message = NULL;
+        int start = 0; /* after the time and the level */
+        if (!message && sscanf(line, "%*s %*s %n", &start) == 0 && start)
+            message = strndup(line + start, strcspn(line + start, "\n"));
     }
     return message;
 }
