@@ -4,6 +4,7 @@
 
 import contextlib
 import copy
+import hashlib
 import json
 import os
 import random
@@ -63,6 +64,31 @@ def test_a_deep_bind_mount_from_before_the_first_read_bypasses_the_daemon(zc, st
         assert held.read() == train.pop("c0/0")
         await_view(m, top, train)
         assert int(os.stat(f"{top}/c1").st_mtime) == max(int(f.stat().st_mtime) for f in Path(top, "c1").iterdir())
+
+
+@pytest.mark.full
+@layouts
+def test_a_podman_container_bypasses_the_daemon_in_a_later_epoch(zc, work, tmp_path, layout):
+    url, content = fill(work, FILES)
+    m, data = mount(zc, layout, url, "--passthrough", "off")
+    (tmp_path / "image").mkdir()
+    shutil.copy(shutil.which("busybox"), tmp_path / "image")
+    podman = ["podman", "--root", tmp_path / "storage", "--runroot", f"/run/zcache/podman-{os.getpid()}",
+              "--storage-driver", "vfs", "--runtime", "runc", "run", "--rm", "--interactive", "--network", "none",
+              "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=4096:4096", "--volume", f"{data}/set:/data",
+              "--workdir", "/data/train", "--rootfs", tmp_path / "image"]
+    script = "while read _; do /busybox cat */* | /busybox md5sum; done"
+    expected = hashlib.md5(b"".join(data for _, data in sorted(below(content, "set/train").items()))).hexdigest()
+    with subprocess.Popen([*podman, "/busybox", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          text=True) as container:
+        def epoch():
+            before = m.status()["fuse"]["opens"]
+            print(file=container.stdin, flush=True)
+            assert container.stdout.readline().startswith(expected)
+            return m.status()["fuse"]["opens"] - before
+
+        assert epoch() == 10
+        wait_for(lambda: epoch() == 0, step=0.6)
 
 
 @layouts
@@ -258,6 +284,17 @@ def test_commands_treat_the_view_of_a_source_as_a_part_of_its_mount(zc, work):
             zc.fails("umount", m, words="in use")
     await_view(m, data, content)
     assert m.umount().returncode == 0
+
+
+@pytest.mark.parametrize(("layout", "command"), [("whole", "umount"), ("whole", "fusermount3 -u"),
+                                                 ("source", "umount -R"), ("source", "fusermount3 -uz")])
+def test_the_tools_of_the_system_unmount_a_view_and_end_its_daemon(zc, work, layout, command):
+    url, content = fill(work, FILES)
+    m, data = mount(zc, layout, url)
+    m.warm()
+    assert daemon_opens(m, data, content) == 0
+    subprocess.run([*command.split(), m.path], check=True)
+    m.ended()
 
 
 def test_a_removed_source_leaves_nothing_to_the_next_one_at_its_path(zc, work):

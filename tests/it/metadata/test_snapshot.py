@@ -81,7 +81,7 @@ def test_names_that_were_seen_stay(zc, server, new_bucket):
     assert len(os.listdir(m.join("a"))) == 9 and len(os.listdir(m.join("b"))) == 8
 
 
-def test_a_view_for_names_that_may_change(zc, work):
+def test_the_view_is_refused_if_names_may_change(zc, work):
     url = put(os.path.join(work, "one"), "f", b"x")
     point, cache = zc.place()
     for options, words in (([], "names that never change"),
@@ -91,7 +91,7 @@ def test_a_view_for_names_that_may_change(zc, work):
     assert "names may change" in zc.mount(url).status()["kernel_view"]
 
 
-def test_a_view_of_several_sources(zc, work):
+def test_one_view_serves_several_sources_and_keeps_them(zc, work):
     urls = [put(os.path.join(work, d), f"{d}/{i}", make_bytes(900 + i, d)) for d in ("one", "two") for i in range(9)]
     m = zc.mount([f"/sets/a={urls[0]}", f"/b={urls[-1]}"], "--metadata-ttl", "indefinite", "--kernel-view", "on")
     before = attributes(m)
@@ -113,7 +113,7 @@ def test_a_source_that_is_shown_twice_has_the_view_at_both_paths(zc, work):
     assert not [name for _, _, names in os.walk(m.view()) for name in names]
 
 
-def test_several_sources(zc, work):
+def test_one_snapshot_fixes_the_names_of_several_sources(zc, work):
     folders = [os.path.join(work, name) for name in ("one", "two")]
     urls = [put(folder, f"d/{i}", make_bytes(1000, i)) for i, folder in enumerate(folders)]
     file = os.path.join(work, "names")
@@ -130,7 +130,7 @@ def test_several_sources(zc, work):
     zc.ok("source", "remove", zc.mount(both, "--snapshot", file), "/s/0")
 
 
-def test_what_is_no_use(zc, work):
+def test_unusable_snapshots_and_options_are_refused(zc, work):
     url = put(os.path.join(work, "one"), "d/f", b"x")
     other = put(os.path.join(work, "two"), "f", b"x")
     file, cut = os.path.join(work, "names"), os.path.join(work, "cut")
@@ -193,7 +193,7 @@ def frozen(zc, work, request):
     return folder, url, ["--snapshot", file]
 
 
-def test_the_kernel_serves_alone(zc, frozen):
+def test_cached_files_bypass_the_daemon_until_they_are_freed(zc, frozen):
     folder, url, options = frozen
     m = zc.mount(url, *options)
     before, inside = attributes(m), os.open(m.join("d1"), os.O_RDONLY)
@@ -218,7 +218,7 @@ def test_the_kernel_serves_alone(zc, frozen):
     assert m.umount().returncode == 0
 
 
-def test_a_view_whose_daemon_is_killed(zc, frozen):
+def test_the_view_of_a_killed_daemon_stays_readable_and_can_be_replaced(zc, frozen):
     _, url, options = frozen
     m = zc.mount(url, *options, keep=True)
     view(m)
@@ -232,7 +232,7 @@ def test_a_view_whose_daemon_is_killed(zc, frozen):
     again.ended()
 
 
-def test_a_kernel_that_refuses_the_view(zc, frozen, work):
+def test_a_mount_works_if_the_kernel_refuses_its_view(zc, frozen, work):
     """The kernel rejects the view's overlay if the cache itself is on overlayfs, as in a container. The mount still
     works, and removes the view's hard links so that eviction can free space."""
     _, url, options = frozen
@@ -253,7 +253,7 @@ def test_a_kernel_that_refuses_the_view(zc, frozen, work):
         subprocess.run(["umount", "-l", disk], check=True)
 
 
-def test_who_may_see_it(zc, frozen):
+def test_other_users_enter_the_view_only_with_allow_other(zc, frozen):
     """The view enforces the same access rule as FUSE: only the mounting user has access, unless --allow-other is
     given."""
     _, url, options = frozen
@@ -270,7 +270,7 @@ def test_who_may_see_it(zc, frozen):
     assert m.status()["kernel_view"] == "off: --kernel-view off"
 
 
-def test_programs_over_the_view(zc, work):
+def test_applications_read_correctly_before_and_after_linking(zc, work):
     """Each reader process reads one epoch before the kernel view becomes active, and one epoch afterwards."""
     folder, file = os.path.join(work, "records"), os.path.join(work, "names")
     subprocess.run(["/usr/bin/python3", READER, "make", folder, "--records", "300"], check=True)
@@ -287,7 +287,7 @@ def test_programs_over_the_view(zc, work):
         assert reader.returncode == 0
 
 
-def test_a_view_in_a_container(zc, frozen):
+def test_a_container_keeps_the_view_after_an_unmount(zc, frozen):
     """After an unmount in this mount namespace, the view stays fully readable in another namespace that has a copy of
     it."""
     _, url, options = frozen

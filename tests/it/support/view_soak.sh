@@ -17,10 +17,18 @@ fail() {
     exit 1
 }
 
-# counter SECTION NAME. An emulated daemon may exceed the time for which the command waits.
-counter() {
-    for _ in {1..20}; do zcache status --json "$top/mount" >"$top/status" && break; done
-    sed -n "/^  \"$1\"/,/^  }/s/^    \"$2\": \([0-9]*\).*/\1/p" "$top/status"
+# Runs a zcache command. An emulated daemon may exceed the time for which a command waits for its answer.
+ask() {
+    for _ in {1..20}; do
+        zcache "$@" &>output && return
+        grep -q 'does not answer' output || break
+    done
+    return 1
+}
+
+counter() { # SECTION NAME
+    ask status --json mount
+    sed -n "/^  \"$1\"/,/^  }/s/^    \"$2\": \([0-9]*\).*/\1/p" output
 }
 
 # The names in the order of readdir, with the attributes that the view preserves.
@@ -32,11 +40,12 @@ await_view() {
     local before
     for _ in {1..60}; do
         before=$(counter fuse opens)
+        [ -n "$before" ] || fail "$(cat output)"
         (cd volume && md5sum -c "$top/sums0" >/dev/null) || fail "wrong bytes in an epoch"
         [ "$(counter fuse opens)" != "$before" ] || return 0
         sleep 1
     done
-    fail "the daemon keeps serving cached files: $(grep kernel_view status)"
+    fail "the daemon keeps serving cached files: $(grep kernel_view output)"
 }
 
 reader() {
@@ -45,7 +54,7 @@ reader() {
     until [ -e "$top/done" ]; do
         exec 3<"d$((RANDOM % 3))/f$((RANDOM % 16))" # keeps its lookups in use
         md5sum -c "$top/sums$((RANDOM % 3))" >/dev/null || fail "wrong bytes"
-        listing | cmp - "$top/listing" || fail "the listing has changed"
+        listing | cmp - "$top/expected" || fail "the listing has changed"
     done
 }
 
@@ -81,10 +90,10 @@ at=$([ "$1" = whole ] || echo /data)
 printf '[%s]\nsource = file://%s\nfrozen = yes\n' "${at:-/}" "$top/source" >zcache.conf
 zcache mount --config zcache.conf --cache-dir "$top/cache" --cache-size 4MiB --chunk-size 64KiB --passthrough off \
     --log-directory "$top" mount
-trap 'touch "$top/done"; wait; umount "$top/volume"; zcache umount "$top/mount"' EXIT
+trap 'touch "$top/done"; wait; umount "$top/volume"; ask umount mount' EXIT
 data=$top/mount$at/set
 mount --bind "$data" volume
-(cd volume && listing) >listing
+(cd volume && listing) >expected
 await_view
 [ "$3" != 0 ] || { echo passed && exit; }
 
@@ -92,24 +101,24 @@ copier &
 readers=($!)
 for _ in 1 2; do
     seed=$RANDOM
-    reader $seed &
+    reader "$seed" &
     readers+=($!)
 done
 renice -n 5 -p "${readers[@]}" >/dev/null # a guest has one processor
 for ((step = 1; step <= $3; step++)); do
     d=$((RANDOM % 6))
     case $((step % 8 ? RANDOM % 4 : 4)) in
-    0 | 1) zcache warm "$data/d$d" &>output || grep -q 'evicted\|space\|fit' output || fail "$(cat output)" ;;
-    2) zcache free "$data/d$d" &>output || grep -q open output || fail "$(cat output)" ;;
+    0 | 1) ask warm "$data/d$d" || grep -q 'evicted\|space\|fit' output || fail "$(cat output)" ;;
+    2) ask free "$data/d$d" || grep -q open output || fail "$(cat output)" ;;
     3) (cd volume && cat "$top"/sums[3-5] | md5sum -c >/dev/null) || fail "wrong bytes in a scan" ;;
-    4) zcache upgrade --timeout 120s mount >/dev/null ;;
+    4) ask upgrade --timeout 120s mount || fail "$(cat output)" ;;
     esac
 done
 touch "done"
 for pid in "${readers[@]}"; do wait "$pid"; done
 
-zcache free mount >/dev/null
-zcache warm "$data/d0" &>/dev/null
+ask free mount
+ask warm "$data/d0"
 await_view
 [ -z "$(find cache/*/zcache-view -type f -size +0 -links 1)" ] || fail "links keep evicted files"
 echo passed
