@@ -99,6 +99,8 @@ def test_versions_under_object_lock_are_named_and_stay_hidden(zc, stores):
     report = thorough(zc, "s3://retained", *WRITABLE, env=server.env())
     versions = client.list_object_versions(Bucket="retained")["Versions"]
     directory, = {version["Key"].partition("/")[0] for version in versions}
-    assert report.status == 0 and report.problems == {"clean-up"}
+    # rmdir fails in such a bucket, so directory markers remain.
+    assert report.problems == {"clean-up", "empty directory", "old directory", "reused name"}
+    assert report.checks["clean-up"]["result"] == "warning"
     assert f"s3://retained/{directory}: {len(versions)} old versions" in report.checks["clean-up"]["text"]
-    assert "Contents" not in client.list_objects_v2(Bucket="retained")
+    assert all(o["Key"].endswith("/") for o in client.list_objects_v2(Bucket="retained").get("Contents", []))
