@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real programs that end in every way and are restarted at once, compared with ext4 (support/differential).
 
-DIFFERENTIAL_CASES replaces the seeded selection with glob patterns, such as 'default-slow-*-other-rsync'."""
+DIFFERENTIAL_CASES chooses the cases to run by glob patterns, such as 'default-slow-*-other-rsync'."""
 
 import os
 import pathlib
@@ -36,11 +36,12 @@ REGRESSIONS = """
     write_back-slow-success-other-python_clean_after_save
     defer_renames-slow-success-same-python_output_committer""".split()
 CASES_PER_PROGRAM = 2
+MATRIX = [case for case in CASES if matches(str(case), os.environ.get("DIFFERENTIAL_CASES", "*"))]
 
 
 def selection():
-    if patterns := os.environ.get("DIFFERENTIAL_CASES"):
-        return [case for case in CASES if matches(str(case), patterns)]
+    if "DIFFERENTIAL_CASES" in os.environ:
+        return MATRIX
     rng = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED", 1)))
     cases = {case for case in CASES if str(case) in REGRESSIONS}
     for name in PROGRAMS:
@@ -95,7 +96,7 @@ def test_selected_restarts_differ_from_ext4_only_as_accepted(zc, stores, referen
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("cases", batches(CASES, lambda case: f"{case.mode}-{case.store}-{case.ending}"))
+@pytest.mark.parametrize("cases", batches(MATRIX, lambda case: f"{case.mode}-{case.store}-{case.ending}"))
 def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
     outcomes = run_cases(zc, stores, reference, cases)
     found = faults(outcomes)
@@ -104,8 +105,12 @@ def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, store
         rows = {case: {row for row in outcomes[case].rows if not matches(release, row.worse_than)} for case in cases}
         differing = [case for case in cases if rows[case] and case.mode in modes]
         for case, earlier in run_on_release(release, zc.work, stores, reference, differing).items():
-            if not earlier.faults:
-                found += [f"{case} is better on {release}: {row.reason}" for row in rows[case] - earlier.rows]
+            worse = set() if earlier.faults else rows[case] - earlier.rows
+            if case.mode != "default" and not earlier.run.overlaps:
+                # A background upload can start before or after the job's last call. Only in the first case may that
+                # call wait for the repair, so the two successors have not met the same store.
+                worse = {row for row in worse if not row.overlaps}
+            found += [f"{case} is better on {release}: {row.reason}" for row in worse]
     if found:
         pytest.fail("\n".join(found), pytrace=False)
 

@@ -22,6 +22,7 @@ class Row(NamedTuple):
     endings: str = "*"
     modes: str = "*"
     nodes: str = "*"
+    stores: str = "*"
     overlaps: bool = False  # only if the store still obstructed the predecessor when the successor started
     worse_than: str = ""  # the releases that may lack this difference
 
@@ -60,7 +61,11 @@ ACCEPTED = [
     Row("Such an upload, or a dead job's last call, completes later if the successor has left its names alone.",
         "store:late", nodes="other", overlaps=True, worse_than="ff52028e"),
     Row("With --write-back, a marker follows its shards only if a rename or a link creates it.",
-        "checkpoint:early_marker", files="python_latest_file:", modes=WRITE_BACK),
+        "checkpoint:early_marker", files="python_latest_file:", modes=WRITE_BACK, stores="slow"),
+    Row("Unless the store holds a shard, such a marker races with its shards, so any release may be lucky.",
+        "checkpoint:early_marker", files="python_latest_file:", modes=WRITE_BACK, worse_than="*"),
+    Row("The marker of `touch` races in the same way if the preceding `rm` finds nothing to delete.",
+        "checkpoint:early_marker", files="export_and_rm:", endings="failure SIG*", modes=WRITE_BACK, worse_than="*"),
 ]
 
 
@@ -70,7 +75,8 @@ def acceptance(run, difference):
     ending = "success" if run.predecessor.status == 0 else case.ending
     for row in ACCEPTED:
         conditions = [(f"{difference.aspect}:{difference.kind}", row.differences), (ending, row.endings),
-                      (f"{case.program}:{difference.path}", row.files), (case.mode, row.modes), (case.node, row.nodes)]
+                      (f"{case.program}:{difference.path}", row.files), (case.mode, row.modes), (case.node, row.nodes),
+                      (case.store, row.stores)]
         if all(matches(*condition) for condition in conditions) and (run.overlaps or not row.overlaps):
             return row
     return None
