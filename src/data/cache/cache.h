@@ -151,9 +151,6 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o);
 int zc_cobj_fd(struct zc_cobj *o);
 enum zc_cobj_state zc_cobj_state(struct zc_cobj *o);
 bool zc_cobj_has_chunk(struct zc_cobj *o, uint32_t chunk);
-/* Returns true if another object has the same backing file. While the object is pinned, a result of
- * false stays valid. */
-bool zc_cobj_is_deduplicated(struct zc_cache *c, const struct zc_cobj *o);
 /* The extended attribute in which users may describe an object. Deduplication removes it, and it
  * must not be set on a backing file that has several links. */
 #define ZC_CACHE_METADATA_XATTR "user.zcache.about"

@@ -124,14 +124,6 @@ bool content_is_shared(const struct zc_cache *c, uint32_t slot)
            content_at(x, slot)->next != slot;
 }
 
-bool zc_cobj_is_deduplicated(struct zc_cache *c, const struct zc_cobj *o)
-{
-    pthread_mutex_lock(&c->lock);
-    bool shared = content_is_shared(c, o->slot);
-    pthread_mutex_unlock(&c->lock);
-    return shared;
-}
-
 static void content_leave_group(struct zc_cache *c, uint32_t slot)
 {
     struct content_index *x = &c->content;
