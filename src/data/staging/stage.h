@@ -173,6 +173,7 @@ struct zc_staged_status {
     bool saved;
     bool local;    /* zc_staged_rename is possible, as the store has nothing at the path */
     bool deferred; /* after such a rename, the upload still waits for earlier saves */
+    bool claims;   /* it was created with O_EXCL and saved, and its first upload is still to come */
     bool fragment; /* the file is known to be incomplete */
     bool in_store; /* the store has a file at the path: the one to replace, or an earlier upload */
     /* Set if an upload has an unknown outcome, so that the store may have a version unknown to this

@@ -99,6 +99,8 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .saved = file_is_saved(f),
                                   .local = staged_is_local(f),
                                   .deferred = f->order == ORDER_WAITING && f->state == STAGED_LIVE,
+                                  .claims = f->precondition.kind == PRECONDITION_CREATE &&
+                                            file_is_confirmed(f) && !f->error,
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,
                                   .in_store = f->precondition.base.exists,
                                   .sent = f->remote.version[0] != '\0',

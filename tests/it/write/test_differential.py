@@ -106,9 +106,9 @@ def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, store
         differing = [case for case in cases if rows[case] and case.mode in modes]
         for case, earlier in run_on_release(release, zc.work, stores, reference, differing).items():
             worse = set() if earlier.faults else rows[case] - earlier.rows
-            if case.mode != "default" and not earlier.run.overlaps:
-                # A background upload can start before or after the job's last call. Only in the first case may that
-                # call wait for the repair, so the two successors have not met the same store.
+            if case.mode != "default" and case.store == "failing" and not earlier.run.overlaps:
+                # The outage begins with a background upload, before or after the job's last call. Only in the first
+                # case does that call wait for the repair, so the two successors have not met the same store.
                 worse = {row for row in worse if not row.overlaps}
             found += [f"{case} is better on {release}: {row.reason}" for row in worse]
     if found:

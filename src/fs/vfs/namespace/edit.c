@@ -307,10 +307,17 @@ static bool edit_may_defer_deletion(const struct edit *e)
            !vfs_link_is(e->name, strlen(e->name), &shown);
 }
 
+/* The next holder of a lock file may be on another node. It expects the saves that the lock guarded,
+ * even if the lock was held too briefly to be uploaded. */
+static bool edit_may_release_lock(const struct edit *e)
+{
+    return e->src->cfg.clustered && e->file.is.claims && !zc_staged_is_temporary(e->name);
+}
+
 bool edit_await_saves(struct edit *e, const char *from, const char *to)
 {
     struct edit_file *x = &e->file;
-    bool may_overtake = to || !x->f || x->is.in_store || x->is.doubt[0];
+    bool may_overtake = to || !x->f || x->is.in_store || x->is.doubt[0] || edit_may_release_lock(e);
     if (e->saves_awaited || !e->v->cfg.stage || !may_overtake)
         return true;
     edit_resume(x, NULL, NULL); /* another barrier may be waiting for these files */
