@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that losing the race for a name is a normal result, which only the application hears of."""
+"""Tests that losing the race for a name is a normal result, after which the mount shows the winner's file."""
 
 import ctypes
 import os
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from support.readers import LIBC
 from support.watched_bucket import watched_bucket  # noqa: F401
+from support.zcache import wait_for
 
 AT_FDCWD, RENAME_NOREPLACE = -100, 1
 
@@ -44,3 +45,13 @@ def test_the_loser_gets_eexist_and_its_mount_stays_healthy(zc, bucket, claim):
         CLAIMS[claim](Path(loser, "commit"), "loser")
     assert "healthy" in zc.ok("status", loser).stdout and "not written" not in zc.log_tail()
     assert loser.umount().returncode == 0
+
+
+def test_renaming_a_remotely_replaced_file_shows_the_moved_version(zc, bucket):
+    bucket.write({"a": b"old"})
+    m = zc.mount(bucket.url, "--writable", "--metadata-ttl", "indefinite", server=bucket)
+    assert m.read("a") == b"old"
+    bucket.write({"a": b"theirs"})
+    os.rename(m.join("a"), m.join("b"))
+    wait_for(lambda: os.stat(m.join("b")).st_size == len(b"theirs"))
+    assert m.read("b") == b"theirs"

@@ -111,6 +111,8 @@ static void rename_done(struct zc_req *req, int err)
     } else { /* Another machine had replaced the file, so the new name needs a new inode. */
         err = edit_add_entry(e->v, e->to, e->to_name, a, NULL, NULL);
         edit_remove_entry(e, x, e->d, e->name);
+        /* The kernel moves its old inode to the new name. */
+        zc_vfs_invalidate(e->v, e->src, e->to_path, ZC_CHANGED_NAME);
     }
     int r = edit_resume(x, e->to_path, a);
     rename_check_race(e);
