@@ -189,7 +189,7 @@ def test_json_is_described(zc, tree):
     # Values, commands, joining words, and what there is only when something failed or a large file is loading.
     other = {"on", "in", "alive", "suspect", "dead", "left", "zcache", "free", "warm", "and", "since_s", "error",
              "alone", "or", "split", "bytes_per_s", "left_s", "threads", "filling", "degraded",
-             "last_foreign_response", "age_s"}
+             "last_foreign_response", "age_s", "paused_s"}
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
     assert printed - bold == set(), "not in the page"
     assert bold - printed - other == set(), "not printed"
