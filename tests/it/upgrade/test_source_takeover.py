@@ -128,12 +128,12 @@ def test_the_record_is_private_and_comes_back(zc, work):
         wait_for(lambda: os.path.exists(path))
         assert os.stat(path).st_mode & 0o777 == 0o600
         with open(path, encoding="utf-8") as f:
-            assert json.load(f) == {"version": 1, "removed": [], "added": [{
-                "request": {"path": "v", "source": "s3://bucket", "options": {"writable": "no"}},
+            assert json.load(f) == {"version": 1, "removed": [], "commits": [], "added": [{
+                "request": {"path": "v", "source": "s3://bucket", "options": {"writable": "no"}}, "more_options": {},
                 "identity": f"s3://bucket at {store.env()['AWS_ENDPOINT_URL']}"}]}
 
 
-def test_damaged_records(zc, work):
+def test_a_damaged_record_does_not_prevent_a_takeover(zc, work):
     """Whatever the record contains, the next daemon serves the mount with the sources that it can restore."""
     def entry(path, identity=None, **options):
         return {"request": {"path": path, "source": source, "options": options}, "identity": identity or source}
