@@ -56,7 +56,9 @@ def syscalls(base):
 
 def test_libfuse_syscalls_fail_only_in_the_listed_cases(mount, syscalls):
     os.mkdir(mount.join("t"))
-    r = subprocess.run([syscalls, mount.join("t")], capture_output=True, text=True, timeout=120, check=False)
+    # The path must be absolute, and short enough for a socket address.
+    r = subprocess.run([syscalls, "/proc/self/cwd/t"], cwd=mount.path, capture_output=True, text=True, timeout=120,
+                       check=False)
     said = r.stdout + r.stderr
     failed = set(re.findall(r"^ *\d+ \[(.*?)\] \w+\(\) - ", said, re.M))
     assert failed == NO_LINKS | NO_ATIME, said
