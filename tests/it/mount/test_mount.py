@@ -173,7 +173,8 @@ def test_the_daemon_has_nothing_of_who_started_it(zc, tree):
     """Not even where that had closed its standard descriptors, whose numbers the next files would have."""
     m = zc.mount(f"file://{tree[0]}", prefix=["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"])
     assert os.getsid(m.pid) == m.pid
-    assert {os.readlink(f"/proc/{m.pid}/fd/{i}") for i in range(3)} == {"/dev/null"}
+    assert {os.readlink(f"/proc/{m.pid}/fd/{i}") for i in range(2)} == {"/dev/null"}
+    assert os.path.dirname(os.readlink(f"/proc/{m.pid}/fd/2")) == os.path.realpath(f"{zc.work}/logs")
     assert os.readlink(f"/proc/{m.pid}/cwd") == "/"
 
 
