@@ -156,20 +156,22 @@ void fuse_loop_execute(struct fuse_loop *l, const struct fuse_buf *buf)
     const struct fuse_in_header *in = buf->mem;
     if (f->incarnation && !fuse_recovery_filter(f, buf->mem))
         return;
-    bool forget = in->opcode == FUSE_FORGET || in->opcode == FUSE_BATCH_FORGET;
+    /* The thread stays idle during INIT, so that no second thread starts and reads the device while
+     * the connection's flags change. */
+    bool busy =
+        in->opcode != FUSE_FORGET && in->opcode != FUSE_BATCH_FORGET && in->opcode != FUSE_INIT;
     if (in->opcode == FUSE_INIT)
         loop_keep_init(f, buf);
     if (in->opcode < 64 && LOOP_ANSWERED & ANSWERED(in->opcode))
         atomic_fetch_add(&f->in_flight, 1);
-    /* Starts another thread if this was the last idle one. That is unnecessary for INIT, which
-     * precedes all other requests. */
-    if (!forget && atomic_fetch_sub(&l->idle, 1) == 1 && in->opcode != FUSE_INIT) {
+    /* Starts another thread if this was the last idle one. */
+    if (busy && atomic_fetch_sub(&l->idle, 1) == 1) {
         pthread_mutex_lock(&l->lock);
         loop_grow(l);
         pthread_mutex_unlock(&l->lock);
     }
     fuse_request_dispatch(f, buf);
-    if (!forget)
+    if (busy)
         atomic_fetch_add(&l->idle, 1);
 }
 
@@ -238,7 +240,8 @@ int fuse_loop_start(struct fuse_loop *l)
     pthread_mutex_lock(&l->lock);
     if (!l->quiesced && !l->ending) /* the previous daemon may have left the device non-blocking */
         loop_block(l, true);
-    int r = l->ending || l->started >= l->max_threads ? 0 : loop_start(l);
+    bool has_reader = l->n && atomic_load(&l->idle);
+    int r = l->ending || has_reader || l->started >= l->max_threads ? 0 : loop_start(l);
     pthread_mutex_unlock(&l->lock);
     return r;
 }
