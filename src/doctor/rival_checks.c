@@ -13,6 +13,9 @@
 #define RACE_ROUNDS 10
 #define RIVALS 2
 #define LOG_START "start\n"
+/* Some stores evaluate a condition before they receive the body. Only uploads that take long enough
+ * to overlap show that. */
+#define RACE_PADDING ZC_MIB
 
 struct rival {
     struct client *client;
@@ -47,24 +50,40 @@ static int rivals_count_winners(struct thorough *t, const struct rival *rivals, 
     return winners;
 }
 
+static void rival_write(struct rival *r, const void *data, size_t len)
+{
+    if (r->result < 0)
+        return;
+    r->result = client_write(&r->file, data, len, &r->err);
+    if (r->result < 0)
+        client_close(&r->file, NULL);
+}
+
+static void rival_close(void *rivals, size_t i)
+{
+    struct rival *r = (struct rival *)rivals + i;
+    if (r->result == 0)
+        r->result = client_close(&r->file, &r->err);
+}
+
+/* Each rival that has opened its file writes its line, and closes the file. */
+static void rivals_save(struct rival *rivals, bool races)
+{
+    static const char padding[4 * ZC_KIB];
+    for (struct rival *r = rivals; r < rivals + RIVALS; r++) {
+        rival_write(r, r->line, strlen(r->line));
+        for (size_t n = 0; races && n < RACE_PADDING; n += sizeof(padding))
+            rival_write(r, padding, sizeof(padding));
+    }
+    zc_thread_each(RIVALS, races ? RIVALS : 1, rival_close, rivals);
+}
+
 /* ---- one lock ---- */
 
 static void lock_take(void *rivals, size_t i)
 {
     struct rival *r = (struct rival *)rivals + i;
     r->result = client_open(r->client, r->path, O_WRONLY | O_CREAT | O_EXCL, &r->file, &r->err);
-}
-
-static void write_line(void *rivals, size_t i)
-{
-    struct rival *r = (struct rival *)rivals + i;
-    if (r->result < 0)
-        return;
-    r->result = client_write(&r->file, r->line, strlen(r->line), &r->err);
-    if (r->result == 0)
-        r->result = client_close(&r->file, &r->err);
-    else
-        client_close(&r->file, NULL);
 }
 
 static int lock_round(struct thorough *t, unsigned round, bool races)
@@ -78,7 +97,7 @@ static int lock_round(struct thorough *t, unsigned round, bool races)
         client_stat(rivals[i].client, path, &node, NULL);
     zc_thread_each(RIVALS, races ? RIVALS : 1, lock_take, rivals);
     bool both = rivals[0].result == 0 && rivals[1].result == 0;
-    zc_thread_each(RIVALS, 1, write_line, rivals);
+    rivals_save(rivals, false);
     if (both)
         return check_failed(t, "both clients created '%s' with O_EXCL", path);
     int winners = rivals_count_winners(t, rivals, -EEXIST);
@@ -102,19 +121,20 @@ static int log_round(struct thorough *t, unsigned round, bool races)
         return r;
     for (struct rival *v = rivals; v < rivals + RIVALS; v++)
         v->result = client_open(v->client, path, O_WRONLY | O_CREAT | O_APPEND, &v->file, &v->err);
-    zc_thread_each(RIVALS, races ? RIVALS : 1, write_line, rivals);
+    rivals_save(rivals, races);
     for (struct rival *v = rivals; v < rivals + RIVALS && !races; v++) {
         if (v->result == -ESTALE) /* the loser's next open must see the winner's version */
             v->result = client_save(v->client, path, O_APPEND, v->line, strlen(v->line), &v->err);
     }
     r = rivals_count_winners(t, rivals, races ? -ESTALE : 0);
     if (r >= 0)
-        r = client_load(&t->reader, path, 0, ZC_KIB, &log, &t->text);
+        r = client_load(&t->reader, path, 0, RACE_PADDING + ZC_KIB, &log, &t->text);
     if (r < 0)
         return r;
     bool complete = strncmp(log.p, LOG_START, strlen(LOG_START)) == 0;
     for (size_t i = 0; i < RIVALS; i++)
-        complete &= rivals[i].result < 0 || strstr(log.p, rivals[i].line);
+        complete &=
+            rivals[i].result < 0 || memmem(log.p, log.len, rivals[i].line, strlen(rivals[i].line));
     return complete ? 0 : check_failed(t, "'%s' lacks a line whose close succeeded", path);
 }
 

@@ -28,8 +28,6 @@ PROBLEMS = {
     "rclone": RACES,
     "s3proxy": {"log race"},
 }
-# S3Proxy evaluates If-Match, but not atomically. Only an actual race shows that, so a run can miss it.
-FOUND_BY_CHANCE = {"s3proxy": {"log race"}}
 
 
 def assert_mounts_agree(zc, report, source, env, large_size=17 << 20):
@@ -62,7 +60,6 @@ def test_the_command_and_mounts_agree_on_an_s3_server(zc, stores, new_bucket, se
     bucket = new_versioned_bucket(server, new_bucket) if versioned else new_bucket(server)
     client.put_object(Bucket=bucket, Key="team/data", Body=b"data")
     report = thorough(zc, f"s3://{bucket}/team", *WRITABLE, env=server.env())
-    report.problems |= FOUND_BY_CHANCE.get(setup, set())
     left = client.list_object_versions(Bucket=bucket) if versioned else client.list_objects_v2(Bucket=bucket)
     assert_mounts_agree(zc, report, f"s3://{bucket}/team", server.env())
     assert report.problems == PROBLEMS[setup] and not report.untested
