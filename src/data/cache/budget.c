@@ -91,9 +91,8 @@ static void budget_tell_crowd(struct zc_cache *c, int64_t now)
 static bool budget_may_evict(void *user, uint32_t slot)
 {
     struct zc_cache *c = user;
-    return (table_slot(&c->table, slot)->flags & (SLOT_PINNED | SLOT_LEASE_IN_USE | SLOT_BUSY)) ==
-               0 &&
-           !(c->spare && pieces_in_use(c, slot));
+    const uint32_t in_use = SLOT_PINNED | SLOT_LEASE_IN_USE | SLOT_BUSY | SLOT_VIEW_OPEN;
+    return !(table_slot(&c->table, slot)->flags & in_use) && !(c->spare && pieces_in_use(c, slot));
 }
 
 /* What may be used at the moment. */
@@ -468,6 +467,8 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
             budget_reclaim_for_reader(c, now, need, grows);
         exhausted = !budget_evict_some(c, need, grows, copy) &&
                     !(written && budget_reclaim_for_writer(c, need));
+        if (exhausted && written && c->used + bytes > c->capacity)
+            exhausted = !view_open_evict_for_writer(c);
         if (exhausted && !written)
             break;
     }

@@ -46,6 +46,7 @@ cache_lib = static_library('zc_cache',
   'view_adopt.c',
   'view_inodes.c',
   'view_links.c',
+  'view_open.c',
   'view_tree.c',
   include_directories: inc, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])
 cache_dep = declare_dependency(link_with: cache_lib, dependencies: [base_dep, crypto_dep, lmdb_dep, math_dep])

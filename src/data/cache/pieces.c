@@ -231,6 +231,8 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     zc_assert_locked(&c->lock);
     struct cut cut;
     struct slot *s = table_slot(&c->table, slot);
+    if (view_open_protect(c, slot))
+        return 0;
     if (c->handed_over || content_is_shared(c, slot) || !cut_plan(c, slot, need, &cut))
         return retain_protect(c, slot) ? 0 : -1;
     uint64_t frees = s->bytes - cut.after;

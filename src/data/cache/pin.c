@@ -16,7 +16,7 @@
 /* The number of descriptors reserved for connections and commands. */
 #define RESERVED_FDS 192u
 #define PIN_LIMIT_MIN 16u
-#define SET_ASIDE_MAX 256 /* bounds the delay of one new file; see view_inodes.c */
+#define PLACEHOLDERS_MAX 256 /* bounds the delay of one new file; see view_inodes.c */
 
 /* ------------------------------------------------------------------ struct zc_cobj */
 
@@ -318,7 +318,7 @@ static int cobj_create(struct zc_cache *c, struct zc_cobj *o)
             return r;
         o->fd = store_file_open(c->store, o->id, O_RDWR | O_CREAT | O_EXCL);
     }
-    for (int i = 0; i < SET_ASIDE_MAX && view_inodes_set_aside(c, o->id, o->fd); i++) {
+    for (int i = 0; i < PLACEHOLDERS_MAX && view_inodes_make_placeholder(c, o->id, o->fd); i++) {
         close(o->fd);
         o->fd = store_file_open(c->store, o->id, O_RDWR | O_CREAT | O_EXCL);
     }

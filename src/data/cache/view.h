@@ -45,6 +45,8 @@ int zc_cache_view_link(struct zc_cache *c, struct zc_objid id, const struct zc_v
 /* Returns true if the object has a link. Does not block. */
 bool zc_cache_view_has(struct zc_cache *c, struct zc_objid id);
 
+/* Does the periodic work that changes no layer. Only one thread may call it, and *stop cancels it. */
+void zc_cache_view_tick(struct zc_cache *c, const _Atomic bool *stop);
 /* Unlinks the oldest links in proportion to the data that has entered a full cache, so that the
  * eviction policy sees whether their objects are still used. Setting *stop cancels it. */
 void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop);

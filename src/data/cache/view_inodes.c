@@ -5,7 +5,7 @@
  * A linked file shows a link count of 2, so `cp -a` and tar take a later file with its inode number
  * for a hard link, and give it the wrong contents. File systems reuse the number of an evicted file
  * at once. A file with a quarantined number therefore gets no link. To keep that rare, a new backing
- * file with such a number is set aside as an empty placeholder, and created again.
+ * file with such a number becomes an empty placeholder, and is created again.
  */
 #include "data/cache/cache_priv.h"
 
@@ -68,7 +68,7 @@ bool view_inodes_has(struct zc_cache *c, uint64_t inode)
     return has;
 }
 
-bool view_inodes_set_aside(struct zc_cache *c, struct zc_objid id, int fd)
+bool view_inodes_make_placeholder(struct zc_cache *c, struct zc_objid id, int fd)
 {
     char from[STORE_NAME_MAX], to[STORE_NAME_MAX];
     struct stat st;

@@ -240,36 +240,32 @@ void view_note_demand(struct zc_cache *c, uint32_t grows, uint64_t bytes)
         c->view.aging_bytes += AGING_RATE * (int64_t)bytes;
 }
 
-static bool file_is_open(struct zc_cache *c, struct zc_objid id)
-{
-    zc_autoclose int fd = store_file_open(c->store, id, O_RDONLY);
-    return fd >= 0 && pieces_lock_exclusive(fd) == -EAGAIN;
-}
-
 /* Unlinks an object unless it is open, in which case evicting it would free no space. Returns true
  * if it has done so. Drops the lock temporarily. */
 static bool links_age(struct zc_cache *c, uint32_t slot)
 {
     struct slot *s = table_slot(&c->table, slot);
-    if (s->flags & (SLOT_BUSY | SLOT_PINNED | SLOT_LEASE_IN_USE))
+    if (view_is_open(c, slot))
         return false;
-    const struct victim v = cache_victim(c, slot);
-    s->flags = (s->flags | SLOT_BUSY) & ~(uint32_t)SLOT_LEASED;
+    s->flags |= SLOT_BUSY;
     pthread_mutex_unlock(&c->lock);
-    if (v.lent)
-        budget_recall(c, v.borrower);
-    bool closed = !file_is_open(c, v.id);
-    if (closed)
-        links_remove(c, slot, false);
+    links_remove(c, slot, false);
     pthread_mutex_lock(&c->lock);
     cache_idle(c, s);
-    return closed;
+    return true;
+}
+
+void zc_cache_view_tick(struct zc_cache *c, const _Atomic bool *stop)
+{
+    view_inodes_expire(c, stop);
+    pthread_mutex_lock(&c->lock);
+    view_open_poll(c);
+    pthread_mutex_unlock(&c->lock);
 }
 
 void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop)
 {
     bool unlinked = false;
-    view_inodes_expire(c, stop);
     pthread_mutex_lock(&c->lock);
     for (uint64_t n = c->view.linked; n && c->view.aging_bytes > 0 && !*stop; n--) {
         uint32_t slot = zc_policy_next_unobserved(c->policy);
@@ -302,5 +298,6 @@ void view_close(struct zc_cache *c, bool unlink)
         view_tree_remove(c, "", zc_now_ns() + CLOSE_NS);
     links_forget(c, "");
     free(c->view.links);
+    free(c->view.open.slots);
     pthread_mutex_destroy(&c->view.tree_lock);
 }

@@ -17,6 +17,13 @@ struct view_inodes {
     bool loaded; /* only for view_inodes_expire */
 };
 
+/* The slots that have, or recently had, SLOT_VIEW_OPEN. */
+struct view_open {
+    uint32_t *slots;
+    size_t n, cap;
+    size_t next; /* the index at which view_open_poll continues */
+};
+
 struct cache_view {
     /* Serializes changes of the layers, each of which restores a directory's mtime. A leaf lock. */
     pthread_mutex_t tree_lock;
@@ -27,6 +34,7 @@ struct cache_view {
     uint64_t linked;     /* objects that have a link */
     int64_t aging_bytes; /* linked data that zc_cache_view_age is to unlink */
     struct view_inodes inodes;
+    struct view_open open;
     zc_view_flush_fn *flush;
     void *flush_user;
 };
@@ -48,10 +56,21 @@ int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns);
 /* view_inodes.c: the quarantine of inode numbers; called without the cache's lock */
 void view_inodes_add(struct zc_cache *c, uint64_t inode);
 bool view_inodes_has(struct zc_cache *c, uint64_t inode);
-/* Moves a new, empty backing file away if its number is quarantined. Returns true if it has. */
-bool view_inodes_set_aside(struct zc_cache *c, struct zc_objid id, int fd);
+/* Turns a new, empty backing file with a quarantined number into a placeholder, and returns true. */
+bool view_inodes_make_placeholder(struct zc_cache *c, struct zc_objid id, int fd);
 void view_inodes_expire(struct zc_cache *c, const _Atomic bool *stop);
 void view_inodes_close(struct zc_cache *c, bool remove);
+
+/* view_open.c; called with the cache's lock, which these functions drop temporarily */
+/* Returns true if any process, including this one, uses the object's backing file. */
+bool view_is_open(struct zc_cache *c, uint32_t slot);
+/* Exempts a victim from eviction if it is open through the view, and returns true in that case. */
+bool view_open_protect(struct zc_cache *c, uint32_t slot);
+/* Ends the exemption of files that have been closed. Only one thread may call it. */
+void view_open_poll(struct zc_cache *c);
+/* Evicts one exempt file if such files take over half of the cache, and returns true in that case.
+ * Exceeding the cache's size until the file is closed is better than failing a save. */
+bool view_open_evict_for_writer(struct zc_cache *c);
 
 /* view_links.c */
 /* Records an existing link of the object in `slot`. Called with the lock held. */
