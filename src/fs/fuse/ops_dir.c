@@ -3,6 +3,7 @@
  * directories. */
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <linux/fuse.h>
@@ -81,6 +82,7 @@ static void dir_open(void *user, int err, uint64_t dir)
 
 void ops_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+    zc_vfs_views_note_caller(ops_self(req)->vfs, fuse_req_ctx(req)->pid);
     fuse_list_after_orphans(ops_self(req), ino, dir_open, req);
 }
 

@@ -2,6 +2,7 @@
 /* FUSE operations open, create and release. */
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
+#include "fs/vfs/view.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -77,6 +78,8 @@ static void open_answer(void *user, int err, const struct zc_opened *o)
 
 void ops_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+    if ((fi->flags & O_ACCMODE) == O_RDONLY)
+        zc_vfs_views_note_caller(ops_self(req)->vfs, fuse_req_ctx(req)->pid);
     zc_file_open(ops_self(req)->files, ino, fi->flags, fuse_req_ctx(req)->pid, open_answer, req);
 }
 

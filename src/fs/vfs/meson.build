@@ -1,6 +1,7 @@
 vfs_lib = static_library('zc_vfs',
   'vfs.c',
   'view/anchors.c',
+  'view/copiers.c',
   'view/links.c',
   'view/skeleton.c',
   'view/views.c',

@@ -42,6 +42,8 @@ void zc_vfs_views_stop(struct zc_vfs *v);
 /* Schedules flushes for outdated lookups that may still be in use. Does not block. */
 void zc_vfs_views_flush_later(struct zc_vfs *v);
 
+/* Reports a process that opens a file or directory for reading. Does not block. */
+void zc_vfs_views_note_caller(struct zc_vfs *v, pid_t pid);
 /* Completes a successful lookup by the kernel. Calls fn(user, 0, node) once the layers are ready
  * for lookups below the inode, which in most cases is at once. */
 void zc_vfs_view_looked_up(struct zc_vfs *v, const struct zc_node *node, zc_vfs_lookup_fn *fn,

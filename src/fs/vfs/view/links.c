@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The files of a kernel view. Every open that the daemon handles leaves a note, as does 
+ * The files of a kernel view. Every open that the daemon handles leaves a note, as does
  * `zcache warm`. A worker links the noted files in batches. A lost note costs one more open through
  * the daemon.
  */

@@ -22,26 +22,27 @@ static void views_check(struct zc_vfs *v)
     }
 }
 
-static bool views_need_flush(struct zc_vfs *v, int64_t now)
+static bool views_need_flush(struct zc_vfs *v, int64_t now, bool urgent)
 {
     struct vfs_views *all = &v->views;
     uint64_t entries = vfs_cached_entries(v);
     int64_t unlinked = all->unlinked_ns;
     all->flushed_entries = ZC_MIN(all->flushed_entries, entries);
     /* The overlay's lookups reference FUSE inodes, whose directories the trimmer cannot drop. */
-    if (all->stale || (entries > v->keep && entries > all->flushed_entries + v->keep / 2))
+    if (entries > v->keep && entries > all->flushed_entries + v->keep / 2)
         return true;
     /* A file that was open when it lost its link needs a flush after its close. The intervals
      * double. */
-    return unlinked &&
-           now - all->flushed_ns >= ZC_MIN(all->flushed_ns - unlinked, FLUSH_LATER_MAX_NS);
+    bool repeats =
+        unlinked && now - all->flushed_ns >= ZC_MIN(all->flushed_ns - unlinked, FLUSH_LATER_MAX_NS);
+    return (all->stale || repeats) && (urgent || !view_copier_runs(v));
 }
 
 static void views_flush(struct zc_vfs *v, bool urgent)
 {
     struct vfs_views *all = &v->views;
     int64_t now = zc_now_ns();
-    if (!views_need_flush(v, now) || (!urgent && now < all->next_flush_ns))
+    if (!views_need_flush(v, now, urgent) || (!urgent && now < all->next_flush_ns))
         return;
     all->stale = false;
     all->flush(all->flush_user);
@@ -59,8 +60,11 @@ static bool views_update(struct zc_vfs *v, bool quiet, bool urgent)
     if (all->must_adopt && zc_cache_view_adopt(v->cache, &all->stopped) < 0)
         return true;
     all->must_adopt = false;
-    zc_cache_view_age(v->cache, &all->stopped);
-    if (quiet || urgent || zc_now_ns() - all->linked_ns >= BATCH_NS) {
+    zc_cache_view_tick(v->cache, &all->stopped);
+    bool may_change = urgent || !view_copier_runs(v);
+    if (may_change)
+        zc_cache_view_age(v->cache, &all->stopped);
+    if (may_change && (quiet || urgent || zc_now_ns() - all->linked_ns >= BATCH_NS)) {
         settled = view_link_noted(v);
         all->linked_ns = zc_now_ns();
     }

@@ -44,6 +44,8 @@ struct view_notes {
     size_t n, cap;
 };
 
+#define VIEW_CALLERS 256
+
 struct vfs_views {
     struct zc_vfs_view *_Atomic all, *_Atomic whole; /* whole: the view without a source */
     struct zc_worker skeleton_worker, anchor_worker, link_worker;
@@ -54,6 +56,7 @@ struct vfs_views {
     _Atomic int64_t unlinked_ns; /* when a link was last removed; 0: never */
     void (*flush)(void *user);
     void *flush_user;
+    _Atomic pid_t callers[VIEW_CALLERS]; /* a lossy hash set; see zc_vfs_views_note_caller */
 
     pthread_mutex_t lock; /* a leaf lock, for the members below */
     struct view_notes notes;
@@ -63,6 +66,10 @@ struct vfs_views {
     size_t notes_seen; /* the number of notes at the previous tick */
     int64_t linked_ns, flushed_ns, next_flush_ns;
     uint64_t flushed_entries; /* the smallest size of the directory cache since the last flush */
+    struct view_copier {
+        pid_t pid;
+        int64_t seen_ns;
+    } copiers[VIEW_CALLERS];
 };
 
 /* views.c */
@@ -75,6 +82,9 @@ bool vfs_views_sync(struct zc_vfs *v, uint64_t *ticket);
 
 /* anchors.c: the job that anchors newly expanded directories. */
 void view_anchors_run(struct zc_job *job, bool ending);
+
+/* copiers.c: returns true while a program that compares inode numbers uses the mount. */
+bool view_copier_runs(struct zc_vfs *v);
 
 /* skeleton.c */
 /* Returns the active view that shows the entries of d, or NULL. Takes no lock. */
