@@ -92,11 +92,20 @@ static const char *views_disabled(const struct zc_daemon *d)
     return d->cfg->plan->o.kernel_view == ZC_OFF ? "--kernel-view off" : NULL;
 }
 
+/* Returns true if a source that no view of the whole mount covers gets one of its own. A snapshot
+ * alone does not suffice, because a plain umount(8) fails with a mount inside. */
+static bool source_wants_overlay(const struct zc_daemon_source *s)
+{
+    return s->plan->o.frozen;
+}
+
 json_t *zc_views_source_status(struct zc_daemon *d, const struct zc_daemon_source *s)
 {
     const char *why = views_disabled(d);
     if (!why && (!s || !zc_source_is_frozen(s)))
         why = "names may change (--frozen, --snapshot, --kernel-view on)";
+    if (!why && !d->views->whole && !source_wants_overlay(s))
+        why = "one of several sources needs --frozen beside --snapshot";
     if (why)
         return json_sprintf("off: %s", why);
     pthread_mutex_lock(&d->views->status_lock);
@@ -187,6 +196,15 @@ static const char *views_obstacle(const struct zc_daemon *d)
     return zc_overlay_obstacle();
 }
 
+/* Returns true if a new view would cost the mount its crash recovery, without the user's consent. */
+static bool views_defeat_keeper(const struct zc_daemon *d)
+{
+    if (d->cfg->plan->o.kernel_view == ZC_ON || !zc_in_user_namespace())
+        return false;
+    zc_autoclose int keeper = zc_keeper_connect();
+    return keeper >= 0;
+}
+
 /* Adds the view of a source, or of the whole mount if `s` is NULL. `takeover` means that the layers
  * may be in use, even if only by a container. */
 static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enum view_state state,
@@ -195,6 +213,9 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
     struct zc_daemon *d = all->d;
     struct zc_error err = {0};
     const char *at = s ? s->plan->at : "", *obstacle = views_obstacle(d);
+    if (!obstacle && state == VIEW_PREPARED && views_defeat_keeper(d))
+        obstacle =
+            "in a user namespace it rules out the keeper's crash recovery; see --kernel-view";
     struct view *w = calloc(1, sizeof(*w) + strlen(at) + 1);
     if (!w)
         return -ENOMEM;
@@ -401,7 +422,7 @@ static const struct zc_daemon_source *views_next_source(struct zc_views *all)
     const struct zc_daemon_source *found = NULL;
     pthread_mutex_lock(&all->d->sources_lock);
     zc_list_each (struct zc_daemon_source, s, &all->d->sources, link) {
-        if (!found && zc_source_is_frozen(s) && !s->leaving && !views_overlap(all, s->plan->at))
+        if (!found && source_wants_overlay(s) && !s->leaving && !views_overlap(all, s->plan->at))
             found = s;
     }
     pthread_mutex_unlock(&all->d->sources_lock);
@@ -470,7 +491,7 @@ static int views_prepare_sources(struct zc_views *all)
     zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
         zc_autofree char *point = zc_text_format("%s/%s", d->cfg->mountpoint, s->plan->at);
         const struct zc_mnt *m = point ? zc_mnts_at(&mounts, point) : NULL;
-        bool inherited = m && m->view, frozen = zc_source_is_frozen(s) && !views_disabled(d);
+        bool inherited = m && m->view, frozen = source_wants_overlay(s) && !views_disabled(d);
         if ((inherited || frozen) &&
             views_add(all, *s->plan->at ? s : NULL, inherited ? VIEW_INHERITED : VIEW_PREPARED,
                       frozen, d->handover_fd) < 0)

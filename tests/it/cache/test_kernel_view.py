@@ -10,11 +10,14 @@ import os
 import random
 import shutil
 import subprocess
+import threading
+import time
 import types
 from pathlib import Path
 
 import pytest
 from servers import s3
+from servers.filterproxy import FilterProxy
 from support.cluster import Cluster, Net
 from support.content import deduplicated
 from support.data import MIB, make_bytes
@@ -157,6 +160,36 @@ def test_a_new_file_does_not_show_the_inode_number_of_an_evicted_one(loop_disk, 
     assert len(numbers) == len(content)
 
 
+COPIERS = {"cp": 'cp -a "$1"/* .', "rsync": 'rsync -a "$1"/* .', "tar": 'tar -C "$1" -cf - . | tar -xf -'}
+
+
+@pytest.mark.parametrize("program", COPIERS)
+def test_no_file_enters_the_view_while_a_copy_is_running(zc, stores, new_bucket, tmp_path, program):
+    """Directories with so many siblings are renumbered by a flush, and links change their ctime."""
+    server = stores.get("versitygw")
+    content = {f"{i:03}/{name}": make_bytes(100, i) for i in range(260) for name in ("abc" if i == 5 else "a")}
+    reached, proceed = threading.Event(), threading.Event()
+
+    def hold(request):
+        if (request.operation, request.key) == ("GetObject", "005/b"):
+            reached.set()
+            proceed.wait(120)
+
+    with FilterProxy(server) as proxy:
+        proxy.filter, proxy.lock = hold, contextlib.nullcontext()
+        m, data = mount(zc, "whole", f"s3://{new_bucket(server, content)}", "--prefetch", "off", server=proxy)
+        m.warm("005/a")
+        with subprocess.Popen(["bash", "-o", "pipefail", "-c", COPIERS[program], "-", data], cwd=tmp_path) as copier:
+            assert reached.wait(120)
+            assert m.read("005/c") == content["005/c"]
+            time.sleep(2)  # four rounds of the upkeep
+            during = linked(m)
+            proceed.set()
+        assert (copier.returncode, during) == (0, 1)
+        assert all((tmp_path / name).read_bytes() == expected for name, expected in content.items())
+        await_view(m, data, content)
+
+
 def test_other_users_get_the_permissions_of_each_source(zc, work):
     url, _ = fill(work, {"open/f": 10, "open/secret": 11, "closed/f": 12})
     Path(work, "source/open/secret").chmod(0o600)
@@ -227,6 +260,23 @@ def test_unused_links_give_way_to_new_data(zc, work, how):
     await_view(m, data / "new", below(content, "new"))
 
 
+@pytest.mark.parametrize(("how", "opened"), [("warm", 12), ("warm", 28), ("write", 12), ("write", 28)])
+def test_open_files_stay_charged_unless_a_save_needs_its_half_of_the_cache(zc, work, how, opened):
+    url, content = fill(work, {f"{name}/{i}": 250_000 for name in ("old", "new") for i in range(28)})
+    m, data = mount(zc, "source", url, "--chunk-size", "256KiB", size="8MiB")
+    zc.ok("warm", data / "old")
+    with contextlib.ExitStack() as stack:
+        files = [stack.enter_context(open(data / f"old/{i}", "rb")) for i in range(opened)]
+        if how == "warm":
+            zc.run("warm", data / "new")
+        else:
+            Path(m.join("out/checkpoint")).write_bytes(bytes(3 * MIB))
+        uncharged = sum(os.fstat(file.fileno()).st_nlink == 0 for file in files) * 250_000
+        assert uncharged <= (3 * MIB if (how, opened) == ("write", 28) else 0)
+        assert [file.read() for file in files] == [content[f"old/{i}"] for i in range(opened)]
+    await_view(m, data / "new", below(content, "new"))
+
+
 @pytest.mark.full
 def test_a_data_set_above_the_cache_size_keeps_its_hit_ratio(zc, work):
     url, content = fill(work, {f"d/{i}": 32_000 for i in range(500)})
@@ -294,6 +344,19 @@ def test_the_tools_of_the_system_unmount_a_view_and_end_its_daemon(zc, work, lay
     m.warm()
     assert daemon_opens(m, data, content) == 0
     subprocess.run([*command.split(), m.path], check=True)
+    m.ended()
+
+
+def test_a_snapshot_among_several_sources_gets_an_overlay_only_if_it_is_frozen(zc, work):
+    url, content = fill(work, FILES)
+    zc.ok("snapshot", "save", f"{work}/snapshot", zc.mount(url))
+    Path(work, "zcache.conf").write_text(f"[/a]\nsource = {url}\nsnapshot = {work}/snapshot\n[/b]\nsource = {url}\n")
+    m = zc.mount(["--config", f"{work}/zcache.conf"])
+    assert "needs --frozen" in m.status()["sources"][0]["kernel_view"]
+    zc.ok("source", "add", "--frozen", "--snapshot", f"{work}/snapshot", m, f"/c={url}")
+    await_view(m, m.join("c"), content)
+    zc.ok("source", "remove", m, "/c")
+    subprocess.run(["umount", m.path], check=True)
     m.ended()
 
 
@@ -408,6 +471,18 @@ def test_a_replacement_with_the_view_off_uncovers_the_fuse_mount(zc, work, keepe
     end(m)
     m = remount(m, "--kernel-view", "off")
     assert m.status()["taken_over"] == 1 and daemon_opens(m, data, content) == len(content)
+
+
+@pytest.mark.parametrize(("option", "view", "recovery"), [("auto", "off", "limited"), ("on", "on", "off")])
+def test_a_keeper_in_a_user_namespace_has_precedence_over_the_default_view(zc, work, keeper, option, view, recovery):
+    keeper()
+    script = """mkdir point
+                "$0" mount --frozen --kernel-view "$1" --cache-dir cache --cache-size 64MiB "$2" point >&2
+                "$0" status --json point
+                "$0" umount point >&2"""
+    status = json.loads(subprocess.check_output(["unshare", "-Urm", "sh", "-ec", script, zc.binary, option,
+                                                 fill(work, FILES)[0]], cwd=work, env=zc.env))
+    assert [status[name].partition(":")[0] for name in ("kernel_view", "crash_recovery")] == [view, recovery]
 
 
 @pytest.mark.parametrize("cached", [False, True], ids=["waiting", "on"])
