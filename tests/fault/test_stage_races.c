@@ -48,7 +48,7 @@ static void drop_reference(void *file, int err)
     zc_staged_unref(file);
 }
 
-static void pause_is_overtaken(void **state)
+static void a_file_discarded_during_a_pause_stays_allocated(void **state)
 {
     struct zc_staged *f = st_new(*state, "x");
     overtake_next_step = true;
@@ -56,7 +56,7 @@ static void pause_is_overtaken(void **state)
     assert_false(overtake_next_step);
 }
 
-static void commit_is_overtaken(void **state)
+static void a_file_discarded_during_a_commit_stays_allocated(void **state)
 {
     struct zc_staged *f = st_new(*state, "x");
     overtake_next_step = true;
@@ -64,7 +64,7 @@ static void commit_is_overtaken(void **state)
     assert_false(overtake_next_step);
 }
 
-static void send_is_overtaken(void **state)
+static void a_file_discarded_during_a_send_stays_allocated(void **state)
 {
     struct zc_staged *f = st_new(*state, "x");
     struct st_answer paused = ST_ANSWER;
@@ -76,7 +76,7 @@ static void send_is_overtaken(void **state)
 }
 
 /* An unmount must not wait for a quarantined file, which is never uploaded. */
-static void drain_is_overtaken_by_a_conflict(void **state)
+static void a_drain_ends_if_a_conflict_quarantines_its_file(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "x");
@@ -96,10 +96,10 @@ static void drain_is_overtaken_by_a_conflict(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ST_TEST(pause_is_overtaken),
-        ST_TEST(commit_is_overtaken),
-        ST_TEST(send_is_overtaken),
-        ST_TEST(drain_is_overtaken_by_a_conflict),
+        ST_TEST(a_file_discarded_during_a_pause_stays_allocated),
+        ST_TEST(a_file_discarded_during_a_commit_stays_allocated),
+        ST_TEST(a_file_discarded_during_a_send_stays_allocated),
+        ST_TEST(a_drain_ends_if_a_conflict_quarantines_its_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -186,7 +186,7 @@ static void fill_fails(void)
 
 /* A file is opened while its contents are being downloaded for another writer, and that download
  * fails. */
-static void test_opened_as_a_fill_fails(void **state)
+static void test_a_second_open_survives_a_failed_fill(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second = {.a = VT_ANSWER};
     struct zc_node node;
@@ -210,7 +210,7 @@ static void test_opened_as_a_fill_fails(void **state)
 
 /* The store turns out to have a newer version while the known version is being downloaded. The
  * writer must repeat its lookup, or it would write to a file that has no name. */
-static void test_replaced_while_filled(void **state)
+static void test_a_replacement_during_a_fill_gives_estale(void **state)
 {
     struct opened o = {.a = VT_ANSWER};
     struct zc_node node;
@@ -240,7 +240,7 @@ static int drop(void *user, const struct zc_staged_info *i)
 }
 
 /* `zcache staged drop` races with an application that unlinks the same file. */
-static void test_removed_as_it_is_dropped(void **state)
+static void test_an_unlink_during_a_drop_succeeds(void **state)
 {
     struct opened o = {.a = VT_ANSWER};
     struct zc_node node;
@@ -262,7 +262,7 @@ static void on_node(void *user, int err, const struct zc_node *node)
 
 /* One process opens a file for modification, and another creates a hard link to it before its
  * contents have been downloaded. */
-static void test_linked_while_filled(void **state)
+static void test_a_link_during_a_fill_has_the_stored_data(void **state)
 {
     struct opened o = {.a = VT_ANSWER};
     struct vt_answer a = VT_ANSWER;
@@ -312,7 +312,7 @@ static void cut_it(void)
 }
 
 /* The writer truncates a file just as it is being uploaded under the name of a new hard link. */
-static void test_linked_while_cut(void **state)
+static void test_a_link_during_a_truncation_is_truncated(void **state)
 {
     struct vt_answer a = VT_ANSWER;
     struct zc_node node;
@@ -335,7 +335,7 @@ static void test_linked_while_cut(void **state)
 
 /* Two processes overwrite a file at the same time. The data that an earlier close confirmed must be
  * kept until one of them has finished. */
-static void test_written_again_by_two(void **state)
+static void test_racing_overwrites_keep_the_confirmed_data(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second;
     uint64_t kept = 0;
@@ -360,7 +360,7 @@ static void rename_it(void)
 }
 
 /* A file is overwritten just as it is being renamed from its temporary name. */
-static void test_written_again_as_it_is_renamed(void **state)
+static void test_an_overwrite_follows_a_concurrent_rename(void **state)
 {
     struct opened first = {.a = VT_ANSWER}, second;
     char is[20] = "";
@@ -381,13 +381,18 @@ static void test_written_again_as_it_is_renamed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_opened_as_a_fill_fails, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_replaced_while_filled, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_removed_as_it_is_dropped, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_linked_while_filled, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_linked_while_cut, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_written_again_by_two, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_written_again_as_it_is_renamed, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_second_open_survives_a_failed_fill, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_replacement_during_a_fill_gives_estale, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_an_unlink_during_a_drop_succeeds, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_link_during_a_fill_has_the_stored_data, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_a_link_during_a_truncation_is_truncated, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_racing_overwrites_keep_the_confirmed_data, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_an_overwrite_follows_a_concurrent_rename, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

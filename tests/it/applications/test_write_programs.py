@@ -162,7 +162,7 @@ def test_cp_rsync_and_tar_copy_a_tree_correctly(mount, copied, tree):
 
 
 @each
-def test_a_folder_moves_and_then_gets_files(place, mount):
+def test_a_renamed_directory_accepts_new_files(place, mount):
     """Commits a job as Spark does: renames the first task's output directory, then moves other tasks' files into it."""
     for task in "1", "2":
         place.put(f"tasks/{task}/part/deep/f{task}", task.encode())

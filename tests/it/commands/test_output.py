@@ -60,12 +60,12 @@ def test_status_starts_with_a_summary(zc, source):
                     zc.ok("status", server).stdout)
 
 
-def test_status_starts_with_a_problem(zc, source):
+def test_status_of_a_degraded_node_starts_with_the_problem(zc, source):
     nodes = Nodes(zc)
     assert "DEGRADED: no other node" in zc.ok("status", nodes.start(2, source, serve=True)).stdout.splitlines()[1]
 
 
-def test_uncounted_epochs_are_pointed_out(zc, source):
+def test_status_says_that_the_hit_ratio_omits_the_kernel_view(zc, source):
     mount = zc.mount(source, "--frozen")
     assert "not counted" not in zc.ok("status", mount).stdout
     mount.warm()
@@ -95,7 +95,7 @@ def test_top_counts_the_bytes_that_were_read(zc, source):
 
 @pytest.mark.parametrize("layout", ["{}\r{}\r{}", "{}\r{}\r{}\r", '"{}"\r"{}"\r"{}"\r', "{}\r\r{}\n{}\r\n",
                                     "\ufeff{}\r {} \n\r{}"], ids=["cr", "final-cr", "quoted", "mixed", "bom"])
-def test_line_ends_of_a_list(zc, source, work, layout):
+def test_warm_accepts_a_list_with_any_line_ending(zc, source, work, layout):
     server, paths = zc.serve(source), pathlib.Path(work, "list")
     paths.write_bytes(layout.format(*map(server.join, NAMES)).encode())
     assert "warmed 3 files" in zc.ok("warm", "-f", paths).stdout

@@ -42,7 +42,7 @@ def amounts(row):
 # How much is cached
 
 
-def test_cached_part_of_files_and_directories(zc, tmp_path):
+def test_status_of_a_path_reports_its_cached_part_without_downloads(zc, tmp_path):
     objects = {"a/1": b"x" * 100, "a/sub/2": b"x" * 300, "a/empty": b"", "ab/3": b"x" * 50, "large": Pattern(24 * MIB)}
     with OddStore(objects) as store:
         m = zc.mount("s3://bucket", "--prefetch", "off", "--metadata-ttl", "indefinite", server=store)
@@ -176,7 +176,7 @@ def test_a_wait_is_charged_to_its_cause_while_it_lasts(zc, call):
         assert f'zcache_wait_seconds_total{{mountpoint="{m.path}",cause="{cause}"}} ' in zc.ok("metrics").stdout
 
 
-def test_cached_data_and_warming_are_no_waits(zc):
+def test_cached_reads_and_warming_do_not_count_as_waits(zc):
     with OddStore({"d/small": b"small", "d/large": Pattern(5 * MIB)}) as store:
         m = zc.mount("s3://bucket", "--metadata-ttl", "indefinite", server=store)
         m.warm()
@@ -196,7 +196,7 @@ LIMITS = {  # the option that binds: mount options, the size of each file, the n
 
 
 @pytest.mark.parametrize("option", LIMITS)
-def test_the_limit_that_binds_is_named(zc, option):
+def test_top_names_the_limit_that_readers_wait_for(zc, option):
     options, size, readers = LIMITS[option]
     with OddStore({str(i): Pattern(size) for i in range(readers)}) as store:
         m = zc.mount("s3://bucket", "--prefetch", "off", *options, server=store, size="16MiB")
@@ -232,7 +232,7 @@ def test_the_limit_on_prefetched_files_is_named(zc):
         wait_for(lambda: m.status()["at_limit"]["prefetch_files_s"] == m.status()["at_limit"]["prefetch_files_s"])
 
 
-def test_the_download_rate_is_named(zc):
+def test_time_at_the_download_rate_limit_is_counted(zc):
     with OddStore({str(i): Pattern(MIB) for i in range(4)}) as store:
         m = zc.mount("s3://bucket", "--max-download-rate", "2MiB", server=store)
         m.warm()
@@ -247,7 +247,7 @@ def requests(v):
     return sum(v["backend"][kind] for kind in ("gets", "lists", "heads", "puts", "others"))
 
 
-def test_cost_between_two_points(zc, tmp_path):
+def test_since_counts_only_the_cost_after_the_saved_status(zc, tmp_path):
     with WriteStore({"in/before": bytes(1000), "in/job": bytes(3000), "in/old": b"x"}) as store:
         m = zc.mount("s3://bucket", "--writable", "--prefetch", "off", server=store)
         m.read("in/before")
@@ -272,7 +272,7 @@ def test_cost_between_two_points(zc, tmp_path):
         assert "1 get, " in text and "1 put, 1 delete" in text and "uploaded      700 B\n" in text
 
 
-def test_cost_says_what_it_cannot_know(zc, tmp_path):
+def test_since_is_incomplete_after_a_restart_or_a_source_removal(zc, tmp_path):
     (tmp_path / "data").mkdir()
     write(tmp_path / "data/f", b"12345")
     source = f"file://{tmp_path}/data"
@@ -338,7 +338,7 @@ def test_only_repeated_opens_save_requests(zc, download, passthrough):
 # A cluster
 
 
-def test_cluster(zc, tmp_path):
+def test_cluster_status_sums_the_cost_and_cached_data_of_all_nodes(zc, tmp_path):
     names = [f"d/{i}" for i in range(40)]  # enough that each node owns some
     with OddStore(dict.fromkeys(names, bytes(100)) | {"cold": bytes(1000)}) as store:
         nodes = Nodes(zc)

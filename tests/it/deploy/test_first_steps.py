@@ -83,7 +83,7 @@ def test_missing_libraries_are_named_with_their_packages(work):
 
 
 @pytest.mark.parametrize("old_file", ["renamed-and-deleted", "renamed", "deleted", "directory-removed"])
-def test_upgrade_after_an_installer_has_replaced_the_executable(zc, work, old_file):
+def test_upgrade_runs_the_new_executable_after_a_reinstallation(zc, work, old_file):
     """pip renames the old file, writes the new one, and then deletes the old one."""
     built, directory, old = zc.binary, pathlib.Path(work, "bin"), pathlib.Path(work, "old")
     directory.mkdir()

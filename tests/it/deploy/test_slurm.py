@@ -193,5 +193,5 @@ def test_a_cancelled_job_unmounts(slurm, unshare):
 
 @pytest.mark.parametrize(("source", "script"), [("s3://data", "exit 3"), ("s3://no-such-bucket", "true")],
                          ids=["command", "mount"])
-def test_a_failure_fails_the_job(slurm, source, script):
+def test_a_failed_command_or_mount_fails_the_job(slurm, source, script):
     assert slurm.finish(slurm.submit(1, source, script)) == "FAILED"

@@ -32,7 +32,7 @@ def put(folder, path, data):
     return "file://" + folder
 
 
-def test_the_store_is_not_asked_for_names(zc, server, new_bucket, work):
+def test_a_snapshot_mount_lists_nothing_and_hides_remote_changes(zc, server, new_bucket, work):
     files = {name: make_bytes(size, name) for name, size in TREE.items()}
     bucket, file = new_bucket(server, files), os.path.join(work, "names")
     before = zc.mount(f"s3://{bucket}", server=server)
@@ -65,7 +65,7 @@ def test_the_store_is_not_asked_for_names(zc, server, new_bucket, work):
     assert json.loads(zc.ok("snapshot", "show", "--json", file).stdout)["files"] == 7
 
 
-def test_names_that_were_seen_stay(zc, server, new_bucket):
+def test_a_listed_directory_never_changes_with_the_kernel_view(zc, server, new_bucket):
     """With --kernel-view on and no snapshot, a directory is listed on first access and never changes afterwards."""
     bucket = new_bucket(server, {f"{d}/{i}": make_bytes(500 + i, d) for d in "ab" for i in range(9)})
     m = zc.mount(f"s3://{bucket}", "--metadata-ttl", "indefinite", "--kernel-view", "on", server=server)

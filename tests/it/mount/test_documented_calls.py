@@ -105,7 +105,7 @@ def test_inotify_reports_only_local_changes(root, server, bucket):
         assert events.read(4096)[struct.calcsize("iIII"):].rstrip(b"\0") == b"local"
 
 
-def test_no_rename_between_sources(zc, server, bucket, new_bucket):
+def test_a_rename_between_sources_gives_exdev(zc, server, bucket, new_bucket):
     m = zc.mount(f"/a=s3://{bucket}", f"/b=s3://{new_bucket(server)}", "--writable", server=server)
     for name in "data", "names":
         assert error_of(os.rename, m.join("a", name), m.join("b", name)) == errno.EXDEV
@@ -200,7 +200,7 @@ def test_fsync_of_a_reader_retries_a_rejected_upload(zc, server, new_bucket):
         m.umount()
 
 
-def test_the_signal_decides_about_a_log_over_other_content(zc, work):
+def test_a_killed_writers_log_replaces_a_file_only_for_some_signals(zc, work):
     """Covers the signals and columns of the table of guarantees that test_deaths.py omits."""
     old, line = b"old", b"line\n"
     logs = dict.fromkeys(["SIGTERM", "SIGINT", "SIGHUP", "SIGPIPE"], line) | dict.fromkeys(["SIGKILL", "SIGUSR1"], old)

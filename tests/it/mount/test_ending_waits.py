@@ -168,7 +168,7 @@ def test_callers_behind_kernel_locks_share_one_delay(outage):
 
 
 @pytest.mark.sanitized
-def test_a_restarted_job_follows_the_calls_of_the_killed_one(outage):
+def test_calls_of_a_restarted_job_run_after_those_of_the_killed_job(outage):
     large = NEW * (2 * MIB)
     outage.start({"rename/f": OLD, "truncate/f": large})
     jobs = {"rename": outage.job("rename", *CALLS["rename-save"][:2]),
@@ -240,7 +240,7 @@ def fail_within(seconds, outage, jobs):
 
 
 @pytest.mark.parametrize("stall", ["silent", pytest.param("slowdown", marks=pytest.mark.full)])
-def test_the_write_timeout_counts_once(outage, stall):
+def test_a_stalled_call_fails_after_one_write_timeout(outage, stall):
     uploading = "import _thread, time; _thread.start_new_thread(os.close, (fd,)); time.sleep(0.5); "
     calls = {name: CALLS[name][:2] for name in ("close", "create", "mkdir", "unlink", "rename", "rename-save")}
     calls["rename-behind-upload"] = ("fd = written('f')", uploading + "os.rename('f', 'g')")

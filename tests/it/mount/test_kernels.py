@@ -80,7 +80,7 @@ def mount(request, guest):
         made.unmount()
 
 
-def test_read_write_and_rename(mount):
+def test_reads_writes_and_renames_work_on_an_old_kernel(mount):
     assert mount.run(f"stat -c %U /proc/{mount.status()['pid']}").strip() == mount.user
     mount.run("""
         mkdir -m 777 store/data
@@ -233,7 +233,7 @@ UNDER_A_KEEPER = """
 
 
 @pytest.mark.full
-def test_a_keeper_without_crash_recovery(guest):
+def test_a_keeper_on_an_old_kernel_preserves_only_planned_restarts(guest):
     """A planned replacement keeps open files. Recovery as after a crash is impossible, which zcache says beforehand,
     so an unusable state and a kill both lead to a new mount."""
     output = guest.run(UNDER_A_KEEPER + STATUS.replace("--json", "") + """ | grep 'daemon crash'

@@ -43,7 +43,7 @@ def old(request):
     return old_kernel.prefix(request.param)
 
 
-def test_reading_writing_and_upgrading_without_new_calls(zc, store, source, old):
+def test_reads_writes_and_upgrades_work_without_new_system_calls(zc, store, source, old):
     keys, config = pathlib.Path(zc.work, "keys"), pathlib.Path(zc.work, "config")
     keys.write_text(json.dumps({"Version": 1, "AccessKeyId": s3.ACCESS_KEY, "SecretAccessKey": s3.SECRET_KEY}))
     config.write_text(f"[default]\ncredential_process = cat {keys}\n")
@@ -67,14 +67,14 @@ def test_reading_writing_and_upgrading_without_new_calls(zc, store, source, old)
     m.ended()
 
 
-def test_drain_without_new_calls(zc, store, source, old):
+def test_a_drain_stops_the_daemon_without_new_system_calls(zc, store, source, old):
     m = Nodes(zc).start(1, source, server=store, prefix=old)
     zc.ok("umount", "--drain", m, prefix=old)
     assert not alive(m.pid)
     m.ended()
 
 
-def test_force_kills_a_stopped_daemon_without_new_calls(zc, store, source):
+def test_force_kills_a_stopped_daemon_without_new_system_calls(zc, store, source):
     m = zc.mount(source, server=store, keep=True)
     os.kill(m.pid, signal.SIGSTOP)
     try:
@@ -111,7 +111,7 @@ def test_no_kernel_view_is_promised_without_the_mount_api(zc, store, source, err
 
 @pytest.mark.parametrize("stack", [8 * MIB, 1024 * MIB])
 @pytest.mark.memory
-def test_a_mount_in_8_gib_of_address_space(zc, store, source, stack):
+def test_a_mount_works_in_8_gib_of_address_space(zc, store, source, stack):
     """The second mount rebuilds the index of a killed daemon, for which it maps two index files."""
     limited = {"server": store, "keep": True, "prefix": ["prlimit", f"--as={8 << 30}", f"--stack={stack}"]}
     m = zc.mount(source, "--writable", **limited)

@@ -16,7 +16,7 @@ KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 
 
 @pytest.mark.parametrize("cache", ["4MiB", "64MiB"])
-def test_a_scan_survives_reopening(zc, tmp_path, cache):
+def test_read_ahead_continues_if_a_scan_reopens_its_file(zc, tmp_path, cache):
     data, sample = Pattern(24 * MIB), 128 * KIB
     (tmp_path / "shard").write_bytes(data[:])
     m = zc.mount(f"file://{tmp_path}", size=cache)

@@ -110,7 +110,7 @@ def test_writes_succeed_and_conflicts_are_detected(zc, kind, size):
 
 
 @pytest.mark.parametrize("kind", CONDITIONS)
-def test_a_refusal_is_learned(zc, kind):
+def test_a_refused_form_of_if_match_is_not_sent_again(zc, kind):
     with CONDITIONS[kind]({"a": b"a", "b": b"b"}) as store:
         m = mount(zc, store)
         write(m, "a", b"first")

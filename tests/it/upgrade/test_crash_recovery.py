@@ -35,7 +35,7 @@ def uncached_read(offset):
 
 @pytest.mark.parametrize("origin", ["store", "written", "renamed", "directory-renamed"])
 @pytest.mark.parametrize("replaced", [False, True], ids=["unchanged", "replaced"])
-def test_a_reader_gets_its_own_version_or_none(zc, work, keeper, origin, replaced):
+def test_a_reader_gets_its_own_version_or_estale_after_a_crash(zc, work, keeper, origin, replaced):
     """An open file is identified by its version, even if another file with equal size and mtime replaces it."""
     keeper()
     source, _ = fill(work, {"d/other": 1})
@@ -70,7 +70,7 @@ def test_a_reader_gets_its_own_version_or_none(zc, work, keeper, origin, replace
 
 @pytest.mark.full
 @pytest.mark.parametrize("writable", [False, True], ids=["read-only", "writable"])
-def test_more_open_files_than_the_crash_record_holds(zc, work, keeper, writable):
+def test_files_beyond_a_full_crash_record_fail_only_on_a_writable_mount(zc, work, keeper, writable):
     keeper()
     source, content = fill(work, {"filler": 0, "f": 100_000})
     options = ["--passthrough", "off", "--prefetch", "off", *["--writable"] * writable]
@@ -90,7 +90,7 @@ def test_more_open_files_than_the_crash_record_holds(zc, work, keeper, writable)
         drop_quarantined(m)
 
 
-def test_an_open_spans_two_crashes(zc, proxy, new_bucket, keeper):
+def test_a_retried_open_succeeds_after_a_second_crash(zc, proxy, new_bucket, keeper):
     """One daemon makes the kernel retry an open and is killed during the retry. The kernel has no second retry."""
     keeper()
     faults, server = proxy
@@ -137,7 +137,7 @@ LOCKED = {
 
 
 @pytest.mark.sanitized
-def test_locks_stay_in_force(zc, work, keeper):
+def test_locks_survive_crashes_and_an_upgrade(zc, work, keeper):
     """No second program gets a lock while its holder lives, through two crashes and an upgrade."""
     keeper()
     source, _ = fill(work, {"stored": 10, "cached": 10})
@@ -172,7 +172,7 @@ def test_locks_stay_in_force(zc, work, keeper):
 
 
 @pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open"])
-def test_a_bind_mounted_file(zc, work, keeper, is_open):
+def test_a_bind_mounted_file_stays_readable_after_crashes(zc, work, keeper, is_open):
     keeper()
     source, content = fill(work, {"f": 100_000})
     m = zc.mount(source)
@@ -326,7 +326,7 @@ def test_a_slow_source_delays_only_its_own_files(zc, work, proxy, new_bucket, ke
         assert slow.finish() == (0, b"abc")
 
 
-def test_a_signal_before_the_keeper_has_read_the_first_hold(zc, work, keeper):
+def test_the_mount_survives_sigterm_before_the_keepers_first_reply(zc, work, keeper):
     source, _ = fill(work, {"a": 10})
     m = zc.mount(source)
     with Program(m.path) as p:
@@ -345,7 +345,7 @@ def test_a_signal_before_the_keeper_has_read_the_first_hold(zc, work, keeper):
         assert p.run("result = os.listdir(d)") == ["a"]
 
 
-def test_a_stopped_keeper(zc, work, keeper):
+def test_a_stopped_keeper_blocks_only_mounts_that_it_may_hold(zc, work, keeper):
     """A new mount proceeds without the keeper, and one that the keeper may hold is refused with the reason."""
     process = keeper()
     source, content = fill(work, {"a": 10})

@@ -47,7 +47,7 @@ def test_every_field_is_recorded():
     assert recorded - in_code == set(), "these fields were renamed or removed"
 
 
-def test_no_field_is_moved(zc, work):
+def test_recorded_fields_keep_their_paths_and_types(zc, work):
     """A daemon would silently use the default for a field with another path, and refuse one of another type."""
     written = fields(record_files(zc, work, Path(work, "now")))
     assert written - fields(*SCENES) == set()
@@ -200,7 +200,7 @@ def test_recorded_write_back_is_continued(zc, bucket, release):
 # ------------------------------------------------------------------ other builds
 
 
-def test_a_build_with_other_fields(zc, work):
+def test_handover_works_to_and_from_a_build_with_other_fields(zc, work):
     """A build with added, removed and reordered fields takes over from the plain one and back, and no call fails."""
     other = os.path.join(os.path.dirname(os.path.abspath(zc.binary)), "tests", "helpers", "zcache_other_fields")
     source, content = fill(work, dict(list(FILES.items())[:20]))

@@ -95,7 +95,7 @@ def test_changes_outlive_every_kind_of_replacement(zc, work):
 
 
 @pytest.mark.sanitized
-def test_a_mount_without_sources(zc, work):
+def test_an_empty_mount_survives_takeovers_and_accepts_a_source(zc, work):
     source, _ = fill(work, {"a/f": 10})
     node = Node(zc, [], *without_sources(work))
     node.replace(upgrade)
@@ -119,7 +119,7 @@ def test_a_new_mount_starts_from_its_own_sources(zc, work):
     assert os.listdir(m) == ["b"] and node.records() == []
 
 
-def test_the_record_is_private_and_comes_back(zc, work):
+def test_a_deleted_source_record_is_recreated_with_mode_0600(zc, work):
     with OddStore({"f": b"data"}) as store:
         node = Node(zc, [], *without_sources(work), server=store)
         zc.ok("source", "add", "--no-writable", node.m, "/v=s3://bucket")

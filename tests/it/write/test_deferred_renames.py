@@ -36,7 +36,7 @@ def crash(bucket, m):
     return bucket.mount(point=m.path, cache=m.cache)  # recovery does not depend on the options
 
 
-def test_the_option_needs_write_back(zc, work):
+def test_defer_renames_is_refused_without_write_back(zc, work):
     zc.fails("mount", "--writable", "--defer-renames", f"file://{work}", zc.place()[0], words="without --write-back")
 
 
@@ -48,7 +48,7 @@ ORDERS = [("__0_0.distcp", ".metadata", True), ("step7/deep/shard", "latest", Tr
 
 
 @pytest.mark.parametrize("event", ["nothing", "crash", "upgrade", "rewrite"])
-def test_a_marker_follows_its_shards(bucket, event):
+def test_a_marker_is_uploaded_after_its_shards(bucket, event):
     m = bucket.mount(*DEFERRED)
     cases = [(save, f"{save.__name__}{row}/{first}", f"{save.__name__}{row}/{second}", follows)
              for save in (save_in_place, save_by_rename)
@@ -190,7 +190,7 @@ def test_another_machines_newer_file_stays(bucket):
 
 
 @pytest.mark.full
-def test_renames_wait_once_too_many_files_do(bucket):
+def test_a_rename_waits_for_the_store_once_too_many_are_deferred(bucket):
     m = bucket.mount(*DEFERRED)
     bucket.rejections["shard"] = BUSY
     save_in_place(m.join("shard"), b"shard")

@@ -88,7 +88,7 @@ def test_a_seal_survives_an_upgrade_and_a_kill(zc, bucket, change, stored):
 
 
 @pytest.mark.parametrize("truncates", [False, True], ids=["in-place", "truncated"])
-def test_saves_race_with_their_uploads_and_with_a_reader(bucket, truncates):
+def test_saves_that_race_with_their_uploads_are_stored_whole(bucket, truncates):
     half, saves = 100_000, 60
     bucket.put("db", bytes([1]) * 2 * half)
     m = bucket.mount("--write-back")

@@ -116,7 +116,7 @@ def test_the_last_change_wins_after_one_failed_request(zc, proxy, new_bucket, op
     m.umount()
 
 
-def test_nothing_waits_for_a_request_that_went_wrong(zc, proxy, new_bucket):
+def test_a_failed_request_does_not_stall_the_next_change(zc, proxy, new_bucket):
     """Two operations complete without a long wait: truncating a file during its first upload, and creating a file whose
     DELETE has just failed once."""
     p, server = proxy
@@ -137,7 +137,7 @@ def test_nothing_waits_for_a_request_that_went_wrong(zc, proxy, new_bucket):
 
 @pytest.mark.parametrize("former", [True, False], ids=["replaced", "new"])
 @pytest.mark.usefixtures("idle_clock")
-def test_a_file_that_was_renamed_leaves_nothing(zc, proxy, new_bucket, former):
+def test_a_rename_after_a_lost_response_deletes_the_old_object(zc, proxy, new_bucket, former):
     """An upload succeeds, but its response is lost and close fails. If the application then renames the file, the
     object under the old name must be deleted."""
     p, server = proxy
@@ -294,7 +294,7 @@ def test_a_background_upload_replaces_nothing_newer(zc, work, request, kind):
         source.stop()
 
 
-def test_attributes_that_are_set_are_no_change_of_others(zc, work):
+def test_fchmod_before_close_is_not_a_write_conflict(zc, work):
     """An fchmod before close, as `cp -p` makes it, changes the version of the file in the store. The pending upload
     must not mistake that for another client's change."""
     store = os.path.join(work, "store")

@@ -72,7 +72,7 @@ static int put(struct s3t_fixture *f, int fd, uint64_t off, uint64_t len, const 
     return st_run(f, c);
 }
 
-static void a_file_is_written(void **state)
+static void a_put_stores_exactly_the_given_range(void **state)
 {
     static const uint64_t sizes[] = {0, 1, 100000, 3 << 20};
     struct s3t_fixture *f = *state;
@@ -141,7 +141,7 @@ static void the_signature_covers_the_bytes(void **state)
     assert_null(strstr(f->last, "Expect:"));
 }
 
-static void a_bucket_may_want_the_md5(void **state)
+static void the_md5_is_sent_once_a_bucket_requires_it(void **state)
 {
     struct st_call c;
     zc_autoclose int fd = file_of(3 << 20);
@@ -153,7 +153,7 @@ static void a_bucket_may_want_the_md5(void **state)
     assert_int_equal(st_logged("PUT"), 3);
 }
 
-static void a_file_that_is_cut_is_sent_again_later(void **state)
+static void a_put_of_a_truncated_file_gives_eagain(void **state)
 {
     struct st_call c;
     zc_autoclose int fd = file_of(1000);
@@ -193,7 +193,7 @@ static void a_false_precondition_fails_the_write(void **state)
 }
 
 /* Nobody waits for a file that was written half a minute ago, and the store's clock is behind. */
-static void what_was_written_later_stays(void **state)
+static void a_put_does_not_replace_a_newer_object(void **state)
 {
     zc_autoclose int fd = file_of(10);
     st.time_s -= 100;
@@ -255,7 +255,7 @@ static void a_head_resolves_a_lost_put(void **state)
 }
 
 /* With keys that may write and not read. The store has the file, and refuses it the second time. */
-static void a_change_ends_without_a_look(void **state)
+static void a_lost_put_fails_if_its_head_is_denied(void **state)
 {
     struct st_call c;
     zc_autoclose int fd = file_of(10);
@@ -362,7 +362,7 @@ static int copy(struct s3t_fixture *f, const char *upload, unsigned n, const cha
     return r;
 }
 
-static void a_part_is_copied(void **state)
+static void a_part_copy_succeeds_or_reports_the_cause(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -409,7 +409,7 @@ static void connect_with_key(struct s3t_fixture *f)
 }
 
 /* Both what is read and what is written is encrypted with the customer's key. */
-static void a_copy_names_the_customers_key(void **state)
+static void a_part_copy_sends_both_sse_c_keys(void **state)
 {
     struct s3t_fixture *f = *state;
     struct st_call c;
@@ -462,7 +462,7 @@ static void only_amazon_is_trusted_without_evidence(void **state)
 }
 
 /* Stores answer 400 for much else than a wrong key, and to reads of objects that have none. */
-static void whatever_is_written_has_the_customers_key(void **state)
+static void writes_keep_the_sse_c_key_after_an_error(void **state)
 {
     static const char *const refused[] = {"HEAD", "PUT", "PUT pre/fix/big", "POST"};
     struct s3t_fixture *f = *state;
@@ -530,7 +530,7 @@ static void a_head_resolves_a_lost_completion(void **state)
     assert_int_equal(st_run(f, &c), -ENOENT);
 }
 
-static void an_upload_is_given_up(void **state)
+static void an_aborted_upload_accepts_no_parts(void **state)
 {
     struct s3t_fixture *f = *state;
     char upload[100], lines[1000];
@@ -582,26 +582,26 @@ static void a_lock_whose_mark_was_evicted_is_released_once(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_file_is_written, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_put_stores_exactly_the_given_range, setup, teardown),
         cmocka_unit_test_setup_teardown(too_many_properties_are_refused, setup, teardown),
         cmocka_unit_test_setup_teardown(equal_rewrites_keep_the_version, setup, teardown),
         cmocka_unit_test_setup_teardown(the_signature_covers_the_bytes, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_bucket_may_want_the_md5, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_is_cut_is_sent_again_later, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_md5_is_sent_once_a_bucket_requires_it, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_put_of_a_truncated_file_gives_eagain, setup, teardown),
         cmocka_unit_test_setup_teardown(a_cancel_ends_a_write, setup, teardown),
         cmocka_unit_test_setup_teardown(a_false_precondition_fails_the_write, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_was_written_later_stays, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_put_does_not_replace_a_newer_object, setup, teardown),
         cmocka_unit_test_setup_teardown(a_rejected_create_fails_only_if_the_object_exists, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_head_resolves_a_lost_put, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_change_ends_without_a_look, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_lost_put_fails_if_its_head_is_denied, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_is_written_in_parts, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_part_is_copied, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_copy_names_the_customers_key, setup, teardown),
-        cmocka_unit_test_setup_teardown(whatever_is_written_has_the_customers_key, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_part_copy_succeeds_or_reports_the_cause, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_part_copy_sends_both_sse_c_keys, setup, teardown),
+        cmocka_unit_test_setup_teardown(writes_keep_the_sse_c_key_after_an_error, setup, teardown),
         cmocka_unit_test_setup_teardown(an_error_after_status_200_fails_the_write, setup, teardown),
         cmocka_unit_test_setup_teardown(a_head_resolves_a_lost_completion, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_upload_is_given_up, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_aborted_upload_accepts_no_parts, setup, teardown),
         cmocka_unit_test(a_learned_refusal_expires),
         cmocka_unit_test(only_amazon_is_trusted_without_evidence),
         cmocka_unit_test_setup_teardown(a_lock_whose_mark_was_evicted_is_released_once, setup,

@@ -28,7 +28,7 @@ static bool has(const struct peer_notice *n, const char *path, enum zc_changed w
     return false;
 }
 
-static void a_text_says_it_all(void **state)
+static void a_notice_round_trips_through_its_golden_text(void **state)
 {
     static const char golden[] = "ns3://a\0x/y\0n\0z\0fs3://b\0d\0ts3://a\0\0";
     struct peer_notice n = {0}, back = {0};
@@ -60,7 +60,7 @@ static void a_text_says_it_all(void **state)
 
 /* A rename record redirects readers on other nodes. Any node with the cluster key can send one, so
  * its paths are validated. */
-static void a_rename_says_where_to(void **state)
+static void a_rename_record_with_an_invalid_path_is_rejected(void **state)
 {
     static const struct {
         const char *source, *path, *from;
@@ -88,7 +88,7 @@ static void a_rename_says_where_to(void **state)
 
 /* Many changed names collapse into their directory, and many directories into their parent.
  * Unrelated changes stay as they are. */
-static void a_notice_stays_short(void **state)
+static void many_changes_collapse_into_directories_and_trees(void **state)
 {
     struct peer_notice n = {0};
     char path[64];
@@ -145,7 +145,7 @@ static void a_notice_grows_only_with_its_sources(void **state)
 
 /* Many renames also collapse into their directories, although each has an extra record with its new
  * path. */
-static void many_renames_name_their_folders(void **state)
+static void many_renames_collapse_into_their_directories(void **state)
 {
     struct peer_notice n = {0};
     char source[64], path[64];
@@ -163,7 +163,7 @@ static void many_renames_name_their_folders(void **state)
     peer_notice_clear(&n);
 }
 
-static void writers_are_found(void **state)
+static void the_last_writer_is_found_by_path_or_directory(void **state)
 {
     struct peer_writers w = {0};
     const uint8_t one[ZC_NODE_ID] = {1}, two[ZC_NODE_ID] = {2};
@@ -221,7 +221,7 @@ static void wait_for_notices(struct pt_fake *f, unsigned n)
     assert_true(f->notices >= n);
 }
 
-static void all_know_when_it_ends(void **state)
+static void a_change_sends_one_notice_to_each_peer(void **state)
 {
     struct pt_world *w = *state;
     static const char text[] = "ns\0x\0";
@@ -235,7 +235,7 @@ static void all_know_when_it_ends(void **state)
 
 /* A writer waits only briefly for a late node, and only once. That node still receives all changes
  * eventually. */
-static void a_late_node_holds_up_nobody(void **state)
+static void a_late_node_delays_only_the_first_change(void **state)
 {
     struct pt_world *w = *state;
     char path[8];
@@ -256,7 +256,7 @@ static void a_late_node_holds_up_nobody(void **state)
 }
 
 /* A node of an earlier release responds with 404 and then gets no notices for a minute. */
-static void an_old_node_is_left_alone(void **state)
+static void a_node_that_responds_with_404_gets_no_further_notices(void **state)
 {
     struct pt_world *w = *state;
     w->fakes[1].mode = FAKE_ABSENT;
@@ -268,7 +268,7 @@ static void an_old_node_is_left_alone(void **state)
 
 /* A restarted node no longer counts as late, so the first change after the restart reaches it
  * immediately. */
-static void a_node_that_is_back_is_told_at_once(void **state)
+static void a_restarted_node_is_notified_immediately(void **state)
 {
     struct pt_world *w = *state;
     w->fakes[1].mode = FAKE_BROKEN;
@@ -285,7 +285,7 @@ static void a_node_that_is_back_is_told_at_once(void **state)
 
 /* A joining node receives the recent changes, because it may have cached metadata before the writer
  * knew of it. */
-static void a_node_that_joins_hears_what_has_just_changed(void **state)
+static void a_joining_node_receives_recent_changes(void **state)
 {
     struct pt_world *w = *state;
     static const char text[] = "ns\0x\0";
@@ -301,7 +301,7 @@ static void a_node_that_joins_hears_what_has_just_changed(void **state)
 
 /* A node that has left is still notified, because its new daemon serves applications before gossip
  * announces it. */
-static void a_node_that_has_left_is_told_and_waited_for(void **state)
+static void a_node_that_has_left_is_notified_and_waited_for(void **state)
 {
     struct pt_world *w = *state;
     pt_left(w);
@@ -322,7 +322,7 @@ static void on_removed(struct zc_req *req, int err)
 }
 
 /* The second node of a cluster also receives the changes made while the first node was alone. */
-static void the_second_node_hears_it_too(void **state)
+static void a_joining_node_receives_changes_made_without_peers(void **state)
 {
     struct pt_world *w = *state;
     struct removal r = {.req = {.op = ZC_OP_REMOVE, .path = "x", .done = on_removed}};
@@ -335,7 +335,7 @@ static void the_second_node_hears_it_too(void **state)
 }
 
 /* A busy node's notice is resent, and the writer waits for it. */
-static void a_busy_node_is_told_again(void **state)
+static void a_notice_to_a_busy_node_is_resent(void **state)
 {
     struct pt_world *w = *state;
     w->fakes[1].mode = FAKE_BUSY;
@@ -344,7 +344,7 @@ static void a_busy_node_is_told_again(void **state)
 }
 
 /* Writing thousands of small files causes only a bounded number of short notices. */
-static void many_changes_are_few_notices(void **state)
+static void many_changes_are_batched_into_few_notices(void **state)
 {
     struct pt_world *w = *state;
     static struct told all[2000];
@@ -367,7 +367,7 @@ static void many_changes_are_few_notices(void **state)
     assert_in_range(w->fakes[1].notices, 1, rounds);
 }
 
-static void a_joining_node_hears_of_all_sources(void **state)
+static void a_joining_node_receives_the_changes_of_all_sources(void **state)
 {
     struct pt_world *w = *state;
     static struct told all[SOURCES];
@@ -468,24 +468,24 @@ static void a_reader_waits_for_the_notice_of_a_rename(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_text_says_it_all),
-        cmocka_unit_test(a_rename_says_where_to),
-        cmocka_unit_test(a_notice_stays_short),
+        cmocka_unit_test(a_notice_round_trips_through_its_golden_text),
+        cmocka_unit_test(a_rename_record_with_an_invalid_path_is_rejected),
+        cmocka_unit_test(many_changes_collapse_into_directories_and_trees),
         cmocka_unit_test(a_notice_grows_only_with_its_sources),
-        cmocka_unit_test(many_renames_name_their_folders),
-        cmocka_unit_test(writers_are_found),
-        PT_TEST(all_know_when_it_ends),
-        PT_TEST(a_late_node_holds_up_nobody),
-        PT_TEST(an_old_node_is_left_alone),
-        PT_TEST(a_busy_node_is_told_again),
-        PT_TEST(many_changes_are_few_notices),
-        PT_TEST(a_joining_node_hears_of_all_sources),
+        cmocka_unit_test(many_renames_collapse_into_their_directories),
+        cmocka_unit_test(the_last_writer_is_found_by_path_or_directory),
+        PT_TEST(a_change_sends_one_notice_to_each_peer),
+        PT_TEST(a_late_node_delays_only_the_first_change),
+        PT_TEST(a_node_that_responds_with_404_gets_no_further_notices),
+        PT_TEST(a_notice_to_a_busy_node_is_resent),
+        PT_TEST(many_changes_are_batched_into_few_notices),
+        PT_TEST(a_joining_node_receives_the_changes_of_all_sources),
         PT_TEST(a_refresh_names_all_sources),
         PT_TEST(superseded_timers_are_not_rearmed),
-        PT_TEST(a_node_that_is_back_is_told_at_once),
-        PT_TEST(a_node_that_joins_hears_what_has_just_changed),
-        PT_TEST(a_node_that_has_left_is_told_and_waited_for),
-        PT_TEST(the_second_node_hears_it_too),
+        PT_TEST(a_restarted_node_is_notified_immediately),
+        PT_TEST(a_joining_node_receives_recent_changes),
+        PT_TEST(a_node_that_has_left_is_notified_and_waited_for),
+        PT_TEST(a_joining_node_receives_changes_made_without_peers),
         PT_TEST(a_reader_waits_for_the_notice_of_a_rename),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

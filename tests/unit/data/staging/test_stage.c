@@ -58,7 +58,7 @@ static unsigned records_left(const struct st_world *w)
     return n;
 }
 
-static void test_small(void **state)
+static void test_a_small_file_is_uploaded_once_and_then_cached(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "a/b");
@@ -104,7 +104,7 @@ static bool sends_sum(struct st_world *w, struct zc_staged *f, size_t size)
 }
 
 /* Checksums are computed during sequential writes, and never sent if they might be wrong. */
-static void test_sums(void **state)
+static void test_only_sequential_writes_send_a_checksum(void **state)
 {
     struct st_world *w = *state;
     w->store->be.traits.marks = true; /* like S3 */
@@ -129,7 +129,7 @@ static void test_sums(void **state)
     assert_true(is_cached(w, "x", 1, 3000)); /* with the hash that was computed during the write */
 }
 
-static void test_empty(void **state)
+static void test_the_last_close_uploads_an_empty_file(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "empty");
@@ -141,7 +141,7 @@ static void test_empty(void **state)
 }
 
 /* A file keeps the mtime that it had when close returned, although S3 stores only whole seconds. */
-static void test_time(void **state)
+static void test_a_commit_keeps_the_mtime(void **state)
 {
     struct st_world *w = *state;
     uint64_t size;
@@ -158,7 +158,7 @@ static void test_time(void **state)
     st_leave(f);
 }
 
-static void test_parts_leave_early(void **state)
+static void test_full_parts_are_uploaded_before_the_commit(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "large");
@@ -182,7 +182,7 @@ static void test_parts_leave_early(void **state)
 }
 
 /* The file grows beyond the part limit for its initial part size. */
-static void test_larger_parts(void **state)
+static void test_too_many_parts_restart_the_upload_with_larger_parts(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "huge");
@@ -197,7 +197,7 @@ static void test_larger_parts(void **state)
     st_leave(f);
 }
 
-static void test_cut(void **state)
+static void test_a_truncation_waits_for_a_running_commit(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "cut");
@@ -221,7 +221,7 @@ static void test_cut(void **state)
     ST_UNTIL(st_uploads(w->store) == 0);
 }
 
-static void test_write_during_commit(void **state)
+static void test_an_append_during_a_commit_is_uploaded_by_the_next(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "log");
@@ -241,7 +241,7 @@ static void test_write_during_commit(void **state)
 
 /* The file is overwritten before the store reads it. The store must not get a mix of both
  * contents. */
-static void test_written_over_during_commit(void **state)
+static void test_an_overwrite_waits_for_a_running_commit(void **state)
 {
     static const size_t sizes[] = {1500, 500, ST_PUT + 1};
     struct st_world *w = *state;
@@ -270,7 +270,7 @@ static void test_written_over_during_commit(void **state)
     }
 }
 
-static void test_temporary(void **state)
+static void test_a_temporary_file_is_uploaded_under_its_final_name(void **state)
 {
     static const char *const yes[] = {
         "a/x.tmp",     "x.part",         ".x.a8Fk2q", "d/x.tmp.4711",
@@ -311,7 +311,7 @@ static void test_temporary(void **state)
 
 /* zip's temporary names do not reveal the final name, so a large file is uploaded under the
  * temporary one. */
-static void test_nameless(void **state)
+static void test_a_large_file_without_a_final_name_is_uploaded_at_close(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "ziB2dXe9");
@@ -328,7 +328,7 @@ static void test_nameless(void **state)
 }
 
 /* TensorBoard reopens its log for each event, and those closes must not wait for an upload. */
-static void test_log(void **state)
+static void test_closes_of_a_reopened_event_log_do_not_wait_for_the_store(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "run/events.out.tfevents.1.host");
@@ -353,7 +353,7 @@ static void test_log(void **state)
     assert_int_equal(st_size(w->store, "run/events.out.tfevents.1.host"), 1100);
 }
 
-static void test_failure(void **state)
+static void test_a_failed_commit_fails_all_waiters_and_the_next_retries(void **state)
 {
     static const enum zc_op ops[] = {ZC_OP_PUT, ZC_OP_BEGIN, ZC_OP_PART, ZC_OP_FINISH};
     struct st_world *w = *state;
@@ -383,7 +383,7 @@ static void test_failure(void **state)
 }
 
 /* If the store has expired a multipart upload, the file is uploaded again. */
-static void test_upload_gone(void **state)
+static void test_an_expired_multipart_upload_is_restarted(void **state)
 {
     static const enum zc_op ops[] = {ZC_OP_PART, ZC_OP_FINISH};
     struct st_world *w = *state;
@@ -400,7 +400,7 @@ static void test_upload_gone(void **state)
     assert_int_equal(st_uploads(w->store), 0);
 }
 
-static void test_exclusive(void **state)
+static void test_only_the_first_commit_of_an_exclusive_create_can_give_eexist(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f, *g;
@@ -429,7 +429,7 @@ static void test_exclusive(void **state)
 
 /* An application appends to a new file, and the store refuses its rename. Another machine then
  * creates the old name, and its file must stay. */
-static void test_renamed_in_vain(void **state)
+static void test_a_refused_rename_keeps_the_precondition_of_the_old_name(void **state)
 {
     struct st_world *w = *state;
     const struct zc_staged_to to = {.path = "log.1", .version = ""};
@@ -451,7 +451,7 @@ static void test_renamed_in_vain(void **state)
     st_leave(f);
 }
 
-static void test_pause(void **state)
+static void test_pauses_and_commits_wait_for_each_other(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "old");
@@ -486,7 +486,7 @@ static void test_pause(void **state)
     zc_staged_unref(f);
 }
 
-static void test_discard(void **state)
+static void test_a_discarded_file_stays_writable_and_is_never_stored(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "gone");
@@ -511,7 +511,7 @@ static void test_discard(void **state)
 
 /* ------------------------------------------------------------------ modifying a stored file */
 
-static void test_fill(void **state)
+static void test_a_filled_file_is_uploaded_only_after_a_modification(void **state)
 {
     struct st_world *w = *state;
     const size_t size = 3 * CT_CHUNK + 99;
@@ -547,7 +547,7 @@ static void test_fill(void **state)
 
 /* ------------------------------------------------------------------ space */
 
-static void test_space(void **state)
+static void test_a_write_to_a_full_cache_evicts_waits_or_fails(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300];
@@ -580,7 +580,7 @@ static void test_space(void **state)
 }
 
 /* The last close releases surplus space while another thread may already promote the file. */
-static void test_surplus_during_promotion(void **state)
+static void test_releasing_surplus_space_during_promotion_keeps_the_accounting(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "x");
@@ -607,7 +607,7 @@ static int count_one(void *user, const struct zc_staged_info *i)
 }
 
 /* Pins the text format of a recovery record, which other releases must be able to read. */
-static void test_text_of_a_record(void **state)
+static void test_a_recovery_record_matches_its_golden_text(void **state)
 {
     static const char text[] =
         "zcache-staged 1\nsource s3://b\npath a%20b\nmode 0\nuid 2\ngid 3\nmtime_ns -4\n"
@@ -643,7 +643,7 @@ static void test_text_of_a_record(void **state)
     stage_record_free(&read);
 }
 
-static void test_left(void **state)
+static void test_recovery_quarantines_unconfirmed_files_until_a_retry(void **state)
 {
     struct st_world *old = *state, w;
     struct zc_staged_info info = {0};
@@ -704,7 +704,7 @@ static void test_left(void **state)
 }
 
 /* A file that an earlier mount left must not replace one that another node has written since. */
-static void test_left_is_old(void **state)
+static void test_recovery_does_not_replace_a_newer_remote_file(void **state)
 {
     struct st_world *old = *state, w;
     struct zc_staged_info info = {0};
@@ -739,7 +739,7 @@ static void test_left_is_old(void **state)
 
 /* The store has a file with the same size and a later time. Only its bytes show whether the crashed
  * mount uploaded it. */
-static void test_left_and_sent(void **state)
+static void test_recovery_recognizes_its_own_upload_by_the_bytes(void **state)
 {
     struct st_world *old = *state, w;
     struct zc_attr attr;
@@ -781,7 +781,7 @@ static void put_text(const char *dir, const char *name, const char *text)
 
 /* Recovery reads the oldest record format: a confirmed file is uploaded, an unconfirmed one
  * quarantined. */
-static void test_left_by_the_first_program(void **state)
+static void test_recovery_reads_the_oldest_record_format(void **state)
 {
     struct st_world *old = *state, w;
     struct zc_staged_info info = {0};
@@ -809,7 +809,7 @@ static void test_left_by_the_first_program(void **state)
 
 /* Recovery reads the legacy "slots" file. The killed daemon was writing "y" and had just uploaded
  * "z"; neither was confirmed. */
-static void test_left_while_written(void **state)
+static void test_recovery_reads_the_legacy_slots_file(void **state)
 {
     struct st_world *old = *state, w;
     struct zc_staged_info info = {0};
@@ -847,7 +847,7 @@ static void test_left_while_written(void **state)
 
 /* If a full disk prevents the migration of legacy records, the next mount still finds their
  * files. */
-static void test_left_on_a_full_disk(void **state)
+static void test_legacy_records_survive_a_failed_migration(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300], staged[320], obstacle[360];
@@ -872,7 +872,7 @@ static void test_left_on_a_full_disk(void **state)
 }
 
 /* If a full disk prevents the recovery record of a temporary name, close waits for the store. */
-static void test_closed_on_a_full_disk(void **state)
+static void test_close_uploads_if_the_record_cannot_be_written(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged_info info = {0};
@@ -891,7 +891,7 @@ static void test_closed_on_a_full_disk(void **state)
 
 /* Of a confirmed and an unconfirmed file with the same path, the confirmed one is uploaded,
  * whichever is newer. */
-static void test_left_in_place_of_another(void **state)
+static void test_recovery_prefers_a_confirmed_save_to_an_unconfirmed_one(void **state)
 {
     static const char *const slots[] = {
         "37dad01e6894\nzcache-staged 1\nsource script:\npath x\nsince_ns 1\nend\n",
@@ -918,7 +918,7 @@ static void test_left_in_place_of_another(void **state)
 }
 
 /* A crash left two confirmed saves of one path. Only the newer one is uploaded. */
-static void test_left_twice(void **state)
+static void test_recovery_uploads_only_the_newer_of_two_saves(void **state)
 {
     struct st_world *old = *state, w;
     const char *record = "zcache-staged 1\nsource script:\npath x\nsafe 1\nsince_ns 2\nend\n";
@@ -953,7 +953,7 @@ int fsync(int fd)
 
 /* The store refuses a confirmed file, and the mount stops. The record must be synced, or the next
  * mount would delete the staging file after a power failure. */
-static void test_left_for_good(void **state)
+static void test_shutdown_syncs_the_record_of_a_refused_file(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300];
@@ -971,7 +971,7 @@ static void test_left_for_good(void **state)
 }
 
 /* The daemon is killed after close has returned and before the delayed upload has started. */
-static void test_left_before_it_was_sent(void **state)
+static void test_recovery_uploads_a_file_whose_upload_had_not_started(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300], command[800];
@@ -990,7 +990,7 @@ static void test_left_before_it_was_sent(void **state)
 }
 
 /* The system has rebooted since the record was written, and the staging file was never synced. */
-static void test_left_by_a_power_cut(void **state)
+static void test_recovery_after_a_reboot_uploads_only_synced_files(void **state)
 {
     static const struct timespec then[2] = {{.tv_sec = 1000000000}, {.tv_sec = 1000000000}};
     struct st_world *old = *state, w;
@@ -1024,7 +1024,7 @@ static int move_goes_on(void *user, const char *from, const char *to, const char
 
 /* A mount stops while the store renames the directory of a confirmed file. The next mount resumes
  * the rename, and the file moves along. If that fails, the mount after it tries again. */
-static void test_left_in_rename(void **state)
+static void test_a_recovered_file_follows_a_resumed_directory_rename(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300], staged[320];
@@ -1058,7 +1058,7 @@ static void enter_again(void *user, struct zc_staged *f, const char *path)
 
 /* A source is removed while its store refuses a confirmed file. The file is uploaded when the
  * source returns. */
-static void test_source_leaves(void **state)
+static void test_a_refused_file_is_uploaded_when_its_source_is_added_again(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "x.tmp");
@@ -1076,7 +1076,7 @@ static void test_source_leaves(void **state)
     assert_true(st_has(w->store, "x.tmp", 1, 0, 10));
 }
 
-static void test_drop(void **state)
+static void test_a_file_can_be_dropped_only_after_its_close(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged_info info = {0};
@@ -1098,7 +1098,7 @@ static void test_drop(void **state)
 
 /* The response to an upload is lost. The staged file must know that the store may have its
  * version. */
-static void test_lost_answer(void **state)
+static void test_a_lost_response_leaves_the_upload_in_doubt_until_a_retry(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300], file[400];
@@ -1137,7 +1137,7 @@ static void test_lost_answer(void **state)
     }
 }
 
-static void test_write_back(void **state)
+static void test_close_with_write_back_does_not_wait_for_the_store(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300];
@@ -1161,7 +1161,7 @@ static void test_write_back(void **state)
 
 /* After an upload whose response was lost, the file is overwritten with as many new bytes. These
  * must be uploaded. */
-static void test_written_after_a_lost_answer(void **state)
+static void test_an_overwrite_after_a_lost_response_is_uploaded(void **state)
 {
     struct st_world *w = *state;
     struct zc_staged *f = st_new(w, "x");
@@ -1238,7 +1238,7 @@ static void *mess_main(void *arg)
     return NULL;
 }
 
-static void test_mess(void **state)
+static void test_random_concurrent_writes_reach_the_store_despite_faults(void **state)
 {
     struct st_world *w = *state;
     struct mess m[4];
@@ -1263,7 +1263,7 @@ static void test_mess(void **state)
 }
 
 /* A store that supports APPEND gets only the new bytes, unless earlier bytes have changed too. */
-static void test_append(void **state)
+static void test_an_append_uploads_only_new_bytes_unless_earlier_ones_changed(void **state)
 {
     struct st_world *w = *state;
     struct zc_attr attr;
@@ -1324,7 +1324,7 @@ static void test_append(void **state)
 }
 
 /* After a crash the store has another version than the base. Its size and time decide nothing. */
-static void test_reconcile(void **state)
+static void test_recovery_replaces_a_changed_version_only_if_it_wrote_it(void **state)
 {
     static const struct {
         const char *what;
@@ -1386,7 +1386,7 @@ static void test_reconcile(void **state)
 
 /* For a file that is modified in place, an own append with a lost response is no conflict, but
  * another writer's change is. */
-static void test_append_cut_short(void **state)
+static void test_an_append_with_a_lost_response_is_not_a_conflict(void **state)
 {
     struct st_world *w = *state;
     struct zc_attr attr;
@@ -1418,7 +1418,7 @@ static void test_append_cut_short(void **state)
 
 /* With write-back, a new file must not be quarantined because of its own append with a lost
  * response. */
-static void test_append_cut_short_later(void **state)
+static void test_a_write_back_append_with_a_lost_response_is_not_quarantined(void **state)
 {
     struct st_world *old = *state, w;
     char dir[300];
@@ -1438,7 +1438,7 @@ static void test_append_cut_short_later(void **state)
 }
 
 /* If the store refuses a multipart upload for a file, the file is sent in a single PUT. */
-static void test_no_parts(void **state)
+static void test_a_refused_multipart_upload_falls_back_to_one_put(void **state)
 {
     struct st_world *w = *state;
     st_fail(w->store, ZC_OP_BEGIN, 1, -ENOTSUP, false);
@@ -1455,54 +1455,54 @@ static void test_no_parts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        ST_TEST(test_small),
-        ST_TEST(test_sums),
-        ST_TEST(test_empty),
-        ST_TEST(test_parts_leave_early),
-        ST_TEST(test_larger_parts),
-        ST_TEST(test_cut),
+        ST_TEST(test_a_small_file_is_uploaded_once_and_then_cached),
+        ST_TEST(test_only_sequential_writes_send_a_checksum),
+        ST_TEST(test_the_last_close_uploads_an_empty_file),
+        ST_TEST(test_full_parts_are_uploaded_before_the_commit),
+        ST_TEST(test_too_many_parts_restart_the_upload_with_larger_parts),
+        ST_TEST(test_a_truncation_waits_for_a_running_commit),
 
-        ST_TEST(test_write_during_commit),
-        ST_TEST(test_written_over_during_commit),
-        ST_TEST(test_temporary),
-        ST_TEST(test_failure),
+        ST_TEST(test_an_append_during_a_commit_is_uploaded_by_the_next),
+        ST_TEST(test_an_overwrite_waits_for_a_running_commit),
+        ST_TEST(test_a_temporary_file_is_uploaded_under_its_final_name),
+        ST_TEST(test_a_failed_commit_fails_all_waiters_and_the_next_retries),
 
-        ST_TEST(test_log),
-        ST_TEST(test_nameless),
-        ST_TEST(test_upload_gone),
-        ST_TEST(test_exclusive),
-        ST_TEST(test_renamed_in_vain),
-        ST_TEST(test_pause),
-        ST_TEST(test_discard),
-        ST_TEST(test_fill),
-        ST_TEST(test_space),
-        ST_TEST(test_surplus_during_promotion),
-        cmocka_unit_test(test_text_of_a_record),
-        ST_TEST(test_left),
-        ST_TEST(test_source_leaves),
-        ST_TEST(test_drop),
-        ST_TEST(test_lost_answer),
-        ST_TEST(test_written_after_a_lost_answer),
-        ST_TEST(test_write_back),
-        ST_TEST(test_mess),
-        ST_TEST(test_left_and_sent),
-        ST_TEST(test_reconcile),
-        ST_TEST(test_left_by_the_first_program),
-        ST_TEST(test_left_while_written),
-        ST_TEST(test_left_on_a_full_disk),
-        ST_TEST(test_closed_on_a_full_disk),
-        ST_TEST(test_left_in_place_of_another),
-        ST_TEST(test_left_twice),
-        ST_TEST(test_left_before_it_was_sent),
-        ST_TEST(test_left_for_good),
-        ST_TEST(test_left_by_a_power_cut),
-        ST_TEST(test_left_in_rename),
-        ST_TEST(test_left_is_old),
-        ST_TEST(test_time),
-        ST_TEST(test_append),
-        ST_TEST(test_append_cut_short),
-        ST_TEST(test_append_cut_short_later),
-        ST_TEST(test_no_parts),
+        ST_TEST(test_closes_of_a_reopened_event_log_do_not_wait_for_the_store),
+        ST_TEST(test_a_large_file_without_a_final_name_is_uploaded_at_close),
+        ST_TEST(test_an_expired_multipart_upload_is_restarted),
+        ST_TEST(test_only_the_first_commit_of_an_exclusive_create_can_give_eexist),
+        ST_TEST(test_a_refused_rename_keeps_the_precondition_of_the_old_name),
+        ST_TEST(test_pauses_and_commits_wait_for_each_other),
+        ST_TEST(test_a_discarded_file_stays_writable_and_is_never_stored),
+        ST_TEST(test_a_filled_file_is_uploaded_only_after_a_modification),
+        ST_TEST(test_a_write_to_a_full_cache_evicts_waits_or_fails),
+        ST_TEST(test_releasing_surplus_space_during_promotion_keeps_the_accounting),
+        cmocka_unit_test(test_a_recovery_record_matches_its_golden_text),
+        ST_TEST(test_recovery_quarantines_unconfirmed_files_until_a_retry),
+        ST_TEST(test_a_refused_file_is_uploaded_when_its_source_is_added_again),
+        ST_TEST(test_a_file_can_be_dropped_only_after_its_close),
+        ST_TEST(test_a_lost_response_leaves_the_upload_in_doubt_until_a_retry),
+        ST_TEST(test_an_overwrite_after_a_lost_response_is_uploaded),
+        ST_TEST(test_close_with_write_back_does_not_wait_for_the_store),
+        ST_TEST(test_random_concurrent_writes_reach_the_store_despite_faults),
+        ST_TEST(test_recovery_recognizes_its_own_upload_by_the_bytes),
+        ST_TEST(test_recovery_replaces_a_changed_version_only_if_it_wrote_it),
+        ST_TEST(test_recovery_reads_the_oldest_record_format),
+        ST_TEST(test_recovery_reads_the_legacy_slots_file),
+        ST_TEST(test_legacy_records_survive_a_failed_migration),
+        ST_TEST(test_close_uploads_if_the_record_cannot_be_written),
+        ST_TEST(test_recovery_prefers_a_confirmed_save_to_an_unconfirmed_one),
+        ST_TEST(test_recovery_uploads_only_the_newer_of_two_saves),
+        ST_TEST(test_recovery_uploads_a_file_whose_upload_had_not_started),
+        ST_TEST(test_shutdown_syncs_the_record_of_a_refused_file),
+        ST_TEST(test_recovery_after_a_reboot_uploads_only_synced_files),
+        ST_TEST(test_a_recovered_file_follows_a_resumed_directory_rename),
+        ST_TEST(test_recovery_does_not_replace_a_newer_remote_file),
+        ST_TEST(test_a_commit_keeps_the_mtime),
+        ST_TEST(test_an_append_uploads_only_new_bytes_unless_earlier_ones_changed),
+        ST_TEST(test_an_append_with_a_lost_response_is_not_a_conflict),
+        ST_TEST(test_a_write_back_append_with_a_lost_response_is_not_quarantined),
+        ST_TEST(test_a_refused_multipart_upload_falls_back_to_one_put),
     };
     zc_log_set_level(ZC_LOG_ERR);
     return cmocka_run_group_tests(tests, NULL, NULL);
