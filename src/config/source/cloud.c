@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <strings.h>
+#include <unistd.h>
 
 #define CLOUD_PREFIX_MAX 1024
 
@@ -46,8 +47,22 @@ struct zc_cloud_config source_cloud_config(const struct zc_source *src,
                                     .probe_ns = o->read_timeout};
 }
 
+/* Recognizes JSON, a connection string, a SAS token, and the base64 padding of an account key. */
+static bool cloud_looks_secret(const char *text)
+{
+    return strchr(text, '{') || strcasestr(text, "AccountKey=") || strstr(text, "sig=") ||
+           strstr(text, "==");
+}
+
 int source_cloud_check(const struct zc_cloud_config *cfg, const char *service, struct zc_error *err)
 {
+    /* The error message for a missing file would quote its name. */
+    if (cfg->credentials && cloud_looks_secret(cfg->credentials) &&
+        access(cfg->credentials, F_OK) < 0)
+        return zc_error_set(
+            err, -EINVAL,
+            "--%s-credentials has credentials in place of a file name: save them in a file",
+            service);
     if (cfg->anonymous && cfg->credentials)
         return zc_error_set(
             err, -EINVAL, "--%s-credentials has no effect with --no-sign-request: give one of them",

@@ -217,6 +217,17 @@ def test_bad_credentials_are_explained_but_not_shown(cloud, logins, words, make)
     assert "hush" not in cloud.refuses(words, env=make(logins))
 
 
+@pytest.mark.parametrize("cloud, text", [
+    ("azure", "hush/hush+=="), ("azure", "sv=1&sig=hush"), ("azure", f"AccountName={ACCOUNT};AccountKey=hush"),
+    ("gcs", '{"private_key": "hush"}'),
+], indirect=["cloud"], ids=["key", "sas", "connection_string", "json"])
+def test_a_secret_in_place_of_a_file_name_is_not_shown(zc, cloud, text):
+    option = f"--{cloud.kind}-credentials"
+    report = zc.run("doctor", "--json", *cloud.options, option, text, cloud.bucket.url)
+    assert report.returncode != 0 and "hush" not in report.stdout + report.stderr
+    assert "hush" not in cloud.refuses("save them in a file", option, text, env={})
+
+
 @on_gcs
 def test_a_file_from_windows_under_a_relative_quoted_name_works(zc, cloud, identity, logins, monkeypatch):
     require_tokens(cloud, identity)
