@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What is particular to gs:// and az:// sources. test_contract.py has the behavior of all sources."""
+"""Behavior specific to gs:// and az:// sources. test_contract.py has the behavior of all sources."""
 
 import bisect
 import email.utils
@@ -71,10 +71,13 @@ def test_directories_of_other_tools_appear_once(cloud, pages):
         assert not os.path.exists(m.join("mark"))
 
 
-def test_a_directory_hides_an_object_of_its_name(cloud):
-    cloud.bucket.put({"f0/inner": b"data"})
+@pytest.mark.parametrize("pages", ["whole", "tiny"])
+def test_a_directory_hides_an_object_of_its_name(cloud, pages):
+    cloud.bucket.put({"f0-between": b"", "f0/inner": b"data"})
+    if pages == "tiny":
+        use_tiny_pages(cloud)
     for options in UNCACHED, PINNED:
-        assert cloud.mount(*options).read("f0/inner") == b"data"
+        assert cloud.mount(*options, env=changeable(cloud)).read("f0/inner") == b"data"
 
 
 @on_gcs

@@ -204,15 +204,18 @@ static int listing_merge(struct listing *l, const struct zc_entry *entries, size
 }
 
 /* Takes out those who need not wait for the rest: for a name that came by, for the first page, for
-   more names than there were. (Another page may still turn a file into a directory; the listing as
-   a whole then corrects it.) Under d->lock. */
-static void listing_waiters(struct listing *l, struct zc_list *ready, struct zc_list *alone)
+   more names than there were. A file's lookup keeps waiting while a directory of its name may follow
+   `last`, the greatest name of the page. Under d->lock. */
+static void listing_waiters(struct listing *l, const char *last, struct zc_list *ready,
+                            struct zc_list *alone)
 {
     struct vfs_dir *d = l->d;
     zc_list_each_safe (struct vfs_wait, w, &d->waiters, link) {
         uint32_t index = w->name ? vfs_dir_find(d, w->name) : UINT32_MAX;
         bool came = w->name ? index != UINT32_MAX && (d->entries[index].flags & VFS_SEEN)
                             : w->first && d->partial_order;
+        if (came && w->name && !d->src->cfg.be->traits.directories)
+            came = !vfs_order_may_hide(d, index, last);
         if (came || (w->name && l->come > VFS_BIG_DIR)) {
             zc_list_del(&w->link);
             zc_list_push_back(came ? ready : alone, &w->link);
@@ -285,7 +288,7 @@ static void listing_page(struct zc_req *req, int err)
     err = listing_merge(l, req->result.entries, req->result.n, &last);
     l->come += (uint32_t)req->result.n;
     if (err == 0 && next_token)
-        listing_waiters(l, &ready, &alone);
+        listing_waiters(l, last, &ready, &alone);
     bool in_order = d->partial_order && d->partial_order->sorted;
     pthread_mutex_unlock(&d->lock);
     vfs_list_wake(&ready, 0);

@@ -81,6 +81,8 @@ static inline uint32_t vfs_order_place(const struct vfs_order *o, uint32_t at)
 {
     return o->places ? o->places[at] : at;
 }
+/* Returns true if the entry is a file, and a directory of its name may follow the name `last`. */
+bool vfs_order_may_hide(const struct vfs_dir *d, uint32_t place, const char *last);
 /* Returns true if readdir can answer for position `at`, with a name, the end or an error. */
 bool vfs_order_is_ready(const struct vfs_dir *d, const struct vfs_order *o, uint64_t at);
 

@@ -306,6 +306,18 @@ static int lookup_query(struct zc_vfs *v, struct vfs_dir *d, const char *name, b
     return 0;
 }
 
+/* Returns true if the next page of the directory's first listing may hide a file of this name. */
+static bool lookup_may_be_hidden(struct vfs_dir *d, const char *name)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_order *o = d->partial_order;
+    if (d->state == VFS_LISTED || !o || !o->n)
+        return false;
+    uint32_t i = vfs_dir_find(d, name), last = vfs_order_place(o, o->n - 1);
+    return i != UINT32_MAX && last != VFS_NO_INDEX &&
+           vfs_order_may_hide(d, i, vfs_entry_text(d, &d->entries[last]));
+}
+
 /* Returns true if the table can answer the lookup without any wait. */
 static bool lookup_is_cached(struct zc_vfs *v, struct vfs_dir *d, const char *name)
 {
@@ -313,7 +325,7 @@ static bool lookup_is_cached(struct zc_vfs *v, struct vfs_dir *d, const char *na
     uint32_t i = vfs_may_await_promotion(v, d) ? vfs_dir_find(d, name) : UINT32_MAX;
     if (i != UINT32_MAX && vfs_entry_is_staged(&d->entries[i]))
         return false;
-    return vfs_dir_can_answer(v, d, name);
+    return vfs_dir_can_answer(v, d, name) && !lookup_may_be_hidden(d, name);
 }
 
 static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bool revalidate,

@@ -224,6 +224,14 @@ void vfs_order_end(struct vfs_dir *d, int err, bool whole, bool old, struct zc_l
     }
 }
 
+bool vfs_order_may_hide(const struct vfs_dir *d, uint32_t place, const char *last)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_entry *e = &d->entries[place];
+    return !(e->flags & VFS_DIR) && strncmp(last, vfs_entry_text(d, e), e->name_len) == 0 &&
+           (unsigned char)last[e->name_len] < '/';
+}
+
 bool vfs_order_is_ready(const struct vfs_dir *d, const struct vfs_order *o, uint64_t at)
 {
     zc_assert_locked(&d->lock);
@@ -234,8 +242,6 @@ bool vfs_order_is_ready(const struct vfs_dir *d, const struct vfs_order *o, uint
     uint32_t i = vfs_order_place(o, (uint32_t)at);
     if (i == VFS_NO_INDEX || d->entries[i].flags & VFS_DIR || !o->sorted)
         return true;
-    const struct vfs_entry *e = &d->entries[i], *last = &d->entries[vfs_order_place(o, o->n - 1)];
-    const char *end = vfs_entry_text(d, last);
-    return strncmp(end, vfs_entry_text(d, e), e->name_len) != 0 ||
-           (unsigned char)end[e->name_len] >= '/';
+    const struct vfs_entry *last = &d->entries[vfs_order_place(o, o->n - 1)];
+    return !vfs_order_may_hide(d, i, vfs_entry_text(d, last));
 }
