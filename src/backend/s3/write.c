@@ -14,6 +14,7 @@
 
 #include "backend/layers/layers.h"
 #include "base/hex.h"
+#include "base/log.h"
 
 #include <errno.h>
 #include <openssl/evp.h>
@@ -61,6 +62,9 @@ static void write_free(struct s3_op *op)
 
 static void write_end(struct s3_write *w, int err)
 {
+    /* The caller of unlink or rmdir learns nothing from this errno. */
+    if (err == -EIO && w->op.req->op == ZC_OP_REMOVE)
+        zc_warn("deletion failed: %s", w->call.message.text);
     s3_op_end(&w->op, err, &w->call.message);
 }
 
