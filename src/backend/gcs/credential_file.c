@@ -222,7 +222,13 @@ int gcs_login_from_file(struct cloud_login *l, struct s3_keys **out, struct zc_e
     int r = cloud_read_secret(l->file, &text, why);
     if (r < 0)
         return r;
-    json_auto_t *file = json_loads(text.p, 0, NULL);
+    json_error_t syntax; /* its text quotes the input */
+    json_auto_t *file = json_loads(text.p, 0, &syntax);
+    if (!file && strchr(text.p, '{'))
+        return zc_error_set(
+            why, -EACCES,
+            "%.300s has invalid JSON in line %d: correct it, or create the file again", l->file,
+            syntax.line);
     if (!zc_json_text(file, "type")[0])
         return zc_error_set(why, -EACCES,
                             "%.300s is not a Google credential file, which is JSON with a 'type': "

@@ -194,6 +194,7 @@ BAD_LOGINS = [
     ("gcs", "'client_email' is missing", lambda x: x.service_account(client_email=None)),
     ("gcs", "not an unencrypted RSA key", lambda x: x.service_account(private_key=SECRET)),
     ("gcs", "not a Google credential file", lambda x: {**x.google_vm(), **x.google_file(SECRET)}),
+    ("gcs", "invalid JSON in line 2", lambda x: x.google_file('{"type": "service_account",\n"private_key": hush}')),
     ("gcs", "save it as UTF-8", lambda x: x.google_file(x.key, encoding="utf-16")),
     ("gcs", "save them in a file", lambda _: {"GOOGLE_APPLICATION_CREDENTIALS": json.dumps({"private_key": SECRET})}),
     ("gcs", "log in again.*invalid_grant", lambda x: x.gcloud("hush")),
