@@ -459,7 +459,7 @@ struct zc_backend_ops {
     void (*free)(struct zc_backend *);
 };
 
-/* What a version proves about a file's bytes once the file is renamed or copied. */
+/* The extent to which a version identifies a file's bytes once the file is renamed or copied. */
 enum zc_proof {
     ZC_PROOF_NONE,     /* nothing, as with a time and a size, which two contents can share */
     ZC_PROOF_AT_PATH,  /* it identifies the bytes together with the path that it was seen at */

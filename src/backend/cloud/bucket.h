@@ -22,7 +22,7 @@ struct cloud_page {
     struct http_listing listing; /* recursive if listing.from is set */
 };
 
-/* What a response says about one object. */
+/* The metadata of one object, from a response. */
 struct cloud_object {
     struct zc_attr attr;
     char version[ZC_VERSION_MAX + 1];

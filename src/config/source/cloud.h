@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the kinds of sources for Google Cloud Storage and Azure Blob Storage share. */
+/* The functions that Google Cloud Storage and Azure Blob Storage sources share. */
 #ifndef ZC_SOURCE_CLOUD_H
 #define ZC_SOURCE_CLOUD_H
 

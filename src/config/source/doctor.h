@@ -30,7 +30,7 @@ struct zc_doc_step {
     const char *consequence; /* of a failure for applications, or NULL */
 };
 
-/* What the checks of a kind of source tell --thorough about the store. All members are optional. */
+/* Store properties that the basic checks pass to --thorough. All members are optional. */
 struct zc_doc_store {
     /* Conditional writes are known not to be atomic, for new files or for existing ones. */
     bool create_races, replace_races;

@@ -39,7 +39,7 @@ enum zc_volumes {
     ZC_VOLUMES_ALL,        /* also inline volumes, which any tenant can create */
 };
 
-/* What an option selects. The default keeps sources with different values apart. */
+/* The role of an option. The default keeps sources with different values apart. */
 enum zc_option_role {
     ZC_ROLE_CREDENTIAL, /* a part of the credentials */
     ZC_ROLE_LOGIN,      /* complete credentials, or anonymous access; a volume needs exactly one */
