@@ -26,6 +26,9 @@ class Row(NamedTuple):
     overlaps: bool = False  # only if the store still obstructed the predecessor when the successor started
     worse_than: str = ""  # the releases that may lack this difference
 
+    def is_same_delay(self, other):
+        return self.overlaps and other.overlaps and self.differences == other.differences
+
 
 WRITE_BACK = "write_back defer_renames"
 WITHHELD = "view:previous view:missing"
