@@ -68,22 +68,23 @@ class FileSystem:
 
 
 @contextlib.contextmanager
-def zcache(program: str, store: LightStore, cache_mib: int, writable: bool) -> Iterator[FileSystem]:
+def zcache(program: str, store: LightStore, cache_mib: int, writable: bool, *options: str) -> Iterator[FileSystem]:
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
         command = [program, "mount", "--foreground", "--log-level", "error", "--force-path-style", "--cache-dir", cache,
-                   "--cache-size", f"{cache_mib}MiB", *["--writable"] * writable, "s3://bucket"]
+                   "--cache-size", f"{cache_mib}MiB", *["--writable"] * writable, *options, "s3://bucket"]
         with rival.daemon(command, store.folder, **store.env()) as (path, pid):
             yield FileSystem(store, pathlib.Path(path), pid)
             machine.run([program, "umount", path])
 
 
 @contextlib.contextmanager
-def mountpoint(store: LightStore, cache_mib: int = 0) -> Iterator[FileSystem]:
-    """mountpoint-s3 with the metadata TTL that zcache has by default, and with a disk cache if it is given a size."""
+def mountpoint(store: LightStore, cache_mib: int = 0, frozen: bool = False) -> Iterator[FileSystem]:
+    """mountpoint-s3 with the metadata TTL that zcache would have, and with a disk cache if it is given a size."""
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
         command = [rival.build_mountpoint(), store.url, "10", "8192", "s3://bucket"]
         caching = {"CACHE": cache, "MAX_CACHE_SIZE": str(cache_mib)} if cache_mib else {}
-        with rival.daemon(command, store.folder, METADATA_TTL="60", **caching, **store.env()) as (path, pid):
+        ttl = "indefinite" if frozen else "60"
+        with rival.daemon(command, store.folder, METADATA_TTL=ttl, **caching, **store.env()) as (path, pid):
             yield FileSystem(store, pathlib.Path(path), pid)
 
 

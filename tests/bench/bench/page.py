@@ -4,7 +4,10 @@
     {SECTION/LINE}           the line's result
     {SECTION/LINE.zcache}    the absolute value of zcache, for a line that is a ratio
     {SECTION/LINE.baseline}  the absolute value of the baseline
+    {SECTION/LINE~OTHER}     the line's result, marked as noise if its rounds overlap those of the other line
     {SECTION}                the section's version, machine, number of rounds and command
+
+A ratio is marked as noise if it has rounds on both sides of 1.
 
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
 """
@@ -15,8 +18,9 @@ from typing import Any
 
 from .measure import show
 
-RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline))?\}")
+RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline))?(?:~([\w-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
+NOISE = "†"
 MISSING = "not measured"
 WIDTH = 100
 
@@ -32,6 +36,12 @@ def cell(line: dict[str, Any], field: str | None) -> str:
     if line["kind"] == "ratio" or not line["unit"]:
         return f"{line['median']:.2f}"
     return with_unit(line["median"], line["unit"])
+
+
+def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
+    if other:
+        return line["min"] <= other["max"] and other["min"] <= line["max"]
+    return line["kind"] == "ratio" and line["min"] < 1 < line["max"]
 
 
 def paragraph(text: str) -> str:
@@ -61,11 +71,14 @@ def fill(text: str, record: dict[str, Any], command: str, has_chart: bool) -> st
     lines = {line["name"]: line for line in record.get("lines", [])}
 
     def is_unmeasured(part: str) -> bool:
-        names = [name for _, name, _ in RESULT.findall(part)]
+        names = [name for _, name, *_ in RESULT.findall(part)]
         return bool(names) and not any(name in lines for name in names)
 
     def value(match: re.Match[str]) -> str:
-        return cell(lines[match[2]], match[3]) if match[2] in lines else MISSING
+        _, name, field, other = match.groups()
+        if name not in lines:
+            return MISSING
+        return cell(lines[name], field) + NOISE * (not field and is_noise(lines[name], lines.get(other)))
 
     blocks = []
     for block in text.split("\n\n"):

@@ -70,13 +70,24 @@ def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
     template = (TREE / "tests/bench/report.md").read_text(encoding="utf-8")
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     identity = {"version": "zcache 9", "cores": 1, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
-    line = {"name": "put-large", "kind": "ratio", "unit": "MiB/s", "median": 0.5, "ours_median": 7}
+    line = {"name": "put-large", "kind": "ratio", "unit": "MiB/s", "median": 0.5, "min": 0.4, "max": 0.6,
+            "ours_median": 7}
     records = {"gateway": {"identity": identity, "lines": [line]}}
     new = page.by_heading(page.render(template, records, {"gateway": "gateway --runs 3"}, set(), published))
     old = page.by_heading(published)
     assert "---|\n| PUT, 1 GiB | 0.50 | 7 MiB/s |\n\nMedian of 3 rounds with zcache 9," in new.pop("## S3 gateway")
     del old["## S3 gateway"]
     assert new == old
+
+
+def test_only_results_whose_rounds_overlap_are_marked_as_noise(monkeypatch):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    page = importlib.import_module("bench.page")
+    rounds = {"a": (1, 2, 3), "b": (2.5, 4, 5), "c": (6, 7, 8), "even": (0.9, 1.1, 1.2), "ahead": (1.1, 1.2, 1.3)}
+    lines = [{"name": name, "kind": "value" if len(name) == 1 else "ratio", "unit": "s", "min": low, "median": median,
+              "max": high} for name, (low, median, high) in rounds.items()]
+    text = page.fill("{x/a~b}, {x/a~c}, {x/c~a}, {x/even}, {x/ahead}", {"lines": lines}, "", False)
+    assert text == "2 s†, 2 s, 7 s, 1.10†, 1.20"
 
 
 def test_the_readme_repeats_the_published_results():
