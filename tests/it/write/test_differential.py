@@ -106,8 +106,8 @@ def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, store
         differing = [case for case in cases if rows[case] and case.mode in modes]
         for case, earlier in run_on_release(release, zc.work, stores, reference, differing).items():
             worse = set() if earlier.faults else rows[case] - earlier.rows
-            # Several rows describe a stalled upload that another node lacks. A race between the job's last call and
-            # the start of a background upload decides which of them applies.
+            # Several rows describe a stalled upload that another node lacks. They differ only in whether the job was
+            # killed while it waited for that upload, or ended without waiting.
             worse = {row for row in worse if not any(row.is_same_delay(other) for other in earlier.rows)}
             if case.mode != "default" and case.store == "failing" and not earlier.run.overlaps:
                 # The outage begins with a background upload, before or after the job's last call. Only in the first
