@@ -95,7 +95,8 @@ def test_kills_around_a_handover(keeper, outage, zc, handover, invisible):
 def test_an_upgrade_waits_for_the_operation_of_a_killed_caller(outage, zc, call):
     outage.start({"d/f": OLD, "d/cold/f": OLD})
     job = outage.job("d", *CALLS[call][:2])
-    outage.proxy.fault("held", match="cold" if call == "lookup" else "PUT")
+    # A copy that the store holds may still take effect, so only a rejected one releases the caller of a rename.
+    outage.proxy.fault("slowdown" if call == "rename" else "held", match="cold" if call == "lookup" else "PUT")
     outage.call(job)
     job.kill()
     job.wait(120)
