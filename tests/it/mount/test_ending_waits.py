@@ -292,11 +292,14 @@ def test_a_save_behind_a_retry_shares_the_write_timeout(outage):
 
 
 @pytest.mark.full
+@pytest.mark.usefixtures("idle_clock")
 def test_the_log_gives_no_limit_for_undoing_a_create(outage, zc):
     outage.start({}, write_timeout="3s")
     job = outage.job("", *CALLS["create"][:2])
-    outage.stall("silent")
+    outage.proxy.fault("silent", match="PUT")  # a create that fails at its preceding check has nothing to undo
     outage.call(job)
+    wait_for(lambda: outage.proxy.stats()["faults"])
+    outage.stall("silent")
     assert job.wait(120) == errno.EIO
     wait_for(lambda: "; retrying" in zc.log_tail())
     outage.mount.kill()

@@ -25,6 +25,8 @@ SHELLS = ["bash", "dash"]
 # may exceed.
 STATUS = """(for _ in {1..20}; do json=$(zcache status --json "$PWD/mount" 2>&1) && echo "$json" && exit; done
              echo "$json"; exit 1)"""
+# A slow guest gets a note that its cache is still being removed, which must not reach the compared output.
+UNMOUNT = "zcache umount mount &>output || { cat output; exit 1; }"
 
 
 @pytest.fixture(scope="module", params=KERNELS)
@@ -116,7 +118,7 @@ def test_the_kernel_view_bypasses_the_daemon_and_survives_a_soak(guest, layout, 
         script = f"""
             mkdir source mount; echo data >source/f
             zcache mount --frozen --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount
-            cmp source/f mount/f; {STATUS}; zcache umount mount"""
+            cmp source/f mount/f; {STATUS}; """ + UNMOUNT
         status = json.loads(guest.run(f"{start} bash -ec {shlex.quote(script)}", user))
         assert status["kernel_view"] == "off: needs Linux 5.11 or later in a user namespace"
         return
@@ -144,7 +146,7 @@ def test_closes_on_a_read_only_mount_need_no_request(guest):
         for ((i = 0; i < 1000; i++)); do exec 9<&8; exec 9<&-; done
         grep syscr /proc/{pid}/io
         exec 8<&-
-        zcache umount mount >/dev/null""").split()
+        """ + UNMOUNT).split()
     assert int(after) - int(before) < 500
 
 
@@ -157,7 +159,7 @@ def test_random_reads_download_less_than_twice_their_size(guest):
         zcache mount --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount &>output
         for _ in {{1..10}}; do dd bs=600000 skip=97 count=1 of=/dev/null 2>/dev/null; done <mount/table.parquet
         {STATUS}
-        zcache umount mount"""))
+        """ + UNMOUNT))
     assert 10 * 600_000 <= status["fetch"]["store_bytes"] < 2 * 10 * 600_000
 
 
@@ -175,7 +177,7 @@ def test_direct_io_keeps_large_files_out_of_the_page_cache(guest):
         {STATUS}
         map_shared <mount/file
         map_shared <mount/small
-        zcache umount mount"""
+        """ + UNMOUNT
     for option, expected in {"": (300_000, 0, 0), "--direct-io": (600_000, errno.ENODEV, 0)}.items():
         status, large, small = guest.run(f"option={option}{script}").rsplit(maxsplit=2)
         assert (json.loads(status)["fuse"]["read_bytes"], int(large), int(small)) == expected
@@ -260,7 +262,7 @@ def test_a_keeper_on_an_old_kernel_preserves_only_planned_restarts(guest):
         stop KILL
         start
         cat mount/old
-        zcache umount mount""")
+        """ + UNMOUNT)
     status, *lines = output.splitlines()
     assert status.endswith("recovery from a daemon crash is off: needs Linux 6.9 or later")
     assert lines == ["a mount ends if its daemon is killed", "stored", "before", "after",
@@ -286,7 +288,7 @@ def test_a_daemon_exits_while_writers_invalidate_each_other(guest):
         : >done
         for writer in "${writers[@]}"; do wait $writer; done
         cat source/[1-4]
-        zcache umount mount""").split() == ["saved"] * 4
+        """ + UNMOUNT).split() == ["saved"] * 4
 
 
 @pytest.mark.parametrize("mount", ["user"], indirect=True)
