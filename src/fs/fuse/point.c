@@ -94,6 +94,27 @@ static bool point_listed(unsigned of_major, unsigned of_minor)
     return found;
 }
 
+/* Returns the ID that mountinfo has for a descriptor's mount, without asking its file system. */
+static uint64_t point_table_id(int fd)
+{
+    char path[48];
+    snprintf(path, sizeof(path), "/proc/self/fdinfo/%d", fd);
+    return zc_proc_number(path, "mnt_id");
+}
+
+/* Recognizes our overlay without statx(2), which fails if the cache disk is a dead XFS. */
+static bool point_is_our_overlay(const struct zc_fuse *f, int fd)
+{
+    zc_autofree char *all = f->covered ? zc_proc_text("/proc/self/mountinfo") : NULL;
+    uint64_t own = point_table_id(fd);
+    unsigned id, major, minor;
+    for (char *rest = all, *line; (line = strsep(&rest, "\n"));) {
+        if (sscanf(line, "%u %*u %u:%u", &id, &major, &minor) == 3 && id == own)
+            return major == f->major && minor == f->minor;
+    }
+    return false;
+}
+
 /* A descriptor of our mount's root when that is what is seen, else -1. A device's number is given
    out again once its file system has ended, which the device tells by an error (but also when the
    connection was aborted and the mount stays): asked while the descriptor keeps from ending what it
@@ -104,8 +125,12 @@ static int point_ours(const struct zc_fuse *f)
     unsigned major = 0, minor = 0;
     uint64_t id = 0;
     zc_autoclose int fd = point_listed(f->major, f->minor) ? point_open(f) : -1;
-    if (fd < 0 || point_device(fd, &major, &minor, &id) < 0 || major != f->major ||
-        minor != f->minor || id != f->mount_id)
+    if (fd < 0)
+        return -1;
+    bool same = point_device(fd, &major, &minor, &id) < 0
+                    ? point_is_our_overlay(f, fd)
+                    : major == f->major && minor == f->minor && id == f->mount_id;
+    if (!same)
         return -1;
     if (id)
         return zc_steal_fd(&fd);
@@ -158,13 +183,11 @@ static int point_replace(struct zc_fuse *f, int mount, int current, int copy, bo
 static bool point_has_mounts(int root)
 {
     zc_autofree char *all = zc_proc_text("/proc/self/mountinfo");
-    struct statx st;
+    uint64_t id = point_table_id(root);
     unsigned parent;
     bool found = false;
-    bool known = statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &st) == 0 &&
-                 st.stx_mask & STATX_MNT_ID;
-    for (char *rest = all, *line; known && !found && (line = strsep(&rest, "\n"));)
-        found = sscanf(line, "%*u %u", &parent) == 1 && parent == st.stx_mnt_id;
+    for (char *rest = all, *line; id && !found && (line = strsep(&rest, "\n"));)
+        found = sscanf(line, "%*u %u", &parent) == 1 && parent == id;
     return found;
 }
 

@@ -33,6 +33,7 @@ pytestmark = pytest.mark.needs("fuse", "root")
 
 FILES = {f"set/{split}/c{i % 2}/{i}": 5000 + i for split in ("train", "test") for i in range(10)}
 layouts = pytest.mark.parametrize("layout", ["whole", "source"])
+file_systems = pytest.mark.parametrize("kind", ["ext4", "xfs"])  # a dead XFS fails even stat(2)
 
 
 def mount(zc, layout, url, *options, **kw):
@@ -384,9 +385,10 @@ def test_a_deleted_cache_uncovers_the_fuse_mount(zc, work, layout):
 
 
 @layouts
-def test_a_dead_cache_disk_uncovers_the_fuse_mount(loop_disk, zc, work, layout):
+@file_systems
+def test_a_dead_cache_disk_uncovers_the_fuse_mount(loop_disk, zc, work, layout, kind):
     url, content = fill(work, FILES)
-    disk = loop_disk()
+    disk = loop_disk(kind)
     m, data = mount(zc, layout, url, cache=disk.cache, size="64MiB", keep=True)
     m.warm()
     disk.evict()
@@ -410,11 +412,12 @@ def test_the_view_returns_when_a_hung_disk_recovers(loop_disk, zc, work, layout)
     await_view(m, data, content)
 
 
-def test_frozen_csi_volumes_bypass_the_daemon_and_are_abnormal_on_a_dead_disk(loop_disk, zc, stores, new_bucket):
+@file_systems
+def test_frozen_csi_volumes_bypass_the_daemon_and_are_abnormal_on_a_dead_disk(loop_disk, zc, stores, new_bucket, kind):
     def is_abnormal(pod):
         return b"cache disk" in node.call("/csi.v1.Node/NodeGetVolumeStats", field(1, pod.id) + field(2, pod.target))
 
-    server, disk = stores.get("versitygw"), loop_disk()
+    server, disk = stores.get("versitygw"), loop_disk(kind)
     content = {name: make_bytes(size, name) for name, size in FILES.items()}
     attributes = {"source": f"s3://{new_bucket(server, content)}", "endpoint-url": server.url, "frozen": "true"}
     secret = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
