@@ -9,10 +9,20 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
 #define PIDFD_CHECK_US 10000 /* interval at which the fallback checks for the exit */
+
+/* The layout and numbers of PIDFD_GET_INFO, which older headers lack. */
+struct exit_query {
+    uint64_t mask;
+    uint8_t unused[52];
+    int32_t status;
+};
+#define EXIT_QUERY _IOWR(0xff, 11, struct exit_query)
+#define EXIT_QUERY_STATUS 8U
 
 /* Whether /proc belongs to this process's PID namespace. If not, its IDs name other processes. */
 static bool pidfd_proc_is_ours(void)
@@ -29,6 +39,13 @@ int zc_pidfd_open(pid_t pid)
         return fd;
     snprintf(path, sizeof(path), "/proc/%d", (int)pid);
     return open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+int zc_pidfd_exit_status(int pidfd)
+{
+    struct exit_query query = {.mask = EXIT_QUERY_STATUS};
+    return ioctl(pidfd, EXIT_QUERY, &query) == 0 && query.mask & EXIT_QUERY_STATUS ? query.status
+                                                                                   : -1;
 }
 
 static bool pidfd_is_directory(int pidfd)

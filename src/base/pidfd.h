@@ -20,6 +20,10 @@ int zc_pidfd_open(pid_t pid);
  * have. */
 bool zc_pidfd_wait(int pidfd, int64_t ns);
 
+/* Returns the status of a process that has been reaped, in the format of wait(2). Returns -1 until
+ * then, and always before Linux 6.15. */
+int zc_pidfd_exit_status(int pidfd);
+
 /* Sends a signal, like pidfd_send_signal(2); `info` may be NULL. Returns 0, or -1 with errno
  * set. */
 int zc_pidfd_signal(int pidfd, int sig, const siginfo_t *info);

@@ -79,6 +79,7 @@ static void handle_clear(struct zc_files *fs, struct handle *h)
     memset((char *)h + offsetof(struct handle, fs), 0, sizeof(*h) - offsetof(struct handle, fs));
     h->fs = fs;
     h->format = -1;
+    h->filler_pidfd = -1;
 }
 
 struct handle *handle_new(struct zc_files *fs)

@@ -79,6 +79,7 @@ struct handle {
     /* The process that has closed it and still has to fill a mapping, or 0; and how that died. */
     _Atomic pid_t filler;
     _Atomic enum zc_death filler_death;
+    _Atomic int filler_pidfd; /* or -1 */
     bool passthrough;
     /* reads bypass the page cache, and each one is a request to the daemon */
     bool direct;
@@ -323,6 +324,8 @@ enum process_state {
     PROCESS_EXITED_KILLED,
 };
 enum process_state process_state_of(pid_t thread);
+/* Interprets a non-zero status in the format of wait(2). */
+enum process_state process_state_after(int status);
 
 /* last_close.c */
 /* Records who changes the file through this handle. */

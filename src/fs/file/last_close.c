@@ -26,6 +26,8 @@
  */
 #include "fs/file/internal.h"
 
+#include "base/pidfd.h"
+
 #include <errno.h>
 
 /* A snapshot of the other handles that are open for writing on the closing handle's inode. */
@@ -84,6 +86,24 @@ static void filler_check(struct handle *h)
     enum zc_death death = death_of(h, filler, process_state_of(filler));
     if (death)
         atomic_store(&h->filler_death, death);
+}
+
+static void filler_set(struct handle *h, pid_t process)
+{
+    atomic_store(&h->filler, process);
+    int previous = atomic_exchange(&h->filler_pidfd, zc_pidfd_open(process));
+    if (previous >= 0)
+        close(previous);
+}
+
+/* The final check, which also finds a reaped process that had no dirty pages left. */
+static void filler_release(struct handle *h)
+{
+    filler_check(h);
+    zc_autoclose int pidfd = atomic_exchange(&h->filler_pidfd, -1);
+    int status = pidfd < 0 ? -1 : zc_pidfd_exit_status(pidfd);
+    if (status > 0)
+        atomic_store(&h->filler_death, death_of(h, h->filler, process_state_after(status)));
 }
 
 void last_close_note_change(struct handle *h, const struct zc_file_caller *by)
@@ -276,7 +296,7 @@ bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by)
     if (death || c.death) {
         zc_staged_abandon(h->staged, ZC_MAX(death, c.death));
     } else if (flush_precedes_mapped_save(&c)) {
-        atomic_store(&h->filler, c.process);
+        filler_set(h, c.process);
         return false;
     }
     if (c.unchecked)
@@ -287,7 +307,7 @@ bool last_close_should_commit(struct handle *h, const struct zc_file_caller *by)
 void last_close_release(struct handle *h)
 {
     enum zc_death death = atomic_load(&h->n->writer_death);
-    filler_check(h);
+    filler_release(h);
     /* RELEASE is asynchronous, so the death may have followed the munmap of a complete file. */
     if (!death && atomic_load(&h->filler_death) && zc_staged_is_unfilled(h->staged))
         death = atomic_load(&h->filler_death);

@@ -234,8 +234,7 @@ static bool signal_terminates(int number)
     return number == SIGHUP || number == SIGINT || number == SIGPIPE || number == SIGTERM;
 }
 
-/* Interprets a non-zero status in the format of wait(2). */
-static enum process_state process_state_after(int status)
+enum process_state process_state_after(int status)
 {
     if (!WIFEXITED(status))
         return signal_terminates(WTERMSIG(status)) ? PROCESS_TERMINATED : PROCESS_KILLED;

@@ -2,6 +2,8 @@
 """What each way of ending a process leaves of each kind of open file: only unfinished saves are withheld."""
 
 import os
+import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -82,6 +84,28 @@ def test_a_death_withholds_only_unfinished_saves(zc, work, options):
         assert contents(store / end) == contents(m.join(end)) == wanted, end
         assert quarantined == sorted(f"{end}/{name}" for name in withheld)
     assert ("--publish-unfinished uploads" in zc.log_tail()) != ("--publish-unfinished" in options)
+
+
+@pytest.mark.full
+@pytest.mark.skipif([int(n) for n in re.findall(r"\d+", os.uname().release)] < [6, 15], reason="needs Linux 6.15")
+@pytest.mark.parametrize("end", ENDS)
+def test_a_mapped_save_is_withheld_if_its_dead_writer_was_already_reaped(zc, work, end):
+    store = Path(work, "store")
+    store.mkdir()
+    (store / "f").write_bytes(GOOD)
+    m = zc.mount(f"file://{store}", "--writable")
+    # After this writeback, the job ends without any request that it would have to wait for.
+    steps = f"name = 'f'; {SAVES['mapped and closed'][1]}; system('sync -f .'); chdir('/')\n"
+    steps += "write(1, b'.'); read(0, 1)\n"
+    with subprocess.Popen([sys.executable, "-ISc", PRELUDE + steps + ENDS[end]], cwd=m, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as job:
+        assert job.stdout.read(1) == b"."
+        os.kill(m.pid, signal.SIGSTOP)
+        try:
+            job.communicate(timeout=60)
+        finally:
+            os.kill(m.pid, signal.SIGCONT)
+    assert (drop_fragments(m), contents(store)["f"]) == (([], MAPPED) if end == "success" else (["f"], GOOD))
 
 
 TEXT = b"step 1 loss 0.1\n" * 1024
