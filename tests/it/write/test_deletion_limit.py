@@ -24,5 +24,5 @@ def test_a_further_unlink_depends_on_the_save(zc, server, new_bucket):
             os.unlink(m.join(further))
         assert bucket.get(deferred[-1])
         proxy.filter = lambda request: None
-        assert m.umount().returncode == 0
+        assert m.umount("--timeout", "10m").returncode == 0  # only uploads extend the default
         assert bucket.get(further) and not bucket.get(deferred[-1])
