@@ -16,6 +16,7 @@ from support.data import make_bytes
 from support.gateway import Gateway
 from support.loop_disk import loop_disk  # noqa: F401
 from support.loopback import Nodes
+from support.model import read_mapping
 from support.zcache import HANG_S, wait_for
 
 CHUNK = 256 << 10
@@ -52,7 +53,7 @@ class Node:
                 assert file.read() == data, name
                 assert self.mount.read(name) == data, name
                 with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as mapping:
-                    assert mapping[:] == data, name
+                    assert read_mapping(mapping, 0, len(data)) == data, name
 
 
 @pytest.mark.sanitized

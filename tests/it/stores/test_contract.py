@@ -19,7 +19,7 @@ import unicodedata
 import pytest
 from support.data import MIB, SIZES, make_bytes
 from support.idle_clock import no_timer_of
-from support.model import play
+from support.model import play, read_mapping
 from support.sources import KINDS, Source
 
 OVERWRITES = int(os.environ.get("CONTRACT_OVERWRITES") or 30)
@@ -166,7 +166,7 @@ def test_random_reads_and_maps(zc, tree):
             with mmap.mmap(fd, 0, prot=mmap.PROT_READ) as mapped:
                 for _ in range(40):
                     off = rng.randrange(len(want))
-                    assert mapped[off:off + 70_000] == want[off:off + 70_000]
+                    assert read_mapping(mapped, off, 70_000) == want[off:off + 70_000]
         finally:
             os.close(fd)
         assert m.read(path) == want

@@ -10,6 +10,14 @@ import random
 import time
 
 
+def read_mapping(mapping, start, length):
+    """Copies from a mapping in a system call. A slice would keep Python's interpreter lock during a page fault, and
+    so block a mock store in this process that has to supply the page."""
+    with open(os.memfd_create("copy"), "w+b", buffering=0) as copy, memoryview(mapping) as view:
+        copy.write(view[start:start + length])
+        return os.pread(copy.fileno(), length, 0)
+
+
 class Pair:
     """The same operation on both sides; an error counts as an answer."""
 
@@ -79,7 +87,7 @@ class Pair:
                     return b""
                 with mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as mm:
                     at = self.rng.randrange(size)
-                    return mm[at:at + 50_000], mm[-10:]
+                    return read_mapping(mm, at, 50_000), read_mapping(mm, max(size - 10, 0), 10)
         self.both(mapped, self.path())
 
     def hold(self):
