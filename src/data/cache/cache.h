@@ -121,6 +121,8 @@ enum zc_cobj_state { ZC_COBJ_PARTIAL, ZC_COBJ_COMPLETE };
 /* Returns true if the object is complete on disk. This is only a hint, and costs one table
  * lookup. */
 bool zc_cache_has(struct zc_cache *c, struct zc_objid id);
+/* Gives a resident object the priority of one that `zcache warm` has just downloaded. */
+void zc_cache_renew(struct zc_cache *c, struct zc_objid id);
 /* Returns true if any part of the object is resident. This too is only a hint. */
 bool zc_cache_has_some(struct zc_cache *c, struct zc_objid id);
 

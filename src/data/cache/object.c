@@ -326,6 +326,15 @@ void zc_cobj_insist(struct zc_cache *c, struct zc_cobj *o)
     pthread_mutex_unlock(&c->lock);
 }
 
+void zc_cache_renew(struct zc_cache *c, struct zc_objid id)
+{
+    pthread_mutex_lock(&c->lock);
+    uint32_t slot = table_find(&c->table, id);
+    if (slot != SLOT_NONE && zc_policy_knows(c->policy, slot))
+        zc_policy_renew(c->policy, slot);
+    pthread_mutex_unlock(&c->lock);
+}
+
 void zc_cobj_preserve(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);

@@ -605,6 +605,16 @@ void zc_policy_insist(struct zc_policy *p, uint32_t slot)
     slot_at(p, slot)->insists = true;
 }
 
+void zc_policy_renew(struct zc_policy *p, uint32_t slot)
+{
+    struct slot *s = slot_at(p, slot);
+    enum place place = (enum place)s->place;
+    queue_unlink(p, slot);
+    queue_push(p, place, slot);
+    s->last = ++p->clock;
+    s->insists = true;
+}
+
 void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved)
 {
     slot_at(p, slot)->preserved = preserved;

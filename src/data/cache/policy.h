@@ -64,6 +64,8 @@ bool zc_policy_has_priority(const struct zc_policy *p, uint32_t grows);
 /* Gives an object priority: to make space for it, the policy may evict any object that has not been
  * used since this object's last use. */
 void zc_policy_insist(struct zc_policy *p, uint32_t slot);
+/* Makes an object the most recently used one, and lets it insist. Its gap is not measured. */
+void zc_policy_renew(struct zc_policy *p, uint32_t slot);
 /* Lets an object displace any other when it grows, or ends that. */
 void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved);
 /* Records that the object was read but could not be cached for lack of space. If that happens again

@@ -261,6 +261,19 @@ def test_unused_links_give_way_to_new_data(zc, work, how):
     await_view(m, data / "new", below(content, "new"))
 
 
+@pytest.mark.parametrize("view", ["off", "auto"])
+def test_warm_in_a_full_cache_keeps_the_oldest_files_if_it_is_given_them(zc, work, view):
+    url, content = fill(work, {f"{d}/{i}": 64 << 10 for d in ("old", "other", "new") for i in range(24)})
+    m, data = mount(zc, "whole", url, "--kernel-view", view, "--chunk-size", "64KiB", size="4MiB")
+    m.warm("old")
+    m.warm("other")
+    m.warm("old")
+    m.warm("new")
+    gets = m.requests()["gets"]
+    daemon_opens(m, data / "old", below(content, "old"))
+    assert m.status()["cache"]["evictions"] > 0 and m.requests()["gets"] == gets
+
+
 @pytest.mark.parametrize(("how", "opened"), [("warm", 12), ("warm", 28), ("write", 12), ("write", 28)])
 def test_open_files_stay_charged_unless_a_save_needs_its_half_of_the_cache(zc, work, how, opened):
     url, content = fill(work, {f"{name}/{i}": 250_000 for name in ("old", "new") for i in range(28)})

@@ -133,6 +133,7 @@ static int warm_open(struct engine_file *f, struct engine_run *run)
         pthread_mutex_lock(&f->d->lock);
         uint64_t size = f->d->entries[f->index].size;
         pthread_mutex_unlock(&f->d->lock);
+        zc_cache_renew(v->cache, f->id); /* or the job's own downloads could evict it */
         warm_progress(f, warm_mine_bytes(f->a, f->id, size));
         warm_count(f, false);
         vfs_view_note(v, f->d, f->index, VIEW_REQUESTED);
