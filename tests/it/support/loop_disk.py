@@ -49,8 +49,9 @@ class LoopDisk:
 
     def lose_device(self):
         """Fails all further I/O without notice to the file system."""
-        os.truncate(self.image, 0)
-        run("losetup", "--set-capacity", self.device)
+        while int(run("blockdev", "--getsize64", self.device)):  # a write between these steps extends the image
+            os.truncate(self.image, 0)
+            run("losetup", "--set-capacity", self.device)
 
     @contextlib.contextmanager
     def frozen(self, path=None):
