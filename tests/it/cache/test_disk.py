@@ -319,8 +319,8 @@ def test_passthrough_of_what_cannot_be_read(failing_disk, zc, stores, tree):
         fail(m.backing_file(sizes[path]))
         with pytest.raises(OSError):
             f.read()
-    wait_for_releases(m)
-    zc.ok("free", m.join(path))
+    # `free` also succeeds if it has to skip the file, whose release is asynchronous.
+    wait_for(lambda: "left" not in zc.ok("free", m.join(path)).stdout, message="the file stays in use")
     for _ in range(2):
         assert sha256_of(m.join(path)) == sha256_of(os.path.join(folder, path))
     all_right(m, tree)
