@@ -224,12 +224,13 @@ def test_an_upgrade_that_fails(folders):
     assert g.mount.read("f") == b"1" * MIB + b"2" * MIB
 
 
-def test_a_killed_daemon(zc, work):
-    """The next mount has no gateway, so it removes the parts that the crashed daemon left."""
+def test_a_mount_without_a_gateway_removes_the_parts_of_a_killed_daemon(zc, work):
+    """The mount moves the parts to the trash at once, and a background thread empties the trash."""
     os.mkdir(work + "/data")
     g = Gateway(zc, f"file://{work}/data", "--writable", keep=True)
     Upload(g.client(), "f").put(1, b"1" * MIB)
     assert waiting(g) != []
     g.mount.kill()
     m = zc.mount(f"file://{work}/data", keep=True, point=g.mount.path, cache=g.mount.cache)
-    assert waiting(g) == [] and m.used() < MIB
+    assert m.used() < MIB
+    wait_for(lambda: waiting(g) == [], message="the parts are still on the cache disk")
