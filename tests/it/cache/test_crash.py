@@ -15,6 +15,7 @@ import time
 
 import pytest
 from support.data import crc_of, files_below, sha256_of
+from support.readers import fuse_control
 from support.zcache import alive, mounts_below, wait_for
 
 KILLS = int(os.environ.get("KILLS", "6"))
@@ -192,12 +193,9 @@ def test_signal_while_reading(zc, stores, server, tree):
 @pytest.mark.sanitized
 def test_the_connection_is_aborted(zc, tree):
     """From outside, while names are looked up: an end like others, that leaves nothing behind."""
-    control = "/sys/fs/fuse/connections"
-    if not os.path.ismount(control):
-        subprocess.run(["mount", "-t", "fusectl", "fusectl", control], check=True)
     for _ in range(5):
         m = zc.mount(f"file://{tree[0]}", "--metadata-ttl", "minimal")
-        device = os.stat(m.path).st_dev
+        control = fuse_control(m)
         over = threading.Event()
 
         def look(m=m, over=over):
@@ -213,8 +211,7 @@ def test_the_connection_is_aborted(zc, tree):
         for t in threads:
             t.start()
         time.sleep(0.2)
-        with open(f"{control}/{os.minor(device)}/abort", "w", encoding="ascii") as f:
-            f.write("1")
+        (control / "abort").write_text("1")
         wait_for(lambda pid=m.pid: not alive(pid), 40, message="the daemon did not end")
         over.set()
         for t in threads:

@@ -4,6 +4,7 @@
 import ctypes
 import hashlib
 import os
+import pathlib
 import stat
 import subprocess
 import sys
@@ -60,8 +61,19 @@ def same_tree(mount, folder, sizes):
         assert sha256_of(mount.join(path)) == sha256_of(os.path.join(folder, path)), path
 
 
+def fuse_control(mount):
+    """Returns the directory with the kernel's controls for a mount's FUSE connection."""
+    connections = "/sys/fs/fuse/connections"
+    if not os.path.ismount(connections):
+        subprocess.run(["mount", "-t", "fusectl", "fusectl", connections], check=True)
+    return pathlib.Path(connections, str(os.minor(os.stat(mount.path).st_dev)))
+
+
 def wait_for_releases(mount):
     """Waits until the daemon has no file open for reading. The kernel reports a close after close() has returned."""
+    # `fetch.open` omits the files that the kernel reads by passthrough.
+    unanswered = fuse_control(mount) / "waiting"
+    wait_for(lambda: int(unanswered.read_text()) == 0, message="a FUSE request stays unanswered")
     wait_for(lambda: not any(s["fetch"]["open"] for s in mount.status()["sources"]), message="a file stays open")
 
 
