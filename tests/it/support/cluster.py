@@ -18,6 +18,7 @@ import time
 import zlib
 
 from servers import s3
+from support.data import make_bytes
 from support.idle_clock import IDLE_CLOCK
 from support.loopback import agree
 from support.machine import require
@@ -208,7 +209,7 @@ class Data:
         for i in range(small):
             self.add(f"small/{i % 10}/{i:04d}", rng.randbytes(rng.randrange(60_000, 150_000)))
         for i in range(large):
-            self.add(f"large/{i}", rng.randbytes(large_mib << 20))
+            self.add(f"large/{i}", make_bytes(large_mib << 20, f"large/{i}"))
 
     def add(self, path, data):
         full = os.path.join(self.folder, path)

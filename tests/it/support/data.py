@@ -6,9 +6,18 @@ import os
 import random
 import zlib
 
+RANDOM_BLOCK = 256 << 10
+
 
 def make_bytes(size, seed):
-    return random.Random(seed).randbytes(size)
+    """Only the first block is random. Each further one is a random permutation of its byte values, which is faster."""
+    rng = random.Random(seed)
+    first, table = rng.randbytes(min(size, RANDOM_BLOCK)), bytearray(range(256))
+    blocks = [first]
+    for offset in range(RANDOM_BLOCK, size, RANDOM_BLOCK):
+        rng.shuffle(table)
+        blocks.append(first[:size - offset].translate(table))
+    return b"".join(blocks)
 
 
 MIB = 1 << 20
