@@ -6,6 +6,7 @@ ZCACHE names the binary (default build/zcache), ZCACHE_SANITIZED another one for
 (ZCACHE_IT_DIR, default in the user's cache), because a cache refuses tmpfs.  A test is skipped only
 if it needs a feature of support/machine.py that is missing."""
 
+import fcntl
 import os
 import re
 import shutil
@@ -19,7 +20,7 @@ from servers.hub import Hub
 from servers.s3_servers import S3_SERVERS
 from support import machine, tiers
 from support.clouds import Cloud, Emulators
-from support.data import SIZES, make_bytes
+from support.data import SIZES, make_bytes, sha256_of
 from support.idle_clock import IDLE_CLOCK
 from support.paths import ROOT
 from support.stores import STORES, TOKEN_LIFE, Stores
@@ -180,13 +181,20 @@ def tree(base):
 
 
 @pytest.fixture(scope="session")
-def images(base):
-    """2,000 pictures in 20 classes -> (folder, manifest)."""
-    folder = os.path.join(base, "images")
-    subprocess.run(
-        ["/usr/bin/python3", "-W", "ignore", os.path.join(ROOT, "tests/readers/gen_imagenet.py"), folder,
-         "2000", "--classes", "20", "--mean-kb", "60"], check=True, stdout=subprocess.DEVNULL)
-    return folder, folder + ".manifest.tsv"
+def images():
+    """2,000 pictures in 20 classes -> (folder, manifest). All workers and runs share them, so tests only read them."""
+    generator = os.path.join(ROOT, "tests/readers/gen_imagenet.py")
+    arguments = ["2000", "--classes", "20", "--mean-kb", "60"]
+    place = os.path.join(s3.CACHE, "-".join(["images", sha256_of(generator)[:8], *arguments[::2]]))
+    with open(place + ".lock", "w", encoding="ascii") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(place):
+            incomplete = place + ".new"
+            shutil.rmtree(incomplete, ignore_errors=True)
+            subprocess.run(["/usr/bin/python3", "-W", "ignore", generator, incomplete + "/images", *arguments],
+                           check=True, stdout=subprocess.DEVNULL)
+            os.rename(incomplete, place)
+    return place + "/images", place + "/images.manifest.tsv"
 
 
 # ---------------------------------------------------------------- stores
@@ -261,7 +269,7 @@ def hdfs_secure(base):
 def pytest_collection_modifyitems(items):
     """What needs HDFS comes first: these tests share few workers, which so have the longest way."""
     for item in items:
-        if {"minio", "seaweedfs", "httpfs"} & set(re.split(r"[\[\]-]", item.name)):
+        if {"minio", "seaweedfs", "httpfs"} & set(re.split(r"[\[\]-]", item.name)) or tiers.is_repetition(item):
             item.add_marker("full")
         if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
             item.add_marker("hdfs")

@@ -26,6 +26,26 @@ TESTS = {
     "test_unfinished_files.py": ["test_a_stopped_mount_quarantines_open_files"],
     "test_write_large.py": ["test_a_file_that_is_larger_than_the_cache"],
 }
+GUESTS = ["5.10-root", "6.1-user"]
+# test -> its cases that are left to `scripts/test full`. They are slow, and run the same code as a remaining case with
+# a further store, program, user, size or kind of damage.
+REPETITIONS = {
+    "test_a_killed_writer_does_not_replace_the_file": GUESTS,
+    "test_damaged_files_after_a_kill": ["scribbled", "grown"],
+    "test_damaged_index": ["truncate_all", "scribble_all", "text"],
+    "test_disk_that_cannot_be_read": ["large/forty"],
+    "test_hadoop_fs_writes": ["3.5.0-dir"],
+    "test_no_file_enters_the_view_while_a_copy_is_running": ["rsync", "tar"],
+    "test_pytorch_connector": ["file"],
+    "test_reads_writes_and_renames_work_on_an_old_kernel": GUESTS,
+    "test_redirected_output_replaces_the_file_when_the_command_ends": GUESTS,
+    "test_s5cmd": ["file"],
+    "test_some_order_explains_it": ["calm"],
+}
+
+
+def is_repetition(item):
+    return any(item.name == f"{item.originalname}[{case}]" for case in REPETITIONS.get(item.originalname, ()))
 
 
 def _is_whole_file(path):
