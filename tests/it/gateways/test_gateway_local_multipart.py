@@ -232,5 +232,5 @@ def test_a_mount_without_a_gateway_removes_the_parts_of_a_killed_daemon(zc, work
     assert waiting(g) != []
     g.mount.kill()
     m = zc.mount(f"file://{work}/data", keep=True, point=g.mount.path, cache=g.mount.cache)
-    assert m.used() < MIB
     wait_for(lambda: waiting(g) == [], message="the parts are still on the cache disk")
+    assert m.used() < MIB
