@@ -519,7 +519,8 @@ static void trees_become_entries(void **state)
 static bool script_not_s3(struct s3t_fixture *f, int fd, const struct ht_request *req)
 {
     static const char page[] = "<!DOCTYPE html><html><body>It works!</body></html>";
-    return ht_reply(fd, 200, NULL, page, strlen(page));
+    /* A body after a HEAD response would corrupt the next response on that connection. */
+    return ht_reply(fd, 200, NULL, strcmp(req->method, "HEAD") == 0 ? NULL : page, strlen(page));
 }
 
 static void a_web_server_is_no_store(void **state)
