@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 from support.data import files_below, sha256_of
+from support.machine import missing
 from support.zcache import wait_for
 
 # A program that maps a file and prints the MD5 of the page at each offset that it reads from standard input. It runs as
@@ -71,9 +72,10 @@ def fuse_control(mount):
 
 def wait_for_releases(mount):
     """Waits until the daemon has no file open for reading. The kernel reports a close after close() has returned."""
-    # `fetch.open` omits the files that the kernel reads by passthrough.
-    unanswered = fuse_control(mount) / "waiting"
-    wait_for(lambda: int(unanswered.read_text()) == 0, message="a FUSE request stays unanswered")
+    # `fetch.open` omits the files that the kernel reads by passthrough. Both passthrough and fusectl need root.
+    if "passthrough" not in missing:
+        unanswered = fuse_control(mount) / "waiting"
+        wait_for(lambda: int(unanswered.read_text()) == 0, message="a FUSE request stays unanswered")
     wait_for(lambda: not any(s["fetch"]["open"] for s in mount.status()["sources"]), message="a file stays open")
 
 
