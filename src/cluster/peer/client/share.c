@@ -244,8 +244,10 @@ static void op_add_holder(struct share_op *op, uint64_t key, enum zc_reach reach
     struct zc_peer *p = op->s->p;
     struct zc_cluster_node n;
     uint8_t id[ZC_NODE_ID];
-    if (!peer_holders_find(&p->directory.holders, key, id) ||
-        !zc_cluster_find(p->cfg.cluster, id, &n) || n.is_self)
+    pthread_mutex_lock(&p->directory.appointment_lock);
+    bool held = peer_holders_find(&p->directory.holders, key, id);
+    pthread_mutex_unlock(&p->directory.appointment_lock);
+    if (!held || !zc_cluster_find(p->cfg.cluster, id, &n) || n.is_self)
         return;
     op_add(op, &n, reach);
     op->list[op->n - 1].holds = reach == ZC_REACH_PRESENT;

@@ -16,6 +16,7 @@
 void peer_directory_init(struct peer_directory *d)
 {
     peer_holders_init(&d->holders);
+    pthread_mutex_init(&d->appointment_lock, NULL);
     pthread_mutex_init(&d->news_lock, NULL);
     atomic_store(&d->read_ns, INT64_MIN / 2);
     atomic_store(&d->asked_ns, INT64_MIN / 2);
@@ -25,6 +26,7 @@ void peer_directory_init(struct peer_directory *d)
 void peer_directory_free(struct peer_directory *d)
 {
     peer_holders_free(&d->holders);
+    pthread_mutex_destroy(&d->appointment_lock);
     pthread_mutex_destroy(&d->news_lock);
     free(d->news);
     free(d->heard);

@@ -29,6 +29,10 @@
 
 struct peer_directory {
     struct peer_holders holders;
+    /* Held from the check that an object is unknown until its holder is recorded. A local download
+     * opens the object first and then looks for a holder under this lock, so one of the two sees the
+     * other, and only one node reads the store. */
+    pthread_mutex_t appointment_lock;
     pthread_mutex_t news_lock;
     struct peer_held *news; /* ring buffer of the most recent holder records */
     uint64_t n_news;        /* total number of records ever added */

@@ -217,19 +217,23 @@ static void server_refer(struct peer_server *s, struct zc_server_req *q,
     server_tell(s, q, r);
 }
 
-/* Refers the requester to the piece's holder, if this node waits for that holder itself. It would
- * otherwise have to refuse the request, and the requester would download the piece again. */
+/* Refers the requester to the piece's holder, if that may still be downloading it. This node cannot
+ * wait for a holder on another node's behalf, so one of them would download the piece again. */
 static bool server_refers_to_holder(struct peer_server *s, struct zc_server_req *q,
                                     struct zc_object *o, const struct peer_request *r)
 {
-    uint8_t holder[ZC_NODE_ID];
+    struct peer_holders *holders = &s->p->directory.holders;
+    struct zc_cluster_node holder;
+    uint8_t id[ZC_NODE_ID];
     uint64_t key = zc_cluster_key(zc_object_id(o).id, r->off);
     if (r->reach != ZC_REACH_STORE || !r->has_node || r->direct ||
-        !zc_object_waits_for_peer(o, r->off, r->len, r->reach) ||
-        !peer_holders_find(&s->p->directory.holders, key, holder) ||
-        memcmp(holder, r->node, ZC_NODE_ID) == 0)
+        !peer_holders_find(holders, key, id) || memcmp(id, r->node, ZC_NODE_ID) == 0 ||
+        !zc_cluster_find(s->p->cfg.cluster, id, &holder) || holder.is_self)
         return false;
-    server_refer(s, q, r, holder);
+    bool may_be_downloading = !r->exact && !peer_holders_was_offered(holders, key);
+    if (!may_be_downloading && !zc_object_waits_for_peer(o, r->off, r->len, r->reach))
+        return false;
+    server_refer(s, q, r, id);
     return true;
 }
 
@@ -317,10 +321,14 @@ static bool server_directory(struct peer_server *s, struct zc_server_req *q,
                              struct zc_fetch_src *src, const struct peer_request *r)
 {
     uint8_t refer[ZC_NODE_ID];
-    if (!peer_placement_refer(s->p, r, zc_fetch_objid(src, r->path, r->version, r->size), refer))
-        return false;
-    server_refer(s, q, r, refer);
-    return true;
+    struct zc_objid id = zc_fetch_objid(src, r->path, r->version, r->size);
+    pthread_mutex_lock(&s->p->directory.appointment_lock);
+    bool refers = !zc_object_is_known(s->p->cfg.fetch, src, r->path, r->version, r->size) &&
+                  peer_placement_refer(s->p, r, id, refer);
+    pthread_mutex_unlock(&s->p->directory.appointment_lock);
+    if (refers)
+        server_refer(s, q, r, refer);
+    return refers;
 }
 
 /* Answers a request for a source that this node lacks. */
