@@ -620,25 +620,23 @@ tap = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800))
 tap.setsockopt(socket.SOL_SOCKET, 33, 64 << 20)  # SO_RCVBUFFORCE
 tap.bind(("lo", 0x0800))
 print("ready", flush=True)
-to, port, flows = socket.inet_aton(sys.argv[1]), int(sys.argv[2]), {}
+to, port, first, flows = socket.inet_aton(sys.argv[1]), int(sys.argv[2]), {}, {}
 while tap in select.select([tap, sys.stdin], [], [])[0]:  # then none is left, and stdin says that it is over
     p = tap.recv(1 << 17)
     tcp = p[(p[0] & 15) * 4 : int.from_bytes(p[2:4], "big")]
     if p[9] != 6 or p[16:20] != to or int.from_bytes(tcp[2:4], "big") != port:
         continue
-    flow, seq = flows.setdefault(tcp[:2], {}), int.from_bytes(tcp[4:8], "big")
+    source, seq, payload = p[12:16] + tcp[:2], int.from_bytes(tcp[4:8], "big"), tcp[(tcp[12] >> 4) * 4 :]
     if tcp[13] & 2:
-        flow["first"] = seq + 1
-    elif "first" in flow:
-        flow[(seq - flow["first"]) % 2**32] = tcp[(tcp[12] >> 4) * 4 :]
-for flow in flows.values():
+        first[source] = seq + 1
+    elif payload and source in first:  # Without a payload, a segment after a FIN would look like a gap.
+        flows.setdefault((source, first[source]), []).append(((seq - first[source]) % 2**32, payload))
+for segments in flows.values():
     said = b""
-    if flow.pop("first", None) is not None:
-        for at in sorted(flow):
-            assert at <= len(said), "packets were lost"
-            said += flow[at][len(said) - at :] if at + len(flow[at]) > len(said) else b""
-    if said:
-        print(said.hex())
+    for at, payload in sorted(segments):
+        assert at <= len(said), "packets were lost"
+        said += payload[len(said) - at :]
+    print(said.hex())
 """
 
 REPLAY = """
