@@ -101,6 +101,8 @@ def test_sigkill_ends_the_stalled_calls_of_invisible_callers(outage, zc):
     assert outage.filler.wait(120) == 0
     outage.drop_quarantined()
     assert outage.stored("kill/write/f") == OLD
+    # The unmount would interrupt this rename, and keep its record for the next mount.
+    wait_for(lambda: contents(outage.mount.join("kill/rename-directory")) == {"f": OLD, "g": "directory"})
 
 
 @pytest.mark.needs("root")
