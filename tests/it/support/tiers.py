@@ -28,17 +28,23 @@ TESTS = {
 }
 GUESTS = ["5.10-root", "6.1-user"]
 # test -> its cases that are left to `scripts/test full`. They are slow, and run the same code as a remaining case with
-# a further store, program, user, size or kind of damage.
+# a further store, program, kernel, build, user, size or kind of damage.
 REPETITIONS = {
     "test_a_killed_writer_does_not_replace_the_file": GUESTS,
+    "test_a_node_is_killed_while_all_read": ["release"],
+    "test_closes_on_a_read_only_mount_need_no_request": ["6.1"],
+    "test_commands_for_all_nodes": ["release"],
     "test_damaged_files_after_a_kill": ["scribbled", "grown"],
     "test_damaged_index": ["truncate_all", "scribble_all", "text"],
+    "test_direct_io_keeps_large_files_out_of_the_page_cache": ["6.1"],
     "test_disk_that_cannot_be_read": ["large/forty"],
     "test_hadoop_fs_writes": ["3.5.0-dir"],
     "test_no_file_enters_the_view_while_a_copy_is_running": ["rsync", "tar"],
     "test_pytorch_connector": ["file"],
-    "test_reads_writes_and_renames_work_on_an_old_kernel": GUESTS,
+    "test_random_reads_download_less_than_twice_their_size": ["6.1"],
+    "test_reads_writes_and_renames_work_on_an_old_kernel": [*GUESTS, "6.1-root"],
     "test_redirected_output_replaces_the_file_when_the_command_ends": GUESTS,
+    "test_refresh_drops_only_deleted_directories": ["6.1-user"],
     "test_s5cmd": ["file"],
     "test_some_order_explains_it": ["calm"],
 }
