@@ -274,7 +274,7 @@ class H(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         body = b"<html><body>hello</body></html>"
         self.send_response(200); self.send_header("Content-Length", str(len(body))); self.end_headers()
-        self.wfile.write(body)
+        self.wfile.write(b"" if self.command == "HEAD" else body)
     do_HEAD = do_GET
     def log_message(self, *a): pass
 http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), H).serve_forever()
