@@ -2,6 +2,8 @@
 /* The system calls of the simulated job. Each waits for its result, and updates the model. */
 #include "job.h"
 
+#include "data/staging/seal.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -109,6 +111,19 @@ static void check_opened(void)
         violation(3, "the mount does not show the confirmed save");
 }
 
+static int is_not_quarantined(void *user, const struct zc_staged_info *info)
+{
+    return strncmp(info->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) != 0;
+}
+
+/* Until its sealed start is uploaded, a damaged file keeps its name and its damage. The content
+ * alone does not show that, because it may equal the version in the store. */
+static bool has_reopened_damage(const struct content *before)
+{
+    return job.damaged_tail && !job.dirty && strcmp(job.working.blocks, before->blocks) == 0 &&
+           zc_stage_each(machine.stage, is_not_quarantined, NULL);
+}
+
 bool open_file(int flags)
 {
     struct call c = {.result = -ESTALE};
@@ -136,8 +151,7 @@ bool open_file(int flags)
     job.died_saving &=
         !seal_find(job.working.blocks) && strcmp(job.working.blocks, job.fragment.blocks) == 0;
     job.saving |= job.died_saving;
-    /* Until its sealed start is uploaded, a damaged file keeps its name and its damage. */
-    if (job.dirty || !job.damaged_tail || strcmp(job.working.blocks, before.blocks) != 0) {
+    if (!has_reopened_damage(&before)) {
         job.refused = 0;
         job.damaged_tail = false;
     }

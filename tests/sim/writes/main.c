@@ -34,6 +34,8 @@ static const char *const rare_sequences[] = {
     "wesC", "eftC", "sfettC",
     /* A write fails on top of a dead writer's tail. */
     "aUfewct", "sfekoxce", "sfeCoxkw", "RToxcw",
+    /* A quarantined file has the same content as the version in the store. */
+    "etxcw", "etxiw", "etxkw", "OecetxcwO",
     /* The daemon ends after a rename, which may be deferred. */
     "scrC", "srwZ", "srY", "scrHC",
     /* A file forks twice after a lost response. */
