@@ -7,6 +7,7 @@ import os
 import subprocess
 
 import pytest
+from support.zcache import DEFAULT_FREE_SPACE_RATIO
 
 
 @pytest.fixture
@@ -72,7 +73,7 @@ def test_a_mount_that_kept_caches_leave_no_space(zc, work, sources):
         m.read("data")
         m.umount()
         words = ["--allow-tmpfs", "--cache-dir", disk, sources[1], point]
-        said = zc.ok("mount", *words).stderr
+        said = zc.ok("mount", *words, env=DEFAULT_FREE_SPACE_RATIO).stderr
         assert "1 unused cache of earlier mounts" in said and "cache prune" in said, said
         zc.ok("umount", point)
     finally:

@@ -12,6 +12,7 @@ import pytest
 from servers import aws, hdfs, s3
 from support.data import make_bytes
 from support.paths import faketime_library
+from support.zcache import DEFAULT_FREE_SPACE_RATIO
 
 pytestmark = pytest.mark.needs("fuse", "network")
 
@@ -491,6 +492,7 @@ def test_keys_that_end_soon(doctor, zc):
 @pytest.mark.needs("root")
 def test_cache_folder(doctor, bucket, zc):
     server, source = bucket("versitygw")
+    zc.env.update(DEFAULT_FREE_SPACE_RATIO)
     tmpfs = os.path.join(zc.work, "tmpfs")
     os.makedirs(tmpfs)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "none", tmpfs], check=True)

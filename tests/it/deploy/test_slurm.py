@@ -15,7 +15,7 @@ from support.cluster import Net
 from support.data import MIB, make_bytes
 from support.paths import ROOT
 from support.users import AS_USER, USER
-from support.zcache import wait_for
+from support.zcache import NO_FREE_SPACE_RATIO, wait_for
 
 pytestmark = pytest.mark.full
 
@@ -57,7 +57,8 @@ class Slurm:
     def __init__(self, top, net, store):
         self.top, self.net, self.daemons = top, net, {}
         self.env = {"PATH": f"{top}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "SLURM_CONF": f"{top}/slurm.conf",
-                    "HOME": f"{top}/home", "LOCAL_DISK": "/srv", "TEST_RUN": os.environ["TEST_RUN"], **store.env()}
+                    "HOME": f"{top}/home", "LOCAL_DISK": "/srv", "TEST_RUN": os.environ["TEST_RUN"], **store.env(),
+                    **NO_FREE_SPACE_RATIO}
 
     def start(self):
         for program in "munged", "slurmctld", "slurmd", "sbatch":

@@ -24,6 +24,9 @@ from support.machine import missing, require
 
 HANG_S = 120
 CRASH_SIGNALS = (signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE, signal.SIGILL)
+# By default nothing is cached on a disk that is nine tenths full, and the machine's disk may be.
+NO_FREE_SPACE_RATIO = {"ZCACHE_FREE_SPACE_RATIO": "0"}
+DEFAULT_FREE_SPACE_RATIO = {"ZCACHE_FREE_SPACE_RATIO": ""}
 
 
 def mounts_below(folder):
@@ -313,7 +316,7 @@ class Zcache:
         reports = os.path.join(self.logs, "sanitizer")
         self.env = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "ZCACHE_", "SSL_CERT_"))}
         self.env["AWS_EC2_METADATA_DISABLED"] = "true"
-        self.env = clouds.isolated(self.env)
+        self.env = {**clouds.isolated(self.env), **NO_FREE_SPACE_RATIO}
         self.env["HOME"] = work  # no configuration of the person who runs the tests
         for name in ("ASAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS"):
             self.env[name] = ":".join(filter(None, [os.environ.get(name), f"log_path={reports}"]))
@@ -372,6 +375,14 @@ class Zcache:
             os.makedirs(d, exist_ok=True)
         return point, cache
 
+    def _env_for_daemon(self, cache, server, env):
+        """A cache on a disk that the test has made keeps the default --free-space-ratio."""
+        directory = os.path.abspath(cache)
+        while not os.path.exists(directory):
+            directory = os.path.dirname(directory)
+        ratio = DEFAULT_FREE_SPACE_RATIO if os.stat(directory).st_dev != os.stat(self.work).st_dev else {}
+        return {**ratio, **self.daemon_env, **(server.env() if server else {}), **(env or {})}
+
     def mount(self, source, *options, env=None, server=None, point=None, cache=None, keep=False,
               foreground=False, size="2GiB", prefix=()):
         """source: a source, or a list of words that name several."""
@@ -385,7 +396,7 @@ class Zcache:
         options = ["--cache-dir", cache, "--cache-size", size, "--log-directory", self.logs, *options]
         if keep:
             options.append("--keep-cache")
-        env = {**self.daemon_env, **(server.env() if server else {}), **(env or {})}
+        env = self._env_for_daemon(cache, server, env)
         process = None
         if self.pid_namespace:
             foreground, prefix = True, ["unshare", "--pid", "--fork", "--kill-child", *prefix]
@@ -411,7 +422,7 @@ class Zcache:
         words = [source] if isinstance(source, str) else list(source)
         self.ok("serve", "--cache-dir", cache, "--cache-size", size, "--log-directory", self.logs,
                 "--hdfs-gateway", free_port(), *options, *["--keep-cache"] * keep, *words, point,
-                env={**self.daemon_env, **(server.env() if server else {}), **(env or {})})
+                env=self._env_for_daemon(cache, server, env))
         self.mounts.append(Server(self, source, point, cache, keep))
         return self.mounts[-1]
 

@@ -33,6 +33,8 @@ def release(request, zc, work):
         binary = release_binary(request.param)
     old = copy.copy(zc)
     old.binary, old.place = binary, zc.place
+    mount = old.mount  # The first two releases take no options from the environment.
+    old.mount = lambda source, *options, **kw: mount(source, "--free-space-ratio", "0", *options, **kw)
     return old
 
 
