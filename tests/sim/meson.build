@@ -55,10 +55,11 @@ foreach name : ['clock_gettime', 'fsync', 'pwrite64', 'zc_worker_post', 'stage_w
   'process_is_shell', 'fallocate64', 'stagedir_write_record']
   sim_writes_wraps += '-Wl,--wrap=' + name
 endforeach
+# The daemon restarts in most sequences, and would spend two thirds of the time on the empty buckets of its inode table.
 sim_writes = executable('sim_writes', 'writes/main.c', 'writes/job.c', 'writes/machine.c', 'writes/store.c',
   'writes/disk.c', 'writes/model.c', 'writes/calls.c', 'writes/environment.c', 'writes/run.c',
-  'writes/released.c', '../unit/support/cachetest.c', link_args: sim_writes_wraps,
-  dependencies: [cmocka_dep, file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep])
+  'writes/released.c', '../unit/support/cachetest.c', file_sources, c_args: '-DFILE_BUCKETS=4',
+  link_args: sim_writes_wraps, dependencies: [cmocka_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep])
 if get_option('b_sanitize') == 'none'
   test('sim-writes-all', sim_writes, args: ['all', '2'], suite: 'sim', timeout: 900)
 endif

@@ -34,7 +34,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#ifndef FILE_BUCKETS /* the simulation of the write path uses fewer */
 #define FILE_BUCKETS 32768
+#endif
 #define FILE_THREAD_CACHE 256
 
 /* ------------------------------------------------------------------ open files */

@@ -1,4 +1,4 @@
-file_lib = static_library('zc_file',
+file_sources = files(
   'access_log.c',
   'attr.c',
   'caller.c',
@@ -16,6 +16,6 @@ file_lib = static_library('zc_file',
   'process.c',
   'read.c',
   'readahead.c',
-  'write_commit.c',
-  include_directories: inc, dependencies: [base_dep])
+  'write_commit.c')
+file_lib = static_library('zc_file', file_sources, include_directories: inc, dependencies: [base_dep])
 file_dep = declare_dependency(link_with: file_lib, dependencies: [vfs_dep, base_dep])
