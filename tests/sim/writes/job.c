@@ -136,7 +136,10 @@ static bool event_rename(void)
         return true;
     }
     model_rename();
-    job.confirmed = seal;
+    /* Renaming another machine's version says nothing about a save that has lost to it. */
+    const char *moved = store_get(job.name);
+    if (!moved || strcmp(moved, REMOTE) != 0)
+        job.confirmed = seal;
     if (!job.rival && !job.scenario.defer_renames && !store_has_seal(job.name, seal))
         violation(3, "rename succeeded, but the store lacks the data");
     return true;

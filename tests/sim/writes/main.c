@@ -51,7 +51,7 @@ static const char *const rare_sequences[] = {
     /* A power loss leaves a staging file that is shorter than its span map. */
     "tcYZ", "OwfYZ", "LecYZ",
     /* Calls that the model must not take for the confirmation of a newer save. */
-    "wceRcfC", "siNsfsLc", "tiskep",
+    "wceRcfC", "siNsfsLc", "tiskep", "ReperC",
     /* The operation of a released caller meets a successor, a deletion or the next daemon. */
     "siS", "sgS", "scmS", "mS", "mR", "nS", "scnS", "OsiASO", "siSC", "siSH", "sid", "scm1C",
     /* A confirmed save meets a power loss, a rejection or a handover. */
