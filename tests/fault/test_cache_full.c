@@ -65,6 +65,7 @@ int __wrap_fstatvfs64(int fd, struct statvfs *v)
     if (disk.files) {
         v->f_files = disk.files;
         v->f_favail = v->f_ffree = disk.files - disk.made;
+        v->f_bavail = v->f_bfree = v->f_blocks; /* however full the machine's disk is */
     }
     if (disk.any_files)
         v->f_files = v->f_favail = v->f_ffree = 0;
