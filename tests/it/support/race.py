@@ -212,6 +212,7 @@ class Model:
             self.names[new + path[len(old):]] = self.names.pop(path)
 
     def listdir(self, path: str) -> tuple[str, ...]:
+        path = self.find(path, 10)[0]
         if self.nodes[self.there(path) if path else 0] is not None:
             raise OSError(errno.ENOTDIR, path)
         top = path + "/" if path else ""
@@ -336,6 +337,9 @@ class Disk:
         fd = self.file(slot)
         del self.files[slot]
         os.close(fd)
+
+    def statfs(self) -> None:
+        os.statvfs(self.top)
 
     def forget(self) -> None:
         """Closes all open files and ignores errors."""
@@ -573,7 +577,11 @@ def serve(driver: Connection, disk: Disk) -> None:
         results = []
         for pause, call in calls:
             time.sleep(pause)
-            results.append(result(disk, call))
+            got = result(disk, call)
+            # The kernel also returns EIO for a request that it was copying to a daemon when that was killed.
+            if got == "EIO" and (death := result(disk, ("statfs",))) in DEAD:
+                got = death
+            results.append(got)
         driver.send(results)
 
 

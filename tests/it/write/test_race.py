@@ -14,6 +14,7 @@ import sys
 import pytest
 from servers.s3 import FaultProxy
 from support.paths import ROOT
+from support.race import Disk, Model, result
 from support.race_checks import SEEDS, Observer, compare, folder_of, stored
 from support.sources import Source
 
@@ -48,6 +49,14 @@ def test_a_local_disk_passes(work):
     """Validates the model: if a local disk failed the race, a failure on a mount would prove nothing."""
     for seed in range(4):
         assert race(work, seed, "25", "disk").stderr == ""
+
+
+@pytest.mark.parametrize("target", ["directory", "file", "missing", "link"])
+def test_the_model_lists_a_symbolic_link_as_a_local_disk_does(work, target):
+    calls = [("mkdir", "directory"), ("mkdir", "directory/entry"), ("open", 0, "file", os.O_CREAT), ("close", 0),
+             ("symlink", target, "link"), ("listdir", "link")]
+    model, disk = Model(), Disk(work)
+    assert [result(model, call) for call in calls] == [result(disk, call) for call in calls]
 
 
 def test_some_order_explains_it(case, zc):
