@@ -376,11 +376,13 @@ class Zcache:
         return point, cache
 
     def _env_for_daemon(self, cache, server, env):
-        """A cache on a disk that the test has made keeps the default --free-space-ratio."""
+        """A cache on a disk that the test has made keeps the default --free-space-ratio. The size tells such a disk
+        from the machine's, whereas the device number would also differ for an overlay."""
         directory = os.path.abspath(cache)
         while not os.path.exists(directory):
             directory = os.path.dirname(directory)
-        ratio = DEFAULT_FREE_SPACE_RATIO if os.stat(directory).st_dev != os.stat(self.work).st_dev else {}
+        own_disk = shutil.disk_usage(directory).total != shutil.disk_usage(self.work).total
+        ratio = DEFAULT_FREE_SPACE_RATIO if own_disk else {}
         return {**ratio, **self.daemon_env, **(server.env() if server else {}), **(env or {})}
 
     def mount(self, source, *options, env=None, server=None, point=None, cache=None, keep=False,
