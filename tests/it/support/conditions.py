@@ -12,7 +12,8 @@ def prove_conditions(m):
     """Writes until the mount has tested the store's conditions on PutObject and DeleteObject. If the store enforces
     them, no HEAD precedes later writes. No file remains. The mount must not use --write-back."""
     old, new = m.join("proof"), m.join("proved")
-    for number in range(CHECKS_BEFORE_TRIAL):
+    # An append counts as a check only if the closed file has left the stage, which the status does not show.
+    for number in range(2 * CHECKS_BEFORE_TRIAL):
         for mode in "xb", "ab":
             with open(old, mode, buffering=0) as file:
                 file.write(b"\0%d" % number)
