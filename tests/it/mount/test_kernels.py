@@ -18,6 +18,9 @@ from support.guests import start_store
 from support.paths import ROOT
 from support.view import SOAK
 
+# A test may include the boot, which takes minutes on a busy host. The guest's limit for each script detects a hang.
+pytestmark = pytest.mark.timeout(1800)
+
 KERNELS = ["5.10", "6.1"]
 USERS = ["root", "user"]
 SHELLS = ["bash", "dash"]
