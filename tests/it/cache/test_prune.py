@@ -30,7 +30,7 @@ def age(folder, name, days):
             os.utime(entry.path, (then, then))
 
 
-def test_prune(zc, sources):
+def test_prune_removes_unused_caches_by_age_and_by_size(zc, sources):
     point, cache = zc.place()
     for source in sources[:3]:
         m = zc.mount(source, point=point, cache=cache, keep=True, size="64MiB")
@@ -63,7 +63,7 @@ def test_prune(zc, sources):
 
 
 @pytest.mark.needs("fuse")
-def test_a_mount_that_kept_caches_leave_no_space(zc, work, sources):
+def test_a_mount_suggests_prune_when_kept_caches_fill_the_disk(zc, work, sources):
     disk = os.path.join(work, "disk")
     os.makedirs(disk)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=18m", "none", disk], check=True)

@@ -144,7 +144,7 @@ def faults(source):
 
 @pytest.mark.parametrize("trouble", [[], FAULTS], ids=["calm", "troubled"])
 @pytest.mark.usefixtures("idle_clock")
-def test_some_order_explains_it(source, faults, zc, trouble):
+def test_concurrent_changes_are_linearizable(source, faults, zc, trouble):
     place, nodes = source.place(), Nodes(zc)
     env = {**place.env(), "AWS_ENDPOINT_URL": faults.url}
     all_nodes = [nodes.start(i, place.words(), "--writable", env=env) for i in (1, 2, 3)]

@@ -56,7 +56,7 @@ def waiting(g):
     return [name for folder, _, names in os.walk(g.mount.cache) if "/uploads" in folder for name in names]
 
 
-def test_large_files(folders, work):
+def test_large_uploads_are_cached_and_leave_no_parts(folders, work):
     """Large files, uploaded with concurrent parts as SDKs do, end up cached and leave no files behind."""
     g, s3 = folders
     files = {f"new/{i}": os.urandom(9 * MIB + i) for i in range(3)}
@@ -76,7 +76,7 @@ def test_large_files(folders, work):
     assert os.listdir(g.mount.path) == [], "the folder was made for these keys"
 
 
-def test_parts_in_any_order(folders):
+def test_parts_in_any_order_are_joined_by_number(folders):
     """Parts may arrive concurrently, twice, with gaps or as copies, and the completion may omit some."""
     g, s3 = folders
     s3.put_object(Bucket="data", Key="source", Body=bytes(range(200)) * 1000)
@@ -100,7 +100,7 @@ def test_parts_in_any_order(folders):
     assert waiting(g) == [] and code_of(s3.list_parts, **u.at) == "NoSuchUpload"
 
 
-def test_what_is_refused(folders):
+def test_a_rejected_request_leaves_the_upload_usable(folders):
     """After a rejected request, the client can retry."""
     g, s3 = folders
     s3.put_object(Bucket="data", Key="there", Body=b"old")
@@ -150,7 +150,7 @@ def test_nothing_is_left_when_all_keys_are_deleted(folders):
         assert keys() == [] and os.listdir(g.mount.path) == []
 
 
-def test_folders_that_stay(folders):
+def test_marked_and_untouched_directories_survive_deletions(folders):
     """A directory stays if it has a marker, even across an upgrade, or if no key in it was deleted."""
     g, s3 = folders
     os.mkdir(g.mount.join("empty"))
@@ -165,7 +165,7 @@ def test_folders_that_stay(folders):
     assert [o["Key"] for o in s3.list_objects_v2(Bucket="data")["Contents"]] == [n + "/" for n in ("empty", *marked)]
 
 
-def test_a_table_of_many_partitions(folders):
+def test_deleting_a_table_removes_all_its_partitions(folders):
     """Each partition has a directory, which is removed with its last key."""
     g, s3 = folders
     keys = [f"table/part={i // 2}/f{i}" for i in range(80)]
@@ -175,7 +175,7 @@ def test_a_table_of_many_partitions(folders):
     assert os.listdir(g.mount.path) == []
 
 
-def test_another_daemon_goes_on(folders):
+def test_an_upload_continues_after_an_upgrade(folders):
     g, s3 = folders
     u = Upload(s3, "f")
     u.put(1, b"1" * MIB)
@@ -192,7 +192,7 @@ def test_another_daemon_goes_on(folders):
     assert [f for _, folders, _ in os.walk(cache) for f in folders if f == "uploads"] == []
 
 
-def test_a_part_that_comes_late(folders):
+def test_a_late_part_is_refused_after_a_failed_completion(folders):
     """After the store has rejected the joined file, a late part must not be appended to it again."""
     g, s3 = folders
     u = Upload(s3, "f")
@@ -209,7 +209,7 @@ def test_a_part_that_comes_late(folders):
     assert g.mount.read("f") == b"1" * MIB + b"2" * MIB
 
 
-def test_an_upgrade_that_fails(folders):
+def test_an_upload_continues_after_a_failed_upgrade(folders):
     """The new daemon cannot read the key file. The previous daemon continues, and keeps the parts."""
     g, s3 = folders
     u = Upload(s3, "f")

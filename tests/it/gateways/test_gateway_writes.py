@@ -104,7 +104,7 @@ def test_files_of_programs_are_objects_at_once(writable):
             assert "dir/f" in [o["Key"] for o in s3.list_objects_v2(Bucket="data")["Contents"]]
 
 
-def test_deletions(writable):
+def test_deleted_keys_leave_the_mount_and_the_store(writable):
     g, s3, store, name = writable
     assert g.mount.read("old") == b"old"
     s3.delete_object(Bucket="data", Key="old")
@@ -119,7 +119,7 @@ def test_deletions(writable):
     assert [o["Key"] for o in store.list_objects_v2(Bucket=name)["Contents"]] == ["dir/f", "many/0"]
 
 
-def test_a_key_is_a_file_or_a_folder(writable):
+def test_a_key_that_clashes_with_a_file_or_directory_is_refused(writable):
     """S3 allows both `a` and `a/b`, but the mount would hide one of them, so the gateway refuses the second."""
     g, s3, store, name = writable
     tries = [lambda key=key, call=call: call(key) for key in ("old/f", "old/x/y", "old/", "dir") for call in (
@@ -143,7 +143,7 @@ def test_a_key_is_a_file_or_a_folder(writable):
     assert g.mount.read("late") == b"a file by now" and os.listdir(g.mount.join("old")) == ["f"]
 
 
-def test_a_file_and_a_folder_at_the_same_time(writable):
+def test_racing_puts_never_give_a_file_and_a_directory_one_name(writable):
     g, _, store, name = writable
 
     def put(key):
@@ -158,7 +158,7 @@ def test_a_file_and_a_folder_at_the_same_time(writable):
     assert not [key for key in keys if key + "/f" in keys] and len(keys) > 15
 
 
-def test_a_folder_goes_with_its_last_key(writable):
+def test_deleting_the_last_key_removes_its_directory(writable):
     g, s3, _, _ = writable
     s3.put_object(Bucket="data", Key="a/b/c", Body=b"x")
     s3.put_object(Bucket="data", Key="marked/", Body=b"")
@@ -198,7 +198,7 @@ def test_nothing_is_left_when_all_keys_are_deleted(writable):
     assert os.listdir(g.mount.path) == []
 
 
-def test_conditions(writable):
+def test_only_one_of_several_conditional_writes_succeeds(writable):
     """Table formats commit with conditional writes: only one of several writers succeeds."""
     g, _, store, name = writable
     url = g.client().generate_presigned_url("put_object", {"Bucket": "data", "Key": "log/1"}, 600)
@@ -221,7 +221,7 @@ def test_conditions(writable):
     assert g.mount.read("log/1") == b"yes" and isinstance(newer, str)
 
 
-def test_uploads_in_parts(writable, work):
+def test_a_multipart_upload_is_completed_or_aborted(writable, work):
     g, s3, store, name = writable
     data = os.urandom(23 * MIB + 5)
     path = os.path.join(work, "file")
@@ -245,7 +245,7 @@ def test_uploads_in_parts(writable, work):
     assert code_of(e) == "NoSuchUpload"
 
 
-def test_metadata_of_what_was_written(writable):
+def test_written_metadata_is_readable_without_a_request(writable):
     """Metadata is readable right after a write. Hadoop's committers store a file's length there."""
     g, s3, _, _ = writable
     kept = {"a": "b", "flag": "", "last-modified": "long ago"}  # the last entry is not the object's time
@@ -260,7 +260,7 @@ def test_metadata_of_what_was_written(writable):
     assert s3.head_object(Bucket="data", Key="f")["Metadata"] == kept
 
 
-def test_metadata_that_changes_alone(writable):
+def test_a_copy_onto_itself_replaces_the_metadata(writable):
     """rclone and s3fs change times and modes in the metadata, while the object's ETag stays the same."""
     _, s3, _, _ = writable
 
@@ -284,7 +284,7 @@ def test_new_metadata_of_the_same_bytes_stays_with_the_cache(zc, stores, new_buc
     assert again.client().get_object(Bucket="data", Key="f")["Metadata"] == {"time": "2"}
 
 
-def test_metadata_of_equal_bytes_written_at_once(zc, stores, new_bucket):
+def test_concurrent_puts_of_equal_bytes_show_the_stored_metadata(zc, stores, new_bucket):
     """The gateway reports the store's metadata, even if it caches that of the first of two writes late."""
     server = stores.get("versitygw")
     store, name = server.client(), new_bucket(server, {"f": b"old"})
@@ -319,7 +319,7 @@ def test_a_copy_leaves_the_metadata_of_its_source(writable):
 
 
 @pytest.mark.full
-def test_metadata_that_others_change_alone(writable):
+def test_revalidation_finds_new_metadata_on_unchanged_content(writable):
     g, s3, store, name = writable
     s3.put_object(Bucket="data", Key="f", Body=b"x" * 5000, Metadata={"time": "1"})
     time.sleep(62)  # the mount treats a new object's time as an estimate for a minute
@@ -347,7 +347,7 @@ def test_changes_of_settings_leave_the_object(writable):
     assert store.get_object(Bucket=name, Key="old")["Body"].read() == b"old" == g.mount.read("old")
 
 
-def test_lists_of_uploads(writable):
+def test_a_listed_upload_can_be_completed_or_aborted(writable):
     """A client can continue or abort an upload that it finds in the listing."""
     g, s3, store, name = writable
     sub = Gateway(g.mount.zc, f"s3://{name}/dir", "--writable", server=g.server).client()
@@ -380,7 +380,7 @@ def test_lists_of_uploads(writable):
 
 
 @pytest.mark.full
-def test_uploads_to_keys_with_control_characters(zc, stores, new_bucket):
+def test_uploads_to_keys_with_control_characters_are_listed(zc, stores, new_bucket):
     """XML cannot contain control characters, so both the store and the gateway URL-encode such keys."""
     server, key = stores.get("minio"), "dir/a\x01b c"
     name = new_bucket(server)
@@ -390,7 +390,7 @@ def test_uploads_to_keys_with_control_characters(zc, stores, new_bucket):
     assert [u["Key"] for u in found["Uploads"]] == ["dir/a%01b%20c"] == [found["Prefix"]]
 
 
-def test_copies_of_what_others_have_replaced(writable):
+def test_a_copy_of_a_replaced_object_has_its_current_content(writable):
     """A copy has the store's current content, even if the mount has cached an older version."""
     g, s3, store, name = writable
     for key in "old", "dir/f":
@@ -406,7 +406,7 @@ def test_copies_of_what_others_have_replaced(writable):
         assert code_of(e) == "NoSuchKey"
 
 
-def test_copies(writable):
+def test_a_copy_has_the_content_and_metadata_of_its_source(writable):
     g, s3, store, name = writable
     data = os.urandom(9 * MIB)
     store.put_object(Bucket=name, Key="a b+c", Body=data, Metadata={"who": "me"})
@@ -434,7 +434,7 @@ def test_copies(writable):
     assert code_of(e) == "NoSuchKey"
 
 
-def test_a_directory_as_a_bucket(zc, work):
+def test_writes_to_a_local_source_reach_its_directory(zc, work):
     """The gateway writes to a local directory as the mount does."""
     os.makedirs(work + "/data/there")
     g = Gateway(zc, f"file://{work}/data", "--writable")
@@ -453,7 +453,7 @@ def test_a_directory_as_a_bucket(zc, work):
     assert sorted(os.listdir(work + "/data")) == ["copy"], "a folder goes with its last key, whoever has made it"
 
 
-def test_a_folder_in_which_a_program_writes(zc, work):
+def test_a_directory_with_an_open_file_survives_its_deletion(zc, work):
     """A directory that is empty in the source must stay while an application is writing a file in it."""
     os.makedirs(work + "/data/there")
     g = Gateway(zc, f"file://{work}/data", "--writable")
@@ -466,7 +466,7 @@ def test_a_folder_in_which_a_program_writes(zc, work):
 
 
 @pytest.mark.needs("root")
-def test_a_key_changes_what_its_user_may(zc, work):
+def test_an_access_key_has_only_the_permissions_of_its_user(zc, work):
     """Removing a directory needs permission on its parent, and a sticky directory protects each user's files."""
     folder = os.path.join(work, "folder")
     for name, user, mode in ("own", 65534, 0o755), ("shared", 0, 0o1777):
@@ -489,7 +489,7 @@ def test_a_key_changes_what_its_user_may(zc, work):
     assert g.mount.read("shared/f") == b"old" and sorted(os.listdir(folder)) == ["own", "shared"]
 
 
-def test_keys_that_lead_out_of_the_source(zc, work):
+def test_keys_that_lead_out_of_the_source_are_refused(zc, work):
     os.makedirs(work + "/data/in")
     with open(work + "/outside", "w", encoding="ascii") as f:
         f.write("outside")
@@ -511,7 +511,7 @@ def test_keys_that_lead_out_of_the_source(zc, work):
         assert f.read() == "outside"
 
 
-def test_who_may_not_write(zc, writable, stores, new_bucket):
+def test_read_only_keys_and_mounts_refuse_writes(zc, writable, stores, new_bucket):
     g, _, store, name = writable
     readonly = Gateway(zc, f"s3://{new_bucket(stores.get('versitygw'), {'f': b'x'})}", server=stores.get("versitygw"))
     for client, code in (g.client(READER, READER_SECRET), "AccessDenied"), (readonly.client(), "MethodNotAllowed"):
@@ -563,7 +563,7 @@ def crc(data):
     return "x-amz-checksum-crc32:" + base64.b64encode(zlib.crc32(data).to_bytes(4, "big")).decode()
 
 
-def test_bodies_in_frames(writable):
+def test_an_aws_chunked_body_is_stored_only_if_it_is_intact(writable):
     g, _, store, name = writable
     data = os.urandom(200_000)
     for signed, trailer in (True, None), (True, crc(data)), (False, crc(data)):
@@ -586,7 +586,7 @@ def test_bodies_in_frames(writable):
     assert "framed-False-True" in os.listdir(g.mount.path) and "bad" not in os.listdir(g.mount.path)
 
 
-def test_a_changed_body(writable):
+def test_a_body_that_differs_from_its_digest_is_refused(writable):
     """Nothing is written unless the body matches the signed digest."""
     g, s3, _, _ = writable
     wrong = hashlib.sha256(b"other").hexdigest()
@@ -603,7 +603,7 @@ def test_a_changed_body(writable):
     assert "changed" not in os.listdir(g.mount.path)
 
 
-def test_what_no_signature_covers(writable):
+def test_unsigned_additions_to_a_request_are_refused(writable):
     """A signed request is refused if a body or a duplicate header was added to it in transit."""
     g, _, _, _ = writable
     request = AWSRequest("PUT", f"{g.url}/data/added")
@@ -632,7 +632,7 @@ def test_what_no_signature_covers(writable):
 
 
 @pytest.mark.needs("fuse")
-def test_tls(zc, stores, new_bucket, work):
+def test_an_object_written_over_tls_reads_back_whole(zc, stores, new_bucket, work):
     server = stores.get("versitygw")
     ca, cert, key = servers.make_authority(os.path.join(work, "tls"))
     g = Gateway(zc, f"s3://{new_bucket(server, {})}", "--writable", "--gateway-tls-cert", cert,

@@ -338,7 +338,7 @@ ODD_NAMES = {"a%2Fb": ["a/b"], "c%41": ["cA"], "d?e": ["d"], "f?versionId=1": ["
 
 
 @pytest.mark.parametrize("kind", ["versitygw", "ceph"])
-def test_renames_of_names_that_need_escaping(zc, stores, new_bucket, kind):
+def test_names_that_need_escaping_are_renamed_exactly(zc, stores, new_bucket, kind):
     server = stores.get(kind)
     places = ("replace", "no replace", "directory")
     decoys = {f"{how}/{decoy}": b"decoy" for how in places for others in ODD_NAMES.values() for decoy in others}

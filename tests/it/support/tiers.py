@@ -34,6 +34,7 @@ REPETITIONS = {
     "test_a_node_is_killed_while_all_read": ["release"],
     "test_closes_on_a_read_only_mount_need_no_request": ["6.1"],
     "test_commands_for_all_nodes": ["release"],
+    "test_concurrent_changes_are_linearizable": ["calm"],
     "test_damaged_files_after_a_kill": ["scribbled", "grown"],
     "test_damaged_index": ["truncate_all", "scribble_all", "text"],
     "test_direct_io_keeps_large_files_out_of_the_page_cache": ["6.1"],
@@ -46,7 +47,6 @@ REPETITIONS = {
     "test_redirected_output_replaces_the_file_when_the_command_ends": GUESTS,
     "test_refresh_drops_only_deleted_directories": ["6.1-user"],
     "test_s5cmd": ["file"],
-    "test_some_order_explains_it": ["calm"],
 }
 
 

@@ -49,7 +49,7 @@ def restart(outage):
     pytest.param(live_upgrade, False, id="upgrade"),
     pytest.param(restart, True, id="keeper-pidns", marks=pytest.mark.needs("root")),
     pytest.param(restart, False, id="keeper", marks=pytest.mark.full)])
-def test_kills_around_a_handover(keeper, outage, zc, handover, invisible):
+def test_callers_killed_around_a_handover_exit_and_keep_their_saves(keeper, outage, zc, handover, invisible):
     """While the handover waits for one upload it starts no other, so the next daemon inherits the waiting calls.
 
     On a very slow machine the calls can miss that phase, and then simply succeed."""

@@ -59,7 +59,7 @@ def test_the_model_lists_a_symbolic_link_as_a_local_disk_does(work, target):
     assert [result(model, call) for call in calls] == [result(disk, call) for call in calls]
 
 
-def test_some_order_explains_it(case, zc):
+def test_concurrent_changes_are_linearizable(case, zc):
     source, options, trouble = case
     place, env, proxy = source.place(), {}, None
     if trouble:
