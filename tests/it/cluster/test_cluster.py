@@ -13,6 +13,7 @@ import subprocess
 import sys
 import time
 import zlib
+from unittest import mock
 
 import pytest
 from servers.s3 import freeze, thaw
@@ -460,7 +461,8 @@ def warmed(make, n=3, **kw):
     """Each node has what it owns, and no more."""
     cluster = make(n, **kw)
     nodes = cluster.start_all()
-    cluster.zc.ok("warm", "--cluster", nodes[0].path)
+    with IDLE_CLOCK:
+        cluster.zc.ok("warm", "--cluster", nodes[0].path)
     return cluster, nodes
 
 
@@ -471,7 +473,8 @@ def test_a_node_that_is_drained_takes_nothing_away(make, data):
     store = Store(cluster)
     with open(leaver.join("large/0"), "rb"):
         cluster.zc.fails("umount", "--drain", leaver.path, words="in use")
-    assert leaver.umount("--drain").returncode == 0
+    with IDLE_CLOCK:
+        assert leaver.umount("--drain").returncode == 0
     cluster.meet([0, 1])
     nothing_from(store)
     after = Store(cluster)
@@ -869,17 +872,23 @@ def test_what_a_lost_node_had_is_kept_by_the_next(make, data):
     nothing_from(store)
 
 
+def read_during_warm(node, data, paths):
+    """Reads the paths while `zcache warm` runs, and checks that the reader finishes first."""
+    # The reader queues behind the TLS handshakes of `warm`. If it timed out, the store would serve the rest.
+    with mock.patch.object(IDLE_CLOCK, "busy_step_ns", 200_000), IDLE_CLOCK, subprocess.Popen(
+            [node.zc.binary, "warm", node.path], env=node.zc.env, stdout=subprocess.DEVNULL) as warm:
+        read_all([node], data, paths=paths)
+        assert warm.poll() is None
+        assert warm.wait(300) == 0
+
+
 def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
     cluster = make(2, options=["--max-peer-rate", "4MiB"])
     nodes = cluster.start_all()
     read_all(nodes[:1], data)  # programs that wait are not held back
     paths = [path for path in data.sizes if path.startswith("small/7")]
     began, came = time.monotonic(), cluster.peers(1)["bytes_in"]
-    with subprocess.Popen([cluster.zc.binary, "warm", nodes[1].path], env=cluster.zc.env,
-                          stdout=subprocess.DEVNULL) as warm:
-        read_all(nodes[1:], data, paths=paths)
-        assert warm.poll() is None
-        assert warm.wait(120) == 0
+    read_during_warm(nodes[1], data, paths)
     took = time.monotonic() - began  # a node may own both large pieces
     came = cluster.peers(1)["bytes_in"] - came - sum(data.sizes[path] for path in paths)
     last = 16 << 20 if came > 32 << 20 else 0  # a request is paid for after it has begun
@@ -894,11 +903,7 @@ def test_a_node_bounds_what_others_warm_from_it(make, data):
     read_all(nodes[:1], data)
     store, began, given = Store(cluster), time.monotonic(), cluster.peers(0)["bytes_out"]
     paths = [path for path in data.sizes if path.startswith("small/7")]
-    with subprocess.Popen([cluster.zc.binary, "warm", nodes[1].path], env=cluster.zc.env,
-                          stdout=subprocess.DEVNULL) as warm:
-        read_all(nodes[1:], data, paths=paths)
-        assert warm.poll() is None
-        assert warm.wait(120) == 0
+    read_during_warm(nodes[1], data, paths)
     took = time.monotonic() - began
     given = cluster.peers(0)["bytes_out"] - given - sum(data.sizes[path] for path in paths)
     assert given > 5 << 20 and took > 0.8 * given / (4 << 20), (given, took)
