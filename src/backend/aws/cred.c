@@ -151,7 +151,10 @@ int s3_creds_new_unloaded(struct s3_provider *provider, struct s3_creds **out, s
 
 int s3_creds_load_first(struct s3_creds *c, struct zc_error *err)
 {
-    if (c->keys)
+    pthread_mutex_lock(&c->lock); /* an earlier probe may have started a renewal */
+    bool loaded = c->keys != NULL;
+    pthread_mutex_unlock(&c->lock);
+    if (loaded)
         return 0;
     int r = c->provider->load(c->provider, &c->keys, err);
     if (r == 0)

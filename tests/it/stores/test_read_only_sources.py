@@ -96,6 +96,7 @@ def test_no_foreign_response_becomes_data_or_absence(zc, source, front, ttl):
     assert {name for name, _, _ in met} == set(FOREIGN) and m.status()["backend"]["foreign_responses"] > 0
 
 
+@pytest.mark.threads
 def test_no_foreign_response_lets_a_mount_succeed(zc, source, url):
     store = source.stores[""]
 
