@@ -28,8 +28,9 @@ SHELLS = ["bash", "dash"]
 # may exceed.
 STATUS = """(for _ in {1..20}; do json=$(zcache status --json "$PWD/mount" 2>&1) && echo "$json" && exit; done
              echo "$json"; exit 1)"""
-# A slow guest gets a note that its cache is still being removed, which must not reach the compared output.
-UNMOUNT = "zcache umount mount &>output || { cat output; exit 1; }"
+# Without --timeout, `zcache umount` also waits only five seconds for the daemon to respond.
+UMOUNT_COMMAND = "zcache umount --timeout 200s mount"
+UNMOUNT = UMOUNT_COMMAND + " &>output || { cat output; exit 1; }"
 
 
 @pytest.fixture(scope="module", params=KERNELS)
@@ -68,13 +69,12 @@ class GuestMount:
     def unmount(self, expected_status=0):
         """Returns once the daemon has exited, so the store cannot change afterwards."""
         pid, self.mounted = self.status()["pid"], False
-        still_mounted = self.run(f"""
+        self.run(f"""
             status=0
-            message=$(zcache umount mount 2>&1) || status=$?
-            [ $status = {expected_status} ] || {{ echo "umount: status $status: $message"; exit 1; }}
-            while grep -qs '^State:.[^Z]' /proc/{pid}/status; do sleep 0.05; done
-            grep " $PWD/mount " /proc/mounts || true""")
-        assert still_mounted == ""
+            {UMOUNT_COMMAND} || status=$?
+            [ $status = {expected_status} ] || {{ echo "umount: status $status"; exit 1; }}
+            if grep " $PWD/mount " /proc/mounts; then exit 1; fi
+            while grep -qs '^State:.[^Z]' /proc/{pid}/status; do sleep 0.05; done""")
 
 
 @pytest.fixture(params=USERS)
