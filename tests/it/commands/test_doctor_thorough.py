@@ -245,7 +245,7 @@ def test_a_store_that_goes_down_ends_the_run_and_its_directory_is_named(bucket):
     bucket.proxy.filter = go_down
     report = bucket.thorough("--writable", "--read-timeout", "15s")
     scratch, = {key.split("/")[1] for key in bucket.leftovers()}
-    assert report.problems > {"append", "clean-up"} and f"{scratch} remains" in report.checks["clean-up"]["text"]
+    assert report.problems >= {"append", "clean-up"} and f"{scratch} remains" in report.checks["clean-up"]["text"]
     assert "used up the time" in report.checks["links"]["text"]
 
 

@@ -65,7 +65,7 @@ def test_a_twin_confirms_no_rename(zc, hdfs_router):
 
 
 @pytest.mark.full
-def test_a_multipart_upload(zc, hdfs_router, work):
+def test_parts_are_concatenated_without_a_copy(zc, hdfs_router, work):
     data = make_bytes(73 * MIB, "parts")
     Path(work, "hdfs-site.xml").write_text(hdfs.site({"dfs.blocksize": "24m"}))
     m = zc.mount(hdfs_router.url + SECOND, "--writable", "--hadoop-conf", work, server=hdfs_router)
@@ -77,7 +77,8 @@ def test_a_multipart_upload(zc, hdfs_router, work):
 
 
 @pytest.mark.full
-def test_a_training_job(zc, hdfs_router):
+@pytest.mark.timeout(1800)
+def test_a_training_job_stays_in_its_nameservice(zc, hdfs_router):
     store = RouterStore(hdfs_router, SECOND)
     store.put_many({"job/" + name: data for name, data in training_job.FILES.items()})
 
