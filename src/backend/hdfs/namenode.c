@@ -422,8 +422,12 @@ static bool call_look(struct hdfs_op *op)
     return look_send(op, false) == 0;
 }
 
+/* The login that the call waited for may have found that another NameNode is the active one. */
 static void call_resume(struct hdfs_op *op, int err)
 {
+    unsigned active = atomic_load(&op->h->active);
+    if (!((op->call.asked | atomic_load(&op->h->observers)) & 1u << active))
+        op->call.nn = active;
     if (err == 0)
         call_try(op);
     else

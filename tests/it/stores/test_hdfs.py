@@ -16,6 +16,7 @@ import http.server
 import os
 import random
 import re
+import select
 import socket
 import stat
 import threading
@@ -978,6 +979,19 @@ class TestSecurePair:
         finally:
             c.daemons[f"nn{standby}"].thaw()
         assert audited(c, c.active, r"ugi=alice.*cmd=cancelDelegationToken"), "its token lives on"
+
+    def test_a_call_that_waited_for_the_login_skips_the_silent_namenode(self, zc, secure_pair):
+        c, requests = secure_pair, b""
+        c.mkdir("/skipped/f")
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            hosts = f"localhost:{silent.getsockname()[1]},localhost:{c.ports[c.active][1]}"
+            m = zc.mount(f"webhdfs://{hosts}/skipped", "--hdfs-keytab", c.keytab("alice"), env=c.krb_env())
+            assert os.listdir(m) == ["f"]
+            m.umount()
+            while select.select([silent], [], [], 0)[0]:
+                with silent.accept()[0] as connection:
+                    requests += connection.recv(65536)
+        assert re.findall(rb"\?op=(\w+)", requests) == [b"GETDELEGATIONTOKEN"]
 
     def test_an_observer_whose_web_ui_requires_kerberos(self, zc, secure_pair, work):
         """An observer lags behind, so it must get no request even if it is listed first."""
