@@ -318,8 +318,13 @@ def test_one_that_freezes_leaves_the_others_their_speed(zc, work, folder, hdfs_c
             for n in names:
                 assert m.read("hdfs/" + n) == files[n]
 
+        def failed_requests():
+            return {path: source["backend"]["errors"] for path, source in sources_of(m).items()}
+
         names = sorted(files)
         before = measure(lambda: read(names[:20]))
+        # A DataNode's first reads may take longer than the five seconds after which the daemon retries a request.
+        failed_before = failed_requests()["/hdfs"]
         s3.freeze()
         errors, got = [], []
 
@@ -342,7 +347,7 @@ def test_one_that_freezes_leaves_the_others_their_speed(zc, work, folder, hdfs_c
             t.join(60)
         assert not errors and got == [True] * 100
         assert frozen < 3 * before + 10, (before, frozen)  # reads of S3 end after 45 s
-        assert {p: s["backend"]["errors"] for p, s in sources_of(m).items()} == {"/s3": 0, "/hdfs": 0, "/dir": 0}
+        assert failed_requests() == {"/s3": 0, "/hdfs": failed_before, "/dir": 0}
     finally:
         s3.thaw()
         s3.stop()
