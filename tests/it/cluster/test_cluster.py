@@ -887,9 +887,9 @@ def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
     nodes = cluster.start_all()
     read_all(nodes[:1], data)  # programs that wait are not held back
     paths = [path for path in data.sizes if path.startswith("small/7")]
-    began, came = time.monotonic(), cluster.peers(1)["bytes_in"]
+    began, came = IDLE_CLOCK.now(), cluster.peers(1)["bytes_in"]
     read_during_warm(nodes[1], data, paths)
-    took = time.monotonic() - began  # a node may own both large pieces
+    took = IDLE_CLOCK.now() - began  # a node may own both large pieces
     came = cluster.peers(1)["bytes_in"] - came - sum(data.sizes[path] for path in paths)
     last = 16 << 20 if came > 32 << 20 else 0  # a request is paid for after it has begun
     assert came > 5 << 20 and took > 0.9 * (came - last) / (4 << 20), (came, took)
@@ -901,10 +901,10 @@ def test_a_node_bounds_what_others_warm_from_it(make, data):
     nodes = [cluster.start(0, "--max-peer-rate", "4MiB"), cluster.start(1)]
     cluster.meet()
     read_all(nodes[:1], data)
-    store, began, given = Store(cluster), time.monotonic(), cluster.peers(0)["bytes_out"]
+    store, began, given = Store(cluster), IDLE_CLOCK.now(), cluster.peers(0)["bytes_out"]
     paths = [path for path in data.sizes if path.startswith("small/7")]
     read_during_warm(nodes[1], data, paths)
-    took = time.monotonic() - began
+    took = IDLE_CLOCK.now() - began
     given = cluster.peers(0)["bytes_out"] - given - sum(data.sizes[path] for path in paths)
     assert given > 5 << 20 and took > 0.8 * given / (4 << 20), (given, took)
     nothing_from(store)  # but what this node had fetched for both
