@@ -67,11 +67,11 @@ class GuestMount:
         return json.loads(self.run(STATUS))
 
     def unmount(self, expected_status=0):
-        """Returns once the daemon has exited, so the store cannot change afterwards."""
+        """Returns the command's output once the daemon has exited, so the store cannot change afterwards."""
         pid, self.mounted = self.status()["pid"], False
-        self.run(f"""
+        return self.run(f"""
             status=0
-            {UMOUNT_COMMAND} || status=$?
+            {UMOUNT_COMMAND} 2>&1 || status=$?
             [ $status = {expected_status} ] || {{ echo "umount: status $status"; exit 1; }}
             if grep " $PWD/mount " /proc/mounts; then exit 1; fi
             while grep -qs '^State:.[^Z]' /proc/{pid}/status; do sleep 0.05; done""")
@@ -211,7 +211,7 @@ def test_a_killed_writer_does_not_replace_the_file(mount):
             status=0
             bash -c {shlex.quote(script)} writer mount/{name} || status=$?
             [ $status = 137 ]""")
-    mount.unmount(expected_status=1)  # it reports the quarantined files
+    assert f"the store does not have {len(KILLED_WRITERS)} files" in mount.unmount(expected_status=1)
     assert {name: mount.run(f"cat store/{name}") for name in KILLED_WRITERS} == dict.fromkeys(KILLED_WRITERS, "good\n")
 
 
