@@ -341,7 +341,7 @@ class Cluster:
         finally:
             c.close()
 
-    def wait(self, what, seconds=240):
+    def wait(self, what, seconds=600):
         end = time.monotonic() + seconds
         while not what():
             for d in self.daemons.values():

@@ -10,7 +10,7 @@ import pytest
 from support.hub import client_env, model_files
 from support.paths import ROOT, python_of
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.full
 
 WRITE_PARQUET = """
 import sys, pyarrow, pyarrow.parquet

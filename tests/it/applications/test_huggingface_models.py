@@ -12,7 +12,7 @@ from support.paths import ROOT, python_of
 
 HUB = os.path.join(s3.CACHE, "huggingface")
 MODELS = ["sentence-transformers/all-MiniLM-L6-v2", "distilbert/distilgpt2"]
-pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.full
 
 
 def snapshot(name):

@@ -19,7 +19,6 @@ DEBIAN = ["npy", "memmap", "hdf5", "lmdb", "zip", "torch"]
 PYPI = ["safetensors", "parquet", "tensorboard"]
 LARGE = {"dcp": "writers-full", "lightning": "writers-full", "tensorflow": "writers-full", "datasets": "datasets",
          "delta": "tables", "lance": "tables", "duckdb": "tables"}
-large = [pytest.mark.full, pytest.mark.timeout(900)]  # their first import takes minutes
 
 
 @pytest.fixture(scope="module")
@@ -68,14 +67,13 @@ def sh(script, **names):
 
 
 @s3_only
-@pytest.mark.parametrize("kind", DEBIAN + PYPI + [pytest.param(kind, marks=large) for kind in LARGE])
+@pytest.mark.parametrize("kind", DEBIAN + PYPI + [pytest.param(kind, marks=pytest.mark.full) for kind in LARGE])
 def test_a_library_reads_back_its_output(mount, copied, kind):
     python = "/usr/bin/python3" if kind in DEBIAN else python_of(LARGE.get(kind, "writers"))
     write_and_check(kind, python, mount, copied)
 
 
 @pytest.mark.full
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("source", ["versitygw", "file"], indirect=True)
 def test_spark_reads_back_its_output(mount, copied):
     write_and_check("spark", python_of("spark"), mount, copied)

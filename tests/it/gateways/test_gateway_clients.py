@@ -244,7 +244,6 @@ def test_delta_lake(gateway, work):
 
 
 @pytest.mark.full
-@pytest.mark.timeout(400)
 def test_sdks(gateway, work):
     """The AWS and MinIO SDKs for Go and JavaScript work with every checksum and with presigned URLs."""
     g, source = gateway

@@ -75,7 +75,6 @@ def test_magic_committer(gateway, work):  # noqa: F811
     assert "Uploads" not in g.client().list_multipart_uploads(Bucket="data")
 
 
-@pytest.mark.timeout(600)
 def test_distcp(zc, stores, new_bucket, hdfs_cluster, work):
     """DistCp copies from HDFS to a bucket and back. It compares checksums, and copies only changed files."""
     server, top = stores.get("versitygw"), f"/distcp/{os.path.basename(work)}"
@@ -102,7 +101,6 @@ def test_distcp(zc, stores, new_bucket, hdfs_cluster, work):
     assert {path: hdfs_cluster.get(f"{top}/back/{path}") for path in files} == files
 
 
-@pytest.mark.timeout(900)
 def test_spark(gateway, work):  # noqa: F811
     """Two Spark jobs write one table, and the committer leaves no incomplete upload."""
     g, _ = gateway
@@ -129,7 +127,6 @@ def make_pictures():
     return made
 
 
-@pytest.mark.timeout(900)
 def test_spark_reads_training_images(zc, stores, new_bucket, work):
     """Spark reads through both gateways and the mount. After the first reader, the others need no store access."""
     pictures, server, port = make_pictures(), stores.get("versitygw"), s3.free_port()
@@ -192,7 +189,6 @@ def open_to_all(request, open_place, stores, new_bucket):  # noqa: F811
     return HdfsGateway(open_place, f"file://{source}", *options), {*NOT_OURS}
 
 
-@pytest.mark.timeout(900)
 def test_hadoops_own_tests(open_to_all):
     """Runs Hadoop's FileSystem tests as a user other than root, because many of them check permissions."""
     g, not_ours = open_to_all

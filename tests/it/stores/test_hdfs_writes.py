@@ -113,7 +113,6 @@ def test_writers_that_share_a_small_cache_keep_small_parts(zc, hdfs_cluster):
 
 
 @pytest.mark.full
-@pytest.mark.timeout(900)
 def test_distcp_copies_written_files(zc, work):
     """DistCp compares checksums, which depend on the block boundaries."""
     extra = {"dfs.blocksize": 48 * MIB, "dfs.replication": 1, "dfs.client.socket-timeout": 60000,

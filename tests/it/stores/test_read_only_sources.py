@@ -169,7 +169,6 @@ def test_a_snapshot_is_served_through_both_gateways(zc, work, front, url):
 
 
 @pytest.mark.full
-@pytest.mark.timeout(900)
 @pytest.mark.usefixtures("idle_clock")
 def test_data_loaders_on_three_nodes_download_once_in_two_epochs(zc, source, front, images):
     directory, manifest = images

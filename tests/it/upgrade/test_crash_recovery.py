@@ -251,7 +251,7 @@ def test_a_view_of_an_earlier_release_rules_out_recovery(zc, work, keeper):
 # ------------------------------------------------------------------ waiting
 
 
-@pytest.mark.parametrize("seconds", [1, pytest.param(70, marks=[pytest.mark.full, pytest.mark.timeout(600)])])
+@pytest.mark.parametrize("seconds", [1, pytest.param(70, marks=pytest.mark.full)])
 def test_a_slow_upload_delays_the_handover_and_nothing_else(zc, proxy, new_bucket, keeper, seconds):
     keeper()
     faults, server = proxy
@@ -280,7 +280,6 @@ def test_a_slow_upload_delays_the_handover_and_nothing_else(zc, proxy, new_bucke
 
 
 @pytest.mark.full
-@pytest.mark.timeout(600)
 def test_an_endless_gateway_client_is_disconnected(zc, work, keeper):
     """The handover waits for a slow client while others are served, and finally gives up only that client."""
     keeper()

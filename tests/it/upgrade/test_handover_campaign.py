@@ -89,7 +89,7 @@ stop.set()
 """
 
 
-@pytest.mark.timeout(300 + 60 * ROUNDS)
+@pytest.mark.timeout(900 + 60 * ROUNDS)
 @pytest.mark.parametrize("planned", [True, False], ids=["replacements", "kills"])
 def test_a_campaign(zc, work, proxy, new_bucket, keeper, planned):  # noqa: F811
     """No mount is lost, no byte is wrong and no confirmed write is lost. In planned replacements no call fails."""

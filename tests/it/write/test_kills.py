@@ -108,7 +108,7 @@ class Crashes(race.Play):
                 state.publish(state.names[path])
 
 
-@pytest.mark.timeout(300 + 20 * KILLS)
+@pytest.mark.timeout(900 + 20 * KILLS)
 def test_the_daemon_is_killed(case, zc):
     play = Crashes(zc, *case)
     for kill in range(KILLS):

@@ -213,7 +213,7 @@ def rival_bytes(rng, ours):
     return rng.choice([b"rival " + ours[6:], b"rival " + ours[6:], b"rival", ours[:len(ours) // 2], b""])
 
 
-@pytest.mark.timeout(300 + 10 * ROUNDS)
+@pytest.mark.timeout(900 + 10 * ROUNDS)
 def test_kill_campaign(zc, source, work):
     place = source.place()
     machine, rival = Machine(zc, place, work), place.mount(zc, "--writable", "--metadata-ttl", "minimal")

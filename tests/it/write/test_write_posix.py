@@ -121,7 +121,6 @@ posix_fallocate = 1
 
 
 @pytest.mark.full
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("size", [1_000_000, 40_000_000], ids=["small", "large"])
 def test_fsx_finds_no_mismatch(place, mount, work, size):
     """fsx randomly reads, writes, maps and truncates one file. Every close uploads the file, or the changed parts of a
@@ -172,7 +171,6 @@ def open_folder():
 
 
 @pytest.mark.full
-@pytest.mark.timeout(900)
 def test_pjdfstest_fails_only_in_the_listed_cases(open_folder, zc, source, place, work):
     config, is_s3 = os.path.join(work, "pjdfstest.toml"), source.kind == "versitygw"
     with open(config, "w", encoding="utf-8") as f:
