@@ -265,6 +265,7 @@ DUCKDB = """
 import glob, os, sys, duckdb, duckdb_extension_httpfs
 [httpfs] = glob.glob(os.path.dirname(duckdb_extension_httpfs.__file__) + "/extensions/*/httpfs.duckdb_extension")
 db = duckdb.connect()
+db.execute("SET enable_progress_bar = false")  # it would be printed after two seconds
 db.execute(f"LOAD '{httpfs}'")
 db.execute(f"CREATE SECRET (TYPE s3, KEY_ID '{os.environ['AWS_ACCESS_KEY_ID']}', USE_SSL false, URL_STYLE 'path',"
            f"SECRET '{os.environ['AWS_SECRET_ACCESS_KEY']}', ENDPOINT '{sys.argv[1]}')")
