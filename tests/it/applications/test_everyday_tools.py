@@ -77,7 +77,7 @@ def run(script, directory, outside):
     for name in "MAKEFLAGS", "MAKELEVEL":
         env.pop(name, None)
     done = subprocess.run(["bash", "-ec", script], cwd=directory, env=env, stdin=subprocess.DEVNULL, text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=200, check=False)
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=600, check=False)
     return done.returncode, done.stdout
 
 

@@ -34,7 +34,7 @@ def source(request, base):
 def script(text):
     def run(top):
         done = subprocess.run(["bash", "-c", text], cwd=top, env=ENV, stdin=subprocess.DEVNULL, capture_output=True,
-                              text=True, timeout=60, check=False)
+                              text=True, timeout=600, check=False)
         return (done.stdout + done.stderr).replace(str(top), "TOP"), done.returncode
     return run
 

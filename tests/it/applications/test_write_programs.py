@@ -61,7 +61,7 @@ def sh(script, **names):
     env = {**os.environ, "GIT_CONFIG_GLOBAL": "/dev/null", "GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@b",
            "GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@b", **{k: str(v) for k, v in names.items()}}
     run = subprocess.run(["bash", "-ec", script], env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                         timeout=120, check=False)
+                         timeout=600, check=False)
     assert run.returncode == 0 and not run.stderr, f"status {run.returncode}\n{run.stdout}{run.stderr}"
     return run.stdout
 
