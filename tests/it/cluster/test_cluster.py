@@ -873,13 +873,18 @@ def test_what_a_lost_node_had_is_kept_by_the_next(make, data):
 
 
 def read_during_warm(node, data, paths):
-    """Reads the paths while `zcache warm` runs, and checks that the reader finishes first."""
+    """Warms all files, reads the paths meanwhile, and checks that the reader finishes first.
+
+    A rate limit charges a request by delaying the next one, so the last request is not delayed for its own bytes.
+    The small files are warmed last, which makes that error negligible."""
     # The reader queues behind the TLS handshakes of `warm`. If it timed out, the store would serve the rest.
-    with mock.patch.object(IDLE_CLOCK, "busy_step_ns", 200_000), IDLE_CLOCK, subprocess.Popen(
-            [node.zc.binary, "warm", node.path], env=node.zc.env, stdout=subprocess.DEVNULL) as warm:
-        read_all([node], data, paths=paths)
-        assert warm.poll() is None
-        assert warm.wait(300) == 0
+    with mock.patch.object(IDLE_CLOCK, "busy_step_ns", 200_000), IDLE_CLOCK:
+        node.zc.ok("warm", node.join("large"), timeout=300)
+        with subprocess.Popen([node.zc.binary, "warm", node.join("small")], env=node.zc.env,
+                              stdout=subprocess.DEVNULL) as warm:
+            read_all([node], data, paths=paths)
+            assert warm.poll() is None
+            assert warm.wait(300) == 0
 
 
 def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
@@ -889,10 +894,9 @@ def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
     paths = [path for path in data.sizes if path.startswith("small/7")]
     began, came = IDLE_CLOCK.now(), cluster.peers(1)["bytes_in"]
     read_during_warm(nodes[1], data, paths)
-    took = IDLE_CLOCK.now() - began  # a node may own both large pieces
+    took = IDLE_CLOCK.now() - began
     came = cluster.peers(1)["bytes_in"] - came - sum(data.sizes[path] for path in paths)
-    last = 16 << 20 if came > 32 << 20 else 0  # a request is paid for after it has begun
-    assert came > 5 << 20 and took > 0.9 * (came - last) / (4 << 20), (came, took)
+    assert came > 5 << 20 and took > 0.9 * came / (4 << 20), (came, took)
 
 
 def test_a_node_bounds_what_others_warm_from_it(make, data):
