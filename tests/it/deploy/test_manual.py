@@ -4,7 +4,9 @@
 import importlib
 import pathlib
 import re
+import subprocess
 
+import pytest
 from support.paths import ROOT
 
 TREE = pathlib.Path(ROOT).resolve()
@@ -94,3 +96,13 @@ def test_the_readme_repeats_the_published_results():
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\|.*\d s \|$", (TREE / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert rows and [row for row in rows if row not in published] == []
+
+
+@pytest.mark.needs("root")
+def test_benchmarks_refuse_a_disk_on_which_nothing_would_be_cached(zc, tmp_path):
+    results = tmp_path / "results"
+    command = [TREE / "tests/bench/report", "--quick", "--only", "names", "--zcache", zc.binary, "--results", results]
+    report = subprocess.run(command, env={**zc.env, "ZCACHE_FREE_SPACE_RATIO": "1"}, capture_output=True, text=True,
+                            check=False)
+    assert report.returncode == 1 and "GiB free, and the caches need" in report.stderr, report.stderr
+    assert not results.exists()
