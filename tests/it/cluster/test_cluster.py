@@ -872,43 +872,46 @@ def test_what_a_lost_node_had_is_kept_by_the_next(make, data):
     nothing_from(store)
 
 
-def read_during_warm(node, data, paths):
-    """Warms all files, reads the paths meanwhile, and checks that the reader finishes first.
-
-    A rate limit charges a request by delaying the next one, so the last request is not delayed for its own bytes.
-    The small files are warmed last, which makes that error negligible."""
-    # The reader queues behind the TLS handshakes of `warm`. If it timed out, the store would serve the rest.
+@contextlib.contextmanager
+def rate_limited_pair(make, data, limited, rate):
+    """Yields a cluster in which node 0 has all data, and only the node `limited` has a --max-peer-rate."""
+    cluster = make(2)
+    for i in range(2):
+        cluster.start(i, *(["--max-peer-rate", rate] if i == limited else []))
+    cluster.meet()
+    # Requests queue behind the TLS handshakes of `warm`. If they timed out, the store would serve the rest.
     with mock.patch.object(IDLE_CLOCK, "busy_step_ns", 200_000), IDLE_CLOCK:
-        node.zc.ok("warm", node.join("large"), timeout=300)
+        read_all([cluster.nodes[0]], data)
+        store = Store(cluster)
+        yield cluster
+    nothing_from(store)
+
+
+@pytest.mark.parametrize(("limited", "share"), [(0, 0.8), (1, 0.9)], ids=["sender", "receiver"])
+def test_warm_keeps_to_the_peer_rate_of_either_node(make, data, limited, share):
+    with rate_limited_pair(make, data, limited, "4MiB") as cluster:
+        node = cluster.nodes[1]
+        began, before = IDLE_CLOCK.now(), cluster.peers(1)["bytes_in"]
+        # The limiter charges a request by delaying the next one, so the last requests must be small.
+        for directory in "large", "small":
+            node.zc.ok("warm", node.join(directory), timeout=600)
+        took, came = IDLE_CLOCK.now() - began, cluster.peers(1)["bytes_in"] - before
+        assert came > 5 << 20 and took > share * came / (4 << 20), (came, took)
+
+
+@pytest.mark.parametrize("limited", [0, 1], ids=["sender", "receiver"])
+def test_the_peer_rate_does_not_delay_a_reader_during_warm(make, data, limited):
+    with rate_limited_pair(make, data, limited, "64KiB") as cluster:
+        node = cluster.nodes[1]
+        before = cluster.peers(1)["bytes_in"]
         with subprocess.Popen([node.zc.binary, "warm", node.join("small")], env=node.zc.env,
                               stdout=subprocess.DEVNULL) as warm:
-            read_all([node], data, paths=paths)
-            assert warm.poll() is None
-            assert warm.wait(300) == 0
-
-
-def test_warm_leaves_the_network_between_nodes_to_readers(make, data):
-    cluster = make(2, options=["--max-peer-rate", "4MiB"])
-    nodes = cluster.start_all()
-    read_all(nodes[:1], data)  # programs that wait are not held back
-    paths = [path for path in data.sizes if path.startswith("small/7")]
-    began, came = IDLE_CLOCK.now(), cluster.peers(1)["bytes_in"]
-    read_during_warm(nodes[1], data, paths)
-    took = IDLE_CLOCK.now() - began
-    came = cluster.peers(1)["bytes_in"] - came - sum(data.sizes[path] for path in paths)
-    assert came > 5 << 20 and took > 0.9 * came / (4 << 20), (came, took)
-
-
-def test_a_node_bounds_what_others_warm_from_it(make, data):
-    """The others know nothing of its limit, and their readers are not held back."""
-    cluster = make(2)
-    nodes = [cluster.start(0, "--max-peer-rate", "4MiB"), cluster.start(1)]
-    cluster.meet()
-    read_all(nodes[:1], data)
-    store, began, given = Store(cluster), IDLE_CLOCK.now(), cluster.peers(0)["bytes_out"]
-    paths = [path for path in data.sizes if path.startswith("small/7")]
-    read_during_warm(nodes[1], data, paths)
-    took = IDLE_CLOCK.now() - began
-    given = cluster.peers(0)["bytes_out"] - given - sum(data.sizes[path] for path in paths)
-    assert given > 5 << 20 and took > 0.8 * given / (4 << 20), (given, took)
-    nothing_from(store)  # but what this node had fetched for both
+            try:
+                wait_for(lambda: cluster.peers(1)["bytes_in"] > before, 300)
+                before = cluster.peers(1)["bytes_in"]
+                assert warm.poll() is None
+                with no_timer_of(20):
+                    read_all([node], data, paths=[path for path in data.sizes if path.startswith("small")])
+                assert cluster.peers(1)["bytes_in"] - before > 4 << 20  # over a minute at this rate
+            finally:
+                warm.terminate()
