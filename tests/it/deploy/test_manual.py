@@ -100,9 +100,15 @@ def test_the_readme_repeats_the_published_results():
 
 @pytest.mark.needs("root")
 def test_benchmarks_refuse_a_disk_on_which_nothing_would_be_cached(zc, tmp_path):
-    results = tmp_path / "results"
+    disk, results = tmp_path / "disk", tmp_path / "results"
+    disk.mkdir()
     command = [TREE / "tests/bench/report", "--quick", "--only", "names", "--zcache", zc.binary, "--results", results]
-    report = subprocess.run(command, env={**zc.env, "ZCACHE_FREE_SPACE_RATIO": "1"}, capture_output=True, text=True,
-                            check=False)
-    assert report.returncode == 1 and "GiB free, and the caches need" in report.stderr, report.stderr
-    assert not results.exists()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "none", disk], check=True)
+    try:
+        (disk / "ballast").write_bytes(bytes(19 << 20))
+        report = subprocess.run(command, env={**zc.env, "TMPDIR": str(disk)}, capture_output=True, text=True,
+                                check=False)
+    finally:
+        subprocess.run(["umount", disk], check=True)
+    assert report.returncode == 1 and "1 MiB free, and the caches need 2 MiB" in report.stderr, report.stderr
+    assert list(results.iterdir()) == []
