@@ -16,6 +16,7 @@ options:
   keep-cache: "yes"
   log-level: info
   free-space-ratio: "0.2" # the kubelet removes images when its disk is 85% full, and soon evicts pods
+  # kernel-view: auto     # frozen volumes open small files faster; docs/reference/reading.md lists the drawbacks
 
 # Further files for /etc/zcache in the daemon's container, by name, such as core-site.xml or krb5.conf.
 files: {}

@@ -8,8 +8,7 @@
 # mount point in $DATA. Unmounts when COMMAND exits or the job is cancelled.
 #
 #     LOCAL_DISK=/tmp   a directory on each node's own disk, for the cache and the mount point
-#     UNSHARE=1         mount in a user namespace, for nodes without fusermount3; with ZCACHE_FROZEN=yes, the kernel
-#                       then opens cached files without the daemon
+#     UNSHARE=1         mount in a user namespace, for nodes without fusermount3
 
 on_node() {
     local source=$1 directory=${LOCAL_DISK:-/tmp}/zcache-job-$SLURM_JOB_ID status=0

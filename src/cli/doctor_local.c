@@ -165,7 +165,7 @@ static void local_recovery(struct zc_doctor *d, unsigned kernel)
 
 static void local_view(struct zc_doctor *d)
 {
-    bool asked = d->o->frozen || d->o->snapshot || d->o->kernel_view == ZC_ON;
+    bool asked = d->o->kernel_view != ZC_OFF;
     enum zc_doc_result missing = asked ? ZC_DOC_WARNING : ZC_DOC_NOTE;
     const char *obstacle = geteuid() == 0 ? zc_overlay_obstacle() : NULL;
     if (obstacle)
@@ -173,11 +173,12 @@ static void local_view(struct zc_doctor *d)
                     "none is required: the daemon serves the cached files instead", "%s", obstacle);
     else if (geteuid() != 0)
         zc_doc_step(d, "kernel view", missing, -1,
-                    "run zcache and the job under 'unshare -Urm' (Linux 5.11): then the kernel "
-                    "opens cached files without the daemon",
+                    "run zcache and the job under 'unshare -Urm' (Linux 5.11): with "
+                    "--kernel-view auto, the kernel then opens cached files without the daemon",
                     "supported for frozen sources, but only for root or in a user namespace");
     else
-        zc_doc_step(d, "kernel view", ZC_DOC_OK, -1, NULL, "supported for frozen sources");
+        zc_doc_step(d, "kernel view", ZC_DOC_OK, -1, NULL, "supported for frozen sources%s",
+                    asked ? "" : ", but not requested (--kernel-view)");
 }
 
 static void local_writers(struct zc_doctor *d)
@@ -301,15 +302,29 @@ static void local_socket(struct zc_doctor *d, const char *point)
 
 /* ------------------------------------------------------------- who reads without being asked to */
 
-static void local_updatedb(struct zc_doctor *d)
+/* Returns true if a variable of updatedb's configuration lists the word, or if there is none. */
+static bool updatedb_prunes(const char *variable, const char *word)
 {
     zc_autofree char *text = zc_proc_text("/etc/updatedb.conf");
-    bool knows = !text;
-    for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
-        knows |= strncmp(line, "PRUNEFS", 7) == 0 && strstr(line, "fuse.zcache");
-    if (!knows)
-        zc_doc_step(d, "updatedb", ZC_DOC_WARNING, -1,
-                    "add fuse.zcache to PRUNEFS in /etc/updatedb.conf",
+    bool prunes = !text;
+    for (char *rest = text, *line; word && (line = strsep(&rest, "\n"));) {
+        bool named = strcmp(strsep(&line, " \t="), variable) == 0;
+        while (named && line && !prunes)
+            prunes = strcasecmp(strsep(&line, " \t=\""), word) == 0;
+    }
+    return prunes;
+}
+
+static void local_updatedb(struct zc_doctor *d, const char *point)
+{
+    const char *fix = NULL;
+    if (d->o->kernel_view != ZC_OFF && !updatedb_prunes("PRUNEFS", "overlay"))
+        fix = "add the mount point to PRUNEPATHS in /etc/updatedb.conf, because a kernel view does "
+              "not have the type fuse.zcache";
+    else if (!updatedb_prunes("PRUNEFS", "fuse.zcache"))
+        fix = "add fuse.zcache to PRUNEFS in /etc/updatedb.conf";
+    if (fix && !updatedb_prunes("PRUNEPATHS", point))
+        zc_doc_step(d, "updatedb", ZC_DOC_WARNING, -1, fix,
                     "it lists every directory of a mount each night, for which a store may charge");
 }
 
@@ -515,7 +530,7 @@ void zc_doc_local(struct zc_doctor *d, const char *point)
     local_writers(d);
     local_request_timeout(d);
     local_daemon(d, point, handed ? NULL : point);
-    local_updatedb(d);
+    local_updatedb(d, point);
     if (point && !handed) {
         local_point(d, point);
         local_overlap(d, point);

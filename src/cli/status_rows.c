@@ -38,7 +38,7 @@ void status_kernel_view_print(const json_t *v)
 {
     if (zc_json_count(v, "cache.view_files") ||
         (zc_json_is(v, "kernel_view", "on") && zc_json_count(v, "cache.complete")))
-        status_row("not counted", "hits through the kernel view (--frozen, --snapshot): "
+        status_row("not counted", "hits through the kernel view (--kernel-view): "
                                   "these epochs bypass the daemon");
 }
 

@@ -82,14 +82,23 @@ static struct view *views_find(struct zc_views *all, const struct zc_daemon_sour
     return NULL;
 }
 
-/* Returns the reason why the options rule out any view, or NULL. */
-static const char *views_disabled(const struct zc_daemon *d)
+/* Returns the reason why the options rule out any view, even an inherited one, or NULL. */
+static const char *views_forbidden(const struct zc_daemon *d)
 {
+    const struct zc_plan *p = d->cfg->plan;
     if (d->cfg->server)
         return &ZC_FRONTEND_NO_MOUNT[strlen("off: ")];
-    if (d->cfg->plan->o.access_log)
+    if (p->o.access_log)
         return "--access-log, for which the daemon must see each open";
-    return d->cfg->plan->o.kernel_view == ZC_OFF ? "--kernel-view off" : NULL;
+    if (p->o.kernel_view == ZC_OFF && zc_opt_given(zc_mount_table, &p->args, "kernel-view"))
+        return "--kernel-view off";
+    return NULL;
+}
+
+/* Returns true if the options ask for new views. */
+static bool views_requested(const struct zc_daemon *d)
+{
+    return d->cfg->plan->o.kernel_view != ZC_OFF && !views_forbidden(d);
 }
 
 /* Returns true if a source that no view of the whole mount covers gets one of its own. A snapshot
@@ -99,18 +108,32 @@ static bool source_wants_overlay(const struct zc_daemon_source *s)
     return s->plan->o.frozen;
 }
 
+static bool source_never_changes(const struct zc_daemon_source *s)
+{
+    return zc_source_is_frozen(s) || s->plan->src.revision;
+}
+
+/* Returns the reason why a source, or the mount if `s` is NULL, has no view. */
+static const char *views_absence(const struct zc_daemon *d, const struct zc_daemon_source *s)
+{
+    if (!d->cfg->server && (!s || !source_never_changes(s)))
+        return "names may change (--frozen, --snapshot, --kernel-view on)";
+    if (views_forbidden(d))
+        return views_forbidden(d);
+    if (!views_requested(d))
+        return "not requested (--kernel-view)";
+    if (!d->views->whole && !source_wants_overlay(s))
+        return "one of several sources needs --frozen beside --snapshot";
+    return "not mounted yet";
+}
+
 json_t *zc_views_source_status(struct zc_daemon *d, const struct zc_daemon_source *s)
 {
-    const char *why = views_disabled(d);
-    if (!why && (!s || !zc_source_is_frozen(s)))
-        why = "names may change (--frozen, --snapshot, --kernel-view on)";
-    if (!why && !d->views->whole && !source_wants_overlay(s))
-        why = "one of several sources needs --frozen beside --snapshot";
-    if (why)
-        return json_sprintf("off: %s", why);
+    bool possible = s && zc_source_is_frozen(s) && !views_forbidden(d);
     pthread_mutex_lock(&d->views->status_lock);
-    const struct view *w = views_find(d->views, s);
-    json_t *status = zc_json_string(w && *w->status ? w->status : "off: not mounted yet");
+    const struct view *w = possible ? views_find(d->views, s) : NULL;
+    json_t *status =
+        w && *w->status ? zc_json_string(w->status) : json_sprintf("off: %s", views_absence(d, s));
     pthread_mutex_unlock(&d->views->status_lock);
     return status;
 }
@@ -121,7 +144,7 @@ json_t *zc_views_status(struct zc_daemon *d)
     json_auto_t *failure = NULL;
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
-        json_auto_t *status = zc_source_is_frozen(s) ? zc_views_source_status(d, s) : NULL;
+        json_auto_t *status = source_never_changes(s) ? zc_views_source_status(d, s) : NULL;
         n++;
         if (status && strcmp(json_string_value(status), "on") == 0)
             on++;
@@ -182,8 +205,8 @@ static void view_set_control(struct zc_views *all, struct view *w, int control)
 static const char *views_obstacle(const struct zc_daemon *d)
 {
     struct zc_fs fs;
-    if (views_disabled(d))
-        return views_disabled(d);
+    if (views_forbidden(d))
+        return views_forbidden(d);
     if (geteuid() != 0)
         return "needs root, or a user namespace (unshare -Urm)";
     if (d->cfg->device >= 0)
@@ -205,6 +228,25 @@ static bool views_defeat_keeper(const struct zc_daemon *d)
     return keeper >= 0;
 }
 
+/* Returns the reason why a source that has no overlay gets none, or NULL. */
+static const char *views_refusal(const struct zc_daemon *d, bool takeover)
+{
+    const char *obstacle = views_obstacle(d);
+    if (obstacle)
+        return obstacle;
+    if (views_defeat_keeper(d))
+        return "in a user namespace it rules out the keeper's crash recovery; see --kernel-view";
+    /* An overlay would detach the working directories of running programs. */
+    return takeover ? "the mount had none when this daemon took it over" : NULL;
+}
+
+/* Returns true if an earlier daemon has left layers for this path in the mount. */
+static bool views_have_layers(const struct zc_daemon *d, const char *at)
+{
+    zc_autoclose int links = zc_cache_view_open(d->cache, ZC_VIEW_LINKS, at);
+    return links >= 0;
+}
+
 /* Adds the view of a source, or of the whole mount if `s` is NULL. `takeover` means that the layers
  * may be in use, even if only by a container. */
 static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enum view_state state,
@@ -212,10 +254,8 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
 {
     struct zc_daemon *d = all->d;
     struct zc_error err = {0};
-    const char *at = s ? s->plan->at : "", *obstacle = views_obstacle(d);
-    if (!obstacle && state == VIEW_PREPARED && views_defeat_keeper(d))
-        obstacle =
-            "in a user namespace it rules out the keeper's crash recovery; see --kernel-view";
+    const char *at = s ? s->plan->at : "";
+    const char *obstacle = state == VIEW_PREPARED ? views_refusal(d, takeover) : views_obstacle(d);
     struct view *w = calloc(1, sizeof(*w) + strlen(at) + 1);
     if (!w)
         return -ENOMEM;
@@ -232,7 +272,8 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
     pthread_mutex_unlock(&all->flush_lock);
     if (obstacle && state == VIEW_PREPARED) {
         view_set_state(all, w, VIEW_OFF, obstacle);
-        return 0;
+        if (!takeover || !views_have_layers(d, at)) /* otherwise eviction must find their links */
+            return 0;
     }
     if (!atomic_exchange(&all->exist, true))
         zc_cache_view_on_flush(d->cache, views_unlinked, all);
@@ -246,21 +287,16 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
     return 0;
 }
 
-static int view_mount(struct zc_views *all, struct view *w, bool takeover, struct zc_error *err)
+static int view_mount(struct zc_views *all, struct view *w, struct zc_error *err)
 {
     struct zc_daemon *d = all->d;
-    int r = takeover ? zc_vfs_view_create_root(w->upkeep, err) : 0;
-    if (r < 0)
-        return r;
     zc_autoclose int directories = zc_cache_view_open(d->cache, ZC_VIEW_DIRECTORIES, w->at);
     zc_autoclose int links = zc_cache_view_open(d->cache, ZC_VIEW_LINKS, w->at);
     zc_autoclose int overlay = zc_overlay_create(d->fuse, w->at, directories, links, err);
     if (overlay < 0)
         return overlay;
     zc_vfs_view_activate(w->upkeep, true);
-    r = zc_overlay_attach(d->fuse, w->at, overlay, takeover);
-    if (r == -EINVAL && takeover)
-        return zc_error_set(err, r, "before Linux 6.5 it cannot join a running mount; mount again");
+    int r = zc_overlay_attach(d->fuse, w->at, overlay, false);
     return r < 0 ? zc_error_set(err, r, "cannot mount the overlay: %s", strerror(-r)) : 0;
 }
 
@@ -285,10 +321,10 @@ static void view_restore(struct zc_views *all, struct view *w)
         view_set_state(all, w, VIEW_OFF, "the cache disk failed for a while; mount again");
 }
 
-static void view_start(struct zc_views *all, struct view *w, bool takeover)
+static void view_start(struct zc_views *all, struct view *w)
 {
     struct zc_error err = {0};
-    if (w->state == VIEW_PREPARED && view_mount(all, w, takeover, &err) < 0) {
+    if (w->state == VIEW_PREPARED && view_mount(all, w, &err) < 0) {
         view_set_state(all, w, VIEW_OFF, err.text);
         return;
     }
@@ -365,7 +401,7 @@ static bool views_start_watcher(struct zc_views *all)
 }
 
 /* Starts the views that have not been started. */
-static void views_run(struct zc_views *all, bool takeover)
+static void views_run(struct zc_views *all)
 {
     if (!all->exist || all->paused)
         return;
@@ -376,7 +412,7 @@ static void views_run(struct zc_views *all, bool takeover)
             view_set_state(all, w, VIEW_OFF, "cannot start a thread");
             zc_fuse_release_covered(all->d->fuse);
         } else if (w->state == VIEW_PREPARED || w->state == VIEW_INHERITED) {
-            view_start(all, w, takeover);
+            view_start(all, w);
         }
     }
     zc_vfs_views_start(all->d->vfs, views_flush, all);
@@ -463,9 +499,9 @@ void zc_views_update(struct zc_daemon *d)
         if (!view_has_source(d, w))
             views_remove(all, w);
     }
-    while (!views_disabled(d) && (s = views_next_source(all)) &&
+    while (views_requested(d) && (s = views_next_source(all)) &&
            views_add(all, s, VIEW_PREPARED, true, false) == 0)
-        views_run(all, false);
+        views_run(all);
     pthread_mutex_unlock(&all->changing);
 }
 
@@ -491,8 +527,9 @@ static int views_prepare_sources(struct zc_views *all)
     zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
         zc_autofree char *point = zc_text_format("%s/%s", d->cfg->mountpoint, s->plan->at);
         const struct zc_mnt *m = point ? zc_mnts_at(&mounts, point) : NULL;
-        bool inherited = m && m->view, frozen = source_wants_overlay(s) && !views_disabled(d);
-        if ((inherited || frozen) &&
+        bool inherited = m && m->view, frozen = source_wants_overlay(s);
+        bool has_layers = d->handover_fd && views_have_layers(d, s->plan->at);
+        if ((inherited || has_layers || (frozen && views_requested(d))) &&
             views_add(all, *s->plan->at ? s : NULL, inherited ? VIEW_INHERITED : VIEW_PREPARED,
                       frozen, d->handover_fd) < 0)
             return -ENOMEM;
@@ -505,8 +542,9 @@ int zc_views_prepare(struct zc_daemon *d)
     struct zc_views *all = malloc(sizeof(*all));
     if (!all)
         return -ENOMEM;
-    bool frozen = mount_is_frozen(d) && !views_disabled(d);
-    *all = (struct zc_views){.d = d, .whole = frozen || d->inherited.view, .wake = -1};
+    bool frozen = mount_is_frozen(d);
+    *all = (struct zc_views){
+        .d = d, .whole = (frozen && views_requested(d)) || d->inherited.view, .wake = -1};
     pthread_mutex_init(&all->changing, NULL);
     pthread_mutex_init(&all->flush_lock, NULL);
     pthread_mutex_init(&all->status_lock, NULL);
@@ -529,7 +567,7 @@ void zc_views_start(struct zc_daemon *d)
             zc_vfs_view_activate(w->upkeep, w->wanted);
     }
     if (zc_fuse_start(d->fuse) == 0)
-        views_run(all, d->handover_fd);
+        views_run(all);
     pthread_mutex_unlock(&all->changing);
     if (d->inherited.killed) { /* inodes from before a crash are slow to open */
         views_flush_path(all, NULL, true);
@@ -557,7 +595,7 @@ void zc_views_resume(struct zc_daemon *d)
 {
     pthread_mutex_lock(&d->views->changing);
     d->views->paused = false;
-    views_run(d->views, false);
+    views_run(d->views);
     pthread_mutex_unlock(&d->views->changing);
 }
 

@@ -220,10 +220,8 @@ static const struct zc_opt mount_rows[] = {
      "with all sources that have no scope.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_CACHE},
     {"frozen", 0, ZC_OPT_FLAG, AT(frozen), NULL,
-     "The data never changes. Implies --metadata-ttl indefinite, and lets the kernel serve the "
-     "source's cached files without the daemon where it can.",
-     .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA,
-     .brief = "The data never changes; reads are fastest"},
+     "The data never changes. Implies --metadata-ttl indefinite.", .flags = ZC_OPT_SOURCE,
+     .group = GROUP_METADATA, .brief = "The data never changes; reads are fastest"},
     {"snapshot", 0, ZC_OPT_PATH, AT(snapshot), "FILE",
      "Read all metadata from this file of 'zcache snapshot save' instead of listing the store. "
      "Later changes in the store are not visible.",
@@ -286,7 +284,8 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"kernel-view", 0, ZC_OPT_CHOICE, AT(kernel_view), "auto|on|off",
      "Let the kernel open the cached files of frozen sources without the daemon (root, or a user "
-     "namespace). 'on' also freezes sources with --metadata-ttl indefinite. Default: auto.",
+     "namespace). Small files open faster, but some programs miss or refuse files; see "
+     "zcache-mount(1). 'on' also freezes sources with --metadata-ttl indefinite. Default: off.",
      .choices = "auto|on|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"io-uring", 0, ZC_OPT_CHOICE, AT(io_uring), "auto|on|off",
      "Accepted for older command lines and files. It has no effect.", .choices = "auto|on|off",
@@ -461,6 +460,11 @@ static int mount_check_cluster(const struct zc_mount_opts *o, zc_opt_rows given,
     return 0;
 }
 
+static bool mount_has(zc_opt_rows given, const char *name)
+{
+    return given >> (zc_opt_find(zc_mount_table, name) - mount_rows) & 1;
+}
+
 int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                          struct zc_error *err)
 {
@@ -485,7 +489,7 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                                 auto_on_off[] = {ZC_AUTO, ZC_ON, ZC_OFF};
     o->passthrough = auto_off[o->passthrough];
     o->prefetch = auto_off[o->prefetch];
-    o->kernel_view = auto_on_off[o->kernel_view];
+    o->kernel_view = mount_has(given, "kernel-view") ? auto_on_off[o->kernel_view] : ZC_OFF;
     o->io_uring = auto_on_off[o->io_uring];
     if (o->kernel_view == ZC_ON && euid != 0)
         return zc_error_set(err, -EINVAL, "--kernel-view on needs root");

@@ -408,6 +408,16 @@ static int source_finish(const struct zc_plan *p, struct zc_plan_source *s, bool
     return r;
 }
 
+/* A commit never changes, so its source gets a requested kernel view without --frozen. */
+static void source_freeze_commit(const struct zc_plan *p, struct zc_plan_source *s)
+{
+    if (!s->src.revision || s->o.frozen || p->o.kernel_view == ZC_OFF)
+        return;
+    s->o.frozen = true;
+    s->o.metadata_ttl = INT64_MAX;
+    s->o.negative_metadata_ttl = -1;
+}
+
 /* The kernel asks nobody for the names that it serves alone: they must not change. */
 static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_source *s,
                                struct zc_error *err)
@@ -441,6 +451,7 @@ int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, str
 {
     zc_opt_rows used = 0;
     int r = source_finish(p, s, false, &used, err);
+    source_freeze_commit(p, s);
     return r < 0 ? r : source_check_frozen(p, s, err);
 }
 
@@ -536,6 +547,7 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
             err, -EINVAL,
             "--kernel-view on needs a source, because none can be added to such a mount");
     for (size_t i = 0; i < p->n && r == 0; i++) {
+        source_freeze_commit(p, p->s[i]);
         r = source_check_frozen(p, p->s[i], err);
         p->s[i]->o.frozen |= p->o.kernel_view == ZC_ON;
     }

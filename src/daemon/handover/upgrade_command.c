@@ -5,6 +5,7 @@
 #include "daemon/handover/upgrade_command.h"
 
 #include "base/buf.h"
+#include "fs/vfs/view.h"
 
 #include <argz.h>
 #include <errno.h>
@@ -35,6 +36,9 @@ static void call_options(const struct zc_daemon *d, struct zc_buf *words)
         if (given && !call_skips(o->name) && zc_opt_text(o, &p->o, &b))
             zc_buf_addf(words, "--%s=%s%c", o->name, b.p ? b.p : "", 0);
     }
+    /* By default, releases before 0.5.0 would add a view to the running mount. */
+    if (!zc_opt_given(zc_mount_table, &p->args, "kernel-view") && !zc_vfs_has_views(d->vfs))
+        zc_buf_addf(words, "--kernel-view=off%c", 0);
     if (p->args.noexec)
         zc_buf_addf(words, "-onoexec%c", 0);
 }

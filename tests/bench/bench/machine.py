@@ -178,7 +178,9 @@ class Mount:
         self.program = program or bench.zcache
         self.url = url or server.url
         self.snapshot = snapshot  # a file with the bucket's names, which is made when it is not there
-        self.options = ["--snapshot", snapshot] if snapshot else [] if defaults else ["--metadata-ttl", "indefinite"]
+        self.options = [] if defaults else ["--metadata-ttl", "indefinite"]
+        if snapshot:
+            self.options = ["--snapshot", snapshot, "--kernel-view", "auto"]
         self.options += writes
         if not passthrough:
             self.options += ["--passthrough", "off"]

@@ -52,7 +52,7 @@ def test_a_full_cache_admits_links(zc: Zcache, bucket: WatchedBucket) -> None:
 @pytest.mark.needs("root", "passthrough")
 def test_the_kernel_view_has_links(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(MODEL)
-    m = zc.mount(bucket.url, "--frozen", server=bucket)
+    m = zc.mount(bucket.url, "--frozen", "--kernel-view=auto", server=bucket)
     m.warm()
     wait_for(lambda: m.status()["kernel_view"] == "on")
     assert sorted(os.listdir(m)) == ["blobs", "latest", "snapshots"]

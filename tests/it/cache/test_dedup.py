@@ -81,7 +81,7 @@ def test_the_kernel_view_shows_the_attributes_of_each_name(zc, tmp_path):
     source = directory(tmp_path, a=DATA, b=DATA, c=OTHER)
     os.utime(tmp_path / "a", (1000, 1000))
     os.utime(tmp_path / "b", (2000, 2000))
-    m = zc.mount(source, "--frozen", "--prefetch", "off")
+    m = zc.mount(source, "--frozen", "--kernel-view=auto", "--prefetch", "off")
     assert len(os.listdir(m)) == 3  # the view waits for all files that it knows
     m.warm("a", "b")
     assert deduplicated(m, 2)["deduplicated_bytes"] > 0

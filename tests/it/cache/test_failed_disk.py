@@ -65,7 +65,7 @@ class Node:
 def test_an_idle_daemon_reports_a_dead_disk_and_reads_from_the_store(loop_disk, zc, kind, death):  # noqa: F811
     disk = loop_disk(kind)
     with OddStore(FILES) as store, contextlib.ExitStack() as open_files:
-        nodes = [Node(zc, store, disk, options, open_files) for options in [*SETUPS, ["--frozen"]]]
+        nodes = [Node(zc, store, disk, options, open_files) for options in [*SETUPS, ["--frozen", "--kernel-view=auto"]]]
         disk.evict()
         assert not any(node.bypassed() for node in nodes)
         getattr(disk, death)()
@@ -106,8 +106,8 @@ def test_new_opens_overtake_the_readers_of_a_hung_disk_until_it_recovers(loop_di
 def test_a_job_in_the_kernel_view_reopens_its_files_during_and_after_a_hang(loop_disk, zc, passthrough):  # noqa: F811
     disk, name = loop_disk(), NAMES[0]
     with OddStore(FILES) as store, contextlib.ExitStack() as open_files:
-        m = zc.mount("s3://bucket", "--frozen", "--passthrough", passthrough, server=store, point=zc.place()[0],
-                     cache=disk.cache, size="32MiB")
+        m = zc.mount("s3://bucket", "--frozen", "--kernel-view=auto", "--passthrough", passthrough, server=store,
+                     point=zc.place()[0], cache=disk.cache, size="32MiB")
         assert m.status()["kernel_view"] == "on"
         root = os.open(m, os.O_RDONLY)  # keeps the overlay, as a container does
         open_files.callback(os.close, root)

@@ -36,6 +36,11 @@ layouts = pytest.mark.parametrize("layout", ["whole", "source"])
 file_systems = pytest.mark.parametrize("kind", ["ext4", "xfs"])  # a dead XFS fails even stat(2)
 
 
+@pytest.fixture(autouse=True)
+def request_the_view(zc):
+    zc.daemon_env["ZCACHE_KERNEL_VIEW"] = "auto"
+
+
 def mount(zc, layout, url, *options, **kw):
     """Returns the mount and the path of the frozen source. The layout "source" has a writable one at /out."""
     if layout == "whole":
@@ -48,11 +53,30 @@ def mount(zc, layout, url, *options, **kw):
     return m, Path(m.join("in/data"))
 
 
+def file_system_type(path):
+    return subprocess.check_output(["findmnt", "-no", "FSTYPE", "--target", path], text=True).strip()
+
+
 def below(content, directory):
     return {os.path.relpath(name, directory): data for name, data in content.items() if name.startswith(directory)}
 
 
 # ------------------------------------------------------------------ who gets the view
+
+
+@layouts
+def test_a_frozen_source_has_no_view_by_default(zc, work, layout):
+    del zc.daemon_env["ZCACHE_KERNEL_VIEW"]
+    m, data = mount(zc, layout, fill(work, FILES)[0])
+    assert file_system_type(data) == "fuse.zcache" and "not requested" in m.status()["kernel_view"]
+
+
+@pytest.mark.parametrize(("option", "at"), [("auto", ""), ("on", ""), ("auto", "model")])
+def test_a_hub_source_gets_the_view_without_frozen(zc, hub, option, at):
+    content = {name: make_bytes(size, name) for name, size in FILES.items()}
+    hub.commit("org/model", content)
+    m = zc.mount(f"/{at}=hf://org/model", "--kernel-view", option, server=hub)
+    await_view(m, m.join(at), content)
 
 
 @layouts
@@ -490,7 +514,7 @@ def test_a_replacement_with_the_view_off_uncovers_the_fuse_mount(zc, work, keepe
 
 
 @pytest.mark.parametrize(("option", "view", "recovery"), [("auto", "off", "limited"), ("on", "on", "off")])
-def test_a_keeper_in_a_user_namespace_has_precedence_over_the_default_view(zc, work, keeper, option, view, recovery):
+def test_a_keeper_in_a_user_namespace_has_precedence_over_an_automatic_view(zc, work, keeper, option, view, recovery):
     keeper()
     script = """mkdir point
                 "$0" mount --frozen --kernel-view "$1" --cache-dir cache --cache-size 64MiB "$2" point >&2
@@ -501,16 +525,58 @@ def test_a_keeper_in_a_user_namespace_has_precedence_over_the_default_view(zc, w
     assert [status[name].partition(":")[0] for name in ("kernel_view", "crash_recovery")] == [view, recovery]
 
 
-@pytest.mark.parametrize("cached", [False, True], ids=["waiting", "on"])
-def test_the_late_view_of_an_earlier_release_survives_an_upgrade_and_a_rollback(zc, work, cached):
+@layouts
+@pytest.mark.parametrize("stop", [None, end, kill], ids=["upgrade", "restart", "crash"])
+def test_a_default_view_of_the_previous_release_survives_a_takeover(zc, work, keeper, layout, stop):
+    del zc.daemon_env["ZCACHE_KERNEL_VIEW"]
+    keeper()
+    url, content = fill(work, FILES)
+    earlier = copy.copy(zc)
+    earlier.binary = release_binary("2b46af5d")
+    m, data = mount(earlier, layout, url)
+    m.zc = zc
+    with volume(work, data) as top, contextlib.chdir(data / "set"):
+        for _ in range(2):
+            if stop:
+                stop(m)
+                m = remount(m)
+            else:
+                upgrade(m)
+        assert (Path.cwd(), file_system_type(data)) == (data / "set", "overlay")
+        await_view(m, top, content)
+
+
+@pytest.mark.parametrize("change", ["upgrade", "rollback", "restart"])
+def test_a_takeover_adds_no_view_and_keeps_working_directories(zc, work, keeper, change):
+    url, content = fill(work, FILES)
+    first = copy.copy(zc)
+    if change == "upgrade":  # This release mounts its view only when the data is cached.
+        first.binary = release_binary("96df7a11")
+    else:
+        first.daemon_env = {}
+    keeper()
+    m, data = mount(first, "whole", url)
+    m.zc = zc
+    with contextlib.chdir(data / "set"):
+        if change == "restart":
+            end(m)
+            m = remount(m)
+        else:
+            zc.ok("upgrade", "--program", release_binary("2b46af5d") if change == "rollback" else zc.binary, m)
+            gone(m.pid)
+            m.pid = m.status()["pid"]
+        assert (Path.cwd(), file_system_type(data)) == (data / "set", "fuse.zcache")
+        assert daemon_opens(m, data, content) == len(content)
+
+
+def test_the_late_view_of_an_earlier_release_survives_an_upgrade_and_a_rollback(zc, work):
     url, content = fill(work, FILES)
     earlier = copy.copy(zc)
     earlier.binary = release_binary("96df7a11")
     m, data = mount(earlier, "whole", url)
     m.zc = zc
-    if cached:
-        m.warm()
-        wait_for(lambda: m.status()["kernel_view"] == "on")
+    m.warm()
+    wait_for(lambda: m.status()["kernel_view"] == "on")
     upgrade(m)
     await_view(m, data, content)
     wait_for(lambda: linked(m) == len(content))

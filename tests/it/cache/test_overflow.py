@@ -118,7 +118,7 @@ def test_files_that_are_open_in_the_kernel_view_stay_charged_when_space_is_short
     for directory in "first", "later":
         (tmp_path / directory).mkdir()
         names = shards(tmp_path / directory, 3)
-    m = zc.mount(f"file://{tmp_path}", "--frozen", "--no-dedup", size="20MiB")
+    m = zc.mount(f"file://{tmp_path}", "--frozen", "--kernel-view=auto", "--no-dedup", size="20MiB")
     m.warm("first")
 
     def links_after_an_epoch():

@@ -185,7 +185,7 @@ def test_bytes_of_other_nodes(zc, source, work):
 
 def test_the_daemon_sees_each_open(zc, source, work):
     log = os.path.join(work, "access.log")
-    m = zc.mount(f"file://{source}", "--frozen", "--access-log", log)
+    m = zc.mount(f"file://{source}", "--frozen", "--kernel-view=auto", "--access-log", log)
     assert m.status()["kernel_view"].startswith("off: --access-log")
     point, cache = zc.place()
     call = ["mount", "--cache-dir", cache, "--cache-size", "64M", f"file://{source}", point, "--access-log"]

@@ -66,7 +66,7 @@ def test_status_of_a_degraded_node_starts_with_the_problem(zc, source):
 
 
 def test_status_says_that_the_hit_ratio_omits_the_kernel_view(zc, source):
-    mount = zc.mount(source, "--frozen")
+    mount = zc.mount(source, "--frozen", "--kernel-view=auto")
     assert "not counted" not in zc.ok("status", mount).stdout
     mount.warm()
     bypassed = mount.status()["kernel_view"] == "on"

@@ -351,7 +351,7 @@ def test_arm64_nodes_share_a_frozen_source(arm64_user):
     """The second node owns nothing, so it gets the data from the first, over TLS."""
     user = arm64_user
     user.run("(umask 077; head -c 32 /dev/urandom | base64 >key)")
-    options = "--frozen --cluster-key key --join 127.0.0.1"
+    options = "--frozen --kernel-view auto --cluster-key key --join 127.0.0.1"
     user.mount("first", f"{options} --bind 127.0.0.1")
     user.mount("second", f"{options} --bind 127.0.0.2 --no-share --wait-nodes 2")
     user.run("zcache warm first")

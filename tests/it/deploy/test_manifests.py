@@ -186,7 +186,7 @@ wc -c <&3"""
 @pytest.mark.parametrize("frozen", [False, True])
 def test_the_daemon_is_replaced(make_node, store, frozen):
     """A running pod waits for the next daemon, which takes over the same cache."""
-    node = make_node(lambda text: text.replace("# frozen", "frozen") if frozen else text)
+    node = make_node(lambda text: text.replace("# frozen", "kernel-view = auto\nfrozen") if frozen else text)
     keeps, daemon = keeper(node), Daemon(node, store).ready()
     pod = reader(node)
     assert listed(pod) == NAMES

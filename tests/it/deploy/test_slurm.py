@@ -176,7 +176,7 @@ def test_a_job_reads_on_each_node_of_one_cluster(slurm, nodes, unshare):
 
 def test_a_frozen_job_in_a_user_namespace_bypasses_the_daemon(slurm):
     script = 'zcache warm "$DATA"; cmp expected "$DATA/sample"; zcache status --json "$DATA" >status.json'
-    job = slurm.submit(1, "s3://data", script, UNSHARE="1", ZCACHE_FROZEN="yes")
+    job = slurm.submit(1, "s3://data", script, UNSHARE="1", ZCACHE_FROZEN="yes", ZCACHE_KERNEL_VIEW="auto")
     assert slurm.finish(job) == "COMPLETED"
     status = json.loads((slurm.top / "home/status.json").read_text())
     assert (status["kernel_view"], status["fuse"]["opens"]) == ("on", 0)

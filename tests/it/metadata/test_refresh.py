@@ -91,7 +91,7 @@ def test_refusals(zc: Zcache, bucket: WatchedBucket, work: str) -> None:
     zc.fails("refresh", status=2)
     zc.fails("refresh", "--cluster", m, words="--join")
     zc.ok("snapshot", "save", f"{work}/snapshot", m)
-    for options in (["--frozen"], ["--frozen", "--kernel-view", "off"], ["--kernel-view", "on", *OPTIONS],
+    for options in (["--frozen"], ["--frozen", "--kernel-view", "auto"], ["--kernel-view", "on", *OPTIONS],
                     ["--snapshot", f"{work}/snapshot"]):
         m = zc.mount(bucket.url, *options, server=bucket)
         zc.fails("refresh", m.join("f"), words=[options[0], "mount again"], status=1)

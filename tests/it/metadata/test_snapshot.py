@@ -190,7 +190,7 @@ def frozen(zc, work, request):
     m = zc.mount(url)
     zc.ok("snapshot", "save", file, m)
     m.umount()
-    return folder, url, ["--snapshot", file]
+    return folder, url, ["--snapshot", file, "--kernel-view", "auto"]
 
 
 def test_cached_files_bypass_the_daemon_until_they_are_freed(zc, frozen):

@@ -36,7 +36,7 @@ def make_files(directory):
 def test_times_of_the_store(zc, tmp_path, frozen):
     make_files(tmp_path)
     set_time(tmp_path, TIMES["1969"][0])
-    m = zc.mount(f"file://{tmp_path}", *["--frozen"] * frozen)
+    m = zc.mount(f"file://{tmp_path}", *["--frozen", "--kernel-view=auto"] * frozen)
     if frozen:
         m.warm()
         wait_for(lambda: m.status()["kernel_view"] == "on")

@@ -120,7 +120,7 @@ def test_the_kernel_view_bypasses_the_daemon_and_survives_a_soak(guest, layout, 
     if user == "user" and guest.run("uname -r").startswith("5.10."):
         script = f"""
             mkdir source mount; echo data >source/f
-            zcache mount --frozen --cache-dir "$PWD/cache" --log-directory "$PWD" "file://$PWD/source" mount
+            zcache mount --frozen --kernel-view auto --cache-dir cache --log-directory . "file://$PWD/source" mount
             cmp source/f mount/f; {STATUS}; """ + UNMOUNT
         status = json.loads(guest.run(f"{start} bash -ec {shlex.quote(script)}", user))
         assert status["kernel_view"] == "off: needs Linux 5.11 or later in a user namespace"

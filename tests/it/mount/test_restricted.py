@@ -97,7 +97,7 @@ def test_a_directory_source_is_refused_without_openat2(zc, old):
 @pytest.mark.parametrize(("error", "reason"), [("ENOSYS", "Linux 5.6"), ("EPERM", "sandbox")])
 def test_no_kernel_view_is_promised_without_the_mount_api(zc, store, source, error, reason):
     old = old_kernel.prefix(error)
-    m = zc.mount(source, "--frozen", server=store, prefix=old)
+    m = zc.mount(source, "--frozen", "--kernel-view=auto", server=store, prefix=old)
     state = m.status()["kernel_view"]
     assert state.startswith("off: ")
     assert reason in state

@@ -89,7 +89,7 @@ done
 at=$([ "$1" = whole ] || echo /data)
 printf '[%s]\nsource = file://%s\nfrozen = yes\n' "${at:-/}" "$top/source" >zcache.conf
 zcache mount --config zcache.conf --cache-dir "$top/cache" --cache-size 4MiB --chunk-size 64KiB --passthrough off \
-    --log-directory "$top" mount
+    --kernel-view auto --log-directory "$top" mount
 trap 'touch "$top/done"; wait; umount "$top/volume"; ask umount mount' EXIT
 data=$top/mount$at/set
 mount --bind "$data" volume

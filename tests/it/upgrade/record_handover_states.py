@@ -131,5 +131,5 @@ def test_invalidation(zc, bucket, scene):
 
 def test_view(zc, work, scene):
     """A mount that its kernel view covers."""
-    record(zc.mount(fill(work, SCENE)[0], "--frozen"), scene)
+    record(zc.mount(fill(work, SCENE)[0], "--frozen", "--kernel-view=auto"), scene)
     check(scene, "covered_root")
