@@ -14,7 +14,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "control/client/mntinfo.h"
-#include "data/cache/view.h"
+#include "data/cache/view/view.h"
 #include "fs/fuse/overlay.h"
 #include "fs/vfs/view.h"
 

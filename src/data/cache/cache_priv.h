@@ -18,7 +18,7 @@
 #include "data/cache/reclaim.h"
 #include "data/cache/store.h"
 #include "data/cache/table.h"
-#include "data/cache/view_priv.h"
+#include "data/cache/view/internal.h"
 
 #include "base/list.h"
 #include "base/lock.h"

@@ -16,7 +16,7 @@
 /* The number of descriptors reserved for connections and commands. */
 #define RESERVED_FDS 192u
 #define PIN_LIMIT_MIN 16u
-#define PLACEHOLDERS_MAX 256 /* bounds the delay of one new file; see view_inodes.c */
+#define PLACEHOLDERS_MAX 256 /* bounds the delay of one new file; see view/inodes.c */
 
 /* ------------------------------------------------------------------ struct zc_cobj */
 

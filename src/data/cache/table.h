@@ -26,7 +26,7 @@ enum slot_flag {
     SLOT_OPENED = 4096,        /* see zc_cobj_set_opened */
     SLOT_VIEW_DEFERRED = 8192, /* it gets its link in the kernel view at the next attempt */
     SLOT_VIEW_SHOWN = 16384,   /* its backing file has had a link in the kernel view */
-    SLOT_VIEW_OPEN = 32768, /* its backing file is open through the kernel view; see view_open.c */
+    SLOT_VIEW_OPEN = 32768, /* its backing file is open through the kernel view; see view/open.c */
 };
 
 /* How many of an object's pieces are retained; see retain.h. */

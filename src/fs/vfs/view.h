@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The upkeep of kernel views (docs/design/kernel-view.md), which fills the layers of
- * data/cache/view.h with the directories and cached files of frozen sources.
+ * data/cache/view/view.h with the directories and cached files of frozen sources.
  *
  * Threads: any. A view stays allocated until zc_vfs_free.
  */

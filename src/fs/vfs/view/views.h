@@ -4,7 +4,7 @@
 #define ZC_VFS_VIEWS_H
 
 #include "base/worker.h"
-#include "data/cache/view.h"
+#include "data/cache/view/view.h"
 #include "fs/vfs/prefetch/path_set.h"
 #include "fs/vfs/view.h"
 

@@ -4,7 +4,7 @@
 #define ZC_CACHE_VIEW_PRIV_H
 
 #include "base/list.h"
-#include "data/cache/view.h"
+#include "data/cache/view/view.h"
 
 #include <dirent.h>
 #include <pthread.h>
@@ -39,7 +39,7 @@ struct cache_view {
     void *flush_user;
 };
 
-/* view_tree.c; called without the cache's lock */
+/* view/tree.c; called without the cache's lock */
 /* Links a backing file, whose attributes are `st`. */
 int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st,
                    const struct zc_view_entry *e);
@@ -53,7 +53,7 @@ int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *pat
 /* Removes a tree from both layers, but gives up at until_ns. */
 int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns);
 
-/* view_inodes.c: the quarantine of inode numbers; called without the cache's lock */
+/* view/inodes.c: the quarantine of inode numbers; called without the cache's lock */
 void view_inodes_add(struct zc_cache *c, uint64_t inode);
 bool view_inodes_has(struct zc_cache *c, uint64_t inode);
 /* Turns a new, empty backing file with a quarantined number into a placeholder, and returns true. */
@@ -61,7 +61,7 @@ bool view_inodes_make_placeholder(struct zc_cache *c, struct zc_objid id, int fd
 void view_inodes_expire(struct zc_cache *c, const _Atomic bool *stop);
 void view_inodes_close(struct zc_cache *c, bool remove);
 
-/* view_open.c; called with the cache's lock, which these functions drop temporarily */
+/* view/open.c; called with the cache's lock, which these functions drop temporarily */
 /* Returns true if any process, including this one, uses the object's backing file. */
 bool view_is_open(struct zc_cache *c, uint32_t slot);
 /* Exempts a victim from eviction if it is open through the view, and returns true in that case. */
@@ -72,7 +72,7 @@ void view_open_poll(struct zc_cache *c);
  * Exceeding the cache's size until the file is closed is better than failing a save. */
 bool view_open_evict_for_writer(struct zc_cache *c);
 
-/* view_links.c */
+/* view/links.c */
 /* Records an existing link of the object in `slot`. Called with the lock held. */
 int view_record(struct zc_cache *c, uint32_t slot, const char *path);
 /* Removes the links of an object whose slot is SLOT_BUSY. Called without the lock. */
