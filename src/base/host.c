@@ -114,7 +114,7 @@ const char *zc_overlay_obstacle(void)
         return "needs CAP_SYS_ADMIN, and a sandbox that allows fsopen(2)";
     if (fs < 0 || (syscall(SYS_openat2, -1, "", NULL, 0) < 0 && errno == ENOSYS))
         return "needs Linux 5.6 or later";
-    return NULL;
+    return access(ZC_SYSFS_BDI, F_OK) < 0 ? "needs sysfs at /sys" : NULL;
 }
 
 uint64_t zc_address_space_limit(void)

@@ -29,6 +29,9 @@ bool zc_may_mount(void);
 /* Returns true if this process is in a user namespace, whose root has no privileges on the host. */
 bool zc_in_user_namespace(void);
 
+/* The directory of sysfs that has an entry MAJOR:MINOR for each FUSE file system. */
+#define ZC_SYSFS_BDI "/sys/class/bdi"
+
 /* Checks that this process has overlayfs and the system calls that the kernel view needs.
  * Returns NULL if it can, or else the reason. Nothing is mounted. */
 const char *zc_overlay_obstacle(void);

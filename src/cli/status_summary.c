@@ -91,6 +91,11 @@ static void summary_health(const json_t *v)
         status_row(health_label(&problems), "DEGRADED: %s", zc_json_text(v, "cluster.rejection"));
     else if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
         status_row(health_label(&problems), "DEGRADED: no other node of the cluster is reachable");
+    if (strstr(zc_json_text(v, "kernel_view"), ZC_VIEW_DAMAGED))
+        status_row(health_label(&problems),
+                   "DEGRADED: " ZC_VIEW_DAMAGED
+                   ", so running programs may see directories of the kernel "
+                   "view as empty: restart them");
     health_of_pins(v, &problems);
     health_of_stats(v, ZC_STAT_ALARM, &problems);
     health_of_stats(v, ZC_STAT_ERRORS, &problems);

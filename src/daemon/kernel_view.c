@@ -8,6 +8,8 @@
  */
 #include "daemon/kernel_view.h"
 #include "daemon/frontend.h"
+#include "daemon/retired_layers.h"
+#include "daemon/status.h"
 
 #include "base/host.h"
 #include "base/json.h"
@@ -42,6 +44,7 @@ struct view {
     bool wanted;      /* false for an inherited overlay that this daemon's options rule out */
     int withdrawn;    /* the detached overlay, or -1 */
     int control;      /* see zc_overlay_open; changed under flush_lock */
+    int watch;        /* see retired_layers_watch */
     char status[300]; /* changed under status_lock */
     char at[];
 };
@@ -53,6 +56,7 @@ struct zc_views {
     pthread_mutex_t changing; /* protects the rest; taken before zc_daemon.sources_lock */
     pthread_mutex_t flush_lock, status_lock;
     struct zc_list views; /* changed under all three locks */
+    struct retired_layers retired;
     bool paused;
     pthread_t watcher;
     int wake; /* an eventfd that stops the watcher; -1 if it is not running */
@@ -263,7 +267,8 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
                        .state = state,
                        .wanted = frozen && !obstacle,
                        .withdrawn = -1,
-                       .control = -1};
+                       .control = -1,
+                       .watch = -1};
     memcpy(w->at, at, strlen(at) + 1);
     pthread_mutex_lock(&all->flush_lock);
     pthread_mutex_lock(&all->status_lock);
@@ -290,13 +295,16 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
 static int view_mount(struct zc_views *all, struct view *w, struct zc_error *err)
 {
     struct zc_daemon *d = all->d;
+    int r = zc_cache_view_guard(d->cache, zc_overlay_lower_device(d->fuse));
+    if (r < 0)
+        return zc_error_set(err, r, "cannot protect its layers from deletion: %s", strerror(-r));
     zc_autoclose int directories = zc_cache_view_open(d->cache, ZC_VIEW_DIRECTORIES, w->at);
     zc_autoclose int links = zc_cache_view_open(d->cache, ZC_VIEW_LINKS, w->at);
     zc_autoclose int overlay = zc_overlay_create(d->fuse, w->at, directories, links, err);
     if (overlay < 0)
         return overlay;
     zc_vfs_view_activate(w->upkeep, true);
-    int r = zc_overlay_attach(d->fuse, w->at, overlay, false);
+    r = zc_overlay_attach(d->fuse, w->at, overlay, false);
     return r < 0 ? zc_error_set(err, r, "cannot mount the overlay: %s", strerror(-r)) : 0;
 }
 
@@ -309,6 +317,15 @@ static void view_withdraw(struct zc_views *all, struct view *w, enum view_state 
         zc_warn("%s/%s: cannot remove the overlay (%s): unmount and mount again",
                 all->d->cfg->mountpoint, w->at, strerror(-w->withdrawn));
     view_set_state(all, w, state, why);
+}
+
+/* Withdraws a view whose layers are damaged. In its bind mounts, a new lookup repairs each directory
+ * that is not in use. */
+static void view_abandon(struct zc_views *all, struct view *w)
+{
+    view_withdraw(all, w, VIEW_OFF, ZC_VIEW_DAMAGED);
+    zc_vfs_view_anchor(w->upkeep, -1);
+    views_flush_path(all, w->at, true);
 }
 
 static void view_restore(struct zc_views *all, struct view *w)
@@ -330,6 +347,8 @@ static void view_start(struct zc_views *all, struct view *w)
     }
     zc_vfs_view_anchor(w->upkeep, zc_overlay_clone(all->d->fuse, w->at));
     view_set_control(all, w, zc_overlay_open(all->d->fuse, w->at));
+    if (w->src && w->control >= 0)
+        w->watch = retired_layers_watch(&all->retired, all->d, w->at);
     if (w->control < 0)
         view_set_state(all, w, VIEW_OFF, "its overlay is not at the mount point");
     else if (!w->wanted)
@@ -359,7 +378,7 @@ static void view_check(struct zc_views *all, struct view *w, bool mounted)
     if (!mounted)
         view_close(all, w);
     else if (w->state == VIEW_ON && zc_vfs_view_is_lost(w->upkeep))
-        view_withdraw(all, w, VIEW_OFF, "another process has removed the cache");
+        view_abandon(all, w);
     else if (w->state == VIEW_ON && failed)
         view_withdraw(all, w, VIEW_WITHDRAWN, "the cache disk has failed");
     else if (w->state == VIEW_WITHDRAWN && !failed)
@@ -478,8 +497,10 @@ static bool view_has_source(struct zc_daemon *d, const struct view *w)
 /* Frees the view of a removed source. The kernel has unmounted the overlay with its directory. */
 static void views_remove(struct zc_views *all, struct view *w)
 {
-    if (w->upkeep)
+    if (w->upkeep) {
         zc_vfs_view_remove(w->upkeep);
+        retired_layers_add(&all->retired, all->d, w->at, w->watch);
+    }
     views_flush_path(all, w->at, false);
     view_close(all, w);
     pthread_mutex_lock(&all->flush_lock);
@@ -499,6 +520,7 @@ void zc_views_update(struct zc_daemon *d)
         if (!view_has_source(d, w))
             views_remove(all, w);
     }
+    retired_layers_purge(&all->retired, d);
     while (views_requested(d) && (s = views_next_source(all)) &&
            views_add(all, s, VIEW_PREPARED, true, false) == 0)
         views_run(all);
@@ -543,8 +565,10 @@ int zc_views_prepare(struct zc_daemon *d)
     if (!all)
         return -ENOMEM;
     bool frozen = mount_is_frozen(d);
-    *all = (struct zc_views){
-        .d = d, .whole = (frozen && views_requested(d)) || d->inherited.view, .wake = -1};
+    *all = (struct zc_views){.d = d,
+                             .whole = (frozen && views_requested(d)) || d->inherited.view,
+                             .retired.inotify = -1,
+                             .wake = -1};
     pthread_mutex_init(&all->changing, NULL);
     pthread_mutex_init(&all->flush_lock, NULL);
     pthread_mutex_init(&all->status_lock, NULL);
@@ -561,6 +585,8 @@ void zc_views_start(struct zc_daemon *d)
     struct zc_views *all = d->views;
     if (!all->exist)
         return;
+    if (d->handover_fd) /* earlier releases set no guard */
+        zc_cache_view_guard(d->cache, zc_overlay_lower_device(d->fuse));
     pthread_mutex_lock(&all->changing);
     zc_list_each (struct view, w, &all->views, link) { /* lookups may be waiting already */
         if (w->state == VIEW_INHERITED)
@@ -617,6 +643,7 @@ void zc_views_free(struct zc_daemon *d)
         return;
     zc_list_drain (struct view, w, &all->views, link)
         free(w);
+    retired_layers_free(&all->retired);
     pthread_mutex_destroy(&all->changing);
     pthread_mutex_destroy(&all->flush_lock);
     pthread_mutex_destroy(&all->status_lock);

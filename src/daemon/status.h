@@ -70,4 +70,7 @@ json_t *zc_daemon_sources_json(struct zc_daemon *d);
 int zc_status_add_staged_files(const char *cache, json_t *files);
 int zc_status_add_all_staged_files(const char *cache_dir, json_t *files);
 
+/* The reason in the status of a kernel view whose layers have lost a directory. */
+#define ZC_VIEW_DAMAGED "another process has removed the cache or a part of it"
+
 #endif

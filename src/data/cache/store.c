@@ -7,6 +7,7 @@
 #include "base/path.h"
 #include "data/cache/trash.h"
 #include "data/cache/lock_file.h"
+#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -70,8 +71,23 @@ static int store_open_dir(const char *dir, bool allow_tmpfs, struct zc_error *er
 
 /* ------------------------------------------------------------------ opening */
 
-/* Moves what is in the folder out of the way: `entry`, or all but the lock. */
-static int store_move_out(struct store *s, const char *entry)
+static bool store_is_objects(const char *name)
+{
+    return strcmp(name, "objects") == 0;
+}
+
+static bool store_is_uploads(const char *name)
+{
+    return strcmp(name, ZC_UPLOADS_DIR) == 0;
+}
+
+static bool store_is_not_lock(const char *name)
+{
+    return strcmp(name, MARKER_NAME) != 0;
+}
+
+/* Moves the selected entries of the cache directory to the trash. */
+static int store_move_out(struct store *s, bool (*selects)(const char *name))
 {
     char aside[TRASH_NAME_MAX];
     trash_name(aside);
@@ -80,19 +96,21 @@ static int store_move_out(struct store *s, const char *entry)
     zc_autoclose int to = openat(s->parent, aside, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (to < 0)
         return -errno;
-    if (entry)
-        return renameat(s->dirfd, entry, to, entry) < 0 && errno != ENOENT ? -errno : 0;
+    /* Another daemon's sweep must not find layers before their guard has arrived. */
+    zc_autoclose int lock = openat(to, MARKER_NAME, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (lock >= 0)
+        marker_lock(to, lock);
     autodir DIR *d = cache_dir_list(s->dirfd, ".");
     for (const char *name; (name = cache_dir_next(d));) {
-        if (strcmp(name, MARKER_NAME) != 0 && renameat(s->dirfd, name, to, name) < 0)
+        if (selects(name) && renameat(s->dirfd, name, to, name) < 0)
             return -errno;
     }
     return d ? 0 : -errno;
 }
 
-static int store_restart(struct store *s, const char *entry)
+static int store_restart(struct store *s, bool (*selects)(const char *name))
 {
-    int r = store_move_out(s, entry);
+    int r = store_move_out(s, selects);
     if (r == 0)
         r = store_open_objects(s);
     if (r < 0) { /* a full disk: room has to be made first */
@@ -106,12 +124,12 @@ static int store_restart(struct store *s, const char *entry)
 
 int store_empty(struct store *s)
 {
-    return s->fresh ? 0 : store_restart(s, "objects");
+    return s->fresh ? 0 : store_restart(s, store_is_objects);
 }
 
 int store_renew(struct store *s)
 {
-    return store_restart(s, NULL);
+    return store_restart(s, store_is_not_lock);
 }
 
 bool store_reclaim(struct store *s)
@@ -134,9 +152,9 @@ static int store_start(struct store *s, const struct zc_cache_config *cfg, int64
         return r;
     if (!cfg->lock && !cfg->state_lost && /* a view that is in use goes on */
         faccessat(s->dirfd, ZC_VIEW_DIR, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
-        store_move_out(s, ZC_VIEW_DIR); /* its links would keep what this mount evicts */
+        store_move_out(s, view_guard_covers); /* its links would keep what this mount evicts */
     if (!cfg->lock && faccessat(s->dirfd, ZC_UPLOADS_DIR, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
-        store_move_out(s, ZC_UPLOADS_DIR); /* of a daemon that was killed */
+        store_move_out(s, store_is_uploads); /* of a daemon that was killed */
     r = store_open_objects(s);
     /* Something else has the name of one of its folders. */
     return r == -ENOTDIR || r == -ELOOP || r == -EEXIST ? store_renew(s) : r;

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "data/cache/lock_file.h"
+#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include <sys/stat.h>
 
 #define TRASH_PREFIX "removed-"
+#define MOUNTED_PREFIX "mounted-"
 #define TRASH_DEPTH 64   /* depth limit for unexpected subdirectories */
 #define TRASH_THREADS 8L /* maximum number of unlinking threads */
 
@@ -41,19 +43,29 @@ void cache_dir_close(DIR **d)
         closedir(*d);
 }
 
-void trash_name(char out[TRASH_NAME_MAX])
+static void name_make(const char *prefix, char out[TRASH_NAME_MAX])
 {
     static _Atomic unsigned count;
     const int64_t key[] = {zc_wall_ns(), getpid(), atomic_fetch_add(&count, 1)};
-    snprintf(out, TRASH_NAME_MAX, TRASH_PREFIX "%016llx",
+    snprintf(out, TRASH_NAME_MAX, "%s%016llx", prefix,
              (unsigned long long)zc_hash64(0, key, sizeof(key)));
+}
+
+static bool name_matches(const char *prefix, const char *name)
+{
+    size_t n = strlen(prefix);
+    return strncmp(name, prefix, n) == 0 && strspn(name + n, "0123456789abcdef") == 16 &&
+           name[n + 16] == '\0';
+}
+
+void trash_name(char out[TRASH_NAME_MAX])
+{
+    name_make(TRASH_PREFIX, out);
 }
 
 bool trash_is_name(const char *name)
 {
-    size_t n = strlen(TRASH_PREFIX);
-    return strncmp(name, TRASH_PREFIX, n) == 0 && strspn(name + n, "0123456789abcdef") == 16 &&
-           name[n + 16] == '\0';
+    return name_matches(TRASH_PREFIX, name);
 }
 
 int trash_put(int dir, const char *name, char out[TRASH_NAME_MAX])
@@ -68,6 +80,8 @@ struct remover {
     _Atomic bool *stop;
     int objects; /* descriptor of the `objects` directory */
     dev_t dev;
+    bool guarded;  /* the directory has layers that are still mounted */
+    bool in_layer; /* the current entry belongs to them, so directories stay */
 };
 
 static bool remover_stopped(const struct remover *w)
@@ -87,6 +101,8 @@ static int remove_dir(struct remover *w, int dir, const char *name, int depth)
         return -EBUSY; /* too deep, or another file system is mounted here */
     int r = remove_tree(w, d, depth - 1);
     closedir(zc_steal_ptr(&d));
+    if (w->in_layer)
+        return r;
     return r == 0 && unlinkat(dir, name, AT_REMOVEDIR) < 0 && errno != ENOENT ? -errno : r;
 }
 
@@ -100,6 +116,11 @@ static int remove_tree(struct remover *w, DIR *d, int depth)
             continue;
         if (remover_stopped(w))
             return -ECANCELED;
+        if (depth == TRASH_DEPTH && w->guarded && view_guard_covers(name)) {
+            struct remover layer = {.stop = w->stop, .dev = w->dev, .in_layer = true};
+            remove_dir(&layer, dirfd(d), name, depth); /* fails for the guard, which stays */
+            continue;
+        }
         if (unlinkat(dirfd(d), name, 0) == 0 || errno == ENOENT)
             continue;
         int err = errno == EISDIR || errno == EPERM ? remove_dir(w, dirfd(d), name, depth) : -errno;
@@ -126,6 +147,7 @@ static int remover_run(struct remover *w, int dir_fd)
     if (fstat(dir_fd, &st) < 0)
         return -errno;
     w->dev = st.st_dev;
+    w->guarded = view_guard_holds(dir_fd);
     zc_autoclose int objects = cache_dir_open(dir_fd, "objects");
     long cpus = w->stop ? 1 : sysconf(_SC_NPROCESSORS_ONLN);
     w->objects = objects;
@@ -139,6 +161,13 @@ int trash_clear(int dir_fd, _Atomic bool *stop)
 {
     struct remover w = {.stop = stop};
     return remover_run(&w, dir_fd);
+}
+
+static int trash_keep_mounted(int dir, const char *name)
+{
+    char kept[TRASH_NAME_MAX];
+    name_make(MOUNTED_PREFIX, kept);
+    return renameat(dir, name, dir, kept) < 0 && errno != ENOENT ? -errno : 0;
 }
 
 int trash_remove(int dir, const char *name, int take_lock, _Atomic bool *stop)
@@ -169,9 +198,19 @@ int trash_remove(int dir, const char *name, int take_lock, _Atomic bool *stop)
         close(zc_steal_fd(&lock));
     if (r == 0 && unlinkat(dir_fd, MARKER_NAME, 0) < 0 && errno != ENOENT)
         r = errno == EISDIR ? remove_dir(&w, dir_fd, MARKER_NAME, TRASH_DEPTH - 1) : -errno;
+    if (r == 0 && w.guarded)
+        return trash_keep_mounted(dir, name);
     if (r == 0 && unlinkat(dir, name, AT_REMOVEDIR) < 0 && errno != ENOENT)
         r = -errno;
     return r;
+}
+
+static bool trash_is_due(int dir, const char *name)
+{
+    if (!name_matches(MOUNTED_PREFIX, name))
+        return trash_is_name(name);
+    zc_autoclose int dir_fd = cache_dir_open(dir, name);
+    return dir_fd >= 0 && !view_guard_holds(dir_fd);
 }
 
 int trash_sweep(int dir, _Atomic bool *stop, unsigned *removed)
@@ -179,7 +218,7 @@ int trash_sweep(int dir, _Atomic bool *stop, unsigned *removed)
     autodir DIR *d = cache_dir_list(dir, ".");
     int busy = 0;
     for (const char *name; busy >= 0 && (name = cache_dir_next(d));) {
-        if (!trash_is_name(name))
+        if (!trash_is_due(dir, name))
             continue;
         int r = trash_remove(dir, name, -1, stop);
         if (r == 0)

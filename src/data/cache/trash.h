@@ -6,6 +6,9 @@
  * is instantaneous. Its files are unlinked later. The process that removes it holds its `lock` file
  * meanwhile. An unlocked `removed-...` directory was left by a killed process, and any process may
  * finish removing it.
+ *
+ * Layers that are still mounted (view/guard.h) lose only their files. The remaining directories are
+ * renamed to `mounted-...`, which earlier releases ignore, until a sweep finds them unmounted.
  */
 #ifndef ZC_CACHE_TRASH_H
 #define ZC_CACHE_TRASH_H

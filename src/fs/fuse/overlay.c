@@ -18,6 +18,7 @@
 #include <linux/mount.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 
@@ -103,6 +104,19 @@ int zc_overlay_detach(struct zc_fuse *f, const char *at)
     zc_autoclose int copy = place < 0 ? place : zc_mount_clone(place, "");
     int r = copy < 0 ? copy : zc_mount_detach(place);
     return r < 0 ? r : zc_steal_fd(&copy);
+}
+
+int zc_overlay_watch(struct zc_fuse *f, const char *at, int inotify)
+{
+    char path[32];
+    zc_autoclose int place = overlay_open_place(f, at);
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", place);
+    return place < 0 ? -1 : inotify_add_watch(inotify, path, IN_UNMOUNT);
+}
+
+dev_t zc_overlay_lower_device(const struct zc_fuse *f)
+{
+    return f->bdi;
 }
 
 bool zc_overlay_is_busy(struct zc_fuse *f, const char *at)

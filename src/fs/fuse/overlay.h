@@ -22,6 +22,11 @@ int zc_overlay_attach(struct zc_fuse *f, const char *at, int overlay, bool in_us
 int zc_overlay_clone(struct zc_fuse *f, const char *at);
 /* Uncovers the FUSE mount, and returns a detached copy of the overlay or a negative errno. */
 int zc_overlay_detach(struct zc_fuse *f, const char *at);
+/* Adds a watch to an inotify instance, which gets IN_UNMOUNT once the overlay at `at` has no mount
+ * and no user anywhere. Returns the watch descriptor, or -1. */
+int zc_overlay_watch(struct zc_fuse *f, const char *at, int inotify);
+/* Returns the device number of the FUSE file system below the overlays. */
+dev_t zc_overlay_lower_device(const struct zc_fuse *f);
 /* Returns true if a process uses the overlay of a source at its own mount point. */
 bool zc_overlay_is_busy(struct zc_fuse *f, const char *at);
 

@@ -8,6 +8,7 @@
 #include "fs/fuse/internal.h"
 #include "fs/fuse/overlay.h"
 
+#include "base/host.h"
 #include "base/mount.h"
 #include "base/proc.h"
 
@@ -265,8 +266,7 @@ void fuse_read_ahead(struct zc_fuse *f, bool large)
     if (atomic_exchange(&f->read_ahead_kib, kib) == kib)
         return;
     char path[96];
-    snprintf(path, sizeof(path), "/sys/class/bdi/%u:%u/read_ahead_kb", major(f->bdi),
-             minor(f->bdi));
+    snprintf(path, sizeof(path), ZC_SYSFS_BDI "/%u:%u/read_ahead_kb", major(f->bdi), minor(f->bdi));
     FILE *out = fopen(path, "we");
     if (out) {
         fprintf(out, "%d\n", kib);

@@ -24,9 +24,9 @@ void zc_vfs_view_activate(struct zc_vfs_view *w, bool active);
 /* Takes a detached clone of the overlay, through which the view keeps the inode numbers of its
  * directories stable. That keeps the FUSE session alive until a call with -1. */
 void zc_vfs_view_anchor(struct zc_vfs_view *w, int root);
-/* Ends the upkeep, and removes the view's part of the layers. Blocks on disk I/O. */
+/* Ends the upkeep, and waits for a change of the layers that is in progress. */
 void zc_vfs_view_remove(struct zc_vfs_view *w);
-/* Returns true if another process has deleted the layers. Does not block. */
+/* Returns true if another process has deleted a directory of the layers. Does not block. */
 bool zc_vfs_view_is_lost(const struct zc_vfs_view *w);
 
 /* Returns true if a view has been created. */

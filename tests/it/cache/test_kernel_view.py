@@ -9,6 +9,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -285,6 +286,24 @@ def test_unused_links_give_way_to_new_data(zc, work, how):
     await_view(m, data / "new", below(content, "new"))
 
 
+def test_a_new_data_set_displaces_unused_links_while_tar_is_running(zc, work):
+    url, content = fill(work, {f"{name}/{i}": 250_000 for name in ("old", "new") for i in range(28)})
+    m, data = mount(zc, "whole", url, "--chunk-size", "256KiB", size="8MiB")
+    m.warm("old")
+
+    def downloads_in_an_epoch():
+        before = m.requests()["gets"]
+        daemon_opens(m, data / "new", below(content, "new"))
+        return m.requests()["gets"] - before
+
+    with subprocess.Popen(["tar", "-C", data, "-cf", "-", "new"], stdout=subprocess.PIPE) as tar:
+        tar.stdout.read(1)  # It then blocks on the pipe.
+        wait_for(lambda: downloads_in_an_epoch() == 0 and len(os.listdir(Path(m.view(), "old"))) < 8, step=0.6)
+        tar.communicate()
+    assert tar.returncode == 0
+    await_view(m, data / "new", below(content, "new"))
+
+
 @pytest.mark.parametrize("view", ["off", "auto"])
 def test_warm_in_a_full_cache_keeps_the_oldest_files_if_it_is_given_them(zc, work, view):
     url, content = fill(work, {f"{d}/{i}": 64 << 10 for d in ("old", "other", "new") for i in range(24)})
@@ -411,14 +430,69 @@ def test_a_removed_source_leaves_nothing_to_the_next_one_at_its_path(zc, work):
     await_view(m, data, below(content, "b"))
 
 
-@layouts
-def test_a_deleted_cache_uncovers_the_fuse_mount(zc, work, layout):
-    url, content = fill(work, FILES)
+@pytest.mark.parametrize(("layout", "deleted", "inherited"), [
+    ("whole", "zcache-view", False), ("source", "zcache-view", False), ("whole", "zcache-view.dirs/set", False),
+    ("whole", "zcache-view/set/299", False), ("source", "zcache-view/in/data/set/299", True)])
+def test_a_damaged_layer_uncovers_the_fuse_mount_and_degrades_the_status(zc, work, layout, deleted, inherited):
+    url, content = fill(work, {f"set/{i}/file": 100 + i for i in range(300)})
     m, data = mount(zc, layout, url)
     m.warm()
-    shutil.rmtree(m.view())
-    wait_for(lambda: "removed the cache" in m.status()["kernel_view"])
-    assert os.listdir(data) == ["set"] and daemon_opens(m, data, content) == len(content)
+    with volume(work, data) as top:
+        if inherited:
+            upgrade(m)
+            wait_for(lambda: linked(m) == len(content))
+        assert len(list(Path(top).rglob("file"))) == len(content)
+        shutil.rmtree(Path(m.view()).parent / deleted)
+        wait_for(lambda: "removed the cache" in m.status()["kernel_view"], 10)
+        assert "DEGRADED" in zc.ok("status", m).stdout
+        assert os.listdir(data) == ["set"] and daemon_opens(m, data, content) == len(content)
+        wait_for(lambda: len(list(Path(top, "set").rglob("file"))) == len(content))
+
+
+@pytest.mark.parametrize("keep", [False, True], ids=["dropped", "kept"])
+@pytest.mark.parametrize("stop", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+@pytest.mark.parametrize("deleter", ["same source", "other source", "cache remove"])
+def test_layers_lose_their_files_but_stay_until_their_last_user_leaves(zc, work, keep, stop, deleter):
+    url, _ = fill(work, FILES)
+    m, data = mount(zc, "whole", url, keep=keep)
+    m.warm()
+    cache = Path(m.view()).parent
+
+    def mount_and_unmount(source):
+        later = zc.mount(source, point=m.path, cache=m.cache, keep=True)
+        assert later.umount().returncode == 0
+
+    with contextlib.chdir(data / "set"):
+        os.kill(m.pid, stop)
+        gone(m.pid)
+        m.over = True
+        if deleter != "cache remove":
+            mount_and_unmount(url if deleter == "same source" else url + "/set")
+        elif cache.exists():
+            zc.ok("cache", "remove", cache)
+        with pytest.raises(OSError, match="not connected"):
+            os.listdir()
+        assert not [path for path in Path(m.cache).glob("mounted-*/**/*") if path.is_file()]
+    mount_and_unmount(url)
+    assert not list(Path(m.cache).glob("*/zcache-view*"))
+
+
+def test_the_layers_of_a_removed_source_stay_only_while_they_are_mounted(zc, work):
+    url, _ = fill(work, FILES)
+    m, data = mount(zc, "source", url)
+    m.warm()
+
+    def retired():
+        zc.ok("source", "add", "--frozen", m, f"/in/data={url}")
+        zc.ok("source", "remove", m, "/in/data")
+        return len(list(Path(m.cache).glob("*/zcache-view.retired-*")))
+
+    with volume(work, data) as top:
+        zc.ok("source", "remove", "--force", m, "/in/data")
+        assert retired() == 1
+        with pytest.raises(OSError, match="Stale"):
+            os.listdir(top)
+    assert retired() == 0
 
 
 @layouts

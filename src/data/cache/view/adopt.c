@@ -102,12 +102,12 @@ struct directory_visit {
 static int adopt_directory(void *user, int dir, const struct dirent *e, const char *path)
 {
     const struct directory_visit *visit = user;
-    return visit->fn(visit->user, path);
+    return e->d_type == DT_DIR ? visit->fn(visit->user, path) : 0;
 }
 
-int zc_cache_view_directories(struct zc_cache *c, const char *path,
+int zc_cache_view_directories(struct zc_cache *c, enum zc_view_layer layer, const char *path,
                               int (*fn)(void *user, const char *path), void *user)
 {
     struct directory_visit visit = {fn, user};
-    return view_tree_walk(c, ZC_VIEW_DIRECTORIES, path, adopt_directory, &visit);
+    return view_tree_walk(c, layer, path, adopt_directory, &visit);
 }

@@ -28,11 +28,16 @@ struct cache_view {
     /* Serializes changes of the layers, each of which restores a directory's mtime. A leaf lock. */
     pthread_mutex_t tree_lock;
     _Atomic uint64_t directories; /* that are charged to the budget */
+    _Atomic dev_t guarded;        /* see zc_cache_view_guard; 0 if there is no guard */
     /* The remaining members are protected by the cache's lock. */
     struct view_link **links; /* a list per slot */
     size_t n_slots;
     uint64_t linked;     /* objects that have a link */
     int64_t aging_bytes; /* linked data that zc_cache_view_age is to unlink */
+    struct {
+        uint32_t *slots;
+        size_t n, cap;
+    } aged; /* objects whose unlinking zc_cache_view_age has postponed */
     struct view_inodes inodes;
     struct view_open open;
     zc_view_flush_fn *flush;
@@ -50,8 +55,11 @@ int view_tree_charge(struct zc_cache *c);
 typedef int view_visit_fn(void *user, int dir, const struct dirent *e, const char *path);
 int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *path,
                    view_visit_fn *fn, void *user);
-/* Removes a tree from both layers, but gives up at until_ns. */
-int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns);
+/* Deletes the files of a tree in both layers, and stops charging for its directories. Gives up at
+ * until_ns. */
+int view_tree_empty(struct zc_cache *c, const char *path, int64_t until_ns);
+/* Moves a tree out of both layers; see zc_cache_view_retire. */
+int view_tree_retire(struct zc_cache *c, const char *path, int64_t id);
 
 /* view/inodes.c: the quarantine of inode numbers; called without the cache's lock */
 void view_inodes_add(struct zc_cache *c, uint64_t inode);

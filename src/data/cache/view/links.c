@@ -11,14 +11,16 @@
 #include "base/buf.h"
 #include "base/path.h"
 #include "data/cache/retain.h"
+#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 
-#define AGING_RATE 2                /* bytes that lose their link for each byte of new data */
-#define BACKING_MODE 0600           /* of a backing file that was never linked */
-#define CLOSE_NS (20 * ZC_NS_PER_S) /* less than the next mount waits for this cache */
+#define AGING_RATE 2                 /* bytes that lose their link for each byte of new data */
+#define BACKING_MODE 0600            /* of a backing file that was never linked */
+#define CLOSE_NS (20 * ZC_NS_PER_S)  /* less than the next mount waits for this cache */
+#define UNMOUNT_NS (3 * ZC_NS_PER_S) /* for the kernel to finish an unmount */
 
 struct view_link {
     struct view_link *next; /* several sources may show one object */
@@ -257,22 +259,51 @@ static bool links_age(struct zc_cache *c, uint32_t slot)
 
 void zc_cache_view_tick(struct zc_cache *c, const _Atomic bool *stop)
 {
+    if (c->view.guarded) /* a cleaner may have deleted the guard */
+        view_guard_set(c->store->dirfd, c->view.guarded);
     view_inodes_expire(c, stop);
     pthread_mutex_lock(&c->lock);
     view_open_poll(c);
     pthread_mutex_unlock(&c->lock);
 }
 
-void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop)
+/* Lets the policy take a linked object for idle. If that is wrong, it costs one more download. */
+static void links_postpone_aging(struct zc_cache *c, uint32_t slot)
+{
+    struct cache_view *w = &c->view;
+    if (!zc_grow(w->aged.slots, w->aged.cap, w->aged.n + 1))
+        return;
+    w->aged.slots[w->aged.n++] = slot;
+    zc_policy_set_observed(c->policy, slot, true);
+}
+
+/* Catches up on postponed aging. Returns the same as links_age. */
+static bool links_age_postponed(struct zc_cache *c, const _Atomic bool *stop)
 {
     bool unlinked = false;
+    while (c->view.aged.n && !*stop && !c->handed_over) {
+        uint32_t slot = c->view.aged.slots[--c->view.aged.n];
+        if (links_of(c, slot) && links_age(c, slot))
+            unlinked = true;
+        else if (links_of(c, slot) && zc_policy_knows(c->policy, slot))
+            zc_policy_set_observed(c->policy, slot, false);
+    }
+    return unlinked;
+}
+
+void zc_cache_view_age(struct zc_cache *c, bool may_unlink, const _Atomic bool *stop)
+{
     pthread_mutex_lock(&c->lock);
+    bool unlinked = may_unlink && links_age_postponed(c, stop);
     for (uint64_t n = c->view.linked; n && c->view.aging_bytes > 0 && !*stop; n--) {
         uint32_t slot = zc_policy_next_unobserved(c->policy);
         if (slot == SLOT_NONE || c->handed_over)
             break;
         c->view.aging_bytes -= (int64_t)table_slot(&c->table, slot)->bytes;
-        unlinked = links_age(c, slot) || unlinked;
+        if (may_unlink)
+            unlinked = links_age(c, slot) || unlinked;
+        else
+            links_postpone_aging(c, slot);
     }
     c->view.aging_bytes = ZC_MIN(c->view.aging_bytes, (int64_t)0);
     pthread_mutex_unlock(&c->lock);
@@ -280,22 +311,42 @@ void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop)
         c->view.flush(c->view.flush_user, NULL);
 }
 
-int zc_cache_view_remove(struct zc_cache *c, const char *path)
+/* ------------------------------------------------------------------ whole layers */
+
+int zc_cache_view_retire(struct zc_cache *c, const char *path, int64_t id)
 {
     if (c->handed_over || zc_cache_is_bypassed(c))
         return -EROFS;
-    int r = view_tree_remove(c, path, INT64_MAX);
-    if (r == 0)
-        links_forget(c, path);
-    return r;
+    int r = view_tree_empty(c, path, INT64_MAX);
+    if (r < 0)
+        return r;
+    links_forget(c, path);
+    return view_tree_retire(c, path, id);
+}
+
+int zc_cache_view_guard(struct zc_cache *c, dev_t device)
+{
+    c->view.guarded = device;
+    return view_guard_set(c->store->dirfd, device);
+}
+
+/* The FUSE session ends shortly before its superblock, which would leave the layers behind. */
+static void links_await_unmount(struct zc_cache *c)
+{
+    int64_t until = zc_now_ns() + UNMOUNT_NS;
+    while (view_guard_holds(c->store->dirfd) && zc_now_ns() < until)
+        usleep(10 * 1000);
 }
 
 void view_close(struct zc_cache *c, bool unlink)
 {
-    unlink = unlink && c->view.flush && !c->handed_over && !zc_cache_is_bypassed(c);
-    view_inodes_close(c, unlink);
-    if (unlink)
-        view_tree_remove(c, "", zc_now_ns() + CLOSE_NS);
+    bool owns_layers = c->view.flush && !c->handed_over && !zc_cache_is_bypassed(c);
+    view_inodes_close(c, owns_layers && unlink);
+    if (owns_layers && unlink) /* the next mount moves the directories to the trash */
+        view_tree_empty(c, "", zc_now_ns() + CLOSE_NS);
+    else if (owns_layers && !c->guest)
+        links_await_unmount(c);
+    free(c->view.aged.slots);
     links_forget(c, "");
     free(c->view.links);
     free(c->view.open.slots);

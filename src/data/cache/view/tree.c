@@ -201,7 +201,9 @@ int zc_cache_view_mkdir(struct zc_cache *c, enum zc_view_layer layer, const stru
     r = tree_has_free_inodes(c) ? tree_create(c, layer, e, S_IFDIR, NULL) : -ENOSPC;
     if (r < 0 && *e->path)
         tree_uncharge(c);
-    return r == -EEXIST ? 0 : r; /* another thread was first */
+    if (r == -EEXIST) /* another thread was first */
+        return 0;
+    return r < 0 ? r : 1;
 }
 
 int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st,
@@ -218,18 +220,13 @@ int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st
     return r < 0 ? r : edit_result(&t, linkat(c->store->dirfd, file, t.dir, t.name, 0));
 }
 
-static int tree_unlink(struct zc_cache *c, enum zc_view_layer layer, const char *path, int flags)
-{
-    autoedit struct tree_edit t = {.c = c};
-    int r = edit_begin(&t, layer, path);
-    if (r == 0)
-        r = edit_result(&t, unlinkat(t.dir, t.name, flags));
-    return r == -ENOENT ? 0 : r;
-}
-
 int view_tree_unlink(struct zc_cache *c, const char *path)
 {
-    return tree_unlink(c, ZC_VIEW_LINKS, path, 0);
+    autoedit struct tree_edit t = {.c = c};
+    int r = edit_begin(&t, ZC_VIEW_LINKS, path);
+    if (r == 0)
+        r = edit_result(&t, unlinkat(t.dir, t.name, 0));
+    return r == -ENOENT ? 0 : r;
 }
 
 /* ------------------------------------------------------------------ whole trees */
@@ -271,24 +268,50 @@ static int tree_remove_entry(void *user, int dir, const struct dirent *e, const 
     const struct tree_removal *x = user;
     if (zc_now_ns() > x->until_ns)
         return -ETIMEDOUT;
-    if (unlinkat(dir, e->d_name, e->d_type == DT_DIR ? AT_REMOVEDIR : 0) < 0)
-        return errno == ENOENT ? 0 : -errno;
     if (e->d_type == DT_DIR)
         tree_uncharge(x->c);
+    else if (unlinkat(dir, e->d_name, 0) < 0 && errno != ENOENT)
+        return -errno;
     return 0;
 }
 
-int view_tree_remove(struct zc_cache *c, const char *path, int64_t until_ns)
+int view_tree_empty(struct zc_cache *c, const char *path, int64_t until_ns)
 {
     struct tree_removal removal = {c, until_ns};
     for (enum zc_view_layer layer = 0; layer < ZC_VIEW_LAYERS; layer++) {
         int r = view_tree_walk(c, layer, path, tree_remove_entry, &removal);
-        if (r == 0)
-            r = tree_unlink(c, layer, path, AT_REMOVEDIR);
         if (r == 0 && *path)
             tree_uncharge(c);
         if (r < 0 && r != -ENOENT)
             return r;
     }
     return 0;
+}
+
+static const char *tree_retired_name(enum zc_view_layer layer, int64_t id, char out[NAME_MAX])
+{
+    snprintf(out, NAME_MAX, "%s.retired-%lld", tree_layers[layer], (long long)id);
+    return out;
+}
+
+int view_tree_retire(struct zc_cache *c, const char *path, int64_t id)
+{
+    char name[NAME_MAX];
+    for (enum zc_view_layer layer = 0; layer < ZC_VIEW_LAYERS; layer++) {
+        autoedit struct tree_edit t = {.c = c};
+        int r = edit_begin(&t, layer, path);
+        if (r == 0)
+            r = edit_result(
+                &t, renameat(t.dir, t.name, c->store->dirfd, tree_retired_name(layer, id, name)));
+        if (r < 0 && r != -ENOENT)
+            return r;
+    }
+    return 0;
+}
+
+void zc_cache_view_purge(struct zc_cache *c, int64_t id)
+{
+    char name[NAME_MAX];
+    for (enum zc_view_layer layer = 0; layer < ZC_VIEW_LAYERS && !zc_cache_is_bypassed(c); layer++)
+        trash_remove(c->store->dirfd, tree_retired_name(layer, id, name), -1, NULL);
 }

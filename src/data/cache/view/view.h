@@ -29,8 +29,8 @@ void zc_cache_view_on_flush(struct zc_cache *c, zc_view_flush_fn *fn, void *user
 
 /* Opens a directory of a layer, and returns its descriptor. */
 int zc_cache_view_open(struct zc_cache *c, enum zc_view_layer layer, const char *path);
-/* Creates a directory, or updates its attributes. Like the two functions below, it returns -ENOENT
- * if the parent is missing. */
+/* Creates a directory and returns 1, or updates its attributes. Like the two functions below, it
+ * returns -ENOENT if the parent is missing. */
 int zc_cache_view_mkdir(struct zc_cache *c, enum zc_view_layer layer,
                         const struct zc_view_entry *e);
 /* Creates a symbolic link in the link layer, or an empty file if `target` is NULL. */
@@ -48,16 +48,23 @@ bool zc_cache_view_has(struct zc_cache *c, struct zc_objid id);
 /* Does the periodic work that changes no layer. Only one thread may call it, and *stop cancels it. */
 void zc_cache_view_tick(struct zc_cache *c, const _Atomic bool *stop);
 /* Unlinks the oldest links in proportion to the data that has entered a full cache, so that the
- * eviction policy sees whether their objects are still used. Setting *stop cancels it. */
-void zc_cache_view_age(struct zc_cache *c, const _Atomic bool *stop);
-/* Removes the tree at `path` from both layers. No overlay may need it any more. */
-int zc_cache_view_remove(struct zc_cache *c, const char *path);
+ * eviction policy sees whether their objects are still used. Without `may_unlink`, these objects
+ * age as if they were idle, and a later call unlinks them. Setting *stop cancels it. */
+void zc_cache_view_age(struct zc_cache *c, bool may_unlink, const _Atomic bool *stop);
+/* Takes the tree at `path` out of both layers, and deletes its files. Its directories, which an
+ * overlay may still need, stay until zc_cache_view_purge is called with the same unique `id`, or
+ * until the mount has ended. */
+int zc_cache_view_retire(struct zc_cache *c, const char *path, int64_t id);
+void zc_cache_view_purge(struct zc_cache *c, int64_t id);
+/* Keeps every process from deleting the layers' directories while the FUSE file system with this
+ * device number exists. */
+int zc_cache_view_guard(struct zc_cache *c, dev_t device);
 
 /* Takes over the links of the previous daemon, and removes those of evicted objects. No link may be
  * added before it has succeeded. Returns -ECANCELED once *stop is set, and may then be repeated. */
 int zc_cache_view_adopt(struct zc_cache *c, const _Atomic bool *stop);
-/* Calls fn for each directory below `path` in the directory layer, until it fails. */
-int zc_cache_view_directories(struct zc_cache *c, const char *path,
+/* Calls fn for each directory below `path` in a layer, until it fails. */
+int zc_cache_view_directories(struct zc_cache *c, enum zc_view_layer layer, const char *path,
                               int (*fn)(void *user, const char *path), void *user);
 
 #endif

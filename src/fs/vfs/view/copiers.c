@@ -4,8 +4,8 @@
  *
  * A file gets another inode number when it enters or leaves the view, and so do some directories at
  * each flush. cp, rsync and tar compare these numbers or the ctime between two system calls, and fail
- * if they differ. The upkeep therefore waits for them. A wrong guess only leaves cached files to the
- * daemon for longer.
+ * if they differ. Links and flushes therefore wait for them, but evictions do not. A wrong guess leaves
+ * cached files to the daemon for longer.
  */
 #include "fs/vfs/internal.h"
 

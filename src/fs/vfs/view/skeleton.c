@@ -56,11 +56,11 @@ int view_mkdir(struct zc_vfs_view *w, enum zc_view_layer layer, struct vfs_dir *
     /* FUSE cannot keep other users out, because overlayfs accesses it as the daemon's user. */
     if (w->exclusive && strcmp(path, w->at) == 0)
         e = (struct zc_view_entry){path, v->uid, v->gid, e.mode & 0700, e.mtime_ns};
-    int r = zc_cache_view_mkdir(v->cache, layer, &e);
+    int r = view_create_directory(w, layer, &e);
     if (r != -ENOENT || !parent || (w->active && strcmp(path, w->at) == 0))
         return r;
     r = view_mkdir(w, layer, parent);
-    return r < 0 ? r : zc_cache_view_mkdir(v->cache, layer, &e);
+    return r < 0 ? r : view_create_directory(w, layer, &e);
 }
 
 /* ------------------------------------------------------------------ expanding a directory */
@@ -111,8 +111,8 @@ static void skeleton_create_child(struct zc_vfs_view *w, struct vfs_dir *d, uint
     if (!path || skeleton_has(w, &w->skeleton, path) || skeleton_add(w, &w->skeleton, path) < 0)
         return;
     const struct zc_view_entry e = view_entry(path, &node);
-    if (zc_cache_view_mkdir(w->v->cache, ZC_VIEW_LINKS, &e) == 0)
-        zc_cache_view_mkdir(w->v->cache, ZC_VIEW_DIRECTORIES, &e);
+    if (view_create_directory(w, ZC_VIEW_LINKS, &e) == 0)
+        view_create_directory(w, ZC_VIEW_DIRECTORIES, &e);
 }
 
 /* Returns false for the root of a source whose store has yet to report its owner and mode. */

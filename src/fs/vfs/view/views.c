@@ -12,16 +12,6 @@
 
 /* ------------------------------------------------------------------ upkeep */
 
-/* Marks the views whose layers have been deleted. */
-static void views_check(struct zc_vfs *v)
-{
-    for (struct zc_vfs_view *w = v->views.all; w; w = w->next) {
-        zc_autoclose int root = w->active ? zc_cache_view_open(v->cache, ZC_VIEW_LINKS, w->at) : -1;
-        if (root == -ENOENT)
-            w->lost = true;
-    }
-}
-
 static bool views_need_flush(struct zc_vfs *v, int64_t now, bool urgent)
 {
     struct vfs_views *all = &v->views;
@@ -56,14 +46,12 @@ static bool views_update(struct zc_vfs *v, bool quiet, bool urgent)
 {
     struct vfs_views *all = &v->views;
     bool settled = true;
-    views_check(v);
     if (all->must_adopt && zc_cache_view_adopt(v->cache, &all->stopped) < 0)
         return true;
     all->must_adopt = false;
     zc_cache_view_tick(v->cache, &all->stopped);
     bool may_change = urgent || !view_copier_runs(v);
-    if (may_change)
-        zc_cache_view_age(v->cache, &all->stopped);
+    zc_cache_view_age(v->cache, may_change, &all->stopped);
     if (may_change && (quiet || urgent || zc_now_ns() - all->linked_ns >= BATCH_NS)) {
         settled = view_link_noted(v);
         all->linked_ns = zc_now_ns();
@@ -119,6 +107,7 @@ void zc_vfs_views_start(struct zc_vfs *v, void (*flush)(void *user), void *user)
     zc_worker_pause(&v->views.link_worker, false);
     zc_worker_pause(&v->views.anchor_worker, false);
     zc_worker_post(&v->views.link_worker, &v->views.tick, 0);
+    zc_worker_post(&v->views.check_worker, &v->views.check, 0);
 }
 
 void zc_vfs_views_stop(struct zc_vfs *v)
@@ -140,7 +129,7 @@ int zc_vfs_view_new(struct zc_vfs *v, struct zc_vfs_source *s, bool inherited, b
                     struct zc_vfs_view **out)
 {
     const char *at = s ? s->at : "";
-    int r = inherited ? 0 : zc_cache_view_remove(v->cache, at);
+    int r = inherited ? 0 : zc_cache_view_retire(v->cache, at, zc_wall_ns());
     if (r < 0)
         return r;
     struct zc_vfs_view *w = malloc(sizeof(*w));
@@ -151,8 +140,8 @@ int zc_vfs_view_new(struct zc_vfs *v, struct zc_vfs_source *s, bool inherited, b
     pthread_mutex_init(&w->anchors.lock, NULL);
     pthread_mutex_init(&w->changing, NULL);
     if (inherited) { /* earlier releases have no directory layer */
-        zc_cache_view_directories(v->cache, at, view_inherit_directory, w);
-        v->views.must_adopt = true;
+        zc_cache_view_directories(v->cache, ZC_VIEW_DIRECTORIES, at, view_inherit_directory, w);
+        v->views.must_adopt = w->must_inherit = true;
     }
     pthread_mutex_lock(&v->views.lock);
     w->next = v->views.all;
@@ -191,6 +180,16 @@ bool zc_vfs_view_is_lost(const struct zc_vfs_view *w)
     return w->lost;
 }
 
+static void view_free_paths(struct zc_vfs_view *w)
+{
+    struct path_set *sets[] = {&w->skeleton, &w->expanded, &w->directories[ZC_VIEW_DIRECTORIES],
+                               &w->directories[ZC_VIEW_LINKS]};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(sets); i++) {
+        path_set_free(sets[i]);
+        *sets[i] = (struct path_set){0};
+    }
+}
+
 void zc_vfs_view_remove(struct zc_vfs_view *w)
 {
     w->active = false;
@@ -198,21 +197,20 @@ void zc_vfs_view_remove(struct zc_vfs_view *w)
     w->removed = true;
     pthread_mutex_unlock(&w->changing);
     pthread_mutex_lock(&w->v->views.lock);
-    path_set_free(&w->skeleton);
-    path_set_free(&w->expanded);
-    w->skeleton = w->expanded = (struct path_set){0};
+    view_free_paths(w);
     pthread_mutex_unlock(&w->v->views.lock);
-    zc_cache_view_remove(w->v->cache, w->at);
 }
 
 void vfs_views_init(struct zc_vfs *v)
 {
     v->views.tick.run = views_tick;
+    v->views.check.run = view_damage_check;
     v->views.stopped = true;
     pthread_mutex_init(&v->views.lock, NULL);
     zc_worker_init(&v->views.skeleton_worker, "zc-view-dirs");
     zc_worker_init(&v->views.anchor_worker, "zc-view-anchor");
     zc_worker_init(&v->views.link_worker, "zc-view-links");
+    zc_worker_init(&v->views.check_worker, "zc-view-check");
 }
 
 void vfs_views_end(struct zc_vfs *v)
@@ -221,14 +219,14 @@ void vfs_views_end(struct zc_vfs *v)
     zc_worker_end(&v->views.skeleton_worker);
     zc_worker_end(&v->views.anchor_worker);
     zc_worker_end(&v->views.link_worker);
+    zc_worker_end(&v->views.check_worker);
 }
 
 void vfs_views_free(struct zc_vfs *v)
 {
     for (struct zc_vfs_view *w = v->views.all, *next; w; w = next) {
         next = w->next;
-        path_set_free(&w->skeleton);
-        path_set_free(&w->expanded);
+        view_free_paths(w);
         pthread_mutex_destroy(&w->changing);
         pthread_mutex_destroy(&w->anchors.lock);
         free(w->anchors.fds);
@@ -237,6 +235,7 @@ void vfs_views_free(struct zc_vfs *v)
     zc_worker_free(&v->views.skeleton_worker);
     zc_worker_free(&v->views.anchor_worker);
     zc_worker_free(&v->views.link_worker);
+    zc_worker_free(&v->views.check_worker);
     pthread_mutex_destroy(&v->views.lock);
     free(v->views.notes.at);
 }

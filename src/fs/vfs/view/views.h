@@ -31,6 +31,10 @@ struct zc_vfs_view {
     /* The paths in the directory layer, and those whose subdirectories are there too. Protected by
      * vfs_views.lock. */
     struct path_set skeleton, expanded;
+    struct path_set directories[ZC_VIEW_LAYERS]; /* all of them; protected by vfs_views.lock */
+    /* Only for check_worker: */
+    size_t checked[ZC_VIEW_LAYERS]; /* the index of the last checked directory */
+    bool must_inherit;              /* `directories` lacks those of earlier daemons */
 };
 
 /* The reasons for which a file may need a link. */
@@ -48,9 +52,9 @@ struct view_notes {
 
 struct vfs_views {
     struct zc_vfs_view *_Atomic all, *_Atomic whole; /* whole: the view without a source */
-    struct zc_worker skeleton_worker, anchor_worker, link_worker;
+    struct zc_worker skeleton_worker, anchor_worker, link_worker, check_worker;
     _Atomic size_t anchors; /* of all views */
-    struct zc_job tick;
+    struct zc_job tick, check;
     _Atomic bool stopped, must_adopt;
     _Atomic bool stale;          /* the kernel's cached lookups may bypass links */
     _Atomic int64_t unlinked_ns; /* when a link was last removed; 0: never */
@@ -85,6 +89,13 @@ void view_anchors_run(struct zc_job *job, bool ending);
 
 /* copiers.c: returns true while a program that compares inode numbers uses the mount. */
 bool view_copier_runs(struct zc_vfs *v);
+
+/* damage.c */
+/* Creates a directory that is checked from then on, or updates its attributes. Under w->changing. */
+int view_create_directory(struct zc_vfs_view *w, enum zc_view_layer layer,
+                          const struct zc_view_entry *e);
+/* The job that marks the views whose layers have lost a directory. */
+void view_damage_check(struct zc_job *job, bool ending);
 
 /* skeleton.c */
 /* Returns the active view that shows the entries of d, or NULL. Takes no lock. */
