@@ -16,6 +16,7 @@
 #include "daemon/status.h"
 #include "config/options/gateopts.h"
 #include "config/source/doctor.h"
+#include "data/cache/cache.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -217,7 +218,8 @@ static void local_space(struct zc_doctor *d, const char *dir)
     if (statvfs(dir, &v) < 0)
         return;
     uint64_t all = (uint64_t)v.f_blocks * v.f_frsize, left = (uint64_t)v.f_bavail * v.f_frsize;
-    uint64_t keep = (uint64_t)((double)all * d->o->free_space_ratio);
+    uint64_t keep = zc_cache_floor((uint64_t)((double)all * d->o->free_space_ratio), left,
+                                   d->o->adaptive_reserve);
     uint64_t room = left > keep ? left - keep : 0;
     zc_format_size(room, a, sizeof(a));
     zc_format_size(keep, b, sizeof(b));

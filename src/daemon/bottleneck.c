@@ -11,6 +11,7 @@
 #include "base/json.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "data/cache/cache.h"
 
 #include <string.h>
 
@@ -85,6 +86,22 @@ static json_t *remedy_for_sources(const json_t *v, double waited_s)
     return NULL;
 }
 
+static bool disk_is_full(const json_t *v)
+{
+    uint64_t limit = zc_json_count(v, "cache.disk_limit_bytes");
+    return zc_json_at(v, "cache.disk_limit_bytes") &&
+           zc_cache_is_disk_limited(zc_json_count(v, "cache.capacity_bytes"), limit) &&
+           zc_json_count(v, "cache.used_bytes") >= limit / 5 * 4;
+}
+
+static json_t *remedy_for_full_disk(const json_t *v)
+{
+    char size[32];
+    return remedy("free-space-ratio",
+                  zc_text_format("the cache's disk has space for only %s; " ZC_CACHE_DISK_REMEDY,
+                                 size_at(v, "cache.disk_limit_bytes", size)));
+}
+
 static json_t *remedy_for_full_cache(const json_t *v, double waited_s)
 {
     char size[32];
@@ -93,6 +110,8 @@ static json_t *remedy_for_full_cache(const json_t *v, double waited_s)
                       zc_text_format("data that does not fit in the cache waited for %s of memory; "
                                      "raise --buffer-memory, --memory-target or --cache-size",
                                      size_at(v, "limits.buffer_memory_bytes", size)));
+    if (disk_is_full(v))
+        return remedy_for_full_disk(v);
     return remedy("cache-size",
                   zc_text_format("writers waited for uploads to free space in the cache of %s; "
                                  "raise --cache-size",
@@ -118,6 +137,8 @@ static json_t *remedy_for_downloads(const json_t *v, double waited_s, bool peers
     if (peers)
         return remedy("", strdup("no limit of this node was reached; check the other nodes with "
                                  "'zcache status --cluster'"));
+    if (disk_is_full(v))
+        return remedy_for_full_disk(v);
     if (zc_json_count(v, "cache.used_bytes") >= zc_json_count(v, "cache.capacity_bytes") / 10 * 9)
         return remedy("cache-size",
                       zc_text_format("the cache of %s is full, so data that is read again may be "

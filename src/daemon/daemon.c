@@ -89,6 +89,7 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
         .size = o->cache_size,
         .memory = o->machine.memory,
         .free_ratio = o->free_space_ratio,
+        .adaptive_floor = o->adaptive_reserve,
         .chunk_size = o->chunk_size,
         .seed = ZC_DAEMON_SEED,
         .keep = o->keep_cache,
@@ -357,6 +358,27 @@ static void daemon_doubt_kept(struct zc_daemon *d, const struct zc_cache_stats *
                  n == 1 ? "s" : "", zc_format_size(idle.bytes, kept, sizeof(kept)));
 }
 
+/* Warns if the reserve of free space takes more than half of what the cache could otherwise have. */
+static void daemon_doubt_reserve(struct zc_daemon *d, const struct zc_cache_stats *cache,
+                                 struct zc_error *words)
+{
+    char limit[24], reserve[24];
+    uint64_t size = d->cfg->plan->o.cache_size;
+    if (cache->out_of_inodes)
+        daemon_doubt(words,
+                     "nothing can be cached, because the disk of %.300s has too few free "
+                     "inodes: " ZC_CACHE_DISK_REMEDY,
+                     d->cfg->cache_dir);
+    else if (cache->disk_limit_bytes < cache->disk_reserve_bytes &&
+             (!size || cache->disk_limit_bytes < size / 2))
+        daemon_doubt(words,
+                     "the disk of %.300s has space for %s of cached data, because %s must "
+                     "stay free: " ZC_CACHE_DISK_REMEDY,
+                     d->cfg->cache_dir,
+                     zc_format_size(cache->disk_limit_bytes, limit, sizeof(limit)),
+                     zc_format_size(cache->disk_reserve_bytes, reserve, sizeof(reserve)));
+}
+
 /* What this mount's cache is, where that may surprise. */
 static void daemon_doubt_cache(struct zc_daemon *d, const struct zc_cache_stats *cache,
                                struct zc_error *words)
@@ -403,6 +425,7 @@ static void daemon_doubts(struct zc_daemon *d, struct zc_error *words)
                      zc_format_size(cache.disk, disk, sizeof(disk)));
     daemon_doubt_cache(d, &cache, words);
     daemon_doubt_kept(d, &cache, words);
+    daemon_doubt_reserve(d, &cache, words);
 }
 
 static int daemon_ready(struct zc_daemon *d, int (*ready)(void *user, const char *words),

@@ -313,7 +313,8 @@ static const struct zc_opt mount_rows[] = {
      "Default: 90% of the free space above --free-space-ratio.",
      1 * ZC_MIB, 0, .group = GROUP_CACHE, .brief = "Size limit of the cache, such as 500G"},
     {"free-space-ratio", 0, ZC_OPT_RATIO, AT(free_space_ratio), "SHARE",
-     "Fraction of the cache disk's space and inodes that stays free. Default: 0.1.",
+     "Fraction of the cache disk's space and inodes that stays free. Default: 0.1, but "
+     "outside Kubernetes the cache may take half of the free space if 5GiB remain.",
      .group = GROUP_CACHE},
     {"chunk-size", 0, ZC_OPT_SIZE, AT(chunk_size), "SIZE",
      "Unit of caching; a power of two from 64KiB to 64MiB. Default: 4MiB.", 64 * ZC_KIB,
@@ -484,6 +485,10 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                             "--cache-dir '%.200s': only one directory is supported, and its name "
                             "cannot contain ':'",
                             o->cache_dir);
+
+    /* The kubelet evicts pods when less than a tenth of its disk is free. */
+    o->adaptive_reserve =
+        !mount_has(given, "free-space-ratio") && !getenv("KUBERNETES_SERVICE_HOST");
 
     static const enum zc_toggle auto_off[] = {ZC_AUTO, ZC_OFF},
                                 auto_on_off[] = {ZC_AUTO, ZC_ON, ZC_OFF};

@@ -547,6 +547,9 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
             err, -EINVAL,
             "--kernel-view on needs a source, because none can be added to such a mount");
     for (size_t i = 0; i < p->n && r == 0; i++) {
+        /* `zcache doctor` reads these options of the mount from a source's copy. */
+        p->s[i]->o.kernel_view = p->o.kernel_view;
+        p->s[i]->o.adaptive_reserve = p->o.adaptive_reserve;
         source_freeze_commit(p, p->s[i]);
         r = source_check_frozen(p, p->s[i], err);
         p->s[i]->o.frozen |= p->o.kernel_view == ZC_ON;

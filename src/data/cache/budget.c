@@ -82,8 +82,8 @@ static void budget_tell_crowd(struct zc_cache *c, int64_t now)
     zc_format_size(c->capacity, size, sizeof(size));
     pthread_mutex_unlock(&c->lock);
     zc_warn("cache disk %s: other files fill it, so the cache has space for %s instead of %s; data "
-            "that does not fit is read from the store each time. Free some space, or name another "
-            "--cache-dir",
+            "that does not fit is read from the store each time. Free some space, lower "
+            "--free-space-ratio, or name another --cache-dir",
             c->store->path, has, size);
     pthread_mutex_lock(&c->lock);
 }

@@ -195,7 +195,9 @@ static int cache_set_floor(struct zc_cache *c, const struct zc_cache_config *cfg
     if (r < 0)
         return zc_error_set(err, r, "%s: %s", c->store->path, strerror(-r));
     c->disk_size = room->all_bytes;
-    c->floor = (uint64_t)((double)room->all_bytes * cfg->free_ratio);
+    c->full_floor = (uint64_t)((double)room->all_bytes * cfg->free_ratio);
+    c->adaptive_floor = cfg->adaptive_floor;
+    c->floor = zc_cache_floor(c->full_floor, room->bytes + c->used, c->adaptive_floor);
     c->files_floor = (uint64_t)((double)room->all_files * cfg->free_ratio);
     bool any = cfg->size == 0 || c->store->adopted; /* see cache_set_limits */
     c->capacity = ZC_MIN(any ? UINT64_MAX : cfg->size, room->all_bytes - c->floor);
@@ -204,7 +206,8 @@ static int cache_set_floor(struct zc_cache *c, const struct zc_cache_config *cfg
 
 static uint64_t cache_share_of(const struct zc_cache *c, uint64_t available)
 {
-    return available > c->floor ? (available - c->floor) / 10 * 9 : 0;
+    uint64_t floor = zc_cache_floor(c->full_floor, available, c->adaptive_floor);
+    return available > floor ? (available - floor) / 10 * 9 : 0;
 }
 
 /* What a cache that takes what is free may have now. */
@@ -248,7 +251,7 @@ static int cache_set_limits(struct zc_cache *c, const struct zc_cache_config *cf
         r = cache_free_share(c, &room, &c->capacity);
         if (r == 0)
             cache_wait_for_room(c, &room);
-        c->capacity = ZC_MAX(c->capacity, ZC_MIN(room.bytes + c->used, c->floor) / 2);
+        c->capacity = ZC_MAX(c->capacity, ZC_MIN(room.bytes + c->used, c->full_floor) / 2);
         c->capacity = ZC_MAX(c->capacity, c->chunk_size);
     }
     c->expected = room.bytes + c->used > c->floor ? room.bytes + c->used - c->floor : 0;
@@ -485,6 +488,9 @@ void zc_cache_get_stats(struct zc_cache *c, struct zc_cache_stats *out)
     out->dedup_pending = c->content.pending;
     out->rebuilt = c->rebuilt;
     out->crowded = budget_crowded(c);
+    out->disk_limit_bytes = (uint64_t)ZC_MAX((int64_t)c->used + c->free_bytes, 0);
+    out->disk_reserve_bytes = c->floor;
+    out->out_of_inodes = c->free_files + (int64_t)c->table.count <= 0;
     out->disk = c->disk_size;
     out->adopted = c->store->adopted;
     out->primary_pid = c->store->primary_pid;

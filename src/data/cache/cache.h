@@ -51,6 +51,7 @@ struct zc_cache_config {
      * unknown. A kept cache that has more objects keeps that number. */
     uint64_t memory;
     double free_ratio;   /* the floor: cached data leaves this fraction of the disk free */
+    bool adaptive_floor; /* the floor is lower on a nearly full disk; see zc_cache_floor */
     uint64_t chunk_size; /* bytes; power of two, 64 KiB to 64 MiB */
     uint64_t seed;       /* seed for chunk checksums */
     bool keep;           /* keep the cache on disk after zc_cache_close */
@@ -367,6 +368,8 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
     S(capacity_bytes, GAUGE, BYTES, "maximum size of the cache on disk")                           \
     S(used_bytes, GAUGE, BYTES,                                                                    \
       "current size of the cache, including space reserved for downloads")                         \
+    S(disk_limit_bytes, GAUGE, BYTES, "size to which the free space of its disk limits the cache") \
+    S(disk_reserve_bytes, GAUGE, BYTES, "space that cached data leaves free (--free-space-ratio)") \
     S(spare_bytes, GAUGE, BYTES,                                                                   \
       "cached copies of data that another live node of the cluster owns")                          \
     S(pinned_bytes, GAUGE, BYTES, "space that is reserved for zcache pin")                         \
@@ -391,8 +394,9 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
     S(crowded, ALARM, COUNT, "other files fill the cache disk, so the cache cannot have its size")
 struct zc_cache_stats {
     ZC_STAT_MEMBERS(ZC_CACHE_STATS)
-    uint64_t disk; /* total size of the file system when the cache was opened */
-    bool adopted;  /* the cache is kept because an earlier mount asked for that */
+    uint64_t disk;      /* total size of the file system when the cache was opened */
+    bool out_of_inodes; /* --free-space-ratio leaves the cache no inode */
+    bool adopted;       /* the cache is kept because an earlier mount asked for that */
     /* PID of another daemon that uses this source's primary cache directory; 0 if this daemon
      * does */
     long primary_pid;
@@ -400,6 +404,15 @@ struct zc_cache_stats {
 };
 extern const struct zc_stat_table zc_cache_stat_table;
 void zc_cache_get_stats(struct zc_cache *c, struct zc_cache_stats *out);
+
+/* Returns the space that cached data leaves free. `full` is the share of the disk that
+ * --free-space-ratio names, and `available` the free space plus the cache's current size. */
+uint64_t zc_cache_floor(uint64_t full, uint64_t available, bool adaptive);
+/* Returns true if the disk's free space limits a cache, so that a larger --cache-size would gain
+ * little. The arguments are the statistics of the same names. */
+bool zc_cache_is_disk_limited(uint64_t capacity_bytes, uint64_t disk_limit_bytes);
+#define ZC_CACHE_DISK_REMEDY                                                                       \
+    "free some space on the cache disk, lower --free-space-ratio, or name another --cache-dir"
 
 /* Returns true if any file has been read without the cache because the limit on open files was
  * reached. */

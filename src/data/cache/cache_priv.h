@@ -137,6 +137,8 @@ struct zc_cache {
     /* The free bytes and inodes of the file system above their floors. Both are
      * estimates, carried forward from the last statvfs. */
     uint64_t floor, files_floor;
+    uint64_t full_floor; /* with adaptive_floor, `floor` may be lower; see zc_cache_floor */
+    bool adaptive_floor;
     int64_t free_bytes, free_files, statvfs_ns;
     uint64_t expected; /* space available to the cache when it was opened */
     int64_t crowded_logged_ns;

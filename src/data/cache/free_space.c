@@ -22,6 +22,28 @@
 #define FENCE_OFFSET ((off_t)1 << 50)
 #define FENCE_BYTES ((off_t)(64 * ZC_KIB)) /* the largest block size */
 #define PREALLOCATION_MIN (64 * ZC_KIB)    /* XFS allocates nothing ahead of a smaller file */
+#define FLOOR_MIN (5 * ZC_GIB)             /* of an adaptive floor */
+
+/* A tenth of a large shared disk can be all of its free space. An adaptive floor leaves half of that
+ * space to the cache, which shrinks as other files take the other half. */
+uint64_t zc_cache_floor(uint64_t full, uint64_t available, bool adaptive)
+{
+    uint64_t half = ZC_MAX(available / 2, FLOOR_MIN);
+    return adaptive ? ZC_MIN(full, half) : full;
+}
+
+bool zc_cache_is_disk_limited(uint64_t capacity_bytes, uint64_t disk_limit_bytes)
+{
+    return capacity_bytes > disk_limit_bytes / 5 * 4; /* the default size is 90% of the limit */
+}
+
+static void free_space_adapt_floor(struct zc_cache *c)
+{
+    int64_t unused = c->free_bytes + (int64_t)c->floor;
+    uint64_t available = (uint64_t)ZC_MAX(unused + (int64_t)c->used, 0);
+    c->floor = zc_cache_floor(c->full_floor, available, c->adaptive_floor);
+    c->free_bytes = unused - (int64_t)c->floor;
+}
 
 static void free_space_sync(struct zc_job *job, bool ending)
 {
@@ -67,6 +89,7 @@ void free_space_refresh(struct zc_cache *c, bool reserves)
     else if (llabs(bytes - c->free_bytes) > tolerance && now >= c->sync.next_ns &&
              zc_worker_post(&c->sync.worker, &c->sync.job, 0))
         c->sync.next_ns = INT64_MAX;
+    free_space_adapt_floor(c);
     int64_t files = (int64_t)space.files - (int64_t)c->files_floor;
     c->free_files = reserves ? files : ZC_MIN(c->free_files, files);
     c->statvfs_ns = now;

@@ -19,12 +19,12 @@ def run(*command):
 
 
 class LoopDisk:
-    def __init__(self, directory, kind, size):
+    def __init__(self, directory, kind, size, mkfs=()):
         self.image, self.path = directory / "image", directory / "disk"
         self.cache = str(self.path / "cache")
         self.path.mkdir()
         run("truncate", "--size", size, self.image)
-        run(f"mkfs.{kind}", "-q", self.image)
+        run(f"mkfs.{kind}", "-q", *mkfs, self.image)
         run("mount", "-o", "loop", self.image, self.path)
         self.device = run("findmnt", "--noheadings", "--output", "SOURCE", self.path).strip()
 
@@ -79,8 +79,8 @@ class LoopDisk:
 def loop_disk(tmp_path_factory):
     """Makes disks. Request it before `zc`, so that they outlive the mounts."""
     with contextlib.ExitStack() as disks:
-        def make(kind="ext4", size="300M", nested=False):
+        def make(kind="ext4", size="300M", nested=False, mkfs=()):
             directory = make("ext4", size).path if nested else tmp_path_factory.mktemp("loop")
-            return disks.enter_context(contextlib.closing(LoopDisk(directory, kind, size)))
+            return disks.enter_context(contextlib.closing(LoopDisk(directory, kind, size, mkfs)))
 
         yield make

@@ -120,11 +120,13 @@ static int change_measure(struct change *c, const json_t *layout, size_t index)
 struct shortfall {
     const char *node;
     uint64_t need, available, total;
+    bool disk_limited;
 };
 
 /* `pins` is the node's status, and `limit` the space that it has for all pins. */
 static void change_check_node(const struct change *c, const struct zc_cluster_node *node,
-                              const json_t *pins, uint64_t limit, struct shortfall *s)
+                              const json_t *pins, uint64_t limit, bool disk_limited,
+                              struct shortfall *s)
 {
     char id[PIN_NODE_SIZE];
     uint64_t need = zc_json_count(c->needs, pin_node_id(node, id)), available = limit;
@@ -137,7 +139,7 @@ static void change_check_node(const struct change *c, const struct zc_cluster_no
         return;
     s->total += need - available;
     if (need - available > s->need - s->available)
-        *s = (struct shortfall){node->name, need, available, s->total};
+        *s = (struct shortfall){node->name, need, available, s->total, disk_limited};
 }
 
 static int change_check_space(const struct change *c)
@@ -146,7 +148,8 @@ static int change_check_space(const struct change *c)
     struct shortfall s = {.node = ""};
     struct zc_cluster_node self = pin_self(c->p);
     json_auto_t *own = zc_pins_status(c->p);
-    change_check_node(c, &self, own, zc_cache_retain_limit(c->p->cache), &s);
+    change_check_node(c, &self, own, zc_cache_retain_limit(c->p->cache), pin_is_disk_limited(c->p),
+                      &s);
     for (size_t i = 0; i < c->n_others; i++) {
         const struct zc_call_to *to = &c->others[i];
         if (!to->reply && to->node.nominal)
@@ -154,17 +157,19 @@ static int change_check_space(const struct change *c)
                                 "%.300s; try again when it responds or has left the cluster",
                                 to->err.text);
         change_check_node(c, &to->node, json_object_get(to->reply, "pins"),
-                          zc_json_count(to->reply, "limit_bytes"), &s);
+                          zc_json_count(to->reply, "limit_bytes"),
+                          zc_json_flag(to->reply, "disk_limited"), &s);
     }
     if (!s.total)
         return 0;
-    return zc_error_set(
-        c->err, -ENOSPC,
-        "the pin is short of %s: %s%s needs %s and has %s left for pins, which may "
-        "take %d%% of a cache; unpin other data, or raise --cache-size",
-        zc_format_size(s.total, total, sizeof(total)), *s.node ? "node " : "the cache", s.node,
-        zc_format_size(s.need, need, sizeof(need)),
-        zc_format_size(s.available, available, sizeof(available)), ZC_RETAIN_PERCENT);
+    return zc_error_set(c->err, -ENOSPC,
+                        "the pin is short of %s: %s%s needs %s and has %s left for pins, which may "
+                        "take %d%% of a cache; unpin other data, %s",
+                        zc_format_size(s.total, total, sizeof(total)),
+                        *s.node ? "node " : "the cache", s.node,
+                        zc_format_size(s.need, need, sizeof(need)),
+                        zc_format_size(s.available, available, sizeof(available)),
+                        ZC_RETAIN_PERCENT, pin_space_remedy(s.disk_limited));
 }
 
 static int change_admit(struct change *c)

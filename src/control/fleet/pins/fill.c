@@ -97,9 +97,9 @@ static int share_plan(struct share *s, struct pass *pass, const json_t *layout, 
     s->unlisted = r < 0 && r != -ENOENT;
     r = s->unlisted ? share_restore(s) : 0;
     if (s->shortfall)
-        zc_error_set(&s->err, -ENOSPC,
-                     "the cache is short of %s: unpin data, or raise --cache-size",
-                     zc_format_size(s->shortfall, size, sizeof(size)));
+        zc_error_set(&s->err, -ENOSPC, "the cache is short of %s: unpin data, %s",
+                     zc_format_size(s->shortfall, size, sizeof(size)),
+                     pin_space_remedy(pin_is_disk_limited(pass->p)));
     s->end = pass->pieces.n;
     pass->space -= ZC_MIN(pass->space, s->charge);
     pass->overflowed = pass->overflowed || s->shortfall;

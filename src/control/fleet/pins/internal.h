@@ -111,4 +111,17 @@ static inline void pin_json_add(json_t *object, const char *key, uint64_t value)
     pin_json_set(object, key, zc_json_count(object, key) + value);
 }
 
+/* Returns true if the free space of its disk, and not --cache-size, limits this node's cache. */
+static inline bool pin_is_disk_limited(const struct zc_pins *p)
+{
+    struct zc_cache_stats cache;
+    zc_cache_get_stats(p->cache, &cache);
+    return zc_cache_is_disk_limited(cache.capacity_bytes, cache.disk_limit_bytes);
+}
+
+static inline const char *pin_space_remedy(bool disk_limited)
+{
+    return disk_limited ? ZC_CACHE_DISK_REMEDY : "or raise --cache-size";
+}
+
 #endif

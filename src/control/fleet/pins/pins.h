@@ -7,7 +7,8 @@
  * rules with the remote call "pins":
  *
  *     request     {"node": ID, "sources": [...], "rules": {...}, "refresh": BOOL}
- *     response    {"sources": [...], "rules": {...}, "limit_bytes": N, "pins": [...]}
+ *     response    {"sources": [...], "rules": {...}, "limit_bytes": N, "disk_limited": BOOL,
+ *                  "pins": [...]}
  *
  * "sources" are the sender's source identities, rules.h describes "rules", and "pins" is the result
  * of zc_pins_status. A daemon without pins starts no thread and sends no request.

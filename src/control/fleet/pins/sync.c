@@ -211,6 +211,7 @@ json_t *zc_pins_answer(struct zc_pins *p, const json_t *request, struct zc_error
     pin_sync_apply(p, json_object_get(request, "rules"), zc_json_flag(request, "refresh"));
     json_t *response = sync_message(p);
     pin_json_set(response, "limit_bytes", zc_cache_retain_limit(p->cache));
+    json_object_set_new(response, "disk_limited", json_boolean(pin_is_disk_limited(p)));
     json_object_set_new(response, "pins", zc_pins_status(p));
     return response;
 }
