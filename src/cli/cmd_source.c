@@ -3,7 +3,9 @@
  * The daemon checks the options again; here they are parsed so that a wrong one is refused before
  * anything is asked, and so that relative paths are made absolute. */
 #include "cli/cli.h"
+#include "cli/source_environment.h"
 #include "config/source/plan.h"
+#include "control/client/client.h"
 
 #include <zcache/control.h>
 
@@ -59,9 +61,15 @@ static int add_run(struct zc_cli *c, struct zc_plan *p)
     int r = zc_plan_source_resolve(s, &c->err);
     if (r < 0)
         return r;
+    zc_autofree char *socket = zc_cli_socket(pos[0], &c->err);
+    if (!socket)
+        return c->err.code;
+    pid_t daemon = zc_client_pid(socket, NULL);
+    if (daemon != 0)
+        source_environment_warn(daemon, s->src.kind, &c->args);
     json_t *body = json_pack("{s:s s:s s:o}", "path", s->at, "source", s->text, "options",
                              add_options(s, &c->args));
-    json_auto_t *v = zc_cli_post(pos[0], ZCACHE_CONTROL_SOURCE_ADD, body, &c->err);
+    json_auto_t *v = zc_client_post(socket, ZCACHE_CONTROL_SOURCE_ADD, body, &c->err);
     if (*zc_json_text(v, "note"))
         fprintf(stderr, "zcache: %s\n", zc_json_text(v, "note"));
     return v ? 0 : c->err.code;
