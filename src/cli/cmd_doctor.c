@@ -246,6 +246,8 @@ static int doctor_understand(struct doctor_call *c, size_t *n, struct zc_error *
     else if (r == 0 && p->n == 0)
         r = zc_error_set(err, -EINVAL, "doctor takes a SOURCE, or --config FILE");
     *n -= c->point != NULL;
+    if (r == 0)
+        r = zc_plan_scope_flags(p, err);
     return r == 0 ? zc_plan_finish(p, geteuid(), err) : r;
 }
 

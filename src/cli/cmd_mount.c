@@ -23,6 +23,21 @@ static void mount_job_free(struct mount_job *j)
     free(j->log_file);
 }
 
+/* An option between two of the `n` sources looks as if it belonged to one of them. */
+static void mount_note_shared_options(const struct zc_plan *p, size_t n)
+{
+    for (size_t i = 0; i < zc_source_table.n; i++) {
+        const struct zc_opt *o = &zc_source_table.opts[i];
+        if (p->args.position[i] == 0 || p->args.position[i] >= n)
+            continue;
+        fprintf(stderr, "zcache: note: --%s applies to all sources, wherever it stands; ", o->name);
+        if (o->type == ZC_OPT_FLAG)
+            fprintf(stderr, "for one source, write --%s=/PATH\n", o->name);
+        else
+            fputs("zcache.conf(5) sets it for one source\n", stderr);
+    }
+}
+
 /* The words are SOURCE, or /PATH=SOURCE of each. */
 static int mount_understand(struct mount_job *j, char *const *words, size_t n, struct zc_error *err)
 {
@@ -33,6 +48,10 @@ static int mount_understand(struct mount_job *j, char *const *words, size_t n, s
         r = zc_plan_read(&j->plan, j->plan.o.config, err);
     if (r == 0 && j->plan.n == 0 && !j->plan.file)
         r = zc_error_set(err, -EINVAL, MOUNT_TAKES);
+    if (r == 0)
+        r = zc_plan_scope_flags(&j->plan, err);
+    if (r == 0)
+        mount_note_shared_options(&j->plan, n);
     if (r == 0 && j->plan.args.ro && zc_plan_read_only(&j->plan))
         fputs("zcache: note: mounted read-only, because 'ro' overrides 'writable'\n", stderr);
     if (r == 0)

@@ -49,6 +49,10 @@ static int add_run(struct zc_cli *c, struct zc_plan *p)
                             c->args.n_pos);
     if (strstr(pos[0], "://"))
         return zc_cli_usage(c, "'%.300s' is a source; the MOUNTPOINT comes first", pos[0]);
+    if (c->args.n_scoped)
+        return zc_cli_usage(c,
+                            "--%s takes no path here, because it applies only to the added source",
+                            c->args.scoped[0].option->name);
     if (zc_plan_add_word(p, pos[1], &c->err) < 0)
         return ZC_EXIT_USAGE;
     struct zc_plan_source *s = p->s[0];

@@ -20,5 +20,6 @@ void zc_opt_args_free(struct zc_opt_args *args)
         free(args->own[i]);
     free(args->own);
     free(args->pos);
+    free(args->scoped);
     memset(args, 0, sizeof(*args));
 }

@@ -196,7 +196,8 @@ static const struct zc_opt mount_rows[] = {
      "outlast any outage. Default: 60s.",
      SECOND, 86400 * SECOND, .flags = ZC_OPT_SOURCE | ZC_OPT_ENDLESS, .group = GROUP_TUNING},
     {"writable", 0, ZC_OPT_FLAG, AT(writable), NULL,
-     "Allow writes; close() returns when the file is uploaded. Default: read-only.",
+     "Allow writes; close() returns when the file is uploaded. --writable=/PATH applies to one of "
+     "several sources. Default: read-only.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_WRITES, .group = GROUP_WRITING,
      .brief = "Allow writes (default: read-only)"},
     {"write-back", 0, ZC_OPT_FLAG, AT(write_back), NULL,
@@ -220,8 +221,10 @@ static const struct zc_opt mount_rows[] = {
      "with all sources that have no scope.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_CACHE},
     {"frozen", 0, ZC_OPT_FLAG, AT(frozen), NULL,
-     "The data never changes. Implies --metadata-ttl indefinite.", .flags = ZC_OPT_SOURCE,
-     .group = GROUP_METADATA, .brief = "The data never changes; reads are fastest"},
+     "The data never changes. Implies --metadata-ttl indefinite. --frozen=/PATH applies to one of "
+     "several sources.",
+     .flags = ZC_OPT_SOURCE, .group = GROUP_METADATA,
+     .brief = "The data never changes; reads are fastest"},
     {"snapshot", 0, ZC_OPT_PATH, AT(snapshot), "FILE",
      "Read all metadata from this file of 'zcache snapshot save' instead of listing the store. "
      "Later changes in the store are not visible.",

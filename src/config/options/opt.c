@@ -94,6 +94,20 @@ static int opt_set(struct zc_opt_table t, const struct zc_opt *o, const char *s,
     return r;
 }
 
+/* Like opt_set, for the command line and -o, where a flag may name one source. */
+static int opt_set_argument(struct zc_opt_table t, const struct zc_opt *o, const char *s,
+                            void *values, struct zc_opt_args *args, struct zc_error *err)
+{
+    if (o->type != ZC_OPT_FLAG || !(o->flags & ZC_OPT_SOURCE) || !s || *s != '/') {
+        args->position[o - t.opts] = (unsigned)args->n_pos;
+        return opt_set(t, o, s, values, args, err);
+    }
+    if (!zc_resize(args->scoped, args->n_scoped + 1))
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    args->scoped[args->n_scoped++] = (struct zc_scoped_flag){o, s};
+    return 0;
+}
+
 /* ------------------------------------------------------------------ -o */
 
 /* SELinux's options are for the kernel. Their values may stand in quotes, and have commas then. */
@@ -146,7 +160,7 @@ static int opt_one_o(struct zc_opt_table t, char *word, bool sloppy, void *value
         return zc_error_set(err, -EINVAL, "--%s cannot be given with -o", o->name);
     if (o->type != ZC_OPT_FLAG && !value)
         return zc_error_set(err, -EINVAL, "-o %s needs a value: %s=%s", o->name, o->name, o->arg);
-    return opt_set(t, o, value, values, args, err);
+    return opt_set_argument(t, o, value, values, args, err);
 }
 
 int zc_opt_parse_o(struct zc_opt_table t, const char *list, bool sloppy, void *values,
@@ -258,11 +272,11 @@ static int opt_long(struct zc_opt_table t, int argc, char **argv, int *i, void *
     if (!o)
         return opt_no(t, argc, argv, *i, values, args, err);
     if (o->type == ZC_OPT_FLAG)
-        return opt_set(t, o, value, values, args, err);
+        return opt_set_argument(t, o, value, values, args, err);
     value = opt_value(value, argc, argv, i);
     if (!value)
         return zc_error_set(err, -EINVAL, "--%s needs a value: %s", o->name, o->arg);
-    return opt_set(t, o, value, values, args, err);
+    return opt_set_argument(t, o, value, values, args, err);
 }
 
 /* A group of short options: flags may stand together, one with a value ends the group. */

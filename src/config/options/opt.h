@@ -73,6 +73,14 @@ struct zc_opt_args {
     const char *context;           /* SELinux options such as -o context=..., or NULL */
     char **pos;                    /* the positional arguments, in order and NULL-terminated */
     size_t n_pos;
+    unsigned position[ZC_OPT_ROWS]; /* the positional arguments that precede each option */
+    /* Per-source flags that name a source by its path in the mount, as in --writable=/out. They are
+     * not in `given`, and are left to the caller. */
+    struct zc_scoped_flag {
+        const struct zc_opt *option;
+        const char *path;
+    } * scoped;
+    size_t n_scoped;
     char **own; /* allocated strings that option values point to */
     size_t n_own;
 };

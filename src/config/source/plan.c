@@ -431,7 +431,7 @@ static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_sou
     if (o->writable)
         r = zc_error_set(err, -EINVAL,
                          "--writable and --%s exclude each other: make one source frozen and "
-                         "another writable, with 'zcache source add' or in zcache.conf(5)",
+                         "another writable, as in --frozen=/data --writable=/out",
                          o->frozen ? "frozen" : "kernel-view on");
     else if (may_change && o->frozen)
         r = zc_error_set(err, -EINVAL,
@@ -453,6 +453,32 @@ int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, str
     int r = source_finish(p, s, false, &used, err);
     source_freeze_commit(p, s);
     return r < 0 ? r : source_check_frozen(p, s, err);
+}
+
+static struct zc_plan_source *plan_source_at(const struct zc_plan *p, const char *path)
+{
+    path += strspn(path, "/");
+    for (size_t i = 0; i < p->n; i++) {
+        size_t n = strlen(p->s[i]->at);
+        if (strncmp(path, p->s[i]->at, n) == 0 && !path[n + strspn(path + n, "/")])
+            return p->s[i];
+    }
+    return NULL;
+}
+
+int zc_plan_scope_flags(struct zc_plan *p, struct zc_error *err)
+{
+    int r = 0;
+    for (size_t i = 0; i < p->args.n_scoped && r == 0; i++) {
+        const struct zc_scoped_flag *flag = &p->args.scoped[i];
+        struct zc_plan_source *s = plan_source_at(p, flag->path);
+        if (!s)
+            return zc_error_set(err, -EINVAL,
+                                "--%s=%.*s names no source: give the PATH of a /PATH=SOURCE",
+                                flag->option->name, (int)strcspn(flag->path, ":"), flag->path);
+        r = zc_opt_set(zc_source_table, flag->option->name, NULL, &s->o, &s->args, err);
+    }
+    return r;
 }
 
 bool zc_plan_read_only(struct zc_plan *p)

@@ -1,7 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Which options and variables reach which source, and what the commands say if that may surprise."""
 
+import os
+from pathlib import Path
+
 import pytest
+from support.upgrade import upgrade
+from support.zcache import Mount
 
 pytestmark = pytest.mark.needs("fuse")
 
@@ -37,3 +42,50 @@ def test_source_add_names_each_ignored_variable_and_its_option(zc, tmp_path):
     assert warnings("s3://bucket", {"AWS_CONFIG_FILE": "private"}, "--profile", "lab")
     for harmless in {}, {"AWS_ACCESS_KEY_ID": ""}, {"AWS_ACCESS_KEY_ID": '"daemon"\r'}, {"HF_TOKEN": "private"}:
         assert warnings("s3://bucket", harmless) == []
+
+
+@pytest.fixture(name="sources")
+def _sources(tmp_path):
+    for name in "data", "out":
+        (tmp_path / name).mkdir()
+    return [f"/{name}=file://{tmp_path}/{name}" for name in ("data", "out")]
+
+
+def sources_with(m, option):
+    return [source["path"] for source in m.status()["sources"] if source["options"][option]]
+
+
+@pytest.mark.parametrize("options", ["--frozen=/data --writable=/out", "--frozen --writable=/out/",
+                                     "--writable --write-back --frozen=/data", "-o frozen=/data,writable=/out"])
+def test_one_command_mounts_frozen_data_and_a_writable_output(zc, tmp_path, sources, options):
+    m = zc.mount(sources, *options.split())
+    for daemon in "first", "upgraded":
+        assert (sources_with(m, "frozen"), sources_with(m, "writable")) == (["/data"], ["/out"])
+        Path(m.join("out", daemon)).write_bytes(b"saved")
+        with pytest.raises(OSError, match="Read-only|Permission denied"):
+            Path(m.join("data/file")).touch()
+        upgrade(m)
+    assert m.umount().returncode == 0 and sorted(os.listdir(tmp_path / "out")) == ["first", "upgraded"]
+
+
+def test_ro_overrides_a_source_that_is_named_as_writable(zc, sources):
+    assert sources_with(zc.mount(sources, "-o", "ro,writable=/out"), "writable") == []
+
+
+@pytest.mark.parametrize("position", [0, 1, 2])
+def test_writable_applies_to_all_sources_with_a_note_if_it_stands_between_them(zc, sources, position):
+    point, cache = zc.place()
+    said = zc.ok("mount", "--cache-dir", cache, *sources[:position], "--writable", *sources[position:], point).stderr
+    zc.mounts.append(m := Mount(zc, sources, point, cache, keep=False))
+    assert sources_with(m, "writable") == ["/data", "/out"]
+    assert ("--writable=/PATH" in said) == (position == 1)
+
+
+@pytest.mark.parametrize(("options", "message"), [
+    ("--writable=/ou", "names no source"), ("--writable=/out/below", "names no source"),
+    ("--writable=/", "names no source"), ("--frozen --writable", "--frozen=/data --writable=/out"),
+    ("--frozen=/out --writable=/out", "exclude each other"), ("--read-only --writable=/out", "read-only"),
+    ("--keep-cache=/out", "keep-cache")])
+def test_a_flag_that_fits_no_source_is_refused(zc, sources, options, message):
+    for command in "mount", "doctor":
+        zc.fails(command, *options.split(), *sources, zc.place()[0], words=message, status=2)
