@@ -23,3 +23,4 @@ shared_module('pause_at', 'pause_at.c', dependencies: cc.find_library('dl', requ
 executable('map_shared', 'map_shared.c', override_options: ['b_sanitize=none'])
 executable('stdio_jobs', 'stdio_jobs.c', override_options: ['b_sanitize=none'])
 executable('step_calls', 'step_calls.c', override_options: ['b_sanitize=none'])
+executable('fts_walk', 'fts_walk.c')

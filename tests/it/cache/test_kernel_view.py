@@ -38,7 +38,8 @@ file_systems = pytest.mark.parametrize("kind", ["ext4", "xfs"])  # a dead XFS fa
 
 
 @pytest.fixture(autouse=True)
-def request_the_view(zc):
+def request_the_view(loop_disk, zc):
+    """`loop_disk` comes first, so that disks outlive their mounts."""
     zc.daemon_env["ZCACHE_KERNEL_VIEW"] = "auto"
 
 
