@@ -56,7 +56,7 @@ struct zc_cache_config {
     uint64_t seed;       /* seed for chunk checksums */
     bool keep;           /* keep the cache on disk after zc_cache_close */
     bool allow_tmpfs;
-    bool dedup;    /* store equal files and chunks once; see data/cache/content.h */
+    bool dedup;    /* store equal files and chunks once; see data/cache/dedup/content.h */
     bool writable; /* backing files may become staging files (zc_cobj_yield) */
     /* If other machines share `dir`: this machine's ID, which gives each machine separate cache
      * directories. Otherwise 0. */

@@ -12,8 +12,9 @@
 #ifndef ZC_CACHE_PRIV_H
 #define ZC_CACHE_PRIV_H
 
-#include "data/cache/content.h"
+#include "data/cache/dedup/content.h"
 #include "data/cache/index.h"
+#include "data/cache/pins/eviction.h"
 #include "data/cache/policy.h"
 #include "data/cache/reclaim.h"
 #include "data/cache/store.h"
@@ -317,19 +318,6 @@ bool pieces_in_use(const struct zc_cache *c, uint32_t slot);
  * freed, 0 if the file turned out to be in use, or -1 without changing anything if no piece would
  * remain. Called with the lock held; drops it temporarily. */
 int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need);
-
-/* retain.c; all are called with the lock held */
-/* Returns true if the piece that contains `off` is retained. */
-bool retain_has(const struct zc_cache *c, struct zc_objid id, uint64_t off);
-/* Updates the slot's retention, and its exemption from the policy. */
-void retain_mark(struct zc_cache *c, uint32_t slot);
-/* Lets the object displace any other data if the chunk that it is about to reserve is retained. */
-void retain_grow(struct zc_cache *c, const struct zc_cobj *o, uint32_t chunk);
-/* If a victim holds retained data, exempts it from the policy and returns true. */
-bool retain_protect(struct zc_cache *c, uint32_t slot);
-/* Returns true if an open object may be evicted. An object with retained pieces may only if a
- * writer needs the space of its other pieces. */
-bool retain_allows_reclaim(const struct zc_cache *c, struct slot *s);
 
 /* spare.c */
 /* Tells the policy how much of a new resident object this node owns. Called with the lock held. */

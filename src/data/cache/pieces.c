@@ -12,7 +12,7 @@
 #include "data/cache/cache_priv.h"
 
 #include "data/cache/pieces.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 
 #include <errno.h>
 #include <fcntl.h>

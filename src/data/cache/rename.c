@@ -7,7 +7,7 @@
  * file that another thread created under that ID.
  */
 #include "data/cache/cache_priv.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 
 #include <errno.h>
 

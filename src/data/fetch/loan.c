@@ -2,7 +2,7 @@
 /* Loans: the cache's, with the opens that they stand for counted at the object's source. */
 #include "data/fetch/loan.h"
 
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "data/fetch/internal.h"
 
 void zc_fetch_on_recall(struct zc_fetch *f, void (*recall)(void *user, uint64_t borrower),

@@ -8,7 +8,7 @@
  * other spans stay in the store (spans.h). If the store cannot copy parts by itself, such a file
  * becomes append-only, so this is done only for files that are larger than the cache.
  */
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "data/staging/internal.h"
 
 #include <errno.h>

@@ -15,7 +15,7 @@
  */
 #include "base/log.h"
 #include "base/units.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "data/staging/commit.h"
 
 #include <errno.h>

@@ -15,7 +15,7 @@
 #include "base/worker.h"
 #include "control/fleet/pins/pins.h"
 #include "control/fleet/pins/rules.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 
 #define PIN_COMMAND_MS 30000 /* timeout of the remote calls of a command */
 #define PIN_NODE_SIZE (ZC_DIGEST_HEX + 1)

@@ -10,7 +10,7 @@
 
 #include "base/buf.h"
 #include "base/path.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "data/cache/view/guard.h"
 
 #include <errno.h>

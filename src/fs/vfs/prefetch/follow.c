@@ -10,7 +10,7 @@
  * remembered for a while, and the job skips them.
  */
 #include "base/thread.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "fs/vfs/prefetch/resolve.h"
 
 #include <string.h>

@@ -2,7 +2,7 @@
 /* Tree walks that add up files and bytes: zc_vfs_count counts them, zc_vfs_usage also measures
  * their cached part, zc_vfs_each_object reports them, and zc_vfs_evict evicts them for `zcache free`.
  * A path that fails does not stop the walk. */
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/prefetch/walk.h"
 

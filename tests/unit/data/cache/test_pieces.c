@@ -4,7 +4,7 @@
 #include "data/cache/blocks.h"
 #include "data/cache/cache.h"
 #include "data/cache/pieces.h"
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 
 #include "cachetest.h"
 #include "unit.h"

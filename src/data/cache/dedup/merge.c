@@ -8,7 +8,7 @@
  * link count. A file gets its second link only while no process has it open or mapped, because a
  * writer modifies a file in place if the kernel reads it by passthrough.
  */
-#include "data/cache/cache_priv.h"
+#include "data/cache/dedup/internal.h"
 
 #include "base/thread.h"
 

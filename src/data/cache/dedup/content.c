@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The content index: a hash table of complete objects by content, their groups, and the charges of
  * the groups' members. content.h describes the design. */
-#include "data/cache/cache_priv.h"
+#include "data/cache/dedup/internal.h"
 
 #include "base/buf.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The content index, which finds cached files and chunks by their hashes (content.c), and the
- * deduplication that it drives (dedup.c, extents.c).
+ * deduplication that it drives (merge.c, extents.c).
  *
  * Complete objects with equal bytes form a group, whose backing files are hard links to one inode.
  * Each member keeps its own ID, slot and index records. The group's head is charged for the data,
@@ -76,13 +76,6 @@ static inline struct content_file *content_at(const struct content_index *x, uin
     return &x->pages[slot / TABLE_PAGE][slot % TABLE_PAGE];
 }
 
-/* A complete object, as seen at one moment, for work on it without the lock. */
-struct content_ref {
-    struct zc_objid id;
-    uint64_t size;
-    uint32_t slot, serial;
-};
-
 /* content.c */
 /* Adds an object that has become complete, and schedules its deduplication. */
 void content_add(struct zc_cache *c, uint32_t slot, const char *source);
@@ -97,33 +90,14 @@ void content_clear(struct zc_cache *c);
 bool content_is_shared(const struct zc_cache *c, uint32_t slot);
 /* Marks the unused objects that share this object's corrupt backing file as unverified. */
 void content_distrust_group(struct zc_cache *c, uint32_t slot);
-/* Returns the hash of a file whose chunks have these checksums. Needs no lock. */
-uint64_t content_hash(uint64_t size, const struct zc_digest *sums, uint32_t n);
-/* Returns the slot of a head with this key and size, or SLOT_NONE. */
-uint32_t content_find(const struct zc_cache *c, uint64_t key, uint64_t size);
-/* Makes a candidate the head that content_find returns for its key. */
-void content_make_head(struct zc_cache *c, uint32_t slot);
-/* Moves a candidate, whose backing file is a link to that of `head`, into that group. */
-void content_join(struct zc_cache *c, uint32_t slot, uint32_t head);
-/* Queues a slot for the worker's next round. If memory is short, its object is not deduplicated. */
-void content_enqueue(struct zc_cache *c, uint32_t slot);
 /* Schedules the worker's next round if the queue is not empty. */
 void content_schedule(struct zc_cache *c);
-struct content_ref content_ref_of(const struct zc_cache *c, uint32_t slot);
-/* Returns true if the object still has the same ID and backing file, and the cache is running. */
-bool content_is_current(const struct zc_cache *c, const struct content_ref *ref);
 
-/* dedup.c: the worker's job, which processes the queue. Called without the lock. */
+/* merge.c: the worker's job, which processes the queue. Called without the lock. */
 void dedup_run(struct zc_job *job, bool ending);
 
 /* extents.c; called without the lock. */
 /* Allocates the table of chunks if the file system can share extents. */
 void extents_init(struct zc_cache *c);
-/* Records the chunks of a complete object whose key is `key`. */
-void extents_add(struct zc_cache *c, const struct content_ref *file, uint64_t key,
-                 const struct zc_digest *sums);
-/* Makes the object's chunks share the extents of equal chunks that were recorded earlier. */
-void extents_share(struct zc_cache *c, const struct content_ref *file, uint64_t scope,
-                   const struct zc_digest *sums);
 
 #endif

@@ -6,7 +6,7 @@
  * may retain only some pieces of an object. Such an object can be chosen as a victim, but loses only
  * its other pieces (pieces.c), and is then exempt until it is opened again.
  */
-#include "data/cache/retain.h"
+#include "data/cache/pins/retain.h"
 
 #include "data/cache/cache_priv.h"
 #include "data/cache/pieces.h"

@@ -6,7 +6,7 @@
  *
  * A shared chunk stays charged to each of its files, because any of them may become its last user.
  */
-#include "data/cache/cache_priv.h"
+#include "data/cache/dedup/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>
