@@ -99,6 +99,23 @@ def test_the_default_tier_explains_skipped_tests(tree):
     assert (status, lines[-2:]) == (0, ["skipped 1: no device. Add one", "3 passed, 0 failed, 1 skipped"])
 
 
+def test_full_resumes_with_the_parts_that_have_not_passed_on_this_tree(tree, work, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", work)
+    script = tree / "scripts/test"
+    script.write_text(re.sub(r"full_parts=\(.*?\)", "full_parts=(full-distros full-image)", script.read_text(),
+                             flags=re.S))
+    (tree / ".gitignore").write_text("build*\n")
+    for name, body in {"scripts/build": "", "tests/distros": "echo distros >>../ran",
+                       "tests/image": "echo image >>../ran; test -e ../repaired"}.items():
+        (tree / name).write_text(f"#!/bin/sh\n{body}\n")
+        (tree / name).chmod(0o755)
+    status, lines = shell(tree, "git init --quiet && scripts/test full")
+    assert (status, lines[-1]) == (1, "2 passed, 1 failed") and "left of full on this tree: full-image" in lines
+    assert shell(tree, "touch ../repaired && scripts/test full && scripts/test full")[0] == 0
+    assert Path(work, "ran").read_text().split() == ["distros", "image", "image"]
+    assert shell(tree, "touch new.c && scripts/test left") == (0, ["full-distros", "full-image"])
+
+
 BREAKAGES = {
     "failed build": ("scripts/build", "#!/bin/sh\nexit 1"),
     "no unit test": ("meson.build", "project('tiny')"),
