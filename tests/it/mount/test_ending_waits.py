@@ -221,14 +221,13 @@ def test_exit_and_ctrl_c_wait_for_an_upload_that_makes_progress(outage):
     outage.start({})
     jobs = {name: outage.job("", f"fd = written('{name}', bytes(15 * MIB))", call)
             for name, call in {"exit": "os._exit(0)", "close": "os.close(fd)"}.items()}
-    outage.proxy.rate(5 * MIB // 4)  # each upload takes 12 seconds
-    began = time.monotonic()
+    outage.proxy.rate(5 * MIB // 4)  # each upload takes at least 12 seconds
     outage.call(*jobs.values())
     jobs["close"].send_signal(signal.SIGINT)
-    time.sleep(max(0, began + 9.5 - time.monotonic()))
-    assert outage.survivors(jobs, 0) == list(jobs) or time.monotonic() - began > 11
-    outage.proxy.clear()
-    assert outage.survivors(jobs, 120) == []
+    while jobs:
+        for name in wait_for(lambda: [name for name, job in jobs.items() if job.poll() is not None], 120):
+            assert len(outage.stored(name)) == 15 * MIB
+            del jobs[name]
     assert outage.mount.status()["fuse"]["interrupted"] == 0
 
 
