@@ -6,8 +6,10 @@ ZCACHE names the binary (default build/zcache), ZCACHE_SANITIZED another one for
 (ZCACHE_IT_DIR, default in the user's cache), because a cache refuses tmpfs.  A test is skipped only
 if it needs a feature of support/machine.py that is missing."""
 
+import contextlib
 import fcntl
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -22,6 +24,7 @@ from support import machine, tiers
 from support.clouds import Cloud, Emulators
 from support.data import SIZES, make_bytes, sha256_of
 from support.idle_clock import IDLE_CLOCK
+from support.loop_disk import LoopDisk
 from support.paths import ROOT
 from support.stores import STORES, TOKEN_LIFE, Stores
 from support.zcache import Zcache
@@ -140,6 +143,25 @@ def zc(work, request, daemon_namespace):
         z.daemon_env["ZCACHE_ALWAYS_CACHE"] = "true"
     yield z
     z.finish()
+
+
+@pytest.fixture
+def shipped_defaults(zc):
+    """Removes the harness's options, and provides the disk of the test's caches. Its image is in memory, so that
+    neither the free space nor the speed of the machine's disk matters."""
+    machine.require("root")
+    with tempfile.TemporaryDirectory(dir="/run") as memory, \
+            contextlib.closing(LoopDisk(pathlib.Path(memory), "ext4", "6G", ["-O", "^has_journal"])) as disk:
+        zc.caches = disk.path
+        del zc.env["ZCACHE_FREE_SPACE_RATIO"], zc.daemon_env["ZCACHE_ALWAYS_CACHE"]
+        yield disk.path
+        zc.finish()
+
+
+@pytest.fixture(autouse=True)
+def applications_use_the_shipped_defaults(request):
+    if request.path.parent.name == "applications" and "zc" in request.fixturenames:
+        request.getfixturevalue("shipped_defaults")
 
 
 @pytest.fixture

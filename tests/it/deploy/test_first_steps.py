@@ -34,7 +34,7 @@ def run(*command, **kw):
 
 
 @pytest.mark.needs("root")
-def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work):
+def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shipped_defaults):
     hub.commit("openai-community/gpt2", {"config.json": b"{}"})
     store = stores.get("versitygw")
     client, home = store.client(), pathlib.Path(work)
@@ -43,7 +43,7 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work):
     client.put_object(Bucket="my-bucket", Key="imagenet/labels.csv", Body=b"labels")
     (home / "train.py").write_text(TRAIN)
     (home / "hosts").write_text("127.0.0.1 localhost node1\n127.0.0.2 node2\n127.0.0.3 node3\n")
-    (home / "cache").mkdir()
+    (home / "cache").symlink_to(shipped_defaults)
     shutil.copy(zc.binary, home / "zcache")
     env = {**zc.env, **store.env(), **hub.env(), "PATH": f".:{zc.env['PATH']}", "no_proxy": "*"}
     assert len(EXAMPLES) >= 4

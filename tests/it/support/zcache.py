@@ -309,6 +309,7 @@ class Zcache:
             raise Failed(f"{binary} is missing: run scripts/build")
         self.binary, self.work, self.mounts, self.n = binary, work, [], 0
         self.crashes = []
+        self.caches = None  # the parent of the cache directories, if that is not `work`
         self.pid_namespace = False  # start each daemon as process 1 of a PID namespace, as a container does
         self.daemon_env = {}  # added to the environment of `mount` and `serve`
         self.logs = os.path.join(work, "logs")
@@ -370,7 +371,7 @@ class Zcache:
         """A fresh mount point and cache folder."""
         self.n += 1
         name = name or f"m{self.n}"
-        point, cache = os.path.join(self.work, name), os.path.join(self.work, name + ".cache")
+        point, cache = os.path.join(self.work, name), os.path.join(self.caches or self.work, name + ".cache")
         for d in (point, cache):
             os.makedirs(d, exist_ok=True)
         return point, cache
