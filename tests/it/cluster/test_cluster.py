@@ -20,8 +20,7 @@ from servers.s3 import freeze, thaw
 from support.cluster import Cluster, Data, Net, Reader, finish, read_all
 from support.idle_clock import IDLE_CLOCK, no_timer_of
 from support.loopback import said
-from support.training import settle
-from support.zcache import wait_for
+from support.zcache import settle, wait_for
 
 
 @pytest.fixture(scope="module")

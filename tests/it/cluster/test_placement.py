@@ -7,7 +7,8 @@ import pytest
 from servers.oddstore import OddStore, Pattern
 from support import training
 from support.loopback import Nodes
-from support.training import peer_total, settle
+from support.training import peer_total
+from support.zcache import settle
 
 pytestmark = pytest.mark.usefixtures("idle_clock")
 

@@ -8,7 +8,7 @@ from servers.writestore import WriteStore
 from support.content import ChecksumStore, total
 from support.data import MIB, make_bytes
 from support.loopback import Nodes
-from support.zcache import wait_for
+from support.zcache import settle, wait_for
 
 # Sanitizer builds lack the idle clock, so they run only the tests whose result a peer's timeout cannot change.
 pytestmark = pytest.mark.usefixtures("idle_clock")
@@ -42,10 +42,6 @@ def warm_cluster(zc, source, *options, **kw):
     settle(mounts)
     zc.ok("warm", "--cluster", mounts[0].join("old"))
     return mounts
-
-
-def settle(mounts):
-    wait_for(lambda: not any(m.status()["cluster"]["peer"]["reuse_pending"] for m in mounts))
 
 
 def downloaded_by_reading(mounts, files):

@@ -14,7 +14,7 @@ FILES = {
     "mount": "environment_options errors mount names umount_all users",
     "read": "memory_pool read_ahead reread",
     "stores": "contract webhdfs_source",
-    "suite": "idle_clock",
+    "suite": "features idle_clock",
     "upgrade": "handover_format",
     "write": "closes guarantees saves write",
 }

@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from support.zcache import Mount, wait_for
+from support.zcache import Mount
 
 
 def data_set(directory: str, files: int, size: int) -> dict[str, bytes]:
@@ -47,9 +47,3 @@ def scan(nodes: Sequence[Mount], files: Mapping[str, bytes], lag: int) -> None:
 def peer_total(nodes: Sequence[Mount], statistic: str) -> int:
     """Returns the sum of a peer statistic, which nodes of earlier releases may lack."""
     return sum(node.status()["cluster"]["peer"].get(statistic, 0) for node in nodes)
-
-
-def settle(nodes: Sequence[Mount]) -> None:
-    """Waits until no node has outstanding offers, pulls or records of renames."""
-    wait_for(lambda: peer_total(nodes, "placing") + peer_total(nodes, "reuse_pending") == 0, 120, 0.2,
-             "background work between the nodes does not end")

@@ -58,6 +58,18 @@ def wait_for(what, seconds=60, step=0.02, message="it did not happen"):
             idle += pause
 
 
+def settle(daemons):
+    """Waits until these daemons have no background work left: requests to a store, merges of equal files, or transfers
+    and records between nodes. Earlier releases lack some of the statistics."""
+    def is_busy(status):
+        peer = (status.get("cluster") or {}).get("peer", {})
+        return any([status["backend"].get("in_flight"), status["cache"].get("dedup_pending"), peer.get("placing"),
+                    peer.get("reuse_pending")])
+
+    wait_for(lambda: not any(is_busy(daemon.status()) for daemon in daemons), HANG_S,
+             message="the background work did not end")
+
+
 def alive(pid):
     """Is a thread of it left? A killed process's first thread can be a zombie while others still end."""
     try:
