@@ -84,6 +84,16 @@ static void health_of_stats(const json_t *v, enum zc_stat_kind kind, unsigned *p
     }
 }
 
+static bool has_damaged_view(const json_t *v)
+{
+    const json_t *sources = json_object_get(v, "sources");
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        if (zc_json_is(json_array_get(sources, i), "kernel_view", "off: " ZC_VIEW_DAMAGED))
+            return true;
+    }
+    return false;
+}
+
 static void summary_health(const json_t *v)
 {
     unsigned problems = 0;
@@ -92,7 +102,7 @@ static void summary_health(const json_t *v)
         status_row(health_label(&problems), "DEGRADED: %s", zc_json_text(v, "cluster.rejection"));
     else if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
         status_row(health_label(&problems), "DEGRADED: no other node of the cluster is reachable");
-    if (strstr(zc_json_text(v, "kernel_view"), ZC_VIEW_DAMAGED))
+    if (has_damaged_view(v))
         status_row(health_label(&problems),
                    "DEGRADED: " ZC_VIEW_DAMAGED
                    ", so running programs may see directories of the kernel "

@@ -33,6 +33,7 @@ enum view_state {
     VIEW_INHERITED, /* the previous daemon has mounted its overlay */
     VIEW_ON,
     VIEW_WITHDRAWN, /* until the cache disk works again */
+    VIEW_DAMAGED,   /* its layers have lost a directory */
     VIEW_OFF,
 };
 
@@ -133,9 +134,8 @@ static const char *views_absence(const struct zc_daemon *d, const struct zc_daem
 
 json_t *zc_views_source_status(struct zc_daemon *d, const struct zc_daemon_source *s)
 {
-    bool possible = s && zc_source_is_frozen(s) && !views_forbidden(d);
     pthread_mutex_lock(&d->views->status_lock);
-    const struct view *w = possible ? views_find(d->views, s) : NULL;
+    const struct view *w = s ? views_find(d->views, s) : NULL;
     json_t *status =
         w && *w->status ? zc_json_string(w->status) : json_sprintf("off: %s", views_absence(d, s));
     pthread_mutex_unlock(&d->views->status_lock);
@@ -323,7 +323,10 @@ static void view_withdraw(struct zc_views *all, struct view *w, enum view_state 
  * that is not in use. */
 static void view_abandon(struct zc_views *all, struct view *w)
 {
-    view_withdraw(all, w, VIEW_OFF, ZC_VIEW_DAMAGED);
+    if (w->state == VIEW_ON)
+        view_withdraw(all, w, VIEW_DAMAGED, ZC_VIEW_DAMAGED);
+    else
+        view_set_state(all, w, VIEW_DAMAGED, ZC_VIEW_DAMAGED);
     zc_vfs_view_anchor(w->upkeep, -1);
     views_flush_path(all, w->at, true);
 }
@@ -377,7 +380,7 @@ static void view_check(struct zc_views *all, struct view *w, bool mounted)
     bool failed = zc_cache_is_bypassed(all->d->cache);
     if (!mounted)
         view_close(all, w);
-    else if (w->state == VIEW_ON && zc_vfs_view_is_lost(w->upkeep))
+    else if (w->control >= 0 && w->state != VIEW_DAMAGED && zc_vfs_view_is_lost(w->upkeep))
         view_abandon(all, w);
     else if (w->state == VIEW_ON && failed)
         view_withdraw(all, w, VIEW_WITHDRAWN, "the cache disk has failed");

@@ -39,6 +39,10 @@ static void call_options(const struct zc_daemon *d, struct zc_buf *words)
     /* By default, releases before 0.5.0 would add a view to the running mount. */
     if (!zc_opt_given(zc_mount_table, &p->args, "kernel-view") && !zc_vfs_has_views(d->vfs))
         zc_buf_addf(words, "--kernel-view=off%c", 0);
+    /* They would also withdraw the view of a commit that is not declared frozen. */
+    if (zc_plan_is_single(p) && p->s[0]->src.revision && zc_vfs_has_views(d->vfs) && !p->file &&
+        !zc_opt_given(zc_mount_table, &p->args, "metadata-ttl") && p->o.negative_metadata_ttl < 0)
+        zc_buf_addf(words, "--frozen%c", 0);
     if (p->args.noexec)
         zc_buf_addf(words, "-onoexec%c", 0);
 }

@@ -79,6 +79,10 @@ def test_a_hub_source_gets_the_view_without_frozen(zc, hub, option, at):
     hub.commit("org/model", content)
     m = zc.mount(f"/{at}=hf://org/model", "--kernel-view", option, server=hub)
     await_view(m, m.join(at), content)
+    if not at:
+        zc.ok("upgrade", "--program", release_binary("2b46af5d"), m)
+        m.pid = m.status()["pid"]
+        assert m.status()["kernel_view"] == "on"
 
 
 @layouts
@@ -478,6 +482,18 @@ def test_layers_lose_their_files_but_stay_until_their_last_user_leaves(zc, work,
     assert not list(Path(m.cache).glob("*/zcache-view*"))
 
 
+def test_the_layers_of_a_killed_earlier_release_are_not_deleted(zc, work):
+    earlier = copy.copy(zc)
+    earlier.binary = release_binary("2b46af5d")
+    m, data = mount(earlier, "whole", fill(work, FILES)[0])
+    m.zc = zc
+    with volume(work, data) as top:
+        m.kill()
+        assert remount(m, keep=True).umount().returncode == 0
+        with pytest.raises(OSError, match="not connected"):
+            os.listdir(top)
+
+
 def test_the_layers_of_a_removed_source_stay_only_while_they_are_mounted(zc, work):
     url, _ = fill(work, FILES)
     m, data = mount(zc, "source", url)
@@ -586,6 +602,8 @@ def test_a_replacement_with_the_view_off_uncovers_the_fuse_mount(zc, work, keepe
     end(m)
     m = remount(m, "--kernel-view", "off")
     assert m.status()["taken_over"] == 1 and daemon_opens(m, data, content) == len(content)
+    shutil.rmtree(m.view())  # Containers may still have the overlay.
+    wait_for(lambda: "DEGRADED" in zc.ok("status", m).stdout)
 
 
 @pytest.mark.parametrize(("option", "view", "recovery"), [("auto", "off", "limited"), ("on", "on", "off")])

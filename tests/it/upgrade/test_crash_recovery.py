@@ -244,7 +244,7 @@ def test_a_view_of_an_earlier_release_rules_out_recovery(zc, work, keeper):
     assert m.status()["crash_recovery"] == "off: the kernel view is on"
     end(m)
     held_state(process).write_bytes(b"")
-    m = remount(m, *options)
+    m = remount(m, *options, keep=True)  # The release's layers stay until a reboot.
     assert m.status()["taken_over"] == 0 and m.read("f") == content["f"]
 
 

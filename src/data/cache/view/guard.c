@@ -4,10 +4,12 @@
 #include "data/cache/view/guard.h"
 
 #include "base/host.h"
+#include "base/log.h"
 #include "base/path.h"
 #include "base/proc.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -42,12 +44,31 @@ int view_guard_set(int dir, dev_t device)
     return symlinkat(wanted, dir, GUARD_NAME) < 0 && errno != EEXIST ? -errno : 0;
 }
 
+void view_guard_init(int dir)
+{
+    if (symlinkat("unmounted", dir, GUARD_NAME) < 0 && errno != EEXIST)
+        zc_debug("kernel view: cannot create the guard: %s", strerror(errno));
+}
+
+/* Releases before 0.5.0 set no guard, so only a reboot proves that their layers are unmounted. */
+static bool guard_has_layers_of_this_boot(int dir)
+{
+    struct statx st;
+    struct timespec uptime;
+    if (statx(dir, ZC_VIEW_DIR, AT_SYMLINK_NOFOLLOW, STATX_BTIME | STATX_CTIME, &st) < 0)
+        return false;
+    clock_gettime(CLOCK_BOOTTIME, &uptime);
+    int64_t created_s = st.stx_mask & STATX_BTIME ? st.stx_btime.tv_sec : st.stx_ctime.tv_sec;
+    return created_s >= zc_wall_ns() / ZC_NS_PER_S - uptime.tv_sec;
+}
+
 bool view_guard_holds(int dir)
 {
     char found[GUARD_MAX] = "", current[GUARD_MAX] = "";
     unsigned major, minor;
-    if (readlinkat(dir, GUARD_NAME, found, sizeof(found) - 1) < 0 ||
-        sscanf(found, "%u:%u", &major, &minor) != 2)
+    if (readlinkat(dir, GUARD_NAME, found, sizeof(found) - 1) < 0)
+        return guard_has_layers_of_this_boot(dir);
+    if (sscanf(found, "%u:%u", &major, &minor) != 2)
         return false;
     int r = guard_text(major, minor, current);
     if (r == -ENOENT) /* without sysfs, the missing entry proves nothing */

@@ -17,6 +17,8 @@
 
 #include <sys/types.h>
 
+/* Records that new layers are not mounted yet, unless there is a guard. */
+void view_guard_init(int dir);
 /* Guards the layers for the lifetime of the FUSE file system with this device number. Returns 0 or
  * a negative errno. */
 int view_guard_set(int dir, dev_t device);

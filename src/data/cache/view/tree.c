@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "base/timestamp.h"
 #include "data/cache/trash.h"
+#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <linux/openat2.h>
@@ -195,6 +196,8 @@ int zc_cache_view_mkdir(struct zc_cache *c, enum zc_view_layer layer, const stru
     zc_autoclose int dir = zc_cache_view_open(c, layer, e->path);
     if (dir != -ENOENT)
         return dir < 0 ? dir : tree_update_directory(c, dir, e);
+    if (!*e->path && layer == ZC_VIEW_LINKS)
+        view_guard_init(c->store->dirfd);
     int r = *e->path ? view_tree_charge(c) : 0;
     if (r < 0)
         return r;

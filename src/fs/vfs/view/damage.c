@@ -16,6 +16,12 @@
 #define CHECK_MIN ((size_t)64)
 #define CHECK_MAX ((size_t)16384)
 
+/* A withdrawn view is checked too, because containers keep it. */
+static bool damage_is_watched(const struct zc_vfs_view *w)
+{
+    return !w->removed && !w->lost && !w->v->views.stopped && !zc_cache_is_bypassed(w->v->cache);
+}
+
 /* Records a directory. Returns 1 if it was recorded already, and otherwise 0 or -ENOMEM. */
 static int damage_record(struct zc_vfs_view *w, enum zc_view_layer layer, const char *path)
 {
@@ -48,7 +54,7 @@ static int damage_inherit_directory(void *user, const char *path)
 {
     const struct inheritance *x = user;
     pthread_mutex_lock(&x->w->changing); /* a new directory is recorded by its creator first */
-    int r = x->w->active ? damage_record(x->w, x->layer, path) : -ECANCELED;
+    int r = damage_is_watched(x->w) ? damage_record(x->w, x->layer, path) : -ECANCELED;
     pthread_mutex_unlock(&x->w->changing);
     return ZC_MIN(r, 0);
 }
@@ -83,7 +89,7 @@ static char *damage_next(struct zc_vfs_view *w, enum zc_view_layer layer, size_t
 
 static void damage_check_layer(struct zc_vfs_view *w, enum zc_view_layer layer)
 {
-    for (size_t checked = 0; w->active && !w->lost; checked++) {
+    for (size_t checked = 0; damage_is_watched(w); checked++) {
         zc_autofree char *path = damage_next(w, layer, checked);
         if (!path)
             return;
@@ -99,7 +105,7 @@ void view_damage_check(struct zc_job *job, bool ending)
     if (ending || v->views.stopped)
         return;
     for (struct zc_vfs_view *w = v->views.all; w; w = w->next) {
-        if (w->active && w->must_inherit) {
+        if (damage_is_watched(w) && w->must_inherit) {
             int r = damage_inherit(w);
             w->must_inherit = r < 0;
             if (r == -ENOENT)
