@@ -121,9 +121,9 @@ static void summary_cached(const json_t *v)
                STATUS_SIZE(v, "cache.used_bytes"), STATUS_SIZE(v, "cache.capacity_bytes"),
                capacity > 0 ? 100 * zc_json_real(v, "cache.used_bytes") / capacity : 0,
                STATUS_COUNT(v, "cache.objects"), STATUS_COUNT(v, "cache.complete"));
-    uint64_t limit = zc_json_count(v, "cache.disk_limit_bytes");
-    if (limit < zc_json_count(v, "cache.disk_reserve_bytes") &&
-        zc_cache_is_disk_limited((uint64_t)capacity, limit))
+    if (zc_cache_reserve_dominates(zc_json_count(v, "options.cache-size"),
+                                   zc_json_count(v, "cache.disk_limit_bytes"),
+                                   zc_json_count(v, "cache.disk_reserve_bytes")))
         status_row(
             "", "the disk has space for %s, because %s must stay free: " ZC_CACHE_DISK_REMEDY,
             STATUS_SIZE(v, "cache.disk_limit_bytes"), STATUS_SIZE(v, "cache.disk_reserve_bytes"));

@@ -369,8 +369,7 @@ static void daemon_doubt_reserve(struct zc_daemon *d, const struct zc_cache_stat
                      "nothing can be cached, because the disk of %.300s has too few free "
                      "inodes: " ZC_CACHE_DISK_REMEDY,
                      d->cfg->cache_dir);
-    else if (cache->disk_limit_bytes < cache->disk_reserve_bytes &&
-             (!size || cache->disk_limit_bytes < size / 2))
+    else if (zc_cache_reserve_dominates(size, cache->disk_limit_bytes, cache->disk_reserve_bytes))
         daemon_doubt(words,
                      "the disk of %.300s has space for %s of cached data, because %s must "
                      "stay free: " ZC_CACHE_DISK_REMEDY,

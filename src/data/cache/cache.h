@@ -411,8 +411,13 @@ uint64_t zc_cache_floor(uint64_t full, uint64_t available, bool adaptive);
 /* Returns true if the disk's free space limits a cache, so that a larger --cache-size would gain
  * little. The arguments are the statistics of the same names. */
 bool zc_cache_is_disk_limited(uint64_t capacity_bytes, uint64_t disk_limit_bytes);
+/* Returns true if the reserve takes most of what a cache could otherwise have. `size` is the
+ * --cache-size, or 0. */
+bool zc_cache_reserve_dominates(uint64_t size, uint64_t disk_limit_bytes,
+                                uint64_t disk_reserve_bytes);
 #define ZC_CACHE_DISK_REMEDY                                                                       \
-    "free some space on the cache disk, lower --free-space-ratio, or name another --cache-dir"
+    "free some space on the cache disk, reserve less with --free-space-ratio (0 for nothing), or " \
+    "name another --cache-dir"
 
 /* Returns true if any file has been read without the cache because the limit on open files was
  * reached. */

@@ -37,6 +37,16 @@ bool zc_cache_is_disk_limited(uint64_t capacity_bytes, uint64_t disk_limit_bytes
     return capacity_bytes > disk_limit_bytes / 5 * 4; /* the default size is 90% of the limit */
 }
 
+bool zc_cache_reserve_dominates(uint64_t size, uint64_t disk_limit_bytes,
+                                uint64_t disk_reserve_bytes)
+{
+    if (!size)
+        return disk_limit_bytes < disk_reserve_bytes;
+    /* An adaptive floor takes half, rounded down. That surprises only a user who has asked for more. */
+    return disk_reserve_bytes && disk_limit_bytes <= disk_reserve_bytes + 1 &&
+           disk_limit_bytes < size / 2;
+}
+
 static void free_space_adapt_floor(struct zc_cache *c)
 {
     int64_t unused = c->free_bytes + (int64_t)c->floor;

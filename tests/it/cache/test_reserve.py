@@ -38,6 +38,7 @@ def limit_gib(m):
 @pytest.mark.parametrize(("free", "options", "env", "limit", "warns"), [
     (200, [], {}, 150, False),
     (44, [], {}, 22, False),
+    (44, ["--cache-size", "100G"], {}, 22, True),
     (7, [], {}, 2, True),
     (7, ["--cache-size", "1G"], {}, 2, False),
     (4, [], {}, 0, True),
