@@ -68,9 +68,11 @@ static int add_run(struct zc_cli *c, struct zc_plan *p)
     zc_autofree char *socket = zc_cli_socket(pos[0], &c->err);
     if (!socket)
         return c->err.code;
-    pid_t daemon = zc_client_pid(socket, NULL);
-    if (daemon != 0)
-        source_environment_warn(daemon, s->src.kind, &c->args);
+    json_auto_t *status =
+        zc_client_json(socket, ZCACHE_CONTROL_STATUS, NULL, &(struct zc_error){0});
+    if (status)
+        source_environment_warn(zc_client_pid(socket, NULL), json_object_get(status, "options"),
+                                s->src.kind, &c->args);
     json_t *body = json_pack("{s:s s:s s:o}", "path", s->at, "source", s->text, "options",
                              add_options(s, &c->args));
     json_auto_t *v = zc_client_post(socket, ZCACHE_CONTROL_SOURCE_ADD, body, &c->err);

@@ -48,12 +48,10 @@ static const struct selector {
     {"hf-token", {"HF_TOKEN", "HUGGING_FACE_HUB_TOKEN", "HF_TOKEN_PATH", "HF_HOME"}},
 };
 
-/* These decide what a profile means, so no option replaces them. */
-static const char *const profile_files[] = {"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"};
-
 struct environment {
     struct zc_buf entries; /* in the format of envz_get(3) */
     bool known;
+    const json_t *options; /* of the mount, which override its variables */
 };
 
 static void environment_read(pid_t pid, struct environment *out)
@@ -67,12 +65,17 @@ static void environment_read(pid_t pid, struct environment *out)
     out->known = n == 0 && !out->entries.failed;
 }
 
-/* Adds the variable's name to a list if its values differ. A variable that only the daemon has counts
- * with `or_unset`. */
-static void environment_compare(const struct environment *daemon, const char *name, bool or_unset,
-                                struct zc_buf *names)
+static const char *environment_get(const struct environment *e, const char *name)
 {
-    const char *values[] = {getenv(name), envz_get(daemon->entries.p, daemon->entries.len, name)};
+    return envz_get(e->entries.p, e->entries.len, name);
+}
+
+/* Adds the variable's name to a list if the caller's value is not the one in effect, which may be
+ * NULL. A variable that the caller lacks counts only with `or_unset`. */
+static void variable_compare(const char *name, const char *in_effect, bool or_unset,
+                             struct zc_buf *names)
+{
+    const char *values[] = {getenv(name), in_effect};
     size_t lengths[2];
     for (size_t i = 0; i < 2; i++) {
         values[i] = values[i] ? values[i] : "";
@@ -88,11 +91,11 @@ static void environment_report(const struct environment *daemon, const struct zc
                                const char *remedy, const char *option)
 {
     if (names->len)
-        fprintf(
-            stderr,
-            "zcache: warning: the source uses the daemon's environment, which %s from yours in %s: "
-            "%s --%s\n",
-            daemon->known ? "differs" : "may differ", names->p, remedy, option);
+        fprintf(stderr,
+                "zcache: warning: the source uses the daemon's configuration, which %s from yours "
+                "in %s: "
+                "%s --%s\n",
+                daemon->known ? "differs" : "may differ", names->p, remedy, option);
 }
 
 static void selector_check(const struct selector *s, const struct environment *daemon,
@@ -103,11 +106,34 @@ static void selector_check(const struct selector *s, const struct environment *d
     snprintf(own, sizeof(own), "ZCACHE_%s", s->option);
     for (char *c = own; *c; c++)
         *c = (char)(*c == '-' ? '_' : toupper((unsigned char)*c));
-    environment_compare(daemon, own, false, &names);
-    /* Under sudo or beside a service, the caller usually lacks the daemon's login, and means it. */
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(s->variables) && s->variables[i]; i++)
-        environment_compare(daemon, s->variables[i], !is_login, &names);
+    const char *of_mount = zc_json_text(daemon->options, s->option);
+    variable_compare(own, *of_mount ? of_mount : environment_get(daemon, own), false, &names);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(s->variables) && s->variables[i]; i++) {
+        const char *name = s->variables[i];
+        /* Under sudo or beside a service, the caller usually lacks the daemon's login, and means to
+         * use it. A profile can also select the store. */
+        bool selects_store = !is_login || strstr(name, "PROFILE");
+        if (*of_mount)
+            variable_compare(name, of_mount, false, &names);
+        else
+            variable_compare(name, environment_get(daemon, name), selects_store, &names);
+    }
     environment_report(daemon, &names, "to choose, add the source with", s->option);
+}
+
+/* These variables decide what a profile means, so no option replaces them. */
+static void profile_files_check(const struct environment *daemon)
+{
+    static const char *const files[] = {"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"};
+    zc_autobuf struct zc_buf names = {0};
+    const char *home = getenv("HOME");
+    zc_autofree char *defaults = home ? zc_text_format("%s/.aws", home) : NULL;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(files); i++)
+        variable_compare(files[i], environment_get(daemon, files[i]), true, &names);
+    if (defaults && access(defaults, F_OK) == 0 && environment_get(daemon, "HOME"))
+        variable_compare("HOME", environment_get(daemon, "HOME"), false, &names);
+    environment_report(daemon, &names, "put a profile into the daemon's files, and name it with",
+                       "profile");
 }
 
 static bool has_login_option(const struct zc_source_kind *kind, const struct zc_opt_args *args)
@@ -119,11 +145,10 @@ static bool has_login_option(const struct zc_source_kind *kind, const struct zc_
     return false;
 }
 
-void source_environment_warn(pid_t daemon, const struct zc_source_kind *kind,
+void source_environment_warn(pid_t daemon, const json_t *options, const struct zc_source_kind *kind,
                              const struct zc_opt_args *args)
 {
-    struct environment theirs = {0};
-    zc_autobuf struct zc_buf files = {0};
+    struct environment theirs = {.options = options};
     environment_read(daemon, &theirs);
     for (const struct selector *s = selectors; s < selectors + ZC_ARRAY_SIZE(selectors); s++) {
         const struct zc_source_option *option = zc_source_option(kind, s->option);
@@ -133,9 +158,7 @@ void source_environment_warn(pid_t daemon, const struct zc_source_kind *kind,
         if (!is_login || !has_login_option(kind, args))
             selector_check(s, &theirs, is_login);
     }
-    for (size_t i = 0; i < ZC_ARRAY_SIZE(profile_files) && kind->aws_credentials; i++)
-        environment_compare(&theirs, profile_files[i], false, &files);
-    environment_report(&theirs, &files, "put a profile into the daemon's files, and name it with",
-                       "profile");
+    if (kind->aws_credentials)
+        profile_files_check(&theirs);
     zc_buf_free(&theirs.entries);
 }

@@ -44,6 +44,20 @@ def test_source_add_names_each_ignored_variable_and_its_option(zc, tmp_path):
         assert warnings("s3://bucket", harmless) == []
 
 
+@pytest.mark.parametrize(("daemon", "caller", "named"), [
+    ({"ZCACHE_ENDPOINT_URL": "http://127.0.0.1:2", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"},
+     {"AWS_ENDPOINT_URL": "http://127.0.0.1:1"}, "AWS_ENDPOINT_URL"),
+    ({"ZCACHE_ENDPOINT_URL": "http://127.0.0.1:2"}, {"AWS_ENDPOINT_URL": "http://127.0.0.1:2"}, None),
+    ({"AWS_PROFILE": "lab"}, {}, "AWS_PROFILE"),
+    ({"HOME": "/"}, {}, "HOME")])
+def test_source_add_compares_with_the_settings_that_are_in_effect(zc, tmp_path, daemon, caller, named):
+    Path(zc.env["HOME"], ".aws").mkdir()
+    m = zc.mount([], "--config", os.devnull, env=daemon)
+    zc.ok("source", "add", m, f"/taken=file://{tmp_path}")
+    said = zc.fails("source", "add", m, "/taken=s3://bucket", env=caller).stderr
+    assert named in said if named else "warning" not in said
+
+
 @pytest.fixture(name="sources")
 def _sources(tmp_path):
     for name in "data", "out":
