@@ -121,10 +121,10 @@ static bool source_never_changes(const struct zc_daemon_source *s)
 /* Returns the reason why a source, or the mount if `s` is NULL, has no view. */
 static const char *views_absence(const struct zc_daemon *d, const struct zc_daemon_source *s)
 {
-    if (!d->cfg->server && (!s || !source_never_changes(s)))
-        return "names may change (--frozen, --snapshot, --kernel-view on)";
     if (views_forbidden(d))
         return views_forbidden(d);
+    if (!s || !source_never_changes(s))
+        return "names may change (--frozen, --snapshot, --kernel-view on)";
     if (!views_requested(d))
         return "not requested (--kernel-view)";
     if (!d->views->whole && !source_wants_overlay(s))

@@ -3,6 +3,7 @@
  * understands these two formats, and names any option that it does not support in its error
  * message. */
 #include "daemon/handover/upgrade_command.h"
+#include "daemon/kernel_view.h"
 
 #include "base/buf.h"
 #include "fs/vfs/view.h"
@@ -36,15 +37,26 @@ static void call_options(const struct zc_daemon *d, struct zc_buf *words)
         if (given && !call_skips(o->name) && zc_opt_text(o, &p->o, &b))
             zc_buf_addf(words, "--%s=%s%c", o->name, b.p ? b.p : "", 0);
     }
-    /* By default, releases before 0.5.0 would add a view to the running mount. */
-    if (!zc_opt_given(zc_mount_table, &p->args, "kernel-view") && !zc_vfs_has_views(d->vfs))
-        zc_buf_addf(words, "--kernel-view=off%c", 0);
-    /* They would also withdraw the view of a commit that is not declared frozen. */
-    if (zc_plan_is_single(p) && p->s[0]->src.revision && zc_vfs_has_views(d->vfs) && !p->file &&
-        !zc_opt_given(zc_mount_table, &p->args, "metadata-ttl") && p->o.negative_metadata_ttl < 0)
-        zc_buf_addf(words, "--frozen%c", 0);
     if (p->args.noexec)
         zc_buf_addf(words, "-onoexec%c", 0);
+}
+
+/* Releases before 0.5.0 would add a kernel view to frozen sources by default, and would withdraw that
+ * of a commit that is not declared frozen. */
+static void call_keep_view(struct zc_daemon *d, struct zc_buf *words)
+{
+    const struct zc_plan *p = d->cfg->plan;
+    bool has_views = zc_vfs_has_views(d->vfs), frozen = false;
+    pthread_mutex_lock(&d->sources_lock);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link)
+        frozen = frozen || zc_source_is_frozen(s);
+    pthread_mutex_unlock(&d->sources_lock);
+    if (frozen && !has_views && !zc_opt_given(zc_mount_table, &p->args, "kernel-view"))
+        zc_buf_addf(words, "--kernel-view=off%c", 0);
+    bool has_ttl = p->file || zc_opt_given(zc_mount_table, &p->args, "metadata-ttl") ||
+                   p->o.negative_metadata_ttl >= 0;
+    if (has_views && zc_plan_is_single(p) && p->s[0]->src.revision && !has_ttl)
+        zc_buf_addf(words, "--frozen%c", 0);
 }
 
 /* ------------------------------------------------------------------ sources */
@@ -113,6 +125,7 @@ int zc_upgrade_call_make(struct zc_daemon *d, struct zc_upgrade_call *out, struc
     struct zc_buf *words = &out->words;
     zc_buf_addf(words, "zcache%cmount%c", 0, 0);
     call_options(d, words);
+    call_keep_view(d, words);
     int r = call_sources(d, out, err);
     if (zc_buf_addf(words, "%s%c", d->cfg->mountpoint, 0) == 0)
         out->argv = calloc(argz_count(words->p, words->len) + 1, sizeof(*out->argv));

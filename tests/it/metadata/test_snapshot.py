@@ -276,7 +276,7 @@ def test_applications_read_correctly_before_and_after_linking(zc, work):
     subprocess.run(["/usr/bin/python3", READER, "make", folder, "--records", "300"], check=True)
     first = zc.mount("file://" + folder)
     zc.ok("snapshot", "save", file, first)
-    m = zc.mount("file://" + folder, "--snapshot", file)
+    m = zc.mount("file://" + folder, "--kernel-view=auto", "--snapshot", file)
     readers = {kind: subprocess.Popen(["/usr/bin/python3", READER, "read", kind, m.path, "--pause"],
                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
                for kind in ("buffered", "reopened", "memmap-anew", "lmdb", "hdf5", "zip", "tar")}
