@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/error.h"
 
+#include "base/redact.h"
+
 #include <assert.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,6 +18,7 @@ int zc_error_set(struct zc_error *e, int code, const char *fmt, ...)
     e->code = code;
     vsnprintf(e->text, sizeof(e->text), fmt, ap);
     va_end(ap);
+    zc_redact_text(e->text);
     return code;
 }
 
@@ -29,8 +32,9 @@ void zc_error_prefix(struct zc_error *e, const char *fmt, ...)
     va_start(ap, fmt);
     int n = vsnprintf(e->text, sizeof(e->text), fmt, ap);
     va_end(ap);
-    if (n < 0 || (size_t)n >= sizeof(e->text) - 3)
-        return;
-    size_t left = sizeof(e->text) - (size_t)n;
-    snprintf(e->text + n, left, ": %.*s", (int)left - 3, old);
+    if (n >= 0 && (size_t)n < sizeof(e->text) - 3) {
+        size_t left = sizeof(e->text) - (size_t)n;
+        snprintf(e->text + n, left, ": %.*s", (int)left - 3, old);
+    }
+    zc_redact_text(e->text);
 }

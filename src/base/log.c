@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/log.h"
 
+#include "base/redact.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -202,14 +204,16 @@ static size_t log_begin(char *line, size_t size, enum zc_log_level level)
 static void log_line(enum zc_log_level level, const char *fmt, va_list ap)
 {
     char line[2048];
-    if (log_to_syslog) {
-        vsyslog(log_priorities[level], fmt, ap);
+    bool to_syslog = log_to_syslog;
+    size_t n = to_syslog ? 0 : log_begin(line, sizeof(line), level);
+    if (vsnprintf(line + n, sizeof(line) - n - 1, fmt, ap) < 0)
+        line[n] = '\0';
+    zc_redact_text(line + n);
+    if (to_syslog) {
+        syslog(log_priorities[level], "%s", line);
         return;
     }
-    size_t n = log_begin(line, sizeof(line), level);
-    int m = vsnprintf(line + n, sizeof(line) - n - 1, fmt, ap);
-    if (m > 0)
-        n = ZC_MIN(n + (size_t)m, sizeof(line) - 2);
+    n = strlen(line);
     /* A newline in a name or a server's words must not forge a line of its own. */
     for (size_t i = 0; i < n; i++) {
         if ((unsigned char)line[i] < 0x20)

@@ -13,6 +13,7 @@
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/redact.h"
 #include "base/text.h"
 #include "daemon/status.h"
 #include "doctor/thorough.h"
@@ -263,9 +264,12 @@ static int doctor_all(const struct doctor_call *c, size_t n)
         if (*s->at || s->line)
             zc_buf_addf(&name, "/%s=", s->at);
         zc_buf_adds(&name, s->text);
+        if (name.failed)
+            return zc_cli_fail(ZC_EXIT_FAIL, "out of memory");
+        zc_redact_text(name.p);
         if (shown++ && !c->json)
             putchar('\n');
-        if (doctor_run(c, s, name.p ? name.p : s->text) != ZC_EXIT_OK)
+        if (doctor_run(c, s, name.p) != ZC_EXIT_OK)
             status = ZC_EXIT_FAIL;
     }
     return status;

@@ -4,6 +4,7 @@
 #include "cli/cli.h"
 
 #include "base/log.h"
+#include "base/redact.h"
 #include "control/client/client.h"
 #include "control/client/target.h"
 
@@ -17,12 +18,16 @@
 
 int zc_cli_fail(int status, const char *fmt, ...)
 {
+    zc_autofree char *text = NULL;
     va_list ap;
     va_start(ap, fmt);
-    fputs(zc_log_is_journal() ? "<3>zcache: " : "zcache: ", stderr); /* <3>: error priority */
-    vfprintf(stderr, fmt, ap);
-    fputc('\n', stderr);
+    if (vasprintf(&text, fmt, ap) < 0)
+        text = NULL;
+    else
+        zc_redact_text(text);
     va_end(ap);
+    fputs(zc_log_is_journal() ? "<3>zcache: " : "zcache: ", stderr); /* <3>: error priority */
+    fprintf(stderr, "%s\n", text ? text : "out of memory");
     return status;
 }
 
@@ -32,6 +37,7 @@ int zc_cli_usage(struct zc_cli *c, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(c->err.text, sizeof(c->err.text), fmt, ap);
     va_end(ap);
+    zc_redact_text(c->err.text);
     return ZC_EXIT_USAGE;
 }
 

@@ -11,6 +11,7 @@ fake_headers = declare_dependency(link_args: '-Wl,--wrap=zc_server_request_heade
 fuzz_targets = [
   ['units', [base_dep]],
   ['digest', [base_dep]],
+  ['redact', [base_dep]],
   ['state', [daemon_dep]],
   ['mountopts', [source_dep]],
   ['config', [source_dep]],

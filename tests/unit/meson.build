@@ -42,6 +42,7 @@ unit_tests = [
   ['base', 'error', [], [base_dep]],
   ['base', 'list', [], [base_dep]],
   ['base', 'log', [], [base_dep]],
+  ['base', 'redact', [], [base_dep]],
   ['base', 'path', [], [base_dep]],
   ['base', 'state', [], [base_dep]],
   ['base', 'thread', [], [base_dep]],

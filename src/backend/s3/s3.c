@@ -13,6 +13,7 @@
 #include "backend/aws/profile.h"
 #include "base/errtext.h"
 #include "base/log.h"
+#include "base/redact.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -264,12 +265,12 @@ static int config_endpoint(struct s3 *s, const struct zc_s3_config *cfg, const c
     if (strstr(url, "://") && strpbrk(url, "?#@ "))
         return zc_error_set(err, -EINVAL,
                             "%s: the endpoint '%.200s' must be scheme, host and port alone",
-                            config_endpoint_from(cfg, url), url);
+                            config_endpoint_from(cfg, url), zc_redact_url(url).text);
     if (zc_url_parse(url, &u) < 0)
         return zc_error_set(
             err, -EINVAL,
             "%s: the endpoint '%.200s' is not a URL like https://host or http://host:port",
-            config_endpoint_from(cfg, url), url);
+            config_endpoint_from(cfg, url), zc_redact_url(url).text);
     s->endpoint = strdup(url);
     return s->endpoint ? 0 : zc_error_set(err, -ENOMEM, "out of memory");
 }

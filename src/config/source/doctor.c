@@ -2,6 +2,8 @@
 /* The reporting of the steps of `zcache doctor`. */
 #include "config/source/doctor.h"
 
+#include "base/redact.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -30,6 +32,7 @@ void zc_doc_report(struct zc_doctor *d, struct zc_doc_step step)
         if ((unsigned char)*c < ' ')
             *c = ' ';
     }
+    zc_redact_text(text);
     if (d->thorough)
         doctor_mask(text, d->access_key);
     d->failed += step.result == ZC_DOC_FAILED;

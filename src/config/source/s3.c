@@ -6,6 +6,8 @@
 
 #include "backend/s3/s3.h"
 
+#include "base/redact.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <string.h>
@@ -130,12 +132,13 @@ static int s3_check(const struct zc_source *src, const struct zc_mount_opts *o,
                     struct zc_error *err)
 {
     bool http = !s3_tls(o);
+    const struct zc_redacted shown = zc_redact_url(o->endpoint_url ? o->endpoint_url : "");
     if (o->endpoint_url && !http && strncasecmp(o->endpoint_url, "https://", 8) != 0)
         return zc_error_set(
             err, -EINVAL,
             "--endpoint-url '%.200s' does not begin with http:// or https://: write "
             "https://%.200s, or http:// when the store has no TLS",
-            o->endpoint_url, s3_host_in(o->endpoint_url));
+            shown.text, s3_host_in(shown.text));
     if (o->no_sign_request && o->profile)
         return zc_error_set(
             err, -EINVAL,
@@ -147,7 +150,7 @@ static int s3_check(const struct zc_source *src, const struct zc_mount_opts *o,
         return zc_error_set(err, -EINVAL,
                             "--sse-c-key needs TLS, and the endpoint '%.200s' does not use it: "
                             "the key would be sent in plain text",
-                            o->endpoint_url);
+                            shown.text);
     int64_t at;
     if (o->version_at && zc_s3_time(o->version_at, &at) < 0)
         return zc_error_set(err, -EINVAL,
@@ -164,7 +167,7 @@ static int s3_check(const struct zc_source *src, const struct zc_mount_opts *o,
     if (http && (o->no_verify_ssl || o->ca_bundle))
         return zc_error_set(err, -EINVAL,
                             "--%s has no effect: the endpoint '%.200s' does not use TLS",
-                            o->ca_bundle ? "ca-bundle" : "no-verify-ssl", o->endpoint_url);
+                            o->ca_bundle ? "ca-bundle" : "no-verify-ssl", shown.text);
     return s3_check_write_options(o, err);
 }
 

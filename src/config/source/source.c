@@ -3,6 +3,8 @@
 #include "config/source/kinds.h"
 #include "config/source/suggest_source.h"
 
+#include "base/redact.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -36,6 +38,14 @@ static const char *source_scheme(const struct zc_source_kind *kind, const char *
             return web[i];
     }
     return source_has_scheme(url, kind->scheme) ? kind->scheme : NULL;
+}
+
+const struct zc_source_kind *zc_source_kind_of(const char *url)
+{
+    size_t i = 0;
+    while (zc_source_kinds[i] && !source_scheme(zc_source_kinds[i], url))
+        i++;
+    return zc_source_kinds[i];
 }
 
 /* Lists the schemes for an error message ("s3, hdfs and file"), or their syntax if `forms` is
@@ -86,6 +96,16 @@ static const char *source_advice(const char *s)
     return strpbrk(s, ":/.~") ? "" : "for a directory write file:///absolute/path, for a bucket ";
 }
 
+/* Could the text be the name of a repository on the Hub, and not a host or a local path? */
+static bool source_is_repository(const char *s)
+{
+    struct zc_source src = {.kind = &source_hub, .scheme = source_hub.scheme};
+    bool is_name = s[strcspn(s, "./")] == '/' && access(s, F_OK) < 0 &&
+                   source_hub.parse(s, &src, NULL) == 0 && !src.prefix[0];
+    zc_source_free(&src);
+    return is_name;
+}
+
 /* Sets the error message for a source without a supported scheme. `n` is the length of its scheme,
  * or 0 if it has none. */
 static int source_unknown(const char *s, size_t n, struct zc_error *err)
@@ -98,29 +118,37 @@ static int source_unknown(const char *s, size_t n, struct zc_error *err)
         return r;
     if (foreign)
         return zc_error_set(err, -EINVAL, "'%.200s' is not a source: %s", s, foreign);
-    if (source_pasted(s, &suggestion) && suggestion.p)
+    bool suggests = source_pasted(s, &suggestion) && suggestion.p;
+    if (source_is_repository(s))
+        return zc_error_set(
+            err, -EINVAL,
+            "'%.200s' is not a source; on the Hugging Face Hub it is hf://%.200s%s%.400s", s, s,
+            suggests ? ", and for a bucket write " : "", suggests ? suggestion.p : "");
+    if (suggests)
         return zc_error_set(err, -EINVAL, "'%.200s' is not a source; %swrite %.500s", s,
                             source_advice(s), suggestion.p);
     if (n)
         return zc_error_set(err, -EINVAL, "unknown source scheme '%.*s'; there are %s",
                             (int)ZC_MIN(n, (size_t)50), s, source_list(false, list, sizeof(list)));
-    return zc_error_set(err, -EINVAL, "source '%.200s' has no scheme; write %s", s,
-                        source_list(true, list, sizeof(list)));
+    return zc_error_set(err, -EINVAL, "source '%.200s' has no scheme; write %s",
+                        zc_redact_url(s).text, source_list(true, list, sizeof(list)));
 }
 
 int zc_source_parse(const char *s, struct zc_source *out, struct zc_error *err)
 {
-    struct zc_source src = {0};
+    struct zc_source src = {.kind = zc_source_kind_of(s)};
     const char *sep = strstr(s, "://");
-    if (!sep || sep == s)
-        return source_unknown(s, 0, err);
-    size_t n = (size_t)(sep - s);
-    for (size_t i = 0; zc_source_kinds[i] && !src.scheme; i++) {
-        src.kind = zc_source_kinds[i];
-        src.scheme = source_scheme(src.kind, s);
-    }
-    if (!src.scheme)
-        return source_unknown(s, n, err);
+    /* The parsers would quote parts of a login, which cannot be redacted without their context. */
+    if (zc_redact_has_login(s))
+        return zc_error_set(
+            err, -EINVAL,
+            "the source '%s' has credentials, which every user could read in the mount "
+            "table: remove them, and give them in a file or a variable, such as "
+            "AWS_SECRET_ACCESS_KEY or HF_TOKEN",
+            zc_redact_url(s).text);
+    if (!src.kind || !sep)
+        return source_unknown(s, sep ? (size_t)(sep - s) : 0, err);
+    src.scheme = source_scheme(src.kind, s);
     int r = src.kind->parse(sep + 3, &src, err);
     if (r < 0)
         zc_source_free(&src);

@@ -69,7 +69,7 @@ struct zc_source_option {
 struct zc_source_kind {
     const char *scheme;     /* the URL scheme, such as "s3" */
     const char *form;       /* the URL's syntax, for error messages; optional */
-    const char *aliases[8]; /* other schemes, which volumes cannot use */
+    const char *aliases[8]; /* other schemes, which inline volumes cannot use */
     /* Its own options, up to one without a name; optional. The order of the credential options is
      * part of a stored format (zc_source_credentials). */
     const struct zc_source_option *options;
@@ -121,6 +121,8 @@ const struct zc_source_option *zc_source_option(const struct zc_source_kind *kin
  * without memory. */
 char *zc_source_credentials(const struct zc_source_kind *kind, const struct zc_mount_opts *o);
 
+/* Returns the kind that a URL's scheme or web host selects, or NULL. */
+const struct zc_source_kind *zc_source_kind_of(const char *url);
 /* Parses a source such as "s3://bucket[/prefix]", "file:///dir" or "webhdfs://host:port[/path]".
  * The text after the scheme is not percent-decoded. Returns 0, or -EINVAL with a message. */
 int zc_source_parse(const char *s, struct zc_source *out, struct zc_error *err);

@@ -212,6 +212,11 @@ static void pasted_addresses_get_a_suggested_source(void **state)
         /* as other tools take a bucket or a folder */
         {"bkt", "s3://bkt"},
         {"bkt/a", "s3://bkt/a"},
+        {"openai-community/gpt2",
+         "hf://openai-community/gpt2, and for a bucket write s3://openai-community/gpt2"},
+        {"Qwen/Qwen2.5-7B@main", "hf://Qwen/Qwen2.5-7B@main"},
+        {"bkt/a/b", "source; write s3://bkt/a/b"},
+        {"share/doc", "source; write file:///usr/share/doc"},
         {"bkt:/a", "s3://bkt/a"},
         {"/no/such folder", "'file:///no/such folder'"},
         {".", "file:///"},
