@@ -6,6 +6,7 @@ It reads pickled (method, arguments) from stdin, and writes pickled (error, resu
 """
 
 import datetime
+import importlib
 import json
 import os
 import pickle
@@ -36,6 +37,9 @@ class Google:
 
     def delete(self, bucket, key):
         self.client.bucket(bucket).delete_blob(key)
+
+    def load_logins(self):
+        importlib.import_module("google.auth.compute_engine")
 
     def token(self):
         """google.auth.default() would ignore a user's token_uri, and look up the project at Google."""
@@ -92,6 +96,9 @@ class Azure:
     def sas(self, container, permissions="rl", hours=1):
         expiry = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=hours)
         return self.sdk.generate_container_sas(self.account, container, self.key, permission=permissions, expiry=expiry)
+
+    def load_logins(self):
+        importlib.import_module("azure.identity")
 
     def token(self):
         from azure.identity import DefaultAzureCredential

@@ -61,7 +61,7 @@ static int ask_sign(const struct s3_cred_request *a, int64_t skew_ns, struct zc_
                  : s3_sign_authorization(&req, date, a->region, a->service, a->keys->id, key, out);
 }
 
-static int ask_once(struct s3_ctx *x, struct s3_cred_request *a)
+static int ask_once(struct s3_ctx *x, struct s3_cred_request *a, int64_t timeout_ns)
 {
     const char *headers[ZC_ARRAY_SIZE(a->headers) + 7] = {zc_agent_header()};
     zc_autosecret struct zc_buf lines = {0};
@@ -79,8 +79,8 @@ static int ask_once(struct s3_ctx *x, struct s3_cred_request *a)
                            .body = a->body,
                            .body_len = a->body ? strlen(a->body) : 0,
                            .connect_timeout_ns = a->timeout_ns,
-                           .stall_ns = a->timeout_ns,
-                           .deadline_ns = zc_now_ns() + a->timeout_ns,
+                           .stall_ns = timeout_ns,
+                           .deadline_ns = zc_now_ns() + timeout_ns,
                            .direct = a->direct};
     zc_autosecret struct zc_buf body = {.max = S3_CRED_RESPONSE_MAX};
     r = zc_caller_run(&x->caller, &http, &body);
@@ -137,8 +137,12 @@ int s3_cred_request_errno(const struct s3_cred_request *a)
 int s3_cred_request(struct s3_ctx *x, struct s3_cred_request *a)
 {
     unsigned unanswered = 0;
+    int64_t timeout_ns = a->timeout_ns;
     for (unsigned i = 1;; i++) {
-        int r = ask_once(x, a);
+        int r = ask_once(x, a, timeout_ns);
+        a->error = r;
+        if (r == -ETIMEDOUT && a->timeout_max_ns)
+            timeout_ns = ZC_MIN(3 * timeout_ns, a->timeout_max_ns);
         bool again = r < 0 ? r != -ECANCELED && r != -ESHUTDOWN && r != -EPROTO && r != -EBADMSG
                            : s3_cred_request_errno(a) == -EAGAIN;
         /* A service that throttles is worth waiting for. One that never answers may not exist. */

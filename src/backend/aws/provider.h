@@ -73,6 +73,9 @@ struct s3_cred_request {
     struct s3_keys *keys;
     const char *region, *service;
     int64_t timeout_ns; /* The timeout of each attempt. */
+    /* If not 0, an attempt that times out triples the next one's time for its response, up to this
+     * limit. A lost request is thus repeated soon, and a slow service still gets through. */
+    int64_t timeout_max_ns;
     /* Attempts while the service is unreachable or reports a transient error. s3_ctx.retry_until_ns
      * can extend the latter. */
     unsigned attempts;
@@ -83,6 +86,7 @@ struct s3_cred_request {
     size_t len;
     /* The server's clock minus ours; 0 if it is unknown or the difference is small. */
     int64_t skew_ns;
+    int error;     /* The last attempt's error from net.h, or 0. */
     char why[256]; /* The transport error, if there was no response. */
 };
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access tokens from Microsoft Entra ID. The methods and their order are those of the Azure SDKs'
- * DefaultAzureCredential. A method returns -ENOENT if this machine does not offer it. */
+ * DefaultAzureCredential. A method returns -ENOENT if this machine does not offer it, and
+ * -EHOSTDOWN if it may offer it in a moment. */
 #include "backend/azure/internal.h"
 
 #include "base/hex.h"
@@ -15,6 +16,9 @@
 #define ENTRA_RESOURCE "https://storage.azure.com"
 #define ENTRA_URL_MAX 600
 #define IMDS_DETECTION_NS ZC_NS_PER_S
+#define IMDS_BUSY_NS (3 * ZC_NS_PER_S)    /* for which a failing service delays the next method */
+#define IMDS_UPDATE_NS (75 * ZC_NS_PER_S) /* Microsoft's SDK waits this long after status 410 */
+#define IMDS_UPDATE_PAUSE_NS ZC_NS_PER_S
 
 /* The object ID of a token's owner survives renewals, and is the same on all nodes. */
 static int entra_set_principal(int result, struct s3_keys *const *keys)
@@ -193,17 +197,31 @@ static int managed_token(struct cloud_login *l, const struct managed_service *s,
 }
 
 /* Azure's instance metadata service rejects a request without its header at once, whereas a token may
- * take seconds. Other clouds have a different service at the same address. */
-static bool imds_is_present(struct cloud_login *l, const char *endpoint)
+ * take seconds. Other clouds have a different service at the same address, and a proxy may answer
+ * for it, so a server error proves nothing. `named` means that the environment names the service.
+ * Returns 0 if it is present, -ENOENT, -EHOSTDOWN or -ECANCELED. */
+static int imds_detect(struct cloud_login *l, const char *endpoint, bool named,
+                       struct zc_error *why)
 {
     zc_autorequest struct s3_cred_request request = {.format = S3_CRED_ANY,
+                                                     .name = "the instance metadata service",
                                                      .method = "GET",
                                                      .url = endpoint,
                                                      .timeout_ns = IMDS_DETECTION_NS,
-                                                     .attempts = 2,
+                                                     .timeout_max_ns = CLOUD_TOKEN_TIMEOUT_MAX_NS,
+                                                     .attempts = named ? 3 : 2,
                                                      .direct = true};
-    return s3_cred_request(&l->context, &request) == 0 &&
-           (request.status == 400 || request.status == 410 || request.text[0] == '{');
+    struct zc_error cause = {0};
+    l->context.retry_until_ns = zc_now_ns() + IMDS_BUSY_NS;
+    int r = s3_cred_request_ok(&l->context, &request, &cause);
+    int status = request.status;
+    l->context.retry_until_ns = 0;
+    if (r == -ECANCELED)
+        return zc_error_set(why, r, "%s", cause.text);
+    if (status == 400 || status == 410 || (request.text && request.text[0] == '{'))
+        return 0;
+    bool transient = status == 0 || status == 404 ? named : r == -EAGAIN;
+    return transient ? zc_error_set(why, -EHOSTDOWN, "%s", cause.text) : -ENOENT;
 }
 
 static int imds_token(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
@@ -216,9 +234,15 @@ static int imds_token(struct cloud_login *l, struct s3_keys **out, struct zc_err
     int status = 0;
     if (!endpoint)
         return zc_error_set(why, -ENOMEM, "out of memory");
-    if (searching && !imds_is_present(l, endpoint))
-        return -ENOENT;
-    int r = managed_token(l, &imds, &status, out, why);
+    int r = searching ? imds_detect(l, endpoint, host != NULL, why) : 0;
+    if (r < 0)
+        return r;
+    /* An update can outlast the retries of a mount. A renewal is repeated without limit anyway. */
+    int64_t until_ns = searching ? zc_now_ns() + IMDS_UPDATE_NS : 0;
+    do
+        r = managed_token(l, &imds, &status, out, why);
+    while (status == 410 && zc_now_ns() < until_ns &&
+           zc_caller_pause(&l->context.caller, IMDS_UPDATE_PAUSE_NS));
     l->context.imds_worked |= r == 0;
     if (searching && status == 400) /* the VM has no identity */
         return -ENOENT;
@@ -262,6 +286,18 @@ static int entra_cli(struct cloud_login *l, struct s3_keys **out, struct zc_erro
     return entra_set_principal(r, out);
 }
 
+/* Does the comma-separated list contain the name, in any case? */
+static bool entra_lists(const char *list, const char *name)
+{
+    while (*list) {
+        size_t n = strcspn(list, ", ");
+        if (n == strlen(name) && strncasecmp(list, name, n) == 0)
+            return true;
+        list += n + (list[n] != '\0');
+    }
+    return false;
+}
+
 int azure_entra_search(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
 {
     static const struct {
@@ -275,17 +311,18 @@ int azure_entra_search(struct cloud_login *l, struct s3_keys **out, struct zc_er
     };
     const char *only = cloud_variable("AZURE_TOKEN_CREDENTIALS");
     zc_autobuf struct zc_buf causes = {0};
-    bool tried = false;
+    bool tried = false, transient = false;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(methods); i++) {
-        if (only && strcasecmp(only, methods[i].name) != 0 &&
-            strcasecmp(only, methods[i].group) != 0)
+        if (only && !entra_lists(only, methods[i].name) && !entra_lists(only, methods[i].group))
             continue;
         why->code = 0;
         tried = true;
         int r = methods[i].load(l, out, why);
         if (r == 0)
             l->load = methods[i].load;
-        if (r != -ENOENT)
+        /* While the managed identity may still appear, a CLI without a login is not final. */
+        transient |= r == -EHOSTDOWN;
+        if (r == 0 || r == -ECANCELED || (r != -ENOENT && !transient))
             return r;
         if (why->code)
             zc_buf_addf(&causes, "; %s", why->text);
@@ -294,7 +331,7 @@ int azure_entra_search(struct cloud_login *l, struct s3_keys **out, struct zc_er
         return zc_error_set(why, -EACCES,
                             "AZURE_TOKEN_CREDENTIALS=%.60s is not supported: set it to prod or dev",
                             only);
-    return zc_error_set(why, -EACCES,
+    return zc_error_set(why, transient ? -EAGAIN : -EACCES,
                         "no Azure credentials were found: run 'az login', or pass "
                         "--azure-credentials FILE, or --no-sign-request for a public container%s",
                         causes.p ? causes.p : "");

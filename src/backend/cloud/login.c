@@ -158,6 +158,7 @@ int cloud_token_request(struct cloud_login *l, struct s3_cred_request *request, 
     request->method = request->body ? "POST" : "GET";
     if (!request->timeout_ns)
         request->timeout_ns = LOGIN_TIMEOUT_NS;
+    request->timeout_max_ns = CLOUD_TOKEN_TIMEOUT_MAX_NS;
     if (!request->attempts)
         request->attempts = LOGIN_ATTEMPTS;
     int r = s3_cred_request_ok(&l->context, request, why);

@@ -15,6 +15,7 @@
 
 #define CLOUD_BEARER "Bearer"
 #define CLOUD_TOKEN_MAX ((size_t)64 << 10)
+#define CLOUD_TOKEN_TIMEOUT_MAX_NS (30 * ZC_NS_PER_S)
 
 struct cloud_login;
 typedef int cloud_login_fn(struct cloud_login *, struct s3_keys **out, struct zc_error *why);

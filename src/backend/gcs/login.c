@@ -17,6 +17,8 @@ static struct s3_cred_request metadata_request(const char *name, char *url)
 {
     const char *host = cloud_variable("GCE_METADATA_HOST");
     if (!host)
+        host = cloud_variable("GCE_METADATA_ROOT");
+    if (!host)
         host = cloud_variable("GCE_METADATA_IP");
     snprintf(url, METADATA_URL_MAX,
              "http://%.270s/computeMetadata/v1/instance/service-accounts/default/%s",
@@ -41,8 +43,31 @@ static void metadata_set_principal(struct cloud_login *l, struct s3_keys *keys)
         s3_keys_set_principal(keys, "metadata server", request.text);
 }
 
-/* *present tells whether a metadata server with a service account may exist. */
-static int metadata_token(struct cloud_login *l, bool *present, struct s3_keys **out,
+static bool metadata_machine_is_googles(void)
+{
+    zc_autosecret struct zc_buf name = {0};
+    return cloud_read_secret("/sys/class/dmi/id/product_name", &name, NULL) == 0 &&
+           strncmp(name.p, "Google", strlen("Google")) == 0;
+}
+
+enum metadata_state {
+    METADATA_ABSENT,   /* there is no server, or it has no service account */
+    METADATA_EXPECTED, /* no response, as in the first seconds of a pod on GKE */
+    METADATA_PRESENT,
+};
+
+/* The server's name resolves only in Google's cloud. The firmware identifies a machine there whose
+ * name service is not ready yet. */
+static enum metadata_state metadata_state_after(const struct s3_cred_request *request)
+{
+    if (request->status != 0)
+        return request->status == 404 ? METADATA_ABSENT : METADATA_PRESENT;
+    if (request->error != -EHOSTUNREACH || metadata_machine_is_googles())
+        return METADATA_EXPECTED;
+    return METADATA_ABSENT;
+}
+
+static int metadata_token(struct cloud_login *l, enum metadata_state *state, struct s3_keys **out,
                           struct zc_error *why)
 {
     char url[METADATA_URL_MAX];
@@ -50,31 +75,31 @@ static int metadata_token(struct cloud_login *l, bool *present, struct s3_keys *
     int r = cloud_token_request(l, &request, "this machine's service account", out, why);
     if (r == 0)
         metadata_set_principal(l, *out);
-    *present = r == -ECANCELED || (request.status != 0 && request.status != 404);
+    *state = metadata_state_after(&request);
     return r;
 }
 
 static int login_from_metadata(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
 {
-    bool present;
-    return metadata_token(l, &present, out, why);
+    enum metadata_state state;
+    return metadata_token(l, &state, out, why);
 }
 
 static int login_search(struct cloud_login *l, struct s3_keys **out, struct zc_error *why)
 {
     const char *disabled = cloud_variable("NO_GCE_CHECK");
     struct zc_error cause = {.text = "NO_GCE_CHECK disables the metadata server"};
-    bool present = false;
+    enum metadata_state state = METADATA_ABSENT;
     int r = 0;
     if (access(l->file, F_OK) == 0) {
         l->load = gcs_login_from_file;
         return l->load(l, out, why);
     }
     if (!disabled || strcasecmp(disabled, "true") != 0)
-        r = metadata_token(l, &present, out, &cause);
-    if (!present)
+        r = metadata_token(l, &state, out, &cause);
+    if (state != METADATA_PRESENT && r != -ECANCELED)
         return zc_error_set(
-            why, -EACCES,
+            why, state == METADATA_EXPECTED ? -EAGAIN : -EACCES,
             "no Google credentials were found: run 'gcloud auth application-default "
             "login', or pass --gcs-credentials FILE, or --no-sign-request for a "
             "public bucket (%s)",
