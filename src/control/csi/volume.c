@@ -7,6 +7,7 @@
 #include "control/csi/volume.h"
 
 #include "base/hex.h"
+#include "base/redact.h"
 
 #include <errno.h>
 #include <openssl/sha.h>
@@ -157,17 +158,11 @@ static int volume_attribute(struct csi_volume *v, const char *name, const char *
     return a.flags & DRIVER ? 0 : volume_set(v, name, json_string(value), err);
 }
 
-/* Returns the kind of a volume's source, or NULL if volumes cannot use it. Aliases and web URLs are
- * not accepted, because they can name a host. */
+/* Returns the kind of a volume's source, or NULL if volumes cannot use it. */
 static const struct zc_source_kind *volume_kind(const char *source)
 {
-    for (size_t i = 0; source && zc_source_kinds[i]; i++) {
-        const struct zc_source_kind *kind = zc_source_kinds[i];
-        if (kind->volumes != ZC_VOLUMES_NONE && volume_starts_with(source, kind->scheme) &&
-            volume_starts_with(source + strlen(kind->scheme), "://"))
-            return kind;
-    }
-    return NULL;
+    const struct zc_source_kind *kind = source ? zc_source_kind_of(source) : NULL;
+    return kind && kind->volumes != ZC_VOLUMES_NONE ? kind : NULL;
 }
 
 static int volume_check_source(const struct csi_volume *v, struct zc_error *err)
@@ -182,15 +177,23 @@ static int volume_check_source(const struct csi_volume *v, struct zc_error *err)
                 zc_buf_addf(&schemes, "%s%s://", schemes.len ? ", " : "",
                             zc_source_kinds[i]->scheme);
         }
-        return zc_error_set(err, -EINVAL,
-                            "the source '%.200s' is not allowed; it must begin with %s", v->source,
-                            schemes.p ? schemes.p : "a supported scheme");
+        return zc_error_set(
+            err, -EINVAL, "the source '%.200s' is not allowed; it must begin with %s",
+            zc_redact_url(v->source).text, schemes.p ? schemes.p : "a supported scheme");
     }
     if (v->is_inline && v->kind->volumes != ZC_VOLUMES_ALL)
         return zc_error_set(err, -EINVAL,
                             "%s:// sources are not allowed in an inline volume; ask an "
                             "administrator for a PersistentVolume",
                             v->kind->scheme);
+    /* Aliases and web URLs can name a host, which only an administrator may choose. */
+    if (v->is_inline && !(volume_starts_with(v->source, v->kind->scheme) &&
+                          volume_starts_with(v->source + strlen(v->kind->scheme), "://")))
+        return zc_error_set(
+            err, -EINVAL,
+            "the source '%s' is not allowed in an inline volume; write %s, or ask an "
+            "administrator for a PersistentVolume",
+            zc_redact_url(v->source).text, v->kind->form);
     return 0;
 }
 
@@ -211,7 +214,7 @@ static int volume_check_endpoint(const struct csi_volume *v, const char *name,
     return zc_error_set(err, -EINVAL,
                         "the %s '%.200s' is not allowed in an inline volume; ask an "
                         "administrator to add it to the chart's value 'endpoints'",
-                        name, url);
+                        name, zc_redact_url(url).text);
 }
 
 /* Applies the same list to redirects. */
