@@ -23,10 +23,10 @@ files: {}
 # Further environment variables of the daemon, as a list of {name, value}.
 env: []
 
-# Lets the daemon query the cloud's instance metadata service. PersistentVolumes with the attribute node-credentials
-# need this to use the node's IAM role.
-instanceMetadata: false
-# The daemon's service account, whose IAM role such volumes can use instead.
+# The clouds whose instance metadata service the daemon may query: all, none or except-aws. PersistentVolumes with the
+# attribute node-credentials need it for the node's identity, and for workload identity on GKE.
+instanceMetadata: except-aws
+# The daemon's service account, whose IAM role or workload identity such volumes can use instead of the node's.
 serviceAccountName: ""
 # Enables volumes with the attribute pod-identity. On EKS, set it to http://169.254.170.23/v1/credentials.
 podIdentityEndpoint: ""
@@ -50,6 +50,8 @@ nodeSelector:
 tolerations:
   - operator: Exists
 podAnnotations: {}
+# Further labels of the daemon's pods. Workload identity on AKS needs azure.workload.identity/use: "true".
+podLabels: {}
 
 # The key that authenticates the nodes to each other: 32 bytes in base64. By default, the chart generates a key and
 # keeps it across upgrades. Set it if you deploy the output of `helm template`, which would generate a new one each time.

@@ -8,6 +8,13 @@
 {{ .Values.hostDir | default (printf "/var/lib/%s" .Values.driverName) }}
 {{- end }}
 
+{{- /* Installations carry false, the default of earlier charts, while their volumes use Google's or Azure's service. */ -}}
+{{- define "zcache.instanceMetadata" -}}
+{{- $modes := dict "all" "all" "none" "none" "except-aws" "except-aws" "true" "all" "false" "except-aws" -}}
+{{- $given := .Values.instanceMetadata | default false | toString -}}
+{{ required "set the value 'instanceMetadata' to all, none or except-aws" (get $modes $given) }}
+{{- end }}
+
 {{- /* A hostPath volume, from a list of its name and its path. */ -}}
 {{- define "zcache.hostPath" -}}
 - name: {{ first . }}

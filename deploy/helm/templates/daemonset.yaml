@@ -17,6 +17,12 @@ spec:
     metadata:
       labels:
         app: {{ .Release.Name }}
+        {{- range $name, $value := .Values.podLabels }}
+        {{- if eq $name "app" }}
+        {{- fail "remove 'app' from the value 'podLabels': the chart selects its pods by that label" }}
+        {{- end }}
+        {{ quote $name }}: {{ quote $value }}
+        {{- end }}
       {{- if .Values.csi }}
       annotations:
         # A changed configuration replaces the pods.
@@ -48,9 +54,16 @@ spec:
             {{- if .Values.csi }}
             - name: AWS_CONFIG_FILE
               value: /run/zcache-csi/aws-config
-            {{- if not .Values.instanceMetadata }}
+            {{- $metadata := include "zcache.instanceMetadata" . }}
+            {{- if ne $metadata "all" }}
             - name: AWS_EC2_METADATA_DISABLED
               value: "true"
+            {{- end }}
+            {{- if eq $metadata "none" }}
+            - name: NO_GCE_CHECK
+              value: "true"
+            - name: AZURE_TOKEN_CREDENTIALS
+              value: EnvironmentCredential,WorkloadIdentityCredential
             {{- end }}
             {{- else }}
             - name: AWS_SHARED_CREDENTIALS_FILE
