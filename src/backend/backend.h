@@ -381,7 +381,8 @@ struct zc_req {
     struct zc_about *about;   /* GET, PUT; may be NULL */
     struct zc_latest *latest; /* PUT, APPEND; may be NULL */
 
-    bool health_check; /* LIST: the result is unused, and the request must reach the store */
+    bool health_check;     /* LIST: the result is unused, and the request must reach the store */
+    bool extends_manifest; /* LIST: the request has no result; see manifest.h */
     struct zc_locator *locator; /* GET; may be NULL */
 
     struct zc_publishing *publishing; /* PUT, FINISH; may be NULL */
@@ -510,6 +511,7 @@ struct zc_backend {
        it. NULL if the store has no commits. */
     const char *commit;
     const _Atomic int64_t *paused_until_ns; /* see zc_backend_paused_until; may be NULL */
+    struct zc_manifest *manifest;           /* see manifest.h; may be NULL */
     struct zc_traits traits;
     uint64_t cut; /* GETs are best split at multiples of this offset; 0: no preference */
     bool tenant;  /* its credentials must not be used on behalf of other principals */

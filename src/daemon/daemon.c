@@ -10,6 +10,7 @@
 #include "daemon/frontend.h"
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
+#include "daemon/manifest_loader.h"
 #include "daemon/source_record.h"
 #include "daemon/source_startup.h"
 #include "daemon/status.h"
@@ -238,6 +239,8 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_peer_cancel_requests(d->peer); /* nobody waits for other nodes any more */
     zc_watch_end(d->watch);           /* so late, as it may wait for what zc_vfs_shutdown ends */
     zc_ctl_free(d->ctl);
+    zc_list_each (struct zc_daemon_source, src, &d->sources, link)
+        zc_manifest_loader_stop(src);
     zc_source_record_end(d);
     zc_pins_end(d->pins);
     zc_daemon_cluster_stop(d);
@@ -479,6 +482,7 @@ static void daemon_init(struct zc_daemon *d)
     pthread_rwlock_init(&d->changing, NULL);
     zc_list_init(&d->sources);
     zc_list_init(&d->opening);
+    zc_list_init(&d->loaders);
     daemon_process();
 }
 

@@ -29,6 +29,7 @@ struct zc_daemon_source {
     struct zc_plan_source *own_plan;   /* owned; set if the source was added to a running mount */
     json_t *added_options;             /* the options of the request that added it, or NULL */
     struct zc_net *net;
+    struct zc_backend *store; /* the backend without wrappers */
     struct zc_backend *lazy;  /* the wrapper of lazy_probe.h; NULL if the store was probed */
     struct zc_backend *meter; /* the innermost backend wrapper; see meter.h */
     struct zc_backend *be;    /* the backend including its retry wrapper */
@@ -38,7 +39,8 @@ struct zc_daemon_source {
     char *credentials; /* zc_source_credentials; NULL for the source at the root */
     /* the identity that the first release used, if it differs; else NULL */
     char *legacy_identity;
-    struct zc_snapshot *snapshot; /* replaces the store's listings; may be NULL */
+    struct zc_snapshot *snapshot;      /* replaces the store's listings; may be NULL */
+    struct zc_manifest_loader *loader; /* NULL if the store has no manifest */
     struct zc_vfs_source *vfs;
     int64_t since_ns;
     bool leaving;        /* is being removed; zc_daemon.sources_lock protects this and the rest */
@@ -83,6 +85,7 @@ struct zc_daemon {
     pthread_mutex_t sources_lock;
     struct zc_list sources; /* the mounted sources (struct zc_daemon_source) */
     struct zc_list opening; /* sources whose store is being probed */
+    struct zc_list loaders; /* the running manifest loaders, oldest first */
     bool stopping;          /* no new probes may start; protected by sources_lock */
     /* During startup: sources that are open but not mounted yet, those of the plan first. */
     struct zc_daemon_source **opened;
@@ -234,9 +237,11 @@ void zc_daemon_sources_stop(struct zc_daemon *d);
 /* Probes the stores whose last requests failed. A store's health is derived from its responses, so
  * without a probe an unused store would never be seen to recover. Call it about once a second. */
 void zc_daemon_sources_probe(struct zc_daemon *d);
-/* Whether the source's store responded but is empty, which suggests a wrong URL. If so, sets a
- * warning for the user. */
+/* Returns true with a warning for the user if a probed source is empty, which suggests a wrong URL,
+ * or if its type has a warning. */
 bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error *words);
+/* Completes a mounted source of a new mount, which blocks until its manifest is loaded. */
+int zc_daemon_source_wait(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err);
 /* Adds an opened source to the vfs and to the list of sources. */
 int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err);
 /* staged.c: implements `zcache staged`, which lists the files that have not been uploaded, and

@@ -13,10 +13,12 @@
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
 #include "daemon/lazy_probe.h"
+#include "daemon/manifest_loader.h"
 #include "daemon/meter.h"
 #include "daemon/source_record.h"
 
 #include "backend/layers/layers.h"
+#include "backend/manifest.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "cluster/peer/reuse/reuse.h"
@@ -153,7 +155,7 @@ static int source_reach(struct zc_daemon *d, struct zc_daemon_source *s, bool la
     int r = open_store(s->net, src, &s->plan->o, &store, err);
     if (r < 0)
         return r;
-    s->be = store.be;
+    s->be = s->store = store.be;
     s->be->tenant = *s->plan->at && s->plan->o.cache_scope;
     if (s->be->commit && !s->be->commit[0]) /* the identity needs it */
         lazy = false;
@@ -182,6 +184,15 @@ static int source_open(struct zc_daemon *d, struct zc_daemon_source *s, bool laz
     return r == 0 ? source_left(d, s, source_reach(d, s, lazy, err), err) : r;
 }
 
+static void source_name_in_error(const struct zc_daemon *d, const struct zc_plan_source *plan,
+                                 struct zc_error *err)
+{
+    if (*plan->at)
+        zc_error_prefix(err, "/%.300s (%.300s)", plan->at, plan->text);
+    if (plan->line)
+        zc_error_prefix(err, "%.300s:%u", d->cfg->plan->file, plan->line);
+}
+
 static int source_new(struct zc_daemon *d, struct zc_plan_source *plan, bool lazy,
                       struct zc_daemon_source **out, struct zc_error *err)
 {
@@ -193,10 +204,7 @@ static int source_new(struct zc_daemon *d, struct zc_plan_source *plan, bool laz
     int r = source_open(d, s, lazy, err);
     if (r < 0) {
         zc_daemon_source_close(s);
-        if (*plan->at)
-            zc_error_prefix(err, "/%.300s (%.300s)", plan->at, plan->text);
-        if (plan->line)
-            zc_error_prefix(err, "%.300s:%u", d->cfg->plan->file, plan->line);
+        source_name_in_error(d, plan, err);
         return r;
     }
     if (s->be->commit)
@@ -283,6 +291,7 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
     if (!s)
         return;
     source_end_look(s);
+    zc_manifest_loader_stop(s);
     if (s->lazy)
         zc_lazy_probe_stop(s->lazy);
     if (s->top || s->be)
@@ -300,12 +309,14 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
 
 bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error *words)
 {
-    if (s->be->traits.empty)
+    const struct zc_manifest *manifest = s->be->manifest;
+    bool empty = manifest ? manifest->complete && manifest->files == 0 : s->be->traits.empty;
+    if (empty)
         snprintf(words->text, sizeof(words->text), "'%.300s' is empty%s", s->be->url,
                  s->plan->src.prefix && *s->plan->src.prefix
                      ? "; if that is unexpected, check the prefix"
                      : "");
-    return s->be->traits.empty;
+    return empty || (s->plan->src.kind->warning && s->plan->src.kind->warning(s->store, words));
 }
 
 static int source_refuse_writable(struct zc_error *err)
@@ -326,7 +337,16 @@ static int source_join_cluster(struct zc_daemon *d, struct zc_daemon_source *s)
     return zc_peer_share_listings(d->peer, s->top, s->identity, mode == ZC_ON, &s->top);
 }
 
-int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
+int zc_daemon_source_wait(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
+{
+    int r = zc_manifest_loader_wait(s, err);
+    if (r < 0)
+        source_name_in_error(d, s->plan, err);
+    return r;
+}
+
+/* Adds the wrappers that need the cache or the cluster, and starts to load the manifest. */
+static int source_connect(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
 {
     const struct zc_mount_opts *o = &s->plan->o;
     if (o->writable && !s->be->traits.writes)
@@ -334,13 +354,22 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
                             "%s does not support writes: mount it without --writable", s->be->url);
     if (o->writable && !d->stage)
         return source_refuse_writable(err);
-    zc_autofree char *location = zc_alias_location(s);
-    if (!location || (o->writable && zc_alias_wrap(d, s) < 0))
+    if (zc_manifest_loader_wrap(d, s) < 0 || (o->writable && zc_alias_wrap(d, s) < 0))
         return zc_error_set(err, -ENOMEM, "no memory");
     const struct zc_reuse_source reuse = {d->reuse, d->peer, s->identity};
     if (d->reuse && zc_reuse_wrap(&reuse, &s->be) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
     if (d->peer && source_join_cluster(d, s) < 0)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    zc_manifest_loader_start(s);
+    return 0;
+}
+
+static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
+{
+    const struct zc_mount_opts *o = &s->plan->o;
+    zc_autofree char *location = zc_alias_location(s);
+    if (!location)
         return zc_error_set(err, -ENOMEM, "no memory");
     struct zc_vfs_source_config cfg = {
         .at = s->plan->at,
@@ -378,6 +407,12 @@ int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, stru
     pthread_mutex_unlock(&d->sources_lock);
     zc_daemon_gate_sources(d);
     return 0;
+}
+
+int zc_daemon_source_mount(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err)
+{
+    int r = source_connect(d, s, err);
+    return r < 0 ? r : source_show(d, s, err);
 }
 
 /* ------------------------------------------------------------------ on a running mount */
@@ -471,15 +506,19 @@ int zc_daemon_source_add_request(struct zc_daemon *d, const struct zc_ctl_body *
     int r = zc_daemon_source_open_added(d, req, NULL, &s, err);
     if (r < 0)
         return r;
+    r = source_connect(d, s, err);
+    if (r == 0)
+        r = zc_daemon_source_wait(d, s, err);
     struct zc_error warning = {0};
-    bool empty = zc_daemon_source_warning(s, &warning);
+    bool warns = zc_daemon_source_warning(s, &warning);
     bool frozen = zc_source_is_frozen(s);
-    r = zc_daemon_source_mount(d, s, err);
+    if (r == 0)
+        r = source_show(d, s, err);
     if (r < 0) {
         zc_daemon_source_close(s);
         return r;
     }
-    if (empty)
+    if (warns)
         zc_warn("%s", warning.text);
     source_record_change(d, &warning);
     if (frozen)

@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "daemon/ctl_body.h"
+#include "daemon/manifest_loader.h"
 #include "daemon/source_record.h"
 
 #include <errno.h>
@@ -165,6 +166,7 @@ int zc_daemon_sources_mount(struct zc_daemon *d, struct zc_error *err)
         }
         int r = zc_daemon_source_mount(d, s, &why);
         if (r < 0 && !s->own_plan) {
+            zc_manifest_loader_stop(s);
             d->opened[i] = s;
             return zc_error_set(err, r, "%s", why.text);
         }
@@ -172,6 +174,13 @@ int zc_daemon_sources_mount(struct zc_daemon *d, struct zc_error *err)
             startup_log_lost(s->plan->at, &why);
             zc_daemon_source_close(s);
         }
+    }
+    if (d->handover_fd) /* applications are blocked, so manifests load in the background */
+        return 0;
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
+        int r = zc_daemon_source_wait(d, s, err);
+        if (r < 0)
+            return r;
     }
     return 0;
 }

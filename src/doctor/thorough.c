@@ -61,15 +61,11 @@ static int thorough_open_store(struct thorough *t)
 {
     struct zc_doctor *d = t->d;
     struct zc_source_store store;
-    unsigned tries = 0;
     int r = d->src->kind->open(d->net, d->src, &t->reader.source.o, &store, &t->text);
     if (r < 0)
         return r;
     t->store = store.be;
-    do
-        r = zc_backend_probe(t->store, &t->text);
-    while (zc_doc_again(r, &tries));
-    return r;
+    return zc_doc_probe(t->store, &t->text);
 }
 
 static int thorough_start(struct thorough *t, struct client_config cfg)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the parsers for the Hugging Face Hub. The input is used as a source URL, as response
- * headers, and as a page of the listing. */
+ * headers, as a page of the listing, and as a stored page. */
 #include "backend/hub/headers.h"
-#include "backend/hub/tree.h"
+#include "backend/hub/pages.h"
 #include "config/source/source.h"
 
 #include <string.h>
@@ -46,5 +46,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     list_root(&tree, NULL);
     list_root(&tree, "a");
     hub_tree_free(&tree);
+
+    struct hub_pages pages = {0};
+    hub_pages_init(&pages);
+    if (pages.manifest.append(&pages.manifest, (const char *)data, size) == 0)
+        list_root(&pages.tree, NULL);
+    hub_pages_free(&pages);
     return 0;
 }

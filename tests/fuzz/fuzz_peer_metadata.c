@@ -19,6 +19,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             __builtin_trap();
     }
 
+    struct manifest_state state;
+    peer_manifest_decode_state(&(struct listing_reader){.p = text, .n = size}, &state);
+
     struct zc_result page;
     int64_t age_ns;
     if (peer_listing_decode_response(text, size, LISTING_TREE, &page, &age_ns) == LISTING_READY)

@@ -65,8 +65,17 @@ class Repository:
     readers: tuple = ()  # the tokens that have access
 
 
+def list_tree(files, prefix, recursive):
+    directories = {path[:slash.start()] for path in files for slash in re.finditer("/", path)}
+    entries = [{"type": "directory", "oid": "0" * 40, "size": 0, "path": path} for path in directories]
+    entries = [e for e in entries + [blob.entry for blob in files.values()]
+               if e["path"].startswith(prefix) and (recursive or "/" not in e["path"][len(prefix):])]
+    return sorted(entries, key=lambda e: e["path"][::-1])  # the Hub promises no order
+
+
 class Request(BaseHTTPRequestHandler):
-    """One request. Its `kind` is "api", "resolve", "cache" (a small file's bytes) or "cdn"."""
+    """One request. Its `kind` is "api", "resolve", "cache" (a small file's bytes) or "cdn". `page` is the number
+    of the listing's page that it asks for, or None."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -117,6 +126,8 @@ class Request(BaseHTTPRequestHandler):
     def serve(self):
         path, _, query = self.path.partition("?")
         self.query = dict(parse_qsl(query))
+        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        self.page = int(self.query.get("cursor", 0)) // self.hub.page_size if "/tree/" in path else None
         self.token = (self.headers["Authorization"] or "").removeprefix("Bearer ")
         route = RESOLVE_CACHE.fullmatch(path) or API.fullmatch(path) or RESOLVE.fullmatch(path)
         self.kind = {RESOLVE_CACHE: "cache", RESOLVE: "resolve"}.get(route and route.re, "api")
@@ -136,7 +147,7 @@ class Request(BaseHTTPRequestHandler):
         else:
             self.refuse(404, None, "Sorry, we can't find the page you are looking for.")
 
-    do_GET = do_HEAD = serve
+    do_GET = do_HEAD = do_POST = serve
 
     def serve_cdn(self, name):
         if int(self.query["Signature"]) < self.hub.valid_from:
@@ -168,7 +179,10 @@ class Request(BaseHTTPRequestHandler):
         if self.kind != "api":
             return self.serve_file(name, commit, path, files.get(path))
         if action == "tree":
-            return self.serve_tree(files, path + "/" if path else "")
+            masked = self.refusal(repository, "auth-check")
+            return self.serve_tree(commit, files, path + "/" if path else "", masked)
+        if name.startswith("spaces/") and "expand=gated" in self.path:
+            return self.refuse(400, None, 'Invalid value of "expand"')
         if action == "auth-check":
             return self.respond(200, body=b"OK")
         info = {"id": "/".join(name.split("/")[-2:]), "sha": commit, "lastModified": "2024-02-19T10:57:45.000Z",
@@ -177,16 +191,18 @@ class Request(BaseHTTPRequestHandler):
             info["siblings"] = [{"rfilename": p} for p in files]
         return self.respond_json(info)
 
-    def serve_tree(self, files, prefix):
-        directories = {path[:slash.start()] for path in files for slash in re.finditer("/", path)}
-        entries = [{"type": "directory", "oid": "0" * 40, "size": 0, "path": path} for path in directories]
-        entries = [e for e in entries + [blob.entry for blob in files.values()] if e["path"].startswith(prefix)]
+    def serve_tree(self, commit, files, prefix, masked):
         recursive = self.query.get("recursive", "").lower()
-        if recursive != "true":
-            entries = [e for e in entries if "/" not in e["path"][len(prefix):]]
+        key = commit, prefix, recursive
+        with self.hub.lock:
+            self.hub.pages.append(self.page)
+            if key not in self.hub.listings:
+                self.hub.listings[key] = list_tree(files, prefix, recursive == "true")
+        entries = self.hub.listings[key]
         if prefix and not entries:
             return self.refuse(404, "EntryNotFound", "The path does not exist")
-        entries.sort(key=lambda e: e["path"][::-1])  # the Hub promises no order
+        if masked:
+            entries = [e | {"lfs": e["lfs"] | {"oid": "*" * 64}} if "lfs" in e else e for e in entries]
         start = int(self.query.get("cursor", 0))
         end = start + self.hub.page_size
         link = f'<{self.hub.link_base}{self.path.partition("?")[0]}?recursive={recursive}&cursor={end}>; rel="next"'
@@ -245,6 +261,8 @@ class Hub:
         self.counts, self.seen_tokens = collections.Counter(), collections.defaultdict(set)  # by kind of request
         self.sent = self.valid_from = 0
         self.listeners = []
+        self.listings = {}  # the results of list_tree
+        self.pages = []  # the number of each page that was served
 
     def commit(self, name, files, ref="main", digits=40):
         """Adds or replaces files on a branch, and returns the new commit."""

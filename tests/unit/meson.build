@@ -23,6 +23,7 @@ unit_tests = [
   ['backend/hdfs', 'hdfs_server', ['httptest.c', 'idle_clock.c'], [backend_dep]],
   ['backend/hdfs', 'hdfs_write', ['httptest.c'], [backend_dep]],
   ['backend/http', 'http_rules', [], [backend_dep]],
+  ['backend', 'paging', [], [backend_dep]],
   ['backend/hub', 'hub', [], [source_dep]],
   ['backend/layers', 'congestion', [], [backend_dep]],
   ['backend/layers', 'limit', ['httptest.c', 'idle_clock.c', 'membackend.c', 'wraptest.c'], [backend_dep]],

@@ -7,6 +7,7 @@
 #include "backend/cloud/cloud.h"
 #include "backend/http/listing.h"
 #include "backend/http/store.h"
+#include "backend/paging.h"
 
 struct cloud_bucket;
 
@@ -20,6 +21,7 @@ struct cloud_page {
     char *token;                 /* of this page; NULL for the first */
     char *next_token;            /* NULL after the last page */
     struct http_listing listing; /* recursive if listing.from is set */
+    struct zc_paging paging;
 };
 
 /* The metadata of one object, from a response. */

@@ -12,8 +12,6 @@ static int page_check(struct http_call *c)
     if (c->http.status != 200)
         return cloud_check_status(c);
     int r = cloud_bucket_of(c->op)->api->parse_page(p, c->body.p, c->body.len);
-    if (r == 0 && p->token && p->next_token && strcmp(p->token, p->next_token) == 0)
-        return zc_error_set(&c->message, -EBADMSG, "the store keeps returning the same page");
     return cloud_check_parsed(c, r);
 }
 
@@ -27,6 +25,11 @@ void cloud_page_start(struct cloud_page *p, struct http_op *op)
 
 void cloud_page_next(struct cloud_page *p)
 {
+    int r = zc_paging_advance(&p->paging, p->next_token, 0, "", &p->call.message);
+    if (r < 0) {
+        p->call.done(&p->call, r);
+        return;
+    }
     free(p->token);
     p->token = zc_steal_ptr(&p->next_token);
     cloud_page_start(p, p->call.op);

@@ -3,6 +3,7 @@
  * X-Error-Code or X-Error-Message. No error is -ENOENT, because a commit cannot lose a file. */
 #include "backend/hub/headers.h"
 #include "backend/hub/internal.h"
+#include "net/client/url.h"
 
 #include <errno.h>
 #include <string.h>
@@ -50,8 +51,24 @@ static int evidence_rate_limit(struct http_call *c)
 
 /* ---- errors ---- */
 
-/* Explains a refusal. The Hub does not distinguish a private repository from a missing one. */
-static int evidence_denied(struct http_call *c, const char *code, const char *text)
+/* Explains a refusal by another host than the endpoint, if this source has a token. */
+static bool evidence_token_withheld(struct http_call *c)
+{
+    struct s3_keys *keys = s3_creds_get(c->op->store->creds);
+    struct zc_url url;
+    bool withheld = !c->keys && keys->secret[0] && zc_url_parse(c->target.p, &url) == 0;
+    if (withheld)
+        zc_error_set(&c->message, -EACCES,
+                     "the endpoint redirects to %s://%s, which denies access, and the token in "
+                     "%.200s is sent only to the endpoint: if you trust that host, name it in "
+                     "--hf-endpoint or HF_ENDPOINT",
+                     url.tls ? "https" : "http", url.authority, keys->source);
+    s3_keys_unref(keys);
+    return withheld;
+}
+
+/* The Hub does not distinguish a private repository from a missing one. */
+int hub_denied(struct http_call *c, const char *code, const char *text)
 {
     const struct hub *h = hub_of(c->op->store);
     const char *token = c->keys && c->keys->secret[0] ? c->keys->source : NULL;
@@ -60,7 +77,17 @@ static int evidence_denied(struct http_call *c, const char *code, const char *te
                                 : "";
     bool gated = strcmp(code, "GatedRepo") == 0, missing = strcmp(code, "RepoNotFound") == 0;
     struct zc_error *why = &c->message;
-    if (gated && !token)
+    bool suspended = c->keys && hub_token_is_suspended(c->keys);
+    if (evidence_token_withheld(c))
+        return -EKEYREJECTED;
+    if (suspended || (token && c->http.status == 401))
+        hub_token_rejected(h->token, c->keys);
+    if (suspended)
+        zc_error_set(why, -EACCES,
+                     "the Hub rejects the token in %.200s, and the repository is gated, private or "
+                     "missing: check its name%s, and run 'hf auth login'",
+                     c->keys->source, type_hint);
+    else if (gated && !token)
         zc_error_set(why, -EACCES,
                      "the repository is gated: accept its terms at %s/%s, and " EVIDENCE_LOGIN,
                      h->store.endpoint, h->repository);
@@ -70,10 +97,10 @@ static int evidence_denied(struct http_call *c, const char *code, const char *te
                      "its name%s, or " EVIDENCE_LOGIN,
                      type_hint);
     else if (c->http.status == 401)
-        zc_error_set(
-            why, -EACCES,
-            "the Hub rejects the token in %.200s (%.200s): create a new one at %s/settings/tokens",
-            token, text, h->store.endpoint);
+        zc_error_set(why, -EACCES,
+                     "the Hub rejects the token in %.200s (%.200s): repeat 'hf auth login', or "
+                     "create a new one at %s/settings/tokens",
+                     token, text, h->store.endpoint);
     else if (gated)
         zc_error_set(why, -EACCES,
                      "the repository is gated, and the token in %.200s has no access (%.200s): "
@@ -117,8 +144,16 @@ int hub_check_failure(struct http_call *c)
             "this commit has no directory '%.300s': check the path, which cannot be a file",
             h->prefix);
     if (status == 401 || status == 402 || status == 403 || strcmp(code, "RepoNotFound") == 0)
-        return evidence_denied(c, code, text);
+        return hub_denied(c, code, text);
     bool transient = status == 408 || status == 429 || status >= 500;
     return zc_error_set(&c->message, transient ? -EAGAIN : -EIO, "the Hub answers HTTP %d: %.400s",
                         status, *text ? text : code);
+}
+
+int hub_check_api_failure(struct http_call *c)
+{
+    int r = hub_check_failure(c);
+    if (r == -EREMOTE && (c->http.status == 403 || c->http.status == 404))
+        zc_error_prefix(&c->message, "a mirror may lack this repository, revision or directory");
+    return r;
 }

@@ -41,7 +41,7 @@ int hub_next_page(const char *header, char **query)
         if (!relation || strncasecmp(relation, "next", 4) != 0 || !strchr("\" ;,", relation[4]))
             continue;
         const char *mark = memchr(url, '?', (size_t)(end - url));
-        if (!mark)
+        if (!mark || mark + 1 == end)
             return -EBADMSG;
         *query = strndup(mark + 1, (size_t)(end - mark) - 1);
         return *query ? 1 : -ENOMEM;

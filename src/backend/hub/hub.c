@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The Hub backend's lifecycle, and the dispatch of its requests. */
 #include "backend/hub/internal.h"
-#include "backend/layers/layers.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -26,7 +25,7 @@ static struct hub *hub_of_backend(struct zc_backend *be)
 static void hub_answer(void *arg, bool shutting_down)
 {
     struct table_op *t = arg;
-    const struct hub_tree *tree = &hub_of(t->op.store)->tree;
+    const struct hub_tree *tree = &hub_of(t->op.store)->pages.tree;
     struct zc_req *req = t->op.req;
     int r = -ESTALE; /* a download of a version that the commit does not have */
     if (shutting_down)
@@ -47,8 +46,8 @@ static void hub_free_answer(struct http_op *op)
 static struct hub_file *hub_remote_file(const struct hub *h, const struct zc_req *req)
 {
     if (req->op == ZC_OP_LIST || req->op == ZC_OP_STAT)
-        return req->health_check && h->tree.n > 0 ? h->tree.files[0] : NULL;
-    struct hub_file *file = hub_tree_find(&h->tree, req->path);
+        return req->health_check && h->pages.tree.n > 0 ? h->pages.tree.files[0] : NULL;
+    struct hub_file *file = hub_tree_find(&h->pages.tree, req->path);
     if (file && req->op == ZC_OP_GET &&
         (strcmp(file->version, req->version) != 0 || req->off + req->len > file->size))
         return NULL;
@@ -61,6 +60,10 @@ static void hub_submit(struct zc_backend *be, struct zc_req *req)
     if (req->op != ZC_OP_LIST && req->op != ZC_OP_STAT && req->op != ZC_OP_GET &&
         req->op != ZC_OP_LOCATE) {
         zc_req_refuse(be, req);
+        return;
+    }
+    if (req->extends_manifest) {
+        hub_list_next_page(h, req);
         return;
     }
     struct hub_file *file = hub_remote_file(h, req);
@@ -104,29 +107,21 @@ static void hub_write_url(struct hub *h)
 static int hub_probe(struct zc_backend *be, struct zc_error *err)
 {
     struct hub *h = hub_of_backend(be);
-    bool advanced = false;
+    bool names_commit = h->commit[0];
     int r = s3_creds_load_first(h->store.creds, err);
-    while (r == 0 && h->step != HUB_STEP_DONE) {
-        bool resolves = !h->commit[0];
-        r = hub_probe_step(h, err);
-        /* The caller's few retries would not suffice for hundreds of pages. */
-        if (advanced && zc_error_is_retryable(r))
-            r = hub_probe_step(h, err);
-        if (resolves)
-            hub_write_url(h);
-        advanced = true;
-    }
-    if (r == 0)
-        be->traits.empty = h->tree.n == 0;
-    return r;
+    if (r == 0 && !h->resolved)
+        r = hub_probe_commit(h, err);
+    if (!names_commit)
+        hub_write_url(h);
+    /* A gated repository shows its files to everyone, and refuses only their data. */
+    return r == 0 && h->gated ? hub_probe_access(h, err) : r;
 }
 
 static void hub_free(struct zc_backend *be)
 {
     struct hub *h = hub_of_backend(be);
     http_store_destroy(&h->store);
-    hub_tree_free(&h->tree);
-    free(h->page_query);
+    hub_pages_free(&h->pages);
     free(h->repository);
     free(h->revision);
     free(h->prefix);
@@ -144,6 +139,7 @@ static int hub_init(struct hub *h, const struct zc_hub_config *cfg, struct zc_er
     struct zc_backend *be = &h->store.be;
     be->ops = &ops;
     be->commit = h->commit;
+    be->manifest = &h->pages.manifest;
     be->paused_until_ns = &h->paused_until_ns;
     be->traits.trees = be->traits.lists_locally = be->traits.locates = true;
     zc_list_init(&h->waiters);
@@ -157,7 +153,8 @@ static int hub_init(struct hub *h, const struct zc_hub_config *cfg, struct zc_er
     if (hub_is_hash(cfg->revision))
         snprintf(h->commit, sizeof(h->commit), "%s", cfg->revision);
     hub_write_url(h);
-    return s3_creds_new_unloaded(hub_token_provider(cfg), &h->store.creds, err);
+    h->token = hub_token_provider(cfg);
+    return s3_creds_new_unloaded(h->token, &h->store.creds, err);
 }
 
 int zc_hub_new(struct zc_net *net, const struct zc_hub_config *cfg, struct zc_backend **out,
@@ -176,6 +173,7 @@ int zc_hub_new(struct zc_net *net, const struct zc_hub_config *cfg, struct zc_ba
     struct hub *h = calloc(1, sizeof(*h));
     if (!h)
         return zc_error_set(err, -ENOMEM, "out of memory");
+    hub_pages_init(&h->pages);
     int r = http_store_init(&h->store, &protocol, net, &store, err);
     if (r == 0)
         r = hub_init(h, cfg, err);
@@ -199,6 +197,7 @@ int zc_hub_token_origin(struct zc_backend *be, char *out, size_t size, struct zc
         return r;
     struct s3_keys *keys = s3_creds_get(creds);
     snprintf(out, size, "%s", keys->source);
+    r = hub_token_is_suspended(keys);
     s3_keys_unref(keys);
-    return 0;
+    return r;
 }

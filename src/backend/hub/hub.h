@@ -7,6 +7,10 @@
 
 struct zc_net;
 
+/* The argument is the token's origin. */
+#define ZC_HUB_SUSPENDED_WARNING                                                                   \
+    "the Hub rejects the token in %.400s, so requests are anonymous: run 'hf auth login'"
+
 /* The strings are copied. */
 struct zc_hub_config {
     const char *repository; /* "ORG/NAME", "datasets/ORG/NAME" or "spaces/ORG/NAME" */
@@ -21,14 +25,14 @@ struct zc_hub_config {
     int64_t probe_ns;               /* the stall timeout of the probe's requests */
 };
 
-/* Creates the backend without a request. Its probe resolves the revision and lists all files, and
- * continues where it stopped if it is repeated. be->url names the commit, so it is final only once
+/* Creates the backend without a request. Its probe resolves the revision, and the caller then
+ * completes be->manifest. be->url names the commit, so it is final only once
  * be->commit is set. Returns 0, or a negative errno with a message. */
 int zc_hub_new(struct zc_net *net, const struct zc_hub_config *cfg, struct zc_backend **out,
                struct zc_error *err);
 const char *zc_hub_endpoint(struct zc_backend *be);
 /* Loads the token, and describes its origin in `out`, which is "" without a token. Blocks. Returns
- * 0, or a negative errno with a message. */
+ * 0, 1 if the Hub has rejected it and requests are anonymous, or a negative errno with a message. */
 int zc_hub_token_origin(struct zc_backend *be, char *out, size_t size, struct zc_error *err);
 
 #endif

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The probe's requests to the Hub's API: it resolves the revision, checks the access to a gated
- * repository, and loads the table of files. */
+/* The probe's requests to the Hub's API, which resolve the revision and check the access to a gated
+ * repository. Mirrors implement only what huggingface_hub sends, so any other request may fail. */
 #include "backend/aws/text.h"
-#include "backend/hub/headers.h"
 #include "backend/hub/internal.h"
 #include "base/json.h"
 
@@ -11,12 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PROBE_PAGES_MAX 50000 /* ends a listing whose links form a loop */
-
-struct probe_op {
-    struct http_op op;
-    struct http_call call;
-};
+#define PROBE_UNSUPPORTED (-ENOTSUP) /* the result of an optional request that decides nothing */
 
 struct probe_wait {
     struct zc_req req;
@@ -24,8 +18,14 @@ struct probe_wait {
     int err;
 };
 
-static int probe_read_commit(struct hub *h, struct http_call *c, const json_t *body)
+static int probe_check_commit(struct http_call *c)
 {
+    struct hub *h = hub_of(c->op->store);
+    if (hub_redirects_to(c, "/api/")) /* a renamed repository */
+        return 0;
+    if (c->http.status != 200)
+        return hub_check_api_failure(c);
+    json_auto_t *body = json_loadb(c->body.p, c->body.len, 0, NULL);
     const char *commit = zc_json_text(body, "sha"), *time = zc_json_text(body, "lastModified");
     const json_t *gated = json_object_get(body, "gated");
     if (!hub_is_hash(commit))
@@ -37,82 +37,30 @@ static int probe_read_commit(struct hub *h, struct http_call *c, const json_t *b
             commit);
     if (!h->commit[0])
         snprintf(h->commit, sizeof(h->commit), "%s", commit);
-    s3_text_date(time, strlen(time), &h->tree.mtime_ns);
-    /* A gated repository shows its files to everyone, and refuses only their data. */
-    h->step = json_is_string(gated) || json_is_true(gated) ? HUB_STEP_ACCESS : HUB_STEP_FILES;
+    s3_text_date(time, strlen(time), &h->pages.tree.mtime_ns);
+    h->gated = json_is_string(gated) || json_is_true(gated);
+    h->resolved = true;
     return 0;
 }
 
-static int probe_read_page(struct hub *h, struct http_call *c, const json_t *body)
+static int probe_check_expanded(struct http_call *c)
 {
-    char *next = NULL;
-    if (!json_is_array(body))
-        return http_response_foreign(c);
-    int r = hub_tree_add(&h->tree, h->prefix, body, &c->message);
-    if (r < 0)
-        return r;
-    r = ++h->pages < PROBE_PAGES_MAX ? hub_next_page(http_response_header(c, "Link"), &next) : -EIO;
-    if (r < 0)
-        return zc_error_set(&c->message, r,
-                            "page %u of the listing has an invalid link to the next page",
-                            h->pages);
-    free(h->page_query);
-    h->page_query = next;
-    if (!next) {
-        hub_tree_finish(&h->tree);
-        h->step = HUB_STEP_DONE;
-    }
-    return 0;
+    if (c->http.status == 429)
+        return hub_check_failure(c);
+    return c->http.status < 400 && probe_check_commit(c) == 0 ? 0 : PROBE_UNSUPPORTED;
 }
 
-static int probe_check_failure(struct http_call *c)
+static int probe_check_access(struct http_call *c)
 {
-    int r = hub_check_failure(c);
-    if (r == -EREMOTE && (c->http.status == 403 || c->http.status == 404))
-        zc_error_prefix(&c->message, "a mirror may lack this repository, revision or directory");
-    return r;
-}
-
-static int probe_check(struct http_call *c)
-{
-    struct hub *h = hub_of(c->op->store);
-    if (hub_redirects_to(c, "/api/")) /* a renamed repository */
+    int status = c->http.status;
+    if (status == 200 || hub_redirects_to(c, "/api/"))
         return 0;
-    if (h->step == HUB_STEP_ACCESS) {
-        /* A mirror may not have this route. Every download is authorized by itself anyway. */
-        int r = c->http.status == 200 ? 0 : hub_check_failure(c);
-        if (r < 0 && r != -EREMOTE)
-            return r;
-        h->step = HUB_STEP_FILES;
-        return r;
-    }
-    if (c->http.status != 200)
-        return probe_check_failure(c);
-    json_auto_t *body = json_loadb(c->body.p, c->body.len, 0, NULL);
-    return h->step == HUB_STEP_COMMIT ? probe_read_commit(h, c, body) : probe_read_page(h, c, body);
-}
-
-static void probe_url(const struct hub *h, struct zc_buf *url)
-{
-    bool is_model = strchr(h->repository, '/') == strrchr(h->repository, '/');
-    zc_buf_addf(url, "%s/api/%s%s", h->store.endpoint, is_model ? "models/" : "", h->repository);
-    if (h->step == HUB_STEP_COMMIT) {
-        zc_buf_adds(url, "/revision/");
-        zc_buf_add_urlenc(url, h->revision, strlen(h->revision), false);
-        /* Without `expand`, the response would also name every file. */
-        zc_buf_adds(url, "?expand=sha&expand=lastModified&expand=gated");
-    } else if (h->step == HUB_STEP_ACCESS) {
-        zc_buf_adds(url, "/auth-check");
-    } else {
-        zc_buf_addf(url, "/tree/%s%s", h->commit, *h->prefix ? "/" : "");
-        zc_buf_add_urlenc(url, h->prefix, strlen(h->prefix), false);
-        zc_buf_addf(url, "?%s", h->page_query ? h->page_query : "recursive=true");
-    }
-}
-
-static void probe_call_done(struct http_call *c, int err)
-{
-    http_op_end(c->op, err, &c->message);
+    /* The repository exists, so RepoNotFound means an unknown route. Another host got no token. */
+    bool denied = (status == 401 || status == 403) && c->keys &&
+                  strcmp(http_response_header(c, "X-Error-Code"), "RepoNotFound") != 0;
+    int r = denied || status == 429 ? hub_check_failure(c) : PROBE_UNSUPPORTED;
+    *(bool *)c->op->req->user = r == -EKEYREJECTED || r == -EAGAIN;
+    return r;
 }
 
 static void probe_ended(struct zc_req *req, int err)
@@ -122,23 +70,52 @@ static void probe_ended(struct zc_req *req, int err)
     sem_post(&wait->ended);
 }
 
-int hub_probe_step(struct hub *h, struct zc_error *err)
+/* Requests a route of the repository, and blocks. check() finds `user` in the request. */
+static int probe_request(struct hub *h, const char *route, int (*check)(struct http_call *),
+                         void *user, struct zc_error *err)
 {
-    struct probe_wait wait = {
-        .req = {.op = ZC_OP_LIST, .path = "", .stall_ns = h->probe_ns, .done = probe_ended}};
-    enum hub_step step = h->step;
+    struct probe_wait wait = {.req = {.op = ZC_OP_LIST,
+                                      .path = "",
+                                      .stall_ns = h->probe_ns,
+                                      .done = probe_ended,
+                                      .user = user}};
     sem_init(&wait.ended, 0, 0);
-    struct probe_op *p = http_op_new(&h->store, &wait.req, sizeof(*p), NULL);
-    if (p) {
-        http_call_init(&p->call, &p->op, step == HUB_STEP_FILES ? HTTP_CALL_LIST : HTTP_CALL_OTHER);
-        p->call.check = probe_check;
-        p->call.done = probe_call_done;
-        probe_url(h, &p->call.url);
-        hub_call_start(&p->call);
+    struct http_call *c = hub_api_call(h, &wait.req, HTTP_CALL_OTHER, check);
+    if (c) {
+        zc_buf_adds(&c->url, route);
+        hub_call_start(c);
     }
     TEMP_FAILURE_RETRY(sem_wait(&wait.ended));
     sem_destroy(&wait.ended);
-    if (wait.err == 0 || h->step != step)
-        return 0;
-    return zc_error_set(err, wait.err, "%s", wait.req.err.text);
+    if (wait.err < 0 && wait.err != PROBE_UNSUPPORTED)
+        zc_error_set(err, wait.err, "%s", wait.req.err.text);
+    return wait.err;
+}
+
+int hub_probe_commit(struct hub *h, struct zc_error *err)
+{
+    zc_autobuf struct zc_buf route = {0};
+    zc_buf_adds(&route, "/revision/");
+    zc_buf_add_urlenc(&route, h->revision, strlen(h->revision), false);
+    size_t query = route.len;
+    /* Without `expand`, the response also names every file. A Space has no property "gated". */
+    zc_buf_adds(&route, "?expand=sha&expand=lastModified");
+    if (strncmp(h->repository, "spaces/", strlen("spaces/")) != 0)
+        zc_buf_adds(&route, "&expand=gated");
+    if (route.failed)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    int r = probe_request(h, route.p, probe_check_expanded, NULL, err);
+    if (r != PROBE_UNSUPPORTED)
+        return r;
+    route.p[query] = '\0';
+    return probe_request(h, route.p, probe_check_commit, NULL, err);
+}
+
+int hub_probe_access(struct hub *h, struct zc_error *err)
+{
+    /* Without a verdict the listing shows a lack of access, and so does every download. */
+    bool refused = zc_backend_paused_until(&h->store.be) > zc_now_ns();
+    struct zc_error why = {0};
+    int r = probe_request(h, "/auth-check", probe_check_access, &refused, &why);
+    return r < 0 && (refused || r == -ECANCELED) ? zc_error_set(err, r, "%s", why.text) : 0;
 }

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The provider of the Hub's access token. Without an option it looks where huggingface_hub does. A
- * file is read again whenever the Hub rejects a request. */
+ * file is read again whenever the Hub rejects a request.
+ *
+ * The token of `hf auth login` expires, and the Hub then refuses even public repositories, so it is
+ * suspended after a rejection. Only huggingface_hub renews it, because that rewrites the user's files. */
 #include "backend/aws/provider.h"
 #include "backend/hub/internal.h"
+#include "base/log.h"
 
 #include <sys/stat.h>
 
@@ -10,9 +14,11 @@
 
 struct token_provider {
     struct s3_provider provider;
-    const char *variable; /* the name of the variable that has the token, or NULL */
-    char *file;           /* or NULL */
-    bool required;        /* a missing or empty file is an error, and not anonymous access */
+    const char *variable;      /* the name of the variable that has the token, or NULL */
+    char *file;                /* or NULL */
+    bool required;             /* a missing or empty file is an error, and not anonymous access */
+    _Atomic uint64_t rejected; /* the principal of the token to suspend, or 0 */
+    uint64_t reported;         /* that of the last warning */
 };
 
 static const char *token_getenv(const char *name)
@@ -50,9 +56,26 @@ static bool token_has_file(const struct token_provider *p)
     return p->file && (p->required || (stat(p->file, &st) == 0 && st.st_size > 0));
 }
 
+void hub_token_rejected(struct s3_provider *provider, const struct s3_keys *keys)
+{
+    struct token_provider *p = zc_container_of(provider, struct token_provider, provider);
+    if (p->file && !p->required)
+        p->rejected = keys->secret[0] ? keys->principal : 0;
+}
+
+/* Makes new credentials anonymous. They keep their principal, so that what the token has obtained is
+ * not shared with anonymous nodes. */
+static void token_suspend(struct token_provider *p, struct s3_keys *keys)
+{
+    explicit_bzero(keys->secret, strlen(keys->secret));
+    if (p->reported != keys->principal)
+        zc_warn(ZC_HUB_SUSPENDED_WARNING, p->file);
+    p->reported = keys->principal;
+}
+
 static int token_load(struct s3_provider *provider, struct s3_keys **out, struct zc_error *why)
 {
-    const struct token_provider *p = zc_container_of(provider, struct token_provider, provider);
+    struct token_provider *p = zc_container_of(provider, struct token_provider, provider);
     zc_autosecret_string char *token = NULL;
     const char *value = p->variable ? getenv(p->variable) : NULL, *origin = "";
     if (value) {
@@ -72,6 +95,8 @@ static int token_load(struct s3_provider *provider, struct s3_keys **out, struct
         token = strdup("");
     }
     *out = token ? s3_keys_new("hub", token, NULL, 0, origin) : NULL;
+    if (*out && p->rejected && (*out)->principal == p->rejected)
+        token_suspend(p, *out);
     return *out ? 0 : zc_error_set(why, -ENOMEM, "out of memory");
 }
 

@@ -11,7 +11,6 @@
 #include <openssl/evp.h>
 #include <stdio.h>
 
-#define TREE_BYTES_MAX (256 * ZC_MIB)
 #define TREE_PAGE 1000U
 
 bool hub_is_hash(const char *text)
@@ -40,8 +39,27 @@ bool hub_file_matches(const struct hub_file *file, const void *p, size_t n)
 
 /* ---- loading ---- */
 
-static int tree_add_file(struct hub_tree *tree, const char *prefix, const json_t *entry,
-                         struct zc_error *err)
+int hub_tree_add_file(struct hub_tree *tree, const char *path, const char *version, uint64_t size)
+{
+    bool typed = strncmp(version, "lfs:", 4) == 0 || strncmp(version, "git:", 4) == 0;
+    if (!*path || !typed || !hub_is_hash(version + 4))
+        return -EBADMSG;
+    size_t path_size = strlen(path) + 1;
+    struct hub_file *file = calloc(1, sizeof(*file) + path_size);
+    if (!file || !zc_grow(tree->files, tree->capacity, tree->n + 1)) {
+        free(file);
+        return -ENOMEM;
+    }
+    file->size = size;
+    snprintf(file->version, sizeof(file->version), "%s", version);
+    memcpy(file->path, path, path_size);
+    tree->files[tree->n++] = file;
+    tree->bytes += sizeof(*file) + path_size;
+    return 0;
+}
+
+static int tree_add_entry(struct hub_tree *tree, const char *prefix, const json_t *entry,
+                          struct zc_error *err)
 {
     const char *path = zc_json_text(entry, "path");
     const json_t *lfs = json_object_get(entry, "lfs");
@@ -50,20 +68,16 @@ static int tree_add_file(struct hub_tree *tree, const char *prefix, const json_t
     const char *hash = zc_json_text(content, "oid");
     size_t skip = strlen(prefix);
     bool inside = skip == 0 || (strncmp(path, prefix, skip) == 0 && path[skip++] == '/');
+    if (strspn(hash, "*") == HUB_HASH_MAX)
+        return zc_error_set(err, -EACCES, "the listing hides the hash of '%.300s'", path);
     if (!inside || !path[skip] || !zc_json_is(entry, "type", "file") || !hub_is_hash(hash) ||
         !json_is_integer(size) || json_integer_value(size) < 0)
         return zc_error_set(err, -EBADMSG, "the listing has an invalid entry for '%.300s'", path);
 
-    size_t path_size = strlen(path + skip) + 1;
-    struct hub_file *file = calloc(1, sizeof(*file) + path_size);
-    if (!file || !zc_grow(tree->files, tree->capacity, tree->n + 1)) {
-        free(file);
+    char version[sizeof("lfs:") + HUB_HASH_MAX];
+    snprintf(version, sizeof(version), "%s:%s", content == lfs ? "lfs" : "git", hash);
+    if (hub_tree_add_file(tree, path + skip, version, (uint64_t)json_integer_value(size)) < 0)
         return zc_error_set(err, -ENOMEM, "out of memory");
-    }
-    file->size = (uint64_t)json_integer_value(size);
-    snprintf(file->version, sizeof(file->version), "%s:%s", content == lfs ? "lfs" : "git", hash);
-    memcpy(file->path, path + skip, path_size);
-    tree->files[tree->n++] = file;
     return 0;
 }
 
@@ -73,13 +87,8 @@ int hub_tree_add(struct hub_tree *tree, const char *prefix, const json_t *page,
     int r = 0;
     for (size_t i = 0; i < json_array_size(page) && r == 0; i++) {
         const json_t *entry = json_array_get(page, i);
-        tree->bytes += sizeof(struct hub_file) + strlen(zc_json_text(entry, "path"));
-        if (tree->bytes > TREE_BYTES_MAX)
-            return zc_error_set(
-                err, -EFBIG,
-                "the repository has too many files (more than %zu): mount a subdirectory", tree->n);
         if (!zc_json_is(entry, "type", "directory"))
-            r = tree_add_file(tree, prefix, entry, err);
+            r = tree_add_entry(tree, prefix, entry, err);
     }
     return r;
 }
@@ -95,17 +104,17 @@ void hub_tree_finish(struct hub_tree *tree)
     if (tree->n > 0)
         qsort(tree->files, tree->n, sizeof(struct hub_file *), tree_compare);
     for (size_t i = 0; i < tree->n; i++) {
-        if (unique > 0 && tree_compare(&tree->files[unique - 1], &tree->files[i]) == 0)
-            free(tree->files[i]);
-        else
+        if (unique == 0 || tree_compare(&tree->files[unique - 1], &tree->files[i]) != 0)
             tree->files[unique++] = tree->files[i];
+        else if (!tree->borrows)
+            free(tree->files[i]);
     }
     tree->n = unique;
 }
 
 void hub_tree_free(struct hub_tree *tree)
 {
-    for (size_t i = 0; i < tree->n; i++) {
+    for (size_t i = 0; i < tree->n && !tree->borrows; i++) {
         free(tree->files[i]->location);
         free(tree->files[i]);
     }

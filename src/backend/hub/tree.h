@@ -23,8 +23,9 @@ struct hub_file {
 struct hub_tree {
     struct hub_file **files; /* sorted bytewise by hub_tree_finish */
     size_t n, capacity;
-    size_t bytes;     /* charged for all entries so far, including directories */
+    size_t bytes;     /* the memory of the files */
     int64_t mtime_ns; /* of every file: the time of the commit */
+    bool borrows;     /* the files belong to other tables */
 };
 
 /* Is the text a complete git hash, with 40 or 64 hexadecimal digits? */
@@ -37,8 +38,10 @@ static inline const char *hub_file_hash(const struct hub_file *file)
 /* Returns true if these bytes have the file's size and hash. */
 bool hub_file_matches(const struct hub_file *file, const void *p, size_t n);
 
-/* Adds one page of the recursive listing of the directory `prefix`. Returns 0, or -EBADMSG, -EFBIG or
- * -ENOMEM with a message. The same page may be added again. */
+/* Returns 0, -ENOMEM, or -EBADMSG for an invalid path or version. */
+int hub_tree_add_file(struct hub_tree *tree, const char *path, const char *version, uint64_t size);
+/* Adds one page of the recursive listing of the directory `prefix`. Returns 0, or with a message
+ * -EBADMSG, -ENOMEM, or -EACCES if the Hub has masked a hash. The same page may be added again. */
 int hub_tree_add(struct hub_tree *tree, const char *prefix, const json_t *page,
                  struct zc_error *err);
 /* Sorts the table, which the functions below require. Any thread may then call them. */

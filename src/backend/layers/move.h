@@ -16,6 +16,7 @@
 #define ZC_BACKEND_MOVE_H
 
 #include "backend/layers/layer.h"
+#include "backend/paging.h"
 #include "backend/layers/layers.h"
 
 #include "base/list.h"
@@ -142,6 +143,7 @@ struct move {
     struct move_key *keys; /* every key seen so far; the first `sorted` are ordered by name */
     size_t n_keys, sorted, room;
     char *token;
+    struct zc_paging paging;
     unsigned rounds;
     size_t removed; /* old keys removed in this round */
     unsigned depth; /* depth of the directory markers that are being removed */

@@ -450,6 +450,12 @@ static int tree_more(struct move *m, const struct zc_req *page, move_fn *done)
         tree_sort(m);
         return 0;
     }
+    size_t n = page->result.n;
+    if (!page->token)
+        m->paging = (struct zc_paging){0};
+    int r = zc_paging_advance(&m->paging, next, n, n ? page->result.keys[n - 1].name : "", &m->why);
+    if (r < 0)
+        return r;
     m->token = strdup(next);
     req.token = m->token;
     if (!m->token)

@@ -12,6 +12,7 @@
 #ifndef ZC_BACKEND_S3_INTERNAL_H
 #define ZC_BACKEND_S3_INTERNAL_H
 
+#include "backend/paging.h"
 #include "backend/s3/s3.h"
 #include "backend/s3/bucket.h"
 #include "backend/s3/capabilities.h"
@@ -366,6 +367,7 @@ struct s3_page {
     struct s3_xml_list xml; /* the parsed page; it lists object versions if s3->at_s is set */
     char *token;            /* the continuation token that requested this page, or NULL */
     char *query;            /* private */
+    struct zc_paging paging;
 };
 
 /* These request a page. done() follows, possibly before they return. */

@@ -167,6 +167,8 @@ static void walk_page_done(struct s3_page *p, int err)
             err = -ENOMEM;
         else if (p->token && strcmp(p->token, store_token) == 0)
             err = -EBADMSG; /* the store repeats the same page */
+        else
+            err = zc_paging_advance(&p->paging, store_token, 0, "", &p->call.message);
     }
     if (err == 0 && k->pending.failed)
         err = -ENOMEM;

@@ -70,6 +70,8 @@ static void page_done(struct s3_call *c, int err)
 void s3_page_request(struct s3_page *p)
 {
     struct zc_buf q = {0};
+    if (!p->token) /* an operation may use the struct for several listings */
+        p->paging = (struct zc_paging){0};
     if (p->versions || p->call.s3->at_s)
         s3_versions_query(&q, p);
     else
@@ -98,14 +100,14 @@ void s3_page_request_at(struct s3_page *p, const char *token)
 void s3_page_next(struct s3_page *p)
 {
     zc_autofree char *token = s3_xml_token(&p->xml);
-    if (!token)
-        p->done(p, -ENOMEM);
-    else if (p->token && strcmp(p->token, token) == 0)
-        p->done(p, zc_error_set(&p->call.message, -EBADMSG,
-                                "s3://%s/%.300s: the store keeps returning the same page",
-                                p->call.s3->bucket, p->prefix));
-    else
+    int r = token ? zc_paging_advance(&p->paging, token, 0, "", &p->call.message) : -ENOMEM;
+    if (r == 0) {
         s3_page_request_at(p, token);
+        return;
+    }
+    if (token)
+        zc_error_prefix(&p->call.message, "s3://%s/%.300s", p->call.s3->bucket, p->prefix);
+    p->done(p, r);
 }
 
 void s3_page_free(struct s3_page *p)

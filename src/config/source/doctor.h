@@ -89,6 +89,9 @@ int zc_doc_get(struct zc_doctor *d, const char *who, const char *url, const stru
 /* Returns true, after a short delay, if a request that failed with `err` should be retried as a
  * mount would retry it. *tries counts the attempts, and must start at 0. */
 bool zc_doc_again(int err, unsigned *tries);
+/* Probes a store, and completes its manifest if it has one, with such retries. Returns 0, or a
+ * negative errno with a message. */
+int zc_doc_probe(struct zc_backend *be, struct zc_error *err);
 /* Reports the clock skew, which never prevents a mount. `matters` describes its consequence. */
 void zc_doc_clock(struct zc_doctor *d, int64_t skew_ns, const char *matters);
 

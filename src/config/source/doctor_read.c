@@ -2,6 +2,7 @@
 /* A listing, a stat and a ranged read of a source, each waited for and timed. */
 #include "config/source/doctor.h"
 
+#include "backend/manifest.h"
 #include "base/units.h"
 
 #include <errno.h>
@@ -135,4 +136,22 @@ bool zc_doc_read(struct zc_doctor *d, struct zc_backend *be, const char *fix, st
     else
         zc_doc_step(d, "read", ZC_DOC_UNTESTED, -1, NULL, "no file was found");
     return true;
+}
+
+int zc_doc_probe(struct zc_backend *be, struct zc_error *err)
+{
+    unsigned tries = 0;
+    int r;
+    do
+        r = zc_backend_probe(be, err);
+    while (zc_doc_again(r, &tries));
+    while (r == 0 && be->manifest && !be->manifest->complete) {
+        struct zc_req req = {.op = ZC_OP_LIST, .path = "", .extends_manifest = true};
+        tries = 0;
+        do
+            r = zc_backend_wait(be, &req, NULL);
+        while (zc_doc_again(r, &tries));
+        *err = req.err;
+    }
+    return r;
 }

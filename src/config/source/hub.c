@@ -8,6 +8,7 @@
 #include "net/client/text.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <strings.h>
 
 #define HUB_FORM "hf://[datasets/]ORG/NAME[@REVISION][/PATH]"
@@ -145,6 +146,15 @@ static int hub_check(const struct zc_source *src, const struct zc_mount_opts *o,
     return 0;
 }
 
+static bool hub_warning(struct zc_backend *be, struct zc_error *out)
+{
+    char origin[400];
+    if (zc_hub_token_origin(be, origin, sizeof(origin), NULL) <= 0)
+        return false;
+    snprintf(out->text, sizeof(out->text), ZC_HUB_SUSPENDED_WARNING, origin);
+    return true;
+}
+
 static int hub_open(struct zc_net *net, const struct zc_source *src, const struct zc_mount_opts *o,
                     struct zc_source_store *out, struct zc_error *err)
 {
@@ -174,7 +184,6 @@ static void hub_examine(struct zc_doctor *d, struct zc_backend *be)
     const struct zc_net_tls tls = {.ca_bundle = d->o->ca_bundle, .no_verify = d->o->no_verify_ssl};
     struct zc_error err = {0};
     char origin[400];
-    unsigned tries = 0;
     int r = zc_hub_token_origin(be, origin, sizeof(origin), &err);
     if (r < 0) {
         zc_doc_step(d, "token", ZC_DOC_FAILED, -1, "run 'hf auth login'", "%s", err.text);
@@ -190,14 +199,14 @@ static void hub_examine(struct zc_doctor *d, struct zc_backend *be)
                     "name the certificate authority with --ca-bundle"))
         return;
     int64_t began = zc_now_ns();
-    do
-        r = zc_backend_probe(be, &err);
-    while (r < 0 && zc_doc_again(r, &tries));
+    r = zc_doc_probe(be, &err);
     if (r < 0) {
         zc_doc_step(d, "repository", ZC_DOC_FAILED, zc_doc_ms(began), NULL, "%s", err.text);
         return;
     }
     zc_doc_step(d, "repository", ZC_DOC_OK, zc_doc_ms(began), NULL, "%s", be->url);
+    if (hub_warning(be, &err))
+        zc_doc_step(d, "login", ZC_DOC_NOTE, -1, NULL, "%s", err.text);
     if (!zc_doc_read(d, be, "allow this machine to reach the Hub and its CDN, *.hf.co", &err))
         zc_doc_step(d, "list", ZC_DOC_FAILED, -1, NULL, "%s", err.text);
 }
@@ -238,5 +247,6 @@ const struct zc_source_kind source_hub = {
     .check = hub_check,
     .tls = hub_tls,
     .open = hub_open,
+    .warning = hub_warning,
     .doctor = hub_doctor,
 };

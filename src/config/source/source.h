@@ -104,6 +104,8 @@ struct zc_source_kind {
     /* The same, but credentials are loaded by the backend's probe. Optional: `open` is used if it
      * loads none. */
     zc_source_open_fn *open_lazy;
+    /* Returns true with a warning for the user who mounts this probed store. Optional. */
+    bool (*warning)(struct zc_backend *store, struct zc_error *out);
     /* Checks the prerequisites of such a source, for `zcache doctor`. */
     void (*doctor)(struct zc_doctor *d);
 };

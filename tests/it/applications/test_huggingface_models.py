@@ -41,11 +41,11 @@ def test_from_a_store(zc, stores, new_bucket, name):
 
 
 def test_hub_on_a_mount(zc, stores, new_bucket):
-    """With HF_HOME in a writable mount, a second mount of the same bucket can load the models by name."""
+    """With HF_HUB_CACHE in a writable mount, a second mount of the same bucket can load the models by name."""
     server = stores.get("versitygw")
     bucket = new_bucket(server)
     first = zc.mount(f"s3://{bucket}", "--writable", server=server)
     subprocess.run(["cp", "-a", HUB, first.join("home")], check=True)
     second = zc.mount(f"s3://{bucket}", "--writable", server=server)
     for name in MODELS:
-        same(snapshot(name), name, HF_HOME=second.join("home"))
+        same(snapshot(name), name, HF_HUB_CACHE=second.join("home/hub"))

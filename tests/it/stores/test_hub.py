@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from servers.foreign import FOREIGN, HTML, Foreign
 from support.data import MIB, files_below, make_bytes
+from support.hub import contents, rate_limit
 from support.idle_clock import no_timer_of
 from support.keeper import end, keeper, kill, remount  # noqa: F401
 from support.upgrade import gone, upgrade
@@ -24,10 +25,6 @@ FILES = {"config.json": b"{}", "model.bin": b"weights", "onnx/a b+%.bin": b"othe
 SMALL_READS = ("--chunk-size", "64KiB", "--prefetch", "off")
 
 
-def contents(path):
-    return {name: pathlib.Path(path, name).read_bytes() for name in files_below(str(path))}
-
-
 def health(m):
     return m.status()["sources"][0]["health"]
 
@@ -35,10 +32,6 @@ def health(m):
 def read_at(m, path, offset):
     with open(m.join(path), "rb", buffering=0) as f:
         return os.pread(f.fileno(), 4096, offset)
-
-
-def rate_limit(seconds):
-    return Foreign(429, "", (("RateLimit", f'"resolvers";r=0;t={seconds}'),))
 
 
 @pytest.mark.sanitized

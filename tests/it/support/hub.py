@@ -1,11 +1,39 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Real models and clients for the mock of the Hugging Face Hub, and that mock as a store of the contract tests."""
+"""Repositories, responses and clients for the mock of the Hub, and that mock as a store of the contract tests."""
 
 import os
 import pathlib
 
 from servers import s3
+from servers.foreign import Foreign
 from servers.hub import Hub
+
+from support.data import files_below
+
+PAGED, PAGES = "hf://datasets/org/paged", 20
+PAGED_FILES = {f"{i:02}": b"%02d" % i for i in range(2 * PAGES)}
+
+
+def add_paged(hub):
+    hub.commit(PAGED.removeprefix("hf://"), PAGED_FILES)
+    hub.page_size = 2
+
+
+def contents(path):
+    return {name: pathlib.Path(path, name).read_bytes() for name in files_below(str(path))}
+
+
+def rate_limit(seconds):
+    return Foreign(429, "", (("RateLimit", f'"resolvers";r=0;t={seconds}'),))
+
+
+def hub_error(status, code=""):
+    return Foreign(status, "", (("X-Error-Code", code), ("X-Error-Message", "Refused.")))
+
+
+def redirect_to(hub):
+    """Returns the filter of a mirror that sends every request to `hub`."""
+    return lambda request: Foreign(308, "", (("Location", hub.url + request.path),))
 
 
 def model_files(name):

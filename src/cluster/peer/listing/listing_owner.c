@@ -10,6 +10,7 @@
 #include "cluster/peer/peer_priv.h"
 
 #include "base/lock.h"
+#include "base/units.h"
 
 #define OWNER_HOLD_NS (400 * ZC_NS_PER_MS)
 #define OWNER_FILL_NS (15 * ZC_NS_PER_S)
@@ -273,6 +274,31 @@ static struct owner_fill *owner_locate(struct listing_source *source,
     zc_list_push_back(&source->fills, &fill->link);
     source->users += 2; /* the fill can end before its submission returns */
     return zc_steal_ptr(&fill);
+}
+
+static struct owner_fill *owner_send_manifest(struct listing_source *source,
+                                              const struct listing_query *query,
+                                              struct zc_server_req *q)
+{
+    struct zc_manifest *manifest = source->store->manifest;
+    zc_autobuf struct zc_buf response = {0};
+    uint64_t page;
+    if (!manifest) {
+        zc_server_text(q, 404, "the source has no manifest\n");
+        return NULL;
+    }
+    peer_manifest_encode_state(manifest, &response);
+    if (zc_parse_uint(query->start, 0, UINT32_MAX, &page) == 0)
+        manifest->encode(manifest, (uint32_t)page, &response);
+    size_t n = response.len;
+    if (!response.failed)
+        zc_server_bytes(q, 200, NULL, zc_buf_steal(&response), n);
+    return NULL;
+}
+
+void peer_listings_serve_manifest(struct peer_listings *all, struct zc_server_req *q)
+{
+    owner_serve(all, q, owner_send_manifest);
 }
 
 void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q)

@@ -44,6 +44,8 @@ uint64_t peer_listings_bytes(struct peer_listings *all);
 void peer_listings_serve(struct peer_listings *all, struct zc_server_req *q);
 /* Handles another node's request for the location of a file. The backend caches locations. */
 void peer_listings_serve_location(struct peer_listings *all, struct zc_server_req *q);
+/* Handles another node's request for a page of a manifest. */
+void peer_listings_serve_manifest(struct peer_listings *all, struct zc_server_req *q);
 /* Answers this node's own query, made at now_ns, in the wire format. With LISTING_MISSING it may
  * return an incomplete page, which the caller must list and pass to peer_listings_publish. */
 struct listing_page *peer_listings_query(struct peer_listings *all,

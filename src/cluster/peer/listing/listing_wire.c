@@ -170,3 +170,20 @@ int peer_listing_decode_response(const char *p, size_t n, enum listing_kind kind
     *age_ns = age;
     return LISTING_READY;
 }
+
+void peer_manifest_encode_state(const struct zc_manifest *manifest, struct zc_buf *out)
+{
+    /* In this order, so that a leader that is just finishing does not look as if it had given up. */
+    enum zc_manifest_role role = manifest->role;
+    listing_put_number(out, manifest->pages, 4);
+    listing_put_number(out, role, 1);
+}
+
+bool peer_manifest_decode_state(struct listing_reader *in, struct manifest_state *out)
+{
+    uint64_t pages = listing_get_number(in, 4), role = listing_get_number(in, 1);
+    if (in->failed || role > ZC_MANIFEST_LEADER)
+        return false;
+    *out = (struct manifest_state){(uint32_t)pages, (enum zc_manifest_role)role};
+    return true;
+}

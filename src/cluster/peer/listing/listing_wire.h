@@ -17,14 +17,21 @@
  *
  * With LISTING_TOKEN, `start` is a location that has stopped working. The status is as above, and the
  * body is the location as a string, which is empty if the node could not obtain one.
+ *
+ *     POST /v1/manifest   the same request, for the source's manifest
+ *
+ * `start` is a decimal page number, or empty. The status is as above. The body has the number of the
+ * node's pages (4), its enum zc_manifest_role (1), and the requested page if the node has it.
  */
 #ifndef ZC_PEER_LISTING_WIRE_H
 #define ZC_PEER_LISTING_WIRE_H
 
 #include "backend/backend.h"
+#include "backend/manifest.h"
 #include "base/buf.h"
 
 #define PEER_LISTING_TARGET "/v1/list"
+#define PEER_MANIFEST_TARGET "/v1/manifest"
 #define PEER_LOCATE_TARGET "/v1/locate"
 #define PEER_LOCATE_NS (4 * ZC_NS_PER_S) /* the time within which the owner responds */
 
@@ -65,5 +72,14 @@ void peer_listing_encode_head(const struct zc_result *page, int64_t age_ns, stru
  * page->entries. */
 int peer_listing_decode_response(const char *p, size_t n, enum listing_kind kind,
                                  struct zc_result *page, int64_t *age_ns);
+
+struct manifest_state {
+    uint32_t pages;
+    enum zc_manifest_role role;
+};
+
+void peer_manifest_encode_state(const struct zc_manifest *manifest, struct zc_buf *out);
+/* Consumes the start of a response. Returns false if it is invalid. */
+bool peer_manifest_decode_state(struct listing_reader *in, struct manifest_state *out);
 
 #endif

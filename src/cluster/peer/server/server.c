@@ -542,6 +542,12 @@ static void server_relay(void *user, struct zc_server_req *q)
     peer_relay_serve(s->p->relay, q);
 }
 
+static void server_manifest(void *user, struct zc_server_req *q)
+{
+    const struct peer_server *s = user;
+    peer_listings_serve_manifest(s->p->listings, q);
+}
+
 static void server_locate(void *user, struct zc_server_req *q)
 {
     const struct peer_server *s = user;
@@ -586,6 +592,7 @@ static const struct zc_server_route server_routes[] = {
     {"POST", PEER_RELAYED_TARGET, server_relayed, .blocks = true},
     {"POST", PEER_LISTING_TARGET, server_listing},
     {"POST", PEER_LOCATE_TARGET, server_locate},
+    {"POST", PEER_MANIFEST_TARGET, server_manifest},
     {0},
 };
 

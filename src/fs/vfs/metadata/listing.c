@@ -11,6 +11,7 @@
  * pinned to versions, so what is read of them is right or ESTALE. All that is known of the source
  * then counts as fresh for some seconds, so that not each directory waits for the store by itself.
  */
+#include "backend/paging.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/key_ranges.h"
 #include "fs/vfs/metadata/listing.h"
@@ -35,6 +36,7 @@ struct listing {
     uint32_t come; /* entries so far */
     uint32_t most; /* of them, when nobody wants all */
     uint32_t pages;
+    struct zc_paging paging;
     struct vfs_ranges *ranges; /* supplies the further pages of a large directory, or NULL */
 };
 
@@ -247,6 +249,7 @@ static void listing_again(struct listing *l)
     free(zc_steal_ptr(&l->token));
     l->req.token = NULL;
     l->come = l->pages = 0;
+    l->paging = (struct zc_paging){0};
     vfs_ranges_close(zc_steal_ptr(&l->ranges));
     listing_ask(&l->hold);
 }
@@ -262,6 +265,16 @@ static void listing_next(struct listing *l, bool in_order)
         vfs_ranges_next(l->ranges, &l->req);
     else
         zc_backend_submit(src->cfg.be, &l->req);
+}
+
+static int listing_check_progress(struct listing *l)
+{
+    const struct zc_result *page = &l->req.result;
+    const char *last = page->n ? page->entries[page->n - 1].name : "";
+    int r = zc_paging_advance(&l->paging, page->next_token, page->n, last, &l->req.err);
+    if (r < 0)
+        zc_warn("%s/%s: %s", l->d->src->cfg.be->url, l->req.path, l->req.err.text);
+    return r;
 }
 
 static void listing_page(struct zc_req *req, int err)
@@ -293,10 +306,8 @@ static void listing_page(struct zc_req *req, int err)
     pthread_mutex_unlock(&d->lock);
     vfs_list_wake(&ready, 0);
     vfs_list_wake(&alone, VFS_QUERY_SINGLE);
-    if (err == 0 && next_token && l->token && strcmp(next_token, l->token) == 0) {
-        zc_warn("%s: the store keeps returning the same page", d->path);
-        err = -EBADMSG;
-    }
+    if (err == 0 && next_token)
+        err = listing_check_progress(l);
     if (err < 0 || !next_token) {
         listing_end(l, err);
         return;

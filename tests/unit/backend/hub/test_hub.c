@@ -3,7 +3,7 @@
 #include "unit.h"
 
 #include "backend/hub/headers.h"
-#include "backend/hub/tree.h"
+#include "backend/hub/pages.h"
 #include "config/source/source.h"
 
 #include <errno.h>
@@ -148,6 +148,34 @@ static void unordered_and_repeated_entries_are_listed_once_in_order(void **state
     hub_tree_free(&tree);
 }
 
+/* Caches and other releases have pages in this format. */
+static void stored_pages_are_accepted_only_whole_and_in_order(void **state)
+{
+    static const char first[] = "recursive=true\0cursor=x\0b\0git:" HELLO_BLOB "\0"
+                                "6";
+    static const char last[] = "cursor=x\0\0a\0lfs:" HELLO_SHA256 "\0"
+                               "7\0b\0git:" HELLO_BLOB "\0"
+                               "6";
+    zc_autobuf struct zc_buf encoded = {0};
+    struct hub_pages all = {0};
+    struct zc_manifest *m = &all.manifest;
+    hub_pages_init(&all);
+    assert_int_equal(m->append(m, last, sizeof(last)), -ESTALE);
+    assert_int_equal(m->append(m, first, sizeof(first)), 0);
+    assert_int_equal(m->append(m, first, sizeof(first)), -ESTALE);
+    assert_int_equal(m->append(m, last, sizeof(last) - 1), -EBADMSG);
+    assert_int_equal(m->append(m, last, sizeof(last) - 2), -EBADMSG);
+    assert_false(m->complete);
+    assert_int_equal(m->append(m, last, sizeof(last)), 0);
+    assert_true(m->complete);
+    expect_names(&all.tree, (struct zc_req){.path = ""}, "a b ");
+    m->encode(m, 1, &encoded);
+    m->encode(m, 2, &encoded);
+    assert_int_equal(encoded.len, sizeof(last));
+    assert_memory_equal(encoded.p, last, sizeof(last));
+    hub_pages_free(&all);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -157,6 +185,7 @@ int main(void)
         cmocka_unit_test(an_unusable_next_link_is_an_error_and_not_the_end),
         cmocka_unit_test(entries_need_a_hash_that_identifies_their_bytes),
         cmocka_unit_test(unordered_and_repeated_entries_are_listed_once_in_order),
+        cmocka_unit_test(stored_pages_are_accepted_only_whole_and_in_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

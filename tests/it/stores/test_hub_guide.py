@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The commands, volumes and error messages of docs/guide/hub.md, against the mock of the Hub."""
+
+import pathlib
+import re
+import shlex
+import subprocess
+
+import pytest
+from servers.hub import Hub
+from support.hub import rate_limit, redirect_to
+from support.kubelet import Node
+from support.paths import ROOT, python_of
+
+PAGE = pathlib.Path(ROOT, "docs/guide/hub.md").read_text(encoding="utf-8")
+FILES = {"config.json": b"{}", "model.safetensors": b"weights"}
+
+
+@pytest.fixture(autouse=True)
+def repositories(hub):
+    for name in ("openai-community/gpt2", "my-org/my-model", "my-org/gated"):
+        hub.commit(name, FILES)
+    hub.commit("datasets/stanfordnlp/imdb", {"plain_text/" + name: data for name, data in FILES.items()})
+    hub.restrict("my-org/my-model", "private", "secret")
+    hub.restrict("my-org/gated", "gated", "secret")
+
+
+def test_each_command_succeeds(zc, hub, work, monkeypatch):
+    monkeypatch.chdir(work)
+    pathlib.Path("token.txt").write_text("secret\n")
+    for line in re.findall(r"^    (?!csi:)(\S.*)", PAGE, re.M):
+        words = [re.sub("^/mnt/", work + "/", word) for word in shlex.split(line)]
+        if words[:2] == ["zcache", "mount"]:
+            m = zc.mount(words[-2], *words[2:-2], point=words[-1], cache=zc.place()[1], server=hub)
+            assert m.read("config.json") == b"{}"
+        elif words[0] == "zcache":
+            zc.ok(*words[1:], env=hub.env())
+        else:
+            subprocess.run(words, check=True)
+    assert len(zc.mounts) == PAGE.count("    zcache mount") > 0
+
+
+def test_each_volume_is_readable(zc, hub):
+    volumes = re.findall(r"^    csi:\n(?:      .*\n)+", PAGE, re.M)
+    assert volumes
+    with Node(zc, f"{hub.url},{hub.cdn_url}", hub.env()) as node:
+        for text in volumes:
+            secrets = {"HF_TOKEN": "secret"} if "nodePublishSecretRef" in text else {}
+            volume = node.volume(dict(re.findall(r'([\w-]+): "(.*?)"', text)), secrets)
+            assert node.publish(volume).read("model.safetensors") == b"weights"
+
+
+def test_each_listed_error_has_the_quoted_message(zc, hub):
+    def report(source, token="", server=hub):
+        return zc.run("doctor", "--json", "hf://" + source, env=server.env() | {"HF_TOKEN": token}).stdout
+
+    reports = [report("my-org/gated"), report("stanfordnlp/imdb"), report("my-org/my-model", "revoked"),
+               report("openai-community/gpt2@typo")]
+    with Hub() as mirror:
+        for mirror.filter in (lambda _: rate_limit(300), redirect_to(hub)):
+            reports.append(report("my-org/gated", "secret", mirror))
+    quoted = re.findall(r"^\| `(.*?)`", PAGE.partition("## Errors")[2], re.M)
+    assert [words for words, text in zip(quoted, reports, strict=True) if words not in text] == []
+
+
+def test_the_shared_cache_of_the_model_serving_guide_does_not_contain_the_token(work):
+    [export] = re.findall(r"^    export .*", pathlib.Path(ROOT, "docs/guide/model-serving.md").read_text("utf-8"), re.M)
+    script = "from huggingface_hub.constants import *; print(HF_HUB_CACHE, HF_TOKEN_PATH, HF_STORED_TOKENS_PATH)"
+    paths = subprocess.check_output(["/bin/sh", "-c", export + '; "$0" -c "$1"', python_of("hub-client"), script],
+                                    env={"HOME": work}, text=True).split()
+    assert [path.startswith("/mnt/hub/") for path in paths] == [True, False, False]
