@@ -27,9 +27,10 @@ Requires: fuse3, ca-certificates
 %global debug_package %{nil}
 
 %description
-zcache shows S3 buckets, HDFS directories and slow file systems as a local
-directory, and keeps what programs read on the local disk. The nodes of a
-cluster can share one cache. The kernel reads cached files without the daemon.
+zcache mounts S3, HDFS, Google Cloud Storage, Azure Blob Storage, the Hugging
+Face Hub and slow file systems as a local directory, and caches the data that
+applications read on the local disk. The nodes of a cluster can share one
+cache. The kernel reads cached files without the daemon.
 
 %if %{defined prebuilt}
 %install

@@ -12,7 +12,7 @@
 
 const struct zc_command zc_commands[] = {
     {"mount", "[OPTIONS] SOURCE... MOUNTPOINT",
-     "mount S3 buckets, HDFS directories or local directories",
+     "mount buckets, Hub repositories, HDFS or local directories",
      "SOURCE is s3://BUCKET[/PREFIX], gs://BUCKET[/PREFIX], az://CONTAINER[/PREFIX], "
      "hdfs://NAMESERVICE[/PATH], webhdfs://HOST:PORT[/PATH], "
      "swebhdfs://, hf://ORG/NAME or file:///DIR. Give several as /PATH=SOURCE, or in a "
@@ -203,7 +203,8 @@ static int cli_help(const struct zc_command *c, enum zc_help length)
 static void cli_overview(FILE *f)
 {
     fputs("Usage: zcache COMMAND ...\n\n"
-          "Mounts S3 and HDFS as a file system, and caches the data on a local disk.\n",
+          "Mounts S3, HDFS, Google Cloud Storage, Azure Blob Storage and the Hugging Face\n"
+          "Hub as a file system, and caches the data on a local disk.\n",
           f);
     for (const struct zc_command *c = zc_commands; c->name; c++) {
         if (c->heading)
