@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """`zcache doctor --thorough` and the same operations through real mounts, on every real server.
 
-The table of supported stores in README.md states these results."""
+The table of tested servers in docs/reference/store-differences.md states these results."""
 
 import os
 
