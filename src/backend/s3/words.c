@@ -285,6 +285,23 @@ static int words_bucket_lost(struct s3_call *c)
                         c->s3->bucket, c->address->service);
 }
 
+/* S3 has no quotas, so each store reports them in its own way. */
+static bool words_over_quota(const struct s3_call *c)
+{
+    static const char *const phrases[] = {
+        "Bucket quota exceeded", /* RustFS, as InvalidRequest */
+        "quota is reached",      /* Garage, as AccessDenied */
+        "storage cap exceeded",  /* Backblaze B2, as AccessDenied */
+    };
+    /* A quota of requests per second comes with 429 or 503. */
+    if (!s3_call_writes(c) || c->http.status == 429 || c->http.status == 503)
+        return false;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(phrases); i++)
+        if (strstr(c->xml.message, phrases[i]))
+            return true;
+    return strstr(c->xml.code, "QuotaExceeded") != NULL; /* MinIO and NooBaa add a prefix */
+}
+
 static int words_refusal(struct s3_call *c)
 {
     char what[400];
@@ -294,6 +311,11 @@ static int words_refusal(struct s3_call *c)
         return words_bucket_lost(c);
     int err = w ? w->err : -EIO;
     words_what(c, what, sizeof(what));
+    if (words_over_quota(c))
+        return zc_error_set(&c->message, -EDQUOT,
+                            "%s: the store's quota is exceeded (%s%s%s): delete files, or raise "
+                            "the quota",
+                            what, code, c->xml.message[0] ? ": " : "", c->xml.message);
     if (!w) {
         /* Proxies have numbers of their own for a server that does not answer. A refusal with the
            status of a success is the store's own trouble. */
