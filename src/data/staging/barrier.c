@@ -6,6 +6,7 @@
  */
 #include "base/log.h"
 #include "data/staging/internal.h"
+#include "data/staging/precedence.h"
 
 #include <errno.h>
 #include <string.h>
@@ -19,6 +20,8 @@ struct barrier {
     const struct zc_stage_source *source;
     struct zc_stage_change change;
     int64_t since_ns;
+    int64_t created_ns; /* when this mount created the file to delete; 0: unknown */
+    int64_t position;   /* see rewrite_position */
     zc_staged_fn *fn;
     void *user;
 };
@@ -39,43 +42,89 @@ static const char *path_beside(const char *path, const char *sibling)
     return strncmp(path, sibling, n) == 0 ? path + n : NULL;
 }
 
-static bool path_is_sibling(const char *path, const char *sibling)
+/* Returns true for the database of `journal`, and for the other journals of that database. */
+static bool path_shares_database(const char *path, const char *journal)
 {
-    const char *rest = path_beside(path, sibling);
-    return rest && !strchr(rest, '/');
+    const char *suffix = strrchr(journal, '-');
+    return suffix && strncmp(path, journal, (size_t)(suffix - journal)) == 0;
 }
 
-/* Returns true if the change must not overtake a save of `path`. */
-static bool barrier_covers(const struct zc_stage_change *c, const char *path)
+/* Returns true if `path` is in this scope around the changed name. */
+static bool scope_contains(enum save_scope scope, const char *changed, const char *path)
 {
-    if (c->from && strcmp(path, c->from) == 0)
+    const char *below = path_beside(path, changed);
+    switch (scope) {
+    case SCOPE_NONE:
         return false;
-    /* Some applications delete x before they rename x.tmp to it. */
-    if (!c->to && path_is_sibling(path, c->from))
-        return true;
-    /* This deletion commits a transaction, which a journal that reappears would roll back. */
-    if (!c->to && log_is_journal(c->from))
-        return false;
-    /* A temporary file is not part of a checkpoint until its own rename, which uploads it. */
-    if (zc_staged_is_temporary(path) || log_is_event_file(path))
-        return false;
-    return !c->to || (strcmp(path, c->to) != 0 && path_beside(path, c->to));
-}
-
-/* Returns true if the change may rely on a save of this file that the store lacks. */
-static bool barrier_depends_on(const struct zc_stage_change *c, struct zc_staged *f)
-{
-    if (c->rewrites)
-        return order_is_renamed(f->order);
-    if (file_is_confirmed(f))
-        return true;
-    if (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f))
-        return false;
-    /* A writer that still waits, or has received a rejection, does not take its file for saved. That
-     * file must not hold up other jobs, but a process that cleans its directory can see it. */
-    if (file_is_awaited(f) || f->failures.reported == f->seal.change)
-        return !c->to && path_is_sibling(f->path, c->from);
+    case SCOPE_SERIES:
+        if (!below || strchr(below, '/'))
+            return false;
+        if (log_is_journal(changed))
+            return path_shares_database(path, changed);
+        return order_series(path) == order_series(changed);
+    case SCOPE_DIRECTORY:
+        return below && !strchr(below, '/');
+    case SCOPE_TREE:
+        return below != NULL;
+    case SCOPE_SOURCE:
+        break;
+    }
     return true;
+}
+
+static enum save_state save_state_of(struct zc_staged *f)
+{
+    const struct staged_rejection *rejection = &f->failures.rejection;
+    if (!file_is_confirmed(f)) {
+        if (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f))
+            return SAVE_NONE;
+        if (rejection->change == f->seal.change && zc_now_ns() >= rejection->known_ns)
+            return SAVE_REJECTED;
+        if (file_is_awaited(f))
+            return SAVE_AWAITED;
+    }
+    /* A temporary file is not part of a checkpoint until its rename has returned. */
+    if (zc_staged_is_temporary(f->path) || log_is_event_file(f->path) ||
+        (f->rename.old_path && zc_staged_is_temporary(f->rename.old_path) && file_is_awaited(f)))
+        return SAVE_TEMPORARY;
+    return file_is_confirmed(f) ? SAVE_CONFIRMED : SAVE_UNREPORTED;
+}
+
+static enum name_change name_change_of(const struct barrier *b, const struct zc_staged *f)
+{
+    if (b->change.to)
+        return CHANGE_NEW_NAME;
+    if (log_is_journal(b->change.from))
+        return CHANGE_UNLINK_JOURNAL;
+    return b->created_ns > f->seal.sealed_ns ? CHANGE_UNLINK_NEWER : CHANGE_UNLINK;
+}
+
+/* Returns true if the change must not overtake a save of this file. */
+static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
+{
+    const struct zc_stage_change *c = &b->change;
+    if (f->source != b->source || f->state != STAGED_LIVE || f->seal.covered_ns > b->since_ns)
+        return false;
+    if ((c->from && strcmp(f->path, c->from) == 0) || (c->to && strcmp(f->path, c->to) == 0))
+        return false;
+    if (c->rewrites && (!order_is_renamed(f->order) || f->time.dirty_ns < b->position))
+        return false;
+    enum save_scope scope = precedence_decide(save_state_of(f), name_change_of(b, f));
+    return scope_contains(scope, c->to ? c->to : c->from, f->path);
+}
+
+/* Returns the position in the order of uploads (order.c) before which a new save of this file
+ * follows all renames without the help of a barrier. */
+static int64_t rewrite_position(struct zc_staged *f)
+{
+    int64_t position = INT64_MIN;
+    pthread_mutex_lock(&f->lock);
+    if (!file_is_unsent(f) || zc_staged_is_temporary(f->path))
+        position = INT64_MAX; /* its close or rename will give it the last position */
+    else if (order_waits(f->order))
+        position = f->time.dirty_ns;
+    pthread_mutex_unlock(&f->lock);
+    return position;
 }
 
 /* Also starts the upload of a save that the change waits for. */
@@ -83,8 +132,7 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
 {
     zc_assert_locked(&f->lock);
     const struct zc_stage_change *c = &b->change;
-    if (f->source != b->source || f->state != STAGED_LIVE || !barrier_depends_on(c, f) ||
-        f->seal.covered_ns > b->since_ns || !barrier_covers(c, f->path))
+    if (!barrier_follows(b, f))
         return OBSTACLE_NONE;
     bool failed = f->failures.last_ns >= b->since_ns;
     if (!failed && f->change.wanted < f->seal.change) {
@@ -92,7 +140,7 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
         zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
     /* Only a deletion can make space in a full store. */
-    if (failed && !c->to && (f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT))
+    if (failed && !c->to && file_found_store_full(f))
         return OBSTACLE_NONE;
     /* The rename may have failed because it follows the very save that is being corrected. */
     if (failed && c->rewrites)
@@ -127,6 +175,8 @@ static enum obstacle barrier_check(const struct barrier *b)
 static void barrier_run(struct zc_job *job, bool ending)
 {
     struct barrier *b = zc_container_of(job, struct barrier, job);
+    if (b->change.rewrites)
+        b->position = rewrite_position(b->change.rewrites);
     enum obstacle obstacle = barrier_check(b);
     int64_t pause = b->change.deferred ? BARRIER_DEFERRED_POLL_NS : BARRIER_POLL_NS;
     int r = -ESHUTDOWN;
@@ -157,6 +207,8 @@ void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                           .since_ns = zc_now_ns(),
                           .fn = fn,
                           .user = user};
+    if (!change.to)
+        b->created_ns = creations_find(&s->creations, src, change.from);
     barrier_run(&b->job, false);
 }
 

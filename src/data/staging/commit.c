@@ -203,6 +203,7 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
     struct stage_upload *up = f->upload;
     struct zc_error why;
     f->commit.kind = COMMIT_MULTIPART;
+    f->failures.deletions = atomic_load(&f->source->deletions);
     commit_choose_generation(f);
     if (turn_is_unresolved(f)) { /* waiting instead could block an unmount for good */
         outcome_failed(f, -EIO, "the store has not yet answered the upload of a later save");

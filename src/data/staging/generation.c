@@ -86,6 +86,7 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->size = f->seal.size;
     p->set = f->set;
     p->seal = f->seal;
+    p->failures.rejection = f->failures.rejection;
     p->time = f->time;
     p->order = f->order;
     p->precondition = f->precondition;

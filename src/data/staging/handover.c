@@ -328,6 +328,7 @@ static void seal_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "change", f->seal.change);
     ZC_STATE(s, "size", f->seal.size);
     ZC_STATE(s, "written_ns", f->seal.written_ns);
+    ZC_STATE(s, "sealed_ns", f->seal.sealed_ns);
     ZC_STATE(s, "commit_written_ns", f->commit.written_ns);
     ZC_STATE(s, "previous_change", f->overwrite.previous_change);
     ZC_STATE(s, "record_bounded", f->record.bounded);
@@ -349,6 +350,24 @@ static void from_scratch_state(struct zc_state *s, struct zc_staged *f)
         f->working.from_scratch =
             f->precondition.truncated || (f->seal.size == 0 && f->remote.attr.size == 0);
     ZC_STATE(s, "from_scratch", f->working.from_scratch);
+}
+
+static void failures_state(struct zc_state *s, struct zc_staged *f)
+{
+    struct staged_failures *failures = &f->failures;
+    if (!zc_state_enter(s, "failures")) {
+        /* An older release does not say. A failure that it does not retry is an old rejection. */
+        if (s->loads && f->error && f->change.failed >= f->seal.change && !f->commit.due_ns &&
+            f->change.wanted <= f->change.stored)
+            failures->rejection.change = f->seal.change;
+        return;
+    }
+    ZC_STATE(s, "errno", failures->last_err);
+    ZC_STATE(s, "unchecked", failures->unchecked);
+    ZC_STATE(s, "rejected_change", failures->rejection.change);
+    ZC_STATE(s, "rejection_known_ns", failures->rejection.known_ns);
+    ZC_STATE(s, "full_retry_ns", failures->full_retry_ns);
+    zc_state_leave(s);
 }
 
 /* Saves or loads a file's state. The members left out describe work in flight, and a quiesced stage
@@ -394,6 +413,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     (s->loads ? uploads_load : uploads_save)(s, f);
     seal_state(s, f);
     from_scratch_state(s, f);
+    failures_state(s, f);
 }
 
 /* Rebuilds the state of a loaded file that is not saved, and adds the file to the stage. */
@@ -574,6 +594,7 @@ void zc_stage_state(struct zc_stage *s, struct zc_state *st, struct zc_stage_sou
     if (!zc_state_enter(st, "staging"))
         return;
     (st->loads ? files_load : files_save)(s, st);
+    creations_state(&s->creations, st);
     zc_state_leave(st);
 }
 

@@ -3,7 +3,9 @@
  * Internal declarations of the staging module. Each file uses only those listed above it:
  *
  *     temp_names.c, record.c, stagedir.c, legacy_format.c, checksums.c, multipart.c, spans.c,
+ *     precedence.c,
  *     publication.c     independent helpers
+ *     creations.c       creation times of recent files
  *     history.c         predictions from earlier large saves
  *     log.c             recognition of logs, and their periodic commits
  *     working.c         the states by which the publication policy decides
@@ -19,8 +21,8 @@
  *     reconcile.c       the outcome of an upload whose response was lost
  *     commit.c          the commit state machine
  *     generation.c      protection of sealed bytes against modifications
- *     barrier.c         ordering of deletions, renames and links after earlier saves
  *     order.c           ordering of uploads after deferred renames
+ *     barrier.c         ordering of deletions, renames and links after earlier saves
  *     fill.c            copying a version into a staging file for modification
  *     space.c           space reservation, and eviction of uploaded spans
  *     fault_in.c        faulting in non-resident spans
@@ -45,6 +47,7 @@
 #include "base/wait.h"
 #include "base/worker.h"
 #include "data/staging/checksums.h"
+#include "data/staging/creations.h"
 #include "data/staging/generation.h"
 #include "data/staging/history.h"
 #include "data/staging/log.h"
@@ -54,6 +57,7 @@
 #include "data/staging/space.h"
 #include "data/staging/spans.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -100,6 +104,7 @@ struct zc_stage {
         size_t count;
     } uploaded;
     struct stage_history history;
+    struct stage_creations creations;
     struct stage_order order;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
@@ -189,13 +194,21 @@ struct staged_commit {
     int64_t due_ns;    /* when a background commit starts; 0: none is scheduled */
 };
 
+/* The last seal that the store has rejected. */
+struct staged_rejection {
+    uint64_t change;
+    int64_t known_ns; /* from this zc_now_ns() on, its writer is assumed to know of the rejection */
+};
+
 /* The failed commits of a file. */
 struct staged_failures {
     uint64_t count;
     int64_t last_ns; /* by zc_now_ns() */
     int last_err;
-    bool unchecked;    /* see zc_staged_set_unchecked */
-    uint64_t reported; /* the last seal whose rejection an application has received */
+    bool unchecked; /* see zc_staged_set_unchecked */
+    struct staged_rejection rejection;
+    int64_t full_retry_ns; /* when a save that found the store full is retried at the latest */
+    uint64_t deletions;    /* zc_stage_source.deletions when the last commit began */
 };
 
 /* The requests that carry a file to the store. No member affects which bytes are published. */
@@ -404,6 +417,12 @@ static inline bool file_is_uploading(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
+}
+
+/* Returns true if the file's last failed commit found the store full or its quota exceeded. */
+static inline bool file_found_store_full(const struct zc_staged *f)
+{
+    return f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT;
 }
 
 /* Returns true if a living application waits for the file's commit. Under the lock. */

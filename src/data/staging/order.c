@@ -51,8 +51,7 @@ struct order_pass {
     struct order_directory *directories; /* a hash table with linear probing */
 };
 
-/* Hashes a path without the decimal and hexadecimal numbers in its last component. */
-static uint64_t order_series(const char *path)
+uint64_t order_series(const char *path)
 {
     size_t parent_len = stage_parent_len(path);
     const char *name = path + parent_len;

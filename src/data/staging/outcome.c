@@ -15,6 +15,11 @@
 #define COMMIT_RETRY_NS (10 * ZC_NS_PER_S) /* each failure adds this to the delay of the retry */
 #define COMMIT_RETRY_STEPS UINT64_C(3)
 
+/* A script that has missed a rejection deletes its input or an old checkpoint within this time. */
+#define REJECTION_UNKNOWN_NS (60 * ZC_NS_PER_S)
+#define FULL_RETRY_NS (30 * ZC_NS_PER_S) /* the shortest pause between retries in a full store */
+#define FULL_RETRY_REST 10 /* as a multiple of the upload's duration, which may fail at its end */
+
 static bool error_is_outage(int err)
 {
     return zc_error_is_retryable(err) || err == -EIO;
@@ -80,10 +85,34 @@ static bool outcome_has_claimant(const struct zc_staged *f)
            (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->waiters));
 }
 
+bool outcome_may_fit(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (!f->error || !file_found_store_full(f) || f->state != STAGED_LIVE || !f->source ||
+        !file_has_seal(f) || file_is_uploading(f) || f->pause || order_waits(f->order) ||
+        atomic_load(&f->stage->draining))
+        return false;
+    /* Other machines delete files too, and some stores update their usage only periodically. */
+    return f->failures.deletions != atomic_load(&f->source->deletions) ||
+           zc_now_ns() >= f->failures.full_retry_ns;
+}
+
+/* Notes a failure that is no timeout. -EIO may be an unknown rejection or an outage, so only its
+ * duration counts. */
+static void outcome_note_rejection(struct zc_staged *f, int err)
+{
+    struct staged_rejection *rejection = &f->failures.rejection;
+    if (rejection->change != f->seal.change)
+        *rejection = (struct staged_rejection){f->seal.change, zc_now_ns() + REJECTION_UNKNOWN_NS};
+    if (!error_is_outage(err) && !f->failures.unchecked && file_is_awaited(f))
+        rejection->known_ns = 0;
+}
+
 void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
     zc_assert_locked(&f->lock);
     bool ours = err == -ECANCELED && (file_is_discarded(f) || atomic_load(&f->stage->stopping));
+    int64_t spent_ns = f->commit.kind && f->commit.begun_ns ? zc_now_ns() - f->commit.begun_ns : 0;
     /* the store lost the upload, which had the only copy of some bytes */
     if (err == -ENOENT && upload_has_only_copy(f))
         err = -EIO;
@@ -103,14 +132,15 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     f->failures.count++;
     f->failures.last_err = err;
     f->failures.last_ns = zc_now_ns();
+    f->failures.full_retry_ns = zc_now_ns() + ZC_MAX(FULL_RETRY_NS, FULL_RETRY_REST * spent_ns);
     free(f->error);
     f->error = strdup(why && why[0] ? why : strerror(-err));
     /* Few applications repeat a failed close, and none repeats a successful one. */
     bool retries = file_has_seal(f) && error_is_outage(err);
     if (!file_is_confirmed(f))
         f->seal.promise = retries ? PROMISE_RETRY : PROMISE_NONE;
-    if (!retries && !f->failures.unchecked && file_is_awaited(f))
-        f->failures.reported = f->seal.change;
+    if (!zc_error_is_retryable(err))
+        outcome_note_rejection(f, err);
     if (retries)
         f->commit.due_ns =
             zc_now_ns() + COMMIT_RETRY_NS * (int64_t)ZC_MIN(f->failures.count, COMMIT_RETRY_STEPS);

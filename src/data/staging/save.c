@@ -95,6 +95,7 @@ static int staged_seal(struct zc_staged *f, enum publication_event event)
     enum verdict verdict = seal_decide(f, event);
     if (verdict == VERDICT_REFUSE || verdict == VERDICT_QUARANTINE)
         return -EIO;
+    f->seal.sealed_ns = zc_now_ns(); /* even if an earlier seal has the same bytes */
     /* Keep reporting the local mtime. S3's time has whole seconds and arrives late, so git would
      * miss a change that quickly follows another. */
     if (file_is_unsent(f) && f->source && !f->source->be->traits.owned)
@@ -338,6 +339,7 @@ int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr
     if (copy) {
         free(f->path);
         f->path = copy;
+        f->seal.sealed_ns = zc_now_ns();
         f->set.made = false; /* do not inherit the mode of a file at the new path */
         /* exclusive creation applied to the old path */
         if (f->precondition.kind == PRECONDITION_CREATE)

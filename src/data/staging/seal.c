@@ -15,6 +15,7 @@ void seal_working_copy(struct zc_staged *f)
 {
     f->seal.change = f->change.requested = f->change.last;
     f->seal.size = f->size;
+    f->seal.sealed_ns = zc_now_ns();
     f->working.from_scratch = false;
     f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
 }

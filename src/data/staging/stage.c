@@ -60,7 +60,7 @@ static void stage_scan(struct zc_stage *s)
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
-        bool due = f->commit.due_ns && zc_now_ns() >= f->commit.due_ns;
+        bool due = (f->commit.due_ns && zc_now_ns() >= f->commit.due_ns) || outcome_may_fit(f);
         bool timer = log_timer_expires(f);
         bool waits =
             f->upload || f->overwrite.turn || f->pending.unname || !zc_list_empty(&f->pausers);
@@ -120,6 +120,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     pthread_mutex_init(&s->lock, NULL);
     zc_cond_init(&s->changed);
     stage_history_init(&s->history);
+    creations_init(&s->creations);
     order_init(&s->order);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
@@ -237,6 +238,7 @@ static bool leave_behind(struct zc_staged *f)
         f->record.written_ns = zc_wall_ns();
         f->change.wanted = f->change.stored;
         f->commit.due_ns = 0;
+        f->failures.last_err = 0; /* ends the retries in a full store */
         upload_drop(f);
     }
     pthread_mutex_unlock(&f->lock);
@@ -314,6 +316,7 @@ void zc_stage_free(struct zc_stage *s)
     }
     recover_free(s);
     stage_history_free(&s->history);
+    creations_free(&s->creations);
     free(s->sources);
     free(s->uploaded.ids);
     if (s->dirfd >= 0) {

@@ -59,10 +59,12 @@ struct zc_stage_source {
     int64_t timeout_ns;        /* a commit fails after this long without progress; 0: 5 minutes */
     _Atomic unsigned requests; /* number of in-flight requests; maintained by this module */
     _Atomic enum zc_temporary_use temporary_use; /* maintained by this module */
-    struct {                                     /* private to this module */
-        _Atomic int64_t progress_ns;             /* when an upload last made progress */
-        _Atomic int64_t outage_ns;               /* when a commit last gave up on the store */
-        _Atomic uint64_t sent_bytes;             /* the backend's counter at the last poll */
+    /* The vfs counts the deletions in the store. Each retries the saves that found it full. */
+    _Atomic uint64_t deletions;
+    struct {                         /* private to this module */
+        _Atomic int64_t progress_ns; /* when an upload last made progress */
+        _Atomic int64_t outage_ns;   /* when a commit last gave up on the store */
+        _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
     } uploads;
 
     /* Callbacks that let the vfs update the names of staged files. */
@@ -406,13 +408,20 @@ struct zc_stage_change {
      * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */
     bool (*cancels)(void *user);
     bool deferred; /* that applies to the saves in that tree too */
-    bool rewrites; /* `to` is saved again, which must follow only the deferred renames */
+    /* Optional: the unsent save of `to` that a new save is about to supersede. The new one takes
+     * over its place in the order of uploads, and so must wait for the later deferred renames. */
+    struct zc_staged *rewrites;
 };
 /* Calls fn(0) once the store has the sealed saves that the change must not overtake, or fn(-EIO)
- * if one fails. A deletion waits for all other files of the source, and a new name for those in or
- * below its directory. The paths must stay valid until then. */
+ * if one fails. precedence.c has the rules. The change's pointers must stay valid until then. */
 void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                       struct zc_stage_change change, zc_staged_fn *fn, void *user);
+/* Notes that a call which began at this zc_now_ns() has created the file at `path`. */
+void zc_stage_note_creation(struct zc_stage *s, const struct zc_stage_source *src, const char *path,
+                            int64_t at_ns);
+/* Forgets the creations at and below `path`. Call it before a rename moves older files there. */
+void zc_stage_forget_creations(struct zc_stage *s, const struct zc_stage_source *src,
+                               const char *path);
 /* Call it before discarding an unlinked file. The barriers that wait for its save then wait for
  * the saves that were confirmed since, one of which may be its successor. */
 void zc_staged_pass_on_barriers(struct zc_staged *f);

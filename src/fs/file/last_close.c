@@ -250,7 +250,8 @@ static bool flush_continues(struct flush *c, const struct zc_file_caller *by)
     /* A redirection closes the original descriptor after dup2. At exit, /proc shows none. */
     if (fds > 0 && process_outputs_to(by->thread, &c->file))
         atomic_store(&h->redirected, true);
-    c->unchecked = state != PROCESS_RUNNING || atomic_load(&h->redirected);
+    c->unchecked =
+        state != PROCESS_RUNNING || (atomic_load(&h->redirected) && process_is_shell(c->process));
     c->death = death_of(h, c->process, state);
     if (c->death && atomic_load(&h->n->last_writer) == c->process)
         atomic_store(&h->n->writer_death, c->death);

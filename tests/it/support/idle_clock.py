@@ -86,6 +86,10 @@ class IdleClock:
     def now(self):
         return min(self.state[LIMIT], time.monotonic_ns() - self.state[LAG]) / 1e9
 
+    def skip(self, seconds):
+        """Moves the clock forward. Call it outside `with` blocks."""
+        self.state[LAG] -= seconds * 10**9
+
     def _allow(self, step_ns):
         real = time.monotonic_ns()
         now = min(self.state[LIMIT], real - self.state[LAG])

@@ -112,8 +112,8 @@ def test_write_back(zc, bucket, scene):
         p.run("w = open_in('a/twice', os.O_WRONLY | os.O_TRUNC); os.write(w, b'second')")
         p.run("a = open_in('a/large', os.O_WRONLY | os.O_APPEND); os.write(a, b'more')")
         os.unlink(m.join("a/d/last"))
-        proxy.filter = lambda request: None
         record(m, scene, with_files=True)
+        proxy.filter = lambda request: None
     drop_quarantined(m)
     check(scene, "vfs.pending_marker", "vfs.staging.overwrite", "vfs.staging.file.error", "vfs.staging.file.span",
           "vfs.staging.file.abandoned_upload")
@@ -127,6 +127,18 @@ def test_invalidation(zc, bucket, scene):
         pass
     recorded(120)
     check(scene, "fuse.invalidation.name")
+
+
+def test_rejection(zc, bucket, scene):
+    """A new file that the store has rejected."""
+    source, proxy, _ = bucket
+    m = zc.mount(source, "--writable", server=proxy)
+    proxy.filter = lambda request: Rejection(403, "AccessDenied") if request.command == "PUT" else None
+    with pytest.raises(PermissionError):
+        Path(m.join("new")).write_bytes(b"new")
+    record(m, scene)
+    os.unlink(m.join("new"))
+    check(scene, "vfs.staging.creation.path", "vfs.staging.file.failures.rejected_change")
 
 
 def test_view(zc, work, scene):

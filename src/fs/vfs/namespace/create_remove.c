@@ -94,6 +94,7 @@ static void create_end(void *user, int err)
         create_failed(e, err);
         return;
     }
+    zc_stage_note_creation(e->v->cfg.stage, &e->src->stage, e->path, e->since_ns);
     vfs_names_changed(e->v, e->d);
     edit_end(e, 0);
 }

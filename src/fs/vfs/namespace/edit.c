@@ -429,6 +429,8 @@ void edit_end(struct edit *e, int err)
 {
     file_leave(&e->file);
     file_leave(&e->over);
+    if (err == 0 && e->req.op == ZC_OP_REMOVE && e->req.done)
+        atomic_fetch_add(&e->src->stage.deletions, 1);
     edit_caller_end(e, err);
     if (e->answer)
         e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);

@@ -147,7 +147,7 @@ static int write_begin(struct edit *e)
     /* The new save takes over the unsent one's position among the deferred renames. */
     if (x->f && e->src->stage.defer_renames && !e->saves_awaited) {
         const struct zc_stage_change change = {
-            .to = e->path, .call_ns = e->since_ns, .rewrites = true};
+            .to = e->path, .call_ns = e->since_ns, .rewrites = x->f};
         e->saves_awaited = true;
         edit_resume(x, NULL, NULL);
         zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_continue, e);

@@ -254,6 +254,8 @@ static int rename_begin(struct edit *e)
     int r = rename_check(e);
     if (r < 0)
         return r;
+    if (e->v->cfg.stage)
+        zc_stage_forget_creations(e->v->cfg.stage, &e->src->stage, e->to_path);
     e->req.to = e->to_path;
     e->req.version = e->file.version;
     if (e->req.kind == ZC_KIND_DIR && !e->hold.tree) {

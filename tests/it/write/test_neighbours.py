@@ -1,0 +1,236 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""Which changes wait for another job's unsent save: the table of docs/reference/writing.md, and full stores."""
+
+import contextlib
+import errno
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from servers.filterproxy import Rejection
+from servers.foreign import Foreign
+from support.fragments import wait_for_running_uploads
+from support.idle_clock import IdleClock, no_timer_of
+from support.loopback import Nodes
+from support.outage import outage  # noqa: F401
+from support.recorded_bucket import (
+    BUSY,
+    DEFERRED,
+    DENIED,
+    recorded_bucket,  # noqa: F401
+    save_by_rename,
+    save_in_place,
+    staged_files,
+)
+from support.releases import release_binary
+from support.upgrade import upgrade
+from support.zcache import wait_for
+
+FULL = Rejection(400, "XMinioAdminBucketQuotaExceeded")
+
+
+def error_of(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def held_back(m, paths):
+    """Unlinks the files, and returns those for which that fails."""
+    errors = {path: error_of(os.unlink, m.join(path)) for path in paths}
+    assert set(errors.values()) <= {0, errno.EIO}
+    return [path for path in paths if errors[path]]
+
+
+def shell(m, script):
+    subprocess.run(["bash", "-c", script], cwd=m.path, capture_output=True, check=False)
+    wait_for(lambda: not m.status()["stage"]["writing"])
+
+
+@contextlib.contextmanager
+def rejecting(bucket, m, key, rejection=DENIED):
+    bucket.rejections[key] = rejection
+    try:
+        yield
+    finally:
+        del bucket.rejections[key]
+    wait_for_running_uploads(m)
+
+
+def mount_in_cluster(zc, bucket):
+    """A cluster's node defers no deletion, so an unlink that follows a rejected save fails."""
+    return bucket.mount("--write-back", "--bind", Nodes(zc).address(1))
+
+
+# ------------------------------------------------------------------ the table
+
+# The names from which a save in a/b is in each scope, from the narrowest to the widest. Each call has its own number.
+SCOPES = {"series": "a/b/step-{}.pt", "directory": "a/b/other-{}", "tree": "a/above-{}", "source": "c/outside-{}"}
+# state -> (the script, its file, the scopes of an unlink, of that of a newer file and of a journal, and of a link)
+STATES = {
+    "rejected": ("ls > {}", "step-9.pt", ["directory", "series", "series", None]),
+    "temporary": ("ls > {}", "step-9.pt.tmp", ["directory", "directory", "directory", None]),
+    "unreported": ("echo new > {}", "step-9.pt", ["source", "tree", "series", "tree"]),
+    "confirmed": ("ls > {}", "step-9.pt", ["source", "tree", "directory", "tree"]),
+}
+
+
+@pytest.mark.sanitized
+@pytest.mark.usefixtures("idle_clock")
+@pytest.mark.parametrize("upgrades", [False, True], ids=["", "upgrade"])
+@pytest.mark.parametrize("state", STATES)
+def test_a_refused_save_fails_only_the_changes_in_its_scope(zc, bucket, state, upgrades):
+    script, name, scopes = STATES[state]
+    old, newer, links = ([path.format(number) for path in SCOPES.values()] for number in range(3))
+    journals = [path.format(9) + "-journal" for path in SCOPES.values()]
+    for key in old + journals:
+        bucket.put(key, key.encode())
+    m = mount_in_cluster(zc, bucket) if state == "confirmed" else bucket.mount()
+    with rejecting(bucket, m, f"a/b/{name}"):
+        shell(m, script.format(f"a/b/{name}"))
+        for path in newer:
+            save_in_place(m.join(path), path.encode())
+        wait_for(lambda: list(staged_files(m)) == [f"a/b/{name}"])
+        if upgrades:
+            upgrade(m, env=bucket.proxy.env())
+        found = [held_back(m, paths) for paths in (old, newer, journals)]
+        found.append([path for path in links if error_of(os.symlink, "target", m.join(path))])
+    counts = [[None, *SCOPES].index(scope) for scope in scopes]
+    assert found == [paths[:count] for paths, count in zip([old, newer, journals, links], counts, strict=True)]
+    assert m.umount().returncode == 0 and bucket.contents()[f"a/b/{name}"]
+
+
+def test_a_waiting_close_delays_only_deletions_in_its_series(outage):
+    others = ["run/config", "run/db-journal", "run/old/step-1.pt", "step-1.pt"]
+    outage.start({key: key.encode() for key in ["run/step-1.pt", *others]})
+    saver = outage.job("run", "fd = written('step-2.pt')", "os.close(fd)")
+    neighbour = outage.job("", "", f"list(map(os.unlink, {others}))")
+    pruner = outage.job("run", "", "os.unlink('step-1.pt')")
+    outage.proxy.fault("held", match=f"PUT /{outage.bucket}/run/step-2.pt")
+    outage.call(saver)
+    outage.call(neighbour)
+    assert outage.survivors({"neighbour": neighbour}) == []
+    outage.call(pruner)
+    assert outage.survivors({"pruner": pruner}, 1) == ["pruner"] and outage.stored("run/step-1.pt")
+    outage.proxy.clear()
+    assert [job.wait(120) for job in (saver, neighbour, pruner)] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("rejection", [DENIED, Rejection(400, "UnheardOf")], ids=lambda rejection: rejection.code)
+def test_an_unreported_rejection_holds_back_other_directories_for_a_minute(zc, bucket, rejection):
+    files, clock = ["in/rows", "out/old"], IdleClock()
+    for key in files:
+        bucket.put(key, key.encode())
+    m = bucket.mount(env=clock.environment(zc.binary))
+    with rejecting(bucket, m, "out/rows", rejection):
+        with clock:
+            shell(m, "echo new > out/rows")
+        for expected in files, ["out/old"]:  # the first round's retries must not restart the minute
+            clock.skip(31)
+            with clock:
+                assert held_back(m, files) == expected
+        assert list(staged_files(m)) == ["out/rows"]
+
+
+@pytest.mark.parametrize("release", [pytest.param("96df7a11", marks=pytest.mark.full), "2b46af5d"])
+def test_a_rejection_under_an_earlier_release_holds_back_only_its_directory(zc, bucket, monkeypatch, release):
+    files = ["run/old", "datasets/train"]
+    for key in files:
+        bucket.put(key, key.encode())
+    with monkeypatch.context() as patch:
+        patch.setattr(zc, "binary", release_binary(release))
+        m = bucket.mount()
+    with rejecting(bucket, m, "datasets/index"):
+        assert error_of(save_in_place, m.join("datasets/index"), b"new") == errno.EACCES
+        upgrade(m, env=bucket.proxy.env())
+        assert held_back(m, files) == ["datasets/train"]
+
+
+# Scripts after which job/d/f must not count as newer than the save of team/model.
+NOT_NEWER = {
+    "created-before": "echo 1 > job/d/f; echo new > team/model",
+    "rewritten": "echo 1 > job/d/f; echo new > team/model; echo 2 > job/d/f",
+    "replaced": "echo new > team/model; echo 1 > job/d/f; mv job/old/f job/d/f",
+    "directory-replaced": "echo new > team/model; echo 1 > job/d/f; mv job/d job/e; mv job/old job/d",
+    "saved-again": "echo new > team/model; echo 1 > job/d/f; echo more >> team/model",
+    "synced-again": "echo new > team/model; echo 1 > job/d/f; sync team/model",
+    "forgotten": "echo new > team/model; echo 1 > job/d/f; "
+                 "perl -e 'for (1..1024) { open F, q(>job/x.tmp); unlink q(job/x.tmp); close F }'",
+}
+
+
+@pytest.mark.parametrize("script", NOT_NEWER)
+def test_a_file_that_may_be_older_than_a_save_is_not_deleted_before_it(zc, bucket, script):
+    for key in "team/config", "job/d/config", "job/old/f":
+        bucket.put(key, key.encode())
+    m = mount_in_cluster(zc, bucket)
+    with rejecting(bucket, m, "team/model"):
+        shell(m, NOT_NEWER[script])
+        wait_for(lambda: list(staged_files(m)) == ["team/model"])
+        assert held_back(m, ["job/d/f"]) == ["job/d/f"]
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("first_save", ["before", "after"])
+def test_rewrites_do_not_wait_for_a_deferred_rename_but_their_upload_does(bucket, first_save):
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    with rejecting(bucket, m, "model", BUSY):
+        save_in_place(m.join("model.tmp"), b"model")
+        if first_save == "before":
+            save_in_place(m.join("progress.json"), b"0")
+        os.rename(m.join("model.tmp"), m.join("model"))
+        for step in 1, 2, 3:
+            wait_for(lambda: not m.status()["stage"]["writing"])
+            subprocess.run(["sh", "-c", f"printf {step} > progress.json"], cwd=m.path, check=True, timeout=120)
+        assert bucket.contents() == ({"progress.json": b"0"} if first_save == "before" else {})
+    assert m.umount().returncode == 0
+    assert bucket.keys_of("PutObject")[-2:] == ["model", "progress.json"] and bucket.contents()["progress.json"] == b"3"
+
+
+# ------------------------------------------------------------------ full stores
+
+# store -> (status, code, message, the error of close)
+FULL_STORES = {
+    "ceph": (403, "QuotaExceeded", "", errno.EDQUOT),
+    "minio": (*FULL, "Bucket quota exceeded", errno.EDQUOT),
+    "minio-disk": (507, "XMinioStorageFull", "", errno.ENOSPC),
+    "garage-bytes": (403, "AccessDenied", "Forbidden: Bucket size quota is reached, maximum total", errno.EDQUOT),
+    "garage-objects": (403, "AccessDenied", "Forbidden: Object quota is reached, maximum objects", errno.EDQUOT),
+    "rustfs": (400, "InvalidRequest", "Bucket quota exceeded. Current usage: 2 bytes", errno.EDQUOT),
+    "b2": (403, "AccessDenied", "Cannot upload files, storage cap exceeded.", errno.EDQUOT),
+    "unlisted": (409, "TenantQuotaExceeded", "", errno.EDQUOT),
+}
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_a_deletion_in_a_full_store_succeeds_and_retries_the_refused_save(bucket):
+    for store in FULL_STORES:
+        for key in f"{store}/step-1.pt", f"scratch/{store}":
+            bucket.put(key, key.encode())
+    m = bucket.mount()
+    for store, (status, code, message, error) in FULL_STORES.items():
+        body = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode()
+        key = f"{store}/step-2.pt"
+        with rejecting(bucket, m, key, Foreign(status, "", (("Content-Type", "application/xml"),), body)):
+            assert error_of(save_in_place, m.join(key), b"new") == error, store
+            Path(m, store, "step-1.pt").unlink()
+        with no_timer_of(20):
+            Path(m, "scratch", store).unlink()
+            wait_for(lambda: not staged_files(m))
+    assert bucket.contents() == {f"{store}/step-2.pt": b"new" for store in FULL_STORES}
+
+
+def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bucket):
+    clock = IdleClock()
+    env = bucket.proxy.env() | clock.environment(zc.binary)
+    m = bucket.mount("--write-back", env=env)
+    with rejecting(bucket, m, "model", FULL):
+        save_in_place(m.join("model"), b"new")
+        wait_for(lambda: m.status()["stage"]["failed"])
+        upgrade(m, env=env)
+    clock.skip(600)
+    wait_for(lambda: bucket.contents() == {"model": b"new"})
