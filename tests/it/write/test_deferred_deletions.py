@@ -97,6 +97,26 @@ def test_a_deferred_deletion_happens_although_versions_change_their_form(outage)
         outage.stored("d/f")
 
 
+def test_an_unlink_is_deferred_although_versions_have_changed_their_form_since_the_listing(outage):
+    outage.start({"d/f": b"old", "e/empty": b""}, "--write-back")
+    deleter, client = outage.job("d", "", "os.unlink('f')"), outage.server.client()
+
+    def copy_has_another_time():
+        client.put_object(Bucket=outage.bucket, Key="e/copy", Body=b"old")
+        return len({client.head_object(Bucket=outage.bucket, Key=key)["LastModified"] for key in ("d/f", "e/copy")}) > 1
+
+    wait_for(copy_has_another_time, step=0.3)
+    assert "copy" in os.listdir(outage.mount.join("e"))
+    outage.proxy.fault("held", match=f"PUT /{outage.bucket}/save")
+    Path(outage.mount, "save").write_bytes(b"new")
+    outage.call(deleter)
+    assert outage.survivors({"unlink": deleter}) == [] and outage.stored("d/f") == b"old"
+    outage.proxy.clear()
+    assert outage.mount.umount().returncode == 0
+    with pytest.raises(client.exceptions.NoSuchKey):
+        outage.stored("d/f")
+
+
 @pytest.mark.parametrize("save", ["accepted", "rejected"])
 def test_removing_the_source_completes_a_deletion_only_after_its_save(zc, stores, new_bucket, save):
     server = stores.get("versitygw")

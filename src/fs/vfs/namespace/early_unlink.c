@@ -108,7 +108,15 @@ static void early_deferral_ended(void *user, int err)
 static void early_probe(struct edit *e, void (*done)(struct zc_req *, int))
 {
     e->req.op = ZC_OP_LOOK;
+    e->req.version = e->file.version;
     edit_submit(e, done);
+}
+
+/* Turns the first probe back into a deletion of whichever version the store has. */
+static void early_restore_request(struct zc_req *req)
+{
+    req->op = ZC_OP_REMOVE;
+    req->version = NULL;
 }
 
 /* Returns true if a probe with this result has found the unlinked version. Comparing the strings
@@ -140,7 +148,6 @@ static int early_remove(struct edit *e)
         zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, early_deferral_ended, e);
         return 0;
     }
-    e->req.version = e->file.version;
     early_probe(e, early_remove_probed);
     return 0;
 }
@@ -172,7 +179,7 @@ static void early_answer(struct edit *e)
 static void early_defer_probed(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
-    req->op = ZC_OP_REMOVE;
+    early_restore_request(req);
     if (early_may_answer(e, err) && atomic_load(&e->src->early_unlinks) < EARLY_MAX_DEFERRED) {
         early_answer(e);
         edit_restart(e);
@@ -190,7 +197,7 @@ void early_unlink_defer(struct edit *e)
 static void early_probed(struct zc_req *req, int err)
 {
     struct early_unlink *u = req->user;
-    req->op = ZC_OP_REMOVE;
+    early_restore_request(req);
     if (early_may_answer(u->e, err))
         early_answer(u->e);
     if (atomic_exchange(&u->state, EARLY_WAITING) == EARLY_DOWNLOADED)
