@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Real programs that end in every way and are restarted at once, compared with ext4 (support/differential).
+"""Real programs that are ended and restarted, or run beside another job, compared with ext4 (support/differential).
 
 DIFFERENTIAL_CASES chooses the cases to run by glob patterns, such as 'default-slow-*-other-rsync'."""
 
+import collections
 import os
 import pathlib
 import random
@@ -13,6 +14,7 @@ from support.differential.accepted import acceptance
 from support.differential.cases import CASES, MODES
 from support.differential.compare import Comparison
 from support.differential.mounted import Batch
+from support.differential.neighbours import NEIGHBOUR_CASES, NeighbourCase, judge
 from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
 from support.differential.trees import matches
@@ -24,8 +26,8 @@ pytestmark = [pytest.mark.needs("fuse"), pytest.mark.slow, pytest.mark.timeout(1
 
 # release -> the write modes that it has
 RELEASES = {"ff52028e": ["default", "write_back"], "96df7a11": list(MODES)}
-# Release 96df7a11 fails each of these.
-REGRESSIONS = """
+# release -> the cases that it fails
+REGRESSIONS = {"96df7a11": """
     default-slow-success-other-export_and_rm
     default-failing-SIGKILL_in_call-other-python_replace
     default-slow-SIGKILL_in_call-same-python_rotate_directories
@@ -34,18 +36,28 @@ REGRESSIONS = """
     default-fast-failure-same-c_log
     write_back-slow-success-same-python_relink_latest
     write_back-slow-success-other-python_clean_after_save
-    defer_renames-slow-success-same-python_output_committer""".split()
-CASES_PER_PROGRAM = 2
-MATRIX = [case for case in CASES if matches(str(case), os.environ.get("DIFFERENTIAL_CASES", "*"))]
+    defer_renames-slow-success-same-python_output_committer""", "2b46af5d": """
+    default-closing-same-sqlite_journal
+    default-denied-other-python_rotate_files
+    default-quota-same-python_rotate_files
+    default-renaming-other-python_rotate_files
+    write_back-closing-other-noclobber_lock
+    defer_renames-renaming-same-progress_file"""}
+REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded, and whether a listing is reused
+
+
+def chosen(cases, patterns=os.environ.get("DIFFERENTIAL_CASES", "*")):
+    return [case for case in cases if matches(str(case), patterns)]
 
 
 def selection():
+    """Returns the known regressions, and for each program one restart and one neighbour."""
     if "DIFFERENTIAL_CASES" in os.environ:
-        return MATRIX
+        return chosen(CASES + NEIGHBOUR_CASES)
     rng = random.Random(int(os.environ.get("ZCACHE_MODEL_SEED", 1)))
-    cases = {case for case in CASES if str(case) in REGRESSIONS}
-    for name in PROGRAMS:
-        cases.update(rng.sample([case for case in CASES if case.program == name], CASES_PER_PROGRAM))
+    cases = set(chosen(CASES + NEIGHBOUR_CASES, " ".join(REGRESSIONS.values())))
+    for matrix in CASES, NEIGHBOUR_CASES:
+        cases.update(rng.choice([case for case in matrix if case.program == name]) for name in PROGRAMS)
     return sorted(cases)
 
 
@@ -65,16 +77,20 @@ class Outcome:
 
     def __init__(self, reference, run):
         self.run = run
-        rows = {difference: acceptance(run, difference) for difference in Comparison(reference, run).differences()}
+        if isinstance(run.case, NeighbourCase):
+            rows = judge(reference, run)
+        else:
+            rows = {":".join(found): acceptance(run, found) for found in Comparison(reference, run).differences()}
         self.rows = set(rows.values()) - {None}
-        self.faults = sorted(":".join(difference) for difference, row in rows.items() if not row)
+        self.faults = sorted(difference for difference, row in rows.items() if not row)
 
     def __str__(self):
         return "\n    ".join([f"{self.run.case}: {self.faults}", *self.run.bucket.trace])
 
 
 def run_cases(zc, stores, reference, cases):
-    return {run.case: Outcome(reference, run) for run in Batch(zc, stores.get("versitygw"), reference, cases).run()}
+    batch = Batch(zc, stores.get("versitygw-versioned"), reference, cases)
+    return {run.case: Outcome(reference, run) for run in batch.run()}
 
 
 def run_on_release(release, work, stores, reference, cases):
@@ -90,13 +106,13 @@ def faults(outcomes):
 
 
 @pytest.mark.parametrize("cases", batches(selection(), lambda case: case.mode))
-def test_selected_restarts_differ_from_ext4_only_as_accepted(zc, stores, reference, cases):
+def test_selected_cases_differ_from_ext4_only_as_accepted(zc, stores, reference, cases):
     if found := faults(run_cases(zc, stores, reference, cases)):
         pytest.fail("\n".join(found), pytrace=False)
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("cases", batches(MATRIX, lambda case: f"{case.mode}-{case.store}-{case.ending}"))
+@pytest.mark.parametrize("cases", batches(chosen(CASES), lambda case: f"{case.mode}-{case.store}-{case.ending}"))
 def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
     outcomes = run_cases(zc, stores, reference, cases)
     found = faults(outcomes)
@@ -118,9 +134,37 @@ def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, store
         pytest.fail("\n".join(found), pytrace=False)
 
 
+def excess_requests(release, outcomes, earlier):
+    """Compares the requests of the cases that neither build has delayed or failed."""
+    cases = [case for case in outcomes if not any(side[case].rows or side[case].faults for side in (outcomes, earlier))]
+    ours, theirs = (sum((side[case].run.bucket.requests for case in cases), collections.Counter())
+                    for side in (outcomes, earlier))
+    print(f"requests of {len(cases)} cases: {dict(ours)}; on {release}: {dict(theirs)}")
+    if release == "96df7a11":  # it trusts write conditions before the store has enforced one
+        theirs["HEAD"] += theirs["write"]
+    return [f"{count} {kind} requests, but {theirs[kind]} on {release}"
+            for kind, count in ours.items() if count > theirs[kind] * REQUEST_MARGIN]
+
+
 @pytest.mark.full
-@pytest.mark.parametrize("cases", batches([case for case in CASES if str(case) in REGRESSIONS],
-                                          lambda case: case.mode))
-def test_the_comparison_finds_each_known_regression_of_96df7a11(work, stores, reference, cases):
-    outcomes = run_on_release("96df7a11", work, stores, reference, cases)
-    assert [str(outcome) for outcome in outcomes.values() if not outcome.faults] == []
+@pytest.mark.parametrize("cases", batches(chosen(NEIGHBOUR_CASES), lambda case: f"{case.mode}-{case.neighbour}"))
+def test_all_neighbours_interfere_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
+    outcomes = run_cases(zc, stores, reference, cases)
+    found = faults(outcomes)
+    for release in REGRESSIONS:
+        earlier = run_on_release(release, zc.work, stores, reference, cases)
+        found += excess_requests(release, outcomes, earlier)
+        found += [f"{case} is better on {release}: {row.reason}\n{outcomes[case]}\n{earlier[case]}"
+                  for case in cases if not earlier[case].faults
+                  for row in outcomes[case].rows - earlier[case].rows if not matches(release, row.worse_than)]
+    if found:
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("release", REGRESSIONS)
+def test_the_comparison_finds_each_known_regression(work, stores, reference, release, mode):
+    cases = [case for case in chosen(CASES + NEIGHBOUR_CASES, REGRESSIONS[release]) if case.mode == mode]
+    outcomes = run_on_release(release, work, stores, reference, cases)
+    assert outcomes and [str(outcome) for outcome in outcomes.values() if not outcome.faults] == []

@@ -3,6 +3,7 @@
 
     programs.py    the programs, whose longer sources are in jobs/
     cases.py       the matrix of programs, endings, nodes, stores and write modes
+    neighbours.py  the matrix of programs beside another job's save, and its accepted differences
     trees.py       directory contents as values
     reference.py   runs a program on ext4
     mounted.py     runs cases on a cluster of two nodes

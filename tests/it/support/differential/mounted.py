@@ -19,6 +19,7 @@ from support.zcache import alive
 
 from .cases import IN_CALL, MODES, PREDECESSOR, SUCCESSOR
 from .clock import Clock
+from .neighbours import DIRECTORIES, JOBS, NEIGHBOURS, NeighbourCase, in_bucket
 from .programs import PROGRAMS
 from .reference import Result
 from .store import FIRST_NODE_OPTION, Bucket, Proxy
@@ -62,17 +63,35 @@ class Run:
         self.final_views = []  # of each node
 
 
+class NeighbourRun:
+    """A case of neighbours.py and its observations."""
+
+    def __init__(self, case, bucket):
+        self.case, self.bucket = case, bucket
+        self.result = None
+        self.waited = False  # the program ended only after the store's repair
+
+
 class Batch:
     def __init__(self, zc, server, reference, cases):
         self.zc, self.server, self.reference = zc, server, reference
         [self.mode] = {case.mode for case in cases}
-        self.clock, self.nodes, self.runs = Clock(), [], []
-        self.proxy = Proxy(server, self.clock)
+        self.clock, self.nodes, self.runs, self.neighbour_runs = Clock(), [], [], []
+        self.proxy, client = Proxy(server, self.clock), server.client()
         for case in cases:
-            program, name = PROGRAMS[case.program], f"{case.program.replace('_', '-')}-{uuid.uuid4().hex[:8]}"
-            self.proxy.buckets[name] = Bucket(pathlib.Path(server.data, name), reference.initial(program), case.store,
-                                              program.slow.replace("$N", str(PREDECESSOR)))
-            self.runs.append(Run(case, self.proxy.buckets[name]))
+            root = pathlib.Path(server.data, f"{case.program.replace('_', '-')}-{uuid.uuid4().hex[:8]}")
+            program = JOBS[case.program]
+            tree = reference.initial(program)
+            if isinstance(case, NeighbourCase):
+                neighbour = NEIGHBOURS[case.neighbour]
+                bucket = Bucket(root, in_bucket(tree), neighbour.store, case.key, neighbour.versioned)
+                self.neighbour_runs.append(NeighbourRun(case, bucket))
+            else:
+                bucket = Bucket(root, tree, case.store, program.slow.replace("$N", str(PREDECESSOR)))
+                self.runs.append(Run(case, bucket))
+            if bucket.versioned:
+                client.put_bucket_versioning(Bucket=root.name, VersioningConfiguration={"Status": "Enabled"})
+            self.proxy.buckets[root.name] = bucket
 
     def _mount(self, port):
         cluster = Nodes(self.zc)
@@ -101,13 +120,13 @@ class Batch:
         await self.clock.sleep(patience)
         bucket.repaired.set()
 
-    async def _execute(self, bucket, node, script, generation=SUCCESSOR, ending="success"):
-        """Returns when all processes of the script have exited."""
+    async def _execute(self, bucket, node, script, generation=SUCCESSOR, ending="success", may_wait=False):
+        """Returns when all processes of the script have exited. Unless it `may_wait`, its wait repairs the store."""
         arguments, options = self.reference.command(script, node.join(bucket.root.name), generation,
                                                     "success" if ending == IN_CALL else ending)
         job = await asyncio.create_subprocess_exec(*arguments, **options)
         patience = PREDECESSOR_PATIENCE_S if generation == PREDECESSOR else BLOCKED_S
-        if node is not self.nodes[0]:
+        if may_wait or node is not self.nodes[0]:
             patience = HANG_S  # a node with a working store must not depend on the repair
         unblocker = asyncio.create_task(self._unblock(bucket, job, patience, ending == IN_CALL))
         self.clock.jobs.add(job.pid)
@@ -148,13 +167,29 @@ class Batch:
         if case.store == "failing":
             await self.clock.sleep(RETRY_S)
 
+    async def _run_beside_neighbour(self, run):
+        case, bucket, node = run.case, run.bucket, self.nodes[0]
+        script = f"cd {DIRECTORIES[case.directory]}; {NEIGHBOURS[case.neighbour].script}"
+        neighbour = asyncio.create_task(self._execute(bucket, node, script, may_wait=True))
+        await bucket.obstructed.wait()
+        if bucket.kind != "slow":
+            await neighbour
+        run.result = await self._execute(bucket, node, f"cd job\n{JOBS[case.program].script}", PREDECESSOR)
+        run.waited = bucket.repaired.is_set()
+        bucket.trace.append(f"the program has ended: {run.result}")
+        bucket.repaired.set()
+        await neighbour
+        if bucket.kind != "slow":
+            await self.clock.sleep(BACKGROUND_S)  # a rejection may still be on its way
+            await self._execute(bucket, node, f"sync {case.key}")
+
     def _has_uploads(self):
         stages = [node.status()["stage"] for node in self.nodes]
         return any(stage["unsent"] > stage["quarantined"] for stage in stages)
 
     async def _observe(self):
         await self.clock.sleep(BACKGROUND_S)  # a node that was just mounted may miss invalidations
-        await asyncio.gather(*map(self._restart, self.runs))
+        await asyncio.gather(*map(self._restart, self.runs), *map(self._run_beside_neighbour, self.neighbour_runs))
         self.clock.note_activity()
         while self.clock.now() - self.clock.active_at < 1 or await asyncio.to_thread(self._has_uploads):
             await self.clock.sleep(1)
@@ -171,17 +206,18 @@ class Batch:
                 done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
                 done.pop().result()
                 hung = {str(run.case): run.bucket.trace for run in self.runs if not run.successor}
+                hung |= {str(run.case): run.bucket.trace for run in self.neighbour_runs if not run.result}
                 assert tasks[0].done(), f"jobs or uploads do not end: {hung}{self.zc.log_tail()}"
             finally:
                 for task in tasks:
                     task.cancel()
-                for run in self.runs:
-                    run.bucket.repaired.set()
+                for bucket in self.proxy.buckets.values():
+                    bucket.repaired.set()
                 await asyncio.to_thread(self._unmount)
 
     def run(self):
-        """Returns a Run for each case."""
+        """Returns a Run or NeighbourRun for each case."""
         asyncio.run(self._run())
-        for run in self.runs:
-            shutil.rmtree(run.bucket.root)
-        return self.runs
+        for bucket in self.proxy.buckets.values():
+            shutil.rmtree(bucket.root)
+        return self.runs + self.neighbour_runs

@@ -4,6 +4,7 @@
 Unlike servers/filterproxy.py it forwards requests unparsed, because the matrix makes some hundred thousand."""
 
 import asyncio
+import collections
 import contextlib
 import hashlib
 import os
@@ -15,17 +16,25 @@ from .trees import DIRECTORY, matches, read_tree, write_tree
 LINK = ".rclonelink"
 # The nodes share the endpoint, so the first one identifies itself with a header that the server ignores.
 FIRST_NODE_OPTION, FIRST_NODE_HEADER = "--requester-pays", b"x-amz-request-payer"
-SLOW_DOWN = b"<Error><Code>SlowDown</Code><Message>rejected</Message></Error>"
-UNAVAILABLE = b"HTTP/1.1 503 Slow Down\r\nContent-Length: %d\r\n\r\n%s" % (len(SLOW_DOWN), SLOW_DOWN)
+# kind of store -> its response to an obstructed request
+REFUSALS = {"failing": (503, b"SlowDown"), "denied": (403, b"AccessDenied"),
+            "quota": (400, b"XMinioAdminBucketQuotaExceeded")}
+
+
+def _refusal(status, code):
+    body = b"<Error><Code>%s</Code><Message>rejected</Message></Error>" % code
+    return b"HTTP/1.1 %d Rejected\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
 
 
 class Bucket:
     """The bucket of one case. Its fault begins when the first node sends data for one of the `slow` keys.
 
-    Until `repaired` is set, a slow store holds such requests, and a failing store rejects all writes of that node."""
+    Until `repaired` is set, a slow store holds such requests, and a failing store rejects all writes of that node.
+    The other kinds of REFUSALS reject only those requests."""
 
-    def __init__(self, root, tree, kind, slow):
-        self.root, self.kind, self.slow = root, kind, slow
+    def __init__(self, root, tree, kind, slow, versioned=False):
+        self.root, self.kind, self.slow, self.versioned = root, kind, slow, versioned
+        self.requests = collections.Counter()  # of GET, HEAD and write, except for the `slow` keys
         self.obstructed, self.repaired, self.lock = asyncio.Event(), asyncio.Event(), asyncio.Lock()
         self.states, self.trace = [tree], []
         self.first_obstructed = b""  # the body of that request
@@ -47,9 +56,14 @@ class Bucket:
             return True
         return self.kind == "failing" and self.obstructed.is_set()
 
+    def _is_object(self, key):
+        if key.startswith(".sgwtmp"):
+            return False
+        return not self.versioned or "user.delete-marker" not in os.listxattr(self.root / key)
+
     def record(self):
         state = {key.removesuffix(LINK): data.decode() if key.endswith(LINK) and data != DIRECTORY else data
-                 for key, data in read_tree(self.root).items() if not key.startswith(".sgwtmp")}
+                 for key, data in read_tree(self.root).items() if self._is_object(key)}
         if state != self.states[-1]:
             self.states.append(state)
 
@@ -79,11 +93,13 @@ class Proxy:
         bucket, writes = self.buckets[name], method not in ("GET", "HEAD")
         first, copies = FIRST_NODE_HEADER in head, b"x-amz-copy-source" in head
         request = f"node {1 if first else 2}: {'COPY to' if copies else method} {key} ({len(body)} bytes)"
+        if not matches(key, bucket.slow):
+            bucket.requests["write" if writes else method] += 1
         if writes and first and bucket.obstructs(key, body, copies):
             if (line := f"{request} is obstructed") not in bucket.trace:
                 bucket.trace.append(line)
-            if bucket.kind == "failing":
-                return UNAVAILABLE
+            if bucket.kind in REFUSALS:
+                return _refusal(*REFUSALS[bucket.kind])
             await bucket.repaired.wait()
             if client.at_eof() and not copies:  # an upload ends with its connection, but a copy does not
                 raise ConnectionAbortedError
