@@ -9,6 +9,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from botocore.httpsession import URLLib3Session
+from servers import s3
 from servers.filterproxy import Rejection
 from servers.foreign import Foreign
 from support.fragments import wait_for_running_uploads
@@ -20,7 +25,6 @@ from support.recorded_bucket import (
     DEFERRED,
     DENIED,
     recorded_bucket,  # noqa: F401
-    save_by_rename,
     save_in_place,
     staged_files,
 )
@@ -234,3 +238,24 @@ def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bu
         upgrade(m, env=env)
     clock.skip(600)
     wait_for(lambda: bucket.contents() == {"model": b"new"})
+
+
+@pytest.mark.full
+def test_a_minio_bucket_with_a_hard_quota_can_be_cleaned(zc, stores, new_bucket):
+    server = stores.get("minio")
+    name = new_bucket(server, {"step-1.pt": b"1", "step-2.pt": b"2"})
+
+    def set_quota(size):
+        url = f"http://127.0.0.1:{server.port}/minio/admin/v3/set-bucket-quota?bucket={name}"
+        request = AWSRequest("PUT", url, data=b'{"quota": %d, "quotatype": "hard"}' % size)
+        S3SigV4Auth(Credentials(s3.ACCESS_KEY, s3.SECRET_KEY), "s3", s3.REGION).add_auth(request)
+        assert URLLib3Session().send(request.prepare()).status_code == 200
+
+    m = zc.mount(f"s3://{name}", "--writable", server=server)
+    set_quota(1000)
+    assert error_of(save_in_place, m.join("step-3.pt"), bytes(2000)) == errno.EDQUOT
+    Path(m, "step-1.pt").unlink()
+    set_quota(10_000)
+    Path(m, "step-2.pt").unlink()
+    wait_for(lambda: not staged_files(m))
+    assert [entry["Key"] for entry in server.client().list_objects_v2(Bucket=name)["Contents"]] == ["step-3.pt"]
