@@ -43,7 +43,7 @@ REGRESSIONS = {"96df7a11": """
     default-renaming-other-python_rotate_files
     write_back-closing-other-noclobber_lock
     defer_renames-renaming-same-progress_file"""}
-REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded, and whether a listing is reused
+REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
 
 
 def chosen(cases, patterns=os.environ.get("DIFFERENTIAL_CASES", "*")):
@@ -152,6 +152,8 @@ def test_all_neighbours_interfere_only_as_accepted_and_no_release_is_better(zc, 
     outcomes = run_cases(zc, stores, reference, cases)
     found = faults(outcomes)
     for release in REGRESSIONS:
+        if (release, cases[0].neighbour) == ("96df7a11", "versioned"):
+            continue  # it hangs if a program creates a file over one of this server's delete markers
         earlier = run_on_release(release, zc.work, stores, reference, cases)
         found += excess_requests(release, outcomes, earlier)
         found += [f"{case} is better on {release}: {row.reason}\n{outcomes[case]}\n{earlier[case]}"

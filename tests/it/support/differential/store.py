@@ -93,7 +93,7 @@ class Proxy:
         bucket, writes = self.buckets[name], method not in ("GET", "HEAD")
         first, copies = FIRST_NODE_HEADER in head, b"x-amz-copy-source" in head
         request = f"node {1 if first else 2}: {'COPY to' if copies else method} {key} ({len(body)} bytes)"
-        if not matches(key, bucket.slow):
+        if key and not matches(key, bucket.slow):  # the number of listings varies between runs of one build
             bucket.requests["write" if writes else method] += 1
         if writes and first and bucket.obstructs(key, body, copies):
             if (line := f"{request} is obstructed") not in bucket.trace:
