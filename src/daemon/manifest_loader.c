@@ -33,6 +33,8 @@ struct zc_manifest_loader {
     struct zc_job job;
     struct zc_list link;  /* in zc_daemon.loaders during an attempt */
     struct zc_digest key; /* of the pages in the cache */
+    uint64_t principal;   /* when the source was mounted; 0 if it was opened lazily */
+    bool preloaded;       /* the manifest was complete by then, but is not in the cache */
     atomic_bool stopping;
     _Atomic int64_t progress_ns; /* when a page arrived, or another loader was seen at work */
     sem_t wake;                  /* posted by a response, and by the stop */
@@ -87,13 +89,19 @@ static int loader_read_page(void *user, uint32_t page, const void *p, size_t n)
     return page < m->pages ? 0 : m->append(m, p, n);
 }
 
-static void loader_store_page(struct zc_manifest_loader *l)
+static void loader_store_page(struct zc_manifest_loader *l, uint32_t page)
 {
     zc_autobuf struct zc_buf bytes = {0};
-    uint32_t page = l->manifest->pages - 1;
     l->manifest->encode(l->manifest, page, &bytes);
     if (!bytes.failed)
         zc_cache_put_listing(l->d->cache, l->key, page, bytes.p, bytes.len);
+}
+
+static void loader_store_all(struct zc_manifest_loader *l)
+{
+    zc_cache_drop_listing(l->d->cache, l->key);
+    for (uint32_t page = 0; page < l->manifest->pages && !l->stopping; page++)
+        loader_store_page(l, page);
 }
 
 static void loader_discard(struct zc_manifest_loader *l)
@@ -154,7 +162,7 @@ static int loader_list_page(struct zc_manifest_loader *l, struct loader_attempt 
     int r = loader_request(l, ZC_OP_LIST, err);
     if (r == 0) {
         a->listed = true;
-        loader_store_page(l);
+        loader_store_page(l, l->manifest->pages - 1);
     }
     if (l->manifest->pages == 0 || (r != -EIO && r != -EREMOTE && r != -EBADMSG))
         return r;
@@ -172,7 +180,7 @@ static void loader_accept_page(struct zc_manifest_loader *l, struct loader_attem
 {
     int r = l->manifest->append(l->manifest, page->p, page->len);
     if (r == 0)
-        loader_store_page(l);
+        loader_store_page(l, l->manifest->pages - 1);
     else if (++a->bad_pages > LOADER_BAD_PAGES_MAX)
         a->share.peer = NULL;
     else if (r == -ESTALE) /* the other node has more pages, but with other tokens */
@@ -208,7 +216,10 @@ static int loader_complete(struct zc_manifest_loader *l, struct zc_error *err)
         l->progress_ns = zc_now_ns();
         loader_sleep(LOADER_PEER_POLL_NS);
     }
-    zc_cache_get_listing(l->d->cache, l->key, loader_read_page, l->manifest);
+    if (l->preloaded)
+        loader_store_all(l);
+    else
+        zc_cache_get_listing(l->d->cache, l->key, loader_read_page, l->manifest);
     while (r == 0 && !l->manifest->complete) {
         struct zc_error line;
         if (l->stopping)
@@ -257,7 +268,7 @@ static void loader_run(struct zc_job *job, bool ending)
 static void loader_start(struct zc_manifest_loader *l)
 {
     zc_assert_locked(&l->layer.lock);
-    if (l->running || l->manifest->complete)
+    if (l->running || (l->manifest->complete && !l->preloaded))
         return;
     l->running = !l->stopping && zc_worker_post(&l->worker, &l->job, 0);
     if (!l->running) {
@@ -323,6 +334,22 @@ static void loader_free(struct zc_layer *layer)
     zc_worker_free(&loader_of(layer)->worker);
 }
 
+int zc_manifest_preload(struct zc_daemon_source *s, struct zc_error *err)
+{
+    while (s->be->manifest && !s->be->manifest->complete) {
+        struct zc_req req = {.op = ZC_OP_LIST, .path = "", .extends_manifest = true};
+        int r = zc_backend_wait(s->be, &req, NULL);
+        if (r < 0)
+            return zc_error_set(err, r, "%s", req.err.text);
+    }
+    return 0;
+}
+
+uint64_t zc_manifest_loader_principal(const struct zc_daemon_source *s)
+{
+    return s->loader ? s->loader->principal : 0;
+}
+
 int zc_manifest_loader_wrap(struct zc_daemon *d, struct zc_daemon_source *s)
 {
     static const struct zc_layer_ops ops = {.size = sizeof(struct zc_manifest_loader),
@@ -339,6 +366,8 @@ int zc_manifest_loader_wrap(struct zc_daemon *d, struct zc_daemon_source *s)
     l->d = d;
     l->source = s;
     l->manifest = s->be->manifest;
+    l->principal = s->lazy ? 0 : zc_backend_principal(s->be);
+    l->preloaded = l->manifest->complete;
     l->job.run = loader_run;
     sem_init(&l->wake, 0, 0);
     zc_worker_init(&l->worker, "zc-manifest");

@@ -11,6 +11,11 @@
 
 #include "daemon/internal.h"
 
+/* Lists a probed source's store before the cache and the cluster exist, and blocks. The loader
+ * stores the pages later. Returns 0, or a negative errno with a message. */
+int zc_manifest_preload(struct zc_daemon_source *s, struct zc_error *err);
+/* Returns the principal for which the cache gets the manifest, or 0 if it is unknown. */
+uint64_t zc_manifest_loader_principal(const struct zc_daemon_source *s);
 /* Wraps s->be, which must include the retry wrapper. Returns 0 or -ENOMEM. */
 int zc_manifest_loader_wrap(struct zc_daemon *d, struct zc_daemon_source *s);
 /* Starts loading. Call it once other nodes can see the source. */

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
+#include "daemon/manifest_loader.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -79,30 +80,44 @@ json_t *zc_source_record_read(const char *mountpoint)
     return v;
 }
 
-void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan)
+static const json_t *record_find_commit(const json_t *record, const struct zc_plan_source *plan)
 {
-    const json_t *commits = json_object_get(record, "commits");
+    const json_t *commits = json_object_get(record, "commits"), *found = NULL;
     json_auto_t *at = zc_json_string(plan->at), *source = zc_json_string(plan->text);
-    plan->src.commit[0] = '\0';
     for (size_t i = 0; i < json_array_size(commits); i++) {
         const json_t *entry = json_array_get(commits, i);
         if (json_equal(at, json_object_get(entry, "path")) &&
             json_equal(source, json_object_get(entry, "source")))
-            snprintf(plan->src.commit, sizeof(plan->src.commit), "%s",
-                     zc_json_text(entry, "commit"));
+            found = entry;
     }
+    return found;
+}
+
+void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan)
+{
+    const json_t *entry = record_find_commit(record, plan);
+    snprintf(plan->src.commit, sizeof(plan->src.commit), "%s",
+             entry ? zc_json_text(entry, "commit") : "");
+}
+
+bool zc_source_record_has_manifest(const json_t *record, const struct zc_daemon_source *s)
+{
+    const json_t *listed_as = json_object_get(record_find_commit(record, s->plan), "listed_as");
+    uint64_t principal = (uint64_t)json_integer_value(listed_as);
+    return listed_as && (principal == 0 || principal == zc_backend_principal(s->be));
 }
 
 /* ------------------------------------------------------------------ writing */
 
-static bool record_is_mounted(struct zc_daemon *d, const struct zc_plan_source *plan)
+static const struct zc_daemon_source *record_find_mounted(struct zc_daemon *d,
+                                                          const struct zc_plan_source *plan)
 {
     zc_assert_locked(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         if (s->plan == plan)
-            return true;
+            return s;
     }
-    return false;
+    return NULL;
 }
 
 /* A release that follows no redirects would reject --redirect-endpoints, and so lose the source. The
@@ -120,13 +135,14 @@ static json_t *record_entry(const struct zc_daemon_source *s)
                      zc_json_string(s->identity));
 }
 
-static int record_add_commit(json_t *commits, const struct zc_plan_source *plan)
+static int record_add_commit(json_t *commits, const struct zc_plan_source *plan, uint64_t principal)
 {
     if (!plan->src.commit[0])
         return 0;
-    return json_array_append_new(
-        commits, json_pack("{s:o s:o s:s}", "path", zc_json_string(plan->at), "source",
-                           zc_json_string(plan->text), "commit", plan->src.commit));
+    return json_array_append_new(commits,
+                                 json_pack("{s:o s:o s:s s:I}", "path", zc_json_string(plan->at),
+                                           "source", zc_json_string(plan->text), "commit",
+                                           plan->src.commit, "listed_as", (json_int_t)principal));
 }
 
 /* Stores the record's text in *out, or NULL if the plan describes the sources fully. Returns 0 or
@@ -141,11 +157,12 @@ static int record_encode(struct zc_daemon *d, char **out)
         if (s->own_plan && r == 0)
             r = json_array_append_new(added, record_entry(s));
         if (s->own_plan && r == 0)
-            r = record_add_commit(commits, s->plan);
+            r = record_add_commit(commits, s->plan, zc_manifest_loader_principal(s));
     }
     for (size_t i = 0; i < plan->n && r == 0; i++) {
-        r = record_add_commit(commits, plan->s[i]);
-        if (r == 0 && !record_is_mounted(d, plan->s[i]))
+        const struct zc_daemon_source *s = record_find_mounted(d, plan->s[i]);
+        r = record_add_commit(commits, plan->s[i], s ? zc_manifest_loader_principal(s) : 0);
+        if (r == 0 && !s)
             r = json_array_append_new(removed, zc_json_string(plan->s[i]->at));
     }
     pthread_mutex_unlock(&d->sources_lock);

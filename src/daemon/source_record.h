@@ -8,7 +8,7 @@
  *      "added": [{"request": {"path","source","options"}, "more_options": {...},
  *                 "identity": IDENTITY}...],
  *      "removed": [PATH...],
- *      "commits": [{"path","source","commit"}...]}
+ *      "commits": [{"path","source","commit","listed_as"}...]}
  *
  * "request" is the body of the control request that added the source. Options name credentials only
  * by profile or file, so the record holds no secrets. "removed" lists sources of the plan. Readers
@@ -29,6 +29,10 @@ json_t *zc_source_record_read(const char *mountpoint);
 /* Sets plan->src.commit to the commit that the previous daemon has shown for this source, so that a
  * branch cannot move under running applications, or else clears it. `record` may be NULL. */
 void zc_source_record_restore_commit(const json_t *record, struct zc_plan_source *plan);
+
+/* Does the previous daemon store this probed source's manifest in the cache, for the same login? It
+ * then records zc_manifest_loader_principal as "listed_as". */
+bool zc_source_record_has_manifest(const json_t *record, const struct zc_daemon_source *s);
 
 /* Takes charge of the file once this daemon owns the mount, and replaces a stale one. Call it
  * before the control socket accepts requests. */

@@ -23,7 +23,7 @@
 struct startup_source {
     struct zc_daemon *d;
     struct zc_plan_source *plan;
-    const json_t *record; /* the source record; set with `entry` */
+    const json_t *record; /* the source record, or NULL */
     const json_t *entry;  /* an element of the record's "added" */
     bool removed;         /* the record lists the plan's source as removed */
     struct zc_daemon_source *opened;
@@ -62,6 +62,15 @@ static bool startup_lacks_commit(const struct startup_source *s)
            !s->plan->src.commit[0];
 }
 
+/* An upgrade lists what the cache will lack while the old daemon still serves. */
+static int startup_probe(struct startup_source *s)
+{
+    int r = zc_daemon_source_open(s->d, s->plan, &s->opened, &s->err);
+    if (r < 0 || !s->d->handover_fd || zc_source_record_has_manifest(s->record, s->opened))
+        return r;
+    return zc_manifest_preload(s->opened, &s->err);
+}
+
 static void startup_open_one(void *all, size_t i)
 {
     struct startup_source *s = (struct startup_source *)all + i;
@@ -76,7 +85,7 @@ static void startup_open_one(void *all, size_t i)
     else if (lazy)
         s->r = zc_daemon_source_open_lazy(s->d, s->plan, &s->opened, &s->err);
     else
-        s->r = zc_daemon_source_open(s->d, s->plan, &s->opened, &s->err);
+        s->r = startup_probe(s);
 }
 
 static void startup_log_lost(const char *at, const struct zc_error *why)
@@ -127,6 +136,7 @@ int zc_daemon_sources_open(struct zc_daemon *d, struct zc_error *err)
         all[i] =
             (struct startup_source){.d = d,
                                     .plan = p->s[i],
+                                    .record = record,
                                     .removed = zc_json_has(json_object_get(record, "removed"), at)};
     }
     for (size_t i = p->n; i < n; i++)

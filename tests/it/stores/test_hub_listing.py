@@ -133,7 +133,35 @@ def test_a_mount_stays_readable_through_a_rollback_and_an_upgrade(zc, hub):
         gone(m.pid)
         m.pid = m.status()["pid"]
         assert m.read(name) == PAGED_FILES[name]
-    assert hub.pages == 2 * ONCE
+    assert hub.pages == 3 * ONCE  # the older daemon cannot tell its successor that the cache has the listing
+
+
+@pytest.mark.sanitized
+@pytest.mark.threads
+@pytest.mark.parametrize("predecessor", ["2b46af5d", "another token"])
+def test_the_old_daemon_serves_while_an_upgrade_must_list_again(zc, hub, monkeypatch, tmp_path, predecessor):
+    token = tmp_path / "token"
+    hub.tokens.update(["first", "second"])
+    token.write_text("first")
+    with monkeypatch.context() as patch:
+        if predecessor != "another token":
+            patch.setattr(zc, "binary", release_binary(predecessor))
+        m = zc.mount(PAGED, "--prefetch", "off", "--hf-token", token, server=hub)
+    if predecessor == "another token":
+        token.write_text("second")
+    hub.filter = lambda request: request.page == 0 and hub_error(403)
+    zc.fails("upgrade", "--program", zc.binary, m, words="Refused")
+
+    hub.filter = lambda request: request.page == 5 and rate_limit(0)
+    with ThreadPoolExecutor(1) as pool:
+        upgraded = pool.submit(upgrade, m)
+        wait_for(lambda: len(hub.pages) == PAGES + 5)
+        assert m.read("07") == b"07" and not upgraded.done()
+        hub.filter = lambda request: None
+        upgraded.result()
+    assert m.read("08") == b"08"
+    upgrade(m)
+    assert m.read("09") == b"09" and hub.pages == 2 * ONCE
 
 
 @pytest.mark.threads
