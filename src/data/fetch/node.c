@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What other nodes may have of an object: see fetch.h. */
 #include "base/log.h"
+
+#include "backend/manifest.h"
 #include "data/fetch/internal.h"
 
 #include <errno.h>
@@ -8,6 +10,8 @@
 
 static bool node_downloads_for(struct zc_fetch_src *s, uint64_t principal)
 {
+    if (s->be->manifest && !s->be->manifest->complete) /* the peer would wait for the listing */
+        return false;
     return !s->be->tenant || (principal && principal == zc_backend_principal(s->be));
 }
 

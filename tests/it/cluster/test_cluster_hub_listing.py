@@ -2,12 +2,15 @@
 """A cluster lists a Hub repository once for each login."""
 
 import os
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from servers.hub import ANONYMOUS_LIMITS
 from support.data import files_below
-from support.hub import PAGED, PAGED_FILES, PAGES, add_paged, hub_error, rate_limit
+from support.hub import PAGED, PAGED_FILES, PAGES, add_paged, contents, hub_error, rate_limit
+from support.idle_clock import no_timer_of
 from support.loopback import Nodes
 from support.releases import release_binary
 from support.zcache import wait_for
@@ -66,6 +69,29 @@ def test_another_node_continues_the_listing_of_a_killed_node(zc, hub):
     assert all(hub.pages.count(page) == 1 for page in range(PAGES) if page != 9)  # which may have been in flight
 
 
+def test_another_node_continues_the_listing_of_a_stalled_node(zc, hub):
+    leader, follower = start_for_additions(zc, hub, 2)
+    stalled = []
+
+    def stall_once(request):
+        if request.page != 9 or stalled:
+            return None
+        stalled.append(request)
+        return SimpleNamespace(send=lambda _: released.wait() and hub_error(503).send(request))
+
+    hub.filter, released = stall_once, threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        added = pool.submit(add, leader, "--read-timeout", "10min")
+        try:
+            wait_for(lambda: stalled)
+            add(follower)
+            assert hub.pages == list(range(PAGES)) and not added.done()
+        finally:
+            released.set()
+        added.result()
+    assert hub.pages[PAGES:] == [9]  # the first node copies the pages after the one that it was requesting
+
+
 def test_a_partial_listing_with_other_page_tokens_is_replaced_by_a_complete_one(zc, hub):
     first, second = start_for_additions(zc, hub, 2)
     hub.filter = lambda request: request.page == 2 and rate_limit(300)
@@ -87,6 +113,31 @@ def test_a_node_lists_by_itself_beside_one_that_does_not_share(zc, hub, monkeypa
         first = cluster.start(1, PAGED, *["--share-listings", "off"] * (other == "sharing off"), server=hub)
     second = cluster.start(2, PAGED, "--wait-nodes", "2", server=hub)
     assert sorted(files_below(second.path)) == sorted(files_below(first.path)) and len(hub.pages) == 2 * PAGES
+
+
+@pytest.mark.parametrize("other", ["another login", "2b46af5d"])
+def test_a_joining_node_that_is_still_listing_delays_no_read_of_another(zc, hub, monkeypatch, other):
+    files = {name + ".bin": data for name, data in PAGED_FILES.items()}
+    hub.commit("org/model", files)
+    hub.page_size = 2
+    hub.tokens.add("secret")
+    cluster, arguments = Nodes(zc), ("hf://org/model", "--prefetch", "off", "--drain-time", "0")
+    with monkeypatch.context() as patch:
+        if other != "another login":
+            patch.setattr(zc, "binary", release_binary(other))
+        first = cluster.start(1, *arguments, server=hub, env={"HF_TOKEN": "secret"} if other == "another login" else {})
+    hub.filter = lambda request: request.page == 5 and rate_limit(0)
+    with ThreadPoolExecutor(1) as pool:
+        second = pool.submit(cluster.start, 2, *arguments, "--wait-nodes", "2", server=hub)
+        try:
+            wait_for(lambda: len(hub.pages) == PAGES + 5)
+            wait_for(lambda: sum(m["weight_bytes"] == m["nominal_bytes"] > 0
+                                 for m in first.status()["cluster"]["members"]) == 2)
+            with no_timer_of(4):
+                assert contents(first) == files
+        finally:
+            hub.filter = lambda request: None
+        assert contents(second.result()) == files
 
 
 @pytest.mark.full

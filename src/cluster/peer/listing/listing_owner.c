@@ -255,11 +255,15 @@ static void owner_located(struct zc_req *req, int err)
     owner_release(fill->source, fill);
 }
 
-/* Defers the response, and prepares the request for a location. Returns NULL without memory. */
+/* Defers the response, and prepares the request for a location. Returns NULL if it cannot. */
 static struct owner_fill *owner_locate(struct listing_source *source,
                                        const struct listing_query *query, struct zc_server_req *q)
 {
     zc_assert_locked(&source->all->lock);
+    if (source->store->manifest && !source->store->manifest->complete) {
+        zc_server_text(q, 404, "the source is not listed yet\n");
+        return NULL;
+    }
     const struct zc_req req = {.op = ZC_OP_LOCATE,
                                .prio = ZC_PRIO_DEMAND,
                                .deadline_ns = zc_now_ns() + PEER_LOCATE_NS,
