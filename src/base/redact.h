@@ -14,6 +14,8 @@ void zc_redact_text(char *text);
 
 /* Does the URL, whose scheme may be missing, have a password or a token before its host? */
 bool zc_redact_has_login(const char *url);
+/* Does it have a signature or another unmistakable secret after a '?'? */
+bool zc_redact_has_secret_query(const char *url);
 
 struct zc_redacted {
     char text[201];

@@ -14,6 +14,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct zc_redacted url = zc_redact_url(text);
     if (!strpbrk(text, "@=") && strncmp(url.text, text, sizeof(url.text) - 1) != 0)
         abort();
+    if (zc_redact_has_secret_query(text) && !strchr(text, '='))
+        abort();
     zc_redact_text(text);
     if (strlen(text) > n)
         abort();

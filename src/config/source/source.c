@@ -150,6 +150,11 @@ int zc_source_parse(const char *s, struct zc_source *out, struct zc_error *err)
         return source_unknown(s, sep ? (size_t)(sep - s) : 0, err);
     src.scheme = source_scheme(src.kind, s);
     int r = src.kind->parse(sep + 3, &src, err);
+    if (r == 0 && !src.path && zc_redact_has_secret_query(s))
+        r = zc_error_set(err, -EINVAL,
+                         "the source '%s' has a signature or token, which cannot log in, and which "
+                         "every user could read in the mount table: remove the text from '?' on",
+                         zc_redact_url(s).text);
     if (r < 0)
         zc_source_free(&src);
     else

@@ -59,10 +59,21 @@ def test_a_rejected_endpoint_is_shown_without_its_secret(zc, source, option, var
         assert_fails_discreetly(zc, "doctor", "--no-sign-request", source, env={variable: url})
 
 
-def test_a_signature_that_passes_for_a_prefix_is_neither_reported_nor_logged(zc, stores, new_bucket):
+@pytest.mark.parametrize("query", ["X-Amz-Date=1&X-Amz-Signature=hush", "AWSAccessKeyId=a&Signature=hush"])
+def test_a_signature_that_passes_for_a_prefix_is_refused(zc, stores, new_bucket, query):
     server = stores.get("versitygw")
-    source = f"s3://{new_bucket(server)}/a?X-Amz-Signature=hush"
-    report = zc.run("doctor", "--json", source, env=server.env()).stdout
-    zc.mount(source, "--log-level", "debug", server=server)
-    for text in report, zc.log_tail():
-        assert "Signature=***" in text and "hush" not in text
+    bucket = f"s3://{new_bucket(server)}"
+    source, m = f"{bucket}/a?{query}", zc.mount([f"/plain={bucket}"], server=server)
+    point, cache = zc.place()
+    assert_fails_discreetly(zc, "source", "add", m, f"/signed={source}")
+    assert_fails_discreetly(zc, "mount", "--cache-dir", cache, source, point, env=server.env())
+    assert_fails_discreetly(zc, "doctor", "--json", source, env=server.env())
+    assert "hush" not in zc.ok("status", "--json", m).stdout + zc.log_tail()
+
+
+def test_names_that_resemble_secrets_are_mounted_and_quoted_in_full(zc, stores, new_bucket):
+    server = stores.get("versitygw")
+    prefix = "me:you@lab/why?key=1&pad_token=0"
+    m = zc.mount(f"s3://{new_bucket(server, {prefix + '/a': b'a'})}/{prefix}", server=server)
+    assert m.read("a") == b"a"
+    assert prefix + "/missing" in zc.fails("warm", m.join(prefix + "/missing")).stderr

@@ -25,6 +25,10 @@ static void secrets_are_masked_and_other_text_is_kept(void **state)
         {"http://nn/a?delegation=hush#access_token=hush",
          "http://nn/a?delegation=***#access_token=***"},
         {"AccountName=a;AccountKey=hush==;", "AccountName=a;AccountKey=***;"},
+        {"https://host/a?key=hush&token=hush", "https://host/a?key=***&token=***"},
+        {"hf://org/name?token=hf_hush", "hf://org/name?token=***"},
+        {"s3://b/a?X-Amz-Security-Token=hush&secret_key=hush",
+         "s3://b/a?X-Amz-Security-Token=***&secret_key=***"},
         {"abfss://container@account.dfs.core.windows.net/a"},
         {"s3://tenant:bucket/a@b"},
         {"s3://bucket/key=1/why?"},
@@ -56,11 +60,27 @@ static void a_long_login_without_a_scheme_is_masked(void **state)
     assert_string_equal(zc_redact_url(url).text, "***@host/a");
 }
 
+static void file_names_with_common_parameters_are_kept(void **state)
+{
+    static const char *const names[] = {
+        "s3://bucket/lr=1&pad_token=0/last.pt", "gs://bucket/image.php?key=7",
+        "/mnt/year=1;partition_key=5/part-0",   "az://container/a#monkey=1",
+        "hdfs://nn/mu=0&logsig=1/a:b@c",
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(names); i++) {
+        struct zc_error err;
+        zc_error_set(&err, -EIO, "%s", names[i]);
+        assert_string_equal(err.text, names[i]);
+        assert_false(zc_redact_has_secret_query(names[i]));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(secrets_are_masked_and_other_text_is_kept),
         cmocka_unit_test(a_long_login_without_a_scheme_is_masked),
+        cmocka_unit_test(file_names_with_common_parameters_are_kept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
