@@ -62,7 +62,9 @@ static enum metadata_state metadata_state_after(const struct s3_cred_request *re
 {
     if (request->status != 0)
         return request->status == 404 ? METADATA_ABSENT : METADATA_PRESENT;
-    if (request->error != -EHOSTUNREACH || metadata_machine_is_googles())
+    /* Only curl's message tells a silent name server from a silent host. */
+    bool unknown = request->error == -EHOSTUNREACH || strstr(request->why, "Resolving timed out");
+    if (!unknown || metadata_machine_is_googles())
         return METADATA_EXPECTED;
     return METADATA_ABSENT;
 }

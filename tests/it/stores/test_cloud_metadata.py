@@ -4,6 +4,7 @@
 The environment directs both clients to a mock on loopback."""
 
 import contextlib
+import socket
 import threading
 
 import pytest
@@ -108,6 +109,24 @@ def test_an_unknown_server_name_is_retried_only_on_googles_machines(zc, cloud, l
                       prefix=["unshare", "-m", "sh", "-ec", script, logins.write("nsswitch.conf", "hosts: files\n")],
                       env={"GCE_METADATA_HOST": "mock.invalid", "NO_GCE_CHECK": ""}, words="no Google credentials")
     assert ("--read-timeout" in result.stderr) == waits
+
+
+@pytest.mark.needs("root")
+@on_gcs
+def test_a_silent_name_server_is_no_evidence_of_googles_server(zc, cloud, logins):
+    script = """mount --bind "$0" /etc/nsswitch.conf; mount --bind "$1" /etc/resolv.conf; shift
+                mount -t tmpfs none /sys/class; exec "$@" """
+    address = "127.53.0.90"
+    files = (logins.write("nsswitch.conf", "hosts: files dns\n"),
+             logins.write("resolv.conf", f"nameserver {address}\nsearch .\noptions timeout:5 attempts:1\n"))
+    point, cache = zc.place()
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        silent.bind((address, 53))
+        result = zc.fails("mount", "--cache-dir", cache, "--read-timeout", "1s", *cloud.options, cloud.bucket.url,
+                          point, prefix=["unshare", "-m", "sh", "-ec", script, *files],
+                          env={"GCE_METADATA_HOST": "mock.invalid", "NO_GCE_CHECK": ""}, words="no Google credentials")
+    assert "--read-timeout" not in result.stderr
 
 
 @on_azure
