@@ -226,7 +226,7 @@ def test_wrong_prefix(zc, stores, tree, kind):
     assert r.stderr.count("\n") == 1 and "/manny" in r.stderr and "prefix" in r.stderr, r.stderr
     assert os.listdir(os.path.join(point, "b")) == []
     assert "/nope" in zc.ok("source", "add", point, "/d=" + source + "/nope").stderr
-    assert zc.ok("source", "add", point, "/e=" + source + "/large").stderr == ""
+    assert zc.ok("source", "add", point, "/e=" + source + "/large", env=server.env()).stderr == ""
     zc.fails("source", "add", point, "/f=" + source + "/page", words="/page is an object: mount its parent directory")
     zc.ok("umount", point)
     zc.fails("mount", "--cache-dir", cache, source + "/page", point, env=server.env(), words="/page is an object")
