@@ -25,6 +25,7 @@ struct s3_body {
     int fd;
     uint64_t off, len;
     bool is_document; /* XML and not object data: always signed, and never with Content-MD5 */
+    bool wrong_md5;   /* send a false Content-MD5, so that the store must not write the body */
     enum s3_sum_rule rule;
     const char *known_crc32c; /* the CRC32C if the caller already knows it; otherwise "" or NULL */
 

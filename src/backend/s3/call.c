@@ -434,6 +434,8 @@ static bool call_fix_body(struct s3_call *c, const char *code)
                                          "RequestTimeout",
                                          NULL};
     int status = c->http.status;
+    if (c->request_body && c->request_body->wrong_md5)
+        return false;
     if (c->fixes & S3_FIX_BODY || (status != 400 && status != 403 && status != 501) ||
         s3_one_of(code, strlen(code), others) || strstr(c->xml.message, "Content-MD5"))
         return false;

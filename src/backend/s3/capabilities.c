@@ -161,6 +161,12 @@ bool s3_capability_claim_trial(struct s3_capabilities *t, enum s3_capability whi
            atomic_compare_exchange_strong(&t->entries[which].checks, &checks, -TRIAL_RETRY_CHECKS);
 }
 
+bool s3_capability_claim_dry_runs(struct s3_capabilities *t)
+{
+    return s3_capability_get(t, S3_CAP_PUT_IF_NONE_MATCH) == ZC_S3_UNKNOWN &&
+           atomic_fetch_add(&t->creations, 1) % TRIAL_RETRY_CHECKS == S3_CHECKS_BEFORE_TRIAL;
+}
+
 bool zc_s3_capability(struct zc_backend *be, size_t index, struct zc_s3_capability *out)
 {
     if (index >= S3_CAP_N)

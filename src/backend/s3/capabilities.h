@@ -48,6 +48,7 @@ struct s3_capabilities {
         _Atomic int64_t expires_ns; /* by zc_now_ns(); 0: never */
         atomic_llong checks;        /* HEADs that stood in for this unproven precondition */
     } entries[S3_CAP_N];
+    atomic_ullong creations; /* calls of s3_capability_claim_dry_runs */
 };
 
 /* Initializes the table for a bucket whose requests go to `host`. */
@@ -60,6 +61,9 @@ void s3_capability_set(struct s3_capabilities *t, enum s3_capability which,
 void s3_capability_count_check(struct s3_capabilities *t, enum s3_capability which);
 /* Returns true, to one caller, once a write should test whether the store enforces a precondition. */
 bool s3_capability_claim_trial(struct s3_capabilities *t, enum s3_capability which);
+/* Counts a creation that needed a HEAD. Returns true if it should test If-None-Match with dry runs.
+   These are inconclusive on some stores, so they do not use up the trial of an overwrite. */
+bool s3_capability_claim_dry_runs(struct s3_capabilities *t);
 
 static inline bool s3_capability_refused(const struct s3_capabilities *t, enum s3_capability which)
 {

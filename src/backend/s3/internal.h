@@ -128,7 +128,7 @@ struct s3_response {
     bool archived, restored;    /* as in struct s3_xml_object */
     struct s3_sum_headers sum;
     bool has_request_id;
-    bool from_google, from_rclone;
+    bool from_google, from_minio, from_rclone;
     bool is_html, is_xml; /* by Content-Type */
     char start[160];      /* the first printable characters of the body */
 };

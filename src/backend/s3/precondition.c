@@ -13,8 +13,13 @@
  * Only a 412 response proves that a store enforces a precondition, and the HEAD prevents nearly all
  * of those. So one small write is first sent with a false precondition as a trial: a wrong ETag
  * after the HEAD has allowed the write, or If-None-Match on an overwrite that may replace any
- * version. A store that ignores the precondition then writes just what it should. A creation is
- * never repeated as a trial, because that could restore a file that another client has deleted.
+ * version. A store that ignores the precondition then writes just what it should.
+ *
+ * A mount that only creates files has no such write, and repeating a creation could restore a file
+ * that another client has deleted. The repeat is therefore a dry run: a false Content-MD5 keeps the
+ * store from writing it. Two dry runs before the creation show that the store checks that header, and
+ * that it evaluates preconditions first. A store that writes in place could otherwise destroy the
+ * new object when it rejects the repeat.
  *
  * The unquoted form is tried only if a HEAD shows that the precondition is true, and a second HEAD
  * shows that the store evaluates unquoted ETags: it might otherwise ignore the header as malformed.
@@ -59,7 +64,7 @@ static void send_write(struct s3_precondition *p)
 {
     if (p->omits_header)
         p->header = (struct s3_sign_header){0};
-    else if (p->trial == S3_TRIAL_IF_MATCH)
+    else if (p->trial == S3_TRIAL_IF_MATCH || p->trial == S3_TRIAL_ORDER)
         p->header = (struct s3_sign_header){"If-Match", "\"" S3_IMPOSSIBLE_ETAG "\""};
     else if (!p->etag[0] || p->trial == S3_TRIAL_IF_NONE_MATCH)
         p->header = (struct s3_sign_header){"If-None-Match", "*"};
@@ -116,14 +121,25 @@ static bool head_has_expected_etag(const struct s3_precondition *p)
 
 /* ---- evaluation before the write ---- */
 
-static bool claim_trial(const struct s3_precondition *p, enum s3_capability which)
+static bool suits_trial(const struct s3_precondition *p)
 {
     const struct zc_req *req = p->op->req;
     const char *slash = strrchr(p->op->key, '/');
     /* A HEAD adds little to a large upload. Stores with real directories treat markers specially. */
-    return p->etag[0] && !p->omits_header && req->op != ZC_OP_FINISH &&
-           req->len <= TRIAL_BYTES_MAX && (!slash || slash[1]) &&
-           s3_capability_claim_trial(capabilities_of(p), which);
+    return !p->omits_header && req->op != ZC_OP_FINISH && req->len <= TRIAL_BYTES_MAX &&
+           (!slash || slash[1]);
+}
+
+static bool claim_trial(const struct s3_precondition *p, enum s3_capability which)
+{
+    return p->etag[0] && suits_trial(p) && s3_capability_claim_trial(capabilities_of(p), which);
+}
+
+/* A store may skip the digest of an empty body. */
+static bool claim_dry_runs(const struct s3_precondition *p)
+{
+    return p->op->req->op == ZC_OP_PUT && p->op->req->len > 0 && suits_trial(p) &&
+           s3_capability_claim_dry_runs(capabilities_of(p));
 }
 
 static void precheck_done(struct s3_call *head, int err)
@@ -134,6 +150,8 @@ static void precheck_done(struct s3_call *head, int err)
         s3_capability_count_check(capabilities_of(p), p->capability);
         if (claim_trial(p, p->capability))
             p->trial = S3_TRIAL_IF_MATCH;
+        else if (!p->etag[0] && claim_dry_runs(p))
+            p->trial = S3_TRIAL_DIGEST;
         send_write(p);
     } else if (present || (absent && !is_delete(p))) {
         fail_as_false(p);
@@ -335,9 +353,61 @@ static bool handle_trial(struct s3_precondition *p, int err)
     return true;
 }
 
+/* Continues after a dry run that precedes the creation. Returns true if the write is sent again. */
+static bool handle_dry_run(struct s3_precondition *p, int err)
+{
+    const struct s3_call *c = p->call;
+    enum s3_trial trial = p->trial;
+    bool bad_digest =
+        strcmp(c->xml.code, "BadDigest") == 0 || strcmp(c->xml.code, "InvalidDigest") == 0;
+    p->trial = S3_TRIAL_NONE;
+    if (err == 0 || err == -ECANCELED || (zc_error_is_retryable(err) && c->http.status != 400))
+        return false;
+    if (trial == S3_TRIAL_ORDER)
+        p->repeats = is_rejection(c) || strcmp(c->xml.code, "NoSuchKey") == 0;
+    else if (bad_digest && c->response.from_minio) /* atomic, but ignores If-Match on a new key */
+        p->repeats = true;
+    else if (bad_digest)
+        p->trial = S3_TRIAL_ORDER;
+    if (p->trial == S3_TRIAL_NONE) /* the first HEAD is too old for a store that relies on it */
+        precheck_and_send(p);
+    else
+        send_write(p);
+    return true;
+}
+
+static void repeat_creation(struct s3_precondition *p)
+{
+    p->created = true;
+    p->response = p->call->response;
+    p->trial = S3_TRIAL_REPEAT;
+    send_write(p);
+}
+
+/* Any response but a rejection proves nothing, because the object may have been deleted. */
+static void learn_from_repeat(struct s3_precondition *p, int err)
+{
+    p->trial = S3_TRIAL_NONE;
+    if (is_rejection(p->call))
+        s3_capability_set(capabilities_of(p), p->capability, ZC_S3_SUPPORTED);
+    if (err < 0)
+        p->call->response = p->response;
+    p->call->message = (struct zc_error){0};
+}
+
 bool s3_precondition_handle(struct s3_precondition *p, int err)
 {
     const struct s3_call *c = p->call;
+    if (p->created) {
+        learn_from_repeat(p, err);
+        return false;
+    }
+    if (s3_precondition_is_dry_run(p))
+        return handle_dry_run(p, err);
+    if (err == 0 && p->repeats && !p->omits_header) {
+        repeat_creation(p);
+        return true;
+    }
     if (p->trial != S3_TRIAL_NONE)
         return handle_trial(p, err);
     if (err == 0)

@@ -9,7 +9,15 @@
 #define S3_IMPOSSIBLE_ETAG "0123456789abcdef0123456789abcdef"
 
 /* The false precondition with which a write tests the store, before it is sent with its own. */
-enum s3_trial { S3_TRIAL_NONE, S3_TRIAL_IF_MATCH, S3_TRIAL_IF_NONE_MATCH };
+enum s3_trial {
+    S3_TRIAL_NONE,
+    S3_TRIAL_IF_MATCH,
+    S3_TRIAL_IF_NONE_MATCH,
+    /* The dry runs of a creation, in order. */
+    S3_TRIAL_DIGEST, /* does a false Content-MD5 prevent the write? */
+    S3_TRIAL_ORDER,  /* is a false precondition rejected before the body is examined? */
+    S3_TRIAL_REPEAT, /* after the real write: is If-None-Match enforced? */
+};
 
 struct s3_precondition {
     /* --- set by the operation --- */
@@ -23,6 +31,9 @@ struct s3_precondition {
 
     /* --- valid in send() --- */
     struct s3_sign_header header; /* name is NULL if the request has no precondition header */
+    /* The write has succeeded, and only a dry run follows. Once s3_precondition_handle returns
+       false, `call` has the write's response again, and the dry run's error must be ignored. */
+    bool created;
 
     /* --- private --- */
     struct s3_call head;
@@ -37,7 +48,15 @@ struct s3_precondition {
     uint64_t identity, previous_identity;
     struct s3_lookup lookup;
     enum s3_trial trial;
+    bool repeats;                /* S3_TRIAL_REPEAT is safe on this store */
+    struct s3_response response; /* to the write, if `created` */
 };
+
+/* Returns true if send() must give the request a false Content-MD5. */
+static inline bool s3_precondition_is_dry_run(const struct s3_precondition *p)
+{
+    return p->trial >= S3_TRIAL_DIGEST;
+}
 
 /* Calls send() or fail(), possibly before it returns. */
 void s3_precondition_start(struct s3_precondition *p);

@@ -74,6 +74,10 @@ void s3_response_header(struct s3_response *a, const char *line, size_t n)
         if (zc_http_header_is(line, n, "Retry-After", &v, &len))
             a->pause_ns = ZC_MAX(a->pause_ns, answer_pause(v, len, ZC_NS_PER_S));
         break;
+    case 's':
+        if (zc_http_header_is(line, n, "Server", &v, &len))
+            a->from_minio = memmem(v, len, "MinIO", strlen("MinIO"));
+        break;
     case 'x':
         a->from_google |= zc_http_header_is(line, n, "x-guploader-uploadid", &v, &len);
         if (zc_http_header_is(line, n, "x-amz-bucket-region", &v, &len))

@@ -21,6 +21,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#define IMPOSSIBLE_MD5 "ASNFZ4mrze8BI0VniavN7w=="
 #define ETAG_CHECK_MAX 4096 /* largest file whose MD5 is compared with its ETag, in bytes */
 
 struct s3_write {
@@ -92,6 +93,10 @@ static void write_hashed(struct s3_call *c, int err);
 static void write_sent(struct s3_call *c, int err)
 {
     struct s3_write *w = write_of(c);
+    if (w->body.wrong_md5) {
+        w->responded(w, err);
+        return;
+    }
     if (err < 0 && write_wants_md5(w)) {
         s3_capability_set(&c->s3->capabilities, S3_CAP_UPLOAD_WITHOUT_MD5, ZC_S3_REFUSED);
         c->message = (struct zc_error){0};
@@ -126,6 +131,9 @@ static void write_hashed(struct s3_call *c, int err)
         write_end(w, err);
         return;
     }
+    w->body.wrong_md5 = s3_precondition_is_dry_run(&w->precondition);
+    if (w->body.wrong_md5)
+        strcpy(w->body.md5, IMPOSSIBLE_MD5);
     c->request_body = &w->body;
     c->query = w->query;
     write_add_headers(w);
@@ -219,6 +227,8 @@ static void write_responded(struct s3_write *w, int err)
         err = s3_result_of(c, &w->result);
     if (s3_precondition_handle(&w->precondition, err))
         return;
+    if (w->precondition.created)
+        err = 0;
     if (c->req->op == ZC_OP_FINISH) {
         finish_responded(w, err);
     } else if (err < 0) {
@@ -238,7 +248,11 @@ static struct s3_write *write_of_precondition(struct s3_precondition *p)
 
 static void write_file_send(struct s3_precondition *p)
 {
-    write_send(write_of_precondition(p), write_responded);
+    /* Preparing the body again would count the file's later changes as uploaded. */
+    if (p->created)
+        write_hashed(p->call, 0);
+    else
+        write_send(write_of_precondition(p), write_responded);
 }
 
 static void write_file_failed(struct s3_precondition *p, int err)

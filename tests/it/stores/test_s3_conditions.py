@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A write condition counts only once the store has proved that it enforces it."""
 
+import base64
 import errno
+import hashlib
 import os
 import uuid
 from pathlib import Path
@@ -9,6 +11,7 @@ from pathlib import Path
 import pytest
 from servers.writestore import Refusal, WriteStore
 from support.conditions import CHECKS_BEFORE_TRIAL, prove_conditions
+from support.zcache import wait_for
 
 WRITES = {"put", "complete", "delete"}
 
@@ -112,6 +115,79 @@ def test_a_failed_trial_neither_fails_its_write_nor_proves_the_condition(zc, ref
         Path(m, "a").write_bytes(b"new")
         open(m.join("last"), "xb").close()
         assert set(trials) == {"a"} and store.contents()["a"] == b"new" and store.count("HEAD", "last") == 1
+        assert m.umount().returncode == 0
+
+
+class ChecksDigests(WriteStore):
+    """Verifies Content-MD5 after the conditions. `created` lists the keys of all successful writes."""
+
+    def __init__(self, quirk=None):
+        super().__init__(ignores=WRITES if quirk == "writes in place" else set())
+        self.quirk, self.created = quirk, []
+
+    def on_put(self, request):
+        if self.quirk == "ignores If-None-Match":
+            del request.headers["If-None-Match"]
+        if self.quirk == "fails the repeat" and request.headers["Content-MD5"] and request.key in self.objects:
+            raise Refusal(503, "SlowDown")
+        if self.quirk != "checks the digest first":
+            self.check_destination("put", request)
+        digest = base64.b64encode(hashlib.md5(request.body).digest()).decode()
+        if request.headers["Content-MD5"] not in (None, digest) and self.quirk != "ignores the digest":
+            if self.quirk == "writes in place":
+                self.objects.pop(request.key, None)
+            raise Refusal(400, "BadDigest")
+        super().on_put(request)
+
+    def create(self, key, data, properties):
+        self.created.append(key)
+        return super().create(key, data, properties)
+
+
+def create_in_background(zc, store, bucket="bucket"):
+    """Creates files with --write-back. Returns the mount, the files, and the number of HEADs for the last one."""
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", "--metadata-ttl", "indefinite", server=store)
+    os.listdir(m)
+    files = {f"{i:02}": b"\0%d" % i for i in range(CHECKS_BEFORE_TRIAL + 3)}
+    for batch in list(files)[:-1], list(files)[-1:]:
+        heads = m.requests()["heads"]
+        for name in batch:
+            Path(m, name).write_bytes(files[name])
+        wait_for(lambda: not any(m.status()["stage"][key] for key in ("writing", "unsent")))
+    return m, files, m.requests()["heads"] - heads
+
+
+@pytest.mark.parametrize("server_name", ["versitygw", "minio"])
+def test_a_mount_that_only_creates_files_stops_sending_heads(zc, stores, new_bucket, server_name):
+    server = stores.get(server_name)
+    bucket, client = new_bucket(server, {}), server.client()
+    m, files, heads = create_in_background(zc, server, bucket)
+    assert heads == 0
+    assert {key: client.get_object(Bucket=bucket, Key=key)["Body"].read() for key in files} == files
+    assert m.umount().returncode == 0
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("quirk", [None, "ignores If-None-Match", "ignores the digest", "checks the digest first",
+                                   "writes in place", "fails the repeat"])
+def test_dry_runs_change_nothing_and_prove_only_an_enforced_condition(zc, quirk):
+    with ChecksDigests(quirk) as store:
+        m, files, heads = create_in_background(zc, store)
+        assert heads == (1 if quirk else 0)
+        assert store.contents() == files and sorted(store.created) == list(files)
+        assert len(files) <= len(store.sent_of("put")) <= len(files) + 3
+        assert m.umount().returncode == 0
+
+
+def test_a_dry_run_does_not_restore_a_deleted_file(zc):
+    def delete_before_the_repeat(kind, request):
+        if kind == "put" and request.key in store.objects:
+            store.delete(request.key)
+
+    with ChecksDigests() as store:
+        store.before = delete_before_the_repeat
+        m, files, _ = create_in_background(zc, store)
+        assert len(store.contents()) == len(files) - 1
         assert m.umount().returncode == 0
 
 
