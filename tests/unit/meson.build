@@ -123,6 +123,7 @@ unit_tests = [
   ['fs/vfs', 'vfs_open', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_key_ranges', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_order', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'vfs_prefetch_feedback', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_prefetch', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_sources', ['cachetest.c', 'vfstest.c', 'httptest.c', 'membackend.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_trees', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
@@ -141,7 +142,7 @@ if csi_dep.found()
 endif
 
 # Simulations on one thread, of code that other tests run too: with a sanitizer they take minutes.
-simulations = ['policy', 'ring_sim']
+simulations = ['policy', 'ring_sim', 'vfs_prefetch_feedback']
 
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',

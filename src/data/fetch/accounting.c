@@ -73,6 +73,9 @@ void fetch_count_saving(struct fetch_object *o, struct zc_fetch_src *src, enum z
     if (zc_cobj_set_opened(o->fetch->cache, o->cobj, reader) && complete) {
         zc_stat_count(&src->stats.repeat_hits, 1);
         zc_stat_count(&src->stats.repeat_hit_bytes, o->size);
+        /* The reads of a complete file are not tracked, so this open must repay the budget. */
+        if (o->nchunks > 1 && sampling_claim_download(o->fetch->sampling, o->cached_id))
+            fetch_budget_note_prefetched(src, o->size);
     } else if (complete) {
         fetch_budget_note_prefetched(src, o->size);
     }

@@ -10,8 +10,11 @@ int zc_fetch_new(const struct zc_fetch_config *cfg, struct zc_cache *cache, stru
 {
     struct zc_fetch *f = calloc(1, sizeof(*f));
     if (f)
+        f->sampling = sampling_new();
+    if (f && f->sampling)
         f->relays = relay_pool_new(cfg->disk_threads);
     if (!f || !f->relays) {
+        sampling_free(f ? f->sampling : NULL);
         free(f);
         return -ENOMEM;
     }
@@ -80,6 +83,7 @@ void zc_fetch_free(struct zc_fetch *f)
         pthread_cond_wait(&f->idle, &f->lock);
     pthread_mutex_unlock(&f->lock);
     relay_pool_free(f->relays);
+    sampling_free(f->sampling);
     zc_worker_end(&f->paged.worker);
     zc_worker_free(&f->paged.worker);
     pthread_mutex_destroy(&f->paged.lock);

@@ -239,6 +239,9 @@ void zc_object_prefetch(struct zc_object *o, uint64_t off, uint64_t len, enum zc
  * for up to one whole request, so a small file gets one request per chunk instead of a few long
  * ones. */
 void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio);
+/* Gives an estimate of the total size of the files in the object's directory. If that exceeds the
+ * cache, the seeks of several handles do not add up to a download of the object. */
+void zc_object_set_directory_bytes(struct zc_object *o, uint64_t bytes);
 /* Charges the download of a file that no application has opened yet to its source's speculation
  * budget. Returns false if the file should not be downloaded. */
 bool zc_object_charge_prefetch(struct zc_object *o);

@@ -17,6 +17,7 @@
 #include "data/cache/reclaim.h"
 #include "data/fetch/disk.h"
 #include "data/fetch/relay.h"
+#include "data/fetch/sampling.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -144,6 +145,8 @@ struct fetch_object {
     struct zc_list linger_link; /* in fetch->lingering, with a reference; under fetch->lock */
     int64_t linger_until_ns;    /* 0 if it does not linger; under fetch->lock */
     _Atomic bool offloaded, offload_failed; /* a FETCH_COPY was requested; one has failed */
+    /* See zc_object_set_directory_bytes. */
+    _Atomic uint64_t directory_bytes;
     /* The state of reclaim.c. */
     _Atomic unsigned evictable_opens;      /* see zc_object_allow_eviction */
     _Atomic unsigned reclaims;             /* how often its data was evicted */
@@ -270,6 +273,7 @@ struct zc_fetch {
     pthread_mutex_t disk_lock;                   /* a leaf lock */
     struct disk_meter disk[ZC_DISK_USES];
     struct relay_pool *relays;
+    struct fetch_sampling *sampling;
     int sums_fd;                   /* the table of block checksums */
     uint64_t sums_buckets;         /* its size; 0 if it is not open */
     struct zc_worker writer;       /* see write_behind.c */
@@ -359,6 +363,11 @@ void fetch_prefetch(struct zc_object *via, uint64_t off, uint64_t len, enum zc_p
                     unsigned how);
 /* Lets fetch_start download consumed blocks again, for a new request of the range. Under o->lock. */
 void fetch_want_again(struct fetch_object *o, uint64_t off, uint64_t len);
+
+/* read_ahead.c */
+/* Like zc_object_prefetch_spread, with FETCH_* flags. */
+void fetch_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
+                           unsigned how);
 
 /* disk.c */
 bool fetch_disk_is_saturated(const struct zc_fetch *f, enum zc_disk_use use);
@@ -459,7 +468,7 @@ enum {
     FETCH_COPY = 512,      /* requests stored blocks instead of absent ones, into memory */
     FETCH_WANTED = 1024,   /* fetch_prefetch: the caller has called fetch_want_again */
     FETCH_PULL = 4096,     /* see pull.h */
-    FETCH_REST = 8,        /* completes a much-read chunk; not cancelled by the last close */
+    FETCH_REST = 8,        /* completes a much-read chunk or file; survives the last close */
 };
 /* Reserves cache space for blocks of a chunk. Blocks that have memory get some only `from_memory`.
  * Returns false if they cannot go to the disk. Under o->setup. */

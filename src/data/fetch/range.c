@@ -8,7 +8,7 @@
  * S3 clients download a large object as many ranges, a few at a time, which leaves too few requests
  * in flight to a distant store. Once the requested ranges cover most of a prefix of the object, the
  * data after that prefix is read ahead, at the expense of the speculation budget. Readers of a
- * table, of a split or of scattered records cover no prefix, and download only what they request.
+ * table, of a split or of scattered records cover no prefix; sampling.c handles the last.
  */
 #include "data/fetch/range.h"
 
@@ -18,6 +18,7 @@
 #define RANGE_GAIN 32U       /* growth of the window within a range, for each byte that is read */
 #define PREFIX_GAIN 4U       /* the window after a prefix, relative to its length */
 #define PREFIX_MIN_RANGES 3U /* two ranges may be a header and the record that it points to */
+#define SAMPLE_MAX ZC_MIB    /* a range of this length may be a part of a parallel download */
 
 static uint64_t range_window(const struct zc_range *range, uint64_t position)
 {
@@ -104,6 +105,17 @@ struct zc_range zc_range_begin(struct zc_object *o, uint64_t off, uint64_t len)
     if (range.continues)
         prefix_read_ahead(o, prefix.end);
     return range;
+}
+
+void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len)
+{
+    if (len >= SAMPLE_MAX || !o->shared->pages || fetch_prepare_chunks(o->shared, off, len) < 0)
+        return;
+    pthread_mutex_lock(&o->shared->lock);
+    bool misses = !fetch_present(o->shared, off, len);
+    pthread_mutex_unlock(&o->shared->lock);
+    if (misses)
+        sampling_note_seek(o, off, len, SAMPLING_RANGE);
 }
 
 bool zc_range_consumes_object(struct zc_range *range, uint64_t position)

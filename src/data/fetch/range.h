@@ -18,6 +18,9 @@ struct zc_range {
 /* Starts to download a range, which must lie within the object. If the object is being read in
  * consecutive ranges, the download extends beyond this one. */
 struct zc_range zc_range_begin(struct zc_object *o, uint64_t off, uint64_t len);
+/* Records a range of any length before it is read. Many short, scattered ranges of an object start
+ * the download of all of it. */
+void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len);
 /* Continues the download for a reader that has reached `position`. */
 void zc_range_advance(struct zc_range *range, uint64_t position);
 /* Returns true if a reader at `position` has read more than half of the object, or is expected to.

@@ -15,6 +15,7 @@
  * 3. The start of each stream is a seek, which waits for the store. Once the store could have sent
  *    the whole file during these waits, the whole file is downloaded. As in the ski rental problem,
  *    the reader then takes at most about twice as long as with the best choice in hindsight.
+ *    sampling.c applies this rule to the seeks of all handles together.
  *
  * Reads alone cannot distinguish the first column of a table from a scan, or some tensors of a
  * model from a sample of records. The file's format (format_hint.h) therefore sets the parameters
@@ -55,11 +56,10 @@ static const struct policy {
     uint64_t seek_cost, read_cost;
     unsigned min_seeks; /* rule 3 needs at least this many */
 } policies[] = {
-    /* A store that sends 1 GB/s delivers 32 MiB during a round trip of 30 ms. Two seeks may be a
-     * header or an index, and the one range that it points to. */
+    /* Two seeks may be a header or an index, and the one range that it points to. */
     [FORMAT_UNKNOWN] = {.has_scans = true,
                         .excess_divisor = 1,
-                        .seek_cost = 32 * ZC_MIB,
+                        .seek_cost = FETCH_SEEK_COST,
                         .read_cost = 4,
                         .min_seeks = 3},
     [FORMAT_MODEL] = {.has_scans = true,
@@ -85,6 +85,7 @@ struct stream {
     unsigned descents;     /* reads that adjoined it from below since it last grew upward */
     uint64_t started;      /* number of its first read */
     uint64_t used;         /* number of its latest read; 0: the slot is free */
+    bool missed;           /* its first read missed, which sampling.c has yet to learn */
 };
 
 struct zc_streams {
@@ -95,6 +96,7 @@ struct zc_streams {
     uint64_t seeks;
     bool copies;          /* a stream has had COPY_DESCENTS */
     bool scans;           /* a stream has scanned from the file's beginning */
+    _Atomic bool sampled; /* sampling.c has counted one of its seeks */
     bool in_memory;       /* it counts in zc_fetch.memory_streams */
     unsigned resumes;     /* as in struct fetch_bookmark */
     uint64_t position;    /* where the latest read ended */
@@ -492,8 +494,10 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
     bool passes_half = s->bytes <= half && s->bytes + len > half;
     s->reads++;
     struct stream *stream = stream_find(s, range);
-    if (!stream || (misses && stream_cut_behind(s, stream, range)))
+    if (!stream || (misses && stream_cut_behind(s, stream, range))) {
         stream = stream_start(s, range);
+        stream->missed = misses && !s->resumes;
+    }
     stream->used = s->reads;
     stream_extend(stream, range);
     stream_absorb(s, stream);
@@ -537,7 +541,7 @@ static void request_forward(struct zc_object *o, struct span range)
                        FETCH_SPECULATIVE | FETCH_WANTED);
 }
 
-static void request_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
+void fetch_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
                            unsigned how)
 {
     uint64_t chunk = o->shared->fetch->cfg.chunk_size, end = off + len;
@@ -551,7 +555,7 @@ static void request_spread(struct zc_object *o, uint64_t off, uint64_t len, enum
 
 void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio)
 {
-    request_spread(o, off, len, prio, 0);
+    fetch_prefetch_spread(o, off, len, prio, 0);
 }
 
 /* Requests copies of the cached chunks in the window of the reader at `off`. */
@@ -575,7 +579,7 @@ static void streams_offload(struct zc_streams *s, uint64_t off)
 
 void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
 {
-    struct span forward = {0}, backward = {0};
+    struct span forward = {0}, backward = {0}, seek = {0};
     uint64_t window = 0;
     if (zc_disk_is_offloaded(s->o->shared->fetch))
         streams_offload(s, off);
@@ -584,6 +588,9 @@ void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
     pthread_mutex_lock(&s->lock);
     struct stream *stream = stream_find(s, (struct span){off, off});
     if (stream) {
+        if (stream->missed)
+            seek = stream->read;
+        stream->missed = false;
         window = stream_window(s, stream);
         if (stream_moves_backward(s, stream))
             backward = stream_retreat(s, stream, window);
@@ -600,5 +607,9 @@ void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
     pthread_mutex_unlock(&s->lock);
     request_forward(s->o, forward);
     request_backward(s->o, backward, window);
-    request_spread(s->o, whole.from, whole.to - whole.from, ZC_PRIO_AHEAD, how);
+    /* This precedes the handle's own download, which the close would cancel. */
+    if (seek.to && sampling_note_seek(s->o, seek.from, seek.to - seek.from,
+                                      s->sampled ? SAMPLING_FURTHER : SAMPLING_FIRST))
+        s->sampled = true;
+    fetch_prefetch_spread(s->o, whole.from, whole.to - whole.from, ZC_PRIO_AHEAD, how);
 }

@@ -196,6 +196,7 @@ struct vfs_dir {
     uint32_t groups_n, grouped;  /* number of groups; number of entries that they cover */
     uint32_t opened_files;       /* if it has a single group: one bit per entry that was opened */
     uint32_t example; /* 1 + the index of the subdirectory that prefetch imitates; 0: none */
+    struct prefetch_feedback feedback;
 
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;

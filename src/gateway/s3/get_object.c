@@ -160,6 +160,7 @@ int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len)
         return -EINPROGRESS;
     if (size <= limit)
         return gateway_fetch_range(r->o, 0, size);
+    zc_range_note(r->o, off, len);
     if (len > READ_FIRST)
         r->range = zc_range_begin(r->o, off, len);
     return gateway_fetch_range(r->o, off, ZC_MIN(len, (uint64_t)READ_FIRST));

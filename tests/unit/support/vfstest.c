@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "fs/vfs/internal.h"
 #include "unit.h"
 
 #include "vfstest.h"
@@ -8,10 +9,16 @@
 
 void vt_new(struct vt_world *w)
 {
+    vt_new_with_cache(w, ct_config(NULL).size);
+}
+
+void vt_new_with_cache(struct vt_world *w, uint64_t cache_size)
+{
     char path[300];
     w->dir = ct_mkdir();
     snprintf(path, sizeof(path), "%s/cache", w->dir);
     struct zc_cache_config cc = ct_config(path);
+    cc.size = cache_size;
     w->cache = ct_open(&cc);
     struct zc_fetch_config fc = {.chunk_size = CT_CHUNK, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fc, w->cache, &w->fetch), 0);
@@ -26,6 +33,14 @@ void vt_free(struct vt_world *w)
     zc_fetch_free(w->fetch);
     zc_cache_close(w->cache);
     ct_rmdir(w->dir);
+}
+
+void vt_wait_for_prefetch(struct vt_world *w)
+{
+    pthread_mutex_lock(&w->v->prefetch_lock);
+    while (!engine_is_idle(&w->v->prefetch))
+        pthread_cond_wait(&w->v->prefetch.changed, &w->v->prefetch_lock);
+    pthread_mutex_unlock(&w->v->prefetch_lock);
 }
 
 void vt_answer_set(struct vt_answer *a, int err, const struct zc_node *node, struct zc_dirh *dh)

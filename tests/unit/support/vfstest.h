@@ -18,7 +18,10 @@ struct vt_world {
 
 /* Creates an empty file system, or fails the test. */
 void vt_new(struct vt_world *w);
+void vt_new_with_cache(struct vt_world *w, uint64_t cache_size);
 void vt_free(struct vt_world *w);
+/* Waits until directory prefetch has finished its queue. */
+void vt_wait_for_prefetch(struct vt_world *w);
 
 struct vt_answer {
     pthread_mutex_t lock;

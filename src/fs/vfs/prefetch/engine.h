@@ -17,6 +17,7 @@
 
 #include "base/wait.h"
 #include "base/worker.h"
+#include "fs/vfs/prefetch/feedback.h"
 #include "fs/vfs/vfs.h"
 
 #define ENGINE_WALKERS 8u
@@ -34,6 +35,10 @@ struct engine_run {
     /* Directory prefetch only: the run is one large file instead of small ones; its reader goes
      * through the directory in listing order. */
     bool large, in_order;
+    /* Likewise: how far `d` is below the directory whose group is being fetched, and the limit that
+     * applies there. */
+    unsigned depth;
+    enum feedback_limit limit;
 };
 
 /* A file that the engine has started. An owner may embed it as the first member of a larger
@@ -164,9 +169,11 @@ void engine_free(struct prefetch_engine *a); /* call it after engine_end */
 void vfs_prefetch_init(struct zc_vfs *v);
 /* Records that an entry was opened. `miss`: the file was not fully cached. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
+/* Estimates the total size of the known files in a directory, without its subdirectories. */
+uint64_t vfs_prefetch_directory_bytes(struct vfs_dir *d);
 /* Resets the prefetch state of an entry that the user has evicted, so that later opens count from
  * zero. */
-void vfs_prefetch_reset(struct vfs_dir *d, uint32_t index);
+void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
 /* Drops the queued prefetches, and waits up to a second for those in flight. */
 void vfs_prefetch_drain(struct zc_vfs *v);
 

@@ -22,6 +22,10 @@
  * earlier one, the "example". A job that reads only some subdirectories of each sample therefore
  * gets only those, at any depth.
  *
+ * Feedback (feedback.c) adapts these rules to each data set. While prefetched entries are used, a
+ * group is fetched at its first miss. While they stay unread, prefetch follows the reader's stride,
+ * and defers the rest of a run at a limit on the unread bytes.
+ *
  * In a cluster, prefetches take the same route as reads, so the store still sends each file once.
  * Nodes that share a shuffled directory each need only a part of it, so each node prefetches only
  * the files that zc_vfs_config.part selects. An in-order reader needs every file on its own node.
@@ -48,6 +52,7 @@
 #define PREFETCH_WAIT_NS ZC_NS_PER_S
 #define PREFETCH_PAUSE_S 10u            /* length of the pause after a failure, in seconds */
 #define SIBLING_BYTES_MIN (64 * ZC_KIB) /* limits the directories that share a sample's bytes */
+#define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define LARGE_GAIN 4U
 #define LARGE_REQUESTS 16U /* estimated maximum of requests in flight for one large file */
 #define LARGE_IN_ORDER 3U  /* consecutive consumed files that make a reader an in-order reader */
@@ -59,6 +64,7 @@ struct small_files {
     /* Number of groups in the batch that fetched this one. 0: not fetched. GROUP_OVER: the
      * following groups were fetched too. */
     uint32_t fetched;
+    bool deferred; /* its prefetch stopped at the limit on unread bytes */
 };
 
 /* Access history of the large files of a group, with one bit per entry. */
@@ -69,6 +75,11 @@ struct large_files {
 struct vfs_group {
     struct small_files small;
     struct large_files large;
+    /* Small files and directories, with one bit per entry. */
+    uint32_t seen;    /* opened at any time */
+    uint32_t unread;  /* prefetched, and not opened since */
+    uint32_t skipped; /* omitted from the group's last prefetch */
+    bool missed;      /* one of them was opened uncached */
 };
 
 static uint32_t group_bit(uint32_t index)
@@ -87,6 +98,26 @@ static uint64_t entry_size(const struct vfs_dir *d, uint32_t index)
 static bool size_is_large(const struct zc_vfs *v, uint64_t size)
 {
     return size > zc_fetch_chunk_size(v->fetch);
+}
+
+static uint64_t entry_kind(const struct vfs_dir *d, uint32_t index)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_entry *e = &d->entries[index];
+    return e->flags & (VFS_DIR | VFS_GONE) ? 0 : feedback_kind(vfs_entry_text(d, e));
+}
+
+/* Sets or clears an entry's bit in vfs_group.unread. Returns true if that changes it. */
+static bool entry_set_unread(struct vfs_dir *d, uint32_t index, bool unread)
+{
+    zc_assert_locked(&d->lock);
+    if (index / GROUP >= d->groups_n)
+        return false;
+    struct vfs_group *group = &d->groups[index / GROUP];
+    bool changes = unread != ((group->unread & group_bit(index)) != 0);
+    if (changes)
+        group->unread ^= group_bit(index);
+    return changes;
 }
 
 static bool prefetch_is_paused(struct zc_vfs *v, const struct zc_vfs_source *s)
@@ -111,16 +142,56 @@ static void prefetch_reset(const struct engine_run *run)
     pthread_mutex_unlock(&d->lock);
 }
 
-/* Returns true if the run covers this file, and this node is the one to prefetch it. */
-static bool prefetch_selects(struct engine_file *f, const struct engine_run *run)
+/* Lets the groups of the entries [from, to) be fetched again when their reader has advanced. */
+static void prefetch_defer(struct vfs_dir *d, uint32_t from, uint32_t to)
+{
+    pthread_mutex_lock(&d->lock);
+    for (uint32_t g = from / GROUP; g * GROUP < to && g < d->groups_n; g++)
+        d->groups[g].small = (struct small_files){.deferred = true};
+    pthread_mutex_unlock(&d->lock);
+}
+
+/* Returns true if `size` more bytes are within the run's limit. Otherwise defers the run, and the
+ * directory entries that led to it. */
+static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run, uint64_t size)
+{
+    if (run->limit == FEEDBACK_UNLIMITED)
+        return true;
+    struct engine_run above = {.limit = run->limit};
+    above.d = run->depth ? vfs_dir_pin_parent(v, run->d, &above.from) : NULL;
+    bool admits = false;
+    if (above.d) {
+        above.to = above.from + 1;
+        above.depth = run->depth - 1;
+        admits = prefetch_admits_small(v, &above, size);
+        vfs_dir_unpin(v, above.d);
+    } else {
+        struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+        admits = size <= feedback_headroom(&feedback, run->limit);
+    }
+    if (!admits && run->depth)
+        prefetch_reset(run);
+    else if (!admits)
+        prefetch_defer(run->d, run->from, run->to);
+    return admits;
+}
+
+/* Returns true if the run covers this file, and this node is the one to prefetch it. Ends a run
+ * that has reached its limit. */
+static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
 {
     struct zc_vfs *v = f->a->v;
     const struct zc_warm_part *part = &v->cfg.part;
     pthread_mutex_lock(&f->d->lock);
     uint64_t size = f->index < f->d->n ? entry_size(f->d, f->index) : 0;
+    bool skipped = !run->large && f->d->groups[f->index / GROUP].skipped & group_bit(f->index);
     pthread_mutex_unlock(&f->d->lock);
-    if (size_is_large(v, size) != run->large)
+    if (skipped || size_is_large(v, size) != run->large)
         return false;
+    if (size && !prefetch_admits_small(v, run, size)) {
+        run->to = run->from;
+        return false;
+    }
     if (!part->mine || (run->in_order && part->keeps_copies))
         return true;
     return vfs_entry_objid(v, f->d, f->index, &f->id) == 0 && part->mine(part->user, f->id, 0);
@@ -155,6 +226,15 @@ static void prefetch_start_large(struct engine_file *f)
     zc_object_prefetch_spread(f->o, 0, ZC_MIN(size, most), f->a->ops->prio);
 }
 
+static void prefetch_start_small(struct engine_file *f)
+{
+    pthread_mutex_lock(&f->d->lock);
+    bool counts = entry_set_unread(f->d, f->index, true);
+    pthread_mutex_unlock(&f->d->lock);
+    if (counts)
+        feedback_add_unread(f->a->v, f->d, (int64_t)zc_object_size(f->o));
+}
+
 static int prefetch_open(struct engine_file *f, struct engine_run *run)
 {
     struct zc_vfs *v = f->a->v;
@@ -170,6 +250,8 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
         run->bytes -= zc_object_size(f->o);
     if (r == 0 && size_is_large(v, zc_object_size(f->o)))
         prefetch_start_large(f);
+    else if (r == 0)
+        prefetch_start_small(f);
     if (r == -ENOSPC || r == -ENOMEM) { /* the rest of the run would fail too */
         prefetch_reset(run);
         run->to = run->from;
@@ -216,13 +298,17 @@ void vfs_prefetch_init(struct zc_vfs *v)
     engine_init(&v->prefetch);
 }
 
-void vfs_prefetch_reset(struct vfs_dir *d, uint32_t index)
+void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     pthread_mutex_lock(&d->lock);
+    uint64_t unread = entry_set_unread(d, index, false) ? entry_size(d, index) : 0;
     if (index / GROUP < d->groups_n)
-        d->groups[index / GROUP] = (struct vfs_group){0};
+        d->groups[index / GROUP] = (struct vfs_group){.unread = d->groups[index / GROUP].unread};
     d->opened_files = 0;
+    memset(d->feedback.credit, 0, sizeof(d->feedback.credit));
     pthread_mutex_unlock(&d->lock);
+    if (unread)
+        feedback_add_unread(v, d, -(int64_t)unread);
 }
 
 void vfs_prefetch_drain(struct zc_vfs *v)
@@ -231,6 +317,17 @@ void vfs_prefetch_drain(struct zc_vfs *v)
 }
 
 /* ------------------------------------------------------------------ access tracking */
+
+uint64_t vfs_prefetch_directory_bytes(struct vfs_dir *d)
+{
+    uint64_t bytes = 0;
+    pthread_mutex_lock(&d->lock);
+    uint32_t step = d->n / SIZE_SAMPLES | 1; /* odd, because files often come in pairs */
+    for (uint32_t i = 0; i < d->n; i += step)
+        bytes += entry_size(d, i) * step;
+    pthread_mutex_unlock(&d->lock);
+    return bytes;
+}
 
 /* Grows the group array to cover all entries. Returns false without memory. */
 static bool group_make(struct vfs_dir *d)
@@ -266,47 +363,199 @@ static bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run)
 
 /* ------------------------------------------------------------------ small files; under d->lock */
 
+/* The entries that a reader picks periodically: bit i % period of `picks` stands for entry i. */
+struct stride {
+    uint32_t picks, period;
+};
+
+static const struct stride every_entry = {.picks = 1, .period = 1};
+
+/* Returns the entries of group g that a stride picks. */
+static uint32_t stride_mask(struct stride stride, uint32_t g)
+{
+    uint32_t mask = 0;
+    for (uint32_t i = 0; i < GROUP; i++)
+        mask |= (stride.picks >> (g * GROUP + i) % stride.period & 1) << i;
+    return mask;
+}
+
+/* Returns the shortest stride that explains the opens in group g and the two groups before it. */
+static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
+{
+    uint64_t seen = g < 2 ? 0 : (uint64_t)d->groups[g - 1].seen << GROUP | d->groups[g - 2].seen;
+    for (uint32_t period = 1; seen && period <= GROUP; period++) {
+        if ((seen ^ seen >> period) << period)
+            continue;
+        struct stride stride = {.period = period};
+        for (uint32_t i = 0; i < period; i++)
+            stride.picks |= (uint32_t)(seen >> i & 1) << ((g - 2) * GROUP + i) % period;
+        if (!(d->groups[g].seen & ~stride_mask(stride, g)))
+            return stride;
+    }
+    return every_entry;
+}
+
+static uint32_t group_entries(const struct vfs_dir *d, uint32_t g)
+{
+    return ZC_MIN(GROUP, d->n - g * GROUP);
+}
+
+static bool group_is_fetched(const struct vfs_dir *d, uint32_t g, struct stride stride)
+{
+    return d->groups[g].small.fetched && !(d->groups[g].skipped & stride_mask(stride, g));
+}
+
 /* Among the n groups from `first` on, finds the first consecutive groups that are not fetched yet,
  * marks them as fetched, and returns their entries in *run. */
-static void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, struct engine_run *run)
+static void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, struct stride stride,
+                       struct engine_run *run)
 {
     uint32_t g = first, end = ZC_MIN(first + n, d->groups_n);
-    while (g < end && d->groups[g].small.fetched)
+    while (g < end && group_is_fetched(d, g, stride))
         g++;
     run->from = g * GROUP;
-    for (; g < end && !d->groups[g].small.fetched; g++)
+    for (; g < end && !group_is_fetched(d, g, stride); g++) {
         d->groups[g].small = (struct small_files){.fetched = n};
+        d->groups[g].skipped = ~stride_mask(stride, g);
+    }
     run->to = ZC_MIN(g * GROUP, d->n);
 }
 
-/* Records that entry `index` was opened. Returns true if *run should now be fetched. */
-static bool group_note(struct vfs_dir *d, uint32_t index, bool miss, struct engine_run *run)
+/* The prefetch that an open calls for. */
+enum trigger {
+    TRIGGER_NONE,
+    TRIGGER_EARLY,     /* its own group, if the data set has credit */
+    TRIGGER_GROUP,     /* its own group */
+    TRIGGER_FOLLOWING, /* the following groups */
+};
+
+/* An open of a file, or of a directory that counts like one. */
+struct open_event {
+    uint32_t index;
+    bool miss;       /* the file was not fully cached */
+    bool prefetched; /* it is the first open since the entry's prefetch began */
+    bool earns;      /* it is evidence that prefetching whole groups is right */
+    enum trigger trigger;
+    bool group_missed; /* vfs_group.missed, which makes a small directory a miss in its parent */
+    unsigned others;   /* TRIGGER_EARLY: the entries of the group that were not opened */
+};
+
+/* Counts an open in its group. */
+static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
 {
-    if (d->state != VFS_LISTED || (!d->groups && !miss) || !group_make(d))
-        return false;
-    struct small_files *at = &d->groups[index / GROUP].small;
+    struct vfs_group *group = &d->groups[e->index / GROUP];
+    struct small_files *at = &group->small;
+    bool unforeseen = e->miss && !e->prefetched;
+    if (unforeseen && at->fetched && group->skipped & group_bit(e->index))
+        *at = (struct small_files){0};
     /* A hit counts only in a freshly prefetched group, where it shows that prefetching is useful. A
      * miss always counts. */
-    if (!miss && (at->fetched == 0 || at->fetched == GROUP_OVER))
-        return false;
-    at->opened |= group_bit(index);
+    if (!e->miss && !at->deferred && (at->fetched == 0 || at->fetched == GROUP_OVER))
+        return TRIGGER_NONE;
+    at->opened |= group_bit(e->index);
     unsigned files = (unsigned)__builtin_popcount(at->opened);
     if (at->fetched == GROUP_OVER) {
-        if (files * 2 >= ZC_MIN(GROUP, d->n - index / GROUP * GROUP))
+        if (files * 2 >= group_entries(d, e->index / GROUP))
             *at = (struct small_files){0};
-        return false;
+        return TRIGGER_NONE;
     }
-    if (files < GROUP_FILES)
+    if (files >= GROUP_FILES)
+        return at->fetched ? TRIGGER_FOLLOWING : TRIGGER_GROUP;
+    return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
+}
+
+/* Records that entry `index` was opened. */
+static struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
+{
+    struct open_event e = {
+        .index = index, .miss = miss, .prefetched = entry_set_unread(d, index, false)};
+    if (d->state != VFS_LISTED || (!d->groups && !miss) || !group_make(d))
+        return e;
+    struct vfs_group *group = &d->groups[index / GROUP];
+    uint32_t bit = group_bit(index);
+    /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
+    e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
+                                feedback_is_shuffled(&d->feedback));
+    group->seen |= bit;
+    group->missed = group->missed || (miss && !e.prefetched);
+    e.group_missed = group->missed;
+    e.trigger = group_count(d, &e);
+    e.others = group_entries(d, index / GROUP) - (unsigned)__builtin_popcount(group->small.opened);
+    return e;
+}
+
+/* Returns the limit for a prefetch. Within the range that a shuffled reader visits, the misses that
+ * a group needs are the only limit: an epoch and a random subset begin alike. */
+static enum feedback_limit group_limit(const struct vfs_dir *d, const struct open_event *e,
+                                       const struct prefetch_feedback *feedback)
+{
+    bool leaves_range =
+        e->trigger == TRIGGER_FOLLOWING && e->index / GROUP >= d->feedback.highest / GROUP;
+    return feedback_is_shuffled(feedback) && !leaves_range ? FEEDBACK_UNLIMITED : FEEDBACK_ORDERED;
+}
+
+/* Returns true if the opens that were counted in a group suggest a reader of every entry in turn. */
+static bool group_is_in_order(const struct vfs_dir *d, const struct open_event *e)
+{
+    uint32_t opened = d->groups[e->index / GROUP].small.opened | group_bit(e->index);
+    if (e->trigger != TRIGGER_EARLY)
+        opened >>= __builtin_ctz(opened);
+    else if (feedback_is_shuffled(&d->feedback))
         return false;
-    run->in_order = at->opened >> __builtin_ctz(at->opened) == (1U << GROUP_FILES) - 1;
-    if (at->fetched) {
-        uint32_t n = ZC_MIN(at->fetched * 2, GROUPS_MAX);
-        *at = (struct small_files){.fetched = GROUP_OVER};
-        group_take(d, index / GROUP + 1, n, run);
-    } else {
-        group_take(d, index / GROUP, 1, run);
+    return (opened & (opened + 1)) == 0;
+}
+
+/* Takes the entries that an open calls for into *run. Of its own group, only the files of these
+ * `kinds` are taken. */
+static void group_select(const struct zc_vfs *v, const struct open_event *e,
+                         const struct prefetch_feedback *feedback, uint64_t kinds,
+                         struct engine_run *run)
+{
+    struct vfs_dir *d = run->d;
+    uint32_t g = e->index / GROUP;
+    struct vfs_group *group = &d->groups[g];
+    const struct small_files was = group->small;
+    if (was.fetched == GROUP_OVER || (was.fetched != 0) != (e->trigger == TRIGGER_FOLLOWING))
+        return; /* another thread was first */
+    run->limit = group_limit(d, e, feedback);
+    if (feedback_headroom(feedback, run->limit) == 0)
+        return;
+    /* Nodes that keep no copies prefetch for each other's readers. */
+    bool narrows =
+        feedback_is_wasteful(feedback) && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
+    struct stride stride = narrows ? stride_find(d, g) : every_entry;
+    run->in_order = stride.period > 1 || group_is_in_order(d, e);
+    if (was.fetched) {
+        group->small = (struct small_files){.fetched = GROUP_OVER};
+        group_take(d, g + 1, ZC_MIN(was.fetched * 2, GROUPS_MAX), stride, run);
+        return;
     }
-    return run->from < run->to;
+    /* A wide stride leaves too few opens in this group to trigger the next one. */
+    group_take(d, g, stride.period > 1 ? 2 : 1, stride, run);
+    if ((narrows || was.deferred) && run->limit == FEEDBACK_ORDERED && !d->feedback.backward &&
+        e->trigger == TRIGGER_GROUP && !feedback_is_shuffled(&d->feedback))
+        group->skipped |= (group_bit(e->index) - 1) & ~group->seen;
+    for (uint32_t i = 0; i < group_entries(d, g); i++) {
+        if (entry_kind(d, g * GROUP + i) & ~kinds)
+            group->skipped |= group_bit(i);
+    }
+}
+
+/* Applies the feedback to an open. Returns true if *run was queued. Called without d->lock. */
+static bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run)
+{
+    uint64_t kinds = UINT64_MAX;
+    if (e->earns)
+        feedback_earn(v, run->d);
+    if (e->trigger == TRIGGER_EARLY)
+        kinds = e->others ? feedback_spend(v, run->d, e->others) : 0;
+    if (e->trigger == TRIGGER_NONE || !kinds)
+        return false;
+    struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+    pthread_mutex_lock(&run->d->lock);
+    group_select(v, e, &feedback, kinds, run);
+    pthread_mutex_unlock(&run->d->lock);
+    return run->from < run->to && prefetch_submit(v, run);
 }
 
 /* ------------------------------------------------------------------ large files; under d->lock */
@@ -427,13 +676,14 @@ struct sibling {
     struct zc_vfs *v;
     struct engine_run run;   /* its directory is pinned */
     struct vfs_dir *example; /* pinned */
+    uint64_t kinds;          /* of the files that were read in any sample */
 };
 
 static void sibling_listed(struct vfs_wait *w, int err);
 
 /* Prefetches entry `index` of the run's directory if it is a directory, like the inode `example`. */
 static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uint32_t index,
-                             uint64_t example)
+                             uint64_t example, uint64_t kinds)
 {
     struct vfs_dir *d = vfs_dir_of_node(v, vfs_node(run->d->id, index));
     if (!d)
@@ -447,7 +697,12 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
     }
     *s = (struct sibling){.wait = {.first = true, .done = sibling_listed},
                           .v = v,
-                          .run = {.d = d, .bytes = run->bytes, .in_order = run->in_order},
+                          .run = {.d = d,
+                                  .bytes = run->bytes,
+                                  .in_order = run->in_order,
+                                  .depth = run->depth + 1,
+                                  .limit = run->limit},
+                          .kinds = kinds,
                           .example = example_dir};
     vfs_list(v, d, &s->wait);
 }
@@ -475,18 +730,39 @@ static uint64_t sibling_counterpart(const struct sibling *s, struct sample examp
     return opened & group_bit(found) ? vfs_node(s->example->id, found) : 0;
 }
 
+/* Takes a sibling's files, except for the n kinds in `unused`. */
+static void sibling_take_files(struct sibling *s, const uint64_t *unused, unsigned n)
+{
+    struct vfs_dir *d = s->run.d;
+    zc_assert_locked(&d->lock);
+    struct stride wanted = {.picks = UINT32_MAX, .period = GROUP};
+    for (uint32_t i = 0; n && i < d->n; i++) {
+        uint64_t kind = entry_kind(d, i);
+        for (unsigned k = 0; k < n; k++) {
+            if (unused[k] == kind)
+                wanted.picks &= ~group_bit(i);
+        }
+    }
+    group_take(d, 0, 1, wanted, &s->run);
+}
+
 /* Prefetches the parts of a listed sibling that were opened of its example. They share its bytes. */
 static void sibling_imitate(struct sibling *s)
 {
     struct vfs_dir *d = s->run.d;
-    uint64_t counterparts[GROUP] = {0};
+    uint64_t counterparts[GROUP] = {0}, unused[GROUP] = {0};
+    unsigned n_unused = 0;
     pthread_mutex_lock(&s->example->lock);
     struct sample example = sample_of(s->example);
+    for (uint32_t i = 0; i < GROUP; i++) {
+        if (example.files & ~example.opened & group_bit(i) && entry_kind(s->example, i) & ~s->kinds)
+            unused[n_unused++] = entry_kind(s->example, i);
+    }
     pthread_mutex_unlock(&s->example->lock);
     pthread_mutex_lock(&d->lock);
     struct sample sample = sample_of(d);
     if (sample.files && (!example.files || sample_files_are_opened(example)) && group_make(d))
-        group_take(d, 0, 1, &s->run);
+        sibling_take_files(s, unused, n_unused);
     pthread_mutex_unlock(&d->lock);
 
     bool has_files = s->run.from < s->run.to;
@@ -501,7 +777,7 @@ static void sibling_imitate(struct sibling *s)
         return;
     for (uint32_t i = 0; i < GROUP && s->run.bytes >= SIBLING_BYTES_MIN; i++) {
         if (counterparts[i])
-            sibling_prefetch(s->v, &s->run, i, counterparts[i]);
+            sibling_prefetch(s->v, &s->run, i, counterparts[i], s->kinds);
     }
 }
 
@@ -515,6 +791,42 @@ static void sibling_listed(struct vfs_wait *w, int err)
     free(s);
 }
 
+/* Returns how many further directories like the inode `example` the run's limit admits. */
+static uint64_t sibling_quota(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
+{
+    struct vfs_dir *d = vfs_dir_of_node(v, example);
+    if (!d)
+        return UINT64_MAX;
+    pthread_mutex_lock(&d->lock);
+    uint64_t bytes = ZC_MIN(d->feedback.read, run->bytes);
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+    struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+    return feedback_headroom(&feedback, run->limit) / ZC_MAX(bytes, 1U);
+}
+
+/* Prefetches the directories of a run. Their listings arrive in any order, so the quota reserves the
+ * headroom for those that the reader reaches first. */
+static void sibling_prefetch_run(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
+{
+    struct vfs_dir *d = run->d;
+    uint64_t quota = sibling_quota(v, run, example);
+    uint32_t i = run->from;
+    for (; i < run->to && quota; i++) {
+        pthread_mutex_lock(&d->lock);
+        const struct vfs_group *group = &d->groups[i / GROUP];
+        bool wanted = i < d->n && d->entries[i].flags & VFS_DIR && !(group->skipped & group_bit(i));
+        if (wanted && !(group->seen & group_bit(i)))
+            quota -= entry_set_unread(d, i, true);
+        uint64_t kinds = d->feedback.kinds;
+        pthread_mutex_unlock(&d->lock);
+        if (wanted)
+            sibling_prefetch(v, run, i, example, kinds);
+    }
+    if (i < run->to)
+        prefetch_defer(d, i, run->to);
+}
+
 /* Records in its parent that the directory was opened, and so on upward. */
 static void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
 {
@@ -524,20 +836,21 @@ static void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
     if (!parent)
         return;
     pthread_mutex_lock(&parent->lock);
-    bool more = group_note(parent, index, miss, &run);
+    struct open_event e = group_note(parent, index, miss);
     bool opens_parent = sample_note(v, parent, index);
     /* The reader has only begun this directory, so it becomes the example of the next batch. */
     uint64_t example = vfs_node(parent->id, parent->example ? parent->example - 1 : index);
-    if (more || !parent->example)
+    if (e.trigger == TRIGGER_EARLY && !parent->example)
+        e.trigger = TRIGGER_NONE;
+    if (e.trigger == TRIGGER_GROUP || e.trigger == TRIGGER_FOLLOWING || !parent->example)
         parent->example = index + 1;
     pthread_mutex_unlock(&parent->lock);
-    if (more && prefetch_submit(v, &run)) {
+    if (group_prefetch(v, &e, &run)) {
         run.bytes /= GROUP;
-        for (uint32_t i = run.from; i < run.to; i++)
-            sibling_prefetch(v, &run, i, example);
+        sibling_prefetch_run(v, &run, example);
     }
     if (opens_parent)
-        sibling_note_dir(v, parent, miss);
+        sibling_note_dir(v, parent, miss || e.group_missed);
     vfs_dir_unpin(v, parent);
 }
 
@@ -547,14 +860,22 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
 {
     struct engine_run small = {.d = d, .bytes = RUN_BYTES}, large[LARGE_GAIN];
     pthread_mutex_lock(&d->lock);
-    bool more = group_note(d, index, miss, &small);
+    struct open_event e = group_note(d, index, miss);
+    uint64_t size = entry_size(d, index);
+    bool counts = (miss || e.prefetched) && !size_is_large(v, size);
+    uint64_t kind = counts ? entry_kind(d, index) : 0;
     bool opens_dir = sample_note(v, d, index);
     unsigned n = miss ? 0 : large_note(v, d, index, false, large);
     pthread_mutex_unlock(&d->lock);
-    if (more)
-        prefetch_submit(v, &small);
+    if (counts)
+        feedback_note_read(v, d, index, size, kind);
+    else if (e.trigger == TRIGGER_EARLY)
+        e.trigger = TRIGGER_NONE;
+    if (e.prefetched)
+        feedback_add_unread(v, d, -(int64_t)size);
+    group_prefetch(v, &e, &small);
     if (opens_dir)
-        sibling_note_dir(v, d, miss);
+        sibling_note_dir(v, d, miss || e.group_missed);
     for (unsigned i = 0; i < n; i++)
         prefetch_submit(v, &large[i]);
 }

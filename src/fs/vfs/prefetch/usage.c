@@ -58,7 +58,7 @@ static int drop_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t siz
         t->sum.pinned++;
         return 0;
     }
-    vfs_prefetch_reset(d, index);
+    vfs_prefetch_reset(t->v, d, index);
     int64_t n = zc_cache_evict(t->v->cache, id);
     if (n == -EBUSY) {
         t->sum.busy++;

@@ -282,23 +282,13 @@ static bool consumes(struct reading *t, unsigned i)
     return hit;
 }
 
-/* Waits until the prefetch engine has finished its queue. */
-static void prefetch_finishes(struct reading *t)
-{
-    struct zc_vfs *v = t->w.v;
-    pthread_mutex_lock(&v->prefetch_lock);
-    while (!engine_is_idle(&v->prefetch))
-        pthread_cond_wait(&v->prefetch.changed, &v->prefetch_lock);
-    pthread_mutex_unlock(&v->prefetch_lock);
-}
-
 static void large_files_in_order_are_prefetched(void **state)
 {
     struct reading t;
     reading_new(&t, 100, CT_CHUNK + 1);
     for (unsigned i = 0; i < 100; i++) {
         assert_true(consumes(&t, i) == (i >= 3));
-        prefetch_finishes(&t);
+        vt_wait_for_prefetch(&t.w);
         assert_in_range(complete(&t), i + 1, ZC_MIN(5 * (i + 1), i + 33));
     }
     for (unsigned i = 0; i < 100; i++)
@@ -313,7 +303,7 @@ static void shuffled_large_files_are_prefetched_after_a_quarter(void **state)
     reading_new(&t, 32, CT_CHUNK + 1);
     for (unsigned i = 0; i < 32; i++) {
         hits += consumes(&t, i * 13 % 32);
-        prefetch_finishes(&t);
+        vt_wait_for_prefetch(&t.w);
         if (i < 7)
             assert_int_equal(complete(&t), i + 1);
     }
@@ -336,7 +326,7 @@ static void large_files_are_prefetched_only_into_free_space(void **state)
         assert_int_equal(vt_walk(&t.w, name, &node), 0);
         zc_vfs_consumed(t.w.v, node.id);
     }
-    prefetch_finishes(&t);
+    vt_wait_for_prefetch(&t.w);
     assert_int_equal(asked(&t), 0);
     reading_free(&t);
 }
@@ -391,7 +381,7 @@ static void a_node_fetches_all_for_a_reader_in_order(void **state)
             (struct zc_warm_part){.mine = is_mine, .piece = CT_CHUNK, .keeps_copies = true};
         for (unsigned i = 0; i < 4; i++)
             reads(&t, i * stride);
-        prefetch_finishes(&t);
+        vt_wait_for_prefetch(&t.w);
         assert_true((asked(&t) == 32) == (stride == 1));
         reading_free(&t);
     }

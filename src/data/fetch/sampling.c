@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Detection of large files that are sampled through many handles or gateway requests.
+ *
+ * A loader that opens a file for each sample never seeks often enough on one handle for rule 3 of
+ * read_ahead.c. This table adds up the seeks of each file, and applies that rule to the sum. Only
+ * seeks to uncached data count, so a header counts at most once, however often it is read.
+ *
+ * The files in the table stand for the data set. Nothing is downloaded unless they all fit in the
+ * cache, together with an estimate of the files that have not been visited yet. The file's own
+ * directory must fit too. Once some files have proved to be sampled, the others need less
+ * evidence.
+ */
+#include "data/fetch/sampling.h"
+
+#include "data/fetch/format_hint.h"
+#include "data/fetch/internal.h"
+
+#define FILES_MAX 32768U
+#define EXPIRY_NS (120 * ZC_NS_PER_S) /* the table is emptied after this time without a seek */
+/* One sample or header may take several seeks, so a new handle is stronger evidence than a seek. */
+#define HANDLE_SCORE 4U
+#define PROOF_SCORE (7 * HANDLE_SCORE)
+#define FOLLOWER_SCORE (3 * HANDLE_SCORE)
+#define PROOFS_MIN 2U
+#define FOLLOWERS_PER_PROOF 64U
+
+struct sampled_file {
+    struct zc_list hash_link, age_link;
+    uint64_t id, size;  /* id: the low half of the object's */
+    uint64_t end;       /* of the last read */
+    uint64_t requested; /* the offset up to which the download has been started */
+    uint64_t visits;    /* handles and ranges */
+    uint64_t seeks, score;
+    bool proven;     /* it has reached PROOF_SCORE */
+    bool downloaded; /* see sampling_claim_download */
+};
+
+struct fetch_sampling {
+    pthread_mutex_t lock; /* a leaf lock */
+    struct zc_list buckets[FETCH_BUCKETS];
+    struct zc_list by_age; /* least recently used first */
+    int64_t used_ns;
+    /* Totals of the files. `repeat_visits` omits the files with a single visit. */
+    uint64_t files, bytes, visits, repeat_visits, proven;
+};
+
+struct fetch_sampling *sampling_new(void)
+{
+    struct fetch_sampling *t = calloc(1, sizeof(*t));
+    if (!t)
+        return NULL;
+    pthread_mutex_init(&t->lock, NULL);
+    for (size_t i = 0; i < FETCH_BUCKETS; i++)
+        zc_list_init(&t->buckets[i]);
+    zc_list_init(&t->by_age);
+    return t;
+}
+
+void sampling_free(struct fetch_sampling *t)
+{
+    if (!t)
+        return;
+    zc_list_drain (struct sampled_file, file, &t->by_age, age_link)
+        free(file);
+    pthread_mutex_destroy(&t->lock);
+    free(t);
+}
+
+/* ------------------------------------------------------------------ the table; under t->lock */
+
+static struct sampled_file *table_find(struct fetch_sampling *t, uint64_t id)
+{
+    zc_list_each (struct sampled_file, file, &t->buckets[id % FETCH_BUCKETS], hash_link) {
+        if (file->id == id)
+            return file;
+    }
+    return NULL;
+}
+
+static void table_insert(struct fetch_sampling *t, struct sampled_file *file)
+{
+    zc_list_push_front(&t->buckets[file->id % FETCH_BUCKETS], &file->hash_link);
+    zc_list_push_back(&t->by_age, &file->age_link);
+    t->files++;
+    t->bytes += file->size;
+    t->visits += file->visits;
+    t->repeat_visits += file->visits > 1 ? file->visits : 0;
+    t->proven += file->proven;
+}
+
+static void table_remove(struct fetch_sampling *t, struct sampled_file *file)
+{
+    zc_list_del(&file->hash_link);
+    zc_list_del(&file->age_link);
+    t->files--;
+    t->bytes -= file->size;
+    t->visits -= file->visits;
+    t->repeat_visits -= file->visits > 1 ? file->visits : 0;
+    t->proven -= file->proven;
+}
+
+/* Removes an object's record from the table for an update, or creates it. NULL without memory. */
+static struct sampled_file *table_take(struct fetch_sampling *t, const struct fetch_object *o)
+{
+    int64_t now = zc_now_ns();
+    zc_list_each_safe (struct sampled_file, old, &t->by_age, age_link) {
+        if (t->files < FILES_MAX && now - t->used_ns < EXPIRY_NS)
+            break;
+        table_remove(t, old);
+        free(old);
+    }
+    t->used_ns = now;
+    struct sampled_file *file = table_find(t, o->cached_id.id.lo);
+    if (file)
+        table_remove(t, file);
+    else
+        file = calloc(1, sizeof(*file));
+    if (file) {
+        file->id = o->cached_id.id.lo;
+        file->size = o->size;
+    }
+    return file;
+}
+
+/* The share of repeat visits estimates how much of the data set the table has seen (Good-Turing). */
+static bool table_fits(const struct fetch_sampling *t, uint64_t capacity)
+{
+    return (double)t->bytes * (double)t->visits <= (double)capacity * (double)t->repeat_visits;
+}
+
+static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled_file *file)
+{
+    bool follows = t->proven >= PROOFS_MIN && t->proven * FOLLOWERS_PER_PROOF >= t->files &&
+                   file->visits >= FOLLOWER_SCORE / HANDLE_SCORE;
+    return file->visits > 1 && file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
+           file->seeks * FETCH_SEEK_COST >= file->size;
+}
+
+static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)
+{
+    file->seeks++;
+    file->visits += seek != SAMPLING_FURTHER;
+    file->score += seek == SAMPLING_FIRST ? HANDLE_SCORE : 1;
+    file->proven = file->proven || (file->visits > 1 && file->score >= PROOF_SCORE);
+}
+
+/* Advances a file's download by at most `step` bytes, and returns their number. */
+static uint64_t file_advance(struct sampled_file *file, uint64_t step)
+{
+    step = ZC_MIN(step, file->size - file->requested);
+    file->requested += step;
+    file->downloaded = true;
+    if (file->requested == file->size) /* after an eviction, a download needs new evidence */
+        file->requested = file->seeks = file->score = 0;
+    return step;
+}
+
+/* ------------------------------------------------------------------ interface */
+
+void zc_object_set_directory_bytes(struct zc_object *o, uint64_t bytes)
+{
+    o->shared->directory_bytes = bytes;
+}
+
+bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek)
+{
+    const struct fetch_object *o = via->shared;
+    const struct zc_fetch *f = o->fetch;
+    struct fetch_sampling *t = f->sampling;
+    /* Headers and footers are not samples, and a query seeks to each of its columns. */
+    if (off == 0 || off + len >= o->size || fetch_format_hint(via) == FORMAT_COLUMNAR)
+        return false;
+    uint64_t capacity = zc_cache_usable_bytes(f->cache), budget = fetch_budget(via->src, true);
+    if (o->directory_bytes > capacity)
+        return false;
+    uint64_t from = 0, bytes = 0;
+    pthread_mutex_lock(&t->lock);
+    struct sampled_file *file = table_take(t, o);
+    if (file) {
+        if (off < file->end || off - file->end > len) /* otherwise it continues a scan */
+            file_note_seek(file, seek);
+        file->end = off + len;
+        table_insert(t, file);
+        from = file->requested;
+        if (file_is_sampled(t, file) && table_fits(t, capacity) && file->size - from <= budget)
+            bytes = file_advance(file, 2 * f->cfg.ahead);
+    }
+    pthread_mutex_unlock(&t->lock);
+    fetch_prefetch_spread(via, from, bytes, ZC_PRIO_AHEAD,
+                          FETCH_SPECULATIVE | FETCH_SAMPLED | FETCH_DISK_ONLY | FETCH_REST);
+    return true;
+}
+
+bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id)
+{
+    pthread_mutex_lock(&t->lock);
+    struct sampled_file *file = table_find(t, id.id.lo);
+    bool downloaded = file && file->downloaded;
+    if (downloaded)
+        file->downloaded = false;
+    pthread_mutex_unlock(&t->lock);
+    return downloaded;
+}

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Detection of large files that are sampled through many handles or gateway requests. Any thread
+ * may call these functions, without locks. */
+#ifndef ZC_FETCH_SAMPLING_H
+#define ZC_FETCH_SAMPLING_H
+
+#include "data/fetch/fetch.h"
+
+/* The cost of a seek in bytes: a store that sends 1 GB/s delivers this much in 30 ms. */
+#define FETCH_SEEK_COST (32 * ZC_MIB)
+
+struct fetch_sampling;
+
+struct fetch_sampling *sampling_new(void); /* NULL without memory */
+void sampling_free(struct fetch_sampling *t);
+
+enum sampling_seek {
+    SAMPLING_FIRST,   /* the first seek of its handle */
+    SAMPLING_FURTHER, /* another seek of that handle */
+    SAMPLING_RANGE,   /* a request without a handle */
+};
+/* Records a seek to uncached data, and may start downloading the file. Returns false if the seek
+ * does not count. May wait for the cache disk. */
+bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek);
+/* Returns true, once, if sampling_note_seek has downloaded this object. */
+bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id);
+
+#endif

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Feedback for directory prefetch: how the small files below each directory are read, and whether
+ * the prefetched ones are used. The functions take a pinned directory and are called without locks,
+ * on any thread. They do not block. */
+#ifndef ZC_VFS_FEEDBACK_H
+#define ZC_VFS_FEEDBACK_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define FEEDBACK_LEVELS 4U
+
+struct vfs_dir;
+struct zc_vfs;
+
+/* The state of one directory, which covers its whole subtree. Under vfs_dir.lock. */
+struct prefetch_feedback {
+    uint64_t read;   /* bytes of the files that were opened uncached or newly prefetched */
+    uint64_t unread; /* bytes of the prefetched files that were not opened yet */
+    uint64_t kinds;  /* the union of feedback_kind over the files that were read */
+    /* The entries through which those files were reached. A visit ends when the entry changes. */
+    uint32_t last, lowest, highest;
+    uint32_t turns; /* one bit per recent visit: it was a long jump that changed the direction */
+    uint8_t visits; /* saturates */
+    bool backward;  /* the direction of the last jump */
+    /* By depth below this directory: the entries that may be prefetched early, and the low bits of
+     * the entry through which that credit was last earned. */
+    uint16_t credit[FEEDBACK_LEVELS], earned_by[FEEDBACK_LEVELS];
+};
+
+/* The limit on unread bytes that applies to a prefetch. */
+enum feedback_limit { FEEDBACK_UNLIMITED, FEEDBACK_ORDERED, FEEDBACK_SHUFFLED };
+
+/* Returns a Bloom filter of one name without its digits, which samples tend to have in common. */
+uint64_t feedback_kind(const char *name);
+
+/* Records that entry `index`, a file, was opened uncached or newly prefetched. */
+void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t size,
+                        uint64_t kind);
+/* Adds to the unread bytes of a directory and its ancestors. `bytes` may be negative. */
+void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes);
+
+/* Returns the state that decides about prefetches in d: that of the nearest directory, from d
+ * upward, that has seen enough visits, or else that of d. */
+struct prefetch_feedback feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d);
+bool feedback_is_shuffled(const struct prefetch_feedback *f);
+/* Returns true if a reader in listing order is leaving much of the prefetched data unread. */
+bool feedback_is_wasteful(const struct prefetch_feedback *f);
+/* Returns the bytes that may still be prefetched. */
+uint64_t feedback_headroom(const struct prefetch_feedback *f, enum feedback_limit limit);
+
+/* Earns credit, because a prefetched entry of d was opened. */
+void feedback_earn(struct zc_vfs *v, struct vfs_dir *d);
+/* Spends credit on prefetching entries of d early. Returns the kinds of files that the data set's
+ * readers use, or 0 if there is not enough credit. */
+uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries);
+
+#endif

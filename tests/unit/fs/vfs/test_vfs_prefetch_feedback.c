@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests of the misses and bytes that directory prefetch costs for each shape of data set and reader.
+ * The store responds at once, and the reader waits for the prefetcher, so the results are exact. */
+#include "unit.h"
+
+#include "fs/vfs/internal.h"
+#include "vfstest.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#define LEVELS 3
+#define TINY 100U
+
+/* A data set and its reader. The files are numbered in listing order. */
+struct job {
+    const char *name;
+    unsigned fanout[LEVELS]; /* entries per directory at each level; the last level has the files */
+    uint64_t size;           /* of each file */
+    unsigned sample, used;   /* a sample has this many files, and the first `used` are read */
+    unsigned samples;        /* the number that is read */
+    enum { IN_ORDER, REVERSED, SHUFFLED, FILTERED } order; /* FILTERED: a random subset, in order */
+    unsigned stride;
+    unsigned max_misses, max_downloads; /* in files */
+};
+
+/* A store with two copies of the data set, in the directories 00000 and 00001. */
+struct world {
+    struct zc_backend be;
+    struct zc_backend_stats stats;
+    struct vt_world vt;
+    const struct job *job;
+    unsigned levels, files;
+    _Atomic unsigned downloads;
+};
+
+static const char *suffix_of(const struct job *job, unsigned file)
+{
+    return file % job->sample < job->used ? ".json" : ".pt";
+}
+
+static void store_list(const struct world *w, struct zc_req *req)
+{
+    size_t depth = (strlen(req->path) + 1) / strlen("00000/");
+    unsigned n = depth ? w->job->fanout[depth - 1] : 2;
+    bool files = depth == w->levels;
+    char(*names)[16] = calloc(n, sizeof(*names));
+    struct zc_entry *entries = calloc(n, sizeof(*entries));
+    for (unsigned i = 0; i < n; i++) {
+        snprintf(names[i], sizeof(names[i]), "%05u%s", i, files ? suffix_of(w->job, i) : "");
+        entries[i] =
+            (struct zc_entry){.name = names[i], .attr = {.kind = ZC_KIND_DIR, .version = ""}};
+        if (files)
+            entries[i].attr =
+                (struct zc_attr){.kind = ZC_KIND_FILE, .size = w->job->size, .version = "v"};
+    }
+    req->result = (struct zc_result){.entries = entries, .n = n};
+    req->done(req, 0);
+    free(entries);
+    free(names);
+}
+
+static void store_submit(struct zc_backend *be, struct zc_req *req)
+{
+    static const uint8_t zeros[CT_CHUNK];
+    struct world *w = zc_container_of(be, struct world, be);
+    if (req->op == ZC_OP_LIST) {
+        store_list(w, req);
+    } else if (req->op == ZC_OP_GET) {
+        w->downloads++;
+        req->done(req, req->data(req, zeros, req->len));
+    } else {
+        req->done(req, -ENOENT);
+    }
+}
+
+static void world_init(struct world *w, const struct job *job)
+{
+    static const struct zc_backend_ops ops = {.name = "tree", .submit = store_submit};
+    static char url[] = "tree:";
+    *w =
+        (struct world){.be = {.ops = &ops, .url = url, .stats = &w->stats}, .job = job, .files = 1};
+    while (w->levels < LEVELS && job->fanout[w->levels])
+        w->files *= job->fanout[w->levels++];
+    vt_new_with_cache(&w->vt, ZC_GIB);
+    struct zc_vfs_source *source = NULL;
+    struct zc_vfs_source_config cfg = {.at = "",
+                                       .be = &w->be,
+                                       .identity = "tree",
+                                       .ttl_ns = 3600 * ZC_NS_PER_S,
+                                       .negative_ttl_ns = -1,
+                                       .file_mode = ZC_ID_UNSET,
+                                       .dir_mode = ZC_ID_UNSET};
+    assert_int_equal(zc_vfs_source_add(w->vt.v, &cfg, &source, NULL), 0);
+    source->pages_cheap = source->no_trees = true;
+}
+
+/* Reads a file of one copy of the data set. Returns true on a cache miss. */
+static bool read_file(struct world *w, unsigned copy, unsigned file)
+{
+    struct zc_vfs *v = w->vt.v;
+    struct zc_node node;
+    struct zc_object *o = NULL;
+    char path[64];
+    int len = snprintf(path, sizeof(path), "%05u", copy);
+    for (unsigned level = 0, below = w->files; level < w->levels; level++) {
+        below /= w->job->fanout[level];
+        len += snprintf(path + len, sizeof(path) - (size_t)len, "/%05u%s",
+                        file / below % w->job->fanout[level],
+                        level + 1 == w->levels ? suffix_of(w->job, file) : "");
+    }
+    assert_int_equal(vt_walk(&w->vt, path, &node), 0);
+    assert_int_equal(zc_vfs_open(v, node.id, &o), 0);
+    bool miss = !zc_object_complete(o);
+    zc_object_prefetch(o, 0, w->job->size, ZC_PRIO_DEMAND);
+    vt_wait_for_prefetch(&w->vt);
+    zc_object_close(o);
+    return miss;
+}
+
+static unsigned random_below(uint64_t *state, unsigned limit)
+{
+    *state = *state * 6364136223846793005ULL + 1442695040888963407ULL;
+    return (unsigned)((*state >> 33) % limit);
+}
+
+/* Runs the job on one copy of the data set, and returns its misses. */
+static unsigned run_job(struct world *w, unsigned copy)
+{
+    const struct job *job = w->job;
+    unsigned total = w->files / job->sample, misses = 0;
+    zc_autofree bool *taken = calloc(total, sizeof(*taken));
+    uint64_t seed = 1;
+    for (unsigned i = 0; i < job->samples; i++) {
+        unsigned sample = job->order == REVERSED ? total - 1 - i : i * job->stride;
+        if (job->order == FILTERED)
+            sample += random_below(&seed, job->stride);
+        while (job->order == SHUFFLED && taken[sample = random_below(&seed, total)]) {
+        }
+        taken[sample] = true;
+        for (unsigned k = 0; k < job->used; k++)
+            misses += read_file(w, copy, sample * job->sample + k);
+    }
+    return misses;
+}
+
+static void check_jobs(const struct job *jobs, size_t n)
+{
+    unsigned failed = 0;
+    for (const struct job *job = jobs; job < jobs + n; job++) {
+        struct world w;
+        world_init(&w, job);
+        unsigned misses = run_job(&w, 0), downloads = w.downloads;
+        bool fails = misses > job->max_misses || downloads > job->max_downloads;
+        printf("%-24s %4u files read, %4u misses, %4u downloaded%s\n", job->name,
+               job->samples * job->used, misses, downloads, fails ? "  TOO MANY" : "");
+        failed += fails;
+        vt_free(&w.vt);
+    }
+    assert_int_equal(failed, 0);
+}
+
+static void whole_epochs_seldom_miss(void **state)
+{
+    static const struct job jobs[] = {
+        {"flat", {2048}, TINY, 1, 1, 2048, SHUFFLED, 1, 185, 2048},
+        {"classes", {16, 100}, TINY, 1, 1, 1600, SHUFFLED, 1, 170, 1600},
+        {"classes in order", {16, 40}, TINY, 1, 1, 640, IN_ORDER, 1, 30, 640},
+        {"chapters", {20, 3, 25}, TINY, 1, 1, 1500, SHUFFLED, 1, 185, 1500},
+        {"hashed", {16, 32, 3}, TINY, 1, 1, 1536, SHUFFLED, 1, 330, 1536},
+        {"sample directories", {1024, 2}, TINY, 2, 2, 1024, SHUFFLED, 1, 185, 2048},
+        {"reversed", {640}, TINY, 1, 1, 640, REVERSED, 1, 30, 640},
+        {"all days", {80, 24, 1}, CT_CHUNK, 1, 1, 1920, IN_ORDER, 1, 13, 1920},
+    };
+    check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
+}
+
+/* Twice the files that are read, plus 64 MiB. */
+#define BOUND(files) (2 * (files) + (unsigned)(64 * ZC_MIB / CT_CHUNK))
+
+static void partial_readers_download_a_bounded_amount(void **state)
+{
+    static const struct job jobs[] = {
+        {"ten days", {120, 24, 1}, CT_CHUNK, 1, 1, 240, IN_ORDER, 1, 13, BOUND(240)},
+        {"filtered samples", {600, 4}, CT_CHUNK, 4, 4, 100, FILTERED, 6, 100, BOUND(400)},
+        {"heads of classes", {30, 200}, CT_CHUNK, 200, 10, 30, IN_ORDER, 1, 60, BOUND(300)},
+        {"one rank of eight", {1000, 2, 2}, TINY, 4, 4, 125, IN_ORDER, 8, 50, 1000},
+        {"one rank of three", {1500}, TINY, 1, 1, 500, IN_ORDER, 3, 4, 1000},
+        {"only labels", {1500}, TINY, 5, 2, 300, IN_ORDER, 1, 4, 1200},
+        {"metrics", {100, 1, 3}, TINY, 3, 2, 100, IN_ORDER, 1, 8, 200},
+        {"shuffled metrics", {200, 1, 3}, TINY, 3, 2, 200, SHUFFLED, 1, 52, 400},
+    };
+    check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
+}
+
+/* A dense random subset looks like the beginning of an epoch, but a sparse one must not. */
+static void random_subsets_cost_at_most_eight_times_their_size(void **state)
+{
+    static const struct job jobs[] = {
+        {"a 50th", {8000}, TINY, 1, 1, 160, SHUFFLED, 1, 160, 2 * 160},
+        {"a 100th of pairs", {16000}, TINY, 2, 2, 80, SHUFFLED, 1, 160, 4 * 160},
+        {"a 50th of directories", {2000, 8}, TINY, 8, 8, 40, SHUFFLED, 1, 160, 2 * 320},
+        {"a 20th", {4000}, TINY, 1, 1, 200, SHUFFLED, 1, 200, 8 * 200},
+        {"an eighth", {2048}, TINY, 1, 1, 256, SHUFFLED, 1, 256, 8 * 256},
+    };
+    check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
+}
+
+static void an_epoch_earns_no_credit_for_another_tree(void **state)
+{
+    static const struct job job = {"classes", {8, 40}, TINY, 1, 1, 320, SHUFFLED, 1, 0, 0};
+    struct world w;
+    world_init(&w, &job);
+    run_job(&w, 0);
+    for (unsigned i = 0; i < 8; i++)
+        read_file(&w, 1, i * 40);
+    assert_int_equal(w.downloads, 320 + 8);
+    vt_free(&w.vt);
+}
+
+static void a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one(void **state)
+{
+    static const struct job job = {"flat", {2400}, CT_CHUNK, 1, 1, 0, SHUFFLED, 1, 0, 0};
+    struct world w;
+    unsigned misses = 0;
+    world_init(&w, &job);
+    for (unsigned i = 0; i < 4 * 50; i++) /* four files in each of 50 groups */
+        read_file(&w, 0, i * 21 % 50 * 32 + i / 50);
+    assert_true(w.downloads > BOUND(4 * 50));
+    for (unsigned i = 2000; i < 2400; i++)
+        misses += read_file(&w, 0, i);
+    assert_in_range(misses, 1, 40);
+    vt_free(&w.vt);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(whole_epochs_seldom_miss),
+        cmocka_unit_test(partial_readers_download_a_bounded_amount),
+        cmocka_unit_test(random_subsets_cost_at_most_eight_times_their_size),
+        cmocka_unit_test(an_epoch_earns_no_credit_for_another_tree),
+        cmocka_unit_test(a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
