@@ -3,7 +3,8 @@
 // An S3 server over HTTPS that leaves the CPU and the disk to its clients.
 //
 // It serves the files of one directory from memory, under any bucket name. It verifies no signatures or
-// checksums, and keeps only the name, size and ETag of an upload. GET /counters reports the traffic.
+// checksums, and keeps only the name, size and ETag of an upload. GET /counters reports the traffic, and
+// GET /requests the number of requests.
 package main
 
 import (
@@ -45,6 +46,7 @@ type store struct {
 	objects                      []object // sorted by key
 	parts                        map[string]map[string]int64
 	serial, downloaded, uploaded atomic.Int64
+	requests                     atomic.Int64
 }
 
 func (s *store) newETag() string { return fmt.Sprintf(`"%032x-1"`, s.serial.Add(1)) }
@@ -205,6 +207,11 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, s.downloaded.Load(), s.uploaded.Load())
 		return
 	}
+	if r.URL.Path == "/requests" {
+		fmt.Fprintln(w, s.requests.Load())
+		return
+	}
+	s.requests.Add(1)
 	time.Sleep(*latency)
 	w.Header().Set("x-amz-request-id", strconv.FormatInt(s.serial.Add(1), 10))
 	if checksum := r.Header.Get("x-amz-checksum-crc32c"); checksum != "" {

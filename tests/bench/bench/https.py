@@ -35,10 +35,16 @@ class LightStore(s3.Server):
 
     def transferred(self) -> int:
         """Bytes of all downloads and uploads so far."""
+        return self.counter("counters")
+
+    def requests(self) -> int:
+        return self.counter("requests")
+
+    def counter(self, name: str) -> int:
         direct = urllib.request.build_opener(
             urllib.request.ProxyHandler({}),
             urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca)))
-        with direct.open(f"{self.url}/counters") as response:
+        with direct.open(f"{self.url}/{name}") as response:
             return sum(map(int, response.read().split()))
 
 
@@ -101,11 +107,11 @@ def generated(name: str, generate: Callable[[pathlib.Path], None]) -> pathlib.Pa
     return path
 
 
-def parser(description: str) -> argparse.ArgumentParser:
+def parser(description: str, mib: int = 2048, quick_mib: int = 128) -> argparse.ArgumentParser:
     options = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--runs", type=int, default=3, help="rounds (%(default)s)")
-    options.add_argument("--mib", type=int, default=2048, help="size of the data (%(default)s)")
-    options.add_argument("--quick", action="store_const", dest="mib", const=128,
+    options.add_argument("--mib", type=int, default=mib, help="size of the data (%(default)s)")
+    options.add_argument("--quick", action="store_const", dest="mib", const=quick_mib,
                          help="little data: shows only that the benchmark works")
     options.add_argument("--zcache", default=os.path.join(os.path.dirname(machine.TESTS), "build", "zcache"))
     options.add_argument("--scratch", default=os.environ.get("TMPDIR") or "/var/tmp", help="directory for the caches")
