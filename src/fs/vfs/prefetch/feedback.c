@@ -21,6 +21,8 @@
 #define SHUFFLED_GAIN 7U /* unread bytes per byte read, as when 4 misses fetch a group of 32 */
 #define DATA_SET_VISITS 9U
 #define JUMP_SHARE 8U /* a long jump crosses more than this fraction of the visited range */
+#define ADVANCES_EARLY 12
+#define ADVANCES_LATE 3
 #define WASTE_SHARE 4U
 #define HIT_CREDIT 64U
 #define CREDIT_MAX 512U /* bounds what a finished job can make the next one download */
@@ -71,6 +73,7 @@ static void feedback_visit(struct prefetch_feedback *f, uint32_t index)
     else if (index == f->last)
         return;
     f->lowest = ZC_MIN(f->lowest, index);
+    f->advances = f->advances << 1 | (index > f->highest);
     f->highest = ZC_MAX(f->highest, index);
     bool backward = index < f->last;
     uint32_t distance = backward ? f->last - index : index - f->last;
@@ -115,6 +118,11 @@ struct prefetch_feedback feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *
 
 bool feedback_is_shuffled(const struct prefetch_feedback *f)
 {
+    /* Workers that take batches in listing order jump too, but keep advancing. Only about ln(n) of
+     * the first n random visits do. */
+    if (__builtin_popcountll(f->advances) >=
+        (f->visits < UINT8_MAX ? ADVANCES_EARLY : ADVANCES_LATE))
+        return false;
     /* A reader in listing order turns once or twice when it starts again. */
     return __builtin_popcount(f->turns) > (f->visits < DATA_SET_VISITS ? 1 : 2);
 }

@@ -20,9 +20,10 @@ struct prefetch_feedback {
     uint64_t kinds;  /* the union of feedback_kind over the files that were read */
     /* The entries through which those files were reached. A visit ends when the entry changes. */
     uint32_t last, lowest, highest;
-    uint32_t turns; /* one bit per recent visit: it was a long jump that changed the direction */
-    uint8_t visits; /* saturates */
-    bool backward;  /* the direction of the last jump */
+    uint32_t turns;    /* one bit per recent visit: it was a long jump that changed the direction */
+    uint64_t advances; /* likewise: it raised `highest` */
+    uint8_t visits;    /* saturates */
+    bool backward;     /* the direction of the last jump */
     /* By depth below this directory: the entries that may be prefetched early, and the low bits of
      * the entry through which that credit was last earned. */
     uint16_t credit[FEEDBACK_LEVELS], earned_by[FEEDBACK_LEVELS];

@@ -52,7 +52,8 @@
 #define PREFETCH_WAIT_NS ZC_NS_PER_S
 #define PREFETCH_PAUSE_S 10u            /* length of the pause after a failure, in seconds */
 #define SIBLING_BYTES_MIN (64 * ZC_KIB) /* limits the directories that share a sample's bytes */
-#define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
+#define SIZE_SAMPLES 256U    /* entries from which the size of a directory is estimated */
+#define STRIDE_LOOKBACK 128U /* groups */
 #define LARGE_GAIN 4U
 #define LARGE_REQUESTS 16U /* estimated maximum of requests in flight for one large file */
 #define LARGE_IN_ORDER 3U  /* consecutive consumed files that make a reader an in-order reader */
@@ -379,17 +380,23 @@ static uint32_t stride_mask(struct stride stride, uint32_t g)
     return mask;
 }
 
-/* Returns the shortest stride that explains the opens in group g and the two groups before it. */
+/* Returns the shortest stride that explains the opens in two earlier groups, and allows those in
+ * groups g - 1 and g. The two lie well behind g, where concurrent workers have finished. */
 static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
 {
-    uint64_t seen = g < 2 ? 0 : (uint64_t)d->groups[g - 1].seen << GROUP | d->groups[g - 2].seen;
+    uint32_t first = d->feedback.lowest / GROUP;
+    if (g < first + 2)
+        return every_entry;
+    uint32_t base = g - 2 - ZC_MIN((g - 2 - first) * 3 / 4, STRIDE_LOOKBACK);
+    uint64_t seen = (uint64_t)d->groups[base + 1].seen << GROUP | d->groups[base].seen;
     for (uint32_t period = 1; seen && period <= GROUP; period++) {
         if ((seen ^ seen >> period) << period)
             continue;
         struct stride stride = {.period = period};
         for (uint32_t i = 0; i < period; i++)
-            stride.picks |= (uint32_t)(seen >> i & 1) << ((g - 2) * GROUP + i) % period;
-        if (!(d->groups[g].seen & ~stride_mask(stride, g)))
+            stride.picks |= (uint32_t)(seen >> i & 1) << (base * GROUP + i) % period;
+        if (!(d->groups[g].seen & ~stride_mask(stride, g)) &&
+            !(d->groups[g - 1].seen & ~stride_mask(stride, g - 1)))
             return stride;
     }
     return every_entry;

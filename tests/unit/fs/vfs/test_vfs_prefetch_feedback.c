@@ -12,6 +12,16 @@
 
 #define LEVELS 3
 #define TINY 100U
+#define WORKERS 4U
+#define BATCH 16U
+
+enum order {
+    IN_ORDER,
+    REVERSED,
+    SHUFFLED,
+    FILTERED, /* a random subset, in order */
+    BATCHED,  /* in order, by WORKERS that advance through batches in turn */
+};
 
 /* A data set and its reader. The files are numbered in listing order. */
 struct job {
@@ -20,7 +30,7 @@ struct job {
     uint64_t size;           /* of each file */
     unsigned sample, used;   /* a sample has this many files, and the first `used` are read */
     unsigned samples;        /* the number that is read */
-    enum { IN_ORDER, REVERSED, SHUFFLED, FILTERED } order; /* FILTERED: a random subset, in order */
+    enum order order;
     unsigned stride;
     unsigned max_misses, max_downloads; /* in files */
 };
@@ -134,6 +144,9 @@ static unsigned run_job(struct world *w, unsigned copy)
     uint64_t seed = 1;
     for (unsigned i = 0; i < job->samples; i++) {
         unsigned sample = job->order == REVERSED ? total - 1 - i : i * job->stride;
+        if (job->order == BATCHED)
+            sample = (i - i % (BATCH * WORKERS) + i % WORKERS * BATCH + i / WORKERS % BATCH) *
+                     job->stride;
         if (job->order == FILTERED)
             sample += random_below(&seed, job->stride);
         while (job->order == SHUFFLED && taken[sample = random_below(&seed, total)]) {
@@ -170,6 +183,8 @@ static void whole_epochs_seldom_miss(void **state)
         {"chapters", {20, 3, 25}, TINY, 1, 1, 1500, SHUFFLED, 1, 185, 1500},
         {"hashed", {16, 32, 3}, TINY, 1, 1, 1536, SHUFFLED, 1, 330, 1536},
         {"sample directories", {1024, 2}, TINY, 2, 2, 1024, SHUFFLED, 1, 185, 2048},
+        {"batches", {2048}, TINY, 1, 1, 2048, BATCHED, 1, 8, 2048},
+        {"batches of samples", {512, 2, 2}, TINY, 4, 4, 512, BATCHED, 1, 28, 2048},
         {"reversed", {640}, TINY, 1, 1, 640, REVERSED, 1, 30, 640},
         {"all days", {80, 24, 1}, CT_CHUNK, 1, 1, 1920, IN_ORDER, 1, 13, 1920},
     };
@@ -187,6 +202,18 @@ static void partial_readers_download_a_bounded_amount(void **state)
         {"heads of classes", {30, 200}, CT_CHUNK, 200, 10, 30, IN_ORDER, 1, 60, BOUND(300)},
         {"one rank of eight", {1000, 2, 2}, TINY, 4, 4, 125, IN_ORDER, 8, 50, 1000},
         {"one rank of three", {1500}, TINY, 1, 1, 500, IN_ORDER, 3, 4, 1000},
+        {"batches of one rank", {2048}, CT_CHUNK, 1, 1, 512, BATCHED, 4, 22, BOUND(512)},
+        {"batches of days", {120, 24, 1}, CT_CHUNK, 1, 1, 256, BATCHED, 1, 13, BOUND(256)},
+        {"batches of a nested rank",
+         {2048, 2, 1},
+         CT_CHUNK,
+         2,
+         2,
+         256,
+         BATCHED,
+         8,
+         110,
+         BOUND(512)},
         {"only labels", {1500}, TINY, 5, 2, 300, IN_ORDER, 1, 4, 1200},
         {"metrics", {100, 1, 3}, TINY, 3, 2, 100, IN_ORDER, 1, 8, 200},
         {"shuffled metrics", {200, 1, 3}, TINY, 3, 2, 200, SHUFFLED, 1, 52, 400},
