@@ -32,6 +32,7 @@ struct sampled_file {
     uint64_t requested; /* the offset up to which the download has been started */
     uint64_t visits;    /* handles and ranges */
     uint64_t seeks, score;
+    bool from_store; /* seeks that only peers serve are too cheap to justify a download */
     bool proven;     /* it has reached PROOF_SCORE */
     bool downloaded; /* see sampling_claim_download */
 };
@@ -133,7 +134,8 @@ static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled
 {
     bool follows = t->proven >= PROOFS_MIN && t->proven * FOLLOWERS_PER_PROOF >= t->files &&
                    file->visits >= FOLLOWER_SCORE / HANDLE_SCORE;
-    return file->visits > 1 && file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
+    return file->from_store && file->visits > 1 &&
+           file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
            file->seeks * FETCH_SEEK_COST >= file->size;
 }
 
@@ -181,6 +183,7 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         if (off < file->end || off - file->end > len) /* otherwise it continues a scan */
             file_note_seek(file, seek);
         file->end = off + len;
+        file->from_store = file->from_store || o->received[0];
         table_insert(t, file);
         from = file->requested;
         if (file_is_sampled(t, file) && table_fits(t, capacity) && file->size - from <= budget)
@@ -190,6 +193,15 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     fetch_prefetch_spread(via, from, bytes, ZC_PRIO_AHEAD,
                           FETCH_SPECULATIVE | FETCH_SAMPLED | FETCH_DISK_ONLY | FETCH_REST);
     return true;
+}
+
+void sampling_note_store(struct fetch_sampling *t, struct zc_objid id)
+{
+    pthread_mutex_lock(&t->lock);
+    struct sampled_file *file = table_find(t, id.id.lo);
+    if (file)
+        file->from_store = true;
+    pthread_mutex_unlock(&t->lock);
 }
 
 bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id)

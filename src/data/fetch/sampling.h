@@ -22,6 +22,8 @@ enum sampling_seek {
 /* Records a seek to uncached data, and may start downloading the file. Returns false if the seek
  * does not count. May wait for the cache disk. */
 bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek);
+/* Records, at its last close, that the store has sent this node a part of an object. */
+void sampling_note_store(struct fetch_sampling *t, struct zc_objid id);
 /* Returns true, once, if sampling_note_seek has downloaded this object. */
 bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id);
 
