@@ -103,7 +103,8 @@ static void world_init(struct world *w, const struct job *job)
                                        .file_mode = ZC_ID_UNSET,
                                        .dir_mode = ZC_ID_UNSET};
     assert_int_equal(zc_vfs_source_add(w->vt.v, &cfg, &source, NULL), 0);
-    source->pages_cheap = source->no_trees = true;
+    source->pages_cheap = true;
+    source->no_trees = true;
 }
 
 /* Reads a file of one copy of the data set. Returns true on a cache miss. */
