@@ -4,7 +4,7 @@ epoch.
 
 PLACE is a directory, or s3://BUCKET/PREFIX to use the S3 connector for PyTorch. Each input line is the number of an
 epoch to run. After the epoch, the program prints a line of JSON with the time, the number of files and the sum of their
-CRC-32 values."""
+CRC-32 values. The variable WORKERS gives the number of the DataLoader's workers."""
 
 import json
 import os
@@ -47,8 +47,8 @@ def main():
         began = time.monotonic()
         if not loader:
             files = dataset(place)
-            loader = DataLoader(files, batch_size=8, sampler=DistributedSampler(files, nodes, rank), num_workers=4,
-                                persistent_workers=True)
+            loader = DataLoader(files, batch_size=8, sampler=DistributedSampler(files, nodes, rank),
+                                num_workers=int(os.environ["WORKERS"]), persistent_workers=True)
         loader.sampler.set_epoch(int(line))
         sums = [int(x) for batch in loader for x in batch]
         print(json.dumps({"seconds": time.monotonic() - began, "files": len(sums), "sum": sum(sums)}), flush=True)
