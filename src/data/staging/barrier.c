@@ -72,13 +72,14 @@ static bool scope_contains(enum save_scope scope, const char *changed, const cha
     return true;
 }
 
-static enum save_state save_state_of(struct zc_staged *f)
+static enum save_state save_state_of(const struct barrier *b, struct zc_staged *f)
 {
     const struct staged_rejection *rejection = &f->failures.rejection;
     if (!file_is_confirmed(f)) {
         if (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f))
             return SAVE_NONE;
-        if (rejection->change == f->seal.change && zc_now_ns() >= rejection->known_ns)
+        /* A caller that has missed the rejection does not learn of it by waiting for the retry. */
+        if (rejection->change == f->seal.change && b->since_ns >= rejection->known_ns)
             return SAVE_REJECTED;
         if (file_is_awaited(f))
             return SAVE_AWAITED;
@@ -109,7 +110,7 @@ static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
         return false;
     if (c->rewrites && (!order_is_renamed(f->order) || f->time.dirty_ns < b->position))
         return false;
-    enum save_scope scope = precedence_decide(save_state_of(f), name_change_of(b, f));
+    enum save_scope scope = precedence_decide(save_state_of(b, f), name_change_of(b, f));
     return scope_contains(scope, c->to ? c->to : c->from, f->path);
 }
 

@@ -140,6 +140,29 @@ def test_an_unreported_rejection_holds_back_other_directories_for_a_minute(zc, b
         assert list(staged_files(m)) == ["out/rows"]
 
 
+@pytest.mark.parametrize("change", ["unlink", "link"])
+def test_a_change_within_the_minute_fails_although_the_retry_outlasts_it(zc, bucket, change):
+    clock = IdleClock()
+    bucket.put("in/rows", b"only copy")
+    bucket.put("out/old", b"old")
+    m = bucket.mount(env=clock.environment(zc.binary))
+
+    def reject_a_minute_later(request):
+        if (request.command, request.key) == ("PUT", "out/rows"):
+            bucket.proxy.filter = bucket.filter
+            paused.close()
+            clock.skip(61)
+        return bucket.filter(request)
+
+    calls = {"unlink": (os.unlink, m.join("in/rows")), "link": (os.symlink, "out", m.join("latest"))}
+    with rejecting(bucket, m, "out/rows"), contextlib.ExitStack() as paused:
+        paused.enter_context(clock)
+        shell(m, "echo new > out/rows")
+        bucket.proxy.filter = reject_a_minute_later
+        assert error_of(*calls[change]) == errno.EIO
+        assert set(bucket.contents()) == {"in/rows", "out/old"}
+
+
 @pytest.mark.parametrize("release", [pytest.param("96df7a11", marks=pytest.mark.full), "2b46af5d"])
 def test_a_rejection_under_an_earlier_release_holds_back_only_its_directory(zc, bucket, monkeypatch, release):
     files = ["run/old", "datasets/train"]
