@@ -127,6 +127,22 @@ def test_a_rewrite_of_an_unsent_pointer_follows_the_renames_in_between(bucket):
     assert early == {"1/shard": b"shard", "latest": b"1"} and bucket.contents()["latest"] == b"2"
 
 
+def test_a_marker_follows_an_unsent_file_that_is_rewritten_after_its_rename(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["1.done"] = BUSY
+    save_by_rename(m.join("1.done"), b"marker")
+    save_in_place(m.join("model"), b"2")
+    save_by_rename(m.join("2.done"), b"marker")
+    wait_for(lambda: not m.status()["stage"]["writing"])
+    rewrite = threading.Thread(target=save_in_place, args=(m.join("model"), b"3"))
+    rewrite.start()
+    rewrite.join(1)
+    bucket.rejections.clear()
+    rewrite.join()
+    assert m.umount().returncode == 0
+    assert bucket.keys_of("PutObject") == ["1.done", "model", "2.done", "model"]
+
+
 def test_no_other_call_publishes_a_waiting_marker(zc, bucket):
     old = {"run/done": b"old", "run/previous": b"checkpoint"}
     for key, data in old.items():
