@@ -241,6 +241,15 @@ static void flush_init(struct flush *c, struct handle *h, const struct zc_file_c
     c->siblings = siblings_of(h, c->process);
 }
 
+/* Whether the closing process has only redirected a command's output, as a shell or Python's
+   subprocess does. It then goes by the command's exit status, not by the result of this close. */
+static bool flush_ends_redirection(const struct flush *c)
+{
+    pid_t writer = atomic_load(&c->h->n->last_writer);
+    return atomic_load(&c->h->redirected) &&
+           ((writer && writer != c->process) || process_is_shell(c->process));
+}
+
 /* Whether the handle stays open after this close. Sets c->death. */
 static bool flush_continues(struct flush *c, const struct zc_file_caller *by)
 {
@@ -250,8 +259,7 @@ static bool flush_continues(struct flush *c, const struct zc_file_caller *by)
     /* A redirection closes the original descriptor after dup2. At exit, /proc shows none. */
     if (fds > 0 && process_outputs_to(by->thread, &c->file))
         atomic_store(&h->redirected, true);
-    c->unchecked =
-        state != PROCESS_RUNNING || (atomic_load(&h->redirected) && process_is_shell(c->process));
+    c->unchecked = state != PROCESS_RUNNING || flush_ends_redirection(c);
     c->death = death_of(h, c->process, state);
     if (c->death && atomic_load(&h->n->last_writer) == c->process)
         atomic_store(&h->n->writer_death, c->death);

@@ -6,6 +6,7 @@ import contextlib
 import errno
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -138,6 +139,17 @@ def test_an_unreported_rejection_holds_back_other_directories_for_a_minute(zc, b
             with clock:
                 assert held_back(m, files) == expected
         assert list(staged_files(m)) == ["out/rows"]
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_the_input_stays_if_a_parent_ignores_the_rejection_of_its_childs_output(bucket):
+    for key in "in/rows", "out/old":
+        bucket.put(key, key.encode())
+    m = bucket.mount()
+    with rejecting(bucket, m, "out/rows"):
+        script = "import subprocess; subprocess.run(['sort', 'in/rows'], stdout=open('out/rows', 'w'), check=True)"
+        shell(m, f'{sys.executable} -c "{script}"')
+        assert held_back(m, ["in/rows"]) == ["in/rows"]
 
 
 @pytest.mark.parametrize("change", ["unlink", "link"])
