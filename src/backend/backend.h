@@ -41,10 +41,12 @@
 #include "base/progress.h"
 #include "base/stat.h"
 
+#include <errno.h>
+
 struct zc_backend;
 
 #define ZC_VERSION_MAX 255 /* maximum length of a version string */
-#define ZC_LAYERS 14       /* maximum depth of a stack of wrappers, including the store */
+#define ZC_LAYERS 16       /* maximum depth of a stack of wrappers, including the store */
 /* A mark is a unique ID that a write stores in the object's metadata, to identify its writer later.
    It consists of a token of ZC_MARK_TOKEN digits that the writer chooses, '-', and 16 digits that
    are unique to the request. ZC_MARK_BYTES includes the terminating NUL. */
@@ -591,6 +593,11 @@ static inline bool zc_req_is_upload(const struct zc_req *req)
 static inline bool zc_req_needs_check(const struct zc_req *req)
 {
     return req->caller && atomic_load(&req->caller->gone) && req->op != ZC_OP_FINISH;
+}
+/* Returns true if the store has declined to rewrite an object only for its attributes. */
+static inline bool zc_req_was_declined(const struct zc_req *req, int err)
+{
+    return err == -ENOTSUP && req->same_bytes;
 }
 /* Ends a request with -ENOTSUP. */
 void zc_req_refuse(struct zc_backend *, struct zc_req *);

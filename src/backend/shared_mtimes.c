@@ -123,6 +123,18 @@ void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
     mtimes_format(&record, text);
 }
 
+bool zc_shared_mtimes_stored_again(int64_t listed_ns, int64_t stored_ns)
+{
+    return listed_ns > stored_ns &&
+           zc_timestamp_distance(listed_ns, stored_ns) > MTIMES_STORE_SKEW_NS;
+}
+
+bool zc_shared_mtimes_has_key(const char *text, uint64_t key)
+{
+    struct mtime_record record;
+    return mtimes_parse(text, &record) == 0 && record.key == key;
+}
+
 bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
                            const struct zc_attr *stored, int64_t *mtime_ns)
 {
@@ -131,8 +143,7 @@ bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
     pthread_mutex_unlock(&table->lock);
     if (record.key != key || record.version != mtimes_hash_version(stored))
         return false;
-    if (stored->mtime_ns > record.stored_ns &&
-        zc_timestamp_distance(stored->mtime_ns, record.stored_ns) > MTIMES_STORE_SKEW_NS)
+    if (zc_shared_mtimes_stored_again(stored->mtime_ns, record.stored_ns))
         return false;
     *mtime_ns = record.mtime_ns;
     return true;

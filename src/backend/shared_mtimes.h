@@ -36,6 +36,10 @@ void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
  * has none for this version, or if another client has stored the same version again later. */
 bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
                            const struct zc_attr *stored, int64_t *mtime_ns);
+/* Returns true if a file that the store dates `listed_ns` is a later upload than that of `stored_ns`. */
+bool zc_shared_mtimes_stored_again(int64_t listed_ns, int64_t stored_ns);
+/* Returns true if the string `text` is a record with this key. */
+bool zc_shared_mtimes_has_key(const char *text, uint64_t key);
 /* Returns true if the table has no records, or is NULL. Takes no lock. */
 bool zc_shared_mtimes_is_empty(const struct zc_shared_mtimes *table);
 

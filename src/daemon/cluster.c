@@ -109,7 +109,11 @@ static void cluster_changed(void *user, const struct zc_peer_change *list, size_
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         for (size_t i = 0; i < n; i++) {
-            if (strcmp(s->identity, list[i].source) == 0)
+            if (strcmp(s->identity, list[i].source) != 0)
+                continue;
+            if (zc_peer_change_is_write(list, i))
+                zc_vfs_invalidate_written(d->vfs, s->vfs, list[i].path);
+            else
                 zc_vfs_invalidate(d->vfs, s->vfs, list[i].path, list[i].what);
         }
     }
@@ -193,6 +197,7 @@ static int cluster_peers(struct zc_daemon *d, const struct zc_cluster_addresses 
         .fetch = d->fetch,
         .cache = d->cache,
         .reuse = d->reuse,
+        .attrs = d->attrs,
         .seed = ZC_DAEMON_SEED,
         .bind = &bind.sa,
         .tls = safe ? tls : NULL,
@@ -216,6 +221,7 @@ static int cluster_gossip(struct zc_daemon *d, const struct zc_cluster_addresses
     struct zc_member_config member = {.bind = &place->bind.sa,
                                       .advertise = &place->advertise.sa,
                                       .seeds = o->join,
+                                      .known = d->known_members,
                                       .key_file = o->cluster_key,
                                       .keys_taken = o->tls_cert ? NULL : cluster_keys_taken,
                                       .keys_user = d};

@@ -5,7 +5,9 @@
  * goes the other way round, after work in flight was told to fail: nothing that waits for a store
  * may hold an unmount up.
  */
+#include "daemon/attributes.h"
 #include "daemon/cluster.h"
+#include "daemon/rejoin.h"
 #include "daemon/embedded.h"
 #include "daemon/frontend.h"
 #include "daemon/identity.h"
@@ -170,6 +172,10 @@ static int daemon_rooms(struct zc_daemon *d, struct zc_error *err)
     struct zc_state *state = d->handover_fd && !d->inherited.killed ? &d->inherited.state : NULL;
     if (state) /* before other nodes ask for files, of which the cache would make new ones */
         zc_fetch_state(d->fetch, state);
+    if (state)
+        zc_rejoin_state(d, state);
+    if (zc_attributes_start(d, state) < 0)
+        return zc_error_set(err, -ENOMEM, "no memory");
     r = zc_daemon_cluster_start(d, err);
     if (r == 0)
         r = daemon_stage(d, err);
@@ -207,6 +213,7 @@ static int daemon_doors(struct zc_daemon *d, struct zc_error *err)
     struct zc_ctl_config ctl = {
         .path = path, .place = place, .shared = o->allow_other, .replaces = d->cfg->earlier};
     zc_source_record_start(d);
+    zc_attributes_ready(d);
     int r = d->handover_fd ? 0 : zc_daemon_gate_start(d, err);
     if (r == 0)
         r = zc_ctl_new(&ctl, &zc_daemon_ctl_ops, d, &d->ctl, err);
@@ -229,6 +236,7 @@ static void daemon_teardown(struct zc_daemon *d)
         zc_vfs_flush_markers(d->vfs);
     if (d->stage)
         zc_stage_drain(d->stage); /* the control socket tells for what the unmount waits */
+    zc_attributes_stop(d);
     if (d->ctl)
         zc_ctl_stop(d->ctl);
     zc_gateway_stop(d->gate);
@@ -261,6 +269,8 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_list_drain (struct zc_daemon_source, src, &d->sources, link)
         zc_daemon_source_close(src);
     zc_daemon_sources_close_opened(d);
+    zc_attrs_registry_free(d->attrs);
+    free(d->known_members);
     zc_reuse_free(d->reuse);
     zc_frontend_free(d);
     free(d->configured_sources);
@@ -273,6 +283,8 @@ static int daemon_start(struct zc_daemon *d, struct zc_error *err)
     if (r < 0)
         return r;
     r = zc_daemon_sources_open(d, err);
+    if (r == 0)
+        zc_rejoin_ask_predecessor(d);
     if (r == 0 && d->handover_fd)
         r = zc_successor_take(d, err);
     if (r == 0 && d->cfg->handover_fd && !d->handover_fd)

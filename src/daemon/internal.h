@@ -41,6 +41,8 @@ struct zc_daemon_source {
     char *legacy_identity;
     struct zc_snapshot *snapshot;      /* replaces the store's listings; may be NULL */
     struct zc_manifest_loader *loader; /* NULL if the store has no manifest */
+    struct zc_attrs *attrs;            /* see attributes.h; may be NULL */
+    struct zc_attrs_persist *persist;  /* NULL without --persist-attributes */
     struct zc_vfs_source *vfs;
     int64_t since_ns;
     bool leaving;        /* is being removed; zc_daemon.sources_lock protects this and the rest */
@@ -116,6 +118,9 @@ struct zc_daemon {
     _Atomic bool accepts_invalidations; /* this node accepts invalidations from other nodes */
     struct zc_warm_jobs *warm_jobs;     /* warm jobs that other nodes started here */
     struct zc_leave *leave;             /* set once this node drains; protected by `lock` */
+    char *known_members;                /* see rejoin.h; may be NULL */
+    struct zc_attrs_registry *attrs;
+    bool applies_attrs; /* see zc_attributes_ready; protected by `sources_lock` */
     struct zc_watch *watch;
     struct zc_inherited inherited;
     _Atomic unsigned answering; /* number of upgrade requests whose reply has not been sent */

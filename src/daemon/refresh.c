@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The refresh of cached names on request: its steps on one node, and their order in a cluster. */
 #include "daemon/refresh.h"
+#include "daemon/attributes.h"
 
 #include "base/thread.h"
 #include "control/fleet/pins/pins.h"
@@ -100,6 +101,7 @@ static void refresh_relist(struct refresh *x)
 {
     struct zc_daemon *d = x->d;
     struct zc_error err = {0};
+    zc_attributes_reload(d);
     for (size_t i = 0; i < json_array_size(x->scopes); i++) {
         const struct zc_vfs_scope scope = scope_at(x->scopes, i);
         if (zc_vfs_relist(d->vfs, &scope, &err) < 0)

@@ -10,6 +10,7 @@
  */
 #include "daemon/internal.h"
 #include "daemon/alias.h"
+#include "daemon/attributes.h"
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
 #include "daemon/lazy_probe.h"
@@ -292,6 +293,7 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
         return;
     source_end_look(s);
     zc_manifest_loader_stop(s);
+    zc_attributes_detach(s);
     if (s->lazy)
         zc_lazy_probe_stop(s->lazy);
     if (s->top || s->be)
@@ -354,7 +356,8 @@ static int source_connect(struct zc_daemon *d, struct zc_daemon_source *s, struc
                             "%s does not support writes: mount it without --writable", s->be->url);
     if (o->writable && !d->stage)
         return source_refuse_writable(err);
-    if (zc_manifest_loader_wrap(d, s) < 0 || (o->writable && zc_alias_wrap(d, s) < 0))
+    if (zc_manifest_loader_wrap(d, s) < 0 || zc_attributes_attach(d, s) < 0 ||
+        (o->writable && zc_alias_wrap(d, s) < 0))
         return zc_error_set(err, -ENOMEM, "no memory");
     const struct zc_reuse_source reuse = {d->reuse, d->peer, s->identity};
     if (d->reuse && zc_reuse_wrap(&reuse, &s->be) < 0)
@@ -381,6 +384,8 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .location = location,
         .changes = d->peer ? zc_peer_change_times(d->peer) : NULL,
         .mtimes = d->peer ? zc_peer_mtimes(d->peer) : NULL,
+        .attrs = s->attrs,
+        .persists_attrs = s->persist != NULL,
         .ttl_ns = o->metadata_ttl,
         .negative_ttl_ns = o->negative_metadata_ttl,
         .uid = o->uid,
@@ -605,6 +610,7 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     source_record_change(d, err);
     if (zc_source_is_frozen(s))
         zc_views_update(d);
+    zc_attributes_flush(s);
     r = source_check_unsent(d, s, err);
     zc_daemon_source_close(s);
     return r;

@@ -42,6 +42,7 @@ fuzz_targets = [
   ['peer_metadata', [peer_dep]],
   ['peer_notice', [peer_dep]],
   ['shared_mtimes', [backend_dep]],
+  ['attrs', [backend_dep]],
   ['reuse_record', [peer_dep]],
   ['s3_list', [backend_dep]],
   ['s3_error', [backend_dep]],

@@ -9,6 +9,7 @@ cli_man_dep = declare_dependency(dependencies: cli_dep, sources: status_page,
 unit_tests = [
   ['backend', 'store_names', [], [backend_dep]],
   ['backend', 'shared_mtimes', [], [backend_dep]],
+  ['backend', 'attrs', [], [backend_dep]],
   ['backend/aws', 's3_checksum', [], [backend_dep]],
   ['backend/aws', 's3_cred', ['idle_clock.c'], [backend_dep]],
   ['backend/aws', 's3_profile', [], [backend_dep]],
@@ -146,7 +147,7 @@ simulations = ['policy', 'ring_sim', 'vfs_prefetch_feedback']
 
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
-  'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
+  'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'attrs', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
   'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral']
 
 # They wait for long, so they start first.

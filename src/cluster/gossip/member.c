@@ -337,6 +337,14 @@ static int make_core(struct zc_member *m, const struct zc_member_config *c, stru
                                   c->name ? c->name : "none");
 }
 
+static void contact_known(struct zc_member *m, const char *known)
+{
+    zc_autofree struct zc_swim_addr *to = known ? calloc(ZC_SWIM_SEEDS_MAX, sizeof(*to)) : NULL;
+    size_t n = to ? seeds_resolve(known, to) : 0;
+    for (size_t i = 0; i < n && i < ZC_MEMBER_KNOWN; i++)
+        zc_swim_contact(m->core, zc_now_ns(), &to[i]);
+}
+
 static int make(struct zc_member *m, const struct zc_member_config *c, struct zc_error *err)
 {
     m->datagram = malloc(ZC_WIRE_DATAGRAM_MAX);
@@ -360,6 +368,7 @@ static int make(struct zc_member *m, const struct zc_member_config *c, struct zc
         return r;
     if (watch(m, &m->udp) < 0 || watch(m, &m->tcp) < 0 || watch(m, &m->wake) < 0)
         return zc_error_set(err, -errno, "epoll: %s", strerror(errno));
+    contact_known(m, c->known);
     struct zc_swim_view self;
     zc_swim_self(m->core, &self);
     return seeds_start(c->seeds ? c->seeds : "", self.node->addr.len, m->wake, &m->seeds, err);

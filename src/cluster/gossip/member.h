@@ -19,6 +19,7 @@
 #include <sys/socket.h>
 
 #define ZC_MEMBER_PORT 7946 /* memberlist's default port */
+#define ZC_MEMBER_KNOWN 6
 
 struct zc_member;
 
@@ -31,6 +32,9 @@ struct zc_member_config {
     /* HOST[:PORT],... or NULL. A host name stands for all its addresses and is resolved
      * periodically. An IPv6 literal with a port needs brackets. */
     const char *seeds;
+    /* Up to ZC_MEMBER_KNOWN numeric addresses in the same form, or NULL. They are contacted only
+     * once, because they may later belong to another cluster. */
+    const char *known;
     /* Gossip is encrypted with the first key in this file; NULL disables encryption. The file is
      * read at startup and whenever it changes. If a later read fails or finds invalid contents, the
      * previous keys stay in use. */

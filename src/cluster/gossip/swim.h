@@ -141,6 +141,8 @@ int zc_swim_serve(struct zc_swim *s, int64_t now, const uint8_t *p, size_t n, st
  * those fail. Seeds that are not members are retried periodically, so that a partitioned cluster
  * heals. */
 void zc_swim_join(struct zc_swim *s, int64_t now, const struct zc_swim_addr *seeds, size_t n);
+/* Exchanges state with a node once, without making it a seed. */
+void zc_swim_contact(struct zc_swim *s, int64_t now, const struct zc_swim_addr *to);
 /* Replaces this node's metadata. Returns -EMSGSIZE if it exceeds ZC_WIRE_META_MAX. */
 int zc_swim_set_meta(struct zc_swim *s, int64_t now, const uint8_t *meta, size_t n);
 /* Announces that this node is leaving. ZC_SWIM_RETIRED follows within two seconds; until then the

@@ -270,6 +270,13 @@ void zc_swim_join(struct zc_swim *s, int64_t now, const struct zc_swim_addr *see
         set_rejoin(s);
 }
 
+void zc_swim_contact(struct zc_swim *s, int64_t now, const struct zc_swim_addr *to)
+{
+    swim_advance(s, now);
+    if (!is_self(s, to))
+        exchange(s, to, STREAM_SYNC);
+}
+
 void stream_rejoin(struct zc_swim *s)
 {
     if (s->leaving || s->seeds_n == 0) {

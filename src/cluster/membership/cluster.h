@@ -42,6 +42,7 @@ enum zc_cluster_feature {
     ZC_FEATURE_METADATA = 1 << 2,  /* relays notices and shares listings */
     ZC_FEATURE_PINS = 1 << 3,      /* keeps pinned data sets */
     ZC_FEATURE_MTIMES = 1 << 4,    /* shares the modification times of written files */
+    ZC_FEATURE_ATTRS = 1 << 5,     /* shares attribute records */
 };
 
 struct zc_cluster_node {

@@ -43,8 +43,9 @@ struct cluster_live {
     struct cluster_indices indices;
     struct cluster_desc said; /* what this node announces */
     struct cluster_pace pace;
-    bool alone;  /* there are no seeds */
-    bool lonely; /* that there are seeds and nobody else was said, or need not be */
+    bool alone;   /* there are no seeds */
+    bool rejoins; /* it contacts the members that the previous daemon knew */
+    bool lonely;  /* that there are seeds and nobody else was said, or need not be */
     int64_t started_ns;
     int64_t read_ns, told_ns; /* when that was last */
     int64_t ring_ns;          /* since when the ring is as it is */
@@ -80,8 +81,9 @@ static void live_others(struct cluster_live *l, struct cluster_pace_others *out)
         out->capacity += (double)zc_ring_weight_bytes(m->node.weight);
     }
     pthread_mutex_unlock(&c->lock);
-    out->heard = heard || l->alone;
-    out->known = out->heard || zc_now_ns() - l->started_ns > LIVE_JOIN_NS;
+    bool waited = zc_now_ns() - l->started_ns > LIVE_JOIN_NS;
+    out->heard = heard || (l->alone && (waited || !l->rejoins));
+    out->known = out->heard || waited;
 }
 
 /* Makes a view of what gossip has now. */
@@ -326,7 +328,7 @@ static int live_new(struct zc_cluster *c, const struct zc_cluster_config *cfg, s
         return r;
     l->said.joined_ms = cluster_id_created_ms(cfg->id_file);
     l->said.features = ZC_FEATURE_PLACEMENT | ZC_FEATURE_CONTENT | ZC_FEATURE_METADATA |
-                       ZC_FEATURE_PINS | ZC_FEATURE_MTIMES;
+                       ZC_FEATURE_PINS | ZC_FEATURE_MTIMES | ZC_FEATURE_ATTRS;
     r = live_alone(l);
     return r < 0 ? zc_error_set(err, r, "cannot make a ring: %s", strerror(-r)) : 0;
 }
@@ -357,6 +359,7 @@ int zc_cluster_start(struct zc_cluster *c, const struct zc_cluster_gossip *g, st
         memcpy(l->said.spki, g->spki, ZC_NODE_SPKI);
     l->said.nominal = cluster_pace_nominal(&l->pace);
     l->alone = !member.seeds || !*member.seeds;
+    l->rejoins = member.known && *member.known;
     l->started_ns = zc_now_ns();
     member.name = l->said.name;
     member.meta = meta;

@@ -84,7 +84,7 @@ int zc_peer_new(const struct zc_peer_config *cfg, struct zc_peer **out, struct z
     p->listings = peer_listings_new(p);
     p->changes = zc_change_times_new();
     p->mtimes = zc_shared_mtimes_new();
-    zc_worker_init(&p->mtime_sync.worker, "zc-mtimes");
+    peer_sync_init(&p->mtime_sync);
     if (!p->relay || !p->listings || !p->changes || !p->mtimes)
         r = zc_error_set(err, -ENOMEM, "no memory");
     if (r == 0 && cfg->tls)
@@ -137,8 +137,7 @@ void zc_peer_free(struct zc_peer *p)
     if (!p)
         return;
     zc_peer_stop(p);
-    zc_worker_end(&p->mtime_sync.worker);
-    zc_worker_free(&p->mtime_sync.worker);
+    peer_sync_free(&p->mtime_sync);
     peer_placement_free(p);
     peer_listings_detach_all(p->listings);
     if (p->net)

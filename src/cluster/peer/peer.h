@@ -23,6 +23,7 @@
 #ifndef ZC_PEER_H
 #define ZC_PEER_H
 
+#include "backend/attrs/table.h"
 #include "backend/backend.h"
 #include "base/buf.h"
 #include "base/stat.h"
@@ -53,6 +54,8 @@ struct zc_peer_config {
     unsigned threads;              /* threads that serve data to other nodes; 0: 2 */
     unsigned net_loops;            /* network loops of the client; 0: the default of zc_net_new */
     uint64_t listing_memory;       /* bytes of listing pages to cache for the cluster */
+    /* The daemon's attribute records; NULL if it keeps none. */
+    struct zc_attrs_registry *attrs;
     /* Handles a remote call from another node's daemon and stores the response in *reply. It runs
      * on a dedicated thread, possibly concurrently with other calls, and may block. Returns 0 or a
      * negative errno. */
@@ -106,9 +109,13 @@ struct zc_change_times *zc_peer_change_times(struct zc_peer *p);
 /* Returns the modification times of the files that the cluster's nodes have written. The table is
  * valid until zc_peer_free. */
 struct zc_shared_mtimes *zc_peer_mtimes(struct zc_peer *p);
-/* Copies that table from another node. Call it once, after gossip has started. It blocks for at most
- * a second, and continues in the background until a node has responded. */
+/* Copies that table and the attribute records from another node. Call it once, after gossip has
+ * started. It blocks for at most a second, and continues in the background until a node responds. */
 void zc_peer_sync_mtimes(struct zc_peer *p);
+/* Implements zc_attrs_hooks.announce. */
+void zc_peer_announce_attrs(struct zc_peer *p, const struct zc_attrs_notice *notice);
+/* Returns true if change i of a notice is known to have written a file, and not removed it. */
+bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i);
 
 /* Makes a remote call to another node's daemon (see zc_peer_config.answer) and blocks for at most
  * timeout_ms. Returns 0 with the response in *reply, or a negative errno with a message. */

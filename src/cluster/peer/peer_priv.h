@@ -136,7 +136,8 @@ struct peer_notification {
     struct peer_tell *t; /* private */
     struct zc_peer_change of[4];
     unsigned n;
-    bool waits; /* delay done() until the other nodes have acknowledged or timed out */
+    bool waits;      /* delay done() until the other nodes have acknowledged or timed out */
+    bool joins_next; /* start no round, because another notification follows */
     void (*done)(struct peer_notification *);
 };
 

@@ -83,6 +83,10 @@ static const struct zc_opt mount_rows[] = {
     {"version-at", 0, ZC_OPT_STRING, AT(version_at), "TIME",
      "Show a versioned bucket as of this time, such as 2026-12-24 or 2026-12-24T18:00:00Z.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},
+    {"persist-attributes", 0, ZC_OPT_FLAG, AT(persist_attributes), NULL,
+     "Keep executable bits and modification times for other mounts, in the source's object "
+     ".zcache/attributes.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},
     {"sse-c-key", 0, ZC_OPT_PATH, AT(sse_c_key), "FILE",
      "File with the customer-provided encryption key (SSE-C): 32 bytes, raw or in base64.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_S3},

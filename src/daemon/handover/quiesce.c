@@ -6,6 +6,7 @@
  */
 #include "daemon/handover/predecessor.h"
 #include "daemon/kernel_view.h"
+#include "daemon/rejoin.h"
 
 #include "base/log.h"
 
@@ -112,6 +113,8 @@ static int quiesce_save(struct zc_predecessor *p)
     if (r < 0)
         return r;
     zc_fetch_state(d->fetch, &s);
+    zc_rejoin_state(d, &s);
+    zc_attrs_state(d->attrs, &s);
     zc_vfs_state(d->vfs, &s);
     zc_fuse_save(d->fuse, &s);
     if (!p->keeper) /* the gateways' address may vanish with this process */

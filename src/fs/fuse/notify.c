@@ -25,7 +25,7 @@
 #define EXPIRE_WAIT_NS (300 * ZC_NS_PER_MS)
 
 /* A queued invalidation: of the entry `name` in the directory `node`, or without a name, of the
- * pages of the file `node` from `off` on. */
+ * pages of the file `node` from `off` on, or with `dir_there` of the attributes of `node`. */
 struct fuse_notice {
     struct zc_job job;
     struct zc_list link;      /* in fuse_notifier.unsent */
@@ -140,6 +140,8 @@ static void notice_run(struct zc_job *job, bool ending)
         return;
     if (n->name[0])
         expire_name(n->f, n->node, n->name, n->dir_there);
+    else if (n->dir_there)
+        fuse_lowlevel_notify_inval_inode(n->f->se, fuse_dir_node_id(n->f, n->node, NULL), -1, 0);
     else
         fuse_lowlevel_notify_inval_inode(n->f->se, fuse_node_id(n->f, n->node), (off_t)n->off, 0);
     pthread_mutex_lock(&by->lock);

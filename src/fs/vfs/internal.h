@@ -62,8 +62,11 @@ enum vfs_entry_flags {
 /* A directory entry. There may be millions, so it takes only 24 bytes plus its text. */
 struct vfs_entry {
     union {
-        uint64_t size;  /* size of a file */
-        uint64_t child; /* number of the directory; 0 while it is not in memory */
+        uint64_t size; /* size of a file */
+        struct {
+            uint32_t child; /* number of the directory; 0 while it is not in memory */
+            uint32_t watch; /* see dir_watch.h */
+        };
     };
     uint32_t text;      /* offset of its name and version in vfs_dir.text */
     uint32_t mtime_s;   /* mtime, unless VFS_MTIME_NS is set */
@@ -107,6 +110,8 @@ struct zc_vfs_source {
     struct zc_attr root_attr;
     _Atomic uint32_t root_checked_s; /* vfs time at which the store returned them; 0: never */
     _Atomic uint32_t root_retry_s;   /* after a failed query: vfs time of the next attempt */
+    uint32_t root_watch;             /* vfs_entry.watch for root_attr */
+    struct zc_job attrs_job;         /* zc_vfs_apply_attrs */
     _Atomic bool root_asking;
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
@@ -202,6 +207,18 @@ struct vfs_dir {
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
+    uint32_t names_sum; /* sum of the hashes of the live entries' names */
+    /* State of dir_check.c for this directory, and for its subdirectories. */
+    struct {
+        uint32_t compared_s; /* listed_s of the last listing, even if it was invalidated since */
+        uint32_t begun_s;    /* the same, or the start of a later check; 0: a check is due */
+        int64_t until_ns;    /* when the timer of the last check fires */
+    } check;
+    struct vfs_check_budget {
+        uint32_t period_s, cycle_s; /* vfs times at which they began */
+        uint32_t spent;             /* checks in this period */
+    } check_budget;
+
     struct vfs_sweep *sweep;              /* the last dentry sweep, or NULL */
     _Atomic int64_t check_opens_until_ns; /* for vfs_open_needs_lookup; 0 without a sweep */
 
@@ -259,6 +276,7 @@ struct zc_vfs {
     /* Of struct zc_vfs_source. Changed under both sources_lock and ops_lock. */
     struct zc_list sources, removed;
     struct zc_worker alias_worker; /* zc_vfs_run_for_aliases */
+    struct zc_worker check_worker; /* the timers of dir_check.c */
 
     struct vfs_moves moves;
 
@@ -552,6 +570,11 @@ struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e);
  * is NULL) take precedence over the store's values, and those over the daemon's defaults. */
 struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_source *s, bool is_dir,
                                  struct vfs_owner stored);
+/* Adds execute permission wherever the mode allows reading. */
+static inline uint32_t vfs_mode_executable(uint32_t mode)
+{
+    return mode | (mode & 0444) >> 2;
+}
 /* Returns the entry's name. The pointer is valid until the table changes. */
 static inline const char *vfs_entry_text(const struct vfs_dir *d, const struct vfs_entry *e)
 {
@@ -644,6 +667,11 @@ struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, co
 void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, int64_t since_ns);
 /* Invalidates a directory or tree of a source without knowing of a change. Without locks. */
 void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, bool tree);
+/* Invalidates the kernel's attributes of a directory. Locks may be held. */
+static inline void vfs_invalidate_dir_attrs(struct zc_vfs *v, uint64_t node)
+{
+    zc_vfs_invalidate_dentry(v, node, "", true);
+}
 /* Invalidates the kernel's entries for the deleted and replaced names of d. Without locks. */
 void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if an open must fail with ESTALE, so that the kernel looks the name up again,
@@ -672,8 +700,8 @@ static inline bool vfs_dir_is_implicit(const struct vfs_dir *d)
 {
     return d->src && *d->path && d->src->keys_only;
 }
-/* Origin of a directory's mtime: a placeholder, its newest file, or a local change. */
-enum vfs_time { VFS_TIME_GUESS, VFS_TIME_FILES, VFS_TIME_LOCAL };
+/* Origin of a directory's mtime: a placeholder, or its newest file. */
+enum vfs_time { VFS_TIME_GUESS, VFS_TIME_FILES };
 /* Sets the mtime of the subdirectory at an entry, unless a better or later one is known. Under
  * d->lock. */
 void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, enum vfs_time how);

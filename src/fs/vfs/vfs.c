@@ -26,6 +26,7 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     zc_worker_init(&v->dir_worker, "zc-folders");
     zc_list_init(&v->emptied);
     zc_worker_init(&v->alias_worker, "zc-alias");
+    zc_worker_init(&v->check_worker, "zc-dir-check");
     pthread_rwlock_init(&v->lock, NULL);
     pthread_mutex_init(&v->owners_lock, NULL);
     pthread_mutex_init(&v->ops_lock, NULL);
@@ -66,6 +67,7 @@ void zc_vfs_free(struct zc_vfs *v)
     vfs_views_free(v);
     zc_worker_free(&v->dir_worker);
     zc_worker_free(&v->alias_worker);
+    zc_worker_free(&v->check_worker);
     zc_worker_free(&v->trimmer);
     engine_free(&v->prefetch);
     vfs_moves_free(v);
@@ -95,6 +97,7 @@ void zc_vfs_shutdown(struct zc_vfs *v)
     zc_worker_end(&v->trimmer);
     zc_worker_end(&v->dir_worker);
     zc_worker_end(&v->alias_worker);
+    zc_worker_end(&v->check_worker);
     vfs_ops_wait(v, NULL);
     vfs_views_end(v);
 }

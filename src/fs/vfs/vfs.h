@@ -112,6 +112,8 @@ struct zc_vfs_source_config {
     /* Receives the changes that outdate shared listings, and outlives the vfs; may be NULL. */
     struct zc_change_times *changes;
     struct zc_shared_mtimes *mtimes; /* the times of the files that the cluster wrote, or NULL */
+    struct zc_attrs *attrs; /* attribute records, or NULL; owned by the caller, like `be` */
+    bool persists_attrs;    /* the store has those records */
     /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0: every lookup and
      * open queries the store. */
     int64_t ttl_ns;
@@ -178,6 +180,7 @@ struct zc_node {
     int64_t valid_ns;   /* how long the kernel may cache these attributes */
     bool unlinked;      /* the file no longer has a name */
     bool mtime_unknown; /* the mtime is a placeholder until zc_vfs_getattr determines it */
+    bool mtime_watched; /* zc_vfs_getattr may find that names have changed, and move the mtime */
     bool link; /* a symbolic link (fs/vfs/metadata/symlink_names.h); `kind` is ZC_KIND_FILE */
 };
 
@@ -261,6 +264,11 @@ void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user);
  */
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what);
+/* Like ZC_CHANGED_NAME for a file that was written. If its name is not new, the mtime of its
+ * directory stays. */
+void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path);
+/* Applies the source's attribute records to its cached entries, in the background. */
+void zc_vfs_apply_attrs(struct zc_vfs_source *s);
 /* Returns true while an operation of this mount creates, removes or renames a name. */
 bool zc_vfs_is_changing_names(struct zc_vfs *v);
 /* Returns true if another source of the mount shows some of the same files (see `location`). */
@@ -273,8 +281,8 @@ bool zc_vfs_invalidate_aliases(struct zc_vfs_source *s, const char *path, bool t
 bool zc_vfs_run_for_aliases(struct zc_vfs *v, struct zc_job *job);
 /* Callback that invalidates the kernel's cached entry for a name. It runs under locks, so it must
  * not block or call the vfs. dir_there: the name is a directory, and may be the working directory
- * of a process. A NULL name asks for a pass of zc_vfs_sweep_next. It is not called after
- * zc_vfs_shutdown has returned. */
+ * of a process. A NULL name asks for a pass of zc_vfs_sweep_next, and "" stands for the attributes
+ * of `dir` itself. It is not called after zc_vfs_shutdown has returned. */
 typedef void zc_vfs_invalidate_dentry_fn(void *user, uint64_t dir, const char *name,
                                          bool dir_there);
 void zc_vfs_on_invalidate_dentry(struct zc_vfs *v, zc_vfs_invalidate_dentry_fn *fn, void *user);

@@ -141,6 +141,27 @@ def test_a_mode_and_a_time_hold(zc, place, options):
     assert place.get("e/of_another_client") == b"of_another_client" and place.get("e/after_fsync") == b"new"
 
 
+@pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
+def test_a_mode_and_a_time_hold_in_a_versioned_bucket(zc, stores, new_bucket, options):
+    """The store declines to rewrite an object for them. The second mode replaces one that the mount had known."""
+    server, cases = stores.get("versitygw-versioned"), {case.__name__: case for case in [*IN_THE_STORE, large]}
+    bucket = new_bucket(server, {name: name.encode() for name in cases})
+    server.client().put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    m = zc.mount(f"s3://{bucket}", "--writable", *options, server=server)
+
+    def check(mode):
+        wait_for(lambda: m.status()["stage"]["unsent"] == 0)
+        zc.ok("refresh", m)
+        assert {name: shown(m.join(name)) for name in cases} == dict.fromkeys(cases, (mode, THEN))
+
+    for name, case in cases.items():
+        case(m.join(name))
+    check(0o750)
+    for name in cases:
+        os.chmod(m.join(name), 0o600)
+    check(0o600)
+
+
 @pytest.mark.full
 def test_they_outlive_a_full_directory_cache(zc, source, place):
     top = os.path.join(source.stores[""].server.data, "contract", place.name)

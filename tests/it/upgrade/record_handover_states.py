@@ -19,6 +19,7 @@ from support.gateway import Gateway
 from support.handover import Program
 from support.handover_scenes import SCENE, UPLOAD, bucket, fields, record, record_files, unlink_during_handover  # noqa: F401
 from support.keeper import drop_quarantined, keeper, kill, later, remount  # noqa: F401
+from support.loopback import Nodes
 from support.upgrade import fill
 from support.zcache import wait_for
 
@@ -145,3 +146,14 @@ def test_view(zc, work, scene):
     """A mount that its kernel view covers."""
     record(zc.mount(fill(work, SCENE)[0], "--frozen", "--kernel-view=auto"), scene)
     check(scene, "covered_root")
+
+
+def test_cluster(zc, bucket, scene):
+    """A node that knows another one, with an attribute record and a directory that an application has listed."""
+    source, proxy, _ = bucket
+    nodes = [Nodes(zc).start(i, source, "--writable", server=proxy) for i in (1, 2)]
+    Nodes.meet(*nodes)
+    os.chmod(nodes[0].join("read"), 0o755)
+    os.listdir(nodes[0].join("d"))
+    record(nodes[0], scene)
+    check(scene, "known_members", "attribute_table.records", "vfs.directory.entry.watch", "vfs.source.watch")

@@ -27,7 +27,12 @@ bool peer_notice_is_mtime(const struct zc_peer_change *c)
     return strcmp(c->source, PEER_NOTICE_MTIME) == 0;
 }
 
-/* Returns true for the extra record of a rename or of a modification time. */
+bool peer_notice_is_attrs(const struct zc_peer_change *c)
+{
+    return strcmp(c->source, PEER_NOTICE_ATTRS) == 0;
+}
+
+/* Returns true for the extra record of a rename, a modification time or attributes. */
 static bool notice_is_extra(const struct zc_peer_change *c)
 {
     return strchr(c->source, '\n') != NULL;
@@ -86,9 +91,11 @@ static unsigned notice_depth(const char *path)
 static void notice_coarsen(struct peer_notice *n, unsigned depth)
 {
     struct peer_notice old = *n;
+    bool drops_attrs = false;
     *n = (struct peer_notice){0};
     for (unsigned i = 0; i < old.n; i++) {
         const struct zc_peer_change *c = &old.of[i];
+        drops_attrs |= peer_notice_is_attrs(c);
         if (notice_is_extra(c))
             continue;
         bool name = c->what == ZC_CHANGED_NAME, deep = depth && notice_depth(c->path) == depth;
@@ -99,6 +106,8 @@ static void notice_coarsen(struct peer_notice *n, unsigned depth)
         else
             notice_put(n, c->source, c->path, strlen(c->path), c->what);
     }
+    if (drops_attrs)
+        notice_put(n, PEER_NOTICE_ATTRS, "", 0, ZC_CHANGED_NAME);
     peer_notice_clear(&old);
 }
 

@@ -17,8 +17,11 @@
  * of backend/shared_mtimes.h and a NUL. Earlier releases take it for a rename in an unknown source,
  * which they relay and ignore.
  *
+ * PEER_NOTICE_ATTRS likewise carries a record of backend/attrs/table.h. An empty text replaces
+ * dropped records, and makes the receiver copy the sender's tables (mtime_sync.h).
+ *
  * A body has at most PEER_NOTICE_MAX records. Beyond that number, paths are replaced by their parent
- * directories, repeatedly if necessary, and both kinds of extra records are dropped. No record
+ * directories, repeatedly if necessary, and the extra records are dropped. No record
  * covers two sources, so a notice about hundreds of sources grows, and is sent in several bodies.
  *
  * It is not thread-safe.
@@ -33,6 +36,7 @@
 #define PEER_NOTICE_TARGET "/v1/changed/"
 #define PEER_NOTICE_MAX 256
 #define PEER_NOTICE_MTIME "mtime\n"
+#define PEER_NOTICE_ATTRS "attributes\n"
 
 struct peer_notice {           /* a zeroed struct is an empty notice */
     struct zc_peer_change *of; /* the notice owns their strings */
@@ -59,5 +63,6 @@ char *peer_notice_move(const char *identity, const char *from);
 const char *peer_notice_moved(const struct zc_peer_change *c, char identity[PEER_PATH_MAX]);
 /* Returns true if `c` is the extra record with a file's modification time. */
 bool peer_notice_is_mtime(const struct zc_peer_change *c);
+bool peer_notice_is_attrs(const struct zc_peer_change *c);
 
 #endif

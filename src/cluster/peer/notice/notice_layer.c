@@ -196,7 +196,8 @@ static void writes_done(struct zc_layer_req *base, int err)
         strcpy(r->version, attr->version);
         attr->version = r->version;
     }
-    r->told.waits = err == 0 && zc_cluster_count(w->p->cfg.cluster) >= 2;
+    r->told.waits =
+        (err == 0 || zc_req_was_declined(in, err)) && zc_cluster_count(w->p->cfg.cluster) >= 2;
     r->told.done = write_told;
     if (r->version[0] && attr->mtime_ns && in->kind == ZC_KIND_FILE)
         write_share_mtime(r);

@@ -512,6 +512,11 @@ static struct notify_queued *notify_queue_tail(struct peer_tell *t, unsigned n)
     return tail;
 }
 
+static bool notify_names_path(const struct zc_peer_change *c)
+{
+    return !peer_notice_is_mtime(c) && !peer_notice_is_attrs(c);
+}
+
 static void notify_posted(void *arg, bool shutting_down)
 {
     struct peer_notification *w = arg;
@@ -521,14 +526,15 @@ static void notify_posted(void *arg, bool shutting_down)
     zc_cluster_self(t->p->cfg.cluster, &self);
     for (unsigned i = 0; i < w->n && queued; i++) {
         peer_notice_add(&queued->notice, &w->of[i]);
-        if (!peer_notice_is_mtime(&w->of[i]))
+        if (notify_names_path(&w->of[i]))
             peer_writers_note(&t->p->writers, &w->of[i], self.id);
     }
+    bool runs = !shutting_down && !w->joins_next;
     if (queued && w->waits)
         zc_list_push_back(&queued->waiters, &w->link);
     else
         w->done(w);
-    if (!shutting_down)
+    if (runs)
         notify_run(t);
 }
 
@@ -536,7 +542,7 @@ void peer_tell(struct peer_tell *t, struct peer_notification *w)
 {
     w->t = t;
     for (unsigned i = 0; i < w->n; i++) {
-        if (!peer_notice_is_mtime(&w->of[i]))
+        if (notify_names_path(&w->of[i]))
             zc_change_times_note(t->p->changes, w->of[i].source, w->of[i].path, w->of[i].what);
     }
     if (zc_net_timer(t->p->net, NOTIFY_LOOP, 0, notify_posted, w) < 0)

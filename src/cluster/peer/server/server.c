@@ -467,6 +467,10 @@ static void server_record_change(struct peer_server *s, const struct zc_peer_cha
         zc_shared_mtimes_merge(s->p->mtimes, c->path, strlen(c->path));
         return;
     }
+    if (peer_notice_is_attrs(c)) {
+        peer_sync_take_attrs(s->p, c->path, node);
+        return;
+    }
     zc_change_times_note(s->p->changes, c->source, c->path, c->what);
     peer_writers_note(&s->p->writers, c, node);
     server_moved(s, c);
@@ -536,6 +540,15 @@ static void server_mtimes(void *user, struct zc_server_req *q)
     zc_server_bytes(q, reply.failed ? 503 : 200, NULL, reply.p, reply.len);
 }
 
+static void server_attrs(void *user, struct zc_server_req *q)
+{
+    const struct peer_server *s = user;
+    struct zc_buf reply = {0};
+    if (s->p->cfg.attrs && q->body.p)
+        zc_attrs_export(s->p->cfg.attrs, strtoull(q->body.p, NULL, 16), &reply);
+    zc_server_bytes(q, reply.failed ? 503 : 200, NULL, reply.p, reply.len);
+}
+
 static void server_relay(void *user, struct zc_server_req *q)
 {
     const struct peer_server *s = user;
@@ -586,6 +599,7 @@ static const struct zc_server_route server_routes[] = {
     {"GET", PEER_TARGET, server_data},
     {"POST", REUSE_TARGET, reuse_serve},
     {"POST", "/v1/ask/" PEER_MTIMES_OP, server_mtimes, .blocks = true},
+    {"POST", "/v1/ask/" PEER_ATTRS_OP, server_attrs, .blocks = true},
     {"POST", "/v1/ask/", server_ask, .blocks = true},
     {"POST", PEER_NOTICE_TARGET, server_changed, .blocks = true},
     {"POST", PEER_RELAY_TARGET, server_relay},

@@ -6,6 +6,7 @@
  * that, for a short while; others, and those that a store that is away leaves without an answer,
  * get what is known.
  */
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <errno.h>
@@ -68,12 +69,14 @@ void vfs_root_node(struct zc_vfs *v, struct zc_node *out)
     struct zc_vfs_source *s = v->root->src;
     pthread_mutex_lock(&v->root->lock);
     struct zc_attr a = vfs_root_attr(v, s, s ? &s->root_attr : NULL);
+    bool watched = s && s->keys_only && s->root_watch;
     pthread_mutex_unlock(&v->root->lock);
     *out = (struct zc_node){
         .id = ZC_NODE_ROOT,
         .ino = ZC_NODE_ROOT,
         .kind = ZC_KIND_DIR,
         .mtime_ns = a.mtime_ns,
+        .mtime_watched = watched,
         .mode = a.mode,
         .uid = a.uid,
         .gid = a.gid,
@@ -100,11 +103,37 @@ static int attr_now(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
     return r;
 }
 
+/* A reply that waits for the check of a watched directory. */
+struct attr_check {
+    struct zc_vfs *v;
+    struct vfs_dir *d; /* the pinned parent, or NULL for the root */
+    uint32_t index;
+    zc_vfs_lookup_fn *fn;
+    void *user;
+};
+
+static void attr_checked(void *user, int64_t valid_ns)
+{
+    zc_autofree struct attr_check *c = user;
+    struct zc_node node = {0};
+    int r = attr_now(c->v, c->d, c->index, &node);
+    node.valid_ns = ZC_MIN(node.valid_ns, valid_ns);
+    if (c->d)
+        vfs_dir_unpin(c->v, c->d);
+    c->fn(c->user, r, &node);
+}
+
 static void attr_reply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_vfs_lookup_fn *fn,
                        void *user)
 {
     struct zc_node node = {0};
     int r = attr_now(v, d, index, &node);
+    struct attr_check *c = node.mtime_watched ? malloc(sizeof(*c)) : NULL;
+    if (c) {
+        *c = (struct attr_check){v, d, index, fn, user};
+        vfs_dir_check(v, node.id, attr_checked, c);
+        return;
+    }
     if (d)
         vfs_dir_unpin(v, d);
     fn(user, r, &node);
@@ -114,7 +143,9 @@ static void attr_reply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_v
 static void root_learn(struct look *l, struct zc_vfs_source *s, const struct zc_attr *a)
 {
     if (!l->d) {
+        int64_t mtime_ns = s->keys_only && !a->mtime_ns ? s->root_attr.mtime_ns : a->mtime_ns;
         s->root_attr = *a;
+        s->root_attr.mtime_ns = mtime_ns;
         s->root_attr.version = "";
         return;
     }
@@ -123,7 +154,7 @@ static void root_learn(struct look *l, struct zc_vfs_source *s, const struct zc_
     uint32_t index;
     char name[ZC_NAME_BYTES]; /* the table's own may move */
     memcpy(name, vfs_entry_text(l->d, e), (size_t)e->name_len + 1);
-    if (!shown.mtime_ns) /* a store without such times: it remains when it was made */
+    if (!a->mtime_ns) /* a store without such times: it remains when it was made */
         shown.mtime_ns = vfs_entry_mtime(l->d, e);
     if (!(e->flags & VFS_GONE))
         vfs_dir_merge(l->v, l->d, name, &shown, &index);

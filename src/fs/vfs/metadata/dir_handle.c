@@ -8,6 +8,7 @@
  * is known yet, the old entry is returned.
  */
 #include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <errno.h>
@@ -139,6 +140,8 @@ static void dirh_listed(struct vfs_wait *w, int err)
             return;
         }
     }
+    if (err == 0)
+        vfs_watch_note(v, dh->d, VFS_NAMES_READ);
     err = vfs_dir_error(dh->d, err);
     if (a->opening)
         vfs_op_end(v, &a->op); /* before the callback, which may close the handle at once */

@@ -5,11 +5,11 @@
  *
  * Applications select directories by time, for example to keep the newest checkpoints. So a
  * directory gets the mtime of its newest file, or of its newest subdirectory if it has no files, or
- * the time of a later local namespace change. The mtime never decreases. A directory with an
+ * the time of a later change (dir_watch.h). The mtime never decreases. A directory with an
  * unknown mtime is listed when an application asks for its attributes; if it is empty, it gets the
  * time of the mount.
  */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/dir_watch.h"
 
 void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, enum vfs_time how)
 {
@@ -24,14 +24,14 @@ void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, e
     case VFS_TIME_FILES:
         better = ns > known && vfs_entry_time_differs(d, e, ns);
         break;
-    case VFS_TIME_LOCAL:
-        better = ns > known;
-        break;
     }
-    if (better)
-        vfs_entry_set_mtime(d, index, ns);
-    if (how == VFS_TIME_LOCAL)
-        d->entries[index].owner |= VFS_LOCAL_MTIME;
+    if (!better)
+        return;
+    vfs_entry_set_mtime(d, index, ns);
+    if (known && e->watch) { /* the same change must not move the time again */
+        d->entries[index].watch &= ~VFS_WATCH_DIGEST;
+        vfs_invalidate_dir_attrs(d->src->v, vfs_number_of(d->src->v, vfs_node(d->id, index), NULL));
+    }
 }
 
 void vfs_dir_set_mtime(struct zc_vfs *v, const struct vfs_dir *d, int64_t ns, enum vfs_time how)

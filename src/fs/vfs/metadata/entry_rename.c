@@ -92,6 +92,8 @@ int vfs_entry_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct 
             vfs_entry_set_local(v, to, *index, &local);
             vfs_entry_set_owner(v, to, *index, &creator);
         }
+        if (a->kind == ZC_KIND_DIR)
+            to->entries[*index].watch = d->entries[from].watch;
         vfs_moved_to(v, d, from, to, *index);
         to->entries[*index].flags |= d->entries[from].flags & VFS_KERNEL_REF;
         to->entries[*index].owner |= d->entries[from].owner & VFS_LOCAL_MTIME;

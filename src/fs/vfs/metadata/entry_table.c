@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/version_codec.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/listing_age.h"
@@ -218,6 +219,12 @@ bool vfs_entry_time_differs(const struct vfs_dir *d, const struct vfs_entry *e, 
 static uint64_t name_hash(const struct vfs_dir *d, const char *name, size_t len)
 {
     return zc_hash64(d->path_hash, name, len);
+}
+
+/* Returns an entry's share of vfs_dir.names_sum, which is the same after a rename of d. */
+static uint32_t name_summand(const struct vfs_dir *d, const struct vfs_entry *e)
+{
+    return (uint32_t)zc_hash64(e->flags & VFS_DIR, vfs_entry_text(d, e), e->name_len);
 }
 
 static uint32_t index_find(const struct vfs_dir *d, const uint32_t *index, uint32_t cap,
@@ -447,6 +454,8 @@ static void entry_state(struct zc_state *s, struct vfs_dir *d, struct vfs_entry 
     e->owner = (uint16_t)entry_bit_state(s, "local_mtime", e->owner, VFS_LOCAL_MTIME) | owner;
     if (!(e->flags & VFS_DIR))
         ZC_STATE(s, "size", e->size);
+    else if (s->loads || e->watch)
+        ZC_STATE(s, "watch", e->watch);
     if (s->loads || ino)
         ZC_STATE(s, "ino", ino);
     if (s->loads && text_add(d, e, name, version, mtime_ns, ino) < 0)
@@ -474,6 +483,7 @@ void vfs_table_state(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
             continue;
         d->entries[d->n++] = e;
         d->live += !(e.flags & VFS_GONE);
+        d->names_sum += e.flags & VFS_GONE ? 0 : name_summand(d, &e);
     }
     vfs_dir_shrink(d);
     if (d->n && index_grow(d) < 0)
@@ -577,6 +587,7 @@ static int table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, cons
     index_put(d, d->n++);
     index_migrate(d, MIGRATE_STEP);
     d->live++;
+    d->names_sum += name_summand(d, e);
     d->disordered = true;
     atomic_fetch_add_explicit(&v->entries, 1, memory_order_relaxed);
     return 0;
@@ -652,6 +663,7 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
             if ((shared && !(e->owner & VFS_LOCAL_MTIME)) ||
                 vfs_entry_time_differs(d, e, shown.mtime_ns))
                 vfs_entry_set_mtime(d, i, shown.mtime_ns);
+            vfs_attrs_apply(v, d, i, a);
             e->checked_s = vfs_now_s(v);
             e->flags |= VFS_SEEN;
             *index = i;
@@ -665,14 +677,18 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
     }
     table_changed(v, d);
     int r = table_add(v, d, name, &shown);
-    if (r == 0)
-        *index = d->n - 1;
-    return r;
+    if (r < 0)
+        return r;
+    *index = d->n - 1;
+    vfs_attrs_apply(v, d, *index, a);
+    return 0;
 }
 
 int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, const char *name,
                            const struct zc_attr *a, uint32_t *index)
 {
+    if (vfs_attrs_reserve(d->src, d->path, name))
+        return 1;
     uint32_t i = vfs_dir_find(d, name);
     /* A directory hides a file of the same name, however recent the file is. */
     bool newer = i != UINT32_MAX && vfs_list_predates(v, d, &d->entries[i]) &&
@@ -783,6 +799,7 @@ void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         /* The entry stays in the hash index until that is rebuilt; vfs_dir_find skips it. */
         VFS_GONE;
     d->live--;
+    d->names_sum -= name_summand(d, e);
     atomic_fetch_add(&v->epoch, 1);
     bool below = e->flags & VFS_DIR && e->child;
     if ((below || vfs_dir_needs_compaction(d)) && !atomic_exchange(&v->needs_compaction, true))
@@ -855,6 +872,9 @@ struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_sou
     uint32_t mode = v->cfg.dir_mode;
     if (s)
         mode = is_dir ? s->cfg.dir_mode : s->cfg.file_mode;
+    /* Kubernetes volumes with fsGroup have a file mode, and must be able to hold programs too. */
+    if (s && s->cfg.persists_attrs && !is_dir && stored.mode != ZC_ID_UNSET && stored.mode & 0111)
+        mode = vfs_mode_executable(mode);
     uint32_t usual = (is_dir ? 0555 : 0444) | (s && s->cfg.writable ? 0200 : 0);
     uint32_t uid = s ? s->cfg.uid : v->cfg.uid;
     if (s && s->keys_only && s->cfg.writable && stored.uid != ZC_ID_UNSET) /* see creator.c */
@@ -924,6 +944,8 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         .valid_ns = vfs_valid_ns(
             v, d, checked_s && d->state == VFS_LISTED ? ZC_MAX(d->listed_s, checked_s) : checked_s),
     };
+    out->mtime_watched = is_dir && e->watch && !(e->flags & VFS_GONE) &&
+                         (!d->src || d->src->keys_only || e->owner & VFS_LOCAL_MTIME);
     if (is_dir && !out->mtime_ns && d->src && d->src->keys_only) {
         out->mtime_ns = d->src->since_ns;
         out->mtime_unknown = !(e->flags & VFS_GONE);

@@ -79,6 +79,7 @@ static void source_values(struct zc_state *s, struct zc_vfs_source *src)
     ZC_STATE(s, "mode", src->root_attr.mode);
     ZC_STATE(s, "uid", src->root_attr.uid);
     ZC_STATE(s, "gid", src->root_attr.gid);
+    ZC_STATE(s, "watch", src->root_watch);
     ZC_STATE(s, "unreachable_until_s", src->unreachable_until_s);
     if (s->loads) {
         src->root_attr.kind = ZC_KIND_DIR;
@@ -91,7 +92,9 @@ static void sources_save(struct zc_state *s, const struct all_sources *all)
     for (uint32_t i = 0; i < all->n && zc_state_enter(s, "source"); i++) {
         zc_state_text(s, "path", &all->at[i]->at);
         ZC_STATE(s, "removed", all->at[i]->removed);
+        pthread_mutex_lock(&all->at[i]->v->root->lock); /* a notice may move the root's mtime */
         source_values(s, all->at[i]);
+        pthread_mutex_unlock(&all->at[i]->v->root->lock);
         zc_state_leave(s);
     }
 }

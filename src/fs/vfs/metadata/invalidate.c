@@ -5,6 +5,7 @@
  * validity. The kernel's entry is invalidated too, so the next lookup queries the store.
  */
 #include "fs/vfs/metadata/dentry_sweep.h"
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/symlink_names.h"
 
@@ -79,7 +80,8 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
     invalidate_listing(d);
 }
 
-static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name)
+/* `written`: the name exists, so the directory has changed only if the name is new. */
+static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name, bool written)
 {
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
@@ -88,6 +90,8 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
     invalidate_listing(d);
     vfs_changed_remotely(d, name);
     pthread_mutex_unlock(&d->lock);
+    if (!written || i == UINT32_MAX)
+        vfs_watch_note_locked(v, d, VFS_NAMES_NOTIFIED);
 }
 
 /* Queues the kernel's entries by name, or with `sweep` tries to leave them to the sweep, and then
@@ -107,6 +111,7 @@ static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refre
     }
     invalidate_listing(d);
     vfs_changed_remotely(d, NULL);
+    d->check.begun_s = 0;
     pthread_mutex_unlock(&d->lock);
     return swept;
 }
@@ -132,6 +137,8 @@ static void invalidate_directories(struct zc_vfs *v, struct vfs_dir *top, bool t
     bool swept = false;
     for (struct vfs_dir *d = top; d; d = tree ? vfs_dir_next(v, top, d) : NULL)
         swept |= invalidate_directory(v, d, refresh, sweep);
+    if (top) /* the directories below it are looked up again */
+        vfs_invalidate_dir_attrs(v, vfs_dir_node(v, top));
     if (swept)
         zc_vfs_invalidate_dentry(v, 0, NULL, false);
 }
@@ -205,11 +212,21 @@ struct vfs_dir *vfs_path_dir(struct zc_vfs *v, const struct zc_vfs_source *s, co
     return i == UINT32_MAX ? NULL : vfs_dir_at(v, d, i);
 }
 
-void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
-                       enum zc_changed what)
+static size_t path_depth(const char *path)
+{
+    size_t depth = *path != '\0';
+    while ((path = strchr(path, '/'))) {
+        path++;
+        depth++;
+    }
+    return depth;
+}
+
+static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                            enum zc_changed what, bool written)
 {
     struct vfs_op op;
-    struct vfs_dir *d;
+    struct vfs_dir *d = NULL;
     char name[ZC_NAME_BYTES];
     if (s->cfg.frozen || vfs_op_begin(v, &op, s, NULL) < 0)
         return;
@@ -220,12 +237,25 @@ void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *pa
     pthread_rwlock_rdlock(&v->lock);
     if (what == ZC_CHANGED_NAME) {
         if (find_cached_ancestor(v, s, path, &d, name))
-            invalidate_name(v, d, name);
+            invalidate_name(v, d, name, written);
+        else if (d && path_depth(path) == path_depth(d->path) + 2)
+            vfs_watch_note_evicted(v, d, name);
     } else {
         invalidate_directories(v, vfs_path_dir(v, s, path), what == ZC_CHANGED_TREE, false);
     }
     pthread_rwlock_unlock(&v->lock);
     vfs_op_end(v, &op);
+}
+
+void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                       enum zc_changed what)
+{
+    invalidate_path(v, s, path, what, false);
+}
+
+void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path)
+{
+    invalidate_path(v, s, path, ZC_CHANGED_NAME, true);
 }
 
 /* An invalidated staged file would not be cached. Its entry is invalidated at its promotion

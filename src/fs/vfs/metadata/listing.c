@@ -13,6 +13,7 @@
  */
 #include "backend/paging.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/key_ranges.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_codec.h"
@@ -142,8 +143,10 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
     vfs_dir_use(v, d);
     if (renewed)
         vfs_dir_derive_mtime(v, d);
-    if (keep)
+    if (keep) {
+        vfs_watch_note(v, d, VFS_NAMES_LISTED);
         vfs_persist(v, d);
+    }
     vfs_list_wake(&readers, 0);
     vfs_list_wake(&ready, err);
     if (vfs_cached_entries(v) > v->keep)

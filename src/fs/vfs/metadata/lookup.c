@@ -10,8 +10,10 @@
  * background listing is started for later lookups.
  */
 #include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/listing_age.h"
 
@@ -172,10 +174,14 @@ static void lookup_stat_done(struct zc_req *req, int err)
     /* Query again after a remote change: an application that already knows of it may be waiting for
      * this lookup. */
     again = again || (old && ++l->times < LOOKUP_MAX_QUERIES);
+    uint32_t names_sum = d->names_sum;
     err = again ? 0 : lookup_merge(l, err, old, &node);
+    bool differs = d->state == VFS_LISTED && d->names_sum != names_sum;
     d->lookups_in_flight--;
     vfs_changes_release(d);
     pthread_mutex_unlock(&d->lock);
+    if (differs)
+        vfs_watch_note(l->v, d, VFS_NAMES_LISTED);
     if (err == LOOKUP_LINK) {
         l->link = true;
         strcat(l->name, VFS_LINK_SUFFIX);
@@ -343,7 +349,7 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bo
     pthread_mutex_lock(&d->lock);
     d->lookups++;
     revalidate = d->src && !d->src->cfg.frozen && (revalidate || vfs_staged_is_expired(v, d, name));
-    int err = vfs_dir_dead(d);
+    int err = vfs_attrs_reserve(d->src, d->path, name) ? -ENOENT : vfs_dir_dead(d);
     bool asks = err == 0 && (revalidate || !lookup_is_cached(v, d, name));
     if (err == 0 && !asks)
         err = lookup_answer(v, d, name, &node);

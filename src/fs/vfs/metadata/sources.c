@@ -13,6 +13,7 @@
  */
 #include "base/at.h"
 #include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/recorded_attrs.h"
 
 #include <string.h>
 #include <time.h>
@@ -135,6 +136,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                                         .gid = ZC_ID_UNSET,
                                         .version = ""};
         s->since_ns = zc_wall_ns();
+        s->attrs_job.run = vfs_attrs_run;
         s->keys_only = !cfg->be->traits.directories;
         s->no_trees = !cfg->be->traits.trees;
         s->pages_cheap = cfg->be->traits.pages_cheap;

@@ -6,6 +6,7 @@
  * can remove the directory first.
  */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/dir_watch.h"
 
 #include <errno.h>
 
@@ -115,8 +116,7 @@ void vfs_names_changed(struct zc_vfs *v, struct vfs_dir *d)
     /* Writing a marker again could bring back a directory that another machine has just removed. */
     bool has_marker = d->marker_ns && vfs_dir_fresh(v, d);
     pthread_mutex_unlock(&d->lock);
-    if (*d->path)
-        vfs_dir_set_mtime(v, d, zc_wall_ns(), VFS_TIME_LOCAL);
+    vfs_watch_note(v, d, VFS_NAMES_EDITED);
     if (vfs_dir_is_implicit(d) && !has_marker && dir_is_empty(d))
         marker_schedule(v, d);
 }

@@ -2,6 +2,7 @@
 /* The common steps of namespace operations: locking names, pausing staged files, sending the
  * request and updating the directory cache. */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/symlink_names.h"
 
 #include "base/log.h"
@@ -192,6 +193,10 @@ int edit_name_ok(const struct edit *e, const char *path, enum zc_kind kind)
 {
     struct zc_error why = {0};
     int r = zc_backend_name_ok(e->src->cfg.be, path, kind, &why);
+    if (vfs_attrs_reserve(e->src, "", path))
+        r = zc_error_set(&why, -EPERM,
+                         "%s/%s is reserved by --persist-attributes: use another name",
+                         e->src->cfg.be->url, path);
     if (r < 0)
         zc_warn("%s", why.text);
     return r;

@@ -5,9 +5,11 @@
  * A store that has only keys (S3) keeps a mode and an mtime as object metadata, which only an
  * upload sets and no listing reports. There the directory entry holds them for this mount, and
  * owners cannot be changed. A small file is uploaded again (fs/file/attr.c), and a large file that
- * gets a new mtime is copied onto itself within the store.
+ * gets a new mtime is copied onto itself within the store. Other mounts learn the executable bit
+ * and the mtime from attribute records (backend/attrs/table.h).
  */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/recorded_attrs.h"
 
 #include "base/log.h"
 
@@ -108,6 +110,23 @@ static bool set_needs_copy(const struct edit *e)
            !(x->f && x->is.unsent) && !set_backdates_upload(e);
 }
 
+/* Returns true if an upload follows, which makes the attribute record. */
+static bool set_precedes_upload(const struct edit *e)
+{
+    const struct edit_file *x = &e->file;
+    return x->f && (x->is.unsent || x->attr.size <= e->src->cfg.be->traits.put_size_max);
+}
+
+static void set_announced(void *user)
+{
+    set_end(user, 0);
+}
+
+static void set_copy(void *user)
+{
+    edit_submit(user, set_copied);
+}
+
 /* Applies the attributes in a store that has only keys. */
 static void set_in_flat_store(struct edit *e)
 {
@@ -128,14 +147,18 @@ static void set_in_flat_store(struct edit *e)
     pthread_mutex_lock(&e->d->lock);
     vfs_entry_set_local(e->v, e->d, e->index, &set);
     const struct zc_set shown = vfs_entry_local(e->v, e->d, e->index);
+    char record[ZC_ATTRS_TEXT];
+    bool recorded =
+        !set_precedes_upload(e) && vfs_attrs_record(e->v, e->d, e->index, x->version, record);
     pthread_mutex_unlock(&e->d->lock);
-    if (!copies) {
-        set_end(e, 0);
-        return;
-    }
     e->req.set.mode_set = shown.mode_set;
     e->req.set.mode = shown.mode;
-    edit_submit(e, set_copied);
+    const struct zc_attrs_notice notice = {
+        .record = record, .path = e->path, .done = copies ? set_copy : set_announced, .arg = e};
+    if (recorded)
+        zc_attrs_announce(e->src->cfg.attrs, notice);
+    else
+        notice.done(e);
 }
 
 static int set_begin(struct edit *e)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Callbacks from the staging layer. They update a file's directory entry when the staged file is
  * promoted to the cache, quarantined or discarded. */
+#include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/staged_table.h"
 
 static struct zc_vfs_source *source_of(struct zc_stage_source *src)
@@ -56,6 +57,19 @@ static void entry_unstage(struct zc_vfs *v, struct vfs_dir *d, const struct zc_s
         e->flags |= VFS_SEEN;
 }
 
+/* Records attributes that the file's upload lacked, such as a mode that was set while it was in
+ * flight. A record from another mount is newer than the upload, and stays. Returns the file's path,
+ * which the caller frees, or NULL if there is no new record. */
+static char *entry_amend_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
+                                const char *version, char record[ZC_ATTRS_TEXT])
+{
+    struct zc_attrs *table = d->src->cfg.attrs;
+    const char *name = vfs_entry_text(d, &d->entries[index]);
+    if (!table || zc_attrs_is_foreign(table, zc_attrs_key(d->path, name)))
+        return NULL;
+    return vfs_attrs_record(v, d, index, version, record) ? vfs_entry_path(d, name) : NULL;
+}
+
 bool vfs_staged_promoted(struct zc_stage_source *src, struct zc_staged *f,
                          const struct zc_attr *attr)
 {
@@ -70,9 +84,17 @@ bool vfs_staged_promoted(struct zc_stage_source *src, struct zc_staged *f,
     if (!d)
         return false;
     vfs_staged_detach(v, f, NULL);
+    struct zc_attr stored = *attr;
+    if (d->src->keys_only) /* the staged file's mode may predate a chmod that needed no upload */
+        stored.mode = ZC_ID_UNSET;
     if (!(d->entries[n->index].flags & VFS_GONE))
-        entry_unstage(v, d, n, attr);
+        entry_unstage(v, d, n, &stored);
+    char record[ZC_ATTRS_TEXT];
+    zc_autofree char *path = entry_amend_record(v, d, n->index, attr->version, record);
     pthread_mutex_unlock(&d->lock);
+    if (path)
+        zc_attrs_announce(d->src->cfg.attrs,
+                          (struct zc_attrs_notice){.record = record, .path = path});
     vfs_dir_unpin(v, d);
     return true;
 }

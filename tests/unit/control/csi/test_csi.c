@@ -121,6 +121,7 @@ static void attributes_are_an_allow_list(void **state)
         {"{}"},
         {"{'writable':'true','uid':'1000','file-mode':'0640','metadata-ttl':'indefinite'}"},
         {"{'warm':'train/a'}"},
+        {"{'persist-attributes':'true'}"},
         {"{'warm':'.'}"},
         {"{'endpoint-url':'https://b.example.org:9000'}"},
         {"{'endpoint-url':'https://b.example.org'}", "endpoints"},

@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The attribute records of one source: an array with a hash index, which grows up to a limit. */
+#include "backend/attrs/internal.h"
+
+#include "backend/shared_mtimes.h"
+#include "base/digest.h"
+#include "base/log.h"
+
+#define TABLE_FIRST 64U
+
+uint64_t zc_attrs_key(const char *dir, const char *path)
+{
+    return zc_shared_mtimes_key("", dir, path);
+}
+
+static uint64_t table_hash_version(const char *version)
+{
+    return zc_hash64(0, version, strlen(version));
+}
+
+/* Returns the slot of the index that has the key, or would take it. */
+static uint32_t *table_slot(const struct zc_attrs *t, uint64_t key)
+{
+    uint32_t mask = 2 * t->cap - 1;
+    uint32_t at = (uint32_t)zc_hash64(t->registry->seed, &key, sizeof(key)) & mask;
+    while (t->index[at] && t->records[t->index[at] - 1].key != key)
+        at = (at + 1) & mask;
+    return &t->index[at];
+}
+
+/* Returns a copy of the key's record, or zeros. */
+static struct attrs_record table_get(const struct zc_attrs *t, uint64_t key)
+{
+    uint32_t position = t->n ? *table_slot(t, key) : 0;
+    return position ? t->records[position - 1] : (struct attrs_record){0};
+}
+
+static void table_count(struct zc_attrs *t, const struct attrs_record *r, int step)
+{
+    if (r->flags & ATTRS_UNSAVED)
+        t->unsaved += (uint32_t)step;
+    if (r->flags & ATTRS_URGENT)
+        t->urgent += (uint32_t)step;
+}
+
+/* Orders records by descending value: executables, set times, other times and tombstones, and among
+ * equals the newest first. */
+static int table_compare(const void *a, const void *b)
+{
+    const struct attrs_record *x = a, *y = b;
+    uint64_t x_rank = ZC_MIN(x->flags & ATTRS_FLAGS, (uint64_t)ZC_ATTRS_EXECUTABLE);
+    uint64_t y_rank = ZC_MIN(y->flags & ATTRS_FLAGS, (uint64_t)ZC_ATTRS_EXECUTABLE);
+    if (x_rank != y_rank)
+        return x_rank > y_rank ? -1 : 1;
+    return (x->sequence < y->sequence) - (x->sequence > y->sequence);
+}
+
+static void table_evict(struct zc_attrs *t)
+{
+    uint64_t lost = 0;
+    qsort(t->records, t->n, sizeof(*t->records), table_compare);
+    for (uint32_t i = ZC_ATTRS_KEPT; i < t->n; i++) {
+        lost |= t->records[i].flags & ATTRS_FLAGS;
+        table_count(t, &t->records[i], -1);
+    }
+    t->n = ZC_ATTRS_KEPT;
+    if (!t->identity || !(lost & ~t->dropped))
+        return;
+    t->dropped |= lost;
+    zc_warn("%s: over %u files have recorded attributes, which is the limit, so other mounts lose "
+            "the oldest %s; mount code and environments as a source of their own",
+            t->identity, ZC_ATTRS_KEPT,
+            lost & ZC_ATTRS_EXECUTABLE ? "executable bits" : "modification times");
+}
+
+/* Makes space in a full table. Returns false if memory is exhausted. */
+static bool table_make_space(struct zc_attrs *t)
+{
+    uint32_t cap = t->cap ? ZC_MIN(2 * t->cap, ZC_ATTRS_MAX) : TABLE_FIRST;
+    uint32_t *index = calloc(2 * (size_t)cap, sizeof(*index));
+    if (!index || !zc_resize(t->records, cap)) {
+        free(index);
+        zc_warn("out of memory: other mounts may lack a file's executable bit or time");
+        return false;
+    }
+    if (t->n == cap)
+        table_evict(t);
+    free(t->index);
+    t->index = index;
+    t->cap = cap;
+    for (uint32_t i = 0; i < t->n; i++)
+        *table_slot(t, t->records[i].key) = i + 1;
+    return true;
+}
+
+static void table_put(struct zc_attrs *t, const struct attrs_record *r)
+{
+    if (t->n == t->cap && !table_get(t, r->key).sequence && !table_make_space(t))
+        return;
+    uint32_t *slot = table_slot(t, r->key);
+    if (*slot)
+        table_count(t, &t->records[*slot - 1], -1);
+    else
+        *slot = ++t->n;
+    t->records[*slot - 1] = *r;
+    table_count(t, r, 1);
+}
+
+bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool saved)
+{
+    pthread_mutex_lock(&table->registry->lock);
+    struct attrs_record known = table_get(table, record->key);
+    bool later = record->sequence > known.sequence;
+    if (later) {
+        table_put(table, record);
+    } else if (saved && record->sequence == known.sequence && known.flags & ATTRS_UNSAVED) {
+        known.flags &= ~(uint64_t)(ATTRS_UNSAVED | ATTRS_URGENT);
+        table_put(table, &known);
+    }
+    pthread_mutex_unlock(&table->registry->lock);
+    return later;
+}
+
+unsigned attrs_pending(struct zc_attrs *table)
+{
+    pthread_mutex_lock(&table->registry->lock);
+    unsigned pending = (table->unsaved ? ATTRS_UNSAVED : 0) | (table->urgent ? ATTRS_URGENT : 0);
+    pthread_mutex_unlock(&table->registry->lock);
+    return pending;
+}
+
+bool zc_attrs_is_empty(const struct zc_attrs *table)
+{
+    return !table || !table->n;
+}
+
+static struct attrs_record table_read(struct zc_attrs *t, uint64_t key)
+{
+    pthread_mutex_lock(&t->registry->lock);
+    const struct attrs_record r = table_get(t, key);
+    pthread_mutex_unlock(&t->registry->lock);
+    return r;
+}
+
+struct zc_attrs_value zc_attrs_find(struct zc_attrs *table, uint64_t key,
+                                    const struct zc_attr *stored)
+{
+    const struct attrs_record r = table_read(table, key);
+    if (r.sequence && !r.flags)
+        return (struct zc_attrs_value){.revoked = true};
+    if ((stored->version && r.version != table_hash_version(stored->version)) ||
+        zc_shared_mtimes_stored_again(stored->mtime_ns, r.stored_ns))
+        return (struct zc_attrs_value){0};
+    return (struct zc_attrs_value){r.flags & ATTRS_FLAGS, r.mtime_ns};
+}
+
+bool zc_attrs_is_foreign(struct zc_attrs *table, uint64_t key)
+{
+    const struct attrs_record r = table_read(table, key);
+    return r.flags & ATTRS_FLAGS && !(r.flags & ATTRS_OWN);
+}
+
+bool zc_attrs_set(struct zc_attrs *table, uint64_t key, const struct zc_attr *stored,
+                  struct zc_attrs_value value, char text[ZC_ATTRS_TEXT])
+{
+    int64_t now_ns = zc_wall_ns();
+    struct attrs_record r = {.key = key,
+                             .version = table_hash_version(stored->version),
+                             .mtime_ns = value.mtime_ns,
+                             .flags = value.flags | ATTRS_OWN | ATTRS_UNSAVED};
+    pthread_mutex_lock(&table->registry->lock);
+    const struct attrs_record known = table_get(table, key);
+    if (stored->mtime_ns)
+        table->store_clock_ns = stored->mtime_ns;
+    /* The clocks of the store and of the previous writer may be ahead of this node's. */
+    r.stored_ns = ZC_MAX(now_ns, table->store_clock_ns);
+    r.stored_ns = ZC_MAX(r.stored_ns, known.stored_ns);
+    r.sequence = ZC_MAX(now_ns, known.sequence + (known.sequence < INT64_MAX));
+    if ((value.flags | known.flags) & (ZC_ATTRS_EXPLICIT | ATTRS_URGENT))
+        r.flags |= ATTRS_URGENT;
+    bool needed = (value.flags | known.flags) & ATTRS_FLAGS;
+    if (needed)
+        table_put(table, &r);
+    pthread_mutex_unlock(&table->registry->lock);
+    if (needed)
+        attrs_format(table->id, &r, text);
+    return needed;
+}

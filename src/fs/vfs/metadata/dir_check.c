@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The listing of a watched directory for getattr, which reveals the changes of other clients.
+ *
+ * The kernel sends the same getattr for stat(2) and for a path that only passes through the
+ * directory. Usually the lookup that follows would renew an expired listing anyway, so getattr does
+ * that at no extra cost. In a large directory, and without a TTL, lookups query single names. The
+ * check is then *deferred*: it runs in the background, and only if no lookup has followed.
+ */
+#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/listing.h"
+
+/* The longest wait for the listing, and the delay of a deferred check. Health checks stat the root
+ * of a mount, and must not hang with the store. */
+#define CHECK_WAIT_NS ZC_NS_PER_S
+#define CHECK_SIBLINGS 32U /* checks per parent and period, which bounds the cost of `ls -l` */
+#define CHECK_PERIOD_MIN_S 2
+#define CHECK_PERIOD_MAX_S 60
+
+struct check {
+    struct vfs_op op; /* lasts until the listing has ended, or a deferred check has run */
+    struct vfs_wait wait;
+    struct zc_job timer;
+    struct zc_vfs *v;
+    struct vfs_dir *d;     /* pinned as long as `op` lasts */
+    _Atomic unsigned refs; /* of the listing and the timer */
+    _Atomic bool answered;
+    unsigned lookups; /* d->lookups when the check was deferred */
+    vfs_checked_fn *fn;
+    void *user;
+};
+
+static uint32_t check_period_s(const struct zc_vfs_source *s)
+{
+    int64_t ttl_s = ZC_MIN(s->cfg.ttl_ns / ZC_NS_PER_S, (int64_t)CHECK_PERIOD_MAX_S);
+    return (uint32_t)ZC_MAX(ttl_s, (int64_t)CHECK_PERIOD_MIN_S);
+}
+
+/* Returns the vfs time of the last listing or check. */
+static uint32_t check_last_s(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    return ZC_MAX(d->check.begun_s, d->listed_s);
+}
+
+/* Takes one check from the budget of d's parent. While each period exhausts the budget, siblings
+ * take turns: one that was checked in the current cycle waits for the next. */
+static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s)
+{
+    uint32_t index, now_s = vfs_now_s(v);
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    if (!parent)
+        return true;
+    struct vfs_check_budget *budget = &parent->check_budget;
+    pthread_mutex_lock(&parent->lock);
+    if (now_s >= budget->period_s + check_period_s(d->src)) {
+        if (budget->spent < CHECK_SIBLINGS)
+            budget->cycle_s = now_s;
+        budget->period_s = now_s;
+        budget->spent = 0;
+    }
+    bool admitted = budget->spent < CHECK_SIBLINGS &&
+                    (last_s < budget->cycle_s || budget->cycle_s == budget->period_s);
+    budget->spent += admitted;
+    vfs_dir_leave(v, parent);
+    return admitted;
+}
+
+static struct check *check_new(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct check *c = calloc(1, sizeof(*c));
+    if (!c || vfs_op_begin(v, &c->op, d->src, NULL) < 0) {
+        free(c);
+        return NULL;
+    }
+    c->v = v;
+    c->d = d;
+    vfs_dir_pin(d);
+    return c;
+}
+
+static void check_end(struct check *c)
+{
+    vfs_dir_unpin(c->v, c->d);
+    vfs_op_end(c->v, &c->op);
+}
+
+/* ------------------------------------------------------------------ checks that getattr awaits */
+
+/* The answer is not cached, so the next getattr finds the validity of the new listing. */
+static void check_answer(struct check *c)
+{
+    if (!atomic_exchange(&c->answered, true))
+        c->fn(c->user, 0);
+}
+
+static void check_unref(struct check *c)
+{
+    if (atomic_fetch_sub(&c->refs, 1) == 1)
+        free(c);
+}
+
+static void check_listed(struct vfs_wait *w, int err)
+{
+    struct check *c = zc_container_of(w, struct check, wait);
+    check_answer(c);
+    check_end(c);
+    check_unref(c);
+}
+
+static void check_timed_out(struct zc_job *job, bool ending)
+{
+    struct check *c = zc_container_of(job, struct check, timer);
+    check_answer(c);
+    check_unref(c);
+}
+
+/* Starts or joins a check. Returns true if fn will be called. */
+static bool check_await(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn *fn, void *user)
+{
+    struct check *c = check_new(v, d);
+    if (!c)
+        return false;
+    c->refs = 2;
+    c->fn = fn;
+    c->user = user;
+    c->wait.done = check_listed;
+    c->timer.run = check_timed_out;
+    pthread_mutex_lock(&d->lock);
+    d->check.begun_s = vfs_now_s(v);
+    if (d->check.until_ns <= zc_now_ns())
+        d->check.until_ns = zc_now_ns() + CHECK_WAIT_NS;
+    int64_t until_ns = d->check.until_ns;
+    pthread_mutex_unlock(&d->lock);
+    vfs_list(v, d, &c->wait);
+    if (!zc_worker_post(&v->check_worker, &c->timer, until_ns))
+        check_timed_out(&c->timer, true);
+    return true;
+}
+
+/* ------------------------------------------------------------------ deferred checks */
+
+/* Returns true if no names are being looked up, and the last listing is old enough for the checks
+ * to cost at most VFS_BIG_DIR names per period. */
+static bool check_pays(struct zc_vfs *v, const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    int64_t idle_ns = zc_now_ns() - d->looked_up_ns - CHECK_WAIT_NS;
+    uint32_t periods = ZC_MAX(d->live / VFS_BIG_DIR, 1U);
+    return !d->listing && !d->lookups_in_flight &&
+           (!d->looked_up_ns || idle_ns > d->src->cfg.ttl_ns) &&
+           vfs_now_s(v) - check_last_s(d) >= periods * check_period_s(d->src);
+}
+
+static void check_run_deferred(struct zc_job *job, bool ending)
+{
+    zc_autofree struct check *c = zc_container_of(job, struct check, timer);
+    struct vfs_dir *d = c->d;
+    pthread_mutex_lock(&d->lock);
+    bool lists = !ending && !vfs_dir_dead(d) && d->lookups == c->lookups && check_pays(c->v, d);
+    if (lists)
+        d->check.begun_s = vfs_now_s(c->v);
+    pthread_mutex_unlock(&d->lock);
+    if (lists)
+        vfs_list(c->v, d, NULL);
+    check_end(c);
+}
+
+static void check_defer(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct check *c = check_new(v, d);
+    if (!c)
+        return;
+    c->timer.run = check_run_deferred;
+    pthread_mutex_lock(&d->lock);
+    c->lookups = d->lookups;
+    int64_t until_ns = d->check.until_ns = zc_now_ns() + CHECK_WAIT_NS;
+    pthread_mutex_unlock(&d->lock);
+    if (!zc_worker_post(&v->check_worker, &c->timer, until_ns))
+        check_run_deferred(&c->timer, true);
+}
+
+/* ------------------------------------------------------------------ the decision */
+
+static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn *fn, void *user)
+{
+    bool defers = vfs_watch_of(v, d) & VFS_WATCH_BIG || d->src->cfg.ttl_ns == 0;
+    pthread_mutex_lock(&d->lock);
+    defers = defers || d->live > VFS_BIG_DIR;
+    uint32_t last_s = check_last_s(d);
+    int64_t valid_ns = vfs_valid_ns(v, d, last_s);
+    bool pending = zc_now_ns() < d->check.until_ns;
+    bool joins = pending && !defers && d->listing;
+    bool due = !valid_ns && (!defers || (!pending && d->state == VFS_LISTED && check_pays(v, d)));
+    pthread_mutex_unlock(&d->lock);
+    due = joins || (due && check_admit(v, d, last_s));
+    if (due && defers)
+        check_defer(v, d);
+    else if (due && check_await(v, d, fn, user))
+        return;
+    fn(user, valid_ns ? valid_ns : ZC_TTL_INDEFINITE);
+}
+
+void vfs_dir_check(struct zc_vfs *v, uint64_t node, vfs_checked_fn *fn, void *user)
+{
+    struct vfs_dir *d = vfs_dir_of_node(v, node);
+    if (d && !vfs_dir_dead(d))
+        check_directory(v, d, fn, user);
+    else
+        fn(user, ZC_TTL_INDEFINITE);
+    if (d)
+        vfs_dir_unpin(v, d);
+}

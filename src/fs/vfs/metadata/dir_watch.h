@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Detection of changed names, which must move their directory's mtime: Python's importer and model
+ * servers list a directory again only if that time has changed.
+ *
+ * A directory is *watched* once an application has read its names. A digest of the names is kept
+ * beside the mtime in the parent's entry, so it outlives the eviction of the listing.
+ */
+#ifndef ZC_VFS_DIR_WATCH_H
+#define ZC_VFS_DIR_WATCH_H
+
+#include "fs/vfs/internal.h"
+
+/* The bits of vfs_entry.watch. */
+#define VFS_WATCHED 1U
+#define VFS_WATCH_BIG 2U       /* the last listing had over VFS_BIG_DIR names */
+#define VFS_WATCH_DIGEST (~3U) /* 0: the mtime has moved, and the next listing sets the digest */
+
+enum vfs_watch_event {
+    VFS_NAMES_READ,    /* an application has opened the directory */
+    VFS_NAMES_LISTED,  /* a listing has ended, or a lookup has corrected it */
+    VFS_NAMES_EDITED,  /* this mount has changed a name, and the table shows that */
+    VFS_NAMES_NOTIFIED /* a name has changed, and the table does not show that yet */
+};
+
+/* dir_watch.c */
+/* Updates the digest and the mtime of d. Without locks. */
+void vfs_watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event);
+/* The same under v->lock. */
+void vfs_watch_note_locked(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event);
+/* VFS_NAMES_NOTIFIED for the subdirectory `name` of d, which is not in memory. Under v->lock. */
+void vfs_watch_note_evicted(struct zc_vfs *v, struct vfs_dir *d, const char *name);
+/* Returns the watch bits of d. Without locks. */
+uint32_t vfs_watch_of(struct zc_vfs *v, struct vfs_dir *d);
+
+/* dir_check.c: lists the watched directory `node` if that is due, and calls fn within about a
+ * second, with the time for which its mtime stays valid. Without locks. */
+typedef void vfs_checked_fn(void *user, int64_t valid_ns);
+void vfs_dir_check(struct zc_vfs *v, uint64_t node, vfs_checked_fn *fn, void *user);
+
+#endif
