@@ -14,7 +14,9 @@
 #define ATTRS_UNSAVED 0x200U /* it is not known to be in the store */
 #define ATTRS_URGENT 0x400U  /* it is unsaved, and changes ZC_ATTRS_EXPLICIT attributes */
 
-#define ATTRS_RECORD_BYTES ((size_t)48)
+#define ATTRS_NUMBER sizeof(uint64_t)
+#define ATTRS_FIELDS 6U
+#define ATTRS_RECORD_BYTES (ATTRS_FIELDS * ATTRS_NUMBER)
 #define ATTRS_FRAME_BYTES ((size_t)24) /* the header and the checksum */
 #define ATTRS_OBJECT_MAX (ATTRS_FRAME_BYTES + ZC_ATTRS_MAX * ATTRS_RECORD_BYTES)
 
@@ -55,14 +57,18 @@ bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool
 /* Returns ATTRS_UNSAVED and ATTRS_URGENT if any record has them. */
 unsigned attrs_pending(struct zc_attrs *table);
 
-/* codec.c */
+/* record.c */
+void attrs_put_number(struct zc_buf *out, uint64_t value);
+uint64_t attrs_get_number(const void *p);
+void attrs_pack(const struct attrs_record *r, uint64_t out[ATTRS_FIELDS]);
+struct attrs_record attrs_unpack(const uint8_t *p);
 void attrs_format(uint64_t id, const struct attrs_record *record, char text[ZC_ATTRS_TEXT]);
 int attrs_parse(const char *text, uint64_t *id, struct attrs_record *record); /* 0 or -EBADMSG */
+
+/* codec.c */
 void attrs_encode(struct zc_attrs *table, struct zc_buf *out);
 /* Merges an encoded table. Returns 0, or merges nothing and returns -EBADMSG if it is damaged, or
  * -EPROTONOSUPPORT if it has another format. */
 int attrs_decode(struct zc_attrs *table, const void *p, size_t n, bool saved);
-void attrs_put_number(struct zc_buf *out, uint64_t value);
-uint64_t attrs_get_number(const void *p);
 
 #endif

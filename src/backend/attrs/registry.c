@@ -11,7 +11,6 @@
 #define REGISTRY_IDLE_TABLES 1024U
 #define REGISTRY_IDLE_RECORDS (4 * ZC_ATTRS_MAX)
 
-#define REGISTRY_FIELDS ((uint32_t)(ATTRS_RECORD_BYTES / sizeof(uint64_t)))
 _Static_assert(sizeof(struct attrs_record) == ATTRS_RECORD_BYTES, "the handover format");
 
 struct zc_attrs_registry *zc_attrs_registry_new(const struct zc_attrs_hooks *hooks)
@@ -174,7 +173,7 @@ static void registry_save(struct zc_attrs_registry *registry, struct zc_state *s
 {
     pthread_mutex_lock(&registry->lock);
     zc_list_each (struct zc_attrs, t, &registry->tables, link) {
-        uint32_t n = t->n * REGISTRY_FIELDS;
+        uint32_t n = t->n * ATTRS_FIELDS;
         if (!n || !zc_state_enter(s, "attribute_table"))
             continue;
         ZC_STATE(s, "id", t->id);
@@ -195,7 +194,7 @@ void zc_attrs_state(struct zc_attrs_registry *registry, struct zc_state *s)
         zc_autofree struct attrs_record *records =
             zc_state_array(s, "records", NULL, sizeof(uint64_t), &n);
         struct zc_attrs *t = records ? registry_get(registry, id) : NULL;
-        for (uint32_t i = 0; t && i < n / REGISTRY_FIELDS; i++)
+        for (uint32_t i = 0; t && i < n / ATTRS_FIELDS; i++)
             attrs_merge(t, &records[i], false);
         zc_attrs_close(t);
     }

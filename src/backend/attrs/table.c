@@ -186,3 +186,10 @@ bool zc_attrs_set(struct zc_attrs *table, uint64_t key, const struct zc_attr *st
         attrs_format(table->id, &r, text);
     return needed;
 }
+
+bool zc_attrs_text_describes(const char *text, const char *path)
+{
+    uint64_t id;
+    struct attrs_record r;
+    return attrs_parse(text, &id, &r) == 0 && r.flags && r.key == zc_attrs_key("", path);
+}

@@ -84,7 +84,8 @@ int zc_peer_new(const struct zc_peer_config *cfg, struct zc_peer **out, struct z
     p->listings = peer_listings_new(p);
     p->changes = zc_change_times_new();
     p->mtimes = zc_shared_mtimes_new();
-    peer_sync_init(&p->mtime_sync);
+    zc_worker_init(&p->mtime_sync.worker, "zc-mtimes");
+    pthread_mutex_init(&p->mtime_sync.lock, NULL);
     if (!p->relay || !p->listings || !p->changes || !p->mtimes)
         r = zc_error_set(err, -ENOMEM, "no memory");
     if (r == 0 && cfg->tls)
@@ -137,7 +138,9 @@ void zc_peer_free(struct zc_peer *p)
     if (!p)
         return;
     zc_peer_stop(p);
-    peer_sync_free(&p->mtime_sync);
+    zc_worker_end(&p->mtime_sync.worker);
+    zc_worker_free(&p->mtime_sync.worker);
+    pthread_mutex_destroy(&p->mtime_sync.lock);
     peer_placement_free(p);
     peer_listings_detach_all(p->listings);
     if (p->net)

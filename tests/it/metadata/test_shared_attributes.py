@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import zipfile
 from pathlib import Path
 
@@ -151,6 +152,20 @@ def test_equal_bytes_in_place_of_a_cached_program_are_not_executable(zc, bucket,
     assert mode(other, "tool") == 0o755
     shell(writer, script)
     assert mode(other, "tool") == mode(writer, "tool") == 0o644
+
+
+@pytest.mark.full
+def test_a_node_that_was_declared_dead_copies_the_records_when_it_returns(zc, bucket):
+    writer, other = pair(zc, bucket)
+    install(writer, "first")
+    os.kill(other.pid, signal.SIGSTOP)
+    try:
+        wait_for(lambda: writer.status()["cluster"]["nodes"] == 1, step=0.5)
+        install(writer, "second")
+        time.sleep(11)  # beyond the time for which changes are kept for joining nodes
+    finally:
+        os.kill(other.pid, signal.SIGCONT)
+    wait_for(lambda: os.access(other.join("second"), os.X_OK))
 
 
 def test_a_chmod_during_the_last_request_of_an_upload_reaches_other_nodes(zc, bucket):

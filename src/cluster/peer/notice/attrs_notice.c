@@ -8,6 +8,9 @@
 
 #include <string.h>
 
+/* The delay of a transfer, so that one serves the notices of many writers. */
+#define ATTRS_RESYNC_NS ZC_NS_PER_S
+
 struct attrs_notice {
     struct peer_notification told;
     void (*done)(void *arg);
@@ -49,6 +52,18 @@ void zc_peer_announce_attrs(struct zc_peer *p, const struct zc_attrs_notice *not
         n->told.of[n->told.n++] = (struct zc_peer_change){n->texts, path, ZC_CHANGED_NAME};
     }
     peer_tell(p->tell, &n->told);
+}
+
+void peer_sync_take_attrs(struct zc_peer *p, const char *text, const uint8_t sender[ZC_NODE_ID])
+{
+    struct peer_mtime_sync *sync = &p->mtime_sync;
+    if (!p->cfg.attrs || zc_attrs_merge_text(p->cfg.attrs, text) == 0)
+        return;
+    pthread_mutex_lock(&sync->lock);
+    memcpy(sync->sender, sender, ZC_NODE_ID);
+    pthread_mutex_unlock(&sync->lock);
+    if (sync->started)
+        zc_worker_post(&sync->worker, &sync->attrs_job, zc_now_ns() + ATTRS_RESYNC_NS);
 }
 
 bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i)

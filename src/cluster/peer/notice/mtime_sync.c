@@ -88,35 +88,11 @@ static void sync_run_attrs(struct zc_job *job, bool ending)
     zc_worker_post(&sync->worker, job, zc_now_ns() + (sync->attrs_failures + 1) * SYNC_RETRY_NS);
 }
 
-void peer_sync_take_attrs(struct zc_peer *p, const char *text, const uint8_t sender[ZC_NODE_ID])
-{
-    struct peer_mtime_sync *sync = &p->mtime_sync;
-    if (!p->cfg.attrs || zc_attrs_merge_text(p->cfg.attrs, text) == 0)
-        return;
-    pthread_mutex_lock(&sync->lock);
-    memcpy(sync->sender, sender, ZC_NODE_ID);
-    pthread_mutex_unlock(&sync->lock);
-    /* The delay lets one transfer serve the notices of many writers. */
-    zc_worker_post(&sync->worker, &sync->attrs_job, zc_now_ns() + SYNC_RETRY_NS);
-}
-
-void peer_sync_init(struct peer_mtime_sync *sync)
-{
-    zc_worker_init(&sync->worker, "zc-mtimes");
-    pthread_mutex_init(&sync->lock, NULL);
-    sync->job.run = sync_run;
-    sync->attrs_job.run = sync_run_attrs;
-}
-
-void peer_sync_free(struct peer_mtime_sync *sync)
-{
-    zc_worker_end(&sync->worker);
-    zc_worker_free(&sync->worker);
-    pthread_mutex_destroy(&sync->lock);
-}
-
 void zc_peer_sync_mtimes(struct zc_peer *p)
 {
+    p->mtime_sync.job.run = sync_run;
+    p->mtime_sync.attrs_job.run = sync_run_attrs;
+    p->mtime_sync.started = true;
     zc_worker_post(&p->mtime_sync.worker, &p->mtime_sync.attrs_job, 0);
     if (zc_worker_post(&p->mtime_sync.worker, &p->mtime_sync.job, 0))
         zc_worker_flush(&p->mtime_sync.worker, zc_now_ns() + SYNC_WAIT_NS);

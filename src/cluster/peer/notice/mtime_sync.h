@@ -20,13 +20,12 @@ struct peer_mtime_sync {
     struct zc_worker worker;
     struct zc_job job, attrs_job;
     unsigned failures, attrs_failures;
+    _Atomic bool started;       /* the jobs may be posted */
     pthread_mutex_t lock;       /* a leaf lock for `sender` */
     uint8_t sender[ZC_NODE_ID]; /* the last node that has dropped records for this one */
 };
 
-void peer_sync_init(struct peer_mtime_sync *sync);
-void peer_sync_free(struct peer_mtime_sync *sync); /* waits for a transfer in progress */
-/* Handles the text of a PEER_NOTICE_ATTRS record. */
+/* attrs_notice.c: handles the text of a PEER_NOTICE_ATTRS record. */
 void peer_sync_take_attrs(struct zc_peer *p, const char *text, const uint8_t sender[ZC_NODE_ID]);
 
 #endif

@@ -44,6 +44,9 @@
 #define NOTIFY_RETRY_NS (100 * ZC_NS_PER_MS) /* retry delay for a silent node; check for joins */
 #define NOTIFY_LEGACY_NS (60 * ZC_NS_PER_S)  /* retry delay for a release without notices */
 #define NOTIFY_JOIN_NS (5 * ZC_NS_PER_S)     /* gossip announces a new node within this time */
+/* After a node has missed attribute records, rounds check this often and this long for its return. */
+#define NOTIFY_RETURN_NS ZC_NS_PER_S
+#define NOTIFY_ABSENCE_NS (3600 * ZC_NS_PER_S)
 
 struct notify_node {
     struct zc_http http;
@@ -76,6 +79,8 @@ struct peer_tell {
     struct peer_notice joins[2]; /* for joining nodes: changes of the current and previous period */
     int64_t joins_ns;            /* start of the current period, which lasts NOTIFY_JOIN_NS */
     unsigned round;
+    unsigned attrs_round;      /* the last round with attribute records */
+    int64_t attrs_ns;          /* its time */
     struct zc_list queue;      /* struct notify_queued */
     struct zc_list waiters;    /* writers that wait for the current round */
     struct notify_node *relay; /* the relay for which the round waits, or NULL */
@@ -281,6 +286,13 @@ static void notify_reset(struct notify_node *n)
         notify_merge(&n->missed, &n->t->joins[i]);
 }
 
+/* Returns true if the node was absent from a round with attribute records. Unlike invalidations,
+ * those are not made up for by the TTL. */
+static bool notify_lacks_attrs(const struct notify_node *n)
+{
+    return n && n->round && n->round < n->t->attrs_round;
+}
+
 /* Sends a node the new changes (`fresh`) together with any that it has missed, or queues them if
  * the node cannot be contacted yet. */
 static void notify_one(struct peer_tell *t, const struct zc_cluster_node *to,
@@ -289,6 +301,9 @@ static void notify_one(struct peer_tell *t, const struct zc_cluster_node *to,
     struct notify_node *n = notify_node(t, to);
     if (!n || n->round == t->round) /* gossip may list a restarted node more than once */
         return;
+    if (n->started_ms == to->started_ms && notify_lacks_attrs(n))
+        peer_notice_add(&n->missed,
+                        &(struct zc_peer_change){PEER_NOTICE_ATTRS, "", ZC_CHANGED_NAME});
     if (n->round + 1 != t->round || n->started_ms != to->started_ms)
         notify_reset(n);
     n->round = t->round;
@@ -334,6 +349,20 @@ static void notify_keep_for_joins(struct peer_tell *t, int64_t now_ns)
     notify_merge(&t->joins[0], &t->fresh);
 }
 
+static void notify_await_absent(struct peer_tell *t, int64_t now_ns)
+{
+    for (unsigned i = 0; i < t->fresh.n; i++) {
+        if (peer_notice_is_attrs(&t->fresh.of[i])) {
+            t->attrs_round = t->round;
+            t->attrs_ns = now_ns;
+        }
+    }
+    for (unsigned i = 0; i < t->n_nodes && now_ns - t->attrs_ns < NOTIFY_ABSENCE_NS; i++) {
+        if (notify_lacks_attrs(t->nodes[i]))
+            notify_retry_at(t, now_ns + NOTIFY_RETURN_NS);
+    }
+}
+
 /* Sends the current round to the nodes that have not acknowledged it through a relay. */
 static void notify_directly(struct peer_tell *t, int64_t now_ns)
 {
@@ -353,6 +382,7 @@ static void notify_directly(struct peer_tell *t, int64_t now_ns)
             !zc_cluster_find(c, all[i].node.id, &there))
             notify_one(t, &all[i].node, &fresh, now_ns);
     }
+    notify_await_absent(t, now_ns);
     notify_keep_for_joins(t, now_ns);
     peer_notice_clear(&t->fresh);
     if (t->joins[0].n || t->joins[1].n)

@@ -134,3 +134,10 @@ void zc_vfs_reserve_open_retry(struct zc_vfs *v)
 {
     v->open_retry_reserved = true;
 }
+
+void zc_vfs_invalidate_dentry(struct zc_vfs *v, uint64_t parent, const char *name, bool dir_there)
+{
+    zc_vfs_invalidate_dentry_fn *fn = atomic_load(&v->expire);
+    if (fn)
+        fn(atomic_load(&v->expire_user), parent, name, dir_there);
+}

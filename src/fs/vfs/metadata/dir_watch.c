@@ -83,7 +83,8 @@ static bool watch_update_root(struct zc_vfs_source *s, const struct watch_update
 {
     if (!watch_apply(&s->root_watch, u) || (u->event == VFS_NAMES_LISTED && !s->keys_only))
         return false;
-    s->root_attr.mtime_ns = watch_next_mtime(vfs_root_attr(s->v, s, &s->root_attr).mtime_ns, u);
+    s->root_attr.mtime_ns =
+        watch_next_mtime(s->root_attr.mtime_ns ? s->root_attr.mtime_ns : s->since_ns, u);
     return true;
 }
 

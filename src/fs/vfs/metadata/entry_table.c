@@ -638,6 +638,32 @@ static bool attr_use_shared_mtime(const struct vfs_dir *d, const char *name, str
     return zc_shared_mtimes_find(d->src->cfg.mtimes, key, a, &a->mtime_ns);
 }
 
+bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
+                     const struct zc_attr *stored)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_entry *e = &d->entries[index];
+    if (!d->src || zc_attrs_is_empty(d->src->cfg.attrs) || e->flags & VFS_DIR || !*stored->version)
+        return false;
+    const struct zc_attrs_value value =
+        zc_attrs_find(d->src->cfg.attrs, zc_attrs_key(d->path, vfs_entry_text(d, e)), stored);
+    /* A file that is deleted and saved again with equal bytes keeps its version and its entry. */
+    if (!value.flags && !value.revoked)
+        return false;
+    const struct vfs_owner owner = vfs_entry_owner(v, e);
+    bool executes = value.flags & ZC_ATTRS_EXECUTABLE;
+    bool new_mode = !owner.archived && executes != vfs_mode_executes(owner.mode);
+    bool new_time = value.flags & ZC_ATTRS_TIME && value.mtime_ns != vfs_entry_mtime(d, e);
+    if (new_mode) {
+        uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
+        mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
+        vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
+    }
+    if (new_time)
+        vfs_entry_set_mtime(d, index, value.mtime_ns);
+    return new_mode || new_time;
+}
+
 int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
                   uint32_t *index)
 {
@@ -873,7 +899,7 @@ struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_sou
     if (s)
         mode = is_dir ? s->cfg.dir_mode : s->cfg.file_mode;
     /* Kubernetes volumes with fsGroup have a file mode, and must be able to hold programs too. */
-    if (s && s->cfg.persists_attrs && !is_dir && stored.mode != ZC_ID_UNSET && stored.mode & 0111)
+    if (s && s->cfg.persists_attrs && !is_dir && vfs_mode_executes(stored.mode))
         mode = vfs_mode_executable(mode);
     uint32_t usual = (is_dir ? 0555 : 0444) | (s && s->cfg.writable ? 0200 : 0);
     uint32_t uid = s ? s->cfg.uid : v->cfg.uid;

@@ -296,13 +296,6 @@ void vfs_invalidate_gone(struct zc_vfs *v, struct vfs_dir *d)
     vfs_op_end(v, &op);
 }
 
-void zc_vfs_invalidate_dentry(struct zc_vfs *v, uint64_t parent, const char *name, bool dir_there)
-{
-    zc_vfs_invalidate_dentry_fn *fn = atomic_load(&v->expire);
-    if (fn)
-        fn(atomic_load(&v->expire_user), parent, name, dir_there);
-}
-
 void zc_vfs_on_invalidate_dentry(struct zc_vfs *v, zc_vfs_invalidate_dentry_fn *fn, void *user)
 {
     atomic_store(&v->expire_user, user);

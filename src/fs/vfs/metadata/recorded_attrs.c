@@ -3,42 +3,7 @@
  * kernel's requests never consult them. */
 #include "fs/vfs/metadata/recorded_attrs.h"
 
-#include "backend/attrs/persist.h"
-
-#include <string.h>
-
 #define ATTRS_BATCH 256U /* entries that are updated without releasing the directory's lock */
-
-static bool attrs_mode_executes(uint32_t mode)
-{
-    return mode != ZC_ID_UNSET && mode & 0111;
-}
-
-bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                     const struct zc_attr *stored)
-{
-    zc_assert_locked(&d->lock);
-    const struct vfs_entry *e = &d->entries[index];
-    if (!d->src || zc_attrs_is_empty(d->src->cfg.attrs) || e->flags & VFS_DIR || !*stored->version)
-        return false;
-    const struct zc_attrs_value value =
-        zc_attrs_find(d->src->cfg.attrs, zc_attrs_key(d->path, vfs_entry_text(d, e)), stored);
-    /* A file that is deleted and saved again with equal bytes keeps its version and its entry. */
-    if (!value.flags && !value.revoked)
-        return false;
-    const struct vfs_owner owner = vfs_entry_owner(v, e);
-    bool executes = value.flags & ZC_ATTRS_EXECUTABLE;
-    bool new_mode = !owner.archived && executes != attrs_mode_executes(owner.mode);
-    bool new_time = value.flags & ZC_ATTRS_TIME && value.mtime_ns != vfs_entry_mtime(d, e);
-    if (new_mode) {
-        uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
-        mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
-        vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
-    }
-    if (new_time)
-        vfs_entry_set_mtime(d, index, value.mtime_ns);
-    return new_mode || new_time;
-}
 
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
                       char text[ZC_ATTRS_TEXT])
@@ -53,18 +18,13 @@ bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const
     const struct zc_attrs_value known = zc_attrs_find(d->src->cfg.attrs, key, &stored);
     struct zc_attrs_value value = {known.flags | ZC_ATTRS_TIME, local.mtime_ns};
     bool executes = known.flags & ZC_ATTRS_EXECUTABLE;
-    bool new_mode = local.mode_set && attrs_mode_executes(local.mode) != executes;
+    bool new_mode = local.mode_set && vfs_mode_executes(local.mode) != executes;
     bool new_time = local.mtime_set && (!known.flags || known.mtime_ns != local.mtime_ns);
     if (new_mode)
         value.flags ^= ZC_ATTRS_EXECUTABLE;
     if (new_time)
         value.flags |= ZC_ATTRS_TIME_SET;
     return (new_mode || new_time) && zc_attrs_set(d->src->cfg.attrs, key, &stored, value, text);
-}
-
-bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir, const char *name)
-{
-    return s && s->cfg.persists_attrs && !*dir && strcmp(name, ZC_ATTRS_DIRECTORY) == 0;
 }
 
 /* ------------------------------------------------------------------ records that arrive late */

@@ -3,11 +3,18 @@
 #ifndef ZC_VFS_RECORDED_ATTRS_H
 #define ZC_VFS_RECORDED_ATTRS_H
 
-#include "backend/attrs/table.h"
+#include "backend/attrs/persist.h"
 #include "fs/vfs/internal.h"
 
-/* Gives an entry the recorded attributes of the file that the store reports as `stored`. Returns
- * true if the entry has changed. Under d->lock. */
+#include <string.h>
+
+static inline bool vfs_mode_executes(uint32_t mode)
+{
+    return mode != ZC_ID_UNSET && mode & 0111;
+}
+
+/* entry_table.c: gives an entry the recorded attributes of the file that the store reports as
+ * `stored`. Returns true if the entry has changed. Under d->lock. */
 bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                      const struct zc_attr *stored);
 /* Records the attributes that applications have given to an entry, for this version of its file.
@@ -15,7 +22,11 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
                       char text[ZC_ATTRS_TEXT]);
 /* Returns true if `name` in the source's directory `dir` is reserved for the persisted records. */
-bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir, const char *name);
+static inline bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir,
+                                     const char *name)
+{
+    return s && s->cfg.persists_attrs && !*dir && strcmp(name, ZC_ATTRS_DIRECTORY) == 0;
+}
 /* The job of zc_vfs_apply_attrs. */
 void vfs_attrs_run(struct zc_job *job, bool ending);
 

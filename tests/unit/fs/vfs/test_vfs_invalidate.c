@@ -13,7 +13,7 @@ static struct nt_names t;
 
 /* The invalidations that the kernel has received. */
 static struct {
-    unsigned n, sweeps;
+    unsigned n, sweeps, dir_attrs;
     bool dir_there;
     char name[ZC_NAME_BYTES];
 } expired;
@@ -21,7 +21,8 @@ static struct {
 static void on_expire(void *user, uint64_t dir, const char *name, bool dir_there)
 {
     expired.sweeps += !name;
-    if (!name)
+    expired.dir_attrs += name && !*name;
+    if (!name || !*name)
         return;
     expired.n++;
     expired.dir_there = dir_there;
@@ -76,6 +77,7 @@ static void the_store_is_asked_again(void **state)
     changed("a", ZC_CHANGED_NAME);
     assert_int_equal(expired.n, 1);
     assert_string_equal(expired.name, "a");
+    assert_int_equal(expired.dir_attrs, 1);
     assert_false(expired.dir_there);
     assert_int_equal(nt_look(&t, "a", &now), 0);
     assert_int_not_equal(now.id, a.id);
