@@ -14,8 +14,8 @@ from support.upgrade import fill, upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
 
-CHANGES = ["echo 1 >new", "mv new moved", "ln moved linked", "ln -s moved link", "rm moved", "mkdir sub", "mv sub other",
-           "rmdir other"]
+CHANGES = ["echo 1 >new", "mv new moved", "ln moved linked", "ln -s moved link", "rm moved", "mkdir sub",
+           "mv sub other", "rmdir other"]
 
 
 def mtime(path):
@@ -56,7 +56,8 @@ def test_each_change_of_names_moves_the_time_on_all_nodes_at_once(zc, bucket, wo
 @pytest.mark.usefixtures("idle_clock")
 def test_python_finds_another_nodes_module_and_a_rewrite_keeps_the_time(zc, bucket):
     bucket.write({"d/f": b"f"})
-    writer, other = (Nodes(zc).start(i, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket) for i in (1, 2))
+    writer, other = (Nodes(zc).start(i, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
+                     for i in (1, 2))
     Nodes.meet(writer, other)
     finder = importlib.machinery.FileFinder(other.join("d"), (importlib.machinery.SourceFileLoader, [".py"]))
     assert not finder.find_spec("model")

@@ -237,7 +237,8 @@ def make_wheel(work):
 def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount(zc, any_bucket, work, with_pip):
     """As on real nodes, each mount has the same path, which scripts contain."""
     def run(m, script):
-        return shell(work, 'unshare --mount bash -ec "mount --bind $M point; cd point; $SCRIPT"', M=m.path, SCRIPT=script)
+        return shell(work, 'unshare --mount bash -ec "mount --bind $M point; cd point; $SCRIPT"',
+                     M=m.path, SCRIPT=script)
 
     def check(m):
         any_bucket.take()
@@ -246,12 +247,15 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
         assert set(any_bucket.take("PutObject")) <= {RECORDS}
 
     make_wheel(work)
-    shell(work, f"mkdir point tree; echo 1 >tree/a; echo 2 >tree/b; touch -d @{THEN} tree/*; git init -q --template= origin; "
-          "cd origin; echo echo cloned >run; chmod +x run; git add run; git -c user.name=n -c user.email=e commit -qm m")
+    shell(work, f"mkdir point tree; echo 1 >tree/a; echo 2 >tree/b; touch -d @{THEN} tree/*; "
+          "git init -q --template= origin; cd origin; echo echo cloned >run; chmod +x run; git add run; "
+          "git -c user.name=n -c user.email=e commit -qm m")
     writer, other = pair(zc, any_bucket, PERSIST)
     run(writer, f"{sys.executable} -m venv {'' if with_pip else '--without-pip'} env; "
-        "env/bin/python $(echo /usr/share/python-wheels/pip-*.whl)/pip install -q --no-index --no-cache-dir ../tool-*.whl; "
-        "git clone -q --template= ../origin first; git clone -q --template= --no-hardlinks first clone; rsync -a ../tree .")
+        "env/bin/python $(echo /usr/share/python-wheels/pip-*.whl)/pip "
+        "install -q --no-index --no-cache-dir ../tool-*.whl; "
+        "git clone -q --template= ../origin first; git clone -q --template= --no-hardlinks first clone; "
+        "rsync -a ../tree .")
     assert run(writer, "git -C clone config core.filemode") == "true\n"
     check(other)
     unmount(writer, other)
