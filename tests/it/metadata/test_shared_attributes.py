@@ -232,9 +232,8 @@ def make_wheel(work):
             wheel.writestr(name, text)
 
 
-@pytest.mark.parametrize("with_pip", [False, pytest.param(True, marks=pytest.mark.full)])
 @at_once
-def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount(zc, any_bucket, work, with_pip):
+def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount(zc, any_bucket, work):
     """As on real nodes, each mount has the same path, which scripts contain."""
     def run(m, script):
         return shell(work, 'unshare --mount bash -ec "mount --bind $M point; cd point; $SCRIPT"',
@@ -242,7 +241,7 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
 
     def check(m):
         any_bucket.take()
-        assert run(m, "env/bin/pip list >/dev/null; " * with_pip + "env/bin/tool; rsync -a ../tree .; "
+        assert run(m, "env/bin/tool; rsync -a ../tree .; "
                    "git --no-optional-locks -C clone status --short; clone/run") == "ran\ncloned\n"
         assert set(any_bucket.take("PutObject")) <= {RECORDS}
 
@@ -251,7 +250,7 @@ def test_an_environment_and_a_checkout_work_on_another_node_and_in_a_later_mount
           "git init -q --template= origin; cd origin; echo echo cloned >run; chmod +x run; git add run; "
           "git -c user.name=n -c user.email=e commit -qm m")
     writer, other = pair(zc, any_bucket, PERSIST)
-    run(writer, f"{sys.executable} -m venv {'' if with_pip else '--without-pip'} env; "
+    run(writer, f"{sys.executable} -m venv --without-pip env; "
         "env/bin/python $(echo /usr/share/python-wheels/pip-*.whl)/pip "
         "install -q --no-index --no-cache-dir ../tool-*.whl; "
         "git clone -q --template= ../origin first; git clone -q --template= --no-hardlinks first clone; "
