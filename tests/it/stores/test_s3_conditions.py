@@ -122,7 +122,7 @@ class ChecksDigests(WriteStore):
     """Verifies Content-MD5 after the conditions. `created` lists the keys of all successful writes."""
 
     def __init__(self, quirk=None):
-        super().__init__(ignores=WRITES if quirk == "writes in place" else set())
+        super().__init__(ignores=WRITES if quirk in ("writes in place", "ignores both") else set())
         self.quirk, self.created = quirk, []
 
     def on_put(self, request):
@@ -133,7 +133,8 @@ class ChecksDigests(WriteStore):
         if self.quirk != "checks the digest first":
             self.check_destination("put", request)
         digest = base64.b64encode(hashlib.md5(request.body).digest()).decode()
-        if request.headers["Content-MD5"] not in (None, digest) and self.quirk != "ignores the digest":
+        checks = self.quirk not in ("ignores the digest", "ignores both")
+        if checks and request.headers["Content-MD5"] not in (None, digest):
             if self.quirk == "writes in place":
                 self.objects.pop(request.key, None)
             raise Refusal(400, "BadDigest")
@@ -169,7 +170,7 @@ def test_a_mount_that_only_creates_files_stops_sending_heads(zc, stores, new_buc
 
 @pytest.mark.sanitized
 @pytest.mark.parametrize("quirk", [None, "ignores If-None-Match", "ignores the digest", "checks the digest first",
-                                   "writes in place", "fails the repeat"])
+                                   "writes in place", "fails the repeat", "ignores both"])
 def test_dry_runs_change_nothing_and_prove_only_an_enforced_condition(zc, quirk):
     with ChecksDigests(quirk) as store:
         m, files, heads = create_in_background(zc, store)
