@@ -8,8 +8,8 @@
  *
  * The files in the table stand for the data set. Nothing is downloaded unless they all fit in the
  * cache, together with an estimate of the files that have not been visited yet. The file's own
- * directory must fit too. Once some files have proved to be sampled, the others need less
- * evidence.
+ * directory must fit too, with its siblings if they are in use. Once some files have proved to be
+ * sampled, the others need less evidence.
  */
 #include "data/fetch/sampling.h"
 
@@ -41,6 +41,8 @@ struct fetch_sampling {
     pthread_mutex_t lock; /* a leaf lock */
     struct zc_list buckets[FETCH_BUCKETS];
     struct zc_list by_age; /* least recently used first */
+    /* The `downloaded` files of each bucket. Cached opens read this without the lock. */
+    atomic_uint unclaimed[FETCH_BUCKETS];
     int64_t used_ns;
     /* Totals of the files. `repeat_visits` omits the files with a single visit. */
     uint64_t files, bytes, visits, repeat_visits, proven;
@@ -101,6 +103,16 @@ static void table_remove(struct fetch_sampling *t, struct sampled_file *file)
     t->proven -= file->proven;
 }
 
+static void table_set_downloaded(struct fetch_sampling *t, struct sampled_file *file,
+                                 bool downloaded)
+{
+    if (downloaded && !file->downloaded)
+        t->unclaimed[file->id % FETCH_BUCKETS]++;
+    else if (!downloaded && file->downloaded)
+        t->unclaimed[file->id % FETCH_BUCKETS]--;
+    file->downloaded = downloaded;
+}
+
 /* Removes an object's record from the table for an update, or creates it. NULL without memory. */
 static struct sampled_file *table_take(struct fetch_sampling *t, const struct fetch_object *o)
 {
@@ -108,6 +120,7 @@ static struct sampled_file *table_take(struct fetch_sampling *t, const struct fe
     zc_list_each_safe (struct sampled_file, old, &t->by_age, age_link) {
         if (t->files < FILES_MAX && now - t->used_ns < EXPIRY_NS)
             break;
+        table_set_downloaded(t, old, false);
         table_remove(t, old);
         free(old);
     }
@@ -152,7 +165,6 @@ static uint64_t file_advance(struct sampled_file *file, uint64_t step)
 {
     step = ZC_MIN(step, file->size - file->requested);
     file->requested += step;
-    file->downloaded = true;
     if (file->requested == file->size) /* after an eviction, a download needs new evidence */
         file->requested = file->seeks = file->score = 0;
     return step;
@@ -186,8 +198,10 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);
         from = file->requested;
-        if (file_is_sampled(t, file) && table_fits(t, capacity) && file->size - from <= budget)
+        if (file_is_sampled(t, file) && table_fits(t, capacity) && file->size - from <= budget) {
             bytes = file_advance(file, 2 * f->cfg.ahead);
+            table_set_downloaded(t, file, true);
+        }
     }
     pthread_mutex_unlock(&t->lock);
     fetch_prefetch_spread(via, from, bytes, ZC_PRIO_AHEAD,
@@ -206,11 +220,13 @@ void sampling_note_store(struct fetch_sampling *t, struct zc_objid id)
 
 bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id)
 {
+    if (!t->unclaimed[id.id.lo % FETCH_BUCKETS])
+        return false;
     pthread_mutex_lock(&t->lock);
     struct sampled_file *file = table_find(t, id.id.lo);
     bool downloaded = file && file->downloaded;
     if (downloaded)
-        file->downloaded = false;
+        table_set_downloaded(t, file, false);
     pthread_mutex_unlock(&t->lock);
     return downloaded;
 }
