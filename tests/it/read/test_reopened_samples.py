@@ -79,3 +79,15 @@ def test_sparse_readers_download_only_their_blocks(zc, reader):
         for key, offsets in opens:
             read(m.join(key), *offsets)
         assert store.sent <= BLOCK * len({(key, at) for key, offsets in opens for at in (0, *offsets)})
+
+
+@pytest.mark.parametrize("layout", ["{}/video", "{}/camera/video"])
+def test_directories_that_exceed_the_cache_together_stop_the_downloads(zc, layout):
+    keys = [layout.format(i) for i in range(10)]
+    with Store(dict.fromkeys(keys, DATA)) as store:
+        m = zc.mount("s3://bucket", server=store, size="200MiB")
+        os.listdir(m)
+        for key in keys:
+            for at in OFFSETS[:8]:
+                read(m.join(key), at)
+        assert store.sent < 2.5 * len(DATA)

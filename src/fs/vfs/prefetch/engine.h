@@ -169,8 +169,6 @@ void engine_free(struct prefetch_engine *a); /* call it after engine_end */
 void vfs_prefetch_init(struct zc_vfs *v);
 /* Records that an entry was opened. `miss`: the file was not fully cached. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
-/* Estimates the total size of the known files in a directory, without its subdirectories. */
-uint64_t vfs_prefetch_directory_bytes(struct vfs_dir *d);
 /* Resets the prefetch state of an entry that the user has evicted, so that later opens count from
  * zero. */
 void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);

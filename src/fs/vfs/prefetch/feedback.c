@@ -10,7 +10,8 @@
  *
  * Each hit earns credit, with which a group is prefetched at its first miss. Credit applies only to
  * directories of the depth at which it was earned: reading all files of one sample says nothing
- * about the other samples.
+ * about the other samples. The misses of a shuffled reader cost credit, because even a sparse random
+ * subset has some hits.
  */
 #include "fs/vfs/prefetch/feedback.h"
 
@@ -24,8 +25,12 @@
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
 #define WASTE_SHARE 4U
-#define HIT_CREDIT 64U
-#define CREDIT_MAX 512U /* bounds what a finished job can make the next one download */
+#define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
+#define KINDS_BITS_MAX 12 /* four kinds */
+#define HIT_CREDIT 64
+#define MISS_DIVISOR 4 /* a shuffled reader's miss costs this fraction of its group's entries */
+#define DEBT_MAX 256
+#define CREDIT_MAX 512 /* bounds what a finished job can make the next one download */
 
 /* A position on the way from a directory up to the root of its source. */
 struct ascent {
@@ -150,7 +155,7 @@ void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
         f->earned_by[a.level] = by;
         /* Hits within a single subdirectory prove nothing about the others. */
         if (a.level == 0 || (before && before != by))
-            f->credit[a.level] = (uint16_t)ZC_MIN(f->credit[a.level] + HIT_CREDIT, CREDIT_MAX);
+            f->credit[a.level] = (int16_t)ZC_MIN(f->credit[a.level] + HIT_CREDIT, CREDIT_MAX);
     }
 }
 
@@ -165,11 +170,67 @@ uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
         if (f->visits >= DATA_SET_VISITS)
             affordable = feedback_headroom(f, feedback_is_shuffled(f) ? FEEDBACK_SHUFFLED
                                                                       : FEEDBACK_ORDERED) > 0;
-        if (!affordable || f->credit[a.level] < entries)
+        int16_t *credit = &f->credit[a.level];
+        if (!affordable || *credit < (int)entries) {
+            if (feedback_is_shuffled(f))
+                *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
+            else if (*credit < 0)
+                *credit = 0;
             continue;
-        f->credit[a.level] -= (uint16_t)entries;
+        }
+        *credit = (int16_t)(*credit - (int)entries);
         if (!kinds)
             kinds = f->kinds;
     }
+    /* Names that are words or hashes say nothing about the files that have not been read. */
+    if (__builtin_popcountll(kinds) > KINDS_BITS_MAX)
+        kinds = UINT64_MAX;
     return affordable ? kinds : 0;
+}
+
+struct contents {
+    double file_bytes, subdirectories;
+};
+
+static struct contents contents_estimate(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    struct contents c = {0};
+    uint32_t step = d->n / SIZE_SAMPLES | 1; /* odd, because files often come in pairs */
+    for (uint32_t i = 0; i < d->n; i += step) {
+        const struct vfs_entry *e = &d->entries[i];
+        if (e->flags & VFS_GONE)
+            continue;
+        if (e->flags & VFS_DIR)
+            c.subdirectories += step;
+        else
+            c.file_bytes += (double)e->size * step;
+    }
+    return c;
+}
+
+/* Returns true if so many subdirectories are in use that they probably all belong to one data set.
+ * Two may be a model and its data. */
+static bool feedback_note_branch(struct prefetch_feedback *f, uint32_t index)
+{
+    for (unsigned i = 0; i < FEEDBACK_BRANCHES; i++) {
+        if (!f->branches[i])
+            f->branches[i] = index + 1;
+        if (f->branches[i] == index + 1)
+            break;
+    }
+    return f->branches[FEEDBACK_BRANCHES - 1] != 0;
+}
+
+uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d)
+{
+    double bytes = 0;
+    for (struct ascent a = ascent_begin(v, d, 0); a.d;
+         ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
+        if (a.level == 0)
+            bytes = contents_estimate(d).file_bytes;
+        else if (feedback_note_branch(&a.d->feedback, a.index))
+            bytes *= ZC_MAX(contents_estimate(a.d).subdirectories, 1.0);
+    }
+    return (uint64_t)ZC_MIN(bytes, (double)INT64_MAX);
 }

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #define FEEDBACK_LEVELS 4U
+#define FEEDBACK_BRANCHES 3U
 
 struct vfs_dir;
 struct zc_vfs;
@@ -26,7 +27,10 @@ struct prefetch_feedback {
     bool backward;     /* the direction of the last jump */
     /* By depth below this directory: the entries that may be prefetched early, and the low bits of
      * the entry through which that credit was last earned. */
-    uint16_t credit[FEEDBACK_LEVELS], earned_by[FEEDBACK_LEVELS];
+    int16_t credit[FEEDBACK_LEVELS];
+    uint16_t earned_by[FEEDBACK_LEVELS];
+    /* The first subdirectories in which uncached large files were opened, as index + 1. */
+    uint32_t branches[FEEDBACK_BRANCHES];
 };
 
 /* The limit on unread bytes that applies to a prefetch. */
@@ -55,5 +59,8 @@ void feedback_earn(struct zc_vfs *v, struct vfs_dir *d);
 /* Spends credit on prefetching entries of d early. Returns the kinds of files that the data set's
  * readers use, or 0 if there is not enough credit. */
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries);
+
+/* Records that an uncached large file of d was opened. Returns the estimated size of its data set. */
+uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d);
 
 #endif

@@ -52,7 +52,7 @@
 #define PREFETCH_WAIT_NS ZC_NS_PER_S
 #define PREFETCH_PAUSE_S 10u            /* length of the pause after a failure, in seconds */
 #define SIBLING_BYTES_MIN (64 * ZC_KIB) /* limits the directories that share a sample's bytes */
-#define SIZE_SAMPLES 256U    /* entries from which the size of a directory is estimated */
+#define OMISSIONS 2 /* samples of a group that must miss an omitted file before all get it */
 #define STRIDE_LOOKBACK 128U /* groups */
 #define LARGE_GAIN 4U
 #define LARGE_REQUESTS 16U /* estimated maximum of requests in flight for one large file */
@@ -80,6 +80,7 @@ struct vfs_group {
     uint32_t seen;    /* opened at any time */
     uint32_t unread;  /* prefetched, and not opened since */
     uint32_t skipped; /* omitted from the group's last prefetch */
+    uint32_t lacking; /* directories in which a skipped file was opened */
     bool missed;      /* one of them was opened uncached */
 };
 
@@ -319,17 +320,6 @@ void vfs_prefetch_drain(struct zc_vfs *v)
 
 /* ------------------------------------------------------------------ access tracking */
 
-uint64_t vfs_prefetch_directory_bytes(struct vfs_dir *d)
-{
-    uint64_t bytes = 0;
-    pthread_mutex_lock(&d->lock);
-    uint32_t step = d->n / SIZE_SAMPLES | 1; /* odd, because files often come in pairs */
-    for (uint32_t i = 0; i < d->n; i += step)
-        bytes += entry_size(d, i) * step;
-    pthread_mutex_unlock(&d->lock);
-    return bytes;
-}
-
 /* Grows the group array to cover all entries. Returns false without memory. */
 static bool group_make(struct vfs_dir *d)
 {
@@ -442,6 +432,7 @@ struct open_event {
     bool miss;       /* the file was not fully cached */
     bool prefetched; /* it is the first open since the entry's prefetch began */
     bool earns;      /* it is evidence that prefetching whole groups is right */
+    bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
     enum trigger trigger;
     bool group_missed; /* vfs_group.missed, which makes a small directory a miss in its parent */
     unsigned others;   /* TRIGGER_EARLY: the entries of the group that were not opened */
@@ -483,6 +474,7 @@ static struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss
     /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
     e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
                                 feedback_is_shuffled(&d->feedback));
+    e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
     e.group_missed = group->missed;
@@ -861,6 +853,38 @@ static void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
     vfs_dir_unpin(v, parent);
 }
 
+/* Records that a file was needed which the prefetch of d had omitted. A job may read the labels of
+ * all samples before their images, and a directory counts as opened only once. */
+static void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
+{
+    uint32_t index = 0, siblings = 0;
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    if (!parent)
+        return;
+    struct engine_run run = {.d = parent, .bytes = RUN_BYTES / GROUP};
+    pthread_mutex_lock(&parent->lock);
+    if (index / GROUP < parent->groups_n) {
+        struct vfs_group *group = &parent->groups[index / GROUP];
+        group->lacking |= group_bit(index);
+        if (__builtin_popcount(group->lacking) >= OMISSIONS) {
+            siblings = group->seen | group->unread;
+            run.in_order = group->lacking & group->lacking >> 1;
+            group->lacking = 0;
+        }
+    }
+    bool is_sample = parent->n <= GROUP;
+    uint64_t kinds = parent->feedback.kinds;
+    pthread_mutex_unlock(&parent->lock);
+    for (uint32_t i = 0; i < GROUP; i++) {
+        if (siblings & group_bit(i))
+            sibling_prefetch(v, &run, index - index % GROUP + i, vfs_node(parent->id, index),
+                             kinds);
+    }
+    if (is_sample)
+        sibling_note_omission(v, parent);
+    vfs_dir_unpin(v, parent);
+}
+
 /* ------------------------------------------------------------------ events */
 
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss)
@@ -883,6 +907,8 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
     group_prefetch(v, &e, &small);
     if (opens_dir)
         sibling_note_dir(v, d, miss || e.group_missed);
+    else if (counts && e.omitted)
+        sibling_note_omission(v, d);
     for (unsigned i = 0; i < n; i++)
         prefetch_submit(v, &large[i]);
 }

@@ -42,12 +42,15 @@ struct world {
     struct vt_world vt;
     const struct job *job;
     unsigned levels, files;
+    bool words; /* the files have unique names, even without their digits */
     _Atomic unsigned downloads;
 };
 
-static const char *suffix_of(const struct job *job, unsigned file)
+static void append_suffix(const struct world *w, unsigned file, char *name)
 {
-    return file % job->sample < job->used ? ".json" : ".pt";
+    const char word[] = {(char)('a' + file % 26), (char)('a' + file / 26 % 26), '\0'};
+    const char *extension = file % w->job->sample < w->job->used ? ".json" : ".pt";
+    snprintf(name + strlen(name), sizeof(".json"), "%s", w->words ? word : extension);
 }
 
 static void store_list(const struct world *w, struct zc_req *req)
@@ -58,7 +61,9 @@ static void store_list(const struct world *w, struct zc_req *req)
     char(*names)[16] = calloc(n, sizeof(*names));
     struct zc_entry *entries = calloc(n, sizeof(*entries));
     for (unsigned i = 0; i < n; i++) {
-        snprintf(names[i], sizeof(names[i]), "%05u%s", i, files ? suffix_of(w->job, i) : "");
+        snprintf(names[i], sizeof(names[i]), "%05u", i);
+        if (files)
+            append_suffix(w, i, names[i]);
         entries[i] =
             (struct zc_entry){.name = names[i], .attr = {.kind = ZC_KIND_DIR, .version = ""}};
         if (files)
@@ -117,10 +122,10 @@ static bool read_file(struct world *w, unsigned copy, unsigned file)
     int len = snprintf(path, sizeof(path), "%05u", copy);
     for (unsigned level = 0, below = w->files; level < w->levels; level++) {
         below /= w->job->fanout[level];
-        len += snprintf(path + len, sizeof(path) - (size_t)len, "/%05u%s",
-                        file / below % w->job->fanout[level],
-                        level + 1 == w->levels ? suffix_of(w->job, file) : "");
+        len += snprintf(path + len, sizeof(path) - (size_t)len, "/%05u",
+                        file / below % w->job->fanout[level]);
     }
+    append_suffix(w, file % w->job->fanout[w->levels - 1], path);
     assert_int_equal(vt_walk(&w->vt, path, &node), 0);
     assert_int_equal(zc_vfs_open(v, node.id, &o), 0);
     bool miss = !zc_object_complete(o);
@@ -178,10 +183,10 @@ static void check_jobs(const struct job *jobs, size_t n)
 static void whole_epochs_seldom_miss(void **state)
 {
     static const struct job jobs[] = {
-        {"flat", {2048}, TINY, 1, 1, 2048, SHUFFLED, 1, 185, 2048},
-        {"classes", {16, 100}, TINY, 1, 1, 1600, SHUFFLED, 1, 170, 1600},
+        {"flat", {2048}, TINY, 1, 1, 2048, SHUFFLED, 1, 225, 2048},
+        {"classes", {16, 100}, TINY, 1, 1, 1600, SHUFFLED, 1, 180, 1600},
         {"classes in order", {16, 40}, TINY, 1, 1, 640, IN_ORDER, 1, 30, 640},
-        {"chapters", {20, 3, 25}, TINY, 1, 1, 1500, SHUFFLED, 1, 185, 1500},
+        {"chapters", {20, 3, 25}, TINY, 1, 1, 1500, SHUFFLED, 1, 200, 1500},
         {"hashed", {16, 32, 3}, TINY, 1, 1, 1536, SHUFFLED, 1, 330, 1536},
         {"sample directories", {1024, 2}, TINY, 2, 2, 1024, SHUFFLED, 1, 185, 2048},
         {"batches", {2048}, TINY, 1, 1, 2048, BATCHED, 1, 8, 2048},
@@ -223,16 +228,49 @@ static void partial_readers_download_a_bounded_amount(void **state)
 }
 
 /* A dense random subset looks like the beginning of an epoch, but a sparse one must not. */
-static void random_subsets_cost_at_most_eight_times_their_size(void **state)
+static void sparse_random_subsets_earn_no_early_prefetch(void **state)
 {
     static const struct job jobs[] = {
         {"a 50th", {8000}, TINY, 1, 1, 160, SHUFFLED, 1, 160, 2 * 160},
         {"a 100th of pairs", {16000}, TINY, 2, 2, 80, SHUFFLED, 1, 160, 4 * 160},
         {"a 50th of directories", {2000, 8}, TINY, 8, 8, 40, SHUFFLED, 1, 160, 2 * 320},
-        {"a 20th", {4000}, TINY, 1, 1, 200, SHUFFLED, 1, 200, 8 * 200},
-        {"an eighth", {2048}, TINY, 1, 1, 256, SHUFFLED, 1, 256, 8 * 256},
+        {"a 20th", {4000}, TINY, 1, 1, 200, SHUFFLED, 1, 200, 460},
+        {"an eighth", {2048}, TINY, 1, 1, 256, SHUFFLED, 1, 256, 1600},
     };
     check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
+}
+
+static void a_second_pass_gets_the_files_that_the_first_omitted(void **state)
+{
+    static const struct job jobs[] = {
+        {"samples", {96, 3}, TINY, 3, 2, 96, IN_ORDER, 1, 0, 0},
+        {"nested samples", {96, 1, 3}, TINY, 3, 2, 96, IN_ORDER, 1, 0, 0},
+    };
+    for (size_t j = 0; j < ZC_ARRAY_SIZE(jobs); j++) {
+        struct world w;
+        world_init(&w, &jobs[j]);
+        run_job(&w, 0);
+        unsigned misses = read_file(&w, 0, 2);
+        assert_int_equal(w.downloads, 2 * 96 + 1);
+        for (unsigned i = 1; i < 96; i++)
+            misses += read_file(&w, 0, i * 37 % 96 * 3 + 2);
+        assert_in_range(misses, 1, 8);
+        vt_free(&w.vt);
+    }
+}
+
+static void unique_names_cause_no_further_misses(void **state)
+{
+    static const struct job job = {"classes", {4, 96}, TINY, 1, 1, 384, SHUFFLED, 1, 0, 0};
+    unsigned misses[2];
+    for (unsigned words = 0; words < 2; words++) {
+        struct world w;
+        world_init(&w, &job);
+        w.words = words;
+        misses[words] = run_job(&w, 0);
+        vt_free(&w.vt);
+    }
+    assert_in_range(misses[1], 1, misses[0]);
 }
 
 static void an_epoch_earns_no_credit_for_another_tree(void **state)
@@ -267,7 +305,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whole_epochs_seldom_miss),
         cmocka_unit_test(partial_readers_download_a_bounded_amount),
-        cmocka_unit_test(random_subsets_cost_at_most_eight_times_their_size),
+        cmocka_unit_test(sparse_random_subsets_earn_no_early_prefetch),
+        cmocka_unit_test(a_second_pass_gets_the_files_that_the_first_omitted),
+        cmocka_unit_test(unique_names_cause_no_further_misses),
         cmocka_unit_test(an_epoch_earns_no_credit_for_another_tree),
         cmocka_unit_test(a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one),
     };
