@@ -493,7 +493,8 @@ int vfs_not_dir(struct zc_vfs *v, uint64_t node);
 /* Returns the inode number by which the kernel knows the directory. */
 uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d);
 
-/* entry_table.c: the entries of a directory. All functions require d->lock unless they say
+/* entry_table.c, entry_attr.c and entry_merge.c:
+ * the entries of a directory. All functions require d->lock unless they say
  * otherwise. */
 uint32_t vfs_dir_find(struct vfs_dir *d, const char *name); /* UINT32_MAX: not found */
 /* Returns true if the table has a valid positive or negative answer for this name. */

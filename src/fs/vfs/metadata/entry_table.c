@@ -12,34 +12,23 @@
  * comparisons. The index is rehashed incrementally, because the directory's lock blocks readers:
  * after it has doubled, each insertion migrates a few entries, and lookups search both tables.
  */
+#include "fs/vfs/metadata/entry_table.h"
+
 #include "fs/vfs/metadata/dentry_sweep.h"
-#include "fs/vfs/metadata/symlink_names.h"
-#include "backend/shared_mtimes.h"
-#include "base/log.h"
-#include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/version_codec.h"
 #include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/version_codec.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 
-#define TEXT_FIRST 256u            /* initial size of the text buffer, in bytes */
-#define ENTRIES_FIRST 8u           /* initial number of entries */
-#define MIGRATE_FIRST 4096u        /* entries that are rehashed when the index doubles */
-#define MIGRATE_STEP 8u            /* entries that each later insertion rehashes */
-#define OWNERS_MAX VFS_LOCAL_MTIME /* the higher bits of vfs_entry.owner are flags */
-#define OWNER_FLAGS (VFS_EXPLICIT_INO | VFS_LOCAL_MTIME)
-
-/* Tolerance for mtimes of one version. An upload's response gives the time at which it ended, but
- * some stores date the file by its start. Applications have already seen the first time and would
- * mistake the second for a change, so a difference up to this size is ignored. The same applies to
- * a directory in which this node has changed a name. */
-#define MTIME_TOLERANCE_NS (60 * ZC_NS_PER_S)
+#define TEXT_FIRST 256u     /* initial size of the text buffer, in bytes */
+#define ENTRIES_FIRST 8u    /* initial number of entries */
+#define MIGRATE_FIRST 4096u /* entries that are rehashed when the index doubles */
+#define MIGRATE_STEP 8u     /* entries that each later insertion rehashes */
 
 /*
  * Entries, text and index of at least this size are allocated with mmap, and so are zeroed. The
@@ -155,8 +144,7 @@ void vfs_entry_version(const struct vfs_dir *d, const struct vfs_entry *e,
     vfs_version_unpack(text_version(d, e), e->flags & VFS_DIGEST, out);
 }
 
-static bool entry_has_version(const struct vfs_dir *d, const struct vfs_entry *e,
-                              const char *version)
+bool vfs_entry_has_version(const struct vfs_dir *d, const struct vfs_entry *e, const char *version)
 {
     uint8_t packed[VFS_VERSION_BYTES];
     bool digest = false;
@@ -200,18 +188,6 @@ void vfs_entry_set_mtime(struct vfs_dir *d, uint32_t index, int64_t mtime_ns)
 {
     entry_set_mtime(d, &d->entries[index], mtime_ns);
     d->entries[index].owner &= (uint16_t)~VFS_LOCAL_MTIME;
-}
-
-bool vfs_entry_time_differs(const struct vfs_dir *d, const struct vfs_entry *e, int64_t mtime_ns)
-{
-    /* An mtime that an application has set holds for this version of a file. In a directory, it
-     * holds until the store shows a later change. */
-    if (e->owner & VFS_LOCAL_MTIME && d->src && d->src->keys_only &&
-        (!(e->flags & VFS_DIR) || mtime_ns <= d->local_attrs_ns + MTIME_TOLERANCE_NS))
-        return false;
-    if (e->flags & VFS_DIR && (!mtime_ns || !(e->owner & VFS_LOCAL_MTIME)))
-        return mtime_ns != 0;
-    return zc_timestamp_distance(mtime_ns, vfs_entry_mtime(d, e)) > MTIME_TOLERANCE_NS;
 }
 
 /* ------------------------------------------------------------------ the hash index */
@@ -500,75 +476,9 @@ void vfs_table_free(struct vfs_dir *d)
     table_release(d->text, d->text_cap);
 }
 
-/* ------------------------------------------------------------------ merging the store's
- * responses */
+/* ------------------------------------------------------------------ adding and changing entries */
 
-/* Returns the value of vfs_entry.owner for these attributes, and adds them to v->owners if they are
- * new. `was` is the previous value (0 for a new entry). Its flags are kept, and so is its index if
- * memory is short. If the store reports no mode, the previous one stays. */
-static uint16_t dir_owner(struct zc_vfs *v, const struct vfs_dir *d, const struct zc_attr *a,
-                          uint32_t was)
-{
-    struct vfs_owner o = {.mode = a->mode, .uid = a->uid, .gid = a->gid, .archived = a->archived};
-    uint32_t i, now = was & ~OWNER_FLAGS;
-    pthread_mutex_lock(&v->owners_lock);
-    if (o.mode == ZC_ID_UNSET && !v->owners[now].archived)
-        o.mode = v->owners[now].mode;
-    if (o.uid == ZC_ID_UNSET && d->src && d->src->keys_only) /* keep the creator */
-        o.uid = v->owners[now].uid;
-    bool same = memcmp(&v->owners[now], &o, sizeof(o)) == 0;
-    for (i = same ? now + 1 : v->owners_n; i-- > 0;) {
-        if (memcmp(&v->owners[i], &o, sizeof(o)) == 0)
-            break;
-    }
-    /* The last slot is for all that do not fit. Default permissions could expose a private file. */
-    if (i == UINT32_MAX && v->owners_n == OWNERS_MAX - 1) {
-        o = (struct vfs_owner){.mode = 0700, .uid = ZC_ID_UNSET, .gid = ZC_ID_UNSET};
-        zc_warn("the mount has %u combinations of owner, group and mode, which is the limit: files "
-                "with further ones get the mount's owner and mode 0700; mount fewer directories",
-                v->owners_n);
-    }
-    if (i == UINT32_MAX && v->owners_n >= OWNERS_MAX) {
-        /* A table from an earlier release has a real owner in that slot. */
-        i = v->owners[OWNERS_MAX - 1].uid == ZC_ID_UNSET ? OWNERS_MAX - 1 : now;
-    } else if (i == UINT32_MAX) {
-        struct vfs_owner *p = realloc(v->owners, (v->owners_n + 1) * sizeof(*p));
-        if (p) {
-            v->owners = p;
-            v->owners[v->owners_n] = o;
-            i = v->owners_n++;
-        } else {
-            i = now;
-        }
-    }
-    pthread_mutex_unlock(&v->owners_lock);
-    return (uint16_t)(i | (was & OWNER_FLAGS));
-}
-
-struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e)
-{
-    pthread_mutex_lock(&v->owners_lock);
-    struct vfs_owner o = v->owners[e->owner & ~OWNER_FLAGS];
-    pthread_mutex_unlock(&v->owners_lock);
-    return o;
-}
-
-struct zc_attr vfs_entry_attr(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e,
-                              char version[ZC_VERSION_MAX + 1])
-{
-    const struct vfs_owner o = vfs_entry_owner(v, e);
-    bool is_dir = e->flags & VFS_DIR;
-    vfs_entry_version(d, e, version);
-    return (struct zc_attr){.kind = is_dir ? ZC_KIND_DIR : ZC_KIND_FILE,
-                            .size = is_dir ? 0 : e->size,
-                            .mtime_ns = vfs_entry_mtime(d, e),
-                            .mode = o.mode,
-                            .uid = o.uid,
-                            .gid = o.gid,
-                            .version = version};
-}
-
-static int table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a)
+int vfs_table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a)
 {
     bool is_dir = a->kind == ZC_KIND_DIR;
     int r = table_grow(d);
@@ -578,7 +488,7 @@ static int table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, cons
     *e = (struct vfs_entry){
         .size = is_dir ? 0 : a->size,
         .checked_s = vfs_now_s(v),
-        .owner = dir_owner(v, d, a, 0),
+        .owner = vfs_owner_intern(v, d, a, 0),
         .flags = (uint8_t)(VFS_SEEN | (is_dir ? VFS_DIR : 0)),
     };
     r = text_add(d, e, name, is_dir ? "" : a->version, a->mtime_ns, 0);
@@ -607,9 +517,7 @@ char *vfs_entry_path(const struct vfs_dir *d, const char *name)
     return p;
 }
 
-/* Schedules the file's cached object for eviction, because this version will not be opened
- * again. */
-static void table_retire(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e)
+void vfs_entry_retire(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e)
 {
     char version[ZC_VERSION_MAX + 1];
     if (e->flags & VFS_DIR || !d->src || !v->cache)
@@ -618,121 +526,6 @@ static void table_retire(struct zc_vfs *v, const struct vfs_dir *d, const struct
     zc_autofree char *path = *version ? vfs_entry_path(d, vfs_entry_text(d, e)) : NULL;
     if (path)
         zc_fetch_retire(d->src->fetch, path, version, e->size);
-}
-
-/* Counts a difference between the store and a cached listing in the statistics. */
-static void table_changed(struct zc_vfs *v, const struct vfs_dir *d)
-{
-    if (d->state != VFS_LISTED)
-        return;
-    zc_stat_count(&v->stats.changes, 1);
-    atomic_store(&v->changed_ns, zc_now_ns());
-}
-
-/* Replaces the store's mtime with the one that the file's writer shows, if the cluster knows it. */
-static bool attr_use_shared_mtime(const struct vfs_dir *d, const char *name, struct zc_attr *a)
-{
-    if (a->kind != ZC_KIND_FILE || !d->src || zc_shared_mtimes_is_empty(d->src->cfg.mtimes))
-        return false;
-    uint64_t key = zc_shared_mtimes_key(d->src->identity, d->path, name);
-    return zc_shared_mtimes_find(d->src->cfg.mtimes, key, a, &a->mtime_ns);
-}
-
-bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                     const struct zc_attr *stored)
-{
-    zc_assert_locked(&d->lock);
-    const struct vfs_entry *e = &d->entries[index];
-    if (!d->src || zc_attrs_is_empty(d->src->cfg.attrs) || e->flags & VFS_DIR || !*stored->version)
-        return false;
-    const struct zc_attrs_value value =
-        zc_attrs_find(d->src->cfg.attrs, zc_attrs_key(d->path, vfs_entry_text(d, e)), stored);
-    /* A file that is deleted and saved again with equal bytes keeps its version and its entry. */
-    if (!value.flags && !value.revoked)
-        return false;
-    const struct vfs_owner owner = vfs_entry_owner(v, e);
-    bool executes = value.flags & ZC_ATTRS_EXECUTABLE;
-    bool new_mode = !owner.archived && executes != vfs_mode_executes(owner.mode);
-    bool new_time = value.flags & ZC_ATTRS_TIME && value.mtime_ns != vfs_entry_mtime(d, e);
-    if (new_mode) {
-        uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
-        mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
-        vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
-    }
-    if (new_time)
-        vfs_entry_set_mtime(d, index, value.mtime_ns);
-    return new_mode || new_time;
-}
-
-int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
-                  uint32_t *index)
-{
-    bool is_dir = a->kind == ZC_KIND_DIR;
-    struct zc_attr shown = *a;
-    bool shared = attr_use_shared_mtime(d, name, &shown);
-    uint32_t i = vfs_dir_find(d, name);
-    if (i != UINT32_MAX) {
-        struct vfs_entry *e = &d->entries[i];
-        bool was_dir = e->flags & VFS_DIR;
-        /* The listing has both a directory and a file of this name: the directory hides the
-         * file. */
-        if (was_dir && !is_dir && (e->flags & VFS_SEEN)) {
-            zc_stat_count(&v->stats.hidden, 1);
-            *index = i;
-            return 0;
-        }
-        if (was_dir == is_dir &&
-            (is_dir || (e->size == a->size && entry_has_version(d, e, a->version)))) {
-            /* Owner and mode can change without a new version, and a directory has no version at
-             * all. */
-            e->owner = dir_owner(v, d, a, e->owner);
-            if ((shared && !(e->owner & VFS_LOCAL_MTIME)) ||
-                vfs_entry_time_differs(d, e, shown.mtime_ns))
-                vfs_entry_set_mtime(d, i, shown.mtime_ns);
-            vfs_attrs_apply(v, d, i, a);
-            e->checked_s = vfs_now_s(v);
-            e->flags |= VFS_SEEN;
-            *index = i;
-            return 0;
-        }
-        if (!was_dir && is_dir && (e->flags & VFS_SEEN)) {
-            zc_stat_count(&v->stats.hidden, 1);
-            vfs_order_remove(d, i);
-        }
-        vfs_dir_mark_gone(v, d, i);
-    }
-    table_changed(v, d);
-    int r = table_add(v, d, name, &shown);
-    if (r < 0)
-        return r;
-    *index = d->n - 1;
-    vfs_attrs_apply(v, d, *index, a);
-    return 0;
-}
-
-int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, const char *name,
-                           const struct zc_attr *a, uint32_t *index)
-{
-    if (vfs_attrs_reserve(d->src, d->path, name))
-        return 1;
-    uint32_t i = vfs_dir_find(d, name);
-    /* A directory hides a file of the same name, however recent the file is. */
-    bool newer = i != UINT32_MAX && vfs_list_predates(v, d, &d->entries[i]) &&
-                 (a->kind == ZC_KIND_FILE || d->entries[i].flags & VFS_DIR);
-    if (!newer && !vfs_changed_since(d, name, asked) &&
-        (i == UINT32_MAX || !vfs_entry_is_staged(&d->entries[i]))) {
-        int r = vfs_dir_merge(v, d, name, a, index);
-        if (r == 0 && vfs_changed_remotely_since(d, name, asked))
-            d->entries[*index].checked_s = 0;
-        else if (r == 0 && d->list_age_ns)
-            d->entries[*index].checked_s = vfs_list_time_s(v, d);
-        return r;
-    }
-    if (i == UINT32_MAX)
-        return 1;
-    d->entries[i].flags |= VFS_SEEN;
-    *index = i;
-    return 0;
 }
 
 int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const struct zc_attr *a)
@@ -744,8 +537,8 @@ int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const str
     size_t n = vfs_version_pack(a->version, packed, &digest);
     uint8_t *own = (uint8_t *)vfs_entry_text(d, e) + e->name_len + 1;
     uint64_t ino = vfs_entry_ino(d, e); /* keep st_ino, because it is still the same file */
-    if (e->size != a->size || !entry_has_version(d, e, a->version))
-        table_retire(v, d, e);
+    if (e->size != a->size || !vfs_entry_has_version(d, e, a->version))
+        vfs_entry_retire(v, d, e);
     if (a->mtime_ns != vfs_entry_mtime(d, e)) /* written since an application set the mtime */
         e->owner &= (uint16_t)~VFS_LOCAL_MTIME;
     if (e->owner & VFS_EXPLICIT_INO && n <= vfs_version_bytes(own, had) &&
@@ -759,61 +552,10 @@ int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const str
         return -ENOMEM;
     }
     e->size = a->size;
-    e->owner = dir_owner(v, d, a, e->owner);
+    e->owner = vfs_owner_intern(v, d, a, e->owner);
     e->checked_s = vfs_now_s(v);
     atomic_fetch_add(&v->epoch, 1);
     return 0;
-}
-
-void vfs_entry_set_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                         const struct zc_set *set)
-{
-    struct vfs_entry *e = &d->entries[index];
-    const struct vfs_owner o = vfs_entry_owner(v, e);
-    const struct zc_attr a = {.mode = set->mode_set ? set->mode : o.mode,
-                              .uid = set->uid_set ? set->uid : o.uid,
-                              .gid = set->gid_set ? set->gid : o.gid,
-                              .archived = o.archived};
-    e->owner = dir_owner(v, d, &a, e->owner);
-}
-
-void vfs_entry_set_local(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                         const struct zc_set *set)
-{
-    struct vfs_entry *e = &d->entries[index];
-    bool is_dir = e->flags & VFS_DIR;
-    /* Files never get the set-user-ID or set-group-ID bit. */
-    struct zc_set mode = {.mode_set = true, .mode = set->mode & (is_dir ? 07777 : 0777)};
-    if (set->mode_set && !vfs_entry_owner(v, e).archived)
-        vfs_entry_set_owner(v, d, index, &mode);
-    if (set->mtime_set) {
-        entry_set_mtime(d, e, set->mtime_ns);
-        e->owner |= VFS_LOCAL_MTIME;
-    }
-    /* The usual modes are not worth keeping the directory in memory. */
-    if (set->mtime_set || (set->mode_set && mode.mode != (is_dir ? 0755 : 0644)))
-        d->local_attrs_ns = zc_wall_ns();
-}
-
-struct zc_set vfs_entry_local(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index)
-{
-    const struct vfs_entry *e = &d->entries[index];
-    const struct vfs_owner o = vfs_entry_owner(v, e);
-    return (struct zc_set){.mode_set = o.mode != ZC_ID_UNSET && !o.archived,
-                           .mode = o.mode,
-                           .mtime_set = e->owner & VFS_LOCAL_MTIME && d->local_attrs_ns,
-                           .mtime_ns = vfs_entry_mtime(d, e)};
-}
-
-void vfs_dir_mark_gone(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
-{
-    struct vfs_entry *e = &d->entries[index];
-    if (!(e->flags & VFS_GONE)) {
-        table_retire(v, d, e);
-        if (e->flags & VFS_DIR)
-            e->checked_s = VFS_VANISHED_S;
-    }
-    vfs_dir_forget(v, d, index);
 }
 
 void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
@@ -832,83 +574,7 @@ void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         vfs_trim_wake(v);
 }
 
-void vfs_dir_retire(struct zc_vfs *v, struct vfs_dir *d)
-{
-    zc_assert_locked(&d->lock);
-    for (uint32_t i = 0; i < d->n; i++) {
-        if (!(d->entries[i].flags & VFS_GONE))
-            table_retire(v, d, &d->entries[i]);
-    }
-}
-
-void vfs_dir_mark_unlinked(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
-{
-    struct vfs_entry *e = &d->entries[index];
-    bool keeps = e->flags & VFS_DIR || !(e->flags & VFS_GONE || vfs_entry_is_staged(e));
-    vfs_dir_mark_gone(v, d, index);
-    if (keeps)
-        e->checked_s = VFS_UNLINKED_S;
-}
-
-void vfs_dir_clear_seen(struct vfs_dir *d)
-{
-    zc_assert_locked(&d->lock);
-    for (uint32_t i = 0; i < d->n; i++)
-        d->entries[i].flags &= (uint8_t) ~(VFS_SEEN | VFS_ORDERED);
-}
-
-bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d)
-{
-    zc_assert_locked(&d->lock);
-    bool ordered = true;
-    for (uint32_t i = 0; i < d->n; i++) {
-        struct vfs_entry *e = &d->entries[i];
-        bool missing = !(e->flags & VFS_SEEN) && !vfs_entry_is_staged(e) &&
-                       !vfs_list_predates(v, d, e) &&
-                       !vfs_changed_since(d, vfs_entry_text(d, e), d->list_log_position);
-        if (missing && vfs_entry_is_retained(v, d, i)) {
-            e->checked_s = 0; /* the next lookup asks the store again */
-            ordered = false;
-        } else if (missing) {
-            if (!(e->flags & VFS_GONE))
-                table_changed(v, d);
-            vfs_dir_mark_gone(v, d, i);
-        } else if (!(e->flags & (VFS_GONE | VFS_ORDERED))) {
-            ordered = false;
-        }
-        if (!d->torn)
-            e->flags &= (uint8_t)~VFS_STALE;
-        e->flags &= (uint8_t) ~(VFS_SEEN | VFS_ORDERED);
-    }
-    return ordered;
-}
-
-/* ------------------------------------------------------------------ attributes for the kernel */
-
-static uint32_t first_set(uint32_t a, uint32_t b, uint32_t c)
-{
-    if (a != ZC_ID_UNSET)
-        return a;
-    return b != ZC_ID_UNSET ? b : c;
-}
-
-struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_source *s, bool is_dir,
-                                 struct vfs_owner stored)
-{
-    uint32_t mode = v->cfg.dir_mode;
-    if (s)
-        mode = is_dir ? s->cfg.dir_mode : s->cfg.file_mode;
-    /* Kubernetes volumes with fsGroup have a file mode, and must be able to hold programs too. */
-    if (s && s->cfg.persists_attrs && !is_dir && vfs_mode_executes(stored.mode))
-        mode = vfs_mode_executable(mode);
-    uint32_t usual = (is_dir ? 0555 : 0444) | (s && s->cfg.writable ? 0200 : 0);
-    uint32_t uid = s ? s->cfg.uid : v->cfg.uid;
-    if (s && s->keys_only && s->cfg.writable && stored.uid != ZC_ID_UNSET) /* see creator.c */
-        uid = stored.uid;
-    return (struct vfs_owner){.mode = first_set(mode, stored.mode, usual) & 07777,
-                              .uid = first_set(uid, stored.uid, v->uid),
-                              .gid = first_set(s ? s->cfg.gid : v->cfg.gid, stored.gid, v->gid)};
-}
+/* ------------------------------------------------------------------ inode numbers */
 
 uint64_t vfs_entry_ino(const struct vfs_dir *d, const struct vfs_entry *e)
 {
@@ -931,55 +597,4 @@ void vfs_entry_new_ino(struct vfs_dir *d, uint32_t index)
 {
     const uint64_t unique[] = {d->serial, index, (uint64_t)zc_wall_ns()};
     vfs_entry_set_ino(d, index, zc_hash64(d->path_hash, unique, sizeof(unique)) | 1);
-}
-
-void vfs_entry_ref_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_node *out)
-{
-    /* Count the reference first: from then on the inode number cannot change. */
-    d->entries[index].flags |= VFS_KERNEL_REF;
-    vfs_sweep_admit(d->sweep, index);
-    if (!vfs_moved_ref(v, vfs_node(d->id, index)))
-        atomic_fetch_add(&d->krefs, 1);
-    vfs_entry_node(v, d, index, out);
-}
-
-void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_node *out)
-{
-    zc_assert_locked(&d->lock);
-    const struct vfs_entry *e = &d->entries[index];
-    bool is_dir = e->flags & VFS_DIR;
-    uint32_t checked_s = e->flags & VFS_GONE ? 1 : e->checked_s;
-    const struct vfs_owner o = vfs_entry_owner(v, e);
-    const uint64_t place = vfs_node(d->id, index);
-    uint64_t serial = d->serial, number = vfs_number_of(v, place, &serial);
-    /* The entries of a synthetic directory already hold their final owner and mode. */
-    const struct vfs_owner shown =
-        d->src || o.mode == ZC_ID_UNSET ? vfs_owner_shown(v, d->src, is_dir, o) : o;
-    *out = (struct zc_node){
-        .id = number,
-        .generation = serial,
-        .ino = vfs_entry_ino(d, e),
-        .kind = is_dir ? ZC_KIND_DIR : ZC_KIND_FILE,
-        .size = is_dir ? 0 : e->size,
-        .mtime_ns = vfs_entry_mtime(d, e),
-        .unlinked = vfs_entry_is_unlinked(e),
-        .link = vfs_entry_is_link(d, e),
-        .mode = shown.mode,
-        .uid = shown.uid,
-        .gid = shown.gid,
-        .valid_ns = vfs_valid_ns(
-            v, d, checked_s && d->state == VFS_LISTED ? ZC_MAX(d->listed_s, checked_s) : checked_s),
-    };
-    out->mtime_watched = is_dir && e->watch && !(e->flags & VFS_GONE) &&
-                         (!d->src || d->src->keys_only || e->owner & VFS_LOCAL_MTIME);
-    if (is_dir && !out->mtime_ns && d->src && d->src->keys_only) {
-        out->mtime_ns = d->src->since_ns;
-        out->mtime_unknown = !(e->flags & VFS_GONE);
-    }
-    if (vfs_entry_is_staged(e)) {
-        zc_staged_attr(vfs_staged_at(v, d, index), &out->size, &out->mtime_ns);
-        /* a staged file can change without the kernel's knowledge, for example through another
-         * inode */
-        out->valid_ns = 0;
-    }
 }

@@ -13,7 +13,7 @@ static inline bool vfs_mode_executes(uint32_t mode)
     return mode != ZC_ID_UNSET && mode & 0111;
 }
 
-/* entry_table.c: gives an entry the recorded attributes of the file that the store reports as
+/* entry_attr.c: gives an entry the recorded attributes of the file that the store reports as
  * `stored`. Returns true if the entry has changed. Under d->lock. */
 bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                      const struct zc_attr *stored);
