@@ -426,7 +426,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 49
+#define MOUNT_SOURCE_ROWS 50
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};
@@ -446,6 +446,7 @@ void zc_mount_opts_init(struct zc_mount_opts *o)
         .read_timeout = 60 * ZC_NS_PER_S,
         .write_timeout = 300 * ZC_NS_PER_S,
         .open_cache_limit = 32768,
+        .kernel_view = 2, /* the index of "off", until zc_mount_opts_finish converts it */
         .chunk_size = 4 * ZC_MIB,
         .free_space_ratio = 0.1,
         .drain_time = 10 * ZC_NS_PER_S,
@@ -501,7 +502,7 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
                                 auto_on_off[] = {ZC_AUTO, ZC_ON, ZC_OFF};
     o->passthrough = auto_off[o->passthrough];
     o->prefetch = auto_off[o->prefetch];
-    o->kernel_view = mount_has(given, "kernel-view") ? auto_on_off[o->kernel_view] : ZC_OFF;
+    o->kernel_view = auto_on_off[o->kernel_view];
     o->io_uring = auto_on_off[o->io_uring];
     if (o->kernel_view == ZC_ON && euid != 0)
         return zc_error_set(err, -EINVAL, "--kernel-view on needs root");
