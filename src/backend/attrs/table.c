@@ -2,11 +2,13 @@
 /* The attribute records of one source: an array with a hash index, which grows up to a limit. */
 #include "backend/attrs/internal.h"
 
+#include "backend/aws/text.h"
 #include "backend/shared_mtimes.h"
 #include "base/digest.h"
 #include "base/log.h"
 
 #define TABLE_FIRST 64U
+#define TABLE_BY_ETAG 1ULL /* this bit of a version's hash is clear for a time and size */
 
 uint64_t zc_attrs_key(const char *dir, const char *path)
 {
@@ -15,7 +17,25 @@ uint64_t zc_attrs_key(const char *dir, const char *path)
 
 static uint64_t table_hash_version(const char *version)
 {
-    return zc_hash64(0, version, strlen(version));
+    const char *etag;
+    int64_t mtime_s;
+    uint64_t size, hash = zc_hash64(0, version, strlen(version));
+    bool by_time = s3_text_version_parse(version, &etag, &mtime_s, &size) == 0 && !etag;
+    return by_time ? hash & ~TABLE_BY_ETAG : hash | TABLE_BY_ETAG;
+}
+
+/* A node that has seen only one ETag may version that content by time and size (backend/s3/etag.c),
+ * while other nodes use the ETag. */
+static bool table_has_version(const struct attrs_record *r, const struct zc_attr *stored)
+{
+    char by_time[S3_VERSION_MAX + 1];
+    uint64_t hash = table_hash_version(stored->version);
+    if (!((hash ^ r->version) & TABLE_BY_ETAG))
+        return hash == r->version;
+    if (r->version & TABLE_BY_ETAG) /* new content has a second ETag, which this node would use */
+        return true;
+    s3_text_version("", 0, stored->mtime_ns, stored->size, by_time);
+    return table_hash_version(by_time) == r->version;
 }
 
 /* Returns the slot of the index that has the key, or would take it. */
@@ -148,7 +168,7 @@ struct zc_attrs_value zc_attrs_find(struct zc_attrs *table, uint64_t key,
     const struct attrs_record r = table_read(table, key);
     if (r.sequence && !r.flags)
         return (struct zc_attrs_value){.revoked = true};
-    if ((stored->version && r.version != table_hash_version(stored->version)) ||
+    if ((stored->version && !table_has_version(&r, stored)) ||
         zc_shared_mtimes_stored_again(stored->mtime_ns, r.stored_ns))
         return (struct zc_attrs_value){0};
     return (struct zc_attrs_value){r.flags & ATTRS_FLAGS, r.mtime_ns};

@@ -128,7 +128,7 @@ def test_every_save_shows_its_executable_bit_and_time_elsewhere(zc, any_bucket, 
 @pytest.mark.parametrize("size", [1, 17 * MIB], ids=["small", "large"])
 @at_once
 def test_nodes_see_each_others_changes_of_a_cached_file_at_once(zc, any_bucket, size):
-    any_bucket.write({"f": bytes(size), "g": b"a second ETag, without which a node distrusts the first"})
+    any_bucket.write({"f": bytes(size)})
     nodes = pair(zc, any_bucket)
     for i, bits in enumerate([0o755, 0o644, 0o755]):
         os.chmod(nodes[i % 2].join("f"), bits)
@@ -143,10 +143,30 @@ def test_nodes_see_each_others_changes_of_a_cached_file_at_once(zc, any_bucket, 
     unmount(*nodes)
 
 
+@pytest.mark.parametrize("options", [(), (PERSIST,)], ids="".join)
+@pytest.mark.parametrize("padding", [0, 5000], ids=["short", "long"])
+@at_once
+def test_the_only_file_of_a_bucket_runs_elsewhere(zc, bucket, padding, options):
+    """A node distrusts the only ETag that it knows when its time changes, except the writer of a short file."""
+    writer, other = nodes = pair(zc, bucket, *options)
+    Path(writer, "tool").write_bytes(b"echo ran\n" + b"#" * padding)
+    assert os.listdir(other) == ["tool"] and mode(other, "tool") == 0o644
+    time.sleep(1.1)
+    os.chmod(writer.join("tool"), 0o755)
+    assert shell(other, "ls; ./tool") == shell(writer, "ls; ./tool") == "tool\nran\n"
+    if options:
+        unmount(*nodes)
+    later = mount(zc, bucket, "--writable") if options else start(zc, bucket, 3)
+    assert shell(later, "./tool") == "ran\n"
+    bucket.write({"tool": b"echo new\n" + b"#" * padding})
+    for m in [later] if options else [later, other]:
+        zc.ok("refresh", m)
+        assert mode(m, "tool") == 0o644 and shell(m, "sh tool") == "new\n"
+
+
 @pytest.mark.parametrize("script", ["rm tool; echo tool >tool", "echo tool >new; mv new tool"], ids=["rm", "mv"])
 @at_once
 def test_equal_bytes_in_place_of_a_cached_program_are_not_executable(zc, bucket, script):
-    bucket.write({"g": b"a second ETag"})
     writer, other = pair(zc, bucket)
     install(writer, "tool")
     assert mode(other, "tool") == 0o755
