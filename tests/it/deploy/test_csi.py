@@ -253,6 +253,16 @@ def test_a_role_is_assumed_with_the_pods_token(zc, store, work):
         assert node.is_clean()
 
 
+def test_a_volume_with_persistent_attributes_keeps_a_program_executable(zc, node, store):
+    attributes = {**store.attributes, "writable": "true", "persist-attributes": "true"}
+    for script in "echo true >tool; chmod +x tool; ./tool", "./tool":
+        volume = node.publish(node.volume(attributes, keys("owner"), claim="code", group="2000"))
+        subprocess.run(["sh", "-ec", script], cwd=volume.target, user=1000, group=1000, extra_groups=[2000], check=True)
+        node.unpublish(volume)
+    m = zc.mount(attributes["source"], "--persist-attributes", server=store.direct)
+    assert os.access(m.join("tool"), os.X_OK)
+
+
 def test_unpublish_waits_for_uploads(node, store):
     volume = node.publish(node.volume({**store.attributes, "writable": "true", "write-back": "true"}, keys("owner"),
                                       claim="runs"))
