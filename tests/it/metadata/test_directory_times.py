@@ -4,6 +4,7 @@
 import importlib.machinery
 import os
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -115,6 +116,28 @@ def test_many_directories_are_checked_in_turns(zc):
         periods = 2 + (time.monotonic() - began) // 2
         assert listings(m) - sent <= 33 * periods
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
+
+
+def test_a_silent_store_delays_the_stat_of_only_one_directory(zc):
+    names, answers, held = "abcd", threading.Event(), set()
+
+    def hold(_, request):
+        if request.query.get("prefix"):
+            held.add(request.query["prefix"])
+            answers.wait(60)
+
+    with WriteStore({f"{name}/{file}": f"{name}{file}".encode() for name in names for file in "fg"}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
+        before = [watch(m.join(name)) for name in names]
+        store.delete("d/g")
+        time.sleep(3)
+        os.listdir(m)
+        store.before = hold
+        try:
+            assert [mtime(m.join(name)) for name in names] == before and len(held) <= 1
+        finally:
+            answers.set()
+        wait_for(lambda: mtime(m.join("d")) > before[-1], step=0.2)
 
 
 @pytest.mark.usefixtures("idle_clock")

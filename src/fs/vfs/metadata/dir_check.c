@@ -21,14 +21,20 @@ struct check {
     struct vfs_op op; /* lasts until the listing has ended, or a deferred check has run */
     struct vfs_wait wait;
     struct zc_job timer;
+    struct zc_list link; /* in check_overdue */
     struct zc_vfs *v;
     struct vfs_dir *d;     /* pinned as long as `op` lasts */
     _Atomic unsigned refs; /* of the listing and the timer */
-    _Atomic bool answered;
-    unsigned lookups; /* d->lookups when the check was deferred */
+    bool answered;         /* under check_overdue_lock */
+    unsigned lookups;      /* d->lookups when the check was deferred */
     vfs_checked_fn *fn;
     void *user;
 };
+
+/* Checks whose listing has outlasted the wait. While a source has one, it gets no further checks,
+ * or `ls -l` would take a second per directory with a silent store. The lock is a leaf. */
+static struct zc_list check_overdue = ZC_LIST_INIT(check_overdue);
+static pthread_mutex_t check_overdue_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static uint32_t check_period_s(const struct zc_vfs_source *s)
 {
@@ -87,10 +93,31 @@ static void check_end(struct check *c)
 
 /* ------------------------------------------------------------------ checks that getattr awaits */
 
-/* The answer is not cached, so the next getattr finds the validity of the new listing. */
-static void check_answer(struct check *c)
+static bool check_is_overdue(const struct zc_vfs_source *s)
 {
-    if (!atomic_exchange(&c->answered, true))
+    bool overdue = false;
+    pthread_mutex_lock(&check_overdue_lock);
+    zc_list_each (const struct check, c, &check_overdue, link) {
+        overdue = c->d->src == s;
+        if (overdue)
+            break;
+    }
+    pthread_mutex_unlock(&check_overdue_lock);
+    return overdue;
+}
+
+/* The answer is not cached, so the next getattr finds the validity of the new listing. */
+static void check_answer(struct check *c, bool listed)
+{
+    pthread_mutex_lock(&check_overdue_lock);
+    bool first = !c->answered;
+    c->answered = true;
+    if (first && !listed)
+        zc_list_push_back(&check_overdue, &c->link);
+    else if (!first && listed)
+        zc_list_del(&c->link);
+    pthread_mutex_unlock(&check_overdue_lock);
+    if (first)
         c->fn(c->user, 0);
 }
 
@@ -103,7 +130,7 @@ static void check_unref(struct check *c)
 static void check_listed(struct vfs_wait *w, int err)
 {
     struct check *c = zc_container_of(w, struct check, wait);
-    check_answer(c);
+    check_answer(c, true);
     check_end(c);
     check_unref(c);
 }
@@ -111,7 +138,7 @@ static void check_listed(struct vfs_wait *w, int err)
 static void check_timed_out(struct zc_job *job, bool ending)
 {
     struct check *c = zc_container_of(job, struct check, timer);
-    check_answer(c);
+    check_answer(c, false);
     check_unref(c);
 }
 
@@ -193,6 +220,10 @@ static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn 
     bool joins = pending && !defers && d->listing;
     bool due = !valid_ns && (!defers || (!pending && d->state == VFS_LISTED && check_pays(v, d)));
     pthread_mutex_unlock(&d->lock);
+    if ((due || joins) && check_is_overdue(d->src)) {
+        fn(user, 0);
+        return;
+    }
     due = joins || (due && check_admit(v, d, last_s));
     if (due && defers)
         check_defer(v, d);
