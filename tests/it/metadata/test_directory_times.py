@@ -118,6 +118,22 @@ def test_many_directories_are_checked_in_turns(zc):
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
 
 
+def test_an_earlier_deletion_moves_the_time_only_after_a_reader_has_closed_the_directory(zc):
+    """tar compares the times before and after it reads a directory."""
+    with WriteStore({f"d/{i}": b"%d" % i for i in range(4100)}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1s", "--prefetch", "off", server=store)
+        before, opened = watch(m.join("d")), threading.Event()
+        store.delete("d/0")
+        time.sleep(2)
+        store.before = lambda _, request: "continuation-token" in request.query and opened.wait(60)
+        with os.scandir(m.join("d")) as entries:
+            opened.set()
+            assert "0" not in [next(entries).name for _ in range(4099)]
+            time.sleep(1)
+            assert mtime(m.join("d")) == before
+        wait_for(lambda: mtime(m.join("d")) > before)
+
+
 def test_a_silent_store_delays_the_stat_of_only_one_directory(zc):
     names, answers, held = "abcd", threading.Event(), set()
 

@@ -46,6 +46,8 @@ void zc_vfs_closedir(struct zc_dirh *dh)
     pthread_mutex_lock(&dh->d->lock);
     vfs_order_unref(dh->order);
     pthread_mutex_unlock(&dh->d->lock);
+    if (!dh->v->ending)
+        vfs_watch_note(dh->v, dh->d, VFS_NAMES_CLOSED);
     vfs_dir_unpin(dh->v, dh->d);
     free(dh);
 }

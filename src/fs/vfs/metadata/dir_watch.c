@@ -5,17 +5,32 @@
 #include "fs/vfs/metadata/listing.h"
 
 #define WATCH_STEP_NS ZC_NS_PER_MS /* the smallest change of a time that Java can see */
+#define WATCH_PAGE 1000U           /* with more names, opendir returns before the listing ends */
 
 struct watch_update {
     enum vfs_watch_event event;
     uint32_t watch;     /* the bits for the table's names; 0 if it is incomplete */
     int64_t changed_ns; /* the time of the change, if there is one */
+    bool holds;         /* the change must not show yet */
 };
+
+/* Returns true if an application may have opened d before its listing ended. It has the new names
+ * but the old time, and tar fails if that moves before it closes the directory. */
+static bool watch_has_early_reader(struct vfs_dir *d)
+{
+    pthread_mutex_lock(&d->lock);
+    bool has = d->live > WATCH_PAGE && d->order && d->order->refs > 1;
+    pthread_mutex_unlock(&d->lock);
+    return has;
+}
 
 static struct watch_update watch_prepare(struct zc_vfs *v, struct vfs_dir *d,
                                          enum vfs_watch_event event)
 {
-    struct watch_update u = {.event = event, .changed_ns = zc_wall_ns()};
+    struct watch_update u = {.event = event,
+                             .changed_ns = event == VFS_NAMES_CLOSED ? 0 : zc_wall_ns(),
+                             .holds = event == VFS_NAMES_LISTED && d->src->keys_only &&
+                                      watch_has_early_reader(d)};
     pthread_mutex_lock(&d->lock);
     if (d->state == VFS_LISTED && d->listed_s) {
         uint32_t digest = d->names_sum & VFS_WATCH_DIGEST;
@@ -42,10 +57,16 @@ static bool watch_apply(uint32_t *watch, const struct watch_update *u)
         if (!(was & VFS_WATCH_DIGEST))
             *watch = u->watch ? u->watch : was | VFS_WATCHED;
         return false;
+    case VFS_NAMES_CLOSED:
+        *watch &= ~VFS_WATCH_HELD;
+        return was & VFS_WATCH_HELD;
     case VFS_NAMES_LISTED:
         if (was && u->watch)
-            *watch = u->watch;
-        return was & VFS_WATCH_DIGEST && *watch != was;
+            *watch = u->watch | (was & VFS_WATCH_HELD);
+        if (!(was & VFS_WATCH_DIGEST) || *watch == was)
+            return false;
+        *watch = u->watch | (u->holds ? VFS_WATCH_HELD : 0);
+        return !u->holds;
     case VFS_NAMES_EDITED:
     case VFS_NAMES_NOTIFIED:
         *watch = was && u->watch ? u->watch : was & ~VFS_WATCH_DIGEST;
@@ -72,7 +93,8 @@ static bool watch_update_entry(const struct zc_vfs_source *s, struct vfs_dir *pa
     /* A store with directories reports the change itself, unless a local time hides the store's. */
     if (u->event == VFS_NAMES_LISTED && !s->keys_only && !(e->owner & VFS_LOCAL_MTIME))
         return false;
-    bool local = u->event != VFS_NAMES_LISTED || e->owner & VFS_LOCAL_MTIME;
+    bool local = u->event == VFS_NAMES_EDITED || u->event == VFS_NAMES_NOTIFIED ||
+                 e->owner & VFS_LOCAL_MTIME;
     vfs_entry_set_mtime(parent, index, watch_next_mtime(known_ns, u));
     if (local)
         e->owner |= VFS_LOCAL_MTIME;
@@ -106,7 +128,10 @@ void vfs_watch_note_locked(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_e
 void vfs_watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event)
 {
     pthread_rwlock_rdlock(&v->lock);
+    bool was_read = event == VFS_NAMES_LISTED && watch_has_early_reader(d);
     vfs_watch_note_locked(v, d, event);
+    if (was_read && !watch_has_early_reader(d)) /* its close may have come before the hold */
+        vfs_watch_note_locked(v, d, VFS_NAMES_CLOSED);
     pthread_rwlock_unlock(&v->lock);
 }
 

@@ -14,10 +14,12 @@
 /* The bits of vfs_entry.watch. */
 #define VFS_WATCHED 1U
 #define VFS_WATCH_BIG 2U       /* the last listing had over VFS_BIG_DIR names */
-#define VFS_WATCH_DIGEST (~3U) /* 0: the mtime has moved, and the next listing sets the digest */
+#define VFS_WATCH_HELD 4U      /* the mtime moves when the directory is closed */
+#define VFS_WATCH_DIGEST (~7U) /* 0: the mtime has moved, and the next listing sets the digest */
 
 enum vfs_watch_event {
     VFS_NAMES_READ,    /* an application has opened the directory */
+    VFS_NAMES_CLOSED,  /* it has closed the directory */
     VFS_NAMES_LISTED,  /* a listing has ended, or a lookup has corrected it */
     VFS_NAMES_EDITED,  /* this mount has changed a name, and the table shows that */
     VFS_NAMES_NOTIFIED /* a name has changed, and the table does not show that yet */
