@@ -122,10 +122,12 @@ def test_an_earlier_deletion_moves_the_time_only_after_a_reader_has_closed_the_d
     """tar compares the times before and after it reads a directory."""
     with WriteStore({f"d/{i}": b"%d" % i for i in range(4100)}) as store:
         m = zc.mount("s3://bucket", "--metadata-ttl", "1s", "--prefetch", "off", server=store)
-        before, opened = watch(m.join("d")), threading.Event()
-        store.delete("d/0")
-        time.sleep(2)
+        opened = threading.Event()
+        os.listdir(m.join("d"))
         store.before = lambda _, request: "continuation-token" in request.query and opened.wait(60)
+        store.delete("d/0")
+        before = mtime(m.join("d"))
+        time.sleep(2)
         with os.scandir(m.join("d")) as entries:
             opened.set()
             assert "0" not in [next(entries).name for _ in range(4099)]

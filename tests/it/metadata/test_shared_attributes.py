@@ -158,6 +158,7 @@ def test_the_only_file_of_a_bucket_runs_elsewhere(zc, bucket, padding, options):
         unmount(*nodes)
     later = mount(zc, bucket, "--writable") if options else start(zc, bucket, 3)
     assert shell(later, "./tool") == "ran\n"
+    time.sleep(1.1)  # a version by time and size has whole seconds
     bucket.write({"tool": b"echo new\n" + b"#" * padding})
     for m in [later] if options else [later, other]:
         zc.ok("refresh", m)
@@ -295,7 +296,9 @@ def test_mounts_outside_a_cluster_merge_their_records(zc, bucket):
     def hold(request):
         if (request.operation, request.key) == ("PutObject", RECORDS) and not held.is_set():
             held.set()
+            request.server.proxy.lock.release()  # or the other mount's requests would wait too
             saved.wait(60)
+            request.server.proxy.lock.acquire()
 
     bucket.filter = hold
     os.chmod(first.join("a"), 0o755)
