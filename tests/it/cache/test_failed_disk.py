@@ -65,7 +65,8 @@ class Node:
 def test_an_idle_daemon_reports_a_dead_disk_and_reads_from_the_store(loop_disk, zc, kind, death):  # noqa: F811
     disk = loop_disk(kind)
     with OddStore(FILES) as store, contextlib.ExitStack() as open_files:
-        nodes = [Node(zc, store, disk, options, open_files) for options in [*SETUPS, ["--frozen", "--kernel-view=auto"]]]
+        nodes = [Node(zc, store, disk, options, open_files)
+                 for options in [*SETUPS, ["--frozen", "--kernel-view=auto"]]]
         disk.evict()
         assert not any(node.bypassed() for node in nodes)
         getattr(disk, death)()
