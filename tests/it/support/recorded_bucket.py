@@ -9,6 +9,7 @@ from servers.filterproxy import FilterProxy, Rejection
 
 DENIED, BUSY = Rejection(403, "AccessDenied"), Rejection(503, "SlowDown")
 DEFERRED = "--write-back", "--defer-renames"
+FALSE_MD5 = "ASNFZ4mrze8BI0VniavN7w=="  # of the PUTs that only test the store's conditions, and that it rejects
 
 
 class RecordedBucket:
@@ -21,7 +22,8 @@ class RecordedBucket:
     def filter(self, request):
         rejection = self.rejections.get(request.key) if request.command in ("PUT", "POST") else None
         if not rejection:
-            self.requests.append((request.operation, request.key))
+            operation = "dry run" if request.headers["Content-MD5"] == FALSE_MD5 else request.operation
+            self.requests.append((operation, request.key))
         return rejection
 
     def mount(self, *options, **settings):

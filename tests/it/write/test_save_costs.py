@@ -77,6 +77,7 @@ def test_copying_a_tree_uploads_each_file_once(bucket, work, idle_clock, monkeyp
     expected = {f"{tool}/{name}": data for tool in os.listdir(m) for name, data in files.items()}
     assert m.umount().returncode == 0
     assert sorted(bucket.keys_of("PutObject", *COPIES)) == sorted(expected)
+    assert len(bucket.keys_of("dry run")) <= 3
     assert bucket.contents() == expected
     assert {float(bucket.metadata(key)["mtime"]) for key in expected} == {THEN}
 
