@@ -150,6 +150,10 @@ on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error',
   'option_spellings', 'environment', 'cgroup', 'limits', 'source', 'config_encodings', 'snapshot', 'state', 'store_names', 'shared_mtimes', 'attrs', 'identity', 'plan', 'mntinfo', 'progress', 'help', 'record', 'member_wire', 'member_frame', 'swim',
   'cluster_parts', 'cluster_membership_log', 'peer_directory', 'peer_health', 'peer_listing', 'peer_referral']
 
+# These move gigabytes or replay long traces with one caller, which takes minutes with the thread sanitizer. In that
+# build, they belong to `scripts/test full-tsan`.
+high_volume = ['cache_sizes', 'fetch_read_ahead', 'pieces', 'vfs_key_ranges']
+
 # They wait for long, so they start first.
 long = ['peer', 'peer_server', 'member', 'ring_sim', 'policy', 'cache_reopen', 'cache_kept']
 
@@ -179,6 +183,6 @@ foreach t : unit_tests
     include_directories: 'support',
     link_args: fast_linker + ('idle_clock.c' in t[2] ? idle_clock_wraps : []), override_options: unoptimized,
     dependencies: [cmocka_dep] + t[3])
-  test('unit-' + t[1], exe, suite: t[1] in simulations ? ['unit', 'sim'] : 'unit', timeout: 300,
-    priority: t[1] in long ? 1 : 0)
+  suites = ['unit'] + (t[1] in simulations ? ['sim'] : []) + (t[1] in high_volume ? ['high-volume'] : [])
+  test('unit-' + t[1], exe, suite: suites, timeout: 300, priority: t[1] in long ? 1 : 0)
 endforeach

@@ -26,31 +26,40 @@ TESTS = {
     "test_unfinished_files.py": ["test_a_stopped_mount_quarantines_open_files"],
     "test_write_large.py": ["test_a_file_that_is_larger_than_the_cache"],
 }
-GUESTS = ["5.10-root", "6.1-user"]
+# file -> the servers and kernels on which its tests only repeat themselves; these are left to `scripts/test full`
+FURTHER_SERVERS = {
+    "*": {"minio", "seaweedfs", "httpfs"},
+    "test_kernels.py": {"6.1"},
+    "test_s3_capabilities.py": {"ceph"},
+    "test_s3_writes.py": {"ceph"},
+    "test_write.py": {"ceph"},
+}
 # test -> its cases that are left to `scripts/test full`. They are slow, and run the same code as a remaining case with
 # a further store, program, kernel, build, user, size or kind of damage.
 REPETITIONS = {
-    "test_a_killed_writer_does_not_replace_the_file": GUESTS,
+    "test_a_killed_writer_does_not_replace_the_file": ["5.10-root"],
     "test_a_node_is_killed_while_all_read": ["release"],
-    "test_closes_on_a_read_only_mount_need_no_request": ["6.1"],
     "test_commands_for_all_nodes": ["release"],
     "test_concurrent_changes_are_linearizable": ["calm"],
     "test_damaged_files_after_a_kill": ["scribbled", "grown"],
     "test_damaged_index": ["truncate_all", "scribble_all", "text"],
-    "test_direct_io_keeps_large_files_out_of_the_page_cache": ["6.1"],
     "test_disk_that_cannot_be_read": ["large/forty"],
     "test_hadoop_fs_writes": ["3.5.0-dir"],
     "test_no_file_enters_the_view_while_a_copy_is_running": ["rsync", "tar"],
     "test_pytorch_connector": ["file"],
-    "test_random_reads_download_less_than_twice_their_size": ["6.1"],
-    "test_reads_writes_and_renames_work_on_an_old_kernel": [*GUESTS, "6.1-root"],
-    "test_redirected_output_replaces_the_file_when_the_command_ends": GUESTS,
-    "test_refresh_drops_only_deleted_directories": ["6.1-user"],
+    "test_reads_writes_and_renames_work_on_an_old_kernel": ["5.10-root"],
+    "test_redirected_output_replaces_the_file_when_the_command_ends": ["5.10-root"],
     "test_s5cmd": ["file"],
 }
 
 
+def _parameters(item):
+    return set(re.split(r"[\[\]-]", item.name))
+
+
 def is_repetition(item):
+    if _parameters(item) & (FURTHER_SERVERS["*"] | FURTHER_SERVERS.get(item.path.name, set())):
+        return True
     return any(item.name == f"{item.originalname}[{case}]" for case in REPETITIONS.get(item.originalname, ()))
 
 
@@ -65,6 +74,6 @@ def has_default_tests(path):
 def is_default(item):
     if any(item.get_closest_marker(name) for name in ("extended", "full", "hdfs")):
         return False
-    if "shell" in item.fixturenames or {"ceph", "knox", "webhdfs"} & set(re.split(r"[\[\]-]", item.name)):
+    if "shell" in item.fixturenames or {"ceph", "knox", "webhdfs"} & _parameters(item):
         return False  # Hadoop or Ceph
     return _is_whole_file(item.path) or item.originalname in TESTS.get(item.path.name, ())
