@@ -7,10 +7,11 @@ ZCACHE names the binary (default build/zcache), ZCACHE_SANITIZED another one for
 if it needs a feature of support/machine.py that is missing."""
 
 import contextlib
+import ctypes
 import fcntl
+import gc
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import tempfile
@@ -39,6 +40,7 @@ CLUSTERS = {
                     "test_csi.py::test_a_keytab"],
     "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
     "hdfs-router": ["test_router.py", "[router"],
+    "ceph": ["test_s3_servers.py", "deviations_of_ceph"],
     "clouds": ["test_cloud_"],  # these share the emulators
 }
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
@@ -54,6 +56,9 @@ PID_NAMESPACE_BY_DEFAULT = {"test_the_last_writer_sends", "test_a_crash_in_the_s
 # These check what only /proc shows. test_last_close.py checks what holds without it.
 NEED_HOST_PID_NAMESPACE = {"test_a_writer_is_killed", "test_programs_are_killed", "test_helpers_send_nothing"}
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
+
+running_clusters = contextlib.ExitStack()
 
 
 def pytest_xdist_make_scheduler(config, log):
@@ -79,6 +84,25 @@ def pytest_xdist_make_scheduler(config, log):
 def pytest_configure(config):
     os.environ.setdefault("GOGC", "800")  # versitygw's heap is so small that it would collect after each body
     machine.isolate(runs_tests=hasattr(config, "workerinput") or not config.getoption("numprocesses", None))
+
+
+def pytest_collection_finish():
+    """Saves a worker's CPU time: the collector skips the thousands of tests, and buffers reuse their pages."""
+    gc.freeze()
+    for parameter, mib in (M_MMAP_THRESHOLD, 32), (M_TRIM_THRESHOLD, 128):
+        ctypes.CDLL(None).mallopt(parameter, mib << 20)
+
+
+def pytest_fixture_setup(fixturedef, request):
+    if fixturedef.argname in HDFS_FIXTURES and fixturedef.scope == "session":
+        running_clusters.callback(fixturedef.finish, request)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item, nextitem):
+    """Stops Hadoop after a worker's last test of it, because idle JVMs would compete with all later tests."""
+    if nextitem and nextitem.path != item.path and not nextitem.get_closest_marker("hdfs"):
+        running_clusters.close()
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -141,6 +165,9 @@ def zc(work, request, daemon_namespace):
     # Tests expect data to be cached even if the machine's disk is saturated. Earlier releases lack the option.
     if "release" not in request.fixturenames:
         z.daemon_env["ZCACHE_ALWAYS_CACHE"] = "true"
+    if "fast_clock" in request.fixturenames:
+        request.getfixturevalue("fast_clock")  # so that it outlives the daemons
+        z.use_idle_clock()
     yield z
     z.finish()
 
@@ -169,6 +196,13 @@ def idle_clock(zc):
     """Runs the test's daemons on the idle clock, so that no node times out on a peer because the machine is slow."""
     zc.use_idle_clock()
     with IDLE_CLOCK:
+        yield IDLE_CLOCK
+
+
+@pytest.fixture
+def fast_clock():
+    """Like idle_clock, but accelerated, so that timeouts expire sooner. The servers stay on the real clock."""
+    with IDLE_CLOCK.accelerated():
         yield IDLE_CLOCK
 
 
@@ -291,7 +325,7 @@ def hdfs_secure(base):
 def pytest_collection_modifyitems(items):
     """What needs HDFS comes first: these tests share few workers, which so have the longest way."""
     for item in items:
-        if {"minio", "seaweedfs", "httpfs"} & set(re.split(r"[\[\]-]", item.name)) or tiers.is_repetition(item):
+        if tiers.is_repetition(item):
             item.add_marker("full")
         if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
             item.add_marker("hdfs")

@@ -477,15 +477,15 @@ def test_headers_without_end(zc, folder):
 
 @pytest.mark.slow
 @pytest.mark.extended
-def test_headers_that_drip(zc, folder):
+def test_headers_that_drip(zc, folder, fast_clock):
     """A client that sends its headers one byte at a time is disconnected."""
     g = Gateway(zc, f"file://{folder}")
-    began = time.monotonic()
+    began = fast_clock.now()
     with socket.create_connection(("127.0.0.1", g.port), 10) as s:
         s.sendall(b"GET /data/f HTTP/1.1\r\nX-Slow: ")
-        s.settimeout(1)
+        s.settimeout(0.2)
         ended = False
-        while not ended and time.monotonic() - began < 40:
+        while not ended and fast_clock.now() - began < 40:
             try:
                 s.send(b"y")
                 ended = not s.recv(1)
@@ -493,12 +493,12 @@ def test_headers_that_drip(zc, folder):
                 pass
             except OSError:
                 ended = True
-    assert ended and time.monotonic() - began > 15
+    assert ended and fast_clock.now() - began > 15
 
 
 @pytest.mark.slow
 @pytest.mark.extended
-def test_clients_that_stall(zc, folder):
+def test_clients_that_stall(zc, folder, fast_clock):
     """The gateway disconnects a client that never sends a request, and one that stops in the middle of a body."""
     g = Gateway(zc, f"file://{folder}", "--writable")
     url = g.client().generate_presigned_url("put_object", {"Bucket": "data", "Key": "new"}, 600)
@@ -506,13 +506,13 @@ def test_clients_that_stall(zc, folder):
     waits = (b"", 20), (head.encode(), 60)
     with contextlib.ExitStack() as opened:
         clients = [opened.enter_context(socket.create_connection(("127.0.0.1", g.port), 10)) for _ in waits]
-        began = time.monotonic()
+        began = fast_clock.now()
         for s, (sent, _) in zip(clients, waits, strict=True):
             s.sendall(sent)
         for s, (_, seconds) in zip(clients, waits, strict=True):
-            s.settimeout(seconds + 20)
+            s.settimeout(10 * seconds)
             assert b" 200 " not in s.recv(1000)
-            assert time.monotonic() - began > seconds - 2
+            assert seconds - 2 < fast_clock.now() - began < seconds + 20
     assert os.listdir(folder) == ["f"]
 
 

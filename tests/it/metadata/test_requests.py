@@ -10,7 +10,7 @@ from support.conditions import prove_conditions
 from support.data import make_bytes
 
 MIB = 1 << 20
-FILES = {f"data/{i}": make_bytes(1000, i) for i in range(5)} | {"large": make_bytes(40 * MIB, 9)}
+FILES = {f"data/{i}": make_bytes(1000, i) for i in range(5)}
 
 
 def read(m, name, at=0, size=-1):
@@ -64,7 +64,7 @@ def stats_when_idle(p):
 
 def test_common_operations_send_the_expected_number_of_requests(zc, stores, new_bucket):
     server = stores.get("versitygw")
-    bucket = new_bucket(server, FILES)
+    bucket = new_bucket(server, FILES | {"large": make_bytes(40 * MIB, 9)})
     with s3.FaultProxy(server) as p:
         m = zc.mount(f"s3://{bucket}", "--writable", "--metadata-ttl", "indefinite", "--prefetch", "off",
                      env={**server.env(), "AWS_ENDPOINT_URL": p.url})

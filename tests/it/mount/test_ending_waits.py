@@ -10,7 +10,6 @@ import os
 import signal
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
@@ -146,14 +145,14 @@ for fd in fds:
     outage.mount.kill()
 
 
-def test_the_closes_of_a_successful_exit_share_one_write_timeout(outage):
+def test_the_closes_of_a_successful_exit_share_one_write_timeout(outage, fast_clock):
     outage.start({}, write_timeout="12s")
     job = outage.job("", "[written(str(i)) for i in range(15)]", "os._exit(0)")
     outage.stall()
-    began = time.monotonic()
+    began = fast_clock.now()
     outage.call(job)
-    assert outage.survivors({"exit": job}, 22) == []
-    assert time.monotonic() - began > 11
+    job.wait(120)
+    assert 11 < fast_clock.now() - began < 22
     outage.mount.kill()
 
 
@@ -241,7 +240,7 @@ def fail_within(seconds, outage, jobs):
 
 
 @pytest.mark.parametrize("stall", ["silent", pytest.param("slowdown", marks=pytest.mark.full)])
-def test_a_stalled_call_fails_after_one_write_timeout(outage, stall):
+def test_a_stalled_call_fails_after_one_write_timeout(outage, fast_clock, stall):
     uploading = "import _thread, time; _thread.start_new_thread(os.close, (fd,)); time.sleep(0.5); "
     calls = {name: CALLS[name][:2] for name in ("close", "create", "mkdir", "unlink", "rename", "rename-save")}
     calls["rename-behind-upload"] = ("fd = written('f')", uploading + "os.rename('f', 'g')")
@@ -271,7 +270,7 @@ SUCCESSIVE_WAITS = {
 
 
 @pytest.mark.parametrize("waits", SUCCESSIVE_WAITS)
-def test_successive_waits_share_the_write_timeout(outage, waits):
+def test_successive_waits_share_the_write_timeout(outage, fast_clock, waits):
     """The second obstacle is an upload that starts long after the call."""
     options, obstacle, call = SUCCESSIVE_WAITS[waits]
     outage.start(dict.fromkeys(["f", "d/e/f"], OLD), *options, write_timeout="12s")
@@ -284,11 +283,11 @@ def test_successive_waits_share_the_write_timeout(outage, waits):
     fail_within(20, outage, {waits: second})
 
 
-def test_a_save_behind_a_retry_shares_the_write_timeout(outage):
+def test_a_save_behind_a_retry_shares_the_write_timeout(outage, fast_clock):
     outage.start({"f": OLD}, write_timeout="12s")
     fail_a_save(outage)
     job = outage.job("", "fd = written('f')", "os.close(fd)")
-    time.sleep(10.5)  # until the retry has begun
+    fast_clock.wait(10.5)  # until the retry has begun
     fail_within(20, outage, {"close": job})
 
 

@@ -156,7 +156,7 @@ def test_words_of_a_listing(through, zc):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind,times", [("stall", 2), ("silent", 1)])
-def test_a_response_that_stops(through, tree, kind, times):
+def test_a_response_that_stops(through, tree, fast_clock, kind, times):
     """Half a body, then silence, or nothing at all: the bytes come by another request."""
     folder, _ = tree
     m, p = through()

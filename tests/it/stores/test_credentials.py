@@ -157,13 +157,13 @@ def test_source_that_stays_down(setting, issuer):
     assert epoch(m, [10]) == [], setting.zc.log_tail()
 
 
-def test_keys_that_the_store_refuses_before_their_end(setting, issuer, store):
+def test_keys_that_the_store_refuses_before_their_end(setting, issuer, store, fast_clock):
     """An account is deleted early: one renewal, and nobody notices."""
     setting.container()
     m = setting.mount("--metadata-ttl", "minimal")
     assert epoch(m, range(5)) == []
     for turn in range(2):
-        time.sleep(11 * turn)  # a renewal is not forced again sooner than after ten seconds
+        fast_clock.wait(11 * turn)  # a renewal is not forced again sooner than after ten seconds
         store.delete(issuer.issued[-1])
         assert epoch(m, range(10 + 10 * turn, 20 + 10 * turn), workers=8) == []
         assert len(issuer.issued) == turn + 2

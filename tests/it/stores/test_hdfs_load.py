@@ -8,12 +8,15 @@ import pytest
 from support.data import MIB, make_bytes
 
 SMALL = {f"small/{i}": make_bytes(1000 + i, i) for i in range(20)}
-LARGE = {"large/shard": make_bytes(48 * MIB, "shard")}
+
+
+def large():
+    return {"large/shard": make_bytes(48 * MIB, "shard")}
 
 
 @pytest.fixture(scope="module")
 def cluster(hdfs_cluster):
-    hdfs_cluster.put_many({"/load/" + name: data for name, data in (SMALL | LARGE).items()})
+    hdfs_cluster.put_many({"/load/" + name: data for name, data in (SMALL | large()).items()})
     hdfs_cluster.must("PUT", "/load", "ALLOWSNAPSHOT")
     hdfs_cluster.must("PUT", "/load", "CREATESNAPSHOT", snapshotname="s")
     yield hdfs_cluster
@@ -37,7 +40,7 @@ def test_operations_per_read(zc, cluster, path, option, per_range):
     m = zc.mount(cluster.url + path, option, "--prefetch", "off", server=cluster)
     operations, _ = cost_of_reading(m, cluster, SMALL)
     assert len(SMALL) <= operations <= 2 * len(SMALL) + 4
-    operations, ranges = cost_of_reading(m, cluster, LARGE)
+    operations, ranges = cost_of_reading(m, cluster, large())
     backend = m.status()["backend"]
     assert ranges - backend["reissued"] - backend["retries"] <= 6  # a stalled request is repeated
     assert operations <= per_range * ranges + 4

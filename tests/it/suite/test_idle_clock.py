@@ -34,6 +34,15 @@ def test_a_sleep_does_not_end_early_on_a_clock_that_lags(zc):
     assert float(slept) >= 0.19
 
 
+@pytest.mark.parametrize("wait", ["poll().poll(200_000)", "epoll().poll(200)"])
+def test_an_accelerated_clock_ends_a_long_wait_early(zc, wait):
+    with IdleClock().accelerated(200) as clock:
+        began = clock.now()
+        subprocess.run([sys.executable, "-Sc", f"import select; select.{wait}"], timeout=120, check=True,
+                       env=os.environ | clock.environment(zc.binary))
+        assert clock.now() - began >= 200
+
+
 def test_a_child_counts_before_it_has_its_environment():
     with subprocess.Popen(["/bin/sh", "-c", "echo; while :; do :; done"], env={}, stdout=subprocess.PIPE) as child:
         child.stdout.readline()

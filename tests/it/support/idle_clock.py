@@ -5,6 +5,7 @@ It measures time spent in timers and timeouts, which is the same on a fast and o
 it instead of the real clock. Daemons that are started with environment() run on it, so that a slow machine does not
 make their timeouts expire. tests/helpers/idle_clock.h defines the shared state."""
 
+import collections
 import contextlib
 import mmap
 import os
@@ -16,6 +17,7 @@ from support.paths import helper_library
 TICK_S = 0.01
 IDLE_STEP_NS = 20_000_000
 BUSY_STEP_NS = 1_000_000  # so that a thread that polls for a timer sees it expire
+FAST_SPEED = 4
 NO_LIMIT = 2**63 - 1
 LAG, LIMIT = 0, 1
 NEVER_IDLE = (b"java", b"ceph-", b"radosgw", b"qemu-")  # These servers have hundreds of periodic timers.
@@ -46,6 +48,7 @@ class Processes:
     def __init__(self):
         self.mark = f"TEST_RUN={os.environ.get('TEST_RUN')}\0".encode()
         self.known, self.expires = {}, 0
+        self.foreign = collections.Counter()  # pid -> how often it was found not to belong
 
     def _belongs(self, pid):
         if pid not in self.known:
@@ -62,10 +65,16 @@ class Processes:
         # The test's own threads are also in state D while they wait for a mount.
         if _has_thread_in("self", [b"R"]):
             return False
-        if time.monotonic() > self.expires:  # exec changes the environment, and pids are reused
-            self.known, self.expires = {}, time.monotonic() + 1
-        return not any(_has_thread_in(pid, [b"R", b"D"]) for pid in reversed(os.listdir("/proc"))
-                       if pid.isdecimal() and self._belongs(pid))
+        pids = list(filter(str.isdecimal, os.listdir("/proc")))
+        if time.monotonic() > self.expires:
+            self._forget_changeable(pids)
+        return not any(_has_thread_in(pid, [b"R", b"D"]) for pid in reversed(pids) if self._belongs(pid))
+
+    def _forget_changeable(self, pids):
+        """exec changes the name and hides the environment for a moment, and pids are reused."""
+        self.foreign = collections.Counter({pid: self.foreign[pid] + 1 for pid in pids if self.known.get(pid) is False})
+        self.known = {pid: False for pid, times in self.foreign.items() if times > 1}
+        self.expires = time.monotonic() + 1
 
 
 class IdleClock:
@@ -77,21 +86,40 @@ class IdleClock:
         self.state = memoryview(mmap.mmap(self.fd, 16)).cast("q")
         self.state[LIMIT] = NO_LIMIT
         self.lock, self.users, self.ticker = threading.Lock(), 0, None
-        self.busy_step_ns = BUSY_STEP_NS
+        self.busy_step_ns, self.speed = BUSY_STEP_NS, 1
 
     def environment(self, binary):
         """Returns the variables that put a zcache without AddressSanitizer on this clock."""
-        return {"LD_PRELOAD": helper_library(binary, "idle_clock"), "IDLE_CLOCK": f"/proc/{os.getpid()}/fd/{self.fd}"}
+        return {"LD_PRELOAD": helper_library(binary, "idle_clock"), "IDLE_CLOCK": f"/proc/{os.getpid()}/fd/{self.fd}",
+                "IDLE_CLOCK_SPEED": str(self.speed)}
 
     def now(self):
-        return min(self.state[LIMIT], time.monotonic_ns() - self.state[LAG]) / 1e9
+        return min(self.state[LIMIT], time.monotonic_ns() * self.speed - self.state[LAG]) / 1e9
 
     def skip(self, seconds):
         """Moves the clock forward. Call it outside `with` blocks."""
         self.state[LAG] -= seconds * 10**9
 
+    def wait(self, seconds):
+        end = self.now() + seconds
+        while (left := end - self.now()) > 0:
+            time.sleep(max(left / self.speed, TICK_S))
+
+    @contextlib.contextmanager
+    def accelerated(self, speed=FAST_SPEED):
+        """Lets idle time pass faster than real time. The processes on this clock must start and end in the block."""
+        self._set_speed(speed)
+        try:
+            with self:
+                yield self
+        finally:
+            self._set_speed(1)
+
+    def _set_speed(self, speed):
+        self.speed, self.state[LAG] = speed, time.monotonic_ns() * (speed - 1)
+
     def _allow(self, step_ns):
-        real = time.monotonic_ns()
+        real = time.monotonic_ns() * self.speed
         now = min(self.state[LIMIT], real - self.state[LAG])
         self.state[LAG] = real - now
         self.state[LIMIT] = min(now + step_ns, NO_LIMIT)
@@ -99,7 +127,7 @@ class IdleClock:
     def _tick(self):
         processes = Processes()
         while self.users:
-            self._allow(IDLE_STEP_NS if processes.are_idle() else self.busy_step_ns)
+            self._allow(IDLE_STEP_NS * self.speed if processes.are_idle() else self.busy_step_ns)
             time.sleep(TICK_S)
 
     def __enter__(self):
