@@ -15,11 +15,12 @@
 
 #include <stdatomic.h>
 
-/* What this node does about the missing pages. The values are part of the peer protocol. */
+/* This node's role in loading a manifest, from which the nodes agree on one that lists the store.
+ * The values are part of the peer protocol. */
 enum zc_manifest_role {
-    ZC_MANIFEST_IDLE,
-    ZC_MANIFEST_FOLLOWER, /* it looks or waits for another node's pages */
-    ZC_MANIFEST_LEADER,   /* it lists the store */
+    ZC_MANIFEST_IDLE,     /* is not loading the manifest */
+    ZC_MANIFEST_FOLLOWER, /* copies pages from another node, or searches for such a node */
+    ZC_MANIFEST_LEADER,   /* requests the pages from the store */
 };
 
 struct zc_manifest {
