@@ -1,11 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
 """One short test for each feature that the README lists, so that the default tier fails on a build without it. Writing,
-read-ahead and shared downloads have their own files in that tier."""
+read-ahead and downloads that nodes share have their own files in that tier."""
 
 import os
+import select
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from servers.oddstore import OddStore, Pattern
 from support.data import MIB, make_bytes
 from support.loopback import Nodes
 from support.upgrade import fill, upgrade
@@ -43,6 +47,41 @@ def test_opens_of_a_cached_file_bypass_the_daemon_with_the_kernel_view(zc, work)
     m = zc.mount(url, "--frozen", "--kernel-view", "auto", "--passthrough", "off")
     m.warm()
     assert daemon_opens(m, m.path, content) == 0
+
+
+def test_one_sequential_reader_has_several_downloads_in_flight(zc):
+    data, held, released = Pattern(72 * MIB), [], threading.Event()
+
+    def hold_all_but_the_head(request):
+        first, _, _ = request.headers.get("Range", "bytes=0-").removeprefix("bytes=").partition("-")
+        if int(first) >= 8 * MIB:
+            held.append(request.connection)
+            released.wait()
+        return False
+
+    with OddStore({"file": data}) as store, ThreadPoolExecutor() as pool:
+        store.answer = hold_all_but_the_head
+        read = pool.submit(zc.mount("s3://bucket", server=store).read, "file")
+        try:
+            # A connection is readable if the daemon has closed it after a timeout.
+            wait_for(lambda: sum(not select.select([c], [], [], 0)[0] for c in held) >= 3, 10)
+        finally:
+            released.set()
+        assert read.result() == data[:]
+
+
+def test_concurrent_readers_share_one_download(zc):
+    data, released = make_bytes(100_000, 1), threading.Event()
+    with OddStore({"file": data}) as store, ThreadPoolExecutor(4) as pool:
+        m = zc.mount("s3://bucket", server=store)
+        store.answer = lambda request: request.command == "GET" and request.key == "file" and not released.wait()
+        reads = [pool.submit(m.read, "file") for _ in range(4)]
+        try:
+            wait_for(lambda: m.status()["fetch"]["misses"] >= 4, 10)
+        finally:
+            released.set()
+        assert [read.result() for read in reads] == [data] * 4
+        assert m.status()["fetch"]["flights"] == 1
 
 
 def test_reading_some_files_of_a_directory_prefetches_others(zc, bucket):
