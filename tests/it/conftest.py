@@ -37,7 +37,7 @@ CLUSTERS = {
     "hdfs": ["test_hdfs.py::TestSimple", "test_hdfs_", "test_doctor.py::TestOneNameNode", "of_hdfs_", "in_hdfs",
              "test_one_that_freezes", "test_nodes_come_and_go"],
     "hdfs-secure": ["test_hdfs.py::TestKerberos", "test_hdfs.py::TestSecurePair", "test_doctor.py::TestKerberos",
-                    "test_csi.py::test_a_keytab"],
+                    "test_csi.py::test_a_volume_reads_secure_hdfs"],
     "hdfs-pair": ["test_hdfs.py::TestPair", "test_hdfs.py::TestOlder", "test_doctor.py::TestHdfs"],
     "hdfs-router": ["test_router.py", "[router"],
     "ceph": ["test_s3_servers.py", "deviations_of_ceph"],

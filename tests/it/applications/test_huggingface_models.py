@@ -30,7 +30,7 @@ def same(one, other, **env):
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_from_a_store(zc, stores, new_bucket, name):
+def test_a_model_in_a_bucket_behaves_like_its_local_copy(zc, stores, new_bucket, name):
     server, files = stores.get("versitygw"), {}
     for path in glob.glob(snapshot(name) + "/**", recursive=True):
         if os.path.isfile(path):
@@ -40,7 +40,7 @@ def test_from_a_store(zc, stores, new_bucket, name):
     same(snapshot(name), m.path)
 
 
-def test_hub_on_a_mount(zc, stores, new_bucket):
+def test_a_hub_cache_on_one_mount_lets_another_load_models_by_name(zc, stores, new_bucket):
     """With HF_HUB_CACHE in a writable mount, a second mount of the same bucket can load the models by name."""
     server = stores.get("versitygw")
     bucket = new_bucket(server)

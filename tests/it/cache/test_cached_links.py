@@ -50,7 +50,7 @@ def test_a_full_cache_admits_links(zc: Zcache, bucket: WatchedBucket) -> None:
 
 
 @pytest.mark.needs("root", "passthrough")
-def test_the_kernel_view_has_links(zc: Zcache, bucket: WatchedBucket) -> None:
+def test_warmed_links_resolve_in_the_kernel_view_without_the_daemon(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(MODEL)
     m = zc.mount(bucket.url, "--frozen", "--kernel-view=auto", server=bucket)
     m.warm()

@@ -67,7 +67,7 @@ def cluster(zc):
         yield Cluster(zc, store)
 
 
-def test_owners_pull_their_pieces(cluster):
+def test_owners_pull_their_pieces_from_peers_after_an_epoch(cluster):
     cluster.grow(3)
     cluster.epoch()
     sent = cluster.store.sent
@@ -80,7 +80,7 @@ def test_owners_pull_their_pieces(cluster):
 
 @pytest.mark.parametrize("event", [Cluster.meet, Cluster.restart, Cluster.upgrade],
                          ids=["growth", "restart", "upgrade"])
-def test_owners_find_pieces_on_other_nodes(cluster, event):
+def test_joining_nodes_read_their_pieces_from_the_previous_owner(cluster, event):
     """One node has all data, and so holds most of it for the nodes that join."""
     cluster.grow(1)
     cluster.epoch()
@@ -93,7 +93,7 @@ def test_owners_find_pieces_on_other_nodes(cluster, event):
 
 
 @pytest.mark.parametrize("sanitized", [False, pytest.param(True, marks=[pytest.mark.sanitized, pytest.mark.threads])])
-def test_large_pieces_move_between_chunk_sizes(cluster, sanitized):
+def test_a_short_read_pulls_the_whole_piece_from_a_node_with_another_chunk_size(cluster, sanitized):
     """A short read makes the owner pull the whole piece. The node with the large cache owns nearly all keys."""
     contents = Pattern(35 << 20)[:]
     cluster.store.put("large", contents)

@@ -64,7 +64,7 @@ def check_all_opens_logged(m, opens, text):
 
 
 @pytest.mark.needs("passthrough")
-def test_where_bytes_come_from(zc, source, work):
+def test_each_close_logs_its_cached_downloaded_and_written_bytes(zc, source, work):
     log = os.path.join(work, "access.log")
     m = zc.mount(f"file://{source}", "--writable", "--prefetch", "off", "--access-log", log)
     for i, name in enumerate(["small", "small", "large"]):
@@ -88,7 +88,7 @@ def test_names_cannot_forge_lines(zc, source, work):
     assert path == '/a\\"\\012\\033[2J\\\\\\303\\251'
 
 
-def test_rotation(zc, source, work):
+def test_logging_continues_after_the_log_is_renamed_or_truncated(zc, source, work):
     """The log can be rotated in both ways that logrotate uses, rename and copytruncate, without a signal."""
     log = os.path.join(work, "access.log")
     m = zc.mount(f"file://{source}", "--access-log", log)
@@ -104,7 +104,7 @@ def test_rotation(zc, source, work):
     assert lines(log, 1)[0][-1] == "/small"
 
 
-def test_a_log_that_stalls_holds_up_nobody(zc, source, work):
+def test_a_stalled_log_blocks_no_application(zc, source, work):
     """The log is a FIFO whose reader pauses. File reads continue; log lines are dropped and counted."""
     log, opens, got = os.path.join(work, "fifo"), 3000, b""
     os.mkfifo(log)
@@ -158,7 +158,7 @@ def test_a_full_disk_keeps_whole_lines(zc, source, work):
         subprocess.run(["umount", "-l", disk], check=True)
 
 
-def test_bytes_of_other_nodes(zc, source, work):
+def test_bytes_from_another_node_are_logged_as_peer_bytes(zc, source, work):
     """Each of two nodes owns about half of the files. The log attributes a file that the other node owns to the peer,
     unless the peer was too slow and the file came from the store."""
     log, names = os.path.join(work, "access.log"), iter([f"n{i}" for i in range(400)])
@@ -183,7 +183,7 @@ def test_bytes_of_other_nodes(zc, source, work):
     wait_for(both, message="all comes from one place")
 
 
-def test_the_daemon_sees_each_open(zc, source, work):
+def test_the_log_disables_the_kernel_view_and_unusable_paths_are_refused(zc, source, work):
     log = os.path.join(work, "access.log")
     m = zc.mount(f"file://{source}", "--frozen", "--kernel-view=auto", "--access-log", log)
     assert m.status()["kernel_view"].startswith("off: --access-log")

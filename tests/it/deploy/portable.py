@@ -106,7 +106,7 @@ def bucket(stores, new_bucket):
     return "s3://" + new_bucket(server, {"sample": DATA}), server.env()
 
 
-def test_tls_with_the_ca_bundle_of_rhel(bare, work, stores, new_bucket):
+def test_certificates_are_verified_with_the_ca_bundle_of_rhel(bare, work, stores, new_bucket):
     archive = unpack("zcache-*-x86_64.tar.gz", work)
     check_licenses(archive / "share/doc/zcache")
     shutil.copy(archive / "bin/zcache", bare.root / "usr/bin")
@@ -147,7 +147,7 @@ def test_missing_kerberos_names_its_package(bare, work):
 # The dependencies are not installed: root needs no fusermount3, and the store speaks plain HTTP.
 
 
-def test_deb(bare, bucket):
+def test_the_deb_installs_mounts_and_uninstalls_on_a_bare_system(bare, bucket):
     package = released("zcache_*_amd64.deb")
     assert run("dpkg-deb", "--field", package, "Depends") == "libc6 (>= 2.28), fuse3, ca-certificates\n"
     bare.add_shell()
@@ -160,7 +160,7 @@ def test_deb(bare, bucket):
     assert list((bare.root / "usr").rglob("*zcache*")) == []
 
 
-def test_rpm(bare, bucket):
+def test_the_rpm_installs_mounts_and_uninstalls_on_a_bare_system(bare, bucket):
     package = released("zcache-*.x86_64.rpm")
     requirements = {line for line in run("rpm", "-qp", "--requires", package).splitlines() if "rpmlib" not in line}
     assert requirements == {"/bin/sh", "ca-certificates", "fuse3", "glibc >= 2.28"}
@@ -187,7 +187,7 @@ def test_all_files_have_the_same_executable(work, arch):
         assert copy.read_bytes() == executable, pattern
 
 
-def test_relinking_with_a_changed_library(work, bucket):
+def test_relinking_with_a_changed_library_gives_a_working_executable(work, bucket):
     kit = unpack("zcache-*-x86_64-relink.tar.gz", work)
     for library in "gnutls28", "libfuse", "libmicrohttpd", "libtasn1-6", "nettle":
         assert list((kit / "sources" / library).glob("*.orig.tar.*")), library
@@ -205,7 +205,7 @@ def test_relinking_with_a_changed_library(work, bucket):
 # ---------------------------------------------------------------- an old kernel
 
 
-def test_the_wheel_as_an_ordinary_user_on_linux_5_10(work):
+def test_the_wheel_works_for_an_ordinary_user_on_linux_5_10(work):
     """pip runs on the host, because the guest is slow. The guest gets the environment that pip made."""
     with tempfile.TemporaryDirectory(prefix="zcache-wheel-", dir="/var/tmp") as home:
         venv = pathlib.Path(home, "venv")

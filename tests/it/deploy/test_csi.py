@@ -95,7 +95,7 @@ class Controller(grpc.GenericRpcHandler):
 
 
 @pytest.mark.sanitized
-def test_csi_sanity(node, store, work):
+def test_the_driver_passes_csi_sanity(node, store, work):
     program = os.path.join(s3.BIN, "csi-sanity")
     assert os.path.exists(program), f"{program} is missing: run tests/servers/install"
     context = {**store.attributes, K8S + "pod.namespace": "ml", K8S + "ephemeral": "false"}
@@ -118,7 +118,7 @@ def test_csi_sanity(node, store, work):
 
 
 @pytest.mark.sanitized
-def test_registration_and_malformed_calls(node):
+def test_the_driver_registers_and_rejects_malformed_calls(node):
     info = node.call("/pluginregistration.Registration/GetInfo", b"", node.registration)
     assert info == field(1, "CSIPlugin") + field(2, "zcache.csi") + field(3, node.socket) + field(4, "1.0.0")
     assert node.call("/csi.v1.Node/NodeGetInfo", b"") == field(1, "node-1")
@@ -283,7 +283,7 @@ def test_unpublish_waits_for_uploads(node, store):
 
 
 @pytest.mark.sanitized
-def test_a_new_driver_continues_and_sweeps(node, store):
+def test_a_restarted_driver_keeps_used_volumes_and_removes_abandoned_ones(node, store):
     kept, abandoned = (node.publish(node.volume(store.attributes, keys("owner"))) for _ in range(2))
     node.kill()
     assert kept.read("train/a") == FILES["train/a"]
@@ -309,7 +309,7 @@ def test_a_lost_mount_is_published_again(node, store):
 
 
 @pytest.mark.sanitized
-def test_warm(node, store):
+def test_the_warm_attribute_downloads_only_its_directory(node, store):
     volume = node.publish(node.volume({**store.attributes, "warm": "train"}, keys("owner")))
     wait_for(lambda: "the warm-up has finished" in node.zc.log_tail(), message="the warm-up does not finish")
     assert store.filter.gets == {"train/a", "train/b"}
@@ -329,11 +329,11 @@ def read_from_hdfs(zc, cluster, attributes, secrets, env=None):
         cluster.delete("/csi")
 
 
-def test_a_volume_in_hdfs(zc, hdfs_cluster):
+def test_a_volume_in_hdfs_is_read_as_the_named_user(zc, hdfs_cluster):
     read_from_hdfs(zc, hdfs_cluster, {"hdfs-user": hdfs_cluster.user}, {})
 
 
-def test_a_keytab_from_the_secret(zc, hdfs_secure):
+def test_a_volume_reads_secure_hdfs_with_the_keytab_in_its_secret(zc, hdfs_secure):
     with open(hdfs_secure.keytab("hdfs"), "rb") as f:
         secrets = {"hdfs-keytab.base64": base64.encodebytes(f.read()).decode()}
     read_from_hdfs(zc, hdfs_secure, {}, secrets, hdfs_secure.krb_env())

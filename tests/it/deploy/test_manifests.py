@@ -96,14 +96,14 @@ def listed(pod):
 
 
 @pytest.mark.parametrize("name", manifests.files())
-def test_fields(name):
+def test_manifests_have_only_fields_that_kubernetes_knows(name):
     """Kubernetes drops or refuses fields that it does not know."""
     for document in manifests.documents(name):
         known = manifests.KINDS[document.pop("apiVersion"), document.pop("kind")]
         assert list(manifests.unknown(document, {"metadata": manifests.META, **known})) == []
 
 
-def test_names_that_others_use():
+def test_references_between_manifests_resolve():
     """The kustomization lists all resources, and the names by which they refer to each other match."""
     k, daemon = manifests.load("kustomization.yaml"), manifests.load("daemonset.yaml")["spec"]
     service, labels = manifests.load("service.yaml"), daemon["template"]["metadata"]["labels"]
@@ -133,7 +133,7 @@ def test_generated_manifests_are_current(name):
         assert f"({inputs.hexdigest()[:12]})" in f.read(), "the chart has changed: run scripts/render-manifests"
 
 
-def test_commands_of_the_page(zc):
+def test_the_commands_of_the_guide_give_no_usage_error(zc):
     """zcache knows each command and option that docs/guide/kubernetes.md has."""
     with open(os.path.join(manifests.ROOT, "docs", "guide", "kubernetes.md"), encoding="utf-8") as f:
         found = list(manifests.commands(f.read()))
@@ -147,7 +147,7 @@ def test_commands_of_the_page(zc):
 # ---------------------------------------------------------------- running containers
 
 
-def test_pods_of_a_node(make_node, store):
+def test_a_pod_that_starts_before_the_daemon_waits_and_then_reads(make_node, store):
     """A pod that starts before the daemon waits for the mount and reads it. Another pod warms the cache, and the
     metrics are served."""
     node = make_node()
@@ -184,7 +184,7 @@ wc -c <&3"""
 
 
 @pytest.mark.parametrize("frozen", [False, True])
-def test_the_daemon_is_replaced(make_node, store, frozen):
+def test_a_pod_keeps_reading_while_the_daemon_is_replaced(make_node, store, frozen):
     """A running pod waits for the next daemon, which takes over the same cache."""
     node = make_node(lambda text: text.replace("# frozen", "kernel-view = auto\nfrozen") if frozen else text)
     keeps, daemon = keeper(node), Daemon(node, store).ready()
@@ -213,7 +213,7 @@ def test_the_daemon_is_replaced(make_node, store, frozen):
 
 
 @pytest.mark.parametrize("kept", [False, True])
-def test_the_daemon_is_killed(make_node, store, kept):
+def test_a_pod_reads_again_once_a_killed_daemon_has_restarted(make_node, store, kept):
     """After a kill, as by the OOM killer, applications wait for the next daemon. Without a keeper they get errors until
     it has mounted."""
     node = make_node()
@@ -253,7 +253,7 @@ def test_a_killed_job_leaves_its_good_checkpoint(make_node, store):
     assert daemon.stop()[0] == 0
 
 
-def test_the_end_waits_for_written_files(make_node, store):
+def test_the_prestop_hook_waits_until_written_files_are_uploaded(make_node, store):
     """The preStop hook returns when the written files are uploaded, and the mount stays available until then. A file
     with a temporary name is uploaded after ten seconds."""
     node = make_node(lambda text: text + "writable = yes\nuid = 1000\n")
@@ -272,7 +272,7 @@ def test_the_end_waits_for_written_files(make_node, store):
     assert daemon.stop()[0] == 0
 
 
-def test_a_mount_of_its_own(make_node, store):
+def test_a_pod_in_a_user_namespace_reads_through_its_own_mount(make_node, store):
     """The root user of a user namespace can create a private mount."""
     pod = Container(make_node(), manifests.pod("examples/own-mount.yaml"), "read",
                     env={"AWS_ENDPOINT_URL": store.url})

@@ -115,7 +115,7 @@ ON_THE_MOUNT = [large, directory]
 
 
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
-def test_a_mode_and_a_time_hold(zc, place, options):
+def test_a_set_mode_and_time_survive_listings_a_rename_and_an_upgrade(zc, place, options):
     """They survive listings, the rename of their directory and an upgrade. The store has those of small files."""
     names = [case.__name__ for case in IN_THE_STORE + ON_THE_MOUNT]
     for name in names:  # Equal contents at different times would look like a store with one ETag for all objects.
@@ -142,7 +142,7 @@ def test_a_mode_and_a_time_hold(zc, place, options):
 
 
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
-def test_a_mode_and_a_time_hold_in_a_versioned_bucket(zc, stores, new_bucket, options):
+def test_a_set_mode_and_time_stay_visible_in_a_versioned_bucket(zc, stores, new_bucket, options):
     """The store declines to rewrite an object for them. The second mode replaces one that the mount had known."""
     server, cases = stores.get("versitygw-versioned"), {case.__name__: case for case in [*IN_THE_STORE, large]}
     bucket = new_bucket(server, {name: name.encode() for name in cases})
@@ -163,7 +163,7 @@ def test_a_mode_and_a_time_hold_in_a_versioned_bucket(zc, stores, new_bucket, op
 
 
 @pytest.mark.full
-def test_they_outlive_a_full_directory_cache(zc, source, place):
+def test_a_set_mode_and_time_survive_a_full_directory_cache(zc, source, place):
     top = os.path.join(source.stores[""].server.data, "contract", place.name)
     place.put("bin/tool", b"x")
     os.mkdir(top + "/many")
@@ -189,7 +189,7 @@ def test_a_write_keeps_the_mode_and_moves_the_time(zc, place):
     assert stored(place, "f")[0] is None
 
 
-def test_modes_of_new_files(zc, place):
+def test_new_files_keep_their_mode_without_set_id_bits(zc, place):
     """The mode from open and mkdir holds too, and a file never gets a set-ID bit."""
     m = place.mount(zc, "--writable", "--metadata-ttl", "minimal")
     os.close(os.open(m.join("created"), os.O_CREAT | os.O_WRONLY, 0o6700))
@@ -284,7 +284,7 @@ def test_touch_has_no_size_limit(zc, call):
 
 @pytest.mark.parametrize("call", [touch, pytest.param(utime, marks=pytest.mark.full)])
 @pytest.mark.parametrize("step, theirs", [("begin", b"theirs"), ("complete", b"theirs"), ("complete", None)])
-def test_touch_of_a_large_file_loses_every_race(zc, call, step, theirs):
+def test_touch_of_a_large_file_keeps_a_concurrent_remote_change(zc, call, step, theirs):
     """Another client replaces or deletes the file during the copy."""
     def interfere(kind, _):
         if kind == step and theirs:
@@ -317,7 +317,7 @@ def test_metadata_in_the_store_is_not_trusted(zc, place):
 
 @pytest.mark.parametrize("old", [b"old", b""])
 @pytest.mark.parametrize("is_open", [False, True])
-def test_another_clients_version_is_kept(zc, place, old, is_open):
+def test_setting_attributes_keeps_another_clients_newer_version(zc, place, old, is_open):
     """A new mode or time never brings back old bytes, and leaves no quarantined file."""
     m = place.mount(zc, "--writable", "--metadata-ttl", "indefinite")
     with open(m.join("f"), "wb", buffering=0) as f:
@@ -332,7 +332,7 @@ def test_another_clients_version_is_kept(zc, place, old, is_open):
     assert place.get("f") == b"theirs"
 
 
-def test_half_a_file_is_not_published(zc, place):
+def test_setting_attributes_does_not_publish_a_partly_written_file(zc, place):
     place.put("f", b"old")
     m = place.mount(zc, "--writable")
     with open(m.join("f"), "wb", buffering=0) as f:
@@ -343,7 +343,7 @@ def test_half_a_file_is_not_published(zc, place):
     assert place.get("f") == b"half"
 
 
-def test_copies_need_no_further_upload(zc, place, work):
+def test_cp_needs_no_further_upload_to_preserve_attributes(zc, place, work):
     """cp -p sets the attributes before it closes the file, so they are sent with the bytes."""
     after_close(work + "/f")
     m = place.mount(zc, "--writable")

@@ -35,7 +35,7 @@ def observe(m: Mount) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("mode", ["listed", "looked-up", "writable", "two-sources"])
-def test_every_change_appears(zc: Zcache, bucket: WatchedBucket, mode: str) -> None:
+def test_every_remote_change_appears_after_a_refresh(zc: Zcache, bucket: WatchedBucket, mode: str) -> None:
     bucket.write(BEFORE)
     several = mode == "two-sources"
     sources = [f"/{name}={bucket.url}/{name}" for name in ("d", "other")] if several else bucket.url
@@ -53,7 +53,7 @@ def test_every_change_appears(zc: Zcache, bucket: WatchedBucket, mode: str) -> N
     assert sorted(os.listdir(m.join("d/a/b"))) == ["added", "f"]
 
 
-def test_paths_that_have_changed_themselves(zc: Zcache, bucket: WatchedBucket) -> None:
+def test_refresh_updates_arguments_that_were_added_replaced_or_deleted(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(BEFORE | {"latest": "d"})
     m = zc.mount(bucket.url, *OPTIONS, "--writable", server=bucket)
     list(os.walk(m))
@@ -70,7 +70,7 @@ def test_paths_that_have_changed_themselves(zc: Zcache, bucket: WatchedBucket) -
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_success_needs_the_store(zc: Zcache, bucket: WatchedBucket) -> None:
+def test_refresh_fails_and_keeps_cached_files_if_the_store_fails(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(BEFORE)
     m = zc.serve(bucket.url, *OPTIONS, "--read-timeout", "1s", server=bucket)
     zc.ok("warm", m)
@@ -85,7 +85,7 @@ def test_success_needs_the_store(zc: Zcache, bucket: WatchedBucket) -> None:
     assert m.read("d/replaced") == b"new"
 
 
-def test_refusals(zc: Zcache, bucket: WatchedBucket, work: str) -> None:
+def test_refresh_refuses_bad_arguments_and_immutable_sources(zc: Zcache, bucket: WatchedBucket, work: str) -> None:
     bucket.write({"f": b"f"})
     m = zc.mount(bucket.url, server=bucket)
     zc.fails("refresh", status=2)
@@ -103,7 +103,7 @@ def test_refusals(zc: Zcache, bucket: WatchedBucket, work: str) -> None:
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_cluster_with_shared_listings(zc: Zcache, bucket: WatchedBucket) -> None:
+def test_refresh_reaches_other_nodes_only_with_the_cluster_option(zc: Zcache, bucket: WatchedBucket) -> None:
     bucket.write(BEFORE)
     a, b = (Nodes(zc).start(i, bucket.url, *OPTIONS, server=bucket) for i in (1, 2))
     moved = Nodes(zc).start(3, [f"/at={bucket.url}"], *OPTIONS, server=bucket)

@@ -33,7 +33,7 @@ def make_files(directory):
 
 
 @pytest.mark.parametrize("frozen", [False, True], ids=["fuse", "kernel-view"])
-def test_times_of_the_store(zc, tmp_path, frozen):
+def test_extreme_times_in_the_store_are_shown_exactly_or_clamped(zc, tmp_path, frozen):
     make_files(tmp_path)
     set_time(tmp_path, TIMES["1969"][0])
     m = zc.mount(f"file://{tmp_path}", *["--frozen", "--kernel-view=auto"] * frozen)
@@ -44,14 +44,14 @@ def test_times_of_the_store(zc, tmp_path, frozen):
         assert (os.stat(m.join(name)).st_mtime_ns, m.read(name)) == (shown, name.encode())
 
 
-def test_times_through_the_s3_gateway(zc, tmp_path):
+def test_the_s3_gateway_reports_extreme_times_like_a_mount(zc, tmp_path):
     make_files(tmp_path)
     client = Gateway(zc, f"file://{tmp_path}").client()
     for name, (_, shown) in TIMES.items():
         assert Decimal(client.head_object(Bucket="data", Key=name)["Metadata"]["mtime"]) * SECOND == shown
 
 
-def test_times_that_an_application_sets(zc, tmp_path):
+def test_extreme_times_from_an_application_are_kept_or_clamped(zc, tmp_path):
     (tmp_path / "stored").write_bytes(b"stored")
     m = zc.mount(f"file://{tmp_path}", "--writable")
     for given, shown in [*TIMES.values(), TIMES["1902"]]:
@@ -63,7 +63,7 @@ def test_times_that_an_application_sets(zc, tmp_path):
             assert os.fstat(f.fileno()).st_mtime_ns == shown
 
 
-def test_a_change_of_time_by_centuries(zc, tmp_path):
+def test_a_remote_change_of_time_by_centuries_is_noticed(zc, tmp_path):
     (tmp_path / "file").write_bytes(b"data")
     m = zc.mount(f"file://{tmp_path}", "--metadata-ttl", "minimal")
     for given, shown in TIMES["1902"], TIMES["2261"], TIMES["1902"]:

@@ -61,7 +61,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void the_store_is_asked_again(void **state)
+static void an_invalidated_name_is_looked_up_in_the_store(void **state)
 {
     struct zc_node a, b, dir, now;
     nt_listed(&t);
@@ -97,7 +97,7 @@ static void the_store_is_asked_again(void **state)
 
 /* Another node has replaced a file that was being written here: the kernel's entry is
  * invalidated. */
-static void the_kernel_hears_of_a_lost_race(void **state)
+static void a_remote_change_during_a_write_invalidates_the_dentry(void **state)
 {
     struct zc_node a;
     int64_t began = zc_now_ns();
@@ -124,7 +124,7 @@ static int opens(const struct zc_node *node)
 }
 
 /* An open that has waited during a handover is sent back to repeat its lookup, but only once. */
-static void who_waited_for_a_daemon_looks_again(void **state)
+static void an_open_after_an_invalidation_repeats_its_lookup_once(void **state)
 {
     struct zc_node a, now;
     assert_int_equal(nt_look(&t, "a", &a), 0);
@@ -142,7 +142,7 @@ static void who_waited_for_a_daemon_looks_again(void **state)
     assert_int_equal(opens(&a), 0);
 }
 
-static void a_listing_is_made_again(void **state)
+static void an_invalidated_name_renews_the_listing_of_its_directory(void **state)
 {
     char names[100];
     assert_int_equal(vt_list(&t.w, ZC_NODE_ROOT, names), 0);
@@ -163,7 +163,7 @@ static void replace_a(struct nt_shop *s)
     changed("a", ZC_CHANGED_NAME);
 }
 
-static void an_answer_on_its_way_is_old(void **state)
+static void a_request_in_flight_during_an_invalidation_is_repeated(void **state)
 {
     struct zc_node now;
     t.shop.meanwhile = replace_a;
@@ -187,7 +187,7 @@ static void an_answer_on_its_way_is_old(void **state)
 }
 
 /* When a node changes many names, its notices name only directories or whole trees. */
-static void a_folder_and_a_tree(void **state)
+static void only_the_invalidation_of_a_tree_reaches_subdirectories(void **state)
 {
     struct zc_node now;
     char names[100];
@@ -208,7 +208,7 @@ static void a_folder_and_a_tree(void **state)
 }
 
 /* Paths that are not cached need no invalidation, because their next lookup queries the store. */
-static void paths_that_lead_nowhere(void **state)
+static void invalidating_uncached_or_malformed_paths_is_harmless(void **state)
 {
     char longest[600];
     struct zc_node now;
@@ -441,19 +441,19 @@ int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        T(the_store_is_asked_again),
-        T(the_kernel_hears_of_a_lost_race),
-        T(who_waited_for_a_daemon_looks_again),
+        T(an_invalidated_name_is_looked_up_in_the_store),
+        T(a_remote_change_during_a_write_invalidates_the_dentry),
+        T(an_open_after_an_invalidation_repeats_its_lookup_once),
         T(a_notice_after_a_handover_admits_no_waiting_open),
         T(repeated_sweeps_advance_and_admit_retries),
         T(colliding_retries_are_admitted_and_swept),
         T(a_large_directory_is_swept),
         T(small_directories_of_a_large_tree_are_swept_too),
         T(a_full_owner_table_exposes_no_file),
-        T(a_listing_is_made_again),
-        T(an_answer_on_its_way_is_old),
-        T(a_folder_and_a_tree),
-        T(paths_that_lead_nowhere),
+        T(an_invalidated_name_renews_the_listing_of_its_directory),
+        T(a_request_in_flight_during_an_invalidation_is_repeated),
+        T(only_the_invalidation_of_a_tree_reaches_subdirectories),
+        T(invalidating_uncached_or_malformed_paths_is_harmless),
         T(opendir_does_not_join_an_outdated_listing),
         T(the_age_of_a_shared_listing_counts_toward_the_ttl),
         T(a_shared_listing_does_not_undo_later_lookups),
