@@ -42,7 +42,9 @@ def dataset(place):
 def main():
     place, rank, nodes = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
     loader = None
-    print("ready", flush=True)
+    out = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)  # keep the S3 connector's warnings out of the JSON stream
+    print("ready", file=out, flush=True)
     for line in sys.stdin:
         began = time.monotonic()
         if not loader:
@@ -51,7 +53,8 @@ def main():
                                 num_workers=int(os.environ["WORKERS"]), persistent_workers=True)
         loader.sampler.set_epoch(int(line))
         sums = [int(x) for batch in loader for x in batch]
-        print(json.dumps({"seconds": time.monotonic() - began, "files": len(sums), "sum": sum(sums)}), flush=True)
+        print(json.dumps({"seconds": time.monotonic() - began, "files": len(sums), "sum": sum(sums)}), file=out,
+              flush=True)
 
 
 if __name__ == "__main__":
