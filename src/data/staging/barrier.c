@@ -21,7 +21,6 @@ struct barrier {
     struct zc_stage_change change;
     int64_t since_ns;
     int64_t created_ns; /* when this mount created the file to delete; 0: unknown */
-    int64_t position;   /* see rewrite_position */
     zc_staged_fn *fn;
     void *user;
 };
@@ -108,24 +107,8 @@ static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
         return false;
     if ((c->from && strcmp(f->path, c->from) == 0) || (c->to && strcmp(f->path, c->to) == 0))
         return false;
-    if (c->rewrites && (!order_is_renamed(f->order) || f->time.dirty_ns < b->position))
-        return false;
     enum save_scope scope = precedence_decide(save_state_of(b, f), name_change_of(b, f));
     return scope_contains(scope, c->to ? c->to : c->from, f->path);
-}
-
-/* Returns the position in the order of uploads (order.c) before which a new save of this file
- * follows all renames without the help of a barrier. */
-static int64_t rewrite_position(struct zc_staged *f)
-{
-    int64_t position = INT64_MIN;
-    pthread_mutex_lock(&f->lock);
-    if (!file_is_unsent(f) || zc_staged_is_temporary(f->path))
-        position = INT64_MAX; /* its close or rename will give it the last position */
-    else if (order_waits(f->order))
-        position = f->time.dirty_ns;
-    pthread_mutex_unlock(&f->lock);
-    return position;
 }
 
 /* Also starts the upload of a save that the change waits for. */
@@ -142,9 +125,6 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     }
     /* Only a deletion can make space in a full store. */
     if (failed && !c->to && file_found_store_full(f))
-        return OBSTACLE_NONE;
-    /* The rename may have failed because it follows the very save that is being corrected. */
-    if (failed && c->rewrites)
         return OBSTACLE_NONE;
     if (c->cancels && (c->deferred || !path_beside(f->path, c->from)))
         return OBSTACLE_CANCELLABLE;
@@ -176,8 +156,6 @@ static enum obstacle barrier_check(const struct barrier *b)
 static void barrier_run(struct zc_job *job, bool ending)
 {
     struct barrier *b = zc_container_of(job, struct barrier, job);
-    if (b->change.rewrites)
-        b->position = rewrite_position(b->change.rewrites);
     enum obstacle obstacle = barrier_check(b);
     int64_t pause = b->change.deferred ? BARRIER_DEFERRED_POLL_NS : BARRIER_POLL_NS;
     int r = -ESHUTDOWN;

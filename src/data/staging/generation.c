@@ -13,7 +13,7 @@
 #include <errno.h>
 #include <string.h>
 
-#define FORK_MAX_BYTES (32 * ZC_MIB) /* more is copied only if the upload has failed */
+#define FORK_MAX_BYTES (32 * ZC_MIB) /* more is copied only if the upload has failed or must wait */
 #define FORK_BUFFER (256 * ZC_KIB)
 
 /* ------------------------------------------------------------------ forking */
@@ -122,6 +122,8 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     f->fd = n->fd;
     memcpy(f->id, n->id, sizeof(f->id));
     f->record.exists = f->record.safe = f->record.synced = f->record.bounded = false;
+    p->overwrite.kept = f->overwrite.kept;
+    f->overwrite.kept = false;
     p->error = zc_steal_ptr(&f->error);
     f->space.reserved += n->reserved;
     p->space.reserved = ZC_MIN(f->space.reserved, fork_space(f, p->size));
@@ -226,7 +228,8 @@ int modification_begin(struct zc_staged *f, const struct modification *m)
     n.hole = hole_before(f->space.hole, n.keep);
     n.reserved = fork_space(f, ZC_MIN(n.keep, f->seal.size));
     bool covered = generation_covers(f, m->off);
-    bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || f->error);
+    bool stalled = f->error || f->order == ORDER_FOLLOWING;
+    bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || stalled);
     bool forks = covered && fork_is_possible(f) && (n.keep == 0 || affordable);
     int r = file_is_quarantined(f) ? -ESTALE : 0;
     pthread_mutex_unlock(&f->lock);

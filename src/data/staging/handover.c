@@ -429,6 +429,7 @@ static void file_register(struct zc_stage *s, struct zc_staged *f)
         f->order = ORDER_WAITING;
     else if (order_may_follow(f))
         f->order = ORDER_FOLLOWING;
+    f->overwrite.kept = f->record.exists && stagedir_has(s->dirfd, f->id, "kept");
     outcome_restore(f);
     fault_in_init(f);
     promote_keep_version(f);
@@ -575,7 +576,10 @@ static void files_load(struct zc_stage *s, struct zc_state *st)
         zc_staged_state(s, st, "previous", &f->overwrite.previous);
         if (f->overwrite.previous) {
             f->overwrite.turn = turn_join(f->overwrite.previous, f);
-            f->order = f->overwrite.previous->order; /* f may have no record yet */
+            if (!file_is_confirmed(f)) /* it may have no record yet */
+                f->order = f->overwrite.previous->order;
+            else if (f->overwrite.previous->overwrite.kept)
+                f->order = ORDER_FOLLOWING;
         }
         zc_staged_unref(f);
     }

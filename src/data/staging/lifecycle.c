@@ -320,6 +320,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .bounded = publishes && f->record.bounded,
         .sealed = f->seal.size,
         .ordered = order_is_renamed(f->order),
+        .kept = f->overwrite.kept,
         .mark = copy(f->mark),
         .base = copy(base),
         .fingerprint = copy(f->precondition.fingerprint[0] ? f->precondition.fingerprint : NULL),

@@ -26,7 +26,7 @@ struct order_file {
     char *path;
     int64_t position;
     uint64_t source, series; /* hashes */
-    bool waits, blocks, renamed;
+    bool waits, blocks, renamed, kept;
     int err; /* its upload has failed, and is not being retried at the moment */
 };
 
@@ -39,7 +39,7 @@ struct order_obstacles {
     struct order_sample unsent, failed;
 };
 
-/* The files in and below one directory that a pass has visited. */
+/* The files in and below one directory that a pass has visited, or the kept saves of one path. */
 struct order_directory {
     uint64_t key;                          /* 0: the slot is free */
     struct order_obstacles saves, renames; /* all files, and the renamed ones among them */
@@ -115,6 +115,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
                                                      .source = (uintptr_t)f->source,
                                                      .waits = waits,
                                                      .renamed = order_is_renamed(f->order),
+                                                     .kept = f->overwrite.kept,
                                                      .blocks = file_is_confirmed(f),
                                                      .err = order_error(f)};
     return true;
@@ -153,6 +154,7 @@ static bool order_prepare(struct order_pass *pass)
             file->blocks = false;
         for (const char *at = file->path; at; at = strchr(at + 1, '/'))
             directories++;
+        directories++; /* for order_kept_saves */
     }
     qsort(pass->files, pass->count, sizeof(*pass->files), order_compare);
     pass->slots = 2 * directories;
@@ -172,6 +174,13 @@ static struct order_directory *order_directory_of(struct order_pass *pass,
         i = (i + 1) % pass->slots;
     pass->directories[i].key = key;
     return &pass->directories[i];
+}
+
+/* Returns the kept saves (rewrite.c) of the file's path that the pass has visited. */
+static struct order_obstacles *order_kept_saves(struct order_pass *pass,
+                                                const struct order_file *file)
+{
+    return &order_directory_of(pass, file, strlen(file->path))->saves;
 }
 
 static void order_block_ancestors(struct order_pass *pass, const struct order_file *file)
@@ -215,7 +224,10 @@ static void order_decide(struct order_pass *pass, struct order_file *file)
     const struct order_directory *d = order_directory_of(pass, file, stage_parent_len(file->path));
     const struct order_obstacles *earlier = file->renamed ? &d->saves : &d->renames;
     const struct order_file *failed = sample_outside(&earlier->failed, file->series);
-    file->waits = sample_outside(&earlier->unsent, file->series) != NULL;
+    const struct order_obstacles *kept = order_kept_saves(pass, file);
+    if (!failed)
+        failed = kept->failed.first;
+    file->waits = kept->unsent.first || sample_outside(&earlier->unsent, file->series);
     file->err = failed ? failed->err : 0;
     if (failed || !file->waits)
         order_apply(file, failed);
@@ -234,6 +246,8 @@ static void order_pass(struct zc_stage *s)
                 order_decide(&pass, file);
             if (file->blocks)
                 order_block_ancestors(&pass, file);
+            if (file->blocks && file->kept)
+                obstacles_add(order_kept_saves(&pass, file), file);
             waiting += file->waits;
         }
     }

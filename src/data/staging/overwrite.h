@@ -20,12 +20,14 @@ struct stage_turn {
 
 /* Links between successive saves of one path. */
 struct staged_overwrite {
-    /* The previous save, with a reference. It is kept until this file is confirmed or uploaded. */
+    /* The previous save, with a reference. It is discarded when this file is uploaded, or, unless
+     * it is `kept`, when this file is confirmed. */
     struct zc_staged *previous;
     uint64_t previous_change; /* an upload of this change number makes `previous` obsolete */
     bool superseded;          /* this file is the previous save of another file */
-    struct stage_turn *turn;  /* NULL: the path has had no other unsent save */
-    uint64_t turns_seen;      /* stage_turn.ended when this file last updated its base version */
+    bool kept; /* this save is uploaded although a later one is confirmed (rewrite.c) */
+    struct stage_turn *turn; /* NULL: the path has had no other unsent save */
+    uint64_t turns_seen;     /* stage_turn.ended when this file last updated its base version */
 };
 
 /* Returns the turn that `previous` shares with its next save, with a new reference. The caller

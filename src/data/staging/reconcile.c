@@ -66,6 +66,16 @@ static struct stage_turn *fingerprint_turn(struct zc_staged *f)
     return turn;
 }
 
+/* Returns true for a kept save (rewrite.c) that will replace another upload than that of `sender`.
+ * Updating the records of all kept saves for each upload would take quadratic time. */
+static bool fingerprint_is_needless(struct zc_staged *f, const struct zc_staged *sender)
+{
+    pthread_mutex_lock(&f->lock);
+    bool needless = f->overwrite.kept && f->overwrite.previous && f->overwrite.previous != sender;
+    pthread_mutex_unlock(&f->lock);
+    return needless;
+}
+
 bool reconcile_publishing(struct zc_publishing *publishing, const char *fingerprint)
 {
     const struct stage_request *r = zc_container_of(publishing, struct stage_request, publishing);
@@ -76,7 +86,8 @@ bool reconcile_publishing(struct zc_publishing *publishing, const char *fingerpr
     /* Later saves of the same path will replace this upload, so they must recognize it, too. */
     autofiles all = files_get(r->f->stage);
     for (size_t i = 0; i < all.n; i++) {
-        if (all.at[i] != r->f && fingerprint_turn(all.at[i]) == turn)
+        if (all.at[i] != r->f && fingerprint_turn(all.at[i]) == turn &&
+            !fingerprint_is_needless(all.at[i], r->f))
             wrote |= fingerprint_note(all.at[i], r, fingerprint);
     }
     return wrote;

@@ -8,6 +8,7 @@
  *     DIR/ID.cred   a symbolic link whose text names the credentials of the record's source; it is
  *                   separate from the record, which other releases would otherwise reject
  *     DIR/ID.ord    an empty file, separate for the same reason: the upload follows earlier saves
+ *     DIR/ID.kept   likewise: the upload precedes a later save of the same path
  *
  * A file gets its record when close or fsync confirms it, or after a short delay, within which most
  * small files are uploaded. A record is written under a temporary name and then renamed, so it is
@@ -42,6 +43,7 @@ struct stage_record {
     uint64_t sealed;
     bool synced;       /* the bytes are durable across a power failure */
     bool ordered;      /* the file got its path from a deferred rename (order.c) */
+    bool kept;         /* a later save of the path does not replace this one (rewrite.c) */
     char *mark;        /* a mark with the token of this file's uploads (zc_mark_new); or NULL */
     char *base;        /* the base version; "": the path did not exist; NULL: unknown */
     int64_t since_ns;  /* time of the oldest unsent change, since the epoch */
@@ -67,7 +69,7 @@ int stage_record_decode(const char *p, size_t n, struct stage_record *out);
 void stagedir_data_name(const char *id, char out[STAGEDIR_NAME_BYTES]);
 /* Creates an empty staging file with a new ID. Returns its descriptor or negative errno. */
 int stagedir_create(int dir, char id[RECORD_ID + 1]);
-/* Returns true if the file ID.SUFFIX exists. The suffix is "data", "rec" or "ord". */
+/* Returns true if the file ID.SUFFIX exists. The suffix is "data", "rec", "ord" or "kept". */
 bool stagedir_has(int dir, const char *id, const char *suffix);
 /* Opens an existing staging file. Returns its descriptor or negative errno. */
 int stagedir_open(int dir, const char *id);
@@ -80,7 +82,7 @@ int stagedir_read_record(int dir, const char *id, const char *suffix, struct sta
 int stagedir_read_credentials(int dir, const char *id, char **out);
 /* Returns the modification time of a file's record, since the epoch; 0 if there is no record. */
 int64_t stagedir_record_time(int dir, const char *id);
-/* Removes the file ID.SUFFIX, and with a record its ID.cred and ID.ord. They may be missing. */
+/* Removes the file ID.SUFFIX, and with a record its ID.cred, ID.ord and ID.kept, if they exist. */
 int stagedir_remove(int dir, const char *id, const char *suffix);
 /* Calls fn for each file named ID.SUFFIX. Stops at a non-zero result and returns it. */
 int stagedir_each(int dir, int (*fn)(void *user, const char *id, const char *suffix), void *user);

@@ -8,6 +8,7 @@
  */
 #include "base/log.h"
 #include "data/staging/internal.h"
+#include "data/staging/rewrite.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -194,6 +195,7 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
         f->precondition.kind = r->changes ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
     f->time.dirty_ns = r->since_ns;
     f->order = r->ordered ? ORDER_WAITING : ORDER_NONE;
+    f->overwrite.kept = r->kept;
     f->error = zc_steal_ptr(&r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
@@ -291,8 +293,9 @@ static int recover_found(void *user, const char *id, const char *suffix)
     struct stage_record r = {0};
     bool file = strcmp(suffix, "rec") == 0, data = strcmp(suffix, "data") == 0;
     bool half = strcmp(suffix, "new") == 0 || strcmp(suffix, "to") == 0;
-    bool orphan = (strcmp(suffix, "cred") == 0 || strcmp(suffix, "ord") == 0) &&
-                  !stagedir_has(s->dirfd, id, "rec") && !stagedir_has(s->dirfd, id, "move");
+    bool flag = strcmp(suffix, "ord") == 0 || strcmp(suffix, "kept") == 0;
+    bool orphan = (flag || strcmp(suffix, "cred") == 0) && !stagedir_has(s->dirfd, id, "rec") &&
+                  !stagedir_has(s->dirfd, id, "move");
     if (half || orphan || (data && !scan->strays && !stagedir_has(s->dirfd, id, "rec")) ||
         (file && !stagedir_has(s->dirfd, id, "data"))) {
         stagedir_remove(s->dirfd, id, suffix);
@@ -320,12 +323,16 @@ void recover_free(struct zc_stage *s)
         move_free(move);
 }
 
-/* Sorts files by path. For one path, confirmed files come first, newest record first. */
+/* Sorts files by path. For one path, confirmed files come first, newest save first. Kept saves
+ * are ordered by their positions, and the others by the times of their records. */
 static int recover_order(const void *a, const void *b)
 {
     const struct zc_staged *f = *(struct zc_staged *const *)a, *g = *(struct zc_staged *const *)b;
     int r = strcmp(f->path, g->path);
     r = r ? r : file_is_confirmed(g) - file_is_confirmed(f);
+    r = r ? r : f->overwrite.kept - g->overwrite.kept;
+    if (r == 0 && f->overwrite.kept)
+        r = (f->time.dirty_ns < g->time.dirty_ns) - (f->time.dirty_ns > g->time.dirty_ns);
     return r ? r
              : (f->record.written_ns < g->record.written_ns) -
                    (f->record.written_ns > g->record.written_ns);
@@ -350,12 +357,27 @@ static enum verdict recover_decide(const struct zc_staged *f, const struct zc_st
     return publication_decide(state, EVENT_CRASH);
 }
 
+/* Links each kept save to the next save of its path, before any of them can be uploaded. */
+static void recover_kept_saves(const struct files *all, const struct zc_stage_source *src)
+{
+    struct zc_staged *next = NULL;
+    for (size_t i = 0; i < all->n; i++) {
+        struct zc_staged *f = all->at[i];
+        pthread_mutex_lock(&f->lock);
+        bool sends = recover_decide(f, src, false) == VERDICT_PUBLISH;
+        pthread_mutex_unlock(&f->lock);
+        if (sends && (!next || strcmp(f->path, next->path) != 0 || rewrite_relink(next, f)))
+            next = f;
+    }
+}
+
 /* Schedules the upload of a recovered file, quarantines it or discards it. Returns the verdict. */
 static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src, bool replaced,
                                 zc_staged_enter_fn *enter, void *user)
 {
     pthread_mutex_lock(&f->lock);
-    enum verdict verdict = recover_decide(f, src, replaced);
+    bool precedes = replaced && f->overwrite.kept && f->overwrite.superseded;
+    enum verdict verdict = recover_decide(f, src, replaced && !precedes);
     if (verdict == VERDICT_DISCARD) {
         pthread_mutex_unlock(&f->lock);
         zc_warn("%s/%s: the daemon stopped while this file was being written, and most of it is "
@@ -375,7 +397,8 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         f->order = ORDER_FOLLOWING;
     pthread_mutex_unlock(&f->lock);
     if (sends) {
-        enter(user, f, f->path);
+        if (!precedes)
+            enter(user, f, f->path);
         pthread_mutex_lock(&f->lock);
         f->commit.due_ns = zc_now_ns();
         pthread_mutex_unlock(&f->lock);
@@ -415,6 +438,7 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
     const struct zc_staged *last = NULL; /* the last file that was scheduled for upload */
     int sent = 0, quarantined = 0;
     order_suspend(s);
+    recover_kept_saves(&all, src);
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         enum verdict verdict =

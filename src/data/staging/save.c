@@ -2,6 +2,7 @@
 /* The calls that save a staged file: close, fsync and rename. Each seals a generation, and either
  * confirms it locally or waits for its upload, which commit.c performs. */
 #include "data/staging/commit.h"
+#include "data/staging/rewrite.h"
 
 #include <errno.h>
 #include <string.h>
@@ -184,7 +185,7 @@ static struct zc_staged *staged_take_superseded(struct zc_staged *f)
                        !previous->overwrite.previous && zc_list_empty(&previous->waiters));
     pthread_mutex_unlock(&previous->lock);
     zc_staged_unref(previous);
-    return superseded ? overwrite_detach_previous(f) : NULL;
+    return superseded ? rewrite_detach_superseded(f) : NULL;
 }
 
 /* Confirms the sealed generation and returns 0, or returns 1 if fn waits for its upload. */
@@ -208,6 +209,7 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
 {
     zc_staged_ref(f); /* another thread may call fn, which may drop the caller's reference */
     pthread_mutex_lock(&f->content.lock);
+    rewrite_choose_position(f);
     pthread_mutex_lock(&f->lock);
     if (how == ZC_COMMIT_CLOSE)
         f->remote.closed_ns = f->remote.idle_ns = zc_now_ns();

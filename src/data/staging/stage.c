@@ -263,7 +263,8 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     while (zc_stage_drain_source(s, src) == -EBUSY)
         nanosleep(&pause, NULL);
     autofiles all = files_get(s);
-    for (size_t i = 0; i < all.n; i++) {
+    /* Newest first, because a file that loses its name passes it to its previous save. */
+    for (size_t i = all.n; i-- > 0;) {
         struct zc_staged *f = all.at[i];
         if (f->source != src || !leave_behind(f))
             continue;

@@ -408,9 +408,6 @@ struct zc_stage_change {
      * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */
     bool (*cancels)(void *user);
     bool deferred; /* that applies to the saves in that tree too */
-    /* Optional: the unsent save of `to` that a new save is about to supersede. The new one takes
-     * over its place in the order of uploads, and so must wait for the later deferred renames. */
-    struct zc_staged *rewrites;
 };
 /* Calls fn(0) once the store has the sealed saves that the change must not overtake, or fn(-EIO)
  * if one fails. precedence.c has the rules. The change's pointers must stay valid until then. */

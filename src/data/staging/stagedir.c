@@ -90,12 +90,21 @@ static int stagedir_write_credentials(int dir, const char *id, const char *crede
     return symlinkat(credentials, dir, name) < 0 && errno != EEXIST ? -errno : 0;
 }
 
-static int stagedir_mark_ordered(int dir, const char *id)
+static int stagedir_set_flag(int dir, const char *id, const char *suffix)
 {
     char name[STAGEDIR_NAME_BYTES];
-    stagedir_name(id, "ord", name);
+    stagedir_name(id, suffix, name);
     zc_autoclose int fd = openat(dir, name, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     return fd < 0 ? -errno : 0;
+}
+
+/* Releases without kept saves recover the newest record of a path, so that of a kept save must look
+ * older than its successor's. */
+static void stagedir_backdate(int dir, const char *name, int64_t before_ns)
+{
+    const struct timespec times[2] = {{.tv_nsec = UTIME_OMIT},
+                                      {.tv_sec = before_ns / ZC_NS_PER_S - 1}};
+    utimensat(dir, name, times, AT_SYMLINK_NOFOLLOW);
 }
 
 /* The rename is atomic, so a crash leaves either the old record or the new one. */
@@ -109,9 +118,13 @@ int stagedir_write_record(int dir, const char *id, const struct stage_record *r,
     if (e == 0 && r->credentials)
         e = stagedir_write_credentials(dir, id, r->credentials);
     if (e == 0 && r->ordered)
-        e = stagedir_mark_ordered(dir, id);
+        e = stagedir_set_flag(dir, id, "ord");
+    if (e == 0 && r->kept)
+        e = stagedir_set_flag(dir, id, "kept");
     if (e == 0)
         e = stagedir_write(dir, half, &text, sync);
+    if (e == 0 && r->kept)
+        stagedir_backdate(dir, half, r->since_ns);
     if (e == 0 && renameat(dir, half, dir, name) < 0)
         e = -errno;
     if (e < 0)
@@ -129,6 +142,8 @@ int stagedir_remove(int dir, const char *id, const char *suffix)
         stagedir_name(id, "cred", name);
         unlinkat(dir, name, 0);
         stagedir_name(id, "ord", name);
+        unlinkat(dir, name, 0);
+        stagedir_name(id, "kept", name);
         unlinkat(dir, name, 0);
     }
     return 0;
@@ -170,6 +185,7 @@ int stagedir_read_record(int dir, const char *id, const char *suffix, struct sta
     if (e < 0)
         return e;
     out->ordered = stagedir_has(dir, id, "ord");
+    out->kept = stagedir_has(dir, id, "kept");
     return stagedir_read_credentials(dir, id, &out->credentials);
 }
 

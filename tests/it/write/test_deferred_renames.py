@@ -75,7 +75,9 @@ def test_a_marker_is_uploaded_after_its_shards(bucket, event):
     wait_for_running_uploads(m)
     assert m.umount().returncode == 0
     uploads = bucket.keys_of("PutObject")
-    assert len(uploads) == 2 * len(cases)
+    # A shard that is rewritten after a rename in its own directory is uploaded before and after that file.
+    twice = [first for _, first, second, _ in cases if event == "rewrite" and Path(first).parent == Path(second).parent]
+    assert sorted(uploads) == sorted([key for _, first, second, _ in cases for key in (first, second)] + twice)
     assert all((uploads.index(first) < uploads.index(second)) == follows for _, first, second, follows in cases)
 
 

@@ -225,6 +225,8 @@ def test_rewrites_do_not_wait_for_a_deferred_rename_but_their_upload_does(bucket
         for step in 1, 2, 3:
             wait_for(lambda: not m.status()["stage"]["writing"])
             subprocess.run(["sh", "-c", f"printf {step} > progress.json"], cwd=m.path, check=True, timeout=120)
+        if first_save == "before":
+            wait_for(bucket.contents)
         assert bucket.contents() == ({"progress.json": b"0"} if first_save == "before" else {})
     assert m.umount().returncode == 0
     assert bucket.keys_of("PutObject")[-2:] == ["model", "progress.json"] and bucket.contents()["progress.json"] == b"3"

@@ -144,15 +144,6 @@ static int write_begin(struct edit *e)
     /* The staged file is losing its name: wait for that, then let the kernel retry. */
     if (x->f && !(e->flags & O_TRUNC && x->is.saved))
         return edit_pause(e, x) ? -ESTALE : 0;
-    /* The new save takes over the unsent one's position among the deferred renames. */
-    if (x->f && e->src->stage.defer_renames && !e->saves_awaited) {
-        const struct zc_stage_change change = {
-            .to = e->path, .call_ns = e->since_ns, .rewrites = x->f};
-        e->saves_awaited = true;
-        edit_resume(x, NULL, NULL);
-        zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_continue, e);
-        return 0;
-    }
     /* Readers keep the old version, which the first commit of the truncated file destroys. */
     if (e->flags & O_TRUNC && !edit_preserve(e, NULL, e->path))
         return 0;

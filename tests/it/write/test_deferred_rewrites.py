@@ -1,0 +1,259 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A file that is rewritten between deferred renames: no rewrite waits, and each save is uploaded at its own place."""
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from support.fragments import drop_fragments, wait_for_running_uploads
+from support.recorded_bucket import (
+    BUSY,
+    DEFERRED,
+    DENIED,
+    FALSE_MD5,
+    recorded_bucket,  # noqa: F401
+    save_by_rename,
+    save_in_place,
+    staged_files,
+)
+from support.releases import release_binary
+from support.upgrade import upgrade
+from support.zcache import Zcache, wait_for
+
+pytestmark = [pytest.mark.sanitized, pytest.mark.usefixtures("idle_clock")]
+
+
+def overwrite(path, data):
+    with open(path, "r+b") as file:
+        file.write(data)
+
+
+def truncate_and_sync(path, data):
+    with open(path, "r+b", buffering=0) as file:
+        file.truncate(0)
+        file.write(data[:1])
+        os.fsync(file.fileno())
+        file.write(data[1:])
+
+
+def append(path, data):
+    with open(path, "ab") as file:
+        file.write(data[file.tell():])
+
+
+SAVES = {"w": save_in_place, "r": save_by_rename, "o": overwrite, "t": truncate_and_sync, "a": append}
+# steps -> the order of uploads. A capital letter is a renamed checkpoint. The other steps save `progress`, whose nth
+# version has n bytes.
+LOOPS = {
+    "AwBwCw": "A1B2C3",
+    "AwwBwwCww": "A2B4C6",
+    "AwBCwDww": "A1BC2D4",
+    "AwBooCo": "A1B3C4",
+    "AwBttCt": "A1B3C4",
+    "AwBaCa": "A3BC",
+    "AwaBwaCo": "A2B4C5",
+    "ArBwCw": "A1B2C3",
+}
+
+
+def run_steps(m, directory, steps):
+    progress = Path(m.join(directory), "progress")
+    for step in steps:
+        if step in SAVES:
+            SAVES[step](str(progress), bytes(progress.stat().st_size + 1 if progress.exists() else 1))
+        else:
+            save_by_rename(m.join(f"{directory}/{step}"), b"checkpoint")
+
+
+def run_without_waiting(m, job):
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(job)
+        try:
+            wait_for(running.done)
+        finally:
+            if not running.done():
+                m.kill()
+        running.result()
+
+
+def record_uploads(bucket):
+    """Returns a dictionary that receives each directory's uploads, in the notation of LOOPS."""
+    uploads = {}
+
+    def record(request):
+        rejection = bucket.filter(request)
+        if not rejection and request.operation == "PutObject" and request.headers["Content-MD5"] != FALSE_MD5:
+            directory, name = os.path.split(request.key)
+            upload = request.headers["Content-Length"] if name == "progress" else name
+            uploads[directory] = uploads.get(directory, "") + upload
+        return rejection
+
+    bucket.proxy.filter = record
+    return uploads
+
+
+def release_and_unmount(bucket, m):
+    bucket.rejections.clear()
+    wait_for_running_uploads(m)
+    assert m.umount().returncode == 0
+
+
+def wait_until_all_fail(m):
+    wait_for(lambda: all(file.get("error") for file in staged_files(m).values()))
+    wait_for_running_uploads(m)
+
+
+def test_no_rewrite_waits_for_a_checkpoint_and_none_is_overtaken(bucket):
+    uploads = record_uploads(bucket)
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    bucket.rejections |= {f"{steps}/A": BUSY for steps in LOOPS}
+    run_without_waiting(m, lambda: [run_steps(m, steps, steps) for steps in LOOPS])
+    release_and_unmount(bucket, m)
+    assert uploads == LOOPS
+
+
+@pytest.mark.parametrize("events",
+                         ["crash", "upgrade", pytest.param("crash-upgrade", marks=pytest.mark.full), "remove"])
+def test_the_order_of_rewrites_survives_changes_of_the_daemon(zc, bucket, events):
+    uploads, source = record_uploads(bucket), f"/a=s3://{bucket.name}"
+
+    def mount(**settings):
+        return zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy, **settings)
+
+    def change_daemon(m):
+        wait_until_all_fail(m)
+        if "crash" in events:
+            m.kill()
+            m = mount(point=m.path, cache=m.cache)
+        if "upgrade" in events:
+            upgrade(m, env=bucket.proxy.env())
+        if "remove" in events:
+            zc.fails("source", "remove", m, "/a", words="does not have", status=1)
+            zc.ok("source", "add", m, source, env=bucket.proxy.env())
+        return m
+
+    m = mount()
+    for steps in LOOPS:
+        bucket.rejections |= {f"{steps}/{name}": DENIED for name in "AB"}
+        run_steps(m, f"a/{steps}", steps[:-1])
+    m = change_daemon(m)
+    for steps in LOOPS:
+        run_steps(m, f"a/{steps}", steps[-1])
+    wait_until_all_fail(m)
+    staged = staged_files(m)
+    for steps in LOOPS:
+        del bucket.rejections[f"{steps}/A"]
+    wait_for_running_uploads(m)
+    for steps in LOOPS:
+        zc.ok("staged", "retry", m, staged[f"{steps}/A"]["id"])
+    wait_for(lambda: all(len(uploads[steps]) >= 2 for steps in LOOPS))
+    release_and_unmount(bucket, change_daemon(m))
+    assert uploads == LOOPS
+
+
+def test_a_large_file_that_follows_a_rename_is_modified_without_waiting(bucket):
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    bucket.rejections["A"] = BUSY
+    save_by_rename(m.join("A"), b"checkpoint")
+    save_in_place(m.join("table"), bytes(33 << 20))
+    run_without_waiting(m, lambda: overwrite(m.join("table"), b"header"))
+    release_and_unmount(bucket, m)
+    assert bucket.contents()["table"][:7] == b"header\0"
+
+
+def test_a_rewrite_during_the_upload_of_its_previous_save_follows_the_rename_in_between(bucket):
+    uploads = record_uploads(bucket)
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    for rewrite in "wo":
+        bucket.rejections |= {f"{rewrite}/progress": BUSY, f"{rewrite}/A": DENIED}
+        run_steps(m, rewrite, "w")
+    rejected, record = set(), bucket.proxy.filter
+    bucket.proxy.filter = lambda request: rejected.add(request.key) or record(request)
+    wait_for(lambda: rejected >= {"w/progress", "o/progress"})
+    for rewrite in "wo":
+        run_steps(m, rewrite, "A" + rewrite)
+        del bucket.rejections[f"{rewrite}/progress"]
+    wait_until_all_fail(m)
+    release_and_unmount(bucket, m)
+    assert uploads == {"w": "1A2", "o": "1A2"}
+
+
+@pytest.mark.parametrize("remedy", ["save", "drop"])
+def test_a_rejected_earlier_save_is_retried_by_a_save_or_can_be_dropped(bucket, remedy):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/progress"] = DENIED
+    run_steps(m, "run", "w")
+    first = staged_files(m)["run/progress"]["id"]
+    run_steps(m, "run", "AwBw")
+    wait_until_all_fail(m)
+    bucket.rejections.clear()
+    if remedy == "save":
+        save_in_place(m.join("run/progress"), bytes(3))
+    else:
+        m.zc.ok("staged", "drop", m, first)
+    wait_for(lambda: not staged_files(m))
+    assert bucket.contents() == {"run/A": b"checkpoint", "run/B": b"checkpoint", "run/progress": bytes(3)}
+
+
+@pytest.mark.parametrize("change", ["unlink", "rename", "replace"])
+def test_no_earlier_save_returns_after_its_name_has_changed(bucket, change):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/A"] = DENIED
+    run_steps(m, "run", "AwBwCw")
+    wait_until_all_fail(m)
+    bucket.rejections.clear()
+    expected = {f"run/{name}": b"checkpoint" for name in "ABC"}
+    if change == "unlink":
+        os.unlink(m.join("run/progress"))
+    elif change == "rename":
+        os.rename(m.join("run/progress"), m.join("run/final"))
+        expected["run/final"] = bytes(3)
+    else:
+        save_by_rename(m.join("run/progress"), b"new")
+        expected["run/progress"] = b"new"
+    release_and_unmount(bucket, m)
+    assert bucket.contents() == expected
+
+
+def test_recovery_without_upload_marks_takes_no_earlier_save_for_a_conflict(zc, work):
+    store = Path(work, "store")
+    store.mkdir()
+    m = zc.mount(f"file://{store}", "--writable", *DEFERRED, "--metadata-ttl", "1h")
+    for step in "123":
+        save_in_place(m.join(f"{step}/shard.tmp"), b"shard")
+        os.listdir(m.join(step))
+        (store / step).rmdir()
+        (store / step).touch()  # makes the upload fail
+        os.rename(m.join(f"{step}/shard.tmp"), m.join(f"{step}/shard"))
+        save_in_place(m.join("latest"), step.encode())
+    for step in "123":
+        m.kill()
+        (store / step).unlink()
+        (store / step).mkdir()
+        m = zc.mount(f"file://{store}", "--writable", *DEFERRED, point=m.path, cache=m.cache)
+        wait_for(lambda: (store / "latest").exists() and (store / "latest").read_text() == step)  # noqa: B023
+        wait_until_all_fail(m)
+        assert (store / "latest").read_text() == step and m.read("latest") == b"3"
+    assert not staged_files(m)
+
+
+def test_an_earlier_release_recovers_the_newest_save(work, bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/progress"] = DENIED
+    run_steps(m, "run", "w")
+    first = staged_files(m)["run/progress"]["id"]
+    run_steps(m, "run", "Aw")
+    wait_until_all_fail(m)
+    m.zc.fails("staged", "retry", m, first, words="denied", status=1)  # updates the record of the first save
+    m.kill()
+    bucket.rejections.clear()
+    release = Zcache(release_binary("2b46af5d"), os.path.join(work, "release"))
+    try:
+        m = release.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy, point=m.path, cache=m.cache)
+        assert drop_fragments(m) == ["run/progress"] and bucket.contents()["run/progress"] == bytes(2)
+        m.kill()
+    finally:
+        release.finish()
+    # This build removes the leftover ID.kept, which would fail the check of the unmounted cache.
+    assert bucket.mount(point=m.path, cache=m.cache).umount().returncode == 0
