@@ -241,7 +241,7 @@ def save_checkpoints(directory, renamed, progress):
                 progress.release()
 
 
-def test_kills_lose_no_rename(bucket):
+def test_every_returned_rename_survives_a_daemon_kill_in_order(bucket):
     choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
     m, renamed = bucket.mount(*DEFERRED), []
     for kill in range(int(os.environ.get("KILLS", "4"))):

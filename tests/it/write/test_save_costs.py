@@ -37,7 +37,7 @@ def save_like_safetensors(bucket, m, path, data):
                   ("3/a", "copied")], id="shards-and-a-wrong-prediction"),
     pytest.param([("a", "copied"), ("a", "copied"), ("a", "direct")], id="one-name", marks=pytest.mark.full),
     pytest.param([("a", "copied"), ("b", "copied"), ("c", "copied")], id="new-names", marks=pytest.mark.full)])
-def test_the_length_predicts_the_final_name(bucket, saves):
+def test_a_temporary_file_as_long_as_an_earlier_save_is_uploaded_under_its_predicted_name(bucket, saves):
     bucket.proxy.forwarding = threading.Lock()  # a part that is stored during an abort may outlive it
     m, expected = bucket.mount(), {}
     for number, (path, way) in enumerate(saves):
