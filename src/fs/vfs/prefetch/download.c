@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The downloads of directory prefetch, which run on a prefetch engine.
+ *
+ * In a cluster, prefetches take the same route as reads, so the store still sends each file once.
+ * Nodes that share a shuffled directory each need only a part of it, so each node prefetches only
+ * the files that zc_vfs_config.part selects. An in-order reader needs every file on its own node.
+ *
+ * Prefetching is charged to the source's speculation budget.
+ * It uses only free space and never evicts. It pauses after a transient error of the
+ * store. A group that could not be fetched returns to its initial state, and its opens count from
+ * zero.
+ */
+#include "fs/vfs/prefetch/group.h"
+
+#include "backend/layers/layers.h"
+
+#include <errno.h>
+
+#define PREFETCH_RUNS 2048U /* maximum queue length; further runs are dropped */
+#define PREFETCH_WAIT_NS ZC_NS_PER_S
+#define PREFETCH_PAUSE_S 10U /* length of the pause after a failure, in seconds */
+#define LARGE_REQUESTS 16U   /* estimated maximum of requests in flight for one large file */
+
+static bool prefetch_is_paused(struct zc_vfs *v, const struct zc_vfs_source *s)
+{
+    uint32_t until = atomic_load_explicit(&s->prefetch_paused_until_s, memory_order_relaxed);
+    return until && vfs_now_s(v) < until;
+}
+
+/* Resets the history of a run that will not be fetched after all. */
+static void prefetch_reset(const struct engine_run *run)
+{
+    struct vfs_dir *d = run->d;
+    pthread_mutex_lock(&d->lock);
+    for (uint32_t g = run->from / GROUP; g * GROUP < run->to && g < d->groups_n; g++) {
+        if (run->large)
+            d->groups[g].large.prefetched &= ~group_bit(run->from);
+        else
+            d->groups[g].small = (struct small_files){0};
+    }
+    pthread_mutex_unlock(&d->lock);
+}
+
+void prefetch_defer(struct vfs_dir *d, uint32_t from, uint32_t to)
+{
+    pthread_mutex_lock(&d->lock);
+    for (uint32_t g = from / GROUP; g * GROUP < to && g < d->groups_n; g++)
+        d->groups[g].small = (struct small_files){.deferred = true};
+    pthread_mutex_unlock(&d->lock);
+}
+
+/* Returns true if `size` more bytes are within the run's limit. Otherwise defers the run, and the
+ * directory entries that led to it. */
+static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run, uint64_t size)
+{
+    if (run->limit == FEEDBACK_UNLIMITED)
+        return true;
+    struct engine_run above = {.limit = run->limit};
+    above.d = run->depth ? vfs_dir_pin_parent(v, run->d, &above.from) : NULL;
+    bool admits = false;
+    if (above.d) {
+        above.to = above.from + 1;
+        above.depth = run->depth - 1;
+        admits = prefetch_admits_small(v, &above, size);
+        vfs_dir_unpin(v, above.d);
+    } else {
+        struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+        admits = size <= feedback_headroom(&feedback, run->limit);
+    }
+    if (!admits && run->depth)
+        prefetch_reset(run);
+    else if (!admits)
+        prefetch_defer(run->d, run->from, run->to);
+    return admits;
+}
+
+/* Returns true if the run covers this file, and this node is the one to prefetch it. Ends a run
+ * that has reached its limit. */
+static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
+{
+    struct zc_vfs *v = f->a->v;
+    const struct zc_warm_part *part = &v->cfg.part;
+    pthread_mutex_lock(&f->d->lock);
+    uint64_t size = f->index < f->d->n ? entry_size(f->d, f->index) : 0;
+    bool skipped = !run->large && f->d->groups[f->index / GROUP].skipped & group_bit(f->index);
+    pthread_mutex_unlock(&f->d->lock);
+    if (skipped || size_is_large(v, size) != run->large)
+        return false;
+    if (size && !prefetch_admits_small(v, run, size)) {
+        run->to = run->from;
+        return false;
+    }
+    if (!part->mine || (run->in_order && part->keeps_copies))
+        return true;
+    return vfs_entry_objid(v, f->d, f->index, &f->id) == 0 && part->mine(part->user, f->id, 0);
+}
+
+/* Returns true if a large file may start besides those in flight. They reserve cache space only as
+ * they are downloaded, so their whole size is counted here. */
+static bool prefetch_admits_large(struct prefetch_engine *a, uint64_t size)
+{
+    uint64_t in_flight = atomic_load(&a->large_bytes);
+    return in_flight < engine_read_ahead(a->v) && zc_cache_fits(a->v->cache, in_flight + size);
+}
+
+/* Delays a large file while those in flight use the engine's share of the connections. Further
+ * requests would queue in front of the read-ahead of the files that are being read. A file that
+ * prefetch_admits_large refuses for its size does not wait, so it cannot block the queue. */
+static enum engine_decision prefetch_turn(struct prefetch_engine *a, struct engine_run *run)
+{
+    uint64_t bytes = atomic_load(&a->large_bytes);
+    uint64_t requests =
+        ZC_MIN(bytes / zc_fetch_chunk_size(a->v->fetch), (uint64_t)a->in_flight * LARGE_REQUESTS);
+    if (run->large && requests >= a->parallel && bytes < engine_read_ahead(a->v))
+        return ENGINE_WAIT;
+    return ENGINE_START;
+}
+
+/* Requests the beginning of a large file, which a reader may open at any moment. */
+static void prefetch_start_large(struct engine_file *f)
+{
+    uint64_t size = zc_object_size(f->o), most = LARGE_REQUESTS * zc_object_chunk_size(f->o);
+    atomic_fetch_add(&f->a->large_bytes, size);
+    zc_object_prefetch_spread(f->o, 0, ZC_MIN(size, most), f->a->ops->prio);
+}
+
+static void prefetch_start_small(struct engine_file *f)
+{
+    pthread_mutex_lock(&f->d->lock);
+    bool counts = entry_set_unread(f->d, f->index, true);
+    pthread_mutex_unlock(&f->d->lock);
+    if (counts)
+        feedback_add_unread(f->a->v, f->d, (int64_t)zc_object_size(f->o));
+}
+
+static int prefetch_open(struct engine_file *f, struct engine_run *run)
+{
+    struct zc_vfs *v = f->a->v;
+    int r = -ENOSPC;
+    if (!prefetch_selects(f, run))
+        return 1;
+    if (!prefetch_is_paused(v, f->d->src) &&
+        (!run->large || prefetch_admits_large(f->a, run->bytes)))
+        r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, &f->o);
+    if (r == 0 && (zc_object_fd(f->o) < 0 || !zc_object_charge_prefetch(f->o)))
+        r = -ENOSPC;
+    if (r == 0)
+        run->bytes -= zc_object_size(f->o);
+    if (r == 0 && size_is_large(v, zc_object_size(f->o)))
+        prefetch_start_large(f);
+    else if (r == 0)
+        prefetch_start_small(f);
+    if (r == -ENOSPC || r == -ENOMEM) { /* the rest of the run would fail too */
+        prefetch_reset(run);
+        run->to = run->from;
+    }
+    return r < 0;
+}
+
+/* Abandons a large file between two windows if the cache has filled up or was handed over. */
+static void prefetch_came(struct engine_file *f, uint64_t bytes)
+{
+    uint64_t rest = zc_object_size(f->o) - f->pos - bytes;
+    if (rest && !zc_cache_fits(f->a->v->cache, zc_object_chunk_size(f->o)))
+        f->bytes = 0;
+}
+
+static void prefetch_ended(struct engine_file *f, int err)
+{
+    struct zc_vfs *v = f->a->v;
+    if (size_is_large(v, zc_object_size(f->o)))
+        atomic_fetch_sub(&f->a->large_bytes, zc_object_size(f->o));
+    if (err == 0 && f->bytes)
+        zc_stat_count(&v->stats.prefetched, 1);
+    else if (err < 0 && zc_error_is_retryable(err))
+        atomic_store(&f->d->src->prefetch_paused_until_s, vfs_now_s(v) + PREFETCH_PAUSE_S);
+}
+
+void vfs_prefetch_init(struct zc_vfs *v)
+{
+    static const struct engine_ops ops = {
+        .name = "zc-prefetch",
+        .file_size = sizeof(struct engine_file),
+        .prio = ZC_PRIO_AHEAD,
+        .turn = prefetch_turn,
+        .open = prefetch_open,
+        .came = prefetch_came,
+        .ended = prefetch_ended,
+        .close = zc_object_close_background,
+        .dropped = prefetch_reset,
+    };
+    /* The other half of the requests is left to the applications. */
+    unsigned parallel = (engine_default_parallel(v) + 1) / 2;
+    v->prefetch =
+        (struct prefetch_engine){.v = v, .ops = &ops, .parallel = parallel, .cap = PREFETCH_RUNS};
+    engine_init(&v->prefetch);
+}
+
+void vfs_prefetch_drain(struct zc_vfs *v)
+{
+    engine_drain(&v->prefetch, zc_now_ns() + PREFETCH_WAIT_NS);
+}
+
+bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run)
+{
+    bool queued = !prefetch_is_paused(v, run->d->src) &&
+                  zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch)) &&
+                  engine_add(&v->prefetch, run);
+    if (!queued)
+        prefetch_reset(run);
+    return queued;
+}

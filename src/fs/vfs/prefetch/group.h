@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The state and functions that the files of directory prefetch share; prefetch.c has the overview.
+ * Directories are pinned by the caller. Any thread may call the functions, which do not block. */
+#ifndef ZC_VFS_GROUP_H
+#define ZC_VFS_GROUP_H
+
+#include "fs/vfs/internal.h"
+
+#define GROUP 32U
+#define GROUP_FILES 4U
+#define RUN_BYTES (256 * ZC_MIB) /* maximum number of bytes fetched at once */
+#define LARGE_GAIN 4U
+
+/* Access history of the small files of a group. */
+struct small_files {
+    uint32_t opened; /* one bit per entry that was opened since `fetched` last changed */
+    /* Number of groups in the batch that fetched this one. 0: not fetched. GROUP_OVER: the
+     * following groups were fetched too. */
+    uint32_t fetched;
+    bool deferred; /* its prefetch stopped at the limit on unread bytes */
+};
+
+/* Access history of the large files of a group, with one bit per entry. */
+struct large_files {
+    uint32_t consumed, prefetched;
+};
+
+struct vfs_group {
+    struct small_files small;
+    struct large_files large;
+    /* Small files and directories, with one bit per entry. */
+    uint32_t seen;    /* opened at any time */
+    uint32_t unread;  /* prefetched, and not opened since */
+    uint32_t skipped; /* omitted from the group's last prefetch */
+    uint32_t lacking; /* directories in which a skipped file was opened */
+    bool missed;      /* one of them was opened uncached */
+};
+
+/* The entries that a reader picks periodically: bit i % period of `picks` stands for entry i. */
+struct stride {
+    uint32_t picks, period;
+};
+
+/* The prefetch that an open calls for. */
+enum trigger {
+    TRIGGER_NONE,
+    TRIGGER_EARLY,     /* its own group, if the data set has credit */
+    TRIGGER_GROUP,     /* its own group */
+    TRIGGER_FOLLOWING, /* the following groups */
+};
+
+/* An open of a file, or of a directory that counts like one. */
+struct open_event {
+    uint32_t index;
+    bool miss;       /* the file was not fully cached */
+    bool prefetched; /* it is the first open since the entry's prefetch began */
+    bool earns;      /* it is evidence that prefetching whole groups is right */
+    bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
+    enum trigger trigger;
+    bool group_missed; /* vfs_group.missed, which makes a small directory a miss in its parent */
+    unsigned others;   /* TRIGGER_EARLY: the entries of the group that were not opened */
+};
+
+static inline uint32_t group_bit(uint32_t index)
+{
+    return 1U << index % GROUP;
+}
+
+/* Returns the size of an entry's file, or 0 if it is not a file. */
+static inline uint64_t entry_size(const struct vfs_dir *d, uint32_t index)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_entry *e = &d->entries[index];
+    return e->flags & (VFS_DIR | VFS_GONE) ? 0 : e->size;
+}
+
+static inline bool size_is_large(const struct zc_vfs *v, uint64_t size)
+{
+    return size > zc_fetch_chunk_size(v->fetch);
+}
+
+static inline uint64_t entry_kind(const struct vfs_dir *d, uint32_t index)
+{
+    zc_assert_locked(&d->lock);
+    const struct vfs_entry *e = &d->entries[index];
+    return e->flags & (VFS_DIR | VFS_GONE) ? 0 : feedback_kind(vfs_entry_text(d, e));
+}
+
+/* Sets or clears an entry's bit in vfs_group.unread. Returns true if that changes it. */
+static inline bool entry_set_unread(struct vfs_dir *d, uint32_t index, bool unread)
+{
+    zc_assert_locked(&d->lock);
+    if (index / GROUP >= d->groups_n)
+        return false;
+    struct vfs_group *group = &d->groups[index / GROUP];
+    bool changes = unread != ((group->unread & group_bit(index)) != 0);
+    if (changes)
+        group->unread ^= group_bit(index);
+    return changes;
+}
+
+/* ------------------------------------------------------------------ under vfs_dir.lock */
+
+/* Grows the group array to cover all entries. Returns false without memory. */
+bool group_make(struct vfs_dir *d);
+/* Among the n groups from `first` on, finds the first consecutive groups that are not fetched yet,
+ * marks them as fetched, and returns their entries in *run. */
+void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, struct stride stride,
+                struct engine_run *run);
+/* Records that entry `index` was opened. */
+struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss);
+/* Records that a large file was consumed: read from the store if `miss`, or else opened while it
+ * was cached. Returns the number of files to prefetch, which are stored in `runs`. */
+unsigned large_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss,
+                    struct engine_run runs[LARGE_GAIN]);
+/* Records that an entry was opened. Returns true if that makes its directory count as opened. */
+bool sample_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
+
+/* ------------------------------------------------------------------ without locks */
+
+/* Applies the feedback to an open. Returns true if *run was queued. */
+bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run);
+/* Records in its parent that the directory was opened, and so on upward. */
+void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss);
+/* Records that a file was needed which the prefetch of d had omitted. A job may read the labels of
+ * all samples before their images, and a directory counts as opened only once. */
+void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d);
+/* Returns false if the run was dropped. */
+bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run);
+/* Lets the groups of the entries [from, to) be fetched again when their reader has advanced. */
+void prefetch_defer(struct vfs_dir *d, uint32_t from, uint32_t to);
+
+#endif

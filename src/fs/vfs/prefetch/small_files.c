@@ -1,0 +1,195 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Directory prefetch of small files.
+ *
+ * Small files, of at most one chunk, are downloaded whole when they are opened, so opens count.
+ * After GROUP_FILES cache misses in a group, the group is fetched. After as many further opens in
+ * it, the following groups are fetched, twice as many as the last time. A sequential reader
+ * therefore finds its files cached, and a random reader soon has all of them. A reader that picks a
+ * few scattered files causes no extra requests.
+ *
+ * Feedback (feedback.c) adapts these rules to each data set. While prefetched entries are used, a
+ * group is fetched at its first miss. While they stay unread, prefetch follows the reader's stride,
+ * and defers the rest of a run at a limit on the unread bytes.
+ *
+ * The static functions are called under vfs_dir.lock.
+ */
+#include "fs/vfs/prefetch/group.h"
+
+#define GROUPS_MAX 16U       /* maximum number of groups fetched at once */
+#define GROUP_OVER 255U      /* special value of vfs_group.fetched */
+#define STRIDE_LOOKBACK 128U /* groups */
+
+static const struct stride every_entry = {.picks = 1, .period = 1};
+
+/* Returns the entries of group g that a stride picks. */
+static uint32_t stride_mask(struct stride stride, uint32_t g)
+{
+    uint32_t mask = 0;
+    for (uint32_t i = 0; i < GROUP; i++)
+        mask |= (stride.picks >> (g * GROUP + i) % stride.period & 1) << i;
+    return mask;
+}
+
+/* Returns the shortest stride that explains the opens in two earlier groups, and allows those in
+ * groups g - 1 and g. The two lie well behind g, where concurrent workers have finished. */
+static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
+{
+    uint32_t first = d->feedback.lowest / GROUP;
+    if (g < first + 2)
+        return every_entry;
+    uint32_t base = g - 2 - ZC_MIN((g - 2 - first) * 3 / 4, STRIDE_LOOKBACK);
+    uint64_t seen = (uint64_t)d->groups[base + 1].seen << GROUP | d->groups[base].seen;
+    for (uint32_t period = 1; seen && period <= GROUP; period++) {
+        if ((seen ^ seen >> period) << period)
+            continue;
+        struct stride stride = {.period = period};
+        for (uint32_t i = 0; i < period; i++)
+            stride.picks |= (uint32_t)(seen >> i & 1) << (base * GROUP + i) % period;
+        if (!(d->groups[g].seen & ~stride_mask(stride, g)) &&
+            !(d->groups[g - 1].seen & ~stride_mask(stride, g - 1)))
+            return stride;
+    }
+    return every_entry;
+}
+
+static uint32_t group_entries(const struct vfs_dir *d, uint32_t g)
+{
+    return ZC_MIN(GROUP, d->n - g * GROUP);
+}
+
+static bool group_is_fetched(const struct vfs_dir *d, uint32_t g, struct stride stride)
+{
+    return d->groups[g].small.fetched && !(d->groups[g].skipped & stride_mask(stride, g));
+}
+
+void group_take(struct vfs_dir *d, uint32_t first, uint32_t n, struct stride stride,
+                struct engine_run *run)
+{
+    uint32_t g = first, end = ZC_MIN(first + n, d->groups_n);
+    while (g < end && group_is_fetched(d, g, stride))
+        g++;
+    run->from = g * GROUP;
+    for (; g < end && !group_is_fetched(d, g, stride); g++) {
+        d->groups[g].small = (struct small_files){.fetched = n};
+        d->groups[g].skipped = ~stride_mask(stride, g);
+    }
+    run->to = ZC_MIN(g * GROUP, d->n);
+}
+
+/* Counts an open in its group. */
+static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
+{
+    struct vfs_group *group = &d->groups[e->index / GROUP];
+    struct small_files *at = &group->small;
+    bool unforeseen = e->miss && !e->prefetched;
+    if (unforeseen && at->fetched && group->skipped & group_bit(e->index))
+        *at = (struct small_files){0};
+    /* A hit counts only in a freshly prefetched group, where it shows that prefetching is useful. A
+     * miss always counts. */
+    if (!e->miss && !at->deferred && (at->fetched == 0 || at->fetched == GROUP_OVER))
+        return TRIGGER_NONE;
+    at->opened |= group_bit(e->index);
+    unsigned files = (unsigned)__builtin_popcount(at->opened);
+    if (at->fetched == GROUP_OVER) {
+        if (files * 2 >= group_entries(d, e->index / GROUP))
+            *at = (struct small_files){0};
+        return TRIGGER_NONE;
+    }
+    if (files >= GROUP_FILES)
+        return at->fetched ? TRIGGER_FOLLOWING : TRIGGER_GROUP;
+    return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
+}
+
+struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
+{
+    struct open_event e = {
+        .index = index, .miss = miss, .prefetched = entry_set_unread(d, index, false)};
+    if (d->state != VFS_LISTED || (!d->groups && !miss) || !group_make(d))
+        return e;
+    struct vfs_group *group = &d->groups[index / GROUP];
+    uint32_t bit = group_bit(index);
+    /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
+    e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
+                                feedback_is_shuffled(&d->feedback));
+    e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
+    group->seen |= bit;
+    group->missed = group->missed || (miss && !e.prefetched);
+    e.group_missed = group->missed;
+    e.trigger = group_count(d, &e);
+    e.others = group_entries(d, index / GROUP) - (unsigned)__builtin_popcount(group->small.opened);
+    return e;
+}
+
+/* Returns the limit for a prefetch. Within the range that a shuffled reader visits, the misses that
+ * a group needs are the only limit: an epoch and a random subset begin alike. */
+static enum feedback_limit group_limit(const struct vfs_dir *d, const struct open_event *e,
+                                       const struct prefetch_feedback *feedback)
+{
+    bool leaves_range =
+        e->trigger == TRIGGER_FOLLOWING && e->index / GROUP >= d->feedback.highest / GROUP;
+    return feedback_is_shuffled(feedback) && !leaves_range ? FEEDBACK_UNLIMITED : FEEDBACK_ORDERED;
+}
+
+/* Returns true if the opens that were counted in a group suggest a reader of every entry in turn. */
+static bool group_is_in_order(const struct vfs_dir *d, const struct open_event *e)
+{
+    uint32_t opened = d->groups[e->index / GROUP].small.opened | group_bit(e->index);
+    if (e->trigger != TRIGGER_EARLY)
+        opened >>= __builtin_ctz(opened);
+    else if (feedback_is_shuffled(&d->feedback))
+        return false;
+    return (opened & (opened + 1)) == 0;
+}
+
+/* Takes the entries that an open calls for into *run. Of its own group, only the files of these
+ * `kinds` are taken. */
+static void group_select(const struct zc_vfs *v, const struct open_event *e,
+                         const struct prefetch_feedback *feedback, uint64_t kinds,
+                         struct engine_run *run)
+{
+    struct vfs_dir *d = run->d;
+    uint32_t g = e->index / GROUP;
+    struct vfs_group *group = &d->groups[g];
+    const struct small_files was = group->small;
+    if (was.fetched == GROUP_OVER || (was.fetched != 0) != (e->trigger == TRIGGER_FOLLOWING))
+        return; /* another thread was first */
+    run->limit = group_limit(d, e, feedback);
+    if (feedback_headroom(feedback, run->limit) == 0)
+        return;
+    /* Nodes that keep no copies prefetch for each other's readers. */
+    bool narrows =
+        feedback_is_wasteful(feedback) && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
+    struct stride stride = narrows ? stride_find(d, g) : every_entry;
+    run->in_order = stride.period > 1 || group_is_in_order(d, e);
+    if (was.fetched) {
+        group->small = (struct small_files){.fetched = GROUP_OVER};
+        group_take(d, g + 1, ZC_MIN(was.fetched * 2, GROUPS_MAX), stride, run);
+        return;
+    }
+    /* A wide stride leaves too few opens in this group to trigger the next one. */
+    group_take(d, g, stride.period > 1 ? 2 : 1, stride, run);
+    if ((narrows || was.deferred) && run->limit == FEEDBACK_ORDERED && !d->feedback.backward &&
+        e->trigger == TRIGGER_GROUP && !feedback_is_shuffled(&d->feedback))
+        group->skipped |= (group_bit(e->index) - 1) & ~group->seen;
+    for (uint32_t i = 0; i < group_entries(d, g); i++) {
+        if (entry_kind(d, g * GROUP + i) & ~kinds)
+            group->skipped |= group_bit(i);
+    }
+}
+
+bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run)
+{
+    uint64_t kinds = UINT64_MAX;
+    if (e->earns)
+        feedback_earn(v, run->d);
+    if (e->trigger == TRIGGER_EARLY)
+        kinds = e->others ? feedback_spend(v, run->d, e->others) : 0;
+    if (e->trigger == TRIGGER_NONE || !kinds)
+        return false;
+    struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+    pthread_mutex_lock(&run->d->lock);
+    group_select(v, e, &feedback, kinds, run);
+    pthread_mutex_unlock(&run->d->lock);
+    return run->from < run->to && prefetch_submit(v, run);
+}
