@@ -8,7 +8,7 @@
  *
  * The files in the table stand for the data set. Nothing is downloaded unless they all fit in the
  * cache, together with an estimate of the files that have not been visited yet. The file's own
- * directory must fit too, with its siblings if they are in use. Once some files have proved to be
+ * directory must fit too, with the siblings that may be used. Once some files have proved to be
  * sampled, the others need less evidence.
  */
 #include "data/fetch/sampling.h"
@@ -20,6 +20,7 @@
 #define EXPIRY_NS (120 * ZC_NS_PER_S) /* the table is emptied after this time without a seek */
 /* One sample or header may take several seeks, so a new handle is stronger evidence than a seek. */
 #define HANDLE_SCORE 4U
+#define RECORD_MIN (64 * ZC_KIB) /* a further seek to this much data is a sample, not an index */
 #define PROOF_SCORE (7 * HANDLE_SCORE)
 #define FOLLOWER_SCORE (3 * HANDLE_SCORE)
 #define PROOFS_MIN 2U
@@ -152,11 +153,12 @@ static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled
            file->seeks * FETCH_SEEK_COST >= file->size;
 }
 
-static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)
+static void file_note_seek(struct sampled_file *file, enum sampling_seek seek, uint64_t len)
 {
     file->seeks++;
     file->visits += seek != SAMPLING_FURTHER;
-    file->score += seek == SAMPLING_FIRST ? HANDLE_SCORE : 1;
+    bool is_sample = seek == SAMPLING_FIRST || (seek == SAMPLING_FURTHER && len >= RECORD_MIN);
+    file->score += is_sample ? HANDLE_SCORE : 1;
     file->proven = file->proven || (file->visits > 1 && file->score >= PROOF_SCORE);
 }
 
@@ -193,7 +195,7 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     struct sampled_file *file = table_take(t, o);
     if (file) {
         if (off < file->end || off - file->end > len) /* otherwise it continues a scan */
-            file_note_seek(file, seek);
+            file_note_seek(file, seek, len);
         file->end = off + len;
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);

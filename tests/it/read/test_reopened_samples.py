@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of loaders that open a large file again for each sample."""
 
+import contextlib
 import os
 import random
 import subprocess
@@ -82,7 +83,7 @@ def test_sparse_readers_download_only_their_blocks(zc, reader):
 
 
 @pytest.mark.parametrize("layout", ["{}/video", "{}/camera/video"])
-def test_directories_that_exceed_the_cache_together_stop_the_downloads(zc, layout):
+def test_directories_that_exceed_the_cache_together_download_only_their_blocks(zc, layout):
     keys = [layout.format(i) for i in range(10)]
     with Store(dict.fromkeys(keys, DATA)) as store:
         m = zc.mount("s3://bucket", server=store, size="200MiB")
@@ -90,4 +91,25 @@ def test_directories_that_exceed_the_cache_together_stop_the_downloads(zc, layou
         for key in keys:
             for at in OFFSETS[:8]:
                 read(m.join(key), at)
-        assert store.sent < 2.5 * len(DATA)
+        assert store.sent <= len(keys) * 9 * BLOCK
+
+
+def test_a_job_that_stays_in_one_of_many_directories_downloads_its_files(zc):
+    keys = [f"0/{name}" for name in "abcd"]
+    with Store(dict.fromkeys(keys + [f"{i}/a" for i in range(1, 10)], DATA)) as store:
+        m = zc.mount("s3://bucket", server=store, size="200MiB")
+        os.listdir(m)
+        for at in OFFSETS + [at + MIB // 2 for at in OFFSETS[:4]]:
+            for key in keys:
+                read(m.join(key), at)
+        wait_for(lambda: m.status()["cache"]["complete"] == len(keys))
+
+
+def test_records_add_up_across_workers_that_keep_a_file_open(zc):
+    with Store({"a": DATA}) as store, contextlib.ExitStack() as stack:
+        m = zc.mount("s3://bucket", server=store)
+        workers = [stack.enter_context(open(m.join("a"), "rb", buffering=0)) for _ in range(4)]
+        for i, at in enumerate(OFFSETS[:7]):
+            assert store.sent < len(DATA) / 4
+            assert os.pread(workers[i % 4].fileno(), BLOCK, at) == DATA[at:at + BLOCK]
+        wait_for(lambda: m.status()["cache"]["complete"] == 1)

@@ -26,6 +26,7 @@
 #define ADVANCES_LATE 3
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
+#define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
 #define KINDS_BITS_MAX 12 /* four kinds */
 #define HIT_CREDIT 64
 #define MISS_DIVISOR 4 /* a shuffled reader's miss costs this fraction of its group's entries */
@@ -225,12 +226,16 @@ static bool feedback_note_branch(struct prefetch_feedback *f, uint32_t index)
 uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d)
 {
     double bytes = 0;
+    bool stays = false; /* the job has stayed in the subdirectory, so may never use its siblings */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
+        struct prefetch_feedback *f = &a.d->feedback;
         if (a.level == 0)
             bytes = contents_estimate(d).file_bytes;
-        else if (feedback_note_branch(&a.d->feedback, a.index))
+        else if (feedback_note_branch(f, a.index) || !stays)
             bytes *= ZC_MAX(contents_estimate(a.d).subdirectories, 1.0);
+        stays = f->large_opens == STAY_OPENS;
+        f->large_opens += !stays;
     }
     return (uint64_t)ZC_MIN(bytes, (double)INT64_MAX);
 }

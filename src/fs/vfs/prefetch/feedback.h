@@ -31,6 +31,7 @@ struct prefetch_feedback {
     uint16_t earned_by[FEEDBACK_LEVELS];
     /* The first subdirectories in which uncached large files were opened, as index + 1. */
     uint32_t branches[FEEDBACK_BRANCHES];
+    uint8_t large_opens; /* the number of those opens; saturates */
 };
 
 /* The limit on unread bytes that applies to a prefetch. */
