@@ -47,6 +47,7 @@ static void dir_free(struct zc_vfs *v, struct vfs_dir *d)
     atomic_fetch_sub(&v->dirs_live, 1);
     vfs_table_free(d);
     free(d->groups);
+    free(d->feedback.order);
     free(d->sweep);
     vfs_dir_forget_paths(d);
     free(d->old_paths);

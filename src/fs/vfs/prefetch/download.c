@@ -54,9 +54,9 @@ void prefetch_defer(struct vfs_dir *d, uint32_t from, uint32_t to)
  * directory entries that led to it. */
 static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run, uint64_t size)
 {
-    if (run->limit == FEEDBACK_UNLIMITED)
+    if (!run->limited)
         return true;
-    struct engine_run above = {.limit = run->limit};
+    struct engine_run above = {.limited = true};
     above.d = run->depth ? vfs_dir_pin_parent(v, run->d, &above.from) : NULL;
     bool admits = false;
     if (above.d) {
@@ -65,8 +65,7 @@ static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run
         admits = prefetch_admits_small(v, &above, size);
         vfs_dir_unpin(v, above.d);
     } else {
-        struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
-        admits = size <= feedback_headroom(&feedback, run->limit);
+        admits = size <= feedback_of_data_set(v, run->d).headroom;
     }
     if (!admits && run->depth)
         prefetch_reset(run);

@@ -35,10 +35,10 @@ struct engine_run {
     /* Directory prefetch only: the run is one large file instead of small ones; its reader goes
      * through the directory in listing order. */
     bool large, in_order;
-    /* Likewise: how far `d` is below the directory whose group is being fetched, and the limit that
-     * applies there. */
+    /* Likewise: how far `d` is below the directory whose group is being fetched, and whether the
+     * limit on unread bytes applies there. */
     unsigned depth;
-    enum feedback_limit limit;
+    bool limited;
 };
 
 /* A file that the engine has started. An owner may embed it as the first member of a larger
@@ -164,8 +164,8 @@ void engine_free(struct prefetch_engine *a); /* call it after engine_end */
 
 /* ------------------------------------------------------------------ owners */
 
-/* prefetch.c: directory prefetch. At shutdown, end zc_vfs.prefetch after `ending` is set and
- * zc_fetch_shutdown has returned. */
+/* prefetch.c, download.c: directory prefetch. At shutdown, end zc_vfs.prefetch after `ending` is
+ * set and zc_fetch_shutdown has returned. */
 void vfs_prefetch_init(struct zc_vfs *v);
 /* Records that an entry was opened. `miss`: the file was not fully cached. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);

@@ -6,17 +6,20 @@
  * different trees therefore neither slow nor encourage each other's prefetch.
  *
  * A reader in listing order uses prefetched files soon, so unread bytes mean a wrong guess. A
- * shuffled epoch leaves them unread for half an epoch, and needs a higher limit.
+ * shuffled epoch leaves them unread for half an epoch, and is exempt from the limit on them. The
+ * exemption needs proof (read_order.c), because a wrong one downloads the whole data set.
  *
  * Each hit earns credit, with which a group is prefetched at its first miss. Credit applies only to
  * directories of the depth at which it was earned: reading all files of one sample says nothing
  * about the other samples. The misses of a shuffled reader cost credit, because even a sparse random
- * subset has some hits.
+ * subset has some hits. In a large directory, that reader spends no credit until the average group
+ * has had enough opens for a prefetch.
  */
 #include "fs/vfs/prefetch/feedback.h"
 
 #include "base/digest.h"
-#include "fs/vfs/internal.h"
+#include "fs/vfs/prefetch/group.h"
+#include "fs/vfs/prefetch/read_order.h"
 
 #define UNREAD_ALLOWANCE (48 * ZC_MIB)
 #define SHUFFLED_GAIN 7U /* unread bytes per byte read, as when 4 misses fetch a group of 32 */
@@ -24,6 +27,9 @@
 #define JUMP_SHARE 8U /* a long jump crosses more than this fraction of the visited range */
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
+#define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
+#define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
+#define ORDER_EXPIRY_S 120U /* a read after this pause belongs to another job */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
@@ -90,17 +96,42 @@ static void feedback_visit(struct prefetch_feedback *f, uint32_t index)
     f->visits += f->visits < UINT8_MAX;
 }
 
+static void feedback_note_position(struct vfs_dir *d, float position, uint32_t now_s)
+{
+    zc_assert_locked(&d->lock);
+    struct prefetch_feedback *f = &d->feedback;
+    if (now_s > f->read_s + ORDER_EXPIRY_S) {
+        free(zc_steal_ptr(&f->order));
+        f->unordered = false;
+    }
+    f->read_s = now_s;
+    f->reads += f->reads < UINT8_MAX;
+    if (f->unordered || ZC_MAX(d->n, (uint32_t)f->reads) <= ORDER_READS_MIN)
+        return;
+    if (!f->order)
+        f->order = calloc(1, sizeof(*f->order));
+    f->unordered = f->order && read_order_note(f->order, position);
+    if (f->unordered)
+        free(zc_steal_ptr(&f->order));
+}
+
 void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t size,
                         uint64_t kind)
 {
+    uint32_t now_s = vfs_now_s(v);
+    float within = 0; /* the file's position within the current entry, from 0 to 1 */
     for (struct ascent a = ascent_begin(v, d, index); a.d; ascent_next(&a, true)) {
         struct prefetch_feedback *f = &a.d->feedback;
         /* A reader in listing order need not make up for what a shuffled one has left unread. */
-        if (f->visits >= DATA_SET_VISITS && !feedback_is_shuffled(f))
+        if (f->visits >= DATA_SET_VISITS && !feedback_looks_shuffled(f))
             f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read);
         f->read += size;
         f->kinds |= kind;
         feedback_visit(f, a.index);
+        /* The files of one sample may be read in any order, so a large directory ignores theirs. */
+        float position = (float)a.index + (a.d->n < ORDER_ENTRIES ? within : 0);
+        feedback_note_position(a.d, position, now_s);
+        within = position / (float)ZC_MAX(a.d->n, a.index + 1);
     }
 }
 
@@ -111,18 +142,38 @@ void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes)
         a.d->feedback.unread = (uint64_t)ZC_MAX((int64_t)a.d->feedback.unread + bytes, 0);
 }
 
-struct prefetch_feedback feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
+/* Returns by how much the unread bytes may grow until they exceed the bytes read by `allowance`. */
+static uint64_t feedback_headroom(const struct prefetch_feedback *f, uint64_t allowance)
 {
-    struct prefetch_feedback f = {0};
-    for (struct ascent a = ascent_begin(v, d, 0); a.d;
-         ascent_next(&a, f.visits < DATA_SET_VISITS)) {
-        if (a.level == 0 || a.d->feedback.visits >= DATA_SET_VISITS)
-            f = a.d->feedback;
-    }
-    return f;
+    return f->read + allowance - ZC_MIN(f->unread, f->read + allowance);
 }
 
-bool feedback_is_shuffled(const struct prefetch_feedback *f)
+struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
+{
+    struct prefetch_feedback nearest = {0};
+    uint64_t shared = UINT64_MAX, earned = 0;
+    bool unordered = false;
+    for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
+        const struct prefetch_feedback *f = &a.d->feedback;
+        if (a.level > 0 && f->visits < DATA_SET_VISITS)
+            continue;
+        if (nearest.visits < DATA_SET_VISITS)
+            nearest = *f;
+        unordered = unordered || f->unordered;
+        /* Nested data sets share one allowance, but a neighbor cannot take what a reader has earned. */
+        shared = ZC_MIN(shared, feedback_headroom(f, UNREAD_ALLOWANCE));
+        if (f->visits >= DATA_SET_VISITS)
+            earned = ZC_MAX(earned, feedback_headroom(f, 0));
+    }
+    struct data_set set = {
+        .headroom = ZC_MIN(feedback_headroom(&nearest, UNREAD_ALLOWANCE), ZC_MAX(shared, earned)),
+        .shuffled = unordered && feedback_looks_shuffled(&nearest)};
+    set.wasteful = nearest.visits >= DATA_SET_VISITS && !set.shuffled &&
+                   nearest.unread > nearest.read / WASTE_SHARE;
+    return set;
+}
+
+bool feedback_looks_shuffled(const struct prefetch_feedback *f)
 {
     /* Workers that take batches in listing order jump too, but keep advancing. Only about ln(n) of
      * the first n random visits do. */
@@ -131,20 +182,6 @@ bool feedback_is_shuffled(const struct prefetch_feedback *f)
         return false;
     /* A reader in listing order turns once or twice when it starts again. */
     return __builtin_popcount(f->turns) > (f->visits < DATA_SET_VISITS ? 1 : 2);
-}
-
-bool feedback_is_wasteful(const struct prefetch_feedback *f)
-{
-    return f->visits >= DATA_SET_VISITS && !feedback_is_shuffled(f) &&
-           f->unread > f->read / WASTE_SHARE;
-}
-
-uint64_t feedback_headroom(const struct prefetch_feedback *f, enum feedback_limit limit)
-{
-    if (limit == FEEDBACK_UNLIMITED)
-        return UINT64_MAX;
-    uint64_t most = UNREAD_ALLOWANCE + f->read * (limit == FEEDBACK_SHUFFLED ? SHUFFLED_GAIN : 1);
-    return most - ZC_MIN(f->unread, most);
 }
 
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
@@ -160,20 +197,39 @@ void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
     }
 }
 
+/* Returns true if, on average, the groups of a large directory have too few opens for a prefetch. */
+static bool groups_are_sparse(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    uint64_t opened = 0;
+    uint32_t step = d->groups_n / SIZE_SAMPLES + 1;
+    for (uint32_t g = 0; g < d->groups_n; g += step)
+        opened += (uint64_t)__builtin_popcount(d->groups[g].seen) * step;
+    return d->n > GROUP && opened * GROUP <= (uint64_t)d->n * GROUP_FILES;
+}
+
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
 {
     uint64_t kinds = 0;
-    bool affordable = true;
+    bool affordable = true, sparse = false;
     /* A hit has earned credit at several levels, so each of them pays. */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, affordable && a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
-        if (f->visits >= DATA_SET_VISITS)
-            affordable = feedback_headroom(f, feedback_is_shuffled(f) ? FEEDBACK_SHUFFLED
-                                                                      : FEEDBACK_ORDERED) > 0;
+        if (a.level == 0)
+            sparse = groups_are_sparse(d);
+        if (f->visits >= DATA_SET_VISITS) {
+            bool shuffled = feedback_looks_shuffled(f);
+            if (shuffled && sparse) {
+                ascent_next(&a, false);
+                return 0;
+            }
+            sparse = false; /* only the nearest data set knows the order of this reader */
+            affordable = f->unread < UNREAD_ALLOWANCE + f->read * (shuffled ? SHUFFLED_GAIN : 1);
+        }
         int16_t *credit = &f->credit[a.level];
         if (!affordable || *credit < (int)entries) {
-            if (feedback_is_shuffled(f))
+            if (feedback_looks_shuffled(f))
                 *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
             else if (*credit < 0)
                 *credit = 0;

@@ -11,6 +11,7 @@
 #define FEEDBACK_LEVELS 4U
 #define FEEDBACK_BRANCHES 3U
 
+struct read_order;
 struct vfs_dir;
 struct zc_vfs;
 
@@ -25,6 +26,11 @@ struct prefetch_feedback {
     uint64_t advances; /* likewise: it raised `highest` */
     uint8_t visits;    /* saturates */
     bool backward;     /* the direction of the last jump */
+    /* Proof that the files are not read in listing order. */
+    bool unordered;
+    uint8_t reads;            /* saturates */
+    uint32_t read_s;          /* vfs time of the last read */
+    struct read_order *order; /* owned; NULL after the proof */
     /* By depth below this directory: the entries that may be prefetched early, and the low bits of
      * the entry through which that credit was last earned. */
     int16_t credit[FEEDBACK_LEVELS];
@@ -34,8 +40,13 @@ struct prefetch_feedback {
     uint8_t large_opens; /* the number of those opens; saturates */
 };
 
-/* The limit on unread bytes that applies to a prefetch. */
-enum feedback_limit { FEEDBACK_UNLIMITED, FEEDBACK_ORDERED, FEEDBACK_SHUFFLED };
+/* The feedback for a prefetch. Every directory with enough visits counts as a data set, and the
+ * nearest one decides. */
+struct data_set {
+    uint64_t headroom; /* the bytes that a limited prefetch may still download */
+    bool shuffled;     /* its readers jump, and are proven not to be workers in listing order */
+    bool wasteful;     /* other readers are leaving much of the prefetched data unread */
+};
 
 /* Returns a Bloom filter of one name without its digits, which samples tend to have in common. */
 uint64_t feedback_kind(const char *name);
@@ -46,14 +57,9 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
 /* Adds to the unread bytes of a directory and its ancestors. `bytes` may be negative. */
 void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes);
 
-/* Returns the state that decides about prefetches in d: that of the nearest directory, from d
- * upward, that has seen enough visits, or else that of d. */
-struct prefetch_feedback feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d);
-bool feedback_is_shuffled(const struct prefetch_feedback *f);
-/* Returns true if a reader in listing order is leaving much of the prefetched data unread. */
-bool feedback_is_wasteful(const struct prefetch_feedback *f);
-/* Returns the bytes that may still be prefetched. */
-uint64_t feedback_headroom(const struct prefetch_feedback *f, enum feedback_limit limit);
+struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d);
+/* Returns true if the recent visits jump back and forth. Workers in listing order may do that too. */
+bool feedback_looks_shuffled(const struct prefetch_feedback *f);
 
 /* Earns credit, because a prefetched entry of d was opened. */
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d);

@@ -91,7 +91,7 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
                                   .bytes = run->bytes,
                                   .in_order = run->in_order,
                                   .depth = run->depth + 1,
-                                  .limit = run->limit},
+                                  .limited = run->limited},
                           .kinds = kinds,
                           .example = example_dir};
     vfs_list(v, d, &s->wait);
@@ -184,15 +184,14 @@ static void sibling_listed(struct vfs_wait *w, int err)
 /* Returns how many further directories like the inode `example` the run's limit admits. */
 static uint64_t sibling_quota(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
 {
-    struct vfs_dir *d = vfs_dir_of_node(v, example);
+    struct vfs_dir *d = run->limited ? vfs_dir_of_node(v, example) : NULL;
     if (!d)
         return UINT64_MAX;
     pthread_mutex_lock(&d->lock);
     uint64_t bytes = ZC_MIN(d->feedback.read, run->bytes);
     pthread_mutex_unlock(&d->lock);
     vfs_dir_unpin(v, d);
-    struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
-    return feedback_headroom(&feedback, run->limit) / ZC_MAX(bytes, 1U);
+    return feedback_of_data_set(v, run->d).headroom / ZC_MAX(bytes, 1U);
 }
 
 /* Prefetches the directories of a run. Their listings arrive in any order, so the quota reserves the
@@ -249,7 +248,9 @@ void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
     struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
     if (!parent)
         return;
-    struct engine_run run = {.d = parent, .bytes = RUN_BYTES / GROUP};
+    struct engine_run run = {.d = parent,
+                             .bytes = RUN_BYTES / GROUP,
+                             .limited = !feedback_of_data_set(v, parent).shuffled};
     pthread_mutex_lock(&parent->lock);
     if (index / GROUP < parent->groups_n) {
         struct vfs_group *group = &parent->groups[index / GROUP];

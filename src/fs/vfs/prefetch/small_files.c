@@ -31,14 +31,10 @@ static uint32_t stride_mask(struct stride stride, uint32_t g)
     return mask;
 }
 
-/* Returns the shortest stride that explains the opens in two earlier groups, and allows those in
- * groups g - 1 and g. The two lie well behind g, where concurrent workers have finished. */
-static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
+/* Returns the shortest stride that explains the opens in groups `base` and base + 1, and allows those
+ * in groups g - 1 and g. Its period is 0 if there is none. */
+static struct stride stride_of_groups(const struct vfs_dir *d, uint32_t base, uint32_t g)
 {
-    uint32_t first = d->feedback.lowest / GROUP;
-    if (g < first + 2)
-        return every_entry;
-    uint32_t base = g - 2 - ZC_MIN((g - 2 - first) * 3 / 4, STRIDE_LOOKBACK);
     uint64_t seen = (uint64_t)d->groups[base + 1].seen << GROUP | d->groups[base].seen;
     for (uint32_t period = 1; seen && period <= GROUP; period++) {
         if ((seen ^ seen >> period) << period)
@@ -48,6 +44,22 @@ static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
             stride.picks |= (uint32_t)(seen >> i & 1) << (base * GROUP + i) % period;
         if (!(d->groups[g].seen & ~stride_mask(stride, g)) &&
             !(d->groups[g - 1].seen & ~stride_mask(stride, g - 1)))
+            return stride;
+    }
+    return (struct stride){0};
+}
+
+/* Returns the stride of group g's reader. The search begins well behind g, where concurrent workers
+ * have probably finished. */
+static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
+{
+    uint32_t first = d->feedback.lowest / GROUP;
+    if (g < first + 2)
+        return every_entry;
+    uint32_t lookback = ZC_MIN((g - 2 - first) * 3 / 4, STRIDE_LOOKBACK);
+    for (uint32_t base = g - 2 - lookback; base + 2 <= g; base++) {
+        struct stride stride = stride_of_groups(d, base, g);
+        if (stride.period)
             return stride;
     }
     return every_entry;
@@ -96,7 +108,9 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
             *at = (struct small_files){0};
         return TRIGGER_NONE;
     }
-    if (files >= GROUP_FILES)
+    /* A deferred group has had its misses, and a shuffled reader returns to it only seldom. */
+    bool resumes = at->deferred && unforeseen && feedback_looks_shuffled(&d->feedback);
+    if (files >= GROUP_FILES || resumes)
         return at->fetched ? TRIGGER_FOLLOWING : TRIGGER_GROUP;
     return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
 }
@@ -111,7 +125,7 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
     uint32_t bit = group_bit(index);
     /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
     e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
-                                feedback_is_shuffled(&d->feedback));
+                                feedback_looks_shuffled(&d->feedback));
     e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
@@ -121,14 +135,14 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
     return e;
 }
 
-/* Returns the limit for a prefetch. Within the range that a shuffled reader visits, the misses that
- * a group needs are the only limit: an epoch and a random subset begin alike. */
-static enum feedback_limit group_limit(const struct vfs_dir *d, const struct open_event *e,
-                                       const struct prefetch_feedback *feedback)
+/* Returns true if the limit on unread bytes applies to a prefetch. Within the range that a shuffled
+ * reader visits, it does not: an epoch and a random subset begin alike. */
+static bool group_is_limited(const struct vfs_dir *d, const struct open_event *e,
+                             struct data_set set)
 {
     bool leaves_range =
         e->trigger == TRIGGER_FOLLOWING && e->index / GROUP >= d->feedback.highest / GROUP;
-    return feedback_is_shuffled(feedback) && !leaves_range ? FEEDBACK_UNLIMITED : FEEDBACK_ORDERED;
+    return !set.shuffled || leaves_range;
 }
 
 /* Returns true if the opens that were counted in a group suggest a reader of every entry in turn. */
@@ -137,16 +151,15 @@ static bool group_is_in_order(const struct vfs_dir *d, const struct open_event *
     uint32_t opened = d->groups[e->index / GROUP].small.opened | group_bit(e->index);
     if (e->trigger != TRIGGER_EARLY)
         opened >>= __builtin_ctz(opened);
-    else if (feedback_is_shuffled(&d->feedback))
+    else if (feedback_looks_shuffled(&d->feedback))
         return false;
     return (opened & (opened + 1)) == 0;
 }
 
 /* Takes the entries that an open calls for into *run. Of its own group, only the files of these
  * `kinds` are taken. */
-static void group_select(const struct zc_vfs *v, const struct open_event *e,
-                         const struct prefetch_feedback *feedback, uint64_t kinds,
-                         struct engine_run *run)
+static void group_select(const struct zc_vfs *v, const struct open_event *e, struct data_set set,
+                         uint64_t kinds, struct engine_run *run)
 {
     struct vfs_dir *d = run->d;
     uint32_t g = e->index / GROUP;
@@ -154,12 +167,11 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e,
     const struct small_files was = group->small;
     if (was.fetched == GROUP_OVER || (was.fetched != 0) != (e->trigger == TRIGGER_FOLLOWING))
         return; /* another thread was first */
-    run->limit = group_limit(d, e, feedback);
-    if (feedback_headroom(feedback, run->limit) == 0)
+    run->limited = group_is_limited(d, e, set);
+    if (run->limited && set.headroom == 0)
         return;
     /* Nodes that keep no copies prefetch for each other's readers. */
-    bool narrows =
-        feedback_is_wasteful(feedback) && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
+    bool narrows = set.wasteful && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
     struct stride stride = narrows ? stride_find(d, g) : every_entry;
     run->in_order = stride.period > 1 || group_is_in_order(d, e);
     if (was.fetched) {
@@ -169,8 +181,10 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e,
     }
     /* A wide stride leaves too few opens in this group to trigger the next one. */
     group_take(d, g, stride.period > 1 ? 2 : 1, stride, run);
-    if ((narrows || was.deferred) && run->limit == FEEDBACK_ORDERED && !d->feedback.backward &&
-        e->trigger == TRIGGER_GROUP && !feedback_is_shuffled(&d->feedback))
+    /* A reader does not return to the entries that it has passed. A small directory has too few visits
+     * to show whether another worker is still behind. */
+    if (((narrows && d->n > GROUP) || was.deferred) && run->limited && !d->feedback.backward &&
+        e->trigger == TRIGGER_GROUP && !feedback_looks_shuffled(&d->feedback))
         group->skipped |= (group_bit(e->index) - 1) & ~group->seen;
     for (uint32_t i = 0; i < group_entries(d, g); i++) {
         if (entry_kind(d, g * GROUP + i) & ~kinds)
@@ -187,9 +201,9 @@ bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_
         kinds = e->others ? feedback_spend(v, run->d, e->others) : 0;
     if (e->trigger == TRIGGER_NONE || !kinds)
         return false;
-    struct prefetch_feedback feedback = feedback_of_data_set(v, run->d);
+    struct data_set set = feedback_of_data_set(v, run->d);
     pthread_mutex_lock(&run->d->lock);
-    group_select(v, e, &feedback, kinds, run);
+    group_select(v, e, set, kinds, run);
     pthread_mutex_unlock(&run->d->lock);
     return run->from < run->to && prefetch_submit(v, run);
 }

@@ -14,6 +14,7 @@
 #define TINY 100U
 #define WORKERS 4U
 #define BATCH 16U
+#define WORKERS_MAX 32U
 
 enum order {
     IN_ORDER,
@@ -164,17 +165,24 @@ static unsigned run_job(struct world *w, unsigned copy)
     return misses;
 }
 
+/* Prints the results of a job. */
+static bool exceeds_limits(const struct world *w, unsigned misses)
+{
+    const struct job *job = w->job;
+    unsigned downloads = w->downloads;
+    bool exceeds = misses > job->max_misses || downloads > job->max_downloads;
+    printf("%-24s %4u files read, %4u misses, %4u downloaded%s\n", job->name,
+           job->samples * job->used, misses, downloads, exceeds ? "  TOO MANY" : "");
+    return exceeds;
+}
+
 static void check_jobs(const struct job *jobs, size_t n)
 {
     unsigned failed = 0;
     for (const struct job *job = jobs; job < jobs + n; job++) {
         struct world w;
         world_init(&w, job);
-        unsigned misses = run_job(&w, 0), downloads = w.downloads;
-        bool fails = misses > job->max_misses || downloads > job->max_downloads;
-        printf("%-24s %4u files read, %4u misses, %4u downloaded%s\n", job->name,
-               job->samples * job->used, misses, downloads, fails ? "  TOO MANY" : "");
-        failed += fails;
+        failed += exceeds_limits(&w, run_job(&w, 0));
         vt_free(&w.vt);
     }
     assert_int_equal(failed, 0);
@@ -184,7 +192,9 @@ static void whole_epochs_seldom_miss(void **state)
 {
     static const struct job jobs[] = {
         {"flat", {2048}, TINY, 1, 1, 2048, SHUFFLED, 1, 225, 2048},
-        {"classes", {16, 100}, TINY, 1, 1, 1600, SHUFFLED, 1, 180, 1600},
+        {"flat, 256 MiB", {4096}, CT_CHUNK, 1, 1, 4096, SHUFFLED, 1, 512, 4096},
+        {"classes, 192 MiB", {12, 256}, CT_CHUNK, 1, 1, 3072, SHUFFLED, 1, 410, 3072},
+        {"classes", {16, 100}, TINY, 1, 1, 1600, SHUFFLED, 1, 205, 1600},
         {"classes in order", {16, 40}, TINY, 1, 1, 640, IN_ORDER, 1, 30, 640},
         {"chapters", {20, 3, 25}, TINY, 1, 1, 1500, SHUFFLED, 1, 200, 1500},
         {"hashed", {16, 32, 3}, TINY, 1, 1, 1536, SHUFFLED, 1, 330, 1536},
@@ -227,6 +237,63 @@ static void partial_readers_download_a_bounded_amount(void **state)
     check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
 }
 
+/* Workers that take the batches of a job in turn. A batch may be a worker's whole share. */
+struct loader {
+    unsigned workers, batch;
+    struct job job;
+};
+
+/* Lets random workers read their next file, at most two batches ahead of the slowest. Returns the
+ * misses. */
+static unsigned run_loader(struct world *w, const struct loader *l)
+{
+    const struct job *job = &l->job;
+    unsigned done[WORKERS_MAX] = {0}, share = job->samples / l->workers * job->used, misses = 0;
+    uint64_t seed = 1;
+    for (unsigned slowest = 0; slowest < share;) {
+        unsigned worker = random_below(&seed, l->workers), nth = done[worker] / job->used;
+        if (done[worker] == share || done[worker] >= slowest + 2 * l->batch * job->used)
+            continue;
+        unsigned batch = nth / l->batch * l->workers + worker;
+        unsigned sample = (batch * l->batch + nth % l->batch) * job->stride;
+        if (job->order == FILTERED)
+            sample += random_below(&(uint64_t){(uint64_t)sample * sample}, job->stride);
+        if (job->order == REVERSED)
+            sample = w->files / job->sample - 1 - sample;
+        misses += read_file(w, 0, sample * job->sample + done[worker]++ % job->used);
+        slowest = share;
+        for (unsigned i = 0; i < l->workers; i++)
+            slowest = ZC_MIN(slowest, done[i]);
+    }
+    return misses;
+}
+
+static void workers_in_order_download_a_bounded_amount(void **state)
+{
+    static const struct loader loaders[] = {
+        {4, 8, {"nested rank", {1536, 2, 1}, CT_CHUNK, 2, 2, 192, IN_ORDER, 8, 130, BOUND(384)}},
+        {32, 2, {"rank of samples", {1536, 2}, CT_CHUNK, 2, 2, 256, IN_ORDER, 6, 270, BOUND(512)}},
+        {16, 1, {"single samples", {4096}, CT_CHUNK, 1, 1, 512, IN_ORDER, 8, 75, BOUND(512)}},
+        {32, 8, {"many workers", {4096}, CT_CHUNK, 1, 1, 768, IN_ORDER, 5, 260, BOUND(768)}},
+        {8, 64, {"a part each", {4096}, CT_CHUNK, 1, 1, 512, IN_ORDER, 7, 80, BOUND(512)}},
+        {8, 4, {"wide stride", {16384}, CT_CHUNK, 4, 4, 96, IN_ORDER, 37, 384, BOUND(384)}},
+        {8, 16, {"filtered", {4096}, CT_CHUNK, 1, 1, 512, FILTERED, 8, 512, BOUND(512)}},
+        {4, 32, {"reversed rank", {4096}, CT_CHUNK, 1, 1, 512, REVERSED, 8, 512, BOUND(512)}},
+        {1, 1, {"filtered classes", {16, 256}, CT_CHUNK, 1, 1, 512, FILTERED, 8, 512, BOUND(512)}},
+        {8, 8, {"rank of classes", {16, 256}, CT_CHUNK, 1, 1, 512, IN_ORDER, 8, 512, BOUND(512)}},
+        {32, 8, {"first days", {120, 24, 1}, CT_CHUNK, 1, 1, 256, IN_ORDER, 1, 70, BOUND(256)}},
+        {16, 128, {"all parts", {2048}, CT_CHUNK, 1, 1, 2048, IN_ORDER, 1, 70, 2048}},
+    };
+    unsigned failed = 0;
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(loaders); i++) {
+        struct world w;
+        world_init(&w, &loaders[i].job);
+        failed += exceeds_limits(&w, run_loader(&w, &loaders[i]));
+        vt_free(&w.vt);
+    }
+    assert_int_equal(failed, 0);
+}
+
 /* A dense random subset looks like the beginning of an epoch, but a sparse one must not. */
 static void sparse_random_subsets_earn_no_early_prefetch(void **state)
 {
@@ -235,7 +302,7 @@ static void sparse_random_subsets_earn_no_early_prefetch(void **state)
         {"a 100th of pairs", {16000}, TINY, 2, 2, 80, SHUFFLED, 1, 160, 4 * 160},
         {"a 50th of directories", {2000, 8}, TINY, 8, 8, 40, SHUFFLED, 1, 160, 2 * 320},
         {"a 20th", {4000}, TINY, 1, 1, 200, SHUFFLED, 1, 200, 460},
-        {"an eighth", {2048}, TINY, 1, 1, 256, SHUFFLED, 1, 256, 1600},
+        {"an eighth", {2048}, TINY, 1, 1, 256, SHUFFLED, 1, 256, 1400},
     };
     check_jobs(jobs, ZC_ARRAY_SIZE(jobs));
 }
@@ -287,14 +354,15 @@ static void an_epoch_earns_no_credit_for_another_tree(void **state)
 
 static void a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one(void **state)
 {
-    static const struct job job = {"flat", {2400}, CT_CHUNK, 1, 1, 0, SHUFFLED, 1, 0, 0};
+    static const struct job job = {"flat", {4000}, CT_CHUNK, 1, 1, 0, SHUFFLED, 1, 0, 0};
     struct world w;
     unsigned misses = 0;
     world_init(&w, &job);
-    for (unsigned i = 0; i < 4 * 50; i++) /* four files in each of 50 groups */
-        read_file(&w, 0, i * 21 % 50 * 32 + i / 50);
-    assert_true(w.downloads > BOUND(4 * 50));
-    for (unsigned i = 2000; i < 2400; i++)
+    uint64_t seed = 1;
+    for (unsigned i = 0; i < 600; i++)
+        read_file(&w, 0, random_below(&seed, 3200));
+    assert_true(w.downloads > BOUND(600));
+    for (unsigned i = 3600; i < 4000; i++)
         misses += read_file(&w, 0, i);
     assert_in_range(misses, 1, 40);
     vt_free(&w.vt);
@@ -305,6 +373,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(whole_epochs_seldom_miss),
         cmocka_unit_test(partial_readers_download_a_bounded_amount),
+        cmocka_unit_test(workers_in_order_download_a_bounded_amount),
         cmocka_unit_test(sparse_random_subsets_earn_no_early_prefetch),
         cmocka_unit_test(a_second_pass_gets_the_files_that_the_first_omitted),
         cmocka_unit_test(unique_names_cause_no_further_misses),
