@@ -11,26 +11,6 @@
 
 #include <string.h>
 
-bool group_make(struct vfs_dir *d)
-{
-    zc_assert_locked(&d->lock);
-    uint32_t n = (d->n + GROUP - 1) / GROUP;
-    if (d->grouped == d->n)
-        return true;
-    if (n > d->groups_n) {
-        struct vfs_group *groups = realloc(d->groups, n * sizeof(*groups));
-        if (!groups)
-            return false;
-        memset(groups + d->groups_n, 0, (n - d->groups_n) * sizeof(*groups));
-        d->groups = groups;
-        d->groups_n = n;
-    }
-    if (d->grouped % GROUP) /* the last, partial group has gained entries */
-        d->groups[d->grouped / GROUP].small = (struct small_files){0};
-    d->grouped = d->n;
-    return true;
-}
-
 void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     pthread_mutex_lock(&d->lock);

@@ -16,6 +16,8 @@
  */
 #include "fs/vfs/prefetch/group.h"
 
+#include <string.h>
+
 #define GROUPS_MAX 16U       /* maximum number of groups fetched at once */
 #define GROUP_OVER 255U      /* special value of vfs_group.fetched */
 #define STRIDE_LOOKBACK 128U /* groups */
@@ -63,6 +65,26 @@ static struct stride stride_find(const struct vfs_dir *d, uint32_t g)
             return stride;
     }
     return every_entry;
+}
+
+bool group_make(struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    uint32_t n = (d->n + GROUP - 1) / GROUP;
+    if (d->grouped == d->n)
+        return true;
+    if (n > d->groups_n) {
+        struct vfs_group *groups = realloc(d->groups, n * sizeof(*groups));
+        if (!groups)
+            return false;
+        memset(groups + d->groups_n, 0, (n - d->groups_n) * sizeof(*groups));
+        d->groups = groups;
+        d->groups_n = n;
+    }
+    if (d->grouped % GROUP) /* the last, partial group has gained entries */
+        d->groups[d->grouped / GROUP].small = (struct small_files){0};
+    d->grouped = d->n;
+    return true;
 }
 
 static uint32_t group_entries(const struct vfs_dir *d, uint32_t g)
