@@ -4,6 +4,7 @@ fetch_read_ahead measures time."""
 
 import os
 import random
+import select
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -94,18 +95,19 @@ def test_shards_in_name_order_are_prefetched(zc, nodes):
         assert store.sent <= (7 + repeated_requests(mounts)) * len(shard)
 
 
-def test_prefetched_shards_leave_connections_to_the_reader(zc):
+def test_prefetched_shards_leave_connections_to_the_reader(zc, idle_clock):
     """A reader that opens a shard in flight waits for a whole request, so each request is one chunk. Two shards use the
     4 requests that --prefetch-files 8 gives to directory prefetch, so the others start later."""
-    shard, ranges, released = Pattern(8 * MIB), [], threading.Event()
+    shard, ranges, connections, released = Pattern(8 * MIB), [], [], threading.Event()
 
     def hold(request):
         if request.command == "GET" and request.key >= "3":
+            connections.append(request.connection)
             ranges.append(request.headers["Range"])
             released.wait(60)
         return False
 
-    with Store({str(i): shard for i in range(7)}) as store:
+    with Store({str(i): shard for i in range(7)} | {"0.index": b"index"}) as store:
         store.answer = hold
         m = zc.mount("s3://bucket", "--prefetch-files", "8", server=store)
         try:
@@ -113,6 +115,9 @@ def test_prefetched_shards_leave_connections_to_the_reader(zc):
                 m.read(str(i))
             wait_for(lambda: len(ranges) >= 4)
             held = sorted(ranges)
+            assert m.read("0.index") == b"index"
+            closed, _, _ = select.select(connections[:4], [], [], 0)
+            assert not closed, "a held request had to time out first"
         finally:
             released.set()
         assert held == 2 * [f"bytes=0-{4 * MIB - 1}"] + 2 * [f"bytes={4 * MIB}-{8 * MIB - 1}"]
