@@ -454,6 +454,14 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     f->pending.promotion = f->pending.promotion || todo->settle;
 }
 
+static bool commit_is_kept_in_quarantine(struct zc_staged *save)
+{
+    pthread_mutex_lock(&save->lock);
+    bool quarantined = save->overwrite.kept && save->state == STAGED_QUARANTINED;
+    pthread_mutex_unlock(&save->lock);
+    return quarantined;
+}
+
 /* Removes the file's name from the mount, which then shows the previous save or the store's
  * file. */
 static void commit_unname(struct zc_staged *f)
@@ -462,8 +470,13 @@ static void commit_unname(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     struct zc_stage_source *src = f->source;
     bool empty = f->size == 0 || !file_is_unsent(f);
+    bool sealed = file_has_seal(f);
     f->overwrite.superseded = false;
     pthread_mutex_unlock(&f->lock);
+    /* One conflict hits all kept saves of a path. Only the newest stays in quarantine, or an operator
+     * who retries each could replace it with an older one. */
+    if (previous && sealed && commit_is_kept_in_quarantine(previous))
+        overwrite_discard(zc_steal_ptr(&previous));
     if (src)
         src->unnamed(src, f, previous);
     if (previous)

@@ -9,6 +9,7 @@
  *   - It waits for the upload, if a fork is impossible or would copy too much.
  */
 #include "data/staging/commit.h"
+#include "data/staging/rewrite.h"
 
 #include <errno.h>
 #include <string.h>
@@ -228,11 +229,11 @@ int modification_begin(struct zc_staged *f, const struct modification *m)
     n.hole = hole_before(f->space.hole, n.keep);
     n.reserved = fork_space(f, ZC_MIN(n.keep, f->seal.size));
     bool covered = generation_covers(f, m->off);
-    bool stalled = f->error || f->order == ORDER_FOLLOWING;
-    bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || stalled);
-    bool forks = covered && fork_is_possible(f) && (n.keep == 0 || affordable);
+    bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || f->error);
+    bool forks = covered && fork_is_possible(f);
     int r = file_is_quarantined(f) ? -ESTALE : 0;
     pthread_mutex_unlock(&f->lock);
+    forks = forks && (n.keep == 0 || affordable || (m->may_block && rewrite_follows_rename(f)));
     if (m->may_block && stage_is_cancelled())
         r = -ECANCELED;
     else if (covered)

@@ -20,9 +20,9 @@
  *     outcome.c         handling of their responses
  *     reconcile.c       the outcome of an upload whose response was lost
  *     commit.c          the commit state machine
- *     generation.c      protection of sealed bytes against modifications
  *     order.c           ordering of uploads after deferred renames
  *     rewrite.c         the position of a rewritten file in that order
+ *     generation.c      protection of sealed bytes against modifications
  *     barrier.c         ordering of deletions, renames and links after earlier saves
  *     fill.c            copying a version into a staging file for modification
  *     space.c           space reservation, and eviction of uploaded spans

@@ -56,7 +56,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     /* A rewrite during the upload may have moved the file behind later renames. */
     if (f->order != ORDER_FOLLOWING || !file_is_unsent(f))
         f->order = ORDER_NONE;
-    f->overwrite.kept = false;
+    f->overwrite.kept = f->overwrite.kept && file_has_seal(f);
     f->precondition.kind =
         f->precondition.kind == PRECONDITION_CREATE ? PRECONDITION_REPLACE : f->precondition.kind;
     if (!file_is_confirmed(f) || !file_has_seal(f))

@@ -66,6 +66,16 @@ static bool rewrite_would_overtake(struct zc_stage *s, const struct zc_stage_sou
     return overtakes;
 }
 
+bool rewrite_follows_rename(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    const struct zc_stage_source *src = f->source;
+    /* The state alone does not tell, because every save has it until the next pass of order.c. */
+    zc_autofree char *path = f->order == ORDER_FOLLOWING ? strdup(f->path) : NULL;
+    pthread_mutex_unlock(&f->lock);
+    return path && rewrite_would_overtake(f->stage, src, path, INT64_MIN);
+}
+
 /* Keeps the latest confirmed save before f. */
 static void rewrite_keep_previous(struct zc_staged *f)
 {

@@ -2,6 +2,7 @@
 """A file that is rewritten between deferred renames: no rewrite waits, and each save is uploaded at its own place."""
 
 import os
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -177,6 +178,60 @@ def test_a_rewrite_during_the_upload_of_its_previous_save_follows_the_rename_in_
     wait_until_all_fail(m)
     release_and_unmount(bucket, m)
     assert uploads == {"w": "1A2", "o": "1A2"}
+
+
+def test_a_large_file_that_follows_no_rename_uploads_only_its_modified_parts(bucket):
+    m = bucket.mount(*DEFERRED)
+    with open(m.join("table"), "wb", buffering=0) as file:
+        file.write(bytes(33 << 20))
+        os.fsync(file.fileno())
+        wait_for(lambda: not staged_files(m))
+        bucket.requests.clear()
+        for header in b"1", b"2":
+            os.pwrite(file.fileno(), header, 0)
+            os.fsync(file.fileno())
+    release_and_unmount(bucket, m)
+    assert len(bucket.keys_of("UploadPart")) == 2
+
+
+def test_bytes_appended_during_an_upload_precede_the_next_rename_despite_rewrites(bucket):
+    uploads = record_uploads(bucket)
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    by_length, seen, record = {"1": BUSY, "2": DENIED}, set(), bucket.proxy.filter
+
+    def reject_by_length(request):
+        length = request.headers["Content-Length"] if request.headers["Content-MD5"] != FALSE_MD5 else None
+        seen.add(length)
+        return by_length.get(length) or record(request)
+
+    bucket.proxy.filter = reject_by_length
+    run_steps(m, "run", "w")
+    wait_for(lambda: "1" in seen)
+    run_steps(m, "run", "aA")
+    wait_for(lambda: not m.status()["stage"]["writing"])
+    run_steps(m, "run", "w")
+    del by_length["1"]
+    wait_until_all_fail(m)
+    by_length.clear()
+    run_steps(m, "run", "w")
+    release_and_unmount(bucket, m)
+    assert uploads == {"run": "12A4"}
+
+
+def test_a_conflict_quarantines_only_the_newest_save(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/A"] = DENIED
+    run_steps(m, "run", "AwBwCw")
+    wait_until_all_fail(m)
+    time.sleep(2)  # the store's times have whole seconds, and only a later version is a conflict
+    bucket.put("run/progress", b"other")
+    bucket.rejections.clear()
+    staged = staged_files(m)
+    m.zc.ok("staged", "retry", m, staged["run/A"]["id"])
+    wait_for(lambda: "exists" in staged_files(m)["run/progress"]["error"])
+    wait_for(lambda: m.status()["stage"]["unsent"] == 1)
+    m.zc.ok("staged", "retry", m, staged["run/progress"]["id"])
+    assert bucket.contents()["run/progress"] == bytes(3)
 
 
 @pytest.mark.parametrize("remedy", ["save", "drop"])
