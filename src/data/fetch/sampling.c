@@ -20,7 +20,6 @@
 #define EXPIRY_NS (120 * ZC_NS_PER_S) /* the table is emptied after this time without a seek */
 /* One sample or header may take several seeks, so a new handle is stronger evidence than a seek. */
 #define HANDLE_SCORE 4U
-#define RECORD_MIN (64 * ZC_KIB) /* a further seek to this much data is a sample, not an index */
 #define PROOF_SCORE (7 * HANDLE_SCORE)
 #define FOLLOWER_SCORE (3 * HANDLE_SCORE)
 #define PROOFS_MIN 2U
@@ -153,12 +152,11 @@ static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled
            file->seeks * FETCH_SEEK_COST >= file->size;
 }
 
-static void file_note_seek(struct sampled_file *file, enum sampling_seek seek, uint64_t len)
+static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)
 {
     file->seeks++;
     file->visits += seek != SAMPLING_FURTHER;
-    bool is_sample = seek == SAMPLING_FIRST || (seek == SAMPLING_FURTHER && len >= RECORD_MIN);
-    file->score += is_sample ? HANDLE_SCORE : 1;
+    file->score += seek == SAMPLING_FIRST ? HANDLE_SCORE : 1;
     file->proven = file->proven || (file->visits > 1 && file->score >= PROOF_SCORE);
 }
 
@@ -195,7 +193,7 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     struct sampled_file *file = table_take(t, o);
     if (file) {
         if (off < file->end || off - file->end > len) /* otherwise it continues a scan */
-            file_note_seek(file, seek, len);
+            file_note_seek(file, seek);
         file->end = off + len;
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);

@@ -105,11 +105,11 @@ def test_a_job_that_stays_in_one_of_many_directories_downloads_its_files(zc):
         wait_for(lambda: m.status()["cache"]["complete"] == len(keys))
 
 
-def test_records_add_up_across_workers_that_keep_a_file_open(zc):
+@pytest.mark.parametrize("handles", [2, 4])
+def test_a_few_members_of_an_open_archive_download_only_their_blocks(zc, handles):
     with Store({"a": DATA}) as store, contextlib.ExitStack() as stack:
         m = zc.mount("s3://bucket", server=store)
-        workers = [stack.enter_context(open(m.join("a"), "rb", buffering=0)) for _ in range(4)]
-        for i, at in enumerate(OFFSETS[:7]):
-            assert store.sent < len(DATA) / 4
-            assert os.pread(workers[i % 4].fileno(), BLOCK, at) == DATA[at:at + BLOCK]
-        wait_for(lambda: m.status()["cache"]["complete"] == 1)
+        files = [stack.enter_context(open(m.join("a"), "rb", buffering=0)) for _ in range(handles)]
+        for i, at in enumerate(OFFSETS[:10]):
+            assert os.pread(files[i % handles].fileno(), BLOCK, at) == DATA[at:at + BLOCK]
+        assert store.sent <= 10 * BLOCK
