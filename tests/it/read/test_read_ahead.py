@@ -64,6 +64,22 @@ def test_heads_of_many_files_cost_little(zc, tmp_path):
     assert prefetched(m) == 0
 
 
+def test_a_second_pass_gets_omitted_files_beyond_the_limit_on_unread_bytes(zc, tmp_path):
+    samples, labels = [f"{i:02}" for i in range(28)], ["a.json", "b.txt"]
+    for sample in samples:
+        (tmp_path / sample).mkdir()
+        sparse_files(tmp_path / sample, labels, 100)
+        sparse_files(tmp_path / sample, ["image.png"], 3 * MIB)
+    m = zc.mount(f"file://{tmp_path}")
+    list(os.walk(m))
+    for sample in samples:
+        for label in labels:
+            m.read(f"{sample}/{label}")
+    for sample in "20", "10":
+        m.read(f"{sample}/image.png")
+    wait_for(lambda: m.status()["cache"]["complete"] == 3 * len(samples))
+
+
 def test_large_reads_keep_direct_io(zc, tmp_path):
     """The kernel splits each read of 1 MiB into two large requests and a small one. The small ones must not switch the
     next shard to the page cache."""

@@ -244,19 +244,19 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
 
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
 {
-    uint32_t index = 0, siblings = 0;
+    uint32_t index = 0, siblings = 0, seen = 0;
     struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
     if (!parent)
         return;
-    struct engine_run run = {.d = parent,
-                             .bytes = RUN_BYTES / GROUP,
-                             .limited = !feedback_of_data_set(v, parent).shuffled};
+    struct engine_run run = {.d = parent, .bytes = RUN_BYTES / GROUP};
+    bool shuffled = feedback_of_data_set(v, parent).shuffled;
     pthread_mutex_lock(&parent->lock);
     if (index / GROUP < parent->groups_n) {
         struct vfs_group *group = &parent->groups[index / GROUP];
         group->lacking |= group_bit(index);
         if (__builtin_popcount(group->lacking) >= OMISSIONS) {
-            siblings = group->seen | group->unread;
+            seen = group->seen;
+            siblings = seen | group->unread;
             run.in_order = group->lacking & group->lacking >> 1;
             group->lacking = 0;
         }
@@ -265,6 +265,8 @@ void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d)
     uint64_t kinds = parent->feedback.kinds;
     pthread_mutex_unlock(&parent->lock);
     for (uint32_t i = 0; i < GROUP; i++) {
+        /* The limit spares samples that the job has used, because nothing would resume them. */
+        run.limited = !shuffled && !(seen & group_bit(i));
         if (siblings & group_bit(i))
             sibling_prefetch(v, &run, index - index % GROUP + i, vfs_node(parent->id, index),
                              kinds);
