@@ -30,6 +30,7 @@
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
 #define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
 #define ORDER_EXPIRY_S 120U /* a read after this pause belongs to another job */
+#define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
@@ -148,23 +149,35 @@ static uint64_t feedback_headroom(const struct prefetch_feedback *f, uint64_t al
     return f->read + allowance - ZC_MIN(f->unread, f->read + allowance);
 }
 
+static bool shuffle_is_likely(const struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    const struct read_order *order = d->feedback.order;
+    return order && ZC_MIN(order->forward.n, order->backward.n) > LIKELY_WORKERS &&
+           feedback_looks_shuffled(&d->feedback);
+}
+
 struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
 {
     struct prefetch_feedback nearest = {0};
     uint64_t shared = UINT64_MAX, earned = 0;
-    bool unordered = false;
+    bool unordered = false, likely = false;
     for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
         const struct prefetch_feedback *f = &a.d->feedback;
         if (a.level > 0 && f->visits < DATA_SET_VISITS)
             continue;
-        if (nearest.visits < DATA_SET_VISITS)
+        if (nearest.visits < DATA_SET_VISITS) {
             nearest = *f;
+            likely = shuffle_is_likely(a.d);
+        }
         unordered = unordered || f->unordered;
         /* Nested data sets share one allowance, but a neighbor cannot take what a reader has earned. */
         shared = ZC_MIN(shared, feedback_headroom(f, UNREAD_ALLOWANCE));
         if (f->visits >= DATA_SET_VISITS)
             earned = ZC_MAX(earned, feedback_headroom(f, 0));
     }
+    if (likely) /* a shuffled reader earns too slowly to do without an allowance of its own */
+        shared = UINT64_MAX;
     struct data_set set = {
         .headroom = ZC_MIN(feedback_headroom(&nearest, UNREAD_ALLOWANCE), ZC_MAX(shared, earned)),
         .shuffled = unordered && feedback_looks_shuffled(&nearest)};

@@ -368,6 +368,24 @@ static void a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one(void **s
     vt_free(&w.vt);
 }
 
+static void a_shuffled_epoch_keeps_its_allowance_after_a_wasteful_neighbor(void **state)
+{
+    static const struct job job = {"flat", {4096}, CT_CHUNK, 1, 1, 0, SHUFFLED, 1, 0, 0};
+    struct world w;
+    world_init(&w, &job);
+    for (unsigned i = 0; i < 10; i++) /* makes the root a data set */
+        read_file(&w, i % 2, i * 21 % 50);
+    uint64_t seed = 1;
+    for (unsigned i = 0; i < 200; i++)
+        read_file(&w, 0, i * 6 + random_below(&seed, 6));
+    assert_true(w.downloads > 2 * 200 + 40 * ZC_MIB / CT_CHUNK);
+    unsigned misses = 0;
+    for (unsigned i = 0; i < 300; i++)
+        misses += read_file(&w, 1, random_below(&seed, 512));
+    assert_in_range(misses, 1, 80);
+    vt_free(&w.vt);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -379,6 +397,7 @@ int main(void)
         cmocka_unit_test(unique_names_cause_no_further_misses),
         cmocka_unit_test(an_epoch_earns_no_credit_for_another_tree),
         cmocka_unit_test(a_reader_in_order_recovers_from_the_waste_of_a_shuffled_one),
+        cmocka_unit_test(a_shuffled_epoch_keeps_its_allowance_after_a_wasteful_neighbor),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
