@@ -30,6 +30,7 @@ TESTS = {
 FURTHER_SERVERS = {
     "*": {"minio", "seaweedfs", "httpfs"},
     "test_kernels.py": {"6.1"},
+    "test_local_disk_equivalence.py": {"file"},
     "test_s3_capabilities.py": {"ceph"},
     "test_s3_writes.py": {"ceph"},
     "test_write.py": {"ceph"},
@@ -39,11 +40,13 @@ FURTHER_SERVERS = {
 REPETITIONS = {
     "test_a_killed_writer_does_not_replace_the_file": ["5.10-root"],
     "test_a_node_is_killed_while_all_read": ["release"],
+    "test_an_epoch_after_warm_asks_nothing": ["versitygw"],
     "test_commands_for_all_nodes": ["release"],
     "test_concurrent_changes_are_linearizable": ["calm"],
     "test_damaged_files_after_a_kill": ["scribbled", "grown"],
-    "test_damaged_index": ["truncate_all", "scribble_all", "text"],
+    "test_damaged_index": ["truncate_all", "scribble_all", "scribble_some", "text"],
     "test_disk_that_cannot_be_read": ["large/forty"],
+    "test_each_read_only_type_of_source_passes": ["azure"],
     "test_hadoop_fs_writes": ["3.5.0-dir"],
     "test_no_file_enters_the_view_while_a_copy_is_running": ["rsync", "tar"],
     "test_pytorch_connector": ["file"],
