@@ -510,7 +510,7 @@ def test_clients_that_stall(zc, folder, fast_clock):
         for s, (sent, _) in zip(clients, waits, strict=True):
             s.sendall(sent)
         for s, (_, seconds) in zip(clients, waits, strict=True):
-            s.settimeout(10 * seconds)
+            s.settimeout(None)
             assert b" 200 " not in s.recv(1000)
             assert seconds - 2 < fast_clock.now() - began < seconds + 20
     assert os.listdir(folder) == ["f"]

@@ -287,7 +287,8 @@ def test_a_save_behind_a_retry_shares_the_write_timeout(outage, fast_clock):
     outage.start({"f": OLD}, write_timeout="12s")
     fail_a_save(outage)
     job = outage.job("", "fd = written('f')", "os.close(fd)")
-    fast_clock.wait(10.5)  # until the retry has begun
+    fast_clock.wait(10.5)
+    wait_for(lambda: outage.mount.status()["backend"]["in_flight"], message="the retry did not begin")
     fail_within(20, outage, {"close": job})
 
 
