@@ -223,9 +223,16 @@ static void nothing_goes_for_it(void **state)
     struct reading t;
     struct zc_cache_stats s;
     reading_new(&t, MOST, CT_CHUNK);
-    for (unsigned i = 0; i < MOST;
-         i += 8) /* 4 of each group, and much more than there is room for */
-        reads(&t, i);
+    /* 4 of each group, so prefetch wants much more than there is room for. In listing order it
+     * would follow the stride instead, and leave the cache half empty. */
+    unsigned order[MOST / 8] = {0}, seed = 1;
+    for (unsigned i = 0; i < MOST / 8; i++) {
+        unsigned other = (unsigned)rand_r(&seed) % (i + 1);
+        order[i] = order[other];
+        order[other] = 8 * i;
+    }
+    for (unsigned i = 0; i < MOST / 8; i++)
+        reads(&t, order[i]);
     zc_cache_get_stats(t.w.cache, &s);
     for (unsigned i = 0; i < 12000 && s.used_bytes <= s.capacity_bytes / 2; i++) {
         nanosleep(&(struct timespec){.tv_nsec = 5 * ZC_NS_PER_MS}, NULL);
