@@ -75,7 +75,7 @@ def tree(work):
 
 def shell(tree, command):
     """Returns the exit status and the lines of the output."""
-    env = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "IT_"))}
+    env = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME", "TMPDIR", "XDG_CACHE_HOME")}
     run = subprocess.run(command, shell=True, cwd=tree, env={**env, "NO_SETUP": "1", "IT_JOBS": "1"},
                          stdout=subprocess.PIPE, text=True, check=False)
     print(run.stdout)
@@ -110,10 +110,13 @@ def test_full_resumes_with_the_parts_that_have_not_passed_on_this_tree(tree, wor
         (tree / name).write_text(f"#!/bin/sh\n{body}\n")
         (tree / name).chmod(0o755)
     status, lines = shell(tree, "git init --quiet && scripts/test full")
-    assert (status, lines[-1]) == (1, "2 passed, 1 failed") and "left of full on this tree: full-image" in lines
+    assert (status, lines[-1]) == (1, "3 passed, 1 failed")  # each part also counts its build
+    assert "left of full on this tree: full-image" in lines
     assert shell(tree, "touch ../repaired && scripts/test full && scripts/test full")[0] == 0
     assert Path(work, "ran").read_text().split() == ["distros", "image", "image"]
     assert shell(tree, "touch new.c && scripts/test left") == (0, ["full-distros", "full-image"])
+    assert shell(tree, "KILLS=1 scripts/test full")[0] == 0
+    assert shell(tree, "scripts/test left") == (0, ["full-distros", "full-image"])
 
 
 BREAKAGES = {
