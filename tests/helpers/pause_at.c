@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An LD_PRELOAD library that orders an unmount and the daemon's calls on its own mount.
+ * An LD_PRELOAD library that orders the daemon's calls and other events, such as an unmount.
  *
  * The daemon pauses before a call while the directory ZC_PAUSE_AT has a file with the call's name,
- * and appends a byte to that file. A command deletes the file ZC_RESUME when it gets EBUSY.
+ * and appends a byte to that file. A rename goes by the name of its target.
+ * A command deletes the file ZC_RESUME when it gets EBUSY.
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -54,6 +55,12 @@ int fchdir(int fd)
 {
     pause_at("fchdir");
     return (int)syscall(SYS_fchdir, fd);
+}
+
+int renameat2(int oldfd, const char *old, int newfd, const char *new, unsigned flags)
+{
+    pause_at(new);
+    return (int)syscall(SYS_renameat2, oldfd, old, newfd, new, flags);
 }
 
 int umount2(const char *target, int flags)

@@ -419,6 +419,13 @@ static void commit_release_previous(struct zc_staged *f, struct todo *todo)
         todo->obsolete = zc_steal_ptr(&f->overwrite.previous);
 }
 
+/* Returns true if the order of uploads lets a commit begin. The vfs waits for earlier saves before
+ * it pauses a file, since it may pause those too. A comparison only reads, and writers wait for it. */
+static bool commit_is_in_order(const struct zc_staged *f)
+{
+    return !order_waits(f->order) || f->pause || file_awaits_comparison(f);
+}
+
 static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     fragment_quarantine(f);
@@ -442,9 +449,9 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
         return;
     bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&
                !f->pending.truncation;
-    /* The vfs waits for earlier saves before it pauses a file, since it may pause those too. */
-    may = may && (!order_waits(f->order) || f->pause);
-    if (may && f->change.wanted > f->change.stored && turn_take(f))
+    /* Checked twice, because the turn can show that another save has made the comparison. */
+    if (may && f->change.wanted > f->change.stored && commit_is_in_order(f) && turn_take(f) &&
+        commit_is_in_order(f))
         commit_begin(f, todo);
     if (!zc_list_empty(&f->waiters))
         requests_promote(f);
@@ -553,9 +560,9 @@ bool file_discard_on(struct zc_staged *f, enum publication_event event)
     pthread_mutex_unlock(&f->lock);
     if (!discards)
         return false;
+    overwrite_discard(overwrite_detach_previous(f)); /* first, or a crash would bring it back */
     file_record(f, false);
     stagedir_remove(f->stage->dirfd, f->id, "data");
-    overwrite_discard(overwrite_detach_previous(f));
     commit_step(f);
     file_delist(f);
     return true;

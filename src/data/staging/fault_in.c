@@ -129,7 +129,7 @@ int range_check_writable(struct zc_staged *f, uint64_t off)
     return good ? 0 : range_refuse(f, off, "changed", ONLY_IN_STORE, -EFBIG);
 }
 
-static int write_try_begin(struct zc_staged *f, const struct modification *m, uint64_t end)
+static int write_try_begin(struct zc_staged *f, struct modification *m, uint64_t end)
 {
     int r = range_check_writable(f, m->off);
     if (r == 0)

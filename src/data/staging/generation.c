@@ -5,7 +5,8 @@
  *
  *   - It forks the file. The working copy moves to a new staging file. The old one, with its ID and
  *     recovery record, becomes the previous save (overwrite.c). A commit in progress is then
- *     "detached": it continues to read the old staging file.
+ *     "detached": it continues to read the old staging file. If the kernel reads that file by
+ *     passthrough, the fork is "reversed": the working copy stays, and the previous save moves.
  *   - It waits for the upload, if a fork is impossible or would copy too much.
  */
 #include "data/staging/commit.h"
@@ -20,7 +21,8 @@
 /* ------------------------------------------------------------------ forking */
 
 struct fork {
-    uint64_t keep; /* the working copy needs the bytes before this offset */
+    bool reversed;
+    uint64_t keep; /* the new staging file needs the bytes before this offset */
     uint64_t size;
     struct stage_hole hole;
     uint64_t reserved; /* cache space for the bytes that both files have */
@@ -32,9 +34,11 @@ struct fork {
 static bool fork_is_possible(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    return f->state == STAGED_LIVE && file_has_seal(f) && !f->passthrough &&
-           !atomic_load(&f->content.borrowers) && !f->spans.nonresident && !f->pending.span_move &&
-           !f->pause && zc_list_empty(&f->waiters) && !file_is_evidence(f);
+    if (f->passthrough && (f->commit.kind || !zc_list_empty(&f->transport.requests)))
+        return false; /* they would continue to read the working copy */
+    return f->state == STAGED_LIVE && file_has_seal(f) && !atomic_load(&f->content.borrowers) &&
+           !f->spans.nonresident && !f->pending.span_move && !f->pause &&
+           zc_list_empty(&f->waiters) && !file_is_evidence(f);
 }
 
 static struct stage_hole hole_before(struct stage_hole hole, uint64_t end)
@@ -48,6 +52,15 @@ static uint64_t fork_space(const struct zc_staged *f, uint64_t end)
     zc_assert_locked(&f->lock);
     struct stage_hole hole = hole_before(f->space.hole, end);
     return end - (hole.to - hole.from);
+}
+
+static struct fork fork_plan(const struct zc_staged *f, const struct modification *m)
+{
+    struct fork n = {.reversed = f->passthrough, .size = f->passthrough ? f->seal.size : f->size};
+    n.keep = m->truncates && !n.reversed ? ZC_MIN(m->off, n.size) : n.size;
+    n.hole = hole_before(f->space.hole, n.keep);
+    n.reserved = fork_space(f, ZC_MIN(n.keep, f->seal.size));
+    return n;
 }
 
 static int fork_copy(int from, int to, uint64_t start, uint64_t end)
@@ -112,17 +125,18 @@ static void fork_retain(struct zc_staged **holder, struct zc_staged *previous)
         *holder = file_borrow(previous);
 }
 
-/* Gives the old staging file to p and the new one to f. */
+/* Gives the old staging file to p and the new one to f, or the reverse. */
 static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct fork *n)
 {
     zc_assert_locked(&f->content.lock);
     zc_assert_locked(&f->record.lock);
     zc_assert_locked(&f->stage->lock);
     zc_assert_locked(&f->lock);
+    struct zc_staged *moved = n->reversed ? p : f;
     p->fd = f->fd;
-    f->fd = n->fd;
-    memcpy(f->id, n->id, sizeof(f->id));
-    f->record.exists = f->record.safe = f->record.synced = f->record.bounded = false;
+    moved->fd = n->fd;
+    memcpy(moved->id, n->id, sizeof(moved->id));
+    moved->record.exists = moved->record.safe = moved->record.synced = f->record.bounded = false;
     p->overwrite.kept = f->overwrite.kept;
     f->overwrite.kept = false;
     p->error = zc_steal_ptr(&f->error);
@@ -159,14 +173,18 @@ static bool fork_finish(struct zc_staged *f, const struct fork *n)
     pthread_mutex_lock(&f->lock);
     struct zc_staged *p = fork_is_possible(f) ? fork_previous(f) : NULL;
     /* The unsealed tail must be gone before another thread can see the previous save. */
-    bool forks = p && (f->size == p->size || ftruncate(f->fd, (off_t)p->size) == 0);
-    if (forks)
+    bool forks = p && (n->reversed || f->size == p->size || ftruncate(f->fd, (off_t)p->size) == 0);
+    if (forks) {
+        zc_staged_ref(p);
         fork_switch(f, p, n);
+    }
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->stage->lock);
-    pthread_mutex_unlock(&f->record.lock);
     atomic_store(&f->content.switching, false);
-    if (p && !forks)
+    if (forks && n->reversed) /* before the old record can stop confirming these bytes */
+        file_record(p, true);
+    pthread_mutex_unlock(&f->record.lock);
+    if (p)
         zc_staged_unref(p);
     return forks;
 }
@@ -181,7 +199,8 @@ static bool fork_file(struct zc_staged *f, struct fork *n)
     n->fd = stagedir_create(s->dirfd, n->id);
     if (n->fd >= 0 && ftruncate(n->fd, (off_t)n->size) == 0 &&
         fork_copy(f->fd, n->fd, 0, n->hole.from) == 0 &&
-        fork_copy(f->fd, n->fd, n->hole.to, n->keep) == 0 && fork_finish(f, n))
+        fork_copy(f->fd, n->fd, n->hole.to, n->keep) == 0 && (!n->reversed || fsync(n->fd) == 0) &&
+        fork_finish(f, n))
         return true;
     if (n->fd >= 0) {
         close(n->fd);
@@ -221,29 +240,30 @@ static int generation_update_record(struct zc_staged *f)
     return r;
 }
 
-int modification_begin(struct zc_staged *f, const struct modification *m)
+int modification_begin(struct zc_staged *f, struct modification *m)
 {
     pthread_mutex_lock(&f->content.lock);
     pthread_mutex_lock(&f->lock);
-    struct fork n = {.keep = m->truncates ? ZC_MIN(m->off, f->size) : f->size, .size = f->size};
-    n.hole = hole_before(f->space.hole, n.keep);
-    n.reserved = fork_space(f, ZC_MIN(n.keep, f->seal.size));
+    struct fork n = fork_plan(f, m);
+    uint64_t size = f->size;
     bool covered = generation_covers(f, m->off);
     bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || f->error);
     bool forks = covered && fork_is_possible(f);
+    m->compares = file_awaits_comparison(f);
     int r = file_is_quarantined(f) ? -ESTALE : 0;
     pthread_mutex_unlock(&f->lock);
-    forks = forks && (n.keep == 0 || affordable || (m->may_block && rewrite_follows_rename(f)));
+    bool cheap = !n.reversed && (n.keep == 0 || affordable);
+    forks = forks && (cheap || (m->may_block && rewrite_follows_rename(f)));
     if (m->may_block && stage_is_cancelled())
         r = -ECANCELED;
     else if (covered)
         r = forks && fork_file(f, &n) ? 0 : -EAGAIN;
-    else if (r == 0)
+    if (r == 0 && (!covered || n.reversed))
         r = generation_update_record(f);
     if (forks || m->truncates)
         f->content.fenced = false;
     if (r == 0 && !m->truncates && !f->content.fenced)
-        f->content.fenced = zc_cache_fence_file(f->stage->cfg.cache, f->fd, ZC_MAX(n.size, m->off));
+        f->content.fenced = zc_cache_fence_file(f->stage->cfg.cache, f->fd, ZC_MAX(size, m->off));
     if (r < 0)
         modification_end(f);
     return r;
@@ -266,6 +286,12 @@ static int generation_give_up(struct zc_staged *f)
     return 0;
 }
 
+/* Returns false if modification_begin is worth another try. */
+static bool modification_is_blocked(const struct zc_staged *f, const struct modification *m)
+{
+    return generation_covers(f, m->off) && (!m->compares || file_awaits_comparison(f));
+}
+
 int modification_wait(struct zc_staged *f, struct modification *m)
 {
     struct zc_stage *s = f->stage;
@@ -273,7 +299,7 @@ int modification_wait(struct zc_staged *f, struct modification *m)
         return -EAGAIN;
     pthread_mutex_lock(&f->lock);
     uint64_t failures = f->failures.count;
-    bool waits = generation_covers(f, m->off);
+    bool waits = modification_is_blocked(f, m);
     int r = waits && m->upload_failed ? generation_give_up(f) : 0;
     waits = waits && !m->upload_failed;
     if (waits)
@@ -286,7 +312,7 @@ int modification_wait(struct zc_staged *f, struct modification *m)
         pthread_mutex_lock(&f->lock);
         m->upload_failed = f->failures.count != failures;
         /* A new seal may be waiting for its delay, so the caller has to request it again. */
-        waits = generation_covers(f, m->off) && !stage_is_cancelled() &&
+        waits = modification_is_blocked(f, m) && !stage_is_cancelled() &&
                 (f->commit.err || (!m->upload_failed && f->change.wanted > f->change.stored));
         pthread_mutex_unlock(&f->lock);
         if (waits)

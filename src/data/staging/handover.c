@@ -578,7 +578,7 @@ static void files_load(struct zc_stage *s, struct zc_state *st)
             f->overwrite.turn = turn_join(f->overwrite.previous, f);
             if (!file_is_confirmed(f)) /* it may have no record yet */
                 f->order = f->overwrite.previous->order;
-            else if (f->overwrite.previous->overwrite.kept)
+            else if (f->overwrite.previous->overwrite.kept && !order_waits(f->order))
                 f->order = ORDER_FOLLOWING;
         }
         zc_staged_unref(f);

@@ -22,6 +22,7 @@
  *     commit.c          the commit state machine
  *     order.c           ordering of uploads after deferred renames
  *     rewrite.c         the position of a rewritten file in that order
+ *     replacement.c     deferred renames onto an unsent file
  *     generation.c      protection of sealed bytes against modifications
  *     barrier.c         ordering of deletions, renames and links after earlier saves
  *     fill.c            copying a version into a staging file for modification
@@ -353,6 +354,8 @@ void file_delist(struct zc_staged *f);
  * unsent. With `sync`, the caller has synced the data, and the record is durable on return.
  * Returns 0 or negative errno. */
 int file_record(struct zc_staged *f, bool sync);
+/* Drops a reference to a turn, which may be NULL. */
+void turn_unref(struct stage_turn *turn);
 /* Keep and release a previous save and its descriptor. Both accept NULL. */
 struct zc_staged *file_borrow(struct zc_staged *f);
 void file_return(struct zc_staged *f);
@@ -389,11 +392,12 @@ static inline uint64_t file_sealed_change(const struct zc_staged *f)
 }
 
 /* Returns true for a recovered file whose bytes must stay as they are, because only comparing them
- * can show whether the crashed daemon's upload has reached the store (reconcile.c). */
+ * can show whether the crashed daemon's upload has reached the store (reconcile.c). A file that
+ * follows a kept save has had no upload. */
 static inline bool file_awaits_comparison(const struct zc_staged *f)
 {
     return f->inherited && f->precondition.base.outcome == OUTCOME_UNKNOWN && f->source &&
-           !f->source->be->traits.marks && !f->failures.count;
+           !f->source->be->traits.marks && !f->failures.count && !f->overwrite.previous;
 }
 
 /* Returns true if a reconciliation may need the sealed bytes, so that no later save may supersede
@@ -412,6 +416,15 @@ static inline bool file_is_saved(const struct zc_staged *f)
            file_is_unsent(f) && f->size > 0 && !f->passthrough && !f->spans.nonresident &&
            !file_is_evidence(f);
 }
+
+/* See zc_staged_status.replaceable. After a failed upload, only a rename that waits for the store
+ * can report the error. */
+static inline bool file_is_replaceable(const struct zc_staged *f)
+{
+    return f->writers == 0 && f->state == STAGED_LIVE && f->seal.change == f->change.last &&
+           file_is_confirmed(f) && !f->error && !f->spans.nonresident && !file_is_evidence(f);
+}
+
 /* Returns true if a commit of the file has been requested and has not ended. commit.err is set
  * while the waiters of a failed commit have not been notified. */
 static inline bool file_is_uploading(const struct zc_staged *f)

@@ -82,6 +82,12 @@ void zc_staged_ref(struct zc_staged *f)
     atomic_fetch_add(&f->refs, 1);
 }
 
+void turn_unref(struct stage_turn *turn)
+{
+    if (turn && atomic_fetch_sub(&turn->files, 1) == 1)
+        free(turn);
+}
+
 void zc_staged_unref(struct zc_staged *f)
 {
     if (atomic_fetch_sub(&f->refs, 1) > 1)
@@ -93,8 +99,7 @@ void zc_staged_unref(struct zc_staged *f)
     spans_free(&f->spans);
     checksums_free(&f->checksums);
     upload_free(f->upload);
-    if (f->overwrite.turn && atomic_fetch_sub(&f->overwrite.turn->files, 1) == 1)
-        free(f->overwrite.turn);
+    turn_unref(f->overwrite.turn);
     zc_list_drain (struct stage_upload, upload, &f->transport.abandoned_uploads, link)
         upload_free(upload);
     if (f->remote.object)

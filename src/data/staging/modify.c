@@ -136,7 +136,7 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     return 0;
 }
 
-static int staged_try_resize(struct zc_staged *f, const struct modification *m)
+static int staged_try_resize(struct zc_staged *f, struct modification *m)
 {
     uint64_t size = m->off;
     bool may_block = m->may_block;

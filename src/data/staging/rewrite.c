@@ -165,7 +165,8 @@ bool rewrite_relink(struct zc_staged *f, struct zc_staged *previous)
     if (turn) {
         zc_staged_ref(previous);
         f->overwrite.previous = previous;
-        f->order = ORDER_FOLLOWING;
+        if (!order_waits(f->order))
+            f->order = ORDER_FOLLOWING;
     }
     pthread_mutex_unlock(&f->lock);
     if (!turn)

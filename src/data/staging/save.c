@@ -2,6 +2,7 @@
 /* The calls that save a staged file: close, fsync and rename. Each seals a generation, and either
  * confirms it locally or waits for its upload, which commit.c performs. */
 #include "data/staging/commit.h"
+#include "data/staging/replacement.h"
 #include "data/staging/rewrite.h"
 
 #include <errno.h>
@@ -291,7 +292,8 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
 
 /* Gives a sealed file its new path. One write of the recovery record makes that durable, so a crash
  * leaves exactly one of the names. The caller holds the content lock and the lock. */
-static int staged_confirm_rename(struct zc_staged *f, char *take_path, const char *replaces)
+static int staged_confirm_rename(struct zc_staged *f, char *take_path, const char *replaces,
+                                 const struct replacement *replacement)
 {
     zc_assert_locked(&f->content.lock);
     zc_assert_locked(&f->lock);
@@ -300,6 +302,8 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     precondition_rename_begin(f, take_path, &(struct zc_staged_to){.version = ""});
     precondition_set_base(f, replaces);
     order_enqueue(f, ORDER_WAITING);
+    if (replacement->target)
+        replacement_inherit(replacement, f);
     int r = staged_confirm(f, ZC_COMMIT_CLOSE);
     if (precondition_rename_end(f, r)) {
         f->order = order;
@@ -316,19 +320,26 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     return 0;
 }
 
-int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces)
+int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces,
+                     struct zc_staged *target)
 {
+    struct replacement replacement = {.target = target};
     zc_autofree char *copy = strdup(path);
     if (!copy)
         return -ENOMEM;
     pthread_mutex_lock(&f->content.lock);
-    pthread_mutex_lock(&f->lock);
-    int r = f->state == STAGED_LIVE ? staged_seal(f, EVENT_SYNC) : -ESTALE;
-    if (r == 0)
-        r = staged_confirm_rename(f, zc_steal_ptr(&copy), replaces);
-    pthread_mutex_unlock(&f->lock);
+    int r = target ? replacement_begin(&replacement, f, path) : 0;
+    if (r == 0) {
+        pthread_mutex_lock(&f->lock);
+        r = f->state == STAGED_LIVE ? staged_seal(f, EVENT_SYNC) : -ESTALE;
+        if (r == 0)
+            r = staged_confirm_rename(f, zc_steal_ptr(&copy), replaces, &replacement);
+        pthread_mutex_unlock(&f->lock);
+        if (target)
+            replacement_end(&replacement, f, r);
+    }
     pthread_mutex_unlock(&f->content.lock);
-    return r;
+    return r == 0 && replacement.keeps ? ZC_TARGET_KEPT : r;
 }
 
 int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr *attr)

@@ -173,6 +173,8 @@ struct zc_staged_status {
     bool discarded; /* the file will never be uploaded */
     /* The file has no writer, and has unsent bytes that are all sealed. */
     bool saved;
+    /* The file is unsent, and can be the target of zc_staged_rename. */
+    bool replaceable;
     bool local;    /* zc_staged_rename is possible, as the store has nothing at the path */
     bool deferred; /* after such a rename, the upload still waits for earlier saves */
     bool claims;   /* it was created with O_EXCL and saved, and its first upload is still to come */
@@ -339,8 +341,12 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
                     const struct zc_requester *caller, zc_staged_fn *fn, void *user);
 /* Seals and renames a paused file whose status is `local`, without a request. Both are durable on
  * return, and the upload follows the earlier saves (order.c). `replaces` is as in zc_staged_config.
- * The file stays paused, and keeps its path after an error. */
-int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces);
+ * `target` is the paused, unsent file at `path`, or NULL. Both files stay paused, and f keeps its
+ * path after an error. Returns 0, ZC_TARGET_KEPT if the target must be resumed instead of
+ * discarded, -EAGAIN if only the store can replace the target, or another negative errno. */
+#define ZC_TARGET_KEPT 1
+int zc_staged_rename(struct zc_staged *f, const char *path, const char *replaces,
+                     struct zc_staged *target);
 /* Ends a pause. path: the file's new path, or NULL if unchanged. attr: the store's file after a
  * RENAME or SET. If attr is NULL, the store has nothing at a new path, or the same version at an
  * unchanged path. */

@@ -98,6 +98,7 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .discarded = file_is_discarded(f),
                                   .saved = file_is_saved(f),
                                   .local = staged_is_local(f),
+                                  .replaceable = file_is_replaceable(f),
                                   .deferred = f->order == ORDER_WAITING && f->state == STAGED_LIVE,
                                   .claims = f->precondition.kind == PRECONDITION_CREATE &&
                                             file_is_confirmed(f) && !f->error,

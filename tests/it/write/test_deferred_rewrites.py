@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """A file that is rewritten between deferred renames: no rewrite waits, and each save is uploaded at its own place."""
 
+import contextlib
+import functools
 import os
+import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
 from support.fragments import drop_fragments, wait_for_running_uploads
+from support.paths import helper_library
 from support.recorded_bucket import (
     BUSY,
     DEFERRED,
@@ -43,7 +47,12 @@ def append(path, data):
         file.write(data[file.tell():])
 
 
-SAVES = {"w": save_in_place, "r": save_by_rename, "o": overwrite, "t": truncate_and_sync, "a": append}
+def edit_with_sed(path, data):
+    subprocess.run(["sed", "-i", "s/.*/" + r"\x00" * len(data) + "/", path], check=True)
+
+
+SAVES = {"w": save_in_place, "r": save_by_rename, "o": overwrite, "t": truncate_and_sync, "a": append,
+         "s": edit_with_sed}
 # steps -> the order of uploads. A capital letter is a renamed checkpoint. The other steps save `progress`, whose nth
 # version has n bytes.
 LOOPS = {
@@ -56,12 +65,25 @@ LOOPS = {
     "AwaBwaCo": "A2B4C5",
     "ArBwCw": "A1B2C3",
 }
+# The same with renames onto the unsent file. P is saved in place.
+REPLACEMENTS = {
+    "Aws": "A2",
+    "Arrr": "A3",
+    "ArBrCr": "A1B2C3",
+    "AwsBssCw": "A2B4C5",
+    "ArBraCo": "A1B3C4",
+    "ArBrPrr": "A1B2P4",
+}
 
 
 def run_steps(m, directory, steps):
     progress = Path(m.join(directory), "progress")
     for step in steps:
-        if step in SAVES:
+        if step in "rs":  # the kernel releases a closed file asynchronously
+            wait_for(lambda: not m.status()["stage"]["writing"])
+        if step == "P":
+            save_in_place(m.join(f"{directory}/{step}"), b"data")
+        elif step in SAVES:
             SAVES[step](str(progress), bytes(progress.stat().st_size + 1 if progress.exists() else 1))
         else:
             save_by_rename(m.join(f"{directory}/{step}"), b"checkpoint")
@@ -105,13 +127,131 @@ def wait_until_all_fail(m):
     wait_for_running_uploads(m)
 
 
-def test_no_rewrite_waits_for_a_checkpoint_and_none_is_overtaken(bucket):
+@pytest.mark.threads
+@pytest.mark.parametrize("loops", [LOOPS, REPLACEMENTS], ids=["in-place", "by-rename"])
+def test_no_rewrite_waits_for_a_checkpoint_and_none_is_overtaken(bucket, loops):
     uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
-    bucket.rejections |= {f"{steps}/A": BUSY for steps in LOOPS}
-    run_without_waiting(m, lambda: [run_steps(m, steps, steps) for steps in LOOPS])
+    bucket.rejections |= {f"{steps}/A": BUSY for steps in loops}
+    run_without_waiting(m, lambda: [run_steps(m, steps, steps) for steps in loops])
     release_and_unmount(bucket, m)
-    assert uploads == LOOPS
+    assert uploads == loops
+
+
+def restart(bucket, m, event):
+    if event == "upgrade":
+        upgrade(m, env=bucket.proxy.env())
+        return m
+    m.kill()
+    return bucket.mount(*DEFERRED, "--write-timeout", "24h", point=m.path, cache=m.cache)
+
+
+@pytest.mark.parametrize("event", ["crash", "upgrade"])
+def test_a_replacement_follows_a_plain_save_after_a_change_of_the_daemon(bucket, event):
+    uploads = record_uploads(bucket)
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    bucket.rejections |= {"run/A": BUSY, "run/P": DENIED}
+    run_without_waiting(m, lambda: run_steps(m, "run", "ArPrr"))
+    bucket.rejections["run/A"] = DENIED
+    wait_until_all_fail(m)
+    m = restart(bucket, m, event)
+    wait_for_running_uploads(m)
+    del bucket.rejections["run/A"]
+    m.zc.ok("staged", "retry", m, staged_files(m)["run/A"]["id"])
+    wait_for(lambda: "must follow" not in staged_files(m)["run/P"]["error"])
+    m.zc.fails("staged", "retry", m, staged_files(m)["run/progress"]["id"], words="denied", status=1)
+    release_and_unmount(bucket, restart(bucket, m, event))
+    assert uploads == {"run": "A1P3"}
+
+
+def test_readers_of_replaced_saves_keep_their_versions(bucket):
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    bucket.rejections["run/A"] = BUSY
+    readers = []
+    for steps in "Ar", "r", "Br":
+        run_without_waiting(m, functools.partial(run_steps, m, "run", steps))
+        readers.append(os.open(m.join("run/progress"), os.O_RDONLY | os.O_DIRECT))
+    bucket.rejections.clear()
+    wait_for(lambda: not staged_files(m))
+    versions = [os.read(reader, 10) for reader in readers]
+    for reader in readers:
+        os.close(reader)
+    assert versions == [bytes(1), bytes(2), bytes(3)] and m.read("run/progress") == bytes(3)
+
+
+def test_a_file_that_is_replaced_without_pause_is_uploaded_meanwhile(bucket):
+    m = bucket.mount(*DEFERRED)
+    wait_for(lambda: save_by_rename(m.join("latest"), b"1") or bucket.keys_of("PutObject").count("latest") >= 2)
+
+
+def test_replacing_a_rejected_save_reports_the_rejection(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/progress"] = DENIED
+    run_steps(m, "run", "r")
+    wait_until_all_fail(m)
+    with pytest.raises(PermissionError):
+        run_steps(m, "run", "r")
+    release_and_unmount(bucket, m)
+
+
+def test_a_replacement_waits_for_the_store_once_its_file_has_too_many_kept_saves(bucket):
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    bucket.rejections["run/A"] = BUSY
+    run_steps(m, "run", "AP")
+    for size in range(5, 70):
+        run_without_waiting(m, lambda: run_steps(m, "run", "r"))
+        append(m.join("run/P"), bytes(size))
+    with ThreadPoolExecutor(1) as pool:
+        replacement = pool.submit(run_steps, m, "run", "r")
+        waited = not wait([replacement], timeout=1).done
+        bucket.rejections.clear()
+    replacement.result()
+    assert waited and bucket.contents()["run/progress"] == bytes(66)
+
+
+@pytest.mark.threads
+@pytest.mark.needs("root", "passthrough")
+@pytest.mark.parametrize("crash", [False, True])
+def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, crash):
+    bucket.put("run/progress", bytes(1))
+    uploads = record_uploads(bucket)
+    m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
+    m.warm("run/progress")
+    bucket.rejections["run/A"] = BUSY
+    with contextlib.suppress(OSError) if crash else contextlib.nullcontext(), contextlib.ExitStack() as files:
+        reader = files.enter_context(open(m.join("run/progress"), "rb", buffering=0))
+        assert m.status()["fuse"]["opens_passthrough"] == 1
+        run_without_waiting(m, lambda: run_steps(m, "run", "AoBotCw"))
+        assert reader.read() == bytes(5)
+        if crash:
+            files.enter_context(open(m.join("run/progress"), "r+b", buffering=0)).write(b"unfinished")
+            m.kill()  # closing the files then fails
+    if crash:
+        bucket.rejections.clear()
+        m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
+        assert drop_fragments(m) == ["run/progress"]
+    release_and_unmount(bucket, m)
+    assert uploads == {"run": "A2B4C5"} and bucket.contents()["run/progress"] == bytes(5)
+
+
+@pytest.mark.parametrize("before", ["Aw", "AwBw"])
+def test_a_recovered_file_in_a_store_without_upload_marks_is_rewritten_without_waiting(zc, work, before):
+    store, pause = Path(work, "store"), Path(work, "A")
+    store.mkdir()
+    libraries = filter(None, [zc.asan_library(), helper_library(zc.binary, "pause_at")])
+    prefix = ["env", "LD_PRELOAD=" + ":".join(libraries), f"ZC_PAUSE_AT={work}"]
+    mount = functools.partial(zc.mount, f"file://{store}", "--writable", *DEFERRED, prefix=prefix)
+    m = mount()
+    pause.touch()  # holds the upload of each file with this name
+    for rewrite in "woa":
+        run_steps(m, rewrite, before)
+    m.kill()
+    m = mount(point=m.path, cache=m.cache)
+    run_without_waiting(m, lambda: [run_steps(m, rewrite, rewrite) for rewrite in "woa"])
+    assert not list(store.glob("*/progress"))
+    pause.unlink()
+    assert m.umount().returncode == 0
+    assert [path.read_bytes() for path in store.glob("*/progress")] == 3 * [bytes(before.count("w") + 1)]
 
 
 @pytest.mark.parametrize("events",

@@ -27,6 +27,7 @@ struct edit_file {
     struct zc_staged *f; /* a reference to the staged file, or NULL */
     struct zc_staged_status is;
     bool paused;
+    bool kept; /* a deferred rename has replaced the staged file, which is still uploaded */
 };
 
 /* Steps of edit_preserve that an operation has already started. */

@@ -63,7 +63,9 @@ static void rename_end(struct edit *e, int err)
         rename_other(e);
         return;
     }
-    if (err == 0)
+    if (err == 0 && e->over.kept)
+        vfs_staged_unnamed(&e->src->stage, e->over.f, NULL);
+    else if (err == 0)
         edit_discard(e, &e->over);
     edit_end(e, err);
 }
@@ -169,19 +171,24 @@ static void rename_committed(void *user, int err)
 /* ------------------------------------------------------------------ deferred renames */
 
 /* Returns true if a single later upload can carry out the rename. Only the store can tell whether a
- * name is free. An unsent target is not superseded, because a job that keeps replacing `latest`
- * could then keep it from ever being uploaded. */
+ * name is free. */
 static bool rename_may_defer(const struct edit *e)
 {
     const struct edit_file *x = &e->file, *over = &e->over;
     return e->src->stage.defer_renames && !e->saves_awaited && !(e->flags & O_EXCL) &&
-           !e->other[0] && x->f && x->is.local && !(over->f && over->is.unsent);
+           !e->other[0] && x->f && x->is.local &&
+           (!over->f || !over->is.unsent || over->is.replaceable);
 }
 
 static void rename_defer(struct edit *e)
 {
-    int r = zc_staged_rename(e->file.f, e->to_path, e->over.gone ? NULL : e->over.version);
-    if (r < 0)
+    struct edit_file *over = &e->over;
+    int r = zc_staged_rename(e->file.f, e->to_path, over->gone ? NULL : over->version,
+                             over->is.unsent ? over->f : NULL);
+    over->kept = r == ZC_TARGET_KEPT;
+    if (r == -EAGAIN)
+        edit_await_saves(e, e->path, e->to_path); /* restarts the rename */
+    else if (r < 0)
         edit_end(e, r);
     else
         rename_end(e, rename_entry(e, &e->file.attr));
