@@ -181,7 +181,11 @@ def test_readers_of_replaced_saves_keep_their_versions(bucket):
 
 def test_a_file_that_is_replaced_without_pause_is_uploaded_meanwhile(bucket):
     m = bucket.mount(*DEFERRED)
-    wait_for(lambda: save_by_rename(m.join("latest"), b"1") or bucket.keys_of("PutObject").count("latest") >= 2)
+    for _ in range(1_000_000):
+        save_by_rename(m.join("latest"), b"1")
+        if bucket.keys_of("PutObject").count("latest") >= 2:
+            return
+    pytest.fail("the renames have starved the upload")
 
 
 def test_replacing_a_rejected_save_reports_the_rejection(bucket):
