@@ -11,6 +11,7 @@ import time
 import pytest
 from servers import s3
 from support.data import sha256_of
+from support.loop_disk import limit_size
 from support.readers import wait_for_releases
 from support.zcache import wait_for
 
@@ -26,7 +27,7 @@ def small_disk(base):
     with open(image, "wb") as f:
         f.truncate(64 * MIB)
     subprocess.run(["mkfs.ext4", "-q", "-m", "0", image], check=True)
-    subprocess.run(["mount", "-o", "loop", image, point], check=True)
+    subprocess.run(["mount", "-o", "loop,errors=remount-ro", image, point], check=True)
     yield point
     subprocess.run(["umount", "-l", point], check=True)
     os.unlink(image)
@@ -239,13 +240,22 @@ def make_read_only(disk):
             device = next(re.search(r" - ext4 (\S+)", line).group(1) for line in f if disk + " " in line)
         subprocess.run(["sh", "-c", f"echo 1 > /sys/fs/ext4/{os.path.basename(device)}/trigger_fs_error"],
                        check=True)
+    with pytest.raises(OSError):
+        os.mkdir(os.path.join(disk, "still-writable"))
+
+
+def unmount_from_read_only_disk(m):
+    """Unlike Mount.umount, it does not expect the cache to be deleted."""
+    r = m.zc.run("umount", m.path)
+    assert r.returncode == 0, r.stderr
+    wait_for(lambda: not os.path.exists(f"/proc/{m.pid}"), 20)
+    m.over = True
 
 
 @pytest.fixture
 def failing_disk(base):
     """A small disk -> its mount point, and what makes the second half of a file on it unreadable: the
-    device ends there, so that the kernel gets I/O errors. It is read-only from then on: a write would make
-    the device longer again, with zeros in it."""
+    device ends there, so that the kernel gets I/O errors. It is read-only from then on."""
     place = tempfile.mkdtemp(prefix="disk-", dir=base)
     image, point = os.path.join(place, "disk.img"), os.path.join(place, "disk")
     os.makedirs(point)
@@ -254,7 +264,7 @@ def failing_disk(base):
     subprocess.run(["mkfs.ext4", "-q", "-m", "0", "-b", "4096", image], check=True)
     device = subprocess.run(["losetup", "-f", "--show", "--direct-io=on", image], check=True, text=True,
                             capture_output=True).stdout.strip()
-    subprocess.run(["mount", device, point], check=True)
+    subprocess.run(["mount", "-o", "errors=remount-ro", device, point], check=True)
 
     def fail(path):
         subprocess.run(["sync", "-f", point], check=True)
@@ -264,8 +274,7 @@ def failing_disk(base):
         ends = min(int(there) + max(0, middle - int(first)) for first, last, there in extents
                    if int(last) > middle)
         make_read_only(point)
-        os.truncate(image, ends * 4096)
-        subprocess.run(["losetup", "--set-capacity", device], check=True)
+        limit_size(device, ends * 4096)
         with open(path, "rb") as f:
             os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
             with pytest.raises(OSError):
@@ -302,7 +311,7 @@ def test_disk_that_cannot_be_read(failing_disk, zc, stores, tree, path):
     for _ in range(2):
         assert sha256_of(m.join(path)) == sha256_of(os.path.join(folder, path))
     all_right(m, tree)
-    assert m.umount().returncode == 0
+    unmount_from_read_only_disk(m)
 
 
 def test_passthrough_of_what_cannot_be_read(failing_disk, zc, stores, tree):
@@ -324,7 +333,7 @@ def test_passthrough_of_what_cannot_be_read(failing_disk, zc, stores, tree):
     for _ in range(2):
         assert sha256_of(m.join(path)) == sha256_of(os.path.join(folder, path))
     all_right(m, tree)
-    assert m.umount().returncode == 0
+    unmount_from_read_only_disk(m)
 
 
 @pytest.mark.sanitized
@@ -334,10 +343,7 @@ def test_disk_gone_read_only(small_disk, zc, stores, tree):
     assert sha256_of(m.join("chunk")) == sha256_of(os.path.join(tree[0], "chunk"))
     make_read_only(small_disk)
     all_right(m, tree)
-    r = m.zc.run("umount", m.path)
-    assert r.returncode == 0, r.stderr
-    wait_for(lambda: not os.path.exists(f"/proc/{m.pid}"), 20)
-    m.over = True
+    unmount_from_read_only_disk(m)
 
 
 @pytest.mark.sanitized

@@ -12,10 +12,21 @@ import pytest
 from support.zcache import wait_for
 
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+LOOP_SET_STATUS64, LOOP_GET_STATUS64 = 0x4C04, 0x4C05
+LOOP_INFO_BYTES, SIZE_LIMIT_OFFSET = 232, 32  # of struct loop_info64
 
 
 def run(*command):
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout
+
+
+def limit_size(device, size):
+    """Fails all I/O of a loop device beyond `size`. A truncated image would grow again with the next write."""
+    with open(device, "rb", buffering=0) as loop:
+        status = bytearray(LOOP_INFO_BYTES)
+        fcntl.ioctl(loop, LOOP_GET_STATUS64, status)
+        struct.pack_into("Q", status, SIZE_LIMIT_OFFSET, size)
+        fcntl.ioctl(loop, LOOP_SET_STATUS64, status)
 
 
 class LoopDisk:
