@@ -99,13 +99,18 @@ static enum name_change name_change_of(const struct barrier *b, const struct zc_
     return b->created_ns > f->seal.sealed_ns ? CHANGE_UNLINK_NEWER : CHANGE_UNLINK;
 }
 
+static bool change_names(const struct zc_stage_change *c, const char *path)
+{
+    return (c->from && strcmp(path, c->from) == 0) || (c->to && strcmp(path, c->to) == 0);
+}
+
 /* Returns true if the change must not overtake a save of this file. */
 static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
 {
     const struct zc_stage_change *c = &b->change;
     if (f->source != b->source || f->state != STAGED_LIVE || f->seal.covered_ns > b->since_ns)
         return false;
-    if ((c->from && strcmp(f->path, c->from) == 0) || (c->to && strcmp(f->path, c->to) == 0))
+    if (change_names(c, f->path))
         return false;
     enum save_scope scope = precedence_decide(save_state_of(b, f), name_change_of(b, f));
     return scope_contains(scope, c->to ? c->to : c->from, f->path);
@@ -136,19 +141,36 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     return OBSTACLE_FAILURE;
 }
 
+/* The change does not wait for the saves of its own names, but its obstacles may (order.c). */
+static void barrier_retry_own_saves(const struct barrier *b)
+{
+    zc_assert_locked(&b->stage->lock);
+    zc_list_each (struct zc_staged, f, &b->stage->files, link) {
+        pthread_mutex_lock(&f->lock);
+        if (f->source == b->source && f->failures.last_ns < b->since_ns &&
+            change_names(&b->change, f->path))
+            order_retry(f);
+        pthread_mutex_unlock(&f->lock);
+    }
+}
+
 static enum obstacle barrier_check(const struct barrier *b)
 {
     enum obstacle worst = OBSTACLE_NONE;
+    bool ordered = false;
     pthread_mutex_lock(&b->stage->lock);
     zc_list_each (struct zc_staged, f, &b->stage->files, link) {
         pthread_mutex_lock(&f->lock);
         enum obstacle obstacle = barrier_check_file(b, f);
+        ordered = ordered || (obstacle != OBSTACLE_NONE && order_waits(f->order));
         pthread_mutex_unlock(&f->lock);
         worst = ZC_MAX(worst, obstacle);
         /* Many deletions may be deferred, so each watches only the oldest save. */
         if (worst == OBSTACLE_FAILURE || (worst != OBSTACLE_NONE && b->change.deferred))
             break;
     }
+    if (ordered && !b->change.deferred)
+        barrier_retry_own_saves(b);
     pthread_mutex_unlock(&b->stage->lock);
     return worst;
 }

@@ -78,6 +78,17 @@ static int fork_copy(int from, int to, uint64_t start, uint64_t end)
     return 0;
 }
 
+/* Makes the copy of a reversed fork recoverable, before the old record stops confirming its bytes. */
+static bool fork_copy_record(const struct zc_staged *f, const struct fork *n)
+{
+    int dir = f->stage->dirfd;
+    struct stage_record r = {0};
+    bool copied = fsync(n->fd) == 0 && stagedir_read_record(dir, f->id, "rec", &r) == 0 &&
+                  stagedir_write_record(dir, n->id, &r, true) == 0;
+    stage_record_free(&r);
+    return copied;
+}
+
 /* Creates a staged file for the sealed generation, without a descriptor. */
 static struct zc_staged *fork_previous(struct zc_staged *f)
 {
@@ -132,11 +143,17 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     zc_assert_locked(&f->record.lock);
     zc_assert_locked(&f->stage->lock);
     zc_assert_locked(&f->lock);
-    struct zc_staged *moved = n->reversed ? p : f;
-    p->fd = f->fd;
-    moved->fd = n->fd;
-    memcpy(moved->id, n->id, sizeof(moved->id));
-    moved->record.exists = moved->record.safe = moved->record.synced = f->record.bounded = false;
+    if (n->reversed) {
+        p->fd = n->fd;
+        memcpy(p->id, n->id, sizeof(p->id));
+        p->record.exists = p->record.outdated = true; /* see fork_copy_record */
+    } else {
+        p->fd = f->fd;
+        f->fd = n->fd;
+        memcpy(f->id, n->id, sizeof(f->id));
+        f->record.exists = f->record.safe = f->record.synced = false;
+    }
+    f->record.bounded = false;
     p->overwrite.kept = f->overwrite.kept;
     f->overwrite.kept = false;
     p->error = zc_steal_ptr(&f->error);
@@ -174,17 +191,13 @@ static bool fork_finish(struct zc_staged *f, const struct fork *n)
     struct zc_staged *p = fork_is_possible(f) ? fork_previous(f) : NULL;
     /* The unsealed tail must be gone before another thread can see the previous save. */
     bool forks = p && (n->reversed || f->size == p->size || ftruncate(f->fd, (off_t)p->size) == 0);
-    if (forks) {
-        zc_staged_ref(p);
+    if (forks)
         fork_switch(f, p, n);
-    }
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->stage->lock);
-    atomic_store(&f->content.switching, false);
-    if (forks && n->reversed) /* before the old record can stop confirming these bytes */
-        file_record(p, true);
     pthread_mutex_unlock(&f->record.lock);
-    if (p)
+    atomic_store(&f->content.switching, false);
+    if (p && !forks)
         zc_staged_unref(p);
     return forks;
 }
@@ -199,11 +212,12 @@ static bool fork_file(struct zc_staged *f, struct fork *n)
     n->fd = stagedir_create(s->dirfd, n->id);
     if (n->fd >= 0 && ftruncate(n->fd, (off_t)n->size) == 0 &&
         fork_copy(f->fd, n->fd, 0, n->hole.from) == 0 &&
-        fork_copy(f->fd, n->fd, n->hole.to, n->keep) == 0 && (!n->reversed || fsync(n->fd) == 0) &&
-        fork_finish(f, n))
+        fork_copy(f->fd, n->fd, n->hole.to, n->keep) == 0 &&
+        (!n->reversed || fork_copy_record(f, n)) && fork_finish(f, n))
         return true;
     if (n->fd >= 0) {
         close(n->fd);
+        stagedir_remove(s->dirfd, n->id, "rec");
         stagedir_remove(s->dirfd, n->id, "data");
     }
     if (n->reserved)

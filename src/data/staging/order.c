@@ -290,6 +290,14 @@ void order_enqueue(struct zc_staged *f, enum order_state state)
     file_note_position(f);
 }
 
+void order_retry(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (f->state == STAGED_LIVE && file_is_confirmed(f) && f->error && !order_waits(f->order) &&
+        !file_is_uploading(f))
+        f->commit.due_ns = zc_now_ns();
+}
+
 void order_suspend(struct zc_stage *s)
 {
     pthread_mutex_lock(&s->lock);

@@ -43,6 +43,9 @@ void order_init(struct stage_order *o);
 bool order_may_follow(const struct zc_staged *f);
 /* Gives the file the last position, and a state that waits. Under the file's lock. */
 void order_enqueue(struct zc_staged *f, enum order_state state);
+/* Schedules another upload of a confirmed save that the store has rejected, which would release the
+ * files that wait for it. Under the file's lock. */
+void order_retry(struct zc_staged *f);
 /* Prevent passes while the caller starts the uploads of many files, one after the other. */
 void order_suspend(struct zc_stage *s);
 void order_resume(struct zc_stage *s);

@@ -13,7 +13,7 @@
 
 /* Kept saves are uploaded one by one. A loop that outruns them has to wait, or it would delay the
  * next checkpoint and use up the ORDER_MAX_WAITING of all jobs. */
-#define REPLACEMENT_MAX_KEPT 64
+#define REPLACEMENT_MAX_KEPT 4
 
 /* Returns true if a file that is renamed to `path` would overtake `other` at this position. */
 static bool replacement_overtakes(const struct zc_staged *other, const char *path, int64_t position)

@@ -92,16 +92,21 @@ static void rewrite_keep_previous(struct zc_staged *f)
     }
 }
 
-/* Saving a file again retries a rejected upload, which may be that of a kept save. */
-static void rewrite_retry_kept(struct zc_staged *f)
+/* Saving a file again retries the rejected uploads that it follows: renames and its kept saves. */
+static void rewrite_retry_earlier(struct zc_stage *s, const struct zc_stage_source *src,
+                                  const char *path)
 {
-    for (struct zc_staged *save = rewrite_previous(f); save; save = rewrite_step_back(save)) {
-        pthread_mutex_lock(&save->lock);
-        if (save->overwrite.kept && save->state == STAGED_LIVE && save->error &&
-            !order_waits(save->order) && !file_is_uploading(save) && !save->commit.due_ns)
-            save->commit.due_ns = zc_now_ns();
-        pthread_mutex_unlock(&save->lock);
+    size_t parent_len = stage_parent_len(path);
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (struct zc_staged, other, &s->files, link) {
+        pthread_mutex_lock(&other->lock);
+        if (other->source == src && other->error && strncmp(other->path, path, parent_len) == 0 &&
+            (strcmp(other->path, path) == 0 ? other->overwrite.kept
+                                            : order_is_renamed(other->order)))
+            order_retry(other);
+        pthread_mutex_unlock(&other->lock);
     }
+    pthread_mutex_unlock(&s->lock);
 }
 
 void rewrite_choose_position(struct zc_staged *f)
@@ -124,7 +129,8 @@ void rewrite_choose_position(struct zc_staged *f)
         f->seal.covered_ns = zc_now_ns(); /* earlier barriers wait only for the kept save */
         pthread_mutex_unlock(&f->lock);
     }
-    rewrite_retry_kept(f);
+    if (path)
+        rewrite_retry_earlier(f->stage, src, path);
 }
 
 struct zc_staged *rewrite_detach_superseded(struct zc_staged *f)

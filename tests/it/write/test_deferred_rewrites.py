@@ -198,11 +198,32 @@ def test_replacing_a_rejected_save_reports_the_rejection(bucket):
     release_and_unmount(bucket, m)
 
 
+CHANGES = {
+    "replace": (lambda run: save_by_rename(f"{run}/A", b"new"), {"run/A": b"new", "run/progress": bytes(1)}),
+    "unlink": (lambda run: os.unlink(f"{run}/A"), {"run/progress": bytes(1)}),
+    "rename": (lambda run: os.rename(f"{run}/A", f"{run}/B"), {"run/B": b"checkpoint", "run/progress": bytes(1)}),
+    "rewrite": (lambda run: save_in_place(f"{run}/progress", b"2"), {"run/A": b"checkpoint", "run/progress": b"2"}),
+}
+
+
+@pytest.mark.parametrize("change, expected", CHANGES.values(), ids=CHANGES)
+def test_after_a_refusal_has_ended_the_next_change_releases_the_waiting_files(bucket, change, expected):
+    bucket.put("run/A", b"old")
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections["run/A"] = DENIED
+    run_steps(m, "run", "Ar")
+    wait_until_all_fail(m)
+    bucket.rejections.clear()
+    change(m.join("run"))
+    wait_for(lambda: not staged_files(m))
+    assert bucket.contents() == expected
+
+
 def test_a_replacement_waits_for_the_store_once_its_file_has_too_many_kept_saves(bucket):
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     bucket.rejections["run/A"] = BUSY
     run_steps(m, "run", "AP")
-    for size in range(5, 70):
+    for size in range(5, 10):
         run_without_waiting(m, lambda: run_steps(m, "run", "r"))
         append(m.join("run/P"), bytes(size))
     with ThreadPoolExecutor(1) as pool:
@@ -210,7 +231,7 @@ def test_a_replacement_waits_for_the_store_once_its_file_has_too_many_kept_saves
         waited = not wait([replacement], timeout=1).done
         bucket.rejections.clear()
     replacement.result()
-    assert waited and bucket.contents()["run/progress"] == bytes(66)
+    assert waited and bucket.contents()["run/progress"] == bytes(6)
 
 
 @pytest.mark.threads
