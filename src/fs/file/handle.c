@@ -151,8 +151,11 @@ static enum zc_serve handle_io_mode(const struct handle *h)
     return h->direct ? ZC_DIRECT : ZC_PAGES;
 }
 
-struct zc_opened handle_open_result(const struct handle *h, bool partly)
+struct zc_opened handle_open_result(struct handle *h, bool partly)
 {
+    /* Publishes the handle to handle_get. The reply to the kernel does so too, but ThreadSanitizer
+     * cannot see that if the device was inherited. */
+    atomic_fetch_add_explicit(&h->state, 0, memory_order_release);
     return (struct zc_opened){
         .inode = h->n->node,
         .handle = handle_number(h),

@@ -261,7 +261,7 @@ struct handle *handle_get(struct zc_files *fs, uint64_t number);
  * the number is invalid or already released. */
 struct handle *handle_invalidate(struct zc_files *fs, uint64_t number);
 /* Builds the result of the open that created the handle. */
-struct zc_opened handle_open_result(const struct handle *h, bool partly);
+struct zc_opened handle_open_result(struct handle *h, bool partly);
 /* Returns false if the handle was released and only waits for its last reference to be dropped. */
 bool handle_is_open(const struct handle *h);
 /* Records a read, and returns the number of bytes that the handle has read sequentially up to its

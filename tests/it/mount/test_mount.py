@@ -386,12 +386,14 @@ def test_a_device_that_a_helper_has_mounted(zc, tree, foreground):
                  *(["-f"] if foreground else []), "--cache-dir", cache, "--cache-size", "64M",
                  "--log-directory", zc.logs, f"file://{tree[0]}", f"/dev/fd/{device}"],
                 env=zc.env, pass_fds=[device]) as process:
+            # Newer kernels tell where the device is mounted.
+            seen = "fuse_connection" in open(f"/proc/self/fdinfo/{device}", encoding="ascii").read()
+            with open(os.devnull, "rb") as null:  # while the device is open here, reads outlive a crashed daemon
+                os.dup2(null.fileno(), device, inheritable=False)
             if not foreground:
                 assert process.wait(60) == 0
             for name in ("page", "large/ten"):
                 assert sha256_of(os.path.join(point, name)) == sha256_of(os.path.join(tree[0], name))
-            # Newer kernels tell where the device is mounted.
-            seen = "fuse_connection" in open(f"/proc/self/fdinfo/{device}", encoding="ascii").read()
             assert (f"at {point}\n" if seen else f"at /dev/fd/{device}\n") in zc.run("status").stdout
             assert zc.run("umount", point).returncode == 0
             assert process.wait(60) == 0
