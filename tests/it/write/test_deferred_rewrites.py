@@ -155,9 +155,10 @@ def test_a_replacement_follows_a_plain_save_after_a_change_of_the_daemon(bucket,
     bucket.rejections["run/A"] = DENIED
     wait_until_all_fail(m)
     m = restart(bucket, m, event)
-    wait_for_running_uploads(m)
+    checkpoint = staged_files(m)["run/A"]["id"]
     del bucket.rejections["run/A"]
-    m.zc.ok("staged", "retry", m, staged_files(m)["run/A"]["id"])
+    wait_for_running_uploads(m)
+    m.zc.ok("staged", "retry", m, checkpoint)
     wait_for(lambda: "must follow" not in staged_files(m)["run/P"]["error"])
     m.zc.fails("staged", "retry", m, staged_files(m)["run/progress"]["id"], words="denied", status=1)
     release_and_unmount(bucket, restart(bucket, m, event))
