@@ -247,8 +247,9 @@ def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, c
     with contextlib.suppress(OSError) if crash else contextlib.nullcontext(), contextlib.ExitStack() as files:
         reader = files.enter_context(open(m.join("run/progress"), "rb", buffering=0))
         assert m.status()["fuse"]["opens_passthrough"] == 1
-        run_without_waiting(m, lambda: run_steps(m, "run", "AoBotCw"))
-        assert reader.read() == bytes(5)
+        run_without_waiting(m, lambda: run_steps(m, "run", "AoBotC"))
+        run_without_waiting(m, lambda: save_in_place(m.join("run/progress"), b"final"))
+        assert reader.read() == b"final"
         if crash:
             files.enter_context(open(m.join("run/progress"), "r+b", buffering=0)).write(b"unfinished")
             m.kill()  # closing the files then fails
@@ -257,7 +258,7 @@ def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, c
         m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
         assert drop_fragments(m) == ["run/progress"]
     release_and_unmount(bucket, m)
-    assert uploads == {"run": "A2B4C5"} and bucket.contents()["run/progress"] == bytes(5)
+    assert uploads == {"run": "A2B4C5"} and bucket.contents()["run/progress"] == b"final"
 
 
 @pytest.mark.parametrize("before", ["Aw", "AwBw"])
