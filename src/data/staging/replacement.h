@@ -6,7 +6,7 @@
 
 #include "data/staging/overwrite.h"
 
-/* What the renamed file inherits from its target. */
+/* The state that the renamed file inherits from its target. */
 struct replacement {
     struct zc_staged *target;
     bool keeps;              /* the target is uploaded too */
