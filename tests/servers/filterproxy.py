@@ -94,6 +94,7 @@ class Request(BaseHTTPRequestHandler):
         response = upstream.getresponse()
         data = response.read()
         upstream.close()
+        self.server.proxy.on_response(self, response.status)
         headers = [h for h in response.getheaders() if h[0].lower() not in ("transfer-encoding", "connection")]
         if response.getheader("Content-Length") is None:
             headers.append(("Content-Length", str(len(data))))
@@ -114,6 +115,7 @@ class FilterProxy:
     def __init__(self, upstream):
         self.upstream, self.lock, self.filter = upstream, threading.Lock(), lambda request: None
         self.forwarding = contextlib.nullcontext()  # with a lock here, the server gets one request at a time
+        self.on_response = lambda request, status: None  # sees the server's response before the client does
         self.port = s3.free_port()
         self.url = f"http://127.0.0.1:{self.port}"
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A bucket behind a proxy that records the accepted requests, and rejects uploads of chosen keys."""
+"""A bucket behind a proxy that records the forwarded requests and stored files, and rejects uploads of chosen keys."""
 
 import json
 import os
@@ -17,7 +17,8 @@ class RecordedBucket:
         self.zc, self.client, self.name, self.proxy = zc, server.client(), name, proxy
         self.rejections = {}  # by key
         self.requests = []  # (operation, key)
-        proxy.filter = self.filter
+        self.stored = []  # (key, size) of each file that a PutObject has stored
+        proxy.filter, proxy.on_response = self.filter, self.record_response
 
     def filter(self, request):
         rejection = self.rejections.get(request.key) if request.command in ("PUT", "POST") else None
@@ -25,6 +26,15 @@ class RecordedBucket:
             operation = "dry run" if request.headers["Content-MD5"] == FALSE_MD5 else request.operation
             self.requests.append((operation, request.key))
         return rejection
+
+    def record_response(self, request, status):
+        if status == 200 and request.operation == "PutObject" and not request.key.endswith("/"):
+            self.stored.append((request.key, int(request.headers["Content-Length"])))
+
+    def stored_keys(self):
+        """Unlike keys_of, omits the uploads whose write condition has failed. Their number depends on timing, because a
+        HEAD prevents them only until the store has enforced a condition."""
+        return [key for key, _ in self.stored]
 
     def mount(self, *options, **settings):
         return self.zc.mount(f"s3://{self.name}", "--writable", *options, server=self.proxy, **settings)

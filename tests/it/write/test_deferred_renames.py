@@ -74,7 +74,7 @@ def test_a_marker_is_uploaded_after_its_shards(bucket, event):
     bucket.rejections.clear()
     wait_for_running_uploads(m)
     assert m.umount().returncode == 0
-    uploads = bucket.keys_of("PutObject")
+    uploads = bucket.stored_keys()
     # A shard that is rewritten after a rename in its own directory is uploaded before and after that file.
     twice = [first for _, first, second, _ in cases if event == "rewrite" and Path(first).parent == Path(second).parent]
     assert sorted(uploads) == sorted([key for _, first, second, _ in cases for key in (first, second)] + twice)
@@ -106,7 +106,7 @@ def test_a_plain_save_follows_the_renames_in_and_below_its_directory(bucket, eve
     wait_for_running_uploads(m)
     assert m.umount().returncode == 0
     assert early == {second for _, _, second, _, follows in rows if not follows}
-    uploads = bucket.keys_of("PutObject")
+    uploads = bucket.stored_keys()
     assert all((uploads.index(first) < uploads.index(second)) == follows for _, first, second, _, follows in rows)
 
 
@@ -142,7 +142,7 @@ def test_a_marker_follows_an_unsent_file_that_is_rewritten_after_its_rename(buck
     bucket.rejections.clear()
     rewrite.join()
     assert m.umount().returncode == 0
-    assert bucket.keys_of("PutObject") == ["1.done", "model", "2.done", "model"]
+    assert bucket.stored_keys() == ["1.done", "model", "2.done", "model"]
 
 
 def test_no_other_call_publishes_a_waiting_marker(zc, bucket):
@@ -243,6 +243,7 @@ def save_checkpoints(directory, renamed, progress):
 
 def test_every_returned_rename_survives_a_daemon_kill_in_order(bucket):
     choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+    bucket.proxy.forwarding = threading.Lock()  # a killed daemon's request must not overlap with its successor's
     m, renamed = bucket.mount(*DEFERRED), []
     for kill in range(int(os.environ.get("KILLS", "4"))):
         progress = threading.Semaphore(0)
@@ -258,7 +259,7 @@ def test_every_returned_rename_survives_a_daemon_kill_in_order(bucket):
         assert all(os.path.exists(path) and not os.path.exists(path + ".tmp") for path in renamed)
     assert all(path.endswith(".tmp") for path in drop_fragments(m))
     assert all(m.read(path) == path.encode() for path in renamed)
-    uploads = bucket.keys_of("PutObject")
+    uploads = bucket.stored_keys()
     assert set(renamed) <= set(map(m.join, uploads))
     for at, key in enumerate(uploads):
         if key.endswith("done"):

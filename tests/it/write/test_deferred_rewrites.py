@@ -4,7 +4,9 @@
 import contextlib
 import functools
 import os
+import random
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -100,19 +102,12 @@ def run_without_waiting(m, job):
         running.result()
 
 
-def record_uploads(bucket):
-    """Returns a dictionary that receives each directory's uploads, in the notation of LOOPS."""
+def uploads_of(bucket):
+    """Returns each directory's uploads, in the notation of LOOPS."""
     uploads = {}
-
-    def record(request):
-        rejection = bucket.filter(request)
-        if not rejection and request.operation == "PutObject" and request.headers["Content-MD5"] != FALSE_MD5:
-            directory, name = os.path.split(request.key)
-            upload = request.headers["Content-Length"] if name == "progress" else name
-            uploads[directory] = uploads.get(directory, "") + upload
-        return rejection
-
-    bucket.proxy.filter = record
+    for key, size in bucket.stored:
+        directory, name = os.path.split(key)
+        uploads[directory] = uploads.get(directory, "") + (str(size) if name == "progress" else name)
     return uploads
 
 
@@ -130,12 +125,11 @@ def wait_until_all_fail(m):
 @pytest.mark.threads
 @pytest.mark.parametrize("loops", [LOOPS, REPLACEMENTS], ids=["in-place", "by-rename"])
 def test_no_rewrite_waits_for_a_checkpoint_and_none_is_overtaken(bucket, loops):
-    uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     bucket.rejections |= {f"{steps}/A": BUSY for steps in loops}
     run_without_waiting(m, lambda: [run_steps(m, steps, steps) for steps in loops])
     release_and_unmount(bucket, m)
-    assert uploads == loops
+    assert uploads_of(bucket) == loops
 
 
 def restart(bucket, m, event):
@@ -148,7 +142,6 @@ def restart(bucket, m, event):
 
 @pytest.mark.parametrize("event", ["crash", "upgrade"])
 def test_a_replacement_follows_a_plain_save_after_a_change_of_the_daemon(bucket, event):
-    uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     bucket.rejections |= {"run/A": BUSY, "run/P": DENIED}
     run_without_waiting(m, lambda: run_steps(m, "run", "ArPrr"))
@@ -162,7 +155,7 @@ def test_a_replacement_follows_a_plain_save_after_a_change_of_the_daemon(bucket,
     wait_for(lambda: "must follow" not in staged_files(m)["run/P"]["error"])
     m.zc.fails("staged", "retry", m, staged_files(m)["run/progress"]["id"], words="denied", status=1)
     release_and_unmount(bucket, restart(bucket, m, event))
-    assert uploads == {"run": "A1P3"}
+    assert uploads_of(bucket) == {"run": "A1P3"}
 
 
 def test_readers_of_replaced_saves_keep_their_versions(bucket):
@@ -184,7 +177,7 @@ def test_a_file_that_is_replaced_without_pause_is_uploaded_meanwhile(bucket):
     m = bucket.mount(*DEFERRED)
     for _ in range(1_000_000):
         save_by_rename(m.join("latest"), b"1")
-        if bucket.keys_of("PutObject").count("latest") >= 2:
+        if bucket.stored_keys().count("latest") >= 2:
             return
     pytest.fail("the renames have starved the upload")
 
@@ -240,7 +233,6 @@ def test_a_replacement_waits_for_the_store_once_its_file_has_too_many_kept_saves
 @pytest.mark.parametrize("crash", [False, True])
 def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, crash):
     bucket.put("run/progress", bytes(1))
-    uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     m.warm("run/progress")
     bucket.rejections["run/A"] = BUSY
@@ -258,7 +250,7 @@ def test_a_file_with_a_passthrough_reader_is_rewritten_without_waiting(bucket, c
         m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
         assert drop_fragments(m) == ["run/progress"]
     release_and_unmount(bucket, m)
-    assert uploads == {"run": "A2B4C5"} and bucket.contents()["run/progress"] == b"final"
+    assert uploads_of(bucket) == {"run": "A2B4C5"} and bucket.contents()["run/progress"] == b"final"
 
 
 @pytest.mark.parametrize("before", ["Aw", "AwBw"])
@@ -284,7 +276,7 @@ def test_a_recovered_file_in_a_store_without_upload_marks_is_rewritten_without_w
 @pytest.mark.parametrize("events",
                          ["crash", "upgrade", pytest.param("crash-upgrade", marks=pytest.mark.full), "remove"])
 def test_the_order_of_rewrites_survives_changes_of_the_daemon(zc, bucket, events):
-    uploads, source = record_uploads(bucket), f"/a=s3://{bucket.name}"
+    source = f"/a=s3://{bucket.name}"
 
     def mount(**settings):
         return zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy, **settings)
@@ -315,9 +307,62 @@ def test_the_order_of_rewrites_survives_changes_of_the_daemon(zc, bucket, events
     wait_for_running_uploads(m)
     for steps in LOOPS:
         zc.ok("staged", "retry", m, staged[f"{steps}/A"]["id"])
-    wait_for(lambda: all(len(uploads[steps]) >= 2 for steps in LOOPS))
+    wait_for(lambda: all(len(uploads_of(bucket)[steps]) >= 2 for steps in LOOPS))
     release_and_unmount(bucket, change_daemon(m))
-    assert uploads == LOOPS
+    assert uploads_of(bucket) == LOOPS
+
+
+def test_a_recovered_save_with_an_outdated_write_condition_replaces_its_predecessor(bucket):
+    m = bucket.mount(*DEFERRED)
+    bucket.rejections |= {"run/A": DENIED, "run/B": DENIED}
+    run_steps(m, "run", "AwBw")
+    wait_until_all_fail(m)
+    checkpoint = staged_files(m)["run/A"]["id"]
+    del bucket.rejections["run/A"]
+    wait_for_running_uploads(m)
+    m.zc.ok("staged", "retry", m, checkpoint)
+    wait_for(lambda: uploads_of(bucket) == {"run": "A1"} and m.status()["stage"]["unsent"] == 2)
+    wait_until_all_fail(m)
+    m = restart(bucket, m, "crash")
+    for number in range(20):  # the store proves that it enforces conditions, so no HEAD precedes later uploads
+        save_in_place(m.join(f"other/{number}"), b"data")
+    wait_for(lambda: m.status()["stage"]["unsent"] == 2)
+    release_and_unmount(bucket, m)
+    assert uploads_of(bucket)["run"] == "A1B2" and bucket.keys_of("PutObject").count("run/progress") == 3
+
+
+def train(directory, saved, progress):
+    """Replaces `progress` three times per checkpoint. Its size is the number of its step."""
+    with contextlib.suppress(OSError):  # the daemon was killed
+        for step in range(1, 31):
+            if step % 3 == 1:
+                save_by_rename(f"{directory}/model-{step}", b"checkpoint")
+            save_by_rename(f"{directory}/progress", bytes([step]) * step)
+            saved.append(step)
+            progress.release()
+
+
+def test_a_daemon_kill_during_replacements_loses_and_reorders_no_save(bucket):
+    choose = random.Random(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+    bucket.proxy.forwarding = threading.Lock()  # a killed daemon's request must not overlap with its successor's
+    m = bucket.mount(*DEFERRED)
+    for run in map(str, range(int(os.environ.get("KILLS", "3")))):
+        saved, progress = [], threading.Semaphore(0)
+        job = threading.Thread(target=train, args=(m.join(run), saved, progress))
+        job.start()
+        for _ in range(choose.randrange(1, 20)):
+            assert progress.acquire(timeout=120)
+        time.sleep(choose.random() / 100)
+        m.kill()
+        job.join()
+        m = bucket.mount(*DEFERRED, point=m.path, cache=m.cache)
+        drop_fragments(m)
+        data = bucket.contents()[f"{run}/progress"]
+        assert len(data) >= saved[-1] and set(data) == {len(data)} and m.read(f"{run}/progress") == data
+        steps = [(at, size) for at, (key, size) in enumerate(bucket.stored) if key == f"{run}/progress"]
+        assert [step for _, step in steps] == sorted(step for _, step in steps)
+        for at, step in steps:
+            assert {f"{run}/model-{n}" for n in range(1, step + 1, 3)} <= set(bucket.stored_keys()[:at])
 
 
 def test_a_large_file_that_follows_a_rename_is_modified_without_waiting(bucket):
@@ -331,7 +376,6 @@ def test_a_large_file_that_follows_a_rename_is_modified_without_waiting(bucket):
 
 
 def test_a_rewrite_during_the_upload_of_its_previous_save_follows_the_rename_in_between(bucket):
-    uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     for rewrite in "wo":
         bucket.rejections |= {f"{rewrite}/progress": BUSY, f"{rewrite}/A": DENIED}
@@ -344,7 +388,7 @@ def test_a_rewrite_during_the_upload_of_its_previous_save_follows_the_rename_in_
         del bucket.rejections[f"{rewrite}/progress"]
     wait_until_all_fail(m)
     release_and_unmount(bucket, m)
-    assert uploads == {"w": "1A2", "o": "1A2"}
+    assert uploads_of(bucket) == {"w": "1A2", "o": "1A2"}
 
 
 def test_a_large_file_that_follows_no_rename_uploads_only_its_modified_parts(bucket):
@@ -362,7 +406,6 @@ def test_a_large_file_that_follows_no_rename_uploads_only_its_modified_parts(buc
 
 
 def test_bytes_appended_during_an_upload_precede_the_next_rename_despite_rewrites(bucket):
-    uploads = record_uploads(bucket)
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     by_length, seen, record = {"1": BUSY, "2": DENIED}, set(), bucket.proxy.filter
 
@@ -382,7 +425,7 @@ def test_bytes_appended_during_an_upload_precede_the_next_rename_despite_rewrite
     by_length.clear()
     run_steps(m, "run", "w")
     release_and_unmount(bucket, m)
-    assert uploads == {"run": "12A4"}
+    assert uploads_of(bucket) == {"run": "12A4"}
 
 
 def test_a_conflict_quarantines_only_the_newest_save(bucket):

@@ -229,7 +229,7 @@ def test_rewrites_do_not_wait_for_a_deferred_rename_but_their_upload_does(bucket
             wait_for(bucket.contents)
         assert bucket.contents() == ({"progress.json": b"0"} if first_save == "before" else {})
     assert m.umount().returncode == 0
-    assert bucket.keys_of("PutObject")[-2:] == ["model", "progress.json"] and bucket.contents()["progress.json"] == b"3"
+    assert bucket.stored_keys()[-2:] == ["model", "progress.json"] and bucket.contents()["progress.json"] == b"3"
 
 
 # ------------------------------------------------------------------ full stores
