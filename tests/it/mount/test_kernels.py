@@ -231,7 +231,7 @@ UNDER_A_KEEPER = """
     }
     stop() {
         kill -$1 $pid
-        while grep -qs '^State:.[^Z]' /proc/$pid/task/*/status; do sleep 0.1; done
+        while grep -Eqs '^(State:.[^Z]|Threads:.([2-9]|1[0-9]))' /proc/$pid/status; do sleep 0.1; done
     }
     start
 """

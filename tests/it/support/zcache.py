@@ -72,18 +72,14 @@ def settle(daemons):
 
 def alive(pid):
     """Is a thread of it left? A killed process's first thread can be a zombie while others still end."""
+    # A listing of /proc/PID/task can omit running threads while others exit, so use the kernel's count.
     try:
-        threads = os.listdir(f"/proc/{pid}/task")
+        with open(f"/proc/{pid}/stat", encoding="ascii", errors="replace") as f:
+            fields = f.read().rsplit(")", 1)[1].split()
     except OSError:
         return False
-    for thread in threads:
-        try:
-            with open(f"/proc/{pid}/task/{thread}/stat", encoding="ascii", errors="replace") as f:
-                if f.read().rsplit(")", 1)[1].split()[0] not in "ZX":
-                    return True
-        except OSError:
-            pass  # this one is gone
-    return False
+    state, threads = fields[0], int(fields[17])
+    return state not in "ZX" or threads > 1
 
 
 def start_time(pid):
