@@ -324,6 +324,7 @@ def test_a_recovered_save_with_an_outdated_write_condition_replaces_its_predeces
     wait_for(lambda: uploads_of(bucket) == {"run": "A1"} and m.status()["stage"]["unsent"] == 2)
     wait_until_all_fail(m)
     m = restart(bucket, m, "crash")
+    wait_for(lambda: m.status()["stage"]["failed"])  # or the denied upload could use up the trial of conditions
     for number in range(20):  # the store proves that it enforces conditions, so no HEAD precedes later uploads
         save_in_place(m.join(f"other/{number}"), b"data")
     wait_for(lambda: m.status()["stage"]["unsent"] == 2)
