@@ -331,6 +331,8 @@ def pytest_collection_modifyitems(items):
             item.add_marker("hdfs")
         if tiers.is_default(item):
             item.add_marker("default")
+        elif tiers.is_in_gate(item):
+            item.add_marker("gate")
     items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.path.name.startswith(WAITING),
                               i.path.name.startswith(SHORT)))
 

@@ -119,6 +119,19 @@ def test_full_resumes_with_the_parts_that_have_not_passed_on_this_tree(tree, wor
     assert shell(tree, "scripts/test left") == (0, ["full-distros", "full-image"])
 
 
+def test_the_nightly_tier_has_a_resumable_part_for_each_area(tree, work, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", work)
+    (tree / ".gitignore").write_text("build*\n__pycache__\n*.ran\n")
+    (tree / "tests/it/other").mkdir()
+    (tree / "tests/it/other/test_other.py").write_text("def test_passes():\n    pass\n")
+    assert shell(tree, "git init --quiet && scripts/test list nightly")[1][-2:] == ["nightly-area", "nightly-other"]
+    status, lines = shell(tree, "scripts/test nightly-other")
+    assert (status, lines[-1]) == (0, "3 passed, 0 failed")  # two builds, and no test of the first area
+    assert shell(tree, "scripts/test nightly-area")[0] == 1
+    left = shell(tree, "scripts/test left nightly")[1]
+    assert "nightly-area" in left and "nightly-other" not in left
+
+
 BREAKAGES = {
     "failed build": ("scripts/build", "#!/bin/sh\nexit 1"),
     "no unit test": ("meson.build", "project('tiny')"),

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The integration tests of the default tier. They cover each part of the product in about two minutes on two cores, and
-need only the packages of `scripts/setup --default-tests`. `.ci/run` runs all others, unless they are marked `full`."""
+"""The integration tests of each tier. Those of the default tier cover each part of the product in about two minutes on
+two cores, and need only the packages of `scripts/setup --default-tests`. The gate, `.ci/run`, adds the areas in which a
+fault loses data. `scripts/test nightly` runs all tests that are not marked `full`."""
 
 import re
 
@@ -14,7 +15,7 @@ FILES = {
     "mount": "environment_options errors mount names umount_all users",
     "read": "memory_pool read_ahead reread",
     "stores": "contract webhdfs_source",
-    "suite": "features idle_clock",
+    "suite": "features idle_clock tiers",
     "upgrade": "handover_format",
     "write": "closes guarantees saves write",
 }
@@ -25,6 +26,20 @@ TESTS = {
     "test_read.py": ["test_every_byte_from_any_store"],
     "test_unfinished_files.py": ["test_a_stopped_mount_quarantines_open_files"],
     "test_write_large.py": ["test_a_file_that_is_larger_than_the_cache"],
+}
+# The gate has these directories, without their cases on Hadoop and Ceph.
+GATE_AREAS = {"cache", "metadata", "read", "upgrade", "write"}
+# file -> its tests in the gate, or single cases of them. Those on HDFS share one cluster.
+GATE_TESTS = {
+    "test_cluster.py": ["test_a_node_is_killed_while_all_read", "test_without_the_key_there_is_nothing"],
+    "test_cluster_writes.py": ["test_a_checkpoint_is_there_for_all_after_a_barrier", "test_both_replace_one_file",
+                               "test_a_barrier_holds_over_an_upgrade"],
+    "test_gateway_clients.py": ["test_rclone"],
+    "test_hdfs.py": ["test_a_file_of_many_blocks", "test_a_large_directory_comes_in_pages",
+                     "test_append_and_truncate_are_seen"],
+    "test_hdfs_writes.py": ["test_writes", "test_a_file_larger_than_the_cache"],
+    "test_manual.py": ["test_links_and_anchors_resolve", "test_the_readme_links_to_every_page",
+                       "test_the_readme_repeats_the_published_results"],
 }
 # file -> the servers and kernels on which its tests only repeat themselves; these are left to `scripts/test full`
 FURTHER_SERVERS = {
@@ -74,9 +89,20 @@ def has_default_tests(path):
     return _is_whole_file(path) or path.name in TESTS
 
 
+def _needs_hadoop_or_ceph(item):
+    return bool(item.get_closest_marker("hdfs") or "shell" in item.fixturenames
+                or {"ceph", "knox", "webhdfs"} & _parameters(item))
+
+
 def is_default(item):
-    if any(item.get_closest_marker(name) for name in ("extended", "full", "hdfs")):
+    if item.get_closest_marker("extended") or item.get_closest_marker("full") or _needs_hadoop_or_ceph(item):
         return False
-    if "shell" in item.fixturenames or {"ceph", "knox", "webhdfs"} & _parameters(item):
-        return False  # Hadoop or Ceph
     return _is_whole_file(item.path) or item.originalname in TESTS.get(item.path.name, ())
+
+
+def is_in_gate(item):
+    if item.get_closest_marker("full"):
+        return False
+    if {item.name, item.originalname} & set(GATE_TESTS.get(item.path.name, ())):
+        return True
+    return item.path.parent.name in GATE_AREAS and not _needs_hadoop_or_ceph(item)
