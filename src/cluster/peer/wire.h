@@ -58,7 +58,6 @@
 #include "cluster/membership/cluster.h"
 #include "data/fetch/fetch.h"
 
-#define PEER_PROTOCOL 2
 #define PEER_TARGET "/v1/data"
 #define PEER_FRAME_HEAD 24
 #define PEER_FRAME_MAX (256U << 10) /* maximum data bytes per frame */
