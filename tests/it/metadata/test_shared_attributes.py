@@ -14,7 +14,7 @@ import pytest
 from servers.filterproxy import FilterProxy, Rejection
 from support.data import MIB
 from support.loopback import Nodes, said
-from support.releases import PREVIOUS, release_binary
+from support.releases import release_binary
 from support.upgrade import upgrade
 from support.watched_bucket import WatchedBucket, watched_bucket  # noqa: F401
 from support.zcache import wait_for
@@ -218,10 +218,10 @@ def test_a_node_that_has_missed_many_notices_copies_the_records(zc, bucket):
 
 
 @at_once
-def test_a_node_of_the_previous_release_shares_files_and_gets_the_records_by_its_upgrade(zc, bucket, monkeypatch):
+def test_a_node_of_a_release_without_records_shares_files_and_gets_them_by_its_upgrade(zc, bucket, monkeypatch):
     bucket.write({"g": b"a second ETag"})
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(PREVIOUS))
+        patch.setattr(zc, "binary", release_binary("2b46af5d"))
         old = start(zc, bucket, 1)
     writer = start(zc, bucket, 2)
     Nodes.meet(old, writer)
