@@ -110,6 +110,8 @@ def generated(name: str, generate: Callable[[pathlib.Path], None]) -> pathlib.Pa
 def parser(description: str, mib: int = 2048, quick_mib: int = 128) -> argparse.ArgumentParser:
     options = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("--runs", type=int, default=3, help="rounds (%(default)s)")
+    options.add_argument("--max-runs", type=int, default=0, metavar="N",
+                         help="add rounds, up to N in all, until the baseline agrees with itself within a tenth")
     options.add_argument("--mib", type=int, default=mib, help="size of the data (%(default)s)")
     options.add_argument("--quick", action="store_const", dest="mib", const=quick_mib,
                          help="little data: shows only that the benchmark works")

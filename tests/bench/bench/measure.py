@@ -4,10 +4,33 @@
 A ratio is formed within one round, from two runs next to each other in time, so that a machine that
 gets slower or faster in the course of a bench does not count; the line shows the median of the
 rounds' ratios, with the least and the greatest.
+
+The odd and the even rounds are two measurements of the same thing, so their ratio is that of a system against itself.
+A figure repeats if this ratio is within a tenth of 1, both for the figure and for its baseline.
 """
 
 import math
 import statistics
+
+TOLERANCE = 0.1
+
+
+def against_itself(values):
+    """The ratio of the medians of the odd and the even rounds, of which there must be at least two."""
+    odd, even = statistics.median(values[::2]), statistics.median(values[1::2])
+    return 1 if odd == even else odd / even if even else math.inf
+
+
+def repeats(values):
+    return len(values) > 1 and abs(against_itself(values) - 1) <= TOLERANCE
+
+
+def rounds(least, most, series):
+    """Yields the numbers of `least` rounds, and of up to `most` until each list that series() returns repeats."""
+    for number in range(max(least, most)):
+        if number >= least and all(map(repeats, series())):
+            return
+        yield number
 
 
 class Line:
@@ -41,6 +64,10 @@ class Line:
         return statistics.median(self.figures())
 
     @property
+    def repeats(self):
+        return repeats(self.figures()) and (not self.ratio or repeats(self.theirs))
+
+    @property
     def ok(self):
         """None where there is no target."""
         if self.target is None or not self.measured:
@@ -53,7 +80,8 @@ class Line:
                "target": self.target, "ok": self.ok}
         if self.measured:
             f = self.figures()
-            out.update(median=self.median, min=min(f), max=max(f), runs=len(f), ours=self.ours)
+            out.update(median=self.median, min=min(f), max=max(f), runs=len(f), ours=self.ours,
+                       repeats=self.repeats)
             if self.ratio:
                 out.update(theirs=self.theirs, ours_median=statistics.median(self.ours),
                            theirs_median=statistics.median(self.theirs))
@@ -70,6 +98,8 @@ class Line:
             spread = f"{min(f):.3f}-{max(f):.3f}"
             sides = (f"{show(statistics.median(self.ours))} / "
                      f"{show(statistics.median(self.theirs))} {self.unit}")
+            if len(f) > 1:
+                sides += f"; the reference against itself: {against_itself(self.theirs):.2f}"
         else:
             value = f"{show(self.median):>6}"
             spread = f"{show(min(f))}-{show(max(f))}"

@@ -7,7 +7,8 @@
     {SECTION/LINE~OTHER}     the line's result, marked as noise if its rounds overlap those of the other line
     {SECTION}                the section's version, machine, number of rounds and command
 
-A ratio is marked as noise if it has rounds on both sides of 1.
+A ratio is marked as noise if it has rounds on both sides of 1. A result that does not repeat (see measure.py) is given
+as the range of its rounds.
 
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
 """
@@ -33,9 +34,14 @@ def with_unit(value: float, unit: str) -> str:
 def cell(line: dict[str, Any], field: str | None) -> str:
     if field:
         return with_unit(line["ours_median" if field == "zcache" else "theirs_median"], line["unit"])
-    if line["kind"] == "ratio" or not line["unit"]:
-        return f"{line['median']:.2f}"
-    return with_unit(line["median"], line["unit"])
+    is_number = line["kind"] == "ratio" or not line["unit"]
+
+    def text(key: str, unit: str) -> str:
+        return f"{line[key]:.2f}" if is_number else with_unit(line[key], unit)
+
+    if line["repeats"] or text("min", "") == text("max", ""):
+        return text("median", line["unit"])
+    return f"{text('min', '')} to {text('max', line['unit'])}"
 
 
 def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
@@ -59,9 +65,10 @@ def code_block(command: str) -> str:
     return "    " + " \\\n        ".join(rows)
 
 
-def provenance(identity: dict[str, Any], command: str) -> str:
-    runs = re.findall(r"--runs (\d+)", command) or ["1"]
-    rounds = "One round" if runs[-1] == "1" else f"Median of {runs[-1]} rounds"
+def provenance(record: dict[str, Any]) -> str:
+    identity, counts = record["identity"], sorted({line["runs"] for line in record["lines"]} - {1})
+    span = " to ".join(map(str, sorted({*counts[:1], *counts[-1:]})))
+    rounds = f"Median of {span} rounds" if counts else "One round"
     machine = "{cores} cores ({processor}), {memory} GiB, Linux {kernel}, {disk}".format_map(identity)
     return paragraph(f"{rounds} with {identity['version']}, on {machine}:")
 
@@ -85,7 +92,7 @@ def fill(text: str, record: dict[str, Any], command: str, has_chart: bool) -> st
         if is_unmeasured(block) or block.startswith("![") and not has_chart:
             continue
         if SECTION.fullmatch(block):
-            blocks.append(provenance(record["identity"], command) if lines else "This has not been measured. Run:")
+            blocks.append(provenance(record) if lines else "This has not been measured. Run:")
             blocks.append(code_block(command))
         elif block.startswith("|"):
             blocks.append("\n".join(RESULT.sub(value, row) for row in block.splitlines() if not is_unmeasured(row)))

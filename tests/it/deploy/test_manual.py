@@ -73,7 +73,7 @@ def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     identity = {"version": "zcache 9", "cores": 1, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
     line = {"name": "put-large", "kind": "ratio", "unit": "MiB/s", "median": 0.5, "min": 0.4, "max": 0.6,
-            "ours_median": 7}
+            "ours_median": 7, "runs": 3, "repeats": True}
     records = {"gateway": {"identity": identity, "lines": [line]}}
     new = page.by_heading(page.render(template, records, {"gateway": "gateway --runs 3"}, set(), published))
     old = page.by_heading(published)
@@ -87,9 +87,36 @@ def test_only_results_whose_rounds_overlap_are_marked_as_noise(monkeypatch):
     page = importlib.import_module("bench.page")
     rounds = {"a": (1, 2, 3), "b": (2.5, 4, 5), "c": (6, 7, 8), "even": (0.9, 1.1, 1.2), "ahead": (1.1, 1.2, 1.3)}
     lines = [{"name": name, "kind": "value" if len(name) == 1 else "ratio", "unit": "s", "min": low, "median": median,
-              "max": high} for name, (low, median, high) in rounds.items()]
+              "max": high, "repeats": True} for name, (low, median, high) in rounds.items()]
     text = page.fill("{x/a~b}, {x/a~c}, {x/c~a}, {x/even}, {x/ahead}", {"lines": lines}, "", False)
     assert text == "2 s†, 2 s, 7 s, 1.10†, 1.20"
+
+
+@pytest.mark.parametrize("ours, theirs, published", [
+    ([10, 10.4, 9.8], [20, 20, 21], "0.50"),
+    ([10, 15, 10], [20, 30, 20], "0.50"),  # every round gives the same ratio
+    ([10, 10, 10], [20, 10, 19], "0.50 to 1.00"),
+    ([10, 14, 10.4], [20, 28, 20], "0.50 to 0.52"),  # only the baseline disagrees with itself
+    ([10, 20, 10], [20, 20, 20], "0.50 to 1.00"),
+    ([4.1, 4.3, 4.2], [], "4.2 s"),
+    ([4.1, 6, 4.2], [], "4.1 to 6 s"),
+    ([0, 0, 0], [], "0 s"),
+    ([4.1], [], "4.1 s"),
+])
+def test_a_result_that_does_not_repeat_is_published_as_a_range(monkeypatch, ours, theirs, published):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    line = importlib.import_module("bench.measure").Line("x", "x", "s", ratio=bool(theirs))
+    line.ours, line.theirs = ours, theirs
+    assert importlib.import_module("bench.page").cell(line.as_json(), None) == published
+
+
+@pytest.mark.parametrize("baseline, expected", [([5, 5, 5, 5], 3), ([5, 9, 5, 5, 5, 5, 5], 6), ([5, 9] * 4, 7)])
+def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, baseline, expected):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    measured = []
+    for number in importlib.import_module("bench.measure").rounds(3, 7, lambda: [measured]):
+        measured.append(baseline[number])
+    assert len(measured) == expected
 
 
 def test_the_readme_repeats_the_published_results():
