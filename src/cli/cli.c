@@ -32,8 +32,8 @@ const struct zc_command zc_commands[] = {
      &zc_serve_table, zc_cmd_serve, .parses = true,
      .example = "--s3-gateway 9000 --gateway-keys keys s3://my-bucket"},
     {"umount", "[OPTIONS] MOUNTPOINT... | --all", "unmount, or stop a server",
-     "Returns when the daemon has exited. It deletes its cache unless it was started with "
-     "--keep-cache; a large cache is deleted in the background. For a server, give @NAME.",
+     "Returns when the daemon has exited. It deletes its cache unless this mount or an earlier one "
+     "had --keep-cache; a large cache is deleted in the background. For a server, give @NAME.",
      &zc_umount_table, zc_cmd_umount},
     {"warm", "[OPTIONS] PATH... | -f LIST", "download files into the cache before they are read",
      "PATHs are files or directory trees in zcache mounts, or @NAME/PATH in a server. Cached data "

@@ -327,7 +327,8 @@ static const struct zc_opt mount_rows[] = {
      "Unit of caching; a power of two from 64KiB to 64MiB. Default: 4MiB.", 64 * ZC_KIB,
      64 * ZC_MIB, .group = GROUP_CACHE},
     {"keep-cache", 0, ZC_OPT_FLAG, AT(keep_cache), NULL,
-     "Keep the cache at unmount, and reuse the cache that an earlier mount of the source kept.",
+     "Keep the cache at unmount. Later mounts of the source use and keep it, even without this "
+     "option.",
      .group = GROUP_CACHE, .brief = "Keep the cache for the next run"},
     {"always-cache", 0, ZC_OPT_FLAG, AT(always_cache), NULL,
      "Let readers wait for a cache disk that is slower than the store, to download less.",

@@ -55,6 +55,13 @@ def test_stat_derives_the_attributes_that_s3_lacks(root):
     assert (root / "data").stat().st_uid == info.st_uid
 
 
+def test_copy_file_range_works_within_a_mount(root, server, bucket):
+    with open(root / "data", "rb") as source, open(root / "copy", "wb") as target:
+        while os.copy_file_range(source.fileno(), target.fileno(), MIB):
+            pass
+    assert server.client().get_object(Bucket=bucket, Key="copy")["Body"].read() == DATA
+
+
 def test_sendfile_and_splice_work_but_copy_file_range_gives_exdev(root, work):
     copy = pathlib.Path(work, "copy")
     with open(root / "data", "rb") as source, open(copy, "wb") as target:
