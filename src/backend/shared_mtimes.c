@@ -129,10 +129,18 @@ bool zc_shared_mtimes_stored_again(int64_t listed_ns, int64_t stored_ns)
            zc_timestamp_distance(listed_ns, stored_ns) > MTIMES_STORE_SKEW_NS;
 }
 
-bool zc_shared_mtimes_has_key(const char *text, uint64_t key)
+void zc_shared_mtimes_format_empty(uint64_t key, char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    mtimes_format(&(struct mtime_record){.key = key}, text);
+}
+
+bool zc_shared_mtimes_parse(const char *text, uint64_t key, int64_t *mtime_ns)
 {
     struct mtime_record record;
-    return mtimes_parse(text, &record) == 0 && record.key == key;
+    if (mtimes_parse(text, &record) < 0 || record.key != key)
+        return false;
+    *mtime_ns = record.mtime_ns;
+    return true;
 }
 
 bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,

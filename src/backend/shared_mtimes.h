@@ -38,8 +38,10 @@ bool zc_shared_mtimes_find(struct zc_shared_mtimes *table, uint64_t key,
                            const struct zc_attr *stored, int64_t *mtime_ns);
 /* Returns true if a file that the store dates `listed_ns` is a later upload than that of `stored_ns`. */
 bool zc_shared_mtimes_stored_again(int64_t listed_ns, int64_t stored_ns);
-/* Returns true if the string `text` is a record with this key. */
-bool zc_shared_mtimes_has_key(const char *text, uint64_t key);
+/* Formats a record that has only a key. No table stores it, and its time is 0. */
+void zc_shared_mtimes_format_empty(uint64_t key, char text[ZC_MTIME_RECORD_CHARS + 1]);
+/* Returns true, and the record's time, if the string `text` is a record with this key. */
+bool zc_shared_mtimes_parse(const char *text, uint64_t key, int64_t *mtime_ns);
 /* Returns true if the table has no records, or is NULL. Takes no lock. */
 bool zc_shared_mtimes_is_empty(const struct zc_shared_mtimes *table);
 

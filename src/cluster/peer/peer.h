@@ -114,8 +114,9 @@ struct zc_shared_mtimes *zc_peer_mtimes(struct zc_peer *p);
 void zc_peer_sync_mtimes(struct zc_peer *p);
 /* Implements zc_attrs_hooks.announce. */
 void zc_peer_announce_attrs(struct zc_peer *p, const struct zc_attrs_notice *notice);
-/* Returns true if change i of a notice is known to have written a file, and not removed it. */
-bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i);
+/* Returns true if change i of a notice is a write, a change of attributes or a failed request, and
+ * sets *mtime_ns to the time of the written file, or to 0. */
+bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i, int64_t *mtime_ns);
 
 /* Makes a remote call to another node's daemon (see zc_peer_config.answer) and blocks for at most
  * timeout_ms. Returns 0 with the response in *reply, or a negative errno with a message. */

@@ -208,6 +208,9 @@ struct vfs_dir {
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
     uint32_t names_sum; /* sum of the hashes of the live entries' names */
+    /* While listed_s is 0: a Bloom filter of one hash, with a set bit for the names that no
+     * invalidation has affected since the last complete listing. */
+    uint64_t unaffected_names;
     /* State of dir_check.c for this directory, and for its subdirectories. */
     struct {
         uint32_t compared_s; /* listed_s of the last listing, even if it was invalidated since */

@@ -264,9 +264,10 @@ void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user);
  */
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what);
-/* Like ZC_CHANGED_NAME for a file that was written. If its name is not new, the mtime of its
- * directory stays. */
-void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path);
+/* Like ZC_CHANGED_NAME for a file that may have been written. Its directory gets the file's mtime
+ * (0: unknown) only if the name is certainly new. */
+void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                               int64_t mtime_ns);
 /* Applies the source's attribute records to its cached entries, in the background. */
 void zc_vfs_apply_attrs(struct zc_vfs_source *s);
 /* Returns true while an operation of this mount creates, removes or renames a name. */

@@ -66,13 +66,15 @@ void peer_sync_take_attrs(struct zc_peer *p, const char *text, const uint8_t sen
         zc_worker_post(&sync->worker, &sync->attrs_job, zc_now_ns() + ATTRS_RESYNC_NS);
 }
 
-bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i)
+bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i, int64_t *mtime_ns)
 {
     const struct zc_peer_change *c = &list[i];
+    *mtime_ns = 0;
     if (i == 0 || c->what != ZC_CHANGED_NAME)
         return false;
     if (peer_notice_is_attrs(c - 1))
         return zc_attrs_text_describes(c[-1].path, c->path);
     return peer_notice_is_mtime(c - 1) &&
-           zc_shared_mtimes_has_key(c[-1].path, zc_shared_mtimes_key(c->source, "", c->path));
+           zc_shared_mtimes_parse(c[-1].path, zc_shared_mtimes_key(c->source, "", c->path),
+                                  mtime_ns);
 }

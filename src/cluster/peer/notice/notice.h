@@ -15,7 +15,7 @@
  *
  * A written file adds a record with its modification time: 'n', PEER_NOTICE_MTIME, a NUL, the text
  * of backend/shared_mtimes.h and a NUL. Earlier releases take it for a rename in an unknown source,
- * which they relay and ignore.
+ * which they relay and ignore. A failed request or a change of attributes adds an empty record.
  *
  * PEER_NOTICE_ATTRS likewise carries a record of backend/attrs/table.h. An empty text replaces
  * dropped records, and makes the receiver copy the sender's tables (mtime_sync.h).

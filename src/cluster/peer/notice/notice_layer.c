@@ -128,6 +128,17 @@ static void write_share_mtime(struct write_req *r)
         (struct zc_peer_change){PEER_NOTICE_MTIME, r->mtime_record, ZC_CHANGED_NAME};
 }
 
+/* Marks the notification as one that proves no change of names. Without a preceding record, the
+ * other nodes would give the directory the current time, as after a deletion. */
+static void write_mark_uncertain(struct write_req *r)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    zc_shared_mtimes_format_empty(zc_shared_mtimes_key(w->identity, "", r->base.in.path),
+                                  r->mtime_record);
+    r->told.of[r->told.n++] =
+        (struct zc_peer_change){PEER_NOTICE_MTIME, r->mtime_record, ZC_CHANGED_NAME};
+}
+
 struct write_copy {
     struct peer_notification told;
     char mtime_record[ZC_MTIME_RECORD_CHARS + 1];
@@ -191,6 +202,10 @@ static void writes_done(struct zc_layer_req *base, int err)
     const struct writes *w = zc_container_of(base->layer, struct writes, layer);
     struct zc_req *in = &base->in;
     struct zc_attr *attr = &in->result.attr;
+    if (in->op == ZC_OP_REMOVE && err == -EEXIST) { /* the directory is not empty, and stays */
+        zc_layer_end(base, err);
+        return;
+    }
     r->err = err;
     if (err == 0 && attr->version) {
         strcpy(r->version, attr->version);
@@ -201,6 +216,8 @@ static void writes_done(struct zc_layer_req *base, int err)
     r->told.done = write_told;
     if (r->version[0] && attr->mtime_ns && in->kind == ZC_KIND_FILE)
         write_share_mtime(r);
+    else if (in->op == ZC_OP_SET || (err < 0 && in->op != ZC_OP_RENAME))
+        write_mark_uncertain(r);
     write_changed(r, in->path, ZC_CHANGED_NAME);
     if (in->op == ZC_OP_RENAME && err == 0)
         write_announce_move(r, no_continuation, NULL);

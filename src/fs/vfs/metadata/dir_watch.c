@@ -25,10 +25,10 @@ static bool watch_has_early_reader(struct vfs_dir *d)
 }
 
 static struct watch_update watch_prepare(struct zc_vfs *v, struct vfs_dir *d,
-                                         enum vfs_watch_event event)
+                                         enum vfs_watch_event event, int64_t at_ns)
 {
     struct watch_update u = {.event = event,
-                             .changed_ns = event == VFS_NAMES_CLOSED ? 0 : zc_wall_ns(),
+                             .changed_ns = at_ns,
                              .holds = event == VFS_NAMES_LISTED && d->src->keys_only &&
                                       watch_has_early_reader(d)};
     pthread_mutex_lock(&d->lock);
@@ -93,8 +93,8 @@ static bool watch_update_entry(const struct zc_vfs_source *s, struct vfs_dir *pa
     /* A store with directories reports the change itself, unless a local time hides the store's. */
     if (u->event == VFS_NAMES_LISTED && !s->keys_only && !(e->owner & VFS_LOCAL_MTIME))
         return false;
-    bool local = u->event == VFS_NAMES_EDITED || u->event == VFS_NAMES_NOTIFIED ||
-                 e->owner & VFS_LOCAL_MTIME;
+    bool local = u->event == VFS_NAMES_EDITED ||
+                 (u->event == VFS_NAMES_NOTIFIED && u->changed_ns) || e->owner & VFS_LOCAL_MTIME;
     vfs_entry_set_mtime(parent, index, watch_next_mtime(known_ns, u));
     if (local)
         e->owner |= VFS_LOCAL_MTIME;
@@ -110,12 +110,13 @@ static bool watch_update_root(struct zc_vfs_source *s, const struct watch_update
     return true;
 }
 
-void vfs_watch_note_locked(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event)
+static void watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event,
+                       int64_t at_ns)
 {
     zc_assert_locked(&v->lock);
     if (!d->src || (d->src->cfg.frozen && event != VFS_NAMES_EDITED))
         return;
-    const struct watch_update u = watch_prepare(v, d, event);
+    const struct watch_update u = watch_prepare(v, d, event, at_ns);
     struct vfs_dir *parent = d == v->root ? d : v->dirs[d->parent];
     pthread_mutex_lock(&parent->lock);
     bool moved = d == v->root ? watch_update_root(d->src, &u)
@@ -129,15 +130,20 @@ void vfs_watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event ev
 {
     pthread_rwlock_rdlock(&v->lock);
     bool was_read = event == VFS_NAMES_LISTED && watch_has_early_reader(d);
-    vfs_watch_note_locked(v, d, event);
+    watch_note(v, d, event, event == VFS_NAMES_CLOSED ? 0 : zc_wall_ns());
     if (was_read && !watch_has_early_reader(d)) /* its close may have come before the hold */
-        vfs_watch_note_locked(v, d, VFS_NAMES_CLOSED);
+        watch_note(v, d, VFS_NAMES_CLOSED, 0);
     pthread_rwlock_unlock(&v->lock);
 }
 
-void vfs_watch_note_evicted(struct zc_vfs *v, struct vfs_dir *d, const char *name)
+void vfs_watch_note_notified(struct zc_vfs *v, struct vfs_dir *d, int64_t at_ns)
 {
-    const struct watch_update u = {.event = VFS_NAMES_NOTIFIED, .changed_ns = zc_wall_ns()};
+    watch_note(v, d, VFS_NAMES_NOTIFIED, at_ns);
+}
+
+void vfs_watch_note_evicted(struct zc_vfs *v, struct vfs_dir *d, const char *name, int64_t at_ns)
+{
+    const struct watch_update u = {.event = VFS_NAMES_NOTIFIED, .changed_ns = at_ns};
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
     if (i != UINT32_MAX && d->entries[i].flags & VFS_DIR && watch_update_entry(d->src, d, i, &u))

@@ -47,10 +47,26 @@ static void invalidate_dentry(struct zc_vfs *v, const struct vfs_dir *d, const c
     zc_vfs_invalidate_dentry(v, vfs_dir_node(v, d), name, dir_there);
 }
 
-/* Invalidates the directory's listing, including one in progress. */
-static void invalidate_listing(struct vfs_dir *d)
+static uint64_t name_filter_bit(const char *name)
+{
+    return UINT64_C(1) << zc_hash64(0, name, strlen(name)) % 64;
+}
+
+/* Returns true if a complete listing has covered the name, and no invalidation has since. */
+static bool listing_covers(const struct vfs_dir *d, const char *name)
 {
     zc_assert_locked(&d->lock);
+    return d->state == VFS_LISTED && (d->listed_s || d->unaffected_names & name_filter_bit(name));
+}
+
+/* Invalidates the directory's listing, including one in progress, for a change of `name`, or of any
+ * names if that is NULL. */
+static void invalidate_listing(struct vfs_dir *d, const char *name)
+{
+    zc_assert_locked(&d->lock);
+    if (d->listed_s)
+        d->unaffected_names = UINT64_MAX;
+    d->unaffected_names &= name ? ~name_filter_bit(name) : 0;
     d->listed_s = 0;
     d->torn = d->torn || d->listing;
 }
@@ -77,21 +93,29 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
         return;
     if (invalidate_entry(v, d, index))
         invalidate_dentry(v, d, name, e->flags & VFS_DIR);
-    invalidate_listing(d);
+    invalidate_listing(d, NULL);
 }
 
-/* `written`: the name exists, so the directory has changed only if the name is new. */
-static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name, bool written)
+/* What a notification says about a name. */
+struct name_change {
+    bool written;  /* the directory has changed only if the name is new */
+    int64_t at_ns; /* the time of that change, since the epoch; 0: unknown */
+};
+
+static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                            struct name_change change)
 {
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
+    /* A chmod or a rewrite must not make an old checkpoint the newest. */
+    bool certain = !change.written || listing_covers(d, name);
     if (i == UINT32_MAX || invalidate_entry(v, d, i))
         invalidate_dentry(v, d, name, i != UINT32_MAX && d->entries[i].flags & VFS_DIR);
-    invalidate_listing(d);
+    invalidate_listing(d, name);
     vfs_changed_remotely(d, name);
     pthread_mutex_unlock(&d->lock);
-    if (!written || i == UINT32_MAX)
-        vfs_watch_note_locked(v, d, VFS_NAMES_NOTIFIED);
+    if (!change.written || i == UINT32_MAX)
+        vfs_watch_note_notified(v, d, certain ? change.at_ns : 0);
 }
 
 /* Queues the kernel's entries by name, or with `sweep` tries to leave them to the sweep, and then
@@ -109,7 +133,7 @@ static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refre
             (!swept || vfs_entry_is_staged(e)))
             invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR);
     }
-    invalidate_listing(d);
+    invalidate_listing(d, NULL);
     vfs_changed_remotely(d, NULL);
     d->check.begun_s = 0;
     pthread_mutex_unlock(&d->lock);
@@ -223,7 +247,7 @@ static size_t path_depth(const char *path)
 }
 
 static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
-                            enum zc_changed what, bool written)
+                            enum zc_changed what, struct name_change change)
 {
     struct vfs_op op;
     struct vfs_dir *d = NULL;
@@ -237,9 +261,9 @@ static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const cha
     pthread_rwlock_rdlock(&v->lock);
     if (what == ZC_CHANGED_NAME) {
         if (find_cached_ancestor(v, s, path, &d, name))
-            invalidate_name(v, d, name, written);
+            invalidate_name(v, d, name, change);
         else if (d && path_depth(path) == path_depth(d->path) + 2)
-            vfs_watch_note_evicted(v, d, name);
+            vfs_watch_note_evicted(v, d, name, change.written ? 0 : change.at_ns);
     } else {
         invalidate_directories(v, vfs_path_dir(v, s, path), what == ZC_CHANGED_TREE, false);
     }
@@ -250,12 +274,14 @@ static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const cha
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what)
 {
-    invalidate_path(v, s, path, what, false);
+    invalidate_path(v, s, path, what, (struct name_change){.at_ns = zc_wall_ns()});
 }
 
-void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path)
+void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                               int64_t mtime_ns)
 {
-    invalidate_path(v, s, path, ZC_CHANGED_NAME, true);
+    const struct name_change change = {.written = true, .at_ns = ZC_MIN(mtime_ns, zc_wall_ns())};
+    invalidate_path(v, s, path, ZC_CHANGED_NAME, change);
 }
 
 /* An invalidated staged file would not be cached. Its entry is invalidated at its promotion

@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""Jobs resume from the checkpoint directory with the latest time, and rotation keeps it. All nodes must choose the
+same one."""
+
+import os
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+from servers.filterproxy import Rejection
+from support.loopback import Nodes
+from support.releases import release_binary
+from support.watched_bucket import watched_bucket  # noqa: F401
+from support.zcache import wait_for
+
+pytestmark = pytest.mark.usefixtures("idle_clock")
+
+# Commands in an old checkpoint that change none of its names.
+UNCHANGED = {
+    "chmod": "chmod -R g+w .",
+    "executable": "chmod +x model",
+    "rewrite": "echo 1 >model",
+    "append": "echo 1 >>model",
+    "refused-rmdir": "! rmdir sub",
+    "refused-upload": "! cp model denied",
+    "refused-unlink": "! rm denied-key",
+}
+CHANGED = {
+    "new-file": "echo 1 >new",
+    "new-directory": "mkdir new",
+    "unlink": "rm model",
+    "rename": "mv model new",
+}
+
+
+def shell(directory, script):
+    subprocess.run(["sh", "-ec", f'cd "$0"; {script}', directory], check=True, capture_output=True)
+
+
+def newest(run):
+    return max(Path(run).iterdir(), key=lambda step: step.stat().st_mtime_ns).name
+
+
+def start_nodes(zc, source, *options, **settings):
+    nodes = [Nodes(zc).start(i, source, "--writable", "--metadata-ttl", "1h", *options, **settings) for i in (1, 2)]
+    Nodes.meet(*nodes)
+    return nodes
+
+
+def deny_writes(request):
+    return Rejection(403, "AccessDenied") if "denied" in request.key and request.command in ("PUT", "DELETE") else None
+
+
+@pytest.mark.parametrize("listing", ["complete", "invalidated"])
+def test_only_a_change_of_names_makes_a_checkpoint_the_newest_on_another_node(zc, bucket, listing):
+    cases = UNCHANGED | CHANGED
+    for case in cases:
+        bucket.write({f"{case}/{name}": name.encode() for name in ("old/denied-key", "old/sub/f", "last/f")})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    if listing == "invalidated":
+        shell(other, "ls -lR")
+    for case in cases:
+        Path(writer, case, "old/model").write_text(case)
+    shell(other, "ls -lR" if listing == "complete" else "ls -l *")
+    time.sleep(0.05)
+    for case in cases:
+        Path(writer, case, "last/model").write_text(case)
+    time.sleep(0.05)
+    bucket.filter = deny_writes
+    for case, script in cases.items():
+        assert newest(other.join(case)) == "last", case
+        shell(writer.join(case, "old"), script)
+    found = {case: newest(other.join(case)) for case in cases}
+    bucket.filter = lambda _: None
+    assert found == dict.fromkeys(UNCHANGED, "last") | dict.fromkeys(CHANGED, "old")
+
+
+def test_a_late_upload_has_the_time_of_its_write_and_each_further_file_moves_the_time(zc, bucket):
+    bucket.write({"run/a/f": b"a", "run/b/f": b"b"})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(other, "ls -lR")
+    with open(writer.join("run/a/late"), "wb", buffering=0) as late:
+        late.write(bytes(10))
+        time.sleep(0.05)
+        Path(writer, "run/b/first").write_bytes(b"1")
+    assert newest(other.join("run")) == "b"
+    for slot, name in ("a", "second"), ("b", "third"), ("a", "fourth"):
+        time.sleep(0.05)
+        Path(writer, "run", slot, name).write_text(name)
+        assert newest(other.join("run")) == slot
+
+
+def test_the_chmod_of_a_subdirectory_keeps_the_order_in_a_store_with_modes(zc, tmp_path):
+    for age, step in enumerate(["last", "old"], 1):
+        (tmp_path / step / "sub").mkdir(parents=True)
+        os.utime(tmp_path / step, (0, time.time() - 3600 * age))
+    writer, other = start_nodes(zc, f"file://{tmp_path}")
+    shell(other, "ls -lR")
+    os.chmod(writer.join("old/sub"), 0o700)
+    wait_for(lambda: os.stat(other.join("old/sub")).st_mode & 0o777 == 0o700)
+    assert newest(other) == "last"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("old", ["writer", "reader"])
+def test_a_cluster_with_release_0_5_0_keeps_the_order(zc, bucket, monkeypatch, old):
+    """Such a reader ignores a refused deletion, and the uploads of such a writer have their files' times."""
+    bucket.write({"run/old/model": b"1", "run/last/f": b"2"})
+    with monkeypatch.context() as patch:
+        patch.setattr(zc, "binary", release_binary("f0487b21"))
+        first = Nodes(zc).start(1, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
+    second = Nodes(zc).start(2, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
+    Nodes.meet(first, second)
+    writer, reader = (first, second) if old == "writer" else (second, first)
+    shell(reader, "ls -lR")
+    with open(writer.join("run/old", "late" if old == "writer" else "model"), "wb", buffering=0) as late:
+        late.write(bytes(10))
+        time.sleep(0.05)
+        Path(writer, "run/last/model").write_bytes(b"3")
+    if old == "reader":
+        bucket.filter = lambda request: Rejection(403, "AccessDenied") if request.command == "DELETE" else None
+        shell(writer, "! rm run/old/model")
+    assert newest(reader.join("run")) == "last" and reader.read("run/last/model") == b"3"
