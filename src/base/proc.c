@@ -54,6 +54,12 @@ pid_t zc_proc_next(DIR **all)
     return 0;
 }
 
+pid_t zc_proc_group(pid_t thread)
+{
+    pid_t group = thread > 0 ? getpgid(thread) : 0;
+    return ZC_MAX(group, 0);
+}
+
 ino_t zc_proc_namespace(pid_t pid, const char *kind)
 {
     char path[64];

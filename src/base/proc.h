@@ -20,6 +20,8 @@ uint64_t zc_proc_number(const char *path, const char *name);
 /* Returns the next process ID from *all, the result of opendir("/proc"), which may be NULL. After
  * the last process it closes *all and returns 0. */
 pid_t zc_proc_next(DIR **all);
+/* Returns a thread's process group, or 0 if the thread or the group's leader is not visible. */
+pid_t zc_proc_group(pid_t thread);
 /* Returns the inode number of the process's namespace of the given kind, such as "mnt", or 0 if it
  * is unknown. */
 ino_t zc_proc_namespace(pid_t pid, const char *kind);

@@ -71,12 +71,26 @@ static bool scope_contains(enum save_scope scope, const char *changed, const cha
     return true;
 }
 
+/* Returns true if the change is a deletion by the job that has made this save. If the daemon sees
+ * neither process, paths that differ only in numbers count as one job's. */
+static bool barrier_is_by_saver(const struct barrier *b, const struct zc_staged *f)
+{
+    const struct zc_stage_change *c = &b->change;
+    if (c->to || c->group != f->failures.group)
+        return false;
+    return c->group || order_pattern(c->from) == order_pattern(f->path);
+}
+
 static enum save_state save_state_of(const struct barrier *b, struct zc_staged *f)
 {
     const struct staged_rejection *rejection = &f->failures.rejection;
+    if (!file_is_confirmed(f) &&
+        (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f)))
+        return SAVE_NONE;
+    /* A full local disk would have failed the job's write, whereas many ignore a failed close. */
+    if (f->error && file_found_store_full(f) && barrier_is_by_saver(b, f))
+        return file_is_confirmed(f) ? SAVE_CONFIRMED : SAVE_UNREPORTED;
     if (!file_is_confirmed(f)) {
-        if (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f))
-            return SAVE_NONE;
         /* A caller that has missed the rejection does not learn of it by waiting for the retry. */
         if (rejection->change == f->seal.change && b->since_ns >= rejection->known_ns)
             return SAVE_REJECTED;
@@ -128,8 +142,8 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
         f->commit.due_ns = b->since_ns;
         zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
-    /* Only a deletion can make space in a full store. */
-    if (failed && !c->to && file_found_store_full(f))
+    /* Only a deletion can make space in a full store, so other jobs must be able to delete. */
+    if (failed && !c->to && file_found_store_full(f) && !barrier_is_by_saver(b, f))
         return OBSTACLE_NONE;
     if (c->cancels && (c->deferred || !path_beside(f->path, c->from)))
         return OBSTACLE_CANCELLABLE;

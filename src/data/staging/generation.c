@@ -112,6 +112,7 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->set = f->set;
     p->seal = f->seal;
     p->failures.rejection = f->failures.rejection;
+    p->failures.group = f->failures.group;
     p->time = f->time;
     p->order = f->order;
     p->precondition = f->precondition;

@@ -363,6 +363,7 @@ static void failures_state(struct zc_state *s, struct zc_staged *f)
         return;
     }
     ZC_STATE(s, "errno", failures->last_err);
+    ZC_STATE(s, "group", failures->group);
     ZC_STATE(s, "unchecked", failures->unchecked);
     ZC_STATE(s, "rejected_change", failures->rejection.change);
     ZC_STATE(s, "rejection_known_ns", failures->rejection.known_ns);

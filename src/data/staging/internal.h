@@ -207,6 +207,7 @@ struct staged_failures {
     uint64_t count;
     int64_t last_ns; /* by zc_now_ns() */
     int last_err;
+    pid_t group;    /* see zc_staged_set_group */
     bool unchecked; /* see zc_staged_set_unchecked */
     struct staged_rejection rejection;
     int64_t full_retry_ns; /* when a save that found the store full is retried at the latest */

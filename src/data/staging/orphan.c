@@ -71,3 +71,12 @@ void zc_staged_set_unchecked(struct zc_staged *f)
     f->failures.unchecked = true;
     pthread_mutex_unlock(&f->lock);
 }
+
+void zc_staged_set_group(struct zc_staged *f, pid_t group)
+{
+    pthread_mutex_lock(&f->lock);
+    /* Another job may close an inherited descriptor after the save. */
+    if (f->change.last > file_sealed_change(f))
+        f->failures.group = group;
+    pthread_mutex_unlock(&f->lock);
+}

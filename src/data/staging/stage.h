@@ -303,6 +303,9 @@ void zc_staged_orphan(struct zc_staged *f, int64_t before_ns);
 void zc_stage_update_orphans(struct zc_stage *s);
 /* Notes that the result of the file's close may be ignored, as it is by an exit or a shell. */
 void zc_staged_set_unchecked(struct zc_staged *f);
+/* Notes the process group that closes or syncs the file's unsealed changes, or 0 if it is unknown.
+ * A save that finds the store full fails only that group's deletions. */
+void zc_staged_set_group(struct zc_staged *f, pid_t group);
 /* Whether the file was truncated to zero over an earlier version that no commit has replaced
  * yet. */
 bool zc_staged_is_replacing(struct zc_staged *f);
@@ -409,6 +412,7 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 /* A change of the namespace. A deletion has only `from`, and a symbolic link only `to`. */
 struct zc_stage_change {
     const char *from, *to;
+    pid_t group;     /* for a deletion: the caller's process group; 0: unknown */
     int64_t call_ns; /* optional: the source's timeout counts from this time */
     /* Optional, for a deletion. Saves outside its directory's tree then do not fail the barrier.
      * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */

@@ -9,6 +9,8 @@
  */
 #include "fs/file/internal.h"
 
+#include "base/proc.h"
+
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
@@ -335,6 +337,7 @@ void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
     }
     if (h->passthrough)
         maps_collect(h);
+    zc_staged_set_group(h->staged, by ? zc_proc_group(by->thread) : 0);
     if (how != ZC_COMMIT_CLOSE || !by || by->replayed || last_close_should_commit(h, by)) {
         last_close_note_commit(h);
         zc_staged_commit(h->staged, how, fn, user);

@@ -5,6 +5,7 @@
  * the kernel, so that it answers writes with EROFS itself; what is missing in the table it answers
  * with ENOSYS and does not ask again (xattrs, access).
  */
+#include "base/proc.h"
 #include "fs/fuse/waits.h"
 #include "fs/vfs/view.h"
 
@@ -132,7 +133,8 @@ static void ops_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 
 static void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    zc_vfs_remove(ops_self(req)->vfs, parent, name, ZC_KIND_FILE, names_done, req);
+    pid_t group = zc_proc_group(fuse_req_ctx(req)->pid);
+    zc_vfs_unlink(ops_self(req)->vfs, parent, name, group, names_done, req);
 }
 
 static void ops_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)

@@ -417,6 +417,9 @@ void zc_vfs_confirm_open(struct zc_vfs *v, uint64_t node, struct zc_object *o, z
                          void *user);
 void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
                    zc_vfs_done_fn *fn, void *user);
+/* Like zc_vfs_remove for a file, with the caller's process group (zc_stage_change.group). */
+void zc_vfs_unlink(struct zc_vfs *v, uint64_t parent, const char *name, pid_t group,
+                   zc_vfs_done_fn *fn, void *user);
 /* Renames a file or directory and replaces an existing target. With `keep`, an existing target
  * gives -EEXIST. -EXDEV if the names belong to different sources. */
 void zc_vfs_rename(struct zc_vfs *v, uint64_t parent, const char *name, uint64_t to_parent,

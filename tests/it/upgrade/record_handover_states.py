@@ -139,7 +139,8 @@ def test_rejection(zc, bucket, scene):
         Path(m.join("new")).write_bytes(b"new")
     record(m, scene)
     os.unlink(m.join("new"))
-    check(scene, "vfs.staging.creation.path", "vfs.staging.file.failures.rejected_change")
+    check(scene, "vfs.staging.creation.path", "vfs.staging.file.failures.rejected_change",
+          "vfs.staging.file.failures.group")
 
 
 def test_view(zc, work, scene):

@@ -26,6 +26,7 @@ from support.recorded_bucket import (
     DEFERRED,
     DENIED,
     recorded_bucket,  # noqa: F401
+    save_by_rename,
     save_in_place,
     staged_files,
 )
@@ -247,8 +248,13 @@ FULL_STORES = {
 }
 
 
+def remove_from_terminal(path):
+    """An interactive shell gives each command its own process group."""
+    subprocess.run(["rm", path], check=True, start_new_session=True)
+
+
 @pytest.mark.usefixtures("idle_clock")
-def test_a_deletion_in_a_full_store_succeeds_and_retries_the_refused_save(bucket):
+def test_another_jobs_deletion_in_a_full_store_succeeds_and_retries_the_refused_save(bucket):
     for store in FULL_STORES:
         for key in f"{store}/step-1.pt", f"scratch/{store}":
             bucket.put(key, key.encode())
@@ -258,11 +264,36 @@ def test_a_deletion_in_a_full_store_succeeds_and_retries_the_refused_save(bucket
         key = f"{store}/step-2.pt"
         with rejecting(bucket, m, key, Foreign(status, "", (("Content-Type", "application/xml"),), body)):
             assert error_of(save_in_place, m.join(key), b"new") == error, store
-            Path(m, store, "step-1.pt").unlink()
+            assert error_of(os.unlink, m.join(store, "step-1.pt")) == errno.EIO, store
+            remove_from_terminal(m.join(store, "step-1.pt"))
         with no_timer_of(20):
-            Path(m, "scratch", store).unlink()
+            remove_from_terminal(m.join("scratch", store))
             wait_for(lambda: not staged_files(m))
     assert bucket.contents() == {f"{store}/step-2.pt": b"new" for store in FULL_STORES}
+
+
+CHECKPOINTS = ["files/step-1.pt", "directories/step-1/model.pt", "renamed/step-1/model.pt"]
+
+
+@pytest.mark.parametrize("daemon", ["upgraded", "pidns", "write-back"])
+def test_a_job_whose_save_has_found_the_store_full_keeps_its_stored_checkpoints(zc, bucket, daemon):
+    for key in *CHECKPOINTS, "scratch/own", "scratch/other":
+        bucket.put(key, key.encode())
+    zc.pid_namespace = daemon == "pidns"
+    m = Nodes(zc).start(1, f"s3://{bucket.name}", "--writable", *["--write-back"] * (daemon == "write-back"),
+                        server=bucket.proxy)
+    saves = ["files/step-2.pt", "directories/step-2/model.pt", "renamed/step-2/model.pt"]
+    bucket.rejections |= dict.fromkeys([*saves, saves[2] + ".tmp"], FULL)
+    for key, save in zip(saves, (save_in_place, save_in_place, save_by_rename), strict=True):
+        error_of(save, m.join(key), b"new")
+    if daemon == "upgraded":
+        upgrade(m)
+    # A daemon that sees no process goes by the names.
+    assert held_back(m, [*CHECKPOINTS, "scratch/own"]) == CHECKPOINTS + ["scratch/own"] * (daemon != "pidns")
+    remove_from_terminal(m.join("scratch/other"))
+    for key in staged_files(m):
+        os.unlink(m.join(key))
+    assert not held_back(m, CHECKPOINTS)
 
 
 def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bucket):
@@ -291,7 +322,7 @@ def test_a_minio_bucket_with_a_hard_quota_can_be_cleaned(zc, stores, new_bucket)
     m = zc.mount(f"s3://{name}", "--writable", server=server)
     set_quota(1000)
     assert error_of(save_in_place, m.join("step-3.pt"), bytes(2000)) == errno.EDQUOT
-    Path(m, "step-1.pt").unlink()
+    remove_from_terminal(m.join("step-1.pt"))
     set_quota(10_000)
     Path(m, "step-2.pt").unlink()
     wait_for(lambda: not staged_files(m))

@@ -215,12 +215,13 @@ static int remove_begin(struct edit *e)
     return 0;
 }
 
-void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
-                   zc_vfs_done_fn *fn, void *user)
+static void remove_start(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
+                         pid_t group, zc_vfs_done_fn *fn, void *user)
 {
     const struct edit what = {
         .v = v,
         .parent = parent,
+        .group = group,
         .begin = remove_begin,
         .answer = edit_answer_done,
         .done = fn,
@@ -228,4 +229,16 @@ void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_
         .hold = {.tree = kind == ZC_KIND_DIR, .destroys = kind == ZC_KIND_FILE},
         .req = {.op = ZC_OP_REMOVE, .kind = kind}};
     edit_start(&what, name, NULL);
+}
+
+void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
+                   zc_vfs_done_fn *fn, void *user)
+{
+    remove_start(v, parent, name, kind, 0, fn, user);
+}
+
+void zc_vfs_unlink(struct zc_vfs *v, uint64_t parent, const char *name, pid_t group,
+                   zc_vfs_done_fn *fn, void *user)
+{
+    remove_start(v, parent, name, ZC_KIND_FILE, group, fn, user);
 }

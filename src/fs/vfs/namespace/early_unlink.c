@@ -77,7 +77,8 @@ static void early_removed(struct zc_req *req, int err)
 /* Tries the pending saves once more, and ends the operation if one of them fails. */
 static void early_await_saves(struct edit *e)
 {
-    const struct zc_stage_change change = {.from = e->path, .deferred = e->hidden.name != NULL};
+    const struct zc_stage_change change = {
+        .from = e->path, .group = e->group, .deferred = e->hidden.name != NULL};
     e->saves_pending = false;
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_continue, e);
 }
@@ -144,7 +145,7 @@ static int early_remove(struct edit *e)
 {
     if (e->saves_pending) {
         const struct zc_stage_change change = {
-            .from = e->path, .cancels = early_is_awaited, .deferred = true};
+            .from = e->path, .group = e->group, .cancels = early_is_awaited, .deferred = true};
         zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, early_deferral_ended, e);
         return 0;
     }

@@ -55,7 +55,8 @@ struct edit {
     };
     bool (*wanted)(void *user); /* see zc_vfs_open_write and zc_vfs_create */
     void *user;
-    int flags; /* flags of open(2); O_EXCL: the new name must not exist */
+    pid_t group; /* see zc_stage_change.group */
+    int flags;   /* flags of open(2); O_EXCL: the new name must not exist */
 
     /* ---- state of the running operation ---- */
     struct zc_list link; /* in zc_vfs.edits */
