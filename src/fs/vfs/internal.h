@@ -87,6 +87,12 @@ struct vfs_entry {
 
 enum vfs_dir_state { VFS_UNLISTED, VFS_LISTED };
 
+/* Limits the checks of a group of directories (dir_check.c). */
+struct vfs_check_budget {
+    uint32_t period_s, cycle_s; /* vfs times at which they began */
+    uint32_t spent;             /* checks in this period */
+};
+
 /* A source of the file system. The struct outlives the removal of the source, because directories
  * may still refer to it. */
 struct zc_vfs_source {
@@ -108,10 +114,11 @@ struct zc_vfs_source {
     /* For a source at "": the store's attributes of its root, under vfs->root's lock. Other sources
      * keep them in the entry of their root directory. */
     struct zc_attr root_attr;
-    _Atomic uint32_t root_checked_s; /* vfs time at which the store returned them; 0: never */
-    _Atomic uint32_t root_retry_s;   /* after a failed query: vfs time of the next attempt */
-    uint32_t root_watch;             /* vfs_entry.watch for root_attr */
-    struct zc_job attrs_job;         /* zc_vfs_apply_attrs */
+    _Atomic uint32_t root_checked_s;     /* vfs time at which the store returned them; 0: never */
+    _Atomic uint32_t root_retry_s;       /* after a failed query: vfs time of the next attempt */
+    uint32_t root_watch;                 /* vfs_entry.watch for root_attr */
+    struct zc_job attrs_job;             /* zc_vfs_apply_attrs */
+    struct vfs_check_budget scan_budget; /* under vfs->root's lock */
     _Atomic bool root_asking;
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
@@ -216,11 +223,9 @@ struct vfs_dir {
         uint32_t compared_s; /* listed_s of the last listing, even if it was invalidated since */
         uint32_t begun_s;    /* the same, or the start of a later check; 0: a check is due */
         int64_t until_ns;    /* when the timer of the last check fires */
+        int64_t read_ns;     /* when an application last opened the directory; 0: never */
     } check;
-    struct vfs_check_budget {
-        uint32_t period_s, cycle_s; /* vfs times at which they began */
-        uint32_t spent;             /* checks in this period */
-    } check_budget;
+    struct vfs_check_budget check_budget;
 
     struct vfs_sweep *sweep;              /* the last dentry sweep, or NULL */
     _Atomic int64_t check_opens_until_ns; /* for vfs_open_needs_lookup; 0 without a sweep */

@@ -118,6 +118,43 @@ def test_many_directories_are_checked_in_turns(zc):
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
 
 
+def test_a_scan_waits_for_no_check_and_all_parents_share_one_budget(zc):
+    samples = [f"{label}/{sample:02}" for label in "abcd" for sample in range(30)]
+    keys = [f"{sample}/{frame}" for sample in samples for frame in "fg"]
+    answers, held = threading.Event(), set()
+
+    def hold(_, request):
+        if request.query.get("prefix", "").count("/") == 2:
+            held.add(request.query["prefix"])
+            answers.wait(60)
+
+    def scan():
+        return {path: mtime(path) for label in "abcd" for path in Path(m, label).iterdir()}
+
+    with WriteStore({key: key.encode() for key in keys}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "3s", "--prefetch", "off", server=store)
+        before = {Path(m, sample): watch(m.join(sample)) for sample in samples}
+        store.delete("d/29/g")
+        time.sleep(4)
+        store.before, began = hold, time.monotonic()
+        try:
+            assert scan() == before
+            wait_for(lambda: len(held) > 1)  # a check that stat awaits would prevent a second one
+            assert len(held) <= 33 * (2 + (time.monotonic() - began) // 3)
+        finally:
+            answers.set()
+        wait_for(lambda: scan() != before, step=0.5)
+
+
+def test_the_first_scan_after_a_refresh_shows_the_new_time(zc):
+    with WriteStore({"run/a/f": b"f", "run/a/g": b"g"}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", server=store)
+        before = watch(m.join("run/a"))
+        store.delete("run/a/g")
+        zc.ok("refresh", m)
+        assert [mtime(path) > before for path in Path(m, "run").iterdir()] == [True]
+
+
 def test_an_earlier_deletion_moves_the_time_only_after_a_reader_has_closed_the_directory(zc):
     """tar compares the times before and after it reads a directory."""
     with WriteStore({f"d/{i}": b"%d" % i for i in range(4100)}) as store:
@@ -149,7 +186,7 @@ def test_a_silent_store_delays_the_stat_of_only_one_directory(zc):
         before = [watch(m.join(name)) for name in names]
         store.delete("d/g")
         time.sleep(3)
-        os.listdir(m)
+        assert not os.path.exists(m.join("e"))  # renews the root's listing without starting a scan
         store.before = hold
         try:
             assert [mtime(m.join(name)) for name in names] == before and len(held) <= 1

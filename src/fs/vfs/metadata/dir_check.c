@@ -6,6 +6,9 @@
  * directory. Usually the lookup that follows would renew an expired listing anyway, so getattr does
  * that at no extra cost. In a large directory, and without a TTL, lookups query single names. The
  * check is then *deferred*: it runs in the background, and only if no lookup has followed.
+ *
+ * A *scan*, such as `ls -l`, reads a directory and stats each subdirectory. Its checks are deferred
+ * too, and share one budget per source, because a data set has many parents.
  */
 #include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
@@ -13,7 +16,9 @@
 /* The longest wait for the listing, and the delay of a deferred check. Health checks stat the root
  * of a mount, and must not hang with the store. */
 #define CHECK_WAIT_NS ZC_NS_PER_S
-#define CHECK_SIBLINGS 32U /* checks per parent and period, which bounds the cost of `ls -l` */
+#define CHECK_BUDGET 32U /* checks per period */
+/* A getattr belongs to a scan if it follows the parent's opendir within this time. */
+#define CHECK_SCAN_NS (2 * ZC_NS_PER_S)
 #define CHECK_PERIOD_MIN_S 2
 #define CHECK_PERIOD_MAX_S 60
 
@@ -26,7 +31,8 @@ struct check {
     struct vfs_dir *d;     /* pinned as long as `op` lasts */
     _Atomic unsigned refs; /* of the listing and the timer */
     bool answered;         /* under check_overdue_lock */
-    unsigned lookups;      /* d->lookups when the check was deferred */
+    bool scan;
+    unsigned lookups; /* d->lookups when the check was deferred */
     vfs_checked_fn *fn;
     void *user;
 };
@@ -49,27 +55,50 @@ static uint32_t check_last_s(const struct vfs_dir *d)
     return ZC_MAX(d->check.begun_s, d->listed_s);
 }
 
-/* Takes one check from the budget of d's parent. While each period exhausts the budget, siblings
- * take turns: one that was checked in the current cycle waits for the next. */
-static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s)
+/* Takes one check from a budget. While each period exhausts the budget, its directories take turns:
+ * one that was checked in the current cycle waits for the next. */
+static bool budget_take(struct vfs_check_budget *budget, const struct zc_vfs_source *s,
+                        uint32_t last_s)
 {
-    uint32_t index, now_s = vfs_now_s(v);
-    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
-    if (!parent)
-        return true;
-    struct vfs_check_budget *budget = &parent->check_budget;
-    pthread_mutex_lock(&parent->lock);
-    if (now_s >= budget->period_s + check_period_s(d->src)) {
-        if (budget->spent < CHECK_SIBLINGS)
+    uint32_t now_s = vfs_now_s(s->v);
+    if (now_s >= budget->period_s + check_period_s(s)) {
+        if (budget->spent < CHECK_BUDGET)
             budget->cycle_s = now_s;
         budget->period_s = now_s;
         budget->spent = 0;
     }
-    bool admitted = budget->spent < CHECK_SIBLINGS &&
+    bool admitted = budget->spent < CHECK_BUDGET &&
                     (last_s < budget->cycle_s || budget->cycle_s == budget->period_s);
     budget->spent += admitted;
-    vfs_dir_leave(v, parent);
     return admitted;
+}
+
+/* Charges a check to the budget of d's parent, or for a scan to that of its source. */
+static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s, bool scan)
+{
+    uint32_t index;
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    if (!parent)
+        return true;
+    pthread_mutex_t *lock = scan ? &v->root->lock : &parent->lock;
+    pthread_mutex_lock(lock);
+    bool admitted =
+        budget_take(scan ? &d->src->scan_budget : &parent->check_budget, d->src, last_s);
+    pthread_mutex_unlock(lock);
+    vfs_dir_unpin(v, parent);
+    return admitted;
+}
+
+static bool check_follows_readdir(struct zc_vfs *v, struct vfs_dir *d)
+{
+    uint32_t index;
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    if (!parent)
+        return false;
+    pthread_mutex_lock(&parent->lock);
+    int64_t read_ns = parent->check.read_ns;
+    vfs_dir_leave(v, parent);
+    return read_ns && zc_now_ns() - read_ns <= CHECK_SCAN_NS;
 }
 
 static struct check *check_new(struct zc_vfs *v, struct vfs_dir *d)
@@ -184,7 +213,9 @@ static void check_run_deferred(struct zc_job *job, bool ending)
     zc_autofree struct check *c = zc_container_of(job, struct check, timer);
     struct vfs_dir *d = c->d;
     pthread_mutex_lock(&d->lock);
-    bool lists = !ending && !vfs_dir_dead(d) && d->lookups == c->lookups && check_pays(c->v, d);
+    bool pays = c->scan ? !vfs_fresh(c->v, d, check_last_s(d))
+                        : d->lookups == c->lookups && check_pays(c->v, d);
+    bool lists = !ending && !vfs_dir_dead(d) && pays;
     if (lists)
         d->check.begun_s = vfs_now_s(c->v);
     pthread_mutex_unlock(&d->lock);
@@ -193,12 +224,13 @@ static void check_run_deferred(struct zc_job *job, bool ending)
     check_end(c);
 }
 
-static void check_defer(struct zc_vfs *v, struct vfs_dir *d)
+static void check_defer(struct zc_vfs *v, struct vfs_dir *d, bool scan)
 {
     struct check *c = check_new(v, d);
     if (!c)
         return;
     c->timer.run = check_run_deferred;
+    c->scan = scan;
     pthread_mutex_lock(&d->lock);
     c->lookups = d->lookups;
     int64_t until_ns = d->check.until_ns = zc_now_ns() + CHECK_WAIT_NS;
@@ -212,24 +244,29 @@ static void check_defer(struct zc_vfs *v, struct vfs_dir *d)
 static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn *fn, void *user)
 {
     bool defers = vfs_watch_of(v, d) & VFS_WATCH_BIG || d->src->cfg.ttl_ns == 0;
+    bool scan = !defers && check_follows_readdir(v, d);
     pthread_mutex_lock(&d->lock);
-    defers = defers || d->live > VFS_BIG_DIR;
     uint32_t last_s = check_last_s(d);
+    /* After `zcache refresh`, even the first scan must show the new time. */
+    scan = scan && d->live <= VFS_BIG_DIR && (last_s || d->state != VFS_LISTED);
+    defers = defers || scan || d->live > VFS_BIG_DIR;
     int64_t valid_ns = vfs_valid_ns(v, d, last_s);
     bool pending = zc_now_ns() < d->check.until_ns;
     bool joins = pending && !defers && d->listing;
-    bool due = !valid_ns && (!defers || (!pending && d->state == VFS_LISTED && check_pays(v, d)));
+    bool may_defer = !pending && (scan ? !d->listing : d->state == VFS_LISTED && check_pays(v, d));
+    bool due = !valid_ns && (!defers || may_defer);
     pthread_mutex_unlock(&d->lock);
     if ((due || joins) && check_is_overdue(d->src)) {
         fn(user, 0);
         return;
     }
-    due = joins || (due && check_admit(v, d, last_s));
+    due = joins || (due && check_admit(v, d, last_s, scan));
     if (due && defers)
-        check_defer(v, d);
+        check_defer(v, d, scan);
     else if (due && check_await(v, d, fn, user))
         return;
-    fn(user, valid_ns ? valid_ns : ZC_TTL_INDEFINITE);
+    /* The kernel must not serve a scan's unchecked time to a later stat, such as an importer's. */
+    fn(user, valid_ns || scan ? valid_ns : ZC_TTL_INDEFINITE);
 }
 
 void vfs_dir_check(struct zc_vfs *v, uint64_t node, vfs_checked_fn *fn, void *user)

@@ -32,6 +32,8 @@ static struct watch_update watch_prepare(struct zc_vfs *v, struct vfs_dir *d,
                              .holds = event == VFS_NAMES_LISTED && d->src->keys_only &&
                                       watch_has_early_reader(d)};
     pthread_mutex_lock(&d->lock);
+    if (event == VFS_NAMES_READ)
+        d->check.read_ns = zc_now_ns();
     if (d->state == VFS_LISTED && d->listed_s) {
         uint32_t digest = d->names_sum & VFS_WATCH_DIGEST;
         u.watch = (digest ? digest : VFS_WATCH_DIGEST) | VFS_WATCHED |
