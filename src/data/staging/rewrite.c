@@ -15,6 +15,10 @@
 
 #include <string.h>
 
+/* A file with this many kept saves keeps no further update in place. Each would cost a copy and an
+ * upload of the whole file, however few bytes it has changed. */
+#define REWRITE_MAX_KEPT 4
+
 /* Returns the previous save with a new reference, or NULL. */
 static struct zc_staged *rewrite_previous(struct zc_staged *f)
 {
@@ -76,6 +80,14 @@ bool rewrite_follows_rename(struct zc_staged *f)
     return path && rewrite_would_overtake(f->stage, src, path, INT64_MIN);
 }
 
+static unsigned rewrite_count_kept(struct zc_staged *f)
+{
+    unsigned kept = 0;
+    for (struct zc_staged *save = rewrite_previous(f); save; save = rewrite_step_back(save))
+        kept += rewrite_is_kept(save);
+    return kept;
+}
+
 /* Keeps the latest confirmed save before f. */
 static void rewrite_keep_previous(struct zc_staged *f)
 {
@@ -119,10 +131,12 @@ void rewrite_choose_position(struct zc_staged *f)
                      !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path);
     zc_autofree char *path = rewritten ? strdup(f->path) : NULL;
     int64_t position = order_waits(f->order) ? f->time.dirty_ns : INT64_MIN;
+    bool in_place = !f->working.from_scratch;
     pthread_mutex_unlock(&f->lock);
     if (!rewritten)
         return;
-    if (!path || rewrite_would_overtake(f->stage, src, path, position)) {
+    bool may_keep = !in_place || rewrite_count_kept(f) < REWRITE_MAX_KEPT;
+    if (may_keep && (!path || rewrite_would_overtake(f->stage, src, path, position))) {
         rewrite_keep_previous(f);
         pthread_mutex_lock(&f->lock);
         order_enqueue(f, ORDER_FOLLOWING);

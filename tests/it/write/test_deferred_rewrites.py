@@ -66,6 +66,8 @@ LOOPS = {
     "AwBaCa": "A3BC",
     "AwaBwaCo": "A2B4C5",
     "ArBwCw": "A1B2C3",
+    "AwBoCoDoEoFoGo": "A1B2C3D4E7FG",
+    "AwBwCwDwEwFwGw": "A1B2C3D4E5F6G7",
 }
 # The same with renames onto the unsent file. P is saved in place.
 REPLACEMENTS = {
