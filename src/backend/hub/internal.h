@@ -75,6 +75,11 @@ int hub_probe_access(struct hub *h, struct zc_error *err);
 
 /* ---- list.c ---- */
 
+/* Appends the route of the listing's page with this query to the repository's URL in the API. */
+void hub_page_route(const struct hub *h, const char *query, struct zc_buf *url);
+/* Parses a successful response into an empty page, for http_call.check. The caller frees the page,
+ * even after a failure. */
+int hub_page_read(struct http_call *c, struct hub_page *page);
 /* Implements zc_req.extends_manifest. */
 void hub_list_next_page(struct hub *h, struct zc_req *req);
 

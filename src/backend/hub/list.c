@@ -23,23 +23,36 @@ static int list_check_progress(struct hub *h, struct http_call *c, const json_t 
                         "the pages of the listing do not advance: check the mirror or proxy");
 }
 
-static int list_read_page(struct hub *h, struct http_call *c)
+static int list_parse(struct http_call *c, const json_t *body, struct hub_page *page)
 {
-    __attribute__((cleanup(hub_page_free))) struct hub_page page = {0};
-    json_auto_t *body = json_loadb(c->body.p, c->body.len, 0, NULL);
+    const struct hub *h = hub_of(c->op->store);
     if (!json_is_array(body))
         return http_response_foreign(c);
-    int r = hub_tree_add(&page.files, h->prefix, body, &c->message);
+    int r = hub_tree_add(&page->files, h->prefix, body, &c->message);
     if (r == -EACCES)
         return hub_denied(c, "GatedRepo", "the listing hides the hashes of its files");
     if (r < 0)
         return r;
-    r = hub_next_page(http_response_header(c, "Link"), &page.next);
+    r = hub_next_page(http_response_header(c, "Link"), &page->next);
     if (r < 0)
         return zc_error_set(&c->message, r,
                             "page %u of the listing has an invalid link to the next page",
                             h->pages.manifest.pages + 1);
-    if (page.next)
+    return 0;
+}
+
+int hub_page_read(struct http_call *c, struct hub_page *page)
+{
+    json_auto_t *body = json_loadb(c->body.p, c->body.len, 0, NULL);
+    return list_parse(c, body, page);
+}
+
+static int list_read_page(struct hub *h, struct http_call *c)
+{
+    __attribute__((cleanup(hub_page_free))) struct hub_page page = {0};
+    json_auto_t *body = json_loadb(c->body.p, c->body.len, 0, NULL);
+    int r = list_parse(c, body, &page);
+    if (r == 0 && page.next)
         r = list_check_progress(h, c, body, page.next);
     return r < 0 ? r : hub_pages_add(&h->pages, &page, &c->message);
 }
@@ -59,13 +72,18 @@ static int list_check(struct http_call *c)
     return r;
 }
 
+void hub_page_route(const struct hub *h, const char *query, struct zc_buf *url)
+{
+    zc_buf_addf(url, "/tree/%s%s", h->commit, *h->prefix ? "/" : "");
+    zc_buf_add_urlenc(url, h->prefix, strlen(h->prefix), false);
+    zc_buf_addf(url, "?%s", query);
+}
+
 void hub_list_next_page(struct hub *h, struct zc_req *req)
 {
     struct http_call *c = hub_api_call(h, req, HTTP_CALL_LIST, list_check);
     if (!c)
         return;
-    zc_buf_addf(&c->url, "/tree/%s%s", h->commit, *h->prefix ? "/" : "");
-    zc_buf_add_urlenc(&c->url, h->prefix, strlen(h->prefix), false);
-    zc_buf_addf(&c->url, "?%s", hub_pages_query(&h->pages));
+    hub_page_route(h, hub_pages_query(&h->pages), &c->url);
     hub_call_start(c);
 }

@@ -23,7 +23,7 @@ static struct hub_pages *pages_of(struct zc_manifest *manifest)
 
 static const char *pages_query_of(const struct hub_pages *all, uint32_t page)
 {
-    return page ? all->at[page - 1].next : "recursive=true";
+    return page ? all->at[page - 1].next : HUB_FIRST_QUERY;
 }
 
 const char *hub_pages_query(const struct hub_pages *all)

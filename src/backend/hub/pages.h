@@ -9,6 +9,8 @@
 
 #include <pthread.h>
 
+#define HUB_FIRST_QUERY "recursive=true"
+
 struct hub_page {
     struct hub_tree files;
     char *next; /* the query of the next page's URL; NULL on the last page */

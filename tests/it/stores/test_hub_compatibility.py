@@ -75,6 +75,33 @@ def test_both_read_a_gated_model_from_mirrors_without_the_optional_requests(zc, 
                  words="is gated")
 
 
+def test_a_login_that_has_lost_its_access_reads_no_cached_file_whatever_the_access_check_answers(zc, hub):
+    """The weights are small, so the listing hides no hash, and the model card is public."""
+    files = {"README.md": b"card", "weights.json": b"{}"}
+    hub.commit("org/model", files)
+    hub.restrict("org/model", "gated", "secret")
+    hub.page_size, env = 1, hub.env() | {"HF_TOKEN": "secret"}
+    m = zc.mount("hf://org/model", env=env, keep=True)
+    assert contents(m.path) == files and m.umount().returncode == 0
+
+    def mount_fails(words):
+        zc.fails("mount", "--keep-cache", "--cache-dir", m.cache, "hf://org/model", m.path, env=env, words=words)
+
+    hub.restrict("org/model", "gated", "other")
+    for answer in *UNKNOWN.values(), Foreign(503, ""), Foreign(429, ""):
+        hub.filter = lambda r, answer=answer: "/auth-check" in r.path and answer
+        mount_fails("is gated")
+    hub.filter = lambda r: ("/auth-check" in r.path or r.kind == "resolve") and hub_error(503)
+    mount_fails("HTTP 503")
+
+    hub.restrict("org/model", "gated", "secret")
+    failures = [hub_error(503)]
+    hub.filter = lambda r: "/auth-check" in r.path and failures and failures.pop()
+    hub.counts.clear()
+    assert contents(zc.mount("hf://org/model", env=env, point=m.path, cache=m.cache, keep=True).path) == files
+    assert hub.counts == {"api": 3}
+
+
 def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the_token(zc, hub):
     with Hub() as mirror:
         for server in (hub, mirror):
