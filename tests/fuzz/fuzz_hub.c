@@ -28,9 +28,9 @@ static void list_root(const struct hub_tree *tree, const char *from)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    zc_autofree char *text = strndup(size ? (const char *)data : "", size), *query = NULL;
+    zc_autofree char *text = strndup(size ? (const char *)data : "", size), *link = NULL;
     struct zc_source source = {0};
-    if (hub_rate_limit_s(text) > HUB_PAUSE_MAX_S || (hub_next_page(text, &query) == 1) != !!query)
+    if (hub_rate_limit_s(text) > HUB_PAUSE_MAX_S || (hub_next_page(text, &link) == 1) != !!link)
         __builtin_trap();
     /* The repository's name goes into URLs without escaping. */
     if (zc_source_parse(text, &source, NULL) == 0 && source.revision &&

@@ -31,7 +31,7 @@ int hub_rate_limit_s(const char *header)
     return (int)ZC_MIN(longest, (long)HUB_PAUSE_MAX_S);
 }
 
-int hub_next_page(const char *header, char **query)
+int hub_next_page(const char *header, char **target)
 {
     for (const char *url = strchr(header, '<'), *end; url; url = strchr(end, '<')) {
         end = strchr(url, '>');
@@ -43,8 +43,8 @@ int hub_next_page(const char *header, char **query)
         const char *mark = memchr(url, '?', (size_t)(end - url));
         if (!mark || mark + 1 == end)
             return -EBADMSG;
-        *query = strndup(mark + 1, (size_t)(end - mark) - 1);
-        return *query ? 1 : -ENOMEM;
+        *target = strndup(url + 1, (size_t)(end - url) - 1);
+        return *target ? 1 : -ENOMEM;
     }
     return 0;
 }

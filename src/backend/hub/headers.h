@@ -11,9 +11,8 @@
  * `"resolvers";r=0;t=172`, are reset. Returns -1 if it names no such limit. */
 int hub_rate_limit_s(const char *header);
 
-/* Finds the next page in a Link header. Returns 1 with the query of its URL, which the caller frees,
- * 0 if there is no next page, -EBADMSG or -ENOMEM. The rest of the URL is ignored, because a mirror
- * may name the Hub. */
-int hub_next_page(const char *header, char **query);
+/* Finds the next page in a Link header. Returns 1 with its URL, which has a query and which the caller
+ * frees, 0 if there is no next page, -EBADMSG or -ENOMEM. */
+int hub_next_page(const char *header, char **target);
 
 #endif

@@ -125,6 +125,7 @@ static void hub_free(struct zc_backend *be)
     free(h->repository);
     free(h->revision);
     free(h->prefix);
+    free(h->linked_listing);
     free(h);
 }
 

@@ -22,6 +22,9 @@ struct hub {
 
     struct hub_pages pages;
     unsigned refusals; /* foreign responses that have refused the first page */
+    /* If the endpoint serves only the first page: the listing's URL on the host that it links to,
+     * without a query. That host gets no token. */
+    char *linked_listing;
 
     /* Under the store's lock. */
     struct zc_list waiters;                  /* operations that wait for the location of a file */

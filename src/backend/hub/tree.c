@@ -87,7 +87,8 @@ int hub_tree_add(struct hub_tree *tree, const char *prefix, const json_t *page,
     int r = 0;
     for (size_t i = 0; i < json_array_size(page) && r == 0; i++) {
         const json_t *entry = json_array_get(page, i);
-        if (!zc_json_is(entry, "type", "directory"))
+        /* Like huggingface_hub, skip every other type, such as a submodule's "unknown". */
+        if (zc_json_is(entry, "type", "file") || !*zc_json_text(entry, "type"))
             r = tree_add_entry(tree, prefix, entry, err);
     }
     return r;

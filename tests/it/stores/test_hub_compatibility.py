@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from servers.foreign import FOREIGN, JSON, Foreign
-from servers.hub import Hub
+from servers.hub import Hub, list_tree
 from support.hub import client_env, contents, hub_error, redirect_to
 from support.paths import python_of
 
@@ -110,6 +110,26 @@ def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the
         mirror.filter = lambda request: request.kind == "api" and redirect_to(hub)(request)
         assert_both_read(zc, mirror, ["org/model"], HF_TOKEN="secret")
     assert hub.seen_tokens == {"api": {""}}
+
+
+def test_both_follow_the_link_of_a_mirror_that_ignores_the_cursor(zc, hub):
+    with Hub() as mirror:
+        for server in (hub, mirror):
+            server.commit("org/model", FILES)
+            server.tokens.add("secret")
+            server.page_size, server.link_base = 1, hub.url
+        mirror.filter = lambda request: request.query.update(cursor=0)
+        m = zc.mount("hf://org/model", server=mirror, env={"HF_TOKEN": "secret"})
+        assert contents(m.path) == FILES and hub.seen_tokens == {"api": {""}} and hub.pages == [1, 2]
+        assert_both_read(zc, mirror, ["org/model"])
+
+
+def test_both_skip_an_entry_of_an_unknown_type(zc, hub):
+    commit = hub.commit("org/model", FILES)
+    entries = list_tree(hub.repositories["org/model"].commits[commit], "", recursive=True)
+    entries.append({"type": "unknown", "oid": commit, "size": 0, "path": "vendor"})
+    hub.listings[commit, "", "true"] = entries
+    assert_both_read(zc, hub, ["org/model"])
 
 
 def test_both_read_a_public_model_with_an_expired_login(zc, hub, work):

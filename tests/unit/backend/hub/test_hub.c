@@ -75,13 +75,13 @@ static void a_pause_lasts_until_all_exhausted_limits_are_reset(void **state)
 
 static void an_unusable_next_link_is_an_error_and_not_the_end(void **state)
 {
-    zc_autofree char *query = NULL;
-    assert_int_equal(hub_next_page("", &query), 0);
-    assert_int_equal(hub_next_page("</a?b>; rel=\"prev\"", &query), 0);
-    assert_int_equal(hub_next_page("</a>; rel=\"next\"", &query), -EBADMSG);
-    assert_int_equal(hub_next_page("</a?b; rel=\"next\"", &query), -EBADMSG);
-    assert_int_equal(hub_next_page("</a?b>; rel=prev, </a?c=1,2>; x=y; REL=next", &query), 1);
-    assert_string_equal(query, "c=1,2");
+    zc_autofree char *url = NULL;
+    assert_int_equal(hub_next_page("", &url), 0);
+    assert_int_equal(hub_next_page("</a?b>; rel=\"prev\"", &url), 0);
+    assert_int_equal(hub_next_page("</a>; rel=\"next\"", &url), -EBADMSG);
+    assert_int_equal(hub_next_page("</a?b; rel=\"next\"", &url), -EBADMSG);
+    assert_int_equal(hub_next_page("</a?b>; rel=prev, </a?c=1,2>; x=y; REL=next", &url), 1);
+    assert_string_equal(url, "/a?c=1,2");
 }
 
 static int add_file(struct hub_tree *tree, const char *path, const char *oid, json_int_t size,
