@@ -224,6 +224,8 @@ static int doctor_understand(struct doctor_call *c, size_t *n, struct zc_error *
     char *const *words = p->args.pos;
     struct stat st;
     int r = p->o.config ? zc_plan_read(p, p->o.config, err) : 0;
+    if (r == 0)
+        r = zc_plan_check_flag_words(p, words, *n, err);
     for (size_t i = 0; i < *n && r == 0; i++) {
         bool last = i + 1 == *n, found = false;
         for (size_t k = 0; k < p->n && p->o.config; k++)

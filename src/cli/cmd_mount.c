@@ -41,7 +41,7 @@ static void mount_note_shared_options(const struct zc_plan *p, size_t n)
 /* The words are SOURCE, or /PATH=SOURCE of each. */
 static int mount_understand(struct mount_job *j, char *const *words, size_t n, struct zc_error *err)
 {
-    int r = 0;
+    int r = zc_plan_check_flag_words(&j->plan, words, n, err);
     for (size_t i = 0; i < n && r == 0; i++)
         r = zc_plan_add_word(&j->plan, words[i], err);
     if (r == 0 && j->plan.o.config)

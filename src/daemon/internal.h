@@ -242,8 +242,8 @@ void zc_daemon_sources_stop(struct zc_daemon *d);
 /* Probes the stores whose last requests failed. A store's health is derived from its responses, so
  * without a probe an unused store would never be seen to recover. Call it about once a second. */
 void zc_daemon_sources_probe(struct zc_daemon *d);
-/* Returns true with a warning for the user if a probed source is empty, which suggests a wrong URL,
- * or if its type has a warning. */
+/* Returns true with a warning for the user if a probed read-only source is empty, which suggests
+ * a wrong URL, or if its type has a warning. */
 bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error *words);
 /* Completes a mounted source of a new mount, which blocks until its manifest is loaded. */
 int zc_daemon_source_wait(struct zc_daemon *d, struct zc_daemon_source *s, struct zc_error *err);

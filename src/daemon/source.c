@@ -313,6 +313,7 @@ bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error 
 {
     const struct zc_manifest *manifest = s->be->manifest;
     bool empty = manifest ? manifest->complete && manifest->files == 0 : s->be->traits.empty;
+    empty = empty && !s->plan->o.writable; /* an output prefix is empty before the first run */
     if (empty)
         snprintf(words->text, sizeof(words->text), "'%.300s' is empty%s", s->be->url,
                  s->plan->src.prefix && *s->plan->src.prefix

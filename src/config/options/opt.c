@@ -98,9 +98,15 @@ static int opt_set(struct zc_opt_table t, const struct zc_opt *o, const char *s,
 static int opt_set_argument(struct zc_opt_table t, const struct zc_opt *o, const char *s,
                             void *values, struct zc_opt_args *args, struct zc_error *err)
 {
-    if (o->type != ZC_OPT_FLAG || !(o->flags & ZC_OPT_SOURCE) || !s || *s != '/') {
+    bool may_name_source = o->type == ZC_OPT_FLAG && o->flags & ZC_OPT_SOURCE && s;
+    if (!may_name_source || *s != '/') {
         args->position[o - t.opts] = (unsigned)args->n_pos;
-        return opt_set(t, o, s, values, args, err);
+        int r = opt_set(t, o, s, values, args, err);
+        if (r == -EINVAL && may_name_source && *s)
+            zc_error_set(err, r,
+                         "--%s '%.100s' is neither yes nor no; for one source, write --%s=/%.100s",
+                         o->name, s, o->name, s);
+        return r;
     }
     if (!zc_resize(args->scoped, args->n_scoped + 1))
         return zc_error_set(err, -ENOMEM, "out of memory");

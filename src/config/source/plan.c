@@ -341,6 +341,16 @@ static void source_settle_frozen(const struct zc_plan *p, struct zc_plan_source 
         s->o.metadata_ttl = INT64_MAX;
 }
 
+/* Settles `snapshot` against `writable`. A source's own value overrules the mount's. */
+static void source_settle_snapshot(struct zc_plan_source *s)
+{
+    bool own = args_have(&s->args, "snapshot"), own_writable = args_have(&s->args, "writable");
+    if (!own && own_writable && s->o.writable)
+        s->o.snapshot = NULL;
+    if (own && !own_writable)
+        s->o.writable = false;
+}
+
 /* Takes the mount's values for what it has none of its own; used: rows that mean something here. */
 static void source_inherit(const struct zc_plan *p, struct zc_plan_source *s, bool alone,
                            zc_opt_rows *used)
@@ -357,6 +367,7 @@ static void source_inherit(const struct zc_plan *p, struct zc_plan_source *s, bo
             taken |= p->args.given & (zc_opt_rows)1 << i;
     }
     source_overrule(s, &own, &taken);
+    source_settle_snapshot(s);
     source_settle_frozen(p, s);
     if (!alone && plan_writes(p))
         source_drop_write_defaults(s, &own, &taken);
@@ -466,6 +477,37 @@ static struct zc_plan_source *plan_source_at(const struct zc_plan *p, const char
     return NULL;
 }
 
+/* Returns true if one of the words is /PATH=SOURCE with this path, which has no leading slash. */
+static bool words_name_path(char *const *words, size_t n, const char *path)
+{
+    size_t len = strlen(path);
+    while (len && path[len - 1] == '/')
+        len--;
+    for (size_t i = 0; i < n && len; i++) {
+        const char *at = words[i] + strspn(words[i], "/");
+        if (strncmp(at, path, len) == 0 && at[len + strspn(at + len, "/")] == '=')
+            return true;
+    }
+    return false;
+}
+
+int zc_plan_check_flag_words(const struct zc_plan *p, char *const *words, size_t n,
+                             struct zc_error *err)
+{
+    for (size_t i = 0; i < zc_source_table.n; i++) {
+        const struct zc_opt *o = &zc_source_table.opts[i];
+        size_t next = p->args.position[i];
+        if (o->type != ZC_OPT_FLAG || !((p->args.given & ~p->args.variables) >> i & 1) || next >= n)
+            continue;
+        const char *path = words[next] + strspn(words[next], "/");
+        if (words_name_path(words, n, path))
+            return zc_error_set(
+                err, -EINVAL, "--%s takes no separate argument: for one source, write --%s=/%.200s",
+                o->name, o->name, path);
+    }
+    return 0;
+}
+
 int zc_plan_scope_flags(struct zc_plan *p, struct zc_error *err)
 {
     int r = 0;
@@ -540,6 +582,20 @@ static int plan_check_writable(const struct zc_plan *p, struct zc_error *err)
     return p->n && p->o.writable ? zc_source_opts_finish(&p->o, 0, &p->s[0]->src, err) : 0;
 }
 
+/* Refuses a mount-wide --snapshot that every source has overruled. */
+static int plan_check_snapshot(const struct zc_plan *p, struct zc_error *err)
+{
+    for (size_t i = 0; i < p->n; i++) {
+        if (p->s[i]->o.snapshot)
+            return 0;
+    }
+    if (p->n == 0 || !p->o.snapshot)
+        return 0;
+    return zc_error_set(err, -EINVAL,
+                        "--writable and --snapshot exclude each other, and every source is "
+                        "writable: omit one of the options");
+}
+
 int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
 {
     p->o.machine = zc_machine_detect();
@@ -562,6 +618,8 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
         return r;
     }
     int r = plan_check_writable(p, err);
+    if (r == 0)
+        r = plan_check_snapshot(p, err);
     if (r == 0)
         r = zc_mount_opts_finish(&p->o, p->args.given, euid, err);
     if (r == 0)

@@ -46,6 +46,9 @@ int zc_plan_read(struct zc_plan *p, const char *file, struct zc_error *err);
 /* Gives the flags that name a path, such as --writable=/out, to their sources. Call it after all
  * sources have been added. Returns 0, or -EINVAL with a message. */
 int zc_plan_scope_flags(struct zc_plan *p, struct zc_error *err);
+/* Refuses "--frozen /data", where --frozen=/data is meant. `words` are the positional arguments. */
+int zc_plan_check_flag_words(const struct zc_plan *p, char *const *words, size_t n,
+                             struct zc_error *err);
 /* Implements the "ro" option of mount(8), which overrides the rest of an fstab line: makes all
  * sources read-only, including those added later. Returns true if any was writable. Call it before
  * zc_plan_finish. */

@@ -82,6 +82,21 @@ def test_one_command_mounts_frozen_data_and_a_writable_output(zc, tmp_path, sour
     assert m.umount().returncode == 0 and sorted(os.listdir(tmp_path / "out")) == ["first", "upgraded"]
 
 
+def test_a_snapshot_skips_the_writable_source_whose_empty_prefix_gets_no_warning(zc, server, new_bucket, tmp_path):
+    url = "s3://" + new_bucket(server, {"set/sample": b"data"})
+    zc.ok("snapshot", "save", tmp_path / "names", zc.mount(url + "/set", server=server))
+    sources = [f"/data={url}/set", f"/out={url}/runs", f"/typo={url}/sett"]
+    for options, count in (["--snapshot", tmp_path / "names"], 2), (["--frozen"], 3):
+        point, cache = zc.place()
+        said = zc.ok("mount", "--cache-dir", cache, *options, "--writable=/out", *sources[:count], point,
+                     env=server.env()).stderr
+        zc.mounts.append(m := Mount(zc, sources, point, cache, keep=False))
+        assert "runs' is empty" not in said and ("sett' is empty" in said) == (count == 3)
+        Path(m, "out/last.pt").write_bytes(m.read("data/sample"))
+        assert sources_with(m, "writable") == ["/out"] and m.read("out/last.pt") == b"data"
+        Path(m, "out/last.pt").unlink()
+
+
 def test_ro_overrides_a_source_that_is_named_as_writable(zc, sources):
     assert sources_with(zc.mount(sources, "-o", "ro,writable=/out"), "writable") == []
 
@@ -99,6 +114,9 @@ def test_writable_applies_to_all_sources_with_a_note_if_it_stands_between_them(z
     ("--writable=/ou", "names no source"), ("--writable=/out/below", "names no source"),
     ("--writable=/", "names no source"), ("--frozen --writable", "--frozen=/data --writable=/out"),
     ("--frozen=/out --writable=/out", "exclude each other"), ("--read-only --writable=/out", "read-only"),
+    ("--frozen /data", "write --frozen=/data"), ("--frozen data/", "write --frozen=/data"),
+    ("--frozen=data", "write --frozen=/data"), ("--frozen=/data --writable /out", "write --writable=/out"),
+    ("--snapshot /dev/null --writable=/data --writable=/out", "exclude each other"),
     ("--keep-cache=/out", "keep-cache")])
 def test_a_flag_that_fits_no_source_is_refused(zc, sources, options, message):
     for command in "mount", "doctor":
