@@ -124,7 +124,9 @@ static const char *views_absence(const struct zc_daemon *d, const struct zc_daem
     if (views_forbidden(d))
         return views_forbidden(d);
     if (!s || !source_never_changes(s))
-        return "names may change (--frozen, --snapshot, --kernel-view on)";
+        return views_requested(d)
+                   ? "names may change (--frozen, --snapshot)"
+                   : "names may change, and not requested (--frozen with --kernel-view auto)";
     if (!views_requested(d))
         return "not requested (--kernel-view)";
     if (!d->views->whole && !source_wants_overlay(s))

@@ -12,8 +12,8 @@
 #include <string.h>
 #include <time.h>
 
-/* The documents use single quotes. Applications have waited for 10 of 100 seconds. */
-#define WAITED(cause) "'waits': {'" cause "': {'elapsed_s': 10}}, "
+/* The documents use single quotes. Applications have waited for 11 of 100 seconds. */
+#define WAITED(cause) "'waits': {'" cause "': {'elapsed_s': 11}}, "
 #define SOURCE(members) "'sources': [{}, {'source': 's3://b', " members "}], "
 #define CACHE(used) "'cache': {'capacity_bytes': 1000, 'used_bytes': " #used "}"
 #define QUEUED "'at_limit': {'connections_s': 6}, 'options': {'max-connections': 64}"
@@ -23,6 +23,7 @@ static const struct {
 } cases[] = {
     {CACHE(0), "", "", ""},
     {"'waits': {'store': {'elapsed_s': 0.5}}", "", "", ""},
+    {"'waits': {'store': {'elapsed_s': 9}}", "", "", ""},
     {WAITED("store") CACHE(0), "store", "", "zcache warm"},
     {WAITED("store") CACHE(950), "store", "cache-size", "1000 B is full"},
     {WAITED("store") SOURCE(QUEUED) CACHE(950), "store", "max-connections", "limit of 64"},
@@ -57,10 +58,10 @@ static const struct {
      "uploads", "", "fsync"},
     {WAITED("uploads") SOURCE(QUEUED) CACHE(0), "uploads", "max-connections", "queued"},
     {WAITED("cache_disk") CACHE(0), "cache_disk", "cache-dir", "faster disk"},
-    {"'waits': {'store': {'elapsed_s': 9}, 'cache_disk': {'elapsed_s': 7}}", "cache_disk",
+    {"'waits': {'store': {'elapsed_s': 18}, 'cache_disk': {'elapsed_s': 14}}", "cache_disk",
      "cache-dir", "faster disk"},
     {WAITED("full_cache") CACHE(1000), "full_cache", "cache-size", "writers"},
-    {"'waits': {'store': {'elapsed_s': 5}, 'listings': {'elapsed_s': 9}}", "listings", "snapshot",
+    {"'waits': {'store': {'elapsed_s': 15}, 'listings': {'elapsed_s': 19}}", "listings", "snapshot",
      ""},
 };
 
