@@ -82,7 +82,8 @@
 
 /* GET lists the staged files, which applications have written and the store does not have yet:
  * {"files": [{"id", "path", "source", "file", "size", "sent", "away", "age_s", "writing",
- * "uploading", "left", "error"}...]}. "file" is the local staging file. "away" counts the bytes
+ * "uploading", "left", "superseded", "error"}...]}. "superseded" is true for an incomplete file that
+ * a later change has made obsolete. "file" is the local staging file. "away" counts the bytes
  * that are missing from the staging file and exist only in the store. "uploading" is true from the
  * request to store the file until that succeeds or fails. "left" is true for a file that an earlier
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
@@ -90,7 +91,8 @@
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
 /* POST {"id": "..."} uploads one staged file immediately. When the upload is complete, the response
- * is the list of staged files. */
+ * is the list of staged files, with "replaced": {"size", "age_s"} if a quarantined file has
+ * overwritten one in the store. */
 #define ZCACHE_CONTROL_STAGED_RETRY "/v1/staged/retry"
 
 /* POST {"id": "..."} discards the data of one staged file and returns the list of staged files. */

@@ -58,10 +58,38 @@ static int staged_list(struct zc_cli *c, const char *mount)
     return 0;
 }
 
-static int staged_act(const char *mount, const char *route, const char *id)
+/* Returns the file with this id in a list of staged files, or NULL. */
+static const json_t *staged_find(const json_t *list, const char *id)
+{
+    const json_t *file;
+    size_t i;
+    json_array_foreach(json_object_get(list, "files"), i, file)
+    {
+        if (zc_json_is(file, "id", id))
+            return file;
+    }
+    return NULL;
+}
+
+static void staged_print_replaced(const json_t *file, const json_t *replaced)
+{
+    char old[24], new[24];
+    const char *error = zc_json_text(file, "error");
+    fprintf(stderr, "zcache: overwrote '%s' in the store (%s, saved %.0f s ago) with %s%s%s\n",
+            zc_json_text(file, "path"),
+            zc_format_size(zc_json_count(replaced, "size"), old, sizeof(old)),
+            zc_json_real(replaced, "age_s"),
+            zc_format_size(zc_json_count(file, "size"), new, sizeof(new)),
+            *error ? " from the quarantine: " : "", error);
+}
+
+/* `list` has the staged files before the command, and may be NULL. */
+static int staged_act(const char *mount, const char *route, const char *id, const json_t *list)
 {
     struct zc_error err = {0};
     json_auto_t *v = zc_cli_post(mount, route, json_pack("{s:s}", "id", id), &err);
+    if (json_object_get(v, "replaced"))
+        staged_print_replaced(staged_find(list, id), json_object_get(v, "replaced"));
     return v ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
 }
 
@@ -81,27 +109,26 @@ static int staged_copy(const char *from, const char *to)
 static int staged_save(const char *mount, const char *id, const char *to, struct zc_error *err)
 {
     json_auto_t *v = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, err);
-    const json_t *file;
-    size_t i;
     if (!v)
         return err->code;
-    json_array_foreach(json_object_get(v, "files"), i, file)
-    {
-        const char *from = zc_json_text(file, "file");
-        if (!zc_json_is(file, "id", id))
-            continue;
-        if (zc_json_count(file, "away"))
-            return zc_error_set(err, -ENODATA,
-                                "%s is incomplete: the rest of the file is only in the store; "
-                                "'zcache staged retry %s %s' uploads the changes",
-                                from, mount, id);
-        int r = staged_copy(from, to);
-        return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r))
-                     : 0;
-    }
-    return zc_error_set(err, -ENOENT,
-                        "no staged file has the id '%s'; 'zcache staged list %s' shows the IDs", id,
-                        mount);
+    const json_t *file = staged_find(v, id);
+    if (!file)
+        return zc_error_set(err, -ENOENT,
+                            "no staged file has the id '%s'; 'zcache staged list %s' shows the IDs",
+                            id, mount);
+    const char *from = zc_json_text(file, "file");
+    if (zc_json_count(file, "away") && zc_json_flag(file, "superseded"))
+        return zc_error_set(err, -ENODATA,
+                            "%s has only the changed ranges of a superseded file; 'zcache staged "
+                            "drop %s %s' discards them",
+                            from, mount, id);
+    if (zc_json_count(file, "away"))
+        return zc_error_set(err, -ENODATA,
+                            "%s is incomplete: the rest of the file is only in the store; "
+                            "'zcache staged retry %s %s' uploads the changes",
+                            from, mount, id);
+    int r = staged_copy(from, to);
+    return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r)) : 0;
 }
 
 int zc_cmd_staged(struct zc_cli *c)
@@ -120,7 +147,9 @@ int zc_cmd_staged(struct zc_cli *c)
             c, "staged takes 'list MOUNTPOINT', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
                "ID FILE' or 'drop MOUNTPOINT ID...'");
     const char *route = retry ? ZCACHE_CONTROL_STAGED_RETRY : ZCACHE_CONTROL_STAGED_DROP;
+    json_auto_t *list =
+        retry ? zc_cli_get(pos[1], ZCACHE_CONTROL_STAGED, &(struct zc_error){0}) : NULL;
     for (size_t i = 2; i < n; i++)
-        status = ZC_MAX(status, staged_act(pos[1], route, pos[i]));
+        status = ZC_MAX(status, staged_act(pos[1], route, pos[i], list));
     return status;
 }

@@ -63,6 +63,10 @@ static void status_stage_row(const json_t *v)
     if (zc_json_count(v, "stage.quarantined"))
         printf(ROW "%s of these files, %s, wait for 'zcache staged retry' or 'drop'\n",
                "quarantine", COUNT(v, "stage.quarantined"), SIZE(v, "stage.quarantined_bytes"));
+    if (zc_json_count(v, "stage.superseded"))
+        printf(ROW
+               "%s incomplete files, %s, are obsolete; 'zcache staged drop' frees their space\n",
+               "superseded", COUNT(v, "stage.superseded"), SIZE(v, "stage.superseded_bytes"));
     if (*zc_json_text(v, "stage.hidden_writers"))
         printf(ROW "%s\n", "writers", zc_json_text(v, "stage.hidden_writers"));
 }

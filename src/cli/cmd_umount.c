@@ -249,7 +249,9 @@ static int umount_ended(const struct umount_job *j)
     json_auto_t *files = json_array();
     if (*cache && json_object_get(j->status, "stage"))
         zc_status_add_staged_files(cache, files);
-    size_t n = json_array_size(files);
+    size_t n = 0;
+    for (size_t i = 0; i < json_array_size(files); i++)
+        n += !zc_json_flag(json_array_get(files, i), "superseded");
     if (n == 0)
         return ZC_EXIT_OK;
     return zc_cli_fail(ZC_EXIT_FAIL,

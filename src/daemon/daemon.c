@@ -125,6 +125,7 @@ static int daemon_stage(struct zc_daemon *d, struct zc_error *err)
                                     .cache = d->cache,
                                     .fetch = d->fetch,
                                     .upload_parts = (unsigned)d->cfg->plan->o.max_upload_parts,
+                                    .fragment_check_ns = 60 * ZC_NS_PER_S,
                                     .inherits = d->handover_fd && !d->inherited.killed};
     int r = zc_stage_new(&stage, &d->stage);
     return r < 0 ? zc_error_set(err, r, "cannot write files to %s: %s", dir, strerror(-r)) : 0;

@@ -564,7 +564,8 @@ struct unsent_count {
 static int source_count_unsent(void *user, const struct zc_staged_info *file)
 {
     struct unsent_count *count = user;
-    count->n += file->inherited && strcmp(file->source, count->identity) == 0 &&
+    count->n += file->inherited && !file->superseded &&
+                strcmp(file->source, count->identity) == 0 &&
                 (!file->credentials || strcmp(file->credentials, count->credentials) == 0);
     return 0;
 }

@@ -15,13 +15,14 @@ static int staged_row(void *user, const struct zc_staged_info *i)
     json_t *list = user;
     double age = i->since_ns ? (double)(zc_wall_ns() - i->since_ns) / 1e9 : 0;
     return json_array_append_new(
-        list, json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:o* s:o*}", "id", i->id,
-                        "path", zc_json_string(i->path), "source", zc_json_string(i->source),
-                        "file", zc_json_string(i->file), "size", (json_int_t)i->size, "sent",
-                        (json_int_t)i->sent, "away", (json_int_t)i->nonresident, "age_s",
-                        age > 0 ? age : 0, "writing", i->writing, "uploading", i->uploading, "left",
-                        i->inherited, "error", *i->error ? zc_json_string(i->error) : NULL,
-                        "credentials", i->credentials ? zc_json_string(i->credentials) : NULL));
+        list,
+        json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:b s:o* s:o*}", "id", i->id,
+                  "path", zc_json_string(i->path), "source", zc_json_string(i->source), "file",
+                  zc_json_string(i->file), "size", (json_int_t)i->size, "sent", (json_int_t)i->sent,
+                  "away", (json_int_t)i->nonresident, "age_s", age > 0 ? age : 0, "writing",
+                  i->writing, "uploading", i->uploading, "left", i->inherited, "superseded",
+                  i->superseded, "error", *i->error ? zc_json_string(i->error) : NULL,
+                  "credentials", i->credentials ? zc_json_string(i->credentials) : NULL));
 }
 
 /* ------------------------------------------------------------------ listing without a mount */
@@ -108,12 +109,24 @@ static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc
                  : 0;
 }
 
+/* Describes the store's file that the retry of a quarantined file would replace, or returns NULL. */
+static json_t *staged_target(struct zc_daemon *d, const char *id)
+{
+    struct zc_attr stored;
+    if (!d->stage || zc_stage_find_target(d->stage, id, &stored) < 0)
+        return NULL;
+    double age = ((double)zc_wall_ns() - (double)stored.mtime_ns) / 1e9;
+    return json_pack("{s:I s:f}", "size", (json_int_t)stored.size, "age_s", ZC_MAX(age, 0.0));
+}
+
 json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
     json_auto_t *list = json_array();
-    if (req->id && staged_act(d, req->id, req->op == ZC_CTL_STAGED_RETRY, err) < 0)
+    bool retry = req->id && req->op == ZC_CTL_STAGED_RETRY;
+    json_auto_t *replaced = retry ? staged_target(d, req->id) : NULL;
+    if (req->id && staged_act(d, req->id, retry, err) < 0)
         return NULL;
     if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0)
         return NULL;
-    return json_pack("{s:O}", "files", list);
+    return json_pack("{s:O s:O*}", "files", list, "replaced", replaced);
 }

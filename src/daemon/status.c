@@ -434,7 +434,7 @@ static void status_hidden_writers(struct zc_daemon *d, uint64_t hidden_closes, j
 static int stage_oldest(void *user, const struct zc_staged_info *i)
 {
     int64_t *since = user;
-    if (i->since_ns && (!*since || i->since_ns < *since))
+    if (i->since_ns && !i->superseded && (!*since || i->since_ns < *since))
         *since = i->since_ns;
     return 0;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Inspection of a staging directory by commands. It only reads the recovery records, so it works
  * whether or not a mount is using the directory. */
+#include "data/staging/fragments.h"
 #include "data/staging/record.h"
 #include "data/staging/stage.h"
 
@@ -37,6 +38,7 @@ static int inspect_record(void *user, const char *id, const struct stage_record 
                                      .file = file,
                                      .size = (uint64_t)st.st_size,
                                      .since_ns = r->since_ns,
+                                     .superseded = fragment_is_superseded(r->error),
                                      .error = r->error ? r->error : ""};
     return l->fn(l->user, &i);
 }

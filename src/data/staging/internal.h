@@ -3,7 +3,7 @@
  * Internal declarations of the staging module. Each file uses only those listed above it:
  *
  *     temp_names.c, record.c, stagedir.c, legacy_format.c, checksums.c, multipart.c, spans.c,
- *     precedence.c,
+ *     precedence.c, series.c,
  *     publication.c     independent helpers
  *     creations.c       creation times of recent files
  *     history.c         predictions from earlier large saves
@@ -11,6 +11,7 @@
  *     working.c         the states by which the publication policy decides
  *     lifecycle.c       life cycle and recovery record of a staged file
  *     invalidate.c      changes of a staged file's path by other nodes
+ *     fragments.c       detection of superseded fragments
  *     promote.c         promotion of an uploaded file to the cache
  *     precondition.c    write preconditions
  *     overwrite.c       overwriting a file whose previous save is unsent
@@ -50,6 +51,7 @@
 #include "base/worker.h"
 #include "data/staging/checksums.h"
 #include "data/staging/creations.h"
+#include "data/staging/fragments.h"
 #include "data/staging/generation.h"
 #include "data/staging/history.h"
 #include "data/staging/log.h"
@@ -108,6 +110,7 @@ struct zc_stage {
     struct stage_history history;
     struct stage_creations creations;
     struct stage_order order;
+    struct stage_fragments fragments;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
     uint32_t sources_n;
@@ -266,6 +269,7 @@ struct staged_pending {
 struct zc_staged {
     struct zc_list link;         /* in zc_stage.files */
     struct zc_list invalid_link; /* in zc_stage.invalid_files */
+    struct staged_fragment fragment;
     struct zc_staged_name name;
     struct zc_stage *stage;
     _Atomic unsigned refs;  /* zc_stage.files holds one reference */
@@ -511,6 +515,11 @@ void recover_free(struct zc_stage *s);
 /* Returns true if the store has all of the file's bytes, and its last writer has closed it or is
  * probably closing it. Under the lock. */
 bool file_is_closing(const struct zc_staged *f);
+
+/* Finds the store's file that the upload of a quarantined file would replace. Blocks for at most a
+ * few seconds. Returns 0, -ENOENT if there is none or the file is not quarantined, or another
+ * negative errno. */
+int file_find_target(struct zc_staged *f, struct zc_attr *stored);
 
 /* Opens remote.object, if the file is promoted and needs it. */
 void promote_keep_version(struct zc_staged *f);

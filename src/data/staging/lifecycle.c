@@ -62,6 +62,7 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->name.since_ns = f->seal.covered_ns = zc_now_ns();
     zc_list_init(&f->link);
     zc_list_init(&f->invalid_link);
+    zc_list_init(&f->fragment.link);
     zc_list_init(&f->waiters);
     zc_list_init(&f->pausers);
     zc_list_init(&f->transport.requests);
@@ -188,6 +189,7 @@ void file_delist(struct zc_staged *f)
         stage_note_uploaded(s, f->id);
     zc_list_del(&f->link);
     zc_list_del(&f->invalid_link);
+    zc_list_del(&f->fragment.link);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     zc_staged_unref(f);

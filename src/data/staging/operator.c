@@ -46,6 +46,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .writing = f->writers > 0,
                                .uploading = file_is_uploading(f) || file_uploads_soon(f),
                                .inherited = f->inherited,
+                               .superseded = fragment_is_superseded(f->error),
                                .error = error};
     bool unsent = file_is_unsent(f);
     pthread_mutex_unlock(&f->lock);
@@ -96,11 +97,20 @@ static int retry_prepare(struct zc_staged *f)
         return 0;
     if (!f->source)
         return -ENXIO;
+    if (fragment_is_superseded(f->error))
+        free(zc_steal_ptr(&f->error));
     f->state = STAGED_LIVE;
     f->working = (struct staged_working){.phase = PHASE_WRITTEN};
     f->precondition.kind = PRECONDITION_REPLACE;
     f->precondition.base.known = false;
     return 1;
+}
+
+int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *stored)
+{
+    autofiles all = files_get(s);
+    struct zc_staged *f = stage_find(&all, id);
+    return f ? file_find_target(f, stored) : -ENOENT;
 }
 
 int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user)

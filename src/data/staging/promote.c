@@ -189,6 +189,7 @@ void promote_run(struct zc_job *job, bool ending)
     if (settled) {
         promote_keep_version(f);
         promote_notify(f);
+        fragments_note_upload(f);
         file_delist(f);
     }
     zc_staged_unref(f);

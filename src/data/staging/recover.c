@@ -406,6 +406,8 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         file_record(f, false);
     }
     commit_step(f); /* aborts a multipart upload that the crash left unfinished */
+    if (!sends)
+        fragments_watch(f);
     return verdict;
 }
 
@@ -436,11 +438,14 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
 {
     autofiles all = recover_select(s, src);
     const struct zc_staged *last = NULL; /* the last file that was scheduled for upload */
-    int sent = 0, quarantined = 0;
+    int sent = 0, quarantined = 0, superseded = 0;
     order_suspend(s);
     recover_kept_saves(&all, src);
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
+        pthread_mutex_lock(&f->lock);
+        superseded += fragment_is_superseded(f->error);
+        pthread_mutex_unlock(&f->lock);
         enum verdict verdict =
             recover_one(f, src, last && strcmp(f->path, last->path) == 0, enter, user);
         if (verdict == VERDICT_PUBLISH) {
@@ -453,9 +458,9 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
     order_resume(s);
     if (sent)
         zc_warn("%s: uploading %d files that an earlier mount left behind", src->identity, sent);
-    if (quarantined)
+    if (quarantined > superseded)
         zc_warn("%s: an earlier mount has left %d files that the store does not have; 'zcache "
                 "staged list' shows them",
-                src->identity, quarantined);
+                src->identity, quarantined - superseded);
     return sent + quarantined;
 }

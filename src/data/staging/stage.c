@@ -67,7 +67,10 @@ static void stage_scan(struct zc_stage *s)
         bool record = !f->record.exists && file_is_unsent(f) && f->size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || order_waits(f->order);
+        bool fragment = fragment_is_current(f);
         pthread_mutex_unlock(&f->lock);
+        if (fragment)
+            fragments_watch(f);
         if (record)
             file_record(f, false);
         if (timer)
@@ -122,6 +125,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     stage_history_init(&s->history);
     creations_init(&s->creations);
     order_init(&s->order);
+    fragments_init(&s->fragments);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
     s->sync.run = stage_sync;
@@ -208,6 +212,8 @@ void zc_stage_drain(struct zc_stage *s)
     finish_wait(s, NULL);
     drain_open_files(s); /* a write may have been waiting for those uploads */
     finish_wait(s, NULL);
+    zc_worker_end(&s->fragments.worker); /* its requests must not outlast the cluster */
+    fragments_check_now(s, NULL);
 }
 
 /* ------------------------------------------------------------------ removing a source */
@@ -262,6 +268,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     /* a file was opened just before the source was hidden */
     while (zc_stage_drain_source(s, src) == -EBUSY)
         nanosleep(&pause, NULL);
+    fragments_check_now(s, src);
     autofiles all = files_get(s);
     /* Newest first, because a file that loses its name passes it to its previous save. */
     for (size_t i = all.n; i-- > 0;) {
@@ -292,11 +299,12 @@ unsigned zc_stage_stop(struct zc_stage *s)
         pthread_cond_wait(&s->changed, &s->lock);
     pthread_mutex_unlock(&s->lock);
     zc_worker_end(&s->worker);
+    zc_worker_end(&s->fragments.worker);
     unsigned left = 0;
     for (size_t i = 0; i < all.n; i++) {
         file_record(all.at[i], false);
         pthread_mutex_lock(&all.at[i]->lock);
-        left += all.at[i]->record.exists;
+        left += all.at[i]->record.exists && !fragment_is_superseded(all.at[i]->error);
         pthread_mutex_unlock(&all.at[i]->lock);
     }
     return left;
@@ -307,6 +315,7 @@ void zc_stage_free(struct zc_stage *s)
     if (!s)
         return;
     zc_worker_end(&s->worker);
+    zc_worker_end(&s->fragments.worker);
     zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f))
             stagedir_remove(s->dirfd, f->id, "data");
@@ -327,6 +336,7 @@ void zc_stage_free(struct zc_stage *s)
     pthread_mutex_destroy(&s->lock);
     pthread_cond_destroy(&s->changed);
     zc_worker_free(&s->worker);
+    zc_worker_free(&s->fragments.worker);
     free(s->dir);
     free(s);
 }
@@ -354,7 +364,10 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
-        bool unsent = file_is_unsent(f);
+        bool superseded = file_is_unsent(f) && fragment_is_superseded(f->error);
+        bool unsent = file_is_unsent(f) && !superseded;
+        zc_stat_count(&out->superseded, superseded);
+        zc_stat_count(&out->superseded_bytes, superseded ? f->size : 0);
         zc_stat_count(&out->writing, f->writers > 0);
         zc_stat_count(&out->unsent, unsent);
         if (unsent && f->state == STAGED_QUARANTINED) {

@@ -83,6 +83,9 @@ struct zc_stage_config {
     struct zc_cache *cache;
     struct zc_fetch *fetch;
     unsigned upload_parts; /* part uploads in flight for one file; 0: 16 */
+    /* The first interval between comparisons of a fragment with the store, which find out whether it
+     * is superseded (fragments.c). 0: no fragment becomes superseded. */
+    int64_t fragment_check_ns;
     /* The files will be taken over from the previous daemon with zc_stage_state. Nothing is
      * uploaded before zc_stage_unquiesce. */
     bool inherits;
@@ -108,7 +111,7 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
  * the source. Files that the store has refused stay on disk until the source is added again. */
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src);
 /* Cancels all uploads. Unsent files stay on disk with their recovery records. Returns their
- * number. */
+ * number, without superseded fragments. */
 unsigned zc_stage_stop(struct zc_stage *s);
 /* Prepares for zc_stage_quiesce: multipart uploads start no more requests until zc_stage_unquiesce,
  * while small files are still uploaded. Returns true once none of their requests is in flight. */
@@ -388,6 +391,7 @@ struct zc_staged_info {
     bool writing;         /* the file is open for writing */
     bool uploading;       /* a commit has been requested and has not ended */
     bool inherited;       /* an earlier mount left the file behind */
+    bool superseded;      /* a fragment that a later change has made obsolete */
     const char *error;    /* error message of the last commit, or "" */
 };
 /* Calls fn for each file with unsent bytes. Stops at a non-zero result and returns it. */
@@ -432,6 +436,12 @@ void zc_stage_forget_creations(struct zc_stage *s, const struct zc_stage_source 
 /* Call it before discarding an unlinked file. The barriers that wait for its save then wait for
  * the saves that were confirmed since, one of which may be its successor. */
 void zc_staged_pass_on_barriers(struct zc_staged *f);
+/* Notes that the file or directory at `path` may have been saved, renamed or deleted by other means
+ * than an upload of this stage. That may have superseded fragments. `s` may be NULL. */
+void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path);
+/* Finds the store's file that zc_stage_retry would replace with the quarantined file of this id.
+ * Waits a few seconds for the store. Returns 0, or a negative errno if it finds none. */
+int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *stored);
 /* Uploads the file with this id at once, replacing any version. Also succeeds if the file was
  * uploaded recently. Returns -ENOENT for an unknown id. */
 int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user);
@@ -472,6 +482,8 @@ void zc_stage_resume_moves(struct zc_stage *s, struct zc_stage_source *src, zc_s
     S(unsent_bytes, GAUGE, BYTES, "the size of these files")                                       \
     S(quarantined, GAUGE, COUNT, "unsent files that are uploaded only on request")                 \
     S(quarantined_bytes, GAUGE, BYTES, "the size of these files")                                  \
+    S(superseded, GAUGE, COUNT, "incomplete files that later changes have made obsolete")          \
+    S(superseded_bytes, GAUGE, BYTES, "the size of these files")                                   \
     S(fragments_dropped, ERRORS, COUNT, "incomplete files deleted to make space for a write")      \
     S(commits, COUNTER, COUNT, "files that the store took")                                        \
     S(commit_bytes, COUNTER, BYTES, "the size of these files")                                     \

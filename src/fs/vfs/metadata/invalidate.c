@@ -256,6 +256,8 @@ static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const cha
         return;
     zc_change_times_note(s->cfg.changes, s->identity, path, what);
     remote_change_note(v, what == ZC_CHANGED_NAME ? path : NULL);
+    if (s->cfg.writable)
+        zc_stage_note_change(v->cfg.stage, &s->stage, path);
     if (what == ZC_CHANGED_NAME)
         vfs_marker_cancel(v, s, path);
     pthread_rwlock_rdlock(&v->lock);
@@ -294,6 +296,8 @@ void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, boo
     zc_change_times_note(s->cfg.changes, s->identity, path,
                          tree ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
     remote_change_note(v, NULL);
+    if (s->cfg.writable)
+        zc_stage_note_change(v->cfg.stage, &s->stage, path);
     pthread_rwlock_rdlock(&v->lock);
     invalidate_directories(v, vfs_path_dir(v, s, path), tree, true);
     pthread_rwlock_unlock(&v->lock);

@@ -431,12 +431,23 @@ void edit_answer_made(const struct edit *e, int err)
     e->made(e->user, err, &e->shown);
 }
 
+/* Tells the stage that the store has executed the operation's request. */
+static void edit_note_success(struct edit *e)
+{
+    if (e->req.op == ZC_OP_REMOVE)
+        atomic_fetch_add(&e->src->stage.deletions, 1);
+    if (e->path && (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_RENAME))
+        zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->path);
+    if (e->to_path)
+        zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->to_path);
+}
+
 void edit_end(struct edit *e, int err)
 {
     file_leave(&e->file);
     file_leave(&e->over);
-    if (err == 0 && e->req.op == ZC_OP_REMOVE && e->req.done)
-        atomic_fetch_add(&e->src->stage.deletions, 1);
+    if (err == 0 && e->req.done)
+        edit_note_success(e);
     edit_caller_end(e, err);
     if (e->answer)
         e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);

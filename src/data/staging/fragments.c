@@ -1,0 +1,358 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The detection of superseded fragments. A preempted job leaves a fragment, and its successor saves
+ * the checkpoint again or deletes it, often on another machine. Uploading the fragment could then
+ * only do harm, so it stops counting as an unsent file. Its bytes stay.
+ *
+ * An upload of this mount is evidence by itself. Any other change only triggers a comparison with
+ * the store, which also runs at growing intervals and before an unmount.
+ *
+ * The verdict is a part of the file's error message, so recovery records and handovers keep it, and
+ * every release can read them.
+ */
+#include "base/text.h"
+#include "data/staging/internal.h"
+
+#include <string.h>
+
+#define SUPERSEDED_PREFIX FRAGMENT_PREFIX "superseded by "
+#define BY_SAVE "a later save"
+#define FRAGMENTS_WAIT_NS (3 * ZC_NS_PER_S) /* for the store's answers */
+#define FRAGMENTS_INTERVAL_MAX_NS (1800 * ZC_NS_PER_S)
+/* A change may precede the scan that finds a new fragment by this long. */
+#define FRAGMENTS_LAG_NS (4 * STAGE_TICK_NS)
+
+bool fragment_is_superseded(const char *error)
+{
+    return error && strncmp(error, SUPERSEDED_PREFIX, strlen(SUPERSEDED_PREFIX)) == 0;
+}
+
+bool fragment_is_current(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    return f->source && file_is_fragment(f) && file_is_unsent(f) &&
+           !fragment_is_superseded(f->error);
+}
+
+static void fragment_supersede(struct zc_staged *f, const char *cause)
+{
+    char *error = zc_text_format(SUPERSEDED_PREFIX "%s", cause);
+    pthread_mutex_lock(&f->lock);
+    /* A quiesced stage's records may belong to the next daemon. */
+    bool changes = error && fragment_is_current(f) && !atomic_load(&f->stage->frozen);
+    if (changes) {
+        free(f->error);
+        f->error = zc_steal_ptr(&error);
+    }
+    pthread_mutex_unlock(&f->lock);
+    free(error);
+    if (changes)
+        file_record(f, false);
+}
+
+/* Returns true if a later file at `saved` takes the place of the fragment at `path`. Within one
+ * mount, a file with another number or name may be a neighbour's, such as another shard. */
+static bool path_succeeds(const char *saved, const char *path, bool inherited)
+{
+    size_t parent_len = stage_parent_len(path);
+    if (stage_parent_len(saved) != parent_len || strncmp(saved, path, parent_len) != 0)
+        return false;
+    zc_autofree char *final = stage_final_path(path);
+    if (strcmp(saved, path) == 0 || (final && strcmp(saved, final) == 0))
+        return true;
+    return inherited &&
+           (stage_is_nameless(path) || (final && order_series(saved) == order_series(final)));
+}
+
+/* ------------------------------------------------------------------ comparison with the store */
+
+/* A copy of a staged file's state, with a share in its source's `requests`. */
+struct comparison {
+    struct zc_stage_source *source;
+    char *path;
+    char mark[ZC_MARK_BYTES];
+    struct stage_base base;
+    bool inherited;
+    int64_t written_ns; /* of the file's last write, by the store's clock as far as that is known */
+    int64_t deadline_ns;
+    /* Results. */
+    struct zc_attr stored;
+    bool same, own; /* the store's file is the base version, or an earlier save of this writer */
+    bool succeeded; /* the listing has a later file that takes the fragment's place */
+};
+
+static bool comparison_begin(struct comparison *c, const struct zc_staged *f, int64_t deadline_ns)
+{
+    zc_assert_locked(&f->lock);
+    *c = (struct comparison){.source = f->source,
+                             .path = strdup(f->path),
+                             .base = f->precondition.base,
+                             .inherited = f->inherited,
+                             .written_ns = f->time.written_ns,
+                             .deadline_ns = deadline_ns};
+    memcpy(c->mark, f->mark, sizeof(c->mark));
+    if (c->path)
+        atomic_fetch_add(&c->source->requests, 1);
+    return c->path != NULL;
+}
+
+static void comparison_end(struct comparison *c)
+{
+    free(c->path);
+    atomic_fetch_sub(&c->source->requests, 1);
+}
+
+static int comparison_request(struct comparison *c, struct zc_req *req,
+                              void (*seen)(struct zc_req *))
+{
+    req->deadline_ns = c->deadline_ns;
+    req->user = c;
+    return zc_backend_wait(c->source->be, req, seen);
+}
+
+static void comparison_saw_file(struct zc_req *req)
+{
+    struct comparison *c = req->user;
+    const struct zc_result *found = &req->result;
+    c->stored = found->attr;
+    c->stored.version = NULL;
+    c->same = found->same || strcmp(found->attr.version, c->base.version) == 0;
+    c->own = found->mark && strncmp(found->mark, c->mark, ZC_MARK_TOKEN) == 0;
+    c->written_ns += ZC_MAX(found->clock_lead_ns, (int64_t)0);
+}
+
+static int comparison_look(struct comparison *c)
+{
+    struct zc_req req = {
+        .op = ZC_OP_LOOK, .path = c->path, .version = c->base.version[0] ? c->base.version : NULL};
+    return comparison_request(c, &req, comparison_saw_file);
+}
+
+static void comparison_saw_page(struct zc_req *req)
+{
+    struct comparison *c = req->user;
+    for (size_t i = 0; i < req->result.n && !c->succeeded; i++) {
+        const struct zc_entry *e = &req->result.entries[i];
+        if (e->attr.kind != ZC_KIND_FILE || e->attr.mtime_ns <= c->written_ns)
+            continue;
+        zc_autofree char *path =
+            zc_text_format("%.*s%s", (int)stage_parent_len(c->path), c->path, e->name);
+        c->succeeded =
+            path && strcmp(path, c->path) != 0 && path_succeeds(path, c->path, c->inherited);
+    }
+}
+
+/* Returns the change that has superseded the fragment, or NULL if the store shows none. */
+static const char *comparison_run(struct comparison *c)
+{
+    int r = comparison_look(c);
+    bool missing = r == -ENOENT || r == -ENOTDIR;
+    if (r < 0 && !missing)
+        return NULL;
+    if (r == 0 && !c->own && (c->base.known ? !c->same : c->stored.mtime_ns > c->written_ns))
+        return BY_SAVE;
+    if (missing && c->base.known && c->base.version[0])
+        return "the deletion of the file";
+
+    size_t parent_len = stage_parent_len(c->path);
+    zc_autofree char *parent = strndup(c->path, parent_len ? parent_len - 1 : 0);
+    if (!parent)
+        return NULL;
+    if (missing && *parent) {
+        r = comparison_request(c, &(struct zc_req){.op = ZC_OP_STAT, .path = parent}, NULL);
+        if (r == -ENOENT || r == -ENOTDIR)
+            return "the removal of its directory";
+    }
+    /* The first page bounds the cost in a large directory. */
+    if (c->inherited || zc_staged_is_temporary(c->path))
+        comparison_request(c, &(struct zc_req){.op = ZC_OP_LIST, .path = parent},
+                           comparison_saw_page);
+    return c->succeeded ? BY_SAVE : NULL;
+}
+
+static void fragment_check(struct zc_staged *f, const struct zc_stage_source *src,
+                           int64_t deadline_ns)
+{
+    struct comparison c;
+    pthread_mutex_lock(&f->lock);
+    bool begun = fragment_is_current(f) && (!src || f->source == src) &&
+                 comparison_begin(&c, f, deadline_ns);
+    pthread_mutex_unlock(&f->lock);
+    if (!begun)
+        return;
+    const char *cause = comparison_run(&c);
+    comparison_end(&c);
+    if (cause)
+        fragment_supersede(f, cause);
+}
+
+void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)
+{
+    if (!s->cfg.fragment_check_ns)
+        return;
+    autofiles all = files_get(s);
+    int64_t deadline_ns = zc_now_ns() + FRAGMENTS_WAIT_NS;
+    for (size_t i = 0; i < all.n && zc_now_ns() < deadline_ns; i++)
+        fragment_check(all.at[i], src, deadline_ns);
+}
+
+int file_find_target(struct zc_staged *f, struct zc_attr *stored)
+{
+    struct comparison c;
+    pthread_mutex_lock(&f->lock);
+    bool begun = f->source && f->state == STAGED_QUARANTINED &&
+                 comparison_begin(&c, f, zc_now_ns() + FRAGMENTS_WAIT_NS);
+    pthread_mutex_unlock(&f->lock);
+    if (!begun)
+        return -ENOENT;
+    int r = comparison_look(&c);
+    if (r == 0)
+        *stored = c.stored;
+    comparison_end(&c);
+    return r;
+}
+
+/* ------------------------------------------------------------------ the schedule */
+
+/* Returns a referenced fragment whose comparison is due, or NULL after it has scheduled the job for
+ * the next one. */
+static struct zc_staged *fragments_take_due(struct zc_stage *s)
+{
+    struct stage_fragments *all = &s->fragments;
+    struct zc_staged *next = NULL;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each_safe (struct zc_staged, f, &all->watched, fragment.link) {
+        pthread_mutex_lock(&f->lock);
+        bool current = fragment_is_current(f);
+        pthread_mutex_unlock(&f->lock);
+        if (!current)
+            zc_list_del(&f->fragment.link);
+        else if (!next || f->fragment.due_ns < next->fragment.due_ns)
+            next = f;
+    }
+    atomic_store(&all->any, next != NULL);
+    if (next && next->fragment.due_ns > zc_now_ns()) {
+        zc_worker_post(&all->worker, &all->job, next->fragment.due_ns);
+        next = NULL;
+    } else if (next) {
+        struct staged_fragment *state = &next->fragment;
+        state->due_ns = zc_now_ns() + state->interval_ns;
+        state->interval_ns = ZC_MIN(2 * state->interval_ns, FRAGMENTS_INTERVAL_MAX_NS);
+        zc_staged_ref(next);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return next;
+}
+
+static void fragments_run(struct zc_job *job, bool ending)
+{
+    struct zc_stage *s = zc_container_of(job, struct zc_stage, fragments.job);
+    struct zc_staged *f;
+    while (!ending && !atomic_load(&s->draining) && !atomic_load(&s->stopping) &&
+           (f = fragments_take_due(s))) {
+        if (!atomic_load(&s->frozen))
+            fragment_check(f, NULL, zc_now_ns() + FRAGMENTS_WAIT_NS);
+        zc_staged_unref(f);
+    }
+}
+
+void fragments_init(struct stage_fragments *all)
+{
+    zc_list_init(&all->watched);
+    zc_worker_init(&all->worker, "zc-fragments");
+    all->job.run = fragments_run;
+}
+
+void fragments_watch(struct zc_staged *f)
+{
+    struct zc_stage *s = f->stage;
+    struct stage_fragments *all = &s->fragments;
+    if (!s->cfg.fragment_check_ns)
+        return;
+    pthread_mutex_lock(&s->lock);
+    if (!zc_list_empty(&f->link) && zc_list_empty(&f->fragment.link)) {
+        zc_list_push_back(&all->watched, &f->fragment.link);
+        atomic_store(&all->any, true);
+        int64_t now = zc_now_ns();
+        pthread_mutex_lock(&f->lock);
+        bool missed = f->inherited || now - atomic_load(&all->changed_ns) < FRAGMENTS_LAG_NS;
+        pthread_mutex_unlock(&f->lock);
+        f->fragment.interval_ns = s->cfg.fragment_check_ns;
+        f->fragment.due_ns = missed ? now : now + f->fragment.interval_ns;
+        zc_worker_post(&all->worker, &all->job, f->fragment.due_ns);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* ------------------------------------------------------------------ changes */
+
+static bool path_is_below(const char *path, const char *dir)
+{
+    size_t n = strlen(dir);
+    return n == 0 || (strncmp(path, dir, n) == 0 && path[n] == '/');
+}
+
+/* Notes the time of a change, and returns true if it may concern a watched fragment. */
+static bool fragments_note_time(struct stage_fragments *all)
+{
+    atomic_store(&all->changed_ns, zc_now_ns());
+    return atomic_load(&all->any);
+}
+
+void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
+{
+    if (!s || !fragments_note_time(&s->fragments))
+        return;
+    struct stage_fragments *all = &s->fragments;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (struct zc_staged, f, &all->watched, fragment.link) {
+        pthread_mutex_lock(&f->lock);
+        if (f->source == src &&
+            (path_is_below(f->path, path) || path_succeeds(path, f->path, f->inherited))) {
+            f->fragment.due_ns = 0;
+            zc_worker_post(&all->worker, &all->job, 0);
+        }
+        pthread_mutex_unlock(&f->lock);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* Returns a referenced current fragment that the uploaded file succeeds, or NULL. */
+static struct zc_staged *fragments_find_succeeded(struct zc_stage *s,
+                                                  const struct zc_stage_source *src,
+                                                  const char *path, int64_t written_ns)
+{
+    struct zc_staged *found = NULL;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (struct zc_staged, f, &s->fragments.watched, fragment.link) {
+        pthread_mutex_lock(&f->lock);
+        if (!found && f->source == src && fragment_is_current(f) &&
+            f->time.written_ns < written_ns && path_succeeds(path, f->path, f->inherited))
+            found = f;
+        pthread_mutex_unlock(&f->lock);
+    }
+    if (found) { /* the next scan watches it again if it stays current */
+        zc_list_del(&found->fragment.link);
+        zc_staged_ref(found);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return found;
+}
+
+void fragments_note_upload(struct zc_staged *uploaded)
+{
+    struct zc_stage *s = uploaded->stage;
+    if (!fragments_note_time(&s->fragments))
+        return;
+    pthread_mutex_lock(&uploaded->lock);
+    const struct zc_stage_source *src = uploaded->source;
+    /* A file that was only opened for writing is promoted without an upload. */
+    int64_t written_ns = uploaded->time.uploaded_ns ? uploaded->seal.written_ns : 0;
+    zc_autofree char *path = strdup(uploaded->path);
+    pthread_mutex_unlock(&uploaded->lock);
+    struct zc_staged *f;
+    while (path && (f = fragments_find_succeeded(s, src, path, written_ns))) {
+        fragment_supersede(f, BY_SAVE);
+        zc_staged_unref(f);
+    }
+}

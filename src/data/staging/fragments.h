@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The detection of fragments that later changes have superseded. */
+#ifndef ZC_STAGE_FRAGMENTS_H
+#define ZC_STAGE_FRAGMENTS_H
+
+#include "base/worker.h"
+#include "data/staging/stage.h"
+
+/* The fragments that are not superseded yet. The stage's lock covers the list. */
+struct stage_fragments {
+    struct zc_list watched;     /* struct zc_staged */
+    _Atomic int64_t changed_ns; /* the last upload or zc_stage_note_change */
+    _Atomic bool any;           /* false only if the list is empty */
+    struct zc_worker worker;    /* waits for the store */
+    struct zc_job job;
+};
+
+/* A file's part of that state, under the stage's lock. */
+struct staged_fragment {
+    struct zc_list link;
+    int64_t due_ns, interval_ns; /* of its next comparison with the store */
+};
+
+void fragments_init(struct stage_fragments *all);
+/* Returns true if this error message, which may be NULL, is that of a superseded fragment. */
+bool fragment_is_superseded(const char *error);
+/* Returns true for a fragment of a mounted source that is not superseded. Under the lock. */
+bool fragment_is_current(const struct zc_staged *f);
+
+/* The remaining functions are called without locks. */
+/* Starts to watch a current fragment, unless it is watched already. */
+void fragments_watch(struct zc_staged *f);
+/* Supersedes the fragments that this uploaded file succeeds. */
+void fragments_note_upload(struct zc_staged *uploaded);
+/* Compares the fragments of a source, or of all if it is NULL, with the store. Blocks for at most a
+ * few seconds. */
+void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src);
+
+#endif
