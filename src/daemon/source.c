@@ -313,6 +313,7 @@ bool zc_daemon_source_warning(const struct zc_daemon_source *s, struct zc_error 
 {
     const struct zc_manifest *manifest = s->be->manifest;
     bool empty = manifest ? manifest->complete && manifest->files == 0 : s->be->traits.empty;
+    empty = empty && !s->plan->o.writable; /* an output prefix is empty before the first run */
     if (empty)
         snprintf(words->text, sizeof(words->text), "'%.300s' is empty%s", s->be->url,
                  s->plan->src.prefix && *s->plan->src.prefix
@@ -563,7 +564,8 @@ struct unsent_count {
 static int source_count_unsent(void *user, const struct zc_staged_info *file)
 {
     struct unsent_count *count = user;
-    count->n += file->inherited && strcmp(file->source, count->identity) == 0 &&
+    count->n += file->inherited && !file->superseded &&
+                strcmp(file->source, count->identity) == 0 &&
                 (!file->credentials || strcmp(file->credentials, count->credentials) == 0);
     return 0;
 }

@@ -22,6 +22,9 @@ struct hub {
 
     struct hub_pages pages;
     unsigned refusals; /* foreign responses that have refused the first page */
+    /* If the endpoint serves only the first page: the listing's URL on the host that it links to,
+     * without a query. That host gets no token. */
+    char *linked_listing;
 
     /* Under the store's lock. */
     struct zc_list waiters;                  /* operations that wait for the location of a file */
@@ -75,6 +78,11 @@ int hub_probe_access(struct hub *h, struct zc_error *err);
 
 /* ---- list.c ---- */
 
+/* Appends the route of the listing's page with this query to the repository's URL in the API. */
+void hub_page_route(const struct hub *h, const char *query, struct zc_buf *url);
+/* Parses a successful response into an empty page, for http_call.check. The caller frees the page,
+ * even after a failure. */
+int hub_page_read(struct http_call *c, struct hub_page *page);
 /* Implements zc_req.extends_manifest. */
 void hub_list_next_page(struct hub *h, struct zc_req *req);
 

@@ -51,21 +51,6 @@ struct order_pass {
     struct order_directory *directories; /* a hash table with linear probing */
 };
 
-uint64_t order_series(const char *path)
-{
-    size_t parent_len = stage_parent_len(path);
-    const char *name = path + parent_len;
-    uint64_t hash = zc_hash64(0, path, parent_len);
-    while (*name) {
-        size_t len = strspn(name, "0123456789abcdefABCDEF");
-        bool number = strcspn(name, "0123456789") < len;
-        len = ZC_MAX(len, (size_t)1);
-        hash = number ? zc_hash64(hash, "/", 1) : zc_hash64(hash, name, len);
-        name += len;
-    }
-    return hash;
-}
-
 static void sample_add(struct order_sample *sample, const struct order_file *file)
 {
     if (!sample->first)

@@ -264,9 +264,10 @@ void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user);
  */
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what);
-/* Like ZC_CHANGED_NAME for a file that was written. If its name is not new, the mtime of its
- * directory stays. */
-void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path);
+/* Like ZC_CHANGED_NAME for a file that may have been written. Its directory gets the file's mtime
+ * (0: unknown) only if the name is certainly new. */
+void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                               int64_t mtime_ns);
 /* Applies the source's attribute records to its cached entries, in the background. */
 void zc_vfs_apply_attrs(struct zc_vfs_source *s);
 /* Returns true while an operation of this mount creates, removes or renames a name. */
@@ -415,6 +416,9 @@ typedef void zc_vfs_done_fn(void *user, int err);
 void zc_vfs_confirm_open(struct zc_vfs *v, uint64_t node, struct zc_object *o, zc_vfs_done_fn *fn,
                          void *user);
 void zc_vfs_remove(struct zc_vfs *v, uint64_t parent, const char *name, enum zc_kind kind,
+                   zc_vfs_done_fn *fn, void *user);
+/* Like zc_vfs_remove for a file, with the caller's process group (zc_stage_change.group). */
+void zc_vfs_unlink(struct zc_vfs *v, uint64_t parent, const char *name, pid_t group,
                    zc_vfs_done_fn *fn, void *user);
 /* Renames a file or directory and replaces an existing target. With `keep`, an existing target
  * gives -EEXIST. -EXDEV if the names belong to different sources. */

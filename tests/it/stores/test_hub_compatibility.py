@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from servers.foreign import FOREIGN, JSON, Foreign
-from servers.hub import Hub
+from servers.hub import Hub, list_tree
 from support.hub import client_env, contents, hub_error, redirect_to
 from support.paths import python_of
 
@@ -75,6 +75,33 @@ def test_both_read_a_gated_model_from_mirrors_without_the_optional_requests(zc, 
                  words="is gated")
 
 
+def test_a_login_that_has_lost_its_access_reads_no_cached_file_whatever_the_access_check_answers(zc, hub):
+    """The weights are small, so the listing hides no hash, and the model card is public."""
+    files = {"README.md": b"card", "weights.json": b"{}"}
+    hub.commit("org/model", files)
+    hub.restrict("org/model", "gated", "secret")
+    hub.page_size, env = 1, hub.env() | {"HF_TOKEN": "secret"}
+    m = zc.mount("hf://org/model", env=env, keep=True)
+    assert contents(m.path) == files and m.umount().returncode == 0
+
+    def mount_fails(words):
+        zc.fails("mount", "--keep-cache", "--cache-dir", m.cache, "hf://org/model", m.path, env=env, words=words)
+
+    hub.restrict("org/model", "gated", "other")
+    for answer in *UNKNOWN.values(), Foreign(503, ""), Foreign(429, ""):
+        hub.filter = lambda r, answer=answer: "/auth-check" in r.path and answer
+        mount_fails("is gated")
+    hub.filter = lambda r: ("/auth-check" in r.path or r.kind == "resolve") and hub_error(503)
+    mount_fails("HTTP 503")
+
+    hub.restrict("org/model", "gated", "secret")
+    failures = [hub_error(503)]
+    hub.filter = lambda r: "/auth-check" in r.path and failures and failures.pop()
+    hub.counts.clear()
+    assert contents(zc.mount("hf://org/model", env=env, point=m.path, cache=m.cache, keep=True).path) == files
+    assert hub.counts == {"api": 3}
+
+
 def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the_token(zc, hub):
     with Hub() as mirror:
         for server in (hub, mirror):
@@ -83,6 +110,26 @@ def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the
         mirror.filter = lambda request: request.kind == "api" and redirect_to(hub)(request)
         assert_both_read(zc, mirror, ["org/model"], HF_TOKEN="secret")
     assert hub.seen_tokens == {"api": {""}}
+
+
+def test_both_follow_the_link_of_a_mirror_that_ignores_the_cursor(zc, hub):
+    with Hub() as mirror:
+        for server in (hub, mirror):
+            server.commit("org/model", FILES)
+            server.tokens.add("secret")
+            server.page_size, server.link_base = 1, hub.url
+        mirror.filter = lambda request: request.query.update(cursor=0)
+        m = zc.mount("hf://org/model", server=mirror, env={"HF_TOKEN": "secret"})
+        assert contents(m.path) == FILES and hub.seen_tokens == {"api": {""}} and hub.pages == [1, 2]
+        assert_both_read(zc, mirror, ["org/model"])
+
+
+def test_both_skip_an_entry_of_an_unknown_type(zc, hub):
+    commit = hub.commit("org/model", FILES)
+    entries = list_tree(hub.repositories["org/model"].commits[commit], "", recursive=True)
+    entries.append({"type": "unknown", "oid": commit, "size": 0, "path": "vendor"})
+    hub.listings[commit, "", "true"] = entries
+    assert_both_read(zc, hub, ["org/model"])
 
 
 def test_both_read_a_public_model_with_an_expired_login(zc, hub, work):

@@ -337,7 +337,8 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
         return false;
     }
     e->saves_awaited = true;
-    struct zc_stage_change change = {.from = from, .to = to, .call_ns = e->since_ns};
+    struct zc_stage_change change = {
+        .from = from, .to = to, .group = e->group, .call_ns = e->since_ns};
     if (!to && edit_may_defer_deletion(e))
         change.cancels = edit_grace_is_over;
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_saves_awaited, e);
@@ -430,12 +431,23 @@ void edit_answer_made(const struct edit *e, int err)
     e->made(e->user, err, &e->shown);
 }
 
+/* Tells the stage that the store has executed the operation's request. */
+static void edit_note_success(struct edit *e)
+{
+    if (e->req.op == ZC_OP_REMOVE)
+        atomic_fetch_add(&e->src->stage.deletions, 1);
+    if (e->path && (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_RENAME))
+        zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->path);
+    if (e->to_path)
+        zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->to_path);
+}
+
 void edit_end(struct edit *e, int err)
 {
     file_leave(&e->file);
     file_leave(&e->over);
-    if (err == 0 && e->req.op == ZC_OP_REMOVE && e->req.done)
-        atomic_fetch_add(&e->src->stage.deletions, 1);
+    if (err == 0 && e->req.done)
+        edit_note_success(e);
     edit_caller_end(e, err);
     if (e->answer)
         e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);
