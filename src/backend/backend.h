@@ -364,6 +364,9 @@ struct zc_req {
     /* PUT, BEGIN: only `set` differs from the replaced version. S3 declines with -ENOTSUP if a
    rewrite would store a second copy or lose a checksum. */
     bool same_bytes;
+    /* PUT: only the store may evaluate `version`, so the request fails rather than fall back to a
+       separate check or to an unconditional write. */
+    bool strict;
     bool no_replace; /* RENAME of a file, COPY: fail with -EEXIST if the new name exists */
     /* RENAME of a directory: a previous daemon started this rename, so some files may already have
        their new name, or both names. */

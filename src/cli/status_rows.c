@@ -11,6 +11,7 @@
 #include <sys/ioctl.h>
 
 #define LIMITS_PER_LINE 3
+#define LOCK_ROWS 10 /* for each state */
 
 int status_columns(void)
 {
@@ -141,5 +142,35 @@ void status_pins_print(const json_t *v, bool share)
                        STATUS_COUNT(pin, "missing_nodes"));
         else if (zc_json_is(pin, "state", "degraded") && zc_json_count(pin, "nodes") < replicas)
             status_row("", "there are fewer nodes than replicas: add nodes, or lower --replicas");
+    }
+}
+
+static void status_lock_print(const json_t *lock)
+{
+    const char *holder = zc_json_text(lock, "holder");
+    zc_autobuf struct zc_buf text = {0};
+    zc_buf_addf(&text, "%s: %s", zc_json_text(lock, "path"), zc_json_text(lock, "state"));
+    if (*holder)
+        zc_buf_addf(&text, ", held by %s", holder);
+    if (zc_json_count(lock, "waiters"))
+        zc_buf_addf(&text, ", %s waiting here", STATUS_COUNT(lock, "waiters"));
+    if (*zc_json_text(lock, "error"))
+        zc_buf_addf(&text, "; %s", zc_json_text(lock, "error"));
+    status_row("lock file", "%s", text.p ? text.p : "");
+}
+
+void status_locks_print(const json_t *v)
+{
+    static const char *const states[] = {"lost", "awaited", "held"};
+    for (size_t k = 0; k < ZC_ARRAY_SIZE(states); k++) {
+        size_t i, n = 0;
+        const json_t *lock;
+        json_array_foreach(zc_json_at(v, "locks.files"), i, lock)
+        {
+            if (zc_json_is(lock, "state", states[k]) && n++ < LOCK_ROWS)
+                status_lock_print(lock);
+        }
+        if (n > LOCK_ROWS)
+            status_row("", "%zu more are %s; --json lists all", n - LOCK_ROWS, states[k]);
     }
 }

@@ -12,6 +12,7 @@
 #include "daemon/frontend.h"
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
+#include "daemon/locks.h"
 #include "daemon/manifest_loader.h"
 #include "daemon/source_record.h"
 #include "daemon/source_startup.h"
@@ -174,7 +175,7 @@ static int daemon_rooms(struct zc_daemon *d, struct zc_error *err)
         zc_fetch_state(d->fetch, state);
     if (state)
         zc_rejoin_state(d, state);
-    if (zc_attributes_start(d, state) < 0)
+    if (zc_attributes_start(d, state) < 0 || zc_daemon_locks_start(d) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
     r = zc_daemon_cluster_start(d, err);
     if (r == 0)
@@ -237,6 +238,7 @@ static void daemon_teardown(struct zc_daemon *d)
     if (d->stage)
         zc_stage_drain(d->stage); /* the control socket tells for what the unmount waits */
     zc_attributes_stop(d);
+    zc_locks_stop(d->locks); /* after the uploads that the locks protect */
     if (d->ctl)
         zc_ctl_stop(d->ctl);
     zc_gateway_stop(d->gate);
@@ -273,6 +275,7 @@ static void daemon_teardown(struct zc_daemon *d)
     free(d->known_members);
     zc_reuse_free(d->reuse);
     zc_frontend_free(d);
+    zc_locks_free(d->locks);
     free(d->configured_sources);
     free(d->name);
 }

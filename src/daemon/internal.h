@@ -43,6 +43,7 @@ struct zc_daemon_source {
     struct zc_manifest_loader *loader; /* NULL if the store has no manifest */
     struct zc_attrs *attrs;            /* see attributes.h; may be NULL */
     struct zc_attrs_persist *persist;  /* NULL without --persist-attributes */
+    struct zc_lease_store *leases;     /* see locks.h; NULL without --global-locks */
     struct zc_vfs_source *vfs;
     int64_t since_ns;
     bool leaving;        /* is being removed; zc_daemon.sources_lock protects this and the rest */
@@ -102,6 +103,7 @@ struct zc_daemon {
     struct zc_stage *stage; /* NULL if the mount is read-only */
     unsigned unsent;        /* set at shutdown: the number of files that were not uploaded */
     struct zc_vfs *vfs;
+    struct zc_locks *locks; /* NULL if the kernel keeps all locks */
     struct zc_pins *pins;
     struct zc_fuse *fuse;              /* NULL in a server; see frontend.h */
     struct zc_frontend_server *server; /* NULL in a mount */

@@ -14,6 +14,7 @@
 #include "daemon/identity.h"
 #include "daemon/kernel_view.h"
 #include "daemon/lazy_probe.h"
+#include "daemon/locks.h"
 #include "daemon/manifest_loader.h"
 #include "daemon/meter.h"
 #include "daemon/source_record.h"
@@ -170,6 +171,8 @@ static int source_reach(struct zc_daemon *d, struct zc_daemon_source *s, bool la
         r = source_probe(d, s, err);
     if (r == 0)
         r = source_identity(s, store.service, err);
+    if (r == 0)
+        r = zc_lease_store_open(d, s, lazy, err);
     return r == 0 && s->plan->o.snapshot ? source_snapshot(s, err) : r;
 }
 
@@ -294,6 +297,7 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
     source_end_look(s);
     zc_manifest_loader_stop(s);
     zc_attributes_detach(s);
+    zc_lease_store_close(s);
     if (s->lazy)
         zc_lazy_probe_stop(s->lazy);
     if (s->top || s->be)
@@ -357,7 +361,7 @@ static int source_connect(struct zc_daemon *d, struct zc_daemon_source *s, struc
     if (o->writable && !d->stage)
         return source_refuse_writable(err);
     if (zc_manifest_loader_wrap(d, s) < 0 || zc_attributes_attach(d, s) < 0 ||
-        (o->writable && zc_alias_wrap(d, s) < 0))
+        (o->writable && zc_alias_wrap(d, s) < 0) || zc_lease_store_attach(s) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
     const struct zc_reuse_source reuse = {d->reuse, d->peer, s->identity};
     if (d->reuse && zc_reuse_wrap(&reuse, &s->be) < 0)
@@ -386,6 +390,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .mtimes = d->peer ? zc_peer_mtimes(d->peer) : NULL,
         .attrs = s->attrs,
         .persists_attrs = s->persist != NULL,
+        .global_locks = o->global_locks,
         .ttl_ns = o->metadata_ttl,
         .negative_ttl_ns = o->negative_metadata_ttl,
         .uid = o->uid,

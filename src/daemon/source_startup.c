@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "daemon/ctl_body.h"
+#include "daemon/locks.h"
 #include "daemon/manifest_loader.h"
 #include "daemon/source_record.h"
 
@@ -110,6 +111,8 @@ static int startup_describe(struct zc_daemon *d, struct zc_error *err)
     }
     if (p->o.writable && !writable) /* no source shows that the mount is writable */
         zc_buf_adds(&lines, "writable\n");
+    if (zc_daemon_wants_locks(d))
+        zc_buf_adds(&lines, "global-locks\n");
     free(d->name);
     free(d->configured_sources);
     d->name = strdup(p->n && name.p ? name.p : "a mount without configured sources");

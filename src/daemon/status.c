@@ -8,6 +8,7 @@
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
 #include "daemon/kernel_view.h"
+#include "daemon/locks.h"
 #include "daemon/meter.h"
 #include "config/options/clusteropts.h"
 #include "config/options/limits.h"
@@ -17,6 +18,7 @@
 #include "base/json.h"
 #include "base/proc.h"
 #include "base/release.h"
+#include "base/text.h"
 
 #include <inttypes.h>
 #include <limits.h>
@@ -40,6 +42,7 @@ const struct zc_status_group zc_status_groups[] = {
     {"vfs", &zc_vfs_stat_table},
     {"fuse", &zc_fuse_stat_table},
     {"stage", &zc_stage_stat_table},
+    {"locks", &zc_locks_stat_table},
     {"backend", &zc_backend_stat_table},
     {"backend", &zc_meter_stat_table},
     {"cost", &zc_cost_stat_table},
@@ -314,11 +317,14 @@ json_t *zc_daemon_cached_json(struct zc_daemon *d, const struct zc_ctl_body *req
 static json_t *status_source(const struct zc_daemon_source *s)
 {
     struct zc_vfs_source_stats v;
+    struct zc_backend_stats requests = {0};
     struct zc_cost_stats cost = {0};
     struct zc_retry_health h;
     char at[ZC_AT_MAX + 2];
     zc_vfs_source_get_stats(s->vfs, &v);
-    zc_cost_add(s->be->stats, &v.fetch, &cost);
+    zc_stats_add(&zc_backend_stat_table, s->be->stats, &requests);
+    zc_lease_store_add_stats(s, &requests);
+    zc_cost_add(&requests, &v.fetch, &cost);
     zc_retry_get_health(s->be, &h);
     snprintf(at, sizeof(at), "/%s", s->plan->at);
     json_t *health = json_pack("{s:b s:I}", "ok", h.failures == 0, "failures", N(h.failures));
@@ -337,7 +343,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
     struct status_loading loading = {json_array(), at};
     zc_vfs_source_progress(s->vfs, status_loads, &loading);
     json_t *fetch = zc_status_add_stats(json_object(), &zc_fetch_src_stat_table, &v.fetch);
-    json_t *backend = zc_status_add_stats(json_object(), &zc_backend_stat_table, s->be->stats);
+    json_t *backend = zc_status_add_stats(json_object(), &zc_backend_stat_table, &requests);
     zc_status_add_stats(fetch, &zc_vfs_source_stat_table, &v);
     zc_status_add_stats(backend, &zc_meter_stat_table, zc_meter_stats(s->meter));
     json_t *out = json_pack(
@@ -456,6 +462,26 @@ static json_t *status_stage(struct zc_daemon *d, uint64_t hidden_closes)
     return out;
 }
 
+static void status_add_lock(void *files, const struct zc_lock_status *lock)
+{
+    zc_autofree char *path = zc_text_format("/%s", lock->path);
+    json_t *row = json_pack("{s:o s:s s:I}", "path", zc_json_string(path ? path : ""), "state",
+                            lock->state, "waiters", N(lock->waiters));
+    if (*lock->holder)
+        json_object_set_new(row, "holder", zc_json_string(lock->holder));
+    if (*lock->error)
+        json_object_set_new(row, "error", zc_json_string(lock->error));
+    json_array_append_new(files, row);
+}
+
+static json_t *status_locks(struct zc_locks *locks)
+{
+    struct zc_locks_stats s;
+    json_t *files = json_array();
+    zc_locks_status(locks, &s, status_add_lock, files);
+    return zc_status_add_stats(json_pack("{s:o}", "files", files), &zc_locks_stat_table, &s);
+}
+
 /* Returns the combined statistics of the gateways, or NULL if none is running. */
 static json_t *status_gate(struct zc_daemon *d)
 {
@@ -512,6 +538,8 @@ json_t *zc_daemon_status_json(struct zc_daemon *d)
         status_stage(d, s.hidden_closes), "gate", status_gate(d));
     json_object_set_new(out, "instance", status_instance(d->started_ns));
     json_object_set_new(out, "pins", zc_pins_status(d->pins));
+    if (d->locks)
+        json_object_set_new(out, "locks", status_locks(d->locks));
     status_add_waits(d, out);
     return out;
 }

@@ -35,6 +35,7 @@ static void client_expose_store(struct zc_mount_opts *o, const struct client_con
     if (!client_option_given(cfg, "write-timeout"))
         o->write_timeout = CLIENT_TIMEOUT_NS;
     o->write_back = o->defer_renames = false;
+    o->global_locks = false; /* lease_checks.c keeps its leases in the scratch directory */
     o->snapshot = NULL;
     if (!cfg->caches_metadata)
         o->metadata_ttl = o->negative_metadata_ttl = 0;

@@ -48,7 +48,7 @@ struct check {
 
 #define REMEDY_REPORT "report this with the output of --json"
 
-extern const struct check write_checks[], rival_checks[], read_checks[];
+extern const struct check write_checks[], rival_checks[], lease_checks[], read_checks[];
 
 /* ---- check.c ---- */
 

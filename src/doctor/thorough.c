@@ -98,6 +98,8 @@ static void thorough_write(struct thorough *t)
     if (t->store && !check_obstacle(t))
         d->store.test_capabilities(d, t->store);
     check_all(t, "two writers", rival_checks);
+    if (d->o->global_locks)
+        check_all(t, "lock files", lease_checks);
     t->obstacle = obstacle; /* a source that cannot be written may still be readable */
 }
 

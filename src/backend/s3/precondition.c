@@ -24,7 +24,8 @@
  * The unquoted form is tried only if a HEAD shows that the precondition is true, and a second HEAD
  * shows that the store evaluates unquoted ETags: it might otherwise ignore the header as malformed.
  * The header is dropped only if the object has stayed the same through repeated rejections, and a
- * listing agrees, because a proxy may have cached the HEAD.
+ * listing agrees, because a proxy may have cached the HEAD. A strict request (zc_req.strict) gets no
+ * fallback but the unquoted form.
  */
 #include "backend/s3/precondition.h"
 
@@ -211,6 +212,8 @@ void s3_precondition_start(struct s3_precondition *p)
     }
     p->capability = capability_needed(p);
     enum zc_s3_support support = s3_capability_get(capabilities_of(p), p->capability);
+    if (req->strict)
+        support = ZC_S3_SUPPORTED;
     p->omits_header = support == ZC_S3_REFUSED;
     p->omits_quotes = s3_capability_refused(capabilities_of(p), S3_CAP_QUOTED_ETAGS);
     if (p->etag[0])
@@ -259,7 +262,8 @@ static void recheck_done(struct s3_call *head, int err)
     struct s3_precondition *p = precondition_of(head);
     bool rewritten = p->rejections > 1 && p->identity != p->previous_identity;
     p->previous_identity = p->identity;
-    if (err < 0 || !head_has_expected_etag(p) || rewritten) {
+    bool exhausted = p->op->req->strict && p->rejections == MAX_REJECTIONS;
+    if (err < 0 || !head_has_expected_etag(p) || rewritten || exhausted) {
         fail_as_false(p);
     } else if (p->rejections == MAX_REJECTIONS) {
         s3_op_add(p->op, &p->lookup.page.call);
@@ -417,7 +421,7 @@ bool s3_precondition_handle(struct s3_precondition *p, int err)
     if (is_rejection(c)) {
         if (!s3_capability_refused(capabilities_of(p), p->capability))
             s3_capability_set(capabilities_of(p), p->capability, ZC_S3_SUPPORTED);
-        if (!capabilities_of(p)->amazon) {
+        if (!capabilities_of(p)->amazon && (p->etag[0] || !p->op->req->strict)) {
             p->rejections++;
             send_head(p, NULL, p->etag[0] ? recheck_done : absence_rechecked);
         } else {
@@ -427,6 +431,11 @@ bool s3_precondition_handle(struct s3_precondition *p, int err)
     }
     if (!is_delete(p) && c->http.status == 404 && strcmp(c->xml.code, "NoSuchKey") == 0) {
         fail_as_false(p);
+        return true;
+    }
+    if (p->op->req->strict && s3_call_not_implemented(c)) {
+        p->fail(p, zc_error_set(&p->call->message, -ENOTSUP, "the store does not implement %s",
+                                p->header.name));
         return true;
     }
     /* A conditional delete also needs s3:GetObject, which a policy may deny. */

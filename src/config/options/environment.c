@@ -64,7 +64,7 @@ static bool variable_overruled(struct zc_opt_table t, const struct zc_opt *o, zc
     if (strcmp(o->name, "read-only") == 0)
         return variable_flag(t, from_args, "writable", values);
     if (strcmp(o->name, "writable") == 0 || strcmp(o->name, "write-back") == 0 ||
-        strcmp(o->name, "defer-renames") == 0)
+        strcmp(o->name, "defer-renames") == 0 || strcmp(o->name, "global-locks") == 0)
         return args->ro || variable_flag(t, from_args, "read-only", values);
     return false;
 }

@@ -220,6 +220,10 @@ static const struct zc_opt mount_rows[] = {
      "With --writable: upload a new or truncated file even if its writer dies before closing it, "
      "as record streams need. Default: quarantine it, unless it is a log.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_WRITES, .group = GROUP_WRITING},
+    {"global-locks", 0, ZC_OPT_FLAG, AT(global_locks), NULL,
+     "With --writable: an exclusive flock on a lock file, such as NAME.lock, also excludes other "
+     "mounts with this option. Default: all locks are local.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_WRITES | ZC_OPT_FUSE, .group = GROUP_WRITING},
     {"cache-scope", 0, ZC_OPT_STRING, AT(cache_scope), "NAME",
      "Share cached data, locally and between nodes, only with sources of the same scope. Default: "
      "with all sources that have no scope.",
@@ -426,7 +430,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 50
+#define MOUNT_SOURCE_ROWS 51
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};

@@ -35,7 +35,7 @@ struct zc_mount_opts {
     int64_t read_timeout; /* ns */
     /* Can also be set per source, like write_timeout. */
     bool writable, write_back, defer_renames, publish_unfinished;
-    bool persist_attributes;
+    bool persist_attributes, global_locks;
     int64_t write_timeout; /* ns */
     const char *snapshot;  /* can also be set per source */
     /* Part of the source's identity, or NULL. Can also be set per source. */

@@ -299,6 +299,7 @@ static void source_drop_write_defaults(struct zc_plan_source *s, const struct zc
         {"acl", writes},
         {"write-back", writes},
         {"defer-renames", writes && s->o.write_back},
+        {"global-locks", writes},
         {"sse", encrypts},
         {"sse-kms-key-id", encrypts && kms},
         {"sign-payload", writes && !tls},
@@ -486,10 +487,11 @@ bool zc_plan_read_only(struct zc_plan *p)
     bool any = p->o.writable;
     p->o.read_only = true;
     p->o.writable = p->o.write_back = p->o.defer_renames = p->o.publish_unfinished = false;
+    p->o.global_locks = false;
     for (size_t i = 0; i < p->n; i++) {
         any |= p->s[i]->o.writable;
         p->s[i]->o.writable = p->s[i]->o.write_back = p->s[i]->o.defer_renames = false;
-        p->s[i]->o.publish_unfinished = false;
+        p->s[i]->o.publish_unfinished = p->s[i]->o.global_locks = false;
     }
     return any;
 }

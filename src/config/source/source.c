@@ -272,6 +272,12 @@ int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
         return zc_error_set(err, -EINVAL, "--write-back has no effect without --writable");
     if (o->defer_renames && !o->write_back)
         return zc_error_set(err, -EINVAL, "--defer-renames has no effect without --write-back");
+    if (o->global_locks && !o->writable)
+        return zc_error_set(err, -EINVAL, "--global-locks has no effect without --writable");
+    if (o->global_locks && o->write_back)
+        return zc_error_set(err, -EINVAL,
+                            "--global-locks and --write-back exclude each other: the next holder "
+                            "of a lock file would miss the files that are not uploaded yet");
     if (o->negative_metadata_ttl >= 0 && o->metadata_ttl == 0 && o->negative_metadata_ttl > 0)
         return zc_error_set(err, -EINVAL,
                             "--negative-metadata-ttl has no effect with --metadata-ttl minimal, "

@@ -33,6 +33,7 @@ static const struct attribute {
     {"pod-identity", ATTR_FLAG, DRIVER},
     {"warm", ATTR_RELATIVE_PATH, DRIVER},
     {"writable", ATTR_FLAG},
+    {"global-locks", ATTR_FLAG},
     {"frozen", ATTR_FLAG},
     {"uid", ATTR_NUMBER}, /* a name would be looked up in the daemon's container */
     {"gid", ATTR_NUMBER},

@@ -21,6 +21,7 @@
  * resends the requests that the crashed daemon had read but not answered (FUSE_NOTIFY_RESEND, since
  * Linux 6.9).
  */
+#include "fs/fuse/flock.h"
 #include "fs/fuse/overlay.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
@@ -320,6 +321,7 @@ static void job_opened(void *user, int err, const struct zc_opened *o)
         return;
     }
     fuse_old_inode_opened(f, in->nodeid, o, &fi);
+    fuse_flock_opened(f, in->nodeid, o->inode, o->handle);
     zc_stat_count(&f->stats.opens, 1);
     zc_file_log(f->files, o->handle, (pid_t)in->pid);
     const struct {
@@ -334,6 +336,7 @@ static void job_opened(void *user, int err, const struct zc_opened *o)
              .backing = fi.backing_id};
     if (!fuse_wait_claim(f, j) || write(fuse_session_fd(f->se), &out, sizeof(out)) < 0) {
         zc_file_abandon_open(f->files, o->handle); /* no RELEASE will follow */
+        fuse_flock_abandon(f, o->handle);
         fuse_open_table_remove(f, o->handle);
         zc_file_release(f->files, o->handle);
         fuse_old_inode_close(f, in->nodeid, true);

@@ -3,9 +3,11 @@
 #include "base/host.h"
 #include "base/log.h"
 #include "base/thread.h"
+#include "fs/fuse/flock.h"
 #include "fs/fuse/overlay.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
+#include "fs/locks/locks.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -86,6 +88,9 @@ static const char *fuse_mount_hint(const struct zc_fuse *f, int e)
 static int fuse_mount(struct zc_fuse *f, struct zc_error *err)
 {
     char device[24];
+    int r = fuse_flock_start(f, err);
+    if (r < 0)
+        return r;
     fuse_open_table_new(f);
     snprintf(device, sizeof(device), "/dev/fd/%d", f->cfg.device);
     if (fuse_session_mount(f->se, f->cfg.device < 0 ? f->mountpoint : device) != 0) {
@@ -94,12 +99,14 @@ static int fuse_mount(struct zc_fuse *f, struct zc_error *err)
         return zc_error_set(err, -EPERM, "cannot mount at %s: %s (%s)", f->mountpoint,
                             e ? strerror(e) : "see the log", fuse_mount_hint(f, e));
     }
-    int r = fuse_point_note(f);
+    r = fuse_point_note(f);
     if (r < 0) {
         fuse_session_unmount(f->se);
         return zc_error_set(err, r, "cannot stat the mount point %s: %s", f->mountpoint,
                             strerror(-r));
     }
+    if (f->cfg.locks)
+        zc_locks_pause(f->cfg.locks, false);
     return 0;
 }
 
@@ -181,6 +188,7 @@ void zc_fuse_free(struct zc_fuse *f)
     fuse_dir_ids_free(f);
     fuse_open_table_free(f);
     free(f->callers);
+    free(f->readers);
     free(f->mountpoint);
     free(f);
 }
@@ -193,6 +201,7 @@ int zc_fuse_new(const struct zc_fuse_config *cfg, struct zc_vfs *v, struct zc_fu
         return zc_error_set(err, -ENOMEM, "out of memory");
     f->cfg = *cfg;
     f->vfs = v;
+    f->locks_fd = -1;
     f->covered = cfg->covered;
     f->covered_root = cfg->covered ? cfg->covered_root : -1;
     fuse_init(f);
@@ -236,6 +245,8 @@ int zc_fuse_loop(struct zc_fuse *f)
     int r = fuse_loop_run(f->loop);
     if (f->handed_over)
         return r;
+    if (f->cfg.locks)
+        zc_locks_fail_waiters(f->cfg.locks, -ENOTCONN);
     fuse_early_stop(f);
     fuse_early_refuse(f);
     zc_files_unmounted(f->files);

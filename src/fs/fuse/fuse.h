@@ -7,6 +7,7 @@
 #include "fs/vfs/vfs.h"
 
 struct zc_fuse;
+struct zc_locks;
 
 struct zc_fuse_config {
     struct zc_fetch *fetch; /* the fetcher that the vfs uses, which recalls leased backing files */
@@ -21,8 +22,9 @@ struct zc_fuse_config {
     bool allow_other;    /* needs root or user_allow_other in /etc/fuse.conf */
     bool stacked; /* the cache is on overlayfs, so passthrough needs one more stacking level */
     enum zc_toggle passthrough; /* ZC_AUTO or ZC_OFF */
-    /* there are several sources, and a stalled one must not delay the others */
-    bool multiple_sources;
+    /* The paused table that takes all flock(2) calls, or NULL to leave them to the kernel. It must
+     * be stopped before zc_fuse_stop, and freed after it. */
+    struct zc_locks *locks;
     unsigned max_threads; /* maximum number of threads that read requests; 0 means 10 */
     /* maximum number of closed files that stay registered for passthrough */
     unsigned kept_files;

@@ -8,7 +8,10 @@
  * The kernel rejects the reply, because it has no such request in flight. libfuse treats that as an
  * interrupted request and continues.
  */
+#include "fs/fuse/flock.h"
 #include "fs/fuse/recovery.h"
+
+#include "fs/locks/locks.h"
 
 #include <errno.h>
 #include <linux/fuse.h>
@@ -33,6 +36,7 @@ static void session_state(struct zc_fuse *f, struct zc_state *s)
     ZC_STATE(s, "incarnation", f->incarnation);
     zc_state_socket(s, "directory_ids", &f->dir_ids_fd);
     zc_state_socket(s, "open_files", &f->open_table_fd);
+    zc_state_socket(s, "locks", &f->locks_fd);
     zc_state_leave(s);
 }
 
@@ -64,6 +68,8 @@ int zc_fuse_quiesce(struct zc_fuse *f, int64_t until_ns)
         r = fuse_loop_quiesce(f->loop, until_ns);
     if (r == 0) /* the next daemon answers the requests that still wait */
         zc_worker_pause(&f->early.worker, true);
+    if (r == 0 && f->cfg.locks)
+        zc_locks_pause(f->cfg.locks, true);
     return r;
 }
 
@@ -188,7 +194,9 @@ int fuse_load(struct zc_fuse *f, struct zc_error *err)
     if (fuse_session_mount(f->se, device) != 0)
         return zc_error_set(err, -EBADF,
                             "libfuse cannot use the previous daemon's /dev/fuse descriptor");
-    int r = load_handshake(f, err);
+    int r = fuse_flock_start(f, err);
+    if (r == 0)
+        r = load_handshake(f, err);
     if (r < 0)
         return r;
     f->taken_over = true;
@@ -200,6 +208,8 @@ int fuse_load(struct zc_fuse *f, struct zc_error *err)
 void zc_fuse_resume(struct zc_fuse *f)
 {
     zc_worker_pause(&f->early.worker, false);
+    if (f->cfg.locks)
+        zc_locks_pause(f->cfg.locks, false);
     fuse_commits_replay(f);
     fuse_loop_resume(f->loop);
     fuse_notifier_resume(&f->expire);

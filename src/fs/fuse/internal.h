@@ -117,6 +117,12 @@ struct zc_fuse {
     int open_table_fd; /* memory file with the open files; see open_table.c */
     struct fuse_open_table *open_table;
     struct fuse_old_inodes *old_inodes; /* NULL in incarnation 0 */
+    /* With cfg.locks; see flock.c: */
+    int locks_fd; /* the table's journal, which it owns; else -1 */
+    struct fuse_readers *readers;
+    pthread_mutex_t name_changes_lock; /* a leaf lock */
+    struct zc_list name_changes;
+
     struct fuse_notifier expire;
     struct fuse_pipes pipes;
     _Atomic int read_ahead_kib; /* the window that fuse_read_ahead has set last, or 0 */

@@ -11,6 +11,8 @@
 #include "base/lock.h"
 #include "base/thread.h"
 #include "data/fetch/disk.h"
+#include "fs/fuse/flock.h"
+#include "fs/fuse/readers.h"
 #include "fs/fuse/waits.h"
 
 #include <errno.h>
@@ -154,7 +156,7 @@ void fuse_loop_execute(struct fuse_loop *l, const struct fuse_buf *buf)
 {
     struct zc_fuse *f = l->f;
     const struct fuse_in_header *in = buf->mem;
-    if (f->incarnation && !fuse_recovery_filter(f, buf->mem))
+    if (fuse_flock_execute(f, in) || (f->incarnation && !fuse_recovery_filter(f, buf->mem)))
         return;
     /* The thread stays idle during INIT, so that no second thread starts and reads the device while
      * the connection's flags change. */
@@ -182,6 +184,20 @@ void fuse_loop_execute_external(struct fuse_loop *l, const struct fuse_buf *buf)
     atomic_fetch_sub(&l->idle, 1);
 }
 
+/* Reads a request. On a mount with a lock table, a RELEASE unlocks its file before anything else. */
+static int loop_receive(struct zc_fuse *f, struct fuse_reader *reader, struct fuse_buf *buf)
+{
+    if (!reader)
+        return fuse_session_receive_buf(f->se, buf);
+    fuse_reader_advance(reader); /* FUSE_READER_READING */
+    int r = fuse_session_receive_buf(f->se, buf);
+    fuse_reader_advance(reader); /* FUSE_READER_RELEASING */
+    if (r > 0)
+        fuse_flock_release(f, buf->mem);
+    fuse_reader_advance(reader); /* FUSE_READER_SERVING */
+    return r;
+}
+
 static void *loop_work(void *arg)
 {
     struct fuse_loop *l = arg;
@@ -191,8 +207,9 @@ static void *loop_work(void *arg)
     sigaddset(&set, LOOP_SIGNAL);
     pthread_sigmask(SIG_UNBLOCK, &set, NULL);
     pthread_setname_np(pthread_self(), "zc-fuse");
+    struct fuse_reader *reader = l->f->readers ? fuse_readers_join(l->f->readers) : NULL;
     while (loop_wait_while_quiesced(l)) {
-        int r = fuse_session_receive_buf(l->f->se, &buf);
+        int r = loop_receive(l->f, reader, &buf);
         if (r > 0)
             fuse_loop_execute(l, &buf);
         else if (r != -EINTR && r != -EAGAIN)
@@ -213,8 +230,12 @@ int fuse_loop_new(struct zc_fuse *f, struct fuse_loop **out)
     unsigned most = f->cfg.max_threads ? f->cfg.max_threads : LOOP_THREADS;
     struct fuse_loop *l = calloc(1, sizeof(*l) + (most + LOOP_SPARE_THREADS) * sizeof(*l->threads));
     const struct sigaction call = {.sa_handler = loop_on_signal, .sa_flags = SA_RESTART};
-    if (!l)
+    if (f->cfg.locks)
+        f->readers = fuse_readers_new(most + LOOP_SPARE_THREADS);
+    if (!l || (f->cfg.locks && !f->readers)) {
+        free(l);
         return -ENOMEM;
+    }
     l->f = f;
     l->max_threads = most;
     pthread_mutex_init(&l->lock, NULL);

@@ -3,6 +3,7 @@ fuse_module_lib = static_library('zc_fuse',
   'crash_recovery.c',
   'dir_ids.c',
   'early_reply.c',
+  'flock.c',
   'fuse.c',
   'handover.c',
   'loop.c',
@@ -19,7 +20,8 @@ fuse_module_lib = static_library('zc_fuse',
   'passthrough.c',
   'pipes.c',
   'point.c',
+  'readers.c',
   'reply.c',
   'waits.c',
   include_directories: inc, dependencies: [base_dep, fuse_dep])
-fuse_module_dep = declare_dependency(link_with: fuse_module_lib, dependencies: [file_dep, base_dep, fuse_dep])
+fuse_module_dep = declare_dependency(link_with: fuse_module_lib, dependencies: [file_dep, locks_dep, base_dep, fuse_dep])

@@ -5,8 +5,11 @@
  * the kernel, so that it answers writes with EROFS itself; what is missing in the table it answers
  * with ENOSYS and does not ask again (xattrs, access).
  */
+#include "fs/fuse/flock.h"
 #include "fs/fuse/waits.h"
 #include "fs/vfs/view.h"
+
+#include "base/log.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,7 +28,10 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
     fuse_set_feature_flag(conn, FUSE_CAP_SPLICE_WRITE);
     fuse_unset_feature_flag(conn, FUSE_CAP_SPLICE_READ);
     fuse_unset_feature_flag(conn, FUSE_CAP_AUTO_INVAL_DATA); /* a node's bytes never change */
-    fuse_unset_feature_flag(conn, FUSE_CAP_FLOCK_LOCKS);
+    if (!f->cfg.locks)
+        fuse_unset_feature_flag(conn, FUSE_CAP_FLOCK_LOCKS);
+    else if (!fuse_set_feature_flag(conn, FUSE_CAP_FLOCK_LOCKS))
+        zc_err("this kernel does not pass flock on to FUSE, so --global-locks has no effect");
     fuse_unset_feature_flag(conn, FUSE_CAP_POSIX_LOCKS);
     conn->max_write = FUSE_REQUEST_MAX; /* of reads, too */
     /* Read-ahead and the writeback of mapped pages may wait for the store. The limit is high so
@@ -111,6 +117,7 @@ static void ops_statfs(fuse_req_t req, fuse_ino_t ino)
 
 static void names_done(void *user, int err)
 {
+    fuse_flock_change_end(user, err);
     reply_err(user, err < 0 ? ops_errno(err) : 0);
 }
 
@@ -132,6 +139,7 @@ static void ops_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 
 static void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
+    fuse_flock_change_begin(req, 0, NULL, parent, name);
     zc_vfs_remove(ops_self(req)->vfs, parent, name, ZC_KIND_FILE, names_done, req);
 }
 
@@ -150,6 +158,7 @@ static void ops_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse
     }
     fuse_dir_ids_invalidate(ops_self(req), parent, name);
     fuse_dir_ids_invalidate(ops_self(req), to_parent, to_name);
+    fuse_flock_change_begin(req, parent, name, to_parent, to_name);
     zc_vfs_rename(ops_self(req)->vfs, parent, name, to_parent, to_name, flags & RENAME_NOREPLACE,
                   names_done, req);
 }

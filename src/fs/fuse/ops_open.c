@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FUSE operations open, create and release. */
+#include "fs/fuse/flock.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
 #include "fs/vfs/view.h"
@@ -51,6 +52,13 @@ static void open_claim(struct zc_fuse *f, fuse_req_t req, const struct zc_opened
         zc_file_abandon_open(f->files, o->handle);
 }
 
+/* Releases a handle that the kernel has not received, and for which it sends no RELEASE. */
+static void open_undo(struct zc_fuse *f, uint64_t handle)
+{
+    fuse_flock_abandon(f, handle);
+    open_release(f, handle);
+}
+
 static void open_answer(void *user, int err, const struct zc_opened *o)
 {
     fuse_req_t req = user;
@@ -69,11 +77,11 @@ static void open_answer(void *user, int err, const struct zc_opened *o)
     open_count(f, o);
     zc_file_log(f->files, o->handle, fuse_req_ctx(req)->pid);
     fuse_open_table_add(f, fuse_node_id(f, o->inode), o, &fi);
+    fuse_flock_opened(f, fuse_node_id(f, o->inode), o->inode, o->handle);
     open_claim(f, req, o);
     uint64_t handle = o->handle;
-    /* the open was interrupted, so the kernel will send no RELEASE */
     if (reply_open(req, &fi) == -ENOENT)
-        open_release(f, handle);
+        open_undo(f, handle);
 }
 
 void ops_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
@@ -102,6 +110,7 @@ static void open_created(void *user, int err, const struct zc_node *node, const 
         e.ino = fuse_node_id(f, node->id);
         fuse_open_table_add(f, e.ino, o, &fi);
     }
+    fuse_flock_opened(f, e.ino, node->id, o->handle);
     e.attr_timeout = OPEN_CREATED_S;
     /* Python's open() uses this as its buffer size. It is large because every write is a request to
      * the daemon. */
@@ -112,7 +121,7 @@ static void open_created(void *user, int err, const struct zc_node *node, const 
     uint64_t handle = o->handle;
     bool interrupted = reply_create(req, &e, &fi) == -ENOENT;
     if (interrupted)
-        open_release(f, handle);
+        open_undo(f, handle);
     if (interrupted && is_old_id)
         fuse_old_inode_close(f, e.ino, true);
     if (interrupted || is_old_id)

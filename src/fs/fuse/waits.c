@@ -9,6 +9,8 @@
  */
 #include "fs/fuse/waits.h"
 
+#include "fs/locks/locks.h"
+
 #include <linux/fuse.h>
 
 enum pending_state {
@@ -43,6 +45,8 @@ void fuse_request_dispatch(struct zc_fuse *f, const struct fuse_buf *buf)
     if (in->opcode == FUSE_INTERRUPT) {
         const struct fuse_interrupt_in *args = (const void *)(in + 1);
         fuse_callers_note_interrupt(f->callers, args->unique);
+        if (f->cfg.locks)
+            zc_locks_interrupt(f->cfg.locks, args->unique);
         return;
     }
     current_request = buf;

@@ -114,6 +114,7 @@ struct zc_vfs_source_config {
     struct zc_shared_mtimes *mtimes; /* the times of the files that the cluster wrote, or NULL */
     struct zc_attrs *attrs; /* attribute records, or NULL; owned by the caller, like `be` */
     bool persists_attrs;    /* the store has those records */
+    bool global_locks;      /* the store has the leases of lock files */
     /* TTL of listings and attributes. ZC_TTL_INDEFINITE: they never expire. 0: every lookup and
      * open queries the store. */
     int64_t ttl_ns;

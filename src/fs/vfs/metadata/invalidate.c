@@ -95,15 +95,15 @@ static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *nam
 }
 
 /* Queues the kernel's entries by name, or with `sweep` tries to leave them to the sweep, and then
- * returns true. A refresh spares staged files, and needs no check of opens because it waits for the
- * sweep. */
+ * returns true. A refresh needs no check of opens because it waits for the sweep. It spares staged
+ * files, except under global locks, where a closed one would hide the previous holder's version. */
 static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refresh, bool sweep)
 {
     pthread_mutex_lock(&d->lock);
     bool swept = sweep && d->n && vfs_sweep_schedule(v, d, !refresh);
     for (uint32_t i = 0; i < d->n; i++) {
         struct vfs_entry *e = &d->entries[i];
-        if (refresh && vfs_entry_is_staged(e))
+        if (refresh && vfs_entry_is_staged(e) && !d->src->cfg.global_locks)
             continue;
         if (!(e->flags & VFS_GONE) && invalidate_entry(v, d, i) && e->flags & VFS_KERNEL_REF &&
             (!swept || vfs_entry_is_staged(e)))

@@ -21,11 +21,12 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
  * Returns false if they need no new record, and otherwise its text. Under d->lock. */
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
                       char text[ZC_ATTRS_TEXT]);
-/* Returns true if `name` in the source's directory `dir` is reserved for the persisted records. */
+/* Returns true if `name` in the source's directory `dir` is reserved for records and leases. */
 static inline bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir,
                                      const char *name)
 {
-    return s && s->cfg.persists_attrs && !*dir && strcmp(name, ZC_ATTRS_DIRECTORY) == 0;
+    return s && (s->cfg.persists_attrs || s->cfg.global_locks) && !*dir &&
+           strcmp(name, ZC_ATTRS_DIRECTORY) == 0;
 }
 /* The job of zc_vfs_apply_attrs. */
 void vfs_attrs_run(struct zc_job *job, bool ending);

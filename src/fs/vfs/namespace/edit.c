@@ -194,9 +194,9 @@ int edit_name_ok(const struct edit *e, const char *path, enum zc_kind kind)
     struct zc_error why = {0};
     int r = zc_backend_name_ok(e->src->cfg.be, path, kind, &why);
     if (vfs_attrs_reserve(e->src, "", path))
-        r = zc_error_set(&why, -EPERM,
-                         "%s/%s is reserved by --persist-attributes: use another name",
-                         e->src->cfg.be->url, path);
+        r = zc_error_set(&why, -EPERM, "%s/%s is reserved by --%s: use another name",
+                         e->src->cfg.be->url, path,
+                         e->src->cfg.persists_attrs ? "persist-attributes" : "global-locks");
     if (r < 0)
         zc_warn("%s", why.text);
     return r;

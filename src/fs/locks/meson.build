@@ -1,0 +1,16 @@
+locks_lib = static_library('zc_locks',
+  'flock.c',
+  'journal.c',
+  'lease.c',
+  'locks.c',
+  'names.c',
+  'object.c',
+  'open_file.c',
+  'path_lease.c',
+  'probe.c',
+  'requests.c',
+  'restore.c',
+  'waiters.c',
+  'worker.c',
+  include_directories: inc, dependencies: [base_dep])
+locks_dep = declare_dependency(link_with: locks_lib, dependencies: [backend_dep, base_dep])
