@@ -48,6 +48,10 @@ sim_order = executable('sim_order', 'order_main.c', 'order_sim.c',
   c_args: '-Dclock_gettime=sim_clock_gettime', include_directories: inc, dependencies: [base_dep])
 test('sim-order', sim_order, suite: 'sim', timeout: 300)
 
+sim_leases = executable('sim_leases', 'leases.c', files('../../src/fs/locks/lease.c'), include_directories: inc,
+  dependencies: [base_dep])
+test('sim-leases', sim_leases, suite: 'sim', timeout: 300)
+
 # The write path under all short sequences of events, and under random longer ones.
 sim_writes_wraps = []
 foreach name : ['clock_gettime', 'fsync', 'pwrite64', 'zc_worker_post', 'stage_wait', 'zc_cache_reserve_external',
