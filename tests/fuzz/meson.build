@@ -43,6 +43,7 @@ fuzz_targets = [
   ['peer_notice', [peer_dep]],
   ['shared_mtimes', [backend_dep]],
   ['attrs', [backend_dep]],
+  ['lease', [locks_dep]],
   ['reuse_record', [peer_dep]],
   ['s3_list', [backend_dep]],
   ['s3_error', [backend_dep]],

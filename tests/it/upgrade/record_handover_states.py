@@ -157,3 +157,13 @@ def test_cluster(zc, bucket, scene):
     os.listdir(nodes[0].join("d"))
     record(nodes[0], scene)
     check(scene, "known_members", "attribute_table.records", "vfs.directory.entry.watch", "vfs.source.watch")
+
+
+def test_locks(zc, bucket, scene):
+    """A held lock file."""
+    source, proxy, _ = bucket
+    m = zc.mount(source, "--writable", "--global-locks", server=proxy)
+    with Program(m.path) as p:
+        p.run("f = open_in('a.lock', os.O_RDONLY | os.O_CREAT); fcntl.flock(f, fcntl.LOCK_EX)")
+        record(m, scene)
+    check(scene, "session.locks")

@@ -292,3 +292,26 @@ def test_hdf5_writer_is_refused_beside_a_reader(zc, source, program):
     writer.do(opened.format(path, "r+") + "\nf['a'][0] = 7; f.close()")
     reader.do(opened.format(path, "r"))
     assert reader("list(map(int, f['a'][:]))") == [7, 2, 3]
+
+
+@pytest.mark.parametrize("source", ["versitygw"], indirect=True)
+class TestWithGlobalLocks:
+    """The daemon then keeps all flock locks, and must behave like the kernel."""
+
+    @pytest.fixture(autouse=True)
+    def global_locks(self, zc):
+        zc.daemon_env["ZCACHE_GLOBAL_LOCKS"] = "true"
+        yield
+        assert all("locks" in mount.status() for mount in zc.mounts)
+
+    def test_exclusion(self, zc, source, program):
+        test_locks_exclude(zc, source, (), program)
+
+    def test_renames(self, zc, source, program):
+        test_locks_outlive_renames(zc, source, program)
+
+    def test_sqlite(self, zc, source, program):
+        test_sqlite_reader_beside_a_writer(zc, source, program, "delete")
+
+    def test_hdf5(self, zc, source, program):
+        test_hdf5_writer_is_refused_beside_a_reader(zc, source, program)
