@@ -156,7 +156,7 @@ static void change_free(struct flock_change *c)
     free(c);
 }
 
-/* After a failure the table keeps the old path, which makes it stricter and never laxer. */
+/* Without memory, the lock files keep their old paths. */
 void fuse_flock_change_begin(fuse_req_t req, uint64_t from_dir, const char *from, uint64_t dir,
                              const char *name)
 {

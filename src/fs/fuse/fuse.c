@@ -5,6 +5,7 @@
 #include "base/thread.h"
 #include "fs/fuse/flock.h"
 #include "fs/fuse/overlay.h"
+#include "fs/fuse/readers.h"
 #include "fs/fuse/recovery.h"
 #include "fs/fuse/waits.h"
 #include "fs/locks/locks.h"
@@ -188,7 +189,7 @@ void zc_fuse_free(struct zc_fuse *f)
     fuse_dir_ids_free(f);
     fuse_open_table_free(f);
     free(f->callers);
-    free(f->readers);
+    fuse_readers_free(f->readers);
     free(f->mountpoint);
     free(f);
 }

@@ -8,8 +8,7 @@
  */
 #include "fs/fuse/readers.h"
 
-#include "base/proc.h"
-
+#include <fcntl.h>
 #include <string.h>
 
 #define READERS_POLL_US 50
@@ -26,18 +25,27 @@ struct fuse_readers *fuse_readers_new(unsigned capacity)
     return calloc(1, sizeof(struct fuse_readers) + capacity * sizeof(struct fuse_reader));
 }
 
+void fuse_readers_free(struct fuse_readers *all)
+{
+    for (unsigned i = 0; all && i < all->n; i++)
+        zc_cleanup_close(&all->at[i].stat_fd);
+    free(all);
+}
+
 struct fuse_reader *fuse_readers_join(struct fuse_readers *all)
 {
     struct fuse_reader *r = &all->at[atomic_fetch_add(&all->n, 1)];
-    r->thread = gettid();
+    r->stat_fd = open("/proc/thread-self/stat", O_RDONLY | O_CLOEXEC);
     return r;
 }
 
 /* Returns the thread's state as in proc_pid_stat(5), or 0 if it is unknown. */
-static char reader_state(const struct fuse_reader *r)
+static int reader_state(const struct fuse_reader *r)
 {
-    zc_autofree char *stat = zc_proc_text("/proc/self/task/%d/stat", (int)r->thread);
-    const char *name_end = stat ? strrchr(stat, ')') : NULL;
+    char stat[64] = "";
+    if (pread(r->stat_fd, stat, sizeof(stat) - 1, 0) <= 0)
+        return 0;
+    const char *name_end = strrchr(stat, ')');
     return name_end && name_end[1] ? name_end[2] : 0;
 }
 
@@ -49,7 +57,7 @@ static void reader_await(const struct fuse_reader *r, int64_t since_ns)
     uint64_t served = first - first % FUSE_READER_PHASES + FUSE_READER_PHASES;
     for (int64_t limit_ns = READERS_MAX_NS; r->steps < served; usleep(READERS_POLL_US)) {
         if (r->steps % FUSE_READER_PHASES == FUSE_READER_READING) {
-            char state = reader_state(r);
+            int state = reader_state(r);
             if (state == 'S' && r->steps % FUSE_READER_PHASES == FUSE_READER_READING)
                 return;
             if (!state)

@@ -18,12 +18,13 @@ enum fuse_reader_phase {
 
 struct fuse_reader {
     _Atomic uint64_t steps; /* the number of phases that it has entered */
-    _Atomic pid_t thread;
-    char padding[52]; /* each thread writes to a cache line of its own */
+    int stat_fd;            /* its file "stat" in /proc, or -1 */
+    char padding[52];       /* each thread writes to a cache line of its own */
 };
 
-/* Returns a table for up to `capacity` threads, or NULL. Free it with free(). */
+/* Returns a table for up to `capacity` threads, or NULL. */
 struct fuse_readers *fuse_readers_new(unsigned capacity);
+void fuse_readers_free(struct fuse_readers *all); /* after the threads have ended; accepts NULL */
 /* Adds the calling thread, in the phase FUSE_READER_SERVING. */
 struct fuse_reader *fuse_readers_join(struct fuse_readers *all);
 /* Enters the next phase. */

@@ -68,10 +68,10 @@ static int probe_write(struct probe *p, const char *version)
     struct zc_req req = {.version = version};
     zc_mark_new("", req.mark);
     int r = lease_object_prepare_write(&req, NULL);
-    zc_autoclose int body = req.fd;
     p->err = req.err;
     if (r == 0)
         r = probe_send(p, &req);
+    zc_cleanup_close(&req.fd);
     if (r == -EEXIST || r == -ESTALE)
         return 0;
     return r < 0 ? r : 1;

@@ -78,7 +78,7 @@ def test_locks_and_waiters_survive(bucket, replace, locker):
     await_waiters(m, "/b.lock", 1)
     locker(other, "closed.lock").lock()
     opened.lock()
-    assert [locker(where, name).is_refused() for where in (m, other) for name in ("a.lock", "locks/other")] == [True] * 4
+    assert all(locker(where, name).is_refused() for where in (m, other) for name in ("a.lock", "locks/other"))
     assert all(waiter.waits() for waiter in (data_waiter, local_waiter, remote_waiter))
     holder.unlock()
     reader.kill()

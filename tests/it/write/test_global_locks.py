@@ -20,6 +20,7 @@ from support.doctor import WRITABLE, thorough
 from support.filtered_bucket import BUSY, DENIED
 from support.global_locks import (  # noqa: F401
     COUNTER, LEASES, STYLES, await_waiters, bucket, count_together, lock_files, locker)
+from support.guides import Guide, run_commands
 from support.kubelet import Node
 from support.zcache import wait_for
 
@@ -42,6 +43,28 @@ def test_a_real_store_excludes(zc, stores, new_bucket, kind):
     source = "s3://" + new_bucket(server, COUNTER)
     mounts = [zc.mount(source, "--writable", "--global-locks", *LONG_TTL, server=server) for _ in range(3)]
     assert count_together(mounts * 2, "blocking", 5) == (30, 1)
+
+
+def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker):
+    """A file stays staged for a moment after its close."""
+    first, second = bucket.mount(*LONG_TTL), bucket.mount(*LONG_TTL)
+    ours, theirs = locker(first, "a.lock"), locker(second, "a.lock")
+    ours.lock().run("w = open_in('state', os.O_WRONLY | os.O_CREAT); os.write(w, bytes(8 << 20)); os.fsync(w)")
+    ours.unlock()
+    theirs.lock()
+    Path(second.join("state")).write_bytes(b"theirs")
+    theirs.unlock()
+    assert ours.lock().run("os.close(w); result = os.read(open_in('state', os.O_RDONLY), 9)") == b"theirs"
+
+
+@pytest.mark.full
+@pytest.mark.needs("root")
+def test_the_recipe_of_the_guide(zc, stores, new_bucket):
+    server = stores.get("versitygw")
+    name = new_bucket(server, {"shared/sample": b"sample"})
+    [recipe] = Guide("lock-files", {"my-bucket": name, "/mnt/shared": "/mnt/data"}).blocks("commands")
+    run_commands(zc, recipe, server.env())
+    assert server.client().get_object(Bucket=name, Key="shared/turns")["Body"].read().strip()
 
 
 def test_only_lock_files_cross_mounts(bucket, locker):
@@ -384,7 +407,7 @@ def test_volumes_have_the_option_only_as_an_attribute(zc, bucket, locker):
     attributes = {"source": f"s3://{bucket.name}", "endpoint-url": bucket.proxy.url, "writable": "true"}
     locker(bucket.mount(), "a.lock").lock()
     with Node(zc, bucket.proxy.url, {"ZCACHE_GLOBAL_LOCKS": "true"}) as node:
-        volumes = [node.publish(node.volume({**attributes, **more}, secrets)) for more in ({"global-locks": "true"}, {})]
+        volumes = [node.publish(node.volume(attributes | more, secrets)) for more in ({"global-locks": "true"}, {})]
         refused = [subprocess.run(["flock", "-n", v.join("a.lock"), "true"], check=False).returncode for v in volumes]
         assert refused == [1, 0]
         for volume in volumes:
