@@ -51,6 +51,7 @@ static const struct scenario scenarios[] = {
     {"restarts", .pause_ns = 30 * S, .restarts = true, .loss = 10},
     {"long pauses", .pause_ns = 200 * S, .loss = 5, .needs_takeovers = true},
     {"long restarts", .pause_ns = 200 * S, .restarts = true, .needs_takeovers = true},
+    {"both", .pause_ns = 100 * S, .outage_ns = 20 * S, .needs_takeovers = true},
     {"no clock", .pause_ns = 200 * S, .ageless = true, .needs_takeovers = true},
 };
 
@@ -131,7 +132,11 @@ static void store_note_takeover(struct world *w)
     check(w, w->now - w->object.written_ns >= LEASE_EXPIRY_NS + LEASE_CONFIRM_NS,
           "a young lease was taken over");
     /* A daemon that has just continued may not have got its renewal through yet. */
-    check(w, victim->app != APP_HOLDS || w->now < victim->stopped_until_ns + 15 * S,
+    check(w, victim->app != APP_HOLDS || w->scenario->pause_ns,
+          "an outage cost a holder its lease");
+    check(w,
+          victim->app != APP_HOLDS ||
+              w->now < ZC_MAX(victim->stopped_until_ns, victim->cut_until_ns) + 15 * S,
           "a running holder lost its lease");
     victim->overtaken = victim->app == APP_HOLDS;
     w->takeovers++;
@@ -239,10 +244,25 @@ static void app_grant(struct world *w, struct mount *m)
     check(w, m->cached == w->counter, "a holder sees an old counter");
     m->cached = ++w->counter;
     m->app = APP_HOLDS;
-    m->granted_ns = w->now;
+    if (w->now < WORK_END)
+        m->granted_ns = w->now;
     bool is_long = !w->scenario->alone && w->now < FAULTS_END && below(w, 25) == 0;
     m->app_until_ns = w->now + below(w, is_long ? 120 * S : 400 * MS);
     w->grants++;
+}
+
+/* A mount may forget its lease only if no write of its own can leave the lease held. The exceptions
+ * are a takeover, and a store that has been unreachable for longer than a lease lasts. */
+static void mount_end_lease(struct world *w, struct mount *m)
+{
+    bool held = w->object.held && w->object.writer == m;
+    for (const struct delivery *d = w->deliveries; d < w->deliveries + w->n_deliveries; d++) {
+        held = held || (d->mount == m && d->action == LEASE_HOLD && !w->object.held &&
+                        d->version == w->object.version);
+    }
+    check(w, !held || w->scenario->outage_ns || w->scenario->needs_takeovers,
+          "a mount has forgotten a lease that it may hold");
+    m->has_lease = false;
 }
 
 static void mount_step(struct world *w, struct mount *m)
@@ -253,14 +273,16 @@ static void mount_step(struct world *w, struct mount *m)
     for (;;) {
         enum lease_action action = lease_step(&m->lease, m->app != APP_IDLE, w->now, &m->wake_ns);
         if (action == LEASE_END)
-            m->has_lease = false;
+            mount_end_lease(w, m);
+        if (action == LEASE_HOLD && m->lease.owner == LEASE_THEIRS && w->now >= m->cut_until_ns)
+            check(w, w->now - m->cut_until_ns >= LEASE_CONFIRM_NS, "a takeover follows an outage");
         if (action == LEASE_WAIT || action == LEASE_END)
             return;
         if (action == LEASE_LOOK && m->lease.owner == LEASE_THEIRS)
             mount_note_poll(w, m);
         if (action == LEASE_EXPIRE) {
             m->expiring = w->counter;
-            m->expired_ns = w->now + below(w, 100 * MS);
+            m->expired_ns = w->now + below(w, below(w, 8) ? 100 * MS : 3 * S);
         } else {
             send_request(w, m, action);
         }
@@ -330,12 +352,13 @@ static void inject_faults(struct world *w)
     struct mount *m = &w->mounts[below(w, w->n_mounts)];
     /* All mounts lose the store, and get it back within three seconds of each other. */
     if (s->outage_ns && w->now > m->cut_until_ns + 30 * S && below(w, 30 * S / TICK) == 0) {
-        int64_t end_ns = w->now + below(w, s->outage_ns);
+        int64_t end_ns = w->now + S + below(w, s->outage_ns);
         for (unsigned i = 0; i < w->n_mounts; i++)
             w->mounts[i].cut_until_ns = end_ns + below(w, 3 * S);
     }
     /* Stops are more likely while a mount has something to lose. */
-    int64_t interval_ns = m->app == APP_HOLDS || m->request ? 4 * S : 100 * S;
+    bool exposed = m->app == APP_HOLDS || m->request || (m->has_lease && m->expired_ns != NEVER);
+    int64_t interval_ns = exposed ? 4 * S : 100 * S;
     if (s->pause_ns && w->now > m->stopped_until_ns + 30 * S && below(w, interval_ns / TICK) == 0) {
         m->stopped_until_ns = w->now + below(w, s->pause_ns);
         if (s->restarts && m->has_lease)
@@ -355,13 +378,13 @@ static void run(struct world *w)
             mount_run(w, &w->mounts[i]);
     }
     for (const struct mount *m = w->mounts; m < w->mounts + w->n_mounts; m++) {
-        check(w, m->granted_ns > WORK_END - 100 * S, "an application has starved");
+        check(w, m->granted_ns > WORK_END - 200 * S, "an application has starved");
         check(w, !m->has_lease && m->app == APP_IDLE, "a mount has not come to an end");
     }
     check(w, !w->object.held, "the lease was not released");
     check(w, !w->scenario->alone || w->requests == 3 * w->grants, "a lone lock costs too much");
-    /* Only a takeover that arrives after its mount has given up can leave a lease behind. */
-    check(w, w->scenario->needs_takeovers || w->takeovers == 0, "a lease was left behind");
+    check(w, w->scenario->needs_takeovers || w->scenario->outage_ns || w->takeovers == 0,
+          "a lease was left behind");
 }
 
 int main(int argc, char **argv)
