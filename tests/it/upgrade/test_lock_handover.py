@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from support.filtered_bucket import BUSY
 from support.global_locks import await_waiters, bucket, count_together, lock_files, locker  # noqa: F401
-from support.keeper import end, keeper, kill, later, remount  # noqa: F401
+from support.keeper import drop_quarantined, end, keeper, kill, later, remount  # noqa: F401
 from support.upgrade import at_word, gone, upgrade
 from support.zcache import wait_for
 
@@ -86,6 +86,34 @@ def test_locks_and_waiters_survive(bucket, replace, locker):
     assert [waiter.finish()[0] for waiter in (data_waiter, local_waiter, remote_waiter)] == [0, 0, 0]
     assert locker(other, "b.lock").is_refused()
     assert [where.status()["locks"][name] for where in (m, other) for name in ("lost", "taken_over")] == [0] * 4
+
+
+def test_files_in_any_state_stay_locked(bucket, replace, locker):
+    """After a crash, the daemon knows these inodes only by the kernel's IDs."""
+    states = {"created": ("os.O_RDWR | os.O_CREAT | os.O_TRUNC", "pass"),
+              "synced": ("os.O_RDWR | os.O_CREAT", "os.write(f, b'1'); os.fsync(f)"),
+              "stored": ("os.O_RDWR", "pass"), "cached": ("os.O_RDONLY", "os.read(f, 1)")}
+    files = {name + suffix: state for name, state in states.items() for suffix in ("", ".lock")}
+    for name in "stored", "cached", "stored.lock", "cached.lock":
+        bucket.put(name, b"content")
+    m = bucket.mount()
+    m.warm()
+    holder = locker(m, "a.lock")
+    holder.run("held = []")
+    for name, (flags, then) in files.items():
+        holder.run(f"f = open_in({name!r}, {flags}); held.append(f); {then}; fcntl.flock(f, fcntl.LOCK_EX)")
+    m = replace(m)
+    rival = locker(m, "a.lock")
+    for name, (flags, _) in files.items():
+        rival.run(f"os.close(f); f = open_in({name!r}, {flags})")
+        assert rival.is_refused(), name
+    holder.run("for f in held: fcntl.flock(f, fcntl.LOCK_UN)")
+    for name, (flags, _) in files.items():
+        rival.run(f"os.close(f); f = open_in({name!r}, {flags})")
+        assert not rival.is_refused(), name
+    for program in holder, rival:
+        program.kill()
+    drop_quarantined(m)
 
 
 def test_a_pending_release_is_completed(bucket, replace, locker):
