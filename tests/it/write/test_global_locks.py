@@ -49,7 +49,7 @@ def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker
     """A file stays staged for a moment after its close."""
     first, second = bucket.mount(*LONG_TTL), bucket.mount(*LONG_TTL)
     ours, theirs = locker(first, "a.lock"), locker(second, "a.lock")
-    ours.lock().run("w = open_in('state', os.O_WRONLY | os.O_CREAT); os.write(w, bytes(8 << 20)); os.fsync(w)")
+    ours.lock().run("w = open_in('state', os.O_WRONLY | os.O_CREAT); os.write(w, bytes(64 << 20)); os.fsync(w)")
     ours.unlock()
     theirs.lock()
     Path(second.join("state")).write_bytes(b"theirs")
@@ -222,7 +222,7 @@ def test_a_close_unlocks_before_the_next_attempt(bucket, locker):
     """The kernel does not wait for the daemon to handle a close."""
     locker(bucket.mount(), "data/count").run(
         "[(g := open_in('data/count', os.O_RDONLY), fcntl.flock(g, fcntl.LOCK_EX), os.close(g), "
-        "fcntl.flock(f, fcntl.LOCK_SH | fcntl.LOCK_NB), fcntl.flock(f, fcntl.LOCK_UN)) for _ in range(1000)]")
+        "fcntl.flock(f, fcntl.LOCK_SH | fcntl.LOCK_NB), fcntl.flock(f, fcntl.LOCK_UN)) for _ in range(10000)]")
 
 
 def test_inodes_of_one_path_conflict(zc, bucket, locker):
