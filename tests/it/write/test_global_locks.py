@@ -97,6 +97,7 @@ def test_names_are_relative_to_the_source(zc, bucket, locker):
         os.mkdir(m.join("b/.zcache"))
 
 
+@pytest.mark.usefixtures("idle_clock")
 def test_strict_turns_are_never_refused(bucket, locker):
     """The release is still on its way when the other mount asks."""
     lockers = [locker(bucket.mount(), "a.lock") for _ in range(2)]
@@ -218,11 +219,15 @@ def test_local_locks_match_the_kernel(zc, work, stores, new_bucket, seed):
     assert replay(m.join("d"), seed) == expected
 
 
-def test_a_close_unlocks_before_the_next_attempt(bucket, locker):
+def test_a_close_unlocks_before_the_next_attempt(bucket):
     """The kernel does not wait for the daemon to handle a close."""
-    locker(bucket.mount(), "data/count").run(
-        "[(g := open_in('data/count', os.O_RDONLY), fcntl.flock(g, fcntl.LOCK_EX), os.close(g), "
-        "fcntl.flock(f, fcntl.LOCK_SH | fcntl.LOCK_NB), fcntl.flock(f, fcntl.LOCK_UN)) for _ in range(10000)]")
+    path, until = bucket.mount().join("data/count"), time.monotonic() + 4
+    with open(path, "rb") as later:
+        while time.monotonic() < until:
+            with open(path, "rb") as earlier:
+                fcntl.flock(earlier, fcntl.LOCK_EX)
+            fcntl.flock(later, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            fcntl.flock(later, fcntl.LOCK_UN)
 
 
 def test_inodes_of_one_path_conflict(zc, bucket, locker):
