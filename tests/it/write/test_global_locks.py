@@ -307,6 +307,23 @@ def test_no_lock_without_the_store(zc, bucket, locker, rejection):
     wait_for(lambda: sorted(bucket.leases()) == ["held", "released"])
 
 
+@pytest.mark.parametrize("call", [lambda d: (d / "count").read_bytes(), lambda d: (d / "new").stat(), os.listdir],
+                         ids=["read", "stat", "listdir"])
+def test_an_outage_does_not_hide_the_previous_holders_changes(bucket, locker, call):
+    m = bucket.mount("--read-timeout", "2s")
+    holder, data = locker(m, "a.lock"), Path(m.join("data"))
+    assert os.listdir(data) == ["count"] and m.read("data/count") == b"0"
+    bucket.put("data/count", b"1")
+    bucket.put("data/new", b"")
+    holder.lock()
+    bucket.proxy.filter = lambda request: None if request.key.startswith(LEASES) else BUSY
+    with pytest.raises(OSError) as failure:
+        call(data)
+    bucket.proxy.filter = bucket.filter
+    assert failure.value.errno == errno.EIO
+    assert sorted(os.listdir(data)) == ["count", "new"] and m.read("data/count") == b"1"
+
+
 def test_stalled_uploads_do_not_delay_leases(bucket, locker):
     m = bucket.mount("--max-connections", "1")
     stalled, resume = threading.Event(), threading.Event()

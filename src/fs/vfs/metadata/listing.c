@@ -128,6 +128,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
         vfs_dir_clear_seen(d);
     }
     if (err < 0 && err != -EACCES && err != -ESHUTDOWN && err != -ECANCELED &&
+        !d->src->cfg.global_locks &&
         (d->state == VFS_LISTED || (vfs_keeps_listing(v, d) && vfs_restore(v, d, true)))) {
         if (vfs_mark_unreachable(v, d->src))
             zc_warn("%s/%s: the listing could not be renewed (%s); serving expired metadata",

@@ -111,7 +111,7 @@ static void lookup_single(struct lookup *l);
 static int lookup_failed(struct lookup *l, int err, uint32_t known, struct zc_node *node)
 {
     zc_assert_locked(&l->d->lock);
-    if (err == -EACCES || err == -ESHUTDOWN || err == -ECANCELED ||
+    if (err == -EACCES || err == -ESHUTDOWN || err == -ECANCELED || l->d->src->cfg.global_locks ||
         (known == UINT32_MAX && !vfs_dir_fresh(l->v, l->d)))
         return err;
     if (known != UINT32_MAX) {

@@ -77,12 +77,16 @@ int64_t vfs_root_valid_ns(struct zc_vfs *v, struct zc_vfs_source *s)
 
 bool vfs_mark_unreachable(struct zc_vfs *v, struct zc_vfs_source *s)
 {
+    if (s->cfg.global_locks) /* expired names would hide the previous holder's changes */
+        return false;
     atomic_fetch_add(&s->unreachable_count, 1);
     return atomic_exchange(&s->unreachable_until_s, vfs_now_s(v) + UNREACHABLE_GRACE_S) == 0;
 }
 
 int64_t vfs_revalidate_deadline(struct zc_vfs_source *s)
 {
+    if (s->cfg.global_locks) /* there is no cached answer to fall back on */
+        return 0;
     bool brief = atomic_load(&s->unreachable_until_s) &&
                  atomic_load(&s->unreachable_count) % UNREACHABLE_FULL_RETRY_EVERY != 0;
     return zc_now_ns() + (brief ? UNREACHABLE_DEADLINE : VFS_REVALIDATE_DEADLINE);
