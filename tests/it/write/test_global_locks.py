@@ -57,6 +57,19 @@ def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker
     assert ours.lock().run("os.close(w); result = os.read(open_in('state', os.O_RDONLY), 9)") == b"theirs"
 
 
+@pytest.mark.usefixtures("idle_clock")
+def test_the_next_holder_finds_an_emptied_directory(bucket, locker):
+    """Another client has filled the directories, so they have no markers."""
+    for name in "queue/job", "tree/a/job", "tree/b/job":
+        bucket.put(name, b"")
+    first, second = bucket.mount(), bucket.mount()
+    ours, theirs = locker(first, "a.lock").lock(), locker(second, "a.lock")
+    subprocess.run(["rm", "-r", "tree", "queue/job"], cwd=first.path, check=True)
+    ours.unlock()
+    theirs.lock()
+    assert os.listdir(second.join("queue")) == [] and not os.path.exists(second.join("tree"))
+
+
 @pytest.mark.full
 @pytest.mark.needs("root")
 def test_the_recipe_of_the_guide(zc, stores, new_bucket):

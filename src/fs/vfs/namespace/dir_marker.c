@@ -97,6 +97,8 @@ static void marker_schedule(struct zc_vfs *v, struct vfs_dir *d)
     struct vfs_pending_marker *marker = malloc(sizeof(*marker));
     int64_t ttl = d->src->cfg.ttl_ns;
     int64_t wait = ttl < 0 ? MARKER_DELAY_NS : ZC_MIN(MARKER_DELAY_NS, ttl / 2);
+    if (d->src->cfg.global_locks) /* the next holder of a lock file would miss the directory */
+        wait = 0;
     if (!marker)
         return;
     *marker = (struct vfs_pending_marker){.job.run = marker_write, .d = d};
