@@ -70,6 +70,20 @@ def test_the_next_holder_finds_an_emptied_directory(bucket, locker):
     assert os.listdir(second.join("queue")) == [] and not os.path.exists(second.join("tree"))
 
 
+def test_an_unlink_of_an_open_file_reaches_the_store_before_it_returns(bucket, locker):
+    """The download for the open descriptor outlasts the second after which other sources answer early."""
+    def delay(request, _):
+        if request.command == "GET" and request.key == "job":
+            time.sleep(3)
+
+    bucket.put("job", b"work" * (10 << 20))
+    m = bucket.mount()
+    bucket.proxy.forwarding, bucket.proxy.on_response = threading.Semaphore(100), delay
+    worker = locker(m, "job", "os.O_RDONLY")
+    os.unlink(m.join("job"))
+    assert bucket.get("job") is None and worker.run("result = os.read(f, 4)") == b"work"
+
+
 @pytest.mark.full
 @pytest.mark.needs("root")
 def test_the_recipe_of_the_guide(zc, stores, new_bucket):

@@ -39,7 +39,8 @@ static int preserve_objects(struct edit *e, const char *path)
         if (strcmp(aliases.at[i].src->identity, e->src->identity) != 0)
             scopes[n++] = (struct zc_fetch_scope){aliases.at[i].src->fetch, aliases.at[i].path};
     }
-    if (e->req.op == ZC_OP_REMOVE && e->parent && !e->file.f)
+    /* After an early answer, the next holder of a lock file would still find the file. */
+    if (e->req.op == ZC_OP_REMOVE && e->parent && !e->file.f && !e->src->cfg.global_locks)
         return early_unlink_preserve(e, scopes, n);
     return zc_fetch_preserve(e->v->fetch, scopes, n, edit_continue, e);
 }
