@@ -57,6 +57,33 @@ def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker
     assert ours.lock().run("os.close(w); result = os.read(open_in('state', os.O_RDONLY), 9)") == b"theirs"
 
 
+@pytest.mark.usefixtures("idle_clock")
+def test_the_next_holder_finds_an_emptied_directory(bucket, locker):
+    """Another client has filled the directories, so they have no markers."""
+    for name in "queue/job", "tree/a/job", "tree/b/job":
+        bucket.put(name, b"")
+    first, second = bucket.mount(), bucket.mount()
+    ours, theirs = locker(first, "a.lock").lock(), locker(second, "a.lock")
+    subprocess.run(["rm", "-r", "tree", "queue/job"], cwd=first.path, check=True)
+    ours.unlock()
+    theirs.lock()
+    assert os.listdir(second.join("queue")) == [] and not os.path.exists(second.join("tree"))
+
+
+def test_an_unlink_of_an_open_file_reaches_the_store_before_it_returns(bucket, locker):
+    """The download for the open descriptor outlasts the second after which other sources answer early."""
+    def delay(request, _):
+        if request.command == "GET" and request.key == "job":
+            time.sleep(3)
+
+    bucket.put("job", b"work" * (10 << 20))
+    m = bucket.mount()
+    bucket.proxy.forwarding, bucket.proxy.on_response = threading.Semaphore(100), delay
+    worker = locker(m, "job", "os.O_RDONLY")
+    os.unlink(m.join("job"))
+    assert bucket.get("job") is None and worker.run("result = os.read(f, 4)") == b"work"
+
+
 @pytest.mark.full
 @pytest.mark.needs("root")
 def test_the_recipe_of_the_guide(zc, stores, new_bucket):
@@ -305,6 +332,23 @@ def test_no_lock_without_the_store(zc, bucket, locker, rejection):
     bucket.rule = lambda request: None
     new.lock()
     wait_for(lambda: sorted(bucket.leases()) == ["held", "released"])
+
+
+@pytest.mark.parametrize("call", [lambda d: (d / "count").read_bytes(), lambda d: (d / "new").stat(), os.listdir],
+                         ids=["read", "stat", "listdir"])
+def test_an_outage_does_not_hide_the_previous_holders_changes(bucket, locker, call):
+    m = bucket.mount("--read-timeout", "2s")
+    holder, data = locker(m, "a.lock"), Path(m.join("data"))
+    assert os.listdir(data) == ["count"] and m.read("data/count") == b"0"
+    bucket.put("data/count", b"1")
+    bucket.put("data/new", b"")
+    holder.lock()
+    bucket.proxy.filter = lambda request: None if request.key.startswith(LEASES) else BUSY
+    with pytest.raises(OSError) as failure:
+        call(data)
+    bucket.proxy.filter = bucket.filter
+    assert failure.value.errno == errno.EIO
+    assert sorted(os.listdir(data)) == ["count", "new"] and m.read("data/count") == b"1"
 
 
 def test_stalled_uploads_do_not_delay_leases(bucket, locker):
