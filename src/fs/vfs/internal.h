@@ -206,6 +206,7 @@ struct vfs_dir {
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
+    int64_t created_ns;   /* when mkdir created it, if `listed_s` is inherited; see new_dir.c */
 
     uint32_t names_sum; /* sum of the hashes of the live entries' names */
     /* State of dir_check.c for this directory, and for its subdirectories. */
@@ -287,6 +288,7 @@ struct zc_vfs {
     /* Time of the last remote change of each path, indexed by the path's hash. A local change of
      * the same path that was in flight at that time may be the older of the two. */
     _Atomic int64_t remote_changes[VFS_REMOTE_CHANGE_SLOTS + 1];
+    struct zc_change_times *change_times; /* for sources that are not given the cluster's */
     _Atomic bool open_retry_reserved;
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */
@@ -464,6 +466,9 @@ struct vfs_dir *vfs_dir_containing(struct zc_vfs *v, uint64_t node, uint32_t *in
 struct vfs_entry *vfs_entry_enter(struct zc_vfs *v, uint64_t node, struct vfs_dir **d);
 void vfs_dir_leave(struct zc_vfs *v, struct vfs_dir *d);
 struct vfs_dir *vfs_dir_by_id(struct zc_vfs *v, uint32_t id);
+/* Brings the subdirectory at entry `index` of `parent` into memory, which must not have it yet.
+ * NULL if the entry is no directory. Under v->lock, held for writing. */
+struct vfs_dir *vfs_dir_load(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index);
 static inline void vfs_dir_pin(struct vfs_dir *d)
 {
     atomic_fetch_add(&d->pins, 1);
@@ -732,6 +737,9 @@ bool vfs_marker_is_pending(struct zc_vfs *v, const struct zc_vfs_source *s, cons
 /* Cancels the pending marker of a directory that another node or a gateway has created, removed or
    renamed. */
 void vfs_marker_cancel(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path);
+/* Returns true if a file is staged, a name is locked or a marker is pending in or below the
+ * directory at `path`. */
+bool vfs_has_pending_work(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path);
 /* Returns true if the entry is a directory that exists although the store may have no key below it,
    because of work that this mount has not finished there. Under d->lock. */
 bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);

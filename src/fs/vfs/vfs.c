@@ -2,6 +2,7 @@
 /* The life of the module's struct; opening files. */
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/symlink_names.h"
+#include "backend/change_times.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -51,7 +52,8 @@ int zc_vfs_new(const struct zc_vfs_config *cfg, struct zc_cache *cache, struct z
     pthread_mutex_init(&v->prefetch_lock, NULL);
     zc_list_init(&v->follows.jobs);
     vfs_prefetch_init(v);
-    if (!v->owners || vfs_dirs_init(v) < 0) {
+    v->change_times = zc_change_times_new();
+    if (!v->owners || !v->change_times || vfs_dirs_init(v) < 0) {
         zc_vfs_free(v);
         return -ENOMEM;
     }
@@ -82,6 +84,7 @@ void zc_vfs_free(struct zc_vfs *v)
     pthread_cond_destroy(&v->ops_idle);
     pthread_mutex_destroy(&v->owners_lock);
     free(v->owners);
+    free(v->change_times);
     free(v);
 }
 

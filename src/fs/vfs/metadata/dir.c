@@ -233,9 +233,7 @@ uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d)
                                  : vfs_number_of(v, vfs_node(d->parent, d->parent_index), NULL);
 }
 
-/* The directory at entry `index` of its parent comes into memory; NULL if it is none. Under v->lock, for
-   writing. */
-static struct vfs_dir *dir_load(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index)
+struct vfs_dir *vfs_dir_load(struct zc_vfs *v, struct vfs_dir *parent, uint32_t index)
 {
     struct vfs_dir *d = NULL;
     pthread_mutex_lock(&parent->lock);
@@ -262,7 +260,7 @@ static struct vfs_dir *dir_find(struct zc_vfs *v, uint64_t node, bool loads)
     struct vfs_dir *parent = place >> 32 < v->dirs_n ? v->dirs[place >> 32] : NULL;
     struct vfs_dir *d = parent ? vfs_dir_at(v, parent, (uint32_t)place) : NULL;
     if (parent && !d && loads)
-        d = dir_load(v, parent, (uint32_t)place);
+        d = vfs_dir_load(v, parent, (uint32_t)place);
     if (d)
         vfs_dir_pin(d);
     pthread_rwlock_unlock(&v->lock);

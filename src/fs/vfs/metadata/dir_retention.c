@@ -7,6 +7,7 @@
  * either, unless they have other keys. Listings and lookups keep these entries in the directory
  * cache, although the store's response lacks them.
  */
+#include "fs/vfs/metadata/listing_age.h"
 #include "fs/vfs/metadata/staged_table.h"
 
 #include "base/text.h"
@@ -45,6 +46,14 @@ static void note_staged_file(void *user, struct zc_staged *f)
     *(bool *)user = true;
 }
 
+bool vfs_has_pending_work(struct zc_vfs *v, const struct zc_vfs_source *s, const char *path)
+{
+    bool staged = false;
+    /* In this order, because a removal queues the marker before it releases its name lock. */
+    vfs_staged_each_below(v, s, path, note_staged_file, &staged);
+    return staged || vfs_is_locked_below(v, s, path) || vfs_marker_is_pending(v, s, path, true);
+}
+
 bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     zc_assert_locked(&d->lock);
@@ -54,17 +63,12 @@ bool vfs_entry_is_retained(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
     const char *parent = d->path;
     zc_autofree char *path =
         zc_text_format("%s%s%s", parent, *parent ? "/" : "", vfs_entry_text(d, e));
-    bool staged = false;
-    if (!path)
-        return false;
-    /* In this order, because a removal queues the marker before it releases its name lock. */
-    vfs_staged_each_below(v, d->src, path, note_staged_file, &staged);
-    return staged || vfs_is_locked_below(v, d->src, path) ||
-           vfs_marker_is_pending(v, d->src, path, true);
+    return path && vfs_has_pending_work(v, d->src, path);
 }
 
 void vfs_dir_confirm_ancestors(struct zc_vfs *v, struct vfs_dir *d)
 {
+    vfs_list_require_new(d); /* for a recursive listing that has not claimed the ancestors yet */
     pthread_rwlock_rdlock(&v->lock);
     for (; vfs_dir_is_implicit(d); d = v->dirs[d->parent]) {
         struct vfs_dir *parent = v->dirs[d->parent];

@@ -7,7 +7,8 @@
 
 /* Returns zc_req.max_age_ns for the listings of a source. */
 int64_t vfs_list_max_age_ns(const struct zc_vfs_source *s);
-/* Makes later listings of the directory reject the pages that the cluster has cached so far. */
+/* Makes later listings of the directory reject the pages that the cluster has cached so far, and
+ * those of recursive listings that are in flight. */
 void vfs_list_require_new(const struct vfs_dir *d);
 
 /* The other functions concern the listing in progress, and require d->lock. */

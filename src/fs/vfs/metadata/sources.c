@@ -123,6 +123,7 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
     if (s) {
         s->v = v;
         s->cfg = *cfg;
+        s->cfg.changes = cfg->changes ? cfg->changes : v->change_times;
         s->cfg.at = s->at = strdup(cfg->at);
         s->cfg.identity = s->identity = strdup(cfg->identity);
         if (cfg->snapshot) {

@@ -14,7 +14,12 @@
  * Each page also shows about how many keys lie below the parent. If they fit in a page, other
  * directories of the parent's depth are requested with all their descendants. A walk of a deep tree
  * thus moves up level by level until its pages are full.
+ *
+ * The requested directories log their changes while the page is in flight (change_log.c). Their
+ * descendants are unknown until it arrives, so they are filled only if the source's change times
+ * show nothing since the request.
  */
+#include "backend/change_times.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_age.h"
@@ -33,6 +38,8 @@ struct tree {
     struct zc_req req;
     struct zc_vfs *v;
     struct vfs_dir *parent; /* pinned */
+    int64_t asked_ns;       /* the page shows all changes before this time */
+    bool skipped;           /* a descendant was not filled, because the page may be outdated */
     uint32_t n;
     struct tree_one {
         struct vfs_dir *d; /* pinned; its `listing` is ours */
@@ -65,7 +72,7 @@ static _Atomic uint32_t *tree_estimate(struct zc_vfs_source *s, const char *path
 static void tree_learn(struct tree *t, uint32_t whole, size_t keys)
 {
     struct zc_vfs_source *s = t->op.src;
-    if (whole == 0 || s->cfg.writable) { /* tree_fill fills no descendants of a writable source */
+    if (whole == 0 || t->skipped) {
         atomic_store(tree_estimate(s, t->dirs[0].path), 0);
         return;
     }
@@ -136,32 +143,53 @@ static int64_t tree_time(const struct zc_entry *e, size_t n, size_t skip)
     return newest[0] ? newest[0] : newest[1];
 }
 
-/* A subdirectory is claimed only when the page arrives, and has missed any invalidation since the
- * request. */
-static void tree_inherit_invalidation(struct vfs_dir *d, struct vfs_dir *below)
+static bool tree_leave(struct vfs_dir *d, int err);
+
+/* Claims the subdirectory at `index` of d for a page that has arrived. Returns NULL if it needs no
+ * listing, or if the page may be older than its table. A subdirectory without a complete listing
+ * qualifies only if it has no entries. */
+static struct vfs_dir *tree_claim_descendant(struct tree *t, struct vfs_dir *d, uint32_t index)
 {
-    pthread_mutex_lock(&d->lock);
-    bool torn = d->torn;
-    pthread_mutex_unlock(&d->lock);
-    if (!torn)
-        return;
+    const char *path;
+    struct vfs_dir *below = tree_claim(t->v, d, index, TREE_NONE | TREE_ALL, &path);
+    if (!below)
+        return NULL;
+    /* The check follows the claim, from which on changes are logged. It covers all of d, because a
+     * rename that gives the name to another directory counts as a change of d. */
     pthread_mutex_lock(&below->lock);
-    below->torn = true;
-    vfs_changed_remotely(below, NULL);
+    int64_t changed_ns = zc_change_times_last(d->src->cfg.changes, d->src->identity, d->path);
+    bool current = ZC_MAX(changed_ns, below->looked_up_ns) < t->asked_ns;
     pthread_mutex_unlock(&below->lock);
+    if (current)
+        return below;
+    t->skipped = true;
+    if (tree_leave(below, -EAGAIN))
+        vfs_list_single(t->v, below, VFS_BIG_DIR);
+    vfs_dir_unpin(t->v, below);
+    return NULL;
+}
+
+/* Returns true if the store may lack changes that this mount has made in the subdirectories of d.
+ * Pending work keeps its directory in memory. */
+static bool tree_has_pending_work(struct tree *t, const struct vfs_dir *d)
+{
+    bool pending = d->src->cfg.writable && atomic_load(&d->children) > 0 &&
+                   vfs_has_pending_work(t->v, d->src, d->path);
+    t->skipped |= pending;
+    return pending;
 }
 
 /* The entries below d, whose own paths are `skip` bytes long, are all there are. Directories first:
-   they hide files of their name. */
-static void tree_fill(struct zc_vfs *v, struct vfs_dir *d, const struct zc_entry *e, size_t n,
-                      size_t skip, int64_t listed_ns)
+   they hide files of their name. With `descends`, d's subdirectories are filled too. */
+static void tree_fill(struct tree *t, struct vfs_dir *d, const struct zc_entry *e, size_t n,
+                      size_t skip, bool descends)
 {
+    struct zc_vfs *v = t->v;
     uint32_t index;
-    const char *path;
     int64_t marker_ns = 0;
     int err = 0;
     pthread_mutex_lock(&d->lock);
-    vfs_list_note_page(d, listed_ns);
+    vfs_list_note_page(d, t->req.result.listed_ns);
     pthread_mutex_unlock(&d->lock);
     for (size_t i = 0, next; i < n && err == 0; i = next) {
         const char *name = e[i].name + skip;
@@ -184,15 +212,10 @@ static void tree_fill(struct zc_vfs *v, struct vfs_dir *d, const struct zc_entry
             vfs_entry_update_dir_mtime(d, index, tree_time(e + i, next - i, skip + len + 1),
                                        VFS_TIME_FILES);
         pthread_mutex_unlock(&d->lock);
-        /* Of one with some names, some may have been found to be replaced since the page was made,
-           or changed here. */
-        struct vfs_dir *below = err == 0 && !d->src->cfg.writable
-                                    ? tree_claim(v, d, index, TREE_NONE | TREE_ALL, &path)
-                                    : NULL;
+        struct vfs_dir *below = err == 0 && descends ? tree_claim_descendant(t, d, index) : NULL;
         err = ZC_MIN(err, 0);
         if (below) {
-            tree_inherit_invalidation(d, below);
-            tree_fill(v, below, e + i, next - i, skip + len + 1, listed_ns);
+            tree_fill(t, below, e + i, next - i, skip + len + 1, true);
             vfs_dir_unpin(v, below);
         }
     }
@@ -281,7 +304,7 @@ static void tree_page(struct zc_req *req, int err)
         if (err == 0 && !in_vain && at > first && (at < n || !req->result.next_token)) {
             whole++;
             names += at - first;
-            tree_fill(t->v, d, e + first, at - first, len + 1, req->result.listed_ns);
+            tree_fill(t, d, e + first, at - first, len + 1, !tree_has_pending_work(t, d));
         } else if (tree_leave(d, in_vain ? -EAGAIN : err)) {
             if (err == 0 || in_vain || tree_refused(err))
                 vfs_list_single(t->v, d, VFS_BIG_DIR);
@@ -377,6 +400,7 @@ bool vfs_tree_list(struct zc_vfs *v, struct vfs_dir *d, bool wide)
     t->req.max = wide ? max : ZC_MIN(max, 2 * t->n * names); /* not all are of the same length */
     t->req.max_age_ns = vfs_list_max_age_ns(s);
     t->req.done = tree_page;
+    t->asked_ns = zc_now_ns();
     if (again)
         t->req.deadline_ns = vfs_revalidate_deadline(s);
     zc_backend_submit(s->cfg.be, &t->req);

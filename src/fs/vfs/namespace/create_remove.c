@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation and removal of names: create, mkdir, unlink and rmdir. */
 #include "fs/vfs/namespace/edit.h"
+#include "fs/vfs/metadata/new_dir.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -156,8 +157,11 @@ static void mkdir_done(struct zc_req *req, int err)
         edit_end(e, err);
         return;
     }
-    req->result.attr = made_attr(e, ZC_KIND_DIR);
-    edit_created(req, err);
+    const struct zc_attr attr = made_attr(e, ZC_KIND_DIR);
+    if (err == 0)
+        err = vfs_new_dir_add(e->v, e->d, e->name, &attr, &e->shown);
+    vfs_names_changed(e->v, e->d);
+    edit_end(e, err);
 }
 
 static int mkdir_begin(struct edit *e)
