@@ -198,6 +198,7 @@ static void status_print(const json_t *v)
     status_summary_print(v);
     status_pins_print(v, json_object_get(v, "cluster") != NULL);
     status_stage_row(v);
+    status_renames_print(v);
     putchar('\n');
     status_daemon_rows(v);
     status_suggest_frozen(v);

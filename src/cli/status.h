@@ -48,6 +48,8 @@ void status_row(const char *label, const char *fmt, ...) ZC_PRINTF(2, 3);
 void status_kernel_view_print(const json_t *v);
 /* Prints a row for each entry of "pins". `share`: the numbers cover one node of a cluster. */
 void status_pins_print(const json_t *v, bool share);
+/* Prints a row for each directory rename in progress. */
+void status_renames_print(const json_t *v);
 /* Prints a row about the symbolic links that a path or pin has skipped, if there are any. */
 void status_links_print(const json_t *row);
 /* Prints how long applications waited for each cause. */

@@ -8,6 +8,7 @@
 
 #include <limits.h>
 #include <stdarg.h>
+#include <string.h>
 #include <sys/ioctl.h>
 
 #define LIMITS_PER_LINE 3
@@ -112,6 +113,30 @@ void status_cost_print(const json_t *v)
         printf("; repeated opens saved %s reads, of files with %s",
                STATUS_COUNT(v, "cost.saved_reads"), STATUS_SIZE(v, "cost.saved_bytes"));
     putchar('\n');
+}
+
+static void rename_print(const char *at, const json_t *rename)
+{
+    const char *slash = strcmp(at, "/") == 0 ? "" : "/";
+    bool lists = zc_json_is(rename, "phase", "listing"); /* its total is unknown */
+    char elapsed[32];
+    status_row("renaming", "%s%s%s to %s%s%s for %s: %s, %s%s%s keys", at, slash,
+               zc_json_text(rename, "from"), at, slash, zc_json_text(rename, "to"),
+               format_duration(zc_json_real(rename, "elapsed_s"), elapsed),
+               zc_json_text(rename, "phase"), STATUS_COUNT(rename, "done"), lists ? "" : " of ",
+               lists ? "" : STATUS_COUNT(rename, "keys"));
+}
+
+void status_renames_print(const json_t *v)
+{
+    size_t i;
+    const json_t *source;
+    json_array_foreach(json_object_get(v, "sources"), i, source)
+    {
+        const json_t *renames = json_object_get(source, "renames");
+        for (size_t k = 0; k < json_array_size(renames); k++)
+            rename_print(zc_json_text(source, "path"), json_array_get(renames, k));
+    }
 }
 
 void status_links_print(const json_t *row)

@@ -32,7 +32,8 @@
 #define SOURCE_LOOK_NS (10 * ZC_NS_PER_S)
 
 /* Wraps the store into what makes it bearable. */
-static int source_wrap(struct zc_daemon_source *s, unsigned attempts, struct zc_error *err)
+static int source_wrap(struct zc_daemon *d, struct zc_daemon_source *s, unsigned attempts,
+                       struct zc_error *err)
 {
     const struct zc_mount_opts *o = &s->plan->o;
     unsigned requests = (unsigned)o->max_connections;
@@ -54,8 +55,10 @@ static int source_wrap(struct zc_daemon_source *s, unsigned attempts, struct zc_
         r = zc_retry_new(s->be, s->net, &retry, &s->be);
     if (r == 0 && o->writable)
         r = zc_confirm_new(s->be, s->net, &s->be);
+    const struct zc_move_config move = {.connections = requests,
+                                        .memory_target = d->cfg->plan->o.memory_target};
     if (r == 0 && o->writable)
-        r = zc_move_new(s->be, s->net, &s->be);
+        r = zc_move_new(s->be, s->net, &move, &s->be);
     return r == 0 ? 0 : zc_error_set(err, r, "cannot set up the source: %s", strerror(-r));
 }
 
@@ -165,7 +168,7 @@ static int source_reach(struct zc_daemon *d, struct zc_daemon_source *s, bool la
             return zc_error_set(err, -ENOMEM, "no memory");
         s->be = s->lazy;
     }
-    r = source_wrap(s, store.attempts, err);
+    r = source_wrap(d, s, store.attempts, err);
     if (r == 0 && !lazy)
         r = source_probe(d, s, err);
     if (r == 0)

@@ -311,6 +311,22 @@ json_t *zc_daemon_cached_json(struct zc_daemon *d, const struct zc_ctl_body *req
     return json_pack("{s:O}", "paths", rows);
 }
 
+static void status_add_rename(void *user, const struct zc_move_progress *p)
+{
+    json_array_append_new(user, json_pack("{s:o s:o s:s s:I s:I s:f}", "from",
+                                          zc_json_string(p->from), "to", zc_json_string(p->to),
+                                          "phase", p->phase, "keys", N(p->keys), "done", N(p->done),
+                                          "elapsed_s", (double)(zc_now_ns() - p->since_ns) / 1e9));
+}
+
+static json_t *status_renames(const struct zc_daemon_source *s)
+{
+    json_t *renames = json_array();
+    if (s->plan->o.writable)
+        zc_move_each_rename(s->be, status_add_rename, renames);
+    return renames;
+}
+
 static json_t *status_source(const struct zc_daemon_source *s)
 {
     struct zc_vfs_source_stats v;
@@ -353,6 +369,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
         zc_json_string(zc_identity_endpoint(s->identity, s->be->url, s->plan->o.cache_scope)));
     if (s->be->commit)
         json_object_set_new(out, "commit", zc_json_string(s->be->commit));
+    json_object_set_new(out, "renames", status_renames(s));
     json_object_set_new(out, "instance", status_instance(s->since_ns));
     json_object_set_new(out, "at_limit",
                         json_pack("{s:f s:f}", "connections_s",

@@ -102,7 +102,7 @@ static int setup(void **state)
     struct zc_dir_config dc = {.path = source, .threads = 2};
     assert_int_equal(zc_dirsrc_new(&dc, &t.be, NULL), 0);
     assert_int_equal(zc_confirm_new(t.be, NULL, &t.be), 0);
-    assert_int_equal(zc_move_new(t.be, NULL, &t.be), 0);
+    assert_int_equal(zc_move_new(t.be, NULL, &(struct zc_move_config){0}, &t.be), 0);
     struct zc_vfs_source_config vs = {.at = "",
                                       .be = t.be,
                                       .identity = "here",

@@ -192,7 +192,7 @@ int main(int argc, char **argv)
     }
     if (zc_net_new(&net_config, &net) < 0 || open_store(net, argv[1], &err) < 0 ||
         zc_retry_new(store, net, &retry, &store) < 0 || zc_confirm_new(store, net, &store) < 0 ||
-        zc_move_new(store, net, &store) < 0) {
+        zc_move_new(store, net, &(struct zc_move_config){0}, &store) < 0) {
         fprintf(stderr, "%s\n", err.text);
         return 1;
     }

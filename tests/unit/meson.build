@@ -36,6 +36,7 @@ unit_tests = [
   ['backend/s3', 's3_evidence', ['httptest.c', 's3test.c'], [backend_dep]],
   ['backend/s3', 's3_refusals', ['httptest.c', 's3test.c'], [backend_dep]],
   ['backend/s3', 's3_regions', ['httptest.c', 'idle_clock.c', 's3test.c'], [backend_dep]],
+  ['backend/layers', 'move_tree', [], [backend_dep]],
   ['backend/s3', 's3_rename', ['httptest.c', 's3test.c', 's3store.c'], [backend_dep]],
   ['backend/s3', 's3_text', [], [backend_dep]],
   ['backend/s3', 's3_write', ['httptest.c', 's3test.c', 's3store.c'], [backend_dep]],

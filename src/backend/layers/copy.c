@@ -115,6 +115,7 @@ static void copy_through_memory(struct move_copy *c)
                                .len = c->attr.size,
                                .size = c->attr.size,
                                .data = copy_data};
+    c->relays = true;
     c->fd = c->attr.size <= COPY_MEMORY_MAX ? memfd_create("copy", MFD_CLOEXEC) : -1;
     if (c->attr.size > COPY_MEMORY_MAX)
         copy_end(c, -EPERM);

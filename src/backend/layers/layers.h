@@ -69,10 +69,30 @@ struct zc_limit_clocks *zc_limit_get_clocks(struct zc_backend *be);
  * precondition failed (confirm.c). Writable sources use it, with the retry wrapper as `inner`. */
 int zc_confirm_new(struct zc_backend *inner, struct zc_net *net, struct zc_backend **out);
 
+/* The limits of directory renames follow these limits of the source. */
+struct zc_move_config {
+    unsigned connections;   /* of the limit wrapper; 0: 64 */
+    uint64_t memory_target; /* bytes; may be 0 */
+};
 /* Creates the wrapper that copies files, and emulates renames in stores that have none (move.c). It
  * is the outermost wrapper of a writable source, with the confirm wrapper as `inner`. Callers must
  * serialize changes of each name, as the name locks of the vfs do. */
-int zc_move_new(struct zc_backend *inner, struct zc_net *net, struct zc_backend **out);
+int zc_move_new(struct zc_backend *inner, struct zc_net *net, const struct zc_move_config *cfg,
+                struct zc_backend **out);
+/* Returns the number of keys above which the rename of a directory fails with -EXDEV. */
+size_t zc_move_max_keys(uint64_t memory_target);
+
+/* The progress of a directory rename that copies and deletes keys. */
+struct zc_move_progress {
+    const char *from, *to;
+    const char *phase;   /* "listing", "copying", "deleting" or "undoing" */
+    uint64_t keys, done; /* the keys that the phase has to handle, and has handled */
+    int64_t since_ns;    /* start of the rename, by zc_now_ns() */
+};
+/* Calls fn for each such rename, under the wrapper's lock. `be` is a move wrapper, or a wrapper
+ * around one. Any thread may call this. */
+void zc_move_each_rename(struct zc_backend *be,
+                         void (*fn)(void *user, const struct zc_move_progress *), void *user);
 
 /* Creates the wrapper that protects newer versions from the writes of callers that are gone
  * (orphan.c). It checks each attempt just before it is sent, so it belongs inside the limit wrapper. */

@@ -19,6 +19,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#define MOVE_CONNECTIONS 64U /* the default of the limit wrapper */
+
 static struct move *move_of(struct zc_layer_req *base)
 {
     return zc_container_of(base, struct move, base);
@@ -117,6 +119,7 @@ static void move_init(struct zc_layer_req *base)
 {
     struct move *m = move_of(base);
     zc_list_init(&m->subs);
+    zc_list_init(&m->link);
     m->copy.attr = (struct zc_attr){.kind = base->in.kind,
                                     .mode = ZC_ID_UNSET,
                                     .uid = ZC_ID_UNSET,
@@ -149,7 +152,7 @@ static void move_cancel(struct zc_layer_req *base)
 }
 
 static const struct zc_layer_ops move_ops = {
-    .size = sizeof(struct zc_layer),
+    .size = sizeof(struct move_layer),
     .req_size = sizeof(struct move),
     .wants = move_wants,
     .init = move_init,
@@ -157,11 +160,31 @@ static const struct zc_layer_ops move_ops = {
     .cancel = move_cancel,
 };
 
-int zc_move_new(struct zc_backend *inner, struct zc_net *net, struct zc_backend **out)
+int zc_move_new(struct zc_backend *inner, struct zc_net *net, const struct zc_move_config *cfg,
+                struct zc_backend **out)
 {
-    struct zc_layer *layer = zc_layer_new(&move_ops, inner, net);
-    if (!layer)
+    unsigned connections = cfg->connections ? cfg->connections : MOVE_CONNECTIONS;
+    struct move_layer *l = zc_layer_new(&move_ops, inner, net);
+    if (!l)
         return -ENOMEM;
-    *out = &layer->be;
+    /* A rename's requests have the priority of reads, so they leave a quarter of the connections.
+     * At a lower priority, read-ahead and --max-download-rate would delay the rename. */
+    l->width = connections - ZC_MAX(connections / 4, 1U);
+    l->memory_target = cfg->memory_target;
+    zc_list_init(&l->renames);
+    *out = &l->layer.be;
     return 0;
+}
+
+void zc_move_each_rename(struct zc_backend *be,
+                         void (*fn)(void *user, const struct zc_move_progress *), void *user)
+{
+    struct zc_layer *layer = zc_container_of(be, struct zc_layer, be);
+    while (layer->ops != &move_ops)
+        layer = zc_container_of(layer->inner, struct zc_layer, be);
+    struct move_layer *l = zc_container_of(layer, struct move_layer, layer);
+    pthread_mutex_lock(&layer->lock);
+    zc_list_each (const struct move, m, &l->renames, link)
+        fn(user, &m->progress);
+    pthread_mutex_unlock(&layer->lock);
 }

@@ -21,9 +21,18 @@
 
 #include "base/list.h"
 
-#define MOVE_WIDTH 16 /* concurrent sub-requests of one step */
+/* Concurrent items of a loop whose data may pass through this machine, such as a file's parts. */
+#define MOVE_WIDTH 16U
 
 struct move;
+
+struct move_layer {
+    struct zc_layer layer;
+    unsigned width; /* sub-requests in flight, of all directory renames together */
+    uint64_t memory_target;
+    struct zc_list renames; /* struct move: the directory renames in progress */
+    unsigned n_renames;
+};
 
 /* ---- move_request.c ---- */
 
@@ -39,7 +48,8 @@ struct move_sub {
  * layers retry it within the timeouts of the original request. */
 void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *arg);
 
-/* A parallel loop over n work items, at most MOVE_WIDTH at a time. */
+/* A parallel loop over n work items. The loops of a directory rename stay within its share of
+ * move_layer.width. */
 struct move_each {
     struct move *m;
     size_t n;
@@ -47,6 +57,7 @@ struct move_each {
     void (*one)(struct move_each *, size_t i);
     /* Called after the last item. `err` has the first error, after which no further item starts. */
     void (*all)(struct move_each *);
+    bool wide; /* it may run more than MOVE_WIDTH items at a time; under the layer's lock */
     int err;
     /* private */
     size_t next;
@@ -82,7 +93,7 @@ struct move_copy {
     uint64_t part; /* part size in bytes */
     size_t n_parts;
     bool tried_whole; /* COPY was tried, or is not an option */
-    bool relays;      /* the parts pass through this machine */
+    bool relays;      /* the data passes through this machine */
     unsigned tries;
     char upload_mark[ZC_MARK_BYTES];
     char *upload, *lines, **texts;
@@ -130,6 +141,7 @@ struct move_key;
 struct move {
     struct zc_layer_req base;
     struct zc_list subs; /* struct move_sub: sub-requests in flight */
+    unsigned n_subs;
     struct zc_error why; /* error of the last failed sub-request */
 
     /* State for a file. */
@@ -138,6 +150,9 @@ struct move {
     bool same;
 
     /* State for a directory. */
+    struct zc_list link;              /* in move_layer.renames, or empty */
+    struct zc_move_progress progress; /* under the layer's lock */
+    bool relayed;                     /* a file has passed through this machine; likewise */
     struct move_target target;
     struct move_each each;
     struct move_key *keys; /* every key seen so far; the first `sorted` are ordered by name */
@@ -151,6 +166,11 @@ struct move {
     int failed;     /* the error for which the copies are being rolled back, or 0 */
     struct zc_error failure;
 };
+
+static inline struct move_layer *move_layer_of(const struct move *m)
+{
+    return zc_container_of(m->base.layer, struct move_layer, layer);
+}
 
 static inline pthread_mutex_t *move_lock(struct move *m)
 {

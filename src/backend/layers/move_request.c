@@ -13,6 +13,7 @@ static void sub_done(struct zc_req *req, int err)
     struct move_sub *s = zc_container_of(req, struct move_sub, req);
     pthread_mutex_lock(move_lock(s->m));
     zc_list_del(&s->link);
+    s->m->n_subs--;
     if (err < 0)
         s->m->why = req->err;
     pthread_mutex_unlock(move_lock(s->m));
@@ -36,9 +37,23 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
     s->req.done = sub_done;
     pthread_mutex_lock(move_lock(m));
     zc_list_push_back(&m->subs, &s->link);
+    m->n_subs++;
     atomic_store(&s->req.cancelled, atomic_load(&in->cancelled));
     pthread_mutex_unlock(move_lock(m));
     zc_backend_submit(m->base.layer->inner, &s->req);
+}
+
+/* Returns true if the loop may start another item. An idle loop always may, so only the end of its
+ * own items has to wake a loop. */
+static bool each_has_slot(const struct move_each *e)
+{
+    const struct move *m = e->m;
+    const struct move_layer *layer = move_layer_of(m);
+    if (e->running >= MOVE_WIDTH && !e->wide)
+        return false;
+    if (e->running == 0 || zc_list_empty(&m->link))
+        return true;
+    return ZC_MAX(e->running, m->n_subs) < layer->width / layer->n_renames;
 }
 
 /* Starts further items, or finishes the loop. Called with the lock held, and releases it. The
@@ -53,7 +68,7 @@ static void each_go(struct move_each *e)
         return;
     }
     e->filling = true;
-    while (e->running < MOVE_WIDTH && e->next < e->n && e->err == 0) {
+    while (e->next < e->n && e->err == 0 && each_has_slot(e)) {
         size_t i = e->next++;
         e->running++;
         pthread_mutex_unlock(lock);

@@ -20,12 +20,16 @@
 
 #include "base/buf.h"
 #include "base/log.h"
+#include "base/units.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#define TREE_KEYS 100000
+#define TREE_KEYS_MIN 100000 /* the limit on a directory's keys with a small memory target */
+/* The share of the memory target for each key. The map needs a sixth of that, and callers as much
+ * again if the copies get new versions. */
+#define TREE_TARGET_PER_KEY (2 * ZC_KIB)
 #define TREE_ROUNDS 100 /* maximum rounds of copying while other machines keep writing */
 
 struct move_key {
@@ -50,6 +54,11 @@ static void tree_listed(struct move *m);
 static void tree_remove_file(struct move_each *e, size_t i);
 static void tree_files_removed(struct move_each *e);
 
+size_t zc_move_max_keys(uint64_t memory_target)
+{
+    return ZC_MAX((size_t)(memory_target / TREE_TARGET_PER_KEY), (size_t)TREE_KEYS_MIN);
+}
+
 /* A key that ends in a slash but has content is moved like a file. */
 static bool key_is_marker(const struct move_key *k)
 {
@@ -73,8 +82,40 @@ static char *key_path(const struct move_key *k, const char *top)
     return asprintf(&path, "%s/%s", top, k->name) < 0 ? NULL : path;
 }
 
+static void tree_begin(struct move *m)
+{
+    struct move_layer *layer = move_layer_of(m);
+    m->progress = (struct zc_move_progress){
+        .from = m->base.in.path, .to = m->base.in.to, .phase = "listing", .since_ns = zc_now_ns()};
+    pthread_mutex_lock(move_lock(m));
+    zc_list_push_back(&layer->renames, &m->link);
+    layer->n_renames++;
+    pthread_mutex_unlock(move_lock(m));
+}
+
+static void tree_begin_phase(struct move *m, const char *phase, size_t keys)
+{
+    pthread_mutex_lock(move_lock(m));
+    m->progress.phase = phase;
+    m->progress.keys = keys;
+    m->progress.done = 0;
+    pthread_mutex_unlock(move_lock(m));
+}
+
+static void tree_advance(struct move *m, size_t keys)
+{
+    pthread_mutex_lock(move_lock(m));
+    m->progress.done += keys;
+    m->progress.keys = ZC_MAX(m->progress.keys, m->progress.done);
+    pthread_mutex_unlock(move_lock(m));
+}
+
 static void tree_end(struct move *m, int err)
 {
+    pthread_mutex_lock(move_lock(m));
+    zc_list_del(&m->link);
+    move_layer_of(m)->n_renames--;
+    pthread_mutex_unlock(move_lock(m));
     for (size_t i = 0; i < m->n_keys; i++) {
         struct move_key *k = &m->keys[i];
         free(k->name);
@@ -90,11 +131,29 @@ static void tree_end(struct move *m, int err)
     move_end(m, err);
 }
 
+/* Runs a loop of removals over the map. */
 static void tree_each(struct move *m, void (*one)(struct move_each *, size_t),
                       void (*all)(struct move_each *))
 {
-    m->each = (struct move_each){.m = m, .n = m->n_keys, .one = one, .all = all};
+    m->each = (struct move_each){.m = m, .n = m->n_keys, .one = one, .all = all, .wide = true};
     move_each(&m->each);
+}
+
+/* Returns the key's version at the name from which it is to be removed, or NULL if it is not there. */
+static const char *key_to_remove(const struct move *m, const struct move_key *k)
+{
+    if (m->failed)
+        return k->copied ? k->made : NULL;
+    return k->text;
+}
+
+static void tree_remove_all(struct move *m)
+{
+    size_t keys = 0;
+    for (size_t i = 0; i < m->n_keys; i++)
+        keys += key_to_remove(m, &m->keys[i]) != NULL;
+    tree_begin_phase(m, m->failed ? "undoing" : "deleting", keys);
+    tree_each(m, tree_remove_file, tree_files_removed);
 }
 
 /* ---- failure ---- */
@@ -116,7 +175,7 @@ static void tree_fail(struct move *m, int err)
     } else {
         m->failed = err;
         m->failure = m->why;
-        tree_each(m, tree_remove_file, tree_files_removed);
+        tree_remove_all(m);
     }
 }
 
@@ -169,11 +228,19 @@ static void tree_job_end(struct tree_job *j, int err)
     free(j->from);
     free(j->to);
     free(j);
+    tree_advance(m, 1);
     move_each_done(&m->each, err);
 }
 
+/* Each file that passes through this machine takes memory, so the loop is widened only once the
+ * store has copied a file by itself. */
 static void tree_copied(struct move_copy *c, int err)
 {
+    struct move *m = c->m;
+    pthread_mutex_lock(move_lock(m));
+    m->relayed |= c->relays;
+    m->each.wide = !m->relayed && (m->each.wide || (err == 0 && c->attr.size > 0));
+    pthread_mutex_unlock(move_lock(m));
     tree_job_end(zc_container_of(c, struct tree_job, copy), err);
 }
 
@@ -220,6 +287,13 @@ static void tree_all_copied(struct move_each *e)
         tree_list(e->m);
 }
 
+static void tree_copy_all(struct move *m, size_t keys)
+{
+    tree_begin_phase(m, "copying", keys);
+    m->each = (struct move_each){.m = m, .n = m->n_keys, .one = tree_copy, .all = tree_all_copied};
+    move_each(&m->each);
+}
+
 /* ---- step 2: removing the old keys, or the copies in a rollback ---- */
 
 static void tree_removed(void *arg, struct zc_req *req, int err)
@@ -229,6 +303,7 @@ static void tree_removed(void *arg, struct zc_req *req, int err)
     pthread_mutex_lock(move_lock(m));
     m->removed += err == 0;
     pthread_mutex_unlock(move_lock(m));
+    tree_advance(m, 1);
     /* Only an unreachable store stops the loop. If the key was rewritten, a directory is not empty
      * or the store refuses the removal, the next listing shows it. */
     bool away = err == -ECANCELED || zc_error_is_retryable(err);
@@ -238,9 +313,7 @@ static void tree_removed(void *arg, struct zc_req *req, int err)
 static void tree_remove(struct move_each *e, const struct move_key *k, bool marker)
 {
     const struct move *m = e->m;
-    const char *version = k->text;
-    if (m->failed)
-        version = k->copied ? k->made : NULL;
+    const char *version = key_to_remove(m, k);
     struct zc_req req = {.op = ZC_OP_REMOVE,
                          .version = !marker && version && version[0] ? version : NULL};
     if (version && key_is_marker(k) == marker)
@@ -309,7 +382,11 @@ static int key_order(const void *a, const void *b)
 
 static void tree_sort(struct move *m)
 {
-    if (m->n_keys)
+    /* Stores list keys in order, and sorting millions would stall a network loop. */
+    size_t in_order = ZC_MAX(m->sorted, (size_t)1);
+    while (in_order < m->n_keys && key_order(&m->keys[in_order - 1], &m->keys[in_order]) <= 0)
+        in_order++;
+    if (in_order < m->n_keys)
         qsort(m->keys, m->n_keys, sizeof(*m->keys), key_order);
     m->sorted = m->n_keys;
 }
@@ -392,7 +469,7 @@ static void tree_moved(void *arg)
         tree_note_directories(m);
     m->removes = true;
     m->removed = 0;
-    tree_each(m, tree_remove_file, tree_files_removed);
+    tree_remove_all(m);
 }
 
 /* Continues with the last listing, after the target was claimed or unlocked. */
@@ -429,7 +506,7 @@ static void tree_listed(struct move *m)
     } else if (left && m->rounds++ >= TREE_ROUNDS) {
         tree_fail(m, -EBUSY);
     } else if (left) {
-        tree_each(m, tree_copy, tree_all_copied);
+        tree_copy_all(m, left);
         /* the last round removed nothing, so the store keeps the remaining keys */
     } else if (m->removes && m->removed == 0) {
         tree_fail(m, -EPERM);
@@ -464,15 +541,35 @@ static int tree_more(struct move *m, const struct zc_req *page, move_fn *done)
     return 1;
 }
 
+/* Refuses a directory that is too large for the memory target. A rename that has begun to copy is
+ * completed in any case, also by a later mount with a smaller target. */
+static int tree_check_size(struct move *m)
+{
+    const struct zc_req *in = &m->base.in;
+    uint64_t target = move_layer_of(m)->memory_target;
+    char size[24];
+    if (m->n_keys <= zc_move_max_keys(target) || m->rounds || m->removes || in->resumes)
+        return 0;
+    zc_error_set(
+        &m->why, -EXDEV,
+        "%s/%.200s has more than %zu keys, the limit for a rename with --memory-target %s. "
+        "The rename fails with EXDEV, so mv will download, upload and delete one file at a "
+        "time: stop it, and mount with a target of at least 2 KiB per key",
+        m->base.layer->be.url, in->path, zc_move_max_keys(target),
+        zc_format_size(target, size, sizeof(size)));
+    zc_warn("%s", m->why.text);
+    return -EXDEV;
+}
+
 static void tree_page(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
     if (err == 0)
         err = tree_note(m, &req->result, false);
-    if (err == 0 && m->n_keys > TREE_KEYS && m->rounds == 0 && !m->removes)
-        err = zc_error_set(&m->why, -EXDEV,
-                           "%s/%.300s has more than %d objects: they must be copied one by one",
-                           m->base.layer->be.url, m->base.in.path, TREE_KEYS);
+    if (err == 0) {
+        tree_advance(m, req->result.n);
+        err = tree_check_size(m);
+    }
     if (err == 0)
         err = tree_more(m, req, tree_page);
     if (err < 0)
@@ -486,6 +583,7 @@ static void tree_list(struct move *m)
     const struct zc_req req = {.op = ZC_OP_KEYS, .path = m->base.in.path};
     for (size_t i = 0; i < m->n_keys; i++)
         free(zc_steal_ptr(&m->keys[i].text));
+    tree_begin_phase(m, "listing", 0);
     move_submit(m, &req, tree_page, m);
 }
 
@@ -532,6 +630,7 @@ static bool path_is_within(const char *path, const char *directory)
 void move_tree(struct move *m)
 {
     struct zc_req *in = &m->base.in;
+    tree_begin(m);
     int r = move_target_init(m, in->to);
     /* A damaged recovery record must not make the originals pass for their own copies. */
     if (in->resumes && (path_is_within(in->to, in->path) || path_is_within(in->path, in->to)))

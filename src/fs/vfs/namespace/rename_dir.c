@@ -16,6 +16,7 @@
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
+#include <search.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -40,6 +41,7 @@ struct rename_below {
     struct stage_move *note;
     struct zc_copied copied;
     struct zc_list files, copies;
+    void *copy_index;    /* a tsearch(3) tree of `copies`, if there are staged files */
     _Atomic size_t left; /* files that are not yet paused and uploaded, plus one */
     _Atomic int err;
     /* a file lost its name meanwhile, so the staged files must be collected again */
@@ -48,15 +50,24 @@ struct rename_below {
 
 /* ------------------------------------------------------------------ after the store's rename */
 
+static int below_compare(const void *a, const void *b)
+{
+    const struct below_copy *x = a, *y = b;
+    int r = strcmp(x->to.path, y->to.path);
+    return r ? r : strcmp(x->from.version, y->from.version);
+}
+
+static void below_keep(void *copy)
+{
+}
+
 /* Returns the version of the copy at `path` if it was made from version `was`; otherwise returns
  * `was`. */
 static const char *below_version(const struct rename_below *b, const char *path, const char *was)
 {
-    zc_list_each (const struct below_copy, c, &b->copies, link) {
-        if (strcmp(c->to.path, path) == 0 && strcmp(c->from.version, was) == 0)
-            return c->to.version;
-    }
-    return was;
+    const struct below_copy key = {.from.version = was, .to.path = path};
+    struct below_copy *const *found = tfind(&key, &b->copy_index, below_compare);
+    return found ? (*found)->to.version : was;
 }
 
 /* Resumes a staged file, under its new path if the directory was renamed (`moved`). */
@@ -79,6 +90,7 @@ static void below_end(struct edit *e, bool moved)
         zc_staged_unref(one->f);
         free(one);
     }
+    tdestroy(b->copy_index, below_keep);
     zc_list_drain (struct below_copy, copy, &b->copies, link)
         free(copy);
     free(b);
@@ -147,6 +159,10 @@ static void tree_copied(struct zc_copied *copied, const char *path, const char *
     p = stpcpy(stpcpy(p, b->e->to_path), rest) + 1;
     c->to.version = strcpy(p, now->version);
     zc_list_push_front(&b->copies, &c->link);
+    struct below_copy **slot =
+        zc_list_empty(&b->files) ? NULL : tsearch(c, &b->copy_index, below_compare);
+    if (slot) /* it replaces an earlier copy of the same version */
+        *slot = c;
 }
 
 /* ------------------------------------------------------------------ before the store's rename */

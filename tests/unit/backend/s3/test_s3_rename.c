@@ -21,7 +21,7 @@ static int setup(void **state)
         r = zc_retry_new(f->be, f->net, &retry, &f->be);
     if (r == 0)
         r = zc_confirm_new(f->be, f->net, &f->be);
-    return r < 0 ? r : zc_move_new(f->be, f->net, &f->be);
+    return r < 0 ? r : zc_move_new(f->be, f->net, &(struct zc_move_config){0}, &f->be);
 }
 
 static int teardown(void **state)
