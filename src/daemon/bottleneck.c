@@ -7,6 +7,7 @@
  * difference between two documents.
  */
 #include "daemon/status.h"
+#include "daemon/write_hints.h"
 
 #include "base/json.h"
 #include "base/text.h"
@@ -180,6 +181,9 @@ static json_t *remedy_for_uploads(const json_t *v, double waited_s)
                       zc_text_format("parts were queued at the limit of %u per file; unless the "
                                      "network is saturated, raise --max-upload-parts",
                                      (unsigned)zc_json_count(v, "limits.max_upload_parts")));
+    const struct zc_write_hint *hint = zc_write_hint_find(v);
+    if (hint)
+        return remedy(hint->option, strdup(hint->advice));
     json_array_foreach(json_object_get(v, "sources"), i, s)
     {
         if (zc_json_flag(s, "options.writable") && !zc_json_flag(s, "options.write-back"))

@@ -113,6 +113,7 @@ bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
     S(reads, COUNTER, COUNT, "reads that the daemon served, which excludes passthrough reads")     \
     S(read_bytes, COUNTER, BYTES, "bytes that these reads returned")                               \
     S(written_bytes, COUNTER, BYTES, "bytes that applications wrote")                              \
+    S(deletion_wait_us, COUNTER, COUNT, "microseconds that unlink and rmdir calls have waited")    \
     S(interrupted, COUNTER, COUNT,                                                                 \
       "waiting requests that a signal, an exit or a stop ended early")                             \
     S(hidden_closes, COUNTER, COUNT,                                                               \

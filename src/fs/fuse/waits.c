@@ -9,6 +9,7 @@
  */
 #include "fs/fuse/waits.h"
 
+#include <fcntl.h>
 #include <linux/fuse.h>
 
 enum pending_state {
@@ -173,6 +174,9 @@ bool fuse_wait_end(struct zc_fuse *f, const void *key)
         return true;
     bool orphan = w->entry.state == PENDING_ORPHAN;
     zc_wait_charge(&w->wait, NULL);
+    if (!orphan && (w->call.opcode == FUSE_UNLINK || w->call.opcode == FUSE_RMDIR))
+        zc_stat_count(&f->stats.deletion_wait_us,
+                      (uint64_t)(zc_now_ns() - w->call.since_ns) / 1000);
     if (orphan && w->change)
         fuse_orphan_end(f, w->change);
     free(w->change);
@@ -279,7 +283,7 @@ TRACKED(readdir, LISTINGS,
 TRACKED(readdirplus, LISTINGS,
         (fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi),
         ino, size, off, fi)
-TRACKED(create, LISTINGS,
+TRACKED(create, fi->flags & O_EXCL ? UPLOADS : LISTINGS,
         (fuse_req_t req, fuse_ino_t dir, const char *name, mode_t mode, struct fuse_file_info *fi),
         dir, name, mode, fi)
 TRACKED(flush, UPLOADS, (fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi), ino, fi)
