@@ -86,7 +86,8 @@
  * that are missing from the staging file and exist only in the store. "uploading" is true from the
  * request to store the file until that succeeds or fails. "left" is true for a file that an earlier
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
- * sources, "credentials" has the options that select the credentials of the file's source. */
+ * sources, "credentials" has the options that select the credentials of the file's source.
+ * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
 /* POST {"id": "..."} uploads one staged file immediately. When the upload is complete, the response

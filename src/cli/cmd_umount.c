@@ -10,6 +10,7 @@
 #include "control/client/client.h"
 #include "cli/holders.h"
 #include "cli/mounts.h"
+#include "control/client/exit_note.h"
 #include "control/client/place.h"
 #include "control/client/target.h"
 #include "daemon/status.h"
@@ -118,7 +119,7 @@ static bool umount_unsent(const char *sock, int64_t now, int64_t *told)
         fprintf(stderr, "zcache: waiting for uploads: %zu file%s, %s left\n", n, n == 1 ? "" : "s",
                 zc_format_size(bytes - ZC_MIN(sent, bytes), left, sizeof(left)));
     }
-    return n > 0;
+    return n > 0 || zc_json_flag(v, "saving_attributes");
 }
 
 static int64_t umount_drain_ns(const struct zc_cli *c)
@@ -410,6 +411,7 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
                            j->point, (int)j->pid);
     if (asks && !silent)
         j->status = zc_client_json(j->sock, ZCACHE_CONTROL_STATUS, NULL, NULL);
+    zc_exit_note_take(j->sock, NULL); /* of an earlier daemon */
     j->drains = c->drain && j->pid != 0 && !silent;
     r = j->drains ? umount_drain(j->point, j->pid, j->pidfd, c) : umount_stop(j, c, &err);
     if (r == -EBUSY && umount_moved(j->sock, j->pid)) {
@@ -470,6 +472,15 @@ static int umount_begin(const char *path, const struct zc_cli *c, struct umount_
     return r;
 }
 
+/* Reports the daemon's exit note, if it has left one. Returns the exit status. */
+static int umount_report_note(const struct umount_job *j)
+{
+    struct zc_error note;
+    if (zc_exit_note_take(j->sock, &note) == 0)
+        return ZC_EXIT_OK;
+    return zc_cli_fail(ZC_EXIT_FAIL, "'%s' is unmounted, but %s", j->point, note.text);
+}
+
 /* Returns the exit status. */
 static int umount_end(const struct umount_job *j, const struct zc_cli *c)
 {
@@ -478,8 +489,10 @@ static int umount_end(const struct umount_job *j, const struct zc_cli *c)
     if (end == UMOUNT_REMOVING)
         fprintf(stderr, "zcache: '%s' is unmounted; its cache is being removed in the background\n",
                 j->point);
-    if (end == UMOUNT_ENDED || end == UMOUNT_REMOVING)
-        return umount_ended(j);
+    if (end == UMOUNT_ENDED || end == UMOUNT_REMOVING) {
+        int noted = umount_report_note(j), ended = umount_ended(j);
+        return ZC_MAX(noted, ended);
+    }
     char who[40] = "";
     if (j->pid > 0)
         snprintf(who, sizeof(who), " (process %d)", (int)j->pid);

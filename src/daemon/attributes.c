@@ -2,6 +2,7 @@
 /* The lifecycle of the attribute tables. Only S3 sources have one, and only if a cluster or the
  * store takes its records. */
 #include "daemon/attributes.h"
+#include "daemon/ctl_server.h"
 #include "daemon/kernel_view.h"
 
 #include "backend/attrs/persist.h"
@@ -11,7 +12,10 @@
 
 #include <errno.h>
 
-#define ATTRIBUTES_WAIT_NS (15 * ZC_NS_PER_S) /* the longest delay of a mount, refresh or unmount */
+#define ATTRIBUTES_WAIT_NS (15 * ZC_NS_PER_S) /* for a silent store */
+/* An unmount without unsaved records only checks that the store still has them. */
+#define ATTRIBUTES_CHECK_NS (3 * ZC_NS_PER_S)
+#define ATTRIBUTES_RACES_NS (300 * ZC_NS_PER_S) /* for an unmount while other mounts save */
 #define ATTRIBUTES_POLL_US 2000
 
 static void attributes_announce(void *user, const struct zc_attrs_notice *notice)
@@ -59,21 +63,42 @@ void zc_attributes_ready(struct zc_daemon *d)
     attributes_merged(d, NULL);
 }
 
-/* Synchronizes all sources at once. It polls, because a source may be removed meanwhile. */
-static void attributes_sync_all(struct zc_daemon *d, bool reload)
+/* Returns true if the flush that began at since_ns is still worth waiting for. Each new version of
+ * the object shows that the store works, and that one of the competing mounts has finished. */
+static bool attributes_is_flushing(struct zc_daemon_source *s, int64_t since_ns)
 {
-    int64_t until_ns = zc_now_ns() + ATTRIBUTES_WAIT_NS;
-    for (bool first = true; zc_now_ns() < until_ns; first = false) {
+    const struct zc_attrs_persist_status status = zc_attrs_persist_status(s->persist);
+    int64_t until_ns = since_ns + (status.unsaved ? ATTRIBUTES_WAIT_NS : ATTRIBUTES_CHECK_NS);
+    if (status.replaced_ns > since_ns)
+        until_ns = ZC_MIN(status.replaced_ns + ATTRIBUTES_WAIT_NS, since_ns + ATTRIBUTES_RACES_NS);
+    return status.busy && zc_now_ns() < until_ns;
+}
+
+static int attributes_check_saved(struct zc_daemon_source *s, struct zc_error *err)
+{
+    if (!s->persist || !zc_attrs_persist_status(s->persist).incomplete)
+        return 0;
+    return zc_error_set(err, -EIO,
+                        "%.500s/" ZC_ATTRS_DIRECTORY "/attributes could not be written, so other "
+                        "mounts lack executable bits or times that applications have set; the log "
+                        "has the cause; set them again in the next mount",
+                        s->be->url);
+}
+
+/* Flushes all sources at once. It polls, because a source may be removed meanwhile. */
+static void attributes_flush_all(struct zc_daemon *d)
+{
+    int64_t since_ns = zc_now_ns();
+    for (bool first = true;; first = false) {
         bool busy = false;
         pthread_mutex_lock(&d->sources_lock);
-        zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
-            if (!s->persist || (reload && zc_source_is_frozen(s)))
-                continue;
-            if (first)
-                zc_attrs_persist_sync(s->persist, reload);
-            busy = busy || zc_attrs_persist_is_busy(s->persist);
+        zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
+            if (s->persist && first)
+                zc_attrs_persist_flush(s->persist);
+            busy = busy || (s->persist && attributes_is_flushing(s, since_ns));
         }
         pthread_mutex_unlock(&d->sources_lock);
+        d->saving_attrs = busy;
         if (!busy)
             return;
         usleep(ATTRIBUTES_POLL_US);
@@ -83,19 +108,42 @@ static void attributes_sync_all(struct zc_daemon *d, bool reload)
 void zc_attributes_stop(struct zc_daemon *d)
 {
     attributes_set_applying(d, false);
-    attributes_sync_all(d, false);
+    attributes_flush_all(d);
+    pthread_mutex_lock(&d->sources_lock);
+    zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
+        if (attributes_check_saved(s, &d->lost_attrs) < 0)
+            break;
+    }
+    pthread_mutex_unlock(&d->sources_lock);
+    if (d->lost_attrs.code && d->ctl)
+        zc_ctl_leave_note(d->ctl, d->lost_attrs.text);
 }
 
 void zc_attributes_reload(struct zc_daemon *d)
 {
-    attributes_sync_all(d, true);
+    int64_t until_ns = zc_now_ns() + ATTRIBUTES_WAIT_NS;
+    for (bool first = true; zc_now_ns() < until_ns; first = false) {
+        bool busy = false;
+        pthread_mutex_lock(&d->sources_lock);
+        zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
+            if (!s->persist || zc_source_is_frozen(s))
+                continue;
+            if (first)
+                zc_attrs_persist_sync(s->persist);
+            busy = busy || zc_attrs_persist_status(s->persist).busy;
+        }
+        pthread_mutex_unlock(&d->sources_lock);
+        if (!busy)
+            return;
+        usleep(ATTRIBUTES_POLL_US);
+    }
 }
 
 /* Returns false if the store takes too long. */
 static bool attributes_await(struct zc_daemon_source *s)
 {
     int64_t until_ns = zc_now_ns() + ATTRIBUTES_WAIT_NS;
-    while (zc_attrs_persist_is_busy(s->persist)) {
+    while (zc_attrs_persist_status(s->persist).busy) {
         if (zc_now_ns() >= until_ns)
             return false;
         usleep(ATTRIBUTES_POLL_US);
@@ -131,12 +179,15 @@ int zc_attributes_attach(struct zc_daemon *d, struct zc_daemon_source *s)
     return r == 0 && o->writable ? zc_attrs_wrap(s->attrs, o->persist_attributes, &s->be) : r;
 }
 
-void zc_attributes_flush(struct zc_daemon_source *s)
+int zc_attributes_flush(struct zc_daemon_source *s, struct zc_error *err)
 {
+    int64_t since_ns = zc_now_ns();
     if (!s->persist)
-        return;
-    zc_attrs_persist_sync(s->persist, false);
-    attributes_await(s);
+        return 0;
+    zc_attrs_persist_flush(s->persist);
+    while (attributes_is_flushing(s, since_ns))
+        usleep(ATTRIBUTES_POLL_US);
+    return attributes_check_saved(s, err);
 }
 
 void zc_attributes_detach(struct zc_daemon_source *s)

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
+#include "control/client/exit_note.h"
 #include "net/server/server.h"
 #include <zcache/control.h>
 
@@ -341,6 +342,15 @@ void zc_ctl_pause(struct zc_ctl *c, bool hold)
     pthread_mutex_lock(&c->lock);
     c->paused = hold;
     pthread_mutex_unlock(&c->lock);
+}
+
+void zc_ctl_leave_note(struct zc_ctl *c, const char *text)
+{
+    pthread_mutex_lock(&c->lock);
+    int r = zc_exit_note_write(c->path, text);
+    pthread_mutex_unlock(&c->lock);
+    if (r < 0)
+        zc_warn("cannot pass this to 'zcache umount' (%s): %s", strerror(-r), text);
 }
 
 void zc_ctl_stop(struct zc_ctl *c)

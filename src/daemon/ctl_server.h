@@ -50,6 +50,8 @@ void zc_ctl_restore_socket(struct zc_ctl *c);
 /* The first step of the shutdown, which does not wait: unlinks the socket, so that a new daemon can
  * listen there, and cancels running jobs. */
 void zc_ctl_stop(struct zc_ctl *c);
+/* Leaves an exit note (control/client/exit_note.h) beside the socket. */
+void zc_ctl_leave_note(struct zc_ctl *c, const char *text);
 /* Calls zc_ctl_stop, waits for running jobs to finish, and frees the server. */
 void zc_ctl_free(struct zc_ctl *c);
 

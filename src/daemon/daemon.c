@@ -606,6 +606,8 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
             "%s: the store does not have %u file%s that applications wrote; 'zcache cache list "
             "--cache-dir %s' shows the staged files, which the next mount of the source can upload",
             cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
+    if (r == 0 && d.lost_attrs.code)
+        r = zc_error_set(err, d.lost_attrs.code, "%s", d.lost_attrs.text);
     daemon_destroy(&d);
     return r;
 }

@@ -120,7 +120,9 @@ struct zc_daemon {
     struct zc_leave *leave;             /* set once this node drains; protected by `lock` */
     char *known_members;                /* see rejoin.h; may be NULL */
     struct zc_attrs_registry *attrs;
-    bool applies_attrs; /* see zc_attributes_ready; protected by `sources_lock` */
+    bool applies_attrs;         /* see zc_attributes_ready; protected by `sources_lock` */
+    _Atomic bool saving_attrs;  /* zc_attributes_stop is waiting for a store */
+    struct zc_error lost_attrs; /* set by zc_attributes_stop if a store lacks records */
     struct zc_watch *watch;
     struct zc_inherited inherited;
     _Atomic unsigned answering; /* number of upgrade requests whose reply has not been sent */

@@ -613,8 +613,8 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     source_record_change(d, err);
     if (zc_source_is_frozen(s))
         zc_views_update(d);
-    zc_attributes_flush(s);
+    int saved = zc_attributes_flush(s, err);
     r = source_check_unsent(d, s, err);
     zc_daemon_source_close(s);
-    return r;
+    return r < 0 ? r : saved;
 }

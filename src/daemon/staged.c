@@ -115,5 +115,6 @@ json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, str
         return NULL;
     if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0)
         return NULL;
-    return json_pack("{s:O}", "files", list);
+    return json_pack("{s:O s:o*}", "files", list, "saving_attributes",
+                     d->saving_attrs ? json_true() : NULL);
 }

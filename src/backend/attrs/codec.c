@@ -24,12 +24,17 @@ void attrs_encode(struct zc_attrs *table, struct zc_buf *out)
         attrs_put_number(out, zc_hash64(0, out->p + start, out->len - start));
 }
 
+bool attrs_has_known_format(const void *p, size_t n)
+{
+    return n == 0 || memcmp(p, codec_header, ZC_MIN(n, CODEC_HEADER)) == 0;
+}
+
 int attrs_decode(struct zc_attrs *table, const void *p, size_t n, bool saved)
 {
     const struct zc_attrs_hooks *hooks = &table->registry->hooks;
     const uint8_t *bytes = p;
     bool changed = false;
-    if (n && memcmp(p, codec_header, ZC_MIN(n, CODEC_HEADER)) != 0)
+    if (!attrs_has_known_format(p, n))
         return -EPROTONOSUPPORT;
     if (n < ATTRS_FRAME_BYTES || n > ATTRS_OBJECT_MAX ||
         (n - ATTRS_FRAME_BYTES) % ATTRS_RECORD_BYTES)

@@ -9,10 +9,18 @@
 #include <pthread.h>
 
 #define ATTRS_FLAGS (ZC_ATTRS_TIME | ZC_ATTRS_EXPLICIT)
+#define ATTRS_MODE_SHIFT 16U /* of zc_attrs_value.mode in a record's flags */
+#define ATTRS_MODE (0xffffULL << ATTRS_MODE_SHIFT)
 /* These flags leave the daemon only in a handover. */
 #define ATTRS_OWN 0x100U     /* this mount has made the record */
 #define ATTRS_UNSAVED 0x200U /* it is not known to be in the store */
 #define ATTRS_URGENT 0x400U  /* it is unsaved, and changes ZC_ATTRS_EXPLICIT attributes */
+#define ATTRS_PROGRAM 0x800U /* it is unsaved, and concerns an executable file */
+/* Another node has made the record, and it is not known to be in the store. That node saves it, so
+ * this mount does so only with its own records, or at its unmount. */
+#define ATTRS_RELAYED 0x1000U
+#define ATTRS_PENDING (ATTRS_UNSAVED | ATTRS_URGENT | ATTRS_PROGRAM | ATTRS_RELAYED)
+#define ATTRS_PENDING_FLAGS 4U /* they are consecutive bits */
 
 #define ATTRS_NUMBER sizeof(uint64_t)
 #define ATTRS_FIELDS 6U
@@ -37,10 +45,10 @@ struct zc_attrs {
     struct attrs_record *records;
     _Atomic uint32_t n;
     uint32_t cap;
-    uint32_t *index;          /* 2 * cap slots with open addressing; 1 + a position in `records` */
-    uint32_t unsaved, urgent; /* numbers of records with these flags */
-    uint64_t dropped;         /* the flags whose loss has been logged */
-    int64_t store_clock_ns;   /* the time that the store gave the last upload */
+    uint32_t *index; /* 2 * cap slots with open addressing; 1 + a position in `records` */
+    uint32_t pending[ATTRS_PENDING_FLAGS]; /* numbers of records with each flag of ATTRS_PENDING */
+    uint64_t dropped;                      /* the flags whose loss has been logged */
+    int64_t store_clock_ns;                /* the time that the store gave the last upload */
 };
 
 struct zc_attrs_registry {
@@ -54,8 +62,12 @@ struct zc_attrs_registry {
 /* Adds a record unless the table has a later one. `saved`: the store has it. Returns true if it was
  * added. */
 bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool saved);
-/* Returns ATTRS_UNSAVED and ATTRS_URGENT if any record has them. */
+/* Returns the flags of ATTRS_PENDING that any record has. */
 unsigned attrs_pending(struct zc_attrs *table);
+/* Marks the saved records as unsaved, because another client has replaced or deleted the object.
+ * Merging its new contents then leaves the missing ones marked. `full`: the object has so many
+ * records that its writer may have evicted others, so only executable files count as missing. */
+void attrs_mark_unsaved(struct zc_attrs *table, bool full);
 
 /* record.c */
 void attrs_put_number(struct zc_buf *out, uint64_t value);
@@ -67,6 +79,8 @@ int attrs_parse(const char *text, uint64_t *id, struct attrs_record *record); /*
 
 /* codec.c */
 void attrs_encode(struct zc_attrs *table, struct zc_buf *out);
+/* Returns true if the bytes begin like an encoded table, which may be damaged. */
+bool attrs_has_known_format(const void *p, size_t n);
 /* Merges an encoded table. Returns 0, or merges nothing and returns -EBADMSG if it is damaged, or
  * -EPROTONOSUPPORT if it has another format. */
 int attrs_decode(struct zc_attrs *table, const void *p, size_t n, bool saved);

@@ -18,10 +18,12 @@
 #define PERSIST_URGENT_NS ZC_NS_PER_S
 #define PERSIST_RECORD_NS (ZC_NS_PER_S / 16384)
 #define PERSIST_LAZY_NS (300 * ZC_NS_PER_S) /* for times that no application has set */
+/* The average rate of the saves for set times, which a heartbeat file requests forever. */
+#define PERSIST_TIMES_BYTES_PER_S (16 * (int64_t)ZC_KIB)
 #define PERSIST_RETRY_MAX_NS (60 * ZC_NS_PER_S)
 #define PERSIST_STALL_NS (30 * ZC_NS_PER_S)
 #define PERSIST_RACES 10 /* attempts in a row while other mounts replace the object */
-#define PERSIST_RACE_PAUSE_NS (100 * ZC_NS_PER_MS)
+#define PERSIST_RACE_PAUSE_NS (100 * ZC_NS_PER_MS) /* per lost race, and at least */
 
 struct zc_attrs_persist {
     struct zc_attrs_persist_config cfg;
@@ -29,8 +31,10 @@ struct zc_attrs_persist {
 
     pthread_mutex_t lock; /* covers the members up to `req`; taken before the backend's locks */
     pthread_cond_t changed;
-    bool stopping, in_flight, reload;
-    unsigned requested, completed; /* count the calls of zc_attrs_persist_sync */
+    bool stopping, in_flight;
+    _Atomic bool flushing;
+    _Atomic int64_t replaced_ns;   /* see zc_attrs_persist_status */
+    unsigned requested, completed; /* count the requested synchronizations */
     struct zc_req req;
 
     /* The outcome of the last request. */
@@ -42,6 +46,7 @@ struct zc_attrs_persist {
     char version[ZC_VERSION_MAX + 1]; /* that was merged last; "": there is no object */
     bool foreign;                     /* that version has an unknown format, and must stay */
     int64_t loaded_ns, save_ns;       /* save_ns: when a save is due, or INT64_MAX */
+    int64_t paced_ns;                 /* no save for set times is due before this time */
     int64_t retry_ns, retry_delay_ns; /* 0 unless the last synchronization has failed */
 };
 
@@ -99,6 +104,9 @@ static int persist_read(struct zc_attrs_persist *p)
     int r = fits && p->size ? persist_call(p, &get) : 0;
     if (r < 0)
         return r;
+    /* Another client may have put back an older copy, or a damaged one. */
+    if (fits && attrs_has_known_format(bytes.p, bytes.len))
+        attrs_mark_unsaved(p->cfg.table, bytes.len >= ZC_ATTRS_KEPT * ATTRS_RECORD_BYTES);
     r = fits ? attrs_decode(p->cfg.table, bytes.p, bytes.len, true) : -EFBIG;
     memcpy(p->version, p->seen, sizeof(p->version));
     p->foreign = r < 0 && r != -EBADMSG;
@@ -118,10 +126,13 @@ static int persist_load(struct zc_attrs_persist *p)
     const struct zc_req stat = {.op = ZC_OP_STAT, .version = p->version[0] ? p->version : NULL};
     p->loaded_ns = zc_now_ns();
     int r = persist_call(p, &stat);
-    if (r == 0 && strcmp(p->seen, p->version) != 0)
+    if (r == 0 && strcmp(p->seen, p->version) != 0) {
+        p->replaced_ns = zc_now_ns();
         r = persist_read(p);
+    }
     if (r != -ENOENT)
         return r;
+    attrs_mark_unsaved(p->cfg.table, false);
     p->version[0] = '\0';
     p->foreign = false;
     return 0;
@@ -142,6 +153,7 @@ static int persist_save(struct zc_attrs_persist *p)
     if (r < 0)
         return r;
     memcpy(p->version, p->seen, sizeof(p->version));
+    p->paced_ns = zc_now_ns() + (int64_t)bytes.len * ZC_NS_PER_S / PERSIST_TIMES_BYTES_PER_S;
     return attrs_decode(p->cfg.table, bytes.p, bytes.len, true); /* marks the records as saved */
 }
 
@@ -149,7 +161,8 @@ static int persist_save(struct zc_attrs_persist *p)
 
 static unsigned persist_pending(const struct zc_attrs_persist *p)
 {
-    return p->cfg.writable ? attrs_pending(p->cfg.table) : 0;
+    unsigned pending = p->cfg.writable ? attrs_pending(p->cfg.table) : 0;
+    return p->flushing ? pending : pending & ~ATTRS_RELAYED;
 }
 
 static void persist_pause(struct zc_attrs_persist *p, int64_t ns)
@@ -168,9 +181,13 @@ static int persist_merge(struct zc_attrs_persist *p, bool saves)
         int r = persist_load(p);
         if (r == 0 && saves && !p->foreign && persist_pending(p))
             r = persist_save(p);
-        if ((r != -ESTALE && r != -EEXIST) || attempt == PERSIST_RACES)
+        if (r != -ESTALE && r != -EEXIST && r != -ENOENT)
             return r;
-        persist_pause(p, zc_jitter(attempt * PERSIST_RACE_PAUSE_NS));
+        if (attempt >= PERSIST_RACES && !p->flushing)
+            return r;
+        /* One mount wins per attempt, so the others pause for the time of a few attempts. */
+        int64_t pause_ns = ZC_MAX((zc_now_ns() - p->loaded_ns) / 4, PERSIST_RACE_PAUSE_NS);
+        persist_pause(p, zc_jitter(ZC_MIN(attempt, PERSIST_RACES) * pause_ns));
     }
 }
 
@@ -185,18 +202,28 @@ static void persist_failed(struct zc_attrs_persist *p, int err)
     p->retry_ns = zc_now_ns() + p->retry_delay_ns;
 }
 
-static void persist_step(struct zc_attrs_persist *p, bool requested, bool reload)
+/* Returns for how long records with these flags of ATTRS_PENDING may wait for their save. */
+static int64_t persist_delay_ns(const struct zc_attrs_persist *p, unsigned pending, int64_t now_ns)
 {
-    int64_t now_ns = zc_now_ns(), delay_ns = PERSIST_LAZY_NS;
+    int64_t urgent_ns = PERSIST_URGENT_NS + p->cfg.table->n * PERSIST_RECORD_NS;
+    if (!(pending & ATTRS_URGENT) || p->foreign)
+        return PERSIST_LAZY_NS;
+    if (pending & ATTRS_PROGRAM)
+        return urgent_ns;
+    return ZC_MIN(ZC_MAX(urgent_ns, p->paced_ns - now_ns), PERSIST_LAZY_NS);
+}
+
+static void persist_step(struct zc_attrs_persist *p, bool requested)
+{
+    int64_t now_ns = zc_now_ns();
     unsigned pending = persist_pending(p);
-    if (pending & ATTRS_URGENT && !p->foreign)
-        delay_ns = PERSIST_URGENT_NS + p->cfg.table->n * PERSIST_RECORD_NS;
-    p->save_ns = pending ? ZC_MIN(p->save_ns, now_ns + delay_ns) : INT64_MAX;
-    bool saves = pending && (requested || now_ns >= p->save_ns);
+    if (pending)
+        p->save_ns = ZC_MIN(p->save_ns, now_ns + persist_delay_ns(p, pending, now_ns));
+    else
+        p->save_ns = INT64_MAX;
+    bool saves = requested || now_ns >= p->save_ns;
     bool due = saves || now_ns - p->loaded_ns >= p->cfg.ttl_ns;
-    if (requested)
-        due = saves || reload;
-    else if (p->retry_ns)
+    if (!requested && p->retry_ns)
         due = now_ns >= p->retry_ns;
     if (!due)
         return;
@@ -216,10 +243,8 @@ static void *persist_main(void *arg)
     pthread_mutex_lock(&p->lock);
     while (!p->stopping) {
         unsigned requested = p->requested;
-        bool reload = p->reload;
-        p->reload = false;
         pthread_mutex_unlock(&p->lock);
-        persist_step(p, requested != p->completed, reload);
+        persist_step(p, requested != p->completed);
         pthread_mutex_lock(&p->lock);
         p->completed = requested;
         if (p->requested == requested && !p->stopping)
@@ -241,8 +266,7 @@ int zc_attrs_persist_start(const struct zc_attrs_persist_config *cfg, struct zc_
     struct zc_attrs_persist *p = malloc(sizeof(*p));
     if (!p)
         return -ENOMEM;
-    *p = (struct zc_attrs_persist){
-        .cfg = *cfg, .requested = 1, .reload = true, .save_ns = INT64_MAX};
+    *p = (struct zc_attrs_persist){.cfg = *cfg, .requested = 1, .save_ns = INT64_MAX};
     pthread_mutex_init(&p->lock, NULL);
     zc_cond_init(&p->changed);
     int r = zc_thread_start(&p->thread, persist_main, p);
@@ -253,23 +277,32 @@ int zc_attrs_persist_start(const struct zc_attrs_persist_config *cfg, struct zc_
     return r;
 }
 
-void zc_attrs_persist_sync(struct zc_attrs_persist *p, bool reload)
+void zc_attrs_persist_sync(struct zc_attrs_persist *p)
 {
-    if (!reload && !persist_pending(p))
-        return;
     pthread_mutex_lock(&p->lock);
     p->requested++;
-    p->reload |= reload;
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->lock);
 }
 
-bool zc_attrs_persist_is_busy(struct zc_attrs_persist *p)
+void zc_attrs_persist_flush(struct zc_attrs_persist *p)
+{
+    if (!p->cfg.writable || zc_attrs_is_empty(p->cfg.table))
+        return;
+    p->flushing = true;
+    zc_attrs_persist_sync(p);
+}
+
+struct zc_attrs_persist_status zc_attrs_persist_status(struct zc_attrs_persist *p)
 {
     pthread_mutex_lock(&p->lock);
     bool busy = p->completed != p->requested;
     pthread_mutex_unlock(&p->lock);
-    return busy;
+    unsigned pending = persist_pending(p);
+    return (struct zc_attrs_persist_status){.busy = busy,
+                                            .unsaved = pending & ATTRS_UNSAVED,
+                                            .incomplete = pending & ATTRS_URGENT,
+                                            .replaced_ns = p->replaced_ns};
 }
 
 void zc_attrs_persist_stop(struct zc_attrs_persist *p)
@@ -283,7 +316,7 @@ void zc_attrs_persist_stop(struct zc_attrs_persist *p)
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->lock);
     pthread_join(p->thread, NULL);
-    if (persist_pending(p))
+    if (persist_pending(p) & ATTRS_UNSAVED)
         zc_warn("%s/" PERSIST_PATH " lacks the latest executable bits and times; set them again "
                 "in the next mount",
                 p->cfg.be->url);

@@ -24,11 +24,20 @@ struct zc_attrs_persist_config {
 /* Starts the thread, which begins with a synchronization. Returns 0 or a negative errno. */
 int zc_attrs_persist_start(const struct zc_attrs_persist_config *cfg,
                            struct zc_attrs_persist **out);
-/* Asks for a synchronization, which saves the pending records, and with `reload` reads the object
- * even if there are none. */
-void zc_attrs_persist_sync(struct zc_attrs_persist *p, bool reload);
-/* Returns true until all requested synchronizations have succeeded or failed. */
-bool zc_attrs_persist_is_busy(struct zc_attrs_persist *p);
+/* Asks for a synchronization, which reads the object and saves this mount's records. */
+void zc_attrs_persist_sync(struct zc_attrs_persist *p);
+/* Asks for the last synchronization of a writable source. It saves every record that the object
+ * lacks, and repeats as long as other mounts win the race for the object. */
+void zc_attrs_persist_flush(struct zc_attrs_persist *p);
+
+struct zc_attrs_persist_status {
+    bool busy;       /* a requested synchronization has neither succeeded nor failed yet */
+    bool unsaved;    /* the object lacks records that this mount has to save */
+    bool incomplete; /* these include executable bits, or times that applications have set */
+    /* When a version from another client was last found, by zc_now_ns(); 0: never. */
+    int64_t replaced_ns;
+};
+struct zc_attrs_persist_status zc_attrs_persist_status(struct zc_attrs_persist *p);
 /* Cancels the request in flight, warns of unsaved records, and frees p, which may be NULL. */
 void zc_attrs_persist_stop(struct zc_attrs_persist *p);
 

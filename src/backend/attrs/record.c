@@ -28,7 +28,7 @@ void attrs_pack(const struct attrs_record *r, uint64_t out[ATTRS_FIELDS])
     out[2] = htole64((uint64_t)r->sequence);
     out[3] = htole64((uint64_t)r->stored_ns);
     out[4] = htole64((uint64_t)r->mtime_ns);
-    out[5] = htole64(r->flags & ATTRS_FLAGS);
+    out[5] = htole64(r->flags & (ATTRS_FLAGS | ATTRS_MODE));
 }
 
 struct attrs_record attrs_unpack(const uint8_t *p)
@@ -38,7 +38,8 @@ struct attrs_record attrs_unpack(const uint8_t *p)
                                  .sequence = (int64_t)attrs_get_number(p + 2 * ATTRS_NUMBER),
                                  .stored_ns = (int64_t)attrs_get_number(p + 3 * ATTRS_NUMBER),
                                  .mtime_ns = (int64_t)attrs_get_number(p + 4 * ATTRS_NUMBER),
-                                 .flags = attrs_get_number(p + 5 * ATTRS_NUMBER) & ATTRS_FLAGS};
+                                 .flags = attrs_get_number(p + 5 * ATTRS_NUMBER) &
+                                          (ATTRS_FLAGS | ATTRS_MODE)};
 }
 
 void attrs_format(uint64_t id, const struct attrs_record *record, char text[ZC_ATTRS_TEXT])

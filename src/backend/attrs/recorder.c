@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 struct recorder {
     struct zc_layer layer;
@@ -46,12 +47,17 @@ static void recorder_written(const struct recorder *rec, const struct zc_req *in
                              const struct zc_attr *stored)
 {
     const char *original = in->op == ZC_OP_COPY ? in->source : in->path;
-    unsigned was = recorder_find(rec, original, in->version).flags & ZC_ATTRS_EXECUTABLE;
+    const struct zc_attrs_value known = recorder_find(rec, original, in->version);
+    unsigned was = known.flags & ZC_ATTRS_EXECUTABLE;
     bool inherits = in->op == ZC_OP_COPY || in->op == ZC_OP_SET || in->keep != ZC_KEEP_NONE;
     struct zc_attrs_value value = {.mtime_ns =
                                        in->shown_mtime_ns ? in->shown_mtime_ns : stored->mtime_ns};
     if (in->set.mode_set ? in->set.mode & 0111 : inherits && was)
         value.flags |= ZC_ATTRS_EXECUTABLE;
+    if (in->set.mode_set)
+        value.mode = S_IFREG | (in->set.mode & 0777);
+    else if (inherits)
+        value.mode = known.mode;
     /* A gateway's upload has no shown time: its clients expect Last-Modified to be the store's. */
     if (in->set.mtime_set && (in->shown_mtime_ns || !in->set.mtime_ns || in->op == ZC_OP_SET)) {
         value.flags |= ZC_ATTRS_TIME | ZC_ATTRS_TIME_SET;

@@ -57,10 +57,21 @@ static struct attrs_record table_get(const struct zc_attrs *t, uint64_t key)
 
 static void table_count(struct zc_attrs *t, const struct attrs_record *r, int step)
 {
-    if (r->flags & ATTRS_UNSAVED)
-        t->unsaved += (uint32_t)step;
-    if (r->flags & ATTRS_URGENT)
-        t->urgent += (uint32_t)step;
+    for (unsigned i = 0; i < ATTRS_PENDING_FLAGS; i++) {
+        if (r->flags & ATTRS_UNSAVED << i)
+            t->pending[i] += (uint32_t)step;
+    }
+}
+
+/* Returns the flags for an unsaved record. `flags` has its own and those of its predecessor. */
+static uint64_t table_unsaved_flags(uint64_t flags)
+{
+    uint64_t unsaved = ATTRS_UNSAVED;
+    if (flags & (ZC_ATTRS_EXPLICIT | ATTRS_URGENT))
+        unsaved |= ATTRS_URGENT;
+    if (flags & (ZC_ATTRS_EXECUTABLE | ATTRS_PROGRAM))
+        unsaved |= ATTRS_PROGRAM;
+    return unsaved;
 }
 
 /* Orders records by descending value: executables, set times, other times and tombstones, and among
@@ -132,9 +143,12 @@ bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool
     struct attrs_record known = table_get(table, record->key);
     bool later = record->sequence > known.sequence;
     if (later) {
-        table_put(table, record);
-    } else if (saved && record->sequence == known.sequence && known.flags & ATTRS_UNSAVED) {
-        known.flags &= ~(uint64_t)(ATTRS_UNSAVED | ATTRS_URGENT);
+        struct attrs_record added = *record;
+        if (!saved && added.flags & ATTRS_FLAGS && !(added.flags & ATTRS_UNSAVED))
+            added.flags |= ATTRS_RELAYED;
+        table_put(table, &added);
+    } else if (saved && record->sequence == known.sequence && known.flags & ATTRS_PENDING) {
+        known.flags &= ~(uint64_t)ATTRS_PENDING;
         table_put(table, &known);
     }
     pthread_mutex_unlock(&table->registry->lock);
@@ -143,10 +157,26 @@ bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool
 
 unsigned attrs_pending(struct zc_attrs *table)
 {
+    unsigned pending = 0;
     pthread_mutex_lock(&table->registry->lock);
-    unsigned pending = (table->unsaved ? ATTRS_UNSAVED : 0) | (table->urgent ? ATTRS_URGENT : 0);
+    for (unsigned i = 0; i < ATTRS_PENDING_FLAGS; i++)
+        pending |= table->pending[i] ? ATTRS_UNSAVED << i : 0;
     pthread_mutex_unlock(&table->registry->lock);
     return pending;
+}
+
+void attrs_mark_unsaved(struct zc_attrs *table, bool full)
+{
+    uint64_t wanted = full ? ZC_ATTRS_EXECUTABLE : ATTRS_FLAGS | ATTRS_OWN;
+    pthread_mutex_lock(&table->registry->lock);
+    for (uint32_t i = 0; i < table->n; i++) {
+        struct attrs_record *r = &table->records[i];
+        if (r->flags & ATTRS_PENDING || !(r->flags & wanted))
+            continue;
+        r->flags |= table_unsaved_flags(r->flags);
+        table_count(table, r, 1);
+    }
+    pthread_mutex_unlock(&table->registry->lock);
 }
 
 bool zc_attrs_is_empty(const struct zc_attrs *table)
@@ -171,7 +201,9 @@ struct zc_attrs_value zc_attrs_find(struct zc_attrs *table, uint64_t key,
     if ((stored->version && !table_has_version(&r, stored)) ||
         zc_shared_mtimes_stored_again(stored->mtime_ns, r.stored_ns))
         return (struct zc_attrs_value){0};
-    return (struct zc_attrs_value){r.flags & ATTRS_FLAGS, r.mtime_ns};
+    return (struct zc_attrs_value){.flags = r.flags & ATTRS_FLAGS,
+                                   .mtime_ns = r.mtime_ns,
+                                   .mode = (r.flags & ATTRS_MODE) >> ATTRS_MODE_SHIFT};
 }
 
 bool zc_attrs_is_foreign(struct zc_attrs *table, uint64_t key)
@@ -187,7 +219,9 @@ bool zc_attrs_set(struct zc_attrs *table, uint64_t key, const struct zc_attr *st
     struct attrs_record r = {.key = key,
                              .version = table_hash_version(stored->version),
                              .mtime_ns = value.mtime_ns,
-                             .flags = value.flags | ATTRS_OWN | ATTRS_UNSAVED};
+                             .flags = value.flags | ATTRS_OWN};
+    if (value.flags) /* earlier releases recognize a tombstone by its empty flags */
+        r.flags |= (uint64_t)value.mode << ATTRS_MODE_SHIFT;
     pthread_mutex_lock(&table->registry->lock);
     const struct attrs_record known = table_get(table, key);
     if (stored->mtime_ns)
@@ -196,8 +230,7 @@ bool zc_attrs_set(struct zc_attrs *table, uint64_t key, const struct zc_attr *st
     r.stored_ns = ZC_MAX(now_ns, table->store_clock_ns);
     r.stored_ns = ZC_MAX(r.stored_ns, known.stored_ns);
     r.sequence = ZC_MAX(now_ns, known.sequence + (known.sequence < INT64_MAX));
-    if ((value.flags | known.flags) & (ZC_ATTRS_EXPLICIT | ATTRS_URGENT))
-        r.flags |= ATTRS_URGENT;
+    r.flags |= table_unsaved_flags(value.flags | known.flags);
     bool needed = (value.flags | known.flags) & ATTRS_FLAGS;
     if (needed)
         table_put(table, &r);

@@ -28,7 +28,8 @@
 struct zc_attrs_value {
     unsigned flags;
     int64_t mtime_ns;
-    bool revoked; /* from zc_attrs_find: another mount has left a tombstone for the path */
+    uint32_t mode; /* S_IFREG and the permission bits that the file was last given; 0: unknown */
+    bool revoked;  /* from zc_attrs_find: another mount has left a tombstone for the path */
 };
 
 struct zc_attrs_registry;

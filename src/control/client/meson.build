@@ -1,6 +1,7 @@
 client_lib = static_library('zc_client',
   'client.c',
   'ctl_path.c',
+  'exit_note.c',
   'mntinfo.c',
   'place.c',
   'servers.c',

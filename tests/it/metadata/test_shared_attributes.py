@@ -328,7 +328,8 @@ def test_unusable_records_give_a_warning_and_only_damaged_ones_are_replaced(zc, 
     bucket.write({RECORDS: data})
     m = mount(zc, bucket, "--writable")
     install(m, "tool")
-    unmount(m)
+    assert m.umount().returncode == (words != "is damaged")
+    m.ended()
     assert len(said(zc, RECORDS, words)) == 1 and stored(bucket, "tool") == b"tool\n"
     assert (stored(bucket) != data) == (mode(mount(zc, bucket), "tool") == 0o555) == (words == "is damaged")
 

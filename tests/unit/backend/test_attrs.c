@@ -64,9 +64,39 @@ static void a_change_during_a_save_stays_pending(void **state)
     set(2, 3, ZC_ATTRS_TIME);
     attrs_encode(ours, &bytes);
     set(2, 3, ZC_ATTRS_TIME);
-    assert_int_equal(attrs_pending(ours), ATTRS_UNSAVED | ATTRS_URGENT);
+    assert_int_equal(attrs_pending(ours), ATTRS_UNSAVED | ATTRS_URGENT | ATTRS_PROGRAM);
     assert_int_equal(attrs_decode(ours, bytes.p, bytes.len, true), 0);
     assert_int_equal(attrs_pending(ours), ATTRS_UNSAVED);
+}
+
+static void a_replaced_object_leaves_only_its_missing_records_pending(void **state)
+{
+    zc_autobuf struct zc_buf older = {0}, newer = {0};
+    set(1, 2, PROGRAM);
+    attrs_encode(ours, &older);
+    set(2, 3, DATED);
+    attrs_encode(ours, &newer);
+    assert_int_equal(attrs_decode(ours, newer.p, newer.len, true), 0);
+    attrs_mark_unsaved(ours, true); /* its writer may have evicted the time */
+    assert_int_equal(attrs_decode(ours, older.p, older.len, true), 0);
+    assert_int_equal(attrs_pending(ours), 0);
+    attrs_mark_unsaved(ours, false);
+    assert_int_equal(attrs_decode(ours, older.p, older.len, true), 0);
+    assert_int_equal(attrs_pending(ours), ATTRS_UNSAVED | ATTRS_URGENT);
+}
+
+static void a_relayed_record_has_its_mode_and_is_pending_until_it_is_stored(void **state)
+{
+    zc_autobuf struct zc_buf bytes = {0};
+    char text[ZC_ATTRS_TEXT];
+    assert_true(zc_attrs_set(ours, 1, &upload, (struct zc_attrs_value){DATED, 7, 0100664}, text));
+    assert_int_equal(zc_attrs_merge_text(theirs->registry, text), 0);
+    assert_int_equal(zc_attrs_find(theirs, 1, &upload).flags, DATED);
+    assert_int_equal(zc_attrs_find(theirs, 1, &upload).mode, 0100664);
+    assert_int_equal(attrs_pending(theirs), ATTRS_RELAYED);
+    attrs_encode(ours, &bytes);
+    assert_int_equal(attrs_decode(theirs, bytes.p, bytes.len, true), 0);
+    assert_int_equal(attrs_pending(theirs), 0);
 }
 
 static void an_overflow_drops_the_least_valuable_records(void **state)
@@ -140,6 +170,8 @@ int main(void)
         TEST(a_record_applies_only_to_its_upload),
         TEST(a_late_record_does_not_undo_a_deletion),
         TEST(a_change_during_a_save_stays_pending),
+        TEST(a_replaced_object_leaves_only_its_missing_records_pending),
+        TEST(a_relayed_record_has_its_mode_and_is_pending_until_it_is_stored),
         TEST(an_overflow_drops_the_least_valuable_records),
         TEST(too_many_unmounted_sources_lose_their_oldest_table),
         TEST(a_damaged_object_adds_no_record),

@@ -62,6 +62,24 @@ struct zc_set vfs_entry_local(struct zc_vfs *v, const struct vfs_dir *d, uint32_
                            .mtime_ns = vfs_entry_mtime(d, e)};
 }
 
+/* Returns true if all users may read the file, and only its owner and group may write it. */
+static bool mode_is_public(uint32_t mode)
+{
+    return (mode & 0446) == 0444;
+}
+
+/* Returns `mode` with the write permissions that a copying tool has set for a public file, along
+ * with its time. Otherwise rsync would open each such file, which downloads it, to set them again. */
+static uint32_t mode_with_recorded_writers(const struct zc_vfs_source *s, uint32_t mode,
+                                           struct zc_attrs_value value)
+{
+    if (!s->cfg.persists_attrs || !s->cfg.writable || s->cfg.file_mode != ZC_ID_UNSET ||
+        !mode_is_public(mode))
+        return mode;
+    bool recorded = value.flags & ZC_ATTRS_TIME_SET && mode_is_public(value.mode);
+    return (mode & ~0220U) | (recorded ? value.mode & 0220 : 0200);
+}
+
 bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                      const struct zc_attr *stored)
 {
@@ -69,8 +87,8 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     const struct vfs_entry *e = &d->entries[index];
     if (!d->src || zc_attrs_is_empty(d->src->cfg.attrs) || e->flags & VFS_DIR || !*stored->version)
         return false;
-    const struct zc_attrs_value value =
-        zc_attrs_find(d->src->cfg.attrs, zc_attrs_key(d->path, vfs_entry_text(d, e)), stored);
+    uint64_t key = zc_attrs_key(d->path, vfs_entry_text(d, e));
+    const struct zc_attrs_value value = zc_attrs_find(d->src->cfg.attrs, key, stored);
     /* A file that is deleted and saved again with equal bytes keeps its version and its entry. */
     if (!value.flags && !value.revoked)
         return false;
@@ -78,11 +96,19 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     bool executes = value.flags & ZC_ATTRS_EXECUTABLE;
     bool new_mode = !owner.archived && executes != vfs_mode_executes(owner.mode);
     bool new_time = value.flags & ZC_ATTRS_TIME && value.mtime_ns != vfs_entry_mtime(d, e);
-    if (new_mode) {
-        uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
+    uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
+    if (new_mode)
         mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
-        vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
+    uint32_t recorded = mode_with_recorded_writers(d->src, mode, value);
+    /* Only a later change on another mount overrides a mode that was set on this one. */
+    if (recorded != mode && !owner.archived &&
+        (owner.mode == ZC_ID_UNSET || value.revoked ||
+         zc_attrs_is_foreign(d->src->cfg.attrs, key))) {
+        mode = recorded;
+        new_mode = true;
     }
+    if (new_mode)
+        vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
     if (new_time)
         vfs_entry_set_mtime(d, index, value.mtime_ns);
     return new_mode || new_time;

@@ -3,6 +3,8 @@
  * kernel's requests never consult them. */
 #include "fs/vfs/metadata/recorded_attrs.h"
 
+#include <sys/stat.h>
+
 #define ATTRS_BATCH 256U /* entries that are updated without releasing the directory's lock */
 
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
@@ -16,15 +18,31 @@ bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const
     const struct zc_set local = vfs_entry_local(v, d, index);
     uint64_t key = zc_attrs_key(d->path, vfs_entry_text(d, e));
     const struct zc_attrs_value known = zc_attrs_find(d->src->cfg.attrs, key, &stored);
-    struct zc_attrs_value value = {known.flags | ZC_ATTRS_TIME, local.mtime_ns};
+    struct zc_attrs_value value = {known.flags | ZC_ATTRS_TIME, local.mtime_ns, known.mode};
     bool executes = known.flags & ZC_ATTRS_EXECUTABLE;
     bool new_mode = local.mode_set && vfs_mode_executes(local.mode) != executes;
     bool new_time = local.mtime_set && (!known.flags || known.mtime_ns != local.mtime_ns);
     if (new_mode)
         value.flags ^= ZC_ATTRS_EXECUTABLE;
+    if (local.mode_set)
+        value.mode = S_IFREG | (local.mode & 0777);
+    new_mode = new_mode || (known.flags & ZC_ATTRS_TIME_SET && value.mode != known.mode);
     if (new_time)
         value.flags |= ZC_ATTRS_TIME_SET;
     return (new_mode || new_time) && zc_attrs_set(d->src->cfg.attrs, key, &stored, value, text);
+}
+
+bool vfs_attrs_has_mode(const struct vfs_dir *d, const struct vfs_entry *e, uint32_t mode)
+{
+    char version[ZC_VERSION_MAX + 1];
+    if (zc_attrs_is_empty(d->src->cfg.attrs) || vfs_entry_is_staged(e))
+        return false;
+    vfs_entry_version(d, e, version);
+    uint64_t key = zc_attrs_key(d->path, vfs_entry_text(d, e));
+    const struct zc_attrs_value known =
+        zc_attrs_find(d->src->cfg.attrs, key, &(struct zc_attr){.version = version});
+    /* The entry has another time if a client has uploaded the same bytes again. */
+    return known.mode == (S_IFREG | (mode & 0777)) && known.mtime_ns == vfs_entry_mtime(d, e);
 }
 
 /* ------------------------------------------------------------------ records that arrive late */

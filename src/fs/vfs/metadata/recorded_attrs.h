@@ -21,6 +21,9 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
  * Returns false if they need no new record, and otherwise its text. Under d->lock. */
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
                       char text[ZC_ATTRS_TEXT]);
+/* Returns true if the entry's record shows that its file has been given this mode. Under
+ * d->lock. */
+bool vfs_attrs_has_mode(const struct vfs_dir *d, const struct vfs_entry *e, uint32_t mode);
 /* Returns true if `name` in the source's directory `dir` is reserved for the persisted records. */
 static inline bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir,
                                      const char *name)

@@ -190,8 +190,11 @@ bool zc_vfs_setattr_needs_upload(struct zc_vfs *v, uint64_t node, const struct z
                    !(e->flags & (VFS_DIR | VFS_GONE)) && !now.link &&
                    !vfs_entry_owner(v, e).archived &&
                    now.size <= d->src->cfg.be->traits.put_size_max;
+    /* A new mount shows only a part of the stored mode, so rsync sets it again. */
+    bool new_mode = uploads && set->mode_set && (set->mode & 0777) != now.mode &&
+                    !vfs_attrs_has_mode(d, e, set->mode);
     vfs_dir_leave(v, d);
-    return uploads && (set->mtime_set || (set->mode_set && (set->mode & 0777) != now.mode));
+    return uploads && (set->mtime_set || new_mode);
 }
 
 void zc_vfs_setattr(struct zc_vfs *v, uint64_t node, const struct zc_set *set, zc_vfs_lookup_fn *fn,
