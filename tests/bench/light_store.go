@@ -3,8 +3,8 @@
 // An S3 server over HTTPS that leaves the CPU and the disk to its clients.
 //
 // It serves the files of one directory from memory, under any bucket name. It verifies no signatures or
-// checksums, and keeps only the name, size and ETag of an upload. GET /counters reports the traffic, and
-// GET /requests the number of requests.
+// checksums, and keeps only the name, size, ETag and mark of an upload. GET /counters reports the traffic,
+// and GET /requests the number of requests.
 package main
 
 import (
@@ -27,7 +27,10 @@ import (
 	"time"
 )
 
-const step = 256 << 10 // bytes between two checks of a connection's rate
+const (
+	step       = 256 << 10 // bytes between two checks of a connection's rate
+	markHeader = "x-amz-meta-zcache-id"
+)
 
 var (
 	latency = flag.Duration("latency", 0, "delay of each request")
@@ -39,11 +42,14 @@ type object struct {
 	Key, ETag, LastModified string
 	Size                    int64
 	data                    []byte
+	mark                    string
 }
 
 type store struct {
 	sync.Mutex
-	objects                      []object // sorted by key
+	objects                      map[string]object
+	keys                         []string // of the objects, sorted unless outdated
+	outdated                     bool
 	parts                        map[string]map[string]int64
 	serial, downloaded, uploaded atomic.Int64
 	requests                     atomic.Int64
@@ -51,31 +57,37 @@ type store struct {
 
 func (s *store) newETag() string { return fmt.Sprintf(`"%032x-1"`, s.serial.Add(1)) }
 
-func (s *store) search(key string) (int, bool) {
-	return slices.BinarySearchFunc(s.objects, key, func(o object, key string) int { return strings.Compare(o.Key, key) })
-}
-
 func (s *store) find(key string) (object, bool) {
 	s.Lock()
 	defer s.Unlock()
-	if i, found := s.search(key); found {
-		return s.objects[i], true
-	}
-	return object{}, false
+	o, found := s.objects[key]
+	return o, found
 }
 
-func (s *store) remove(key string) int {
-	i, found := s.search(key)
-	if found {
-		s.objects = slices.Delete(s.objects, i, i+1)
-	}
-	return i
+func (s *store) remove(key string) {
+	delete(s.objects, key)
+	s.outdated = true
 }
 
-func (s *store) add(key string, size int64, data []byte) string {
-	i := s.remove(key)
-	s.objects = slices.Insert(s.objects, i, object{key, s.newETag(), started.Format(time.RFC3339), size, data})
-	return s.objects[i].ETag
+func (s *store) put(o object) string {
+	if _, found := s.objects[o.Key]; !found {
+		s.keys, s.outdated = append(s.keys, o.Key), true
+	}
+	s.objects[o.Key] = o
+	return o.ETag
+}
+
+func (s *store) add(key string, size int64, data []byte, mark string) string {
+	return s.put(object{key, s.newETag(), started.Format(time.RFC3339), size, data, mark})
+}
+
+// Only listings need the order, so that a write costs the same with any number of objects.
+func (s *store) sortKeys() {
+	if s.outdated {
+		s.keys = slices.DeleteFunc(s.keys, func(key string) bool { return s.objects[key].Key == "" })
+		slices.Sort(s.keys)
+		s.keys, s.outdated = slices.Compact(s.keys), false
+	}
 }
 
 // Mapped pages stay in memory when a benchmark drops the page cache.
@@ -91,7 +103,7 @@ func (s *store) load(root string) error {
 		defer file.Close()
 		size, _ := file.Seek(0, io.SeekEnd)
 		data, err := syscall.Mmap(int(file.Fd()), 0, int(size), syscall.PROT_READ, syscall.MAP_SHARED|syscall.MAP_POPULATE)
-		s.add(key, size, data)
+		s.add(key, size, data, "")
 		return err
 	})
 }
@@ -127,16 +139,17 @@ func (s *store) list(w http.ResponseWriter, query url.Values) {
 	}
 	prefix := query.Get("prefix")
 	s.Lock()
-	i, _ := s.search(max(prefix, query.Get("continuation-token"), query.Get("start-after")+"\x00"))
-	for ; i < len(s.objects) && strings.HasPrefix(s.objects[i].Key, prefix); page.KeyCount++ {
-		o := s.objects[i]
+	s.sortKeys()
+	i, _ := slices.BinarySearch(s.keys, max(prefix, query.Get("continuation-token"), query.Get("start-after")+"\x00"))
+	for ; i < len(s.keys) && strings.HasPrefix(s.keys[i], prefix); page.KeyCount++ {
+		o := s.objects[s.keys[i]]
 		if page.KeyCount == limit {
 			page.IsTruncated, page.NextContinuationToken = true, o.Key
 			break
 		}
 		if name, _, nested := strings.Cut(o.Key[len(prefix):], "/"); nested && query.Get("delimiter") == "/" {
 			page.CommonPrefixes = append(page.CommonPrefixes, directory{prefix + name + "/"})
-			i, _ = s.search(prefix + name + "0") // "0" follows "/"
+			i, _ = slices.BinarySearch(s.keys, prefix+name+"0") // "0" follows "/"
 		} else {
 			page.Contents = append(page.Contents, o)
 			i++
@@ -153,6 +166,9 @@ func (s *store) get(w http.ResponseWriter, r *http.Request, o object) {
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", first, last, o.Size))
 	}
 	w.Header().Set("ETag", o.ETag)
+	if o.mark != "" {
+		w.Header().Set(markHeader, o.mark)
+	}
 	w.Header().Set("Last-Modified", started.Format(http.TimeFormat))
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.FormatInt(last+1-first, 10))
@@ -196,9 +212,28 @@ func (s *store) modify(w http.ResponseWriter, r *http.Request, key string) {
 		for _, size := range s.parts[parts] {
 			total += size
 		}
-		reply(w, http.StatusOK, "CompleteMultipartUploadResult", struct{ Key, ETag string }{key, s.add(key, total, nil)})
+		reply(w, http.StatusOK, "CompleteMultipartUploadResult", struct{ Key, ETag string }{key, s.add(key, total, nil, "")})
 	default:
-		w.Header().Set("ETag", s.add(key, size, nil))
+		w.Header().Set("ETag", s.add(key, size, nil, r.Header.Get(markHeader)))
+	}
+}
+
+func (s *store) copy(w http.ResponseWriter, r *http.Request, key string) {
+	name, _ := url.PathUnescape(r.Header.Get("x-amz-copy-source"))
+	_, source, _ := strings.Cut(strings.TrimPrefix(name, "/"), "/")
+	expected := strings.Trim(r.Header.Get("x-amz-copy-source-if-match"), `"`)
+	s.Lock()
+	defer s.Unlock()
+	switch o, found := s.objects[source]; {
+	case r.URL.Query().Has("uploadId"):
+		fail(w, http.StatusNotImplemented, "NotImplemented")
+	case !found:
+		fail(w, http.StatusNotFound, "NoSuchKey")
+	case expected != "" && expected != strings.Trim(o.ETag, `"`):
+		fail(w, http.StatusPreconditionFailed, "PreconditionFailed")
+	default:
+		o.Key = key
+		reply(w, http.StatusOK, "CopyObjectResult", struct{ ETag, LastModified string }{s.put(o), o.LastModified})
 	}
 }
 
@@ -223,10 +258,12 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Query().Has("list-type"):
 		s.list(w, r.URL.Query())
-	case key == "" || r.Header.Get("x-amz-copy-source") != "":
+	case key == "":
 		fail(w, http.StatusNotImplemented, "NotImplemented")
 	case expected != "" && expected != strings.Trim(o.ETag, `"`), found && r.Header.Get("If-None-Match") == "*":
 		fail(w, http.StatusPreconditionFailed, "PreconditionFailed")
+	case r.Header.Get("x-amz-copy-source") != "":
+		s.copy(w, r, key)
 	case r.Method != "GET" && r.Method != "HEAD":
 		s.modify(w, r, key)
 	case !found:
@@ -243,7 +280,7 @@ func main() {
 	if flag.NArg() != 4 {
 		log.Fatal("usage: light_store [OPTION...] ADDRESS CERTIFICATE KEY DIRECTORY")
 	}
-	s := &store{parts: map[string]map[string]int64{}}
+	s := &store{objects: map[string]object{}, parts: map[string]map[string]int64{}}
 	if err := s.load(flag.Arg(3)); err != nil {
 		log.Fatal(err)
 	}
