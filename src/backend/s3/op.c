@@ -32,10 +32,12 @@ void s3_op_add(struct s3_op *op, struct s3_call *c)
     c->s3 = s;
     c->req = op->req;
     c->settle = s3_settle;
+    /* The long copies of a directory rename could take all connections of a loop that readers use. */
+    bool uploads = zc_req_is_upload(op->req) || op->req->op == ZC_OP_COPY;
     if (op->calls)
         c->net = op->calls->net;
     else
-        c->net = zc_req_is_upload(op->req) ? zc_net_for_uploads(s->net) : s->net;
+        c->net = uploads ? zc_net_for_uploads(s->net) : s->net;
     c->lane = op->calls ? op->calls->lane
               : op->req->op == ZC_OP_GET
                   ? op->req->lane

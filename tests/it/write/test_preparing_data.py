@@ -102,19 +102,22 @@ def test_a_directory_rename_shows_its_progress_and_leaves_connections_to_readers
         return [(r["from"], r["to"], r["phase"], r["done"], r["keys"]) for r in m.status()["sources"][0]["renames"]]
 
     objects = {f"a/{number}.jpg": b"%d" % number for number in range(100)}
-    with WriteStore(objects | {"other/f": b"f"}) as store, ThreadPoolExecutor() as pool:
+    with WriteStore(objects | {"other/f": b"f", "other/g": b"g"}) as store, ThreadPoolExecutor() as pool:
         m = zc.mount("/data=s3://bucket", "--writable", "--max-connections", "32", "--metadata-ttl", "1h", server=store)
         other = os.open(m.join("data/other"), os.O_RDONLY)  # the kernel locks its parent
         store.before = hold
         rename = pool.submit(os.rename, m.join("data/a"), m.join("data/b"))
         try:
-            wait_for(lambda: progress() == [("a", "b", "copying", 30, 100)] and len(store.sent_of("copy")) == 30 + 24)
+            wait_for(lambda: progress() == [("a", "b", "copying", 30, 100)] and len(store.sent_of("copy")) > 30 + 16)
             assert re.search(r"renaming +/data/a to /data/b for .*: copying, 30 of 100 keys", zc.ok("status", m).stdout)
-            with open(os.open("f", os.O_RDONLY, dir_fd=other), "rb") as file:
-                assert file.read() == b"f"
+            for name in "fg":  # consecutive downloads may use different network threads
+                with open(os.open(name, os.O_RDONLY, dir_fd=other), "rb") as file:
+                    assert file.read() == name.encode()
+            assert len(store.sent_of("copy")) <= 30 + 24
             wait_for(lambda: "directory rename" in m.status()["bottleneck"]["advice"])
             permits["copy"].release(100)
-            wait_for(lambda: print(progress()) or progress() == [("a", "b", "deleting", 50, 100)], 3)
+            # One request may only test the store's conditions.
+            wait_for(lambda: progress() in ([("a", "b", "deleting", done, 100)] for done in (49, 50)))
         finally:
             os.close(other)
             for semaphore in permits.values():

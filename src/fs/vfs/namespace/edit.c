@@ -408,8 +408,6 @@ int edit_add_entry(struct zc_vfs *v, struct vfs_dir *d, const char *name, const 
     uint32_t index;
     pthread_mutex_lock(&d->lock);
     int r = vfs_dir_put(v, d, name, a, f, 0, &index);
-    if (r == 0 && a->kind == ZC_KIND_DIR)
-        d->entries[index].owner |= VFS_LOCAL_MTIME;
     if (r == 0 && node)
         vfs_entry_ref_node(v, d, index, node);
     pthread_mutex_unlock(&d->lock);
