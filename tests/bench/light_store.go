@@ -2,12 +2,14 @@
 
 // An S3 server over HTTPS that leaves the CPU and the disk to its clients.
 //
-// It serves the files of one directory from memory, under any bucket name. It verifies no signatures or
-// checksums, and keeps only the name, size, ETag and mark of an upload. GET /counters reports the traffic,
-// and GET /requests the number of requests.
+// It serves the files of one directory from memory, under any bucket name. It verifies no signatures, and
+// no checksum but Content-MD5. It keeps only the name, size, ETag and mark of an upload. GET /counters reports
+// the traffic, and GET /requests the number of requests.
 package main
 
 import (
+	"crypto/md5"
+	"encoding/base64"
 	"encoding/xml"
 	"flag"
 	"fmt"
@@ -185,9 +187,13 @@ func (s *store) get(w http.ResponseWriter, r *http.Request, o object) {
 
 func (s *store) modify(w http.ResponseWriter, r *http.Request, key string) {
 	size, began := int64(0), time.Now()
+	digest, expected, sink := md5.New(), r.Header.Get("Content-MD5"), io.Discard
+	if expected != "" { // zcache trusts a store's preconditions only after a trial with a false digest
+		sink = digest
+	}
 	for n := int64(step); n == step; size += n {
 		pace(began, size)
-		n, _ = io.CopyN(io.Discard, r.Body, step)
+		n, _ = io.CopyN(sink, r.Body, step)
 	}
 	s.uploaded.Add(size)
 	query := r.URL.Query()
@@ -195,6 +201,8 @@ func (s *store) modify(w http.ResponseWriter, r *http.Request, key string) {
 	s.Lock()
 	defer s.Unlock()
 	switch {
+	case expected != "" && expected != base64.StdEncoding.EncodeToString(digest.Sum(nil)):
+		fail(w, http.StatusBadRequest, "BadDigest")
 	case r.Method == "DELETE":
 		if parts == "" {
 			s.remove(key)

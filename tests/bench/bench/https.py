@@ -41,11 +41,14 @@ class LightStore(s3.Server):
         return self.counter("requests")
 
     def counter(self, name: str) -> int:
+        return sum(map(int, self.get(name).split()))
+
+    def get(self, path: str) -> str:
         direct = urllib.request.build_opener(
             urllib.request.ProxyHandler({}),
             urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca)))
-        with direct.open(f"{self.url}/{name}") as response:
-            return sum(map(int, response.read().split()))
+        with direct.open(f"{self.url}/{path}") as response:
+            return response.read().decode()
 
 
 @dataclasses.dataclass

@@ -186,17 +186,19 @@ def test_lost_records_fail_the_removal_of_a_source(zc, store):
 
 
 def test_a_heartbeat_seldom_rewrites_a_large_table_and_delays_no_executable_bit(zc, store, clock):
-    def saves_after(seconds):
+    def skip(seconds):
         await_polls(store, 2)  # the second one shows that the mount has noticed the change
         clock.skip(seconds)
-        await_polls(store, 2)
-        return saves(store)
 
     store.put(RECORDS, table(50_000))
     m = mount(zc, store, "--metadata-ttl", "minimal")
     Path(m, "a").touch()
-    assert saves_after(10) == 1
+    skip(10)
+    wait_for(lambda: saves(store) == 1, 10)
     Path(m, "a").touch()
-    assert saves_after(40) == 1
+    skip(40)
+    await_polls(store, 3)
+    assert saves(store) == 1
     os.chmod(m.join("b"), 0o755)
-    assert saves_after(10) == 2
+    skip(10)
+    wait_for(lambda: saves(store) == 2, 10)

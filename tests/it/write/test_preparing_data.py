@@ -27,11 +27,12 @@ def below(top):
 
 
 def make_tree(work, top):
-    """Creates a directory with FILES, and beside it a tar archive of it."""
+    """Creates a directory with FILES, and beside it a tar archive of each subdirectory."""
     for name, data in below(top).items():
         Path(work, name).parent.mkdir(parents=True, exist_ok=True)
         Path(work, name).write_bytes(data)
-    subprocess.run(["tar", "cf", f"{top}.tar", top], cwd=work, check=True)
+    for name in os.listdir(Path(work, top)):
+        subprocess.run(["tar", "cf", f"{top}-{name}.tar", f"{top}/{name}"], cwd=work, check=True)
 
 
 def test_the_commands_of_the_guide_work_at_their_stated_cost(zc, bucket):
@@ -66,7 +67,7 @@ def test_the_commands_of_the_guide_work_at_their_stated_cost(zc, bucket):
 
 
 JOBS = {  # the command, mount options, and the option and words of the advice
-    "tar": ("tar xf ../train.tar", [], "write-back", "each small file waits"),
+    "tar": ("cat ../train-*.tar | tar xi", [], "write-back", "each small file waits"),
     "cp": ("cp -r ../train .", [], "write-back", "each small file waits"),
     "rsync": ("rsync -a ../train .", ["--write-back"], "", "--defer-renames"),
     "rm": ("rm -r old", [], "", "each deletion waits"),
