@@ -43,7 +43,8 @@ CLAIMS = []  # the file whose byte N is locked by the process of tests that has 
 def rclone_remote(name, env):
     """Returns the environment that gives rclone a remote for the server of a client's environment."""
     settings = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": env["AWS_ENDPOINT_URL"], "REGION": env["AWS_REGION"],
-                "ACCESS_KEY_ID": env["AWS_ACCESS_KEY_ID"], "SECRET_ACCESS_KEY": env["AWS_SECRET_ACCESS_KEY"]}
+                "ACCESS_KEY_ID": env["AWS_ACCESS_KEY_ID"], "SECRET_ACCESS_KEY": env["AWS_SECRET_ACCESS_KEY"],
+                "LIST_VERSION": "2"}
     remote = {f"RCLONE_CONFIG_{name.upper()}_{key}": value for key, value in settings.items()}
     trust = {"RCLONE_CA_CERT": env["AWS_CA_BUNDLE"]} if "AWS_CA_BUNDLE" in env else {}
     return {"RCLONE_CONFIG": os.devnull, "AWS_EC2_METADATA_DISABLED": "true", **remote, **trust}
