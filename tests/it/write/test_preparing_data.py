@@ -17,7 +17,7 @@ from servers.writestore import WriteStore
 from support.guides import Guide
 from support.loopback import said
 from support.recorded_bucket import recorded_bucket  # noqa: F401
-from support.zcache import settle, wait_for
+from support.zcache import wait_for
 
 FILES = {f"class{number % 3}/{number}.jpg": b"%d" % number for number in range(24)}
 
@@ -51,12 +51,12 @@ def test_the_commands_of_the_guide_work_at_their_stated_cost(zc, bucket):
     mount, upload, unpack, move, remove, delete = guide.blocks("commands")
     *options, source, _ = mount.partition(" mount ")[2].split()
     m = zc.mount(source, *options, server=bucket.proxy, point=point, cache=cache)
-    for _ in range(2):  # Uploads take a HEAD each until the mount has seen that the store enforces conditions.
-        with open(m.join("first"), "wb") as file:
-            os.fsync(file.fileno())
-        wait_for(lambda: not m.status()["stage"]["unsent"])
-    settle([m])
-    os.unlink(m.join("first"))
+    # A mount's first uploads take a HEAD each, until one of them has tested the store's conditions.
+    for number in range(20):
+        Path(m, str(number)).write_bytes(b"first")
+    wait_for(lambda: not m.status()["stage"]["unsent"])
+    for name in os.listdir(m):
+        os.unlink(m.join(name))
     assert os.listdir(m) == []
     make_tree(zc.work, "val")
     make_tree(zc.work, "train")
