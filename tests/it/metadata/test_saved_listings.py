@@ -29,7 +29,7 @@ def names(top):
 
 
 class HoldingStore(WriteStore):
-    """After hold(), keeps back the next recursive listing that covers enough samples. It is made before the wait."""
+    """After hold(), keeps back the recursive listings that cover enough samples. They are made before the wait."""
 
     def __init__(self, objects):
         super().__init__(objects)
@@ -42,7 +42,7 @@ class HoldingStore(WriteStore):
         page = super().listing(query)
         complete = sorted(set(re.findall(r"<Key>(data/\d+)/", page.decode())))[:-1]
         if self.wanted and "delimiter" not in query and len(complete) >= self.wanted:
-            self.wanted, self.held = None, complete
+            self.held = self.held or complete
             self.released.wait(60)
         return page
 
