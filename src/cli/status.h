@@ -50,6 +50,8 @@ void status_kernel_view_print(const json_t *v);
 void status_pins_print(const json_t *v, bool share);
 /* Prints a row for each of the first lock files that are held, awaited or lost. */
 void status_locks_print(const json_t *v);
+/* Prints a row for each directory rename in progress. */
+void status_renames_print(const json_t *v);
 /* Prints a row about the symbolic links that a path or pin has skipped, if there are any. */
 void status_links_print(const json_t *row);
 /* Prints how long applications waited for each cause. */
