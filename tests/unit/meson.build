@@ -6,6 +6,12 @@ cli_man_dep = declare_dependency(dependencies: cli_dep, sources: status_page,
   compile_args: ['-DZC_MAN_DIR="@0@"'.format(meson.project_source_root() / 'man'),
     '-DZC_STATUS_PAGE="@0@"'.format(status_page.full_path())])
 
+# The recorded results of the scoreboard, and the functions that support/simnode.c replaces.
+scoreboard_dep = declare_dependency(
+  compile_args: '-DZC_SCOREBOARD="@0@"'.format(meson.current_source_dir() / 'fs/vfs/scoreboard.txt'),
+  link_args: '-Wl,--wrap=clock_gettime,--wrap=memcpy,--wrap=store_space,--wrap=zc_hasher_add,' +
+    '--wrap=zc_cache_checksum,--wrap=pwritev64,--wrap=pwritev')
+
 unit_tests = [
   ['backend', 'store_names', [], [backend_dep]],
   ['backend', 'shared_mtimes', [], [backend_dep]],
@@ -124,7 +130,7 @@ unit_tests = [
   ['fs/vfs', 'vfs_open', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_key_ranges', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_order', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
-  ['fs/vfs', 'vfs_prefetch_feedback', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'vfs_scoreboard', ['cachetest.c', 'vfstest.c', 'simnode.c', 'readers.c'], [scoreboard_dep, vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_prefetch', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_sources', ['cachetest.c', 'vfstest.c', 'httptest.c', 'membackend.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_trees', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
@@ -143,7 +149,7 @@ if csi_dep.found()
 endif
 
 # Simulations on one thread, of code that other tests run too: with a sanitizer they take minutes.
-simulations = ['policy', 'ring_sim', 'vfs_prefetch_feedback']
+simulations = ['policy', 'ring_sim', 'vfs_scoreboard']
 
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',

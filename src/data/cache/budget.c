@@ -530,28 +530,32 @@ static void budget_restore_floor(struct zc_cache *c)
     }
 }
 
+bool budget_step(struct zc_cache *c)
+{
+    int64_t now = zc_now_ns();
+    if (c->reclaim.bytes) {
+        budget_reclaim(c);
+        return true;
+    }
+    if (now >= c->next_check_ns) {
+        budget_restore_floor(c);
+        c->next_check_ns = zc_now_ns() + FLOOR_CHECK_NS;
+        return true;
+    }
+    bool pressed = c->headroom && now - c->pressed_ns < AHEAD_NS;
+    uint64_t need = pressed ? budget_short(c, now, budget_ahead(c), 0) : 0;
+    if (pressed)
+        budget_tell(c, now, 0);
+    return need > c->evicting && budget_evict_some(c, need, ZC_POLICY_NEW, true);
+}
+
 static void *budget_main(void *arg)
 {
     struct zc_cache *c = arg;
-    int64_t check_ns = zc_now_ns() + FLOOR_CHECK_NS;
     pthread_mutex_lock(&c->lock);
     while (!c->stop) {
-        int64_t now = zc_now_ns();
-        if (c->reclaim.bytes) {
-            budget_reclaim(c);
-            continue;
-        }
-        if (now >= check_ns) {
-            budget_restore_floor(c);
-            check_ns = zc_now_ns() + FLOOR_CHECK_NS;
-            continue;
-        }
-        bool pressed = c->headroom && now - c->pressed_ns < AHEAD_NS;
-        uint64_t need = pressed ? budget_short(c, now, budget_ahead(c), 0) : 0;
-        if (pressed)
-            budget_tell(c, now, 0);
-        if (need <= c->evicting || !budget_evict_some(c, need, ZC_POLICY_NEW, true))
-            zc_cond_wait_until(&c->work, &c->lock, check_ns);
+        if (!budget_step(c))
+            zc_cond_wait_until(&c->work, &c->lock, c->next_check_ns);
     }
     pthread_mutex_unlock(&c->lock);
     return NULL;
@@ -562,6 +566,7 @@ int budget_start(struct zc_cache *c)
     uint64_t ahead = ZC_MIN(c->capacity / AHEAD_SHARE, AHEAD_MAX);
     /* A smaller cache gains nothing from headroom, and could lose an object too many. */
     c->headroom = ahead < c->chunk_size ? 0 : ahead;
+    c->next_check_ns = zc_now_ns() + FLOOR_CHECK_NS;
     int rc = pthread_create(&c->evictor, NULL, budget_main, c);
     c->evictor_runs = rc == 0;
     return -rc;

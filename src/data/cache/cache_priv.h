@@ -189,6 +189,7 @@ struct zc_cache {
      * until budget_shrink has finished, so that no reader has to evict the whole excess. */
     uint64_t shrinking_from;
     uint64_t headroom;       /* bytes that the evictor keeps free under pressure */
+    int64_t next_check_ns;   /* when the evictor next checks the free-space floor */
     _Atomic bool stop;       /* written under `lock` */
     pthread_cond_t stopping; /* used with `lock`; signaled when `stop` is set */
     bool evictor_runs, verifier_runs, tidier_runs, tidied;
@@ -377,6 +378,9 @@ void cache_unlink(struct zc_cache *c, const struct victim *v);
 /* Starts the evictor thread, which frees space in advance of reservations, and when other files
  * fill the disk. Returns 0 or a negative errno. */
 int budget_start(struct zc_cache *c);
+/* Does one piece of that thread's work. Returns false if there is none. Called with the lock held;
+ * drops it temporarily. */
+bool budget_step(struct zc_cache *c);
 
 /* verify.c */
 /* Reads the chunks in `bits` (NULL: all) and verifies their checksums. Returns 1 if all match, 0 if

@@ -9,6 +9,8 @@
 #define ZC_TESTS_READS_H
 
 #include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
 
 /* clang-format off */
 static const struct reads {
@@ -832,5 +834,35 @@ static const struct reads {
      "92448+448 95804+448 96252+436 96688+448 97136+448 "},
 };
 /* clang-format on */
+
+/* One group of a trace, in bytes. */
+struct read_group {
+    char prefix; /* '/', ';' or 0 */
+    uint64_t off, len, times;
+    int64_t step;
+};
+
+static inline const struct reads *trace_named(const char *name)
+{
+    const struct reads *r = reads;
+    while (strcmp(r->name, name) != 0)
+        r++;
+    return r;
+}
+
+/* Parses the group at *text, and advances *text to the next one. */
+static inline struct read_group trace_next_group(const char **text)
+{
+    struct read_group g = {0};
+    char *at = NULL;
+    if (**text == '/' || **text == ';')
+        g.prefix = *(*text)++;
+    g.off = strtoull(*text, &at, 10) * 1024;
+    g.len = strtoull(at + 1, &at, 10) * 1024;
+    g.times = *at == '*' ? strtoull(at + 1, &at, 10) : 1;
+    g.step = g.times > 1 ? strtoll(at, &at, 10) * 1024 : 0;
+    *text = at + 1;
+    return g;
+}
 
 #endif

@@ -171,22 +171,15 @@ static void program_add_range(struct program *p, uint64_t off, uint64_t len)
 /* Parses a recorded trace, and scales the file's size and the offsets of all reads by `spread`. */
 static struct program *program_recorded(const char *name, enum format format, unsigned spread)
 {
-    const struct reads *r = reads;
-    while (strcmp(r->name, name) != 0)
-        r++;
+    const struct reads *r = trace_named(name);
     struct program *p = program_new(format, r->size * ZC_KIB * spread, r->readers);
-    for (const char *group = r->groups; *group;) {
+    for (const char *text = r->groups; *text;) {
+        struct read_group g = trace_next_group(&text);
         enum start start = IN_TURN;
-        if (*group == '/' || *group == ';')
-            start = *group++ == '/' ? AFTER_REOPEN : AFTER_ALL;
-        char *at = NULL;
-        uint64_t off = strtoull(group, &at, 10) * ZC_KIB;
-        uint64_t len = strtoull(at + 1, &at, 10) * ZC_KIB;
-        unsigned long times = *at == '*' ? strtoul(at + 1, &at, 10) : 1;
-        int64_t step = times > 1 ? strtoll(at, &at, 10) * (int64_t)ZC_KIB : 0;
-        for (unsigned long i = 0; i < times; i++, off += (uint64_t)step)
-            program_add(p, off * spread, len, i == 0 ? start : IN_TURN);
-        group = at + 1;
+        if (g.prefix)
+            start = g.prefix == '/' ? AFTER_REOPEN : AFTER_ALL;
+        for (uint64_t i = 0; i < g.times; i++, g.off += (uint64_t)g.step)
+            program_add(p, g.off * spread, g.len, i == 0 ? start : IN_TURN);
     }
     return p;
 }
