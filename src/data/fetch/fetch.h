@@ -29,6 +29,9 @@ struct zc_fetch;
 struct zc_object;
 struct zc_state;
 
+/* The bytes that a loader's workers may download in vain to save one of them a round trip. */
+#define ZC_FETCH_MISS_COST (4 * ZC_MIB)
+
 struct zc_fetch_config {
     uint64_t chunk_size; /* must equal the cache's chunk size */
     uint64_t ahead;      /* maximum read-ahead of a sequential reader, in bytes; 0: 256 MiB */

@@ -29,6 +29,8 @@
 #include "data/fetch/internal.h"
 
 #define STREAMS_MAX 128
+/* The cost of a seek in bytes: a store that sends 1 GB/s delivers this much in 30 ms. */
+#define SEEK_COST (32 * ZC_MIB)
 #define SCAN_GAIN 8U
 #define SCAN_HEAD_START (8 * ZC_MIB)
 /* A shorter stream at the beginning of a file may only be checking the file's type. */
@@ -59,7 +61,7 @@ static const struct policy {
     /* Two seeks may be a header or an index, and the one range that it points to. */
     [FORMAT_UNKNOWN] = {.has_scans = true,
                         .excess_divisor = 1,
-                        .seek_cost = FETCH_SEEK_COST,
+                        .seek_cost = SEEK_COST,
                         .read_cost = 4,
                         .min_seeks = 3},
     [FORMAT_MODEL] = {.has_scans = true,

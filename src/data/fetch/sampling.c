@@ -149,7 +149,7 @@ static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled
                    file->visits >= FOLLOWER_SCORE / HANDLE_SCORE;
     return file->from_store && file->visits > 1 &&
            file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
-           file->seeks * FETCH_SEEK_COST >= file->size;
+           file->seeks * ZC_FETCH_MISS_COST >= file->size;
 }
 
 static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)

@@ -6,9 +6,6 @@
 
 #include "data/fetch/fetch.h"
 
-/* The cost of a seek in bytes: a store that sends 1 GB/s delivers this much in 30 ms. */
-#define FETCH_SEEK_COST (32 * ZC_MIB)
-
 struct fetch_sampling;
 
 struct fetch_sampling *sampling_new(void); /* NULL without memory */

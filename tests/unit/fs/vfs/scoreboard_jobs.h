@@ -89,7 +89,7 @@
 {"remapped-tokens", read_records, {{1}, 384 * M}, {1000, .length = 448 * K}, EPOCHS},
 {"tokens-exceed-cache", read_records, {{1}, 32768 * M}, {500, .length = 128 * K, .keeps_open = true}, BOUNDED},
 {"a-clip-of-each-video", read_records, {{40}, 64 * M}, {40, IN_ORDER, .length = 1280 * K, true, true}, 0},
-{"excerpts", read_records, {{8}, 80 * M}, {64, IN_ORDER, .length = 100000, .header = true}, 0},
+{"excerpts", read_records, {{8}, 80 * M}, {64, IN_ORDER, .length = 100000, .header = true}, BOUNDED},
 {"excerpts-of-directories", read_records, {{50, 1}, 24 * M}, {400, IN_ORDER, .length = 4 * K}, BOUNDED},
 {"lookups-beside-warmed", read_records, {{4}, 200 * M}, {300, .length = 4 * K}, WARMED},
 {"lookups-without-prefetch", read_records, {{4}, 64 * M}, {200, .length = 4 * K}, NO_PREFETCH},
