@@ -22,6 +22,8 @@
 #define HANDLE_SCORE 4U
 #define PROOF_SCORE (7 * HANDLE_SCORE)
 #define FOLLOWER_SCORE (3 * HANDLE_SCORE)
+/* A download that evicts other data needs this many times the seeks. */
+#define EVICTION_FACTOR 4U
 #define PROOFS_MIN 2U
 #define FOLLOWERS_PER_PROOF 64U
 
@@ -143,13 +145,14 @@ static bool table_fits(const struct fetch_sampling *t, uint64_t capacity)
     return (double)t->bytes * (double)t->visits <= (double)capacity * (double)t->repeat_visits;
 }
 
-static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled_file *file)
+static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled_file *file,
+                            uint64_t seek_cost)
 {
     bool follows = t->proven >= PROOFS_MIN && t->proven * FOLLOWERS_PER_PROOF >= t->files &&
                    file->visits >= FOLLOWER_SCORE / HANDLE_SCORE;
     return file->from_store && file->visits > 1 &&
            file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
-           file->seeks * ZC_FETCH_MISS_COST >= file->size;
+           file->seeks * seek_cost >= file->size;
 }
 
 static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)
@@ -188,7 +191,9 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     uint64_t capacity = zc_cache_usable_bytes(f->cache), budget = fetch_budget(via->src, true);
     if (o->directory_bytes > capacity)
         return false;
-    uint64_t from = 0, bytes = 0;
+    uint64_t from = 0, bytes = 0, seek_cost = ZC_FETCH_MISS_COST;
+    if (!zc_cache_fits(f->cache, o->size))
+        seek_cost /= EVICTION_FACTOR;
     pthread_mutex_lock(&t->lock);
     struct sampled_file *file = table_take(t, o);
     if (file) {
@@ -198,7 +203,8 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);
         from = file->requested;
-        if (file_is_sampled(t, file) && table_fits(t, capacity) && file->size - from <= budget) {
+        if (file_is_sampled(t, file, seek_cost) && table_fits(t, capacity) &&
+            file->size - from <= budget) {
             bytes = file_advance(file, 2 * f->cfg.ahead);
             table_set_downloaded(t, file, true);
         }
