@@ -92,7 +92,7 @@
 {"excerpts", read_records, {{8}, 80 * M}, {64, IN_ORDER, .length = 100000, .header = true}, BOUNDED},
 {"excerpts-of-directories", read_records, {{50, 1}, 24 * M}, {400, IN_ORDER, .length = 4 * K}, BOUNDED},
 {"lookups-beside-warmed", read_records, {{4}, 200 * M}, {300, .length = 4 * K}, WARMED},
-{"lookups-without-prefetch", read_records, {{4}, 64 * M}, {200, .length = 4 * K}, NO_PREFETCH},
+{"lookups-without-prefetch", read_records, {{4}, 64 * M}, {200, .length = 4 * K}, NO_PREFETCH | BOUNDED},
 
 /* Recorded applications. */
 {"safetensors-load", read_trace, {{1}, 120098 * K, .format = SIM_SAFETENSORS}, {.trace = "st_load"}, EPOCHS},
