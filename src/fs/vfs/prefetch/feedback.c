@@ -125,7 +125,7 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
         struct prefetch_feedback *f = &a.d->feedback;
         /* A reader in listing order need not make up for what a shuffled one has left unread. */
         if (f->visits >= DATA_SET_VISITS && !feedback_looks_shuffled(f))
-            f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read);
+            f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read + f->passed);
         f->read += size;
         f->kinds |= kind;
         feedback_visit(f, a.index);
@@ -143,10 +143,19 @@ void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes)
         a.d->feedback.unread = (uint64_t)ZC_MAX((int64_t)a.d->feedback.unread + bytes, 0);
 }
 
+void feedback_note_passed(struct zc_vfs *v, struct vfs_dir *d, uint64_t bytes)
+{
+    for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
+        struct prefetch_feedback *f = &a.d->feedback;
+        f->passed = ZC_MIN(f->passed + ZC_MIN(bytes, ZC_FETCH_MISS_COST), f->unread);
+    }
+}
+
 /* Returns by how much the unread bytes may grow until they exceed the bytes read by `allowance`. */
 static uint64_t feedback_headroom(const struct prefetch_feedback *f, uint64_t allowance)
 {
-    return f->read + allowance - ZC_MIN(f->unread, f->read + allowance);
+    uint64_t limit = f->read + f->passed + allowance;
+    return limit - ZC_MIN(f->unread, limit);
 }
 
 static bool shuffle_is_likely(const struct vfs_dir *d)
@@ -238,7 +247,9 @@ uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
                 return 0;
             }
             sparse = false; /* only the nearest data set knows the order of this reader */
-            affordable = f->unread < UNREAD_ALLOWANCE + f->read * (shuffled ? SHUFFLED_GAIN : 1);
+            affordable =
+                feedback_headroom(f, UNREAD_ALLOWANCE +
+                                         (shuffled ? (SHUFFLED_GAIN - 1) * f->read : 0)) > 0;
         }
         int16_t *credit = &f->credit[a.level];
         if (!affordable || *credit < (int)entries) {

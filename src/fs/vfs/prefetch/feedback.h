@@ -19,6 +19,7 @@ struct zc_vfs;
 struct prefetch_feedback {
     uint64_t read;   /* bytes of the files that were opened uncached or newly prefetched */
     uint64_t unread; /* bytes of the prefetched files that were not opened yet */
+    uint64_t passed; /* the part of `unread` that a reader in listing order has left behind */
     uint64_t kinds;  /* the union of feedback_kind over the files that were read */
     /* The entries through which those files were reached. A visit ends when the entry changes. */
     uint32_t last, lowest, highest;
@@ -56,6 +57,9 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
                         uint64_t kind);
 /* Adds to the unread bytes of a directory and its ancestors. `bytes` may be negative. */
 void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes);
+/* Records that one open has left so many prefetched bytes behind. Up to the cost of the miss that
+ * they have saved, they stop counting toward the limit. */
+void feedback_note_passed(struct zc_vfs *v, struct vfs_dir *d, uint64_t bytes);
 
 struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if the recent visits jump back and forth. Workers in listing order may do that too. */

@@ -58,7 +58,8 @@ struct open_event {
     bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
     enum trigger trigger;
     bool group_missed; /* vfs_group.missed, which makes a small directory a miss in its parent */
-    unsigned others;   /* TRIGGER_EARLY: the entries of the group that were not opened */
+    unsigned passed; /* the prefetched entries that a reader of a sorted subset has just skipped */
+    unsigned others; /* TRIGGER_EARLY: the entries of the group that were not opened */
 };
 
 static inline uint32_t group_bit(uint32_t index)

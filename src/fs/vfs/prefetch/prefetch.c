@@ -41,6 +41,8 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
         e.trigger = TRIGGER_NONE;
     if (e.prefetched)
         feedback_add_unread(v, d, -(int64_t)size);
+    if (e.passed)
+        feedback_note_passed(v, d, e.passed * size);
     group_prefetch(v, &e, &small);
     if (opens_dir)
         sibling_note_dir(v, d, miss || e.group_missed);

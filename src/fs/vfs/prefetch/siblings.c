@@ -181,16 +181,25 @@ static void sibling_listed(struct vfs_wait *w, int err)
     free(s);
 }
 
+/* Returns the bytes that were read below the directory with the inode `example`. */
+static uint64_t sample_bytes(struct zc_vfs *v, uint64_t example)
+{
+    struct vfs_dir *d = vfs_dir_of_node(v, example);
+    if (!d)
+        return 0;
+    pthread_mutex_lock(&d->lock);
+    uint64_t bytes = d->feedback.read;
+    pthread_mutex_unlock(&d->lock);
+    vfs_dir_unpin(v, d);
+    return bytes;
+}
+
 /* Returns how many further directories like the inode `example` the run's limit admits. */
 static uint64_t sibling_quota(struct zc_vfs *v, const struct engine_run *run, uint64_t example)
 {
-    struct vfs_dir *d = run->limited ? vfs_dir_of_node(v, example) : NULL;
-    if (!d)
+    if (!run->limited)
         return UINT64_MAX;
-    pthread_mutex_lock(&d->lock);
-    uint64_t bytes = ZC_MIN(d->feedback.read, run->bytes);
-    pthread_mutex_unlock(&d->lock);
-    vfs_dir_unpin(v, d);
+    uint64_t bytes = ZC_MIN(sample_bytes(v, example), run->bytes);
     return feedback_of_data_set(v, run->d).headroom / ZC_MAX(bytes, 1U);
 }
 
@@ -233,6 +242,8 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss)
     if (e.trigger == TRIGGER_GROUP || e.trigger == TRIGGER_FOLLOWING || !parent->example)
         parent->example = index + 1;
     pthread_mutex_unlock(&parent->lock);
+    if (e.passed)
+        feedback_note_passed(v, parent, e.passed * sample_bytes(v, example));
     if (group_prefetch(v, &e, &run)) {
         run.bytes /= GROUP;
         sibling_prefetch_run(v, &run, example);

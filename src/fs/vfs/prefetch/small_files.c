@@ -20,6 +20,7 @@
 
 #define GROUPS_MAX 16U       /* maximum number of groups fetched at once */
 #define GROUP_OVER 255U      /* special value of vfs_group.fetched */
+#define GAP_MAX 12U          /* a subset with longer gaps is too sparse for prefetch */
 #define STRIDE_LOOKBACK 128U /* groups */
 
 static const struct stride every_entry = {.picks = 1, .period = 1};
@@ -137,6 +138,26 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
     return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
 }
 
+static bool entry_was_opened(const struct vfs_dir *d, uint32_t index)
+{
+    return index < d->n && d->groups[index / GROUP].seen & group_bit(index);
+}
+
+/* Returns the number of unread entries between `index` and the opened entry before it, for a reader
+ * in listing order. A regular stride gives 0, because prefetch can follow that without waste. */
+static unsigned group_passed(const struct vfs_dir *d, uint32_t index)
+{
+    unsigned passed = 0, gap = 1;
+    if (d->n <= GROUP || feedback_looks_shuffled(&d->feedback))
+        return 0;
+    for (; !entry_was_opened(d, index - gap); gap++) {
+        if (gap >= ZC_MIN(index, GAP_MAX))
+            return 0;
+        passed += (d->groups[(index - gap) / GROUP].unread & group_bit(index - gap)) != 0;
+    }
+    return entry_was_opened(d, index - 2 * gap) ? 0 : passed;
+}
+
 struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
 {
     struct open_event e = {
@@ -149,6 +170,7 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
     e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
                                 feedback_looks_shuffled(&d->feedback));
     e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
+    e.passed = e.prefetched ? group_passed(d, index) : 0;
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
     e.group_missed = group->missed;

@@ -54,9 +54,10 @@
 {"split-quarter-4-workers", read_files, {{2048}, 250000}, {0, RANDOM, 4, 4, 8}, 0},
 {"split-fifth-of-classes", read_files, {{8, 320}, 110000}, {0, RANDOM, 5}, 0},
 {"split-fifth-of-large-files", read_files, {{320}, 3 * M}, {0, RANDOM, 5}, 0},
+{"split-quarter-of-samples", read_files, {{800, 2}, 200000, 2, 2}, {0, RANDOM, 4}, 0},
 {"split-sixth-of-samples", read_files, {{600, 4}, SMALL, 4, 4}, {0, FILTERED, 6}, 0},
-{"split-eighth-8-workers", read_files, {{4096}, SMALL}, {0, FILTERED, 8, 8, 16}, 0},
-{"split-eighth-of-classes", read_files, {{16, 256}, SMALL}, {0, FILTERED, 8}, 0},
+{"split-eighth-8-workers", read_files, {{4096}, SMALL}, {0, FILTERED, 8, 8, 16}, BOUNDED},
+{"split-eighth-of-classes", read_files, {{16, 256}, SMALL}, {0, FILTERED, 8}, BOUNDED},
 {"split-20th", read_files, {{4000}, SMALL}, {0, RANDOM, 20}, BOUNDED},
 
 /* Random subsets. A dense one looks like the beginning of an epoch, but a sparse one must not. */
