@@ -218,6 +218,9 @@ static void status_print(const json_t *v)
                SIZE(v, "fuse.read_bytes"));
     status_requests("from source", v);
     printf("\n");
+    if (zc_json_count(v, "fetch.early_bytes"))
+        printf(ROW "%s downloaded early, %s of them read\n", "read-ahead",
+               SIZE(v, "fetch.early_bytes"), SIZE(v, "fetch.early_read_bytes"));
     if (zc_json_count(v, "vfs.prefetched"))
         printf(ROW "%s files, after reads in their directories\n", "prefetched",
                COUNT(v, "vfs.prefetched"));

@@ -129,15 +129,26 @@ struct metric {
 static bool is_of_reads(const char *group, const char *name)
 {
     static const char *const names[][2] = {
-        {"fuse", "opens"},         {"fuse", "opens_passthrough"},
-        {"fuse", "opens_kept"},    {"fuse", "reads"},
-        {"fuse", "read_bytes"},    {"fetch", "hits"},
-        {"fetch", "misses"},       {"fetch", "hit_bytes"},
-        {"source", "hits"},        {"source", "misses"},
-        {"source", "hit_bytes"},   {"vfs", "lookups"},
-        {"cost", "saved_reads"},   {"cost", "saved_bytes"},
-        {"fetch", "repeat_hits"},  {"fetch", "repeat_hit_bytes"},
-        {"source", "repeat_hits"}, {"source", "repeat_hit_bytes"},
+        {"fuse", "opens"},
+        {"fuse", "opens_passthrough"},
+        {"fuse", "opens_kept"},
+        {"fuse", "reads"},
+        {"fuse", "read_bytes"},
+        {"fetch", "hits"},
+        {"fetch", "misses"},
+        {"fetch", "hit_bytes"},
+        {"source", "hits"},
+        {"source", "misses"},
+        {"source", "hit_bytes"},
+        {"vfs", "lookups"},
+        {"cost", "saved_reads"},
+        {"cost", "saved_bytes"},
+        {"fetch", "repeat_hits"},
+        {"fetch", "repeat_hit_bytes"},
+        {"source", "repeat_hits"},
+        {"source", "repeat_hit_bytes"},
+        {"fetch", "early_read_bytes"},
+        {"source", "early_read_bytes"},
     };
     for (size_t i = 0; i < ZC_ARRAY_SIZE(names); i++) {
         if (strcmp(group, names[i][0]) == 0 && strcmp(name, names[i][1]) == 0)

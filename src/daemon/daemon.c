@@ -97,6 +97,7 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
         .seed = ZC_DAEMON_SEED,
         .keep = o->keep_cache,
         .allow_tmpfs = o->allow_tmpfs,
+        .abandon_ns = ZC_MAX(o->abandon_after, ZC_NS_PER_S),
         .dedup = !o->no_dedup,
         .writable = daemon_is_writable(d),
         .machine = daemon_cache_is_shared(d, &fs) ? zc_machine_id() : 0,

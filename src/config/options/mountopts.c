@@ -303,9 +303,8 @@ static const struct zc_opt mount_rows[] = {
      "Default: 32768; 0 for none.",
      0, 1 << 24, .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"prefetch", 0, ZC_OPT_CHOICE, AT(prefetch), "auto|off",
-     "Fetch the rest of a directory once some of its files were read, while the cache has free "
-     "space. "
-     "Default: auto.",
+     "Download further files of a directory once some of them were read, and all of a file that "
+     "is sampled through many opens. Default: auto.",
      .choices = "auto|off", .group = GROUP_TUNING},
     {"cache-dir", 0, ZC_OPT_PATH, AT(cache_dir), "DIR",
      "Directory of the cache. Default: /var/cache/zcache for root, else $XDG_CACHE_HOME/zcache or "
@@ -319,6 +318,10 @@ static const struct zc_opt mount_rows[] = {
      "Hard limit of the cached data, excluding the index; at least one chunk (--chunk-size). "
      "Default: 90% of the free space above --free-space-ratio.",
      1 * ZC_MIB, 0, .group = GROUP_CACHE, .brief = "Size limit of the cache, such as 500G"},
+    {"abandon-after", 0, ZC_OPT_TTL, AT(abandon_after), "TIME",
+     "Cached data that no job has returned to for this long gives way to a new data set that fits "
+     "the cache: a time such as 2h, or 'indefinite'. Default: 15m.",
+     .group = GROUP_CACHE},
     {"free-space-ratio", 0, ZC_OPT_RATIO, AT(free_space_ratio), "SHARE",
      "Fraction of the cache disk's space and inodes that stays free. Default: 0.1, but "
      "outside Kubernetes the cache may take half of the free space if 5GiB remain.",
@@ -449,6 +452,7 @@ void zc_mount_opts_init(struct zc_mount_opts *o)
         .kernel_view = 2, /* the index of "off", until zc_mount_opts_finish converts it */
         .chunk_size = 4 * ZC_MIB,
         .free_space_ratio = 0.1,
+        .abandon_after = 900 * ZC_NS_PER_S,
         .drain_time = 10 * ZC_NS_PER_S,
         .log_level = ZC_LOG_WARN,
     };

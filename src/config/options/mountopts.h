@@ -56,6 +56,7 @@ struct zc_mount_opts {
     uint64_t cache_size; /* bytes; 0: not given */
     uint64_t chunk_size;
     double free_space_ratio;
+    int64_t abandon_after;
     bool adaptive_reserve; /* that ratio is the default, and gives way on a nearly full disk */
     bool keep_cache, always_cache, no_dedup, allow_tmpfs;
     /* the cluster */

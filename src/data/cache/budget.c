@@ -478,14 +478,19 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
     return -ENOSPC;
 }
 
-bool zc_cache_fits(struct zc_cache *c, uint64_t bytes)
+bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces)
 {
     if (c->handed_over || zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     int64_t now = zc_now_ns();
     /* With what the evictor would keep free, so that it is not woken for this. */
-    bool fits = now >= c->full_until_ns && budget_short(c, now, bytes + budget_ahead(c), 1) == 0;
+    uint64_t need = budget_short(c, now, bytes + budget_ahead(c), 1);
+    bool fits =
+        now >= c->full_until_ns &&
+        (need == 0 || (spaces & ZC_SPACE_WINDOW && zc_policy_can_recycle(c->policy, need)) ||
+         (spaces & ZC_SPACE_ABANDONED &&
+          zc_policy_has_abandoned(c->policy, need, budget_may_evict, c)));
     pthread_mutex_unlock(&c->lock);
     return fits;
 }
@@ -530,6 +535,15 @@ static void budget_restore_floor(struct zc_cache *c)
     }
 }
 
+/* Tells the policy how much time has passed. */
+static void budget_age(struct zc_cache *c, int64_t now)
+{
+    int64_t steps = c->age_step_ns ? (now - c->aged_ns) / c->age_step_ns : 0;
+    c->aged_ns += steps * c->age_step_ns;
+    for (int64_t i = 0; i < steps && i <= ZC_POLICY_STEPS; i++)
+        zc_policy_age(c->policy);
+}
+
 bool budget_step(struct zc_cache *c)
 {
     int64_t now = zc_now_ns();
@@ -538,6 +552,7 @@ bool budget_step(struct zc_cache *c)
         return true;
     }
     if (now >= c->next_check_ns) {
+        budget_age(c, now);
         budget_restore_floor(c);
         c->next_check_ns = zc_now_ns() + FLOOR_CHECK_NS;
         return true;
@@ -566,7 +581,8 @@ int budget_start(struct zc_cache *c)
     uint64_t ahead = ZC_MIN(c->capacity / AHEAD_SHARE, AHEAD_MAX);
     /* A smaller cache gains nothing from headroom, and could lose an object too many. */
     c->headroom = ahead < c->chunk_size ? 0 : ahead;
-    c->next_check_ns = zc_now_ns() + FLOOR_CHECK_NS;
+    c->aged_ns = zc_now_ns();
+    c->next_check_ns = c->aged_ns + FLOOR_CHECK_NS;
     int rc = pthread_create(&c->evictor, NULL, budget_main, c);
     c->evictor_runs = rc == 0;
     return -rc;

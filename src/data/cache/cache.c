@@ -278,6 +278,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     c->shift = (unsigned)__builtin_ctzll(cfg->chunk_size);
     c->seed = cfg->seed;
     c->keep = cfg->keep;
+    c->age_step_ns = cfg->abandon_ns / ZC_POLICY_STEPS;
     c->pinned_max = pin_limit();
     c->max_partial_chunks = PARTIAL_CHUNKS_MAX;
     c->inherited = c->guest = cfg->lock != 0;

@@ -56,6 +56,8 @@ struct zc_cache_config {
     uint64_t seed;       /* seed for chunk checksums */
     bool keep;           /* keep the cache on disk after zc_cache_close */
     bool allow_tmpfs;
+    /* Data that nobody has returned to for this long counts as free space. 0: never. */
+    int64_t abandon_ns;
     bool dedup;    /* store equal files and chunks once; see data/cache/dedup/content.h */
     bool writable; /* backing files may become staging files (zc_cobj_yield) */
     /* If other machines share `dir`: this machine's ID, which gives each machine separate cache
@@ -174,8 +176,21 @@ uint64_t zc_cobj_chunk_len(const struct zc_cobj *o, uint32_t chunk);
 uint64_t zc_cache_usable_bytes(const struct zc_cache *c);
 /* Returns true if the cache has been short of space within the last minute. Takes no lock. */
 bool zc_cache_under_pressure(const struct zc_cache *c);
-/* Returns true if `bytes` more bytes fit without eviction. This is only a hint. */
-bool zc_cache_fits(struct zc_cache *c, uint64_t bytes);
+/* The space that a speculative download may take besides the free space. */
+enum zc_space {
+    ZC_SPACE_ABANDONED = 1, /* for a data set that fits the cache; see zc_cobj_set_fits */
+    ZC_SPACE_WINDOW = 2,    /* that of recent newcomers, for data that is about to be read */
+};
+/* Returns true if `bytes` more bytes fit in the free space, or in these kinds of space. This is only
+ * a hint. */
+bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces);
+/* Declares whether the object's data set fits the cache. Only then does it displace abandoned
+ * data. */
+void zc_cobj_set_fits(struct zc_cache *c, struct zc_cobj *o, bool fits);
+/* Reports that the caller is prefetching the object, which does not count as a use. */
+void zc_cobj_set_prefetched(struct zc_cache *c, struct zc_cobj *o);
+/* Reports an open of a pinned object. Returns true if it is the first since its prefetch. */
+bool zc_cobj_claim_prefetch(struct zc_cache *c, struct zc_cobj *o);
 
 /* Reserves space for `bytes` more bytes of this chunk before they are written, evicting other
  * objects as needed. Returns 0 or -ENOSPC. It fails if all other objects are open, if the free

@@ -47,6 +47,7 @@ struct zc_cobj {
     bool preserved;          /* see zc_cobj_preserve */
     _Atomic bool shared;     /* see handover_file_shared */
     _Atomic bool opened;     /* a copy of SLOT_OPENED */
+    _Atomic bool prefetched; /* see zc_cobj_claim_prefetch */
     uint64_t reserved;       /* budget charged for chunks not yet recorded */
     uint64_t unwritten;      /* the part of `reserved` that may not be in the file yet */
     enum zc_reclaim reclaim; /* the reclaim in progress */
@@ -188,10 +189,11 @@ struct zc_cache {
     /* The bytes that a cache above its capacity had when it was opened, or 0. This is its limit
      * until budget_shrink has finished, so that no reader has to evict the whole excess. */
     uint64_t shrinking_from;
-    uint64_t headroom;       /* bytes that the evictor keeps free under pressure */
-    int64_t next_check_ns;   /* when the evictor next checks the free-space floor */
-    _Atomic bool stop;       /* written under `lock` */
-    pthread_cond_t stopping; /* used with `lock`; signaled when `stop` is set */
+    uint64_t headroom;            /* bytes that the evictor keeps free under pressure */
+    int64_t next_check_ns;        /* when the evictor next checks the free-space floor */
+    int64_t age_step_ns, aged_ns; /* the interval of zc_policy_age (0: none), and its last call */
+    _Atomic bool stop;            /* written under `lock` */
+    pthread_cond_t stopping;      /* used with `lock`; signaled when `stop` is set */
     bool evictor_runs, verifier_runs, tidier_runs, tidied;
     pthread_t evictor, verifier, tidier;
 };

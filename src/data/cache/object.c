@@ -326,6 +326,35 @@ void zc_cobj_insist(struct zc_cache *c, struct zc_cobj *o)
     pthread_mutex_unlock(&c->lock);
 }
 
+void zc_cobj_set_fits(struct zc_cache *c, struct zc_cobj *o, bool fits)
+{
+    pthread_mutex_lock(&c->lock);
+    if (o->slot != SLOT_NONE)
+        zc_policy_set_fits(c->policy, o->slot, fits);
+    pthread_mutex_unlock(&c->lock);
+}
+
+void zc_cobj_set_prefetched(struct zc_cache *c, struct zc_cobj *o)
+{
+    pthread_mutex_lock(&c->lock);
+    o->prefetched = true;
+    if (o->slot != SLOT_NONE)
+        zc_policy_set_unread(c->policy, o->slot);
+    pthread_mutex_unlock(&c->lock);
+}
+
+bool zc_cobj_claim_prefetch(struct zc_cache *c, struct zc_cobj *o)
+{
+    if (!o->prefetched || !atomic_exchange(&o->prefetched, false))
+        return false;
+    pthread_mutex_lock(&c->lock);
+    /* A reader that joins the download does not pin the object again. */
+    if (o->slot != SLOT_NONE && zc_policy_is_unread(c->policy, o->slot))
+        zc_policy_touch(c->policy, o->slot);
+    pthread_mutex_unlock(&c->lock);
+    return true;
+}
+
 void zc_cache_renew(struct zc_cache *c, struct zc_objid id)
 {
     pthread_mutex_lock(&c->lock);
@@ -486,6 +515,8 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
     }
     c->pinned--;
     c->pinned_copies -= o->copies;
+    if (o->slot != SLOT_NONE)
+        zc_policy_note_close(c->policy, o->slot);
     if (o->preserved && o->slot != SLOT_NONE)
         zc_policy_preserve(c->policy, o->slot, false);
     if (o->slot == SLOT_NONE) { /* dropped: the disk has the space back when the file is closed */

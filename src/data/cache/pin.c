@@ -253,6 +253,8 @@ static int pin_find(struct zc_cache *c, struct zc_objid id, bool quick, const ch
             return r;
     }
     s->flags &= ~(uint32_t)SLOT_RETIRED;
+    if (zc_policy_is_unread(c->policy, slot))
+        (*out)->prefetched = true;
     zc_policy_touch(c->policy, slot);
     return 1;
 }

@@ -37,6 +37,14 @@
  * - One that was read and not kept for the third time, while nothing else was used, takes the place
  * of what was not used since. So does what a person wants in the cache (zcache warm).
  *
+ * Gaps cannot tell a finished job from one whose turn has not come, so time decides that:
+ *
+ * - A resident is abandoned if neither it nor anything older was used for a period
+ * (policy_horizon.h). It gives way to any newcomer whose data set fits the cache. A scan of more
+ * than that would gain nothing from the space, and would take all of a paused job's data.
+ * - A prefetched object is unread until its first use. Until then it displaces only abandoned
+ * residents, and leaves no history. In the window, it outlasts the newcomers that have been read.
+ *
  * A use shortly after another one (a file opened twice by its reader) is one use. In a cluster, a
  * scan by several nodes reaches an object once for each node. A second use therefore counts only
  * after half a cache's worth of other uses, which also bounds the delay for a new working set.
@@ -76,6 +84,7 @@
 #include "base/buf.h"
 #include "data/cache/policy_reuse_distance.h"
 #include "data/cache/policy_history.h"
+#include "data/cache/policy_horizon.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -88,8 +97,11 @@
 #define REQUEST_WORTH ZC_MIB      /* bytes that cost as much as a request */
 #define NEAR_MIN 1u               /* uses of others between two uses that count */
 #define NEAR_MAX 64u
-#define MISSED_MOST 2  /* read more often in a row, an object insists */
-#define ADMIT_MAX 1024 /* objects that one search moves to the main queue */
+#define MISSED_MOST 2     /* read more often in a row, an object insists */
+#define ADMIT_MAX 1024    /* objects that one search moves to the main queue */
+#define SKIP_MAX 1024     /* residents that one search for abandoned ones may skip */
+#define SURVEY_MAX 64     /* so many abandoned residents stand for any amount of space */
+#define UNREAD_USES 2048U /* uses of others for which an unread newcomer waits for its reader */
 #define SEGMENT_BITS 14
 #define SEGMENT ((uint32_t)1 << SEGMENT_BITS)
 #define USED_ONCE 255 /* gap code in the history */
@@ -110,6 +122,8 @@ struct slot {
     uint8_t missed : 2; /* times that it was read since `last`, and not kept */
     bool insists : 1;   /* see zc_policy_insist */
     bool preserved : 1; /* see zc_policy_preserve */
+    bool unread : 1;    /* see zc_policy_set_unread */
+    bool fits : 1;      /* see zc_policy_set_fits */
     uint8_t copy;       /* its part: OWN or COPY */
 };
 _Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
@@ -119,7 +133,7 @@ _Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
 struct queue {
     uint32_t newest, oldest;
     uint32_t n;
-    uint64_t bytes;
+    uint64_t bytes, unread_bytes;
     /* Where the next search goes on: those behind it were refused. It starts afresh from the oldest
        after as many searches as there were refusals, so that a refused one costs two questions at
        most for each search. */
@@ -145,6 +159,11 @@ struct zc_policy {
     bool tight;             /* there was not space for all, at some time */
     bool shared;            /* see zc_policy_set_shared */
     uint64_t removed_size;  /* moving average of the sizes of removed objects */
+
+    struct horizon horizon;
+    /* Where the search for abandoned residents goes on, in the main queue of OWN. Those behind it
+     * were open or warmed. NONE: at the oldest. */
+    uint32_t abandoned_hand;
 
     struct history history;
     uint8_t neighbour; /* gap code of the last newcomer that was looked up */
@@ -268,6 +287,11 @@ static void policy_judge(struct zc_policy *p)
     gaps_judge(&p->gaps, p->clock, policy_mains(p), p->history.sample);
 }
 
+static uint64_t size_unread(const struct slot *s)
+{
+    return s->unread ? size_of(s) : 0;
+}
+
 static void queue_push(struct zc_policy *p, enum place place, uint32_t i)
 {
     struct slot *s = slot_at(p, i);
@@ -282,6 +306,7 @@ static void queue_push(struct zc_policy *p, enum place place, uint32_t i)
     q->newest = i;
     q->n++;
     q->bytes += size_of(s);
+    q->unread_bytes += size_unread(s);
 }
 
 static void queue_unlink(struct zc_policy *p, uint32_t i)
@@ -290,6 +315,8 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
     struct queue *q = queue_of(p, s);
     if (q->hand == i)
         q->hand = s->prev;
+    if (p->abandoned_hand == i)
+        p->abandoned_hand = s->prev;
     if (s->prev != NONE)
         slot_at(p, s->prev)->next = s->next;
     else
@@ -300,6 +327,7 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
         q->oldest = s->prev;
     q->n--;
     q->bytes -= size_of(s);
+    q->unread_bytes -= size_unread(s);
     s->place = FREE;
 }
 
@@ -330,6 +358,28 @@ static double policy_weight(const struct slot *s)
     return bytes / (bytes + (double)REQUEST_WORTH);
 }
 
+static bool policy_is_abandoned(const struct zc_policy *p, const struct slot *s)
+{
+    return !s->insists && horizon_excludes(&p->horizon, p->clock, s->last);
+}
+
+/* Returns the oldest abandoned resident that may go, or NONE. */
+static uint32_t policy_find_abandoned(struct zc_policy *p,
+                                      bool (*may_evict)(void *user, uint32_t slot), void *user)
+{
+    uint32_t i = p->abandoned_hand == NONE ? p->parts[OWN].main.oldest : p->abandoned_hand;
+    for (unsigned skipped = 0; i != NONE && skipped < SKIP_MAX; skipped++) {
+        const struct slot *s = slot_at(p, i);
+        p->abandoned_hand = i;
+        if (!horizon_excludes(&p->horizon, p->clock, s->last))
+            break;
+        if (!s->insists && may_evict(user, i))
+            return i;
+        i = s->prev;
+    }
+    return NONE;
+}
+
 /* Does the newcomer replace the resident? grows: it will be larger than it is, and counts as large. */
 static bool policy_replaces(struct zc_policy *p, struct slot *newcomer, bool grows,
                             const struct slot *resident)
@@ -339,7 +389,9 @@ static bool policy_replaces(struct zc_policy *p, struct slot *newcomer, bool gro
         return true;
     if (newcomer->insists)
         return idle > p->clock - newcomer->last;
-    if (!newcomer->gap)
+    if (newcomer->fits && policy_is_abandoned(p, resident))
+        return true;
+    if (!newcomer->gap || newcomer->unread)
         return false;
     if (gaps_dead(&p->gaps, idle))
         return true;
@@ -405,6 +457,7 @@ int zc_policy_new(uint64_t capacity, struct zc_policy **out)
         t->capacity = capacity;
     }
     p->exempt = (struct queue){.newest = NONE, .oldest = NONE, .hand = NONE};
+    p->abandoned_hand = NONE;
     *out = p;
     return 0;
 }
@@ -479,6 +532,8 @@ int zc_policy_add(struct zc_policy *p, uint32_t slot, uint64_t key, uint64_t byt
         s->single = p->neighbour_single;
     } else {
         bool seen = history_take(&p->history, s->hash, &g);
+        if (seen)
+            horizon_note(&p->horizon, p->clock, g.last);
         if (seen && (g.tag & 255) == USED_ONCE && policy_is_same_pass(p, p->clock - g.last)) {
             s->last = g.last;
         } else if (seen) {
@@ -509,10 +564,12 @@ static void policy_change(struct zc_policy *p, uint32_t slot, uint32_t size, uin
     p->copied += size_copied(&next) - size_copied(s);
     p->own += size_own(&next) - size_own(s);
     bool moves = size_part(&next) != s->copy;
-    if (moves)
+    if (moves) {
         queue_unlink(p, slot);
-    else
+    } else {
         queue_of(p, s)->bytes += size_of(&next) - before;
+        queue_of(p, s)->unread_bytes += size_unread(&next) - size_unread(s);
+    }
     s->size = size;
     s->own = own;
     s->copy = (uint8_t)size_part(s);
@@ -647,10 +704,54 @@ uint64_t zc_policy_copied(const struct zc_policy *p, uint32_t slot)
     return size_copied(slot_at(p, slot));
 }
 
+void zc_policy_set_fits(struct zc_policy *p, uint32_t slot, bool fits)
+{
+    slot_at(p, slot)->fits = fits;
+}
+
+void zc_policy_set_unread(struct zc_policy *p, uint32_t slot)
+{
+    struct slot *s = slot_at(p, slot);
+    queue_of(p, s)->unread_bytes += size_of(s) - size_unread(s);
+    s->unread = true;
+}
+
+bool zc_policy_is_unread(const struct zc_policy *p, uint32_t slot)
+{
+    return slot_at(p, slot)->unread;
+}
+
+/* The time since its prefetch is no gap, or a prefetched scan would seem to come back. */
+static void policy_first_read(struct zc_policy *p, uint32_t slot)
+{
+    struct slot *s = slot_at(p, slot);
+    queue_of(p, s)->unread_bytes -= size_of(s);
+    s->unread = false;
+    s->last = p->clock;
+    if (s->place == MAIN)
+        policy_admit(p, slot);
+}
+
+void zc_policy_note_close(struct zc_policy *p, uint32_t slot)
+{
+    horizon_note(&p->horizon, p->clock, slot_at(p, slot)->last);
+}
+
+void zc_policy_age(struct zc_policy *p)
+{
+    horizon_advance(&p->horizon, p->clock);
+    p->abandoned_hand = NONE;
+}
+
 void zc_policy_touch(struct zc_policy *p, uint32_t slot)
 {
     struct slot *s = slot_at(p, slot);
     assert(s->place != FREE);
+    horizon_note(&p->horizon, p->clock, s->last);
+    if (s->unread) {
+        policy_first_read(p, slot);
+        return;
+    }
     uint32_t near = ZC_MAX(ZC_MIN(policy_residents(p) / 64, NEAR_MAX), NEAR_MIN);
     uint32_t gap = p->clock - s->last;
     /* Others may have been added between its own add and touch. */
@@ -685,7 +786,7 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
     if (s->size)
         p->removed_size = (7 * p->removed_size + size_of(s)) / 8;
     queue_unlink(p, slot);
-    if (history_keeps(&p->history, s->hash))
+    if ((s->gap || !s->unread) && history_keeps(&p->history, s->hash))
         history_put(&p->history, p->clock, s->hash, s->last, s->gap ? s->gap : USED_ONCE);
 }
 
@@ -695,6 +796,25 @@ static uint32_t policy_older(const struct zc_policy *p, uint32_t a, uint32_t b)
     if (a == NONE || b == NONE)
         return a == NONE ? b : a;
     return p->clock - slot_at(p, a)->last >= p->clock - slot_at(p, b)->last ? a : b;
+}
+
+/* Returns true if a newcomer was prefetched, and its reader may still be on the way. */
+static bool policy_awaits_reader(const struct zc_policy *p, uint32_t slot)
+{
+    const struct slot *s = slot_at(p, slot);
+    return s->unread && s->copy == OWN && p->clock - s->last <= UNREAD_USES;
+}
+
+struct read_filter {
+    const struct zc_policy *p;
+    bool (*may_evict)(void *user, uint32_t slot);
+    void *user;
+};
+
+static bool read_filter_accepts(void *user, uint32_t slot)
+{
+    const struct read_filter *f = user;
+    return !policy_awaits_reader(f->p, slot) && f->may_evict(f->user, slot);
 }
 
 /* When a cache first runs out of files instead of bytes, millions of objects may be due to leave
@@ -710,8 +830,18 @@ static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *gr
             policy_admit(p, w);
             continue;
         }
-        uint32_t m = queue_find(p, &t->main, may_evict, user);
         struct slot *newcomer = w == NONE ? grows : slot_at(p, w);
+        bool inherits = newcomer && newcomer->fits && t == &p->parts[OWN];
+        uint32_t m = inherits ? policy_find_abandoned(p, may_evict, user) : NONE;
+        if (m != NONE)
+            return m;
+        if (w != NONE && !must && policy_awaits_reader(p, w) && !slot_has_priority(grows) &&
+            t->window.unread_bytes <= t->capacity / WINDOW_PART) {
+            w = queue_find(p, &t->window, read_filter_accepts,
+                           &(struct read_filter){p, may_evict, user});
+            newcomer = w == NONE ? grows : slot_at(p, w);
+        }
+        m = queue_find(p, &t->main, may_evict, user);
         if (t->unobserved.n && ((m == NONE && w == NONE && must) || slot_has_priority(newcomer)))
             m = policy_older(p, m, queue_find(p, &t->unobserved, may_evict, user));
         if (m == NONE || (!(w == NONE && must) && (resident || !part_crowded(t)) &&
@@ -742,6 +872,29 @@ uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
     struct slot *s = grows >= ZC_POLICY_NEW ? NULL : slot_at(p, grows);
     p->tight = true;
     return part_victim(p, &p->parts[OWN], s, grows == ZC_POLICY_MUST, may_evict, user);
+}
+
+bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
+                             bool (*may_evict)(void *user, uint32_t slot), void *user)
+{
+    uint32_t i = policy_find_abandoned(p, may_evict, user);
+    uint64_t found = 0;
+    for (unsigned n = 1; i != NONE; n++, i = slot_at(p, i)->prev) {
+        const struct slot *s = slot_at(p, i);
+        if (!horizon_excludes(&p->horizon, p->clock, s->last))
+            break;
+        found += !s->insists && may_evict(user, i) ? size_of(s) : 0;
+        if (found >= bytes || n == SURVEY_MAX)
+            return true;
+    }
+    return false;
+}
+
+/* A quarter of the window is left to the objects that are open, and to other readers' misses. */
+bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes)
+{
+    const struct queue *window = &p->parts[OWN].window;
+    return bytes + window->unread_bytes <= window->bytes / 4 * 3;
 }
 
 uint32_t zc_policy_clock(const struct zc_policy *p)

@@ -32,6 +32,18 @@ int zc_policy_add(struct zc_policy *p, uint32_t slot, uint64_t key, uint64_t byt
 void zc_policy_resize(struct zc_policy *p, uint32_t slot, uint64_t bytes);
 /* Records one use of an object. Called once per open, including right after zc_policy_add. */
 void zc_policy_touch(struct zc_policy *p, uint32_t slot);
+/* Records that an object has been open since its last use. */
+void zc_policy_note_close(struct zc_policy *p, uint32_t slot);
+/* Marks a prefetched object as unread until its next use, which then counts as its first. */
+void zc_policy_set_unread(struct zc_policy *p, uint32_t slot);
+bool zc_policy_is_unread(const struct zc_policy *p, uint32_t slot);
+/* Declares whether the object's data set fits the cache. Only then does it displace abandoned
+ * objects. The default is false. */
+void zc_policy_set_fits(struct zc_policy *p, uint32_t slot, bool fits);
+/* Lets one step of time pass. An object is abandoned if neither it nor an older one was used during
+ * ZC_POLICY_STEPS whole steps, unless it is exempt, unobserved or insists. */
+#define ZC_POLICY_STEPS 8U
+void zc_policy_age(struct zc_policy *p);
 /* Returns true if the policy tracks an object in this slot. */
 bool zc_policy_knows(const struct zc_policy *p, uint32_t slot);
 /* Sets how many bytes of the object no other node of the cluster owns. The default is UINT64_MAX,
@@ -93,6 +105,12 @@ uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
  * prefers those. */
 uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user, uint32_t slot),
                                void *user);
+
+/* Returns true if abandoned objects probably hold `bytes` that may be evicted. */
+bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
+                             bool (*may_evict)(void *user, uint32_t slot), void *user);
+/* Returns true if the newcomers that have been read can give up `bytes` for unread ones. */
+bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes);
 
 /* Returns the number of uses so far, which wraps around. This call needs no lock. */
 uint32_t zc_policy_clock(const struct zc_policy *p);

@@ -68,15 +68,13 @@ void fetch_count_saving(struct fetch_object *o, struct zc_fetch_src *src, enum z
 {
     bool reader = why == ZC_FOR_READER || why == ZC_FOR_NOWAIT;
     bool complete = atomic_load(&o->complete);
-    if (!o->cobj || o->size == 0 || (complete && !reader))
+    if (!o->cobj || o->size == 0)
+        return;
+    fetch_budget_note_open(o, src, reader);
+    if (complete && !reader)
         return;
     if (zc_cobj_set_opened(o->fetch->cache, o->cobj, reader) && complete) {
         zc_stat_count(&src->stats.repeat_hits, 1);
         zc_stat_count(&src->stats.repeat_hit_bytes, o->size);
-        /* The reads of a complete file are not tracked, so this open must repay the budget. */
-        if (o->nchunks > 1 && sampling_claim_download(o->fetch->sampling, o->cached_id))
-            fetch_budget_note_prefetched(src, o->size);
-    } else if (complete) {
-        fetch_budget_note_prefetched(src, o->size);
     }
 }

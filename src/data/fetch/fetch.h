@@ -133,6 +133,9 @@ int zc_fetch_src_close(struct zc_fetch_src *s, bool force);
     S(hit_bytes, COUNTER, BYTES, "the size of the files that were hits")                           \
     S(repeat_hits, COUNTER, COUNT, "hits of files that an application had opened before")          \
     S(repeat_hit_bytes, COUNTER, BYTES, "the size of the files that were repeat hits")             \
+    S(early_bytes, COUNTER, BYTES, "downloaded by read-ahead and prefetch")                        \
+    S(early_read_bytes, COUNTER, BYTES,                                                            \
+      "of these, known to be read; opening a prefetched file counts")                              \
     S(store_bytes, COUNTER, BYTES,                                                                 \
       "received from the store; on a node of a cluster also from other nodes")
 #define ZC_FETCH_SRC_STATS(S)                                                                      \
@@ -242,13 +245,17 @@ void zc_object_prefetch(struct zc_object *o, uint64_t off, uint64_t len, enum zc
  * for up to one whole request, so a small file gets one request per chunk instead of a few long
  * ones. */
 void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio);
-/* Gives an estimate of the total size of the files in the object's directory. If that exceeds the
- * cache, the seeks of several handles do not add up to a download of the object. */
-void zc_object_set_directory_bytes(struct zc_object *o, uint64_t bytes);
-/* Charges the download of a file that no application has opened yet to its source's speculation
- * budget. Returns false if the file should not be downloaded. */
-bool zc_object_charge_prefetch(struct zc_object *o);
-/* Returns true if that budget allows the kernel a large read-ahead window for the open file. */
+/* Gives the estimated size of the object's data set. If that fits the cache, the object may take
+ * abandoned space. */
+void zc_object_set_data_set_bytes(struct zc_object *o, uint64_t bytes);
+/* Lets the seeks of several handles add up to a download of the object, if a data set of `bytes`
+ * fits the cache. */
+void zc_object_allow_sampling(struct zc_object *o, uint64_t bytes);
+/* Accounts for the download of a file that no application has opened yet. Returns false if the cache
+ * disk is too slow for that. */
+bool zc_object_begin_prefetch(struct zc_object *o);
+/* Returns true if the speculation budget allows the kernel a large read-ahead window for the open
+ * file. */
 bool zc_object_affords_kernel_window(const struct zc_object *o);
 /* Reports that a range within the backing file was copied into the mount's page cache, so that
  * its own pages can be dropped. With `only_if_open`, the next open would read these pages, and they

@@ -314,6 +314,8 @@ static int flight_data(struct zc_req *req, const void *data, size_t n)
     if (!fl->in_memory && fetch_bypasses_disk(fl->o))
         return -ERESTART;
     zc_stat_count(&fl->src->stats.store_bytes, n);
+    if (fl->how & FETCH_SPECULATIVE)
+        fetch_budget_note_arrival(fl, n);
     zc_stat_count(&fl->o->received[atomic_load(&fl->peering.peer)], n);
     return fl->in_memory ? flight_accept(&fl->relay, data, n) : relay_data(&fl->relay, data, n);
 }

@@ -145,8 +145,10 @@ struct fetch_object {
     struct zc_list linger_link; /* in fetch->lingering, with a reference; under fetch->lock */
     int64_t linger_until_ns;    /* 0 if it does not linger; under fetch->lock */
     _Atomic bool offloaded, offload_failed; /* a FETCH_COPY was requested; one has failed */
-    /* See zc_object_set_directory_bytes. */
-    _Atomic uint64_t directory_bytes;
+    _Atomic bool may_sample;                /* see zc_object_allow_sampling */
+    _Atomic bool data_set_fits;             /* see zc_object_set_data_set_bytes */
+    /* The speculative bytes that have arrived, less those that were read. See speculation.c. */
+    _Atomic int64_t early_bytes;
     /* The state of reclaim.c. */
     _Atomic unsigned evictable_opens;      /* see zc_object_allow_eviction */
     _Atomic unsigned reclaims;             /* how often its data was evicted */
@@ -508,8 +510,10 @@ void fetch_budget_charge(const struct fetch_run *run);
 /* Accounts for a read by a handle that has read `total` bytes before. Returns true if some of its
  * bytes are neither present nor in flight. */
 bool fetch_budget_note_read(struct zc_object *via, uint64_t off, uint64_t len, uint64_t total);
-/* Accounts for the first open of a file that was cached ahead of its reader. */
-void fetch_budget_note_prefetched(struct zc_fetch_src *src, uint64_t size);
+/* Accounts for `bytes` that a speculative request has received. */
+void fetch_budget_note_arrival(const struct fetch_request *fl, uint64_t bytes);
+/* Accounts for an open. Without locks. */
+void fetch_budget_note_open(struct fetch_object *o, struct zc_fetch_src *src, bool reader);
 
 /* memory.c: the memory pool for chunks that the cache cannot take. */
 /* Allocates memory for a run and counts the request that follows, until fetch_mem_request_done.

@@ -130,8 +130,8 @@ static void object_leave(struct fetch_object *o)
 {
     struct zc_fetch *f = o->fetch;
     bool gone = o->lost || atomic_load(&o->stale);
-    if (o->nchunks > 1 && o->received[0])
-        sampling_note_store(f->sampling, o->cached_id);
+    if (o->nchunks > 1 && o->pages)
+        sampling_note_close(o);
     if (o->pages && o->cobj && o->listed && !gone)
         fetch_chunks_keep_blocks(o);
     if (o->pages)

@@ -34,16 +34,16 @@ struct sampled_file {
     uint64_t requested; /* the offset up to which the download has been started */
     uint64_t visits;    /* handles and ranges */
     uint64_t seeks, score;
-    bool from_store; /* seeks that only peers serve are too cheap to justify a download */
-    bool proven;     /* it has reached PROOF_SCORE */
-    bool downloaded; /* see sampling_claim_download */
+    uint64_t early_bytes; /* see sampling_take_early_bytes */
+    bool from_store;      /* seeks that only peers serve are too cheap to justify a download */
+    bool proven;          /* it has reached PROOF_SCORE */
 };
 
 struct fetch_sampling {
     pthread_mutex_t lock; /* a leaf lock */
     struct zc_list buckets[FETCH_BUCKETS];
     struct zc_list by_age; /* least recently used first */
-    /* The `downloaded` files of each bucket. Cached opens read this without the lock. */
+    /* The files with `early_bytes` in each bucket. Cached opens read this without the lock. */
     atomic_uint unclaimed[FETCH_BUCKETS];
     int64_t used_ns;
     /* Totals of the files. `repeat_visits` omits the files with a single visit. */
@@ -105,14 +105,14 @@ static void table_remove(struct fetch_sampling *t, struct sampled_file *file)
     t->proven -= file->proven;
 }
 
-static void table_set_downloaded(struct fetch_sampling *t, struct sampled_file *file,
-                                 bool downloaded)
+static void table_set_early_bytes(struct fetch_sampling *t, struct sampled_file *file,
+                                  uint64_t bytes)
 {
-    if (downloaded && !file->downloaded)
+    if (bytes && !file->early_bytes)
         t->unclaimed[file->id % FETCH_BUCKETS]++;
-    else if (!downloaded && file->downloaded)
+    else if (!bytes && file->early_bytes)
         t->unclaimed[file->id % FETCH_BUCKETS]--;
-    file->downloaded = downloaded;
+    file->early_bytes = bytes;
 }
 
 /* Removes an object's record from the table for an update, or creates it. NULL without memory. */
@@ -122,7 +122,7 @@ static struct sampled_file *table_take(struct fetch_sampling *t, const struct fe
     zc_list_each_safe (struct sampled_file, old, &t->by_age, age_link) {
         if (t->files < FILES_MAX && now - t->used_ns < EXPIRY_NS)
             break;
-        table_set_downloaded(t, old, false);
+        table_set_early_bytes(t, old, 0);
         table_remove(t, old);
         free(old);
     }
@@ -175,9 +175,9 @@ static uint64_t file_advance(struct sampled_file *file, uint64_t step)
 
 /* ------------------------------------------------------------------ interface */
 
-void zc_object_set_directory_bytes(struct zc_object *o, uint64_t bytes)
+void zc_object_allow_sampling(struct zc_object *o, uint64_t bytes)
 {
-    o->shared->directory_bytes = bytes;
+    o->shared->may_sample = bytes <= zc_cache_usable_bytes(o->shared->fetch->cache);
 }
 
 bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek)
@@ -189,10 +189,10 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     if (off == 0 || off + len >= o->size || fetch_format_hint(via) == FORMAT_COLUMNAR)
         return false;
     uint64_t capacity = zc_cache_usable_bytes(f->cache), budget = fetch_budget(via->src, true);
-    if (o->directory_bytes > capacity)
+    if (!o->may_sample)
         return false;
     uint64_t from = 0, bytes = 0, seek_cost = ZC_FETCH_MISS_COST;
-    if (!zc_cache_fits(f->cache, o->size))
+    if (!zc_cache_fits(f->cache, o->size, o->data_set_fits ? ZC_SPACE_ABANDONED : 0))
         seek_cost /= EVICTION_FACTOR;
     pthread_mutex_lock(&t->lock);
     struct sampled_file *file = table_take(t, o);
@@ -204,10 +204,8 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         table_insert(t, file);
         from = file->requested;
         if (file_is_sampled(t, file, seek_cost) && table_fits(t, capacity) &&
-            file->size - from <= budget) {
+            file->size - from <= budget)
             bytes = file_advance(file, 2 * f->cfg.ahead);
-            table_set_downloaded(t, file, true);
-        }
     }
     pthread_mutex_unlock(&t->lock);
     fetch_prefetch_spread(via, from, bytes, ZC_PRIO_AHEAD,
@@ -215,24 +213,29 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     return true;
 }
 
-void sampling_note_store(struct fetch_sampling *t, struct zc_objid id)
+void sampling_note_close(const struct fetch_object *o)
 {
+    struct fetch_sampling *t = o->fetch->sampling;
     pthread_mutex_lock(&t->lock);
-    struct sampled_file *file = table_find(t, id.id.lo);
-    if (file)
-        file->from_store = true;
+    struct sampled_file *file = table_find(t, o->cached_id.id.lo);
+    if (file) {
+        uint64_t early = file->early_bytes + (uint64_t)ZC_MAX((int64_t)o->early_bytes, 0);
+        table_set_early_bytes(t, file, ZC_MIN(early, o->size));
+        file->from_store = file->from_store || o->received[0];
+    }
     pthread_mutex_unlock(&t->lock);
 }
 
-bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id)
+uint64_t sampling_take_early_bytes(const struct fetch_object *o)
 {
-    if (!t->unclaimed[id.id.lo % FETCH_BUCKETS])
-        return false;
+    struct fetch_sampling *t = o->fetch->sampling;
+    if (!t->unclaimed[o->cached_id.id.lo % FETCH_BUCKETS])
+        return 0;
     pthread_mutex_lock(&t->lock);
-    struct sampled_file *file = table_find(t, id.id.lo);
-    bool downloaded = file && file->downloaded;
-    if (downloaded)
-        table_set_downloaded(t, file, false);
+    struct sampled_file *file = table_find(t, o->cached_id.id.lo);
+    uint64_t bytes = file ? file->early_bytes : 0;
+    if (file)
+        table_set_early_bytes(t, file, 0);
     pthread_mutex_unlock(&t->lock);
-    return downloaded;
+    return bytes;
 }

@@ -6,6 +6,7 @@
 
 #include "data/fetch/fetch.h"
 
+struct fetch_object;
 struct fetch_sampling;
 
 struct fetch_sampling *sampling_new(void); /* NULL without memory */
@@ -19,9 +20,9 @@ enum sampling_seek {
 /* Records a seek to uncached data, and may start downloading the file. Returns false if the seek
  * does not count. May wait for the cache disk. */
 bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek);
-/* Records, at its last close, that the store has sent this node a part of an object. */
-void sampling_note_store(struct fetch_sampling *t, struct zc_objid id);
-/* Returns true, once, if sampling_note_seek has downloaded this object. */
-bool sampling_claim_download(struct fetch_sampling *t, struct zc_objid id);
+/* Records, at its last close, what this node has received of an object. */
+void sampling_note_close(const struct fetch_object *o);
+/* Returns, once, the speculative bytes that were unread at the object's earlier closes. */
+uint64_t sampling_take_early_bytes(const struct fetch_object *o);
 
 #endif

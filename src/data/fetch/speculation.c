@@ -10,6 +10,8 @@
  * A data set that is sampled throughout is read long after it was downloaded. Such downloads draw on
  * a second allowance, the size of the cache, which only profits beyond the budget's maximum restore.
  *
+ * Directory prefetch has its own limits (fs/vfs/prefetch), and only adds to the statistics here.
+ *
  * Concurrent readers may overdraw either allowance by one request for a range each.
  */
 #include "data/fetch/internal.h"
@@ -68,9 +70,12 @@ static void budget_earn(struct zc_fetch_src *src, uint64_t bytes, bool thorough)
     move_up_to(&src->data_set_spent, -move_up_to(&src->profit, (int64_t)bytes, most), 0);
 }
 
-static uint64_t mask_bytes(const struct fetch_object *o, uint64_t mask)
+/* Returns the bytes in these blocks of a chunk. The object's last block may be short. */
+static uint64_t mask_bytes(const struct fetch_object *o, uint32_t chunk, uint64_t mask)
 {
-    return (uint64_t)__builtin_popcountll(mask) * o->fetch->block;
+    uint64_t block = o->fetch->block, len = fetch_chunk_len(o, chunk);
+    uint64_t bytes = (uint64_t)__builtin_popcountll(mask) * block;
+    return len % block && mask >> (len / block) ? bytes - block + len % block : bytes;
 }
 
 void fetch_budget_charge(const struct fetch_run *run)
@@ -98,25 +103,69 @@ bool fetch_budget_note_read(struct zc_object *via, uint64_t off, uint64_t len, u
     for (uint32_t c = (uint32_t)(off / size); c < o->nchunks && c * size < off + len; c++) {
         struct fetch_chunk *ch = fetch_chunk(o, c);
         uint64_t mask = fetch_mask(o, c, off, len), found = ch->present | ch->inflight;
-        hits += mask_bytes(o, mask & found & ch->speculative);
-        misses += mask_bytes(o, mask & ~found);
+        hits += mask_bytes(o, c, mask & found & ch->speculative);
+        misses += mask_bytes(o, c, mask & ~found);
         ch->speculative &= ~mask;
     }
     pthread_mutex_unlock(&o->lock);
+    if (hits) {
+        o->early_bytes -= (int64_t)hits;
+        zc_stat_count(&via->src->stats.early_read_bytes, hits);
+    }
     budget_earn(via->src, HIT_GAIN * hits + misses / MISS_DIVISOR, total + len > o->size / 2);
     return misses > 0;
 }
 
-void fetch_budget_note_prefetched(struct zc_fetch_src *src, uint64_t size)
+void fetch_budget_note_arrival(const struct fetch_request *fl, uint64_t bytes)
 {
-    budget_earn(src, HIT_GAIN * size, false);
+    fl->o->early_bytes += (int64_t)bytes;
+    zc_stat_count(&fl->src->stats.early_bytes, bytes);
 }
 
-bool zc_object_charge_prefetch(struct zc_object *o)
+/* Returns the unread speculative bytes of a complete object, which then are no longer tracked. */
+static uint64_t object_take_early_bytes(struct fetch_object *o)
 {
-    if (fetch_disk_is_slow(o->shared->fetch) || fetch_budget(o->src, true) < o->shared->size)
+    if (o->early_bytes <= 0)
+        return 0;
+    pthread_mutex_lock(&o->lock);
+    for (uint32_t c = 0; c < o->nchunks; c++) {
+        if (o->pages[c / FETCH_PAGE])
+            fetch_chunk(o, c)->speculative = 0;
+    }
+    int64_t bytes = atomic_exchange(&o->early_bytes, 0);
+    pthread_mutex_unlock(&o->lock);
+    return (uint64_t)ZC_MAX(bytes, 0);
+}
+
+void fetch_budget_note_open(struct fetch_object *o, struct zc_fetch_src *src, bool reader)
+{
+    if (zc_cobj_claim_prefetch(o->fetch->cache, o->cobj))
+        zc_stat_count(&src->stats.early_read_bytes, o->size);
+    if (!reader || o->nchunks <= 1 || !fetch_object_complete(o))
+        return;
+    /* The reads of a complete file are not tracked, so the open counts as reading the rest. */
+    uint64_t bytes = object_take_early_bytes(o) + sampling_take_early_bytes(o);
+    if (bytes) {
+        zc_stat_count(&src->stats.early_read_bytes, bytes);
+        budget_earn(src, HIT_GAIN * bytes, false);
+    }
+}
+
+void zc_object_set_data_set_bytes(struct zc_object *o, uint64_t bytes)
+{
+    struct fetch_object *shared = o->shared;
+    shared->data_set_fits = bytes <= zc_cache_usable_bytes(shared->fetch->cache);
+    if (shared->cobj)
+        zc_cobj_set_fits(shared->fetch->cache, shared->cobj, shared->data_set_fits);
+}
+
+bool zc_object_begin_prefetch(struct zc_object *o)
+{
+    struct fetch_object *shared = o->shared;
+    if (!shared->cobj || fetch_disk_is_slow(shared->fetch))
         return false;
-    budget_spend(o->src, o->shared->size, true);
+    zc_cobj_set_prefetched(shared->fetch->cache, shared->cobj);
+    zc_stat_count(&o->src->stats.early_bytes, shared->size);
     return true;
 }
 

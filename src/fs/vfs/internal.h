@@ -792,9 +792,9 @@ int vfs_entry_report(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_vfs
 /* Like zc_fetch_progress, but the caller must set out->path. -EBUSY: the file is staged. */
 int vfs_entry_progress(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_loading *out);
 /* Opens an entry's object in order to prefetch it. -EEXIST: it is empty or cached, or is small and
- * being fetched. -ENOSPC: it is larger than `most`, or would cause an eviction. Other errors as for
+ * being fetched. -ENOSPC: it is larger than `most`, or zc_cache_fits refuses it. Other errors as for
  * vfs_entry_open. */
 int vfs_entry_open_for_prefetch(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t most,
-                                struct zc_object **out);
+                                unsigned spaces, struct zc_object **out);
 
 #endif

@@ -223,6 +223,7 @@ static void sim_start(struct vt_world *w, bool prefetch)
     cache.size = SIM_CACHE;
     cache.chunk_size = CHUNK;
     cache.keep = false;
+    cache.abandon_ns = 900 * ZC_NS_PER_S;
     w->cache = ct_open(&cache);
     struct zc_fetch_config fetch = {.chunk_size = CHUNK, .memory = 256 * ZC_MIB, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fetch, w->cache, &w->fetch), 0);

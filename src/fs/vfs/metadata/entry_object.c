@@ -81,7 +81,7 @@ int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum zc_
 }
 
 int vfs_entry_open_for_prefetch(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t most,
-                                struct zc_object **out)
+                                unsigned spaces, struct zc_object **out)
 {
     __attribute__((cleanup(vfs_name_free))) struct vfs_name name = {.path = NULL};
     int r = vfs_entry_name(v, d, index, &name);
@@ -97,7 +97,7 @@ int vfs_entry_open_for_prefetch(struct zc_vfs *v, struct vfs_dir *d, uint32_t in
             ? zc_cache_has(v->cache, id)
             : zc_object_is_known(v->fetch, d->src->fetch, name.path, name.version, name.size))
         return -EEXIST;
-    if (name.size > most || !zc_cache_fits(v->cache, name.size))
+    if (name.size > most || !zc_cache_fits(v->cache, name.size, spaces))
         return -ENOSPC;
     d->prefetched = true;
     return zc_object_open_background(v->fetch, d->src->fetch, name.path, name.version, name.size,

@@ -6,10 +6,11 @@
  * Nodes that share a shuffled directory each need only a part of it, so each node prefetches only
  * the files that zc_vfs_config.part selects. An in-order reader needs every file on its own node.
  *
- * Prefetching is charged to the source's speculation budget.
- * It uses only free space and never evicts. It pauses after a transient error of the
- * store. A group that could not be fetched returns to its initial state, and its opens count from
- * zero.
+ * Prefetch uses free space, and the space of abandoned data if its data set fits the cache. Files
+ * that their reader is about to reach may also replace recent newcomers.
+ *
+ * It pauses after a transient error of the store. A group that could not be fetched returns to its
+ * initial state, and its opens count from zero.
  */
 #include "fs/vfs/prefetch/group.h"
 
@@ -26,6 +27,13 @@ static bool prefetch_is_paused(struct zc_vfs *v, const struct zc_vfs_source *s)
 {
     uint32_t until = atomic_load_explicit(&s->prefetch_paused_until_s, memory_order_relaxed);
     return until && vfs_now_s(v) < until;
+}
+
+/* Returns the argument for zc_cache_fits. */
+static unsigned prefetch_spaces(struct zc_vfs *v, const struct engine_run *run)
+{
+    return (run->data_set_bytes <= zc_cache_usable_bytes(v->cache) ? ZC_SPACE_ABANDONED : 0U) |
+           (run->imminent ? ZC_SPACE_WINDOW : 0U);
 }
 
 /* Resets the history of a run that will not be fetched after all. */
@@ -82,7 +90,9 @@ static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
     const struct zc_warm_part *part = &v->cfg.part;
     pthread_mutex_lock(&f->d->lock);
     uint64_t size = f->index < f->d->n ? entry_size(f->d, f->index) : 0;
-    bool skipped = !run->large && f->d->groups[f->index / GROUP].skipped & group_bit(f->index);
+    const struct vfs_group *group = &f->d->groups[f->index / GROUP];
+    uint32_t omitted = group->skipped | (f->index < run->refetch_from ? group->seen : 0);
+    bool skipped = !run->large && omitted & group_bit(f->index);
     pthread_mutex_unlock(&f->d->lock);
     if (skipped || size_is_large(v, size) != run->large)
         return false;
@@ -97,10 +107,12 @@ static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
 
 /* Returns true if a large file may start besides those in flight. They reserve cache space only as
  * they are downloaded, so their whole size is counted here. */
-static bool prefetch_admits_large(struct prefetch_engine *a, uint64_t size)
+static bool prefetch_admits_large(const struct engine_file *f, uint64_t size)
 {
+    struct prefetch_engine *a = f->a;
     uint64_t in_flight = atomic_load(&a->large_bytes);
-    return in_flight < engine_read_ahead(a->v) && zc_cache_fits(a->v->cache, in_flight + size);
+    return in_flight < engine_read_ahead(a->v) &&
+           zc_cache_fits(a->v->cache, in_flight + size, f->spaces);
 }
 
 /* Delays a large file while those in flight use the engine's share of the connections. Further
@@ -139,13 +151,15 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
     int r = -ENOSPC;
     if (!prefetch_selects(f, run))
         return 1;
-    if (!prefetch_is_paused(v, f->d->src) &&
-        (!run->large || prefetch_admits_large(f->a, run->bytes)))
-        r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, &f->o);
-    if (r == 0 && (zc_object_fd(f->o) < 0 || !zc_object_charge_prefetch(f->o)))
+    f->spaces = prefetch_spaces(v, run);
+    if (!prefetch_is_paused(v, f->d->src) && (!run->large || prefetch_admits_large(f, run->bytes)))
+        r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, f->spaces, &f->o);
+    if (r == 0 && !zc_object_begin_prefetch(f->o))
         r = -ENOSPC;
-    if (r == 0)
+    if (r == 0) {
+        zc_object_set_data_set_bytes(f->o, run->data_set_bytes);
         run->bytes -= zc_object_size(f->o);
+    }
     if (r == 0 && size_is_large(v, zc_object_size(f->o)))
         prefetch_start_large(f);
     else if (r == 0)
@@ -161,7 +175,7 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
 static void prefetch_came(struct engine_file *f, uint64_t bytes)
 {
     uint64_t rest = zc_object_size(f->o) - f->pos - bytes;
-    if (rest && !zc_cache_fits(f->a->v->cache, zc_object_chunk_size(f->o)))
+    if (rest && !zc_cache_fits(f->a->v->cache, zc_object_chunk_size(f->o), f->spaces))
         f->bytes = 0;
 }
 
@@ -201,10 +215,12 @@ void vfs_prefetch_drain(struct zc_vfs *v)
     engine_drain(&v->prefetch, zc_now_ns() + PREFETCH_WAIT_NS);
 }
 
-bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run)
+bool prefetch_submit(struct zc_vfs *v, struct engine_run *run)
 {
-    bool queued = !prefetch_is_paused(v, run->d->src) &&
-                  zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch)) &&
+    run->data_set_bytes = feedback_note_download(v, run->d, false).likely;
+    bool has_space = zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch),
+                                   prefetch_spaces(v, run) & ZC_SPACE_ABANDONED);
+    bool queued = !prefetch_is_paused(v, run->d->src) && (has_space || run->imminent) &&
                   engine_add(&v->prefetch, run);
     if (!queued)
         prefetch_reset(run);

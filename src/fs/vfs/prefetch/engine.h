@@ -39,6 +39,10 @@ struct engine_run {
      * limit on unread bytes applies there. */
     unsigned depth;
     bool limited;
+    /* Likewise: its reader is about to reach it; the estimated size of its data set. */
+    bool imminent;
+    uint64_t data_set_bytes;
+    uint32_t refetch_from; /* likewise: earlier entries are omitted if they have been opened */
 };
 
 /* A file that the engine has started. An owner may embed it as the first member of a larger
@@ -50,6 +54,7 @@ struct engine_file {
     uint32_t index;
     uint64_t number, bytes; /* copied from its run */
     struct zc_object *o;
+    unsigned spaces;    /* directory prefetch: the argument for zc_cache_fits */
     struct zc_objid id; /* needed only if prefetch_engine.part is set */
     /* Private to the engine. */
     struct zc_waiter waiter;
@@ -169,6 +174,8 @@ void engine_free(struct prefetch_engine *a); /* call it after engine_end */
 void vfs_prefetch_init(struct zc_vfs *v);
 /* Records that an entry was opened. `miss`: the file was not fully cached. */
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss);
+/* Tells the fetcher the size of the data set to which an uncached file of d belongs. */
+void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, struct zc_object *o);
 /* Resets the prefetch state of an entry that the user has evicted, so that later opens count from
  * zero. */
 void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);

@@ -21,15 +21,19 @@
 #include "fs/vfs/prefetch/group.h"
 #include "fs/vfs/prefetch/read_order.h"
 
+#include <string.h>
+
 #define UNREAD_ALLOWANCE (48 * ZC_MIB)
 #define SHUFFLED_GAIN 7U /* unread bytes per byte read, as when 4 misses fetch a group of 32 */
+/* Makes up for the gaps that go uncounted: between batches, or of equal length by chance. */
+#define PASSED_GAIN 2U
 #define DATA_SET_VISITS 9U
 #define JUMP_SHARE 8U /* a long jump crosses more than this fraction of the visited range */
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
 #define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
-#define ORDER_EXPIRY_S 120U /* a read after this pause belongs to another job */
+#define JOB_PAUSE_S 120U    /* a read after this pause belongs to another job */
 #define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
@@ -101,7 +105,7 @@ static void feedback_note_position(struct vfs_dir *d, float position, uint32_t n
 {
     zc_assert_locked(&d->lock);
     struct prefetch_feedback *f = &d->feedback;
-    if (now_s > f->read_s + ORDER_EXPIRY_S) {
+    if (now_s > f->read_s + JOB_PAUSE_S) {
         free(zc_steal_ptr(&f->order));
         f->unordered = false;
     }
@@ -147,7 +151,7 @@ void feedback_note_passed(struct zc_vfs *v, struct vfs_dir *d, uint64_t bytes)
 {
     for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
         struct prefetch_feedback *f = &a.d->feedback;
-        f->passed = ZC_MIN(f->passed + ZC_MIN(bytes, ZC_FETCH_MISS_COST), f->unread);
+        f->passed = ZC_MIN(f->passed + ZC_MIN(PASSED_GAIN * bytes, ZC_FETCH_MISS_COST), f->unread);
     }
 }
 
@@ -290,32 +294,44 @@ static struct contents contents_estimate(const struct vfs_dir *d)
     return c;
 }
 
-/* Returns true if so many subdirectories are in use that they probably all belong to one data set.
- * Two may be a model and its data. */
-static bool feedback_note_branch(struct prefetch_feedback *f, uint32_t index)
+/* Records a download in a subdirectory, and returns the size to assume for each of its siblings: that
+ * of the smallest of the last three in use. Two may be a model and its data, and give 0. */
+static double feedback_note_branch(struct prefetch_feedback *f, uint32_t index, double bytes,
+                                   uint32_t now_s)
 {
-    for (unsigned i = 0; i < FEEDBACK_BRANCHES; i++) {
-        if (!f->branches[i])
-            f->branches[i] = index + 1;
-        if (f->branches[i] == index + 1)
-            break;
-    }
-    return f->branches[FEEDBACK_BRANCHES - 1] != 0;
+    if (now_s > f->download_s + JOB_PAUSE_S)
+        memset(f->branches, 0, sizeof(f->branches));
+    f->download_s = now_s;
+    unsigned i = 0;
+    while (i < FEEDBACK_BRANCHES - 1 && f->branches[i].entry != index + 1)
+        i++;
+    memmove(f->branches + 1, f->branches, i * sizeof(*f->branches));
+    f->branches[0] = (struct branch){.entry = index + 1, .bytes = (float)bytes};
+    for (i = 1; i < FEEDBACK_BRANCHES; i++)
+        bytes = ZC_MIN(bytes, (double)f->branches[i].bytes);
+    return bytes;
 }
 
-uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d)
+struct data_set_size feedback_note_download(struct zc_vfs *v, struct vfs_dir *d, bool large)
 {
-    double bytes = 0;
+    uint32_t now_s = vfs_now_s(v);
+    double likely = 0, cautious = 0;
     bool stays = false; /* the job has stayed in the subdirectory, so may never use its siblings */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
-        if (a.level == 0)
-            bytes = contents_estimate(d).file_bytes;
-        else if (feedback_note_branch(f, a.index) || !stays)
-            bytes *= ZC_MAX(contents_estimate(a.d).subdirectories, 1.0);
+        struct contents c = contents_estimate(a.d);
+        if (a.level == 0) {
+            likely = cautious = c.file_bytes;
+        } else {
+            double siblings = ZC_MAX(c.subdirectories - 1, 0.0);
+            double each = feedback_note_branch(f, a.index, likely, now_s);
+            likely += siblings * each;
+            cautious += siblings * (stays ? each : cautious);
+        }
         stays = f->large_opens == STAY_OPENS;
-        f->large_opens += !stays;
+        f->large_opens += large && !stays;
     }
-    return (uint64_t)ZC_MIN(bytes, (double)INT64_MAX);
+    return (struct data_set_size){.likely = (uint64_t)ZC_MIN(likely, (double)INT64_MAX),
+                                  .cautious = (uint64_t)ZC_MIN(cautious, (double)INT64_MAX)};
 }

@@ -36,9 +36,13 @@ struct prefetch_feedback {
      * the entry through which that credit was last earned. */
     int16_t credit[FEEDBACK_LEVELS];
     uint16_t earned_by[FEEDBACK_LEVELS];
-    /* The first subdirectories in which uncached large files were opened, as index + 1. */
-    uint32_t branches[FEEDBACK_BRANCHES];
-    uint8_t large_opens; /* the number of those opens; saturates */
+    /* The last subdirectories with downloads, the latest first, and the vfs time of that download. */
+    struct branch {
+        uint32_t entry; /* its index + 1 */
+        float bytes;    /* its estimated size */
+    } branches[FEEDBACK_BRANCHES];
+    uint32_t download_s;
+    uint8_t large_opens; /* of uncached large files; saturates */
 };
 
 /* The feedback for a prefetch. Every directory with enough visits counts as a data set, and the
@@ -71,7 +75,12 @@ void feedback_earn(struct zc_vfs *v, struct vfs_dir *d);
  * readers use, or 0 if there is not enough credit. */
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries);
 
-/* Records that an uncached large file of d was opened. Returns the estimated size of its data set. */
-uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d);
+/* Estimates of the bytes in a data set. */
+struct data_set_size {
+    uint64_t likely;
+    uint64_t cautious; /* includes the directories that a job has not had time to reach */
+};
+/* Records that files of d are being downloaded. `large`: a reader has opened a large one. */
+struct data_set_size feedback_note_download(struct zc_vfs *v, struct vfs_dir *d, bool large);
 
 #endif

@@ -56,6 +56,7 @@ struct open_event {
     bool prefetched; /* it is the first open since the entry's prefetch began */
     bool earns;      /* it is evidence that prefetching whole groups is right */
     bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
+    bool evicted;    /* the entry was opened before, and has been evicted since */
     enum trigger trigger;
     bool group_missed; /* vfs_group.missed, which makes a small directory a miss in its parent */
     unsigned passed; /* the prefetched entries that a reader of a sorted subset has just skipped */
@@ -127,7 +128,7 @@ void sibling_note_dir(struct zc_vfs *v, struct vfs_dir *d, bool miss);
  * all samples before their images, and a directory counts as opened only once. */
 void sibling_note_omission(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns false if the run was dropped. */
-bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run);
+bool prefetch_submit(struct zc_vfs *v, struct engine_run *run);
 /* Lets the groups of the entries [from, to) be fetched again when their reader has advanced. */
 void prefetch_defer(struct vfs_dir *d, uint32_t from, uint32_t to);
 

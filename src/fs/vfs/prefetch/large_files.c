@@ -66,8 +66,10 @@ unsigned large_note(const struct zc_vfs *v, struct vfs_dir *d, uint32_t index, b
     bool whole_group = large_group_is_wanted(v, d, index / GROUP);
     unsigned n = 0;
     for (uint32_t i = index + 1; in_order && i <= index + GROUP && n < LARGE_GAIN; i++) {
-        if (large_take(v, d, i, &runs[n]))
-            runs[n++].in_order = true;
+        if (large_take(v, d, i, &runs[n])) {
+            runs[n].in_order = runs[n].imminent = true;
+            n++;
+        }
     }
     for (uint32_t step = 1; whole_group && step < GROUP && n < LARGE_GAIN; step++)
         n += large_take(v, d, index - index % GROUP + (index + step) % GROUP, &runs[n]);

@@ -24,6 +24,15 @@ void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         feedback_add_unread(v, d, -(int64_t)unread);
 }
 
+void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, struct zc_object *o)
+{
+    bool large = size_is_large(v, zc_object_size(o));
+    struct data_set_size size = feedback_note_download(v, d, large);
+    zc_object_set_data_set_bytes(o, size.likely);
+    if (large && v->cfg.prefetch)
+        zc_object_allow_sampling(o, size.cautious);
+}
+
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss)
 {
     struct engine_run small = {.d = d, .bytes = RUN_BYTES}, large[LARGE_GAIN];

@@ -90,6 +90,7 @@ static void sibling_prefetch(struct zc_vfs *v, const struct engine_run *run, uin
                           .run = {.d = d,
                                   .bytes = run->bytes,
                                   .in_order = run->in_order,
+                                  .imminent = run->imminent,
                                   .depth = run->depth + 1,
                                   .limited = run->limited},
                           .kinds = kinds,

@@ -118,7 +118,7 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
     struct vfs_group *group = &d->groups[e->index / GROUP];
     struct small_files *at = &group->small;
     bool unforeseen = e->miss && !e->prefetched;
-    if (unforeseen && at->fetched && group->skipped & group_bit(e->index))
+    if (unforeseen && at->fetched && (e->evicted || group->skipped & group_bit(e->index)))
         *at = (struct small_files){0};
     /* A hit counts only in a freshly prefetched group, where it shows that prefetching is useful. A
      * miss always counts. */
@@ -171,6 +171,7 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
                                 feedback_looks_shuffled(&d->feedback));
     e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
     e.passed = e.prefetched ? group_passed(d, index) : 0;
+    e.evicted = (miss || e.prefetched) && group->seen & bit;
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
     e.group_missed = group->missed;
@@ -218,9 +219,20 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
     bool narrows = set.wasteful && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
     struct stride stride = narrows ? stride_find(d, g) : every_entry;
     run->in_order = stride.period > 1 || group_is_in_order(d, e);
+    run->imminent =
+        run->in_order || (d->feedback.visits > GROUP && !feedback_looks_shuffled(&d->feedback));
+    if (run->imminent) /* this epoch will not return to the files that it has read */
+        run->refetch_from = e->evicted ? e->index : UINT32_MAX;
     if (was.fetched) {
+        uint32_t n = ZC_MIN(was.fetched * 2, GROUPS_MAX);
+        /* The following files of the previous epoch have probably been evicted too. */
+        for (uint32_t i = g + 1; e->evicted && run->imminent && i <= g + n && i < d->groups_n;
+             i++) {
+            if (d->groups[i].small.fetched == GROUP_OVER)
+                d->groups[i].small = (struct small_files){0};
+        }
         group->small = (struct small_files){.fetched = GROUP_OVER};
-        group_take(d, g + 1, ZC_MIN(was.fetched * 2, GROUPS_MAX), stride, run);
+        group_take(d, g + 1, n, stride, run);
         return;
     }
     /* A wide stride leaves too few opens in this group to trigger the next one. */

@@ -152,7 +152,17 @@ static const char *broken_promise(const struct job *job, const struct row *row)
     for (enum history h = 0; h < HISTORIES; h++) {
         if (job->flags & BOUNDED && row->cells[h][DOWNLOADED] * K > 2 * row->read + 64 * M)
             return "it downloads more than twice the bytes read, plus 64 MiB";
+        if (job->flags & WARMED && row->cells[h][EVICTED])
+            return "it evicts warmed data";
     }
+    const uint64_t *empty = row->cells[EMPTY], *full = row->cells[ABANDONED];
+    bool fits = sim_files(&job->layout) * job->layout.size <= SIM_CACHE;
+    if (fits && job->flags & EPOCHS && full[MISSES] * 10 > empty[MISSES] * 11)
+        return "abandoned data costs it over a tenth more misses";
+    if (fits && full[SECOND_EPOCH])
+        return "beside abandoned data, its second epoch downloads something";
+    if (!fits && full[EVICTED] * M > SIM_CACHE / 4)
+        return "it cannot fit, but takes the space of a job that may only have paused";
     return NULL;
 }
 
