@@ -39,7 +39,7 @@ struct zc_fetch_config {
     unsigned file_requests;
     /* size of the memory pool for data that the cache cannot take; 0: 64 MiB */
     uint64_t memory;
-    unsigned disk_threads; /* write what the network loops receive; 0: the loops write it */
+    unsigned disk_threads; /* write what the network loops receive; 0: 1 */
     bool bypass_slow_disk; /* readers are served from memory while the cache disk is saturated */
     uint64_t seed;         /* seed of the content hashes; must equal the cache's */
     bool

@@ -110,7 +110,7 @@ static void queue_drain(struct zc_job *job, bool ending)
 
 struct relay_pool *relay_pool_new(unsigned threads)
 {
-    threads += threads > 0;
+    threads = ZC_MAX(threads, 1U) + 1;
     struct relay_pool *p = calloc(1, sizeof(*p) + threads * sizeof(*p->threads));
     for (; p && p->n < threads; p->n++) {
         struct relay_thread *t = &p->threads[p->n];
@@ -136,12 +136,12 @@ void relay_pool_free(struct relay_pool *p)
 
 struct relay_thread *relay_pool_thread(struct relay_pool *p, unsigned lane)
 {
-    return p->n ? &p->threads[lane % (p->n - 1)] : NULL;
+    return &p->threads[lane % (p->n - 1)];
 }
 
 struct relay_thread *relay_pool_spare_thread(struct relay_pool *p)
 {
-    return p->n ? &p->threads[p->n - 1] : NULL;
+    return &p->threads[p->n - 1];
 }
 
 /* Waits until the queue has space. Returns false if it has stalled. */
@@ -188,7 +188,7 @@ static struct relay_piece *piece_new(struct relay *r, enum relay_kind kind, size
 
 static bool relay_is_active(struct relay *r)
 {
-    r->active = r->active || (r->thread && zc_thread_is_event_loop());
+    r->active = r->active || zc_thread_is_event_loop();
     return r->active;
 }
 

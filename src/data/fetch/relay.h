@@ -33,9 +33,9 @@ struct relay_event {
 
 struct relay {
     const struct relay_ops *ops;
-    struct relay_thread *thread; /* NULL: nothing is relayed */
-    uint64_t len;                /* of the whole download */
-    size_t unit;                 /* a power of two; only whole units and the end are delivered */
+    struct relay_thread *thread;
+    uint64_t len; /* of the whole download */
+    size_t unit;  /* a power of two; only whole units and the end are delivered */
     /* The other members are private, and zero at first. */
     bool active;
     uint64_t received;
@@ -45,12 +45,11 @@ struct relay {
     struct relay_event end;
 };
 
-/* Returns NULL without memory. Each thread starts at its first use. */
+/* Returns NULL without memory. There is at least one thread, and each starts at its first use. */
 struct relay_pool *relay_pool_new(unsigned threads);
 void relay_pool_free(struct relay_pool *p);
-/* Returns NULL if the pool has no threads. */
 struct relay_thread *relay_pool_thread(struct relay_pool *p, unsigned lane);
-/* The same for an additional thread, which no lane uses. */
+/* Returns an additional thread, which no lane uses. */
 struct relay_thread *relay_pool_spare_thread(struct relay_pool *p);
 
 void relay_metadata(struct relay *r, const char *lines);

@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "fetchtest.h"
 
+#include "base/thread.h"
+#include "data/fetch/internal.h"
 #include "unit.h"
 
 #include <errno.h>
+#include <semaphore.h>
 #include <string.h>
+
+#define DISK_THREADS 2U
+
+bool ft_on_event_loop;
 
 static struct ft_script *script_of(struct zc_backend *be)
 {
@@ -55,7 +62,10 @@ void ft_open_at(struct ft_world *w, char *take_dir, uint64_t cache_size)
     if (cache_size)
         cfg.size = cache_size;
     w->cache = ct_open(&cfg);
-    struct zc_fetch_config f = {.chunk_size = CT_CHUNK, .memory = 4 * CT_CHUNK, .seed = CT_SEED};
+    struct zc_fetch_config f = {.chunk_size = CT_CHUNK,
+                                .memory = 4 * CT_CHUNK,
+                                .disk_threads = DISK_THREADS,
+                                .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&f, w->cache, &w->fetch), 0);
     w->s->be =
         (struct zc_backend){.ops = &script_ops, .url = strdup("script:"), .stats = &w->s->stats};
@@ -83,12 +93,68 @@ struct zc_object *ft_object(struct ft_world *w, const char *version)
     return o;
 }
 
+/* The next data of a response, or its end if `data` is NULL. */
+struct delivery {
+    struct zc_fetch *fetch;
+    struct zc_req *req;
+    const void *data;
+    size_t n;
+    int result;
+    struct relay marker;
+    sem_t marker_passed;
+};
+
+static void deliver_here(struct delivery *d)
+{
+    if (d->data)
+        d->result = d->req->data(d->req, d->data, d->n);
+    else
+        d->req->done(d->req, d->result);
+}
+
+static void marker_done(struct relay *r, int err)
+{
+    sem_post(&zc_container_of(r, struct delivery, marker)->marker_passed);
+}
+
+/* A disk thread works in order, so it has finished the delivery when it reaches a later marker. */
+static void *deliver_on_loop(void *arg)
+{
+    static const struct relay_ops ops = {.done = marker_done};
+    struct delivery *d = arg;
+    zc_thread_mark_event_loop();
+    deliver_here(d);
+    for (unsigned lane = 0; lane <= DISK_THREADS; lane++) {
+        struct relay_pool *pool = d->fetch->relays;
+        d->marker = (struct relay){.ops = &ops,
+                                   .thread = lane < DISK_THREADS ? relay_pool_thread(pool, lane)
+                                                                 : relay_pool_spare_thread(pool)};
+        relay_done(&d->marker, 0);
+        sem_wait(&d->marker_passed);
+    }
+    return NULL;
+}
+
+static int deliver(struct delivery *d)
+{
+    pthread_t loop;
+    if (!ft_on_event_loop) {
+        deliver_here(d);
+        return d->result;
+    }
+    sem_init(&d->marker_passed, 0, 0);
+    assert_int_equal(pthread_create(&loop, NULL, deliver_on_loop, d), 0);
+    pthread_join(loop, NULL);
+    sem_destroy(&d->marker_passed);
+    return d->result;
+}
+
 int ft_feed(struct ft_world *w, unsigned i, uint64_t n)
 {
     struct zc_req *req = w->s->get[i];
     uint8_t *p = malloc(n);
     ct_fill(1, req->off + w->s->fed[i], p, n);
-    int r = req->data(req, p, n);
+    int r = deliver(&(struct delivery){.fetch = w->fetch, .req = req, .data = p, .n = n});
     free(p);
     if (r == 0)
         w->s->fed[i] += n;
@@ -99,7 +165,7 @@ void ft_end(struct ft_world *w, unsigned i, int err)
 {
     struct zc_req *req = w->s->get[i];
     w->s->get[i] = NULL;
-    req->done(req, err);
+    deliver(&(struct delivery){.fetch = w->fetch, .req = req, .result = err});
 }
 
 void ft_serve(struct ft_world *w, unsigned i)

@@ -31,6 +31,14 @@ struct ft_world {
     struct ft_script *s;
 };
 
+/* Responses arrive on an event loop, and so pass through the disk threads, as those of an HTTP store
+ * do. Otherwise the test's thread writes them, as the thread of a directory source does. */
+extern bool ft_on_event_loop;
+/* Runs an array of tests in both ways, and returns 1 if one fails. */
+#define FT_RUN_TESTS(tests)                                                                        \
+    (cmocka_run_group_tests(tests, NULL, NULL) ||                                                  \
+     (ft_on_event_loop = true, cmocka_run_group_tests(tests, NULL, NULL)))
+
 /* Creates a cache and a fetcher. A cache_size of 0 gives ample space. */
 void ft_open(struct ft_world *w, uint64_t cache_size);
 /* Like ft_open, but reuses an existing cache directory and takes ownership of its path. */

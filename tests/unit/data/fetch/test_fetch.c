@@ -674,5 +674,5 @@ int main(void)
         cmocka_unit_test(test_many_threads),
         cmocka_unit_test(test_what_is_waited_for_is_promoted),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return FT_RUN_TESTS(tests);
 }

@@ -297,5 +297,5 @@ int main(void)
         cmocka_unit_test(test_what_is_doubted_is_checked_when_used),
         cmocka_unit_test(test_what_is_doubted_outlives_its_version),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return FT_RUN_TESTS(tests);
 }

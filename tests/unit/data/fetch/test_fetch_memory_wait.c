@@ -274,5 +274,5 @@ int main(void)
         cmocka_unit_test(test_read_ahead_leaves_a_bounded_reserve_for_readers),
         cmocka_unit_test(test_consumed_blocks_are_fetched_only_for_a_new_pass),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return FT_RUN_TESTS(tests);
 }

@@ -224,5 +224,5 @@ int main(void)
         cmocka_unit_test(test_nobody_waits_for_ever),
         cmocka_unit_test(test_an_open_file_outlasts_the_recent_renames),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return FT_RUN_TESTS(tests);
 }

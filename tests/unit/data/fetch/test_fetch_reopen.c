@@ -251,12 +251,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_record_comes_once),
-        cmocka_unit_test(test_an_open_during_a_close),
-        cmocka_unit_test(test_an_upgrade_during_a_close),
         cmocka_unit_test(test_they_are_charged_and_evicted),
         cmocka_unit_test(test_what_broke_off_is_removed),
         cmocka_unit_test(test_the_next_daemon_has_whole_chunks),
         cmocka_unit_test(test_a_huge_object_costs_what_is_read),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    /* These need a partly written block, which the disk threads never receive. */
+    const struct CMUnitTest torn[] = {
+        cmocka_unit_test(test_an_open_during_a_close),
+        cmocka_unit_test(test_an_upgrade_during_a_close),
+    };
+    return cmocka_run_group_tests(torn, NULL, NULL) || FT_RUN_TESTS(tests);
 }

@@ -49,7 +49,10 @@ static bool download(uint64_t piece)
         while (r == 0 && w.s->fed[i] < get->len) {
             r = ft_feed(&w, i, ZC_MIN(piece, get->len - w.s->fed[i]));
             uint64_t whole = w.s->fed[i] - w.s->fed[i] % BLOCK;
-            if (r == 0 && whole) /* a block is readable as soon as its last byte has arrived */
+            /* An event loop learns of a failed write only at its next call. */
+            bool failed =
+                r < 0 || (ft_on_event_loop && disk.failing && disk.writes == disk.failing);
+            if (!failed && whole) /* a block is readable as soon as its last byte has arrived */
                 assert_true(ft_good(o, get->off + whole - BLOCK, BLOCK));
         }
         ft_end(&w, i, r);
@@ -98,5 +101,5 @@ int main(void)
         cmocka_unit_test(test_short_writes_are_continued),
         cmocka_unit_test(test_a_failed_write_does_not_fail_the_read),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return FT_RUN_TESTS(tests);
 }
