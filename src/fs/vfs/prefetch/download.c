@@ -29,11 +29,14 @@ static bool prefetch_is_paused(struct zc_vfs *v, const struct zc_vfs_source *s)
     return until && vfs_now_s(v) < until;
 }
 
-/* Returns the argument for zc_cache_fits. */
+/* Returns the argument for zc_cache_fits. In a cluster, copies of other nodes' data are evicted
+ * first, so prefetched ones would only replace each other. Any large file may contain copies. */
 static unsigned prefetch_spaces(struct zc_vfs *v, const struct engine_run *run)
 {
-    return (run->data_set_bytes <= zc_cache_usable_bytes(v->cache) ? ZC_SPACE_ABANDONED : 0U) |
-           (run->imminent ? ZC_SPACE_WINDOW : 0U);
+    bool fits = run->data_set_bytes <= zc_cache_usable_bytes(v->cache);
+    if (v->cfg.part.mine)
+        return fits && !run->large ? ZC_SPACE_ABANDONED : 0U;
+    return (fits ? ZC_SPACE_ABANDONED : 0U) | (run->imminent ? ZC_SPACE_WINDOW : 0U);
 }
 
 /* Resets the history of a run that will not be fetched after all. */
@@ -82,17 +85,22 @@ static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run
     return admits;
 }
 
-/* Returns true if the run covers this file, and this node is the one to prefetch it. Ends a run
- * that has reached its limit. */
+static bool prefetch_omits(const struct engine_run *run, uint32_t index)
+{
+    zc_assert_locked(&run->d->lock);
+    const struct vfs_group *group = &run->d->groups[index / GROUP];
+    return (group->skipped | (index < run->refetch_from ? group->seen : 0)) & group_bit(index);
+}
+
+/* Returns true if the run covers this file, and this node is the one to prefetch it. Sets f->spaces.
+ * Ends a run that has reached its limit. */
 static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
 {
     struct zc_vfs *v = f->a->v;
     const struct zc_warm_part *part = &v->cfg.part;
     pthread_mutex_lock(&f->d->lock);
     uint64_t size = f->index < f->d->n ? entry_size(f->d, f->index) : 0;
-    const struct vfs_group *group = &f->d->groups[f->index / GROUP];
-    uint32_t omitted = group->skipped | (f->index < run->refetch_from ? group->seen : 0);
-    bool skipped = !run->large && omitted & group_bit(f->index);
+    bool skipped = !run->large && prefetch_omits(run, f->index);
     pthread_mutex_unlock(&f->d->lock);
     if (skipped || size_is_large(v, size) != run->large)
         return false;
@@ -100,9 +108,10 @@ static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
         run->to = run->from;
         return false;
     }
-    if (!part->mine || (run->in_order && part->keeps_copies))
-        return true;
-    return vfs_entry_objid(v, f->d, f->index, &f->id) == 0 && part->mine(part->user, f->id, 0);
+    bool mine = !part->mine || (vfs_entry_objid(v, f->d, f->index, &f->id) == 0 &&
+                                part->mine(part->user, f->id, 0));
+    f->spaces = mine ? prefetch_spaces(v, run) : 0;
+    return mine || (run->in_order && part->keeps_copies);
 }
 
 /* Returns true if a large file may start besides those in flight. They reserve cache space only as
@@ -151,7 +160,6 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
     int r = -ENOSPC;
     if (!prefetch_selects(f, run))
         return 1;
-    f->spaces = prefetch_spaces(v, run);
     if (!prefetch_is_paused(v, f->d->src) && (!run->large || prefetch_admits_large(f, run->bytes)))
         r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, f->spaces, &f->o);
     if (r == 0 && !zc_object_begin_prefetch(f->o))
@@ -218,10 +226,11 @@ void vfs_prefetch_drain(struct zc_vfs *v)
 bool prefetch_submit(struct zc_vfs *v, struct engine_run *run)
 {
     run->data_set_bytes = feedback_note_download(v, run->d, false).likely;
-    bool has_space = zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch),
-                                   prefetch_spaces(v, run) & ZC_SPACE_ABANDONED);
-    bool queued = !prefetch_is_paused(v, run->d->src) && (has_space || run->imminent) &&
-                  engine_add(&v->prefetch, run);
+    unsigned spaces = prefetch_spaces(v, run);
+    /* The window may be smaller than a chunk, and still hold many files. */
+    bool has_space =
+        spaces & ZC_SPACE_WINDOW || zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch), spaces);
+    bool queued = has_space && !prefetch_is_paused(v, run->d->src) && engine_add(&v->prefetch, run);
     if (!queued)
         prefetch_reset(run);
     return queued;
