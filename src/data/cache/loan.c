@@ -67,8 +67,9 @@ void zc_cache_lease_release(struct zc_cache *c, const struct zc_cache_lease *l, 
     pthread_mutex_lock(&c->lock);
     struct slot *s = loan_find(c, l);
     if (s) {
+        if (s->flags & SLOT_LEASE_IN_USE) /* the return of an idle lease is no use */
+            zc_policy_note_close(c->policy, l->slot);
         s->flags &= ~(uint32_t)(keep ? SLOT_LEASE_IN_USE : SLOT_LEASE_IN_USE | SLOT_LEASED);
-        zc_policy_note_close(c->policy, l->slot);
         pthread_cond_broadcast(&c->changed);
     }
     pthread_mutex_unlock(&c->lock);
