@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests of new jobs on a cache that is full of an earlier job's data, and of the counters of early downloads. The unit
+test vfs_scoreboard covers many more access patterns."""
+
+import os
+import random
+import re
+import time
+
+import pytest
+from support.zcache import settle, wait_for
+
+KIB, MIB = 1 << 10, 1 << 20
+CACHE_MIB, FILE = 16, 128 * KIB
+RESIDENTS = CACHE_MIB * MIB // FILE
+
+
+def make(root, directory, count, size=FILE):
+    (root / directory).mkdir()
+    names = [f"{directory}/{i:04}" for i in range(count)]
+    for name in names:
+        with open(root / name, "wb") as file:
+            file.write(name.encode())
+            file.truncate(size)
+    return names
+
+
+def epoch(m, names):
+    """Returns the bytes that the epoch has downloaded."""
+    before = m.status()["fetch"]["store_bytes"]
+    for name in names:
+        assert m.read(name).startswith(name.encode())
+    settle([m])
+    return m.status()["fetch"]["store_bytes"] - before
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("period, files, gives_way", [("1", RESIDENTS // 2, True), ("1", 2 * RESIDENTS, False),
+                                                      ("indefinite", RESIDENTS // 2, False)])
+def test_abandoned_data_gives_way_to_a_data_set_that_fits(zc, tmp_path, period, files, gives_way):
+    earlier, new = make(tmp_path, "earlier", RESIDENTS), make(tmp_path, "new", files)
+    m = zc.mount(f"file://{tmp_path}", "--abandon-after", period, size=f"{CACHE_MIB}MiB")
+    epoch(m, earlier * 2)
+    time.sleep(3)  # the period, and two of the intervals at which the daemon checks the time
+    random.Random(1).shuffle(new)
+    assert epoch(m, new) <= 1.15 * files * FILE
+    if gives_way:
+        assert epoch(m, new) == 0
+    else:
+        assert epoch(m, earlier) <= RESIDENTS // 16 * FILE
+
+
+def test_a_scan_prefetches_beside_data_in_use(zc, tmp_path):
+    earlier, scan = make(tmp_path, "earlier", RESIDENTS), make(tmp_path, "scan", 200, 4 * KIB)
+    m = zc.mount(f"file://{tmp_path}", size=f"{CACHE_MIB}MiB")
+    epoch(m, earlier * 2)
+    os.listdir(m.join("scan"))
+    before = m.status()["vfs"]["prefetched"]
+    epoch(m, scan[:4])
+    wait_for(lambda: m.status()["vfs"]["prefetched"] >= before + 16)
+    epoch(m, scan[4:])
+    assert epoch(m, earlier) <= RESIDENTS // 16 * FILE
+
+
+def early(m):
+    fetch = m.status()["fetch"]
+    return fetch["early_bytes"], fetch["early_read_bytes"]
+
+
+def test_status_and_metrics_show_how_much_prefetched_data_was_read(zc, tmp_path):
+    names = make(tmp_path, "images", 20)
+    m = zc.mount(f"file://{tmp_path}")
+    os.listdir(m.join("images"))
+    epoch(m, names[:4])
+    wait_for(lambda: m.status()["vfs"]["prefetched"] == 16)
+    assert early(m) == (16 * FILE, 0)
+    epoch(m, names[:12] * 2)
+    assert early(m) == (16 * FILE, 8 * FILE)
+    assert re.search(r"2(\.0+)? ?MiB downloaded early, 1(\.0+)? ?MiB of them read", zc.ok("status", m).stdout)
+    assert re.search(rf"^zcache_fetch_early_read_bytes_total\S* {8 * FILE}$", zc.ok("metrics", m).stdout, re.M)
+
+
+def test_read_ahead_counts_as_read_only_when_a_reader_reaches_it(zc, tmp_path):
+    name, = make(tmp_path, "shards", 1, 24 * MIB + 1000)
+    m = zc.mount(f"file://{tmp_path}")
+    with open(m.join(name), "rb", buffering=0) as file:
+        file.read(MIB)
+        wait_for(lambda: early(m)[0] >= 8 * MIB)
+        assert early(m)[1] <= 4 * MIB
+        file.read()
+    settle([m])
+    downloaded, read = early(m)
+    assert downloaded == read >= 16 * MIB
