@@ -76,7 +76,8 @@ void read_files(struct sim_node *n, const struct sim_layout *l, const struct pat
         if (done[worker] == share || done[worker] >= slowest + 2 * batch * used)
             continue;
         unsigned sample = order[(nth / batch * workers + worker) * batch + nth % batch];
-        read_head(n, sample * files + done[worker]++ % used, p->length ? p->length : l->size);
+        unsigned file = done[worker]++ * (p->scrambles ? 7 : 1) % used;
+        read_head(n, sample * files + file, p->length ? p->length : l->size);
         slowest = share;
         for (unsigned i = 0; i < workers; i++)
             slowest = ZC_MIN(slowest, done[i]);
@@ -86,7 +87,8 @@ void read_files(struct sim_node *n, const struct sim_layout *l, const struct pat
 void read_records(struct sim_node *n, const struct sim_layout *l, const struct pattern *p,
                   uint64_t seed)
 {
-    unsigned files = sim_files(l);
+    unsigned files = sim_files(l) * (p->both_copies ? 2 : 1);
+    uint64_t span = p->span ? p->span : l->size;
     zc_autofree struct sim_file **open = calloc(files, sizeof(struct sim_file *));
     for (unsigned i = 0; i < p->samples; i++) {
         unsigned number =
@@ -97,7 +99,7 @@ void read_records(struct sim_node *n, const struct sim_layout *l, const struct p
             sim_read(open[number], 0, HEADER);
         if (p->footer)
             sim_read(open[number], l->size - HEADER, HEADER);
-        sim_read(open[number], random_below(&seed, (l->size - p->length) / HEADER) * HEADER,
+        sim_read(open[number], random_below(&seed, (span - p->length) / HEADER) * HEADER,
                  p->length);
         if (!p->keeps_open)
             sim_close(zc_steal_ptr(&open[number]));
@@ -163,8 +165,19 @@ void read_randomly_then_in_order(struct sim_node *n, const struct sim_layout *l,
         read_head(n, i, l->size);
 }
 
-void read_filtered_then_other_tree(struct sim_node *n, const struct sim_layout *l,
-                                   const struct pattern *p, uint64_t seed)
+/* The scan begins halfway, in the second copy. */
+void read_randomly_beside_a_scan(struct sim_node *n, const struct sim_layout *l,
+                                 const struct pattern *p, uint64_t seed)
+{
+    for (unsigned i = 0; i < p->samples; i++) {
+        read_head(n, random_below(&seed, sim_files(l)), l->size);
+        if (i >= p->samples / 2)
+            read_head(n, sim_files(l) + i - p->samples / 2, l->size);
+    }
+}
+
+void read_part_then_other_tree(struct sim_node *n, const struct sim_layout *l,
+                               const struct pattern *p, uint64_t seed)
 {
     for (unsigned i = 0; i < 10; i++) /* makes the root a data set */
         read_head(n, i % 2 * sim_files(l) + i * 21 % 50, l->size);

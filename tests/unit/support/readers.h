@@ -23,6 +23,9 @@ struct pattern {
     uint64_t length;         /* of each read; 0: the whole file */
     bool header, footer;     /* each open reads these first */
     bool keeps_open;
+    bool scrambles;    /* the files of a sample are read in no particular order */
+    bool both_copies;  /* records come from both copies of the data set */
+    uint64_t span;     /* and from so many bytes at the beginning of a file; 0: all */
     const char *trace; /* a name from read_traces.h */
 };
 
@@ -43,6 +46,7 @@ reader_fn read_trace;
 reader_fn read_used_files_then_others;
 reader_fn read_epoch_then_other_tree;
 reader_fn read_randomly_then_in_order;
-reader_fn read_filtered_then_other_tree;
+reader_fn read_randomly_beside_a_scan;
+reader_fn read_part_then_other_tree;
 
 #endif

@@ -39,9 +39,9 @@ static const struct job {
 
 /* What the cache holds when the job starts. */
 enum history { EMPTY, ABANDONED, RECENT, HISTORIES };
-enum cell { MISSES, REQUESTS, DOWNLOADED, EVICTED, SECOND_EPOCH, CELLS };
+enum cell { MISSES, REQUESTS, DOWNLOADED, EVICTED, SECOND_MISSES, SECOND_DOWNLOADED, CELLS };
 
-static const char *const cell_names[] = {"misses", "requests", "KiB", "evicted", "again"};
+static const char *const cell_names[] = {"misses", "requests", "KiB", "evicted", "misses2", "KiB2"};
 static const char *const history_names[] = {"empty", "abandoned", "recent"};
 static const char legend[] =
     "# Written by test_vfs_scoreboard --record. Each job runs on three caches of 1 GiB: an empty "
@@ -49,7 +49,7 @@ static const char legend[] =
     "# one that a neighbor filled an hour ago, and one that the neighbor has just read again.\n"
     "# misses: reads that waited for the store. KiB: downloaded. evicted: MiB of the neighbor's "
     "data.\n"
-    "# again: KiB downloaded in a second epoch, for the jobs that have one.\n";
+    "# misses2, KiB2: the same in a second epoch, for the jobs that have one.\n";
 
 struct row {
     uint64_t cells[HISTORIES][CELLS];
@@ -77,7 +77,9 @@ static void run(const struct job *job, enum history history, struct row *row)
     cells[EVICTED] = (neighbor - sim_neighbor_cached_bytes(n)) / M;
     if (job->flags & EPOCHS)
         job->read(n, &job->layout, &job->pattern, 2);
-    cells[SECOND_EPOCH] = (sim_take_cost(n).downloaded + K - 1) / K;
+    cost = sim_take_cost(n);
+    cells[SECOND_MISSES] = cost.misses;
+    cells[SECOND_DOWNLOADED] = (cost.downloaded + K - 1) / K;
     sim_free(n);
 }
 
@@ -93,7 +95,7 @@ static void print_heading(FILE *out)
 {
     fprintf(out, "%s#%35s", legend, "");
     for (enum history h = 0; h < HISTORIES; h++)
-        fprintf(out, " | %44s", history_names[h]);
+        fprintf(out, " | %53s", history_names[h]);
     fprintf(out, "\n# %-25s %8s", "job", "KiB read");
     for (unsigned i = 0; i < HISTORIES * CELLS; i++)
         fprintf(out, "%s %8s", i % CELLS ? "" : " |", cell_names[i % CELLS]);
@@ -159,7 +161,7 @@ static const char *broken_promise(const struct job *job, const struct row *row)
     bool fits = sim_files(&job->layout) * job->layout.size <= SIM_CACHE;
     if (fits && job->flags & EPOCHS && full[MISSES] * 10 > empty[MISSES] * 11)
         return "abandoned data costs it over a tenth more misses";
-    if (fits && full[SECOND_EPOCH])
+    if (fits && full[SECOND_DOWNLOADED])
         return "beside abandoned data, its second epoch downloads something";
     if (!fits && full[EVICTED] * M > SIM_CACHE / 4)
         return "it cannot fit, but takes the space of a job that may only have paused";
