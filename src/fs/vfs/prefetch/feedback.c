@@ -9,6 +9,9 @@
  * shuffled epoch leaves them unread for half an epoch, and is exempt from the limit on them. The
  * exemption needs proof (read_order.c), because a wrong one downloads the whole data set.
  *
+ * A reader of a sorted subset never returns to the files that it has skipped. These stop counting
+ * toward the limit, as far as its hits are worth them.
+ *
  * Each hit earns credit, with which a group is prefetched at its first miss. Credit applies only to
  * directories of the depth at which it was earned: reading all files of one sample says nothing
  * about the other samples. The misses of a shuffled reader cost credit, because even a sparse random
@@ -24,7 +27,6 @@
 #include <string.h>
 
 #define UNREAD_ALLOWANCE (48 * ZC_MIB)
-#define SHUFFLED_GAIN 7U /* unread bytes per byte read, as when 4 misses fetch a group of 32 */
 /* Makes up for the gaps that go uncounted: between batches, or of equal length by chance. */
 #define PASSED_GAIN 2U
 #define DATA_SET_VISITS 9U
@@ -32,13 +34,11 @@
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
-#define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
 #define JOB_PAUSE_S 120U    /* a read after this pause belongs to another job */
 #define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
-#define KINDS_BITS_MAX 12 /* four kinds */
 #define HIT_CREDIT 64
 #define MISS_DIVISOR 4 /* a shuffled reader's miss costs this fraction of its group's entries */
 #define DEBT_MAX 256
@@ -133,8 +133,7 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
         f->read += size;
         f->kinds |= kind;
         feedback_visit(f, a.index);
-        /* The files of one sample may be read in any order, so a large directory ignores theirs. */
-        float position = (float)a.index + (a.d->n < ORDER_ENTRIES ? within : 0);
+        float position = (float)a.index + within;
         feedback_note_position(a.d, position, now_s);
         within = position / (float)ZC_MAX(a.d->n, a.index + 1);
     }
@@ -207,7 +206,7 @@ bool feedback_looks_shuffled(const struct prefetch_feedback *f)
         (f->visits < UINT8_MAX ? ADVANCES_EARLY : ADVANCES_LATE))
         return false;
     /* A reader in listing order turns once or twice when it starts again. */
-    return __builtin_popcount(f->turns) > (f->visits < DATA_SET_VISITS ? 1 : 2);
+    return __builtin_popcount(f->turns) > 2;
 }
 
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
@@ -237,40 +236,30 @@ static bool groups_are_sparse(const struct vfs_dir *d)
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
 {
     uint64_t kinds = 0;
-    bool affordable = true, sparse = false;
+    bool sparse = false;
     /* A hit has earned credit at several levels, so each of them pays. */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
-         ascent_next(&a, affordable && a.level + 1 < FEEDBACK_LEVELS)) {
+         ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
+        bool shuffled = feedback_looks_shuffled(f);
         if (a.level == 0)
             sparse = groups_are_sparse(d);
         if (f->visits >= DATA_SET_VISITS) {
-            bool shuffled = feedback_looks_shuffled(f);
             if (shuffled && sparse) {
                 ascent_next(&a, false);
                 return 0;
             }
             sparse = false; /* only the nearest data set knows the order of this reader */
-            affordable =
-                feedback_headroom(f, UNREAD_ALLOWANCE +
-                                         (shuffled ? (SHUFFLED_GAIN - 1) * f->read : 0)) > 0;
         }
         int16_t *credit = &f->credit[a.level];
-        if (!affordable || *credit < (int)entries) {
-            if (feedback_looks_shuffled(f))
-                *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
-            else if (*credit < 0)
-                *credit = 0;
-            continue;
+        if (*credit >= (int)entries) {
+            *credit = (int16_t)(*credit - (int)entries);
+            kinds = kinds ? kinds : f->kinds;
+        } else if (shuffled) {
+            *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
         }
-        *credit = (int16_t)(*credit - (int)entries);
-        if (!kinds)
-            kinds = f->kinds;
     }
-    /* Names that are words or hashes say nothing about the files that have not been read. */
-    if (__builtin_popcountll(kinds) > KINDS_BITS_MAX)
-        kinds = UINT64_MAX;
-    return affordable ? kinds : 0;
+    return kinds;
 }
 
 struct contents {

@@ -54,7 +54,6 @@ struct open_event {
     uint32_t index;
     bool miss;       /* the file was not fully cached */
     bool prefetched; /* it is the first open since the entry's prefetch began */
-    bool earns;      /* it is evidence that prefetching whole groups is right */
     bool omitted;    /* it is a miss that the prefetch of a small directory had skipped */
     bool evicted;    /* the entry was opened before, and has been evicted since */
     enum trigger trigger;

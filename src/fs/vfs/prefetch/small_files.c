@@ -131,9 +131,7 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
             *at = (struct small_files){0};
         return TRIGGER_NONE;
     }
-    /* A deferred group has had its misses, and a shuffled reader returns to it only seldom. */
-    bool resumes = at->deferred && unforeseen && feedback_looks_shuffled(&d->feedback);
-    if (files >= GROUP_FILES || resumes)
+    if (files >= GROUP_FILES)
         return at->fetched ? TRIGGER_FOLLOWING : TRIGGER_GROUP;
     return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
 }
@@ -166,9 +164,6 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
         return e;
     struct vfs_group *group = &d->groups[index / GROUP];
     uint32_t bit = group_bit(index);
-    /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
-    e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
-                                feedback_looks_shuffled(&d->feedback));
     e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
     e.passed = e.prefetched ? group_passed(d, index) : 0;
     e.evicted = (miss || e.prefetched) && group->seen & bit;
@@ -178,16 +173,6 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
     e.trigger = group_count(d, &e);
     e.others = group_entries(d, index / GROUP) - (unsigned)__builtin_popcount(group->small.opened);
     return e;
-}
-
-/* Returns true if the limit on unread bytes applies to a prefetch. Within the range that a shuffled
- * reader visits, it does not: an epoch and a random subset begin alike. */
-static bool group_is_limited(const struct vfs_dir *d, const struct open_event *e,
-                             struct data_set set)
-{
-    bool leaves_range =
-        e->trigger == TRIGGER_FOLLOWING && e->index / GROUP >= d->feedback.highest / GROUP;
-    return !set.shuffled || leaves_range;
 }
 
 /* Returns true if the opens that were counted in a group suggest a reader of every entry in turn. */
@@ -211,8 +196,8 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
     struct vfs_group *group = &d->groups[g];
     const struct small_files was = group->small;
     if (was.fetched == GROUP_OVER || (was.fetched != 0) != (e->trigger == TRIGGER_FOLLOWING))
-        return; /* another thread was first */
-    run->limited = group_is_limited(d, e, set);
+        return;                   /* another thread was first */
+    run->limited = !set.shuffled; /* an epoch and a random subset begin alike */
     if (run->limited && set.headroom == 0)
         return;
     /* Nodes that keep no copies prefetch for each other's readers. */
@@ -251,7 +236,7 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
 bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run)
 {
     uint64_t kinds = UINT64_MAX;
-    if (e->earns)
+    if (e->prefetched)
         feedback_earn(v, run->d);
     if (e->trigger == TRIGGER_EARLY)
         kinds = e->others ? feedback_spend(v, run->d, e->others) : 0;
