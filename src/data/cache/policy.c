@@ -358,11 +358,6 @@ static double policy_weight(const struct slot *s)
     return bytes / (bytes + (double)REQUEST_WORTH);
 }
 
-static bool policy_is_abandoned(const struct zc_policy *p, const struct slot *s)
-{
-    return !s->insists && horizon_excludes(&p->horizon, p->clock, s->last);
-}
-
 /* Returns the oldest abandoned resident that may go, or NONE. */
 static uint32_t policy_find_abandoned(struct zc_policy *p,
                                       bool (*may_evict)(void *user, uint32_t slot), void *user)
@@ -389,8 +384,6 @@ static bool policy_replaces(struct zc_policy *p, struct slot *newcomer, bool gro
         return true;
     if (newcomer->insists)
         return idle > p->clock - newcomer->last;
-    if (newcomer->fits && policy_is_abandoned(p, resident))
-        return true;
     if (!newcomer->gap || newcomer->unread)
         return false;
     if (gaps_dead(&p->gaps, idle))
