@@ -77,7 +77,9 @@ def test_status_and_metrics_show_how_much_prefetched_data_was_read(zc, tmp_path)
     epoch(m, names[:12] * 2)
     assert early(m) == (16 * FILE, 8 * FILE)
     assert re.search(r"2(\.0+)? ?MiB downloaded early, 1(\.0+)? ?MiB of them read", zc.ok("status", m).stdout)
-    assert re.search(rf"^zcache_fetch_early_read_bytes_total\S* {8 * FILE}$", zc.ok("metrics", m).stdout, re.M)
+    metric, = (line for line in zc.ok("metrics").stdout.splitlines()
+               if line.startswith("zcache_fetch_early_read_bytes_total") and os.fspath(m) in line)
+    assert float(metric.split()[-1]) == 8 * FILE
 
 
 def test_read_ahead_counts_as_read_only_when_a_reader_reaches_it(zc, tmp_path):

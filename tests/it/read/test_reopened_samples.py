@@ -39,10 +39,10 @@ def remap(path, at):
 @pytest.mark.sanitized
 @pytest.mark.threads
 @pytest.mark.parametrize("sample", [read, remap])
-def test_seven_samples_download_a_file_and_later_files_need_three(zc, sample):
+def test_seven_samples_download_a_file_and_later_files_need_one_for_each_4_mib(zc, sample):
     with Store(dict.fromkeys("abc", DATA)) as store:
         m = zc.mount("s3://bucket", server=store)
-        for done, (key, samples) in enumerate({"a": 7, "b": 7, "c": 3}.items()):
+        for done, (key, samples) in enumerate({"a": 7, "b": 7, "c": 6}.items()):
             for at in OFFSETS[:samples]:
                 assert store.sent < (done + 0.25) * len(DATA)
                 sample(m.join(key), at)

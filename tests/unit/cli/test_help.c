@@ -168,7 +168,7 @@ static void defaults_are_true(void **state)
         *end = '\n';
         looked++;
     }
-    assert_int_equal(looked, 13);
+    assert_int_equal(looked, 14);
 }
 
 /* The page that the build makes has each number of the compiled tables, in its object. */
