@@ -187,7 +187,7 @@ def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc):
         time.sleep(1.5)
         for name in mine[::8]:
             m.read(name)
-        wait_for(lambda: prefetched(m) >= len(mine) // 5)
+        wait_for(lambda: prefetched(m) >= len(mine) // 8)  # it owns a random half of about 60 candidates
         counts = []
         wait_for(lambda: counts.append(prefetched(m)) or counts[-2:] == [counts[-1]] * 2, step=0.3)
         assert counts[-1] <= 0.7 * len(mine)
