@@ -20,7 +20,7 @@
 
 #define GROUPS_MAX 16U       /* maximum number of groups fetched at once */
 #define GROUP_OVER 255U      /* special value of vfs_group.fetched */
-#define GAP_MAX 12U          /* a subset with longer gaps is too sparse for prefetch */
+#define GAP_MAX 10U          /* a subset with longer gaps is too sparse for prefetch */
 #define STRIDE_LOOKBACK 128U /* groups */
 
 static const struct stride every_entry = {.picks = 1, .period = 1};
