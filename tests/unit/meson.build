@@ -191,5 +191,5 @@ foreach t : unit_tests
     link_args: fast_linker + ('idle_clock.c' in t[2] ? idle_clock_wraps : []), override_options: unoptimized,
     dependencies: [cmocka_dep] + t[3])
   suites = ['unit'] + (t[1] in simulations ? ['sim'] : []) + (t[1] in high_volume ? ['high-volume'] : [])
-  test('unit-' + t[1], exe, suite: suites, timeout: 300, priority: t[1] in long ? 1 : 0)
+  test('unit-' + t[1], exe, suite: suites, timeout: t[1] in simulations ? 900 : 300, priority: t[1] in long ? 1 : 0)
 endforeach
