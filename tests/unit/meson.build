@@ -6,6 +6,12 @@ cli_man_dep = declare_dependency(dependencies: cli_dep, sources: status_page,
   compile_args: ['-DZC_MAN_DIR="@0@"'.format(meson.project_source_root() / 'man'),
     '-DZC_STATUS_PAGE="@0@"'.format(status_page.full_path())])
 
+# The recorded results of the scoreboard, and the functions that support/simnode.c replaces.
+scoreboard_dep = declare_dependency(
+  compile_args: '-DZC_SCOREBOARD="@0@"'.format(meson.current_source_dir() / 'fs/vfs/scoreboard.txt'),
+  link_args: '-Wl,--wrap=clock_gettime,--wrap=memcpy,--wrap=store_space,--wrap=zc_hasher_add,' +
+    '--wrap=zc_cache_checksum,--wrap=pwritev64,--wrap=pwritev')
+
 unit_tests = [
   ['backend', 'store_names', [], [backend_dep]],
   ['backend', 'shared_mtimes', [], [backend_dep]],
@@ -102,6 +108,7 @@ unit_tests = [
   ['data/cache', 'loans', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'pieces', ['cachetest.c'], [cache_dep]],
   ['data/cache', 'policy', ['policysim.c'], [cache_dep, math_dep]],
+  ['data/cache', 'policy_abandoned', [], [cache_dep]],
   ['data/cache', 'record', [], [cache_dep]],
   ['data/fetch', 'fetch', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_disk', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
@@ -125,7 +132,7 @@ unit_tests = [
   ['fs/vfs', 'vfs_open', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_key_ranges', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_order', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
-  ['fs/vfs', 'vfs_prefetch_feedback', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'vfs_scoreboard', ['cachetest.c', 'vfstest.c', 'simnode.c', 'readers.c'], [scoreboard_dep, vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_prefetch', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_sources', ['cachetest.c', 'vfstest.c', 'httptest.c', 'membackend.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_trees', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
@@ -144,7 +151,7 @@ if csi_dep.found()
 endif
 
 # Simulations on one thread, of code that other tests run too: with a sanitizer they take minutes.
-simulations = ['policy', 'ring_sim', 'vfs_prefetch_feedback']
+simulations = ['policy', 'ring_sim', 'vfs_scoreboard']
 
 # The thread sanitizer has nothing to find in these.
 on_one_thread = ['buf', 'csi', 'option_environment', 'units', 'digest', 'error', 'list', 'path', 'hdfs', 'keystore', 's3_sign', 's3_text', 's3_etag', 's3_checksum', 's3_profile', 'opt',
@@ -185,5 +192,5 @@ foreach t : unit_tests
     link_args: fast_linker + ('idle_clock.c' in t[2] ? idle_clock_wraps : []), override_options: unoptimized,
     dependencies: [cmocka_dep] + t[3])
   suites = ['unit'] + (t[1] in simulations ? ['sim'] : []) + (t[1] in high_volume ? ['high-volume'] : [])
-  test('unit-' + t[1], exe, suite: suites, timeout: 300, priority: t[1] in long ? 1 : 0)
+  test('unit-' + t[1], exe, suite: suites, timeout: t[1] in simulations ? 900 : 300, priority: t[1] in long ? 1 : 0)
 endforeach

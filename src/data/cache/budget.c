@@ -478,14 +478,19 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
     return -ENOSPC;
 }
 
-bool zc_cache_fits(struct zc_cache *c, uint64_t bytes)
+bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces)
 {
     if (c->handed_over || zc_cache_is_bypassed(c))
         return false;
     pthread_mutex_lock(&c->lock);
     int64_t now = zc_now_ns();
     /* With what the evictor would keep free, so that it is not woken for this. */
-    bool fits = now >= c->full_until_ns && budget_short(c, now, bytes + budget_ahead(c), 1) == 0;
+    uint64_t need = budget_short(c, now, bytes + budget_ahead(c), 1);
+    bool fits =
+        now >= c->full_until_ns &&
+        (need == 0 || (spaces & ZC_SPACE_WINDOW && zc_policy_can_recycle(c->policy, need)) ||
+         (spaces & ZC_SPACE_ABANDONED &&
+          zc_policy_has_abandoned(c->policy, need, budget_may_evict, c)));
     pthread_mutex_unlock(&c->lock);
     return fits;
 }
@@ -530,28 +535,42 @@ static void budget_restore_floor(struct zc_cache *c)
     }
 }
 
+/* Tells the policy how much time has passed. */
+static void budget_age(struct zc_cache *c, int64_t now)
+{
+    int64_t steps = c->age_step_ns ? (now - c->aged_ns) / c->age_step_ns : 0;
+    c->aged_ns += steps * c->age_step_ns;
+    for (int64_t i = 0; i < steps && i <= ZC_POLICY_STEPS; i++)
+        zc_policy_age(c->policy);
+}
+
+bool budget_step(struct zc_cache *c)
+{
+    int64_t now = zc_now_ns();
+    if (c->reclaim.bytes) {
+        budget_reclaim(c);
+        return true;
+    }
+    if (now >= c->next_check_ns) {
+        budget_age(c, now);
+        budget_restore_floor(c);
+        c->next_check_ns = zc_now_ns() + FLOOR_CHECK_NS;
+        return true;
+    }
+    bool pressed = c->headroom && now - c->pressed_ns < AHEAD_NS;
+    uint64_t need = pressed ? budget_short(c, now, budget_ahead(c), 0) : 0;
+    if (pressed)
+        budget_tell(c, now, 0);
+    return need > c->evicting && budget_evict_some(c, need, ZC_POLICY_NEW, true);
+}
+
 static void *budget_main(void *arg)
 {
     struct zc_cache *c = arg;
-    int64_t check_ns = zc_now_ns() + FLOOR_CHECK_NS;
     pthread_mutex_lock(&c->lock);
     while (!c->stop) {
-        int64_t now = zc_now_ns();
-        if (c->reclaim.bytes) {
-            budget_reclaim(c);
-            continue;
-        }
-        if (now >= check_ns) {
-            budget_restore_floor(c);
-            check_ns = zc_now_ns() + FLOOR_CHECK_NS;
-            continue;
-        }
-        bool pressed = c->headroom && now - c->pressed_ns < AHEAD_NS;
-        uint64_t need = pressed ? budget_short(c, now, budget_ahead(c), 0) : 0;
-        if (pressed)
-            budget_tell(c, now, 0);
-        if (need <= c->evicting || !budget_evict_some(c, need, ZC_POLICY_NEW, true))
-            zc_cond_wait_until(&c->work, &c->lock, check_ns);
+        if (!budget_step(c))
+            zc_cond_wait_until(&c->work, &c->lock, c->next_check_ns);
     }
     pthread_mutex_unlock(&c->lock);
     return NULL;
@@ -562,6 +581,8 @@ int budget_start(struct zc_cache *c)
     uint64_t ahead = ZC_MIN(c->capacity / AHEAD_SHARE, AHEAD_MAX);
     /* A smaller cache gains nothing from headroom, and could lose an object too many. */
     c->headroom = ahead < c->chunk_size ? 0 : ahead;
+    c->aged_ns = zc_now_ns();
+    c->next_check_ns = c->aged_ns + FLOOR_CHECK_NS;
     int rc = pthread_create(&c->evictor, NULL, budget_main, c);
     c->evictor_runs = rc == 0;
     return -rc;

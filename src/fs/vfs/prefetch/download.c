@@ -6,10 +6,11 @@
  * Nodes that share a shuffled directory each need only a part of it, so each node prefetches only
  * the files that zc_vfs_config.part selects. An in-order reader needs every file on its own node.
  *
- * Prefetching is charged to the source's speculation budget.
- * It uses only free space and never evicts. It pauses after a transient error of the
- * store. A group that could not be fetched returns to its initial state, and its opens count from
- * zero.
+ * Prefetch uses free space, and the space of abandoned data if its data set fits the cache. Files
+ * that their reader is about to reach may also replace recent newcomers.
+ *
+ * It pauses after a transient error of the store. A group that could not be fetched returns to its
+ * initial state, and its opens count from zero.
  */
 #include "fs/vfs/prefetch/group.h"
 
@@ -26,6 +27,16 @@ static bool prefetch_is_paused(struct zc_vfs *v, const struct zc_vfs_source *s)
 {
     uint32_t until = atomic_load_explicit(&s->prefetch_paused_until_s, memory_order_relaxed);
     return until && vfs_now_s(v) < until;
+}
+
+/* Returns the argument for zc_cache_fits. In a cluster, copies of other nodes' data are evicted
+ * first, so prefetched ones would only replace each other. Any large file may contain copies. */
+static unsigned prefetch_spaces(struct zc_vfs *v, const struct engine_run *run)
+{
+    bool fits = run->data_set_bytes <= zc_cache_usable_bytes(v->cache);
+    if (v->cfg.part.mine)
+        return fits && !run->large ? ZC_SPACE_ABANDONED : 0U;
+    return (fits ? ZC_SPACE_ABANDONED : 0U) | (run->imminent ? ZC_SPACE_WINDOW : 0U);
 }
 
 /* Resets the history of a run that will not be fetched after all. */
@@ -74,15 +85,22 @@ static bool prefetch_admits_small(struct zc_vfs *v, const struct engine_run *run
     return admits;
 }
 
-/* Returns true if the run covers this file, and this node is the one to prefetch it. Ends a run
- * that has reached its limit. */
+static bool prefetch_omits(const struct engine_run *run, uint32_t index)
+{
+    zc_assert_locked(&run->d->lock);
+    const struct vfs_group *group = &run->d->groups[index / GROUP];
+    return (group->skipped | (index < run->refetch_from ? group->seen : 0)) & group_bit(index);
+}
+
+/* Returns true if the run covers this file, and this node is the one to prefetch it. Sets f->spaces.
+ * Ends a run that has reached its limit. */
 static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
 {
     struct zc_vfs *v = f->a->v;
     const struct zc_warm_part *part = &v->cfg.part;
     pthread_mutex_lock(&f->d->lock);
     uint64_t size = f->index < f->d->n ? entry_size(f->d, f->index) : 0;
-    bool skipped = !run->large && f->d->groups[f->index / GROUP].skipped & group_bit(f->index);
+    bool skipped = !run->large && prefetch_omits(run, f->index);
     pthread_mutex_unlock(&f->d->lock);
     if (skipped || size_is_large(v, size) != run->large)
         return false;
@@ -90,17 +108,20 @@ static bool prefetch_selects(struct engine_file *f, struct engine_run *run)
         run->to = run->from;
         return false;
     }
-    if (!part->mine || (run->in_order && part->keeps_copies))
-        return true;
-    return vfs_entry_objid(v, f->d, f->index, &f->id) == 0 && part->mine(part->user, f->id, 0);
+    bool mine = !part->mine || (vfs_entry_objid(v, f->d, f->index, &f->id) == 0 &&
+                                part->mine(part->user, f->id, 0));
+    f->spaces = mine ? prefetch_spaces(v, run) : 0;
+    return mine || (run->in_order && part->keeps_copies);
 }
 
 /* Returns true if a large file may start besides those in flight. They reserve cache space only as
  * they are downloaded, so their whole size is counted here. */
-static bool prefetch_admits_large(struct prefetch_engine *a, uint64_t size)
+static bool prefetch_admits_large(const struct engine_file *f, uint64_t size)
 {
+    struct prefetch_engine *a = f->a;
     uint64_t in_flight = atomic_load(&a->large_bytes);
-    return in_flight < engine_read_ahead(a->v) && zc_cache_fits(a->v->cache, in_flight + size);
+    return in_flight < engine_read_ahead(a->v) &&
+           zc_cache_fits(a->v->cache, in_flight + size, f->spaces);
 }
 
 /* Delays a large file while those in flight use the engine's share of the connections. Further
@@ -139,13 +160,14 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
     int r = -ENOSPC;
     if (!prefetch_selects(f, run))
         return 1;
-    if (!prefetch_is_paused(v, f->d->src) &&
-        (!run->large || prefetch_admits_large(f->a, run->bytes)))
-        r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, &f->o);
-    if (r == 0 && (zc_object_fd(f->o) < 0 || !zc_object_charge_prefetch(f->o)))
+    if (!prefetch_is_paused(v, f->d->src) && (!run->large || prefetch_admits_large(f, run->bytes)))
+        r = vfs_entry_open_for_prefetch(v, f->d, f->index, run->bytes, f->spaces, &f->o);
+    if (r == 0 && !zc_object_begin_prefetch(f->o))
         r = -ENOSPC;
-    if (r == 0)
+    if (r == 0) {
+        zc_object_set_data_set_bytes(f->o, run->data_set_bytes);
         run->bytes -= zc_object_size(f->o);
+    }
     if (r == 0 && size_is_large(v, zc_object_size(f->o)))
         prefetch_start_large(f);
     else if (r == 0)
@@ -161,7 +183,7 @@ static int prefetch_open(struct engine_file *f, struct engine_run *run)
 static void prefetch_came(struct engine_file *f, uint64_t bytes)
 {
     uint64_t rest = zc_object_size(f->o) - f->pos - bytes;
-    if (rest && !zc_cache_fits(f->a->v->cache, zc_object_chunk_size(f->o)))
+    if (rest && !zc_cache_fits(f->a->v->cache, zc_object_chunk_size(f->o), f->spaces))
         f->bytes = 0;
 }
 
@@ -201,11 +223,14 @@ void vfs_prefetch_drain(struct zc_vfs *v)
     engine_drain(&v->prefetch, zc_now_ns() + PREFETCH_WAIT_NS);
 }
 
-bool prefetch_submit(struct zc_vfs *v, const struct engine_run *run)
+bool prefetch_submit(struct zc_vfs *v, struct engine_run *run)
 {
-    bool queued = !prefetch_is_paused(v, run->d->src) &&
-                  zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch)) &&
-                  engine_add(&v->prefetch, run);
+    run->data_set_bytes = feedback_note_download(v, run->d, false).likely;
+    unsigned spaces = prefetch_spaces(v, run);
+    /* The window may be smaller than a chunk, and still hold many files. */
+    bool has_space =
+        spaces & ZC_SPACE_WINDOW || zc_cache_fits(v->cache, zc_fetch_chunk_size(v->fetch), spaces);
+    bool queued = has_space && !prefetch_is_paused(v, run->d->src) && engine_add(&v->prefetch, run);
     if (!queued)
         prefetch_reset(run);
     return queued;

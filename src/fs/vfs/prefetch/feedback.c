@@ -9,6 +9,9 @@
  * shuffled epoch leaves them unread for half an epoch, and is exempt from the limit on them. The
  * exemption needs proof (read_order.c), because a wrong one downloads the whole data set.
  *
+ * A reader of a sorted subset never returns to the files that it has skipped. These stop counting
+ * toward the limit, as far as its hits are worth them.
+ *
  * Each hit earns credit, with which a group is prefetched at its first miss. Credit applies only to
  * directories of the depth at which it was earned: reading all files of one sample says nothing
  * about the other samples. The misses of a shuffled reader cost credit, because even a sparse random
@@ -21,20 +24,21 @@
 #include "fs/vfs/prefetch/group.h"
 #include "fs/vfs/prefetch/read_order.h"
 
+#include <string.h>
+
 #define UNREAD_ALLOWANCE (48 * ZC_MIB)
-#define SHUFFLED_GAIN 7U /* unread bytes per byte read, as when 4 misses fetch a group of 32 */
+/* Makes up for the gaps that go uncounted: between batches, or of equal length by chance. */
+#define PASSED_GAIN 2U
 #define DATA_SET_VISITS 9U
 #define JUMP_SHARE 8U /* a long jump crosses more than this fraction of the visited range */
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
-#define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
-#define ORDER_EXPIRY_S 120U /* a read after this pause belongs to another job */
+#define JOB_PAUSE_S 120U    /* a read after this pause belongs to another job */
 #define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
-#define KINDS_BITS_MAX 12 /* four kinds */
 #define HIT_CREDIT 64
 #define MISS_DIVISOR 4 /* a shuffled reader's miss costs this fraction of its group's entries */
 #define DEBT_MAX 256
@@ -101,7 +105,7 @@ static void feedback_note_position(struct vfs_dir *d, float position, uint32_t n
 {
     zc_assert_locked(&d->lock);
     struct prefetch_feedback *f = &d->feedback;
-    if (now_s > f->read_s + ORDER_EXPIRY_S) {
+    if (now_s > f->read_s + JOB_PAUSE_S) {
         free(zc_steal_ptr(&f->order));
         f->unordered = false;
     }
@@ -125,12 +129,11 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
         struct prefetch_feedback *f = &a.d->feedback;
         /* A reader in listing order need not make up for what a shuffled one has left unread. */
         if (f->visits >= DATA_SET_VISITS && !feedback_looks_shuffled(f))
-            f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read);
+            f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read + f->passed);
         f->read += size;
         f->kinds |= kind;
         feedback_visit(f, a.index);
-        /* The files of one sample may be read in any order, so a large directory ignores theirs. */
-        float position = (float)a.index + (a.d->n < ORDER_ENTRIES ? within : 0);
+        float position = (float)a.index + within;
         feedback_note_position(a.d, position, now_s);
         within = position / (float)ZC_MAX(a.d->n, a.index + 1);
     }
@@ -143,10 +146,19 @@ void feedback_add_unread(struct zc_vfs *v, struct vfs_dir *d, int64_t bytes)
         a.d->feedback.unread = (uint64_t)ZC_MAX((int64_t)a.d->feedback.unread + bytes, 0);
 }
 
+void feedback_note_passed(struct zc_vfs *v, struct vfs_dir *d, uint64_t bytes)
+{
+    for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
+        struct prefetch_feedback *f = &a.d->feedback;
+        f->passed = ZC_MIN(f->passed + ZC_MIN(PASSED_GAIN * bytes, ZC_FETCH_MISS_COST), f->unread);
+    }
+}
+
 /* Returns by how much the unread bytes may grow until they exceed the bytes read by `allowance`. */
 static uint64_t feedback_headroom(const struct prefetch_feedback *f, uint64_t allowance)
 {
-    return f->read + allowance - ZC_MIN(f->unread, f->read + allowance);
+    uint64_t limit = f->read + f->passed + allowance;
+    return limit - ZC_MIN(f->unread, limit);
 }
 
 static bool shuffle_is_likely(const struct vfs_dir *d)
@@ -194,7 +206,7 @@ bool feedback_looks_shuffled(const struct prefetch_feedback *f)
         (f->visits < UINT8_MAX ? ADVANCES_EARLY : ADVANCES_LATE))
         return false;
     /* A reader in listing order turns once or twice when it starts again. */
-    return __builtin_popcount(f->turns) > (f->visits < DATA_SET_VISITS ? 1 : 2);
+    return __builtin_popcount(f->turns) > 2;
 }
 
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d)
@@ -224,38 +236,30 @@ static bool groups_are_sparse(const struct vfs_dir *d)
 uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
 {
     uint64_t kinds = 0;
-    bool affordable = true, sparse = false;
+    bool sparse = false;
     /* A hit has earned credit at several levels, so each of them pays. */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
-         ascent_next(&a, affordable && a.level + 1 < FEEDBACK_LEVELS)) {
+         ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
+        bool shuffled = feedback_looks_shuffled(f);
         if (a.level == 0)
             sparse = groups_are_sparse(d);
         if (f->visits >= DATA_SET_VISITS) {
-            bool shuffled = feedback_looks_shuffled(f);
             if (shuffled && sparse) {
                 ascent_next(&a, false);
                 return 0;
             }
             sparse = false; /* only the nearest data set knows the order of this reader */
-            affordable = f->unread < UNREAD_ALLOWANCE + f->read * (shuffled ? SHUFFLED_GAIN : 1);
         }
         int16_t *credit = &f->credit[a.level];
-        if (!affordable || *credit < (int)entries) {
-            if (feedback_looks_shuffled(f))
-                *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
-            else if (*credit < 0)
-                *credit = 0;
-            continue;
+        if (*credit >= (int)entries) {
+            *credit = (int16_t)(*credit - (int)entries);
+            kinds = kinds ? kinds : f->kinds;
+        } else if (shuffled) {
+            *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
         }
-        *credit = (int16_t)(*credit - (int)entries);
-        if (!kinds)
-            kinds = f->kinds;
     }
-    /* Names that are words or hashes say nothing about the files that have not been read. */
-    if (__builtin_popcountll(kinds) > KINDS_BITS_MAX)
-        kinds = UINT64_MAX;
-    return affordable ? kinds : 0;
+    return kinds;
 }
 
 struct contents {
@@ -279,32 +283,44 @@ static struct contents contents_estimate(const struct vfs_dir *d)
     return c;
 }
 
-/* Returns true if so many subdirectories are in use that they probably all belong to one data set.
- * Two may be a model and its data. */
-static bool feedback_note_branch(struct prefetch_feedback *f, uint32_t index)
+/* Records a download in a subdirectory, and returns the size to assume for each of its siblings: that
+ * of the smallest of the last three in use. Two may be a model and its data, and give 0. */
+static double feedback_note_branch(struct prefetch_feedback *f, uint32_t index, double bytes,
+                                   uint32_t now_s)
 {
-    for (unsigned i = 0; i < FEEDBACK_BRANCHES; i++) {
-        if (!f->branches[i])
-            f->branches[i] = index + 1;
-        if (f->branches[i] == index + 1)
-            break;
-    }
-    return f->branches[FEEDBACK_BRANCHES - 1] != 0;
+    if (now_s > f->download_s + JOB_PAUSE_S)
+        memset(f->branches, 0, sizeof(f->branches));
+    f->download_s = now_s;
+    unsigned i = 0;
+    while (i < FEEDBACK_BRANCHES - 1 && f->branches[i].entry != index + 1)
+        i++;
+    memmove(f->branches + 1, f->branches, i * sizeof(*f->branches));
+    f->branches[0] = (struct branch){.entry = index + 1, .bytes = (float)bytes};
+    for (i = 1; i < FEEDBACK_BRANCHES; i++)
+        bytes = ZC_MIN(bytes, (double)f->branches[i].bytes);
+    return bytes;
 }
 
-uint64_t feedback_note_large(struct zc_vfs *v, struct vfs_dir *d)
+struct data_set_size feedback_note_download(struct zc_vfs *v, struct vfs_dir *d, bool large)
 {
-    double bytes = 0;
+    uint32_t now_s = vfs_now_s(v);
+    double likely = 0, cautious = 0;
     bool stays = false; /* the job has stayed in the subdirectory, so may never use its siblings */
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
-        if (a.level == 0)
-            bytes = contents_estimate(d).file_bytes;
-        else if (feedback_note_branch(f, a.index) || !stays)
-            bytes *= ZC_MAX(contents_estimate(a.d).subdirectories, 1.0);
+        struct contents c = contents_estimate(a.d);
+        if (a.level == 0) {
+            likely = cautious = c.file_bytes;
+        } else {
+            double siblings = ZC_MAX(c.subdirectories - 1, 0.0);
+            double each = feedback_note_branch(f, a.index, likely, now_s);
+            likely += siblings * each;
+            cautious += siblings * (stays ? each : cautious);
+        }
         stays = f->large_opens == STAY_OPENS;
-        f->large_opens += !stays;
+        f->large_opens += large && !stays;
     }
-    return (uint64_t)ZC_MIN(bytes, (double)INT64_MAX);
+    return (struct data_set_size){.likely = (uint64_t)ZC_MIN(likely, (double)INT64_MAX),
+                                  .cautious = (uint64_t)ZC_MIN(cautious, (double)INT64_MAX)};
 }

@@ -24,6 +24,15 @@ void vfs_prefetch_reset(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         feedback_add_unread(v, d, -(int64_t)unread);
 }
 
+void vfs_prefetch_describe(struct zc_vfs *v, struct vfs_dir *d, struct zc_object *o)
+{
+    bool large = size_is_large(v, zc_object_size(o));
+    struct data_set_size size = feedback_note_download(v, d, large);
+    zc_object_set_data_set_bytes(o, size.likely);
+    if (large && v->cfg.prefetch)
+        zc_object_allow_sampling(o, size.cautious);
+}
+
 void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool miss)
 {
     struct engine_run small = {.d = d, .bytes = RUN_BYTES}, large[LARGE_GAIN];
@@ -41,6 +50,8 @@ void vfs_prefetch_note(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, bool
         e.trigger = TRIGGER_NONE;
     if (e.prefetched)
         feedback_add_unread(v, d, -(int64_t)size);
+    if (e.passed)
+        feedback_note_passed(v, d, e.passed * size);
     group_prefetch(v, &e, &small);
     if (opens_dir)
         sibling_note_dir(v, d, miss || e.group_missed);

@@ -20,6 +20,7 @@
 
 #define GROUPS_MAX 16U       /* maximum number of groups fetched at once */
 #define GROUP_OVER 255U      /* special value of vfs_group.fetched */
+#define GAP_MAX 10U          /* a subset with longer gaps is too sparse for prefetch */
 #define STRIDE_LOOKBACK 128U /* groups */
 
 static const struct stride every_entry = {.picks = 1, .period = 1};
@@ -117,7 +118,7 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
     struct vfs_group *group = &d->groups[e->index / GROUP];
     struct small_files *at = &group->small;
     bool unforeseen = e->miss && !e->prefetched;
-    if (unforeseen && at->fetched && group->skipped & group_bit(e->index))
+    if (unforeseen && at->fetched && (e->evicted || group->skipped & group_bit(e->index)))
         *at = (struct small_files){0};
     /* A hit counts only in a freshly prefetched group, where it shows that prefetching is useful. A
      * miss always counts. */
@@ -130,11 +131,29 @@ static enum trigger group_count(struct vfs_dir *d, const struct open_event *e)
             *at = (struct small_files){0};
         return TRIGGER_NONE;
     }
-    /* A deferred group has had its misses, and a shuffled reader returns to it only seldom. */
-    bool resumes = at->deferred && unforeseen && feedback_looks_shuffled(&d->feedback);
-    if (files >= GROUP_FILES || resumes)
+    if (files >= GROUP_FILES)
         return at->fetched ? TRIGGER_FOLLOWING : TRIGGER_GROUP;
     return unforeseen && !at->fetched ? TRIGGER_EARLY : TRIGGER_NONE;
+}
+
+static bool entry_was_opened(const struct vfs_dir *d, uint32_t index)
+{
+    return index < d->n && d->groups[index / GROUP].seen & group_bit(index);
+}
+
+/* Returns the number of unread entries between `index` and the opened entry before it, for a reader
+ * in listing order. A regular stride gives 0, because prefetch can follow that without waste. */
+static unsigned group_passed(const struct vfs_dir *d, uint32_t index)
+{
+    unsigned passed = 0, gap = 1;
+    if (d->n <= GROUP || feedback_looks_shuffled(&d->feedback))
+        return 0;
+    for (; !entry_was_opened(d, index - gap); gap++) {
+        if (gap >= ZC_MIN(index, GAP_MAX))
+            return 0;
+        passed += (d->groups[(index - gap) / GROUP].unread & group_bit(index - gap)) != 0;
+    }
+    return entry_was_opened(d, index - 2 * gap) ? 0 : passed;
 }
 
 struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
@@ -145,26 +164,15 @@ struct open_event group_note(struct vfs_dir *d, uint32_t index, bool miss)
         return e;
     struct vfs_group *group = &d->groups[index / GROUP];
     uint32_t bit = group_bit(index);
-    /* Among shuffled samples, adjacent files are likely to be parts of the same sample. */
-    e.earns = e.prefetched && !(d->n > GROUP && group->seen & (bit << 1 | bit >> 1) &&
-                                feedback_looks_shuffled(&d->feedback));
     e.omitted = miss && d->n <= GROUP && group->skipped & ~group->seen & bit;
+    e.passed = e.prefetched ? group_passed(d, index) : 0;
+    e.evicted = (miss || e.prefetched) && group->seen & bit;
     group->seen |= bit;
     group->missed = group->missed || (miss && !e.prefetched);
     e.group_missed = group->missed;
     e.trigger = group_count(d, &e);
     e.others = group_entries(d, index / GROUP) - (unsigned)__builtin_popcount(group->small.opened);
     return e;
-}
-
-/* Returns true if the limit on unread bytes applies to a prefetch. Within the range that a shuffled
- * reader visits, it does not: an epoch and a random subset begin alike. */
-static bool group_is_limited(const struct vfs_dir *d, const struct open_event *e,
-                             struct data_set set)
-{
-    bool leaves_range =
-        e->trigger == TRIGGER_FOLLOWING && e->index / GROUP >= d->feedback.highest / GROUP;
-    return !set.shuffled || leaves_range;
 }
 
 /* Returns true if the opens that were counted in a group suggest a reader of every entry in turn. */
@@ -188,17 +196,28 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
     struct vfs_group *group = &d->groups[g];
     const struct small_files was = group->small;
     if (was.fetched == GROUP_OVER || (was.fetched != 0) != (e->trigger == TRIGGER_FOLLOWING))
-        return; /* another thread was first */
-    run->limited = group_is_limited(d, e, set);
+        return;                   /* another thread was first */
+    run->limited = !set.shuffled; /* an epoch and a random subset begin alike */
     if (run->limited && set.headroom == 0)
         return;
     /* Nodes that keep no copies prefetch for each other's readers. */
     bool narrows = set.wasteful && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
     struct stride stride = narrows ? stride_find(d, g) : every_entry;
     run->in_order = stride.period > 1 || group_is_in_order(d, e);
+    run->imminent =
+        run->in_order || (d->feedback.visits > GROUP && !feedback_looks_shuffled(&d->feedback));
+    if (run->imminent) /* this epoch will not return to the files that it has read */
+        run->refetch_from = e->evicted ? e->index : UINT32_MAX;
     if (was.fetched) {
+        uint32_t n = ZC_MIN(was.fetched * 2, GROUPS_MAX);
+        /* The following files of the previous epoch have probably been evicted too. */
+        for (uint32_t i = g + 1; e->evicted && run->imminent && i <= g + n && i < d->groups_n;
+             i++) {
+            if (d->groups[i].small.fetched == GROUP_OVER)
+                d->groups[i].small = (struct small_files){0};
+        }
         group->small = (struct small_files){.fetched = GROUP_OVER};
-        group_take(d, g + 1, ZC_MIN(was.fetched * 2, GROUPS_MAX), stride, run);
+        group_take(d, g + 1, n, stride, run);
         return;
     }
     /* A wide stride leaves too few opens in this group to trigger the next one. */
@@ -217,7 +236,7 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
 bool group_prefetch(struct zc_vfs *v, const struct open_event *e, struct engine_run *run)
 {
     uint64_t kinds = UINT64_MAX;
-    if (e->earns)
+    if (e->prefetched)
         feedback_earn(v, run->d);
     if (e->trigger == TRIGGER_EARLY)
         kinds = e->others ? feedback_spend(v, run->d, e->others) : 0;
