@@ -70,6 +70,8 @@ struct zc_http {
     size_t body_fills;
     int body_fd;
     uint64_t body_off;
+    /* Texts that precede and follow the file's bytes, and count in body_len: both or neither. */
+    const char *body_before, *body_after;
     struct zc_progress *progress; /* of the request body (base/progress.h); may be NULL */
     uint64_t expect; /* approximate size of the response body, only for sizing buffers; 0 = small */
     int64_t connect_timeout_ns; /* 0 = 10 s */

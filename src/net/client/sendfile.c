@@ -25,7 +25,7 @@
 bool net_push_applies(const struct zc_http *req)
 {
     return req->body_in_file && req->body_len >= PUSH_MIN_BYTES && !req->body_fills &&
-           strncasecmp(req->url, "http:", 5) == 0;
+           !req->body_before && strncasecmp(req->url, "http:", 5) == 0;
 }
 
 void net_push_prepare(struct zc_http_priv *p)

@@ -184,11 +184,11 @@ static size_t transfer_on_data(char *ptr, size_t size, size_t n, void *arg)
 }
 
 /* 0 at the end of the file, or when the disk fails. */
-static size_t transfer_read_file(struct zc_http_priv *p, char *ptr, size_t n)
+static size_t transfer_read_file(struct zc_http_priv *p, char *ptr, size_t n, size_t at)
 {
     ssize_t got;
     do
-        got = pread(p->req->body_fd, ptr, n, (off_t)(p->req->body_off + p->sent));
+        got = pread(p->req->body_fd, ptr, n, (off_t)(p->req->body_off + at));
     while (got < 0 && errno == EINTR);
     if (got == 0 && p->req->body_len - p->sent <= p->req->body_fills) {
         memset(ptr, 0, n);
@@ -200,12 +200,29 @@ static size_t transfer_read_file(struct zc_http_priv *p, char *ptr, size_t n)
     return got < 0 ? 0 : (size_t)got;
 }
 
+/* Reads the next piece of a body that has texts around the file's bytes. */
+static size_t transfer_read_framed(struct zc_http_priv *p, char *ptr, size_t n)
+{
+    const struct zc_http *req = p->req;
+    size_t start = strlen(req->body_before), end = req->body_len - strlen(req->body_after);
+    if (p->sent >= end) {
+        memcpy(ptr, req->body_after + (p->sent - end), n);
+        return n;
+    }
+    if (p->sent >= start)
+        return transfer_read_file(p, ptr, ZC_MIN(n, end - p->sent), p->sent - start);
+    n = ZC_MIN(n, start - p->sent);
+    memcpy(ptr, req->body_before + p->sent, n);
+    return n;
+}
+
 static size_t transfer_on_read(char *ptr, size_t size, size_t n, void *arg)
 {
     struct zc_http_priv *p = ((struct net_easy *)arg)->p;
     n = ZC_MIN(n * size, p->req->body_len - p->sent);
     if (n && p->req->body_in_file) {
-        n = transfer_read_file(p, ptr, n);
+        n = p->req->body_before ? transfer_read_framed(p, ptr, n)
+                                : transfer_read_file(p, ptr, n, p->sent);
         if (n == 0)
             return CURL_READFUNC_ABORT;
     } else if (n) {
