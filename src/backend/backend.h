@@ -503,6 +503,8 @@ struct zc_traits {
     bool marks;   /* the store keeps a mark with each file, which LOOK returns */
     bool flat;    /* the store has keys instead of directories: KEYS and COPY instead of RENAME */
     bool atomic_copies; /* COPY is known to check the source's version atomically with the copy */
+    bool whole_copies;  /* COPY takes a file of any size, and enforces no_replace */
+    bool shared_parts;  /* writing a path discards the parts of all its multipart uploads */
 };
 
 /* The common part of all backends. Each backend's struct has it as its first member. */

@@ -21,6 +21,7 @@ fuzz_targets = [
   ['hdfs_conf', [backend_dep]],
   ['cloud_credentials', [source_dep]],
   ['cloud_response', [backend_dep]],
+  ['cloud_upload', [backend_dep]],
   ['http_redirect', [backend_dep]],
   ['hub', [source_dep]],
   ['keystore', [net_dep]],

@@ -4,8 +4,12 @@
 
 #include "backend/aws/text.h"
 
+#include <ctype.h>
 #include <openssl/hmac.h>
 #include <stdio.h>
+
+#define SOURCE_SAS_S 3600
+#define SOURCE_URL_MAX 2048
 
 int64_t azure_sas_expiry_ns(const char *sas)
 {
@@ -64,43 +68,145 @@ static void sign_add_resource(struct zc_buf *text, const char *account, const ch
     }
 }
 
-/* The empty lines of the signed text stand for standard headers that a read never has. */
-static int sign_shared_key(struct http_call *c, const char *date)
+/* The service sorts header names as .NET does: it skips hyphens, and puts '_' before the digits. */
+static int sign_rank(const char **at)
+{
+    *at += strspn(*at, "-");
+    if (**at == ':')
+        return 0;
+    int c = tolower((unsigned char)*(*at)++);
+    return c == '_' ? 1 : c;
+}
+
+static int sign_compare_headers(const void *a, const void *b)
+{
+    const char *x = *(const char *const *)a, *y = *(const char *const *)b;
+    int rank, difference;
+    do {
+        rank = sign_rank(&x);
+        difference = rank - sign_rank(&y);
+    } while (difference == 0 && rank != 0);
+    return difference;
+}
+
+/* Appends the canonicalized headers: a line for each that starts with "x-ms-". */
+static void sign_add_headers(struct zc_buf *text, const struct zc_buf *headers)
+{
+    zc_autofree const char **lines = NULL;
+    size_t n = 0, capacity = 0;
+    for (size_t at = 0; at < headers->len; at += strlen(headers->p + at) + 1) {
+        if (strncmp(headers->p + at, "x-ms-", strlen("x-ms-")) != 0)
+            continue;
+        if (zc_grow(lines, capacity, n + 1))
+            lines[n++] = headers->p + at;
+        else
+            text->failed = true;
+    }
+    if (n)
+        qsort(lines, n, sizeof(*lines), sign_compare_headers);
+    for (size_t i = 0; i < n; i++) {
+        const char *c = lines[i];
+        while (*c != ':')
+            zc_buf_addc(text, (char)tolower((unsigned char)*c++));
+        zc_buf_addf(text, ":%s\n", c + strlen(": "));
+    }
+}
+
+/* Appends the signature of a text with the account key, in base64. */
+static int sign_text(const struct http_call *c, const struct zc_buf *text, struct zc_buf *out)
+{
+    uint8_t key[AZURE_KEY_MAX], mac[S3_SHA256_BYTES];
+    size_t key_len = azure_key_decode(c->keys->secret, key);
+    if (!text->failed &&
+        HMAC(EVP_sha256(), key, (int)key_len, (uint8_t *)text->p, text->len, mac, NULL))
+        zc_base64_add(out, mac, sizeof(mac), false);
+    explicit_bzero(key, sizeof(key));
+    return out->len ? 0 : -ENOMEM;
+}
+
+/* The empty lines of the signed text stand for standard headers that no request has. */
+static int sign_shared_key(struct http_call *c)
 {
     const char *account = azure_of(c->op->store)->account;
-    zc_autobuf struct zc_buf text = {0}, signature = {0};
-    uint8_t key[AZURE_KEY_MAX], mac[S3_SHA256_BYTES];
+    zc_autosecret struct zc_buf text = {0}, signature = {0};
     struct zc_url url;
     if (zc_url_parse(c->target.p, &url) < 0)
         return -EINVAL;
-    zc_buf_addf(&text, "%s\n\n\n\n\n\n\n\n%s\n\n\n%s\n", c->http.method,
-                http_request_header(c, "If-Match"), http_request_header(c, "Range"));
-    zc_buf_addf(&text, "x-ms-date:%s\nx-ms-version:" AZURE_API_VERSION "\n", date);
+    zc_buf_addf(&text, "%s\n\n\n", c->http.method);
+    if (c->http.body_len)
+        zc_buf_addf(&text, "%zu", c->http.body_len);
+    zc_buf_addf(&text, "\n\n%s\n\n\n%s\n%s\n\n%s\n", http_request_header(c, "Content-Type"),
+                http_request_header(c, "If-Match"), http_request_header(c, "If-None-Match"),
+                http_request_header(c, "Range"));
+    sign_add_headers(&text, &c->headers);
     sign_add_resource(&text, account, url.rest);
-    size_t key_len = azure_key_decode(c->keys->secret, key);
-    if (!text.failed &&
-        HMAC(EVP_sha256(), key, (int)key_len, (uint8_t *)text.p, text.len, mac, NULL))
-        zc_base64_add(&signature, mac, sizeof(mac), false);
-    explicit_bzero(key, sizeof(key));
-    if (!signature.len)
+    int r = sign_text(c, &text, &signature);
+    if (r == 0)
+        http_call_header(c, "Authorization: SharedKey %s:%s", account, signature.p);
+    return r;
+}
+
+/* Appends the query of a service SAS that allows reading one blob. */
+static int sign_source_sas(const struct http_call *c, const char *key, int64_t now_ns,
+                           struct zc_buf *url)
+{
+    zc_autosecret struct zc_buf text = {0}, signature = {0};
+    time_t end = now_ns / ZC_NS_PER_S + SOURCE_SAS_S;
+    char expiry[32];
+    struct tm tm;
+    strftime(expiry, sizeof(expiry), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&end, &tm));
+    zc_buf_addf(&text, "r\n\n%s\n/blob/%s/%s/%s\n\n\n\n" AZURE_API_VERSION "\nb\n\n\n\n\n\n\n",
+                expiry, azure_of(c->op->store)->account, cloud_bucket_of(c->op)->name, key);
+    int r = sign_text(c, &text, &signature);
+    if (r < 0)
+        return r;
+    zc_query_add(url, "?sp=r&sr=b&sv=" AZURE_API_VERSION "&se=", expiry);
+    zc_query_add(url, "&sig=", signature.p);
+    return 0;
+}
+
+static bool authorize_uses(const struct http_call *c, const char *type)
+{
+    return c->keys && strcmp(c->keys->id, type) == 0;
+}
+
+/* The service reads the source of a copy with a request of its own, which needs credentials too. */
+static int authorize_source(struct http_call *c, const char *key, int64_t now_ns)
+{
+    const struct cloud_bucket *b = cloud_bucket_of(c->op);
+    zc_autosecret struct zc_buf url = {0};
+    int r = 0;
+    zc_buf_addf(&url, "%s/%s/", b->store.endpoint, b->name);
+    zc_buf_add_urlenc(&url, key, strlen(key), true);
+    if (authorize_uses(c, AZURE_SAS))
+        zc_buf_addf(&url, "?%s", c->keys->secret);
+    else if (authorize_uses(c, AZURE_SHARED_KEY))
+        r = sign_source_sas(c, key, now_ns, &url);
+    else if (c->keys)
+        http_call_header(c, "x-ms-copy-source-authorization: Bearer %s", c->keys->secret);
+    if (r < 0 || url.failed)
         return -ENOMEM;
-    http_call_header(c, "Authorization: SharedKey %s:%s", account, signature.p);
+    if (url.len > SOURCE_URL_MAX)
+        return -ENOTSUP;
+    http_call_header(c, "x-ms-copy-source: %s", url.p);
     return 0;
 }
 
 int azure_authorize(struct http_call *c)
 {
+    int64_t now_ns = zc_wall_ns() + atomic_load(&azure_of(c->op->store)->skew_ns);
+    const char *source = c->kind == HTTP_CALL_PUT ? cloud_write_of(c)->source : NULL;
     char date[30];
-    if (!c->keys)
-        return 0;
-    if (strcmp(c->keys->id, AZURE_SAS) == 0)
+    int r = source ? authorize_source(c, source, now_ns) : 0;
+    if (r < 0 || !c->keys)
+        return r;
+    if (authorize_uses(c, AZURE_SAS))
         return zc_buf_addf(&c->target, "%c%s", strchr(c->target.p, '?') ? '&' : '?',
                            c->keys->secret);
-    int64_t now_ns = zc_wall_ns() + atomic_load(&azure_of(c->op->store)->skew_ns);
     s3_text_http_date(now_ns / ZC_NS_PER_S, date);
     http_call_header(c, "x-ms-date: %s", date);
-    if (strcmp(c->keys->id, AZURE_SHARED_KEY) == 0)
-        return sign_shared_key(c, date);
+    if (authorize_uses(c, AZURE_SHARED_KEY))
+        return sign_shared_key(c);
     http_call_header(c, "Authorization: Bearer %s", c->keys->secret);
     return 0;
 }

@@ -1,57 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests and the address of the Azure backend. It uses only the Blob API, which also reads
+/* The creation and the address of the Azure backend. It uses only the Blob API, which also serves
  * accounts with a hierarchical namespace. Listings are not sorted bytewise, so it has no trees. */
 #include "backend/azure/internal.h"
 
 #include <stdio.h>
-
-#define AZURE_NAME_MAX 1024 /* characters */
-#define AZURE_PAGE_MAX 5000u
-
-static void azure_url(struct http_call *c)
-{
-    const struct cloud_bucket *b = cloud_bucket_of(c->op);
-    zc_buf_addf(&c->url, "%s/%s", b->store.endpoint, b->name);
-    http_call_header(c, "x-ms-version: " AZURE_API_VERSION);
-}
-
-/* The parameters are sorted by name, as the signature requires. */
-static void azure_request_page(struct cloud_page *p)
-{
-    struct zc_buf *url = &p->call.url;
-    azure_url(&p->call);
-    zc_buf_adds(url, "?comp=list&delimiter=%2F&include=metadata");
-    if (p->token)
-        zc_query_add(url, "&marker=", p->token);
-    if (p->max)
-        zc_buf_addf(url, "&maxresults=%u", ZC_MIN(p->max, AZURE_PAGE_MAX));
-    if (p->prefix[0])
-        zc_query_add(url, "&prefix=", p->prefix);
-    zc_buf_adds(url, "&restype=container");
-}
-
-static void azure_request_object(struct http_call *c, const char *key, const char *version)
-{
-    azure_url(c);
-    zc_buf_addc(&c->url, '/');
-    zc_buf_add_urlenc(&c->url, key, strlen(key), true);
-    if (version)
-        http_call_header(c, "If-Match: \"%s\"", version);
-}
-
-/* In a URL's path, the service drops the trailing dots of a segment, and takes '\' for '/'. */
-static enum cloud_key_class azure_classify(const char *key)
-{
-    size_t characters = 0;
-    bool ambiguous = false;
-    for (const char *c = key; *c; c++) {
-        characters += (*c & 0xc0) != 0x80;
-        ambiguous |= *c == '\\' || (*c == '.' && (c[1] == '/' || !c[1]));
-    }
-    if (characters > AZURE_NAME_MAX)
-        return CLOUD_KEY_IMPOSSIBLE;
-    return ambiguous ? CLOUD_KEY_AMBIGUOUS : CLOUD_KEY_ORDINARY;
-}
 
 static const struct cloud_api azure_api = {
     .http = {.response_name = "a Blob Storage response",
@@ -60,6 +12,8 @@ static const struct cloud_api azure_api = {
     .scheme = "az",
     .lookup = HTTP_CALL_HEAD,
     .classify = azure_classify,
+    .bare_markers = true,
+    .write = &azure_write_api,
     .request_page = azure_request_page,
     .request_object = azure_request_object,
     .has_evidence = azure_has_evidence,
@@ -121,6 +75,7 @@ int zc_azure_new(struct zc_net *net, const struct zc_cloud_config *cfg, const ch
     resolved.endpoint = endpoint;
     struct http_store *store = &a->bucket.store;
     r = cloud_bucket_init(&a->bucket, &azure_api, net, &resolved, err);
+    store->be.traits.shared_parts = true;
     if (r == 0 && !cfg->anonymous)
         r = cloud_login_new(store, azure_login, cfg->credentials, err);
     if (r < 0)

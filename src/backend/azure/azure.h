@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The read-only backend for Azure Blob Storage. */
+/* The backend for Azure Blob Storage. */
 #ifndef ZC_BACKEND_AZURE_H
 #define ZC_BACKEND_AZURE_H
 

@@ -4,13 +4,15 @@
 #define ZC_BACKEND_AZURE_INTERNAL_H
 
 #include "backend/azure/azure.h"
-#include "backend/cloud/bucket.h"
 #include "backend/cloud/login.h"
+#include "backend/cloud/write.h"
 
 #define AZURE_API_VERSION "2023-11-03"
 #define AZURE_PUBLIC_SUFFIX "core.windows.net"
 #define AZURE_ACCOUNT_MAX 24
-#define AZURE_KEY_MAX 256 /* bytes, after decoding */
+#define AZURE_KEY_MAX 256           /* bytes, after decoding */
+#define AZURE_FOLDER "hdi_isfolder" /* the metadata of a bare marker */
+#define AZURE_EMPTY_PART "00" /* the ID of an empty part, for which the service has no block */
 
 /* The types of credentials besides CLOUD_BEARER. */
 #define AZURE_SHARED_KEY "SharedKey"
@@ -20,6 +22,7 @@ struct azure {
     struct cloud_bucket bucket;
     char account[AZURE_ACCOUNT_MAX + 1]; /* "" if only a custom endpoint is known */
     _Atomic int64_t skew_ns;             /* the store's clock minus the local clock */
+    _Atomic uint64_t block_hint;         /* see blocks.c */
 };
 
 static inline struct azure *azure_of(const struct http_store *store)
@@ -61,10 +64,28 @@ cloud_login_fn azure_entra_search;
 int azure_entra_principal(struct cloud_login *l, const struct azure_settings *s,
                           struct s3_keys **out, struct zc_error *why);
 
-/* ---- the members of struct cloud_api with the same names ---- */
+/* ---- write.c and blocks.c ---- */
 
+extern const struct cloud_write_api azure_write_api;
+/* Makes the request's range of the local file the body of w->call, with its checksum. */
+void azure_send_file(struct cloud_write *w);
+/* Uploads or copies one part. */
+cloud_write_fn azure_put_block;
+/* Appends the base64 form of a part's ID. */
+void azure_add_block_id(struct zc_buf *out, const char *hex);
+/* Returns the number of bytes of the IDs in a response to Get Block List, 0 if it has none, or a
+ * negative errno. */
+int azure_parse_block_length(const char *p, size_t n);
+
+/* ---- the members of struct cloud_api and struct cloud_write_api with the same names ---- */
+
+enum cloud_key_class azure_classify(const char *key);
+void azure_request_page(struct cloud_page *p);
+void azure_request_object(struct http_call *c, const char *key, const char *version);
+int azure_parse_written(struct http_call *c, struct cloud_object *out);
 int azure_authorize(struct http_call *c);
 bool azure_has_evidence(const struct http_call *c);
+/* Put Block fails with -EILSEQ if the blob has IDs of another length. */
 int azure_error(struct http_call *c);
 int azure_parse_page(struct cloud_page *page, const char *p, size_t n);
 int azure_parse_lookup(struct http_call *c, struct cloud_object *out);

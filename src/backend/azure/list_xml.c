@@ -15,7 +15,6 @@
 struct list_item {
     struct cloud_object object;
     uint64_t size;
-    int64_t mtime_ns;
     bool has_size, is_directory, archived;
     bool encoded; /* the name has characters that XML forbids, and is percent-encoded */
 };
@@ -30,20 +29,23 @@ struct list_parser {
 static int list_end_item(struct list_parser *x, bool is_prefix)
 {
     const struct list_item *item = &x->item;
-    struct zc_attr attr =
-        http_attr(item->object.version, item->size, item->mtime_ns, item->archived);
-    if (!x->name.len || (!is_prefix && (!item->has_size || !attr.version[0])))
+    struct cloud_object *o = &x->item.object;
+    int r = 0;
+    o->attr = http_attr(o->version, item->size, o->exact_mtime_ns, item->archived);
+    if (!x->name.len ||
+        (is_prefix ? x->page->on_object != NULL : !item->has_size || !o->version[0]))
         return -EBADMSG;
     size_t n = item->encoded ? zc_percent_decode(x->name.p, x->name.len) : x->name.len;
-    if (item->is_directory && item->size == 0 && x->name.p[n - 1] != '/')
-        attr = http_attr(NULL, 0, 0, false);
+    x->name.p[n] = '\0';
+    if ((item->is_directory || o->is_folder) && item->size == 0 && x->name.p[n - 1] != '/')
+        o->attr = http_attr(NULL, 0, 0, false);
     if (is_prefix)
         http_listing_add_prefix(&x->page->listing, x->name.p, n);
     else
-        http_listing_add_object(&x->page->listing, x->name.p, n, &attr);
+        r = cloud_page_add(x->page, x->name.p, n, o);
     x->item = (struct list_item){0};
     zc_buf_reset(&x->name);
-    return 0;
+    return r;
 }
 
 static int list_item_field(struct list_parser *x, const char *path, const char *text)
@@ -58,12 +60,12 @@ static int list_item_field(struct list_parser *x, const char *path, const char *
     else if (strcmp(path, "Properties/Content-Length") == 0)
         item->has_size = zc_parse_uint(text, 0, INT64_MAX, &item->size) == 0;
     else if (strcmp(path, "Properties/Last-Modified") == 0)
-        s3_text_date(text, strlen(text), &item->mtime_ns);
+        s3_text_date(text, strlen(text), &item->object.exact_mtime_ns);
     else if (strcmp(path, "Properties/AccessTier") == 0)
         item->archived = strcmp(text, "Archive") == 0;
     else if (strcmp(path, "Properties/ResourceType") == 0)
-        item->is_directory |= strcmp(text, "directory") == 0;
-    else if (strcasecmp(path, "Metadata/hdi_isfolder") == 0)
+        item->object.is_folder = strcmp(text, "directory") == 0;
+    else if (strcasecmp(path, "Metadata/" AZURE_FOLDER) == 0)
         item->is_directory |= strcasecmp(text, "true") == 0;
     return 0;
 }

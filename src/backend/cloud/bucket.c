@@ -8,6 +8,9 @@
 #include <stdio.h>
 
 #define BUCKET_PROBE_MAX_NS (30 * ZC_NS_PER_S)
+#define BUCKET_PART (16 * ZC_MIB)
+#define BUCKET_PART_MAX (2048 * ZC_MIB) /* Azure allows 4,000 MiB */
+#define BUCKET_PART_COUNT_MAX 10000
 
 static struct cloud_bucket *bucket_of(const struct zc_backend *be)
 {
@@ -37,7 +40,9 @@ static bool probe_prefix_is_object(struct cloud_bucket *b)
 static int bucket_probe(struct zc_backend *be, struct zc_error *err)
 {
     struct cloud_bucket *b = bucket_of(be);
-    int r = zc_cloud_log_in(be, NULL, 0, err);
+    int r = b->writable && b->prefix[0] ? cloud_name_ok(be, "", ZC_KIND_FILE, err) : 0;
+    if (r == 0)
+        r = zc_cloud_log_in(be, NULL, 0, err);
     if (r < 0)
         return r;
     struct zc_req req = {.op = ZC_OP_LIST,
@@ -68,8 +73,27 @@ static void bucket_submit(struct zc_backend *be, struct zc_req *req)
         cloud_list(bucket_of(be), req);
     else if (req->op == ZC_OP_STAT || req->op == ZC_OP_LOOK)
         cloud_stat(bucket_of(be), req);
+    else if (req->op == ZC_OP_KEYS)
+        cloud_keys(bucket_of(be), req);
+    else if (req->op >= ZC_OP_WRITES)
+        cloud_write(bucket_of(be), req);
     else
         zc_req_refuse(be, req);
+}
+
+/* Every write makes a new generation or ETag, whatever its bytes are. */
+static enum zc_proof bucket_version_proof(const char *version)
+{
+    return version[0] ? ZC_PROOF_AT_PATH : ZC_PROOF_NONE;
+}
+
+static void bucket_set_write_traits(struct zc_traits *t)
+{
+    t->version_proof = bucket_version_proof;
+    t->writes = t->flat = t->marks = t->copies = t->atomic_copies = true;
+    t->put_size_max = t->write_part = BUCKET_PART;
+    t->write_part_max = BUCKET_PART_MAX;
+    t->part_count_max = BUCKET_PART_COUNT_MAX;
 }
 
 static void bucket_free(struct zc_backend *be)
@@ -92,6 +116,7 @@ int cloud_bucket_init(struct cloud_bucket *b, const struct cloud_api *api, struc
     b->api = api;
     b->ops = (struct zc_backend_ops){.name = api->scheme,
                                      .probe = bucket_probe,
+                                     .name_ok = cloud_name_ok,
                                      .principal = bucket_principal,
                                      .submit = bucket_submit,
                                      .cancel = http_store_cancel,
@@ -101,7 +126,9 @@ int cloud_bucket_init(struct cloud_bucket *b, const struct cloud_api *api, struc
     b->name = strdup(cfg->bucket);
     b->prefix = zc_text_format("%s%s", cfg->prefix, slash);
     b->probe_ns = cfg->probe_ns ? ZC_MIN(cfg->probe_ns, BUCKET_PROBE_MAX_NS) : BUCKET_PROBE_MAX_NS;
+    b->writable = cfg->writable;
     int r = http_store_init(&b->store, &api->http, net, &store, err);
+    bucket_set_write_traits(&b->store.be.traits);
     if (r == 0 && (!b->store.be.url || !b->name || !b->prefix))
         return zc_error_set(err, -ENOMEM, "out of memory");
     return r;

@@ -43,6 +43,19 @@ void cloud_page_free(struct cloud_page *p)
     free(p->next_token);
 }
 
+int cloud_page_add(struct cloud_page *p, const char *key, size_t n, const struct cloud_object *o)
+{
+    if (p->on_object) {
+        bool valid = strlen(key) == n && strncmp(key, p->prefix, strlen(p->prefix)) == 0;
+        return valid ? p->on_object(p, key, o) : -EBADMSG;
+    }
+    if (o->is_part)
+        p->listing.keys++; /* it makes its directory exist, as the parent's listing says */
+    else
+        http_listing_add_object(&p->listing, key, n, &o->attr);
+    return 0;
+}
+
 struct list_op {
     struct http_op op;
     struct cloud_page page;

@@ -7,9 +7,18 @@
 int cloud_check_status(struct http_call *c)
 {
     const struct cloud_api *api = cloud_bucket_of(c->op)->api;
+    bool succeeded = http_call_writes(c) ? c->http.status / 100 == 2 : c->http.status == 200;
     if (!api->has_evidence(c))
         return http_response_foreign(c);
-    return c->http.status == 200 || http_is_redirect(c->http.status) ? 0 : api->error(c);
+    return succeeded || http_is_redirect(c->http.status) ? 0 : api->error(c);
+}
+
+int cloud_check_lookup(struct http_call *c, struct cloud_object *out)
+{
+    if (c->http.status != 200)
+        return cloud_check_status(c);
+    *out = (struct cloud_object){0};
+    return cloud_check_parsed(c, cloud_bucket_of(c->op)->api->parse_lookup(c, out));
 }
 
 int cloud_check_parsed(struct http_call *c, int result)
@@ -26,8 +35,18 @@ int cloud_error(struct http_call *c, const char *description)
 {
     int status = c->http.status;
     bool transient = status == 408 || status == 429 || (status >= 500 && status != 501);
+    if (status == 507 && http_call_writes(c))
+        return zc_error_set(&c->message, -ENOSPC,
+                            "the store is full (%.400s): delete files, or raise its capacity",
+                            description);
     return zc_error_set(&c->message, transient ? -EAGAIN : -EIO, "%s answers HTTP %d: %.400s",
                         c->op->store->endpoint, status, description);
+}
+
+int cloud_error_refused(struct http_call *c, const char *cause, const char *description,
+                        const char *remedy)
+{
+    return zc_error_set(&c->message, -EACCES, "%s (%.400s): %s", cause, description, remedy);
 }
 
 int cloud_error_no_bucket(struct http_call *c, const char *noun)

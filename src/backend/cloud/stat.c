@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ZC_OP_STAT, and ZC_OP_LOOK for the probe.
+ * ZC_OP_STAT and ZC_OP_LOOK.
  *
  * A directory exists if any key lies below it, and hides an object of the same name. STAT therefore
  * looks up the object and lists the directory concurrently. If the caller has seen an object at the
@@ -19,6 +19,7 @@ struct stat_op {
     struct cloud_page self; /* its call is a lookup, unless the key is ambiguous */
     struct cloud_page children;
     struct cloud_object object;
+    int64_t asked_ns; /* since the epoch */
     atomic_uint running;
     int object_result, directory_result; /* 0 if it exists */
 };
@@ -44,6 +45,26 @@ static void stat_end_directory(struct stat_op *st)
     http_op_end(&st->op, 0, NULL);
 }
 
+/* With bare markers, a file and a marker compete for one name. A LOOK reports the other kind as an
+ * object that has no version: an exclusive creation then fails, and any other write looks for itself. */
+static void stat_describe_look(struct stat_op *st)
+{
+    struct zc_req *req = st->op.req;
+    const struct cloud_object *o = &st->object;
+    const char *date = st->self.call.http.date;
+    int64_t date_ns = 0;
+    bool wants_marker = req->path[0] && req->path[strlen(req->path) - 1] == '/';
+    bool other_kind = cloud_bucket_of(&st->op)->api->bare_markers &&
+                      wants_marker != (o->attr.kind == ZC_KIND_DIR);
+    const char *version = other_kind ? "" : o->version;
+    s3_text_date(date, strlen(date), &date_ns);
+    req->result.attr = http_attr(version, o->attr.size, o->exact_mtime_ns, o->attr.archived);
+    req->result.text = version;
+    req->result.mark = other_kind ? "" : o->mark;
+    req->result.same = req->version && version[0] && strcmp(req->version, version) == 0;
+    req->result.clock_lead_ns = zc_clock_lead_ns(st->asked_ns, date_ns);
+}
+
 static void stat_branch_done(struct stat_op *st)
 {
     struct zc_req *req = st->op.req;
@@ -56,6 +77,8 @@ static void stat_branch_done(struct stat_op *st)
         http_op_end(&st->op, st->directory_result, &st->children.call.message);
     } else {
         req->result.attr = st->object.attr;
+        if (req->op == ZC_OP_LOOK && st->object_result == 0)
+            stat_describe_look(st);
         http_op_end(&st->op, st->object_result, &st->self.call.message);
     }
 }
@@ -104,10 +127,7 @@ static void stat_directory(struct stat_op *st)
 
 static int stat_check_lookup(struct http_call *c)
 {
-    struct stat_op *st = stat_of(c);
-    if (c->http.status != 200)
-        return cloud_check_status(c);
-    return cloud_check_parsed(c, cloud_bucket_of(c->op)->api->parse_lookup(c, &st->object));
+    return cloud_check_lookup(c, &stat_of(c)->object);
 }
 
 static void stat_object_done(struct http_call *c, int err)
@@ -134,8 +154,11 @@ static void stat_object_listed(struct http_call *c, int err)
         err = http_listing_finish(&st->self.listing, &page);
     if (err == 0 && (!page.n || strcmp(page.entries->name, st->key + strlen(st->parent_key)) != 0))
         err = -ENOENT;
-    if (err == 0)
+    if (err == 0) {
         st->object.attr = page.entries->attr;
+        st->object.exact_mtime_ns = st->object.attr.mtime_ns;
+        strcpy(st->object.version, st->object.attr.version);
+    }
     stat_object_done(c, err);
 }
 
@@ -163,8 +186,10 @@ static int stat_set_keys(struct stat_op *st, const struct cloud_bucket *b, const
     st->key = zc_text_format("%s%s", b->prefix, path);
     if (!st->key)
         return -ENOMEM;
-    if (!path[0] && st->key[0]) /* the probe asks whether the prefix is an object */
-        st->key[strlen(st->key) - 1] = '\0';
+    size_t n = strlen(st->key);
+    /* With an empty path, the probe asks whether the prefix is an object. */
+    if (n && st->key[n - 1] == '/' && (!path[0] || b->api->bare_markers))
+        st->key[n - 1] = '\0';
     if (!st->key[0] || !s3_text_utf8(st->key, strlen(st->key)) ||
         b->api->classify(st->key) == CLOUD_KEY_IMPOSSIBLE)
         return -ENOENT;
@@ -189,6 +214,7 @@ void cloud_stat(struct cloud_bucket *b, struct zc_req *req)
         return;
     }
     bool both = req->op == ZC_OP_STAT && !req->version;
+    st->asked_ns = zc_wall_ns();
     st->running = both ? 2 : 1;
     st->directory_result = -ENOENT;
     stat_object(st);

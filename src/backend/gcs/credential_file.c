@@ -10,6 +10,7 @@
 #define TOKEN_URI "https://oauth2.googleapis.com/token"
 #define LEGACY_TOKEN_URI "https://accounts.google.com/o/oauth2/token"
 #define SCOPE_READ "https://www.googleapis.com/auth/devstorage.read_only"
+#define SCOPE_WRITE "https://www.googleapis.com/auth/devstorage.read_write"
 #define SCOPE_PLATFORM "https://www.googleapis.com/auth/cloud-platform"
 
 /* One request for a token. */
@@ -235,7 +236,8 @@ int gcs_login_from_file(struct cloud_login *l, struct s3_keys **out, struct zc_e
                             "download a service account key in JSON format",
                             l->file);
     snprintf(origin, sizeof(origin), "the account in %.300s", l->file);
-    const struct grant g = {l, file, SCOPE_READ, origin};
+    bool writable = zc_container_of(l->store, struct cloud_bucket, store)->writable;
+    const struct grant g = {l, file, writable ? SCOPE_WRITE : SCOPE_READ, origin};
     if (zc_json_is(file, "type", "impersonated_service_account"))
         return grant_impersonated(&g, zc_json_at(file, "source_credentials"), out, why);
     if (zc_json_is(file, "type", "external_account") &&

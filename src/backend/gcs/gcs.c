@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests of the Google Cloud Storage backend, which uses the JSON API. An object's version is
+/* The creation and the probe of the Google Cloud Storage backend, which uses the JSON API. An object's version is
  * its generation. */
 #include "backend/gcs/internal.h"
 
@@ -9,58 +9,6 @@
 
 #define GCS_ENDPOINT "https://storage.googleapis.com"
 #define GCS_KEY_MAX 1024
-#define GCS_PAGE_MAX 1000u
-#define GCS_PAGE_FIELDS "kind,nextPageToken,prefixes,items(name,size,generation,timeCreated)"
-
-struct gcs {
-    struct cloud_bucket bucket;
-    char billing_project[];
-};
-
-/* Starts the URL of a resource in the bucket, up to and including its first query parameter. */
-static void gcs_url(struct http_call *c, const char *resource, const char *key)
-{
-    const struct gcs *g = zc_container_of(cloud_bucket_of(c->op), struct gcs, bucket);
-    bool download = c->kind == HTTP_CALL_DOWNLOAD;
-    zc_buf_addf(&c->url, "%s%s", g->bucket.store.endpoint, download ? "/download" : "");
-    zc_query_add(&c->url, "/storage/v1/b/", g->bucket.name);
-    zc_query_add(&c->url, resource, key);
-    zc_buf_adds(&c->url, download ? "?alt=media" : "?prettyPrint=false");
-    if (g->billing_project[0])
-        zc_query_add(&c->url, "&userProject=", g->billing_project);
-}
-
-static void gcs_request_page(struct cloud_page *p)
-{
-    struct zc_buf *url = &p->call.url;
-    gcs_url(&p->call, "/o", "");
-    zc_query_add(url, "&fields=", GCS_PAGE_FIELDS);
-    zc_buf_addf(url, "&maxResults=%u", p->max ? ZC_MIN(p->max, GCS_PAGE_MAX) : GCS_PAGE_MAX);
-    zc_query_add(url, "&prefix=", p->prefix);
-    if (!p->listing.from)
-        zc_query_add(url, "&delimiter=", "/");
-    if (atomic_load(&cloud_bucket_of(p->call.op)->has_folders))
-        zc_buf_adds(url, "&includeFoldersAsPrefixes=true");
-    if (p->start)
-        zc_query_add(url, "&startOffset=", p->start);
-    if (p->token)
-        zc_query_add(url, "&pageToken=", p->token);
-}
-
-static void gcs_request_object(struct http_call *c, const char *key, const char *version)
-{
-    gcs_url(c, "/o/", key);
-    if (!version)
-        return;
-    zc_query_add(&c->url, "&ifGenerationMatch=", version);
-    /* Otherwise Google decompresses a gzip-encoded object, and ignores the range. */
-    http_call_header(c, "Accept-Encoding: gzip");
-}
-
-static void gcs_request_folder(struct http_call *c, const char *key)
-{
-    gcs_url(c, "/folders/", key);
-}
 
 static int gcs_authorize(struct http_call *c)
 {
@@ -74,7 +22,7 @@ static enum cloud_key_class gcs_classify(const char *key)
     return strlen(key) > GCS_KEY_MAX ? CLOUD_KEY_IMPOSSIBLE : CLOUD_KEY_ORDINARY;
 }
 
-/* ---- detection of a hierarchical namespace ---- */
+/* ---- detection of hierarchical namespaces and zonal buckets ---- */
 
 struct layout_op {
     struct http_op op;
@@ -88,6 +36,11 @@ static void layout_done(struct http_call *c, int err)
                  zc_json_flag(layout, "hierarchicalNamespace.enabled"));
     /* A server may lack or deny this request. That hides only empty folders. */
     bool refused = c->http.status >= 400 && err != -EAGAIN;
+    if (cloud_bucket_of(c->op)->writable && zc_json_is(layout, "locationType", "zone"))
+        err =
+            zc_error_set(&c->message, -EROFS,
+                         "a zonal bucket accepts no uploads through the JSON API: omit --writable, "
+                         "and write to a regional bucket");
     http_op_end(c->op, refused ? 0 : err, &c->message);
 }
 
@@ -126,6 +79,7 @@ static const struct cloud_api gcs_api = {
     .scheme = "gs",
     .lookup = HTTP_CALL_METADATA,
     .classify = gcs_classify,
+    .write = &gcs_write_api,
     .request_page = gcs_request_page,
     .request_object = gcs_request_object,
     .request_folder = gcs_request_folder,
@@ -159,7 +113,7 @@ int zc_gcs_new(struct zc_net *net, const struct zc_cloud_config *cfg, const char
     int r = cloud_bucket_init(&g->bucket, &gcs_api, net, &resolved, err);
     if (r == 0 && !resolved.anonymous)
         r = gcs_login_new(store, cfg->credentials, err);
-    store->be.traits.trees = true;
+    store->be.traits.trees = store->be.traits.whole_copies = true;
     if (r < 0)
         zc_backend_free(&store->be);
     else

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The read-only backend for Google Cloud Storage. */
+/* The backend for Google Cloud Storage. */
 #ifndef ZC_BACKEND_GCS_H
 #define ZC_BACKEND_GCS_H
 

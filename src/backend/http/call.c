@@ -4,6 +4,7 @@
 #include "backend/http/range.h"
 #include "backend/http/store.h"
 
+#include "base/backoff.h"
 #include "base/release.h"
 #include "base/units.h"
 #include "net/client/text.h"
@@ -18,6 +19,11 @@
 #define CALL_RENEWAL_NS (30 * ZC_NS_PER_S)
 #define CALL_STALL_NS (15 * ZC_NS_PER_S)
 #define CALL_LIST_STALL_NS (35 * ZC_NS_PER_S) /* Azure may work on a page for 30 s */
+#define CALL_WRITE_STALL_NS (35 * ZC_NS_PER_S)
+#define CALL_SLOW_STALL_NS (600 * ZC_NS_PER_S)
+#define CALL_BUSY_NS (60 * ZC_NS_PER_S) /* how long a write without a timeout is postponed */
+#define CALL_BUSY_PAUSE_NS (500 * ZC_NS_PER_MS) /* doubles; the jitter adds as much again */
+#define CALL_BUSY_PAUSE_MAX_NS (2 * ZC_NS_PER_S)
 
 static void call_send(struct http_call *c, const char *url);
 
@@ -37,14 +43,19 @@ void http_call_init(struct http_call *c, struct http_op *op, enum http_call_kind
         pthread_mutex_unlock(&op->store->lock);
     }
     c->kind = kind;
-    c->renewals = 0;
+    c->renewals = c->postponements = 0;
+    c->sends_file = c->slow = false;
     c->response_headers.max = CALL_RESPONSE_HEADERS;
     zc_buf_reset(&c->url);
+    zc_buf_reset(&c->text);
+    zc_buf_reset(&c->trailer);
     zc_buf_reset(&c->headers);
     http_call_header(c, "%s", zc_agent_header());
     if (kind == HTTP_CALL_DOWNLOAD)
         http_call_header(c, "Range: bytes=%" PRIu64 "-%" PRIu64, op->req->off,
                          op->req->off + op->req->len - 1);
+    if (kind == HTTP_CALL_PUT || kind == HTTP_CALL_POST) /* "100-continue" costs a round trip */
+        http_call_header(c, "Expect:");
 }
 
 void http_call_header(struct http_call *c, const char *fmt, ...)
@@ -76,7 +87,8 @@ static void call_restart(void *arg, bool shutting_down)
 void http_call_start(struct http_call *c)
 {
     c->common_headers = c->headers.len;
-    if (c->url.failed)
+    c->started_ns = zc_now_ns();
+    if (c->url.failed || c->text.failed || c->trailer.failed)
         c->done(c, zc_error_set(&c->message, -ENOMEM, "out of memory"));
     else
         call_restart(c, false);
@@ -120,7 +132,7 @@ static void call_renewed(void *arg, int result)
         next = call_fail_late;
     else if (result > 0 || !c->message.code) /* the store may still accept expired credentials */
         next = call_restart;
-    if (zc_net_timer(c->op->store->net, c->op->lane, 0, next, c) < 0)
+    if (zc_net_timer(c->op->net, c->op->lane, 0, next, c) < 0)
         next(c, true);
 }
 
@@ -129,7 +141,7 @@ static void call_renew(struct http_call *c)
     struct http_store *s = c->op->store;
     struct zc_req *req = c->op->req;
     struct s3_keys *old = c->keys;
-    struct zc_wait wait = {call_renewed, c, s->net, c->op->lane, req->deadline_ns};
+    struct zc_wait wait = {call_renewed, c, c->op->net, c->op->lane, req->deadline_ns};
     if (!wait.until_ns)
         wait.until_ns = zc_now_ns() + (req->stall_ns ? req->stall_ns : CALL_RENEWAL_NS);
     c->renewals++;
@@ -146,6 +158,37 @@ static void call_on_rejection(struct http_call *c)
     }
     s3_creds_invalidate(c->op->store->creds, c->keys);
     call_renew(c);
+}
+
+/* ---- writes to a busy object ---- */
+
+static void call_resume(void *arg, bool shutting_down)
+{
+    struct http_call *c = arg;
+    const struct zc_req *req = c->op->req;
+    if (shutting_down || atomic_load(&req->cancelled) || atomic_load(&req->recalled))
+        c->done(c, c->message.code = -ECANCELED);
+    else if (zc_req_needs_check(req))
+        c->done(c, c->message.code = -EOWNERDEAD);
+    else
+        call_restart(c, false);
+}
+
+/* Waits within the call, because the layers above take -EAGAIN for a sign that the whole store is
+ * overloaded, and would slow down the requests for other objects. */
+static void call_postpone(struct http_call *c)
+{
+    const struct zc_req *req = c->op->req;
+    int64_t pause_ns =
+        zc_backoff_ns(CALL_BUSY_PAUSE_NS, CALL_BUSY_PAUSE_MAX_NS, c->postponements++);
+    int64_t until_ns = c->started_ns + (req->stall_ns ? req->stall_ns : CALL_BUSY_NS);
+    pause_ns += zc_jitter(pause_ns);
+    if (req->deadline_ns)
+        until_ns = ZC_MIN(until_ns, req->deadline_ns);
+    if (zc_now_ns() + pause_ns >= until_ns)
+        c->done(c, c->message.code = -EAGAIN);
+    else if (zc_net_timer(c->op->net, c->op->lane, pause_ns, call_resume, c) < 0)
+        call_resume(c, true);
 }
 
 /* ---- the response ---- */
@@ -178,6 +221,8 @@ static int call_check(struct http_call *c)
         return r;
     if (c->keys)
         atomic_store(&c->keys->accepted, true);
+    if (c->sends_file)
+        zc_stat_count(&c->op->store->stats.sent_bytes, c->op->req->len);
     if (c->kind != HTTP_CALL_DOWNLOAD)
         return 0;
     const char *problem =
@@ -219,6 +264,11 @@ static int call_on_data(struct zc_http *http, const void *p, size_t n)
 static void call_follow(struct http_call *c)
 {
     zc_autosecret_string char *url = NULL;
+    if (http_call_writes(c)) {
+        c->done(c, zc_error_set(&c->message, -EIO, "%s redirects a write: check %s",
+                                c->op->store->endpoint, c->op->store->protocol->endpoint_setting));
+        return;
+    }
     int r = http_redirect_follow(&c->redirects, c->target.p, http_response_header(c, "Location"),
                                  &url, &c->message);
     if (r < 0)
@@ -246,6 +296,8 @@ static void call_on_done(struct zc_http *http, int err)
 
     if (err == -EKEYREJECTED)
         call_on_rejection(c);
+    else if (err == -EBUSY && http_call_writes(c))
+        call_postpone(c);
     else if (err == 0 && http_is_redirect(http->status))
         call_follow(c);
     else if (err == 0 && c->kind == HTTP_CALL_DOWNLOAD && c->received < c->op->req->len)
@@ -267,17 +319,65 @@ static _Atomic uint64_t *call_counter(const struct http_call *c)
     case HTTP_CALL_METADATA:
     case HTTP_CALL_HEAD:
         return &stats->heads;
+    case HTTP_CALL_PUT:
+    case HTTP_CALL_POST:
+    case HTTP_CALL_DELETE:
+        return &stats->puts;
     case HTTP_CALL_OTHER:
         break;
     }
     return &stats->others;
 }
 
+static const char *call_method(const struct http_call *c)
+{
+    switch (c->kind) {
+    case HTTP_CALL_HEAD:
+        return "HEAD";
+    case HTTP_CALL_PUT:
+        return "PUT";
+    case HTTP_CALL_POST:
+        return "POST";
+    case HTTP_CALL_DELETE:
+        return "DELETE";
+    default:
+        return "GET";
+    }
+}
+
+static int64_t call_stall_ns(const struct http_call *c)
+{
+    if (c->slow)
+        return CALL_SLOW_STALL_NS;
+    if (http_call_writes(c))
+        return CALL_WRITE_STALL_NS;
+    return c->kind == HTTP_CALL_LIST ? CALL_LIST_STALL_NS : CALL_STALL_NS;
+}
+
+static void call_set_body(struct http_call *c)
+{
+    const struct zc_req *req = c->op->req;
+    c->http.body_len = c->text.len;
+    if (!c->sends_file) {
+        c->http.body = c->text.len ? c->text.p : NULL;
+        return;
+    }
+    c->http.body_in_file = true;
+    c->http.body_fd = req->fd;
+    c->http.body_off = req->off;
+    c->http.body_len += req->len + c->trailer.len;
+    c->http.progress = req->progress;
+    if (c->text.len) {
+        c->http.body_before = c->text.p;
+        c->http.body_after = c->trailer.p;
+    }
+}
+
 /* Discards the previous request and its response. */
 static void call_reset(struct http_call *c, const char *url)
 {
     const struct zc_req *req = c->op->req;
-    int64_t stall_ns = c->kind == HTTP_CALL_LIST ? CALL_LIST_STALL_NS : CALL_STALL_NS;
+    int64_t stall_ns = call_stall_ns(c);
     s3_keys_unref(zc_steal_ptr(&c->keys));
     call_truncate(&c->headers, c->common_headers);
     zc_buf_reset(&c->response_headers);
@@ -289,18 +389,18 @@ static void call_reset(struct http_call *c, const char *url)
     c->pause_ns = 0;
     c->accepted = false;
     c->http = (struct zc_http){
-        .method = c->kind == HTTP_CALL_HEAD ? "HEAD" : "GET",
-        .headers = c->lines,
+        .method = call_method(c),
         .tls = &c->op->store->tls,
         .expect = c->kind == HTTP_CALL_DOWNLOAD ? req->len : c->kind == HTTP_CALL_LIST,
         .stall_ns = req->stall_ns ? ZC_MIN(stall_ns, req->stall_ns) : stall_ns,
-        .steady = true,
+        .steady = !http_call_writes(c),
         .deadline_ns = req->deadline_ns,
         .loop = c->op->lane,
         .header = call_on_header,
         .data = call_on_data,
         .done = call_on_done,
     };
+    call_set_body(c);
 }
 
 static int call_submit(struct http_call *c)
@@ -310,18 +410,21 @@ static int call_submit(struct http_call *c)
     if (c->target.failed || c->headers.failed || c->body.failed)
         return -ENOMEM;
     for (size_t at = 0; at < c->headers.len; at += strlen(c->headers.p + at) + 1) {
-        if (n + 1 == ZC_ARRAY_SIZE(c->lines))
-            return -E2BIG;
+        if (!zc_grow(c->lines, c->lines_capacity, n + 2))
+            return -ENOMEM;
         c->lines[n++] = c->headers.p + at;
     }
     c->lines[n] = NULL;
+    c->http.headers = c->lines;
     c->http.url = c->target.p;
     /* Under the lock, so that a cancellation finds the request either unsent or active. */
     pthread_mutex_lock(&s->lock);
-    int r = atomic_load(&c->op->req->cancelled) ? -ECANCELED : zc_net_start(s->net, &c->http);
+    int r = atomic_load(&c->op->req->cancelled) ? -ECANCELED : zc_net_start(c->op->net, &c->http);
     c->active = r == 0;
     if (r == 0)
         zc_stat_count(call_counter(c), 1);
+    if (r == 0 && c->kind == HTTP_CALL_DELETE)
+        zc_stat_count(&s->stats.removes, 1);
     pthread_mutex_unlock(&s->lock);
     return r == -ESHUTDOWN ? -ECANCELED : r;
 }

@@ -62,7 +62,7 @@ void http_store_cancel(struct zc_backend *be, struct zc_req *req)
         zc_waiters_cancel(op->waits_in, op);
     for (struct http_call *c = op ? op->calls : NULL; c; c = c->next) {
         if (c->active)
-            zc_net_cancel(s->net, &c->http);
+            zc_net_cancel(op->net, &c->http);
         else if (s->creds)
             s3_creds_cancel(s->creds, c);
     }
@@ -79,6 +79,7 @@ void *http_op_new(struct http_store *s, struct zc_req *req, size_t size,
     }
     op->store = s;
     op->req = req;
+    op->net = zc_req_is_upload(req) ? zc_net_for_uploads(s->net) : s->net;
     op->lane = req->op == ZC_OP_GET ? req->lane : atomic_fetch_add(&s->next_lane, 1);
     op->free = free_rest;
     atomic_fetch_add_explicit(&s->stats.in_flight, 1, memory_order_relaxed);
@@ -94,7 +95,10 @@ static void op_free(struct http_op *op)
         s3_keys_unref(c->keys);
         zc_secret_free(&c->target);
         zc_secret_free(&c->headers);
+        free(c->lines);
         zc_buf_free(&c->url);
+        zc_buf_free(&c->text);
+        zc_buf_free(&c->trailer);
         zc_buf_free(&c->body);
         zc_buf_free(&c->response_headers);
     }

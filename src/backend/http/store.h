@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The skeleton of a read-only backend over HTTP.
+ * The skeleton of a backend over HTTP.
  *
  * Each backend request becomes an operation (struct http_op), which makes any number of calls
  * (struct http_call). A call follows redirects, renews credentials, and checks the range of a
@@ -65,7 +65,8 @@ void http_store_cancel(struct zc_backend *be, struct zc_req *req);
 struct http_op {
     struct http_store *store;
     struct zc_req *req;
-    unsigned lane; /* its network loop */
+    struct zc_net *net; /* an upload has loops of its own, because it waits for the local disk */
+    unsigned lane;      /* its network loop */
     /* The wait list (net/client/waiters.h) that has a waiter with this operation as its argument, or
      * NULL. A cancellation ends that wait. Under the store's lock, as is the list. */
     struct zc_list *waits_in;
@@ -93,15 +94,25 @@ enum http_call_kind {
     HTTP_CALL_METADATA, /* a GET of a document that describes one name */
     HTTP_CALL_HEAD,
     HTTP_CALL_OTHER, /* any other GET */
+    /* The remaining kinds write, and follow no redirects. */
+    HTTP_CALL_PUT,
+    HTTP_CALL_POST,
+    HTTP_CALL_DELETE,
 };
 
 /* One HTTP request with its redirects, embedded in an operation. */
 struct http_call {
     /* --- set by the operation, after http_call_init --- */
     struct zc_buf url;
+    /* The body of a PUT or POST is `text`. With sends_file, it is the request's range of req->fd;
+     * if `text` is not empty, it then precedes that range, and `trailer` follows. */
+    struct zc_buf text, trailer;
+    bool sends_file;
+    bool slow; /* the store may copy data for minutes before it responds */
     /* Judges each response, including redirects: a successful download before its first byte, and
      * any other response at its end. It returns 0 to accept the response or follow the redirect, or
-     * a negative errno with `message`. -EKEYREJECTED repeats the call if new credentials exist. */
+     * a negative errno with `message`. -EKEYREJECTED repeats the call if new credentials exist.
+     * -EBUSY repeats a write after a pause, until its stall timeout turns that into -EAGAIN. */
     int (*check)(struct http_call *);
     /* Sees a download's bytes before the reader does, and may fail like check(). Optional. */
     int (*inspect)(struct http_call *, const void *p, size_t n);
@@ -116,21 +127,28 @@ struct http_call {
     struct s3_keys *keys;  /* its credentials; NULL if there are none, or for another origin */
     struct http_redirects redirects;
     struct zc_http http;
-    struct zc_buf body; /* NUL-terminated; only the first 64 KiB of an error */
-    uint64_t received;  /* bytes passed to req->data */
+    struct zc_buf response_headers; /* lines, each terminated by a NUL */
+    struct zc_buf body;             /* NUL-terminated; only the first 64 KiB of an error */
+    uint64_t received;              /* bytes passed to req->data */
     struct zc_error message;
     int64_t pause_ns; /* the delay before a retry, from Retry-After; check() may change it */
 
     /* --- private --- */
     struct http_call *next;
-    struct zc_buf response_headers;
     size_t common_headers; /* the length of `headers` without credentials */
-    const char *lines[16];
-    unsigned renewals;
+    const char **lines;
+    size_t lines_capacity;
+    unsigned renewals, postponements;
+    int64_t started_ns;
     int stopped;   /* why the transfer was aborted: a negative errno, or 1 after the last byte */
     bool accepted; /* the download has passed its checks */
     bool active;   /* the network module owns `http`; under the store's lock */
 };
+
+static inline bool http_call_writes(const struct http_call *c)
+{
+    return c->kind >= HTTP_CALL_PUT;
+}
 
 /* Prepares a zeroed or finished call for a new request. It keeps the callbacks. */
 void http_call_init(struct http_call *c, struct http_op *op, enum http_call_kind kind);

@@ -10,6 +10,7 @@
  *   4. On S3, a relay: a multipart upload whose parts this machine downloads and uploads.
  *   5. Without multipart uploads or on HDFS, one GET and one PUT, for a small file only.
  *
+ * A store with traits.whole_copies always starts with COPY.
  * A copy of a file onto itself, which changes its attributes, uses only method 2.
  */
 #include "backend/layers/move.h"
@@ -458,8 +459,9 @@ void move_copy(struct move_copy *c)
 {
     c->fd = -1;
     bool is_small = c->attr.size <= copy_traits(c)->put_size_max;
+    bool fits = copy_traits(c)->whole_copies || (!c->no_replace && c->attr.size <= COPY_OBJECT_MAX);
     c->tried_whole = !copy_traits(c)->flat || (c->no_replace && is_small) || c->in_place;
-    if (!c->tried_whole && !c->no_replace && c->attr.size <= COPY_OBJECT_MAX)
+    if (copy_traits(c)->flat && !c->in_place && fits)
         copy_whole(c);
     else
         copy_upload(c);
