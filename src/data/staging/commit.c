@@ -259,6 +259,19 @@ static void commit_finish(struct zc_staged *f, struct todo *todo)
     f->upload->finishing = true;
 }
 
+/* Returns true if an earlier save of the path is still to be stored. */
+static bool commit_follows_save(const struct zc_staged *f)
+{
+    return f->overwrite.previous && !atomic_load(&f->overwrite.previous->overwrite.idle);
+}
+
+static void commit_note_idle(struct zc_staged *f)
+{
+    bool retries = f->commit.kind || f->commit.due_ns || f->change.wanted > f->change.stored;
+    bool gave_up = f->state != STAGED_LIVE || (f->error && !retries);
+    atomic_store(&f->overwrite.idle, !file_is_unsent(f) || (gave_up && !commit_follows_save(f)));
+}
+
 /* Returns the number of the next part to upload, or -1. */
 static int64_t commit_next(const struct zc_staged *f, bool *missing)
 {
@@ -271,6 +284,8 @@ static int64_t commit_next(const struct zc_staged *f, bool *missing)
      * down. */
     early = early && !f->transport.no_multipart &&
             (f->space.pressure || !(f->source->write_back || commit_appends(f, f->size)));
+    if (f->source->be->traits.shared_parts && commit_follows_save(f)) /* it would discard them */
+        early = false;
     /* The upload must not get parts that the commit of a pending seal would leave out. */
     uint64_t size = file_has_seal(f) ? f->seal.size : f->size;
     return early ? upload_next_early(f->upload, size, f->space.hole, f->run.start, f->run.end, now)
@@ -429,6 +444,7 @@ static bool commit_is_in_order(const struct zc_staged *f)
 static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     fragment_quarantine(f);
+    commit_note_idle(f);
     todo->unname = f->pending.unname && !f->pause;
     f->pending.unname = f->pending.unname && !todo->unname;
     if (file_is_discarded(f) || atomic_load(&f->stage->stopping)) {

@@ -157,10 +157,11 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
 
 /* Returns true if a failed request should be repeated, because the file was modified while the
  * request read it. An upload that the store has expired, as some do after a week, is also restarted
- * once. */
+ * once. With shared parts, each rival that stores the file first causes a restart. */
 static bool outcome_restarts(struct zc_staged *f, const struct stage_request *r, int err)
 {
-    bool gone = err == -ENOENT && r->up && f->commit.restarts == 0;
+    bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
+    bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
     /* Sealed bytes change only through a shared mapping of an adopted file. */
     bool unsealed = f->passthrough ||
                     (r->req.op == ZC_OP_PART && (!f->commit.kind || r->changes < f->commit.change));

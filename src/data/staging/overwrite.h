@@ -26,6 +26,9 @@ struct staged_overwrite {
     uint64_t previous_change; /* an upload of this change number makes `previous` obsolete */
     bool superseded;          /* this file is the previous save of another file */
     bool kept; /* this save is uploaded although a later one is confirmed (rewrite.c) */
+    /* Neither this save nor an earlier one will write the path by itself. The next save reads this
+     * without the lock. */
+    _Atomic bool idle;
     struct stage_turn *turn; /* NULL: the path has had no other unsent save */
     uint64_t turns_seen;     /* stage_turn.ended when this file last updated its base version */
 };
