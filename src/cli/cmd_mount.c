@@ -54,8 +54,14 @@ static int mount_understand(struct mount_job *j, char *const *words, size_t n, s
         mount_note_shared_options(&j->plan, n);
     if (r == 0 && j->plan.args.ro && zc_plan_read_only(&j->plan))
         fputs("zcache: note: mounted read-only, because 'ro' overrides 'writable'\n", stderr);
+    bool writable = j->plan.o.writable; /* zc_plan_finish may drop a variable */
     if (r == 0)
         r = zc_plan_finish(&j->plan, geteuid(), err);
+    for (size_t i = 0; i < j->plan.n && r == 0 && writable; i++) {
+        struct zc_error note;
+        if (zc_plan_source_skips_writable(j->plan.s[i], &note))
+            fprintf(stderr, "zcache: note: %s\n", note.text);
+    }
     if (r < 0)
         zc_cli_explain(&j->plan, err);
     return r;

@@ -516,6 +516,8 @@ int zc_daemon_source_add_request(struct zc_daemon *d, const struct zc_ctl_body *
         r = zc_daemon_source_wait(d, s, err);
     struct zc_error warning = {0};
     bool warns = zc_daemon_source_warning(s, &warning);
+    if (d->cfg->plan->o.writable) /* this matters more than a warning that the source is empty */
+        warns |= zc_plan_source_skips_writable(s->plan, &warning);
     bool frozen = zc_source_is_frozen(s);
     if (r == 0)
         r = source_show(d, s, err);

@@ -44,6 +44,7 @@ struct zc_cloud_config source_cloud_config(const struct zc_source *src,
                                     .redirect_endpoints = o->redirect_endpoints,
                                     .anonymous = o->no_sign_request,
                                     .no_verify_ssl = o->no_verify_ssl,
+                                    .writable = o->writable,
                                     .probe_ns = o->read_timeout};
 }
 

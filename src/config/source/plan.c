@@ -341,16 +341,27 @@ static void source_settle_frozen(const struct zc_plan *p, struct zc_plan_source 
         s->o.metadata_ttl = INT64_MAX;
 }
 
+/* Can the source take this option from the mount? `alone`: it is the command line's only source. */
+static bool source_may_inherit(const struct zc_plan *p, const struct zc_plan_source *s,
+                               const struct zc_opt *o, bool alone)
+{
+    if (!(o->flags & ZC_OPT_WRITES) || !s->src.kind->own_writable)
+        return zc_source_opt_fits(o, s->src.kind);
+    return source_says(s, "writable") ||
+           (alone && p->o.writable && !(p->args.variables & source_bit("writable")));
+}
+
 /* Takes the mount's values for what it has none of its own; used: rows that mean something here. */
 static void source_inherit(const struct zc_plan *p, struct zc_plan_source *s, bool alone,
                            zc_opt_rows *used)
 {
+    const struct zc_plan_source given = *s;
     struct zc_mount_opts own = s->o;
     zc_opt_rows taken = 0;
     s->o = p->o;
     for (size_t i = 0; i < zc_source_table.n; i++) {
         const struct zc_opt *o = &zc_source_table.opts[i];
-        bool mine = s->args.given >> i & 1, fits = alone || zc_source_opt_fits(o, s->src.kind);
+        bool mine = s->args.given >> i & 1, fits = alone || source_may_inherit(p, &given, o, false);
         if (mine || !fits)
             zc_opt_copy(o, &s->o, &own); /* its own, or the default that it began with */
         else
@@ -447,6 +458,23 @@ static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_sou
     return r;
 }
 
+bool zc_plan_source_skips_writable(const struct zc_plan_source *s, struct zc_error *note)
+{
+    char remedy[300] = "pass --writable";
+    if (!s->src.kind->own_writable || s->o.writable || s->o.frozen ||
+        args_have(&s->args, "writable"))
+        return false;
+    if (s->line)
+        snprintf(remedy, sizeof(remedy), "add 'writable = yes' to its section");
+    else if (*s->at)
+        snprintf(remedy, sizeof(remedy), "mount with --writable=/%.200s, or add it with --writable",
+                 s->at);
+    zc_error_set(note, -EINVAL,
+                 "/%.200s is read-only, because %s:// sources do not inherit 'writable': %s", s->at,
+                 s->src.kind->scheme, remedy);
+    return true;
+}
+
 int zc_plan_source_finish(const struct zc_plan *p, struct zc_plan_source *s, struct zc_error *err)
 {
     zc_opt_rows used = 0;
@@ -496,7 +524,7 @@ bool zc_plan_read_only(struct zc_plan *p)
 
 /* A variable is there for all that is mounted in its environment. One that means nothing to any of these
    sources is dropped, where the same option of the command line would be a mistake. */
-static void plan_drop_variables(struct zc_plan *p)
+static void plan_drop_variables(struct zc_plan *p, bool alone)
 {
     struct zc_mount_opts unset;
     zc_mount_opts_init(&unset);
@@ -505,7 +533,7 @@ static void plan_drop_variables(struct zc_plan *p)
         zc_opt_rows row = (zc_opt_rows)1 << i;
         bool fits = !(p->args.variables & row) || p->n == 0;
         for (size_t k = 0; k < p->n; k++)
-            fits = fits || zc_source_opt_fits(o, p->s[k]->src.kind);
+            fits = fits || source_may_inherit(p, p->s[k], o, alone);
         if (fits)
             continue;
         zc_opt_copy(o, &p->o, &unset);
@@ -531,11 +559,17 @@ static int plan_derive_limits(struct zc_plan *p, struct zc_error *err)
 }
 
 /* Refuses a mount-wide --writable that none of the mount's sources could inherit. */
-static int plan_check_writable(const struct zc_plan *p, struct zc_error *err)
+static int plan_check_writable(const struct zc_plan *p, bool alone, struct zc_error *err)
 {
+    const struct zc_opt *writable = zc_opt_find(zc_source_table, "writable");
     for (size_t i = 0; i < p->n; i++) {
-        if (!p->s[i]->src.kind->read_only || (p->s[i]->args.given & source_bit("writable")))
+        if (source_may_inherit(p, p->s[i], writable, alone) ||
+            (p->s[i]->args.given & source_bit("writable")))
             return 0;
+    }
+    for (size_t i = 0; i < p->n && p->o.writable; i++) {
+        if (zc_plan_source_skips_writable(p->s[i], err))
+            return -EINVAL;
     }
     return p->n && p->o.writable ? zc_source_opts_finish(&p->o, 0, &p->s[0]->src, err) : 0;
 }
@@ -543,8 +577,8 @@ static int plan_check_writable(const struct zc_plan *p, struct zc_error *err)
 int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
 {
     p->o.machine = zc_machine_detect();
-    plan_drop_variables(p);
     bool alone = zc_plan_is_single(p) && !p->s[0]->line;
+    plan_drop_variables(p, alone);
     zc_opt_rows used = 0;
     for (size_t i = 0; i < p->n; i++) {
         int r = source_finish(p, p->s[i], alone, &used, err);
@@ -561,7 +595,7 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
             zc_error_prefix(err, "%.300s:%u", p->file, p->option_line[i]);
         return r;
     }
-    int r = plan_check_writable(p, err);
+    int r = plan_check_writable(p, alone, err);
     if (r == 0)
         r = zc_mount_opts_finish(&p->o, p->args.given, euid, err);
     if (r == 0)

@@ -85,8 +85,11 @@ struct zc_source_kind {
     const char *download_endpoints;
     bool aws_credentials; /* a volume's credentials become an AWS profile */
     bool read_only;       /* options for writing are refused */
-    bool blocks;          /* its requests block threads of this process, as file system calls do */
-    bool scales;          /* the store serves hundreds of connections from one client */
+    /* Only a `writable` of its own makes such a source writable, not that of a mount with several
+     * sources, nor a variable. Release 0.5 mounts it read-only in those cases. */
+    bool own_writable;
+    bool blocks; /* its requests block threads of this process, as file system calls do */
+    bool scales; /* the store serves hundreds of connections from one client */
     /* Returns true if `parse` accepts an http:// or https:// URL with this text after "://".
      * Optional. */
     bool (*owns_web_url)(const char *rest);
