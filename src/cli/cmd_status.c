@@ -92,10 +92,12 @@ static void status_requests(const char *label, const json_t *v)
            COUNT(v, "backend.errors"), COUNT(v, "backend.in_flight"));
 }
 
-/* Requests and data for which the store may charge: only stores of S3 do. */
+/* Requests and data for which the store may charge: only object stores do. */
 static void status_cost_row(const json_t *s, bool named)
 {
-    if (strcmp(zc_json_text(s, "kind"), "s3") != 0 || !json_object_get(s, "cost"))
+    bool charges =
+        zc_json_is(s, "kind", "s3") || zc_json_is(s, "kind", "gs") || zc_json_is(s, "kind", "az");
+    if (!charges || !json_object_get(s, "cost"))
         return;
     printf(ROW "%s", named ? "" : "cost", named ? "cost: " : "");
     status_cost_print(s);
