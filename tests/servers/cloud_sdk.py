@@ -14,10 +14,29 @@ import sys
 import traceback
 
 
-class Google:
+class Sdk:
+    def __init__(self):
+        self.downloaded = {}
+
+    def contents(self, bucket, prefix):
+        """Tests poll this while others write, so it downloads each version once, and skips deleted objects."""
+        found = {}
+        for key, version in self.versions(bucket, prefix):
+            try:
+                if self.downloaded.get((bucket, key), [None])[0] != version:
+                    self.downloaded[bucket, key] = version, b"" if key.endswith("/") else self.get(bucket, key)
+                found[key[len(prefix):]] = self.downloaded[bucket, key][1]
+            except Exception as error:
+                if "NotFound" not in type(error).__name__:
+                    raise
+        return found
+
+
+class Google(Sdk):
     def __init__(self, endpoint):
         from google.auth.credentials import AnonymousCredentials
         from google.cloud import storage
+        super().__init__()
         self.client = storage.Client("tests", AnonymousCredentials(), client_options={"api_endpoint": endpoint})
 
     def create(self, bucket, _public):
@@ -34,6 +53,13 @@ class Google:
 
     def keys(self, bucket, prefix):
         return [blob.name for blob in self.client.list_blobs(bucket, prefix=prefix)]
+
+    def versions(self, bucket, prefix):
+        return [(blob.name, blob.generation) for blob in self.client.list_blobs(bucket, prefix=prefix)]
+
+    def properties(self, bucket, key):
+        blob = self.client.bucket(bucket).get_blob(key)
+        return blob.content_type, blob.metadata or {}
 
     def delete(self, bucket, key):
         self.client.bucket(bucket).delete_blob(key)
@@ -66,9 +92,10 @@ class Google:
         return login.token
 
 
-class Azure:
+class Azure(Sdk):
     def __init__(self, endpoint, account, key):
         from azure.storage import blob
+        super().__init__()
         self.sdk, self.account, self.key = blob, account, key
         self.client = blob.BlobServiceClient(endpoint, {"account_name": account, "account_key": key})
 
@@ -86,6 +113,28 @@ class Azure:
 
     def keys(self, container, prefix):
         return list(self.client.get_container_client(container).list_blob_names(name_starts_with=prefix))
+
+    def versions(self, container, prefix):
+        blobs = self.client.get_container_client(container).list_blobs(prefix, include=["metadata"])
+        return [(blob.name.rstrip("/") + "/" if "hdi_isfolder" in (blob.metadata or {}) else blob.name, blob.etag)
+                for blob in blobs]
+
+    def properties(self, container, key):
+        found = self.client.get_blob_client(container, key).get_blob_properties()
+        return found.content_settings.content_type, found.metadata
+
+    def put_block(self, container, key, block_id):
+        self.client.get_blob_client(container, key).stage_block(block_id, b"unfinished")
+
+    def drop_blocks(self, container, key):
+        """Discards the uncommitted blocks of a name that has no blob."""
+        blob = self.client.get_blob_client(container, key)
+        if not blob.exists():
+            blob.commit_block_list([])
+            blob.delete_blob()
+
+    def lease(self, container, key):
+        self.client.get_blob_client(container, key).acquire_lease()
 
     def delete(self, container, key):
         self.client.get_blob_client(container, key).delete_blob()

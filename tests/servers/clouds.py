@@ -33,6 +33,16 @@ def isolated(env):
     return {**kept, "NO_GCE_CHECK": "true", "AZURE_TOKEN_CREDENTIALS": "EnvironmentCredential"}
 
 
+def self_signed(directory):
+    """Like s3.make_authority. Azurite reads the source of a copy from itself, and then trusts no other authority."""
+    os.makedirs(directory, exist_ok=True)
+    cert, key = os.path.join(directory, "emulator.crt"), os.path.join(directory, "emulator.key")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=emulator", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert],
+                   check=True, capture_output=True)
+    return cert, cert, key
+
+
 class Sdk(contextlib.AbstractContextManager):
     """A process that runs cloud_sdk.py. Calling the object calls a method there."""
 
@@ -65,6 +75,14 @@ class Bucket:
     def get(self, key):
         return self.sdk("get", self.name, key)
 
+    def contents(self, prefix=""):
+        """Returns {key without the prefix: data}. A directory marker ends in a slash."""
+        return self.sdk("contents", self.name, prefix)
+
+    def properties(self, key):
+        """Returns the media type and the metadata."""
+        return self.sdk("properties", self.name, key)
+
     def keys(self, prefix):
         return self.sdk("keys", self.name, prefix)
 
@@ -80,7 +98,7 @@ class Emulator:
 
     def __init__(self, directory, tls=False):
         self.directory, self.port, self.buckets = directory, s3.free_port(), 0
-        self.ca, self.cert, self.key = s3.make_authority(directory) if tls else ("", "", "")
+        self.ca, self.cert, self.key = self_signed(directory) if tls else ("", "", "")
         self.running = contextlib.ExitStack()
 
     def origin(self, port=None):
@@ -177,6 +195,8 @@ class Request(BaseHTTPRequestHandler):
         self.route, _, query = self.path.partition("?")
         self.query = dict(urllib.parse.parse_qsl(query))
         self.body = self.rfile.read(int(self.headers["Content-Length"] or 0))
+        if len(self.body) < int(self.headers["Content-Length"] or 0):
+            raise ConnectionAbortedError
         status, headers, body = self.server.owner.respond(self)
         self.send_response_only(status)
         if self.command != "HEAD":
@@ -186,7 +206,7 @@ class Request(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"" if self.command == "HEAD" else body)
 
-    do_GET = do_HEAD = do_POST = serve
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = serve
 
 
 class Listener:
@@ -218,11 +238,12 @@ class Listener:
 
 
 class Front(Listener):
-    """A proxy for an emulator. `rule(request)` may change the request, or return a response in its place."""
+    """A proxy for an emulator. `rule(request)` may change the request, or return a response in its place. Otherwise
+    `service(request)` responds; see cloud_rules.py."""
 
     def __init__(self, emulator):
-        super().__init__(lambda request: self.rule(request) or self.forward(request))
-        self.emulator, self.rule = emulator, lambda _: None
+        super().__init__(lambda request: self.rule(request) or self.service(request))
+        self.emulator, self.rule, self.service = emulator, lambda _: None, self.forward
         self.trust = ssl.create_default_context(cafile=emulator.ca) if emulator.ca else None
 
     def forward(self, request):
@@ -230,7 +251,7 @@ class Front(Listener):
         if self.trust:
             upstream = http.client.HTTPSConnection("127.0.0.1", self.emulator.port, timeout=120, context=self.trust)
         with contextlib.closing(upstream):
-            upstream.request(request.command, request.path, headers=dict(request.headers))
+            upstream.request(request.command, request.path, request.body or None, dict(request.headers))
             response = upstream.getresponse()
             names = {name.lower() for name in response.headers} - {"transfer-encoding", "connection", "keep-alive"}
             return response.status, {name: response.getheader(name) for name in names}, response.read()

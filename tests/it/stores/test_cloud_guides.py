@@ -1,20 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """The commands, volumes, costs and errors of docs/guide/google.md and azure.md, on the emulators."""
 
+import json
 import os
+import pathlib
 
 import pytest
 import yaml
 from servers.clouds import ACCOUNT
 from support.cloud_logins import identity_mock, login_setups, on_azure, on_gcs, require_tokens  # noqa: F401
-from support.clouds import FILES, is_listing
+from support.clouds import FILES, errno_of, is_listing
 from support.guides import SAMPLE, Guide, run_commands
 from support.kubelet import Node
+from support.race_checks import drop_kept
 
 
 @pytest.fixture
 def guide(cloud, identity):
     cloud.bucket.put(SAMPLE)
+    cloud.enforce_rules()
     if cloud.kind == "azure":  # Azurite checks logins itself
         return Guide("azure", {"my-container": cloud.bucket.name, "myaccount": ACCOUNT})
     require_tokens(cloud, identity)
@@ -23,16 +27,20 @@ def guide(cloud, identity):
 
 @pytest.mark.needs("root")
 @on_gcs
-def test_the_commands_for_google_work_as_pasted(zc, cloud, guide, logins, stores, new_bucket):
+def test_the_commands_for_google_work_as_pasted(zc, cloud, guide, logins):
     logins.write("key.json", logins.key)
-    server = stores.get("versitygw")  # the emulator has no S3 API
     for block in guide.blocks("commands"):
-        if "s3://" in block:
-            local = block.replace("https://storage.googleapis.com", server.url)
-            run_commands(zc, local.replace("my-bucket", new_bucket(server, SAMPLE)), server.env())
-        else:
-            login = {} if "key.json" in block else logins.gcloud()
-            run_commands(zc, block, {**login, "ZCACHE_GCS_ENDPOINT": cloud.options[1]})
+        login = {} if "key.json" in block else logins.gcloud()
+        run_commands(zc, block, {**login, "ZCACHE_GCS_ENDPOINT": cloud.options[1]})
+    assert cloud.bucket.get("runs/last.pt") == b"weights\n"
+
+
+@on_gcs
+def test_the_lifecycle_rule_matches_the_temporary_objects(cloud, guide):
+    [rule], names = guide.blocks("policy"), []
+    cloud.rule = lambda request: names.extend([request.query["name"]] if "name" in request.query else [])
+    pathlib.Path(cloud.mount("--writable"), "large").write_bytes(bytes(17 << 20))
+    assert names and all(name.endswith(*json.loads(rule)["condition"]["matchesSuffix"]) for name in names)
 
 
 @pytest.mark.needs("root")
@@ -42,6 +50,7 @@ def test_the_commands_for_azure_work_as_pasted(zc, cloud, guide, logins):
     for block in guide.blocks("commands"):
         login = {} if "sas.txt" in block else logins.az_login()
         run_commands(zc, block, {**login, "ZCACHE_AZURE_ENDPOINT": cloud.options[1]})
+    assert cloud.bucket.get("runs/last.pt") == b"weights\n"
 
 
 @pytest.mark.needs("root")
@@ -63,22 +72,57 @@ def test_reads_cost_the_listed_requests(cloud):
     assert listings == [True, False]
 
 
+def test_writes_cost_the_listed_requests(cloud):
+    cloud.enforce_rules()
+    m, requests = cloud.mount("--writable", "--metadata-ttl", "1h"), []
+    os.listdir(m)
+    cloud.rule = lambda request: requests.append("LIST" if is_listing(request) else request.command)
+    costs = []
+    for step in (lambda: pathlib.Path(m, "new").write_bytes(b"1"), lambda: pathlib.Path(m, "f0").write_bytes(b"1"),
+                 lambda: pathlib.Path(m, "large").write_bytes(bytes(32 << 20)),
+                 lambda: os.rename(m.join("large"), m.join("moved"))):
+        step()
+        costs.append(" ".join(requests))
+        requests.clear()
+    assert costs == {"gcs": ["POST", "GET POST", "POST POST POST LIST", "GET POST DELETE"],
+                     "azure": ["PUT", "HEAD PUT", "PUT PUT PUT", "HEAD HEAD PUT PUT HEAD DELETE"]}[cloud.kind]
+
+
+def refused_save(cloud, response):
+    """Returns the error message of a save that gets this response."""
+    cloud.rule = lambda request: None if request.command in ("GET", "HEAD") else response
+    m = cloud.mount("--writable")
+    errno_of(pathlib.Path(m, "f0").write_bytes, b"new")
+    message = cloud.zc.ok("staged", "list", "--json", m).stdout
+    drop_kept(cloud.zc, m)
+    return message
+
+
 @on_gcs
-def test_the_listed_errors_for_google_are_those_of_a_failed_mount(cloud, guide, logins):
+def test_the_listed_errors_for_google_are_those_of_a_failed_mount_or_save(cloud, guide, logins):
     def refusal(status, text, *options):
         cloud.rule = lambda _: cloud.error(status, text)
         return cloud.refuses((), *options, env=logins.gcloud())
 
+    def zonal():
+        layout = 200, {}, b'{"kind": "storage#storageLayout", "locationType": "zone"}'
+        cloud.rule = lambda request: layout if request.route.endswith("/storageLayout") else None
+        return cloud.refuses((), "--writable")
+
     guide.assert_lists_errors([
         cloud.refuses((), env={}), cloud.refuses((), env=logins.gcloud("revoked")), refusal(403, "Forbidden"),
-        refusal(400, "Bucket is a requester pays bucket"), refusal(401, "Anonymous caller", "--no-sign-request")])
+        refusal(400, "Bucket is a requester pays bucket"), refusal(401, "Anonymous caller", "--no-sign-request"),
+        zonal(), *(refused_save(cloud, cloud.error(403, text))
+                   for text in ("Provided scope(s) are not authorized", "Object 'f0' is under active hold"))])
 
 
 @on_azure
-def test_the_listed_errors_for_azure_are_those_of_a_failed_mount(zc, cloud, guide):
+def test_the_listed_errors_for_azure_are_those_of_a_failed_mount_or_save(zc, cloud, guide):
     def refusal(*sas):
         return cloud.refuses((), env={"AZURE_STORAGE_SAS_TOKEN": cloud.emulator.sdk("sas", cloud.bucket.name, *sas)})
 
     guide.assert_lists_errors([
         zc.run("doctor", cloud.bucket.url).stdout, cloud.refuses((), env={}), refusal("r"),
-        cloud.refuses((), source=cloud.bucket.url + "?sig=1"), refusal("rl", -1)])
+        cloud.refuses((), source=cloud.bucket.url + "?sig=1"), refusal("rl", -1),
+        *(refused_save(cloud, cloud.error(409, code))
+          for code in ("LeaseIdMissing", "BlobImmutableDueToPolicy", "BlobOperationNotSupported"))])

@@ -5,7 +5,9 @@ import contextlib
 import json
 import os
 
+import pytest
 from servers import clouds
+from servers.cloud_rules import azure_error, rules_for
 
 FILES = {f"f{i}": b"data %d" % i for i in range(4)}
 
@@ -45,13 +47,32 @@ class Cloud(clouds.Front):
         return self.zc.fails("mount", "--cache-dir", cache, *endpoint, *options, source or self.bucket.url, point,
                              env=self.env if env is None else env, words=words).stderr
 
+    def enforce_rules(self, folders=False):
+        self.service = rules_for(self, folders=folders)
+
     def error(self, status, code, **headers):
         """Returns an error response in the service's format."""
         if self.kind == "gcs":
             body = json.dumps({"error": {"code": status, "message": code}})
             return status, {"x-guploader-uploadid": "1", **headers}, body.encode()
-        body = f'\ufeff<?xml version="1.0" encoding="utf-8"?><Error><Code>{code}</Code></Error>'
-        return status, {"x-ms-request-id": "1", "x-ms-error-code": code, **headers}, body.encode()
+        _, usual, body = azure_error(status, code)
+        return status, {**usual, **headers}, body
+
+
+@pytest.fixture(name="strict")
+def strict_cloud(cloud):
+    """An empty bucket, behind the rules of the real service."""
+    cloud.bucket = cloud.emulator.bucket({})
+    cloud.enforce_rules()
+    yield cloud
+    cloud.rule = lambda _: None
+    cloud.zc.finish()  # while the store still runs
+
+
+def errno_of(call, *arguments):
+    with pytest.raises(OSError) as failure:
+        call(*arguments)
+    return failure.value.errno
 
 
 def is_download(request):
@@ -59,7 +80,7 @@ def is_download(request):
 
 
 def is_listing(request):
-    return request.route.endswith("/o") or request.query.get("comp") == "list"
+    return request.command == "GET" and (request.route.endswith("/o") or request.query.get("comp") == "list")
 
 
 def walk(top):

@@ -2,6 +2,7 @@
 """Seeds for race.py, and comparisons of a mount with its store during and after a race."""
 
 import collections
+import dataclasses
 import json
 import os
 import pathlib
@@ -9,6 +10,7 @@ import re
 import threading
 
 from support.race import short
+from support.sources import CLOUDS
 from support.zcache import wait_for
 
 TEMPORARY = re.compile(r"\.tmp$|^\.|/\.")
@@ -16,15 +18,28 @@ FIRST, _, LAST = (os.environ.get("RACE_SEEDS") or "4").rpartition("-")
 SEEDS = range(int(FIRST or 1), int(LAST) + 1)
 
 
+@dataclasses.dataclass
+class CloudDirectory:
+    bucket: object
+    path: str
+
+    def __truediv__(self, name):
+        return CloudDirectory(self.bucket, f"{self.path}/{name}")
+
+    def files(self):
+        return {name: data.decode("ascii") for name, data in self.bucket.contents(self.path + "/").items()
+                if name and not name.endswith("/") and not os.path.basename(name).startswith(".zcache-")}
+
+
 def folder_of(source, place):
-    """Returns the local directory in which the store keeps the files of `place`."""
+    """Returns the directory in which the store keeps the files of `place`: a local one, or a CloudDirectory."""
     [store] = source.stores.values()
+    if source.kind in CLOUDS:
+        return CloudDirectory(store.bucket, place.name)
     return pathlib.Path(store.folder if source.kind == "file" else store.server.data + "/contract", place.name)
 
 
-def stored(top):
-    """Returns {path: contents} of the files in the store's directory. A symbolic link appears as "->target", as in
-    race.py."""
+def local_files(top):
     found = {}
     for folder, _, names in os.walk(top):
         for name in names:
@@ -35,9 +50,16 @@ def stored(top):
                 text = path.read_text("ascii")
             except FileNotFoundError:
                 continue
-            name = str(path.relative_to(top))
-            found[name.removesuffix(".rclonelink")] = "->" + text if name.endswith(".rclonelink") else text
+            found[str(path.relative_to(top))] = text
     return found
+
+
+def stored(top):
+    """Returns {path: contents} of the files in the store's directory. A symbolic link appears as "->target", as in
+    race.py."""
+    files = top.files() if isinstance(top, CloudDirectory) else local_files(top)
+    return {name.removesuffix(".rclonelink"): "->" + text if name.endswith(".rclonelink") else text
+            for name, text in files.items()}
 
 
 class Observer(threading.Thread):

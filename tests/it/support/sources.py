@@ -7,13 +7,17 @@ import shutil
 import signal
 import urllib.parse
 
+import pytest
 from servers import clouds, hdfs, s3
+from servers.cloud_rules import RulesProcess
 from servers.hdfs_router import SECOND
 from servers.knox import Knox
 from servers.s3_servers import S3_SERVERS
 from support.hub import HubStore
 
-READ_ONLY = ["hub", "gcs", "azure"]
+CLOUDS = ["gcs", "azure"]
+ON_CLOUDS = [pytest.param(kind, marks=pytest.mark.full) for kind in CLOUDS]  # the emulators are slow
+READ_ONLY = ["hub", *CLOUDS]  # unless a cloud source is writable itself
 KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY]
 
 
@@ -112,14 +116,16 @@ class S3Store:
 
 
 class CloudStore:
-    """A bucket of an emulator. The emulator keeps its data in memory, so an outage stops a proxy in front of it."""
+    """A bucket of an emulator, behind the rules of the real service. The emulator keeps its data in memory, so an
+    outage stops a proxy in front of it."""
 
     served = True
 
     def __init__(self, emulator):
         self.emulator = emulator.start()
         self.bucket = emulator.bucket({})
-        self.front = s3.FaultProxy(emulator)
+        self.server = RulesProcess(emulator)
+        self.front = s3.FaultProxy(self.server)
         self.port, self.env_via = self.front.port, emulator.env
         self.env = emulator.env(self.port)
         self.put_many, self.get, self.delete = self.bucket.put, self.bucket.get, self.bucket.delete
@@ -131,16 +137,19 @@ class CloudStore:
         self.bucket.put({path: data})
 
     def names(self, place):
-        return [key[len(place) + 1:] for key in self.bucket.keys(place + "/")]
+        return [name for name in self.bucket.contents(place + "/") if name and not name.endswith("/")]
 
     def kill(self):
         self.front.close()
 
     def start(self):
-        self.front = s3.FaultProxy(self.emulator, self.port)
+        self.front = s3.FaultProxy(self.server, self.port)
 
     def stop(self):
+        if self.front.process:  # a forked child of the test may keep its input open
+            self.front.process.kill()
         self.front.close()
+        self.server.stop()
         self.emulator.stop()
 
 

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import race
 from support.race_checks import drop_kept, folder_of, stored
-from support.sources import Source
+from support.sources import CLOUDS, Source
 from support.stores import servers_are_idle
 from support.zcache import wait_for
 
@@ -23,7 +23,9 @@ SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
 KILLS = int(os.environ.get("KILLS") or 4)
 
 
-@pytest.fixture(params=[("file", "--write-back"), ("versitygw", ""), ("versitygw", "--write-back")], ids="".join)
+@pytest.fixture(ids="".join, params=[
+    ("file", "--write-back"), ("versitygw", ""), ("versitygw", "--write-back"),
+    *(pytest.param((kind, option), marks=pytest.mark.full) for kind in CLOUDS for option in ("", "--write-back"))])
 def case(request, work):
     """Yields a place in a store, and the mount options."""
     kind, option = request.param

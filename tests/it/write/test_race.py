@@ -16,7 +16,7 @@ from servers.s3 import FaultProxy
 from support.paths import ROOT
 from support.race import Disk, Model, result
 from support.race_checks import SEEDS, Observer, compare, folder_of, stored
-from support.sources import Source
+from support.sources import CLOUDS, Source
 
 RACE = os.path.join(ROOT, "tests/it/support/race.py")
 PARALLEL_SEEDS = 4
@@ -31,6 +31,8 @@ FAULTS = {
 @pytest.fixture(ids=lambda case: "-".join(filter(None, case)), params=[
     ("file", "", ""), ("file", "--write-back", ""), ("versitygw", "", ""), ("versitygw", "--write-back", ""),
     ("versitygw", "", "refuses"), ("versitygw", "", "cuts"), ("versitygw", "--write-back", "cuts"),
+    *(pytest.param((kind, *rest), marks=pytest.mark.full) for kind in CLOUDS
+      for rest in (("", ""), ("--write-back", "cuts"))),
     pytest.param(("versitygw", "--write-back --defer-renames", "cuts"), marks=pytest.mark.full)])
 def case(request, work):
     """Provides (source, mount options, name of a fault set in FAULTS or "")."""
@@ -65,7 +67,7 @@ def test_concurrent_changes_are_linearizable(case, zc):
     if trouble:
         [store] = source.stores.values()
         proxy = FaultProxy(store.server)
-        env = {"AWS_ENDPOINT_URL": proxy.url}
+        env = store.env_via(proxy.port) if source.kind in CLOUDS else {"AWS_ENDPOINT_URL": proxy.url}
     mount = zc.mount(place.words(), "--writable", *options, env={**place.env(), **env})
     top = folder_of(source, place)
     for seed in SEEDS:

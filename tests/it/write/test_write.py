@@ -11,10 +11,10 @@ import threading
 
 import pytest
 from support.data import MIB, make_bytes
-from support.sources import Source
+from support.sources import ON_CLOUDS, Source
 from support.zcache import wait_for
 
-KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs"]
+KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", *ON_CLOUDS]
 SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
 STEPS = int(os.environ.get("WRITE_STEPS") or 300)
 

@@ -15,7 +15,7 @@ import urllib.parse
 import pytest
 from support.data import make_bytes
 from support.paths import helper_library
-from support.sources import Source
+from support.sources import ON_CLOUDS, Source
 from support.stores import servers_are_idle
 from support.zcache import alive, wait_for
 
@@ -24,7 +24,7 @@ SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 1)
 NAMES = ["a", "b", "c"]
 
 
-@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs"])
+@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs", *ON_CLOUDS])
 def source(request, base):
     made = Source(request.param, os.path.join(base, "recovery-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

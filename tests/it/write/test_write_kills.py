@@ -14,7 +14,7 @@ import pytest
 from support.data import make_bytes
 from support.fragments import quarantined_files
 from support.paths import helper_library
-from support.sources import Source
+from support.sources import ON_CLOUDS, Source
 from support.zcache import alive, wait_for
 
 SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
@@ -134,7 +134,7 @@ LOG = "events.out.tfevents.1"  # TensorBoard logs, like temporary names, are upl
 OTHERS = [f"f{i}" for i in range(5)]
 
 
-@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs"])
+@pytest.fixture(scope="module", params=["file", "versitygw", "webhdfs", *ON_CLOUDS])
 def any_source(request, base):
     made = Source(request.param, os.path.join(base, "records-" + request.param),
                   lambda: request.getfixturevalue("hdfs_cluster"))

@@ -7,9 +7,9 @@ import os
 import pytest
 from support.data import MIB, make_bytes
 from support.fragments import drop_fragments
-from support.sources import Source
+from support.sources import ON_CLOUDS, Source
 
-KINDS = ["versitygw", "file"]
+KINDS = ["versitygw", "file", *ON_CLOUDS]
 
 
 @pytest.fixture(scope="module", params=KINDS)
@@ -89,7 +89,10 @@ def test_a_large_file_is_changed_in_the_store(zc, place):
         assert f.read(MIB) == data[80 * MIB - 10:81 * MIB - 10]
     assert place.get("log") == data
     received, sent = traffic(m)
-    assert received < 60 * MIB and sent < 60 * MIB, (received, sent)
+    if place.source.kind == "gcs":  # Google copies no ranges, so each change uploads the file once
+        assert received <= len(data) and sent <= 2 * len(data), (received, sent)
+    else:
+        assert received < 60 * MIB and sent < 60 * MIB, (received, sent)
     assert m.read("log") == data
 
 
@@ -106,5 +109,6 @@ def test_a_large_file_of_the_cache_is_changed(zc, place):
     data[25 * MIB:25 * MIB + 7] = b"changed"
     assert place.get("db") == data
     received, sent = traffic(m)
-    assert received == 0 and sent - before < 25 * MIB, (received, sent - before)
+    limit = len(data) + 1 if place.source.kind == "gcs" else 25 * MIB  # Google copies no ranges
+    assert received == 0 and sent - before < limit, (received, sent - before)
     assert m.read("db") == data
