@@ -169,8 +169,9 @@ def test_each_form_of_credential_file_works_over_tls(zc, cloud, logins, text):
     azurite = cloud.emulator
     text = text.format(key=KEY, sas=azurite.sdk("sas", cloud.bucket.name), endpoint=azurite.endpoint(), client=CLIENT,
                        secret=SECRET, tenant=TENANT)
+    bundle = logins.write("bundle", "".join(Path(ca).read_text("ascii") for ca in (azurite.ca, logins.identity.ca)))
     m = zc.mount(cloud.bucket.url, *azurite.options(), "--azure-credentials", logins.write("login", text),
-                 "--ca-bundle", azurite.ca, env={**logins.client_secret("wrong"), "SSL_CERT_FILE": ""})
+                 "--ca-bundle", bundle, env={**logins.client_secret("wrong"), "SSL_CERT_FILE": ""})
     assert m.read("f0") == FILES["f0"]
 
 
