@@ -39,7 +39,8 @@ def sources(base, request):
     def get(kind):
         if kind not in made:
             made[kind] = Source(kind, os.path.join(base, "contract-" + kind),
-                                lambda: request.getfixturevalue("hdfs_router" if kind == "router" else "hdfs_cluster"))
+                                lambda: request.getfixturevalue("hdfs_router" if kind == "router" else "hdfs_cluster"),
+                                writes=False)
         return made[kind]
     yield get
     for s in made.values():

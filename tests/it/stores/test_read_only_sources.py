@@ -27,7 +27,7 @@ FILES = {"dir/small": b"small", "dir/large.bin": make_bytes(9 * MIB, 1), "other/
 
 @pytest.fixture(scope="module", params=READ_ONLY)
 def source(request, base):
-    made = Source(request.param, os.path.join(base, "read-only-" + request.param), None)
+    made = Source(request.param, os.path.join(base, "read-only-" + request.param), None, writes=False)
     yield made
     made.stop()
 

@@ -116,15 +116,14 @@ class S3Store:
 
 
 class CloudStore:
-    """A bucket of an emulator, behind the rules of the real service. The emulator keeps its data in memory, so an
-    outage stops a proxy in front of it."""
+    """A bucket of an emulator. The emulator keeps its data in memory, so an outage stops a proxy in front of it."""
 
     served = True
 
-    def __init__(self, emulator):
+    def __init__(self, emulator, rules):
         self.emulator = emulator.start()
         self.bucket = emulator.bucket({})
-        self.server = RulesProcess(emulator)
+        self.server = RulesProcess(emulator) if rules else emulator
         self.front = s3.FaultProxy(self.server)
         self.port, self.env_via = self.front.port, emulator.env
         self.env = emulator.env(self.port)
@@ -258,8 +257,9 @@ class RouterStore(HdfsStore):
 class Source:
     """A kind of source; .stores has the store of each prefix of the mount ("" for the whole)."""
 
-    def __init__(self, kind, folder, cluster):
-        """cluster: a function that gives one, started when it is first called."""
+    def __init__(self, kind, folder, cluster, writes=True):
+        """cluster: a function that gives one, started when it is first called. Unless mounts write, a cloud emulator
+        needs no proxy with the service's rules, which slows reads down."""
         self.kind, self.n = kind, 0
         make = {
             "file": lambda: {"": FileStore(folder)},
@@ -267,8 +267,8 @@ class Source:
             "ceph": lambda: {"": S3Store("ceph", folder)},
             "minio": lambda: {"": S3Store("minio", folder)},
             "seaweedfs": lambda: {"": S3Store("seaweedfs", folder)},
-            "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder))},
-            "azure": lambda: {"": CloudStore(clouds.Azurite(folder))},
+            "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder), writes)},
+            "azure": lambda: {"": CloudStore(clouds.Azurite(folder), writes)},
             "webhdfs": lambda: {"": HdfsStore(cluster(), "/contract")},
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},
