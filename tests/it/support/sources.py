@@ -7,13 +7,17 @@ import shutil
 import signal
 import urllib.parse
 
+import pytest
 from servers import clouds, hdfs, s3
+from servers.cloud_rules import RulesProcess
 from servers.hdfs_router import SECOND
 from servers.knox import Knox
 from servers.s3_servers import S3_SERVERS
 from support.hub import HubStore
 
-READ_ONLY = ["hub", "gcs", "azure"]
+CLOUDS = ["gcs", "azure"]
+ON_CLOUDS = [pytest.param(kind, marks=pytest.mark.full) for kind in CLOUDS]  # the emulators are slow
+READ_ONLY = ["hub", *CLOUDS]  # unless a cloud source is writable itself
 KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY]
 
 
@@ -116,10 +120,11 @@ class CloudStore:
 
     served = True
 
-    def __init__(self, emulator):
+    def __init__(self, emulator, rules):
         self.emulator = emulator.start()
         self.bucket = emulator.bucket({})
-        self.front = s3.FaultProxy(emulator)
+        self.server = RulesProcess(emulator) if rules else emulator
+        self.front = s3.FaultProxy(self.server)
         self.port, self.env_via = self.front.port, emulator.env
         self.env = emulator.env(self.port)
         self.put_many, self.get, self.delete = self.bucket.put, self.bucket.get, self.bucket.delete
@@ -131,16 +136,19 @@ class CloudStore:
         self.bucket.put({path: data})
 
     def names(self, place):
-        return [key[len(place) + 1:] for key in self.bucket.keys(place + "/")]
+        return [name for name in self.bucket.contents(place + "/") if name and not name.endswith("/")]
 
     def kill(self):
         self.front.close()
 
     def start(self):
-        self.front = s3.FaultProxy(self.emulator, self.port)
+        self.front = s3.FaultProxy(self.server, self.port)
 
     def stop(self):
+        if self.front.process:  # a forked child of the test may keep its input open
+            self.front.process.kill()
         self.front.close()
+        self.server.stop()
         self.emulator.stop()
 
 
@@ -249,8 +257,9 @@ class RouterStore(HdfsStore):
 class Source:
     """A kind of source; .stores has the store of each prefix of the mount ("" for the whole)."""
 
-    def __init__(self, kind, folder, cluster):
-        """cluster: a function that gives one, started when it is first called."""
+    def __init__(self, kind, folder, cluster, writes=True):
+        """cluster: a function that gives one, started when it is first called. Unless mounts write, a cloud emulator
+        needs no proxy with the service's rules, which slows reads down."""
         self.kind, self.n = kind, 0
         make = {
             "file": lambda: {"": FileStore(folder)},
@@ -258,8 +267,8 @@ class Source:
             "ceph": lambda: {"": S3Store("ceph", folder)},
             "minio": lambda: {"": S3Store("minio", folder)},
             "seaweedfs": lambda: {"": S3Store("seaweedfs", folder)},
-            "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder))},
-            "azure": lambda: {"": CloudStore(clouds.Azurite(folder))},
+            "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder), writes)},
+            "azure": lambda: {"": CloudStore(clouds.Azurite(folder), writes)},
             "webhdfs": lambda: {"": HdfsStore(cluster(), "/contract")},
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},
