@@ -13,8 +13,9 @@ import pytest
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
-USAGE = pathlib.Path(ROOT, "README.md").read_text().partition("\n## Usage\n")[2].partition("\n## ")[0]
-EXAMPLES = [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", USAGE, re.M)]
+README = pathlib.Path(ROOT, "README.md").read_text()
+EXAMPLES = [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", README, re.M)
+            if re.search(r"^    zcache ", block, re.M)]
 TRAIN = """
 import pathlib, sys
 assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"

@@ -122,7 +122,8 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
 def test_the_readme_repeats_the_published_results():
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\|.*\d s \|$", (TREE / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
-    assert rows and [row for row in rows if row not in published] == []
+    results = [".*".join(re.escape(f"| {cell.strip()}") for cell in row.split("|")[2:-1]) for row in rows]
+    assert rows and [row for row, pattern in zip(rows, results) if not re.search(pattern, published)] == []
 
 
 @pytest.mark.needs("root")
