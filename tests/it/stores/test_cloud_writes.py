@@ -211,6 +211,9 @@ def test_every_node_may_save_the_same_name(strict):
 
 @on_azure
 def test_a_save_larger_than_the_cache_waits_for_the_previous_one(strict):
+    def waits_without_parts(status):
+        return status["waits"]["full_cache"]["waiting"] and status["backend"]["in_flight"] == 1
+
     strict.bucket.put({"f": b"old"})
     m, top = mount(strict, "--write-back", "--cache-size", "64M")
     data, committing, release = make_bytes(80 * MIB, 2), threading.Event(), threading.Event()
@@ -220,7 +223,7 @@ def test_a_save_larger_than_the_cache_waits_for_the_previous_one(strict):
     with ThreadPoolExecutor(1) as pool:
         saved = pool.submit((top / "f").write_bytes, data)
         wait_for(lambda: os.stat(top / "f").st_size > 40 * MIB)
-        wait_for(lambda: sent_bytes(m) > 32 * MIB or m.status()["waits"]["full_cache"]["waiting"])
+        wait_for(lambda: saved.done() or waits_without_parts(m.status()))
         release.set()
         saved.result()
     assert m.umount().returncode == 0 and strict.bucket.get("f") == data
