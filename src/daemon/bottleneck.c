@@ -15,8 +15,10 @@
 
 #include <string.h>
 
-/* Waits are negligible if they are shorter than this share of the period. */
+/* Waits are negligible if they are shorter than both of these. The share of the period alone would
+ * hide a slow job on a mount that has been idle for days. */
 #define BOTTLENECK_MIN_SHARE 0.1
+#define BOTTLENECK_MIN_S 10.0
 /* A limit binds if it was reached for at least this share of the time that applications waited. */
 #define BOTTLENECK_BINDS 0.5
 /* A thread pool is saturated if its threads ran for this share of the period. */
@@ -243,7 +245,7 @@ json_t *zc_status_bottleneck(const json_t *v, double period_s)
     if (saturated)
         return saturated;
     const char *longest = NULL;
-    double longest_s = BOTTLENECK_MIN_SHARE * period_s;
+    double longest_s = ZC_MIN(BOTTLENECK_MIN_SHARE * period_s, BOTTLENECK_MIN_S);
     for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
         double s = zc_json_real(json_object_get(json_object_get(v, "waits"), c->name), "elapsed_s");
         if (s > longest_s) {

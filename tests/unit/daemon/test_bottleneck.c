@@ -87,6 +87,13 @@ static void rules(void **state)
     }
 }
 
+static void uptime_does_not_hide_a_slow_job(void **state)
+{
+    json_auto_t *status = json_pack("{s:{s:{s:f}}}", "waits", "store", "elapsed_s", 600.0);
+    json_auto_t *found = zc_status_bottleneck(status, 3 * 24 * 3600);
+    assert_string_equal(zc_json_text(found, "cause"), "store");
+}
+
 /* A limit that no advice mentions could bind without the user ever learning of it. */
 static void every_limit_is_named(void **state)
 {
@@ -116,8 +123,8 @@ static void busy_threads(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(rules),
-                                       cmocka_unit_test(every_limit_is_named),
-                                       cmocka_unit_test(busy_threads)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(rules), cmocka_unit_test(uptime_does_not_hide_a_slow_job),
+        cmocka_unit_test(every_limit_is_named), cmocka_unit_test(busy_threads)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
