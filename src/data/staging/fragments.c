@@ -50,8 +50,9 @@ static void fragment_supersede(struct zc_staged *f, const char *cause)
         file_record(f, false);
 }
 
-/* Returns true if a later file at `saved` takes the place of the fragment at `path`. Within one
- * mount, a file with another number or name may be a neighbour's, such as another shard. */
+/* Returns true if a later file at `saved` takes the place of the fragment at `path`. A file with
+ * another number may be another shard or run, so it counts only for an earlier mount's temporary
+ * file, which no application reads. */
 static bool path_succeeds(const char *saved, const char *path, bool inherited)
 {
     size_t parent_len = stage_parent_len(path);
@@ -60,7 +61,7 @@ static bool path_succeeds(const char *saved, const char *path, bool inherited)
     zc_autofree char *final = stage_final_path(path);
     if (strcmp(saved, path) == 0 || (final && strcmp(saved, final) == 0))
         return true;
-    return inherited &&
+    return inherited && zc_staged_is_temporary(path) &&
            (stage_is_nameless(path) || (final && order_series(saved) == order_series(final)));
 }
 
@@ -164,7 +165,7 @@ static const char *comparison_run(struct comparison *c)
             return "the removal of its directory";
     }
     /* The first page bounds the cost in a large directory. */
-    if (c->inherited || zc_staged_is_temporary(c->path))
+    if (zc_staged_is_temporary(c->path))
         comparison_request(c, &(struct zc_req){.op = ZC_OP_LIST, .path = parent},
                            comparison_saw_page);
     return c->succeeded ? BY_SAVE : NULL;

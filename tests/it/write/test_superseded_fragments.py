@@ -40,12 +40,13 @@ SUPERSEDING = {
 }
 # These count only after a remount.
 SUCCEEDING = {
-    "series": ("d/step-17.pt", "echo 1 >d/step-20.pt"),
+    "series": ("d/step-17.pt.tmp", "echo 1 >d/step-20.pt"),
     "random-name": ("d/.tmpa8Fk2q", "echo 1 >d/model.pt"),
 }
 UNRELATED = {
     "untouched": ("d/old.pt", ":"),
     "other-name": ("d/new.pt", "echo 1 >d/other.pt; rm d/old.pt"),
+    "other-number": ("d/rank-3.pt", "echo 1 >d/rank-4.pt"),
     "other-directory": ("d/new.pt", "mkdir e; echo 1 >e/new.pt"),
     "older-final-name": ("d/old.pt.tmp", ":"),
 }
