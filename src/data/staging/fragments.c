@@ -143,6 +143,19 @@ static void comparison_saw_page(struct zc_req *req)
     }
 }
 
+/* Returns true if the store's file is another save than the fragment's base, and not an earlier one.
+ * The base comes from the metadata cache, so it may have been outdated from the start. */
+static bool comparison_found_later_save(const struct comparison *c)
+{
+    if (c->own)
+        return false;
+    if (!c->base.known)
+        return c->stored.mtime_ns > c->written_ns;
+    /* Stores with marks date each upload, in whole seconds. In others a rename keeps an old time. */
+    return !c->same &&
+           (!c->source->be->traits.marks || c->stored.mtime_ns > c->written_ns - ZC_NS_PER_S);
+}
+
 /* Returns the change that has superseded the fragment, or NULL if the store shows none. */
 static const char *comparison_run(struct comparison *c)
 {
@@ -150,7 +163,7 @@ static const char *comparison_run(struct comparison *c)
     bool missing = r == -ENOENT || r == -ENOTDIR;
     if (r < 0 && !missing)
         return NULL;
-    if (r == 0 && !c->own && (c->base.known ? !c->same : c->stored.mtime_ns > c->written_ns))
+    if (r == 0 && comparison_found_later_save(c))
         return BY_SAVE;
     if (missing && c->base.known && c->base.version[0])
         return "the deletion of the file";

@@ -139,6 +139,16 @@ def test_an_unmount_or_a_removal_of_the_source_finds_another_clients_save(zc, bu
     assert unmount(m).returncode == 0
 
 
+def test_an_earlier_save_that_the_mount_has_not_seen_supersedes_nothing(zc, bucket):
+    bucket.write({"last.pt": b"seen"})
+    m = zc.mount(bucket.url, "--writable", "--metadata-ttl", "indefinite", server=bucket, keep=True)
+    assert m.read("last.pt") == b"seen"
+    bucket.write({"last.pt": b"unseen"})
+    time.sleep(1.1)
+    preempt(m, "last.pt")
+    assert unmount(m).returncode == 1
+
+
 def test_the_life_of_two_nodes_whose_jobs_are_preempted_resumed_and_deleted(zc, bucket):
     def start(i, **settings):
         return Nodes(zc).start(i, bucket.url, "--writable", server=bucket, keep=True, **settings)
