@@ -478,8 +478,11 @@ static void commit_unname(struct zc_staged *f)
     struct zc_stage_source *src = f->source;
     bool empty = f->size == 0 || !file_is_unsent(f);
     bool sealed = file_has_seal(f);
+    bool fragment = !empty && fragment_is_current(f);
     f->overwrite.superseded = false;
     pthread_mutex_unlock(&f->lock);
+    if (fragment) /* before its directory can be removed */
+        fragments_watch(f);
     /* One conflict hits all kept saves of a path. Only the newest stays in quarantine, or an operator
      * who retries each could replace it with an older one. */
     if (previous && sealed && commit_is_kept_in_quarantine(previous))

@@ -17,10 +17,10 @@
 
 #define SUPERSEDED_PREFIX FRAGMENT_PREFIX "superseded by "
 #define BY_SAVE "a later save"
+/* Ends the error message of a fragment once an object store has shown its directory. */
+#define DIRECTORY_SEEN "; the store has its directory"
 #define FRAGMENTS_WAIT_NS (3 * ZC_NS_PER_S) /* for the store's answers */
 #define FRAGMENTS_INTERVAL_MAX_NS (1800 * ZC_NS_PER_S)
-/* A change may precede the scan that finds a new fragment by this long. */
-#define FRAGMENTS_LAG_NS (4 * STAGE_TICK_NS)
 
 bool fragment_is_superseded(const char *error)
 {
@@ -34,9 +34,9 @@ bool fragment_is_current(const struct zc_staged *f)
            !fragment_is_superseded(f->error);
 }
 
-static void fragment_supersede(struct zc_staged *f, const char *cause)
+/* Replaces the error message of a current fragment. Takes ownership of `error`, which may be NULL. */
+static void fragment_set_error(struct zc_staged *f, char *error)
 {
-    char *error = zc_text_format(SUPERSEDED_PREFIX "%s", cause);
     pthread_mutex_lock(&f->lock);
     /* A quiesced stage's records may belong to the next daemon. */
     bool changes = error && fragment_is_current(f) && !atomic_load(&f->stage->frozen);
@@ -48,6 +48,20 @@ static void fragment_supersede(struct zc_staged *f, const char *cause)
     free(error);
     if (changes)
         file_record(f, false);
+}
+
+static void fragment_supersede(struct zc_staged *f, const char *cause)
+{
+    fragment_set_error(f, zc_text_format(SUPERSEDED_PREFIX "%s", cause));
+}
+
+static void fragment_note_directory(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    char *error = zc_text_format("%s" DIRECTORY_SEEN,
+                                 f->error ? f->error : FRAGMENT_PREFIX "its save was interrupted");
+    pthread_mutex_unlock(&f->lock);
+    fragment_set_error(f, error);
 }
 
 /* Returns true if a later file at `saved` takes the place of the fragment at `path`. A file with
@@ -74,11 +88,15 @@ struct comparison {
     char mark[ZC_MARK_BYTES];
     struct stage_base base;
     bool inherited;
+    /* A missing directory proves a removal only if it is known to have existed since the fragment's
+     * last write. In an object store, one without a marker also vanishes with its last file. */
+    bool directory_seen, directory_changed;
     int64_t written_ns; /* of the file's last write, by the store's clock as far as that is known */
     int64_t deadline_ns;
     /* Results. */
     struct zc_attr stored;
     bool same, own; /* the store's file is the base version, or an earlier save of this writer */
+    bool directory_found;
     bool succeeded; /* the listing has a later file that takes the fragment's place */
 };
 
@@ -89,6 +107,9 @@ static bool comparison_begin(struct comparison *c, const struct zc_staged *f, in
                              .path = strdup(f->path),
                              .base = f->precondition.base,
                              .inherited = f->inherited,
+                             .directory_seen = f->source->be->traits.directories ||
+                                               (f->error && strstr(f->error, DIRECTORY_SEEN)),
+                             .directory_changed = atomic_load(&f->fragment.directory_changed),
                              .written_ns = f->time.written_ns,
                              .deadline_ns = deadline_ns};
     memcpy(c->mark, f->mark, sizeof(c->mark));
@@ -174,7 +195,8 @@ static const char *comparison_run(struct comparison *c)
         return NULL;
     if (missing && *parent) {
         r = comparison_request(c, &(struct zc_req){.op = ZC_OP_STAT, .path = parent}, NULL);
-        if (r == -ENOENT || r == -ENOTDIR)
+        c->directory_found = r == 0;
+        if ((r == -ENOENT || r == -ENOTDIR) && (c->directory_seen || c->directory_changed))
             return "the removal of its directory";
     }
     /* The first page bounds the cost in a large directory. */
@@ -198,6 +220,8 @@ static void fragment_check(struct zc_staged *f, const struct zc_stage_source *sr
     comparison_end(&c);
     if (cause)
         fragment_supersede(f, cause);
+    else if (c.directory_found && !c.directory_seen)
+        fragment_note_directory(f);
 }
 
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)
@@ -287,12 +311,8 @@ void fragments_watch(struct zc_staged *f)
     if (!zc_list_empty(&f->link) && zc_list_empty(&f->fragment.link)) {
         zc_list_push_back(&all->watched, &f->fragment.link);
         atomic_store(&all->any, true);
-        int64_t now = zc_now_ns();
-        pthread_mutex_lock(&f->lock);
-        bool missed = f->inherited || now - atomic_load(&all->changed_ns) < FRAGMENTS_LAG_NS;
-        pthread_mutex_unlock(&f->lock);
         f->fragment.interval_ns = s->cfg.fragment_check_ns;
-        f->fragment.due_ns = missed ? now : now + f->fragment.interval_ns;
+        f->fragment.due_ns = zc_now_ns();
         zc_worker_post(&all->worker, &all->job, f->fragment.due_ns);
     }
     pthread_mutex_unlock(&s->lock);
@@ -306,16 +326,9 @@ static bool path_is_below(const char *path, const char *dir)
     return n == 0 || (strncmp(path, dir, n) == 0 && path[n] == '/');
 }
 
-/* Notes the time of a change, and returns true if it may concern a watched fragment. */
-static bool fragments_note_time(struct stage_fragments *all)
-{
-    atomic_store(&all->changed_ns, zc_now_ns());
-    return atomic_load(&all->any);
-}
-
 void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
 {
-    if (!s || !fragments_note_time(&s->fragments))
+    if (!s || !atomic_load(&s->fragments.any))
         return;
     struct stage_fragments *all = &s->fragments;
     pthread_mutex_lock(&s->lock);
@@ -323,6 +336,8 @@ void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src,
         pthread_mutex_lock(&f->lock);
         if (f->source == src &&
             (path_is_below(f->path, path) || path_succeeds(path, f->path, f->inherited))) {
+            if (*path && path_is_below(f->path, path))
+                atomic_store(&f->fragment.directory_changed, true);
             f->fragment.due_ns = 0;
             zc_worker_post(&all->worker, &all->job, 0);
         }
@@ -356,7 +371,7 @@ static struct zc_staged *fragments_find_succeeded(struct zc_stage *s,
 void fragments_note_upload(struct zc_staged *uploaded)
 {
     struct zc_stage *s = uploaded->stage;
-    if (!fragments_note_time(&s->fragments))
+    if (!atomic_load(&s->fragments.any))
         return;
     pthread_mutex_lock(&uploaded->lock);
     const struct zc_stage_source *src = uploaded->source;

@@ -8,17 +8,17 @@
 
 /* The fragments that are not superseded yet. The stage's lock covers the list. */
 struct stage_fragments {
-    struct zc_list watched;     /* struct zc_staged */
-    _Atomic int64_t changed_ns; /* the last upload or zc_stage_note_change */
-    _Atomic bool any;           /* false only if the list is empty */
-    struct zc_worker worker;    /* waits for the store */
+    struct zc_list watched;  /* struct zc_staged */
+    _Atomic bool any;        /* false only if the list is empty */
+    struct zc_worker worker; /* waits for the store */
     struct zc_job job;
 };
 
 /* A file's part of that state, under the stage's lock. */
 struct staged_fragment {
     struct zc_list link;
-    int64_t due_ns, interval_ns; /* of its next comparison with the store */
+    int64_t due_ns, interval_ns;    /* of its next comparison with the store */
+    _Atomic bool directory_changed; /* zc_stage_note_change has named one of its directories */
 };
 
 void fragments_init(struct stage_fragments *all);

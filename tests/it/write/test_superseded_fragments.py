@@ -103,6 +103,9 @@ def test_which_changes_supersede_a_fragment(zc, bucket, tmp_path, successor):
     time.sleep(0.05)
     preempt(m, *(f"{case}/{path}" for case, (path, _) in CASES.items()))
     time.sleep(1.1)  # the store's times have whole seconds
+    if successor == "other-mount":
+        wait_for(lambda: all("has its directory" in file["error"] for file in staged(m)
+                             if file["path"].startswith("directory-")))
     for case, (_, script) in CASES.items():
         subprocess.run(["sh", "-ec", f'cd "$0"; {script}', other.join(case)], check=True)
     if successor in ("other-mount", "directory-source"):
@@ -147,6 +150,17 @@ def test_an_earlier_save_that_the_mount_has_not_seen_supersedes_nothing(zc, buck
     time.sleep(1.1)
     preempt(m, "last.pt")
     assert unmount(m).returncode == 1
+
+
+def test_a_directory_that_has_vanished_with_its_last_stored_file_supersedes_nothing(zc, bucket):
+    """The job has deleted its only checkpoint during the next save, in a directory without a marker."""
+    bucket.write({"d/old.pt": b"old"})
+    m = zc.mount(bucket.url, "--writable", server=bucket, keep=True)
+    script = PREEMPTED.replace("os.kill", "os.unlink(path.replace('new.pt', 'old.pt')); os.kill")
+    assert subprocess.run([sys.executable, "-c", script, m.join("d/new.pt")], check=False).returncode == -9
+    assert unmount(m).returncode == 1
+    assert unmount(zc.mount(bucket.url, "--writable", server=bucket, keep=True, point=m.path,
+                            cache=m.cache)).returncode == 1
 
 
 def test_the_life_of_two_nodes_whose_jobs_are_preempted_resumed_and_deleted(zc, bucket):

@@ -297,7 +297,7 @@ void vfs_expire(struct zc_vfs *v, struct zc_vfs_source *s, const char *path, boo
                          tree ? ZC_CHANGED_TREE : ZC_CHANGED_DIRECTORY);
     remote_change_note(v, NULL);
     if (s->cfg.writable)
-        zc_stage_note_change(v->cfg.stage, &s->stage, path);
+        zc_stage_note_change(v->cfg.stage, &s->stage, ""); /* a refresh removes no directory */
     pthread_rwlock_rdlock(&v->lock);
     invalidate_directories(v, vfs_path_dir(v, s, path), tree, true);
     pthread_rwlock_unlock(&v->lock);
