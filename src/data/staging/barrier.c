@@ -71,12 +71,28 @@ static bool scope_contains(enum save_scope scope, const char *changed, const cha
     return true;
 }
 
-/* Returns true if the change is a deletion by the job that has made this save. If the daemon sees
- * neither process, paths that differ only in numbers count as one job's. */
+static enum name_change name_change_of(const struct barrier *b, const struct zc_staged *f)
+{
+    if (b->change.to)
+        return CHANGE_NEW_NAME;
+    if (log_is_journal(b->change.from))
+        return CHANGE_UNLINK_JOURNAL;
+    return b->created_ns > f->seal.sealed_ns ? CHANGE_UNLINK_NEWER : CHANGE_UNLINK;
+}
+
+static bool path_is_lock(const char *path)
+{
+    const char *suffix = strrchr(path, '.');
+    return suffix && strcmp(suffix, ".lock") == 0;
+}
+
+/* Returns true if the job that has made this save deletes what may be an older checkpoint. If the
+ * daemon sees neither process, paths that differ only in numbers count as one job's. */
 static bool barrier_is_by_saver(const struct barrier *b, const struct zc_staged *f)
 {
     const struct zc_stage_change *c = &b->change;
-    if (c->to || c->group != f->failures.group)
+    if (name_change_of(b, f) != CHANGE_UNLINK || path_is_lock(c->from) ||
+        c->group != f->failures.group)
         return false;
     return c->group || order_pattern(c->from) == order_pattern(f->path);
 }
@@ -102,15 +118,6 @@ static enum save_state save_state_of(const struct barrier *b, struct zc_staged *
         (f->rename.old_path && zc_staged_is_temporary(f->rename.old_path) && file_is_awaited(f)))
         return SAVE_TEMPORARY;
     return file_is_confirmed(f) ? SAVE_CONFIRMED : SAVE_UNREPORTED;
-}
-
-static enum name_change name_change_of(const struct barrier *b, const struct zc_staged *f)
-{
-    if (b->change.to)
-        return CHANGE_NEW_NAME;
-    if (log_is_journal(b->change.from))
-        return CHANGE_UNLINK_JOURNAL;
-    return b->created_ns > f->seal.sealed_ns ? CHANGE_UNLINK_NEWER : CHANGE_UNLINK;
 }
 
 static bool change_names(const struct zc_stage_change *c, const char *path)

@@ -296,6 +296,20 @@ def test_a_job_whose_save_has_found_the_store_full_keeps_its_stored_checkpoints(
     assert not held_back(m, CHECKPOINTS)
 
 
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+def test_a_job_whose_save_has_found_the_store_full_removes_its_journals_and_locks(zc, bucket, options):
+    removable = ["study.db-journal", "save.lock"]
+    for key in *removable, "step-1.pt":
+        bucket.put(key, key.encode())
+    m = bucket.mount(*options, "--bind", Nodes(zc).address(1))
+    with rejecting(bucket, m, "step-2.pt", FULL):
+        error_of(save_in_place, m.join("step-2.pt"), b"new")
+        with open(m.join("newer"), "wb") as file:
+            os.fsync(file.fileno())
+        wait_for(lambda: "newer" in bucket.stored_keys())
+        assert held_back(m, [*removable, "newer", "step-1.pt"]) == ["step-1.pt"]
+
+
 def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bucket):
     clock = IdleClock()
     env = bucket.proxy.env() | clock.environment(zc.binary)
