@@ -40,12 +40,13 @@ SUPERSEDING = {
 }
 # These count only after a remount.
 SUCCEEDING = {
-    "series": ("d/step-17.pt", "echo 1 >d/step-20.pt"),
+    "series": ("d/step-17.pt.tmp", "echo 1 >d/step-20.pt"),
     "random-name": ("d/.tmpa8Fk2q", "echo 1 >d/model.pt"),
 }
 UNRELATED = {
     "untouched": ("d/old.pt", ":"),
     "other-name": ("d/new.pt", "echo 1 >d/other.pt; rm d/old.pt"),
+    "other-number": ("d/rank-3.pt", "echo 1 >d/rank-4.pt"),
     "other-directory": ("d/new.pt", "mkdir e; echo 1 >e/new.pt"),
     "older-final-name": ("d/old.pt.tmp", ":"),
 }
@@ -102,6 +103,9 @@ def test_which_changes_supersede_a_fragment(zc, bucket, tmp_path, successor):
     time.sleep(0.05)
     preempt(m, *(f"{case}/{path}" for case, (path, _) in CASES.items()))
     time.sleep(1.1)  # the store's times have whole seconds
+    if successor == "other-mount":
+        wait_for(lambda: all("has its directory" in file["error"] for file in staged(m)
+                             if file["path"].startswith("directory-")))
     for case, (_, script) in CASES.items():
         subprocess.run(["sh", "-ec", f'cd "$0"; {script}', other.join(case)], check=True)
     if successor in ("other-mount", "directory-source"):
@@ -136,6 +140,27 @@ def test_an_unmount_or_a_removal_of_the_source_finds_another_clients_save(zc, bu
     bucket.write({"a/last.pt": b"a", "b/last.pt": b"b"})
     zc.ok("source", "remove", m, "/a")
     assert unmount(m).returncode == 0
+
+
+def test_an_earlier_save_that_the_mount_has_not_seen_supersedes_nothing(zc, bucket):
+    bucket.write({"last.pt": b"seen"})
+    m = zc.mount(bucket.url, "--writable", "--metadata-ttl", "indefinite", server=bucket, keep=True)
+    assert m.read("last.pt") == b"seen"
+    bucket.write({"last.pt": b"unseen"})
+    time.sleep(1.1)
+    preempt(m, "last.pt")
+    assert unmount(m).returncode == 1
+
+
+def test_a_directory_that_has_vanished_with_its_last_stored_file_supersedes_nothing(zc, bucket):
+    """The job has deleted its only checkpoint during the next save, in a directory without a marker."""
+    bucket.write({"d/old.pt": b"old"})
+    m = zc.mount(bucket.url, "--writable", server=bucket, keep=True)
+    script = PREEMPTED.replace("os.kill", "os.unlink(path.replace('new.pt', 'old.pt')); os.kill")
+    assert subprocess.run([sys.executable, "-c", script, m.join("d/new.pt")], check=False).returncode == -9
+    assert unmount(m).returncode == 1
+    assert unmount(zc.mount(bucket.url, "--writable", server=bucket, keep=True, point=m.path,
+                            cache=m.cache)).returncode == 1
 
 
 def test_the_life_of_two_nodes_whose_jobs_are_preempted_resumed_and_deleted(zc, bucket):
