@@ -128,11 +128,25 @@ def test_a_held_page_hides_no_change_of_another_node(zc, tmp_path, listed):
         zc.finish()
 
 
-@pytest.mark.parametrize("options", [(), ("--write-back",)], ids="".join)
 @pytest.mark.usefixtures("idle_clock")
-def test_new_directories_are_filled_without_listings(zc, options):
+def test_a_new_directory_is_listed_by_default(zc):
     with WriteStore() as store:
-        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1h", *options, server=store)
+        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1h", server=store)
+        os.listdir(m)
+        store.put("existed/checkpoint", b"x")  # without a marker, so mkdir succeeds
+        os.makedirs(m.join("existed"), exist_ok=True)
+        assert os.path.exists(m.join("existed/checkpoint"))
+
+        os.mkdir(m.join("job"))
+        store.put("job/result", b"x")
+        assert m.read("job/result") == b"x"
+        m.umount().check_returncode()
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_new_directories_are_filled_without_listings(zc):
+    with WriteStore() as store:
+        m = zc.mount("s3://bucket", "--writable", "--write-back", "--metadata-ttl", "1h", server=store)
         os.listdir(m)
         before = store.count(key="")
         for number in range(10):
@@ -145,7 +159,7 @@ def test_new_directories_are_filled_without_listings(zc, options):
 def test_a_new_directory_shows_the_files_of_other_clients_in_time(zc):
     clock = IdleClock()
     with WriteStore() as store:
-        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1h", server=store,
+        m = zc.mount("s3://bucket", "--writable", "--write-back", "--metadata-ttl", "1h", server=store,
                      env=clock.environment(zc.binary))
         os.listdir(m)
         store.put("existed/theirs", b"x")  # without a marker, so mkdir succeeds
@@ -170,8 +184,8 @@ def test_a_new_directory_shows_the_files_of_other_clients_in_time(zc):
 @pytest.mark.usefixtures("idle_clock")
 def test_a_new_directory_shows_the_file_of_another_node_at_once(zc):
     with WriteStore() as store:
-        first, second = nodes = [Nodes(zc).start(i, "s3://bucket", "--writable", "--metadata-ttl", "1h", server=store)
-                                 for i in (1, 2)]
+        first, second = nodes = [Nodes(zc).start(i, "s3://bucket", "--writable", "--metadata-ttl", "1h", *options,
+                                                 server=store) for i, options in ((1, ["--write-back"]), (2, []))]
         Nodes.meet(*nodes)
         os.listdir(first)
         os.mkdir(first.join("new"))

@@ -8,7 +8,8 @@
  *
  * The inherited listing is used only by a lookup that follows the mkdir at once, as when a tool
  * creates a file. An application that waits for another machine to fill its new directory gets a
- * listing from the store.
+ * listing from the store. So does every application without --write-back, because the inherited
+ * listing can hide a file that was written just after the mkdir.
  */
 #include "fs/vfs/metadata/new_dir.h"
 
@@ -24,7 +25,8 @@ int vfs_new_dir_add(struct zc_vfs *v, struct vfs_dir *parent, const char *name,
     pthread_rwlock_wrlock(&v->lock);
     pthread_mutex_lock(&parent->lock);
     bool absent = parent->state == VFS_LISTED && vfs_dir_find(parent, name) == UINT32_MAX;
-    uint32_t absent_s = absent && parent->src->keys_only ? parent->listed_s : 0;
+    bool inherits = parent->src->keys_only && parent->src->cfg.write_back;
+    uint32_t absent_s = absent && inherits ? parent->listed_s : 0;
     int r = vfs_dir_put(v, parent, name, attr, NULL, 0, &index);
     if (r == 0) {
         parent->entries[index].owner |= VFS_LOCAL_MTIME;
