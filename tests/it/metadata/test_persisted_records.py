@@ -11,6 +11,8 @@ import pytest
 from servers.writestore import Refusal, WriteStore
 from support.idle_clock import IdleClock
 from support.loopback import Nodes
+from support.machine import require
+from support.users import AS_USER, USER
 from support.zcache import wait_for
 
 RECORDS = ".zcache/attributes"
@@ -69,6 +71,7 @@ def test_rsync_transfers_only_files_whose_mode_has_changed(zc, store, tmp_path, 
         m.umount().check_returncode()
         return {(method, key) for method, key, *_ in store.requests[before:] if key.startswith("tree/")}
 
+    require("root")  # other owners always get write permission
     for mode in 0o644, 0o664, 0o444, 0o755, 0o775, 0o555:
         path = tmp_path / f"{mode:o}"
         path.write_text(path.name)
@@ -91,6 +94,7 @@ def test_other_mounts_follow_write_permissions_but_neither_hide_nor_expose_a_fil
             zc.ok("refresh", m)
         return [os.stat(m.join("f")).st_mode & 0o777 for m in mounts]
 
+    require("root")  # other owners always get write permission
     store.put("f", bytes(size), THEN)
     mounts = [mount(zc, store), mount(zc, store), mount(zc, store, "--file-mode", "0640")]
     os.utime(mounts[0].join("f"), (THEN, THEN))
@@ -100,6 +104,14 @@ def test_other_mounts_follow_write_permissions_but_neither_hide_nor_expose_a_fil
     os.chmod(mounts[1].join("f"), 0o444)
     zc.ok("refresh", mounts[1])
     assert modes() == [0o666, 0o444, 0o640]
+
+
+def test_a_restarted_job_copies_over_its_read_only_files(zc, store):
+    require("root")
+    for script in "chmod 444 a; chmod 555 b; cp -p a b copies", "cp -p a b copies":
+        m = mount(zc, store, "--allow-other", "--uid", str(USER))
+        subprocess.run([*AS_USER, "sh", "-ec", f"mkdir -p copies; {script}"], cwd=m, check=True)
+        m.umount().check_returncode()
 
 
 OTHER_CLIENTS = {

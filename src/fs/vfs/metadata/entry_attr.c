@@ -69,15 +69,16 @@ static bool mode_is_public(uint32_t mode)
 }
 
 /* Returns `mode` with the write permissions that a copying tool has set for a public file, along
- * with its time. Otherwise rsync would open each such file, which downloads it, to set them again. */
+ * with its time. Otherwise rsync would open each such file, which downloads it, to set them again.
+ * An owner other than root keeps the permission, or a repeated `cp -a` would fail. */
 static uint32_t mode_with_recorded_writers(const struct zc_vfs_source *s, uint32_t mode,
-                                           struct zc_attrs_value value)
+                                           uint32_t uid, struct zc_attrs_value value)
 {
     if (!s->cfg.persists_attrs || !s->cfg.writable || s->cfg.file_mode != ZC_ID_UNSET ||
         !mode_is_public(mode))
         return mode;
     bool recorded = value.flags & ZC_ATTRS_TIME_SET && mode_is_public(value.mode);
-    return (mode & ~0220U) | (recorded ? value.mode & 0220 : 0200);
+    return (mode & ~0220U) | (recorded ? value.mode & 0220 : 0200) | (uid ? 0200 : 0);
 }
 
 bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
@@ -96,10 +97,11 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     bool executes = value.flags & ZC_ATTRS_EXECUTABLE;
     bool new_mode = !owner.archived && executes != vfs_mode_executes(owner.mode);
     bool new_time = value.flags & ZC_ATTRS_TIME && value.mtime_ns != vfs_entry_mtime(d, e);
-    uint32_t mode = vfs_owner_shown(v, d->src, false, owner).mode;
+    const struct vfs_owner shown = vfs_owner_shown(v, d->src, false, owner);
+    uint32_t mode = shown.mode;
     if (new_mode)
         mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
-    uint32_t recorded = mode_with_recorded_writers(d->src, mode, value);
+    uint32_t recorded = mode_with_recorded_writers(d->src, mode, shown.uid, value);
     /* Only a later change on another mount overrides a mode that was set on this one. */
     if (recorded != mode && !owner.archived &&
         (owner.mode == ZC_ID_UNSET || value.revoked ||
