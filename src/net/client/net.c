@@ -78,8 +78,10 @@ int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out)
 
 struct zc_net *zc_net_for_uploads(struct zc_net *net)
 {
+    /* Long requests, such as copies, do not spread evenly, and an upload would wait behind them on a
+     * full loop. The caller limits the total. */
     const struct zc_net_config cfg = {.loops = net->n_loops,
-                                      .connections = net->n_loops * net->per_loop};
+                                      .connections = 2 * net->n_loops * net->per_loop};
     pthread_mutex_lock(&net->lock);
     bool runs = net->uploads || (!zc_net_stopped(net) && zc_net_new(&cfg, &net->uploads) == 0);
     struct zc_net *uploads = runs ? net->uploads : net;

@@ -26,7 +26,7 @@ struct zc_net_config {
 };
 
 int zc_net_new(const struct zc_net_config *cfg, struct zc_net **out);
-/* Returns a second client with the same configuration, for requests that wait for the local disk, so
+/* Returns a second client with twice the connections, for requests that wait for the local disk, so
  * that a hung disk blocks none of this client's loops. It starts at the first call, and is stopped and
  * freed with `net`. Returns `net` itself if it cannot start. */
 struct zc_net *zc_net_for_uploads(struct zc_net *net);

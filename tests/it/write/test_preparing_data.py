@@ -128,6 +128,22 @@ def test_a_directory_rename_shows_its_progress_and_leaves_connections_to_readers
         m.umount().check_returncode()
 
 
+def test_a_directory_rename_leaves_connections_to_uploads(zc):
+    released = threading.Event()
+    with WriteStore({f"data/a/{number}": b"x" for number in range(8)}) as store, ThreadPoolExecutor() as pool:
+        m = zc.mount("s3://bucket", "--writable", "--max-connections", "4", "--network-threads", "2", server=store)
+        store.before = lambda kind, _: kind == "copy" and released.wait(60)
+        rename = pool.submit(os.rename, m.join("data/a"), m.join("data/b"))
+        try:
+            wait_for(lambda: len(store.sent_of("copy")) == 3)
+            for name in "fghi":  # consecutive uploads may use different network threads
+                pool.submit(Path(m, name).write_bytes, b"x").result(20)
+        finally:
+            released.set()
+        rename.result()
+        m.umount().check_returncode()
+
+
 class EndlessDirectory(WriteStore):
     """Has ever more keys in the directory "a" for a recursive listing."""
 
