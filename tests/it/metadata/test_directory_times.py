@@ -118,32 +118,37 @@ def test_many_directories_are_checked_in_turns(zc):
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
 
 
-def test_a_scan_waits_for_no_check_and_all_parents_share_one_budget(zc):
-    samples = [f"{label}/{sample:02}" for label in "abcd" for sample in range(30)]
+def test_the_scans_of_all_parents_share_one_budget(zc):
+    samples = [f"{label}/{sample:02}" for label in "abcdefgh" for sample in range(30)]
     keys = [f"{sample}/{frame}" for sample in samples for frame in "fg"]
-    answers, held = threading.Event(), set()
+    ttl, checked = 3, set()
 
-    def hold(_, request):
+    def note(_, request):
         if request.query.get("prefix", "").count("/") == 2:
-            held.add(request.query["prefix"])
-            answers.wait(60)
+            checked.add(request.query["prefix"])
 
     def scan():
-        return {path: mtime(path) for label in "abcd" for path in Path(m, label).iterdir()}
+        return {path: mtime(path) for label in "abcdefgh" for path in Path(m, label).iterdir()}
 
     with WriteStore({key: key.encode() for key in keys}) as store:
-        m = zc.mount("s3://bucket", "--metadata-ttl", "3s", "--prefetch", "off", server=store)
+        m = zc.mount("s3://bucket", "--metadata-ttl", f"{ttl}s", "--prefetch", "off", server=store)
         before = {Path(m, sample): watch(m.join(sample)) for sample in samples}
-        store.delete("d/29/g")
-        time.sleep(4)
-        store.before, began = hold, time.monotonic()
-        try:
-            assert scan() == before
-            wait_for(lambda: len(held) > 1)  # a check that stat awaits would prevent a second one
-            assert len(held) <= 33 * (2 + (time.monotonic() - began) // 3)
-        finally:
-            answers.set()
+        time.sleep(ttl + 1)
+        store.before, began = note, time.monotonic()
+        assert scan() == before
+        assert 0 < len(checked) <= 33 * (2 + (time.monotonic() - began) // ttl)
+        store.delete("b/29/g")
         wait_for(lambda: scan() != before, step=0.5)
+
+
+def test_the_first_scan_after_the_ttl_shows_the_new_time(zc, idle_clock):
+    """A job selects the newest checkpoint like this, and an importer finds a new module."""
+    with WriteStore({"run/a/f": b"f", "run/a/g": b"g", "run/b/f": b"h"}) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1s", server=store)
+        before = {name: watch(m.join("run", name)) for name in "ab"}
+        store.delete("run/a/g")
+        idle_clock.wait(2)
+        assert [path.name for path in Path(m, "run").iterdir() if mtime(path) > before[path.name]] == ["a"]
 
 
 def test_the_first_scan_after_a_refresh_shows_the_new_time(zc):
@@ -186,7 +191,7 @@ def test_a_silent_store_delays_the_stat_of_only_one_directory(zc):
         before = [watch(m.join(name)) for name in names]
         store.delete("d/g")
         time.sleep(3)
-        assert not os.path.exists(m.join("e"))  # renews the root's listing without starting a scan
+        os.listdir(m)
         store.before = hold
         try:
             assert [mtime(m.join(name)) for name in names] == before and len(held) <= 1

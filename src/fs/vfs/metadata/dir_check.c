@@ -7,8 +7,9 @@
  * that at no extra cost. In a large directory, and without a TTL, lookups query single names. The
  * check is then *deferred*: it runs in the background, and only if no lookup has followed.
  *
- * A *scan*, such as `ls -l`, reads a directory and stats each subdirectory. Its checks are deferred
- * too, and share one budget per source, because a data set has many parents.
+ * A *scan*, such as `ls -l`, reads a directory and stats each subdirectory. Its checks share one
+ * budget per source, because a data set has many parents. They are not deferred, because `ls -t`
+ * would then select the wrong checkpoint, and an import after a listing would miss a new module.
  */
 #include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
@@ -31,8 +32,7 @@ struct check {
     struct vfs_dir *d;     /* pinned as long as `op` lasts */
     _Atomic unsigned refs; /* of the listing and the timer */
     bool answered;         /* under check_overdue_lock */
-    bool scan;
-    unsigned lookups; /* d->lookups when the check was deferred */
+    unsigned lookups;      /* d->lookups when the check was deferred */
     vfs_checked_fn *fn;
     void *user;
 };
@@ -213,9 +213,7 @@ static void check_run_deferred(struct zc_job *job, bool ending)
     zc_autofree struct check *c = zc_container_of(job, struct check, timer);
     struct vfs_dir *d = c->d;
     pthread_mutex_lock(&d->lock);
-    bool pays = c->scan ? !vfs_fresh(c->v, d, check_last_s(d))
-                        : d->lookups == c->lookups && check_pays(c->v, d);
-    bool lists = !ending && !vfs_dir_dead(d) && pays;
+    bool lists = !ending && !vfs_dir_dead(d) && d->lookups == c->lookups && check_pays(c->v, d);
     if (lists)
         d->check.begun_s = vfs_now_s(c->v);
     pthread_mutex_unlock(&d->lock);
@@ -224,13 +222,12 @@ static void check_run_deferred(struct zc_job *job, bool ending)
     check_end(c);
 }
 
-static void check_defer(struct zc_vfs *v, struct vfs_dir *d, bool scan)
+static void check_defer(struct zc_vfs *v, struct vfs_dir *d)
 {
     struct check *c = check_new(v, d);
     if (!c)
         return;
     c->timer.run = check_run_deferred;
-    c->scan = scan;
     pthread_mutex_lock(&d->lock);
     c->lookups = d->lookups;
     int64_t until_ns = d->check.until_ns = zc_now_ns() + CHECK_WAIT_NS;
@@ -247,14 +244,13 @@ static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn 
     bool scan = !defers && check_follows_readdir(v, d);
     pthread_mutex_lock(&d->lock);
     uint32_t last_s = check_last_s(d);
-    /* After `zcache refresh`, even the first scan must show the new time. */
-    scan = scan && d->live <= VFS_BIG_DIR && (last_s || d->state != VFS_LISTED);
-    defers = defers || scan || d->live > VFS_BIG_DIR;
+    defers = defers || d->live > VFS_BIG_DIR;
+    /* After `zcache refresh`, an exhausted budget of the source must not hide the new time. */
+    scan = scan && !defers && (last_s || d->state != VFS_LISTED);
     int64_t valid_ns = vfs_valid_ns(v, d, last_s);
     bool pending = zc_now_ns() < d->check.until_ns;
     bool joins = pending && !defers && d->listing;
-    bool may_defer = !pending && (scan ? !d->listing : d->state == VFS_LISTED && check_pays(v, d));
-    bool due = !valid_ns && (!defers || may_defer);
+    bool due = !valid_ns && (!defers || (!pending && d->state == VFS_LISTED && check_pays(v, d)));
     pthread_mutex_unlock(&d->lock);
     if ((due || joins) && check_is_overdue(d->src)) {
         fn(user, 0);
@@ -262,7 +258,7 @@ static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn 
     }
     due = joins || (due && check_admit(v, d, last_s, scan));
     if (due && defers)
-        check_defer(v, d, scan);
+        check_defer(v, d);
     else if (due && check_await(v, d, fn, user))
         return;
     /* The kernel must not serve a scan's unchecked time to a later stat, such as an importer's. */
