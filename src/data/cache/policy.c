@@ -132,7 +132,7 @@ _Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
 
 struct queue {
     uint32_t newest, oldest;
-    uint32_t n;
+    uint32_t n, insisting;
     uint64_t bytes, unread_bytes;
     /* Where the next search goes on: those behind it were refused. It starts afresh from the oldest
        after as many searches as there were refusals, so that a refused one costs two questions at
@@ -292,6 +292,13 @@ static uint64_t size_unread(const struct slot *s)
     return s->unread ? size_of(s) : 0;
 }
 
+static void policy_set_insists(struct zc_policy *p, struct slot *s, bool insists)
+{
+    struct queue *q = queue_of(p, s);
+    q->insisting = q->insisting - s->insists + insists;
+    s->insists = insists;
+}
+
 static void queue_push(struct zc_policy *p, enum place place, uint32_t i)
 {
     struct slot *s = slot_at(p, i);
@@ -305,6 +312,7 @@ static void queue_push(struct zc_policy *p, enum place place, uint32_t i)
         q->oldest = i;
     q->newest = i;
     q->n++;
+    q->insisting += s->insists;
     q->bytes += size_of(s);
     q->unread_bytes += size_unread(s);
 }
@@ -326,6 +334,7 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
     else
         q->oldest = s->prev;
     q->n--;
+    q->insisting -= s->insists;
     q->bytes -= size_of(s);
     q->unread_bytes -= size_unread(s);
     s->place = FREE;
@@ -652,7 +661,7 @@ bool zc_policy_has_priority(const struct zc_policy *p, uint32_t grows)
 
 void zc_policy_insist(struct zc_policy *p, uint32_t slot)
 {
-    slot_at(p, slot)->insists = true;
+    policy_set_insists(p, slot_at(p, slot), true);
 }
 
 void zc_policy_renew(struct zc_policy *p, uint32_t slot)
@@ -662,7 +671,7 @@ void zc_policy_renew(struct zc_policy *p, uint32_t slot)
     queue_unlink(p, slot);
     queue_push(p, place, slot);
     s->last = ++p->clock;
-    s->insists = true;
+    policy_set_insists(p, s, true);
 }
 
 void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved)
@@ -673,7 +682,8 @@ void zc_policy_preserve(struct zc_policy *p, uint32_t slot, bool preserved)
 void zc_policy_missed(struct zc_policy *p, uint32_t slot)
 {
     struct slot *s = slot_at(p, slot);
-    s->insists |= s->missed == MISSED_MOST;
+    if (s->missed == MISSED_MOST)
+        policy_set_insists(p, s, true);
     s->missed += s->missed < MISSED_MOST;
 }
 
@@ -763,7 +773,7 @@ void zc_policy_touch(struct zc_policy *p, uint32_t slot)
     s->single = s->gap == 0;
     s->gap = gap_mix(s->gap, gap);
     s->last = p->clock;
-    s->insists = false;
+    policy_set_insists(p, s, false);
     if (s->place == MAIN) {
         queue_unlink(p, slot);
         queue_push(p, MAIN, slot);
@@ -881,6 +891,12 @@ bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
             return true;
     }
     return false;
+}
+
+bool zc_policy_has_insisting(const struct zc_policy *p)
+{
+    const struct part *t = &p->parts[OWN];
+    return t->window.insisting || t->main.insisting;
 }
 
 /* A quarter of the window is left to the objects that are open, and to other readers' misses. */

@@ -109,6 +109,8 @@ uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user
 /* Returns true if abandoned objects probably hold `bytes` that may be evicted. */
 bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
                              bool (*may_evict)(void *user, uint32_t slot), void *user);
+/* Returns true if an object that may be evicted insists. */
+bool zc_policy_has_insisting(const struct zc_policy *p);
 /* Returns true if the newcomers that have been read can give up `bytes` for unread ones. */
 bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes);
 

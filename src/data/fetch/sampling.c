@@ -22,8 +22,11 @@
 #define HANDLE_SCORE 4U
 #define PROOF_SCORE (7 * HANDLE_SCORE)
 #define FOLLOWER_SCORE (3 * HANDLE_SCORE)
-/* A download that evicts other data needs this many times the seeks. */
-#define EVICTION_FACTOR 4U
+/* No job takes so many mere excerpts of one file, so each of these seeks counts for more. */
+#define LOADER_SCORE (32 * HANDLE_SCORE)
+#define LOADER_GAIN 8U
+/* A download that may evict warmed data needs this many times the seeks. */
+#define WARMED_FACTOR 4U
 #define PROOFS_MIN 2U
 #define FOLLOWERS_PER_PROOF 64U
 
@@ -145,14 +148,22 @@ static bool table_fits(const struct fetch_sampling *t, uint64_t capacity)
     return (double)t->bytes * (double)t->visits <= (double)capacity * (double)t->repeat_visits;
 }
 
+/* Returns the bytes that one seek pays for. */
+static uint64_t file_seek_cost(const struct sampled_file *file, bool has_space)
+{
+    if (!has_space)
+        return ZC_FETCH_MISS_COST / WARMED_FACTOR;
+    return ZC_FETCH_MISS_COST * (file->score >= LOADER_SCORE ? LOADER_GAIN : 1);
+}
+
 static bool file_is_sampled(const struct fetch_sampling *t, const struct sampled_file *file,
-                            uint64_t seek_cost)
+                            bool has_space)
 {
     bool follows = t->proven >= PROOFS_MIN && t->proven * FOLLOWERS_PER_PROOF >= t->files &&
                    file->visits >= FOLLOWER_SCORE / HANDLE_SCORE;
     return file->from_store && file->visits > 1 &&
            file->score >= (follows ? FOLLOWER_SCORE : PROOF_SCORE) &&
-           file->seeks * seek_cost >= file->size;
+           file->seeks * file_seek_cost(file, has_space) >= file->size;
 }
 
 static void file_note_seek(struct sampled_file *file, enum sampling_seek seek)
@@ -191,9 +202,9 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
     uint64_t capacity = zc_cache_usable_bytes(f->cache), budget = fetch_budget(via->src, true);
     if (!o->may_sample)
         return false;
-    uint64_t from = 0, bytes = 0, seek_cost = ZC_FETCH_MISS_COST;
-    if (!zc_cache_fits(f->cache, o->size, o->data_set_fits ? ZC_SPACE_ABANDONED : 0))
-        seek_cost /= EVICTION_FACTOR;
+    uint64_t from = 0, bytes = 0;
+    bool has_space = zc_cache_fits(f->cache, o->size,
+                                   ZC_SPACE_UNWARMED | (o->data_set_fits ? ZC_SPACE_ABANDONED : 0));
     pthread_mutex_lock(&t->lock);
     struct sampled_file *file = table_take(t, o);
     if (file) {
@@ -203,7 +214,7 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);
         from = file->requested;
-        if (file_is_sampled(t, file, seek_cost) && table_fits(t, capacity) &&
+        if (file_is_sampled(t, file, has_space) && table_fits(t, capacity) &&
             file->size - from <= budget)
             bytes = file_advance(file, 2 * f->cfg.ahead);
     }
