@@ -112,7 +112,7 @@ static void write_copy_target_found(struct cloud_write *w, int err)
     cloud_write_end(w, err);
 }
 
-static void write_copy(struct cloud_write *w);
+static void write_rewrite(struct cloud_write *w);
 
 static void write_rewritten(struct cloud_write *w, int err)
 {
@@ -124,14 +124,14 @@ static void write_rewritten(struct cloud_write *w, int err)
     else if (err < 0)
         cloud_write_end(w, err);
     else if (token)
-        write_copy(w);
+        write_rewrite(w);
     else
         cloud_write_succeed(w);
 }
 
 /* With an empty resource in the body, the copy gets the properties and the mark of its source. A copy
  * between storage classes or encryption keys takes several requests. */
-static void write_copy(struct cloud_write *w)
+static void write_rewrite(struct cloud_write *w)
 {
     struct http_call *c = &w->call;
     http_call_init(c, &w->op, HTTP_CALL_POST);
@@ -145,8 +145,30 @@ static void write_copy(struct cloud_write *w)
     if (w->page.next_token)
         zc_query_add(&c->url, "&rewriteToken=", w->page.next_token);
     http_call_header(c, "Content-Type: application/json");
-    zc_buf_adds(&c->text, "{}");
+    gcs_add_document(c, w->properties ? json_incref(w->properties) : json_object());
     cloud_write_send(w, write_check_rewrite, write_rewritten);
+}
+
+static void write_copy_source_found(struct cloud_write *w, int err)
+{
+    if (err == 0) {
+        json_auto_t *old = gcs_response_json(&w->call);
+        w->properties = old ? cloud_properties_inherit(old, ZC_KEEP_BYTES, true) : NULL;
+        err = cloud_properties_complete(w->properties, w->key, w->op.req->mark);
+    }
+    if (err < 0)
+        cloud_write_end(w, err);
+    else
+        write_rewrite(w);
+}
+
+/* A resource in the body replaces all properties, so a copy with a new mark has to repeat the others. */
+static void write_copy(struct cloud_write *w)
+{
+    if (w->op.req->mark[0])
+        cloud_write_lookup(w, w->source, write_copy_source_found);
+    else
+        write_rewrite(w);
 }
 
 const struct cloud_write_api gcs_write_api = {

@@ -10,7 +10,7 @@
  *   4. On S3, a relay: a multipart upload whose parts this machine downloads and uploads.
  *   5. Without multipart uploads or on HDFS, one GET and one PUT, for a small file only.
  *
- * A store with traits.whole_copies always starts with COPY.
+ * A store with traits.whole_copies always starts with COPY, and stores the request's mark, if any.
  * A copy of a file onto itself, which changes its attributes, uses only method 2.
  */
 #include "backend/layers/move.h"
@@ -444,13 +444,18 @@ static void copy_whole_done(void *arg, struct zc_req *req, int err)
 
 static void copy_whole(struct move_copy *c)
 {
-    const struct zc_req req = {.op = ZC_OP_COPY,
-                               .path = c->to,
-                               .source = c->from,
-                               .version = c->version,
-                               .headers = c->class,
-                               .no_replace = c->no_replace,
-                               .size = c->attr.size};
+    struct zc_req req = {.op = ZC_OP_COPY,
+                         .path = c->to,
+                         .source = c->from,
+                         .version = c->version,
+                         .headers = c->class,
+                         .no_replace = c->no_replace,
+                         .size = c->attr.size};
+    /* With the source's mark, a rival's copy of the same file would pass for this one. */
+    if (c->no_replace && copy_traits(c)->whole_copies) {
+        zc_mark_new("", c->mark);
+        strcpy(req.mark, c->mark);
+    }
     c->tried_whole = true;
     move_submit(c->m, &req, copy_whole_done, c);
 }

@@ -176,6 +176,27 @@ def test_a_write_whose_response_is_lost_takes_effect_once(strict, response):
     assert strict.bucket.contents() == {"moved": b"1" + LARGE, "d/": b""}
 
 
+def test_only_one_of_two_links_to_a_name_succeeds(strict):
+    (_, a), (_, b) = mount(strict), mount(strict)
+    (a / "job").write_bytes(b"data")
+    once(strict, "claim", lambda _: os.link(b / "job", b / "claim"))
+    assert errno_of(os.link, a / "job", a / "claim") == errno.EEXIST
+
+
+def test_a_link_to_a_file_without_a_mark_survives_a_lost_response(strict):
+    def lose(request):
+        assert strict.service(request)[0] < 300
+        raise ConnectionAbortedError
+
+    strict.bucket.put({"f": b"data"}, {"owner": "team"})
+    _, top = mount(strict)
+    pending = once(strict, "g", lose)
+    os.link(top / "f", top / "g")
+    assert not pending and strict.bucket.contents() == {"f": b"data", "g": b"data"}
+    (media_type, metadata), source_type = strict.bucket.properties("g"), strict.bucket.properties("f")[0]
+    assert media_type == source_type and metadata["owner"] == "team"
+
+
 @SIZES
 def test_data_that_is_damaged_in_transit_is_sent_again(strict, data):
     damaged = []
