@@ -29,6 +29,7 @@
 #define COPY_PART_MAX (5120 * ZC_MIB)
 #define COPY_MEMORY_MAX (64 * ZC_MIB) /* memory for bytes that pass through this machine */
 #define COPY_TRIES 3                  /* uploads to try if a concurrent writer invalidates them */
+#define COPY_TRIES_SHARED 21 /* the same with traits.shared_parts, where every rival's write does */
 
 static void copy_upload(struct move_copy *c);
 static void copy_whole(struct move_copy *c);
@@ -145,9 +146,10 @@ static void copy_aborted(void *arg, struct zc_req *req, int err)
     struct move_copy *c = arg;
     copy_clear(c);
     bool empty_part_refused = c->relays && c->attr.size == 0 && c->err == -EIO; /* Garage */
+    unsigned tries_max = copy_traits(c)->shared_parts ? COPY_TRIES_SHARED : COPY_TRIES;
     if (c->err == -ENOTSUP || empty_part_refused)
         copy_without_parts(c);
-    else if (c->err == -ENOENT && ++c->tries < COPY_TRIES)
+    else if (c->err == -ENOENT && ++c->tries < tries_max)
         copy_upload(c);
     else
         copy_end(c, c->err == -ENOENT ? -EIO : c->err);

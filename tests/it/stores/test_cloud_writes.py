@@ -231,6 +231,24 @@ def test_every_node_may_save_the_same_name(strict):
 
 
 @on_azure
+def test_a_rename_starts_again_after_each_rival(strict):
+    """As when every rank replaces one file with its own temporary file."""
+    rivals = [b"rank %d" % rank for rank in range(7)]
+
+    def outrun(request):
+        if written_key(request) == "final" and rivals:
+            strict.bucket.put({"final": rivals.pop()})
+            return azure_error(400, "InvalidBlockList")
+        return None
+
+    strict.bucket.put({"tmp": b"mine"})
+    _, top = mount(strict)
+    strict.rule = outrun
+    os.replace(top / "tmp", top / "final")
+    assert not rivals and strict.bucket.contents() == {"final": b"mine"}
+
+
+@on_azure
 def test_a_save_larger_than_the_cache_waits_for_the_previous_one(strict):
     strict.bucket.put({"f": b"old"})
     m, top = mount(strict, "--write-back", "--cache-size", "64M")
