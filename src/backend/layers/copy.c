@@ -10,7 +10,7 @@
  *   4. On S3, a relay: a multipart upload whose parts this machine downloads and uploads.
  *   5. Without multipart uploads or on HDFS, one GET and one PUT, for a small file only.
  *
- * A store with traits.whole_copies always starts with COPY.
+ * A store with traits.whole_copies always starts with COPY, and stores the request's mark, if any.
  * A copy of a file onto itself, which changes its attributes, uses only method 2.
  */
 #include "backend/layers/move.h"
@@ -29,6 +29,7 @@
 #define COPY_PART_MAX (5120 * ZC_MIB)
 #define COPY_MEMORY_MAX (64 * ZC_MIB) /* memory for bytes that pass through this machine */
 #define COPY_TRIES 3                  /* uploads to try if a concurrent writer invalidates them */
+#define COPY_TRIES_SHARED 21 /* the same with traits.shared_parts, where every rival's write does */
 
 static void copy_upload(struct move_copy *c);
 static void copy_whole(struct move_copy *c);
@@ -146,9 +147,10 @@ static void copy_aborted(void *arg, struct zc_req *req, int err)
     struct move_copy *c = arg;
     copy_clear(c);
     bool empty_part_refused = c->relays && c->attr.size == 0 && c->err == -EIO; /* Garage */
+    unsigned tries_max = copy_traits(c)->shared_parts ? COPY_TRIES_SHARED : COPY_TRIES;
     if (c->err == -ENOTSUP || empty_part_refused)
         copy_without_parts(c);
-    else if (c->err == -ENOENT && ++c->tries < COPY_TRIES)
+    else if (c->err == -ENOENT && ++c->tries < tries_max)
         copy_upload(c);
     else
         copy_end(c, c->err == -ENOENT ? -EIO : c->err);
@@ -445,13 +447,18 @@ static void copy_whole_done(void *arg, struct zc_req *req, int err)
 
 static void copy_whole(struct move_copy *c)
 {
-    const struct zc_req req = {.op = ZC_OP_COPY,
-                               .path = c->to,
-                               .source = c->from,
-                               .version = c->version,
-                               .headers = c->class,
-                               .no_replace = c->no_replace,
-                               .size = c->attr.size};
+    struct zc_req req = {.op = ZC_OP_COPY,
+                         .path = c->to,
+                         .source = c->from,
+                         .version = c->version,
+                         .headers = c->class,
+                         .no_replace = c->no_replace,
+                         .size = c->attr.size};
+    /* With the source's mark, a rival's copy of the same file would pass for this one. */
+    if (c->no_replace && copy_traits(c)->whole_copies) {
+        zc_mark_new("", c->mark);
+        strcpy(req.mark, c->mark);
+    }
     c->tried_whole = true;
     move_submit(c->m, &req, copy_whole_done, c);
 }
