@@ -74,7 +74,7 @@ static void orphan_check(struct orphan_req *r)
 static bool orphan_wrote_target(const struct orphan_req *r, const struct zc_result *found)
 {
     const struct zc_req *in = &r->base.in;
-    if (in->op != ZC_OP_COPY)
+    if (in->op != ZC_OP_COPY || in->mark[0])
         return in->mark[0] && found->mark && zc_mark_same_writer(found->mark, in->mark);
     return strcmp(found->attr.version, in->version) == 0 ||
            (r->source_mark[0] && found->mark && strcmp(found->mark, r->source_mark) == 0);
