@@ -34,6 +34,7 @@
 #define ADVANCES_EARLY 12
 #define ADVANCES_LATE 3
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
+#define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
 #define JOB_PAUSE_S 120U    /* a read after this pause belongs to another job */
 #define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
 #define WASTE_SHARE 4U
@@ -133,7 +134,8 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
         f->read += size;
         f->kinds |= kind;
         feedback_visit(f, a.index);
-        float position = (float)a.index + within;
+        /* The files of one sample may be read in any order, so a large directory ignores theirs. */
+        float position = (float)a.index + (a.d->n < ORDER_ENTRIES ? within : 0);
         feedback_note_position(a.d, position, now_s);
         within = position / (float)ZC_MAX(a.d->n, a.index + 1);
     }

@@ -60,6 +60,7 @@
 {"split-sixth-of-samples", read_files, {{600, 4}, SMALL, 4, 4}, {0, FILTERED, 6}, 0},
 {"split-eighth-8-workers", read_files, {{4096}, SMALL}, {0, FILTERED, 8, 8, 16}, BOUNDED},
 {"split-eighth-of-classes", read_files, {{16, 256}, SMALL}, {0, FILTERED, 8}, BOUNDED},
+{"split-eighth-of-unsorted", read_files, {{512, 16}, SMALL, 16, 16}, {0, FILTERED, 8, 32, 1, .scrambles = true}, BOUNDED},
 {"split-20th", read_files, {{4000}, SMALL}, {0, RANDOM, 20}, BOUNDED},
 
 /* Random subsets. A dense one looks like the beginning of an epoch, but a sparse one must not. */
