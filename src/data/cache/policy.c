@@ -882,12 +882,16 @@ bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
 {
     uint32_t i = policy_find_abandoned(p, may_evict, user);
     uint64_t found = 0;
-    for (unsigned n = 1; i != NONE; n++, i = slot_at(p, i)->prev) {
+    for (unsigned n = 0, skipped = 0; i != NONE && skipped < SKIP_MAX; i = slot_at(p, i)->prev) {
         const struct slot *s = slot_at(p, i);
         if (!horizon_excludes(&p->horizon, p->clock, s->last))
             break;
-        found += !s->insists && may_evict(user, i) ? size_of(s) : 0;
-        if (found >= bytes || n == SURVEY_MAX)
+        if (s->insists || !may_evict(user, i)) {
+            skipped++;
+            continue;
+        }
+        found += size_of(s);
+        if (found >= bytes || ++n == SURVEY_MAX)
             return true;
     }
     return false;

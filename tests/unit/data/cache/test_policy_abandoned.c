@@ -175,10 +175,29 @@ static void prefetched_newcomers_wait_for_their_reader_for_a_while(void **state)
     zc_policy_free(w.p);
 }
 
+static void warmed_data_is_not_counted_as_abandoned_space(void **state)
+{
+    struct world w = {.open = NONE};
+    assert_int_equal(zc_policy_new(RESIDENTS * SIZE, &w.p), 0);
+    use_range(&w, 0, RESIDENTS, false);
+    assert_false(zc_policy_has_insisting(w.p));
+    for (uint32_t object = 1; object < RESIDENTS; object++)
+        zc_policy_insist(w.p, object);
+    ends(&w);
+    assert_true(zc_policy_has_insisting(w.p));
+    assert_true(zc_policy_has_abandoned(w.p, SIZE, may_evict, &w));
+    assert_false(zc_policy_has_abandoned(w.p, 2 * SIZE, may_evict, &w));
+    zc_policy_remove(w.p, 1);
+    use_range(&w, 2, RESIDENTS - 2, false);
+    assert_false(zc_policy_has_insisting(w.p));
+    zc_policy_free(w.p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_abandoned_data_gives_way),
+        cmocka_unit_test(warmed_data_is_not_counted_as_abandoned_space),
         cmocka_unit_test(prefetched_newcomers_wait_for_their_reader_for_a_while),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
