@@ -185,9 +185,11 @@ def test_a_pause_between_epochs_does_not_make_a_node_prefetch_everything(zc):
         for name in theirs:
             other.read(name)
         time.sleep(1.5)
-        for name in mine[::8]:
-            m.read(name)
-        wait_for(lambda: prefetched(m) >= len(mine) // 8)  # it owns a random half of about 60 candidates
+        # Backward and without a stride, so that all 112 other files are candidates. It owns a random half.
+        for group in range(4):
+            for i in (30 - group, 17, 9, 0):
+                m.read(mine[32 * group + i])
+        wait_for(lambda: prefetched(m) >= len(mine) // 5)
         counts = []
         wait_for(lambda: counts.append(prefetched(m)) or counts[-2:] == [counts[-1]] * 2, step=0.3)
         assert counts[-1] <= 0.7 * len(mine)
