@@ -367,6 +367,12 @@ static double policy_weight(const struct slot *s)
     return bytes / (bytes + (double)REQUEST_WORTH);
 }
 
+/* A resident that was loaded from the index and has not been used since may have been warmed. */
+static bool slot_may_be_abandoned(const struct slot *s)
+{
+    return !s->insists && !s->fresh;
+}
+
 /* Returns the oldest abandoned resident that may go, or NONE. */
 static uint32_t policy_find_abandoned(struct zc_policy *p,
                                       bool (*may_evict)(void *user, uint32_t slot), void *user)
@@ -377,7 +383,7 @@ static uint32_t policy_find_abandoned(struct zc_policy *p,
         p->abandoned_hand = i;
         if (!horizon_excludes(&p->horizon, p->clock, s->last))
             break;
-        if (!s->insists && may_evict(user, i))
+        if (slot_may_be_abandoned(s) && may_evict(user, i))
             return i;
         i = s->prev;
     }
@@ -886,7 +892,7 @@ bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
         const struct slot *s = slot_at(p, i);
         if (!horizon_excludes(&p->horizon, p->clock, s->last))
             break;
-        if (s->insists || !may_evict(user, i)) {
+        if (!slot_may_be_abandoned(s) || !may_evict(user, i)) {
             skipped++;
             continue;
         }

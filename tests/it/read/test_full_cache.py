@@ -50,6 +50,16 @@ def test_abandoned_data_gives_way_to_a_data_set_that_fits(zc, tmp_path, period, 
         assert epoch(m, earlier) <= RESIDENTS // 16 * FILE
 
 
+def test_warmed_data_is_not_abandoned_after_an_upgrade(zc, tmp_path):
+    warmed, new = make(tmp_path, "warmed", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
+    m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
+    zc.ok("warm", m.join("warmed"))
+    zc.ok("upgrade", "--program", zc.binary, m)
+    time.sleep(3)
+    epoch(m, new)
+    assert epoch(m, warmed) == 0
+
+
 def test_a_scan_prefetches_beside_data_in_use(zc, tmp_path):
     earlier, scan = make(tmp_path, "earlier", RESIDENTS), make(tmp_path, "scan", 200, 4 * KIB)
     m = zc.mount(f"file://{tmp_path}", size=f"{CACHE_MIB}MiB")
