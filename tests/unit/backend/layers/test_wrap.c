@@ -467,7 +467,7 @@ static void chance_is_the_seeds(void **state)
 
 /* The last two answers to the requests of a step come at one moment, on two loops. */
 struct step {
-    struct zc_layer layer;
+    struct move_layer layer;
     struct move m;
     struct move_each each;
     _Atomic unsigned turn, answered, ends;
@@ -504,10 +504,11 @@ static void *step_answer(void *arg)
 
 static void step_ends_once(void **state)
 {
-    struct step s = {.layer.lock = PTHREAD_MUTEX_INITIALIZER};
+    struct step s = {.layer.layer.lock = PTHREAD_MUTEX_INITIALIZER};
     pthread_t other;
     unsigned wrong = 0;
-    s.m.base.layer = &s.layer;
+    s.m.base.layer = &s.layer.layer;
+    zc_list_init(&s.m.link);
     assert_int_equal(pthread_create(&other, NULL, step_answer, &s), 0);
     for (unsigned turn = 1; turn <= TURNS; turn++) {
         s.each = (struct move_each){.m = &s.m, .n = 2, .one = step_one, .all = step_all};
