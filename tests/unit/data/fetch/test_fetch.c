@@ -295,7 +295,8 @@ static void test_a_source_that_is_there_twice(void **state)
         }
         assert_true(x.done == 1 && x.err < 0 && y.done == 0);
         zc_object_prefetch(again, CT_CHUNK, FT_SIZE, ZC_PRIO_AHEAD);
-        ft_serve_all(&second);
+        /* The responses pass through the disk threads of the first fetcher. */
+        ft_serve_all(&(struct ft_world){.fetch = w.fetch, .s = second.s});
         assert_true(y.done == 1 && y.err == 0 && ft_good(again, 0, CT_CHUNK));
         assert_true(zc_object_complete(o));
         assert_int_equal(w.s->n, 1);
