@@ -165,7 +165,7 @@ def names_in(value):
     return found
 
 
-def test_json_is_described(zc, tree):
+def test_json_is_described(zc, tree, stores, new_bucket):
     """Each name that status prints is in its page, and the page has no others."""
     point, cache = zc.place()
     port = s3.free_port()
@@ -180,6 +180,11 @@ def test_json_is_described(zc, tree):
     with open(saved := zc.work + "/saved.json", "w", encoding="ascii") as f:
         json.dump(m.status(), f)
     printed |= names_in(json.loads(zc.ok("status", "--json", "--since", saved, m.path).stdout))
+    store = stores.get("versitygw")
+    locking = zc.mount(f"s3://{new_bucket(store)}", "--writable", "--global-locks", server=store)
+    with open(locking.join("a.lock"), "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        printed |= names_in({"locks": locking.status()["locks"]})
     with open(os.path.dirname(zc.binary) + "/man/zcache-status.1", encoding="ascii") as f:
         text = f.read()
     page = text[text.index(".SH JSON"):text.index(".SH SEE ALSO")]
@@ -190,6 +195,8 @@ def test_json_is_described(zc, tree):
     other = {"on", "in", "alive", "suspect", "dead", "left", "zcache", "free", "warm", "and", "since_s", "error",
              "alone", "or", "split", "bytes_per_s", "left_s", "threads", "filling", "degraded",
              "last_foreign_response", "age_s", "paused_s"}
+    other |= {"awaited", "held", "lost", "holder"}  # a lock file's states, and another mount's host
+    other |= {"from", "to", "elapsed_s", "phase", "keys", "done"}  # only during a directory rename
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
     assert printed - bold == set(), "not in the page"
     assert bold - printed - other == set(), "not printed"
