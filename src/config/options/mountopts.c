@@ -188,8 +188,8 @@ static const struct zc_opt mount_rows[] = {
      "How long failed lookups are cached. Default: as --metadata-ttl.", .flags = ZC_OPT_SOURCE,
      .group = GROUP_METADATA},
     {"max-connections", 0, ZC_OPT_UINT, AT(max_connections), "N",
-     "Requests to the source in flight at once. Default: 64; for S3, 6 per processor, from 64 to "
-     "768.",
+     "Requests to the source in flight at once. Default: 64; for object stores, 6 per processor, "
+     "from 64 to 768.",
      1, 1024, .flags = ZC_OPT_SOURCE, .group = GROUP_TUNING},
     {"max-download-rate", 0, ZC_OPT_SIZE, AT(max_download_rate), "SIZE",
      "Bandwidth limit, in bytes per second, of 'zcache warm' and read-ahead from the source. Reads "
@@ -381,7 +381,7 @@ static const struct zc_opt mount_rows[] = {
      "'owner-only', up to 5% of the cache. Default: local.",
      .choices = "local|owner-only", .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"share-listings", 0, ZC_OPT_CHOICE, AT(share_listings), "auto|on|off",
-     "Share directory listings: auto, among nodes with the same S3 credentials; on, among all "
+     "Share directory listings: auto, among nodes with the same credentials; on, among all "
      "nodes with this setting, which must have equal permissions. Default: auto.",
      .choices = "auto|on|off", .flags = ZC_OPT_CLUSTER, .group = GROUP_CLUSTER},
     {"max-peer-rate", 0, ZC_OPT_SIZE, AT(max_peer_rate), "SIZE",
