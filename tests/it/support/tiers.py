@@ -29,6 +29,8 @@ TESTS = {
 }
 # The gate has these directories, without their cases on Hadoop and Ceph.
 GATE_AREAS = {"cache", "metadata", "read", "upgrade", "write"}
+# These files of its directories are left to the nightly tier. The view is opt-in, and its tests build old releases.
+OUTSIDE_GATE = {"test_kernel_view.py"}
 # file -> its tests in the gate, or single cases of them. Those on HDFS share one cluster.
 GATE_TESTS = {
     "test_cluster.py": ["test_a_node_is_killed_while_all_read", "test_without_the_key_there_is_nothing"],
@@ -101,7 +103,7 @@ def is_default(item):
 
 
 def is_in_gate(item):
-    if item.get_closest_marker("full"):
+    if item.get_closest_marker("full") or item.path.name in OUTSIDE_GATE:
         return False
     if {item.name, item.originalname} & set(GATE_TESTS.get(item.path.name, ())):
         return True
