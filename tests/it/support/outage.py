@@ -68,7 +68,7 @@ CALLS = {
                   "sys.exit(ctypes.CDLL(None).fallocate(fd, 1, long(0), long(4 * MIB)))", {"g": NEW}),
     "writeback": (MAPPED, "m[:] = NEW * MIB; m.flush()", {"g": NEW * MIB}),
 }
-EXTRA_OBJECTS = {"lookup": "cold/f", "readdir": "cold/f", "readlink": "link.rclonelink"}
+EXTRA_OBJECTS = {"lookup": "0-{}-lookup/f", "readdir": "0-{}-readdir/f", "readlink": "{}/readlink/link.rclonelink"}
 
 
 def is_working(daemon):
@@ -144,13 +144,17 @@ class Outage:
         client = self.server.client()
         for ending, call in rows:
             if call in EXTRA_OBJECTS:
-                client.put_object(Bucket=self.bucket, Key=f"{ending}/{call}/{EXTRA_OBJECTS[call]}", Body=b"f")
-        jobs = {row: self.job("/".join(row), *CALLS[row[1]][:2]) for row in rows}
+                client.put_object(Bucket=self.bucket, Key=EXTRA_OBJECTS[call].format(ending), Body=b"f")
+        # One listing can bring a job's directory with its siblings and all their descendants, so "cold" lies apart.
+        jobs = {(ending, call): self.job(f"{ending}/{call}", CALLS[call][0],
+                                         CALLS[call][1].replace("'cold", f"'../../0-{ending}-{call}"))
+                for ending, call in rows}
         self.filler = self.job("", "fd = written('filler')", "for _ in range(66): os.write(fd, bytes(MIB))")
         self.stall(stall)
         self.call(self.filler)
         self.call(*jobs.values())
-        assert [row for row, job in jobs.items() if job.poll() is not None] == []
+        ended = {row: job.returncode for row, job in jobs.items() if job.poll() is not None}
+        assert not ended, ended
         return jobs
 
     def stored(self, key):
