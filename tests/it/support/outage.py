@@ -68,7 +68,7 @@ CALLS = {
                   "sys.exit(ctypes.CDLL(None).fallocate(fd, 1, long(0), long(4 * MIB)))", {"g": NEW}),
     "writeback": (MAPPED, "m[:] = NEW * MIB; m.flush()", {"g": NEW * MIB}),
 }
-EXTRA_OBJECTS = {"lookup": "0-{}-lookup/f", "readdir": "0-{}-readdir/f", "readlink": "{}/readlink/link.rclonelink"}
+COLD_CALLS = ("lookup", "readdir")
 
 
 def is_working(daemon):
@@ -143,13 +143,18 @@ class Outage:
                    {f"{ending}/large": bytes(5 * MIB) for ending in endings})
         client = self.server.client()
         for ending, call in rows:
-            if call in EXTRA_OBJECTS:
-                client.put_object(Bucket=self.bucket, Key=EXTRA_OBJECTS[call].format(ending), Body=b"f")
-        # One listing can bring a job's directory with its siblings and all their descendants, so "cold" lies apart.
+            if call == "readlink":
+                client.put_object(Bucket=self.bucket, Key=f"{ending}/{call}/link.rclonelink", Body=b"f")
+        # One listing can bring a job's directory with its siblings and all their descendants, so "cold" lies apart,
+        # and appears only after the jobs' listings.
         jobs = {(ending, call): self.job(f"{ending}/{call}", CALLS[call][0],
                                          CALLS[call][1].replace("'cold", f"'../../0-{ending}-{call}"))
                 for ending, call in rows}
         self.filler = self.job("", "fd = written('filler')", "for _ in range(66): os.write(fd, bytes(MIB))")
+        cold = [f"0-{ending}-{call}" for ending, call in rows if call in COLD_CALLS]
+        for directory in cold:
+            client.put_object(Bucket=self.bucket, Key=f"{directory}/f", Body=b"f")
+        self.zc.ok("refresh", *map(self.mount.join, cold))
         self.stall(stall)
         self.call(self.filler)
         self.call(*jobs.values())
