@@ -37,6 +37,7 @@ struct scenario {
     bool restarts;        /* a stopped daemon is replaced by one that has only the journal */
     bool throttles;       /* the store accepts one write per second */
     bool ageless;         /* the store reports no times */
+    bool mixes;           /* a look that overlaps a write has only the version of that write */
     bool needs_takeovers; /* the scenario is pointless without any */
 };
 
@@ -45,6 +46,8 @@ static const struct scenario scenarios[] = {
     {"calm"},
     {"greedy", .greedy = true},
     {"lossy", .loss = 20},
+    {"mixed looks", .mixes = true, .greedy = true},
+    {"mixed and lossy", .mixes = true, .loss = 20},
     {"throttled", .throttles = true},
     {"outages", .outage_ns = 150 * S},
     {"short pauses", .pause_ns = 40 * S, .loss = 5},
@@ -70,6 +73,7 @@ struct delivery {
     unsigned id, version;
     int64_t at_ns;
     bool answered;
+    struct object found; /* the object when the request was sent */
 };
 
 struct mount {
@@ -145,9 +149,13 @@ static void store_note_takeover(struct world *w)
 static struct response store_execute(struct world *w, const struct delivery *d)
 {
     struct object *o = &w->object;
-    if (d->action == LEASE_LOOK)
-        return (struct response){
-            .ok = true, .object = *o, .age_ns = w->scenario->ageless ? 0 : w->now - o->written_ns};
+    if (d->action == LEASE_LOOK) {
+        struct object seen = w->scenario->mixes && d->found.version ? d->found : *o;
+        seen.version = o->version;
+        return (struct response){.ok = true,
+                                 .object = seen,
+                                 .age_ns = w->scenario->ageless ? 0 : w->now - seen.written_ns};
+    }
     if (w->scenario->throttles && o->version && w->now - o->written_ns < S)
         return (struct response){.failure = LEASE_FAILED};
     if (d->version != o->version)
@@ -185,7 +193,7 @@ static void deliver(struct world *w, struct delivery d, int64_t delay_ns, bool a
 static void send_request(struct world *w, struct mount *m, enum lease_action action)
 {
     const struct delivery d = {m, action, ++w->last_id,
-                               (unsigned)strtoul(m->lease.version, NULL, 10)};
+                               (unsigned)strtoul(m->lease.version, NULL, 10), .found = w->object};
     const int64_t latency_ns = below(w, 40 * MS);
     enum { REJECTED, DROPPED, UNANSWERED, LATE, REPEATED, NORMAL } fate = NORMAL;
     if (w->now < m->cut_until_ns)
@@ -216,8 +224,9 @@ static void mount_receive(struct world *w, struct mount *m)
     if (r->object.version)
         snprintf(version, sizeof(version), "%u", r->object.version);
     bool ours = r->object.writer == m;
-    const struct lease_object seen = {version, r->object.held, ours,
-                                      ours && r->object.mark == m->mark, r->age_ns};
+    const struct lease_object seen = {version,   r->object.held,
+                                      ours,      ours && r->object.mark == m->mark,
+                                      r->age_ns, w->scenario->mixes};
     m->request = 0;
     if (!r->ok)
         lease_failed(&m->lease, r->failure, 0, w->now);
@@ -278,7 +287,8 @@ static void mount_step(struct world *w, struct mount *m)
             check(w, w->now - m->cut_until_ns >= LEASE_CONFIRM_NS, "a takeover follows an outage");
         if (action == LEASE_WAIT || action == LEASE_END)
             return;
-        if (action == LEASE_LOOK && m->lease.owner == LEASE_THEIRS)
+        /* The second look at a released lease is no poll. */
+        if (action == LEASE_LOOK && m->lease.owner == LEASE_THEIRS && !w->scenario->mixes)
             mount_note_poll(w, m);
         if (action == LEASE_EXPIRE) {
             m->expiring = w->counter;
@@ -401,7 +411,7 @@ int main(int argc, char **argv)
             takeovers += w.takeovers;
         }
         check(&w, !s->needs_takeovers || takeovers > 0 || seeds < 10, "no lease was taken over");
-        printf("%-14s %u grants, %u takeovers\n", s->name, grants, takeovers);
+        printf("%-15s %u grants, %u takeovers\n", s->name, grants, takeovers);
     }
     return 0;
 }

@@ -191,12 +191,27 @@ static void lease_watch(struct lease *l, int64_t age_ns, bool changed, int64_t n
     lease_schedule_poll(l);
 }
 
+/*
+ * Returns true if a look must be repeated before it permits a write. A store that reads the size, the
+ * mark and the version one after another, as versitygw does, can show a rival's version as released.
+ * That is impossible for a version that existed before the look began.
+ */
+static bool lease_needs_second_look(const struct lease *l, const struct lease_object *object)
+{
+    return object->doubtful && (object->ours || !object->held) &&
+           strcmp(object->version, l->version) != 0 && strcmp(object->version, l->doubted) != 0;
+}
+
 void lease_looked(struct lease *l, const struct lease_object *object, int64_t now)
 {
+    l->request = LEASE_WAIT;
+    if (lease_needs_second_look(l, object)) {
+        snprintf(l->doubted, sizeof(l->doubted), "%s", object->version);
+        return;
+    }
     bool known = l->owner != LEASE_UNKNOWN;
     bool changed = !known || strcmp(l->version, object->version) != 0;
     bool refused_wrongly = l->refused && !changed;
-    l->request = LEASE_WAIT;
     l->refused = false;
     snprintf(l->version, sizeof(l->version), "%s", object->version);
     if (changed && object->last_write) {

@@ -37,6 +37,7 @@ struct lease_object {
     bool ours;       /* this mount has written it */
     bool last_write; /* with its most recent request */
     int64_t age_ns;  /* by the store's clock */
+    bool doubtful;   /* the other members may describe the predecessor of `version` */
 };
 
 enum lease_failure {
@@ -53,11 +54,12 @@ struct lease {
 
     /* The remaining members are private. */
     uint64_t random;
-    bool may_write;   /* the next write needs no look */
-    bool unconfirmed; /* a write over `version` may still be carried out */
-    bool refused;     /* the store has refused a write over `version` */
-    bool foreign;     /* another mount may have held the lease since the names were expired */
-    bool yielding;    /* the turn is over, so the lease is released even if it is wanted */
+    char doubted[ZC_VERSION_MAX + 1]; /* the version that a doubtful look has seen */
+    bool may_write;                   /* the next write needs no look */
+    bool unconfirmed;                 /* a write over `version` may still be carried out */
+    bool refused;                     /* the store has refused a write over `version` */
+    bool foreign;  /* another mount may have held the lease since the names were expired */
+    bool yielding; /* the turn is over, so the lease is released even if it is wanted */
     enum { LEASE_NAMES_VALID, LEASE_NAMES_STALE, LEASE_NAMES_EXPIRING } names;
     int64_t sent_ns, written_ns; /* the start of the last request, and of the last write */
     int64_t next_ns;             /* the earliest start of the next request */

@@ -12,5 +12,5 @@ locks_lib = static_library('zc_locks',
   'restore.c',
   'waiters.c',
   'worker.c',
-  include_directories: inc, dependencies: [base_dep])
-locks_dep = declare_dependency(link_with: locks_lib, dependencies: [backend_dep, base_dep])
+  include_directories: inc, dependencies: [base_dep, crypto_dep])
+locks_dep = declare_dependency(link_with: locks_lib, dependencies: [backend_dep, base_dep, crypto_dep])

@@ -3,9 +3,11 @@
 #include "fs/locks/object.h"
 
 #include "base/digest.h"
+#include "base/hex.h"
 #include "base/text.h"
 
 #include <ctype.h>
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -13,6 +15,7 @@
 #define RELEASED_PREFIX "released "
 #define RELEASED_BYTES (sizeof(RELEASED_PREFIX) - 1 + ZC_MARK_BYTES) /* with the newline */
 #define HOST_PREFIX "\nhost "
+#define MD5_HEX 32
 
 char *lease_object_path(const char *directory, const char *lock_file)
 {
@@ -46,6 +49,23 @@ const char *lease_object_version(const struct zc_result *result)
     return result->attr.version ? result->attr.version : "";
 }
 
+/* Returns true if the version looks like an MD5 ETag, and is not that of a lease released by
+ * `writer`. Stores with other versions keep them in one record with the size. */
+static bool version_is_doubtful(const char *version, const char *writer)
+{
+    char text[RELEASED_BYTES + 1], hex[2 * EVP_MAX_MD_SIZE + 1];
+    uint8_t md5[EVP_MAX_MD_SIZE];
+    unsigned n = 0;
+    const char *quote = strchr(version, '"');
+    if (!quote || strspn(quote + 1, "0123456789abcdef") != MD5_HEX)
+        return false;
+    snprintf(text, sizeof(text), RELEASED_PREFIX "%s\n", writer);
+    if (!EVP_Digest(text, strlen(text), md5, &n, EVP_md5(), NULL))
+        return true;
+    zc_hex(hex, md5, n);
+    return strncmp(quote + 1, hex, MD5_HEX) != 0;
+}
+
 struct lease_object lease_object_interpret(const struct zc_result *result, const char *mark)
 {
     const char *writer = result->mark ? result->mark : "";
@@ -55,7 +75,8 @@ struct lease_object lease_object_interpret(const struct zc_result *result, const
         .held = result->attr.size != RELEASED_BYTES,
         .ours = zc_mark_same_writer(mark, writer),
         .last_write = strcmp(mark, writer) == 0,
-        .age_ns = written_ns ? zc_wall_ns() + result->clock_lead_ns - written_ns : 0};
+        .age_ns = written_ns ? zc_wall_ns() + result->clock_lead_ns - written_ns : 0,
+        .doubtful = version_is_doubtful(lease_object_version(result), writer)};
 }
 
 void lease_object_host(const char *text, char host[OBJECT_HOST_BYTES])

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
+from servers.foreign import Foreign
 from support.doctor import WRITABLE, thorough
 from support.filtered_bucket import BUSY, DENIED
 from support.global_locks import (  # noqa: F401
@@ -43,6 +44,27 @@ def test_a_real_store_excludes(zc, stores, new_bucket, kind):
     source = "s3://" + new_bucket(server, COUNTER)
     mounts = [zc.mount(source, "--writable", "--global-locks", *LONG_TTL, server=server) for _ in range(3)]
     assert count_together(mounts * 2, "blocking", 5) == (30, 1)
+
+
+@pytest.mark.parametrize("old_mark", [True, False])
+def test_a_rivals_lease_does_not_pass_for_released(bucket, locker, old_mark):
+    """During an overwrite, versitygw's HEAD can have the old size, and the old or new mark, with the new ETag."""
+    def head():
+        listed = bucket.client.list_objects_v2(Bucket=bucket.name, Prefix=LEASES)["Contents"]
+        [key] = [o["Key"] for o in listed if o["Key"] != LEASES + "probe"]
+        return bucket.client.head_object(Bucket=bucket.name, Key=key)["ResponseMetadata"]["HTTPHeaders"]
+
+    holder, rival = locker(bucket.mount(), "a.lock"), locker(bucket.mount(), "a.lock")
+    holder.lock().unlock()
+    wait_for(lambda: bucket.leases() == ["released"])
+    old = head()
+    holder.lock()
+    new = head()
+    headers = (old if old_mark else new) | {"etag": new["etag"]}
+    del headers["content-length"]
+    responses = [Foreign(200, "", tuple(headers.items()), bytes(int(old["content-length"])))]
+    bucket.rule = lambda request: responses.pop() if responses and request.command == "HEAD" else None
+    assert rival.is_refused() and not responses
 
 
 def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker):
