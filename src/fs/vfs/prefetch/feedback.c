@@ -14,7 +14,7 @@
  *
  * Each hit earns credit, with which a group is prefetched at its first miss. Credit applies only to
  * directories of the depth at which it was earned: reading all files of one sample says nothing
- * about the other samples. The misses of a shuffled reader cost credit, because even a sparse random
+ * about the other samples. The misses of a reader that jumps cost credit, because even a sparse random
  * subset has some hits. In a large directory, that reader spends no credit until the average group
  * has had enough opens for a prefetch.
  */
@@ -36,12 +36,12 @@
 #define ORDER_READS_MIN 32U /* a small directory with fewer reads needs no struct read_order */
 #define ORDER_ENTRIES 128U  /* so many entries can prove a shuffle without the order below them */
 #define JOB_PAUSE_S 120U    /* a read after this pause belongs to another job */
-#define LIKELY_WORKERS 8U   /* a shuffle is likely if so many workers cannot explain the reads */
+#define FEW_WORKERS 8U      /* reads that so many cannot explain get an allowance of their own */
 #define WASTE_SHARE 4U
 #define SIZE_SAMPLES 256U /* entries from which the size of a directory is estimated */
 #define STAY_OPENS 32U /* opens of large files until a directory counts as a data set of its own */
 #define HIT_CREDIT 64
-#define MISS_DIVISOR 4 /* a shuffled reader's miss costs this fraction of its group's entries */
+#define MISS_DIVISOR 4 /* a jumping reader's miss costs this fraction of its group's entries */
 #define DEBT_MAX 256
 #define CREDIT_MAX 512 /* bounds what a finished job can make the next one download */
 
@@ -129,7 +129,7 @@ void feedback_note_read(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uin
     for (struct ascent a = ascent_begin(v, d, index); a.d; ascent_next(&a, true)) {
         struct prefetch_feedback *f = &a.d->feedback;
         /* A reader in listing order need not make up for what a shuffled one has left unread. */
-        if (f->visits >= DATA_SET_VISITS && !feedback_looks_shuffled(f))
+        if (f->visits >= DATA_SET_VISITS && !feedback_jumps(f))
             f->unread = ZC_MIN(f->unread, UNREAD_ALLOWANCE + f->read + f->passed);
         f->read += size;
         f->kinds |= kind;
@@ -163,26 +163,26 @@ static uint64_t feedback_headroom(const struct prefetch_feedback *f, uint64_t al
     return limit - ZC_MIN(f->unread, limit);
 }
 
-static bool shuffle_is_likely(const struct vfs_dir *d)
+static bool few_workers_cannot_explain(const struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);
     const struct read_order *order = d->feedback.order;
-    return order && ZC_MIN(order->forward.n, order->backward.n) > LIKELY_WORKERS &&
-           feedback_looks_shuffled(&d->feedback);
+    return order && ZC_MIN(order->forward.n, order->backward.n) > FEW_WORKERS &&
+           feedback_jumps(&d->feedback);
 }
 
 struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
 {
     struct prefetch_feedback nearest = {0};
     uint64_t shared = UINT64_MAX, earned = 0;
-    bool unordered = false, likely = false;
+    bool unordered = false, own_allowance = false;
     for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
         const struct prefetch_feedback *f = &a.d->feedback;
         if (a.level > 0 && f->visits < DATA_SET_VISITS)
             continue;
         if (nearest.visits < DATA_SET_VISITS) {
             nearest = *f;
-            likely = shuffle_is_likely(a.d);
+            own_allowance = few_workers_cannot_explain(a.d);
         }
         unordered = unordered || f->unordered;
         /* Nested data sets share one allowance, but a neighbor cannot take what a reader has earned. */
@@ -190,17 +190,17 @@ struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d)
         if (f->visits >= DATA_SET_VISITS)
             earned = ZC_MAX(earned, feedback_headroom(f, 0));
     }
-    if (likely) /* a shuffled reader earns too slowly to do without an allowance of its own */
+    if (own_allowance) /* an epoch earns too slowly until it is proven to be shuffled */
         shared = UINT64_MAX;
     struct data_set set = {
         .headroom = ZC_MIN(feedback_headroom(&nearest, UNREAD_ALLOWANCE), ZC_MAX(shared, earned)),
-        .shuffled = unordered && feedback_looks_shuffled(&nearest)};
+        .shuffled = unordered && feedback_jumps(&nearest)};
     set.wasteful = nearest.visits >= DATA_SET_VISITS && !set.shuffled &&
                    nearest.unread > nearest.read / WASTE_SHARE;
     return set;
 }
 
-bool feedback_looks_shuffled(const struct prefetch_feedback *f)
+bool feedback_jumps(const struct prefetch_feedback *f)
 {
     /* Workers that take batches in listing order jump too, but keep advancing. Only about ln(n) of
      * the first n random visits do. */
@@ -243,11 +243,11 @@ uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
     for (struct ascent a = ascent_begin(v, d, 0); a.d;
          ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
         struct prefetch_feedback *f = &a.d->feedback;
-        bool shuffled = feedback_looks_shuffled(f);
+        bool jumps = feedback_jumps(f);
         if (a.level == 0)
             sparse = groups_are_sparse(d);
         if (f->visits >= DATA_SET_VISITS) {
-            if (shuffled && sparse) {
+            if (jumps && sparse) {
                 ascent_next(&a, false);
                 return 0;
             }
@@ -257,7 +257,7 @@ uint64_t feedback_spend(struct zc_vfs *v, struct vfs_dir *d, unsigned entries)
         if (*credit >= (int)entries) {
             *credit = (int16_t)(*credit - (int)entries);
             kinds = kinds ? kinds : f->kinds;
-        } else if (shuffled) {
+        } else if (jumps) {
             *credit = (int16_t)ZC_MAX(*credit - (int)entries / MISS_DIVISOR, -DEBT_MAX);
         }
     }

@@ -67,7 +67,7 @@ void feedback_note_passed(struct zc_vfs *v, struct vfs_dir *d, uint64_t bytes);
 
 struct data_set feedback_of_data_set(struct zc_vfs *v, struct vfs_dir *d);
 /* Returns true if the recent visits jump back and forth. Workers in listing order may do that too. */
-bool feedback_looks_shuffled(const struct prefetch_feedback *f);
+bool feedback_jumps(const struct prefetch_feedback *f);
 
 /* Earns credit, because a prefetched entry of d was opened. */
 void feedback_earn(struct zc_vfs *v, struct vfs_dir *d);

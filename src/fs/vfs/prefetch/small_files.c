@@ -146,7 +146,7 @@ static bool entry_was_opened(const struct vfs_dir *d, uint32_t index)
 static unsigned group_passed(const struct vfs_dir *d, uint32_t index)
 {
     unsigned passed = 0, gap = 1;
-    if (d->n <= GROUP || feedback_looks_shuffled(&d->feedback))
+    if (d->n <= GROUP || feedback_jumps(&d->feedback))
         return 0;
     for (; !entry_was_opened(d, index - gap); gap++) {
         if (gap >= ZC_MIN(index, GAP_MAX))
@@ -181,7 +181,7 @@ static bool group_is_in_order(const struct vfs_dir *d, const struct open_event *
     uint32_t opened = d->groups[e->index / GROUP].small.opened | group_bit(e->index);
     if (e->trigger != TRIGGER_EARLY)
         opened >>= __builtin_ctz(opened);
-    else if (feedback_looks_shuffled(&d->feedback))
+    else if (feedback_jumps(&d->feedback))
         return false;
     return (opened & (opened + 1)) == 0;
 }
@@ -204,8 +204,7 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
     bool narrows = set.wasteful && (!v->cfg.part.mine || v->cfg.part.keeps_copies);
     struct stride stride = narrows ? stride_find(d, g) : every_entry;
     run->in_order = stride.period > 1 || group_is_in_order(d, e);
-    run->imminent =
-        run->in_order || (d->feedback.visits > GROUP && !feedback_looks_shuffled(&d->feedback));
+    run->imminent = run->in_order || (d->feedback.visits > GROUP && !feedback_jumps(&d->feedback));
     if (run->imminent) /* this epoch will not return to the files that it has read */
         run->refetch_from = e->evicted ? e->index : UINT32_MAX;
     if (was.fetched) {
@@ -225,7 +224,7 @@ static void group_select(const struct zc_vfs *v, const struct open_event *e, str
     /* A reader does not return to the entries that it has passed. A small directory has too few visits
      * to show whether another worker is still behind. */
     if (((narrows && d->n > GROUP) || was.deferred) && run->limited && !d->feedback.backward &&
-        e->trigger == TRIGGER_GROUP && !feedback_looks_shuffled(&d->feedback))
+        e->trigger == TRIGGER_GROUP && !feedback_jumps(&d->feedback))
         group->skipped |= (group_bit(e->index) - 1) & ~group->seen;
     for (uint32_t i = 0; i < group_entries(d, g); i++) {
         if (entry_kind(d, g * GROUP + i) & ~kinds)
