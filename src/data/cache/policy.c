@@ -79,118 +79,19 @@
  * Manes, 2017) for the window in front of an admission, SHARDS (Waldspurger and others, 2015) for
  * picking keys by hash.
  */
-#include "data/cache/policy.h"
+#include "data/cache/policy_internal.h"
 
 #include "base/buf.h"
-#include "data/cache/policy_reuse_distance.h"
-#include "data/cache/policy_history.h"
-#include "data/cache/policy_horizon.h"
 
 #include <assert.h>
 #include <errno.h>
 
-#define NONE UINT32_MAX
-#define WINDOW_PART 64 /* of the capacity */
-#define GAIN 8
-#define GAIN_SINGLE 20
-#define SINGLE_LEAST (uint64_t)32 /* a shorter single gap says no more than this */
-#define REQUEST_WORTH ZC_MIB      /* bytes that cost as much as a request */
-#define NEAR_MIN 1u               /* uses of others between two uses that count */
+#define NEAR_MIN 1u /* uses of others between two uses that count */
 #define NEAR_MAX 64u
-#define MISSED_MOST 2     /* read more often in a row, an object insists */
-#define ADMIT_MAX 1024    /* objects that one search moves to the main queue */
-#define SKIP_MAX 1024     /* residents that one search for abandoned ones may skip */
-#define SURVEY_MAX 64     /* so many abandoned residents stand for any amount of space */
-#define UNREAD_USES 2048U /* uses of others for which an unread newcomer waits for its reader */
-#define SEGMENT_BITS 14
-#define SEGMENT ((uint32_t)1 << SEGMENT_BITS)
+#define MISSED_MOST 2 /* read more often in a row, an object insists */
 #define USED_ONCE 255 /* gap code in the history */
 
-enum place { FREE, WINDOW, MAIN, UNOBSERVED, EXEMPT };
-enum part_of { OWN, COPY, PARTS };
-
-struct slot {
-    uint32_t hash;
-    uint32_t size;       /* bytes; with the top bit set, units of 4 KiB */
-    uint32_t prev, next; /* prev: towards the newest */
-    uint32_t last;       /* clock at the last use that counted */
-    uint32_t own;        /* units of 4 KiB that no other node owns; OWN_ALL: all of it */
-    uint8_t gap;         /* code of the average gap; 0: not known */
-    uint8_t place;
-    bool fresh : 1;     /* the use that it was added for is still to be told */
-    bool single : 1;    /* its gap is no average yet */
-    uint8_t missed : 2; /* times that it was read since `last`, and not kept */
-    bool insists : 1;   /* see zc_policy_insist */
-    bool preserved : 1; /* see zc_policy_preserve */
-    bool unread : 1;    /* see zc_policy_set_unread */
-    bool fits : 1;      /* see zc_policy_set_fits */
-    uint8_t copy;       /* its part: OWN or COPY */
-};
-_Static_assert(sizeof(struct slot) == 28, "28 bytes a slot are promised");
-#define OWN_ALL UINT32_MAX
-#define OWN_AHEAD 4 /* times what is there of an object, its own part counts at most */
-
-struct queue {
-    uint32_t newest, oldest;
-    uint32_t n, insisting;
-    uint64_t bytes, unread_bytes;
-    /* Where the next search goes on: those behind it were refused. It starts afresh from the oldest
-       after as many searches as there were refusals, so that a refused one costs two questions at
-       most for each search. */
-    uint32_t hand, refused, searches;
-};
-
-/* Copies have queues of their own, and compete among themselves only. */
-struct part {
-    struct queue window, main;
-    struct queue unobserved; /* counts as a part of `main`; see zc_policy_set_observed */
-    uint64_t capacity;
-    bool pressed; /* of copies: a victim was asked for since the last growth */
-};
-
-struct zc_policy {
-    struct slot **segments; /* of SEGMENT slots each: no big copy while the cache grows */
-    uint32_t n_segments;
-    struct part parts[PARTS];
-    struct queue exempt;    /* see zc_policy_exempt */
-    uint64_t copied;        /* bytes that other nodes own, too */
-    uint64_t own;           /* see zc_policy_own_bytes */
-    _Atomic uint32_t clock; /* uses; wraps, only differences count */
-    bool tight;             /* there was not space for all, at some time */
-    bool shared;            /* see zc_policy_set_shared */
-    uint64_t removed_size;  /* moving average of the sizes of removed objects */
-
-    struct horizon horizon;
-    /* Where the search for abandoned residents goes on, in the main queue of OWN. Those behind it
-     * were open or warmed. NONE: at the oldest. */
-    uint32_t abandoned_hand;
-
-    struct history history;
-    uint8_t neighbour; /* gap code of the last newcomer that was looked up */
-    bool neighbour_single;
-    struct gaps gaps;
-};
-
-static struct slot *slot_at(const struct zc_policy *p, uint32_t i)
-{
-    return &p->segments[i >> SEGMENT_BITS][i & (SEGMENT - 1)];
-}
-
 /* ---- codes ---- */
-
-#define SIZE_UNITS ((uint32_t)1 << 31)
-
-static uint32_t size_pack(uint64_t bytes)
-{
-    if (bytes < SIZE_UNITS)
-        return (uint32_t)bytes;
-    return SIZE_UNITS | (uint32_t)ZC_MIN((bytes >> 12) + 1, (uint64_t)SIZE_UNITS - 1);
-}
-
-static uint64_t size_of(const struct slot *s)
-{
-    return s->size & SIZE_UNITS ? (uint64_t)(s->size & ~SIZE_UNITS) << 12 : s->size;
-}
 
 /* Bytes of it that another node owns. */
 static uint64_t size_copied(const struct slot *s)
@@ -224,11 +125,6 @@ static uint8_t gap_pack(uint64_t g)
     return (uint8_t)ZC_MIN(code, (unsigned)USED_ONCE - 1);
 }
 
-static uint64_t gap_of(uint8_t code)
-{
-    return code < 16 ? code : (uint64_t)(8 + (code & 7)) << ((code >> 3) - 1);
-}
-
 /* Average with what was known. */
 static uint8_t gap_mix(uint8_t code, uint32_t gap)
 {
@@ -256,11 +152,6 @@ static struct queue *queue_of(struct zc_policy *p, const struct slot *s)
     if (s->place == UNOBSERVED)
         return &t->unobserved;
     return s->place == MAIN ? &t->main : &t->window;
-}
-
-static uint64_t part_main_bytes(const struct part *t)
-{
-    return t->main.bytes + t->unobserved.bytes;
 }
 
 /* Residents that have proven themselves, and all of them. */
@@ -340,92 +231,10 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
     s->place = FREE;
 }
 
-/* The oldest that may go, or NONE after each was refused once. */
-static uint32_t queue_find(struct zc_policy *p, struct queue *q,
-                           bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    if (++q->searches >= q->refused)
-        q->hand = NONE;
-    for (uint32_t asked = 0; asked < q->n; asked++) {
-        if (q->hand == NONE) {
-            q->hand = q->oldest;
-            q->refused = q->searches = 0;
-        }
-        if (may_evict(user, q->hand))
-            return q->hand;
-        q->hand = slot_at(p, q->hand)->prev;
-        q->refused++;
-    }
-    return NONE;
-}
-
-/* ---- who goes ---- */
-
-static double policy_weight(const struct slot *s)
-{
-    double bytes = (double)size_of(s) + 1;
-    return bytes / (bytes + (double)REQUEST_WORTH);
-}
-
-/* A resident that was loaded from the index and has not been used since may have been warmed. */
-static bool slot_may_be_abandoned(const struct slot *s)
-{
-    return !s->insists && !s->fresh;
-}
-
-/* Returns the oldest abandoned resident that may go, or NONE. */
-static uint32_t policy_find_abandoned(struct zc_policy *p,
-                                      bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    uint32_t i = p->abandoned_hand == NONE ? p->parts[OWN].main.oldest : p->abandoned_hand;
-    for (unsigned skipped = 0; i != NONE && skipped < SKIP_MAX; skipped++) {
-        const struct slot *s = slot_at(p, i);
-        p->abandoned_hand = i;
-        if (!horizon_excludes(&p->horizon, p->clock, s->last))
-            break;
-        if (slot_may_be_abandoned(s) && may_evict(user, i))
-            return i;
-        i = s->prev;
-    }
-    return NONE;
-}
-
-/* Does the newcomer replace the resident? grows: it will be larger than it is, and counts as large. */
-static bool policy_replaces(struct zc_policy *p, struct slot *newcomer, bool grows,
-                            const struct slot *resident)
-{
-    uint32_t idle = p->clock - resident->last;
-    if (newcomer->place == EXEMPT || newcomer->preserved)
-        return true;
-    if (newcomer->insists)
-        return idle > p->clock - newcomer->last;
-    if (!newcomer->gap || newcomer->unread)
-        return false;
-    if (gaps_dead(&p->gaps, idle))
-        return true;
-    if (newcomer->single)
-        return GAIN_SINGLE * ZC_MAX(gap_of(newcomer->gap), SINGLE_LEAST) < idle;
-    double gap = GAIN * (double)gap_of(newcomer->gap);
-    return gap * gap * (grows ? 1 : policy_weight(newcomer)) <
-           (double)idle * (double)idle * policy_weight(resident);
-}
-
-/* Bytes that the main queue should hold. */
-static uint64_t part_share(const struct part *t)
-{
-    return t->capacity - t->capacity / WINDOW_PART;
-}
-
-static void policy_admit(struct zc_policy *p, uint32_t i)
+void policy_admit(struct zc_policy *p, uint32_t i)
 {
     queue_unlink(p, i);
     queue_push(p, MAIN, i);
-}
-
-/* Has the main queue space for a newcomer? */
-static bool part_fits(const struct part *t, uint64_t bytes)
-{
-    return part_main_bytes(t) + bytes <= part_share(t);
 }
 
 /* After growth. A few at a time move on, so that no call takes long. */
@@ -438,13 +247,6 @@ static void policy_fill(struct zc_policy *p, struct part *t)
                     part_fits(t, size_of(slot_at(p, t->window.oldest)));
          i++)
         policy_admit(p, t->window.oldest);
-}
-
-/* Have residents taken what is the newcomers'? A little of it does not matter. */
-static bool part_crowded(const struct part *t)
-{
-    uint64_t share = part_share(t);
-    return part_main_bytes(t) > share + (t->capacity - share) / 2;
 }
 
 /* ---- the interface ---- */
@@ -655,11 +457,6 @@ bool zc_policy_is_admitted(const struct zc_policy *p, uint32_t slot)
     return slot_at(p, slot)->place != WINDOW;
 }
 
-static bool slot_has_priority(const struct slot *s)
-{
-    return s && (s->insists || s->preserved || s->place == EXEMPT);
-}
-
 bool zc_policy_has_priority(const struct zc_policy *p, uint32_t grows)
 {
     return grows < ZC_POLICY_NEW && slot_has_priority(slot_at(p, grows));
@@ -799,110 +596,6 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
         history_put(&p->history, p->clock, s->hash, s->last, s->gap ? s->gap : USED_ONCE);
 }
 
-/* Returns the slot whose last known use is earlier. Either may be NONE. */
-static uint32_t policy_older(const struct zc_policy *p, uint32_t a, uint32_t b)
-{
-    if (a == NONE || b == NONE)
-        return a == NONE ? b : a;
-    return p->clock - slot_at(p, a)->last >= p->clock - slot_at(p, b)->last ? a : b;
-}
-
-/* Returns true if a newcomer was prefetched, and its reader may still be on the way. */
-static bool policy_awaits_reader(const struct zc_policy *p, uint32_t slot)
-{
-    const struct slot *s = slot_at(p, slot);
-    return s->unread && s->copy == OWN && p->clock - s->last <= UNREAD_USES;
-}
-
-struct read_filter {
-    const struct zc_policy *p;
-    bool (*may_evict)(void *user, uint32_t slot);
-    void *user;
-};
-
-static bool read_filter_accepts(void *user, uint32_t slot)
-{
-    const struct read_filter *f = user;
-    return !policy_awaits_reader(f->p, slot) && f->may_evict(f->user, slot);
-}
-
-/* When a cache first runs out of files instead of bytes, millions of objects may be due to leave
-   the window. Moving them in steps costs one early eviction per ADMIT_MAX of them. */
-static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *grows, bool must,
-                            bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    bool resident =
-        grows && grows->place == MAIN && !grows->preserved && part_main_bytes(t) >= part_share(t);
-    for (unsigned admitted = 0;; admitted++) {
-        uint32_t w = resident ? NONE : queue_find(p, &t->window, may_evict, user);
-        if (w != NONE && admitted < ADMIT_MAX && part_fits(t, size_of(slot_at(p, w)))) {
-            policy_admit(p, w);
-            continue;
-        }
-        struct slot *newcomer = w == NONE ? grows : slot_at(p, w);
-        bool inherits = newcomer && newcomer->fits && t == &p->parts[OWN];
-        uint32_t m = inherits ? policy_find_abandoned(p, may_evict, user) : NONE;
-        if (m != NONE)
-            return m;
-        if (w != NONE && !must && policy_awaits_reader(p, w) && !slot_has_priority(grows) &&
-            t->window.unread_bytes <= t->capacity / WINDOW_PART) {
-            w = queue_find(p, &t->window, read_filter_accepts,
-                           &(struct read_filter){p, may_evict, user});
-            newcomer = w == NONE ? grows : slot_at(p, w);
-        }
-        m = queue_find(p, &t->main, may_evict, user);
-        if (t->unobserved.n && ((m == NONE && w == NONE && must) || slot_has_priority(newcomer)))
-            m = policy_older(p, m, queue_find(p, &t->unobserved, may_evict, user));
-        if (m == NONE || (!(w == NONE && must) && (resident || !part_crowded(t)) &&
-                          !(newcomer && policy_replaces(p, newcomer, w == NONE, slot_at(p, m)))))
-            return w;
-        return m;
-    }
-}
-
-uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user, uint32_t slot),
-                               void *user)
-{
-    struct part *t = &p->parts[COPY];
-    if (t->window.n + t->main.n == 0)
-        return NONE;
-    if (!t->pressed)
-        t->capacity = t->window.bytes + part_main_bytes(t);
-    t->pressed = true;
-    return part_victim(p, t, NULL, true, may_evict, user);
-}
-
-uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
-                          bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    uint32_t victim = zc_policy_copy_victim(p, may_evict, user);
-    if (victim != NONE)
-        return victim;
-    struct slot *s = grows >= ZC_POLICY_NEW ? NULL : slot_at(p, grows);
-    p->tight = true;
-    return part_victim(p, &p->parts[OWN], s, grows == ZC_POLICY_MUST, may_evict, user);
-}
-
-bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
-                             bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    uint32_t i = policy_find_abandoned(p, may_evict, user);
-    uint64_t found = 0;
-    for (unsigned n = 0, skipped = 0; i != NONE && skipped < SKIP_MAX; i = slot_at(p, i)->prev) {
-        const struct slot *s = slot_at(p, i);
-        if (!horizon_excludes(&p->horizon, p->clock, s->last))
-            break;
-        if (!slot_may_be_abandoned(s) || !may_evict(user, i)) {
-            skipped++;
-            continue;
-        }
-        found += size_of(s);
-        if (found >= bytes || ++n == SURVEY_MAX)
-            return true;
-    }
-    return false;
-}
-
 bool zc_policy_has_insisting(const struct zc_policy *p)
 {
     const struct part *t = &p->parts[OWN];
@@ -919,20 +612,4 @@ bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes)
 uint32_t zc_policy_clock(const struct zc_policy *p)
 {
     return p->clock;
-}
-
-uint32_t zc_policy_min_idle(struct zc_policy *p, uint32_t grows,
-                            bool (*may_evict)(void *user, uint32_t slot), void *user)
-{
-    uint32_t oldest = queue_find(p, &p->parts[OWN].main, may_evict, user);
-    uint32_t low = oldest == NONE ? 1 : p->clock - slot_at(p, oldest)->last + 1, high = UINT32_MAX;
-    while (low < high) {
-        uint32_t idle = low + (high - low) / 2;
-        const struct slot resident = {.size = size_pack(ZC_GIB), .last = p->clock - idle};
-        if (policy_replaces(p, slot_at(p, grows), true, &resident))
-            high = idle;
-        else
-            low = idle + 1;
-    }
-    return low;
 }
