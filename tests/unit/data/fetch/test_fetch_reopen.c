@@ -241,7 +241,7 @@ static void test_a_huge_object_costs_what_is_read(void **state)
     rewind(f);
     assert_int_equal(fscanf(f, "%*u %lu", &after), 1);
     fclose(f);
-    assert_true((after - before) * (unsigned long)sysconf(_SC_PAGESIZE) < 16 * ZC_MIB);
+    assert_true(after < before + 16 * ZC_MIB / (unsigned long)sysconf(_SC_PAGESIZE));
     for (unsigned i = 0; i < ZC_ARRAY_SIZE(o); i++)
         zc_object_close(o[i]);
     ft_close(&w);
