@@ -323,9 +323,9 @@ enum zc_death {
 /* Handles the death of the file's writer: seals its changes, unless they are an unfinished save or
  * lack a refused write. Those are quarantined, and the name refers to the last sealed content. */
 void zc_staged_abandon(struct zc_staged *f, enum zc_death death);
-/* Notes that the writer appends. The commit then never replaces another machine's version, even if
- * the path did not exist when the file was opened. */
-void zc_staged_set_appending(struct zc_staged *f);
+/* Notes an open without O_TRUNC. The commit never replaces another machine's version if the writer
+ * continues a save that is stored, or if it appends, even to a path that did not exist. */
+void zc_staged_set_modifying(struct zc_staged *f, bool appends);
 /* Returns true if the file must be uploaded under its current name before a rename to `to`: either
  * the store can reuse bytes that it has under that name, or a crash would otherwise leave an
  * outdated version there. */

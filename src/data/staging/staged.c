@@ -121,12 +121,14 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
     return is;
 }
 
-void zc_staged_set_appending(struct zc_staged *f)
+void zc_staged_set_modifying(struct zc_staged *f, bool appends)
 {
     pthread_mutex_lock(&f->lock);
-    f->precondition.kind = f->precondition.kind == PRECONDITION_REPLACE && f->size == 0
-                               ? PRECONDITION_MODIFY
-                               : f->precondition.kind;
+    /* A file stays staged for a moment after its close, which must not change the result. */
+    bool stored = f->remote.closed_ns && !file_is_unsent(f) && f->precondition.base.version[0] &&
+                  !f->rename.old_path;
+    if (f->precondition.kind == PRECONDITION_REPLACE && (f->size == 0 ? appends : stored))
+        f->precondition.kind = PRECONDITION_MODIFY;
     pthread_mutex_unlock(&f->lock);
 }
 

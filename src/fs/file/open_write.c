@@ -112,8 +112,8 @@ static void write_opened(void *user, int err, struct zc_staged *f)
     if (err == 0) {
         c->h->staged = f; /* closed when the handle is freed */
         err = write_prepare_passthrough(c, f);
-        if (c->flags & O_APPEND && !(c->flags & O_TRUNC))
-            zc_staged_set_appending(f);
+        if (!(c->flags & O_TRUNC))
+            zc_staged_set_modifying(f, c->flags & O_APPEND);
     }
     /* The vfs has not truncated the file if the kernel passes readers through to it, or if the
        truncation has to wait. */

@@ -2,6 +2,7 @@
 """Tests of saving a file under a temporary name and renaming it, and of appending to one file from several machines.
 They check what the store shows in between and at the end."""
 
+import contextlib
 import errno
 import json
 import os
@@ -126,6 +127,26 @@ def test_a_confirmed_line_of_a_log_stays(zc, server, new_bucket):
         assert all(line.encode() in found for line, status in zip(lines, said, strict=True) if status == 0), (log, said)
     for m in nodes:
         drop_fragments(m)
+
+
+@pytest.mark.parametrize(("mode", "wins"), [("ab", False), ("r+b", False), ("wb", True)])
+def test_a_reopened_save_has_the_usual_conflicts(zc, server, new_bucket, mode, wins):
+    """An idle descriptor keeps the saved file staged, which it otherwise is only for a moment after its close."""
+    bucket, client = new_bucket(server), server.client()
+    m = zc.mount(f"s3://{bucket}", "--writable", server=server)
+    with open(m.join("file"), "wb", buffering=0) as first:
+        first.write(b"first")
+        idle = os.open(m.join("file"), os.O_WRONLY)
+    try:
+        with contextlib.nullcontext() if wins else pytest.raises(OSError, match="Stale"), \
+                open(m.join("file"), mode, buffering=0) as second:
+            second.write(b"ours")
+            client.put_object(Bucket=bucket, Key="file", Body=b"theirs")
+    finally:
+        with contextlib.suppress(OSError):  # every descriptor of the file reports the conflict
+            os.close(idle)
+    assert client.get_object(Bucket=bucket, Key="file")["Body"].read() == (b"ours" if wins else b"theirs")
+    drop_fragments(m)
 
 
 def test_machines_append_in_turns(zc, server, new_bucket):

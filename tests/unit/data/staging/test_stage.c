@@ -437,7 +437,7 @@ static void test_a_refused_rename_keeps_the_precondition_of_the_old_name(void **
     struct st_answer a = ST_ANSWER, b = ST_ANSWER;
     struct zc_attr attr;
     char version[40];
-    zc_staged_set_appending(f);
+    zc_staged_set_modifying(f, true);
     assert_int_equal(st_write(f, 1, 0, 10), 0);
     zc_staged_pause(f, zc_now_ns(), st_answered, &a);
     assert_int_equal(st_wait(&a), 0);
