@@ -15,6 +15,7 @@ from support.upgrade import fill, upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
 
+BUDGET = 32  # checks of directories per TTL
 CHANGES = ["echo 1 >new", "mv new moved", "ln moved linked", "ln -s moved link", "rm moved", "mkdir sub",
            "mv sub other", "rmdir other"]
 
@@ -104,21 +105,20 @@ def test_a_deletion_that_is_noticed_late_does_not_make_a_checkpoint_the_newest(z
         assert before < mtime(m.join("first")) < mtime(m.join("second"))
 
 
-def test_many_directories_are_checked_in_turns(zc):
+def test_many_directories_are_checked_in_turns(zc, idle_clock):
     names = [f"{i:03}" for i in range(80)]
     with WriteStore({f"{name}/{file}": f"{name}{file}".encode() for name in names for file in "ab"}) as store:
         m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
         before = [watch(m.join(name)) for name in names]
         store.delete(f"{names[-1]}/a")
-        time.sleep(2)
-        sent, began = listings(m), time.monotonic()
+        idle_clock.wait(2)
+        sent = listings(m)
         assert [mtime(m.join(name)) for name in names[:-1]] == before[:-1]
-        periods = 2 + (time.monotonic() - began) // 2
-        assert listings(m) - sent <= 33 * periods
+        assert listings(m) - sent <= 2 * (BUDGET + 1)  # two periods, each with a listing of the root
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
 
 
-def test_the_scans_of_all_parents_share_one_budget(zc):
+def test_the_scans_of_all_parents_share_one_budget(zc, idle_clock):
     samples = [f"{label}/{sample:02}" for label in "abcdefgh" for sample in range(30)]
     keys = [f"{sample}/{frame}" for sample in samples for frame in "fg"]
     ttl, checked = 3, set()
@@ -133,10 +133,10 @@ def test_the_scans_of_all_parents_share_one_budget(zc):
     with WriteStore({key: key.encode() for key in keys}) as store:
         m = zc.mount("s3://bucket", "--metadata-ttl", f"{ttl}s", "--prefetch", "off", server=store)
         before = {Path(m, sample): watch(m.join(sample)) for sample in samples}
-        time.sleep(ttl + 1)
-        store.before, began = note, time.monotonic()
+        idle_clock.wait(ttl + 1)
+        store.before = note
         assert scan() == before
-        assert 0 < len(checked) <= 33 * (2 + (time.monotonic() - began) // ttl)
+        assert 0 < len(checked) <= 2 * BUDGET  # the scan may reach into a second period
         store.delete("b/29/g")
         wait_for(lambda: scan() != before, step=0.5)
 
