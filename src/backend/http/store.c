@@ -79,7 +79,9 @@ void *http_op_new(struct http_store *s, struct zc_req *req, size_t size,
     }
     op->store = s;
     op->req = req;
-    op->net = zc_req_is_upload(req) ? zc_net_for_uploads(s->net) : s->net;
+    /* The long copies of a directory rename could take all connections of a loop that readers use. */
+    bool uploads = zc_req_is_upload(req) || req->op == ZC_OP_COPY;
+    op->net = uploads ? zc_net_for_uploads(s->net) : s->net;
     op->lane = req->op == ZC_OP_GET ? req->lane : atomic_fetch_add(&s->next_lane, 1);
     op->free = free_rest;
     atomic_fetch_add_explicit(&s->stats.in_flight, 1, memory_order_relaxed);

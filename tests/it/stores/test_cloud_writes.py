@@ -340,3 +340,26 @@ def test_a_copy_may_take_several_requests(strict):
     _, top = mount(strict)
     os.rename(top / "f", top / "g")
     assert strict.bucket.contents() == {"g": b"data"}
+
+
+@on_gcs
+def test_a_directory_rename_leaves_connections_to_readers(strict):
+    released, copies = threading.Event(), []
+
+    def hold(request):
+        if "/rewriteTo/" in request.route:
+            copies.append(request)
+            released.wait(60)
+
+    strict.bucket.put({f"data/a/{number}": b"x" for number in range(8)} | {name: name.encode() for name in "fghijk"})
+    _, top = mount(strict, "--max-connections", "4", "--network-threads", "2")
+    strict.rule = hold
+    with ThreadPoolExecutor() as pool:
+        rename = pool.submit(os.rename, top / "data/a", top / "data/b")
+        try:
+            wait_for(lambda: len(copies) == 3)
+            for name in "fghijk":  # consecutive requests may use different network threads
+                assert pool.submit((top / name).read_bytes).result(20) == name.encode()
+        finally:
+            released.set()
+        rename.result()
