@@ -49,9 +49,9 @@ const char *lease_object_version(const struct zc_result *result)
     return result->attr.version ? result->attr.version : "";
 }
 
-/* Returns true if the version looks like an MD5 ETag, and is not that of a lease released by
- * `writer`. Stores with other versions keep them in one record with the size. */
-static bool version_is_doubtful(const char *version, const char *writer)
+/* Returns true if the version looks like an MD5 ETag, unless it and the size both show a lease
+ * released by `writer`. Stores with other versions keep them in one record with the size. */
+static bool version_is_doubtful(const char *version, const char *writer, bool held)
 {
     char text[RELEASED_BYTES + 1], hex[2 * EVP_MAX_MD_SIZE + 1];
     uint8_t md5[EVP_MAX_MD_SIZE];
@@ -60,7 +60,7 @@ static bool version_is_doubtful(const char *version, const char *writer)
     if (!quote || strspn(quote + 1, "0123456789abcdef") != MD5_HEX)
         return false;
     snprintf(text, sizeof(text), RELEASED_PREFIX "%s\n", writer);
-    if (!EVP_Digest(text, strlen(text), md5, &n, EVP_md5(), NULL))
+    if (held || !EVP_Digest(text, strlen(text), md5, &n, EVP_md5(), NULL))
         return true;
     zc_hex(hex, md5, n);
     return strncmp(quote + 1, hex, MD5_HEX) != 0;
@@ -70,13 +70,14 @@ struct lease_object lease_object_interpret(const struct zc_result *result, const
 {
     const char *writer = result->mark ? result->mark : "";
     int64_t written_ns = result->attr.mtime_ns;
+    bool held = result->attr.size != RELEASED_BYTES;
     return (struct lease_object){
         .version = lease_object_version(result),
-        .held = result->attr.size != RELEASED_BYTES,
+        .held = held,
         .ours = zc_mark_same_writer(mark, writer),
         .last_write = strcmp(mark, writer) == 0,
         .age_ns = written_ns ? zc_wall_ns() + result->clock_lead_ns - written_ns : 0,
-        .doubtful = version_is_doubtful(lease_object_version(result), writer)};
+        .doubtful = version_is_doubtful(lease_object_version(result), writer, held)};
 }
 
 void lease_object_host(const char *text, char host[OBJECT_HOST_BYTES])

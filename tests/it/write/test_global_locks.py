@@ -46,25 +46,51 @@ def test_a_real_store_excludes(zc, stores, new_bucket, kind):
     assert count_together(mounts * 2, "blocking", 5) == (30, 1)
 
 
+def lease_headers(bucket):
+    listed = bucket.client.list_objects_v2(Bucket=bucket.name, Prefix=LEASES)["Contents"]
+    [key] = [o["Key"] for o in listed if o["Key"] != LEASES + "probe"]
+    return bucket.client.head_object(Bucket=bucket.name, Key=key)["ResponseMetadata"]["HTTPHeaders"]
+
+
+def with_size_of(old, headers):
+    """Returns a response with these headers, except for the size."""
+    kept = tuple(header for header in headers.items() if header[0] != "content-length")
+    return Foreign(200, "", kept, bytes(int(old["content-length"])))
+
+
 @pytest.mark.parametrize("old_mark", [True, False])
 def test_a_rivals_lease_does_not_pass_for_released(bucket, locker, old_mark):
     """During an overwrite, versitygw's HEAD can have the old size, and the old or new mark, with the new ETag."""
-    def head():
-        listed = bucket.client.list_objects_v2(Bucket=bucket.name, Prefix=LEASES)["Contents"]
-        [key] = [o["Key"] for o in listed if o["Key"] != LEASES + "probe"]
-        return bucket.client.head_object(Bucket=bucket.name, Key=key)["ResponseMetadata"]["HTTPHeaders"]
-
     holder, rival = locker(bucket.mount(), "a.lock"), locker(bucket.mount(), "a.lock")
     holder.lock().unlock()
     wait_for(lambda: bucket.leases() == ["released"])
-    old = head()
+    old = lease_headers(bucket)
     holder.lock()
-    new = head()
-    headers = (old if old_mark else new) | {"etag": new["etag"]}
-    del headers["content-length"]
-    responses = [Foreign(200, "", tuple(headers.items()), bytes(int(old["content-length"])))]
+    new = lease_headers(bucket)
+    responses = [with_size_of(old, (old if old_mark else new) | {"etag": new["etag"]})]
     bucket.rule = lambda request: responses.pop() if responses and request.command == "HEAD" else None
     assert rival.is_refused() and not responses
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_a_late_release_does_not_pass_for_a_renewal(bucket, locker):
+    """The store executes a failed release during the next HEAD, which still has the size of the held lease."""
+    holder = locker(bucket.mount(), "a.lock").lock()
+    held, marks = lease_headers(bucket), []
+
+    def delay_release(request):
+        if request.command == "PUT":
+            marks.append(request.headers["x-amz-meta-zcache-id"])
+            return Rejection(500, "InternalError")
+        bucket.rule = lambda request: None
+        bucket.put(request.key, f"released {marks[-1]}\n".encode(), Metadata={"zcache-id": marks[-1]})
+        return with_size_of(held, lease_headers(bucket))
+
+    bucket.rule = delay_release
+    holder.unlock()
+    wait_for(lambda: marks)
+    holder.lock()
+    assert bucket.leases() == ["held"]
 
 
 def test_a_staged_file_does_not_hide_the_previous_holders_version(bucket, locker):
