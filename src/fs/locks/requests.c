@@ -121,7 +121,7 @@ static void request_failed(struct path_lease *p, const struct zc_req *req, int e
     p->error = strdup(req->err.text[0] ? req->err.text : strerror(-err));
     if (writes && err == -EAGAIN)
         p->source->throttled_ns = now;
-    if (err == -EACCES || err == -EROFS || err == -ENOTSUP)
+    if (err == -EACCES || err == -EROFS || err == -ENOTSUP || err == -EDQUOT || err == -ENOSPC)
         p->denied_ns = now;
     /* Only an answer of the store shows that a write will not be carried out. */
     bool lost = req->lost || (zc_error_is_retryable(err) && err != -EAGAIN);

@@ -358,7 +358,7 @@ def test_lost_responses_are_settled(bucket, locker):
     wait_for(lambda: bucket.leases() == ["released"])
 
 
-@pytest.mark.parametrize("rejection", [BUSY, DENIED, Rejection(501, "NotImplemented"),
+@pytest.mark.parametrize("rejection", [BUSY, DENIED, Rejection(501, "NotImplemented"), Rejection(403, "QuotaExceeded"),
                                        Rejection(412, "PreconditionFailed")], ids=lambda r: r.code)
 def test_no_lock_without_the_store(zc, bucket, locker, rejection):
     """A refused condition is never dropped. Unlocking and local locks go on."""
