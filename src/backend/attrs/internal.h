@@ -64,10 +64,9 @@ struct zc_attrs_registry {
 bool attrs_merge(struct zc_attrs *table, const struct attrs_record *record, bool saved);
 /* Returns the flags of ATTRS_PENDING that any record has. */
 unsigned attrs_pending(struct zc_attrs *table);
-/* Marks the saved records as unsaved, because another client has replaced or deleted the object.
- * Merging its new contents then leaves the missing ones marked. `full`: the object has so many
- * records that its writer may have evicted others, so only executable files count as missing. */
-void attrs_mark_unsaved(struct zc_attrs *table, bool full);
+/* Marks the saved records with any of the `wanted` flags as unsaved, because another client has
+ * replaced or deleted the object. Merging its new contents then leaves the missing ones marked. */
+void attrs_mark_unsaved(struct zc_attrs *table, uint64_t wanted);
 
 /* record.c */
 void attrs_put_number(struct zc_buf *out, uint64_t value);

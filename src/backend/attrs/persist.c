@@ -104,9 +104,11 @@ static int persist_read(struct zc_attrs_persist *p)
     int r = fits && p->size ? persist_call(p, &get) : 0;
     if (r < 0)
         return r;
-    /* Another client may have put back an older copy, or a damaged one. */
+    /* Another client may have put back an older copy, or a damaged one. The writer of a full object
+     * may have evicted records, so only executable files count as missing from it. */
+    bool full = bytes.len >= ZC_ATTRS_KEPT * ATTRS_RECORD_BYTES;
     if (fits && attrs_has_known_format(bytes.p, bytes.len))
-        attrs_mark_unsaved(p->cfg.table, bytes.len >= ZC_ATTRS_KEPT * ATTRS_RECORD_BYTES);
+        attrs_mark_unsaved(p->cfg.table, full ? ZC_ATTRS_EXECUTABLE : ATTRS_FLAGS | ATTRS_OWN);
     r = fits ? attrs_decode(p->cfg.table, bytes.p, bytes.len, true) : -EFBIG;
     memcpy(p->version, p->seen, sizeof(p->version));
     p->foreign = r < 0 && r != -EBADMSG;
@@ -132,7 +134,8 @@ static int persist_load(struct zc_attrs_persist *p)
     }
     if (r != -ENOENT)
         return r;
-    attrs_mark_unsaved(p->cfg.table, false);
+    /* The prefix may have been purged, so a mount that has changed nothing must not write to it. */
+    attrs_mark_unsaved(p->cfg.table, ATTRS_OWN);
     p->version[0] = '\0';
     p->foreign = false;
     return 0;

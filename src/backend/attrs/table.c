@@ -165,9 +165,8 @@ unsigned attrs_pending(struct zc_attrs *table)
     return pending;
 }
 
-void attrs_mark_unsaved(struct zc_attrs *table, bool full)
+void attrs_mark_unsaved(struct zc_attrs *table, uint64_t wanted)
 {
-    uint64_t wanted = full ? ZC_ATTRS_EXECUTABLE : ATTRS_FLAGS | ATTRS_OWN;
     pthread_mutex_lock(&table->registry->lock);
     for (uint32_t i = 0; i < table->n; i++) {
         struct attrs_record *r = &table->records[i];

@@ -150,6 +150,17 @@ def test_a_running_mount_restores_the_object_once(zc, store):
 
 
 @pytest.mark.usefixtures("idle_clock")
+def test_a_mount_that_has_changed_nothing_leaves_a_purged_prefix_empty(zc, store):
+    store.put(RECORDS, table(3))
+    m = mount(zc, store)
+    for key in list(store.objects):
+        store.delete(key)
+    zc.ok("refresh", m)
+    m.umount().check_returncode()
+    assert saves(store) == 0
+
+
+@pytest.mark.usefixtures("idle_clock")
 def test_a_node_saves_the_records_of_a_node_that_could_not(zc, store):
     writer = Nodes(zc).start(1, "s3://bucket", "--writable", server=store)
     other = Nodes(zc).start(2, "s3://bucket", "--writable", "--persist-attributes", server=store)

@@ -77,10 +77,10 @@ static void a_replaced_object_leaves_only_its_missing_records_pending(void **sta
     set(2, 3, DATED);
     attrs_encode(ours, &newer);
     assert_int_equal(attrs_decode(ours, newer.p, newer.len, true), 0);
-    attrs_mark_unsaved(ours, true); /* its writer may have evicted the time */
+    attrs_mark_unsaved(ours, ZC_ATTRS_EXECUTABLE); /* its writer may have evicted the time */
     assert_int_equal(attrs_decode(ours, older.p, older.len, true), 0);
     assert_int_equal(attrs_pending(ours), 0);
-    attrs_mark_unsaved(ours, false);
+    attrs_mark_unsaved(ours, ATTRS_FLAGS | ATTRS_OWN);
     assert_int_equal(attrs_decode(ours, older.p, older.len, true), 0);
     assert_int_equal(attrs_pending(ours), ATTRS_UNSAVED | ATTRS_URGENT);
 }
