@@ -17,8 +17,9 @@
 
 #define SUPERSEDED_PREFIX FRAGMENT_PREFIX "superseded by "
 #define BY_SAVE "a later save"
-/* Ends the error message of a fragment once an object store has shown its directory. */
-#define DIRECTORY_SEEN "; the store has its directory"
+/* Notes in the error message of a fragment. */
+#define DIRECTORY_SEEN "; the store has its directory" /* an object store has shown the marker */
+#define DIRECTORY_RENAMED "; its directory was renamed"
 #define FRAGMENTS_WAIT_NS (3 * ZC_NS_PER_S) /* for the store's answers */
 #define FRAGMENTS_INTERVAL_MAX_NS (1800 * ZC_NS_PER_S)
 
@@ -55,11 +56,17 @@ static void fragment_supersede(struct zc_staged *f, const char *cause)
     fragment_set_error(f, zc_text_format(SUPERSEDED_PREFIX "%s", cause));
 }
 
-static void fragment_note_directory(struct zc_staged *f)
+static bool fragment_has_note(const struct zc_staged *f, const char *note)
+{
+    zc_assert_locked(&f->lock);
+    return f->error && strstr(f->error, note);
+}
+
+static void fragment_add_note(struct zc_staged *f, const char *note)
 {
     pthread_mutex_lock(&f->lock);
-    char *error = zc_text_format("%s" DIRECTORY_SEEN,
-                                 f->error ? f->error : FRAGMENT_PREFIX "its save was interrupted");
+    const char *text = f->error ? f->error : FRAGMENT_PREFIX "its save was interrupted";
+    char *error = fragment_has_note(f, note) ? NULL : zc_text_format("%s%s", text, note);
     pthread_mutex_unlock(&f->lock);
     fragment_set_error(f, error);
 }
@@ -91,12 +98,13 @@ struct comparison {
     /* A missing directory proves a removal only if it is known to have existed since the fragment's
      * last write. In an object store, one without a marker also vanishes with its last file. */
     bool directory_seen, directory_changed;
+    bool directory_renamed; /* the directory lives on, and still lacks the file */
     int64_t written_ns; /* of the file's last write, by the store's clock as far as that is known */
     int64_t deadline_ns;
     /* Results. */
     struct zc_attr stored;
     bool same, own; /* the store's file is the base version, or an earlier save of this writer */
-    bool directory_found;
+    bool marker_found;
     bool succeeded; /* the listing has a later file that takes the fragment's place */
 };
 
@@ -108,7 +116,8 @@ static bool comparison_begin(struct comparison *c, const struct zc_staged *f, in
                              .base = f->precondition.base,
                              .inherited = f->inherited,
                              .directory_seen = f->source->be->traits.directories ||
-                                               (f->error && strstr(f->error, DIRECTORY_SEEN)),
+                                               fragment_has_note(f, DIRECTORY_SEEN),
+                             .directory_renamed = fragment_has_note(f, DIRECTORY_RENAMED),
                              .directory_changed = atomic_load(&f->fragment.directory_changed),
                              .written_ns = f->time.written_ns,
                              .deadline_ns = deadline_ns};
@@ -164,6 +173,20 @@ static void comparison_saw_page(struct zc_req *req)
     }
 }
 
+static void comparison_saw_marker(struct zc_req *req)
+{
+    struct comparison *c = req->user;
+    c->marker_found = req->result.attr.version[0];
+}
+
+static void comparison_find_marker(struct comparison *c)
+{
+    zc_autofree char *marker = strndup(c->path, stage_parent_len(c->path));
+    if (marker)
+        comparison_request(c, &(struct zc_req){.op = ZC_OP_LOOK, .path = marker},
+                           comparison_saw_marker);
+}
+
 /* Returns true if the store's file is another save than the fragment's base, and not an earlier one.
  * The base comes from the metadata cache, so it may have been outdated from the start. */
 static bool comparison_found_later_save(const struct comparison *c)
@@ -182,7 +205,7 @@ static const char *comparison_run(struct comparison *c)
 {
     int r = comparison_look(c);
     bool missing = r == -ENOENT || r == -ENOTDIR;
-    if (r < 0 && !missing)
+    if (r < 0 && (!missing || c->directory_renamed))
         return NULL;
     if (r == 0 && comparison_found_later_save(c))
         return BY_SAVE;
@@ -195,7 +218,8 @@ static const char *comparison_run(struct comparison *c)
         return NULL;
     if (missing && *parent) {
         r = comparison_request(c, &(struct zc_req){.op = ZC_OP_STAT, .path = parent}, NULL);
-        c->directory_found = r == 0;
+        if (r == 0 && !c->directory_seen)
+            comparison_find_marker(c);
         if ((r == -ENOENT || r == -ENOTDIR) && (c->directory_seen || c->directory_changed))
             return "the removal of its directory";
     }
@@ -220,8 +244,8 @@ static void fragment_check(struct zc_staged *f, const struct zc_stage_source *sr
     comparison_end(&c);
     if (cause)
         fragment_supersede(f, cause);
-    else if (c.directory_found && !c.directory_seen)
-        fragment_note_directory(f);
+    else if (c.marker_found)
+        fragment_add_note(f, DIRECTORY_SEEN);
 }
 
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)
@@ -344,6 +368,21 @@ void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src,
         pthread_mutex_unlock(&f->lock);
     }
     pthread_mutex_unlock(&s->lock);
+}
+
+void zc_stage_note_rename(struct zc_stage *s, const struct zc_stage_source *src, const char *dir)
+{
+    if (!s || !atomic_load(&s->fragments.any))
+        return;
+    autofiles all = files_get(s);
+    for (size_t i = 0; i < all.n; i++) {
+        struct zc_staged *f = all.at[i];
+        pthread_mutex_lock(&f->lock);
+        bool below = f->source == src && fragment_is_current(f) && path_is_below(f->path, dir);
+        pthread_mutex_unlock(&f->lock);
+        if (below)
+            fragment_add_note(f, DIRECTORY_RENAMED);
+    }
 }
 
 /* Returns a referenced current fragment that the uploaded file succeeds, or NULL. */

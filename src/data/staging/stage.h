@@ -439,6 +439,9 @@ void zc_staged_pass_on_barriers(struct zc_staged *f);
 /* Notes that the file or directory at `path` may have been saved, renamed or deleted by other means
  * than an upload of this stage. That may have superseded fragments. `s` may be NULL. */
 void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path);
+/* Notes that the directory has been renamed, so that its absence supersedes none of its fragments.
+ * Call it before zc_stage_note_change. It may wait for the disk. `s` may be NULL. */
+void zc_stage_note_rename(struct zc_stage *s, const struct zc_stage_source *src, const char *dir);
 /* Finds the store's file that zc_stage_retry would replace with the quarantined file of this id.
  * Waits a few seconds for the store. Returns 0, or a negative errno if it finds none. */
 int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *stored);

@@ -36,7 +36,6 @@ SUPERSEDING = {
     "deleted": ("d/old.pt", "rm d/old.pt"),
     "final-name": ("d/new.pt.tmp", "echo 1 >d/new.pt.tmp; mv d/new.pt.tmp d/new.pt"),
     "directory-removed": ("d/new.pt", "rm -r d"),
-    "directory-renamed": ("d/new.pt", "mv d e"),
 }
 # These count only after a remount.
 SUCCEEDING = {
@@ -159,6 +158,28 @@ def test_a_directory_that_has_vanished_with_its_last_stored_file_supersedes_noth
     script = PREEMPTED.replace("os.kill", "os.unlink(path.replace('new.pt', 'old.pt')); os.kill")
     assert subprocess.run([sys.executable, "-c", script, m.join("d/new.pt")], check=False).returncode == -9
     assert unmount(m).returncode == 1
+    assert unmount(zc.mount(bucket.url, "--writable", server=bucket, keep=True, point=m.path,
+                            cache=m.cache)).returncode == 1
+
+
+def test_another_clients_deletion_of_the_last_file_supersedes_nothing(zc, bucket):
+    bucket.write({"d/old.pt": b"old"})
+    m = zc.mount(bucket.url, "--writable", server=bucket, keep=True)
+    preempt(m, "d/new.pt")
+    assert unmount(m).returncode == 1
+    bucket.client.delete_object(Bucket=bucket.name, Key="d/old.pt")
+    assert unmount(zc.mount(bucket.url, "--writable", server=bucket, keep=True, point=m.path,
+                            cache=m.cache)).returncode == 1
+
+
+@pytest.mark.parametrize("name", ["new.pt", "old.pt"])
+def test_a_rename_of_its_directory_supersedes_no_fragment(zc, bucket, name):
+    """The job publishes a checkpoint that lacks the file of a killed rank."""
+    bucket.write({"tmp/d/": b"", "tmp/d/old.pt": b"old"})
+    m = zc.mount(bucket.url, "--writable", server=bucket, keep=True)
+    preempt(m, f"tmp/d/{name}")
+    os.rename(m.join("tmp"), m.join("final"))
+    assert "its directory was renamed" in staged(m)[0]["error"] and unmount(m).returncode == 1
     assert unmount(zc.mount(bucket.url, "--writable", server=bucket, keep=True, point=m.path,
                             cache=m.cache)).returncode == 1
 
