@@ -96,7 +96,7 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
     invalidate_listing(d, NULL);
 }
 
-/* What a notification says about a name. */
+/* The change of a name that a notification reports. */
 struct name_change {
     bool written;  /* the directory has changed only if the name is new */
     int64_t at_ns; /* the time of that change, since the epoch; 0: unknown */
