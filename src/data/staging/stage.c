@@ -253,13 +253,18 @@ static bool leave_behind(struct zc_staged *f)
     return unsent;
 }
 
-static bool leave_waits(struct zc_staged *f)
+/* Takes the source from a file, unless it is still needed. An upload may have started after the
+ * drain, and its response uses the source. */
+static bool leave_try_finish(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
     bool waits = f->pending.unname || f->step != STEP_IDLE ||
+                 !zc_list_empty(&f->transport.requests) || promote_is_due(f) ||
                  !zc_list_empty(&f->transport.abandoned_uploads);
+    if (!waits)
+        f->source = NULL;
     pthread_mutex_unlock(&f->lock);
-    return waits;
+    return !waits;
 }
 
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
@@ -275,12 +280,10 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
         struct zc_staged *f = all.at[i];
         if (f->source != src || !leave_behind(f))
             continue;
-        while (leave_waits(f))
+        while (!leave_try_finish(f))
             nanosleep(&pause, NULL);
-        pthread_mutex_lock(&f->lock);
-        f->source = NULL;
-        pthread_mutex_unlock(&f->lock);
     }
+    finish_wait(s, src); /* for the files that such uploads have stored meanwhile */
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
 }
