@@ -42,7 +42,7 @@ struct queue {
     uint32_t newest, oldest;
     uint32_t n, insisting;
     uint64_t bytes, unread_bytes;
-    /* Where the next search goes on: those behind it were refused. It starts afresh from the oldest
+    /* The start of the next search: those behind it were refused. It starts afresh from the oldest
        after as many searches as there were refusals, so that a refused one costs two questions at
        most for each search. */
     uint32_t hand, refused, searches;
