@@ -275,7 +275,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
         nanosleep(&pause, NULL);
     fragments_check_now(s, src);
     autofiles all = files_get(s);
-    order_suspend(s); /* a file that is left behind must not release those that follow it */
+    order_end_source(s, src);
     /* Newest first, because a file that loses its name passes it to its previous save. */
     for (size_t i = all.n; i-- > 0;) {
         struct zc_staged *f = all.at[i];
@@ -284,7 +284,6 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
         while (!leave_try_finish(f))
             nanosleep(&pause, NULL);
     }
-    order_resume(s);
     finish_wait(s, src); /* for the files that such uploads have stored meanwhile */
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
