@@ -24,6 +24,7 @@ SECTION = re.compile(r"^\{(\w+)\}$", re.M)
 NOISE = "†"
 MISSING = "not measured"
 WIDTH = 100
+MAX_SPREAD = 2  # of the highest round to the lowest, for a ratio that is published as a median
 
 
 def with_unit(value: float, unit: str) -> str:
@@ -39,7 +40,9 @@ def cell(line: dict[str, Any], field: str | None) -> str:
     def text(key: str, unit: str) -> str:
         return f"{line[key]:.2f}" if is_number else with_unit(line[key], unit)
 
-    if line["repeats"] or text("min", "") == text("max", ""):
+    # The two halves of widely scattered rounds can agree by chance.
+    is_scattered = line["kind"] == "ratio" and line["max"] > MAX_SPREAD * line["min"]
+    if (line["repeats"] and not is_scattered) or text("min", "") == text("max", ""):
         return text("median", line["unit"])
     return f"{text('min', '')} to {text('max', line['unit'])}"
 

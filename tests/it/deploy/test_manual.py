@@ -98,6 +98,7 @@ def test_only_results_whose_rounds_overlap_are_marked_as_noise(monkeypatch):
     ([10, 10, 10], [20, 10, 19], "0.50 to 1.00"),
     ([10, 14, 10.4], [20, 28, 20], "0.50 to 0.52"),  # only the baseline disagrees with itself
     ([10, 20, 10], [20, 20, 20], "0.50 to 1.00"),
+    ([10, 30, 50], [20, 20, 20], "0.50 to 2.50"),  # the odd rounds agree with the even one by chance
     ([4.1, 4.3, 4.2], [], "4.2 s"),
     ([4.1, 6, 4.2], [], "4.1 to 6 s"),
     ([0, 0, 0], [], "0 s"),
