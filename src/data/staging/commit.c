@@ -417,6 +417,10 @@ static void commit_revise(struct zc_staged *f)
                        "the version that it changes cannot be read any more");
     }
     f->commit.fault_in_err = 0;
+    if (file_is_leaving(f) && !f->commit.kind && f->change.wanted > f->change.stored) {
+        f->change.wanted = f->change.stored;
+        f->commit.err = -ESTALE;
+    }
     if (f->upload && !f->commit.kind && !upload_is_even(f->upload, f->size))
         upload_abandon(f);              /* the next upload gets larger parts */
     if (atomic_load(&f->stage->frozen)) /* the handover state cannot express it */

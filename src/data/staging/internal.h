@@ -438,6 +438,13 @@ static inline bool file_is_uploading(const struct zc_staged *f)
     return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
 }
 
+/* Returns true if the file's source is being removed, so that no further commit may begin. */
+static inline bool file_is_leaving(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    return f->source && atomic_load(&f->source->uploads.stopped);
+}
+
 /* Returns true if the file's last failed commit found the store full or its quota exceeded. */
 static inline bool file_found_store_full(const struct zc_staged *f)
 {

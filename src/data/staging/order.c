@@ -88,7 +88,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
     zc_assert_locked(&f->lock);
     /* A file that was renamed during the snapshot may depend on saves that the snapshot lacks. */
     bool waits = order_waits(f->order) && f->time.dirty_ns <= latest_ns;
-    if (f->state != STAGED_LIVE || !f->source || f->source->uploads.order_ended ||
+    if (f->state != STAGED_LIVE || !f->source || file_is_leaving(f) ||
         !(waits || file_is_confirmed(f)))
         return true;
     char *path = strdup(f->path);
@@ -297,12 +297,5 @@ void order_resume(struct zc_stage *s)
     s->order.suspended--;
     if (!zc_list_empty(&s->files))
         zc_worker_post(&s->worker, &s->order.job, 0);
-    pthread_mutex_unlock(&s->lock);
-}
-
-void order_end_source(struct zc_stage *s, struct zc_stage_source *src)
-{
-    pthread_mutex_lock(&s->lock);
-    src->uploads.order_ended = true;
     pthread_mutex_unlock(&s->lock);
 }

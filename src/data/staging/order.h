@@ -51,8 +51,5 @@ void order_retry(struct zc_staged *f);
 /* Prevent passes while the caller starts the uploads of many files, one after the other. */
 void order_suspend(struct zc_stage *s);
 void order_resume(struct zc_stage *s);
-/* Releases no more files of a source that is being removed. Its unsent files leave one by one, and
- * those that follow them would otherwise be uploaded first. */
-void order_end_source(struct zc_stage *s, struct zc_stage_source *src);
 
 #endif

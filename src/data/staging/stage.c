@@ -233,6 +233,23 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src)
     return 0;
 }
 
+/* Keeps retries from starting further commits, and the order of uploads from releasing the files
+ * that follow one that was left behind. The lock gives each pass of order.c one value of the flag. */
+static void leave_stop_uploads(struct zc_stage *s, struct zc_stage_source *src)
+{
+    pthread_mutex_lock(&s->lock);
+    atomic_store(&src->uploads.stopped, true);
+    pthread_mutex_unlock(&s->lock);
+}
+
+static bool leave_has_commit(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    bool running = f->commit.kind != COMMIT_NONE;
+    pthread_mutex_unlock(&f->lock);
+    return running;
+}
+
 /* Detaches an unsent file from a source that is being removed: the file loses its name, and is
  * treated like one that an earlier mount left. Returns false if the file has no unsent bytes. */
 static bool leave_behind(struct zc_staged *f)
@@ -242,7 +259,6 @@ static bool leave_behind(struct zc_staged *f)
     if (unsent) {
         f->pending.unname = f->inherited = true;
         f->record.written_ns = zc_wall_ns();
-        f->change.wanted = f->change.stored;
         f->commit.due_ns = 0;
         f->failures.last_err = 0; /* ends the retries in a full store */
         upload_drop(f);
@@ -253,13 +269,12 @@ static bool leave_behind(struct zc_staged *f)
     return unsent;
 }
 
-/* Takes the source from a file, unless it is still needed. An upload may have started after the
- * drain, and its response uses the source. */
+/* Takes the source from a file that was left behind, unless a step or a request still uses it. */
 static bool leave_try_finish(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool waits = f->pending.unname || f->step != STEP_IDLE ||
-                 !zc_list_empty(&f->transport.requests) || promote_is_due(f) ||
+    bool waits = f->pending.unname || f->step != STEP_IDLE || file_is_uploading(f) ||
+                 !zc_list_empty(&f->transport.requests) ||
                  !zc_list_empty(&f->transport.abandoned_uploads);
     if (!waits)
         f->source = NULL;
@@ -274,17 +289,21 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     while (zc_stage_drain_source(s, src) == -EBUSY)
         nanosleep(&pause, NULL);
     fragments_check_now(s, src);
+    leave_stop_uploads(s, src);
     autofiles all = files_get(s);
-    order_end_source(s, src);
     /* Newest first, because a file that loses its name passes it to its previous save. */
     for (size_t i = all.n; i-- > 0;) {
         struct zc_staged *f = all.at[i];
-        if (f->source != src || !leave_behind(f))
+        if (f->source != src)
+            continue;
+        while (leave_has_commit(f)) /* a retry has begun since the drain */
+            nanosleep(&pause, NULL);
+        if (!leave_behind(f))
             continue;
         while (!leave_try_finish(f))
             nanosleep(&pause, NULL);
     }
-    finish_wait(s, src); /* for the files that such uploads have stored meanwhile */
+    finish_wait(s, src); /* for the promotion of the files that such retries have stored */
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
 }

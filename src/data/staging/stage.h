@@ -65,7 +65,7 @@ struct zc_stage_source {
         _Atomic int64_t progress_ns; /* when an upload last made progress */
         _Atomic int64_t outage_ns;   /* when a commit last gave up on the store */
         _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
-        bool order_ended;            /* see order_end_source; zc_stage.lock covers it */
+        _Atomic bool stopped;        /* the source is being removed, and was drained */
     } uploads;
 
     /* Callbacks that let the vfs update the names of staged files. */

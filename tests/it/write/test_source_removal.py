@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The order of uploads while `zcache source remove` leaves the unsent files of a source behind."""
+"""The uploads of a mount while `zcache source remove` leaves the unsent files of a source behind."""
 
 import os
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.fragments import wait_for_running_uploads
+from support.fragments import drop_fragments, quarantined_files, wait_for_running_uploads
 from support.recorded_bucket import (
     DEFERRED,
     DENIED,
@@ -17,9 +18,17 @@ from support.recorded_bucket import (
 )
 from support.zcache import wait_for
 
+pytestmark = [pytest.mark.threads, pytest.mark.usefixtures("idle_clock")]
 
-@pytest.mark.threads
-@pytest.mark.usefixtures("idle_clock")
+LARGE = 17 << 20  # takes a multipart upload
+KILLED_WRITER = "import os, sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(1000)); os.kill(os.getpid(), 9)"
+
+
+def wait_until_all_fail(m):
+    wait_for(lambda: all(file.get("error") for file in staged_files(m).values()))
+    wait_for_running_uploads(m)
+
+
 def test_a_removal_releases_no_marker_and_holds_back_no_other_source(zc, bucket):
     m = zc.mount([f"/{name}=s3://{bucket.name}/{name}" for name in "ab"], "--writable", *DEFERRED, server=bucket.proxy)
     bucket.rejections["a/run/shard"] = DENIED
@@ -37,12 +46,11 @@ def test_a_removal_releases_no_marker_and_holds_back_no_other_source(zc, bucket)
     bucket.proxy.filter = deny_completion
     os.mkdir(m.join("a/run"))
     with open(m.join("a/run/done.tmp"), "wb") as marker:
-        save_in_place(m.join("a/other/large"), bytes(17 << 20))
+        save_in_place(m.join("a/other/large"), bytes(LARGE))
         save_in_place(m.join("a/run/shard"), b"shard")
         marker.write(b"marker")
     os.rename(m.join("a/run/done.tmp"), m.join("a/run/done"))
-    wait_for(lambda: all(file.get("error") for file in staged_files(m).values()))
-    wait_for_running_uploads(m)
+    wait_until_all_fail(m)
     bucket.proxy.on_response = delay_abort
     with ThreadPoolExecutor(1) as pool:
         removal = pool.submit(zc.fails, "source", "remove", m, "/a", words="does not have", status=1)
@@ -60,3 +68,43 @@ def test_a_removal_releases_no_marker_and_holds_back_no_other_source(zc, bucket)
     zc.ok("source", "add", m, f"/a=s3://{bucket.name}/a", env=bucket.proxy.env())
     assert m.umount().returncode == 0
     assert bucket.stored_keys() == ["b/checkpoint", "a/run/shard", "a/run/done"]
+
+
+@pytest.mark.parametrize("size", [100, LARGE], ids=["small", "multipart"])
+def test_a_removal_completes_a_retry_that_begins_after_its_drain(zc, bucket, idle_clock, size):
+    source = f"/a=s3://{bucket.name}"
+    m = zc.mount([source], "--writable", "--write-back", server=bucket.proxy)
+    # After its drain, the removal compares each fragment with the store. A held response gives the retry its time.
+    subprocess.run(["/usr/bin/python3", "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
+    assert len(quarantined_files(m)) == 1
+    comparing, uploading, released = (threading.Event() for _ in range(3))
+
+    def hold_responses(request, _):
+        if request.key == "fragment":
+            comparing.set()
+            uploading.wait()
+        elif request.key == "other/file" and request.command == "PUT":
+            uploading.set()
+            released.wait()
+
+    bucket.rejections["other/file"] = DENIED
+    save_in_place(m.join("a/other/file"), bytes(size))
+    wait_until_all_fail(m)
+    bucket.proxy.on_response = hold_responses
+    with ThreadPoolExecutor(2) as pool:
+        removal = pool.submit(zc.fails, "source", "remove", m, "/a", words="does not have", status=1)
+        try:
+            wait_for(comparing.is_set)
+            bucket.rejections.clear()
+            retry = pool.submit(zc.ok, "staged", "retry", m, staged_files(m)["other/file"]["id"])
+            wait_for(uploading.is_set)
+            idle_clock.wait(1)  # the removal reaches the file
+        finally:
+            uploading.set()
+            released.set()
+        removal.result()
+        assert bucket.contents() == {"other/file": bytes(size)}
+        retry.result()
+    zc.ok("source", "add", m, source, env=bucket.proxy.env())
+    assert drop_fragments(m) == ["fragment"]
+    assert m.umount().returncode == 0
