@@ -405,6 +405,15 @@ static void commit_expire_pauses(struct zc_staged *f, struct todo *todo)
     }
 }
 
+/* Refuses a requested commit if the file's source is being removed. */
+static void commit_refuse_if_leaving(struct zc_staged *f)
+{
+    if (!file_is_leaving(f) || f->commit.kind || f->change.wanted <= f->change.stored)
+        return;
+    f->change.wanted = f->change.stored;
+    f->commit.err = -ENXIO;
+}
+
 /* Adjusts the commit and its upload to what has happened to the file since the last step. */
 static void commit_revise(struct zc_staged *f)
 {
@@ -417,10 +426,6 @@ static void commit_revise(struct zc_staged *f)
                        "the version that it changes cannot be read any more");
     }
     f->commit.fault_in_err = 0;
-    if (file_is_leaving(f) && !f->commit.kind && f->change.wanted > f->change.stored) {
-        f->change.wanted = f->change.stored;
-        f->commit.err = -ESTALE;
-    }
     if (f->upload && !f->commit.kind && !upload_is_even(f->upload, f->size))
         upload_abandon(f);              /* the next upload gets larger parts */
     if (atomic_load(&f->stage->frozen)) /* the handover state cannot express it */
@@ -451,6 +456,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     commit_note_idle(f);
     todo->unname = f->pending.unname && !f->pause;
     f->pending.unname = f->pending.unname && !todo->unname;
+    commit_refuse_if_leaving(f);
     if (file_is_discarded(f) || atomic_load(&f->stage->stopping)) {
         commit_stop(f, todo);
         commit_release_previous(f, todo);
@@ -496,7 +502,9 @@ static void commit_unname(struct zc_staged *f)
     struct zc_staged *previous = overwrite_detach_previous(f);
     pthread_mutex_lock(&f->lock);
     struct zc_stage_source *src = f->source;
-    bool empty = f->size == 0 || !file_is_unsent(f);
+    /* A removed source resumes its confirmed saves, among them empty markers such as _SUCCESS. */
+    bool resumes = file_is_leaving(f) && f->state == STAGED_LIVE && file_is_confirmed(f);
+    bool empty = (f->size == 0 && !resumes) || !file_is_unsent(f);
     bool sealed = file_has_seal(f);
     bool fragment = !empty && fragment_is_current(f);
     f->overwrite.superseded = false;

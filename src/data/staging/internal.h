@@ -70,6 +70,7 @@
 #define STAGE_GRACE_NS (250 * ZC_NS_PER_MS)   /* delay of an upload with write-back */
 #define STAGE_LOG_NS (10 * ZC_NS_PER_S)       /* interval between commits of a TensorBoard log */
 #define STAGE_CLOSING_NS (200 * ZC_NS_PER_MS) /* time from a close's commit to its release */
+#define STAGE_LEAVE_NS (20 * ZC_NS_PER_MS)    /* polling interval while a source is removed */
 #define STAGE_RETRY_NS (60 * ZC_NS_PER_S)     /* pause of early parts after one has failed */
 #define STAGE_UPLOADED_IDS ((size_t)16384)    /* capacity of zc_stage.uploaded */
 #define CONTENT_POLL_US 50                    /* while readers and a fork wait for each other */

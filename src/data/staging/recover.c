@@ -411,6 +411,21 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     return verdict;
 }
 
+/* Returns true while a source that is being removed has yet to leave files behind for `src`. */
+static bool recover_awaits_removal(struct zc_stage *s, const struct zc_stage_source *src)
+{
+    autofiles all = files_get(s);
+    bool awaits = false;
+    for (size_t i = 0; i < all.n && !awaits; i++) {
+        struct zc_staged *f = all.at[i];
+        pthread_mutex_lock(&f->lock);
+        awaits = file_is_leaving(f) && file_is_unsent(f) &&
+                 recover_belongs_to(src, f->identity, f->credentials);
+        pthread_mutex_unlock(&f->lock);
+    }
+    return awaits;
+}
+
 /* Returns the files that `src` inherits, in the order of recover_order. The files of mounted sources
  * are left out before sorting, because other threads change their paths and states. */
 static struct files recover_select(struct zc_stage *s, const struct zc_stage_source *src)
@@ -436,6 +451,10 @@ static struct files recover_select(struct zc_stage *s, const struct zc_stage_sou
 int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
                      void *user)
 {
+    const struct timespec pause = {.tv_nsec = STAGE_LEAVE_NS};
+    /* With only some of those files, a marker could be uploaded without its shards. */
+    while (recover_awaits_removal(s, src))
+        nanosleep(&pause, NULL);
     autofiles all = recover_select(s, src);
     const struct zc_staged *last = NULL; /* the last file that was scheduled for upload */
     int sent = 0, quarantined = 0, superseded = 0;

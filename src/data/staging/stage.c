@@ -11,9 +11,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#define STAGE_RECOVERY_BATCH 32            /* recovered files whose upload starts in one tick */
-#define STAGE_LEAVE_NS (20 * ZC_NS_PER_MS) /* polling interval while a source is removed */
-#define STAGE_PROGRESS_S 5                 /* seconds between progress messages during an unmount */
+#define STAGE_RECOVERY_BATCH 32 /* recovered files whose upload starts in one tick */
+#define STAGE_PROGRESS_S 5      /* seconds between progress messages during an unmount */
 
 const struct zc_stat_table zc_stage_stat_table = ZC_STAT_TABLE(ZC_STAGE_STATS);
 
@@ -273,7 +272,7 @@ static bool leave_behind(struct zc_staged *f)
 static bool leave_try_finish(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool waits = f->pending.unname || f->step != STEP_IDLE || file_is_uploading(f) ||
+    bool waits = f->pending.unname || f->step != STEP_IDLE || f->change.wanted > f->change.stored ||
                  !zc_list_empty(&f->transport.requests) ||
                  !zc_list_empty(&f->transport.abandoned_uploads);
     if (!waits)

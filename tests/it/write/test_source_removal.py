@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The uploads of a mount while `zcache source remove` leaves the unsent files of a source behind."""
 
+import contextlib
 import os
 import subprocess
 import threading
@@ -29,45 +30,97 @@ def wait_until_all_fail(m):
     wait_for_running_uploads(m)
 
 
-def test_a_removal_releases_no_marker_and_holds_back_no_other_source(zc, bucket):
-    m = zc.mount([f"/{name}=s3://{bucket.name}/{name}" for name in "ab"], "--writable", *DEFERRED, server=bucket.proxy)
-    bucket.rejections["a/run/shard"] = DENIED
-    # The removal takes the newest file first. So it waits for the large file's abort between the shard and the marker.
-    neighbour_checked = threading.Event()
+def remove_with_unsent_files(zc, m):
+    zc.fails("source", "remove", m, "/a", words="does not have", status=1)
 
+
+@contextlib.contextmanager
+def removal_held_at(zc, bucket, m, path):
+    """Removes /a, in which `path` is older than `other/large`. The removal takes the newest file first, so it awaits
+    the abort of the large file's upload before it gets to `path`. That response is held during the block."""
+    released = threading.Event()
+
+    def hold_abort(request, status):
+        bucket.record_response(request, status)
+        if request.operation == "AbortMultipartUpload":
+            released.wait()
+
+    wait_until_all_fail(m)
+    bucket.proxy.on_response = hold_abort
+    with ThreadPoolExecutor(1) as pool:
+        removal = pool.submit(zc.run, "source", "remove", m, "/a")
+        try:
+            wait_for(lambda: staged_files(m)["other/large"]["left"])
+            assert not staged_files(m)[path]["left"]
+            yield removal
+        finally:
+            released.set()
+
+
+def save_denied_large_file(bucket, m):
     def deny_completion(request):
         return DENIED if request.operation == "CompleteMultipartUpload" else bucket.filter(request)
 
-    def delay_abort(request, status):
-        bucket.record_response(request, status)
-        if request.operation == "AbortMultipartUpload":
-            neighbour_checked.wait()
-
     bucket.proxy.filter = deny_completion
+    save_in_place(m.join("a/other/large"), bytes(LARGE))
+
+
+def stop_denying(bucket):
+    bucket.rejections.clear()
+    bucket.proxy.filter = bucket.filter
+
+
+def test_a_removal_releases_no_marker_and_holds_back_no_other_source(zc, bucket):
+    m = zc.mount([f"/{name}=s3://{bucket.name}/{name}" for name in "ab"], "--writable", *DEFERRED, server=bucket.proxy)
+    bucket.rejections["a/run/shard"] = DENIED
     os.mkdir(m.join("a/run"))
     with open(m.join("a/run/done.tmp"), "wb") as marker:
-        save_in_place(m.join("a/other/large"), bytes(LARGE))
+        save_denied_large_file(bucket, m)
         save_in_place(m.join("a/run/shard"), b"shard")
         marker.write(b"marker")
     os.rename(m.join("a/run/done.tmp"), m.join("a/run/done"))
-    wait_until_all_fail(m)
-    bucket.proxy.on_response = delay_abort
-    with ThreadPoolExecutor(1) as pool:
-        removal = pool.submit(zc.fails, "source", "remove", m, "/a", words="does not have", status=1)
-        try:
-            wait_for(lambda: staged_files(m)["run/shard"]["left"])
-            save_by_rename(m.join("b/checkpoint"), b"checkpoint")
-            wait_for(lambda: "b/checkpoint" in bucket.stored_keys())
-            assert not removal.done()
-        finally:
-            neighbour_checked.set()
-        removal.result()
-    assert bucket.stored_keys() == ["b/checkpoint"]
-    bucket.rejections.clear()
-    bucket.proxy.filter = bucket.filter
+    with removal_held_at(zc, bucket, m, "run/done") as removal:
+        save_by_rename(m.join("b/checkpoint"), b"checkpoint")
+        wait_for(lambda: "b/checkpoint" in bucket.stored_keys())
+        zc.fails("staged", "retry", m, staged_files(m)["run/done"]["id"], words="add that source")
+        assert not removal.done()
+    assert removal.result().returncode == 1 and bucket.stored_keys() == ["b/checkpoint"]
+    stop_denying(bucket)
     zc.ok("source", "add", m, f"/a=s3://{bucket.name}/a", env=bucket.proxy.env())
     assert m.umount().returncode == 0
     assert bucket.stored_keys() == ["b/checkpoint", "a/run/shard", "a/run/done"]
+
+
+@pytest.mark.parametrize("at", ["/a", "/b"])
+def test_a_source_that_is_added_during_its_removal_resumes_all_saves_in_order(zc, bucket, idle_clock, at):
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy)
+    bucket.rejections["run/shard"] = DENIED
+    save_by_rename(m.join("a/run/shard"), b"shard")
+    save_denied_large_file(bucket, m)
+    save_by_rename(m.join("a/run/done"), b"marker")
+    with ThreadPoolExecutor(1) as pool, removal_held_at(zc, bucket, m, "run/shard"):
+        stop_denying(bucket)
+        addition = pool.submit(zc.ok, "source", "add", m, f"{at}=s3://{bucket.name}", env=bucket.proxy.env())
+        idle_clock.wait(2)  # the addition reaches the staged files
+    addition.result()
+    assert m.umount().returncode == 0
+    assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
+
+
+@pytest.mark.parametrize("save", [save_in_place, save_by_rename])
+@pytest.mark.parametrize("denied", ["run/part", "run/_SUCCESS"])
+def test_a_removal_keeps_an_empty_marker(zc, bucket, denied, save):
+    source = f"/a=s3://{bucket.name}"
+    m = zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy)
+    bucket.rejections[denied] = DENIED
+    save_by_rename(m.join("a/run/part"), b"part")
+    save(m.join("a/run/_SUCCESS"), b"")
+    wait_until_all_fail(m)
+    remove_with_unsent_files(zc, m)
+    stop_denying(bucket)
+    zc.ok("source", "add", m, source, env=bucket.proxy.env())
+    assert m.umount().returncode == 0
+    assert bucket.stored == [("run/part", 4), ("run/_SUCCESS", 0)]
 
 
 @pytest.mark.parametrize("size", [100, LARGE], ids=["small", "multipart"])
@@ -92,7 +145,7 @@ def test_a_removal_completes_a_retry_that_begins_after_its_drain(zc, bucket, idl
     wait_until_all_fail(m)
     bucket.proxy.on_response = hold_responses
     with ThreadPoolExecutor(2) as pool:
-        removal = pool.submit(zc.fails, "source", "remove", m, "/a", words="does not have", status=1)
+        removal = pool.submit(remove_with_unsent_files, zc, m)
         try:
             wait_for(comparing.is_set)
             bucket.rejections.clear()
