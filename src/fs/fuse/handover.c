@@ -61,7 +61,7 @@ static bool init_resends(const char *init, size_t len)
 
 int zc_fuse_quiesce(struct zc_fuse *f, int64_t until_ns)
 {
-    if (!f->init_len)
+    if (!f->capabilities || !f->init_len) /* the atomic capabilities publish the INIT request */
         return -EOPNOTSUPP;
     int r = fuse_notifier_quiesce(&f->expire, until_ns);
     if (r == 0)
