@@ -65,13 +65,22 @@ STYLES = ["blocking", "truncating", "unlinking"]
 COUNTER = {"data/count": b"0", "locks/other": b""}
 
 
-def count_together(mounts, style, rounds):
-    """Increments the counter in a process on each mount, and returns the count and the builders in the store."""
+def increment_together(mounts, style, rounds):
+    """Increments the counter in a process on each mount."""
     code = PRELUDE + INCREMENT.format(style=style, rounds=rounds)
     jobs = [subprocess.Popen([sys.executable, "-S", "-c", code, m.path], stderr=subprocess.PIPE) for m in mounts]
     assert [job.communicate(timeout=600)[1] for job in jobs] == [b""] * len(jobs)
-    mounts[0].zc.ok("refresh", mounts[0].path)
-    return int(mounts[0].read("data/count")), len(list(Path(mounts[0].join("data")).glob("builder-*")))
+
+
+def stored_count(mount):
+    """Returns the count and the number of builders in the store."""
+    mount.zc.ok("refresh", mount.path)
+    return int(mount.read("data/count")), len(list(Path(mount.join("data")).glob("builder-*")))
+
+
+def count_together(mounts, style, rounds):
+    increment_together(mounts, style, rounds)
+    return stored_count(mounts[0])
 
 
 class LockBucket(Bucket):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.filtered_bucket import BUSY
-from support.global_locks import await_waiters, bucket, count_together, lock_files, locker  # noqa: F401
+from support.global_locks import await_waiters, bucket, increment_together, lock_files, locker, stored_count  # noqa: F401
 from support.keeper import drop_quarantined, end, keeper, kill, later, remount  # noqa: F401
 from support.upgrade import at_word, gone, upgrade
 from support.zcache import wait_for
@@ -149,10 +149,11 @@ def test_an_acquisition_in_flight_is_completed(bucket, replace, locker):
 
 def test_counting_goes_on_through_upgrades(bucket):
     mounts = [bucket.mount(), bucket.mount()]
-    counted = later(count_together, mounts * 2, "blocking", 15)
+    incremented = later(increment_together, mounts * 2, "blocking", 15)
     for turn in range(6):
         upgrade(mounts[turn % 2])
-    assert counted(600) == (60, 1)
+    assert incremented(600) is None
+    assert stored_count(mounts[0]) == (60, 1)
 
 
 # Takes turns until the file `stop` appears. The directory `inside`, on the local disk, shows overlapping turns.
