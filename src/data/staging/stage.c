@@ -305,6 +305,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     finish_wait(s, src); /* for the promotion of the files that such retries have stored */
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
+    atomic_store(&src->uploads.stopped, false); /* the caller may add the source again */
 }
 
 unsigned zc_stage_stop(struct zc_stage *s)
