@@ -86,6 +86,8 @@ struct zc_stage {
     struct zc_stage_config cfg;
     _Atomic int64_t share_slack; /* bytes that any tenant may reserve without a count */
     char *dir;
+    /* Held while a source inherits files, so that it gets all of a removed source's, or none. */
+    pthread_mutex_t recovery_lock;
     pthread_mutex_t lock;
     pthread_cond_t changed;         /* signalled when a request ends or a file leaves `files` */
     struct zc_list files;           /* struct zc_staged: the live and the quarantined files */
@@ -443,7 +445,7 @@ static inline bool file_is_uploading(const struct zc_staged *f)
 static inline bool file_is_leaving(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    return f->source && atomic_load(&f->source->uploads.stopped);
+    return f->source && atomic_load(&f->source->removal) == ZC_REMOVAL_DRAINED;
 }
 
 /* Returns true if the file's last failed commit found the store full or its quota exceeded. */

@@ -411,19 +411,31 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     return verdict;
 }
 
-/* Returns true while a source that is being removed has yet to leave files behind for `src`. */
-static bool recover_awaits_removal(struct zc_stage *s, const struct zc_stage_source *src)
+/* Returns true while a removal that has reached `step` has yet to leave files behind for `src`. */
+static bool recover_overlaps_removal(struct zc_stage *s, const struct zc_stage_source *src,
+                                     enum zc_removal step)
 {
     autofiles all = files_get(s);
-    bool awaits = false;
-    for (size_t i = 0; i < all.n && !awaits; i++) {
+    bool overlaps = false;
+    for (size_t i = 0; i < all.n && !overlaps; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
-        awaits = file_is_leaving(f) && file_is_unsent(f) &&
-                 recover_belongs_to(src, f->identity, f->credentials);
+        overlaps = f->source && atomic_load(&f->source->removal) >= step && file_is_unsent(f) &&
+                   recover_belongs_to(src, f->identity, f->credentials);
         pthread_mutex_unlock(&f->lock);
     }
-    return awaits;
+    return overlaps;
+}
+
+int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src)
+{
+    const struct timespec pause = {.tv_nsec = STAGE_LEAVE_NS};
+    while (recover_overlaps_removal(s, src, ZC_REMOVAL_HIDDEN)) {
+        nanosleep(&pause, NULL);
+        if (atomic_load(&s->draining))
+            return -ECANCELED;
+    }
+    return 0;
 }
 
 /* Returns the files that `src` inherits, in the order of recover_order. The files of mounted sources
@@ -448,13 +460,10 @@ static struct files recover_select(struct zc_stage *s, const struct zc_stage_sou
     return all;
 }
 
-int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
-                     void *user)
+static int recover_all(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
+                       void *user)
 {
-    const struct timespec pause = {.tv_nsec = STAGE_LEAVE_NS};
-    /* With only some of those files, a marker could be uploaded without its shards. */
-    while (recover_awaits_removal(s, src))
-        nanosleep(&pause, NULL);
+    zc_assert_locked(&s->recovery_lock);
     autofiles all = recover_select(s, src);
     const struct zc_staged *last = NULL; /* the last file that was scheduled for upload */
     int sent = 0, quarantined = 0, superseded = 0;
@@ -482,4 +491,16 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
                 "staged list' shows them",
                 src->identity, quarantined - superseded);
     return sent + quarantined;
+}
+
+int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_enter_fn *enter,
+                     void *user)
+{
+    pthread_mutex_lock(&s->recovery_lock);
+    /* A removal that has begun since zc_stage_await_removals leaves its files to the next source.
+     * With only some of them, a marker could be uploaded without its shards. */
+    bool incomplete = recover_overlaps_removal(s, src, ZC_REMOVAL_DRAINED);
+    int n = incomplete ? 0 : recover_all(s, src, enter, user);
+    pthread_mutex_unlock(&s->recovery_lock);
+    return n;
 }

@@ -119,6 +119,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     zc_list_init(&s->files);
     zc_list_init(&s->invalid_files);
     zc_list_init(&s->moves);
+    pthread_mutex_init(&s->recovery_lock, NULL);
     pthread_mutex_init(&s->lock, NULL);
     zc_cond_init(&s->changed);
     stage_history_init(&s->history);
@@ -232,13 +233,21 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src)
     return 0;
 }
 
+void zc_stage_hide_source(struct zc_stage_source *src)
+{
+    atomic_store(&src->removal, ZC_REMOVAL_HIDDEN);
+}
+
 /* Keeps retries from starting further commits, and the order of uploads from releasing the files
- * that follow one that was left behind. The lock gives each pass of order.c one value of the flag. */
+ * that follow one that was left behind. The locks keep the step from changing during a recovery or
+ * a pass of order.c. */
 static void leave_stop_uploads(struct zc_stage *s, struct zc_stage_source *src)
 {
+    pthread_mutex_lock(&s->recovery_lock);
     pthread_mutex_lock(&s->lock);
-    atomic_store(&src->uploads.stopped, true);
+    atomic_store(&src->removal, ZC_REMOVAL_DRAINED);
     pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->recovery_lock);
 }
 
 static bool leave_has_commit(struct zc_staged *f)
@@ -305,7 +314,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     finish_wait(s, src); /* for the promotion of the files that such retries have stored */
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
-    atomic_store(&src->uploads.stopped, false); /* the caller may add the source again */
+    atomic_store(&src->removal, ZC_REMOVAL_NONE); /* the caller may add the source again */
 }
 
 unsigned zc_stage_stop(struct zc_stage *s)
@@ -357,6 +366,7 @@ void zc_stage_free(struct zc_stage *s)
         rmdir(s->dir); /* succeeds only if the directory is empty */
     }
     pthread_mutex_destroy(&s->lock);
+    pthread_mutex_destroy(&s->recovery_lock);
     pthread_cond_destroy(&s->changed);
     zc_worker_free(&s->worker);
     zc_worker_free(&s->fragments.worker);

@@ -43,6 +43,13 @@ enum zc_temporary_use {
     ZC_TEMPORARY_STORED   /* one was needed under its own name, so all are uploaded under theirs */
 };
 
+/* The steps of a source's removal, in their order. */
+enum zc_removal {
+    ZC_REMOVAL_NONE,
+    ZC_REMOVAL_HIDDEN,  /* its path is gone, and its last uploads are running */
+    ZC_REMOVAL_DRAINED, /* no commit may begin, and its unsent files are being left behind */
+};
+
 /* A writable source. It must outlive its staged files. */
 struct zc_stage_source {
     struct zc_backend *be;
@@ -65,8 +72,8 @@ struct zc_stage_source {
         _Atomic int64_t progress_ns; /* when an upload last made progress */
         _Atomic int64_t outage_ns;   /* when a commit last gave up on the store */
         _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
-        _Atomic bool stopped;        /* the source is being removed, and was drained */
     } uploads;
+    _Atomic enum zc_removal removal; /* private to this module */
 
     /* Callbacks that let the vfs update the names of staged files. */
     /* The file has been promoted to the cache as the version in `attr`, and accepts no more
@@ -108,8 +115,11 @@ void zc_stage_drain(struct zc_stage *s);
 /* First step of removing a source from a running mount: drains that source's files like
  * zc_stage_drain. Returns -EBUSY if an application has one of them open for writing. */
 int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
-/* Second step, once no file of the source can be opened: blocks until the stage has stopped using
- * the source. Files that the store has refused stay on disk until the source is added again. */
+/* Second step, once no file of the source can be opened, and before its path can be reused. From
+ * here on, zc_stage_await_removals waits for the source's unsent files. Does not block. */
+void zc_stage_hide_source(struct zc_stage_source *src);
+/* Last step: blocks until the stage has stopped using the source. Files that the store has refused
+ * stay on disk until the source is added again. */
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src);
 /* Cancels all uploads. Unsent files stay on disk with their recovery records. Returns their
  * number, without superseded fragments. */
@@ -453,6 +463,11 @@ int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *u
  * written. */
 int zc_stage_drop(struct zc_stage *s, const char *id);
 /* ------------------------------------------------------------------ crash recovery */
+
+/* Blocks while a source that is being removed has unsent files that `src` would inherit. Call it
+ * before applications can see `src`, or those files would replace their newer saves. Returns 0, or
+ * -ECANCELED if an unmount ends the wait. */
+int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src);
 
 /* Recovers the files that earlier mounts left for a source. Call it before the source is used.
  * Confirmed files get their names back through `enter` and are uploaded, unless the store has

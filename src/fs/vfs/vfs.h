@@ -142,8 +142,8 @@ struct zc_vfs_source_config {
 /* Checks that a source can be added at `at`. Returns 0, or -EEXIST with a message that names the
  * conflicting source. The result holds until another source is added. */
 int zc_vfs_source_fits(struct zc_vfs *v, const char *at, struct zc_error *err);
-/* Adds a source to the file system. Fails with -EEXIST, -EINVAL or -ENOMEM, and an error
- * message. */
+/* Adds a source to the file system. A writable one first blocks in zc_stage_await_removals. Fails
+ * with -EEXIST, -EINVAL, -ECANCELED or -ENOMEM, and an error message. */
 int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                       struct zc_vfs_source **out, struct zc_error *err);
 /* Removes a source. On return its path is gone, and its pending operations have failed with

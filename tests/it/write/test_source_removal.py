@@ -23,6 +23,9 @@ pytestmark = [pytest.mark.threads, pytest.mark.usefixtures("idle_clock")]
 
 LARGE = 17 << 20  # takes a multipart upload
 KILLED_WRITER = "import os, sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(1000)); os.kill(os.getpid(), 9)"
+# The steps of a removal after its path is gone, each with a request for which it waits.
+STEPS = {"upload": ("PutObject", "run/shard"), "fragments": ("HeadObject", "fragment"),
+         "abort": ("AbortMultipartUpload", "other/large")}
 
 
 def wait_until_all_fail(m):
@@ -32,6 +35,10 @@ def wait_until_all_fail(m):
 
 def remove_with_unsent_files(zc, m):
     zc.fails("source", "remove", m, "/a", words="does not have", status=1)
+
+
+def add_source(zc, bucket, m, name):
+    return zc.run("source", "add", m, f"/{name}=s3://{bucket.name}", env=bucket.proxy.env())
 
 
 @contextlib.contextmanager
@@ -105,6 +112,81 @@ def test_a_source_that_is_added_during_its_removal_resumes_all_saves_in_order(zc
     addition.result()
     assert m.umount().returncode == 0
     assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
+
+
+@contextlib.contextmanager
+def removal_held_in(zc, bucket, m, step):
+    """Removes /a with a denied shard and its marker. Once the path is gone, the store holds the requests of `step`
+    during the block. The marker is left behind before the abort, and the shard after it."""
+    held, released = threading.Event(), threading.Event()
+    subprocess.run(["/usr/bin/python3", "-c", KILLED_WRITER, m.join("a/fragment")], check=False)
+    assert len(quarantined_files(m)) == 1
+    bucket.rejections["run/shard"] = DENIED
+    save_by_rename(m.join("a/run/shard"), b"shard")
+    save_denied_large_file(bucket, m)
+    save_by_rename(m.join("a/run/done"), b"marker")
+    wait_until_all_fail(m)
+    deny = bucket.proxy.filter
+
+    def hold(request):
+        if (request.operation, request.key) == STEPS[step] and not held.is_set() and "a" not in os.listdir(m):
+            held.set()
+            released.wait()
+        return deny(request)
+
+    bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(zc.run, "source", "remove", m, "/a")
+        try:
+            wait_for(held.is_set)
+            yield
+        finally:
+            released.set()
+
+
+@pytest.mark.parametrize("names", ["a", "b", "abcd"])
+@pytest.mark.parametrize("step", STEPS)
+def test_a_source_that_is_added_during_its_removal_appears_with_all_unsent_files(zc, bucket, idle_clock, step, names):
+    """Without them, a job could delete its last stored checkpoint, or have a newer save replaced by an older one."""
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy)
+    with ThreadPoolExecutor(len(names)) as pool, removal_held_in(zc, bucket, m, step):
+        additions = [pool.submit(add_source, zc, bucket, m, name) for name in names]
+        idle_clock.wait(1)  # the additions reach the staged files
+        assert os.listdir(m) == []
+    assert [addition.result().returncode for addition in additions] == [0] * len(names)
+    [owner] = [name for name in names if os.path.exists(m.join(f"{name}/run/shard"))]
+    assert m.read(f"{owner}/run/done") == b"marker"
+    zc.ok("staged", "drop", m, staged_files(m)["fragment"]["id"])
+    wait_until_all_fail(m)
+    stop_denying(bucket)
+    assert m.umount().returncode == 0
+    assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
+
+
+def test_an_unmount_cancels_an_addition_that_waits_for_a_removal(zc, bucket, idle_clock):
+    sources = [f"/a=s3://{bucket.name}"]
+    m = zc.mount(sources, "--writable", *DEFERRED, server=bucket.proxy, keep=True)
+    with ThreadPoolExecutor(2) as pool, removal_held_in(zc, bucket, m, "upload"):
+        addition = pool.submit(add_source, zc, bucket, m, "a")
+        idle_clock.wait(1)  # the addition reaches the staged files
+        unmount = pool.submit(m.umount)
+        assert addition.result().returncode == 1 and "the mount is ending" in addition.result().stderr
+    assert unmount.result().returncode == 1
+    m.ended()
+    stop_denying(bucket)
+    m = zc.mount(sources, "--writable", *DEFERRED, server=bucket.proxy, keep=True, point=m.path, cache=m.cache)
+    assert drop_fragments(m) == ["fragment"]
+    assert m.umount().returncode == 0
+    assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
+
+
+@pytest.mark.parametrize("prefix, options", [("/elsewhere", []), ("", ["--no-writable"])], ids=["other", "read-only"])
+def test_a_source_that_inherits_nothing_is_added_during_a_removal(zc, bucket, prefix, options):
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy)
+    with removal_held_in(zc, bucket, m, "upload"):
+        zc.ok("source", "add", *options, m, f"/b=s3://{bucket.name}{prefix}", env=bucket.proxy.env())
+        assert not staged_files(m)["run/shard"]["left"]
+    zc.ok("staged", "drop", m, *(file["id"] for file in staged_files(m).values()))
 
 
 @pytest.mark.parametrize("save", [save_in_place, save_by_rename])

@@ -118,6 +118,10 @@ static void source_free(struct zc_vfs_source *s)
 int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
                       struct zc_vfs_source **out, struct zc_error *err)
 {
+    const struct zc_stage_source owner = {.identity = cfg->identity,
+                                          .credentials = cfg->credentials};
+    if (cfg->writable && zc_stage_await_removals(v->cfg.stage, &owner) < 0)
+        return zc_error_set(err, -ECANCELED, "the mount is ending");
     struct zc_vfs_source *s = calloc(1, sizeof(*s));
     int r = s ? 0 : -ENOMEM;
     if (s) {
@@ -243,6 +247,7 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
         pthread_mutex_lock(&v->ops_lock);
         atomic_store(&s->removed, true);
         pthread_mutex_unlock(&v->ops_lock);
+        zc_stage_hide_source(&s->stage);
         vfs_ops_cancel(v, s);
         vfs_ops_wait(v, s);
         sources_prune(v, zc_steal_ptr(&s->root), &top, &above);
