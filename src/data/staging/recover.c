@@ -502,5 +502,9 @@ int zc_stage_recover(struct zc_stage *s, struct zc_stage_source *src, zc_staged_
     bool incomplete = recover_overlaps_removal(s, src, ZC_REMOVAL_DRAINED);
     int n = incomplete ? 0 : recover_all(s, src, enter, user);
     pthread_mutex_unlock(&s->recovery_lock);
+    if (incomplete)
+        zc_warn("%s: its unsent files are not resumed, because another path of this source is "
+                "being removed; remove the source and add it again",
+                src->identity);
     return n;
 }

@@ -218,7 +218,7 @@ void zc_stage_drain(struct zc_stage *s)
 
 /* ------------------------------------------------------------------ removing a source */
 
-int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src)
+static bool leave_has_writers(struct zc_stage *s, const struct zc_stage_source *src)
 {
     autofiles all = files_get(s);
     for (size_t i = 0; i < all.n; i++) {
@@ -226,8 +226,15 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src)
         bool writes = all.at[i]->source == src && all.at[i]->writers;
         pthread_mutex_unlock(&all.at[i]->lock);
         if (writes)
-            return -EBUSY;
+            return true;
     }
+    return false;
+}
+
+int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src)
+{
+    if (leave_has_writers(s, src))
+        return -EBUSY;
     finish_begin(s, src);
     finish_wait(s, src);
     return 0;
@@ -293,9 +300,15 @@ static bool leave_try_finish(struct zc_staged *f)
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
 {
     const struct timespec pause = {.tv_nsec = STAGE_LEAVE_NS};
-    /* a file was opened just before the source was hidden */
-    while (zc_stage_drain_source(s, src) == -EBUSY)
+    /* A file was opened during the first drain. No addition may wait for its writer, which may itself
+     * be waiting for the path to return. */
+    while (leave_has_writers(s, src)) {
+        atomic_store(&src->removal, ZC_REMOVAL_BLOCKED);
         nanosleep(&pause, NULL);
+    }
+    atomic_store(&src->removal, ZC_REMOVAL_HIDDEN);
+    finish_begin(s, src);
+    finish_wait(s, src);
     fragments_check_now(s, src);
     leave_stop_uploads(s, src);
     autofiles all = files_get(s);

@@ -46,6 +46,7 @@ enum zc_temporary_use {
 /* The steps of a source's removal, in their order. */
 enum zc_removal {
     ZC_REMOVAL_NONE,
+    ZC_REMOVAL_BLOCKED, /* its path is gone, but an application is still writing a file */
     ZC_REMOVAL_HIDDEN,  /* its path is gone, and its last uploads are running */
     ZC_REMOVAL_DRAINED, /* no commit may begin, and its unsent files are being left behind */
 };
@@ -466,7 +467,7 @@ int zc_stage_drop(struct zc_stage *s, const char *id);
 
 /* Blocks while a source that is being removed has unsent files that `src` would inherit. Call it
  * before applications can see `src`, or those files would replace their newer saves. Returns 0, or
- * -ECANCELED if an unmount ends the wait. */
+ * -ECANCELED if an unmount ends the wait. It ignores a removal that a writer blocks. */
 int zc_stage_await_removals(struct zc_stage *s, const struct zc_stage_source *src);
 
 /* Recovers the files that earlier mounts left for a source. Call it before the source is used.

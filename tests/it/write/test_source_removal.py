@@ -189,6 +189,34 @@ def test_a_source_that_inherits_nothing_is_added_during_a_removal(zc, bucket, pr
     zc.ok("staged", "drop", m, *(file["id"] for file in staged_files(m).values()))
 
 
+def test_an_addition_does_not_wait_for_a_file_that_was_opened_during_the_removal(zc, bucket):
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", "--write-back", server=bucket.proxy)
+    draining, opened = threading.Event(), threading.Event()
+
+    def hold_upload(request, _):
+        if (request.operation, request.key) == ("PutObject", "run/shard"):
+            draining.set()
+            opened.wait()
+
+    bucket.rejections["run/shard"] = DENIED  # so that the next upload is the removal's
+    save_in_place(m.join("a/run/shard"), b"shard")
+    wait_until_all_fail(m)
+    bucket.proxy.on_response = hold_upload
+    stop_denying(bucket)
+    with ThreadPoolExecutor(2) as pool:
+        removal = pool.submit(zc.ok, "source", "remove", m, "/a")
+        wait_for(draining.is_set)
+        with open(m.join("a/records"), "wb", 0) as file:
+            file.write(bytes(10))
+            opened.set()
+            wait_for(lambda: not os.listdir(m))
+            addition = pool.submit(add_source, zc, bucket, m, "a")
+            wait_for(addition.done)
+            assert addition.result().returncode == 0 and not removal.done()
+        removal.result()
+    assert bucket.contents() == {"run/shard": b"shard", "records": bytes(10)}
+
+
 @pytest.mark.parametrize("save", [save_in_place, save_by_rename])
 @pytest.mark.parametrize("denied", ["run/part", "run/_SUCCESS"])
 def test_a_removal_keeps_an_empty_marker(zc, bucket, denied, save):
