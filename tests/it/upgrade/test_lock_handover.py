@@ -95,7 +95,7 @@ def test_files_in_any_state_stay_locked(bucket, replace, locker):
               "stored": ("os.O_RDWR", "pass"), "cached": ("os.O_RDONLY", "os.read(f, 1)")}
     files = {name + suffix: state for name, state in states.items() for suffix in ("", ".lock")}
     for name in "stored", "cached", "stored.lock", "cached.lock":
-        bucket.put(name, b"content")
+        bucket.put(name, name.encode())  # equal files from different seconds would make a daemon distrust their ETag
     m = bucket.mount()
     m.warm()
     holder = locker(m, "a.lock")
