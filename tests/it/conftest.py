@@ -46,7 +46,8 @@ CLUSTERS = {
 # These wait for most of their time. They come early, so that no worker is left alone with them at the end.
 WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_member_", "test_operating.py",
            "test_credentials.py", "test_faults.py", "test_removed_daemon_files.py", "test_staged.py", "test_requests.py",
-           "test_write_programs.py", "test_ending_waits.py", "test_waiting_callers.py", "test_differential.py")
+           "test_write_programs.py", "test_ending_waits.py", "test_waiting_callers.py", "test_differential.py",
+           "test_saves.py", "test_guarantees.py", "test_write.py")
 SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
 SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py",
           "test_differential.py::test_all", "test_preempted_training.py", *SHORT)
