@@ -129,10 +129,11 @@ def removal_held_in(zc, bucket, m, step):
     deny = bucket.proxy.filter
 
     def hold(request):
+        rejection = deny(request)
         if (request.operation, request.key) == STEPS[step] and not held.is_set() and "a" not in os.listdir(m):
             held.set()
             released.wait()
-        return deny(request)
+        return rejection
 
     bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold
     with ThreadPoolExecutor(1) as pool:
@@ -163,21 +164,33 @@ def test_a_source_that_is_added_during_its_removal_appears_with_all_unsent_files
     assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
 
 
-def test_an_unmount_cancels_an_addition_that_waits_for_a_removal(zc, bucket, idle_clock):
-    sources = [f"/a=s3://{bucket.name}"]
-    m = zc.mount(sources, "--writable", *DEFERRED, server=bucket.proxy, keep=True)
+def check_that_the_next_mount_stores_all(zc, bucket, m):
+    stop_denying(bucket)
+    m = zc.mount(m.source, "--writable", *DEFERRED, server=bucket.proxy, keep=True, point=m.path, cache=m.cache)
+    assert drop_fragments(m) == ["fragment"]
+    assert m.umount().returncode == 0
+    assert bucket.stored_keys() == ["run/shard", "run/done"] and bucket.contents()["other/large"] == bytes(LARGE)
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_a_crash_during_a_removal_loses_no_save(zc, bucket, step):
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy, keep=True)
+    with removal_held_in(zc, bucket, m, step):
+        m.kill()
+    check_that_the_next_mount_stores_all(zc, bucket, m)
+
+
+def test_an_unmount_cancels_an_addition_that_waits_for_a_removal(zc, bucket):
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy, keep=True)
     with ThreadPoolExecutor(2) as pool, removal_held_in(zc, bucket, m, "upload"):
+        bucket.requests.clear()
         addition = pool.submit(add_source, zc, bucket, m, "a")
-        idle_clock.wait(1)  # the addition reaches the staged files
+        wait_for(lambda: bucket.keys_of("ListObjects"))  # the daemon probes the added source
         unmount = pool.submit(m.umount)
         assert addition.result().returncode == 1 and "the mount is ending" in addition.result().stderr
     assert unmount.result().returncode == 1
     m.ended()
-    stop_denying(bucket)
-    m = zc.mount(sources, "--writable", *DEFERRED, server=bucket.proxy, keep=True, point=m.path, cache=m.cache)
-    assert drop_fragments(m) == ["fragment"]
-    assert m.umount().returncode == 0
-    assert bucket.stored_keys() == ["run/shard", "run/done"] and "other/large" in bucket.contents()
+    check_that_the_next_mount_stores_all(zc, bucket, m)
 
 
 @pytest.mark.parametrize("prefix, options", [("/elsewhere", []), ("", ["--no-writable"])], ids=["other", "read-only"])
