@@ -96,14 +96,18 @@ def _needs_hadoop_or_ceph(item):
                 or {"ceph", "knox", "webhdfs"} & _parameters(item))
 
 
+def _is_marked(item, *markers):
+    return any(map(item.get_closest_marker, markers))
+
+
 def is_default(item):
-    if item.get_closest_marker("extended") or item.get_closest_marker("full") or _needs_hadoop_or_ceph(item):
+    if _is_marked(item, "extended", "nightly", "full") or _needs_hadoop_or_ceph(item):
         return False
     return _is_whole_file(item.path) or item.originalname in TESTS.get(item.path.name, ())
 
 
 def is_in_gate(item):
-    if item.get_closest_marker("full") or item.path.name in OUTSIDE_GATE:
+    if _is_marked(item, "nightly", "full") or item.path.name in OUTSIDE_GATE:
         return False
     if {item.name, item.originalname} & set(GATE_TESTS.get(item.path.name, ())):
         return True
