@@ -213,7 +213,6 @@ struct vfs_dir {
     /* The greatest age and earliest origin of the current listing's cached pages; 0: none. */
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
-    int64_t created_ns;   /* when mkdir created it, if `listed_s` is inherited; see new_dir.c */
 
     uint32_t names_sum; /* sum of the hashes of the live entries' names */
     /* While listed_s is 0: a Bloom filter of one hash, with a set bit for the names that no

@@ -129,55 +129,39 @@ def test_a_held_page_hides_no_change_of_another_node(zc, tmp_path, listed):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_new_directory_is_listed_by_default(zc):
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+def test_mkdir_hides_no_file_of_another_client(zc, options):
+    uses = {
+        "stat": lambda path: os.path.exists(path),
+        "open": lambda path: Path(path).read_bytes() == b"x",
+        "listing": lambda path: os.listdir(os.path.dirname(path)) == ["checkpoint"],
+        "exclusive-create": lambda path: pytest.raises(FileExistsError, open, path, "x"),
+    }
     with WriteStore() as store:
-        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1h", server=store)
+        m = zc.mount("s3://bucket", "--writable", "--metadata-ttl", "1h", *options, server=store)
         os.listdir(m)
-        store.put("existed/checkpoint", b"x")  # without a marker, so mkdir succeeds
-        os.makedirs(m.join("existed"), exist_ok=True)
-        assert os.path.exists(m.join("existed/checkpoint"))
+        for use, finds in uses.items():
+            store.put(f"{use}-before/checkpoint", b"x")  # without a marker, so mkdir succeeds
+            os.makedirs(m.join(f"{use}-before"), exist_ok=True)
+            assert finds(m.join(f"{use}-before/checkpoint")), use
 
-        os.mkdir(m.join("job"))
-        store.put("job/result", b"x")
-        assert m.read("job/result") == b"x"
+            os.mkdir(m.join(f"{use}-after"))
+            store.put(f"{use}-after/checkpoint", b"x")
+            assert finds(m.join(f"{use}-after/checkpoint")), use
         m.umount().check_returncode()
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_new_directories_are_filled_without_listings(zc):
+def test_a_new_directory_costs_at_most_one_listing(zc):
     with WriteStore() as store:
         m = zc.mount("s3://bucket", "--writable", "--write-back", "--metadata-ttl", "1h", server=store)
         os.listdir(m)
         before = store.count(key="")
         for number in range(10):
-            os.makedirs(m.join(f"set/{number}/images"))
-            Path(m, f"set/{number}/images/0").write_bytes(b"x")
-        assert sum(map(bool, names(m).values())) == 10 and store.count(key="") == before
-        m.umount().check_returncode()
-
-
-def test_a_new_directory_shows_the_files_of_other_clients_in_time(zc):
-    clock = IdleClock()
-    with WriteStore() as store:
-        m = zc.mount("s3://bucket", "--writable", "--write-back", "--metadata-ttl", "1h", server=store,
-                     env=clock.environment(zc.binary))
-        os.listdir(m)
-        store.put("existed/theirs", b"x")  # without a marker, so mkdir succeeds
-        clock.skip(1800)
-        os.mkdir(m.join("existed"))
-        Path(m, "existed/ours").write_bytes(b"x")
-
-        os.mkdir(m.join("listed"))
-        store.put("listed/theirs", b"x")
-        assert os.listdir(m.join("listed")) == ["theirs"]
-
-        os.mkdir(m.join("awaited"))
-        store.put("awaited/theirs", b"x")
-        clock.skip(2)
-        assert m.read("awaited/theirs") == b"x"
-
-        clock.skip(1800)  # a TTL since the file was written, but not since the mkdir
-        assert m.read("existed/theirs") == b"x"
+            os.mkdir(m.join(str(number)))
+            for name in "abc":
+                Path(m, str(number), name).write_bytes(b"x")
+        assert sum(map(bool, names(m).values())) == 30 and store.count(key="") - before <= 10
         m.umount().check_returncode()
 
 

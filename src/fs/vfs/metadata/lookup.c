@@ -13,7 +13,6 @@
 #include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_codec.h"
-#include "fs/vfs/metadata/new_dir.h"
 #include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/listing_age.h"
@@ -349,7 +348,6 @@ static void lookup_begin(struct zc_vfs *v, uint64_t parent, const char *name, bo
     vfs_dir_use(v, d);
     pthread_mutex_lock(&d->lock);
     d->lookups++;
-    vfs_new_dir_assume_empty(v, d);
     revalidate = d->src && !d->src->cfg.frozen && (revalidate || vfs_staged_is_expired(v, d, name));
     int err = vfs_attrs_reserve(d->src, d->path, name) ? -ENOENT : vfs_dir_dead(d);
     bool asks = err == 0 && (revalidate || !lookup_is_cached(v, d, name));

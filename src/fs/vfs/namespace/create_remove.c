@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation and removal of names: create, mkdir, unlink and rmdir. */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/new_dir.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -149,6 +148,19 @@ void zc_vfs_create(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t
 
 /* ------------------------------------------------------------------ directories */
 
+static int mkdir_add_entry(struct edit *e, const struct zc_attr *attr)
+{
+    uint32_t index;
+    pthread_mutex_lock(&e->d->lock);
+    int r = vfs_dir_put(e->v, e->d, e->name, attr, NULL, 0, &index);
+    if (r == 0) {
+        e->d->entries[index].owner |= VFS_LOCAL_MTIME;
+        vfs_entry_ref_node(e->v, e->d, index, &e->shown);
+    }
+    pthread_mutex_unlock(&e->d->lock);
+    return r;
+}
+
 static void mkdir_done(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
@@ -157,9 +169,11 @@ static void mkdir_done(struct zc_req *req, int err)
         edit_end(e, err);
         return;
     }
+    /* The directory is listed at its first use: other clients write keys below it without a marker,
+     * so the success proves nothing about its contents. */
     const struct zc_attr attr = made_attr(e, ZC_KIND_DIR);
     if (err == 0)
-        err = vfs_new_dir_add(e->v, e->d, e->name, &attr, &e->shown);
+        err = mkdir_add_entry(e, &attr);
     vfs_names_changed(e->v, e->d);
     edit_end(e, err);
 }
