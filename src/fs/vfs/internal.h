@@ -87,10 +87,11 @@ struct vfs_entry {
 
 enum vfs_dir_state { VFS_UNLISTED, VFS_LISTED };
 
-/* Limits the checks of a group of directories (dir_check.c). */
+/* Limits the checks of a directory's subdirectories (dir_check.c). */
 struct vfs_check_budget {
     uint32_t period_s, cycle_s; /* vfs times at which they began */
-    uint32_t spent;             /* checks in this period */
+    uint32_t spent;             /* checks in this period that applications have asked for */
+    uint32_t ahead;             /* checks in this period that a scan has started for siblings */
 };
 
 /* A source of the file system. The struct outlives the removal of the source, because directories
@@ -114,11 +115,10 @@ struct zc_vfs_source {
     /* For a source at "": the store's attributes of its root, under vfs->root's lock. Other sources
      * keep them in the entry of their root directory. */
     struct zc_attr root_attr;
-    _Atomic uint32_t root_checked_s;     /* vfs time at which the store returned them; 0: never */
-    _Atomic uint32_t root_retry_s;       /* after a failed query: vfs time of the next attempt */
-    uint32_t root_watch;                 /* vfs_entry.watch for root_attr */
-    struct zc_job attrs_job;             /* zc_vfs_apply_attrs */
-    struct vfs_check_budget scan_budget; /* under vfs->root's lock */
+    _Atomic uint32_t root_checked_s; /* vfs time at which the store returned them; 0: never */
+    _Atomic uint32_t root_retry_s;   /* after a failed query: vfs time of the next attempt */
+    uint32_t root_watch;             /* vfs_entry.watch for root_attr */
+    struct zc_job attrs_job;         /* zc_vfs_apply_attrs */
     _Atomic bool root_asking;
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
@@ -224,6 +224,7 @@ struct vfs_dir {
         uint32_t begun_s;    /* the same, or the start of a later check; 0: a check is due */
         int64_t until_ns;    /* when the timer of the last check fires */
         int64_t read_ns;     /* when an application last opened the directory; 0: never */
+        bool ahead;          /* a sibling's getattr began the last check, and none has used it */
     } check;
     struct vfs_check_budget check_budget;
 

@@ -118,27 +118,59 @@ def test_many_directories_are_checked_in_turns(zc, idle_clock):
         wait_for(lambda: [mtime(m.join(name)) for name in names] != before, step=0.5)
 
 
-def test_the_scans_of_all_parents_share_one_budget(zc, idle_clock):
-    samples = [f"{label}/{sample:02}" for label in "abcdefgh" for sample in range(30)]
-    keys = [f"{sample}/{frame}" for sample in samples for frame in "fg"]
-    ttl, checked = 3, set()
+def directories(names):
+    return WriteStore({f"{name}/{file}": f"{name}{file}".encode() for name in names for file in "fg"})
 
-    def note(_, request):
-        if request.query.get("prefix", "").count("/") == 2:
-            checked.add(request.query["prefix"])
 
-    def scan():
-        return {path: mtime(path) for label in "abcdefgh" for path in Path(m, label).iterdir()}
+def test_a_scan_shows_the_changes_below_every_parent(zc, idle_clock):
+    runs = [f"{experiment}/{run}" for experiment in "abcdefgh" for run in range(6)]
+    with directories(runs) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
+        before = {Path(m, run): watch(m.join(run)) for run in runs}
+        for experiment in "abcdefgh":
+            store.delete(f"{experiment}/3/g")
+        idle_clock.wait(3)
+        moved = [run.name for experiment in Path(m).iterdir() for run in experiment.iterdir()
+                 if mtime(run) != before[run]]
+        assert moved == ["3"] * 8
 
-    with WriteStore({key: key.encode() for key in keys}) as store:
-        m = zc.mount("s3://bucket", "--metadata-ttl", f"{ttl}s", "--prefetch", "off", server=store)
-        before = {Path(m, sample): watch(m.join(sample)) for sample in samples}
-        idle_clock.wait(ttl + 1)
-        store.before = note
-        assert scan() == before
-        assert 0 < len(checked) <= 2 * BUDGET  # the scan may reach into a second period
-        store.delete("b/29/g")
-        wait_for(lambda: scan() != before, step=0.5)
+
+@pytest.mark.usefixtures("idle_clock")
+def test_a_scan_checks_siblings_in_parallel_and_within_the_budget(zc):
+    names, checked, answers = [f"{i:03}" for i in range(80)], set(), threading.Event()
+
+    def hold(_, request):
+        if request.query.get("prefix"):
+            checked.add(request.query["prefix"].rstrip("/"))
+            answers.wait(60)
+
+    with directories(names) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", "--prefetch", "off", server=store)
+        before = [watch(m.join(name)) for name in names]
+        zc.ok("refresh", m)
+        os.listdir(m)
+        store.before = hold
+        try:
+            mtime(m.join(names[0]))
+            wait_for(lambda: len(checked) > 1)
+        finally:
+            answers.set()
+        assert [mtime(m.join(name)) for name in names] == before
+        assert checked == set(names[:BUDGET])
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_the_unused_checks_of_siblings_leave_the_budget_to_other_directories(zc):
+    names = [f"{i:03}" for i in range(80)]
+    with directories(names) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", "--prefetch", "off", server=store)
+        before = {name: watch(m.join(name)) for name in names}
+        polled = names[::20]
+        for name in polled:
+            store.delete(f"{name}/g")
+        zc.ok("refresh", m)
+        os.listdir(m)
+        assert [name for name in polled if mtime(m.join(name)) > before[name]] == polled
 
 
 def test_the_first_scan_after_the_ttl_shows_the_new_time(zc, idle_clock):
@@ -179,25 +211,27 @@ def test_an_earlier_deletion_moves_the_time_only_after_a_reader_has_closed_the_d
 
 
 def test_a_silent_store_delays_the_stat_of_only_one_directory(zc):
-    names, answers, held = "abcd", threading.Event(), set()
+    """Each directory has its own parent, so no check starts together with another."""
+    names, answers, held = [f"{parent}/run" for parent in "abcd"], threading.Event(), set()
 
     def hold(_, request):
-        if request.query.get("prefix"):
+        if request.query.get("prefix", "").endswith("/run/"):
             held.add(request.query["prefix"])
             answers.wait(60)
 
-    with WriteStore({f"{name}/{file}": f"{name}{file}".encode() for name in names for file in "fg"}) as store:
+    with directories(names) as store:
         m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
         before = [watch(m.join(name)) for name in names]
-        store.delete("d/g")
+        store.delete("d/run/g")
         time.sleep(3)
-        os.listdir(m)
+        for parent in "abcd":
+            os.listdir(m.join(parent))
         store.before = hold
         try:
             assert [mtime(m.join(name)) for name in names] == before and len(held) <= 1
         finally:
             answers.set()
-        wait_for(lambda: mtime(m.join("d")) > before[-1], step=0.2)
+        wait_for(lambda: mtime(m.join("d/run")) > before[-1], step=0.2)
 
 
 @pytest.mark.usefixtures("idle_clock")

@@ -7,9 +7,10 @@
  * that at no extra cost. In a large directory, and without a TTL, lookups query single names. The
  * check is then *deferred*: it runs in the background, and only if no lookup has followed.
  *
- * A *scan*, such as `ls -l`, reads a directory and stats each subdirectory. Its checks share one
- * budget per source, because a data set has many parents. They are not deferred, because `ls -t`
- * would then select the wrong checkpoint, and an import after a listing would miss a new module.
+ * A *scan*, such as `ls -l`, reads a directory and stats each subdirectory. Its first check starts
+ * those of the following siblings, so that it waits for one round of listings. Such a check counts
+ * against the parent's budget only when a getattr uses it: an application that stats just a few
+ * subdirectories must not lose its own checks to the others.
  */
 #include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
@@ -55,37 +56,52 @@ static uint32_t check_last_s(const struct vfs_dir *d)
     return ZC_MAX(d->check.begun_s, d->listed_s);
 }
 
-/* Takes one check from a budget. While each period exhausts the budget, its directories take turns:
- * one that was checked in the current cycle waits for the next. */
-static bool budget_take(struct vfs_check_budget *budget, const struct zc_vfs_source *s,
-                        uint32_t last_s)
+/* Begins the budget's next period if that is due. */
+static void budget_renew(struct vfs_check_budget *budget, const struct zc_vfs_source *s)
 {
     uint32_t now_s = vfs_now_s(s->v);
-    if (now_s >= budget->period_s + check_period_s(s)) {
-        if (budget->spent < CHECK_BUDGET)
-            budget->cycle_s = now_s;
-        budget->period_s = now_s;
-        budget->spent = 0;
+    if (now_s < budget->period_s + check_period_s(s))
+        return;
+    if (budget->spent < CHECK_BUDGET)
+        budget->cycle_s = now_s;
+    budget->period_s = now_s;
+    budget->spent = budget->ahead = 0;
+}
+
+/* The reason for a charge to a budget. */
+enum check_charge {
+    CHARGE_OWN,   /* a getattr of the directory */
+    CHARGE_AHEAD, /* a getattr of a sibling */
+    CHARGE_USED   /* a getattr of the directory, after a sibling's has started the check */
+};
+
+/* Takes one check from a budget. While each period exhausts the budget, its directories take turns:
+ * one that was checked in the current cycle waits for the next. */
+static bool budget_take(struct vfs_check_budget *budget, uint32_t last_s, enum check_charge charge)
+{
+    bool has_turn = last_s < budget->cycle_s || budget->cycle_s == budget->period_s;
+    bool admitted = budget->spent < CHECK_BUDGET && (has_turn || charge == CHARGE_USED);
+    if (charge == CHARGE_AHEAD) {
+        admitted = admitted && budget->ahead < CHECK_BUDGET - 1;
+        budget->ahead += admitted;
+    } else {
+        budget->spent += admitted;
     }
-    bool admitted = budget->spent < CHECK_BUDGET &&
-                    (last_s < budget->cycle_s || budget->cycle_s == budget->period_s);
-    budget->spent += admitted;
     return admitted;
 }
 
-/* Charges a check to the budget of d's parent, or for a scan to that of its source. */
-static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s, bool scan)
+/* Charges a check to the budget of d's parent. */
+static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s,
+                        enum check_charge charge)
 {
     uint32_t index;
     struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
     if (!parent)
         return true;
-    pthread_mutex_t *lock = scan ? &v->root->lock : &parent->lock;
-    pthread_mutex_lock(lock);
-    bool admitted =
-        budget_take(scan ? &d->src->scan_budget : &parent->check_budget, d->src, last_s);
-    pthread_mutex_unlock(lock);
-    vfs_dir_unpin(v, parent);
+    pthread_mutex_lock(&parent->lock);
+    budget_renew(&parent->check_budget, d->src);
+    bool admitted = budget_take(&parent->check_budget, last_s, charge);
+    vfs_dir_leave(v, parent);
     return admitted;
 }
 
@@ -194,6 +210,56 @@ static bool check_await(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn *fn,
     return true;
 }
 
+/* ------------------------------------------------------------------ the siblings of a scan */
+
+/* Returns the inode of the first subdirectory after *index whose check a getattr would await, and
+ * advances *index to it. Returns 0 if there is none. */
+static uint64_t sibling_next(struct zc_vfs *v, struct vfs_dir *parent, uint32_t *index)
+{
+    uint64_t node = 0;
+    pthread_mutex_lock(&parent->lock);
+    while (!node && ++*index < parent->n) {
+        const struct vfs_entry *e = &parent->entries[*index];
+        if (vfs_entry_mtime_is_watched(parent, e) && !(e->watch & VFS_WATCH_BIG))
+            node = vfs_number_of(v, vfs_node(parent->id, *index), NULL);
+    }
+    pthread_mutex_unlock(&parent->lock);
+    return node;
+}
+
+static void sibling_check(struct zc_vfs *v, struct vfs_dir *d)
+{
+    pthread_mutex_lock(&d->lock);
+    uint32_t last_s = check_last_s(d);
+    bool due = !vfs_dir_dead(d) && d->live <= VFS_BIG_DIR && !vfs_valid_ns(v, d, last_s);
+    pthread_mutex_unlock(&d->lock);
+    if (!due || !check_admit(v, d, last_s, CHARGE_AHEAD))
+        return;
+    pthread_mutex_lock(&d->lock);
+    d->check.begun_s = vfs_now_s(v);
+    d->check.ahead = true;
+    pthread_mutex_unlock(&d->lock);
+    vfs_list(v, d, NULL);
+}
+
+/* Starts the checks that are due among the next watched siblings of d. */
+static void check_siblings(struct zc_vfs *v, struct vfs_dir *d)
+{
+    uint32_t index;
+    struct vfs_dir *parent = vfs_dir_pin_parent(v, d, &index);
+    if (!parent)
+        return;
+    for (unsigned n = 1; n < CHECK_BUDGET; n++) {
+        uint64_t node = sibling_next(v, parent, &index);
+        struct vfs_dir *sibling = node ? vfs_dir_of_node(v, node) : NULL;
+        if (!sibling)
+            break;
+        sibling_check(v, sibling);
+        vfs_dir_unpin(v, sibling);
+    }
+    vfs_dir_unpin(v, parent);
+}
+
 /* ------------------------------------------------------------------ deferred checks */
 
 /* Returns true if no names are being looked up, and the last listing is old enough for the checks
@@ -245,22 +311,28 @@ static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn 
     pthread_mutex_lock(&d->lock);
     uint32_t last_s = check_last_s(d);
     defers = defers || d->live > VFS_BIG_DIR;
-    /* After `zcache refresh`, an exhausted budget of the source must not hide the new time. */
-    scan = scan && !defers && (last_s || d->state != VFS_LISTED);
+    scan = scan && !defers;
+    bool ahead = d->check.ahead;
+    d->check.ahead = false;
     int64_t valid_ns = vfs_valid_ns(v, d, last_s);
     bool pending = zc_now_ns() < d->check.until_ns;
-    bool joins = pending && !defers && d->listing;
+    bool joins = (pending || ahead) && !defers && d->listing;
     bool due = !valid_ns && (!defers || (!pending && d->state == VFS_LISTED && check_pays(v, d)));
     pthread_mutex_unlock(&d->lock);
+    if (ahead && !due)
+        check_admit(v, d, last_s, CHARGE_USED);
     if ((due || joins) && check_is_overdue(d->src)) {
         fn(user, 0);
         return;
     }
-    due = joins || (due && check_admit(v, d, last_s, scan));
-    if (due && defers)
+    due = joins || (due && check_admit(v, d, last_s, CHARGE_OWN));
+    if (due && defers) {
         check_defer(v, d);
-    else if (due && check_await(v, d, fn, user))
+    } else if (due && check_await(v, d, fn, user)) {
+        if (scan && !joins)
+            check_siblings(v, d);
         return;
+    }
     /* The kernel must not serve a scan's unchecked time to a later stat, such as an importer's. */
     fn(user, valid_ns || scan ? valid_ns : ZC_TTL_INDEFINITE);
 }

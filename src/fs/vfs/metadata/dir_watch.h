@@ -25,6 +25,13 @@ enum vfs_watch_event {
     VFS_NAMES_NOTIFIED /* a name has changed, and the table does not show that yet */
 };
 
+/* Returns true if the entry of d is a directory whose mtime depends on checks. Under d->lock. */
+static inline bool vfs_entry_mtime_is_watched(const struct vfs_dir *d, const struct vfs_entry *e)
+{
+    return e->flags & VFS_DIR && e->watch && !(e->flags & VFS_GONE) &&
+           (!d->src || d->src->keys_only || e->owner & VFS_LOCAL_MTIME);
+}
+
 /* dir_watch.c */
 /* Updates the digest and the mtime of d. Without locks. */
 void vfs_watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event);

@@ -3,6 +3,7 @@
 #include "fs/vfs/metadata/entry_table.h"
 
 #include "fs/vfs/metadata/dentry_sweep.h"
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/staged_table.h"
 #include "fs/vfs/metadata/symlink_names.h"
@@ -178,8 +179,7 @@ void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct 
         .valid_ns = vfs_valid_ns(
             v, d, checked_s && d->state == VFS_LISTED ? ZC_MAX(d->listed_s, checked_s) : checked_s),
     };
-    out->mtime_watched = is_dir && e->watch && !(e->flags & VFS_GONE) &&
-                         (!d->src || d->src->keys_only || e->owner & VFS_LOCAL_MTIME);
+    out->mtime_watched = vfs_entry_mtime_is_watched(d, e);
     if (is_dir && !out->mtime_ns && d->src && d->src->keys_only) {
         out->mtime_ns = d->src->since_ns;
         out->mtime_unknown = !(e->flags & VFS_GONE);
