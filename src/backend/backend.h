@@ -170,6 +170,22 @@ enum zc_changed {
     ZC_CHANGED_N
 };
 
+/* What such a change means for the mtime of a directory: the parent of a changed name, and
+ * otherwise the directory at the path. */
+struct zc_dir_change {
+    enum zc_dir_effect {
+        ZC_DIR_EDITED,  /* its names have changed */
+        ZC_DIR_WRITTEN, /* a file was written, which changes the names only if the file is new */
+        ZC_DIR_REPLACED /* another directory has taken its name, and has brought its own time */
+    } effect;
+    int64_t mtime_ns;   /* the directory's time after the change; 0: unknown */
+    bool makes_parents; /* the change may also have created the directories of its path */
+};
+
+/* Special values of zc_req.named_ns. */
+#define ZC_NAMED_NOW INT64_MAX /* the names change when the request succeeds */
+#define ZC_NAMED_UNKNOWN (-1)  /* the request may create its name, and directories above it */
+
 /* The attributes that a write sets; others stay unchanged. A store ignores any it cannot hold. */
 struct zc_set {
     bool mode_set, uid_set, gid_set, mtime_set;
@@ -379,8 +395,13 @@ struct zc_req {
        inherits the attributes that are not set here. */
     struct zc_set set;
     /* PUT, APPEND, FINISH: the mtime that this node shows for the file, and that the other nodes of
-       its cluster should show too. 0: the store's time. Stores ignore it. */
+       its cluster should show too. 0: the store's time. RENAME of a directory: the same, or 0 if
+       it is unknown. Stores ignore it. */
     int64_t shown_mtime_ns;
+    /* When an application created, removed or renamed the name that the request changes, since the
+       epoch. 0: it has done none of these. The cluster's other nodes give this time to the parent
+       directory. Stores ignore it. */
+    int64_t named_ns;
     struct zc_moved *moved;   /* RENAME; may be NULL */
     struct zc_copied *copied; /* RENAME of a directory; may be NULL */
     struct zc_about *about;   /* GET, PUT; may be NULL */

@@ -11,6 +11,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
 
 #define MTIMES_SETS 8192
 #define MTIMES_WAYS 16
@@ -18,6 +19,10 @@
 /* A listing may date a file this much later than the response to its upload, because the store
  * rounds times and its servers' clocks differ. */
 #define MTIMES_STORE_SKEW_NS (2 * ZC_NS_PER_S)
+
+/* The values of mtime_record.version that mark a directory's record, in place of a hash. */
+#define MTIMES_DIR_EDITED 1
+#define MTIMES_DIR_SET 2
 
 struct mtime_record {
     uint64_t key, version;
@@ -47,10 +52,11 @@ void zc_shared_mtimes_free(struct zc_shared_mtimes *table)
     free(table);
 }
 
-/* Hashes a path one component at a time, so that it can be given in two parts. */
-static uint64_t mtimes_hash_path(uint64_t hash, const char *path)
+/* Hashes the first `len` bytes of a path one component at a time, so that a path can be given in
+ * two parts. */
+static uint64_t mtimes_hash_path(uint64_t hash, const char *path, size_t len)
 {
-    while (*path) {
+    for (const char *end = path + len; path < end;) {
         size_t n = strcspn(path, "/");
         hash = zc_hash64(hash, path, n);
         path += n + (path[n] == '/');
@@ -60,7 +66,8 @@ static uint64_t mtimes_hash_path(uint64_t hash, const char *path)
 
 uint64_t zc_shared_mtimes_key(const char *source, const char *dir, const char *path)
 {
-    return mtimes_hash_path(mtimes_hash_path(zc_hash64(0, source, strlen(source)), dir), path);
+    uint64_t hash = mtimes_hash_path(zc_hash64(0, source, strlen(source)), dir, strlen(dir));
+    return mtimes_hash_path(hash, path, strlen(path));
 }
 
 static uint64_t mtimes_hash_version(const struct zc_attr *stored)
@@ -105,22 +112,40 @@ static int mtimes_parse(const char *text, struct mtime_record *out)
     return 0;
 }
 
-void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
-                          const struct zc_attr *stored, int64_t mtime_ns,
-                          char text[ZC_MTIME_RECORD_CHARS + 1])
+/* Stores a record unless its slot has a later one. */
+static void mtimes_offer(struct zc_shared_mtimes *table, const struct mtime_record *record)
 {
-    struct mtime_record record = {.key = key,
-                                  .version = mtimes_hash_version(stored),
-                                  .stored_ns = stored->mtime_ns,
-                                  .mtime_ns = mtime_ns};
     pthread_mutex_lock(&table->lock);
-    struct mtime_record *slot = mtimes_slot(table, key);
+    struct mtime_record *slot = mtimes_slot(table, record->key);
+    if (record->sequence > slot->sequence)
+        *slot = *record;
+    table->used = true;
+    pthread_mutex_unlock(&table->lock);
+}
+
+/* Stores a record as the latest of its key, and formats it. */
+static void mtimes_put(struct zc_shared_mtimes *table, struct mtime_record record,
+                       char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    pthread_mutex_lock(&table->lock);
+    struct mtime_record *slot = mtimes_slot(table, record.key);
     /* The previous writer's clock may be ahead of this node's. */
     record.sequence = ZC_MAX((uint64_t)zc_wall_ns(), slot->sequence + 1);
     *slot = record;
     table->used = true;
     pthread_mutex_unlock(&table->lock);
     mtimes_format(&record, text);
+}
+
+void zc_shared_mtimes_add(struct zc_shared_mtimes *table, uint64_t key,
+                          const struct zc_attr *stored, int64_t mtime_ns,
+                          char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    const struct mtime_record record = {.key = key,
+                                        .version = mtimes_hash_version(stored),
+                                        .stored_ns = stored->mtime_ns,
+                                        .mtime_ns = mtime_ns};
+    mtimes_put(table, record, text);
 }
 
 bool zc_shared_mtimes_stored_again(int64_t listed_ns, int64_t stored_ns)
@@ -162,6 +187,66 @@ bool zc_shared_mtimes_is_empty(const struct zc_shared_mtimes *table)
     return !table || !table->used;
 }
 
+/* ------------------------------------------------------------------ directories */
+
+/* Separates a directory's key from that of a file with the same path. */
+static uint64_t mtimes_as_directory(uint64_t key)
+{
+    return zc_hash64(key, "/", 1);
+}
+
+uint64_t zc_shared_mtimes_dir_key(const char *source, const char *dir, const char *path)
+{
+    return mtimes_as_directory(zc_shared_mtimes_key(source, dir, path));
+}
+
+uint64_t zc_shared_mtimes_parent_key(const char *source, const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    size_t len = slash ? (size_t)(slash - path) : 0;
+    return mtimes_as_directory(mtimes_hash_path(zc_shared_mtimes_key(source, "", ""), path, len));
+}
+
+void zc_shared_mtimes_edit_dir(struct zc_shared_mtimes *table, uint64_t key, int64_t at_ns,
+                               char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    const struct mtime_record record = {
+        .key = key, .version = MTIMES_DIR_EDITED, .sequence = (uint64_t)at_ns, .mtime_ns = at_ns};
+    mtimes_offer(table, &record);
+    mtimes_format(&record, text);
+}
+
+void zc_shared_mtimes_set_dir(struct zc_shared_mtimes *table, uint64_t key, int64_t mtime_ns,
+                              char text[ZC_MTIME_RECORD_CHARS + 1])
+{
+    const struct mtime_record record = {
+        .key = key, .version = MTIMES_DIR_SET, .mtime_ns = mtime_ns};
+    mtimes_put(table, record, text);
+}
+
+int64_t zc_shared_mtimes_find_dir(struct zc_shared_mtimes *table, uint64_t key)
+{
+    pthread_mutex_lock(&table->lock);
+    const struct mtime_record record = *mtimes_slot(table, key);
+    pthread_mutex_unlock(&table->lock);
+    return record.key == key ? record.mtime_ns : 0;
+}
+
+bool zc_shared_mtimes_parse_dir(const char *text, struct zc_dir_record *out)
+{
+    struct mtime_record record;
+    if (mtimes_parse(text, &record) < 0 || text[ZC_MTIME_RECORD_CHARS] ||
+        (record.version != MTIMES_DIR_EDITED && record.version != MTIMES_DIR_SET))
+        return false;
+    *out = (struct zc_dir_record){.key = record.key,
+                                  .sequence = record.sequence,
+                                  .mtime_ns = record.mtime_ns,
+                                  .sets = record.version == MTIMES_DIR_SET};
+    return true;
+}
+
+/* ------------------------------------------------------------------ whole tables */
+
 void zc_shared_mtimes_encode(struct zc_shared_mtimes *table, struct zc_buf *out)
 {
     for (size_t i = 0; i < MTIMES_SETS && table->used; i++) {
@@ -183,12 +268,7 @@ int zc_shared_mtimes_merge(struct zc_shared_mtimes *table, const char *text, siz
         struct mtime_record record;
         if (n - at < ZC_MTIME_RECORD_CHARS || mtimes_parse(text + at, &record) < 0)
             return -EBADMSG;
-        pthread_mutex_lock(&table->lock);
-        struct mtime_record *slot = mtimes_slot(table, record.key);
-        if (record.sequence > slot->sequence)
-            *slot = record;
-        table->used = true;
-        pthread_mutex_unlock(&table->lock);
+        mtimes_offer(table, &record);
     }
     return 0;
 }

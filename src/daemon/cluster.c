@@ -109,13 +109,8 @@ static void cluster_changed(void *user, const struct zc_peer_change *list, size_
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
         for (size_t i = 0; i < n; i++) {
-            int64_t mtime_ns;
-            if (strcmp(s->identity, list[i].source) != 0)
-                continue;
-            if (zc_peer_change_is_write(list, i, &mtime_ns))
-                zc_vfs_invalidate_written(d->vfs, s->vfs, list[i].path, mtime_ns);
-            else
-                zc_vfs_invalidate(d->vfs, s->vfs, list[i].path, list[i].what);
+            if (strcmp(s->identity, list[i].source) == 0)
+                zc_vfs_invalidate_dated(d->vfs, s->vfs, list[i].path, list[i].what, list[i].dir);
         }
     }
     pthread_mutex_unlock(&d->sources_lock);

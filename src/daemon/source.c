@@ -392,6 +392,8 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .location = location,
         .changes = d->peer ? zc_peer_change_times(d->peer) : NULL,
         .mtimes = d->peer ? zc_peer_mtimes(d->peer) : NULL,
+        .announce_dir_time = d->peer ? zc_peer_announce_dir_time : NULL,
+        .announce_user = d->peer,
         .attrs = s->attrs,
         .persists_attrs = s->persist != NULL,
         .global_locks = o->global_locks,

@@ -40,6 +40,7 @@ struct zc_peer_change {
     const char *source; /* the source's identity */
     const char *path;
     enum zc_changed what;
+    struct zc_dir_change dir; /* only for zc_peer_config.changed */
 };
 
 struct zc_peer_config {
@@ -114,9 +115,8 @@ struct zc_shared_mtimes *zc_peer_mtimes(struct zc_peer *p);
 void zc_peer_sync_mtimes(struct zc_peer *p);
 /* Implements zc_attrs_hooks.announce. */
 void zc_peer_announce_attrs(struct zc_peer *p, const struct zc_attrs_notice *notice);
-/* Returns true if change i of a notice is a write, a change of attributes or a failed request, and
- * sets *mtime_ns to the time of the written file, or to 0. */
-bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i, int64_t *mtime_ns);
+/* Implements zc_vfs_source_config.announce_dir_time; `peer` is a struct zc_peer. */
+void zc_peer_announce_dir_time(void *peer, uint64_t key, int64_t mtime_ns);
 
 /* Makes a remote call to another node's daemon (see zc_peer_config.answer) and blocks for at most
  * timeout_ms. Returns 0 with the response in *reply, or a negative errno with a message. */

@@ -130,11 +130,11 @@ int peer_url(struct zc_peer *p, const struct zc_cluster_node *to, struct zc_buf 
 
 /* ---- notices (notice_sender.c) ---- */
 
-/* A writer's request to notify the other nodes of up to four changes. */
+/* A writer's request to notify the other nodes of up to eight changes. */
 struct peer_notification {
     struct zc_list link; /* private */
     struct peer_tell *t; /* private */
-    struct zc_peer_change of[4];
+    struct zc_peer_change of[8];
     unsigned n;
     bool waits;      /* delay done() until the other nodes have acknowledged or timed out */
     bool joins_next; /* start no round, because another notification follows */

@@ -401,6 +401,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "mtime_ns", f->time.mtime_ns);
     ZC_STATE(s, "written_ns", f->time.written_ns);
     ZC_STATE(s, "dirty_ns", f->time.dirty_ns);
+    ZC_STATE(s, "named_ns", f->time.named_ns);
     ZC_STATE(s, "reported_ns", f->time.reported_ns);
     ZC_STATE(s, "run_start", f->run.start);
     ZC_STATE(s, "run_end", f->run.end);

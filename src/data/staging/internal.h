@@ -251,6 +251,7 @@ struct staged_time {
     int64_t written_ns;  /* the time of the last write, whatever applications have set */
     int64_t dirty_ns;    /* the time of the oldest change that the store does not have */
     int64_t uploaded_ns; /* see zc_staged_status */
+    int64_t named_ns;    /* for zc_req.named_ns; 0 once the store has the name */
     int64_t reported_ns; /* the mtime that stat has shown since a close; 0: the store's time */
 };
 

@@ -59,6 +59,7 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->change.last = 1;
     f->change.first_offset = f->change.prior_offset = UINT64_MAX;
     f->time.mtime_ns = f->time.written_ns = f->time.dirty_ns = zc_wall_ns();
+    f->time.named_ns = ZC_NAMED_UNKNOWN;
     f->name.since_ns = f->seal.covered_ns = zc_now_ns();
     zc_list_init(&f->link);
     zc_list_init(&f->invalid_link);

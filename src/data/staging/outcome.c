@@ -44,6 +44,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->change.prior_offset = UINT64_MAX;
     f->remote.committed_ns = zc_now_ns();
     f->time.uploaded_ns = zc_wall_ns();
+    f->time.named_ns = 0;
     f->change.wanted = ZC_MAX(f->change.wanted, changes);
     f->change.failed = f->commit.restarts = 0;
     f->transport.no_part_copy = f->transport.no_multipart = f->space.pressure = false;

@@ -46,6 +46,7 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
         previous->change.first_offset = 0;
     const struct zc_set set = previous->set;
     int64_t covered_ns = previous->seal.covered_ns, dirty_ns = previous->time.dirty_ns;
+    int64_t named_ns = previous->time.named_ns;
     enum order_state order = previous->order;
     const struct stage_base base = previous->precondition.base;
     char fingerprint[sizeof(f->precondition.fingerprint)];
@@ -59,6 +60,7 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     f->overwrite.turn = turn;
     f->seal.covered_ns = covered_ns;
     f->time.dirty_ns = dirty_ns;
+    f->time.named_ns = named_ns;
     f->order = order;
     f->set = set;
     f->set.mtime_set = false;

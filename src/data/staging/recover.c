@@ -194,6 +194,8 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     else
         f->precondition.kind = r->changes ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
     f->time.dirty_ns = r->since_ns;
+    if (r->ordered) /* a deferred rename may replace a name that other nodes know */
+        f->time.named_ns = r->since_ns;
     f->order = r->ordered ? ORDER_WAITING : ORDER_NONE;
     f->overwrite.kept = r->kept;
     f->error = zc_steal_ptr(&r->error);

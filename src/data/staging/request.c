@@ -46,6 +46,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
                 .fd = f->commit.detached ? f->commit.detached->fd : f->fd,
                 .set = f->set,
                 .shown_mtime_ns = file_keeps_mtime(f) ? f->time.mtime_ns : 0,
+                .named_ns = f->rename.old_path ? ZC_NAMED_NOW : f->time.named_ns,
                 .keep = request_keep(f),
                 .done = todo->done},
         .f = f,

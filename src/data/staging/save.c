@@ -313,7 +313,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     }
     /* The upload may replace any version that is older than the rename. */
     f->precondition.kind = PRECONDITION_REPLACE;
-    f->seal.written_ns = f->time.written_ns = zc_wall_ns();
+    f->seal.written_ns = f->time.written_ns = f->time.named_ns = zc_wall_ns();
     if (f->working.phase == PHASE_UNTOUCHED)
         f->working.phase = PHASE_WRITTEN;
     upload_abandon(f);

@@ -30,6 +30,7 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     fault_in_init(f);
     memcpy(f->id, id, sizeof(id));
     f->set = cfg->set;
+    f->time.named_ns = cfg->replaces ? 0 : f->time.mtime_ns;
     f->precondition.kind = cfg->exclusive ? PRECONDITION_CREATE : PRECONDITION_REPLACE;
     precondition_set_base(f, cfg->replaces);
     f->precondition.base.empty = cfg->replaces_empty;

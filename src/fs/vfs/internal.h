@@ -215,9 +215,6 @@ struct vfs_dir {
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
     uint32_t names_sum; /* sum of the hashes of the live entries' names */
-    /* While listed_s is 0: a Bloom filter of one hash, with a set bit for the names that no
-     * invalidation has affected since the last complete listing. */
-    uint64_t unaffected_names;
     /* State of dir_check.c for this directory, and for its subdirectories. */
     struct {
         uint32_t compared_s; /* listed_s of the last listing, even if it was invalidated since */
@@ -721,6 +718,11 @@ enum vfs_time { VFS_TIME_GUESS, VFS_TIME_FILES };
 void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, enum vfs_time how);
 /* Like vfs_entry_update_dir_mtime, for the directory d itself. Without locks. */
 void vfs_dir_set_mtime(struct zc_vfs *v, const struct vfs_dir *d, int64_t ns, enum vfs_time how);
+/* Applies the cluster's time of a subdirectory, whose notice this node may have missed. Under
+ * d->lock. */
+void vfs_entry_apply_shared_mtime(struct vfs_dir *d, uint32_t index);
+/* Tells the cluster that an application has set the mtime of the directory at `path`. */
+void vfs_announce_dir_mtime(const struct zc_vfs_source *s, const char *path, int64_t mtime_ns);
 /* Derives d's mtime from its entries after a listing. If d has only subdirectories and none has a
  * known mtime, returns the index of the first one; otherwise UINT32_MAX. Without locks. */
 uint32_t vfs_dir_derive_mtime(struct zc_vfs *v, struct vfs_dir *d);
@@ -729,6 +731,8 @@ uint32_t vfs_dir_derive_mtime(struct zc_vfs *v, struct vfs_dir *d);
 /* Call this after this mount has created or removed a name in d. Updates d's mtime, and schedules a
  * marker if d has become empty. Without locks. */
 void vfs_names_changed(struct zc_vfs *v, struct vfs_dir *d);
+/* The same without the mtime, for a change that applications have already seen. */
+void vfs_names_stored(struct zc_vfs *v, struct vfs_dir *d);
 
 /* dir_retention.c */
 /* An emptied directory that waits for its marker. */

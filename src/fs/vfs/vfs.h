@@ -111,7 +111,11 @@ struct zc_vfs_source_config {
     const char *location;
     /* Receives the changes that outdate shared listings, and outlives the vfs; may be NULL. */
     struct zc_change_times *changes;
-    struct zc_shared_mtimes *mtimes; /* the times of the files that the cluster wrote, or NULL */
+    struct zc_shared_mtimes *mtimes; /* the times on which the cluster agrees, or NULL */
+    /* Gives the cluster a time that an application has set on a directory, with its key in
+       `mtimes`. It must not block; may be NULL. */
+    void (*announce_dir_time)(void *user, uint64_t key, int64_t mtime_ns);
+    void *announce_user;
     struct zc_attrs *attrs; /* attribute records, or NULL; owned by the caller, like `be` */
     bool persists_attrs;    /* the store has those records */
     bool global_locks;      /* the store has the leases of lock files */
@@ -265,10 +269,9 @@ void zc_vfs_on_prune(struct zc_vfs *v, zc_vfs_prune_fn *fn, void *user);
  */
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what);
-/* Like ZC_CHANGED_NAME for a file that may have been written. Its directory gets the file's mtime
- * (0: unknown) only if the name is certainly new. */
-void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
-                               int64_t mtime_ns);
+/* Like zc_vfs_invalidate, for another node's change whose effect on the directory's time is known. */
+void zc_vfs_invalidate_dated(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                             enum zc_changed what, struct zc_dir_change change);
 /* Applies the source's attribute records to its cached entries, in the background. */
 void zc_vfs_apply_attrs(struct zc_vfs_source *s);
 /* Returns true while an operation of this mount creates, removes or renames a name. */

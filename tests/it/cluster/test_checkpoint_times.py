@@ -4,7 +4,9 @@
 same one."""
 
 import os
+import signal
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -12,6 +14,7 @@ import pytest
 from servers.filterproxy import Rejection
 from support.loopback import Nodes
 from support.releases import release_binary
+from support.upgrade import upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
 
@@ -39,8 +42,12 @@ def shell(directory, script):
     subprocess.run(["sh", "-ec", f'cd "$0"; {script}', directory], check=True, capture_output=True)
 
 
+def by_time(run):
+    return [step.name for step in sorted(Path(run).iterdir(), key=lambda step: step.stat().st_mtime_ns)]
+
+
 def newest(run):
-    return max(Path(run).iterdir(), key=lambda step: step.stat().st_mtime_ns).name
+    return by_time(run)[-1]
 
 
 def start_nodes(zc, source, *options, **settings):
@@ -103,13 +110,86 @@ def test_the_chmod_of_a_subdirectory_keeps_the_order_in_a_store_with_modes(zc, t
     assert newest(other) == "last"
 
 
+def test_a_name_keeps_its_time_across_an_upgrade_of_its_writer(zc, bucket):
+    """The file's own time is later than that of the other run, but its name is older."""
+    bucket.write({"run/a/f": b"a", "run/b/f": b"b"})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(other, "ls -lR")
+    with open(writer.join("run/a/late"), "wb", buffering=0) as late:
+        time.sleep(0.05)
+        Path(writer, "run/b/first").write_bytes(b"1")
+        upgrade(writer)
+        Nodes.meet(writer, other)
+        late.write(bytes(10))
+    assert newest(writer.join("run")) == newest(other.join("run")) == "b"
+
+
+def test_a_node_that_missed_hundreds_of_changes_gets_their_times(zc, bucket):
+    """Its notice is shortened to directories, and a listing could not date the deletion."""
+    bucket.write({"run/a/f": b"a", "run/b/f": b"b", "run/c/f": b"c", "run/c/g": b"d"})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(other, "ls -l run")
+    os.kill(other.pid, signal.SIGSTOP)
+    try:
+        shell(writer, "cd run; for i in $(seq 150); do echo $i >b/$i; done; echo >a/new; sleep 0.05; rm c/g")
+    finally:
+        os.kill(other.pid, signal.SIGCONT)
+    Nodes.meet(writer, other)
+    wait_for(lambda: by_time(other.join("run")) == ["b", "a", "c"])
+
+
+def test_a_copy_that_preserves_times_keeps_its_order_on_another_node(zc, bucket, tmp_path):
+    for age, step in enumerate("abc", 1):
+        (tmp_path / step).mkdir()
+        (tmp_path / step / "model").write_text(step)
+        for path in tmp_path / step / "model", tmp_path / step:
+            os.utime(path, (0, time.time() - 3600 * age))
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(writer, f"mkdir run; for step in a b c; do cp -a {tmp_path}/$step run; done; touch done")
+    assert by_time(writer.join("run")) == by_time(other.join("run")) == ["c", "b", "a"]
+
+
+def test_a_deferred_deletion_has_the_time_of_its_call(zc, bucket):
+    bucket.write({"run/old/f": b"a", "run/old/g": b"b", "run/last/f": b"c"})
+    writer, other = start_nodes(zc, bucket.url, "--write-back", server=bucket)
+    shell(other, "ls -lR")
+    released = threading.Event()
+
+    def hold_deletions(request):
+        if request.command == "DELETE":
+            released.wait(60)
+
+    bucket.filter = hold_deletions
+    try:
+        shell(writer, "rm run/old/g; sleep 0.05; mkdir run/last/sub")
+    finally:
+        released.set()
+    wait_for(lambda: not os.path.exists(other.join("run/old/g")))
+    assert newest(writer.join("run")) == newest(other.join("run")) == "last"
+
+
 @pytest.mark.full
+def test_the_new_files_of_release_0_6_0_keep_their_run_the_newest(zc, bucket, monkeypatch):
+    """Such a writer does not say whether a name is new."""
+    bucket.write({"run/long/f": b"1", "run/short/f": b"2"})
+    with monkeypatch.context() as patch:
+        patch.setattr(zc, "binary", release_binary("6103374a"))
+        writer = Nodes(zc).start(1, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
+    reader = Nodes(zc).start(2, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
+    Nodes.meet(writer, reader)
+    shell(reader, "ls -l run")
+    shell(writer, "cd run; for i in $(seq 300); do echo $i >long/$i; done; rm short/f; sleep 1.1; echo >long/last")
+    assert newest(reader.join("run")) == "long"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("release", ["f0487b21", "6103374a"])
 @pytest.mark.parametrize("old", ["writer", "reader"])
-def test_a_cluster_with_release_0_5_0_keeps_the_order(zc, bucket, monkeypatch, old):
+def test_a_cluster_with_an_earlier_release_keeps_the_order(zc, bucket, monkeypatch, old, release):
     """Such a reader ignores a refused deletion, and the uploads of such a writer have their files' times."""
     bucket.write({"run/old/model": b"1", "run/last/f": b"2"})
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary("f0487b21"))
+        patch.setattr(zc, "binary", release_binary(release))
         first = Nodes(zc).start(1, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
     second = Nodes(zc).start(2, bucket.url, "--writable", "--metadata-ttl", "1h", server=bucket)
     Nodes.meet(first, second)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that a directory's modification time changes with its names, and only with them."""
 
+import concurrent.futures
 import importlib.machinery
 import os
 import subprocess
@@ -135,8 +136,7 @@ def test_a_scan_shows_the_changes_below_every_parent(zc, idle_clock):
         assert moved == ["3"] * 8
 
 
-@pytest.mark.usefixtures("idle_clock")
-def test_a_scan_checks_siblings_in_parallel_and_within_the_budget(zc):
+def test_a_scan_checks_siblings_in_parallel_and_within_the_budget(zc, idle_clock):
     names, checked, answers = [f"{i:03}" for i in range(80)], set(), threading.Event()
 
     def hold(_, request):
@@ -145,30 +145,30 @@ def test_a_scan_checks_siblings_in_parallel_and_within_the_budget(zc):
             answers.wait(60)
 
     with directories(names) as store:
-        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", "--prefetch", "off", server=store)
+        m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
         before = [watch(m.join(name)) for name in names]
-        zc.ok("refresh", m)
+        idle_clock.wait(3)
         os.listdir(m)
         store.before = hold
-        try:
-            mtime(m.join(names[0]))
-            wait_for(lambda: len(checked) > 1)
-        finally:
-            answers.set()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            pool.submit(mtime, m.join(names[0]))
+            try:
+                wait_for(lambda: len(checked) > 1)
+            finally:
+                answers.set()
         assert [mtime(m.join(name)) for name in names] == before
-        assert checked == set(names[:BUDGET])
+        assert set(names[:BUDGET]) <= checked and len(checked) <= 2 * BUDGET  # it may reach into a second period
 
 
-@pytest.mark.usefixtures("idle_clock")
-def test_the_unused_checks_of_siblings_leave_the_budget_to_other_directories(zc):
+def test_the_unused_checks_of_siblings_leave_the_budget_to_other_directories(zc, idle_clock):
     names = [f"{i:03}" for i in range(80)]
     with directories(names) as store:
-        m = zc.mount("s3://bucket", "--metadata-ttl", "1h", "--prefetch", "off", server=store)
+        m = zc.mount("s3://bucket", "--metadata-ttl", "2s", "--prefetch", "off", server=store)
         before = {name: watch(m.join(name)) for name in names}
         polled = names[::20]
         for name in polled:
             store.delete(f"{name}/g")
-        zc.ok("refresh", m)
+        idle_clock.wait(3)
         os.listdir(m)
         assert [name for name in polled if mtime(m.join(name)) > before[name]] == polled
 

@@ -61,12 +61,49 @@ static void a_full_table_and_its_copy_keep_the_newest_files(void **state)
     zc_shared_mtimes_free(copy);
 }
 
+static void a_directory_has_the_time_of_its_latest_event(void **state)
+{
+    char text[ZC_MTIME_RECORD_CHARS + 1];
+    struct zc_shared_mtimes *table = zc_shared_mtimes_new();
+    uint64_t key = zc_shared_mtimes_dir_key("s", "a", "b");
+    assert_int_equal(key, zc_shared_mtimes_parent_key("s", "a/b/c"));
+    assert_int_equal(zc_shared_mtimes_dir_key("s", "", ""), zc_shared_mtimes_parent_key("s", "a"));
+    assert_int_not_equal(key, zc_shared_mtimes_key("s", "a", "b"));
+    zc_shared_mtimes_edit_dir(table, key, 20, text);
+    zc_shared_mtimes_edit_dir(table, key, 10, text);
+    zc_shared_mtimes_edit_dir(table, key, 0, text);
+    assert_int_equal(zc_shared_mtimes_find_dir(table, key), 20);
+    zc_shared_mtimes_set_dir(table, key, 5, text);
+    zc_shared_mtimes_edit_dir(table, key, 30, text); /* a late upload from before that call */
+    assert_int_equal(zc_shared_mtimes_find_dir(table, key), 5);
+    assert_int_equal(zc_shared_mtimes_find_dir(table, key + 1), 0);
+    zc_shared_mtimes_free(table);
+}
+
+static void a_directory_record_has_its_golden_text(void **state)
+{
+    char text[ZC_MTIME_RECORD_CHARS + 1];
+    struct zc_dir_record record;
+    struct zc_shared_mtimes *table = zc_shared_mtimes_new();
+    zc_shared_mtimes_edit_dir(table, 0xab, 0x20, text);
+    assert_string_equal(text, "00000000000000ab000000000000000100000000000000200000000000000000"
+                              "0000000000000020");
+    assert_true(zc_shared_mtimes_parse_dir(text, &record));
+    assert_true(record.key == 0xab && record.mtime_ns == 0x20 && !record.sets);
+    zc_shared_mtimes_add(table, 1, &upload, 7, text);
+    assert_false(zc_shared_mtimes_parse_dir(text, &record));
+    assert_false(zc_shared_mtimes_parse_dir("", &record));
+    zc_shared_mtimes_free(table);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_time_applies_only_to_its_upload),
         cmocka_unit_test(a_late_record_does_not_replace_a_newer_one),
         cmocka_unit_test(a_full_table_and_its_copy_keep_the_newest_files),
+        cmocka_unit_test(a_directory_has_the_time_of_its_latest_event),
+        cmocka_unit_test(a_directory_record_has_its_golden_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

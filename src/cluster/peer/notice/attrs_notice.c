@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Attribute records (backend/attrs/table.h) in change notices. */
 #include "backend/attrs/table.h"
-#include "backend/shared_mtimes.h"
 #include "base/log.h"
 #include "cluster/peer/notice/notice.h"
 #include "cluster/peer/peer_priv.h"
@@ -64,17 +63,4 @@ void peer_sync_take_attrs(struct zc_peer *p, const char *text, const uint8_t sen
     pthread_mutex_unlock(&sync->lock);
     if (sync->started)
         zc_worker_post(&sync->worker, &sync->attrs_job, zc_now_ns() + ATTRS_RESYNC_NS);
-}
-
-bool zc_peer_change_is_write(const struct zc_peer_change *list, size_t i, int64_t *mtime_ns)
-{
-    const struct zc_peer_change *c = &list[i];
-    *mtime_ns = 0;
-    if (i == 0 || c->what != ZC_CHANGED_NAME)
-        return false;
-    if (peer_notice_is_attrs(c - 1))
-        return zc_attrs_text_describes(c[-1].path, c->path);
-    return peer_notice_is_mtime(c - 1) &&
-           zc_shared_mtimes_parse(c[-1].path, zc_shared_mtimes_key(c->source, "", c->path),
-                                  mtime_ns);
 }

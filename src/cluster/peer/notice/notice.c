@@ -32,10 +32,34 @@ bool peer_notice_is_attrs(const struct zc_peer_change *c)
     return strcmp(c->source, PEER_NOTICE_ATTRS) == 0;
 }
 
-/* Returns true for the extra record of a rename, a modification time or attributes. */
-static bool notice_is_extra(const struct zc_peer_change *c)
+bool peer_notice_is_extra(const struct zc_peer_change *c)
 {
     return strchr(c->source, '\n') != NULL;
+}
+
+bool peer_notice_dir_record(const struct zc_peer_change *c, struct zc_dir_record *out)
+{
+    return peer_notice_is_mtime(c) && zc_shared_mtimes_parse_dir(c->path, out);
+}
+
+/* If `c` is a directory's time and the notice has another for that directory, keeps the later one
+ * in its place and returns true. */
+static bool notice_merge_dir_record(struct peer_notice *n, const struct zc_peer_change *c)
+{
+    struct zc_dir_record added, known;
+    if (!peer_notice_dir_record(c, &added))
+        return false;
+    for (unsigned i = 0; i < n->n; i++) {
+        const struct zc_peer_change *other = &n->of[i];
+        /* The text begins with the key, so most records need no parsing. */
+        if (strncmp(other->path, c->path, 2 * sizeof(added.key)) != 0 ||
+            !peer_notice_dir_record(other, &known))
+            continue;
+        if (added.sequence > known.sequence)
+            memcpy((char *)other->path, c->path, ZC_MTIME_RECORD_CHARS);
+        return true;
+    }
+    return false;
 }
 
 /* Returns true if change `a` makes change `b` redundant. A rename record never does, because the
@@ -43,7 +67,7 @@ static bool notice_is_extra(const struct zc_peer_change *c)
 static bool notice_covers(const struct zc_peer_change *a, const struct zc_peer_change *b)
 {
     bool same = strcmp(a->path, b->path) == 0;
-    if (strcmp(a->source, b->source) != 0 || notice_is_extra(a))
+    if (strcmp(a->source, b->source) != 0 || peer_notice_is_extra(a))
         return false;
     if (a->what == ZC_CHANGED_TREE)
         return notice_below(b->path, a->path) || (same && b->what != ZC_CHANGED_NAME);
@@ -53,27 +77,42 @@ static bool notice_covers(const struct zc_peer_change *a, const struct zc_peer_c
            notice_below(b->path, a->path) && notice_parent(b->path) == strlen(a->path);
 }
 
+/* Returns a change that owns its strings, for the first n bytes of `path`. Its source is NULL if
+ * memory is exhausted. */
+static struct zc_peer_change notice_copy(const char *source, const char *path, size_t n,
+                                         enum zc_changed what)
+{
+    size_t head = strlen(source) + 1;
+    char *text = malloc(head + n + 1);
+    if (!text)
+        return (struct zc_peer_change){0};
+    memcpy(text, source, head);
+    memcpy(text + head, path, n);
+    text[head + n] = '\0';
+    return (struct zc_peer_change){.source = text, .path = text + head, .what = what};
+}
+
+/* Takes ownership of a result of notice_copy. */
+static void notice_append(struct peer_notice *to, struct zc_peer_change c)
+{
+    if (c.source && zc_grow(to->of, to->cap, to->n + 1))
+        to->of[to->n++] = c;
+    else
+        free((char *)c.source);
+}
+
 /* Adds a change for the first n bytes of `path`, unless an existing change covers it. */
 static void notice_put(struct peer_notice *to, const char *source, const char *path, size_t n,
                        enum zc_changed what)
 {
-    size_t head = strlen(source) + 1;
-    if (!zc_grow(to->of, to->cap, to->n + 1))
-        return;
-    char *text = malloc(head + n + 1);
-    if (!text)
-        return;
-    memcpy(text, source, head);
-    memcpy(text + head, path, n);
-    text[head + n] = '\0';
-    const struct zc_peer_change c = {.source = text, .path = text + head, .what = what};
-    for (unsigned i = 0; i < to->n; i++) {
+    const struct zc_peer_change c = notice_copy(source, path, n, what);
+    for (unsigned i = 0; c.source && i < to->n; i++) {
         if (notice_covers(&to->of[i], &c)) {
-            free(text);
+            free((char *)c.source);
             return;
         }
     }
-    to->of[to->n++] = c;
+    notice_append(to, c);
 }
 
 /* Returns the number of components in the path. */
@@ -96,7 +135,7 @@ static void notice_coarsen(struct peer_notice *n, unsigned depth)
     for (unsigned i = 0; i < old.n; i++) {
         const struct zc_peer_change *c = &old.of[i];
         drops_attrs |= peer_notice_is_attrs(c);
-        if (notice_is_extra(c))
+        if (peer_notice_is_extra(c))
             continue;
         bool name = c->what == ZC_CHANGED_NAME, deep = depth && notice_depth(c->path) == depth;
         if (deep)
@@ -111,19 +150,43 @@ static void notice_coarsen(struct peer_notice *n, unsigned depth)
     peer_notice_clear(&old);
 }
 
+/* Copies the times of the last PEER_NOTICE_DIRS directories of a notice. */
+static struct peer_notice notice_dir_records(const struct peer_notice *n)
+{
+    struct peer_notice kept = {0};
+    struct zc_dir_record record;
+    unsigned first = n->n;
+    for (unsigned found = 0; first > 0 && found < PEER_NOTICE_DIRS;)
+        found += peer_notice_dir_record(&n->of[--first], &record);
+    for (unsigned i = first; i < n->n; i++) {
+        const struct zc_peer_change *c = &n->of[i];
+        if (peer_notice_dir_record(c, &record))
+            notice_append(&kept, notice_copy(c->source, c->path, strlen(c->path), c->what));
+    }
+    return kept;
+}
+
 static void notice_shorten(struct peer_notice *n)
 {
     unsigned deepest = 0;
+    /* The times come first, so that the receiver has them when it invalidates the directories. */
+    struct peer_notice shorter = notice_dir_records(n);
     notice_coarsen(n, 0);
     for (unsigned i = 0; i < n->n; i++)
         deepest = ZC_MAX(deepest, notice_depth(n->of[i].path));
     for (; n->n > PEER_NOTICE_MAX / 2 && deepest; deepest--)
         notice_coarsen(n, deepest);
+    for (unsigned i = 0; i < n->n; i++)
+        notice_append(&shorter, n->of[i]);
+    free(n->of);
+    *n = shorter;
     n->shortened = n->n;
 }
 
 void peer_notice_add(struct peer_notice *n, const struct zc_peer_change *c)
 {
+    if (notice_merge_dir_record(n, c))
+        return;
     if (n->n >= PEER_NOTICE_MAX && n->n >= 2 * n->shortened)
         notice_shorten(n);
     notice_put(n, c->source, c->path, strlen(c->path), c->what);

@@ -17,24 +17,30 @@
  * of backend/shared_mtimes.h and a NUL. Earlier releases take it for a rename in an unknown source,
  * which they relay and ignore. A failed request or a change of attributes adds an empty record.
  *
+ * A record of the same form states when the writer changed the names of a directory (dir_notice.c).
+ * A notice has only the latest one for each directory.
+ *
  * PEER_NOTICE_ATTRS likewise carries a record of backend/attrs/table.h. An empty text replaces
  * dropped records, and makes the receiver copy the sender's tables (mtime_sync.h).
  *
  * A body has at most PEER_NOTICE_MAX records. Beyond that number, paths are replaced by their parent
- * directories, repeatedly if necessary, and the extra records are dropped. No record
- * covers two sources, so a notice about hundreds of sources grows, and is sent in several bodies.
+ * directories, repeatedly if necessary, and the extra records are dropped, except the times of
+ * PEER_NOTICE_DIRS directories. No record covers two sources, so a notice about hundreds of sources
+ * or directories grows, and is sent in several bodies.
  *
  * It is not thread-safe.
  */
 #ifndef ZC_PEER_NOTICE_H
 #define ZC_PEER_NOTICE_H
 
+#include "backend/shared_mtimes.h"
 #include "base/buf.h"
 #include "cluster/peer/peer.h"
 #include "cluster/peer/wire.h"
 
 #define PEER_NOTICE_TARGET "/v1/changed/"
 #define PEER_NOTICE_MAX 256
+#define PEER_NOTICE_DIRS 512
 #define PEER_NOTICE_MTIME "mtime\n"
 #define PEER_NOTICE_ATTRS "attributes\n"
 
@@ -61,8 +67,15 @@ char *peer_notice_move(const char *identity, const char *from);
 /* If `c` is the extra record of a rename, stores the source's identity and returns the old path.
  * Otherwise returns NULL. */
 const char *peer_notice_moved(const struct zc_peer_change *c, char identity[PEER_PATH_MAX]);
-/* Returns true if `c` is the extra record with a file's modification time. */
+/* Returns true for the extra record of a rename, a modification time or attributes. */
+bool peer_notice_is_extra(const struct zc_peer_change *c);
+/* Returns true if `c` is the extra record with a modification time. */
 bool peer_notice_is_mtime(const struct zc_peer_change *c);
 bool peer_notice_is_attrs(const struct zc_peer_change *c);
+/* Returns true, and the record, if `c` is the extra record with a directory's time. */
+bool peer_notice_dir_record(const struct zc_peer_change *c, struct zc_dir_record *out);
+
+/* dir_notice.c: sets `dir` in the changes of a received notice, whose times `table` already has. */
+void peer_notice_date(struct peer_notice *n, struct zc_shared_mtimes *table);
 
 #endif

@@ -31,6 +31,10 @@ struct write_req {
     /* Copy of the response's version, which outlives the callback. */
     char version[ZC_VERSION_MAX + 1];
     char mtime_record[ZC_MTIME_RECORD_CHARS + 1];
+    /* The times of the directories that the request affects: a rename has two parents, and may move
+       a directory between two names. */
+    char dir_records[4][ZC_MTIME_RECORD_CHARS + 1];
+    unsigned n_dir_records;
 };
 
 /* Selects the operations that change names. They are announced even if this node seems to be alone,
@@ -128,8 +132,8 @@ static void write_share_mtime(struct write_req *r)
         (struct zc_peer_change){PEER_NOTICE_MTIME, r->mtime_record, ZC_CHANGED_NAME};
 }
 
-/* Marks the notification as one that proves no change of names. Without a preceding record, the
- * other nodes would give the directory the current time, as after a deletion. */
+/* Marks the notification as one that proves no change of names. Without a preceding record, nodes
+ * that have no statement about the directory would give it the current time, as after a deletion. */
 static void write_mark_uncertain(struct write_req *r)
 {
     const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
@@ -137,6 +141,46 @@ static void write_mark_uncertain(struct write_req *r)
                                   r->mtime_record);
     r->told.of[r->told.n++] =
         (struct zc_peer_change){PEER_NOTICE_MTIME, r->mtime_record, ZC_CHANGED_NAME};
+}
+
+/* Adds a directory's record to the notification, and returns the buffer for its text. */
+static char *write_add_dir_record(struct write_req *r)
+{
+    char *text = r->dir_records[r->n_dir_records++];
+    r->told.of[r->told.n++] = (struct zc_peer_change){PEER_NOTICE_MTIME, text, ZC_CHANGED_NAME};
+    return text;
+}
+
+static void write_date_parent(struct write_req *r, const char *path, int64_t at_ns)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    zc_shared_mtimes_edit_dir(w->p->mtimes, zc_shared_mtimes_parent_key(w->identity, path), at_ns,
+                              write_add_dir_record(r));
+}
+
+static void write_date_directory(struct write_req *r, const char *path, int64_t mtime_ns)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    zc_shared_mtimes_set_dir(w->p->mtimes, zc_shared_mtimes_dir_key(w->identity, "", path),
+                             mtime_ns, write_add_dir_record(r));
+}
+
+/* States when the request has changed names, or that it is not known to have changed any. */
+static void write_share_dir_times(struct write_req *r)
+{
+    const struct zc_req *in = &r->base.in;
+    if (in->named_ns == ZC_NAMED_UNKNOWN)
+        return;
+    int64_t at_ns = r->err == 0 ? ZC_MIN(in->named_ns, zc_wall_ns()) : 0;
+    write_date_parent(r, in->path, at_ns);
+    if (in->op == ZC_OP_RENAME)
+        write_date_parent(r, in->to, at_ns);
+    if (at_ns && in->op == ZC_OP_MKDIR)
+        write_date_directory(r, in->path, at_ns);
+    if (at_ns && in->kind == ZC_KIND_DIR && (in->op == ZC_OP_REMOVE || in->op == ZC_OP_RENAME))
+        write_date_directory(r, in->path, 0);
+    if (at_ns && in->kind == ZC_KIND_DIR && in->op == ZC_OP_RENAME)
+        write_date_directory(r, in->to, in->shown_mtime_ns);
 }
 
 struct write_copy {
@@ -214,6 +258,7 @@ static void writes_done(struct zc_layer_req *base, int err)
     r->told.waits =
         (err == 0 || zc_req_was_declined(in, err)) && zc_cluster_count(w->p->cfg.cluster) >= 2;
     r->told.done = write_told;
+    write_share_dir_times(r);
     if (r->version[0] && attr->mtime_ns && in->kind == ZC_KIND_FILE)
         write_share_mtime(r);
     else if (in->op == ZC_OP_SET || (err < 0 && in->op != ZC_OP_RENAME))

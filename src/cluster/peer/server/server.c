@@ -489,6 +489,8 @@ static void server_changed(void *user, struct zc_server_req *q)
         zc_digest_store(node, id);
     for (unsigned i = 0; good && i < n.n; i++)
         server_record_change(s, &n.of[i], node);
+    if (good)
+        peer_notice_date(&n, s->p->mtimes);
     if (good && cfg->changed)
         cfg->changed(cfg->user, n.of, n.n);
     peer_notice_clear(&n);
@@ -498,7 +500,7 @@ static void server_changed(void *user, struct zc_server_req *q)
 
 /* Applies the changes of other writers with a single callback, because each callback waits for the
  * kernel. Returns false if memory is exhausted. */
-static bool server_apply_batch(struct peer_server *s, const struct peer_batch *batch)
+static bool server_apply_batch(struct peer_server *s, struct peer_batch *batch)
 {
     const struct zc_peer_config *cfg = &s->p->cfg;
     zc_autofree struct zc_peer_change *changes = NULL;
@@ -506,14 +508,16 @@ static bool server_apply_batch(struct peer_server *s, const struct peer_batch *b
     struct zc_cluster_node self;
     zc_cluster_self(cfg->cluster, &self);
     for (unsigned i = 0; i < batch->n; i++) {
-        const struct peer_batch_part *part = &batch->of[i];
+        struct peer_batch_part *part = &batch->of[i];
         if (memcmp(part->writer, self.id, ZC_NODE_ID) == 0)
             continue;
+        for (unsigned j = 0; j < part->notice.n; j++)
+            server_record_change(s, &part->notice.of[j], part->writer);
+        peer_notice_date(&part->notice, s->p->mtimes);
         for (unsigned j = 0; j < part->notice.n; j++) {
             if (!zc_grow(changes, cap, n + 1))
                 return false;
             changes[n++] = part->notice.of[j];
-            server_record_change(s, &part->notice.of[j], part->writer);
         }
     }
     if (n && cfg->changed)

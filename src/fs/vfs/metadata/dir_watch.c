@@ -5,13 +5,17 @@
 #include "fs/vfs/metadata/listing.h"
 
 #define WATCH_STEP_NS ZC_NS_PER_MS /* the smallest change of a time that Java can see */
-#define WATCH_PAGE 1000U           /* with more names, opendir returns before the listing ends */
+/* The step for a notified change that is not the latest. Python's importer must see a late name,
+ * but thousands of them must not reorder directories. */
+#define WATCH_NOTIFIED_STEP_NS 1000
+#define WATCH_PAGE 1000U /* with more names, opendir returns before the listing ends */
 
 struct watch_update {
     enum vfs_watch_event event;
     uint32_t watch;     /* the bits for the table's names; 0 if it is incomplete */
     int64_t changed_ns; /* the time of the change, if there is one */
     bool holds;         /* the change must not show yet */
+    bool replaces;      /* changed_ns holds even if it is earlier than the known time */
 };
 
 /* Returns true if an application may have opened d before its listing ended. It has the new names
@@ -78,9 +82,13 @@ static bool watch_apply(uint32_t *watch, const struct watch_update *u)
 
 static int64_t watch_next_mtime(int64_t known_ns, const struct watch_update *u)
 {
+    if (u->replaces && u->changed_ns != known_ns)
+        return u->changed_ns;
     /* An application can set the greatest time, from which there is no step forward. */
     if (known_ns > INT64_MAX - WATCH_STEP_NS)
         return zc_wall_ns();
+    if (u->event == VFS_NAMES_NOTIFIED)
+        return ZC_MAX(u->changed_ns, known_ns + WATCH_NOTIFIED_STEP_NS);
     return u->changed_ns > known_ns ? u->changed_ns : known_ns + WATCH_STEP_NS;
 }
 
@@ -143,9 +151,12 @@ void vfs_watch_note_notified(struct zc_vfs *v, struct vfs_dir *d, int64_t at_ns)
     watch_note(v, d, VFS_NAMES_NOTIFIED, at_ns);
 }
 
-void vfs_watch_note_evicted(struct zc_vfs *v, struct vfs_dir *d, const char *name, int64_t at_ns)
+void vfs_watch_note_unlisted(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                             struct zc_dir_change change)
 {
-    const struct watch_update u = {.event = VFS_NAMES_NOTIFIED, .changed_ns = at_ns};
+    const struct watch_update u = {.event = VFS_NAMES_NOTIFIED,
+                                   .changed_ns = change.mtime_ns,
+                                   .replaces = change.effect == ZC_DIR_REPLACED};
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
     if (i != UINT32_MAX && d->entries[i].flags & VFS_DIR && watch_update_entry(d->src, d, i, &u))

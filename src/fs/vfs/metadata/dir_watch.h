@@ -35,11 +35,12 @@ static inline bool vfs_entry_mtime_is_watched(const struct vfs_dir *d, const str
 /* dir_watch.c */
 /* Updates the digest and the mtime of d. Without locks. */
 void vfs_watch_note(struct zc_vfs *v, struct vfs_dir *d, enum vfs_watch_event event);
-/* Notes VFS_NAMES_NOTIFIED for a change at this time since the epoch. 0 stands for an uncertain
- * change, which moves the mtime by the smallest step. Under v->lock. */
+/* Notes VFS_NAMES_NOTIFIED for a change at this time since the epoch. An earlier time than the
+ * mtime, or 0, moves the mtime by the smallest step. Under v->lock. */
 void vfs_watch_note_notified(struct zc_vfs *v, struct vfs_dir *d, int64_t at_ns);
-/* The same for the subdirectory `name` of d, which is not in memory. */
-void vfs_watch_note_evicted(struct zc_vfs *v, struct vfs_dir *d, const char *name, int64_t at_ns);
+/* The same for the subdirectory `name` of d, which has no valid listing. */
+void vfs_watch_note_unlisted(struct zc_vfs *v, struct vfs_dir *d, const char *name,
+                             struct zc_dir_change change);
 /* Returns the watch bits of d. Without locks. */
 uint32_t vfs_watch_of(struct zc_vfs *v, struct vfs_dir *d);
 

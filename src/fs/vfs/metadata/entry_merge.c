@@ -70,6 +70,8 @@ int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
             if ((shared && !(e->owner & VFS_LOCAL_MTIME)) ||
                 vfs_entry_time_differs(d, e, shown.mtime_ns))
                 vfs_entry_set_mtime(d, i, shown.mtime_ns);
+            if (is_dir)
+                vfs_entry_apply_shared_mtime(d, i);
             vfs_attrs_apply(v, d, i, a);
             e->checked_s = vfs_now_s(v);
             e->flags |= VFS_SEEN;

@@ -47,26 +47,10 @@ static void invalidate_dentry(struct zc_vfs *v, const struct vfs_dir *d, const c
     zc_vfs_invalidate_dentry(v, vfs_dir_node(v, d), name, dir_there);
 }
 
-static uint64_t name_filter_bit(const char *name)
-{
-    return UINT64_C(1) << zc_hash64(0, name, strlen(name)) % 64;
-}
-
-/* Returns true if a complete listing has covered the name, and no invalidation has since. */
-static bool listing_covers(const struct vfs_dir *d, const char *name)
+/* Invalidates the directory's listing, including one in progress. */
+static void invalidate_listing(struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);
-    return d->state == VFS_LISTED && (d->listed_s || d->unaffected_names & name_filter_bit(name));
-}
-
-/* Invalidates the directory's listing, including one in progress, for a change of `name`, or of any
- * names if that is NULL. */
-static void invalidate_listing(struct vfs_dir *d, const char *name)
-{
-    zc_assert_locked(&d->lock);
-    if (d->listed_s)
-        d->unaffected_names = UINT64_MAX;
-    d->unaffected_names &= name ? ~name_filter_bit(name) : 0;
     d->listed_s = 0;
     d->torn = d->torn || d->listing;
 }
@@ -93,29 +77,21 @@ void vfs_invalidate_if_raced(struct zc_vfs *v, struct vfs_dir *d, uint32_t index
         return;
     if (invalidate_entry(v, d, index))
         invalidate_dentry(v, d, name, e->flags & VFS_DIR);
-    invalidate_listing(d, NULL);
+    invalidate_listing(d);
 }
 
-/* The change of a name that a notification reports. */
-struct name_change {
-    bool written;  /* the directory has changed only if the name is new */
-    int64_t at_ns; /* the time of that change, since the epoch; 0: unknown */
-};
-
 static void invalidate_name(struct zc_vfs *v, struct vfs_dir *d, const char *name,
-                            struct name_change change)
+                            struct zc_dir_change change)
 {
     pthread_mutex_lock(&d->lock);
     uint32_t i = vfs_dir_find(d, name);
-    /* A chmod or a rewrite must not make an old checkpoint the newest. */
-    bool certain = !change.written || listing_covers(d, name);
     if (i == UINT32_MAX || invalidate_entry(v, d, i))
         invalidate_dentry(v, d, name, i != UINT32_MAX && d->entries[i].flags & VFS_DIR);
-    invalidate_listing(d, name);
+    invalidate_listing(d);
     vfs_changed_remotely(d, name);
     pthread_mutex_unlock(&d->lock);
-    if (!change.written || i == UINT32_MAX)
-        vfs_watch_note_notified(v, d, certain ? change.at_ns : 0);
+    if (change.effect != ZC_DIR_WRITTEN || i == UINT32_MAX)
+        vfs_watch_note_notified(v, d, change.mtime_ns);
 }
 
 /* Queues the kernel's entries by name, or with `sweep` tries to leave them to the sweep, and then
@@ -133,7 +109,7 @@ static bool invalidate_directory(struct zc_vfs *v, struct vfs_dir *d, bool refre
             (!swept || vfs_entry_is_staged(e)))
             invalidate_dentry(v, d, vfs_entry_text(d, e), e->flags & VFS_DIR);
     }
-    invalidate_listing(d, NULL);
+    invalidate_listing(d);
     vfs_changed_remotely(d, NULL);
     d->check.begun_s = 0;
     pthread_mutex_unlock(&d->lock);
@@ -246,12 +222,42 @@ static size_t path_depth(const char *path)
     return depth;
 }
 
-static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
-                            enum zc_changed what, struct name_change change)
+static void invalidate_changed_name(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                                    struct zc_dir_change change)
 {
-    struct vfs_op op;
     struct vfs_dir *d = NULL;
     char name[ZC_NAME_BYTES];
+    bool cached = find_cached_ancestor(v, s, path, &d, name);
+    if (!d)
+        return;
+    size_t levels = path_depth(path) - path_depth(d->path);
+    if (cached && levels > 1 && !change.makes_parents)
+        change.mtime_ns = 0; /* it is the time of a directory further down */
+    if (cached)
+        invalidate_name(v, d, name, change);
+    else if (levels == 2)
+        vfs_watch_note_unlisted(v, d, name, change);
+}
+
+static void invalidate_changed_directory(struct zc_vfs *v, struct zc_vfs_source *s,
+                                         const char *path, bool tree, struct zc_dir_change change)
+{
+    char name[ZC_NAME_BYTES];
+    struct vfs_dir *top = vfs_path_dir(v, s, path);
+    invalidate_directories(v, top, tree, false);
+    if (!change.mtime_ns) /* the next listing shows whether its names have changed */
+        return;
+    struct vfs_dir *parent = *path ? vfs_path_find(v, s, path, name) : NULL;
+    if (parent)
+        vfs_watch_note_unlisted(v, parent, name, change);
+    else if (top)
+        vfs_watch_note_notified(v, top, change.mtime_ns);
+}
+
+void zc_vfs_invalidate_dated(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
+                             enum zc_changed what, struct zc_dir_change change)
+{
+    struct vfs_op op;
     if (s->cfg.frozen || vfs_op_begin(v, &op, s, NULL) < 0)
         return;
     zc_change_times_note(s->cfg.changes, s->identity, path, what);
@@ -261,14 +267,10 @@ static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const cha
     if (what == ZC_CHANGED_NAME)
         vfs_marker_cancel(v, s, path);
     pthread_rwlock_rdlock(&v->lock);
-    if (what == ZC_CHANGED_NAME) {
-        if (find_cached_ancestor(v, s, path, &d, name))
-            invalidate_name(v, d, name, change);
-        else if (d && path_depth(path) == path_depth(d->path) + 2)
-            vfs_watch_note_evicted(v, d, name, change.written ? 0 : change.at_ns);
-    } else {
-        invalidate_directories(v, vfs_path_dir(v, s, path), what == ZC_CHANGED_TREE, false);
-    }
+    if (what == ZC_CHANGED_NAME)
+        invalidate_changed_name(v, s, path, change);
+    else
+        invalidate_changed_directory(v, s, path, what == ZC_CHANGED_TREE, change);
     pthread_rwlock_unlock(&v->lock);
     vfs_op_end(v, &op);
 }
@@ -276,14 +278,10 @@ static void invalidate_path(struct zc_vfs *v, struct zc_vfs_source *s, const cha
 void zc_vfs_invalidate(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
                        enum zc_changed what)
 {
-    invalidate_path(v, s, path, what, (struct name_change){.at_ns = zc_wall_ns()});
-}
-
-void zc_vfs_invalidate_written(struct zc_vfs *v, struct zc_vfs_source *s, const char *path,
-                               int64_t mtime_ns)
-{
-    const struct name_change change = {.written = true, .at_ns = ZC_MIN(mtime_ns, zc_wall_ns())};
-    invalidate_path(v, s, path, ZC_CHANGED_NAME, change);
+    const struct zc_dir_change change = {.effect = ZC_DIR_EDITED,
+                                         .mtime_ns = what == ZC_CHANGED_NAME ? zc_wall_ns() : 0,
+                                         .makes_parents = true};
+    zc_vfs_invalidate_dated(v, s, path, what, change);
 }
 
 /* An invalidated staged file would not be cached. Its entry is invalidated at its promotion

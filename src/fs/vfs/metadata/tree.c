@@ -20,6 +20,7 @@
  * show nothing since the request.
  */
 #include "backend/change_times.h"
+#include "backend/shared_mtimes.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_age.h"
@@ -132,13 +133,31 @@ static struct vfs_dir *tree_claim(struct zc_vfs *v, struct vfs_dir *parent, uint
     return NULL;
 }
 
-/* The time of a directory that has these entries, whose own paths are `skip` bytes long: see dir_mtime.c. */
-static int64_t tree_time(const struct zc_entry *e, size_t n, size_t skip)
+/* Returns the time of a key at `path` below d: the cluster's, or else the store's. */
+static int64_t tree_key_time(const struct vfs_dir *d, const char *path, const struct zc_attr *a)
+{
+    struct zc_shared_mtimes *table = d->src->cfg.mtimes;
+    int64_t ns = 0;
+    if (zc_shared_mtimes_is_empty(table))
+        return a->mtime_ns;
+    if (a->kind == ZC_KIND_DIR)
+        ns = zc_shared_mtimes_find_dir(table,
+                                       zc_shared_mtimes_dir_key(d->src->identity, d->path, path));
+    else
+        zc_shared_mtimes_find(table, zc_shared_mtimes_key(d->src->identity, d->path, path), a, &ns);
+    return ns ? ns : a->mtime_ns;
+}
+
+/* Returns the time of a subdirectory of d that has these entries; see dir_mtime.c. Their names
+ * begin with `skip` bytes for d's path, and `len` bytes for the subdirectory's name. */
+static int64_t tree_time(const struct vfs_dir *d, const struct zc_entry *e, size_t n, size_t skip,
+                         size_t len)
 {
     int64_t newest[2] = {0};
     for (size_t i = 0; i < n; i++) {
-        bool below = strlen(e[i].name) < skip || strchr(e[i].name + skip, '/');
-        newest[below] = ZC_MAX(newest[below], e[i].attr.mtime_ns);
+        const char *path = e[i].name + skip;
+        bool below = !path[len] || strchr(path + len + 1, '/');
+        newest[below] = ZC_MAX(newest[below], tree_key_time(d, path, &e[i].attr));
     }
     return newest[0] ? newest[0] : newest[1];
 }
@@ -209,7 +228,7 @@ static void tree_fill(struct tree *t, struct vfs_dir *d, const struct zc_entry *
         pthread_mutex_lock(&d->lock);
         err = vfs_dir_merge_response(v, d, d->list_log_position, dir, &tree_dir, &index);
         if (err == 0)
-            vfs_entry_update_dir_mtime(d, index, tree_time(e + i, next - i, skip + len + 1),
+            vfs_entry_update_dir_mtime(d, index, tree_time(d, e + i, next - i, skip, len),
                                        VFS_TIME_FILES);
         pthread_mutex_unlock(&d->lock);
         struct vfs_dir *below = err == 0 && descends ? tree_claim_descendant(t, d, index) : NULL;
@@ -298,7 +317,8 @@ static void tree_page(struct zc_req *req, int err)
         for (first = at; at < n && tree_side(&e[at], name, len) == 0; at++) {
         }
         if (err == 0 && !in_vain) /* also of one that goes on behind the page */
-            vfs_dir_set_mtime(t->v, d, tree_time(e + first, at - first, len + 1), VFS_TIME_FILES);
+            vfs_dir_set_mtime(t->v, d, tree_time(t->parent, e + first, at - first, 0, len),
+                              VFS_TIME_FILES);
         /* A directory without any key in the page is listed by itself, not taken to be empty:
            SeaweedFS sorts each directory separately, and so skips the one at `from`. */
         if (err == 0 && !in_vain && at > first && (at < n || !req->result.next_token)) {

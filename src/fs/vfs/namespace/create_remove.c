@@ -142,6 +142,7 @@ void zc_vfs_create(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t
                               .wanted = claim,
                               .user = user,
                               .flags = flags,
+                              .req.named_ns = ZC_NAMED_NOW, /* for a request that undoes it */
                               .req.set = {.mode_set = true, .made = true, .mode = mode & 07777}};
     edit_start(&what, name, NULL);
 }
@@ -190,14 +191,16 @@ static int mkdir_begin(struct edit *e)
 void zc_vfs_mkdir(struct zc_vfs *v, uint64_t parent, const char *name, uint32_t mode,
                   zc_vfs_lookup_fn *fn, void *user)
 {
-    const struct edit what = {
-        .v = v,
-        .parent = parent,
-        .begin = mkdir_begin,
-        .answer = edit_answer_made,
-        .made = fn,
-        .user = user,
-        .req = {.op = ZC_OP_MKDIR, .version = "", .set = {.mode_set = true, .mode = mode & 07777}}};
+    const struct edit what = {.v = v,
+                              .parent = parent,
+                              .begin = mkdir_begin,
+                              .answer = edit_answer_made,
+                              .made = fn,
+                              .user = user,
+                              .req = {.op = ZC_OP_MKDIR,
+                                      .version = "",
+                                      .named_ns = ZC_NAMED_NOW,
+                                      .set = {.mode_set = true, .mode = mode & 07777}}};
     edit_start(&what, name, NULL);
 }
 
@@ -245,7 +248,7 @@ static void remove_start(struct zc_vfs *v, uint64_t parent, const char *name, en
         .done = fn,
         .user = user,
         .hold = {.tree = kind == ZC_KIND_DIR, .destroys = kind == ZC_KIND_FILE},
-        .req = {.op = ZC_OP_REMOVE, .kind = kind}};
+        .req = {.op = ZC_OP_REMOVE, .kind = kind, .named_ns = ZC_NAMED_NOW}};
     edit_start(&what, name, NULL);
 }
 

@@ -111,16 +111,21 @@ static void marker_schedule(struct zc_vfs *v, struct vfs_dir *d)
     free(marker);
 }
 
-void vfs_names_changed(struct zc_vfs *v, struct vfs_dir *d)
+void vfs_names_stored(struct zc_vfs *v, struct vfs_dir *d)
 {
     pthread_mutex_lock(&d->lock);
     d->edits++;
     /* Writing a marker again could bring back a directory that another machine has just removed. */
     bool has_marker = d->marker_ns && vfs_dir_fresh(v, d);
     pthread_mutex_unlock(&d->lock);
-    vfs_watch_note(v, d, VFS_NAMES_EDITED);
     if (vfs_dir_is_implicit(d) && !has_marker && dir_is_empty(d))
         marker_schedule(v, d);
+}
+
+void vfs_names_changed(struct zc_vfs *v, struct vfs_dir *d)
+{
+    vfs_watch_note(v, d, VFS_NAMES_EDITED);
+    vfs_names_stored(v, d);
 }
 
 void vfs_markers_state(struct zc_vfs *v, struct zc_state *s)

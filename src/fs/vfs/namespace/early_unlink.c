@@ -70,7 +70,7 @@ static void early_end(const struct edit *e, int err)
 static void early_removed(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
-    vfs_names_changed(e->v, e->d);
+    vfs_names_stored(e->v, e->d);
     edit_end(e, err == -ENOENT || err == -ESTALE ? 0 : err);
 }
 
@@ -171,6 +171,7 @@ static void early_answer(struct edit *e)
     e->d->hidden = &e->hidden;
     pthread_mutex_unlock(&e->d->lock);
     edit_remove_entry(e, &e->file, e->d, e->name);
+    e->req.named_ns = zc_wall_ns();
     vfs_names_changed(e->v, e->d);
     e->answer(e, 0);
     e->answer = early_end;

@@ -8,6 +8,7 @@
  * A file that is staged at that moment is replaced as by a rename: its open handles keep their
  * content.
  */
+#include "fs/vfs/metadata/dir_watch.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -18,6 +19,12 @@
 static bool send_changes_name(enum zc_op op)
 {
     return op >= ZC_OP_WRITES && op != ZC_OP_BEGIN && op != ZC_OP_PART && op != ZC_OP_ABORT;
+}
+
+/* Returns true if the request moves its directory's time. An upload replaces a file like a rename. */
+static bool send_edits_directory(const struct zc_req *req)
+{
+    return send_changes_name(req->op) && req->op != ZC_OP_SET && req->op != ZC_OP_APPEND;
 }
 
 /* Returns true if the request may delete or replace an existing file. */
@@ -68,6 +75,8 @@ static int send_update_cache(struct edit *e)
         edit_discard(e, &e->file);
     }
     zc_vfs_invalidate_dentry(e->v, vfs_dir_node(e->v, e->d), e->name, false);
+    if (send_edits_directory(&e->req))
+        vfs_watch_note(e->v, e->d, VFS_NAMES_NOTIFIED);
     return r;
 }
 
@@ -101,6 +110,8 @@ static int send_begin(struct edit *e)
         return 0;
     if (e->hold.destroys && !edit_preserve(e, &e->file, e->req.path))
         return 0;
+    if (send_edits_directory(&e->req))
+        e->req.named_ns = removes || e->d ? ZC_NAMED_NOW : ZC_NAMED_UNKNOWN;
     if (removes)
         edit_remove(e, &e->file, send_done);
     else

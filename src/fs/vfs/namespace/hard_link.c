@@ -96,6 +96,6 @@ void zc_vfs_hard_link(struct zc_vfs *v, uint64_t node, uint64_t parent, const ch
                               .answer = edit_answer_made,
                               .made = fn,
                               .user = user,
-                              .req.op = ZC_OP_COPY};
+                              .req = {.op = ZC_OP_COPY, .named_ns = ZC_NAMED_NOW}};
     edit_start(&what, NULL, name);
 }

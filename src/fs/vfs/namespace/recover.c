@@ -154,6 +154,7 @@ void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s)
         r->req = (struct zc_req){.op = ZC_OP_RENAME,
                                  .kind = ZC_KIND_DIR,
                                  .resumes = true,
+                                 .named_ns = ZC_NAMED_NOW,
                                  .stall_ns = s->cfg.write_timeout_ns,
                                  .done = recover_renamed};
     int e = r ? vfs_op_begin(v, &r->op, s, &r->req) : -ENOMEM;

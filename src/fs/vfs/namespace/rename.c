@@ -46,6 +46,7 @@ static void rename_other(struct edit *e)
 {
     e->req = (struct zc_req){.op = ZC_OP_REMOVE,
                              .kind = ZC_KIND_FILE,
+                             .named_ns = ZC_NAMED_NOW,
                              .stall_ns = e->src->cfg.write_timeout_ns,
                              .path = vfs_entry_path(e->to, e->other)};
     if (e->req.path)
@@ -284,15 +285,16 @@ static int rename_begin(struct edit *e)
 void zc_vfs_rename(struct zc_vfs *v, uint64_t parent, const char *name, uint64_t to_parent,
                    const char *to_name, bool keep, zc_vfs_done_fn *fn, void *user)
 {
-    const struct edit what = {.v = v,
-                              .parent = parent,
-                              .to_parent = to_parent,
-                              .begin = rename_begin,
-                              .answer = edit_answer_done,
-                              .done = fn,
-                              .user = user,
-                              .flags = keep ? O_EXCL : 0,
-                              .hold.destroys = !keep,
-                              .req = {.op = ZC_OP_RENAME, .no_replace = keep}};
+    const struct edit what = {
+        .v = v,
+        .parent = parent,
+        .to_parent = to_parent,
+        .begin = rename_begin,
+        .answer = edit_answer_done,
+        .done = fn,
+        .user = user,
+        .flags = keep ? O_EXCL : 0,
+        .hold.destroys = !keep,
+        .req = {.op = ZC_OP_RENAME, .no_replace = keep, .named_ns = ZC_NAMED_NOW}};
     edit_start(&what, name, to_name);
 }

@@ -190,6 +190,7 @@ static void below_sent(void *user, int err)
             b->note = zc_stage_move_begin(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
         strcpy(e->req.mark, zc_stage_move_mark(b->note));
         e->req.copied = &b->copied;
+        e->req.shown_mtime_ns = e->file.attr.mtime_ns;
         e->caller.call_ns = zc_wall_ns(); /* the uploads so far are not a successor's */
         e->moves_tree = true;
         edit_submit(e, tree_done);

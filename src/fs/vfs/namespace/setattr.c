@@ -151,6 +151,8 @@ static void set_in_flat_store(struct edit *e)
     bool recorded =
         !set_precedes_upload(e) && vfs_attrs_record(e->v, e->d, e->index, x->version, record);
     pthread_mutex_unlock(&e->d->lock);
+    if (x->attr.kind == ZC_KIND_DIR && set.mtime_set && !x->unlinked)
+        vfs_announce_dir_mtime(e->src, e->path, set.mtime_ns);
     e->req.set.mode_set = shown.mode_set;
     e->req.set.mode = shown.mode;
     const struct zc_attrs_notice notice = {

@@ -92,6 +92,7 @@ void zc_vfs_symlink(struct zc_vfs *v, const char *target, uint64_t parent, const
                               .user = user,
                               .req = {.op = ZC_OP_PUT,
                                       .version = "", /* precondition: the name must not exist */
+                                      .named_ns = ZC_NAMED_NOW,
                                       .fd = memfd_create("link", MFD_CLOEXEC),
                                       .len = n}};
     int r = what.req.fd < 0 ? -errno : 0;

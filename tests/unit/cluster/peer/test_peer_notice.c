@@ -465,6 +465,38 @@ static void a_reader_waits_for_the_notice_of_a_rename(void **state)
     assert_int_equal(read_renamed(w, src), 1);
 }
 
+/* Adds the creation of a file in directory number `dir`. */
+static void add_creation(struct peer_notice *n, struct zc_shared_mtimes *table, unsigned dir,
+                         int64_t at_ns)
+{
+    char path[64], record[ZC_MTIME_RECORD_CHARS + 1];
+    snprintf(path, sizeof(path), "runs/%u/%lld", dir, (long long)at_ns);
+    zc_shared_mtimes_edit_dir(table, zc_shared_mtimes_parent_key("s", path), at_ns, record);
+    add(n, PEER_NOTICE_MTIME, record, ZC_CHANGED_NAME);
+    add(n, "s", path, ZC_CHANGED_NAME);
+}
+
+static void a_shortened_notice_keeps_the_latest_times_of_directories(void **state)
+{
+    struct zc_shared_mtimes *table = zc_shared_mtimes_new();
+    struct peer_notice n = {0};
+    struct zc_dir_record record;
+    for (unsigned i = 1; i <= 3000; i++)
+        add_creation(&n, table, i % 3, i);
+    add_creation(&n, table, 0, 7); /* a late upload */
+    int64_t sum = 0;
+    for (unsigned i = 0; i < n.n; i++)
+        sum += peer_notice_dir_record(&n.of[i], &record) ? record.mtime_ns : 0;
+    assert_int_equal(n.n, 6);
+    assert_int_equal(sum, 2998 + 2999 + 3000);
+    for (unsigned i = 0; i < 10 * PEER_NOTICE_DIRS; i++) {
+        add_creation(&n, table, i, 4000 + i);
+        assert_true(n.n <= 2 * (PEER_NOTICE_DIRS + PEER_NOTICE_MAX));
+    }
+    peer_notice_clear(&n);
+    zc_shared_mtimes_free(table);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -473,6 +505,7 @@ int main(void)
         cmocka_unit_test(many_changes_collapse_into_directories_and_trees),
         cmocka_unit_test(a_notice_grows_only_with_its_sources),
         cmocka_unit_test(many_renames_collapse_into_their_directories),
+        cmocka_unit_test(a_shortened_notice_keeps_the_latest_times_of_directories),
         cmocka_unit_test(the_last_writer_is_found_by_path_or_directory),
         PT_TEST(a_change_sends_one_notice_to_each_peer),
         PT_TEST(a_late_node_delays_only_the_first_change),
