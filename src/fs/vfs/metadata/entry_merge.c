@@ -3,29 +3,10 @@
 #include "fs/vfs/metadata/entry_table.h"
 
 #include "backend/shared_mtimes.h"
-#include "base/timestamp.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listing_age.h"
 #include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/metadata/staged_table.h"
-
-/* Tolerance for mtimes of one version. An upload's response gives the time at which it ended, but
- * some stores date the file by its start. Applications have already seen the first time and would
- * mistake the second for a change, so a difference up to this size is ignored. The same applies to
- * a directory in which this node has changed a name. */
-#define MTIME_TOLERANCE_NS (60 * ZC_NS_PER_S)
-
-bool vfs_entry_time_differs(const struct vfs_dir *d, const struct vfs_entry *e, int64_t mtime_ns)
-{
-    /* An mtime that an application has set holds for this version of a file. In a directory, it
-     * holds until the store shows a later change. */
-    if (e->owner & VFS_LOCAL_MTIME && d->src && d->src->keys_only &&
-        (!(e->flags & VFS_DIR) || mtime_ns <= d->local_attrs_ns + MTIME_TOLERANCE_NS))
-        return false;
-    if (e->flags & VFS_DIR && (!mtime_ns || !(e->owner & VFS_LOCAL_MTIME)))
-        return mtime_ns != 0;
-    return zc_timestamp_distance(mtime_ns, vfs_entry_mtime(d, e)) > MTIME_TOLERANCE_NS;
-}
 
 /* Counts a difference between the store and a cached listing in the statistics. */
 static void merge_count_change(struct zc_vfs *v, const struct vfs_dir *d)
