@@ -36,6 +36,10 @@ json_t *status_interval(const json_t *now, const json_t *before);
  * mount, or with c->cluster of a cluster. Returns like a command. */
 int status_since(struct zc_cli *c, const json_t *now);
 
+/* status_redownloads.c */
+/* Prints the bytes that were downloaded again, if there are any, and what would avoid that. */
+void status_redownloads_print(const json_t *v);
+
 /* status_summary.c */
 void status_summary_print(const json_t *v);
 

@@ -159,5 +159,6 @@ void status_summary_print(const json_t *v)
     if (json_object_get(v, "bottleneck") && !*zc_json_text(v, "bottleneck.cause"))
         status_row("bottleneck", "none");
     status_bottleneck_print(v);
+    status_redownloads_print(v);
     summary_deduplicated(v);
 }

@@ -39,6 +39,13 @@ void zc_cobj_keep_blocks(struct zc_cache *c, struct zc_cobj *o, const struct zc_
  * zc_cache_close, when no object is open. Blocks on disk I/O. */
 void zc_cache_drop_blocks(struct zc_cache *c);
 
+/* These count the bytes that are downloaded again (redownloads.c). The first reports blocks that were
+ * evicted from an open object, or downloaded without space in the cache. The second reports the
+ * arrival of blocks of an object of `size` bytes; those from a peer or an equal file do not count. */
+void zc_cache_note_lost(struct zc_cache *c, struct zc_objid id, struct zc_blocks b);
+void zc_cache_note_arrival(struct zc_cache *c, struct zc_objid id, uint64_t size,
+                           struct zc_blocks b, bool from_store);
+
 struct zc_state;
 /* Saves or loads the blocks of incomplete chunks for a handover (see zc_cache_hand_over).
  *

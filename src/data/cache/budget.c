@@ -290,10 +290,12 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         if (slot == UINT32_MAX)
             break;
         int64_t freed = pieces_cut(c, slot, need);
-        if (freed < 0)
+        if (freed < 0) {
+            redownloads_note_eviction(c, slot, NULL);
             v[n++] = budget_mark(c, slot);
-        else
+        } else {
             need -= ZC_MIN(need, (uint64_t)freed);
+        }
         cut = cut || freed >= 0;
     }
     if (n == 0) {

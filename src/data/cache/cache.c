@@ -406,6 +406,7 @@ void zc_cache_close(struct zc_cache *c)
     index_close(c->index, keep && !c->half_open, c->unverified == 0 && !c->untidy);
     cache_empty_table(c);
     retire_free_queue(c);
+    redownloads_free(&c->redownloads);
     zc_worker_free(&c->content.worker);
     zc_policy_free(c->policy);
     store_close(c->store, !keep, c->tidied && !others);

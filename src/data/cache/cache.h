@@ -395,6 +395,9 @@ int zc_cache_census(struct zc_cache *c, int (*fn)(void *user, const struct zc_ca
     S(view_files, GAUGE, COUNT, "of these, files that the kernel view serves")                     \
     S(evictions, COUNTER, COUNT, "files evicted from the cache, including by zcache free")         \
     S(evicted_bytes, COUNTER, BYTES, "data evicted from the cache")                                \
+    S(redownloaded_bytes, COUNTER, BYTES,                                                          \
+      "data that was evicted or had no space, and came from the store again; a lower bound")       \
+    S(redownloaded_abandoned_bytes, COUNTER, BYTES, "of this, data evicted after --abandon-after") \
     S(disk_errors, ERRORS, COUNT, "reads and writes of the cache disk that failed")                \
     S(checked_chunks, COUNTER, COUNT,                                                              \
       "chunks that were read back and verified against their checksum")                            \

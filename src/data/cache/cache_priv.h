@@ -17,6 +17,7 @@
 #include "data/cache/pins/eviction.h"
 #include "data/cache/policy.h"
 #include "data/cache/reclaim.h"
+#include "data/cache/redownloads.h"
 #include "data/cache/store.h"
 #include "data/cache/table.h"
 #include "data/cache/view/internal.h"
@@ -120,6 +121,7 @@ struct zc_cache {
     struct table table;
     struct content_index content;
     struct cache_view view;
+    struct redownloads redownloads;
     uint64_t capacity, used, evicting; /* evicting: the part of `used` being evicted */
     uint64_t pinned_copies;            /* the sum of zc_cobj.copies */
     uint64_t complete, unverified;

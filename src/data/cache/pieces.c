@@ -207,6 +207,7 @@ static void cut_done(struct zc_cache *c, struct cut *cut)
     zc_assert_locked(&c->lock);
     struct slot *s = table_slot(&c->table, cut->v.slot);
     uint64_t freed = s->bytes - cut->after;
+    redownloads_note_eviction(c, cut->v.slot, cut->keep);
     content_remove(c, cut->v.slot);
     if (s->flags & SLOT_COMPLETE)
         c->complete--;
@@ -251,8 +252,10 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     free(cut.keep);
     bool unchanged = r == -EAGAIN || r == -EINVAL || r == -EMLINK; /* the file and its records */
     if (r < 0 && !(r == -EAGAIN && pieces_exempt(c, slot)) &&
-        !(unchanged && retain_protect(c, slot)))
+        !(unchanged && retain_protect(c, slot))) {
+        redownloads_note_eviction(c, slot, NULL);
         return (int64_t)budget_evict(c, slot);
+    }
     cache_idle(c, s);
     return r == 0 ? (int64_t)frees : 0;
 }

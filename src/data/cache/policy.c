@@ -216,6 +216,8 @@ static void queue_unlink(struct zc_policy *p, uint32_t i)
         q->hand = s->prev;
     if (p->abandoned_hand == i)
         p->abandoned_hand = s->prev;
+    if (p->abandoned_victim == i)
+        p->abandoned_victim = NONE;
     if (s->prev != NONE)
         slot_at(p, s->prev)->next = s->next;
     else
@@ -267,7 +269,7 @@ int zc_policy_new(uint64_t capacity, struct zc_policy **out)
         t->capacity = capacity;
     }
     p->exempt = (struct queue){.newest = NONE, .oldest = NONE, .hand = NONE};
-    p->abandoned_hand = NONE;
+    p->abandoned_hand = p->abandoned_victim = NONE;
     *out = p;
     return 0;
 }

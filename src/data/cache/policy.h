@@ -106,6 +106,8 @@ uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
 uint32_t zc_policy_copy_victim(struct zc_policy *p, bool (*may_evict)(void *user, uint32_t slot),
                                void *user);
 
+/* Returns true if the last search chose this slot because its object is abandoned. */
+bool zc_policy_chose_abandoned(const struct zc_policy *p, uint32_t slot);
 /* Returns true if abandoned objects probably hold `bytes` that may be evicted. */
 bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
                              bool (*may_evict)(void *user, uint32_t slot), void *user);

@@ -72,6 +72,7 @@ struct zc_policy {
     /* The start of the next search for abandoned residents, in the main queue of OWN. Those behind
      * it were open or warmed. NONE: the oldest. */
     uint32_t abandoned_hand;
+    uint32_t abandoned_victim; /* see zc_policy_chose_abandoned; NONE if there is none */
 
     struct history history;
     uint8_t neighbour; /* gap code of the last newcomer that was looked up */

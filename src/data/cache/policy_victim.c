@@ -128,16 +128,16 @@ static uint32_t part_victim(struct zc_policy *p, struct part *t, struct slot *gr
         }
         struct slot *newcomer = w == NONE ? grows : slot_at(p, w);
         bool inherits = newcomer && newcomer->fits && t == &p->parts[OWN];
-        uint32_t m = inherits ? policy_find_abandoned(p, may_evict, user) : NONE;
-        if (m != NONE)
-            return m;
+        p->abandoned_victim = inherits ? policy_find_abandoned(p, may_evict, user) : NONE;
+        if (p->abandoned_victim != NONE)
+            return p->abandoned_victim;
         if (w != NONE && !must && policy_awaits_reader(p, w) && !slot_has_priority(grows) &&
             t->window.unread_bytes <= t->capacity / WINDOW_PART) {
             w = queue_find(p, &t->window, read_filter_accepts,
                            &(struct read_filter){p, may_evict, user});
             newcomer = w == NONE ? grows : slot_at(p, w);
         }
-        m = queue_find(p, &t->main, may_evict, user);
+        uint32_t m = queue_find(p, &t->main, may_evict, user);
         if (t->unobserved.n && ((m == NONE && w == NONE && must) || slot_has_priority(newcomer)))
             m = policy_older(p, m, queue_find(p, &t->unobserved, may_evict, user));
         if (m == NONE || (!(w == NONE && must) && (resident || !part_crowded(t)) &&
@@ -168,6 +168,11 @@ uint32_t zc_policy_victim(struct zc_policy *p, uint32_t grows,
     struct slot *s = grows >= ZC_POLICY_NEW ? NULL : slot_at(p, grows);
     p->tight = true;
     return part_victim(p, &p->parts[OWN], s, grows == ZC_POLICY_MUST, may_evict, user);
+}
+
+bool zc_policy_chose_abandoned(const struct zc_policy *p, uint32_t slot)
+{
+    return p->abandoned_victim == slot;
 }
 
 bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,

@@ -168,6 +168,19 @@ static void flight_report(struct fetch_request *fl, uint64_t written, bool ends_
     fl->reported = written;
 }
 
+/* Reports the request's blocks of one chunk for the count of bytes that are downloaded again. Some are
+ * still in flight, so the chunk cannot be evicted meanwhile. */
+static void flight_count_redownload(const struct fetch_request *fl, struct zc_blocks blocks)
+{
+    const struct fetch_object *o = fl->o;
+    struct zc_fetch *f = o->fetch;
+    if (!o->cobj || fl->how & FETCH_COPY)
+        return;
+    zc_cache_note_arrival(f->cache, o->cached_id, o->size, blocks, !atomic_load(&fl->peering.peer));
+    if (fl->in_memory && !fl->behind && !zc_disk_is_bypassed(f))
+        zc_cache_note_lost(f->cache, o->cached_id, blocks);
+}
+
 /* Announces what is whole of chunk `c` up to the flight's position. */
 static void flight_announce(struct fetch_request *fl, uint32_t c)
 {
@@ -188,6 +201,8 @@ static void flight_announce(struct fetch_request *fl, uint32_t c)
     struct zc_job *behind = NULL;
     if (!fl->in_memory)
         flight_report(fl, end - fl->off, ends_chunk);
+    if (ends_chunk || end == fl->off + fl->len)
+        flight_count_redownload(fl, (struct zc_blocks){c, fetch_mask(o, c, first, end - first)});
     pthread_mutex_lock(&o->lock);
     ch->present |= mask;
     ch->inflight &= ~mask;

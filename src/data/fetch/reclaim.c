@@ -117,8 +117,12 @@ static bool reclaim_claim(struct fetch_object *o, bool all, uint64_t bytes, stru
     if (claims) {
         o->reclaiming = true;
         o->complete = false;
-        for (size_t i = 0; i < v->n; i++)
-            fetch_chunk_forget_stored(fetch_chunk(o, v->chunks[i].chunk));
+        for (size_t i = 0; i < v->n; i++) {
+            struct fetch_chunk *ch = fetch_chunk(o, v->chunks[i].chunk);
+            zc_cache_note_lost(o->fetch->cache, o->cached_id,
+                               (struct zc_blocks){.chunk = ch->number, .mask = ch->stored});
+            fetch_chunk_forget_stored(ch);
+        }
     }
     pthread_mutex_unlock(&o->lock);
     pthread_mutex_unlock(&o->fetch->lock);

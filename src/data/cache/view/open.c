@@ -87,6 +87,7 @@ bool view_open_evict_for_writer(struct zc_cache *c)
     }
     if (bytes <= zc_cache_usable_bytes(c) / 2)
         return false;
+    redownloads_note_eviction(c, victim, NULL);
     budget_evict(c, victim);
     return true;
 }

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rows of `zcache status` about data that was downloaded again, with the remedy for each cause. */
+#include "cli/status.h"
+
+#include "data/cache/cache.h"
+
+#define ADVICE_SHARE 20 /* a cause gets advice from this fraction of all downloads */
+
+static const char *space_remedy(const json_t *v)
+{
+    uint64_t capacity = zc_json_count(v, "cache.capacity_bytes");
+    if (zc_json_real(v, "cache.objects") > 0.99 * zc_json_real(v, "cache.max_objects"))
+        return "store the data in larger files, because the cache holds its maximum number of them";
+    if (zc_cache_is_disk_limited(capacity, zc_json_count(v, "cache.disk_limit_bytes")))
+        return ZC_CACHE_DISK_REMEDY;
+    return "raise --cache-size";
+}
+
+void status_redownloads_print(const json_t *v)
+{
+    uint64_t again = zc_json_count(v, "cache.redownloaded_bytes");
+    uint64_t abandoned = ZC_MIN(zc_json_count(v, "cache.redownloaded_abandoned_bytes"), again);
+    uint64_t all = ZC_MAX(zc_json_count(v, "backend.bytes"), again);
+    char size[32];
+    if (!again)
+        return;
+    status_row("redownloaded", "at least %s that the cache had not kept, %.1f%% of all downloads",
+               zc_format_size(again, size, sizeof(size)), 100 * (double)again / (double)all);
+    if (abandoned > all / ADVICE_SHARE)
+        status_row("",
+                   "%s had been evicted as abandoned: raise --abandon-after, or keep that data "
+                   "with 'zcache pin'",
+                   zc_format_size(abandoned, size, sizeof(size)));
+    if (again - abandoned > all / ADVICE_SHARE)
+        status_row("", "%s had no space: %s; 'zcache pin' keeps the data that matters most",
+                   zc_format_size(again - abandoned, size, sizeof(size)), space_remedy(v));
+}
