@@ -132,7 +132,7 @@ unit_tests = [
   ['fs/vfs', 'vfs_open', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_key_ranges', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_order', ['cachetest.c', 'vfstest.c', 'namestest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
-  ['fs/vfs', 'vfs_scoreboard', ['cachetest.c', 'vfstest.c', 'simnode.c', 'readers.c'], [scoreboard_dep, vfs_dep, fetch_dep, cache_dep, backend_dep]],
+  ['fs/vfs', 'vfs_scoreboard', ['cachetest.c', 'vfstest.c', 'simnode.c', 'readers.c', 'stories.c', 'yardstick.c'], [scoreboard_dep, vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_prefetch', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_sources', ['cachetest.c', 'vfstest.c', 'httptest.c', 'membackend.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/vfs', 'vfs_trees', ['cachetest.c', 'vfstest.c'], [vfs_dep, fetch_dep, cache_dep, backend_dep]],

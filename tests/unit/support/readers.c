@@ -9,7 +9,7 @@
 #define BATCHED_BATCH 16U
 #define HEADER (4 * ZC_KIB)
 
-static unsigned random_below(uint64_t *state, uint64_t limit)
+unsigned random_below(uint64_t *state, uint64_t limit)
 {
     *state = *state * 6364136223846793005ULL + 1442695040888963407ULL;
     return (unsigned)((*state >> 24) % limit);
@@ -22,9 +22,7 @@ static void read_head(struct sim_node *n, unsigned number, uint64_t length)
     sim_close(f);
 }
 
-/* Returns the numbers of `count` samples out of `total`, in the pattern's order. */
-static unsigned *order_samples(const struct pattern *p, unsigned count, unsigned total,
-                               uint64_t seed)
+unsigned *order_samples(const struct pattern *p, unsigned count, unsigned total, uint64_t seed)
 {
     unsigned *order = calloc(total, sizeof(*order)), stride = ZC_MAX(p->stride, 1U);
     for (unsigned i = 0; i < total; i++)

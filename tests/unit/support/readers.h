@@ -29,6 +29,10 @@ struct pattern {
     const char *trace; /* a name from read_traces.h */
 };
 
+unsigned random_below(uint64_t *state, uint64_t limit);
+/* Returns the numbers of `count` samples out of `total`, in the pattern's order. The caller frees them. */
+unsigned *order_samples(const struct pattern *p, unsigned count, unsigned total, uint64_t seed);
+
 /* Runs one epoch. The seed selects the order and the offsets. */
 typedef void reader_fn(struct sim_node *n, const struct sim_layout *l, const struct pattern *p,
                        uint64_t seed);

@@ -21,6 +21,8 @@
 #define NEIGHBOR_FILES ((unsigned)(SIM_CACHE / CHUNK))
 #define PATH_BYTES 64
 
+static const struct sim_dir neighbor_dir = {NEIGHBOR, NEIGHBOR_FILES, CHUNK};
+
 struct sim_node {
     struct zc_backend be;
     struct zc_backend_stats stats;
@@ -30,11 +32,14 @@ struct sim_node {
     struct zc_req *gets[4096]; /* a ring of the unanswered requests */
     unsigned submitted, answered;
     struct sim_cost cost;
+    struct trace *trace;
+    unsigned neighbor_files; /* that it has read or warmed */
+    bool prefetch;
 };
 
 struct sim_file {
     struct sim_node *n;
-    uint64_t node;
+    uint64_t node, key;
     struct zc_object *o;
     struct zc_streams *streams;
     struct zc_waiter waiter;
@@ -108,6 +113,40 @@ int __wrap_zc_cache_checksum(struct zc_cache *c, int fd, uint64_t size, uint32_t
     return 0;
 }
 
+/* ------------------------------------------------------------------ the trace */
+
+/* The key of a file's first extent. The others follow it. */
+static uint64_t path_key(const char *path)
+{
+    return zc_hash64(0, path, strlen(path));
+}
+
+/* The extents of a file are the smallest ranges that zcache downloads of it. */
+static uint64_t extent_step(uint64_t file_size)
+{
+    return file_size <= CHUNK ? CHUNK : BLOCK;
+}
+
+static void record_access(struct sim_node *n, enum trace_access access, uint64_t key, uint64_t size,
+                          uint64_t off, uint64_t len)
+{
+    uint64_t step = extent_step(size);
+    trace_begin(n->trace, access);
+    for (uint64_t at = off / step * step; at < off + len; at += step)
+        trace_add_extent(n->trace, key + at / step, (uint32_t)ZC_MIN(step, size - at));
+}
+
+static void record_download(struct sim_node *n, const struct zc_req *req)
+{
+    uint64_t key = path_key(req->path), step = extent_step(req->size), end = req->off + req->len;
+    n->cost.requests++;
+    n->cost.downloaded += req->len;
+    for (uint64_t at = req->off / step * step; at < end; at += step)
+        n->cost.repeated +=
+            trace_note_download(n->trace, key + at / step, (uint32_t)ZC_MIN(step, req->size - at),
+                                ZC_MIN(at + step, end) - ZC_MAX(at, req->off));
+}
+
 /* ------------------------------------------------------------------ the store */
 
 static void append_suffix(const struct sim_layout *l, unsigned index, char *name)
@@ -144,10 +183,42 @@ static void store_list(const struct sim_node *n, struct zc_req *req)
     free(names);
 }
 
+/* Lists a directory of sim_layout.dirs, or one of their ancestors. */
+static void store_list_dirs(const struct sim_dir *dirs, struct zc_req *req)
+{
+    size_t len = strlen(req->path), count = 0, most = 1;
+    for (const struct sim_dir *d = dirs; d->path; d++)
+        most += d->files;
+    char(*names)[16] = calloc(most, sizeof(*names));
+    struct zc_entry *entries = calloc(most, sizeof(*entries));
+    for (const struct sim_dir *d = dirs; d->path; d++) {
+        if (strcmp(d->path, req->path) == 0) {
+            for (; count < d->files; count++) {
+                snprintf(names[count], sizeof(*names), "%05u", (unsigned)count);
+                entries[count].attr =
+                    (struct zc_attr){.kind = ZC_KIND_FILE, .size = d->size, .version = "v"};
+            }
+        } else if (len == 0 || (strncmp(d->path, req->path, len) == 0 && d->path[len] == '/')) {
+            const char *name = d->path + len + (len > 0);
+            snprintf(names[count], sizeof(*names), "%.*s", (int)strcspn(name, "/"), name);
+            entries[count].attr = (struct zc_attr){.kind = ZC_KIND_DIR, .version = ""};
+            count += count == 0 || strcmp(names[count], names[count - 1]) != 0;
+        }
+    }
+    for (size_t i = 0; i < count; i++)
+        entries[i].name = names[i];
+    req->result = (struct zc_result){.entries = entries, .n = count};
+    req->done(req, 0);
+    free(entries);
+    free(names);
+}
+
 static void store_submit(struct zc_backend *be, struct zc_req *req)
 {
     struct sim_node *n = zc_container_of(be, struct sim_node, be);
-    if (req->op == ZC_OP_LIST) {
+    if (req->op == ZC_OP_LIST && n->layout->dirs) {
+        store_list_dirs(n->layout->dirs, req);
+    } else if (req->op == ZC_OP_LIST) {
         store_list(n, req);
     } else if (req->op == ZC_OP_GET) {
         assert_true(n->submitted - n->answered < ZC_ARRAY_SIZE(n->gets));
@@ -183,10 +254,11 @@ static bool store_answer(struct sim_node *n)
     if (n->answered == n->submitted)
         return false;
     struct zc_req *req = n->gets[n->answered++ % ZC_ARRAY_SIZE(n->gets)];
+    uint64_t counted = n->vt.cache->stats.redownloaded_bytes;
     for (uint64_t at = req->off; at < req->off + req->len;)
         at += store_send(n, req, at);
-    n->cost.requests++;
-    n->cost.downloaded += req->len;
+    n->cost.counted += n->vt.cache->stats.redownloaded_bytes - counted;
+    record_download(n, req);
     req->done(req, 0);
     return true;
 }
@@ -216,24 +288,40 @@ unsigned sim_files(const struct sim_layout *layout)
     return files;
 }
 
-static void sim_start(struct vt_world *w, bool prefetch)
+static void sim_add_source(struct sim_node *n)
 {
-    w->dir = ct_mkdir();
+    struct zc_vfs_source *source = NULL;
+    struct zc_vfs_source_config cfg = {.at = "",
+                                       .be = &n->be,
+                                       .identity = "sim",
+                                       .ttl_ns = 1000000 * ZC_NS_PER_S,
+                                       .negative_ttl_ns = -1,
+                                       .file_mode = ZC_ID_UNSET,
+                                       .dir_mode = ZC_ID_UNSET};
+    assert_int_equal(zc_vfs_source_add(n->vt.v, &cfg, &source, NULL), 0);
+    source->pages_cheap = true;
+    source->no_trees = true;
+}
+
+static void sim_start(struct sim_node *n)
+{
+    struct vt_world *w = &n->vt;
     struct zc_cache_config cache = ct_config(w->dir);
     cache.size = SIM_CACHE;
     cache.chunk_size = CHUNK;
-    cache.keep = false;
-    cache.abandon_ns = 900 * ZC_NS_PER_S;
+    cache.keep = n->layout->dirs != NULL; /* a story may remount */
+    cache.abandon_ns = SIM_ABANDON_S * ZC_NS_PER_S;
     w->cache = ct_open(&cache);
     struct zc_fetch_config fetch = {.chunk_size = CHUNK, .memory = 256 * ZC_MIB, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fetch, w->cache, &w->fetch), 0);
-    struct zc_vfs_config vfs = {.dir_mode = ZC_ID_UNSET, .prefetch = prefetch};
+    struct zc_vfs_config vfs = {.dir_mode = ZC_ID_UNSET, .prefetch = n->prefetch};
     assert_int_equal(zc_vfs_new(&vfs, w->cache, w->fetch, &w->v), 0);
     /* sim_settle takes the place of these threads. */
     cache_stop_threads(w->cache);
     w->cache->stop = false;
     zc_worker_pause(&w->v->prefetch.worker, true);
     zc_worker_pause(&w->fetch->sweeper, true);
+    sim_add_source(n);
 }
 
 struct sim_node *sim_new(const struct sim_layout *layout, bool prefetch)
@@ -248,25 +336,32 @@ struct sim_node *sim_new(const struct sim_layout *layout, bool prefetch)
     n->layout = layout;
     while (n->levels < SIM_LEVELS && layout->fanout[n->levels])
         n->levels++;
-    sim_start(&n->vt, prefetch);
-    struct zc_vfs_source *source = NULL;
-    struct zc_vfs_source_config cfg = {.at = "",
-                                       .be = &n->be,
-                                       .identity = "sim",
-                                       .ttl_ns = 1000000 * ZC_NS_PER_S,
-                                       .negative_ttl_ns = -1,
-                                       .file_mode = ZC_ID_UNSET,
-                                       .dir_mode = ZC_ID_UNSET};
-    assert_int_equal(zc_vfs_source_add(n->vt.v, &cfg, &source, NULL), 0);
-    source->pages_cheap = true;
-    source->no_trees = true;
+    n->prefetch = prefetch;
+    n->trace = trace_new();
+    n->vt.dir = ct_mkdir();
+    sim_start(n);
     return n;
 }
 
 void sim_free(struct sim_node *n)
 {
     vt_free(&n->vt);
+    trace_free(n->trace);
     free(n);
+}
+
+void sim_remount(struct sim_node *n)
+{
+    zc_vfs_shutdown(n->vt.v);
+    zc_vfs_free(n->vt.v);
+    zc_fetch_free(n->vt.fetch);
+    zc_cache_close(n->vt.cache);
+    sim_start(n);
+}
+
+struct trace *sim_trace(struct sim_node *n)
+{
+    return n->trace;
 }
 
 struct sim_cost sim_take_cost(struct sim_node *n)
@@ -294,6 +389,7 @@ static void file_arrived(struct zc_waiter *w, int err)
 static bool file_request(struct sim_file *f, uint64_t off, uint64_t len)
 {
     struct zc_access access = {0};
+    record_access(f->n, TRACE_READ, f->key, zc_object_size(f->o), off, len);
     if (f->streams)
         access = zc_streams_record(f->streams, off, len);
     bool miss = zc_object_request(f->o, off, len, access.exact, ZC_PRIO_DEMAND, &f->waiter) == 0;
@@ -317,7 +413,8 @@ static struct sim_file *file_open(struct sim_node *n, const char *path)
     struct sim_file *f = calloc(1, sizeof(*f));
     assert_non_null(f);
     assert_int_equal(vt_walk(&n->vt, path, &node), 0);
-    *f = (struct sim_file){.n = n, .node = node.id, .waiter.done = file_arrived};
+    *f = (struct sim_file){
+        .n = n, .node = node.id, .key = path_key(path), .waiter.done = file_arrived};
     assert_int_equal(zc_vfs_open(n->vt.v, node.id, &f->o), 0);
     zc_object_allow_eviction(f->o, true);
     if (zc_object_size(f->o) > CHUNK && !zc_object_complete(f->o))
@@ -338,6 +435,34 @@ struct sim_file *sim_open(struct sim_node *n, unsigned number)
     }
     append_suffix(l, number % l->fanout[n->levels - 1], path);
     return file_open(n, path);
+}
+
+static const char *dir_path(const struct sim_dir *dir, unsigned number, char path[PATH_BYTES])
+{
+    snprintf(path, PATH_BYTES, "%s/%05u", dir->path, number);
+    return path;
+}
+
+struct sim_file *sim_open_in(struct sim_node *n, const struct sim_dir *dir, unsigned number)
+{
+    char path[PATH_BYTES];
+    return file_open(n, dir_path(dir, number, path));
+}
+
+void sim_warm(struct sim_node *n, const struct sim_dir *dir, unsigned files)
+{
+    char path[PATH_BYTES];
+    struct zc_fetch_src *src = zc_fetch_src_find(n->vt.fetch, "sim");
+    for (unsigned i = 0; i < files; i++) {
+        struct zc_object *o = NULL;
+        dir_path(dir, i, path);
+        record_access(n, TRACE_WARM, path_key(path), dir->size, 0, dir->size);
+        assert_int_equal(
+            zc_object_open_for(n->vt.fetch, src, path, "v", dir->size, ZC_FOR_WARM, &o), 0);
+        zc_object_prefetch(o, 0, dir->size, ZC_PRIO_WARM);
+        sim_settle(n);
+        zc_object_close(o);
+    }
 }
 
 void sim_read(struct sim_file *f, uint64_t off, uint64_t len)
@@ -367,17 +492,11 @@ void sim_close(struct sim_file *f)
 
 /* ------------------------------------------------------------------ the neighbor */
 
-static const char *neighbor_path(unsigned number, char path[PATH_BYTES])
-{
-    snprintf(path, PATH_BYTES, NEIGHBOR "/%05u", number);
-    return path;
-}
-
 void sim_neighbor_read(struct sim_node *n)
 {
-    char path[PATH_BYTES];
-    for (unsigned i = 0; i < NEIGHBOR_FILES; i++) {
-        struct sim_file *f = file_open(n, neighbor_path(i, path));
+    n->neighbor_files = NEIGHBOR_FILES;
+    for (unsigned i = 0; i < n->neighbor_files; i++) {
+        struct sim_file *f = sim_open_in(n, &neighbor_dir, i);
         sim_read(f, 0, CHUNK);
         sim_close(f);
     }
@@ -385,25 +504,33 @@ void sim_neighbor_read(struct sim_node *n)
 
 void sim_neighbor_warm(struct sim_node *n)
 {
-    char path[PATH_BYTES];
-    struct zc_fetch_src *src = zc_fetch_src_find(n->vt.fetch, "sim");
-    for (unsigned i = 0; i < NEIGHBOR_FILES / 8 * 7; i++) {
-        struct zc_object *o = NULL;
-        neighbor_path(i, path);
-        assert_int_equal(zc_object_open_for(n->vt.fetch, src, path, "v", CHUNK, ZC_FOR_WARM, &o),
-                         0);
-        zc_object_prefetch(o, 0, CHUNK, ZC_PRIO_WARM);
-        sim_settle(n);
-        zc_object_close(o);
-    }
+    n->neighbor_files = NEIGHBOR_FILES / 8 * 7;
+    sim_warm(n, &neighbor_dir, n->neighbor_files);
+}
+
+static uint64_t neighbor_resident_bytes(struct sim_node *n, const char *path)
+{
+    return zc_cache_resident_bytes(n->vt.cache, zc_objid_of("sim", path, "v", CHUNK));
 }
 
 uint64_t sim_neighbor_cached_bytes(struct sim_node *n)
 {
     char path[PATH_BYTES];
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < NEIGHBOR_FILES; i++)
-        bytes += zc_cache_resident_bytes(n->vt.cache,
-                                         zc_objid_of("sim", neighbor_path(i, path), "v", CHUNK));
+    for (unsigned i = 0; i < n->neighbor_files; i++)
+        bytes += neighbor_resident_bytes(n, dir_path(&neighbor_dir, i, path));
     return bytes;
+}
+
+void sim_neighbor_return(struct sim_node *n)
+{
+    char path[PATH_BYTES];
+    for (unsigned i = 0; i < n->neighbor_files; i++) {
+        uint64_t missing = CHUNK - neighbor_resident_bytes(n, dir_path(&neighbor_dir, i, path));
+        record_access(n, TRACE_PROBE, path_key(path), CHUNK, 0, CHUNK);
+        n->cost.misses += missing > 0;
+        n->cost.downloaded += missing;
+        n->cost.repeated += missing;
+        n->cost.counted += missing;
+    }
 }
