@@ -110,6 +110,7 @@ unit_tests = [
   ['data/cache', 'policy', ['policysim.c'], [cache_dep, math_dep]],
   ['data/cache', 'policy_abandoned', [], [cache_dep]],
   ['data/cache', 'record', [], [cache_dep]],
+  ['data/cache', 'redownloads', ['cachetest.c'], [cache_dep]],
   ['data/fetch', 'fetch', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_disk', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_memory_wait', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
