@@ -491,7 +491,8 @@ bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces)
     bool fits =
         now >= c->full_until_ns &&
         (need == 0 || (spaces & ZC_SPACE_WINDOW && zc_policy_can_recycle(c->policy, need)) ||
-         (spaces & ZC_SPACE_UNWARMED && !zc_policy_has_insisting(c->policy)) ||
+         (spaces & ZC_SPACE_UNWARMED &&
+          !zc_policy_reaches_insisting(c->policy, need, budget_may_evict, c)) ||
          (spaces & ZC_SPACE_ABANDONED &&
           zc_policy_has_abandoned(c->policy, need, budget_may_evict, c)));
     pthread_mutex_unlock(&c->lock);

@@ -180,7 +180,7 @@ bool zc_cache_under_pressure(const struct zc_cache *c);
 enum zc_space {
     ZC_SPACE_ABANDONED = 1, /* for a data set that fits the cache; see zc_cobj_set_fits */
     ZC_SPACE_WINDOW = 2,    /* that of recent newcomers, for data that is about to be read */
-    ZC_SPACE_UNWARMED = 4,  /* any, unless warmed data that is still unread could be evicted */
+    ZC_SPACE_UNWARMED = 4,  /* any, unless warmed data that is still unread would be evicted */
 };
 /* Returns true if `bytes` more bytes fit in the free space, or in these kinds of space. This is only
  * a hint. */

@@ -598,12 +598,6 @@ void zc_policy_remove(struct zc_policy *p, uint32_t slot)
         history_put(&p->history, p->clock, s->hash, s->last, s->gap ? s->gap : USED_ONCE);
 }
 
-bool zc_policy_has_insisting(const struct zc_policy *p)
-{
-    const struct part *t = &p->parts[OWN];
-    return t->window.insisting || t->main.insisting;
-}
-
 /* A quarter of the window is left to the objects that are open, and to other readers' misses. */
 bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes)
 {

@@ -111,8 +111,10 @@ bool zc_policy_chose_abandoned(const struct zc_policy *p, uint32_t slot);
 /* Returns true if abandoned objects probably hold `bytes` that may be evicted. */
 bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
                              bool (*may_evict)(void *user, uint32_t slot), void *user);
-/* Returns true if an object that may be evicted insists. */
-bool zc_policy_has_insisting(const struct zc_policy *p);
+/* Returns true if evicting `bytes` would reach an object that insists. It looks at a bounded number of
+ * victims, so a caller that frees much space must ask again for each step. */
+bool zc_policy_reaches_insisting(const struct zc_policy *p, uint64_t bytes,
+                                 bool (*may_evict)(void *user, uint32_t slot), void *user);
 /* Returns true if the newcomers that have been read can give up `bytes` for unread ones. */
 bool zc_policy_can_recycle(const struct zc_policy *p, uint64_t bytes);
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The horizon of the eviction policy: the age of the oldest object that readers have recently
- * returned to. A running job keeps returning to its oldest data, however long its epochs are, so the
- * objects beyond the horizon belong to no running job.
+ * returned to. After its first epoch, a running job keeps returning to its oldest data, so the objects
+ * beyond the horizon belong to no such job.
  *
  * Times are values of the policy's clock, which wraps around. It is not thread-safe.
  */

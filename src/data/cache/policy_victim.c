@@ -7,9 +7,11 @@
 #define SINGLE_LEAST (uint64_t)32 /* a shorter single gap says no more than this */
 #define REQUEST_WORTH ZC_MIB      /* bytes that cost as much as a request */
 #define ADMIT_MAX 1024            /* objects that one search moves to the main queue */
-#define SKIP_MAX 1024             /* residents that one search for abandoned ones may skip */
+#define SKIP_MAX 1024             /* residents that one search by age may pass */
 #define SURVEY_MAX 64             /* so many abandoned residents stand for any amount of space */
-#define UNREAD_USES 2048U /* uses of others for which an unread newcomer waits for its reader */
+/* The uses of other objects for which an unread newcomer waits for its reader. A busy job makes
+ * thousands between two reads of a slow one. */
+#define UNREAD_USES (1U << 20)
 
 /* The oldest that may go, or NONE after each was refused once. */
 static uint32_t queue_find(struct zc_policy *p, struct queue *q,
@@ -36,12 +38,6 @@ static double policy_weight(const struct slot *s)
     return bytes / (bytes + (double)REQUEST_WORTH);
 }
 
-/* A resident that was loaded from the index and has not been used since may have been warmed. */
-static bool slot_may_be_abandoned(const struct slot *s)
-{
-    return !s->insists && !s->fresh;
-}
-
 /* Returns the oldest abandoned resident that may go, or NONE. */
 static uint32_t policy_find_abandoned(struct zc_policy *p,
                                       bool (*may_evict)(void *user, uint32_t slot), void *user)
@@ -52,7 +48,7 @@ static uint32_t policy_find_abandoned(struct zc_policy *p,
         p->abandoned_hand = i;
         if (!horizon_excludes(&p->horizon, p->clock, s->last))
             break;
-        if (slot_may_be_abandoned(s) && may_evict(user, i))
+        if (!s->insists && may_evict(user, i))
             return i;
         i = s->prev;
     }
@@ -184,13 +180,30 @@ bool zc_policy_has_abandoned(struct zc_policy *p, uint64_t bytes,
         const struct slot *s = slot_at(p, i);
         if (!horizon_excludes(&p->horizon, p->clock, s->last))
             break;
-        if (!slot_may_be_abandoned(s) || !may_evict(user, i)) {
+        if (s->insists || !may_evict(user, i)) {
             skipped++;
             continue;
         }
         found += size_of(s);
         if (found >= bytes || ++n == SURVEY_MAX)
             return true;
+    }
+    return false;
+}
+
+bool zc_policy_reaches_insisting(const struct zc_policy *p, uint64_t bytes,
+                                 bool (*may_evict)(void *user, uint32_t slot), void *user)
+{
+    const struct part *t = &p->parts[OWN];
+    if (!t->window.insisting && !t->main.insisting)
+        return false;
+    uint64_t found = 0;
+    uint32_t i = t->main.oldest;
+    for (unsigned n = 0; found < bytes && n < SKIP_MAX; n++, i = slot_at(p, i)->prev) {
+        if (i == NONE || slot_at(p, i)->insists)
+            return true;
+        if (may_evict(user, i))
+            found += size_of(slot_at(p, i));
     }
     return false;
 }

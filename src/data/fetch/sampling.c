@@ -25,7 +25,7 @@
 /* No job takes so many mere excerpts of one file, so each of these seeks counts for more. */
 #define LOADER_SCORE (32 * HANDLE_SCORE)
 #define LOADER_GAIN 8U
-/* A download that may evict warmed data needs this many times the seeks. */
+/* A download that would evict warmed data needs this many times the seeks. */
 #define WARMED_FACTOR 4U
 #define PROOFS_MIN 2U
 #define FOLLOWERS_PER_PROOF 64U

@@ -50,14 +50,77 @@ def test_abandoned_data_gives_way_to_a_data_set_that_fits(zc, tmp_path, period, 
         assert epoch(m, earlier) <= RESIDENTS // 16 * FILE
 
 
-def test_warmed_data_is_not_abandoned_after_an_upgrade(zc, tmp_path):
+@pytest.mark.parametrize("command, upgrades, stays", [("warm", False, True), ("warm", True, False),
+                                                      pytest.param("pin", True, True, marks=pytest.mark.nightly)])
+def test_only_a_pin_protects_unread_data_after_an_upgrade(zc, tmp_path, command, upgrades, stays):
     warmed, new = make(tmp_path, "warmed", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
     m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
-    zc.ok("warm", m.join("warmed"))
-    zc.ok("upgrade", "--program", zc.binary, m)
+    zc.ok(command, m.join("warmed"))
+    if upgrades:
+        zc.ok("upgrade", "--program", zc.binary, m)
     time.sleep(3)
     epoch(m, new)
-    assert epoch(m, warmed) == 0
+    assert epoch(m, warmed if stays else new) == 0
+
+
+def redownloads(zc, m):
+    """Returns the two counters, and the text of the status."""
+    cache = m.status()["cache"]
+    return cache["redownloaded_bytes"], cache["redownloaded_abandoned_bytes"], zc.ok("status", m).stdout
+
+
+def served_again(m, sizes):
+    """Returns the bytes that the store has sent beyond one copy of each file."""
+    return m.status()["fetch"]["store_bytes"] - sum(sizes)
+
+
+@pytest.mark.parametrize("files, size", [(2 * RESIDENTS, FILE - 100), (2, CACHE_MIB * MIB + 100)])
+def test_status_counts_what_a_small_cache_downloads_again(zc, tmp_path, files, size):
+    names = make(tmp_path, "data", files, size)
+    m = zc.mount(f"file://{tmp_path}", size=f"{CACHE_MIB}MiB")
+    epoch(m, names)
+    for name in names:
+        with open(m.join(name), "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    epoch(m, names)
+    again, abandoned, text = redownloads(zc, m)
+    assert again == served_again(m, [size] * files) > CACHE_MIB * MIB // 2 and abandoned == 0
+    assert re.search(r"redownloaded +at least .*\n.* had no space: raise --cache-size; 'zcache pin'", text), text
+    assert "--abandon-after" not in text
+
+
+def test_status_names_abandon_after_when_a_paused_job_downloads_again(zc, tmp_path):
+    paused, new = make(tmp_path, "paused", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
+    m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
+    epoch(m, paused)
+    time.sleep(3)
+    epoch(m, new)
+    assert m.status()["cache"]["evicted_bytes"] and "redownloaded" not in zc.ok("status", m).stdout
+    epoch(m, paused)
+    again, abandoned, text = redownloads(zc, m)
+    assert again == served_again(m, [FILE] * len(paused + new)) >= abandoned >= RESIDENTS // 8 * FILE
+    assert "evicted as abandoned: raise --abandon-after, or keep that data with 'zcache pin'" in text
+
+
+def test_freed_and_changed_files_do_not_count_as_downloaded_again(zc, tmp_path):
+    names = make(tmp_path, "data", 2)
+    m = zc.mount(f"file://{tmp_path}")
+    epoch(m, names)
+    zc.ok("free", m.join(names[0]))
+    os.truncate(tmp_path / names[1], 2 * FILE)
+    zc.ok("refresh", m)
+    assert epoch(m, names) == 3 * FILE
+    again, abandoned, text = redownloads(zc, m)
+    assert again == abandoned == 0 and "redownloaded" not in text
+
+
+def test_a_few_repeated_downloads_get_no_advice(zc, tmp_path):
+    names = make(tmp_path, "data", 2 * RESIDENTS)
+    m = zc.mount(f"file://{tmp_path}", "--prefetch", "off", size=f"{CACHE_MIB}MiB")
+    epoch(m, names)
+    assert epoch(m, names[RESIDENTS + 10:RESIDENTS + 12]) == 2 * FILE
+    again, _, text = redownloads(zc, m)
+    assert again == 2 * FILE and "redownloaded" in text and "zcache pin" not in text
 
 
 def test_a_scan_prefetches_beside_data_in_use(zc, tmp_path):

@@ -285,10 +285,9 @@ static struct contents contents_estimate(const struct vfs_dir *d)
     return c;
 }
 
-/* Records a download in a subdirectory, and returns the size to assume for each of its siblings: that
- * of the smallest of the last three in use. Two may be a model and its data, and give 0. */
-static double feedback_note_branch(struct prefetch_feedback *f, uint32_t index, double bytes,
-                                   uint32_t now_s)
+/* Records a download in a subdirectory that has about `bytes`. */
+static void feedback_note_branch(struct prefetch_feedback *f, uint32_t index, double bytes,
+                                 uint32_t now_s)
 {
     if (now_s > f->download_s + JOB_PAUSE_S)
         memset(f->branches, 0, sizeof(f->branches));
@@ -298,9 +297,21 @@ static double feedback_note_branch(struct prefetch_feedback *f, uint32_t index, 
         i++;
     memmove(f->branches + 1, f->branches, i * sizeof(*f->branches));
     f->branches[0] = (struct branch){.entry = index + 1, .bytes = (float)bytes};
-    for (i = 1; i < FEEDBACK_BRANCHES; i++)
-        bytes = ZC_MIN(bytes, (double)f->branches[i].bytes);
-    return bytes;
+}
+
+/* Estimates the bytes in the siblings of the subdirectory with the latest download. The last three in use
+ * count with their own sizes, and all others like the smallest of them. Two may be a model and its data,
+ * and give 0. */
+static double feedback_sibling_bytes(const struct prefetch_feedback *f, double siblings)
+{
+    double known = 0, smallest = f->branches[0].bytes;
+    if (!f->branches[FEEDBACK_BRANCHES - 1].entry)
+        return 0;
+    for (unsigned i = 1; i < FEEDBACK_BRANCHES; i++) {
+        known += f->branches[i].bytes;
+        smallest = ZC_MIN(smallest, (double)f->branches[i].bytes);
+    }
+    return known + ZC_MAX(siblings - (FEEDBACK_BRANCHES - 1), 0.0) * smallest;
 }
 
 struct data_set_size feedback_note_download(struct zc_vfs *v, struct vfs_dir *d, bool large)
@@ -308,17 +319,19 @@ struct data_set_size feedback_note_download(struct zc_vfs *v, struct vfs_dir *d,
     uint32_t now_s = vfs_now_s(v);
     double likely = 0, cautious = 0;
     bool stays = false; /* the job has stayed in the subdirectory, so may never use its siblings */
-    for (struct ascent a = ascent_begin(v, d, 0); a.d;
-         ascent_next(&a, a.level + 1 < FEEDBACK_LEVELS)) {
+    for (struct ascent a = ascent_begin(v, d, 0); a.d; ascent_next(&a, true)) {
         struct prefetch_feedback *f = &a.d->feedback;
         struct contents c = contents_estimate(a.d);
         if (a.level == 0) {
             likely = cautious = c.file_bytes;
         } else {
             double siblings = ZC_MAX(c.subdirectories - 1, 0.0);
-            double each = feedback_note_branch(f, a.index, likely, now_s);
-            likely += siblings * each;
-            cautious += siblings * (stays ? each : cautious);
+            feedback_note_branch(f, a.index, likely, now_s);
+            double beside = feedback_sibling_bytes(f, siblings);
+            likely += beside;
+            /* This estimate multiplies without evidence, so no data set would fit in a deep tree. */
+            if (a.level < FEEDBACK_LEVELS)
+                cautious += stays ? beside : siblings * cautious;
         }
         stays = f->large_opens == STAY_OPENS;
         f->large_opens += large && !stays;

@@ -167,9 +167,11 @@ static void prefetched_newcomers_wait_for_their_reader_for_a_while(void **state)
         zc_policy_set_unread(w.p, NEW + ahead);
     }
     assert_int_equal(ahead, RESIDENTS / 64 / 4 * 3);
-    use_range(&w, 2 * NEW, 1000, false);
+    use_range(&w, 2 * NEW, 100000, false);
     assert_int_equal(count_cached(&w, NEW, ahead), ahead);
-    use_range(&w, 3 * NEW, 2000, false);
+    for (uint32_t hit = 0; hit < 1U << 20; hit++)
+        use(&w, hit % (RESIDENTS / 2), false);
+    use_range(&w, 2 * NEW + 100000, RESIDENTS, false);
     assert_int_equal(count_cached(&w, NEW, ahead), 0);
     assert_true(zc_policy_can_recycle(w.p, ahead * SIZE));
     zc_policy_free(w.p);
@@ -180,16 +182,43 @@ static void warmed_data_is_not_counted_as_abandoned_space(void **state)
     struct world w = {.open = NONE};
     assert_int_equal(zc_policy_new(RESIDENTS * SIZE, &w.p), 0);
     use_range(&w, 0, RESIDENTS, false);
-    assert_false(zc_policy_has_insisting(w.p));
     for (uint32_t object = 1; object < RESIDENTS; object++)
         zc_policy_insist(w.p, object);
     ends(&w);
-    assert_true(zc_policy_has_insisting(w.p));
     assert_true(zc_policy_has_abandoned(w.p, SIZE, may_evict, &w));
     assert_false(zc_policy_has_abandoned(w.p, 2 * SIZE, may_evict, &w));
-    zc_policy_remove(w.p, 1);
-    use_range(&w, 2, RESIDENTS - 2, false);
-    assert_false(zc_policy_has_insisting(w.p));
+    zc_policy_free(w.p);
+}
+
+static void warmed_data_is_at_risk_only_among_the_next_victims(void **state)
+{
+    struct world w = {.open = NONE};
+    assert_int_equal(zc_policy_new(RESIDENTS * SIZE, &w.p), 0);
+    use_range(&w, 0, RESIDENTS, false);
+    assert_false(zc_policy_reaches_insisting(w.p, RESIDENTS * SIZE, may_evict, &w));
+    zc_policy_insist(w.p, 10);
+    zc_policy_insist(w.p, 20);
+    assert_false(zc_policy_reaches_insisting(w.p, 10 * SIZE, may_evict, &w));
+    assert_true(zc_policy_reaches_insisting(w.p, 11 * SIZE, may_evict, &w));
+    w.open = 0;
+    assert_true(zc_policy_reaches_insisting(w.p, 10 * SIZE, may_evict, &w));
+    zc_policy_remove(w.p, 10);
+    use(&w, 20, false);
+    assert_false(zc_policy_reaches_insisting(w.p, RESIDENTS * SIZE, may_evict, &w));
+    zc_policy_free(w.p);
+}
+
+/* The cache adds the objects of its index, and records no use of them. */
+static void data_from_an_earlier_mount_is_abandoned_after_one_period(void **state)
+{
+    struct world w = {.open = NONE};
+    assert_int_equal(zc_policy_new(RESIDENTS * SIZE, &w.p), 0);
+    for (uint32_t object = 0; object < RESIDENTS; object++)
+        assert_int_equal(zc_policy_add(w.p, object, object, SIZE), 0);
+    age(&w, ZC_POLICY_STEPS);
+    assert_false(zc_policy_has_abandoned(w.p, SIZE, may_evict, &w));
+    age(&w, 1);
+    assert_true(zc_policy_has_abandoned(w.p, SIZE, may_evict, &w));
     zc_policy_free(w.p);
 }
 
@@ -198,6 +227,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_abandoned_data_gives_way),
         cmocka_unit_test(warmed_data_is_not_counted_as_abandoned_space),
+        cmocka_unit_test(warmed_data_is_at_risk_only_among_the_next_victims),
+        cmocka_unit_test(data_from_an_earlier_mount_is_abandoned_after_one_period),
         cmocka_unit_test(prefetched_newcomers_wait_for_their_reader_for_a_while),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
