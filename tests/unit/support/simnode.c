@@ -312,7 +312,7 @@ static void sim_start(struct sim_node *n)
     cache.keep = n->layout->dirs != NULL; /* a story may remount */
     cache.abandon_ns = SIM_ABANDON_S * ZC_NS_PER_S;
     w->cache = ct_open(&cache);
-    struct zc_fetch_config fetch = {.chunk_size = CHUNK, .memory = 256 * ZC_MIB, .seed = CT_SEED};
+    struct zc_fetch_config fetch = {.chunk_size = CHUNK, .memory = SIM_MEMORY, .seed = CT_SEED};
     assert_int_equal(zc_fetch_new(&fetch, w->cache, &w->fetch), 0);
     struct zc_vfs_config vfs = {.dir_mode = ZC_ID_UNSET, .prefetch = n->prefetch};
     assert_int_equal(zc_vfs_new(&vfs, w->cache, w->fetch, &w->v), 0);

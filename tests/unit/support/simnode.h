@@ -13,6 +13,7 @@
 #include "yardstick.h"
 
 #define SIM_CACHE ZC_GIB
+#define SIM_MEMORY (256 * ZC_MIB) /* --buffer-memory */
 #define SIM_LEVELS 3
 #define SIM_ABANDON_S 900U
 

@@ -355,8 +355,10 @@ static const char *broken_promise(const struct row *row)
 {
     const struct job *job = row->job;
     const uint64_t *cells = row->cells;
-    if (cells[OPTIMUM + SCORE_KIB] > ZC_MIN(cells[ZCACHE + SCORE_KIB], cells[LRU + SCORE_KIB]))
-        return "a cache downloads less than the optimum";
+    if (cells[OPTIMUM + SCORE_KIB] > cells[LRU + SCORE_KIB])
+        return "LRU downloads less than the optimum";
+    if (cells[OPTIMUM + SCORE_KIB] > cells[ZCACHE + SCORE_KIB] + SIM_MEMORY / K)
+        return "it beats the optimum by more than its memory pool can explain";
     if (job->flags & BOUNDED && cells[DOWNLOADED] > 2 * row->read + 64 * M / K)
         return "it downloads more than twice the bytes read, plus 64 MiB";
     if (job->flags & WARMED && cells[EVICTED])
