@@ -290,10 +290,12 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         if (slot == UINT32_MAX)
             break;
         int64_t freed = pieces_cut(c, slot, need);
-        if (freed < 0)
+        if (freed < 0) {
+            redownloads_note_eviction(c, slot, NULL);
             v[n++] = budget_mark(c, slot);
-        else
+        } else {
             need -= ZC_MIN(need, (uint64_t)freed);
+        }
         cut = cut || freed >= 0;
     }
     if (n == 0) {
@@ -489,7 +491,8 @@ bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces)
     bool fits =
         now >= c->full_until_ns &&
         (need == 0 || (spaces & ZC_SPACE_WINDOW && zc_policy_can_recycle(c->policy, need)) ||
-         (spaces & ZC_SPACE_UNWARMED && !zc_policy_has_insisting(c->policy)) ||
+         (spaces & ZC_SPACE_UNWARMED &&
+          !zc_policy_reaches_insisting(c->policy, need, budget_may_evict, c)) ||
          (spaces & ZC_SPACE_ABANDONED &&
           zc_policy_has_abandoned(c->policy, need, budget_may_evict, c)));
     pthread_mutex_unlock(&c->lock);
