@@ -30,7 +30,8 @@ enum obstacle {
     OBSTACLE_NONE,
     OBSTACLE_CANCELLABLE, /* see zc_stage_change.cancels */
     OBSTACLE_UPLOAD,
-    OBSTACLE_FAILURE
+    OBSTACLE_FAILURE,
+    OBSTACLE_FULL_STORE
 };
 
 /* Returns the part of `path` below the directory of `sibling`, or NULL if it is outside. */
@@ -86,6 +87,21 @@ static bool path_is_lock(const char *path)
     return suffix && strcmp(suffix, ".lock") == 0;
 }
 
+/* Returns true if the save is text that was appended, and whose close or fsync has failed as it
+ * would on a full disk. A script that logs its start must still be able to make space. */
+static bool barrier_overtakes_append(const struct barrier *b, const struct zc_staged *f)
+{
+    const struct staged_rejection *rejection = &f->failures.rejection;
+    if (f->source->write_back || file_is_confirmed(f) || !log_has_only_appended_text(f))
+        return false;
+    if (rejection->change == f->seal.change && rejection->known_ns == 0)
+        return true;
+    /* A shell has dropped the error, as dash does in `cat part >> all && rm part`. So the file to
+     * delete stays if the text is long enough to be its copy. */
+    uint64_t stored = f->log.appends_from ? f->remote.attr.size : 0;
+    return f->size < stored + b->change.size;
+}
+
 /* Returns true if the job that has made this save deletes what may be an older checkpoint. If the
  * daemon sees neither process, paths that differ only in numbers count as one job's. */
 static bool barrier_is_by_saver(const struct barrier *b, const struct zc_staged *f)
@@ -97,14 +113,20 @@ static bool barrier_is_by_saver(const struct barrier *b, const struct zc_staged 
     return c->group || order_pattern(c->from) == order_pattern(f->path);
 }
 
+/* Returns true if the save has found the store full, and holds back this deletion for that reason.
+ * A full local disk would have failed the job's write, whereas many ignore a failed close. */
+static bool barrier_is_held_by_full_store(const struct barrier *b, const struct zc_staged *f)
+{
+    return file_found_store_full(f) && barrier_is_by_saver(b, f) && !barrier_overtakes_append(b, f);
+}
+
 static enum save_state save_state_of(const struct barrier *b, struct zc_staged *f)
 {
     const struct staged_rejection *rejection = &f->failures.rejection;
     if (!file_is_confirmed(f) &&
         (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f)))
         return SAVE_NONE;
-    /* A full local disk would have failed the job's write, whereas many ignore a failed close. */
-    if (f->error && file_found_store_full(f) && barrier_is_by_saver(b, f))
+    if (f->error && barrier_is_held_by_full_store(b, f))
         return file_is_confirmed(f) ? SAVE_CONFIRMED : SAVE_UNREPORTED;
     if (!file_is_confirmed(f)) {
         /* A caller that has missed the rejection does not learn of it by waiting for the retry. */
@@ -149,10 +171,18 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
         f->commit.due_ns = b->since_ns;
         zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
+    bool held = barrier_is_held_by_full_store(b, f);
+    if (failed && held) {
+        zc_warn("%s/%s is not deleted, because the store is full and its job has saved %s earlier; "
+                "remove that file first, or delete from another process group",
+                f->source->be->url, c->from, f->path);
+        return OBSTACLE_FULL_STORE;
+    }
     /* Only a deletion can make space in a full store, so other jobs must be able to delete. */
-    if (failed && !c->to && file_found_store_full(f) && !barrier_is_by_saver(b, f))
+    if (failed && !c->to && file_found_store_full(f))
         return OBSTACLE_NONE;
-    if (c->cancels && (c->deferred || !path_beside(f->path, c->from)))
+    /* A held unlink awaits the retry, because a deferred deletion could not report its failure. */
+    if (c->cancels && (c->deferred || (!held && !path_beside(f->path, c->from))))
         return OBSTACLE_CANCELLABLE;
     if (!failed && !(c->call_ns && stage_call_timed_out(f->source, c->call_ns)))
         return OBSTACLE_UPLOAD;
@@ -187,7 +217,7 @@ static enum obstacle barrier_check(const struct barrier *b)
         pthread_mutex_unlock(&f->lock);
         worst = ZC_MAX(worst, obstacle);
         /* Many deletions may be deferred, so each watches only the oldest save. */
-        if (worst == OBSTACLE_FAILURE || (worst != OBSTACLE_NONE && b->change.deferred))
+        if (worst >= OBSTACLE_FAILURE || (worst != OBSTACLE_NONE && b->change.deferred))
             break;
     }
     if (ordered && !b->change.deferred)
@@ -206,6 +236,8 @@ static void barrier_run(struct zc_job *job, bool ending)
         r = 0;
     else if (obstacle == OBSTACLE_FAILURE)
         r = -EIO;
+    else if (obstacle == OBSTACLE_FULL_STORE)
+        r = -EDQUOT;
     else if (obstacle == OBSTACLE_CANCELLABLE && b->change.cancels(b->user))
         r = -ECANCELED;
     else if (zc_worker_post(&b->stage->worker, job, zc_now_ns() + pause))

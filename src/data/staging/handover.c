@@ -153,6 +153,7 @@ static void change_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "prior_offset", c->prior_offset);
     ZC_STATE(s, "appends_from", f->log.appends_from);
     ZC_STATE(s, "appends_to", f->log.appends_to);
+    ZC_STATE(s, "appends_text", f->log.appends_text);
     ZC_STATE(s, "attributes", c->attributes);
     zc_state_leave(s);
 }

@@ -84,8 +84,10 @@ static enum log_evidence log_evidence_after(const struct zc_staged *f, uint64_t 
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends)
 {
     if (appends) {
-        if (f->log.appends_to != f->change.last - 1)
+        bool continues = f->log.appends_to == f->change.last - 1;
+        if (!continues)
             f->log.appends_from = off == 0 ? 0 : f->change.last - 1;
+        f->log.appends_text = (f->log.appends_text || !continues) && p && !memchr(p, '\0', len);
         f->log.appends_to = f->change.last;
     }
     if (off == 0)
@@ -97,6 +99,11 @@ void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len
 bool log_is_appended(const struct zc_staged *f)
 {
     return f->log.appends_to == f->change.last && f->log.appends_from <= file_sealed_change(f);
+}
+
+bool log_has_only_appended_text(const struct zc_staged *f)
+{
+    return log_is_appended(f) && f->log.appends_text && f->log.appends_from <= f->change.stored;
 }
 
 enum working_state log_working_state(const struct zc_staged *f)

@@ -23,6 +23,7 @@ struct staged_log {
     bool conflict;          /* a periodic commit has found another writer's version */
     /* The latest run of O_APPEND writes: the changes after appends_from, up to appends_to. */
     uint64_t appends_from, appends_to;
+    bool appends_text; /* no write of that run has contained a NUL */
 };
 
 /* Logs. All functions that take a file are called under the lock. */
@@ -37,6 +38,8 @@ bool log_is_text(int fd);
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends);
 /* Returns true if all unsealed changes are writes with O_APPEND. */
 bool log_is_appended(const struct zc_staged *f);
+/* Returns true if all changes that the store lacks are writes of text with O_APPEND. */
+bool log_has_only_appended_text(const struct zc_staged *f);
 /* Classifies a modified working copy as a kind of log, or else as WORKING_SAVE. */
 enum working_state log_working_state(const struct zc_staged *f);
 /* Returns true if the interval between periodic commits has passed, and starts the next one. */

@@ -429,14 +429,16 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 struct zc_stage_change {
     const char *from, *to;
     pid_t group;     /* for a deletion: the caller's process group; 0: unknown */
+    uint64_t size;   /* for a deletion: the file's size */
     int64_t call_ns; /* optional: the source's timeout counts from this time */
-    /* Optional, for a deletion. Saves outside its directory's tree then do not fail the barrier.
+    /* Optional, for a deletion. Saves outside its directory's tree then do not cause -EIO.
      * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */
     bool (*cancels)(void *user);
     bool deferred; /* that applies to the saves in that tree too */
 };
 /* Calls fn(0) once the store has the sealed saves that the change must not overtake, or fn(-EIO)
- * if one fails. precedence.c has the rules. The change's pointers must stay valid until then. */
+ * if one fails. A deletion gets -EDQUOT if a save of its own job has found the store full.
+ * precedence.c has the rules. The change's pointers must stay valid until then. */
 void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                       struct zc_stage_change change, zc_staged_fn *fn, void *user);
 /* Notes that a call which began at this zc_now_ns() has created the file at `path`. */

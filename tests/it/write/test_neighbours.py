@@ -7,6 +7,7 @@ import errno
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -45,10 +46,10 @@ def error_of(call, *arguments):
     return 0
 
 
-def held_back(m, paths):
+def held_back(m, paths, error=errno.EIO):
     """Unlinks the files, and returns those for which that fails."""
     errors = {path: error_of(os.unlink, m.join(path)) for path in paths}
-    assert set(errors.values()) <= {0, errno.EIO}
+    assert set(errors.values()) <= {0, error}
     return [path for path in paths if errors[path]]
 
 
@@ -264,7 +265,7 @@ def test_another_jobs_deletion_in_a_full_store_succeeds_and_retries_the_refused_
         key = f"{store}/step-2.pt"
         with rejecting(bucket, m, key, Foreign(status, "", (("Content-Type", "application/xml"),), body)):
             assert error_of(save_in_place, m.join(key), b"new") == error, store
-            assert error_of(os.unlink, m.join(store, "step-1.pt")) == errno.EIO, store
+            assert error_of(os.unlink, m.join(store, "step-1.pt")) == errno.EDQUOT, store
             remove_from_terminal(m.join(store, "step-1.pt"))
         with no_timer_of(20):
             remove_from_terminal(m.join("scratch", store))
@@ -289,7 +290,8 @@ def test_a_job_whose_save_has_found_the_store_full_keeps_its_stored_checkpoints(
     if daemon == "upgraded":
         upgrade(m)
     # A daemon that sees no process goes by the names.
-    assert held_back(m, [*CHECKPOINTS, "scratch/own"]) == CHECKPOINTS + ["scratch/own"] * (daemon != "pidns")
+    held = held_back(m, [*CHECKPOINTS, "scratch/own"], errno.EDQUOT)
+    assert held == CHECKPOINTS + ["scratch/own"] * (daemon != "pidns")
     remove_from_terminal(m.join("scratch/other"))
     for key in staged_files(m):
         os.unlink(m.join(key))
@@ -307,7 +309,80 @@ def test_a_job_whose_save_has_found_the_store_full_removes_its_journals_and_lock
         with open(m.join("newer"), "wb") as file:
             os.fsync(file.fileno())
         wait_for(lambda: "newer" in bucket.stored_keys())
-        assert held_back(m, [*removable, "newer", "step-1.pt"]) == ["step-1.pt"]
+        assert held_back(m, [*removable, "newer", "step-1.pt"], errno.EDQUOT) == ["step-1.pt"]
+
+
+# script -> the files that it holds back without --write-back. The store has `old`, but not `new`.
+SIZES = {"old": 1000, "small": 1, "large": 500}
+WRITES = {
+    "date >> new": [],
+    "date >> old": [],
+    "cat large >> old": [],
+    "echo start >> old; echo end >> old": ["small"],  # the shell drops the error
+    "dash -c 'date >> new; :'": ["small"],
+    "dash -c 'cat large >> old && :'": ["small", "large"],
+    "date > new": ["small", "large"],
+    "date > old; date >> old": ["small", "large"],
+    "date | gzip >> old": ["small", "large"],
+    "date | gzip >> old; date >> old": ["small", "large"],
+    "date >> old; date | dd of=old conv=notrunc": ["small", "large"],
+}
+
+
+@pytest.mark.parametrize("mode", ["default", "write-back", pytest.param("upgraded", marks=pytest.mark.nightly)])
+def test_a_job_that_has_only_appended_text_can_delete_in_a_full_store(bucket, mode):
+    for number in range(len(WRITES)):
+        for name, size in SIZES.items():
+            bucket.put(f"{number}/{name}", b"x" * size)
+    m = bucket.mount(*["--write-back"] * (mode == "write-back"))
+    for number, (script, held) in enumerate(WRITES.items()):
+        output, files = f"{number}/{'new' if 'new' in script else 'old'}", [f"{number}/small", f"{number}/large"]
+        with rejecting(bucket, m, output, FULL):
+            shell(m, f"cd {number}; {script}")
+            wait_for(lambda output=output: staged_files(m)[output].get("error"))
+            if mode == "upgraded":
+                upgrade(m, env=bucket.proxy.env())
+            expected = files if mode == "write-back" else [f"{number}/{name}" for name in held]
+            assert held_back(m, files, errno.EDQUOT) == expected, script
+            assert set(files) - set(bucket.keys_of("DeleteObject")) == set(expected), script
+            os.unlink(m.join(output))
+
+
+def test_an_append_under_a_temporary_name_holds_back_deletions_because_its_close_has_succeeded(bucket):
+    bucket.put("input", bytes(1000))
+    m = bucket.mount()
+    with rejecting(bucket, m, "all.part", FULL):
+        shell(m, "date >> all.part")
+        assert held_back(m, ["input"], errno.EDQUOT) == ["input"]
+
+
+def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(bucket):
+    files = ["scratch/a", "scratch/b", "single/a"]
+    for key in files:
+        bucket.put(key, b"old")
+    m = bucket.mount("--write-back", "--metadata-ttl", "indefinite")
+    with rejecting(bucket, m, "out/new", BUSY):
+        save_in_place(m.join("out/new"), b"new")
+        assert not held_back(m, files)
+        assert not any(os.path.exists(m.join(key)) for key in files) and not os.listdir(m.join("scratch"))
+        bucket.rejections["out/new"] = FULL
+        wait_for(lambda: all(os.path.exists(m.join(key)) for key in files))
+        assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"] and sorted(bucket.contents()) == files
+
+
+@pytest.mark.nightly
+def test_a_held_unlink_fails_although_the_retry_outlasts_the_grace_period(bucket, idle_clock):
+    bucket.put("scratch/old", b"old")
+    m = bucket.mount("--write-back")
+    with rejecting(bucket, m, "out/new", FULL), ThreadPoolExecutor(1) as pool:
+        save_in_place(m.join("out/new"), b"new")
+        wait_for(lambda: m.status()["stage"]["failed"])
+        bucket.rejections["out/new"] = BUSY
+        unlink = pool.submit(error_of, os.unlink, m.join("scratch/old"))
+        wait_for(lambda: staged_files(m)["out/new"]["uploading"])
+        idle_clock.wait(2)
+        bucket.rejections["out/new"] = FULL
+        assert unlink.result() == errno.EDQUOT and os.path.exists(m.join("scratch/old"))
 
 
 def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bucket):

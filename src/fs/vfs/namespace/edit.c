@@ -338,7 +338,7 @@ bool edit_await_saves(struct edit *e, const char *from, const char *to)
     }
     e->saves_awaited = true;
     struct zc_stage_change change = {
-        .from = from, .to = to, .group = e->group, .call_ns = e->since_ns};
+        .from = from, .to = to, .group = e->group, .size = x->attr.size, .call_ns = e->since_ns};
     if (!to && edit_may_defer_deletion(e))
         change.cancels = edit_grace_is_over;
     zc_stage_barrier(e->v->cfg.stage, &e->src->stage, change, edit_saves_awaited, e);
