@@ -73,6 +73,8 @@ void orphan_update(struct zc_staged *f);
 void outcome_failed(struct zc_staged *f, int err, const char *why);
 /* After a handover: infers from a pending retry that the last commit failed in an outage. */
 void outcome_restore(struct zc_staged *f);
+/* Returns true if the last commit has failed for a reason other than an outage or a full store. */
+bool outcome_is_rejection(const struct zc_staged *f);
 /* Returns true if a save that found the store full should be tried again. */
 bool outcome_may_fit(const struct zc_staged *f);
 /* Ends the commit successfully: the store has all changes up to number `changes`, in the version

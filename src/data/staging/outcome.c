@@ -88,6 +88,13 @@ static bool outcome_has_claimant(const struct zc_staged *f)
            (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->waiters));
 }
 
+bool outcome_is_rejection(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    int err = f->failures.last_err;
+    return f->error && err && !error_is_outage(err) && !file_found_store_full(f);
+}
+
 bool outcome_may_fit(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);

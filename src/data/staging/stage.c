@@ -265,12 +265,46 @@ static bool leave_has_commit(struct zc_staged *f)
     return running;
 }
 
+static bool leave_is_rejected_empty_file(const struct zc_staged *f)
+{
+    return f->state == STAGED_LIVE && f->size == 0 && outcome_is_rejection(f);
+}
+
+/* Returns true if the source has saves to resume, other than empty files that the store has
+ * rejected. Such a file may be the marker of those saves. By itself it has no data, and would only
+ * hold back the next job's deletions, as a lock file beside a read-only data set does. */
+static bool leave_has_saves(const struct files *all, const struct zc_stage_source *src)
+{
+    bool found = false;
+    for (size_t i = 0; i < all->n && !found; i++) {
+        struct zc_staged *f = all->at[i];
+        pthread_mutex_lock(&f->lock);
+        found = f->source == src && f->state == STAGED_LIVE && f->seal.promise != PROMISE_NONE &&
+                !leave_is_rejected_empty_file(f);
+        pthread_mutex_unlock(&f->lock);
+    }
+    return found;
+}
+
+/* Revokes the confirmation of an empty file, which is then discarded when it loses its name. */
+static void leave_give_up(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    f->seal.promise = PROMISE_NONE;
+    f->source->discarded++;
+    zc_warn("%s/%s is discarded with its source, because it is empty and the store has rejected "
+            "it; create it again if you need it",
+            f->source->be->url, f->path);
+}
+
 /* Detaches an unsent file from a source that is being removed: the file loses its name, and is
  * treated like one that an earlier mount left. Returns false if the file has no unsent bytes. */
-static bool leave_behind(struct zc_staged *f)
+static bool leave_behind(struct zc_staged *f, bool resumes)
 {
     pthread_mutex_lock(&f->lock);
     bool unsent = file_is_unsent(f);
+    if (!resumes && file_is_confirmed(f) && leave_is_rejected_empty_file(f))
+        leave_give_up(f);
     if (unsent) {
         f->pending.unname = f->inherited = true;
         f->record.written_ns = zc_wall_ns();
@@ -312,6 +346,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     fragments_check_now(s, src);
     leave_stop_uploads(s, src);
     autofiles all = files_get(s);
+    bool resumes = leave_has_saves(&all, src);
     /* Newest first, because a file that loses its name passes it to its previous save. */
     for (size_t i = all.n; i-- > 0;) {
         struct zc_staged *f = all.at[i];
@@ -319,7 +354,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
             continue;
         while (leave_has_commit(f)) /* a retry has begun since the drain */
             nanosleep(&pause, NULL);
-        if (!leave_behind(f))
+        if (!leave_behind(f, resumes))
             continue;
         while (!leave_try_finish(f))
             nanosleep(&pause, NULL);

@@ -75,6 +75,7 @@ struct zc_stage_source {
         _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
     } uploads;
     _Atomic enum zc_removal removal; /* private to this module */
+    unsigned discarded;              /* see zc_stage_detach_source */
 
     /* Callbacks that let the vfs update the names of staged files. */
     /* The file has been promoted to the cache as the version in `attr`, and accepts no more
@@ -120,7 +121,8 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
  * here on, zc_stage_await_removals waits for the source's unsent files. Does not block. */
 void zc_stage_hide_source(struct zc_stage_source *src);
 /* Last step: blocks until the stage has stopped using the source. Files that the store has refused
- * stay on disk until the source is added again. */
+ * stay on disk until the source is added again. If all of them are empty files that the store has
+ * rejected, they are discarded instead, and counted in src->discarded. */
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src);
 /* Cancels all uploads. Unsent files stay on disk with their recovery records. Returns their
  * number, without superseded fragments. */

@@ -149,10 +149,12 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
 /* Removes a source. On return its path is gone, and its pending operations have failed with
  * -ESTALE. Blocks for at most a second if no request is in flight. Fails with -EBUSY and a message
  * while files of the source are open, unless `force` is set: then those files can still read their
- * cached bytes, and get -ESTALE for the rest. *s stays allocated until zc_vfs_free, but must not be
- * used. */
+ * cached bytes, and get -ESTALE for the rest. *s stays allocated until zc_vfs_free, but may only be
+ * passed to zc_vfs_source_discarded. */
 int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
                          struct zc_error *err);
+/* Returns the number of confirmed empty files that the removal of this source has discarded. */
+unsigned zc_vfs_source_discarded(const struct zc_vfs_source *s);
 
 #define ZC_VFS_SOURCE_STATS(S) S(listings, COUNTER, COUNT, "directories that were listed")
 struct zc_vfs_source_stats {

@@ -8,6 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from servers.filterproxy import Rejection
 from support.fragments import drop_fragments, quarantined_files, wait_for_running_uploads
 from support.recorded_bucket import (
     DEFERRED,
@@ -26,6 +27,8 @@ KILLED_WRITER = "import os, sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(1
 # The steps of a removal after its path is gone, each with a request for which it waits.
 STEPS = {"upload": ("PutObject", "run/shard"), "fragments": ("HeadObject", "fragment"),
          "abort": ("AbortMultipartUpload", "other/large")}
+MARKER_OBSTACLES = {"part": {"run/part": DENIED}, "both": {"run/part": DENIED, "run/_SUCCESS": DENIED},
+                    "quota": {"run/_SUCCESS": Rejection(403, "QuotaExceeded")}}
 
 
 def wait_until_all_fail(m):
@@ -231,11 +234,11 @@ def test_an_addition_does_not_wait_for_a_file_that_was_opened_during_the_removal
 
 
 @pytest.mark.parametrize("save", [save_in_place, save_by_rename])
-@pytest.mark.parametrize("denied", ["run/part", "run/_SUCCESS"])
-def test_a_removal_keeps_an_empty_marker(zc, bucket, denied, save):
+@pytest.mark.parametrize("rejections", MARKER_OBSTACLES.values(), ids=MARKER_OBSTACLES)
+def test_a_removal_keeps_an_empty_marker(zc, bucket, rejections, save):
     source = f"/a=s3://{bucket.name}"
     m = zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy)
-    bucket.rejections[denied] = DENIED
+    bucket.rejections |= rejections
     save_by_rename(m.join("a/run/part"), b"part")
     save(m.join("a/run/_SUCCESS"), b"")
     wait_until_all_fail(m)
@@ -244,6 +247,24 @@ def test_a_removal_keeps_an_empty_marker(zc, bucket, denied, save):
     zc.ok("source", "add", m, source, env=bucket.proxy.env())
     assert m.umount().returncode == 0
     assert bucket.stored == [("run/part", 4), ("run/_SUCCESS", 0)]
+
+
+def test_a_removal_reports_rejected_empty_files_but_leaves_none_to_the_next_job(zc, bucket):
+    source, names = f"/a=s3://{bucket.name}", ["data/train.lock", "data/LOCK", "data/_SUCCESS", "data/renamed"]
+    for key in "data/train", "out/step-1":
+        bucket.put(key, b"old")
+    m = zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy)
+    bucket.rejections |= dict.fromkeys(names, DENIED)
+    script = 'cd "$0"; flock train.lock true; : > LOCK; touch _SUCCESS x.tmp'
+    subprocess.run(["sh", "-ec", script, m.join("a/data")], check=True)
+    os.rename(m.join("a/data/x.tmp"), m.join("a/data/renamed"))
+    zc.fails("source", "remove", m, "/a", words="does not have 4 empty files", status=1)
+    assert all(f"{name} is discarded" in zc.log_tail() for name in names) and not staged_files(m)
+    zc.ok("source", "add", m, source, env=bucket.proxy.env())
+    save_in_place(m.join("a/out/step-2"), b"new")
+    os.unlink(m.join("a/out/step-1"))
+    zc.ok("source", "remove", m, "/a")
+    assert set(bucket.contents()) == {"data/train", "out/step-2"}
 
 
 @pytest.mark.parametrize("size", [100, LARGE], ids=["small", "multipart"])

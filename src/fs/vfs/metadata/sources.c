@@ -264,6 +264,11 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
     return r;
 }
 
+unsigned zc_vfs_source_discarded(const struct zc_vfs_source *s)
+{
+    return s->stage.discarded;
+}
+
 int zc_vfs_sources_of(struct zc_vfs *v, const char *path,
                       int (*fn)(void *user, const char *path, const char *source), void *user)
 {
