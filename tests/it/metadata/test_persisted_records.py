@@ -12,6 +12,7 @@ from servers.writestore import Refusal, WriteStore
 from support.idle_clock import IdleClock
 from support.loopback import Nodes
 from support.machine import require
+from support.upgrade import upgrade
 from support.users import AS_USER, USER
 from support.zcache import wait_for
 
@@ -104,6 +105,39 @@ def test_other_mounts_follow_write_permissions_but_neither_hide_nor_expose_a_fil
     os.chmod(mounts[1].join("f"), 0o444)
     zc.ok("refresh", mounts[1])
     assert modes() == [0o666, 0o444, 0o640]
+
+
+# How another mount leaves a record of the file, or a tombstone.
+RECORDED = {
+    "large": "head -c 17M /dev/zero > large",
+    "small": "echo 1 > small",
+    "same-mode": "echo 1 > same-mode; chmod 444 same-mode",
+    "timed": "echo 1 > timed; chmod 664 timed; touch -d @1600000000 timed",
+    "tombstone": "echo 1 > tombstone; sync tombstone; rm tombstone",
+}
+
+
+@pytest.mark.parametrize("record", ["earlier", pytest.param("late", marks=pytest.mark.nightly)])
+@pytest.mark.usefixtures("idle_clock")
+def test_a_chmod_holds_against_the_records_of_other_mounts(zc, store, record):
+    def modes():
+        zc.ok("refresh", m)
+        os.listdir(m)
+        return {name: os.stat(m.join(name)).st_mode & 0o777 for name in RECORDED}
+
+    writer = mount(zc, store)
+    subprocess.run(["sh", "-ec", "; ".join(RECORDED.values())], cwd=writer, check=True)
+    store.put("tombstone", bytes(17 << 20), THEN)
+    if record == "earlier":
+        zc.ok("refresh", writer)
+    m = mount(zc, store)
+    for mode in 0o444, 0o664, 0o644, 0o464:
+        for name in RECORDED:
+            os.chmod(m.join(name), mode)
+        zc.ok("refresh", writer)
+        assert modes() == dict.fromkeys(RECORDED, mode)
+    upgrade(m, env=store.env())
+    assert modes() == dict.fromkeys(RECORDED, 0o464)
 
 
 def test_a_restarted_job_copies_over_its_read_only_files(zc, store):

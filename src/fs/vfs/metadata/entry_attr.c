@@ -102,13 +102,16 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     if (new_mode)
         mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
     uint32_t recorded = mode_with_recorded_writers(d->src, mode, shown.uid, value);
-    /* Only a later change on another mount overrides a mode that was set on this one. */
-    if (recorded != mode && !owner.archived &&
+    /* Write permissions that were set on this mount hold, because a record may be older. */
+    bool own = vfs_entry_has_own_mode(v, e);
+    if (recorded != mode && !owner.archived && !own &&
         (owner.mode == ZC_ID_UNSET || value.revoked ||
          zc_attrs_is_foreign(d->src->cfg.attrs, key))) {
         mode = recorded;
         new_mode = true;
     }
+    if (!own && d->src->cfg.persists_attrs)
+        mode |= OWNER_MODE_RECORDED;
     if (new_mode)
         vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
     if (new_time)
