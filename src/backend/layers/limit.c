@@ -37,6 +37,7 @@ struct limit {
     _Atomic int64_t paced_ns; /* the next of them begins then */
     bool pumping;
     struct congestion congestion;
+    _Atomic unsigned window; /* a copy of congestion.window for readers without the lock */
     struct zc_limit_clocks clocks;
     struct zc_timed_wait queued; /* charged to one of `clocks` while a queue is not empty */
 };
@@ -214,6 +215,7 @@ static void limit_pump(struct limit *l)
         zc_layer_unref(&req->base); /* never the last one of l's: the caller holds one too */
     }
     l->pumping = false;
+    atomic_store(&l->window, l->congestion.window);
     zc_wait_charge(&l->queued, limit_binding(l));
     pthread_mutex_unlock(&l->layer.lock);
 }
@@ -399,6 +401,12 @@ void zc_limit_pace(struct zc_backend *limit, uint64_t bytes_per_s)
     struct limit *l =
         zc_container_of(zc_container_of(limit, struct zc_layer, be), struct limit, layer);
     l->pace = l->layer.net ? bytes_per_s : 0;
+}
+
+const _Atomic unsigned *zc_limit_get_window(struct zc_backend *limit)
+{
+    struct zc_layer *layer = zc_container_of(limit, struct zc_layer, be);
+    return &zc_container_of(layer, struct limit, layer)->window;
 }
 
 struct zc_limit_clocks *zc_limit_get_clocks(struct zc_backend *be)

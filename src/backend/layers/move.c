@@ -163,13 +163,11 @@ static const struct zc_layer_ops move_ops = {
 int zc_move_new(struct zc_backend *inner, struct zc_net *net, const struct zc_move_config *cfg,
                 struct zc_backend **out)
 {
-    unsigned connections = cfg->connections ? cfg->connections : MOVE_CONNECTIONS;
     struct move_layer *l = zc_layer_new(&move_ops, inner, net);
     if (!l)
         return -ENOMEM;
-    /* A rename's requests have the priority of reads, so they leave a quarter of the connections.
-     * At a lower priority, read-ahead and --max-download-rate would delay the rename. */
-    l->width = connections - ZC_MAX(connections / 4, 1U);
+    l->connections = cfg->connections ? cfg->connections : MOVE_CONNECTIONS;
+    l->window = cfg->window;
     l->memory_target = cfg->memory_target;
     zc_list_init(&l->renames);
     *out = &l->layer.be;

@@ -28,7 +28,8 @@ struct move;
 
 struct move_layer {
     struct zc_layer layer;
-    unsigned width; /* sub-requests in flight, of all directory renames together */
+    unsigned connections;
+    const _Atomic unsigned *window; /* see zc_move_config */
     uint64_t memory_target;
     struct zc_list renames; /* struct move: the directory renames in progress */
     unsigned n_renames;
@@ -49,7 +50,7 @@ struct move_sub {
 void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *arg);
 
 /* A parallel loop over n work items. The loops of a directory rename stay within its share of
- * move_layer.width. */
+ * the connections. */
 struct move_each {
     struct move *m;
     size_t n;

@@ -43,6 +43,16 @@ void move_submit(struct move *m, const struct zc_req *req, move_fn *done, void *
     zc_backend_submit(m->base.layer->inner, &s->req);
 }
 
+/* Returns how many sub-requests all directory renames together may have in flight. They have the
+ * priority of reads, because read-ahead and --max-download-rate would delay a lower one. So they
+ * leave a quarter of the requests that the limit layer admits, or background uploads would starve. */
+static unsigned layer_width(const struct move_layer *layer)
+{
+    unsigned window = layer->window ? atomic_load(layer->window) : 0;
+    unsigned admitted = window ? ZC_MIN(window, layer->connections) : layer->connections;
+    return admitted - ZC_MAX(admitted / 4, 1U);
+}
+
 /* Returns true if the loop may start another item. An idle loop always may, so only the end of its
  * own items has to wake a loop. */
 static bool each_has_slot(const struct move_each *e)
@@ -53,7 +63,7 @@ static bool each_has_slot(const struct move_each *e)
         return false;
     if (e->running == 0 || zc_list_empty(&m->link))
         return true;
-    return ZC_MAX(e->running, m->n_subs) < layer->width / layer->n_renames;
+    return ZC_MAX(e->running, m->n_subs) < layer_width(layer) / layer->n_renames;
 }
 
 /* Starts further items, or finishes the loop. Called with the lock held, and releases it. The

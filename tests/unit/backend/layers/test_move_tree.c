@@ -152,6 +152,25 @@ static void a_rename_leaves_a_quarter_of_the_connections(void **state)
     }
 }
 
+static void a_rename_leaves_a_quarter_of_the_congestion_window(void **state)
+{
+    static const unsigned widths[][2] = {{1, 1}, {20, 15}, {0, 144}, {1000, 144}, {8, 6}};
+    _Atomic unsigned window = 0;
+    struct store *s =
+        store_new(5000, 1, (struct zc_move_config){.connections = 192, .window = &window});
+    struct rename r;
+    rename_start(s, &r, "0", "new", false);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(widths); i++) {
+        window = widths[i][0];
+        for (unsigned answers = 0; answers < 500; answers++)
+            store_answer(s);
+        assert_int_equal(s->end - s->first, widths[i][1]);
+    }
+    assert_int_equal(rename_wait(s, &r), 0);
+    assert_int_equal(s->peak[ZC_OP_REMOVE], 6);
+    store_end(s);
+}
+
 static void the_parts_of_large_files_count_too(void **state)
 {
     struct store *s = store_new(200, 8 * ZC_GIB, (struct zc_move_config){.connections = 64});
@@ -221,6 +240,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_rename_leaves_a_quarter_of_the_connections),
+        cmocka_unit_test(a_rename_leaves_a_quarter_of_the_congestion_window),
         cmocka_unit_test(the_parts_of_large_files_count_too),
         cmocka_unit_test(files_that_pass_through_memory_stay_few),
         cmocka_unit_test(concurrent_renames_share_the_connections_equally),
