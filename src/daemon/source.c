@@ -51,13 +51,14 @@ static int source_wrap(struct zc_daemon *d, struct zc_daemon_source *s, unsigned
         r = zc_limit_new(s->be, s->net, requests, &s->be);
     if (r == 0)
         zc_limit_pace(s->be, o->max_download_rate);
+    const _Atomic unsigned *window = r == 0 ? zc_limit_get_window(s->be) : NULL;
     struct zc_retry_config retry = {.attempts = attempts, .deadline_ns = o->read_timeout};
     if (r == 0)
         r = zc_retry_new(s->be, s->net, &retry, &s->be);
     if (r == 0 && o->writable)
         r = zc_confirm_new(s->be, s->net, &s->be);
-    const struct zc_move_config move = {.connections = requests,
-                                        .memory_target = d->cfg->plan->o.memory_target};
+    const struct zc_move_config move = {
+        .connections = requests, .window = window, .memory_target = d->cfg->plan->o.memory_target};
     if (r == 0 && o->writable)
         r = zc_move_new(s->be, s->net, &move, &s->be);
     return r == 0 ? 0 : zc_error_set(err, r, "cannot set up the source: %s", strerror(-r));
@@ -590,6 +591,13 @@ static int source_check_unsent(struct zc_daemon *d, const struct zc_daemon_sourc
         return zc_error_set(err, r,
                             "/%.300s is removed, but its staged files cannot be counted: %s",
                             s->plan->at, strerror(-r));
+    unsigned discarded = zc_vfs_source_discarded(s->vfs);
+    if (discarded)
+        return zc_error_set(err, -EIO,
+                            "/%.300s is removed, but the store does not have %u empty file%s that "
+                            "it has rejected; the log has the names, so create any that you need "
+                            "again. 'zcache staged list' shows other unsent files",
+                            s->plan->at, discarded, discarded == 1 ? "" : "s");
     if (count.n == 0)
         return 0;
     return zc_error_set(
