@@ -75,6 +75,7 @@ struct zc_stage_source {
         _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
     } uploads;
     _Atomic enum zc_removal removal; /* private to this module */
+    unsigned discarded;              /* see zc_stage_detach_source */
 
     /* Callbacks that let the vfs update the names of staged files. */
     /* The file has been promoted to the cache as the version in `attr`, and accepts no more
@@ -120,7 +121,8 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
  * here on, zc_stage_await_removals waits for the source's unsent files. Does not block. */
 void zc_stage_hide_source(struct zc_stage_source *src);
 /* Last step: blocks until the stage has stopped using the source. Files that the store has refused
- * stay on disk until the source is added again. */
+ * stay on disk until the source is added again. If all of them are empty files that the store has
+ * rejected, they are discarded instead, and counted in src->discarded. */
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src);
 /* Cancels all uploads. Unsent files stay on disk with their recovery records. Returns their
  * number, without superseded fragments. */
@@ -429,14 +431,16 @@ bool zc_stage_has_invalid_files(struct zc_stage *s);
 struct zc_stage_change {
     const char *from, *to;
     pid_t group;     /* for a deletion: the caller's process group; 0: unknown */
+    uint64_t size;   /* for a deletion: the file's size */
     int64_t call_ns; /* optional: the source's timeout counts from this time */
-    /* Optional, for a deletion. Saves outside its directory's tree then do not fail the barrier.
+    /* Optional, for a deletion. Saves outside its directory's tree then do not cause -EIO.
      * While only they hold it up, this function is polled, and true ends it with -ECANCELED. */
     bool (*cancels)(void *user);
     bool deferred; /* that applies to the saves in that tree too */
 };
 /* Calls fn(0) once the store has the sealed saves that the change must not overtake, or fn(-EIO)
- * if one fails. precedence.c has the rules. The change's pointers must stay valid until then. */
+ * if one fails. A deletion gets -EDQUOT if a save of its own job has found the store full.
+ * precedence.c has the rules. The change's pointers must stay valid until then. */
 void zc_stage_barrier(struct zc_stage *s, const struct zc_stage_source *src,
                       struct zc_stage_change change, zc_staged_fn *fn, void *user);
 /* Notes that a call which began at this zc_now_ns() has created the file at `path`. */
