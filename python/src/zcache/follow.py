@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar, Union
 
 from . import _torchdata
+from ._proxy import BatchSamplerProxy, Proxy, is_torch
 
 AHEAD = 8192  # how many indices, or batches of indices, are read ahead
 Path = Union[str, "os.PathLike[str]"]
@@ -114,7 +115,7 @@ class _Epoch(Generic[Index]):
         self._owner = owner
         self._command = command
         self._started = False
-        if _is_stateful(owner.sampler):
+        if _is_stateful(owner.wrapped):
             self._restart()
             return
         self.state_dict = self._count  # StatefulDataLoader detects these two by attribute
@@ -125,13 +126,13 @@ class _Epoch(Generic[Index]):
             self._restart()
         if count := _torchdata.items_to_skip():
             self._restart()
-            self._random.append(_random_state(owner.sampler))
+            self._random.append(_random_state(owner.wrapped))
             self._fast_forward(count)
 
     def _restart(self) -> None:
         self._started = True
-        self._random = [_random_state(self._owner.sampler)]
-        self._inner = iter(self._owner.sampler)
+        self._random = [_random_state(self._owner.wrapped)]
+        self._inner = iter(self._owner.wrapped)
         self._drawn: deque[tuple[Index, Any]] = deque()
         self._given = self._sum = 0
         self._ended = False
@@ -144,8 +145,8 @@ class _Epoch(Generic[Index]):
         if not self._started:
             self._restart()
         if len(self._random) == 1:  # many samplers shuffle only at the first next()
-            self._random.append(_random_state(self._owner.sampler))
-        sampler: Any = self._owner.sampler
+            self._random.append(_random_state(self._owner.wrapped))
+        sampler: Any = self._owner.wrapped
         stateful = _is_stateful(sampler)
         while not self._ended and len(self._drawn) <= (AHEAD if self._command else 0):
             try:
@@ -174,11 +175,11 @@ class _Epoch(Generic[Index]):
 
     def _count(self) -> dict[str, Any]:
         if not self._started:
-            return {"given": 0, "sum": 0, "random": [_random_state(self._owner.sampler)]}
+            return {"given": 0, "sum": 0, "random": [_random_state(self._owner.wrapped)]}
         return {"given": self._given, "sum": self._sum, "random": self._random}
 
     def _skip(self, state: dict[str, Any]) -> None:
-        sampler = self._owner.sampler
+        sampler = self._owner.wrapped
         if set(state) != {"given", "sum", "random"}:
             raise ValueError(f"this state was not saved by follow() around a {type(sampler).__name__}")
         now = _random_state(sampler)
@@ -195,12 +196,11 @@ class _Epoch(Generic[Index]):
                              "torchdata.stateful_dataloader.sampler")
 
 
-class Follow(Generic[Index]):
+class Follow(Proxy, Generic[Index]):
     """The sampler wrapper that follow() returns."""
 
     def __init__(self, sampler: Iterable[Index], paths: Sequence[Paths] | Callable[[Any], Paths],
                  command: str = "zcache") -> None:
-        self.sampler = sampler
         self.state: Any = None  # the wrapped sampler's state after the last yielded index
         self._paths: Callable[[Any], Paths] = paths if callable(paths) else paths.__getitem__
         self._command = command
@@ -209,6 +209,23 @@ class Follow(Generic[Index]):
         if _is_stateful(sampler):  # StatefulDataLoader detects the two methods by attribute
             self.state_dict = self._state_dict
             self.load_state_dict = self._load_state_dict
+        self._targets = (sampler,)  # last, because it redirects assignments
+
+    @property
+    def wrapped(self) -> Any:
+        """The sampler or batch sampler that was passed to follow()."""
+        return self._targets[0]
+
+    @property
+    def sampler(self) -> Any:
+        return BatchSamplerProxy(self.wrapped) if is_torch(self.wrapped, "BatchSampler") else self.wrapped
+
+    @sampler.setter
+    def sampler(self, sampler: Any) -> None:
+        if is_torch(self.wrapped, "BatchSampler") and not is_torch(sampler, "BatchSampler"):
+            self.wrapped.sampler = sampler
+        else:
+            self._targets = (sampler,)
 
     @staticmethod
     def _end(running: list[_Command]) -> None:
@@ -233,24 +250,16 @@ class Follow(Generic[Index]):
         return _Epoch(self, self._running[0])
 
     def _state_dict(self) -> dict[str, Any]:
-        state: dict[str, Any] = self.state or self.sampler.state_dict()  # type: ignore[attr-defined]
+        state: dict[str, Any] = self.state or self.wrapped.state_dict()
         return state
 
     def _load_state_dict(self, state: dict[str, Any]) -> None:
         # The first release saved the position of the sampler, which had been read ahead, instead of the loader's.
         consumed = _torchdata.items_consumed()
-        if consumed is not None and any(c.__name__ == "StatefulDistributedSampler" for c in type(self.sampler).__mro__):
+        if consumed is not None and any(c.__name__ == "StatefulDistributedSampler" for c in type(self.wrapped).__mro__):
             state = {**state, "yielded": consumed}
-        self.sampler.load_state_dict(state)  # type: ignore[attr-defined]
+        self.wrapped.load_state_dict(state)
         self.state = state
-
-    def __len__(self) -> int:
-        return len(self.sampler)  # type: ignore[arg-type]
-
-    def __getattr__(self, name: str) -> Any:
-        if name.startswith("_") or name == "sampler":  # `sampler` is not set yet during copying or unpickling
-            raise AttributeError(name)
-        return getattr(self.sampler, name)
 
 
 def follow(sampler: Iterable[Index], paths: Sequence[Paths] | Callable[[Any], Paths],
@@ -263,5 +272,8 @@ def follow(sampler: Iterable[Index], paths: Sequence[Paths] | Callable[[Any], Pa
 
     The wrapper yields the same indices in the same order, also when a job resumes in the middle of an epoch: the
     state that StatefulDataLoader saves covers exactly the samples that it has consumed. zcache prefetches a window
-    of files ahead of the reader. Without a mount, or without the program, nothing is prefetched."""
+    of files ahead of the reader. Without a mount, or without the program, nothing is prefetched.
+
+    Training frameworks divide the samples among the ranks as they would without the wrapper. Around a
+    DistributedSampler, it is an instance of that sampler's class."""
     return Follow(sampler, paths, command)
