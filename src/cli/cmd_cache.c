@@ -4,8 +4,7 @@
 #include "data/cache/cache.h"
 #include "cli/cli.h"
 #include "cli/mounts.h"
-#include "control/client/place.h"
-#include "daemon/status.h"
+#include "cli/unsent.h"
 
 #include "base/json.h"
 #include "base/units.h"
@@ -18,8 +17,8 @@
 
 static const struct zc_opt cache_rows[] = {
     {"cache-dir", 0, ZC_OPT_PATH, ZC_CLI(cache_dir), "DIR",
-     "The directory that holds the caches, as given to 'zcache mount'. Default: the same as for "
-     "that command."},
+     "The directory that holds the caches, as given to 'zcache mount'. Default: ZCACHE_CACHE_DIR, "
+     "or that command's default."},
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
     {"max-age", 0, ZC_OPT_DURATION, ZC_CLI(max_age), "TIME",
      "prune: remove caches that have not been used for this long."},
@@ -100,22 +99,26 @@ static void cache_print(const json_t *v)
 static int cache_list(struct zc_cli *c, const char *dir)
 {
     zc_autolist struct zc_mounted_list mounts = {0};
+    zc_autounsent struct zc_unsent staged = {0};
     json_auto_t *list = json_array(), *unsent = json_array();
     int r = zc_mounted_query(CACHE_ASK_MS, &mounts, &c->err);
     if (r == 0)
         r = zc_cache_dirs(dir, cache_add, &(struct cache_listing){list, &mounts}, &c->err);
     if (r == 0)
-        r = zc_status_add_all_staged_files(dir, unsent);
+        r = zc_unsent_scan(dir, &staged, &c->err);
+    for (size_t i = 0; i < staged.n; i++)
+        json_array_extend(unsent, staged.dirs[i].files);
     if (r == 0 && c->json) {
         json_auto_t *all = json_pack("{s:o s:O s:O}", "dir", zc_json_string(dir), "caches", list,
                                      "unsent", unsent);
+        unsent_add_json(&staged, all);
         zc_cli_json(all);
     } else if (r == 0) {
         for (size_t i = 0; i < json_array_size(list); i++)
             cache_print(json_array_get(list, i));
         if (json_array_size(list) == 0)
             printf("there are no caches in %s\n", dir);
-        zc_unsent_print(unsent);
+        unsent_print_all(&staged);
     }
     return r;
 }
@@ -240,7 +243,7 @@ int zc_cmd_cache(struct zc_cli *c)
     const char *wrong = cache_usage_error(c, verb, by_age || by_size);
     if (wrong)
         return zc_cli_usage(c, "%s", wrong);
-    int status = zc_place_cache(c->cache_dir, &dir, &c->err);
+    int status = unsent_cache_dir(c->cache_dir, &dir, &c->err);
     if (status < 0)
         return status;
     if (verb == CACHE_LIST)

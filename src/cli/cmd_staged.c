@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The `zcache staged` command: lists, retries, saves or drops files that are not in the store
- * yet. */
+/* The `zcache staged` command: lists, retries, saves or drops files that are not in the store yet.
+ * It asks the daemon of a mount point, or works on a staging directory that no mount has. */
 #include "cli/cli.h"
+#include "cli/staged_list.h"
+#include "cli/unsent.h"
+#include "control/client/place.h"
+#include "control/client/target.h"
 
 #include "base/json.h"
 #include "base/units.h"
@@ -15,47 +19,30 @@
 
 static const struct zc_opt staged_rows[] = {
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL, "list: print one JSON object."},
+    {"check", 0, ZC_OPT_FLAG, ZC_CLI(check), NULL,
+     "list: exit with 1 unless the store is known to have all files."},
+    {"cache-dir", 0, ZC_OPT_PATH, ZC_CLI(cache_dir), "DIR",
+     "list without MOUNTPOINT: search only this cache directory. Default: the default of 'zcache "
+     "mount', ZCACHE_CACHE_DIR, and those of the running mounts."},
+    {"options", 'o', ZC_OPT_STRING, ZC_CLI(options), "LIST",
+     "retry of a DIR: options of the source that override the recorded ones, such as "
+     "profile=ml,write-timeout=1m."},
 };
 const struct zc_opt_table zc_staged_table = {staged_rows, ZC_ARRAY_SIZE(staged_rows)};
 
-static void staged_print(const json_t *file)
+/* Returns the absolute path of the staging directory that `word` names, which the caller frees.
+ * Returns NULL for any other word, including a mount point with a similar name. */
+static char *staged_directory(const char *word)
 {
-    char size[24], age[24];
-    const char *error = zc_json_text(file, "error");
-    zc_format_size(zc_json_count(file, "size"), size, sizeof(size));
-    snprintf(age, sizeof(age), "%.0f s", zc_json_real(file, "age_s"));
-    printf("%s  %9s  %8s  %s%s%s%s%s\n", zc_json_text(file, "id"), size, age,
-           zc_json_text(file, "path"), zc_json_flag(file, "writing") ? " (open)" : "",
-           zc_json_flag(file, "left") ? " (of an earlier mount)" : "", *error ? ": " : "", error);
-}
-
-void zc_unsent_print(const json_t *files)
-{
-    const json_t *file;
-    size_t i, n = json_array_size(files);
-    if (n)
-        printf("%zu file%s that the store does not have:\n", n, n == 1 ? "" : "s");
-    json_array_foreach(files, i, file)
-    {
-        staged_print(file);
-        printf("  of %s, in %s\n", zc_json_text(file, "source"), zc_json_text(file, "file"));
-    }
-}
-
-static int staged_list(struct zc_cli *c, const char *mount)
-{
-    json_auto_t *v = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, &c->err);
-    const json_t *files = json_object_get(v, "files"), *file;
-    size_t i;
-    if (!v)
-        return c->err.code;
-    if (c->json)
-        zc_cli_json(v);
-    else if (json_array_size(files) == 0)
-        puts("the store has all files that programs wrote");
-    else
-        json_array_foreach(files, i, file) staged_print(file);
-    return 0;
+    zc_autofree char *name = strdup(word), *path = NULL;
+    for (size_t n = name ? strlen(name) : 0; n > 1 && name[n - 1] == '/';)
+        name[--n] = '\0';
+    if (!name || !zc_unsent_is_dir(name))
+        return NULL;
+    zc_automnts struct zc_mnts mnts = {0};
+    if (zc_mnts_read_with_servers(&mnts, NULL) == 0 && zc_target_mount(&mnts, word, NULL))
+        return NULL;
+    return zc_place_absolute(name, &path, NULL) == 0 ? zc_steal_ptr(&path) : NULL;
 }
 
 /* Returns the file with this id in a list of staged files, or NULL. */
@@ -75,12 +62,15 @@ static void staged_print_replaced(const json_t *file, const json_t *replaced)
 {
     char old[24], new[24];
     const char *error = zc_json_text(file, "error");
-    fprintf(stderr, "zcache: overwrote '%s' in the store (%s, saved %.0f s ago) with %s%s%s\n",
-            zc_json_text(file, "path"),
+    fputs("zcache: overwrote '", stderr);
+    unsent_print_text(stderr, zc_json_text(file, "path"));
+    fprintf(stderr, "' in the store (%s, saved %.0f s ago) with %s%s",
             zc_format_size(zc_json_count(replaced, "size"), old, sizeof(old)),
             zc_json_real(replaced, "age_s"),
             zc_format_size(zc_json_count(file, "size"), new, sizeof(new)),
-            *error ? " from the quarantine: " : "", error);
+            *error ? " from the quarantine: " : "");
+    unsent_print_text(stderr, error);
+    fputc('\n', stderr);
 }
 
 /* `list` has the staged files before the command, and may be NULL. */
@@ -91,6 +81,79 @@ static int staged_act(const char *mount, const char *route, const char *id, cons
     if (json_object_get(v, "replaced"))
         staged_print_replaced(staged_find(list, id), json_object_get(v, "replaced"));
     return v ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
+}
+
+/* Returns the files of a staging directory as a daemon lists its own, or NULL with a message. */
+static json_t *directory_list(const char *dir, struct zc_error *err)
+{
+    zc_autounsent struct zc_unsent all = {0};
+    if (zc_unsent_read(dir, &all, err) < 0)
+        return NULL;
+    json_t *list =
+        json_pack("{s:o}", "files", all.n ? json_incref(all.dirs[0].files) : json_array());
+    if (!list)
+        zc_error_set(err, -ENOMEM, "out of memory");
+    return list;
+}
+
+struct directory_job {
+    const json_t *before; /* the list of files before the command */
+    int status;
+};
+
+static void directory_failed(void *user, const char *message)
+{
+    struct directory_job *job = user;
+    job->status = zc_cli_fail(ZC_EXIT_FAIL, "%s", message);
+}
+
+static void directory_replaced(void *user, const char *id, const json_t *stored)
+{
+    const struct directory_job *job = user;
+    staged_print_replaced(staged_find(job->before, id), stored);
+}
+
+/* Reports the result of an upload from the files that remain. It has failed if a confirmed file
+ * remains, or if it has found nothing to do about the others. */
+static int directory_report(const char *dir, const struct directory_job *job, struct zc_error *err)
+{
+    zc_autounsent struct zc_unsent after = {0};
+    int r = zc_unsent_read(dir, &after, err);
+    if (r < 0)
+        return r;
+    json_auto_t *remaining = json_pack("{s:O*}", "files", after.n ? after.dirs[0].files : NULL);
+    const json_t *files = json_object_get(job->before, "files");
+    size_t done = 0, missed = 0;
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        const json_t *file = json_array_get(files, i);
+        bool remains = staged_find(remaining, zc_json_text(file, "id")) != NULL;
+        done += !remains;
+        missed += remains && zc_json_flag(file, "confirmed");
+    }
+    printf("%zu of %zu files remain staged\n", json_array_size(files) - done,
+           json_array_size(files));
+    unsent_warn(&after);
+    bool idle = done == 0 && after.n && unsent_count(&after.dirs[0]);
+    return missed || idle ? ZC_EXIT_FAIL : job->status;
+}
+
+static int directory_act(struct zc_cli *c, const char *dir, bool retry)
+{
+    json_auto_t *before = directory_list(dir, &c->err);
+    if (!before)
+        return c->err.code;
+    struct directory_job job = {.before = before};
+    const struct zc_unsent_request req = {.dir = dir,
+                                          .ids = c->args.pos + 2,
+                                          .options = c->options,
+                                          .failed = directory_failed,
+                                          .replaced = directory_replaced,
+                                          .user = &job};
+    signal(SIGPIPE, SIG_IGN);
+    int r = retry ? zc_unsent_upload(&req, &c->err) : zc_unsent_drop(&req, &c->err);
+    if (r < 0)
+        return r;
+    return retry ? directory_report(dir, &job, &c->err) : job.status;
 }
 
 /* Copies a staging file to a new file, and syncs the copy. */
@@ -106,9 +169,11 @@ static int staged_copy(const char *from, const char *to)
     return n < 0 || fsync(out) < 0 ? -errno : 0;
 }
 
-static int staged_save(const char *mount, const char *id, const char *to, struct zc_error *err)
+/* `dir` is the staging directory if `mount` names one, and otherwise NULL. */
+static int staged_save(const char *mount, const char *dir, const char *id, const char *to,
+                       struct zc_error *err)
 {
-    json_auto_t *v = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, err);
+    json_auto_t *v = dir ? directory_list(dir, err) : zc_cli_get(mount, ZCACHE_CONTROL_STAGED, err);
     if (!v)
         return err->code;
     const json_t *file = staged_find(v, id);
@@ -131,21 +196,41 @@ static int staged_save(const char *mount, const char *id, const char *to, struct
     return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r)) : 0;
 }
 
+/* Returns the usage error for an option that would have no effect, or NULL. */
+static const char *staged_misplaced_option(const struct zc_cli *c, const char *verb,
+                                           const char *dir)
+{
+    bool lists = strcmp(verb, "list") == 0;
+    if (c->check && !lists)
+        return "--check is an option of 'staged list'";
+    if (c->cache_dir && (!lists || c->args.n_pos > 1))
+        return "--cache-dir is an option of 'staged list' without a MOUNTPOINT";
+    if (c->options && (!dir || strcmp(verb, "retry") != 0))
+        return "-o is an option of 'staged retry' with a staging directory";
+    return NULL;
+}
+
 int zc_cmd_staged(struct zc_cli *c)
 {
     char **pos = c->args.pos;
     size_t n = c->args.n_pos;
     const char *word = zc_cli_verb(n ? pos[0] : "");
-    bool retry = strcmp(word, "retry") == 0;
+    bool retry = strcmp(word, "retry") == 0, drop = strcmp(word, "drop") == 0;
+    zc_autofree char *dir = n > 1 ? staged_directory(pos[1]) : NULL;
     int status = ZC_EXIT_OK;
-    if (strcmp(word, "list") == 0 && n == 2)
-        return staged_list(c, pos[1]);
+    const char *wrong = staged_misplaced_option(c, word, dir);
+    if (wrong)
+        return zc_cli_usage(c, "%s", wrong);
+    if (strcmp(word, "list") == 0 && n <= 2)
+        return staged_list(c, pos[1], dir);
     if (strcmp(word, "save") == 0 && n == 4)
-        return staged_save(pos[1], pos[2], pos[3], &c->err);
-    if ((!retry && strcmp(word, "drop") != 0) || n < 3)
+        return staged_save(pos[1], dir, pos[2], pos[3], &c->err);
+    if (dir && (retry || (drop && n >= 3)))
+        return directory_act(c, dir, retry);
+    if ((!retry && !drop) || n < 3)
         return zc_cli_usage(
-            c, "staged takes 'list MOUNTPOINT', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
-               "ID FILE' or 'drop MOUNTPOINT ID...'");
+            c, "staged takes 'list [MOUNTPOINT]', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
+               "ID FILE' or 'drop MOUNTPOINT ID...'; a staging directory may replace MOUNTPOINT");
     const char *route = retry ? ZCACHE_CONTROL_STAGED_RETRY : ZCACHE_CONTROL_STAGED_DROP;
     json_auto_t *list =
         retry ? zc_cli_get(pos[1], ZCACHE_CONTROL_STAGED, &(struct zc_error){0}) : NULL;

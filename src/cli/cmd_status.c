@@ -6,8 +6,8 @@
 #include "cli/mounts.h"
 #include "cli/progress.h"
 #include "cli/status.h"
+#include "cli/unsent.h"
 #include "control/client/ctl_path.h"
-#include "control/client/place.h"
 #include "control/client/target.h"
 #include "daemon/status.h"
 
@@ -285,6 +285,15 @@ static void status_add_path(const struct zc_mounted *m, const char *rel)
         json_object_set(m->v, "paths", rows);
 }
 
+/* Adds to a mount's status the unmounted instances in its cache directory that have staged files. */
+static void status_add_unmounted(json_t *v, struct zc_unsent *unmounted)
+{
+    zc_autofree char *cache_dir = unsent_cache_dir_of(v);
+    if (cache_dir && access(cache_dir, R_OK) == 0) /* else the mount is another user's */
+        unsent_find(cache_dir, geteuid(), unmounted);
+    unsent_add_json(unmounted, v);
+}
+
 static int status_one(struct zc_cli *c, const struct zc_mnts *mnts)
 {
     /* A mount point is looked for by its name first: a dead one cannot be looked at, and the look
@@ -301,37 +310,29 @@ static int status_one(struct zc_cli *c, const struct zc_mnts *mnts)
         return r < 0 ? r : status_since(c, one.v);
     if (r == 0 && rel && *rel)
         status_add_path(&one, rel);
-    if (c->json)
+    zc_autounsent struct zc_unsent unmounted = {0};
+    if (r == 0 && !(rel && *rel))
+        status_add_unmounted(one.v, &unmounted);
+    if (c->json) {
         zc_cli_json(one.v);
-    else if (r == 0)
+    } else if (r == 0) {
         status_print(one.v);
+        unsent_warn(&unmounted);
+    }
     return r;
 }
 
-/* Does one of the mounts have the file? It is in that one's lines. */
-static bool status_has(const struct zc_mounted_list *all, const char *file)
-{
-    for (size_t i = 0; i < all->n; i++) {
-        const char *dir = zc_json_text(all->m[i].v, "cache.dir");
-        if (*dir && strncmp(file, dir, strlen(dir)) == 0 && file[strlen(dir)] == '.')
-            return true;
-    }
-    return false;
-}
-
-/* What earlier mounts with the default cache directory could not send. */
+/* Prints the staged files that the status of no mount covers. */
 static void status_unsent(const struct zc_mounted_list *all)
 {
-    zc_autofree char *dir = NULL;
-    json_auto_t *files = json_array();
-    if (zc_place_cache(NULL, &dir, NULL) == 0)
-        zc_status_add_all_staged_files(dir, files);
-    for (size_t i = json_array_size(files); i-- > 0;)
-        if (status_has(all, zc_json_text(json_array_get(files, i), "file")))
-            json_array_remove(files, i);
-    if (all->n && json_array_size(files))
+    zc_autounsent struct zc_unsent unsent = {0};
+    size_t n = 0;
+    unsent_find_unserved(NULL, all, &unsent);
+    for (size_t i = 0; i < unsent.n; i++)
+        n += json_array_size(unsent.dirs[i].files) + unsent.dirs[i].unreadable;
+    if (all->n && n)
         putchar('\n');
-    zc_unsent_print(files);
+    unsent_print_all(&unsent);
 }
 
 static int status_all(struct zc_cli *c)
@@ -347,6 +348,9 @@ static int status_all(struct zc_cli *c)
         } else if (!c->json) {
             fputs(shown++ ? "\n" : "", stdout);
             status_print(m->v);
+        } else {
+            zc_autounsent struct zc_unsent unmounted = {0};
+            status_add_unmounted(m->v, &unmounted);
         }
     }
     if (c->json)

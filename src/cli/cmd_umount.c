@@ -10,14 +10,17 @@
 #include "control/client/client.h"
 #include "cli/holders.h"
 #include "cli/mounts.h"
+#include "cli/unsent.h"
+#include "control/client/ctl_path.h"
 #include "control/client/exit_note.h"
 #include "control/client/place.h"
 #include "control/client/target.h"
-#include "daemon/status.h"
 
 #include "base/json.h"
+#include "base/path.h"
 #include "base/pidfd.h"
 #include "base/proc.h"
+#include "base/text.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -86,6 +89,7 @@ struct umount_job {
     char *point;
     unsigned major, minor; /* of the mount's device */
     char *sock;            /* of the daemon; NULL: none was found */
+    uid_t uid;             /* the mounting user */
     pid_t pid;
     int pidfd;
     json_t *status; /* as the daemon told it before; NULL: it did not */
@@ -243,23 +247,33 @@ static bool umount_moved(const char *sock, pid_t pid)
     return now != 0 && now != pid;
 }
 
-/* The mount has ended. Does the store have what programs wrote? */
+/* Fails if the daemon, which has exited, has left files that the store does not have. */
 static int umount_ended(const struct umount_job *j)
 {
-    const char *cache = zc_json_text(j->status, "cache.dir");
-    json_auto_t *files = json_array();
-    if (*cache && json_object_get(j->status, "stage"))
-        zc_status_add_staged_files(cache, files);
-    size_t n = 0;
-    for (size_t i = 0; i < json_array_size(files); i++)
-        n += !zc_json_flag(json_array_get(files, i), "superseded");
+    zc_autounsent struct zc_unsent left = {0};
+    zc_autofree char *cache_dir = unsent_cache_dir_of(j->status);
+    zc_autofree char *dir =
+        zc_text_format("%s" ZC_STAGING_SUFFIX, zc_json_text(j->status, "cache.dir"));
+    if (cache_dir && dir && json_object_get(j->status, "stage"))
+        zc_unsent_read(dir, &left, NULL);
+    size_t n = left.n ? unsent_count_files(left.dirs[0].files) : 0;
     if (n == 0)
         return ZC_EXIT_OK;
     return zc_cli_fail(ZC_EXIT_FAIL,
                        "'%s' is unmounted, but the store does not have %zu file%s that "
-                       "applications wrote; 'zcache cache list --cache-dir %.*s' shows the staged "
-                       "files, which the next mount of the source can upload",
-                       j->point, n, n == 1 ? "" : "s", (int)(strrchr(cache, '/') - cache), cache);
+                       "applications wrote; 'zcache cache list --cache-dir %s' shows the staged "
+                       "files",
+                       j->point, n, n == 1 ? "" : "s", cache_dir);
+}
+
+/* Adds the unmounted instances in the mount's cache directory to `all`. If the daemon has not named
+ * that directory, as after a crash, it searches the one that a new mount would use. */
+static void umount_find_unsent(const struct umount_job *j, struct zc_unsent *all)
+{
+    zc_autofree char *cache_dir = unsent_cache_dir_of(j->status);
+    if (!j->point || (!cache_dir && unsent_cache_dir(NULL, &cache_dir, NULL) < 0))
+        return;
+    unsent_find(cache_dir, j->uid, all);
 }
 
 static void umount_job_free(struct umount_job *j)
@@ -306,6 +320,7 @@ static int umount_find(const char *path, struct umount_job *j, struct zc_error *
             err, -EPERM, "'%s' was mounted by user %u, and only that user and root may unmount it",
             m->point, (unsigned)m->uid);
     j->point = strdup(m->point);
+    j->uid = m->uid;
     j->server = m->server;
     j->major = m->major;
     j->minor = m->minor;
@@ -442,6 +457,12 @@ static int umount_busy(const struct umount_job *j, const struct zc_cli *c)
         return zc_cli_fail(ZC_EXIT_OK, "'%s' is in use, and was remounted read-only", j->point);
     if (umount_report_holders(j->point, j->pid))
         return ZC_EXIT_FAIL;
+    char found[PATH_MAX];
+    if (zc_proc_uses(getpid(), j->point, found))
+        return zc_cli_fail(ZC_EXIT_FAIL,
+                           "'%s' is in use by this command itself, which has %s open: redirect its "
+                           "input and output elsewhere, or use --force",
+                           j->point, found);
     if (umount_daemon_holds(j))
         return zc_cli_fail(ZC_EXIT_FAIL,
                            "'%s' is in use by its daemon (process %d); try again, or use --force",
@@ -509,25 +530,52 @@ static int umount_end(const struct umount_job *j, const struct zc_cli *c)
     return ZC_EXIT_FAIL;
 }
 
+/* A working directory in a mount would keep it busy, so this leaves such a directory and returns its
+ * path, which the caller frees. Otherwise it returns NULL. */
+static char *umount_leave_mounts(void)
+{
+    zc_automnts struct zc_mnts mnts = {0};
+    zc_autofree char *cwd = getcwd(NULL, 0);
+    if (!cwd || zc_mnts_read(&mnts, NULL) < 0)
+        return NULL;
+    for (size_t i = 0; i < mnts.n; i++) {
+        if (zc_mnt_is_ours(&mnts.m[i]) && zc_path_below(cwd, mnts.m[i].point))
+            return chdir("/") == 0 ? zc_steal_ptr(&cwd) : NULL;
+    }
+    return NULL;
+}
+
 /* All are unmounted before any daemon is waited for: one that still sends files holds up no other
    one, and the daemon of a mount that is in two places ends once both are gone. With --all a line
    is printed for each that went well. */
 static int umount_run(char *const *paths, size_t n, const struct zc_cli *c)
 {
     zc_autofree struct umount_job *jobs = calloc(n + 1, sizeof(*jobs));
+    zc_autounsent struct zc_unsent unmounted = {0};
+    zc_autofree char *cwd = umount_leave_mounts();
     int status = ZC_EXIT_OK;
     if (!jobs)
         return -ENOMEM;
-    for (size_t i = 0; i < n; i++)
-        jobs[i].exit = umount_begin(paths[i], c, &jobs[i]);
+    for (size_t i = 0; i < n; i++) {
+        bool relative = cwd && *paths[i] && *paths[i] != '/' && !zc_is_server_name(paths[i]);
+        zc_autofree char *path =
+            relative ? zc_text_format("%s/%s", cwd, paths[i]) : strdup(paths[i]);
+        jobs[i] = (struct umount_job){.pidfd = -1};
+        jobs[i].exit =
+            path ? umount_begin(path, c, &jobs[i]) : zc_cli_fail(ZC_EXIT_FAIL, "out of memory");
+    }
     for (size_t i = 0; i < n; i++) {
         int one = jobs[i].since_ns ? umount_end(&jobs[i], c) : jobs[i].exit;
         if (one == ZC_EXIT_OK && c->all)
             printf("%s: %s\n", paths[i], jobs[i].server ? "stopped" : "unmounted");
         fflush(stdout);
         status = ZC_MAX(status, one);
+    }
+    for (size_t i = 0; i < n; i++) {
+        umount_find_unsent(&jobs[i], &unmounted);
         umount_job_free(&jobs[i]);
     }
+    unsent_warn(&unmounted);
     return status;
 }
 

@@ -6,6 +6,7 @@
  */
 #include "cli/cli.h"
 #include "cli/mount_job.h"
+#include "cli/unsent.h"
 #include "daemon/status.h"
 #include "control/client/place.h"
 
@@ -68,12 +69,23 @@ static int mount_ready_pipe(void *user, const char *words)
     return r;
 }
 
+/* Warns of the staged files in the cache directory that neither this mount nor another one has. */
+static void mount_warn_of_unsent(const struct mount_job *j)
+{
+    zc_autounsent struct zc_unsent unmounted = {0};
+    if (j->cfg.handover_fd && !j->cfg.kept) /* nobody reads the output of an upgrade */
+        return;
+    unsent_find(j->cache_dir, geteuid(), &unmounted);
+    unsent_warn(&unmounted);
+}
+
 static int mount_ready_foreground(void *user, const char *words)
 {
     const struct mount_job *j = user;
     const struct zc_plan *p = &j->plan;
     zc_notify("READY=1\nSTATUS=%s at %s", zc_plan_is_single(p) ? p->s[0]->text : "several sources",
               j->point);
+    mount_warn_of_unsent(j);
     return 0;
 }
 
@@ -268,6 +280,7 @@ static int mount_fork(struct mount_job *j)
         if (geteuid() == 0 && j->cfg.device < 0 && !j->cfg.server && mount_writes(j))
             zc_place_enter(j->point);
         mount_notes(j);
+        mount_warn_of_unsent(j);
         if (j->cfg.server)
             printf("serving as %s; stop it with 'zcache umount %s'\n", j->point, j->point);
     }

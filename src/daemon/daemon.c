@@ -16,6 +16,7 @@
 #include "daemon/manifest_loader.h"
 #include "daemon/source_record.h"
 #include "daemon/source_startup.h"
+#include "daemon/staging_dir.h"
 #include "daemon/status.h"
 
 #include "base/buf.h"
@@ -119,10 +120,14 @@ static int daemon_stage(struct zc_daemon *d, struct zc_error *err)
     struct zc_cache_stats cache;
     if (!daemon_is_writable(d))
         return 0;
-    zc_cache_get_stats(d->cache, &cache);
-    zc_autofree char *dir = zc_text_format("%s.staged", cache.dir);
-    if (!dir)
-        return zc_error_set(err, -ENOMEM, "no memory");
+    const char *dir = d->cfg->resume.staging_dir;
+    if (!dir) {
+        zc_cache_get_stats(d->cache, &cache);
+        dir = d->staging_dir = zc_text_format("%s" ZC_STAGING_SUFFIX, cache.dir);
+        int r = dir ? zc_staging_prepare(d, err) : zc_error_set(err, -ENOMEM, "no memory");
+        if (r < 0)
+            return r;
+    }
     struct zc_stage_config stage = {.dir = dir,
                                     .cache = d->cache,
                                     .fetch = d->fetch,
@@ -259,6 +264,10 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_frontend_stop(d);
     if (d->stage)
         d->unsent = zc_stage_stop(d->stage);
+    if (d->unsent) { /* a cleaner of empty directories may have removed the earlier record */
+        zc_list_each (const struct zc_daemon_source, src, &d->sources, link)
+            zc_staging_record(d, src);
+    }
     if (d->vfs)
         zc_vfs_free(d->vfs);
     zc_stage_free(d->stage);
@@ -279,6 +288,7 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_frontend_free(d);
     zc_locks_free(d->locks);
     free(d->configured_sources);
+    free(d->staging_dir);
     free(d->name);
 }
 
@@ -513,6 +523,28 @@ static void daemon_destroy(struct zc_daemon *d)
     pthread_rwlock_destroy(&d->changing);
 }
 
+/* Gives an opened source the identity and credentials of the files that it is to upload. */
+static int embedded_resume(const struct zc_daemon_resume *resume, struct zc_daemon_source *s,
+                           struct zc_error *err)
+{
+    if (s->legacy_identity && strcmp(s->legacy_identity, resume->identity) == 0) {
+        free(s->identity);
+        s->identity = zc_steal_ptr(&s->legacy_identity);
+    }
+    if (strcmp(s->identity, resume->identity) != 0)
+        return zc_error_set(err, -EINVAL,
+                            "the options or the environment select %.300s instead: remove the "
+                            "setting of that endpoint",
+                            s->identity);
+    if (!resume->credentials) {
+        s->be->tenant = false; /* a tenant would quarantine files that name no credentials */
+        return 0;
+    }
+    free(s->credentials);
+    s->credentials = strdup(resume->credentials);
+    return s->credentials ? 0 : zc_error_set(err, -ENOMEM, "out of memory");
+}
+
 int zc_embedded_start(const struct zc_daemon_config *cfg, struct zc_embedded *out,
                       struct zc_error *err)
 {
@@ -522,7 +554,9 @@ int zc_embedded_start(const struct zc_daemon_config *cfg, struct zc_embedded *ou
     *d = (struct zc_daemon){.cfg = cfg, .started_ns = zc_now_ns()};
     daemon_init(d);
     int r = zc_daemon_sources_open(d, err);
-    const struct zc_daemon_source *source = r == 0 ? d->opened[0] : NULL;
+    struct zc_daemon_source *source = r == 0 ? d->opened[0] : NULL;
+    if (source && cfg->resume.identity)
+        r = embedded_resume(&cfg->resume, source, err);
     if (r == 0)
         r = daemon_cache(d, err);
     if (r == 0)
@@ -535,7 +569,7 @@ int zc_embedded_start(const struct zc_daemon_config *cfg, struct zc_embedded *ou
                                 .files = zc_frontend_files(d),
                                 .vfs = d->vfs,
                                 .stage = d->stage,
-                                .be = source->be};
+                                .be = source ? source->be : NULL};
     return 0;
 }
 
@@ -608,8 +642,8 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
     if (r == 0 && d.unsent)
         r = zc_error_set(
             err, -EIO,
-            "%s: the store does not have %u file%s that applications wrote; 'zcache cache list "
-            "--cache-dir %s' shows the staged files, which the next mount of the source can upload",
+            "%s: the store does not have %u file%s that applications wrote; 'zcache staged list "
+            "--cache-dir %s' shows them, and the 'zcache staged retry' command that uploads them",
             cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
     if (r == 0 && d.lost_attrs.code)
         r = zc_error_set(err, d.lost_attrs.code, "%s", d.lost_attrs.text);

@@ -19,6 +19,13 @@ struct zc_daemon_config {
     /* Receives one line about a long wait before the mount is ready, on any thread; may be NULL. */
     void (*waiting)(void *user, const char *line);
     void *waiting_user;
+    /* For an embedded daemon that takes the place of an earlier mount; otherwise all NULL. */
+    struct zc_daemon_resume {
+        const char *staging_dir; /* locked by the caller */
+        /* As in the files' records. The plan's source must have this identity, and takes over the
+         * files of these credentials whatever its own are. Either may be NULL. */
+        const char *identity, *credentials;
+    } resume;
 };
 
 /* The environment variable that passes the number of the handover socket to the new daemon. */

@@ -101,6 +101,7 @@ struct zc_daemon {
     struct zc_fetch *fetch;
     struct zc_reuse *reuse; /* NULL with --no-dedup */
     struct zc_stage *stage; /* NULL if the mount is read-only */
+    char *staging_dir;      /* see staging_dir.h; NULL if read-only, or with cfg->resume */
     unsigned unsent;        /* set at shutdown: the number of files that were not uploaded */
     struct zc_vfs *vfs;
     struct zc_locks *locks; /* NULL if the kernel keeps all locks */

@@ -18,6 +18,7 @@
 #include "daemon/manifest_loader.h"
 #include "daemon/meter.h"
 #include "daemon/source_record.h"
+#include "daemon/staging_dir.h"
 
 #include "backend/layers/layers.h"
 #include "backend/manifest.h"
@@ -414,6 +415,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
     int r = zc_vfs_source_add(d->vfs, &cfg, &s->vfs, err);
     if (r < 0)
         return r;
+    zc_staging_record(d, s);
     pthread_mutex_lock(&d->sources_lock);
     zc_list_push_back(&d->sources, &s->link);
     /* Under the lock: once it is in the list somebody may remove it. */
@@ -624,6 +626,8 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
         zc_views_update(d);
     int saved = zc_attributes_flush(s, err);
     r = source_check_unsent(d, s, err);
+    if (r == 0)
+        zc_staging_forget(d, s);
     zc_daemon_source_close(s);
     return r < 0 ? r : saved;
 }

@@ -1,55 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Control socket operations on unsent staged files: list, retry and drop. */
-#include "daemon/internal.h"
-#include "daemon/status.h"
+#include "daemon/staged.h"
+
+#include "daemon/unsent.h"
 #include "base/json.h"
-#include "base/text.h"
 #include "base/thread.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <string.h>
 
-static int staged_row(void *user, const struct zc_staged_info *i)
+json_t *zc_staged_json(const struct zc_staged_info *i)
 {
-    json_t *list = user;
     double age = i->since_ns ? (double)(zc_wall_ns() - i->since_ns) / 1e9 : 0;
-    return json_array_append_new(
-        list,
-        json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:b s:o* s:o*}", "id", i->id,
-                  "path", zc_json_string(i->path), "source", zc_json_string(i->source), "file",
-                  zc_json_string(i->file), "size", (json_int_t)i->size, "sent", (json_int_t)i->sent,
-                  "away", (json_int_t)i->nonresident, "age_s", age > 0 ? age : 0, "writing",
-                  i->writing, "uploading", i->uploading, "left", i->inherited, "superseded",
-                  i->superseded, "error", *i->error ? zc_json_string(i->error) : NULL,
-                  "credentials", i->credentials ? zc_json_string(i->credentials) : NULL));
+    return json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:b s:o* s:o*}", "id", i->id,
+                     "path", zc_json_string(i->path), "source", zc_json_string(i->source), "file",
+                     zc_json_string(i->file), "size", (json_int_t)i->size, "sent",
+                     (json_int_t)i->sent, "away", (json_int_t)i->nonresident, "age_s",
+                     age > 0 ? age : 0, "writing", i->writing, "uploading", i->uploading, "left",
+                     i->inherited, "superseded", i->superseded, "error",
+                     *i->error ? zc_json_string(i->error) : NULL, "credentials",
+                     i->credentials ? zc_json_string(i->credentials) : NULL);
 }
 
-/* ------------------------------------------------------------------ listing without a mount */
-
-#define LEFT_SUFFIX ".staged"
-
-int zc_status_add_staged_files(const char *cache, json_t *files)
+static int staged_row(void *list, const struct zc_staged_info *i)
 {
-    zc_autofree char *dir = zc_text_format("%s" LEFT_SUFFIX, cache);
-    return dir ? zc_stage_inspect(dir, staged_row, files) : -ENOMEM;
-}
-
-int zc_status_add_all_staged_files(const char *cache_dir, json_t *files)
-{
-    DIR *d = opendir(cache_dir);
-    int r = 0;
-    if (!d)
-        return errno == ENOENT ? 0 : -errno;
-    for (struct dirent *e; r == 0 && (e = readdir(d)) != NULL;) {
-        size_t n = strlen(e->d_name), suffix = strlen(LEFT_SUFFIX);
-        if (n <= suffix || strcmp(e->d_name + n - suffix, LEFT_SUFFIX) != 0)
-            continue;
-        zc_autofree char *dir = zc_text_format("%s/%s", cache_dir, e->d_name);
-        r = dir ? zc_stage_inspect(dir, staged_row, files) : -ENOMEM;
-    }
-    closedir(d);
-    return r;
+    return json_array_append_new(list, zc_staged_json(i));
 }
 
 /* ------------------------------------------------------------------ retry and drop */
@@ -85,14 +60,11 @@ static int staged_retry(struct zc_daemon *d, const char *id)
     return w.err;
 }
 
-static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc_error *err)
+/* Sets the message for the result `r` of a retry or a drop, and returns `r`. */
+static int staged_explain(int r, const char *id, struct zc_error *err)
 {
-    int r = -ENOENT;
-    if (d->stage)
-        r = retry ? staged_retry(d, id) : zc_stage_drop(d->stage, id);
     if (r == -ENOENT)
-        return zc_error_set(
-            err, r, "no staged file has the id '%.60s'; 'zcache staged list' shows the IDs", id);
+        return zc_error_set(err, r, ZC_STAGED_UNKNOWN_ID, id);
     if (r == -ENXIO)
         return zc_error_set(err, r,
                             "the mount has no writable source with the URL and credentials of the "
@@ -103,7 +75,8 @@ static int staged_act(struct zc_daemon *d, const char *id, bool retry, struct zc
         return zc_error_set(err, r, "an application is still writing the file %.60s: stop it first",
                             id);
     return r < 0 ? zc_error_set(err, r,
-                                "cannot upload the file %.60s (%s); the log has the cause, and the "
+                                "cannot upload the file %.60s (%s); 'zcache staged list' shows the "
+                                "cause, and the "
                                 "file stays on the local disk",
                                 id, strerror(-r))
                  : 0;
@@ -119,12 +92,30 @@ static json_t *staged_target(struct zc_daemon *d, const char *id)
     return json_pack("{s:I s:f}", "size", (json_int_t)stored.size, "age_s", ZC_MAX(age, 0.0));
 }
 
+int zc_daemon_staged_retry(struct zc_daemon *d, const char *id, json_t **replaced,
+                           struct zc_error *err)
+{
+    json_auto_t *target = staged_target(d, id);
+    int r = d->stage ? staged_retry(d, id) : -ENOENT;
+    if (r == 0)
+        *replaced = json_incref(target);
+    return staged_explain(r, id, err);
+}
+
+int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *err)
+{
+    return staged_explain(d->stage ? zc_stage_drop(d->stage, id) : -ENOENT, id, err);
+}
+
 json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    json_auto_t *list = json_array();
-    bool retry = req->id && req->op == ZC_CTL_STAGED_RETRY;
-    json_auto_t *replaced = retry ? staged_target(d, req->id) : NULL;
-    if (req->id && staged_act(d, req->id, retry, err) < 0)
+    json_auto_t *list = json_array(), *replaced = NULL;
+    int r = 0;
+    if (req->id && req->op == ZC_CTL_STAGED_RETRY)
+        r = zc_daemon_staged_retry(d, req->id, &replaced, err);
+    else if (req->id)
+        r = zc_daemon_staged_drop(d, req->id, err);
+    if (r < 0)
         return NULL;
     if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0)
         return NULL;

@@ -64,12 +64,6 @@ struct zc_hidden_writers zc_daemon_hidden_writers(const struct zc_mount_opts *o)
 json_t *zc_daemon_status_json(struct zc_daemon *d);
 json_t *zc_daemon_sources_json(struct zc_daemon *d);
 
-/* Appends the staged files that have not been uploaded to the JSON array `files`, in the format of
- * the control socket. The first function reads one cache directory, and the second reads all caches
- * below `cache_dir`. Neither needs a running daemon. Returns 0 or negative errno. */
-int zc_status_add_staged_files(const char *cache, json_t *files);
-int zc_status_add_all_staged_files(const char *cache_dir, json_t *files);
-
 /* The reason in the status of a kernel view whose layers have lost a directory. */
 #define ZC_VIEW_DAMAGED "another process has removed the cache or a part of it"
 

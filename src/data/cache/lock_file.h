@@ -10,6 +10,7 @@
  *     chunk 4194304       chunk size in bytes
  *     machine 0           on a shared file system: the owning machine's ID, in hex
  *     inode 1234          this file's inode number, which reveals a copied directory
+ *     read-only 1         the daemon does not use the staging directory; absent before 0.7
  *     identity s3://...   the cache's identity, up to the end of the line
  *     removing 0 0        present only during removal; earlier releases wrote their progress here
  */
@@ -22,7 +23,7 @@
 #define MARKER_TEXT 4096
 
 struct marker {
-    bool keep, ending, removing;
+    bool keep, ending, removing, read_only;
     long pid;
     uint64_t chunk, machine, inode; /* 0 if absent from the file */
     char identity[MARKER_TEXT];     /* truncated if longer */
@@ -30,8 +31,8 @@ struct marker {
 
 /* Parses a lock file. Returns false if it is not a zcache lock file. */
 bool marker_read(int fd, struct marker *out);
-/* Writes the lock file from m->keep, m->chunk, m->machine and `identity`. The other fields are
- * filled in automatically. */
+/* Writes the lock file from m->keep, m->chunk, m->machine, m->read_only and `identity`. The other
+ * fields are filled in automatically. */
 int marker_write(int fd, const struct marker *m, const char *identity);
 int marker_ending(int fd);
 /* Appends the line that marks the directory as being removed. */

@@ -144,8 +144,10 @@ static int store_start(struct store *s, const struct zc_cache_config *cfg, int64
     int r = store_claim(s, cfg, until);
     if (snprintf(s->path, sizeof(s->path), "%s/%s", cfg->dir, s->name) >= PATH_MAX)
         return -ENAMETOOLONG;
-    const struct marker m = {
-        .keep = cfg->keep || s->adopted, .chunk = cfg->chunk_size, .machine = cfg->machine};
+    const struct marker m = {.keep = cfg->keep || s->adopted,
+                             .chunk = cfg->chunk_size,
+                             .machine = cfg->machine,
+                             .read_only = !cfg->writable};
     if (r == 0)
         r = marker_write(s->lockfd, &m, cfg->identity);
     if (r < 0)

@@ -3,6 +3,8 @@
  * whether or not a mount is using the directory. */
 #include "data/staging/fragments.h"
 #include "data/staging/record.h"
+#include "data/staging/seal.h"
+#include "data/staging/spans.h"
 #include "data/staging/stage.h"
 
 #include <errno.h>
@@ -17,6 +19,21 @@ struct left {
     int (*fn)(void *user, const struct zc_staged_info *i);
     void *user;
 };
+
+static uint64_t inspect_nonresident(const struct stage_record *r)
+{
+    uint64_t bytes = 0;
+    for (const char *span = r->away; span && *span; span++)
+        bytes += *span == SPAN_RESIDENT ? 0 : r->span;
+    return bytes;
+}
+
+/* An unconfirmed file without an error was still being written when its daemon stopped. */
+static bool inspect_is_fragment(const struct stage_record *r)
+{
+    return !r->safe &&
+           (!r->error || strncmp(r->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) == 0);
+}
 
 static int inspect_record(void *user, const char *id, const struct stage_record *r)
 {
@@ -37,7 +54,10 @@ static int inspect_record(void *user, const char *id, const struct stage_record 
                                      .path = r->path,
                                      .file = file,
                                      .size = (uint64_t)st.st_size,
+                                     .nonresident = inspect_nonresident(r),
                                      .since_ns = r->since_ns,
+                                     .confirmed = r->safe,
+                                     .fragment = inspect_is_fragment(r),
                                      .superseded = fragment_is_superseded(r->error),
                                      .error = r->error ? r->error : ""};
     return l->fn(l->user, &i);
@@ -63,4 +83,31 @@ int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_stag
         return errno == ENOENT ? 0 : -errno;
     int r = stagedir_each(fd, inspect_entry, &l);
     return r == 0 ? legacy_each_record(fd, inspect_record, &l) : r;
+}
+
+struct unreadable {
+    int dir;
+    size_t n;
+};
+
+static int inspect_count_unreadable(void *user, const char *id, const char *suffix)
+{
+    struct unreadable *count = user;
+    struct stage_record record = {0};
+    int r = strcmp(suffix, "rec") == 0 ? stagedir_read_record(count->dir, id, suffix, &record) : 0;
+    count->n += r < 0 && r != -ENOENT && stagedir_has(count->dir, id, "data");
+    stage_record_free(&record);
+    return 0;
+}
+
+int zc_stage_count_unreadable(const char *dir, size_t *out)
+{
+    zc_autoclose int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct unreadable count = {.dir = fd};
+    if (fd < 0 && errno != ENOENT)
+        return -errno;
+    int r = fd < 0 ? 0 : stagedir_each(fd, inspect_count_unreadable, &count);
+    if (r == 0)
+        *out = count.n;
+    return r;
 }

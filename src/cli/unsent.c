@@ -1,0 +1,371 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The reports on staged files. A command reads the staging directories itself, with the rights of
+ * its user, so no daemon shows one user the names of another.
+ *
+ * A suggested command consists only of a staging directory and IDs, so it cannot contain a secret.
+ * It leaves out incomplete files, which would replace a good version in the store.
+ */
+#include "cli/unsent.h"
+
+#include "base/text.h"
+#include "base/units.h"
+#include "cli/cli.h"
+#include "config/options/environment.h"
+#include "config/options/mountopts.h"
+#include "control/client/place.h"
+
+#include <errno.h>
+
+#define UNSENT_WARN_FILES 10 /* names in a warning */
+
+/* ------------------------------------------------------------------ cache directories */
+
+int unsent_cache_dir(const char *given, char **out, struct zc_error *err)
+{
+    const char *value = getenv("ZCACHE_CACHE_DIR");
+    if (given || !value)
+        return zc_place_cache(given, out, err);
+    struct zc_mount_opts o;
+    struct zc_opt_args args = {0};
+    zc_autobuf struct zc_buf notes = {0};
+    zc_autofree char *variable = zc_text_format("ZCACHE_CACHE_DIR=%s", value);
+    if (!variable)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    zc_mount_opts_init(&o);
+    int r =
+        zc_variables_read(zc_mount_table, (char *[]){variable, NULL}, 0, &o, &args, &notes, err);
+    if (r == 0)
+        r = zc_place_cache(o.cache_dir, out, err);
+    zc_opt_args_free(&args);
+    return r;
+}
+
+char *unsent_cache_dir_of(const json_t *status)
+{
+    const char *instance = zc_json_text(status, "cache.dir"), *slash = strrchr(instance, '/');
+    return slash ? strndup(instance, (size_t)(slash - instance) + (slash == instance)) : NULL;
+}
+
+/* Prints the error of a search, if it has failed. Returns true if it has succeeded. */
+static bool unsent_check_search(int r, const struct zc_error *err)
+{
+    if (r < 0)
+        zc_cli_fail(0, "warning: %s", err->text);
+    return r == 0;
+}
+
+bool unsent_find(const char *cache_dir, uid_t owner, struct zc_unsent *all)
+{
+    struct zc_error err = {0};
+    return !cache_dir ||
+           unsent_check_search(zc_unsent_scan_unmounted(cache_dir, owner, all, &err), &err);
+}
+
+static bool unsent_find_all(const char *cache_dir, struct zc_unsent *all)
+{
+    struct zc_error err = {0};
+    return !cache_dir || unsent_check_search(zc_unsent_scan(cache_dir, all, &err), &err);
+}
+
+static bool unsent_is_served(const struct zc_unsent_dir *dir, const struct zc_mounted_list *mounts)
+{
+    for (size_t i = 0; i < mounts->n && dir->in_use; i++) {
+        const struct zc_mounted *m = &mounts->m[i];
+        const char *instance = zc_json_text(m->v, "cache.dir");
+        size_t n = strlen(instance);
+        if (m->state == ZC_MOUNT_SERVING && json_object_get(m->v, "stage") && n &&
+            strncmp(dir->path, instance, n) == 0 && dir->path[n] == '.')
+            return true;
+    }
+    return false;
+}
+
+bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *mounts,
+                          struct zc_unsent *all)
+{
+    bool complete = unsent_find_all(cache_dir, all);
+    if (!cache_dir) {
+        zc_autofree char *standard = NULL, *configured = NULL;
+        struct zc_error err = {0};
+        if (zc_place_cache(NULL, &standard, NULL) == 0)
+            complete &= unsent_find_all(standard, all);
+        complete &= unsent_check_search(unsent_cache_dir(NULL, &configured, &err), &err);
+        if (configured && !(standard && strcmp(configured, standard) == 0))
+            complete &= unsent_find_all(configured, all);
+    }
+    for (size_t i = 0; i < mounts->n && !cache_dir; i++) {
+        zc_autofree char *dir = unsent_cache_dir_of(mounts->m[i].v);
+        if (dir && access(dir, R_OK) == 0) /* else the mount is another user's or container's */
+            complete &= unsent_find_all(dir, all);
+    }
+    for (size_t i = 0; i < all->n; i++) {
+        struct zc_unsent_dir *dir = &all->dirs[i];
+        if (!unsent_is_served(dir, mounts))
+            continue;
+        json_array_clear(dir->files);
+        dir->in_use = false;
+    }
+    return complete;
+}
+
+/* ------------------------------------------------------------------ text */
+
+/* Returns the length of the control character at `s`, or 0. U+0080 to U+009F take two bytes. */
+static size_t control_length(const char *s)
+{
+    const unsigned char *u = (const unsigned char *)s;
+    if (u[0] < 0x20 || u[0] == 0x7f)
+        return 1;
+    return u[0] == 0xc2 && u[1] >= 0x80 && u[1] <= 0x9f ? 2 : 0;
+}
+
+/* Prints text with its control characters as \xNN, and a backslash before those in `quoted`. */
+static void print_escaped(FILE *to, const char *text, const char *quoted)
+{
+    zc_autobuf struct zc_buf out = {0};
+    while (*text) {
+        size_t n = control_length(text);
+        if (n == 0 && strchr(quoted, *text))
+            zc_buf_addc(&out, '\\');
+        if (n == 0)
+            zc_buf_addc(&out, *text++);
+        for (; n > 0; n--)
+            zc_buf_addf(&out, "\\x%02x", (unsigned char)*text++);
+    }
+    fputs(out.p ? out.p : "", to);
+}
+
+void unsent_print_text(FILE *to, const char *text)
+{
+    print_escaped(to, text, "");
+}
+
+void unsent_print_word(FILE *to, const char *word)
+{
+    static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+                                "/._-@+";
+    bool has_control = false;
+    for (const char *s = word; *s; s++)
+        has_control = has_control || control_length(s) > 0;
+    if (*word && !word[strspn(word, plain)]) {
+        fputs(word, to);
+    } else if (has_control) {
+        fputs("$'", to);
+        print_escaped(to, word, "\\'");
+        fputc('\'', to);
+    } else {
+        fputc('\'', to);
+        for (const char *s = word; *s; s++)
+            fputs(*s == '\'' ? "'\\''" : (char[]){*s, 0}, to);
+        fputc('\'', to);
+    }
+}
+
+void unsent_print_file(FILE *to, const json_t *file)
+{
+    char size[24], age[24];
+    const char *error = zc_json_text(file, "error");
+    zc_format_size(zc_json_count(file, "size"), size, sizeof(size));
+    snprintf(age, sizeof(age), "%.0f s", zc_json_real(file, "age_s"));
+    fprintf(to, "%s  %9s  %8s  ", zc_json_text(file, "id"), size, age);
+    unsent_print_text(to, zc_json_text(file, "path"));
+    fprintf(to, "%s%s%s", zc_json_flag(file, "writing") ? " (open)" : "",
+            zc_json_flag(file, "left") ? " (of an earlier mount)" : "", *error ? ": " : "");
+    unsent_print_text(to, error);
+    fputc('\n', to);
+}
+
+static const char *plural(size_t n)
+{
+    return n == 1 ? "" : "s";
+}
+
+/* ------------------------------------------------------------------ remedies */
+
+enum unsent_kind { UNSENT_CONFIRMED, UNSENT_FAILED, UNSENT_INCOMPLETE, UNSENT_SUPERSEDED };
+
+static enum unsent_kind unsent_kind_of(const json_t *file)
+{
+    if (zc_json_flag(file, "superseded"))
+        return UNSENT_SUPERSEDED;
+    if (zc_json_flag(file, "confirmed"))
+        return UNSENT_CONFIRMED;
+    return zc_json_flag(file, "incomplete") ? UNSENT_INCOMPLETE : UNSENT_FAILED;
+}
+
+static size_t unsent_count_kind(const json_t *files, enum unsent_kind kind)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < json_array_size(files); i++)
+        n += unsent_kind_of(json_array_get(files, i)) == kind;
+    return n;
+}
+
+size_t unsent_count_files(const json_t *files)
+{
+    return json_array_size(files) - unsent_count_kind(files, UNSENT_SUPERSEDED);
+}
+
+size_t unsent_count(const struct zc_unsent_dir *dir)
+{
+    return unsent_count_files(dir->files) + dir->unreadable;
+}
+
+static void print_command(FILE *to, const char *verb, const struct zc_unsent_dir *dir)
+{
+    fprintf(to, "    zcache staged %s ", verb);
+    unsent_print_word(to, dir->path);
+}
+
+static void print_retry_of_failed(FILE *to, const struct zc_unsent_dir *dir)
+{
+    print_command(to, "retry", dir);
+    for (size_t i = 0; i < json_array_size(dir->files); i++) {
+        const json_t *file = json_array_get(dir->files, i);
+        if (unsent_kind_of(file) == UNSENT_FAILED)
+            fprintf(to, " %s", zc_json_text(file, "id"));
+    }
+    fputc('\n', to);
+}
+
+/* `listed`: the user has seen all files. Only then does a command name files that it overwrites. */
+static void print_remedies(FILE *to, const struct zc_unsent_dir *dir, bool listed)
+{
+    size_t confirmed = unsent_count_kind(dir->files, UNSENT_CONFIRMED);
+    size_t failed = unsent_count_kind(dir->files, UNSENT_FAILED);
+    size_t incomplete = unsent_count_kind(dir->files, UNSENT_INCOMPLETE);
+    if (confirmed) {
+        fprintf(to, "  This command uploads %zu saved file%s:\n", confirmed, plural(confirmed));
+        print_command(to, "retry", dir);
+        fputc('\n', to);
+    }
+    if (failed && listed) {
+        fprintf(to,
+                "  This command uploads %zu file%s whose save failed, and overwrites the store's "
+                "version, even a newer one:\n",
+                failed, plural(failed));
+        print_retry_of_failed(to, dir);
+    } else if (failed) {
+        fprintf(to,
+                "  This command lists %zu file%s whose save failed, with the command for the "
+                "upload:\n",
+                failed, plural(failed));
+        print_command(to, "list", dir);
+        fputc('\n', to);
+    }
+    if ((confirmed || failed) && dir->lacks_options)
+        fputs("  The options of the mount are not recorded. Add those that the store needs, as in "
+              "-o profile=NAME,sse=aws:kms.\n",
+              to);
+    if (incomplete) {
+        fprintf(to, "  %zu file%s incomplete. 'zcache staged save', 'retry' and 'drop' take ",
+                incomplete, incomplete == 1 ? " is" : "s are");
+        unsent_print_word(to, dir->path);
+        fputs(" and an ID.\n", to);
+    }
+    if (dir->unreadable) {
+        fprintf(to, "  %zu file%s in ", dir->unreadable, plural(dir->unreadable));
+        unsent_print_word(to, dir->path);
+        fputs(" cannot be uploaded, because the record ID.rec is damaged or from a later release. "
+              "ID.data has the contents.\n",
+              to);
+    }
+    if (unsent_count(dir) && dir->owner != geteuid())
+        fprintf(to, "  Run such commands as user %u.\n", (unsigned)dir->owner);
+}
+
+void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir)
+{
+    if (!dir->in_use)
+        print_remedies(to, dir, true);
+}
+
+/* ------------------------------------------------------------------ reports */
+
+static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
+{
+    size_t n = unsent_count(dir);
+    fputs("an earlier mount", to);
+    if (dir->mountpoint) {
+        fputs(" at ", to);
+        unsent_print_word(to, dir->mountpoint);
+    }
+    fprintf(to, " has left %zu staged file%s that the store does not have:\n", n, plural(n));
+}
+
+void unsent_print_all(const struct zc_unsent *all)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < all->n; i++)
+        n += json_array_size(all->dirs[i].files);
+    if (n)
+        printf("%zu file%s that the store does not have:\n", n, plural(n));
+    for (size_t i = 0; i < all->n; i++) {
+        const struct zc_unsent_dir *dir = &all->dirs[i];
+        for (size_t k = 0; k < json_array_size(dir->files); k++) {
+            const json_t *file = json_array_get(dir->files, k);
+            unsent_print_file(stdout, file);
+            fputs("  of ", stdout);
+            unsent_print_text(stdout, zc_json_text(file, "source"));
+            fputs(", in ", stdout);
+            unsent_print_text(stdout, zc_json_text(file, "file"));
+            putchar('\n');
+        }
+        unsent_print_remedies(stdout, dir);
+    }
+}
+
+static void warn_of_dir(const struct zc_unsent_dir *dir)
+{
+    const char *source = "";
+    size_t n = unsent_count_files(dir->files), shown = 0;
+    fputs("zcache: warning: ", stderr);
+    print_origin(stderr, dir);
+    for (size_t i = 0; i < json_array_size(dir->files) && shown < UNSENT_WARN_FILES; i++) {
+        const json_t *file = json_array_get(dir->files, i);
+        if (unsent_kind_of(file) == UNSENT_SUPERSEDED)
+            continue;
+        if (!zc_json_is(file, "source", source)) {
+            source = zc_json_text(file, "source");
+            fputs("  of ", stderr);
+            unsent_print_text(stderr, source);
+            fputs(":\n", stderr);
+        }
+        fputs("    ", stderr);
+        unsent_print_file(stderr, file);
+        shown++;
+    }
+    if (shown < n)
+        fprintf(stderr, "    and %zu more\n", n - shown);
+    print_remedies(stderr, dir, shown == n);
+}
+
+void unsent_warn(const struct zc_unsent *all)
+{
+    fflush(stdout);
+    for (size_t i = 0; i < all->n; i++) {
+        if (!all->dirs[i].in_use && unsent_count(&all->dirs[i]))
+            warn_of_dir(&all->dirs[i]);
+    }
+}
+
+void unsent_add_json(const struct zc_unsent *all, json_t *to)
+{
+    json_auto_t *list = json_array();
+    for (size_t i = 0; i < all->n; i++) {
+        const struct zc_unsent_dir *dir = &all->dirs[i];
+        if (dir->in_use || (!json_array_size(dir->files) && !dir->unreadable))
+            continue;
+        /* Scripts that search the JSON text for pending uploads skip the files with "left". */
+        json_auto_t *files = json_deep_copy(dir->files);
+        for (size_t k = 0; k < json_array_size(files); k++)
+            json_object_set_new(json_array_get(files, k), "left", json_true());
+        json_array_append_new(
+            list, json_pack("{s:o s:o* s:I s:O}", "dir", zc_json_string(dir->path), "mountpoint",
+                            dir->mountpoint ? zc_json_string(dir->mountpoint) : NULL, "unreadable",
+                            (json_int_t)dir->unreadable, "files", files));
+    }
+    if (json_array_size(list))
+        json_object_set(to, "unmounted", list);
+}

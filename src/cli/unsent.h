@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The reports on staged files that `mount`, `umount`, `status`, `staged` and `cache` share. */
+#ifndef ZC_CLI_UNSENT_H
+#define ZC_CLI_UNSENT_H
+
+#include "base/buf.h"
+#include "cli/mounts.h"
+#include "daemon/unsent.h"
+
+#include <stdio.h>
+
+/* Determines the cache directory as `zcache mount` does: `given`, or else ZCACHE_CACHE_DIR, or else
+ * the default. The caller frees *out. Returns 0, or a negative errno with a message. */
+int unsent_cache_dir(const char *given, char **out, struct zc_error *err);
+/* Returns the cache directory in a daemon's status, which the caller frees, or NULL. */
+char *unsent_cache_dir_of(const json_t *status);
+
+/* Prints text with its control characters as \xNN. */
+void unsent_print_text(FILE *to, const char *text);
+/* Prints a word so that a shell reads it back unchanged. */
+void unsent_print_word(FILE *to, const char *word);
+/* Prints one line with a file's ID, size, age, path and error. */
+void unsent_print_file(FILE *to, const json_t *file);
+
+/* Returns the number of files in a JSON list that are not superseded. */
+size_t unsent_count_files(const json_t *files);
+/* Returns the number of files in the directory that the store lacks, including unreadable ones. */
+size_t unsent_count(const struct zc_unsent_dir *dir);
+
+/* Prints what the user can do about the files of a directory that is not in use. */
+void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir);
+/* Prints all files to stdout, each with its source and its staging file, and then the remedies. */
+void unsent_print_all(const struct zc_unsent *all);
+/* Warns on stderr of each directory that is not in use and has unsent files, with the first names
+ * and the remedies. */
+void unsent_warn(const struct zc_unsent *all);
+/* Adds the unmounted instances of `owner` in a cache directory, which may be NULL, to `all`. Prints
+ * a warning and returns false if some cannot be read. */
+bool unsent_find(const char *cache_dir, uid_t owner, struct zc_unsent *all);
+/* Adds the instances that no serving mount has to `all`. It searches `cache_dir` or, if that is NULL,
+ * the default, ZCACHE_CACHE_DIR and the cache directories of the mounts. Returns as unsent_find. */
+bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *mounts,
+                          struct zc_unsent *all);
+
+/* Adds the member "unmounted" to a JSON object, if a directory that is not in use has files. */
+void unsent_add_json(const struct zc_unsent *all, json_t *to);
+
+#endif

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The operations of `zcache staged` on one file of a daemon, which may be an embedded one. */
+#ifndef ZC_DAEMON_STAGED_H
+#define ZC_DAEMON_STAGED_H
+
+#include "daemon/internal.h"
+
+/* Returns the file as the control socket lists it, or NULL without memory. */
+json_t *zc_staged_json(const struct zc_staged_info *file);
+
+/* Uploads a file, and waits for the result. Returns 0, or a negative errno with a message. If the
+ * upload replaces a file in the store, *replaced describes that; the caller releases it. */
+int zc_daemon_staged_retry(struct zc_daemon *d, const char *id, json_t **replaced,
+                           struct zc_error *err);
+/* Discards a file. Returns 0, or a negative errno with a message. */
+int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *err);
+
+#endif

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The staged files in a cache directory, as commands list, upload and drop them without a mount.
+ * All functions block. */
+#ifndef ZC_DAEMON_UNSENT_H
+#define ZC_DAEMON_UNSENT_H
+
+#include "base/error.h"
+#include "base/json.h"
+
+#include <sys/types.h>
+
+/* The staging directory of a cache instance has the instance's path with this suffix. */
+#define ZC_STAGING_SUFFIX ".staged"
+
+/* The message for an unknown ID, which is the argument. */
+#define ZC_STAGED_UNKNOWN_ID "no staged file has the id '%.60s'; 'zcache staged list' shows the IDs"
+
+/* The contents of one staging directory. */
+struct zc_unsent_dir {
+    char *path;
+    char *mountpoint; /* of the mount that used it last; NULL if that is not recorded */
+    uid_t owner;
+    bool in_use;        /* a writable daemon has it, and may have further files without a record */
+    bool lacks_options; /* the options of some file's source are not recorded */
+    size_t unreadable;  /* files whose recovery record is damaged, or from a later release */
+    /* The files, as the control socket lists them. They also have "confirmed" if they are uploaded
+     * without a retry, and "incomplete" if their writer did not finish them. */
+    json_t *files;
+};
+
+struct zc_unsent {
+    struct zc_unsent_dir *dirs;
+    size_t n;
+};
+#define zc_autounsent __attribute__((cleanup(zc_unsent_free)))
+void zc_unsent_free(struct zc_unsent *all);
+
+/* Returns true if the path has the name of a staging directory. */
+bool zc_unsent_is_dir(const char *path);
+/* Adds one staging directory to `all`, unless it is listed already, or is neither in use nor has
+ * files. Returns 0, or a negative errno with a message. */
+int zc_unsent_read(const char *dir, struct zc_unsent *all, struct zc_error *err);
+/* Adds the staging directories of a cache directory that belong to the user `owner`. It continues
+ * after a failure, and returns the last error. */
+int zc_unsent_scan_unmounted(const char *cache_dir, uid_t owner, struct zc_unsent *all,
+                             struct zc_error *err);
+/* Like zc_unsent_scan_unmounted, but includes the directories that are in use, and for root those of
+ * all users. */
+int zc_unsent_scan(const char *cache_dir, struct zc_unsent *all, struct zc_error *err);
+
+struct zc_unsent_request {
+    const char *dir;     /* the absolute path of a staging directory of this user */
+    char *const *ids;    /* NULL-terminated */
+    const char *options; /* source options in the syntax of -o, which override the recorded ones */
+    /* Receives each failure that leaves the rest of the request unaffected. */
+    void (*failed)(void *user, const char *message);
+    /* Called after the upload of a quarantined file has overwritten the version `stored`. */
+    void (*replaced)(void *user, const char *id, const json_t *stored);
+    void *user;
+};
+
+/* Uploads the confirmed files as the next mount would, and retries the files with the given IDs.
+ * Returns 0, or a negative errno with a message if nothing was attempted. */
+int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err);
+/* Discards the files with the given IDs, without a request to a store. Returns the same. */
+int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err);
+
+#endif
