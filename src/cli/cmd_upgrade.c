@@ -109,6 +109,24 @@ static int upgrade_request(const struct zc_mounted *m, const struct zc_cli *c, s
     return v || cut ? !zc_json_flag(v, "current") : err->code;
 }
 
+/* A new daemon drops an added source that it cannot restore, and tells only its log. */
+static void upgrade_warn_of_lost_sources(const struct zc_mounted *before, const json_t *after)
+{
+    const json_t *had = json_object_get(before->v, "sources");
+    const json_t *has = json_object_get(after, "sources");
+    for (size_t i = 0; i < json_array_size(had); i++) {
+        const char *path = zc_json_text(json_array_get(had, i), "path");
+        size_t k = 0;
+        while (k < json_array_size(has) && !zc_json_is(json_array_get(has, k), "path", path))
+            k++;
+        if (k == json_array_size(has))
+            zc_cli_fail(0,
+                        "warning: %s: the new daemon lacks the source %s; see its log, and add the "
+                        "source again with 'zcache source add'",
+                        before->at, path);
+    }
+}
+
 static int upgrade_one(const struct zc_mounted *m, const struct zc_cli *c)
 {
     zc_automnts struct zc_mnts mnts = {0};
@@ -126,6 +144,8 @@ static int upgrade_one(const struct zc_mounted *m, const struct zc_cli *c)
     if (r > 0 && upgrade_query(m->at, &mnts, &now) < 0)
         return zc_cli_fail(ZC_EXIT_FAIL, "%s: the new daemon does not answer: %s", m->at,
                            now.err.text);
+    if (r > 0)
+        upgrade_warn_of_lost_sources(m, now.v);
     if (r == 0)
         printf("%s: %s is up to date\n", m->at, was);
     else

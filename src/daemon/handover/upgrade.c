@@ -20,6 +20,7 @@
  *     this daemon is killed after "give"         the new daemon serves the mount
  *     a second upgrade, or a change of sources   waits or is rejected until this upgrade ends
  */
+#include "daemon/handover/added_check.h"
 #include "daemon/handover/predecessor.h"
 #include "daemon/handover/upgrade_process.h"
 
@@ -32,8 +33,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-
-#define UPGRADE_OWN "/proc/self/exe"
 
 static int upgrade_incompatible(const char *text, struct zc_error *err)
 {
@@ -182,7 +181,9 @@ static int upgrade_locked(struct zc_daemon *d, const char *program, int64_t time
         return r;
     if (pthread_rwlock_trywrlock(&d->changing) != 0)
         return zc_error_set(err, -EBUSY, "a source is being added or removed: try again later");
-    r = upgrade_run(d, program, timeout_ns, err);
+    r = zc_upgrade_check_added(d, program, timeout_ns, err);
+    if (r == 0)
+        r = upgrade_run(d, program, timeout_ns, err);
     pthread_rwlock_unlock(&d->changing);
     return r;
 }

@@ -75,25 +75,28 @@ static int call_setting(struct zc_buf *out, const char *name, const char *value,
                : 0;
 }
 
-static int call_section(const struct zc_plan_source *s, struct zc_buf *out, struct zc_error *err)
+/* Appends a source's section, with the options in `rows`. */
+static int call_section(const struct zc_plan_source *s, zc_opt_rows rows, struct zc_buf *out,
+                        struct zc_error *err)
 {
     zc_buf_addf(out, "[/%s]\n", s->at);
     int r = call_setting(out, "source", s->text, err);
     for (size_t i = 0; i < zc_source_table.n && r == 0; i++) {
         zc_autobuf struct zc_buf b = {0};
         const struct zc_opt *o = &zc_source_table.opts[i];
-        if ((s->args.given >> i & 1) && zc_opt_text(o, &s->o, &b))
+        if ((rows >> i & 1) && zc_opt_text(o, &s->o, &b))
             r = call_setting(out, o->name, b.p ? b.p : "", err);
     }
     return r;
 }
 
-static int call_file(struct zc_upgrade_call *c, const struct zc_buf *text)
+/* `option` is the text that precedes the file's path on the command line. */
+static int call_file(struct zc_upgrade_call *c, const char *option, const struct zc_buf *text)
 {
     c->file = memfd_create("zcache.conf", MFD_CLOEXEC);
     if (c->file < 0 || text->failed || write(c->file, text->p, text->len) != (ssize_t)text->len)
         return -ENOMEM;
-    return zc_buf_addf(&c->words, "--config=/proc/self/fd/%d%c", ZC_UPGRADE_FILE_FD, 0);
+    return zc_buf_addf(&c->words, "%s/proc/self/fd/%d%c", option, ZC_UPGRADE_FILE_FD, 0);
 }
 
 /* Passes the sources on the command line if possible, and otherwise in a configuration file. The
@@ -110,29 +113,67 @@ static int call_sources(struct zc_daemon *d, struct zc_upgrade_call *c, struct z
     for (size_t i = 0; i < p->n; i++) {
         const struct zc_plan_source *s = p->s[i];
         if (r == 0 && own)
-            r = call_section(s, &file, err);
+            r = call_section(s, s->args.given, &file, err);
         else if (r == 0 && *s->at)
             zc_buf_addf(&c->words, "/%s=%s%c", s->at, s->text, 0);
         else if (r == 0)
             zc_buf_addf(&c->words, "%s%c", s->text, 0);
     }
-    return r == 0 && own ? call_file(c, &file) : r;
+    return r == 0 && own ? call_file(c, "--config=", &file) : r;
+}
+
+/* Appends the mount point and builds c->argv. `r` is the result so far. */
+static int call_finish(const struct zc_daemon *d, struct zc_upgrade_call *c, int r,
+                       struct zc_error *err)
+{
+    struct zc_buf *words = &c->words;
+    if (zc_buf_addf(words, "%s%c", d->cfg->mountpoint, 0) == 0)
+        c->argv = calloc(argz_count(words->p, words->len) + 1, sizeof(*c->argv));
+    if (!c->argv || r == -ENOMEM)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    argz_extract(words->p, words->len, c->argv);
+    return r;
 }
 
 int zc_upgrade_call_make(struct zc_daemon *d, struct zc_upgrade_call *out, struct zc_error *err)
 {
     *out = (struct zc_upgrade_call){.file = -1};
-    struct zc_buf *words = &out->words;
-    zc_buf_addf(words, "zcache%cmount%c", 0, 0);
-    call_options(d, words);
-    call_keep_view(d, words);
-    int r = call_sources(d, out, err);
-    if (zc_buf_addf(words, "%s%c", d->cfg->mountpoint, 0) == 0)
-        out->argv = calloc(argz_count(words->p, words->len) + 1, sizeof(*out->argv));
-    if (!out->argv || r == -ENOMEM)
-        return zc_error_set(err, -ENOMEM, "no memory");
-    argz_extract(words->p, words->len, out->argv);
-    return r;
+    zc_buf_addf(&out->words, "zcache%cmount%c", 0, 0);
+    call_options(d, &out->words);
+    call_keep_view(d, &out->words);
+    return call_finish(d, out, call_sources(d, out, err), err);
+}
+
+/* ------------------------------------------------------------------ checking added sources */
+
+static zc_opt_rows call_row(const char *name)
+{
+    return (zc_opt_rows)1 << (zc_opt_find(zc_source_table, name) - zc_source_table.opts);
+}
+
+/* The section also has the inherited options that others require. It lacks redirect-endpoints, which
+ * the source record hides from the releases that follow no redirects. */
+bool zc_upgrade_call_add_section(const struct zc_plan_source *s, struct zc_buf *file)
+{
+    zc_autobuf struct zc_buf section = {0};
+    zc_opt_rows rows = s->args.given & ~call_row("redirect-endpoints");
+    if (s->o.writable)
+        rows |= call_row("writable");
+    if (s->o.write_back)
+        rows |= call_row("write-back");
+    if (s->o.sse)
+        rows |= call_row("sse");
+    return call_section(s, rows, &section, NULL) == 0 && !section.failed &&
+           zc_buf_adds(file, section.p) == 0;
+}
+
+/* This is the calling convention of mount.fuse, with "zcache" in place of a source. */
+int zc_upgrade_call_make_check(const struct zc_daemon *d, const struct zc_buf *file,
+                               struct zc_upgrade_call *out, struct zc_error *err)
+{
+    *out = (struct zc_upgrade_call){.file = -1};
+    zc_buf_addf(&out->words, "zcache%czcache%c-f%c-o%c", 0, 0, 0, 0);
+    return call_finish(d, out, call_file(out, "config=", file), err);
 }
 
 void zc_upgrade_call_free(struct zc_upgrade_call *c)

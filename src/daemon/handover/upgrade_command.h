@@ -18,6 +18,13 @@ struct zc_upgrade_call {
  * others get the new executable's defaults. The sources are the currently mounted ones. Returns 0,
  * or -errno with a message. Call zc_upgrade_call_free even on failure. */
 int zc_upgrade_call_make(struct zc_daemon *d, struct zc_upgrade_call *out, struct zc_error *err);
+/* Appends to a configuration file the section of a source that was added to the running mount.
+ * Returns false, and appends nothing, if the file's syntax cannot express the source. */
+bool zc_upgrade_call_add_section(const struct zc_plan_source *s, struct zc_buf *file);
+/* Builds a command that only validates this configuration file, as `mount -f` does. Returns 0, or
+ * -errno with a message. Call zc_upgrade_call_free even on failure. */
+int zc_upgrade_call_make_check(const struct zc_daemon *d, const struct zc_buf *file,
+                               struct zc_upgrade_call *out, struct zc_error *err);
 void zc_upgrade_call_free(struct zc_upgrade_call *c);
 
 #endif

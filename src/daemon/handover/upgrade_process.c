@@ -81,25 +81,29 @@ static int process_spawn(struct zc_upgrade_process *p, const char *program,
     return -r;
 }
 
+static int process_start(struct zc_upgrade_process *p, const char *program,
+                         const struct zc_upgrade_call *call, struct zc_error *err)
+{
+    int pair[2] = {-1, -1}, r;
+    p->stderr_fd = memfd_create("zcache-upgrade", MFD_CLOEXEC);
+    if (p->stderr_fd < 0 || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0)
+        r = -errno;
+    else
+        r = process_spawn(p, program, call, pair[1]);
+    p->sock = pair[0];
+    if (pair[1] >= 0)
+        close(pair[1]);
+    return r < 0 ? zc_error_set(err, r, "cannot run '%.500s': %s", program, strerror(-r)) : 0;
+}
+
 int zc_upgrade_process_start(struct zc_upgrade_process *p, struct zc_daemon *d, const char *program,
                              struct zc_error *err)
 {
     struct zc_upgrade_call call;
-    int pair[2] = {-1, -1};
-    *p = (struct zc_upgrade_process){.stderr_fd = -1};
+    *p = (struct zc_upgrade_process){.sock = -1, .stderr_fd = -1};
     int r = zc_upgrade_call_make(d, &call, err);
-    if (r == 0) {
-        p->stderr_fd = memfd_create("zcache-upgrade", MFD_CLOEXEC);
-        if (p->stderr_fd < 0 || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0)
-            r = -errno;
-        else
-            r = process_spawn(p, program, &call, pair[1]);
-        if (r < 0)
-            zc_error_set(err, r, "cannot run '%.500s': %s", program, strerror(-r));
-    }
-    p->sock = pair[0];
-    if (pair[1] >= 0)
-        close(pair[1]);
+    if (r == 0)
+        r = process_start(p, program, &call, err);
     zc_upgrade_call_free(&call);
     return r;
 }
@@ -170,4 +174,24 @@ int zc_upgrade_process_failure(struct zc_upgrade_process *p, struct zc_error *er
         return zc_error_set(err, -EIO, "the new program was ended by signal %d (%s)",
                             WTERMSIG(p->status), strsignal(WTERMSIG(p->status)));
     return zc_error_set(err, -EIO, "the new program ended without a message");
+}
+
+int zc_upgrade_process_check(const struct zc_daemon *d, const char *program,
+                             const struct zc_buf *file, int64_t until_ns, struct zc_error *err)
+{
+    struct zc_upgrade_call call;
+    struct zc_upgrade_process p = {.sock = -1, .stderr_fd = -1};
+    int r = zc_upgrade_call_make_check(d, file, &call, err);
+    if (r == 0)
+        r = process_start(&p, program, &call, err);
+    zc_upgrade_call_free(&call);
+    if (r == 0 && !process_wait(&p, until_ns - zc_now_ns()))
+        r = zc_error_set(err, -ETIMEDOUT,
+                         "the new program has not checked the added sources within --timeout");
+    else if (r == 0 && p.status != 0)
+        r = zc_upgrade_process_failure(&p, err);
+    if (p.pid == 0) /* it has exited, so its ID may be reused */
+        p.group = 0;
+    zc_upgrade_process_end(&p, false);
+    return r;
 }

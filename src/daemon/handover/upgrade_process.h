@@ -5,6 +5,9 @@
 
 #include "daemon/internal.h"
 
+/* The executable of this process, even if its file has been deleted. */
+#define UPGRADE_OWN "/proc/self/exe"
+
 struct zc_upgrade_process {
     int sock;      /* socket to the new daemon */
     int stderr_fd; /* memfd that captures the new command's standard error */
@@ -23,5 +26,10 @@ int zc_upgrade_process_failure(struct zc_upgrade_process *p, struct zc_error *er
 /* Kills the new daemon unless it has taken over, and reaps the command. Returns false if a daemon
  * that has not taken over may still be running. */
 bool zc_upgrade_process_end(struct zc_upgrade_process *p, bool taken_over);
+
+/* Lets `program` validate a configuration file, without mounting it or contacting a store. Returns
+ * 0, -EIO with the program's message if it rejects the file, or another negative errno. */
+int zc_upgrade_process_check(const struct zc_daemon *d, const char *program,
+                             const struct zc_buf *file, int64_t until_ns, struct zc_error *err);
 
 #endif
