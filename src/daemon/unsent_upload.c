@@ -100,6 +100,13 @@ static int plan_set_default(struct zc_plan *p, const char *name, const char *val
     return r;
 }
 
+/* STORAGE_EMULATOR_HOST selects anonymous access too, unless an option names the endpoint. */
+static bool endpoint_is_emulator(const char *option, const char *endpoint)
+{
+    const char *emulator = getenv("STORAGE_EMULATOR_HOST");
+    return strcmp(option, "gcs-endpoint") == 0 && emulator && strcmp(emulator, endpoint) == 0;
+}
+
 /* Adds the source of an identity, which has the form "[SCOPE] URL at ENDPOINT". The scope and the
  * endpoint are optional. Modifies `identity`. */
 static int plan_add_identity(struct zc_plan *p, char *identity, struct zc_error *err)
@@ -123,10 +130,12 @@ static int plan_add_identity(struct zc_plan *p, char *identity, struct zc_error 
         if (strncmp(rest + (*rest == 's'), "://", 3) == 0)
             endpoint = at;
     }
-    if (r == 0 && endpoint) {
+    if (endpoint) {
         *endpoint = '\0';
-        r = plan_set_default(p, endpoint_option, endpoint + strlen(" at "), err);
+        endpoint += strlen(" at ");
     }
+    if (r == 0 && endpoint && !endpoint_is_emulator(endpoint_option, endpoint))
+        r = plan_set_default(p, endpoint_option, endpoint, err);
     if (strncmp(url, "file://", strlen("file://")) == 0) /* the only type with an encoded URL */
         url[zc_percent_decode(url, strlen(url))] = '\0';
     zc_autofree char *word = zc_text_format("/staged=%s", url);

@@ -24,6 +24,7 @@ def refuse_then_roll_back(zc, mount, old, reason):
     mount.pid = mount.status()["pid"]
 
 
+@pytest.mark.nightly
 def test_an_unknown_option_refuses_the_rollback(zc, proxy, new_bucket, old):
     _, server = proxy
     bucket = new_bucket(server, {"data/sample": b"x"})

@@ -368,7 +368,7 @@ def test_each_type_of_source_is_found_from_its_record(zc, store):
 @pytest.mark.full
 def test_a_cloud_source(zc, cloud):
     mount = cloud.mount("--writable", "--write-back")
-    cloud.rule = lambda request: cloud.error(403, "Denied") if request.method in ("PUT", "POST") else None
+    cloud.rule = lambda request: cloud.error(403, "Denied") if request.command in ("PUT", "POST") else None
     Path(mount, "final.pt").write_bytes(DATA)
     zc.fails("umount", mount, status=1)
     mount.over, cloud.rule = True, lambda _: None
