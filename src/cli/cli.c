@@ -67,12 +67,13 @@ const struct zc_command zc_commands[] = {
      "options of 'zcache mount'. 'source remove [--force] MOUNTPOINT /PATH' removes one. 'source "
      "list [--json] MOUNTPOINT' lists them.",
      &zc_source_cmd_table, zc_cmd_source, .parses = true},
-    {"staged", "list|retry|save|drop MOUNTPOINT ...",
+    {"staged", "list|retry|save|drop [MOUNTPOINT|DIR] ...",
      "manage written files that are not uploaded yet",
-     "Written files stay on the local disk until they are uploaded. 'staged list [--json] "
-     "MOUNTPOINT' lists them with the reason, 'staged retry MOUNTPOINT ID...' uploads them, "
+     "Written files stay on the local disk until they are uploaded. 'staged list [MOUNTPOINT]' "
+     "lists them with the reason, 'staged retry MOUNTPOINT ID...' uploads them, "
      "'staged save MOUNTPOINT ID FILE' copies one, and 'staged drop MOUNTPOINT ID...' discards "
-     "them.",
+     "them. After an unmount, the staging directory DIR takes the place of MOUNTPOINT, and "
+     "'staged retry DIR' uploads all files whose save succeeded.",
      &zc_staged_table, zc_cmd_staged},
     {"snapshot", "save FILE MOUNTPOINT | show FILE",
      "save a mount's metadata, so that others need not list it",

@@ -29,6 +29,8 @@ struct zc_cli {
     /* The option values of all commands. Each command's table selects the options that it
      * accepts. */
     bool json, cluster, cached, all, force, lazy, drain, follow, dry_run, no_wait;
+    bool check;                               /* of `zcache staged` */
+    const char *options;                      /* likewise */
     bool abort_connection, read_only_if_busy; /* -f and -r of umount(8) */
     const char *cache_dir, *list, *output, *listen, *program, *since;
     int64_t timeout, interval, limit, max_age;
@@ -109,10 +111,6 @@ void zc_status_loading_print(const json_t *v);
 /* Prints the lines of `zcache status` for one source. If `named` is set, they include the source's
  * path and all its statistics. */
 void zc_status_source_rows(const json_t *source, bool named);
-
-/* Prints a list of unsent files from any mounts, each with its source and its staging file. Prints
- * nothing for an empty list. */
-void zc_unsent_print(const json_t *files);
 
 /* Runs the local checks of `zcache doctor`: the kernel, resource limits, the cache directory, the
  * files and ports named in options, and the mount point (if `point` is not NULL). It modifies

@@ -34,11 +34,13 @@ cli_lib = static_library('zc_cli',
   'paths.c',
   'progress.c',
   'source_environment.c',
+  'staged_list.c',
   'status_cached.c',
   'status_interval.c',
   'status_rows.c',
   'status_summary.c',
   'trial_mount.c',
+  'unsent.c',
   include_directories: inc, dependencies: [base_dep, csi_dep, curl_dep, jansson_dep, thread_dep])
 
 cli_dep = declare_dependency(link_with: cli_lib, dependencies: [doctor_dep, daemon_dep, csi_dep, source_dep, options_dep, client_dep, snapshot_dep, curl_dep,

@@ -405,15 +405,19 @@ struct zc_staged_info {
     bool inherited;       /* an earlier mount left the file behind */
     bool superseded;      /* a fragment that a later change has made obsolete */
     const char *error;    /* error message of the last commit, or "" */
+    /* Set only by zc_stage_inspect: recovery uploads the file; its writer did not finish it. */
+    bool confirmed, fragment;
 };
 /* Calls fn for each file with unsent bytes. Stops at a non-zero result and returns it. */
 int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_staged_info *i),
                   void *user);
 /* Like zc_stage_each, but reads the recovery records in a staging directory, so it works in any
- * process and without a mount. Leaves `sent`, `nonresident`, `writing`, `uploading` and
- * `inherited` zero, and skips unreadable records. */
+ * process and without a mount. Leaves `sent`, `writing`, `uploading` and `inherited` zero, and
+ * skips unreadable records. */
 int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                      void *user);
+/* Counts the staging files whose records zc_stage_inspect skips. Returns 0 or negative errno. */
+int zc_stage_count_unreadable(const char *dir, size_t *out);
 /* Returns true if a staged file at this path is fully uploaded and about to be promoted to the
  * cache, because its last writer has closed it or is closing it. */
 bool zc_stage_is_promoting(struct zc_stage *s, const char *identity, const char *path);
