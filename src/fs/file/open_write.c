@@ -5,6 +5,7 @@
  * handles see the same content.
  */
 #include "fs/file/internal.h"
+#include "fs/vfs/writability.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -153,8 +154,8 @@ void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool sp
     struct writer *c = writer_new(fs, flags, by, user);
     struct inode *n = c ? inode_pin(fs, node) : NULL;
     int r = n ? 0 : -ENOMEM;
-    if (r == 0 && !zc_vfs_is_writable(fs->cfg.vfs, node))
-        r = -EROFS;
+    if (r == 0)
+        r = zc_vfs_admit_write(fs->cfg.vfs, node);
     if (r == 0 && !inode_join_writer(c->h, n, spare_readers && write_needs_new_inode(fs, node),
                                      write_overwrites_all(flags))) {
         zc_vfs_replace_inode(fs->cfg.vfs, node);

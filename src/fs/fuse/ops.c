@@ -9,6 +9,7 @@
 #include "fs/fuse/flock.h"
 #include "fs/fuse/waits.h"
 #include "fs/vfs/view.h"
+#include "fs/vfs/writability.h"
 
 #include "base/log.h"
 
@@ -145,8 +146,20 @@ static void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
     zc_vfs_unlink(ops_self(req)->vfs, parent, name, group, names_done, req);
 }
 
+/* Fails the removal or rename of a source's root with EBUSY, as the kernel does where the source is
+ * a mount point. Returns true if it has replied. */
+static bool names_refuse_root(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    bool is_root = zc_vfs_is_source_root(ops_self(req)->vfs, parent, name);
+    if (is_root)
+        reply_err(req, EBUSY);
+    return is_root;
+}
+
 static void ops_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
+    if (names_refuse_root(req, parent, name))
+        return;
     fuse_dir_ids_invalidate(ops_self(req), parent, name);
     zc_vfs_remove(ops_self(req)->vfs, parent, name, ZC_KIND_DIR, names_done, req);
 }
@@ -158,6 +171,8 @@ static void ops_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse
         reply_err(req, EINVAL);
         return;
     }
+    if (names_refuse_root(req, parent, name) || names_refuse_root(req, to_parent, to_name))
+        return;
     fuse_dir_ids_invalidate(ops_self(req), parent, name);
     fuse_dir_ids_invalidate(ops_self(req), to_parent, to_name);
     fuse_flock_change_begin(req, parent, name, to_parent, to_name);

@@ -120,6 +120,7 @@ struct zc_vfs_source {
     struct zc_job attrs_job;             /* zc_vfs_apply_attrs */
     struct vfs_check_budget scan_budget; /* under vfs->root's lock */
     _Atomic bool root_asking;
+    _Atomic bool refusal_logged;      /* see vfs_refuse_write */
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
     struct zc_vfs_source_stats stats; /* counters of this source */
@@ -765,6 +766,15 @@ struct zc_attr vfs_root_attr(struct zc_vfs *v, const struct zc_vfs_source *s,
 /* If the inode, an entry of d, is the root of a source, limits node->valid_ns to that root's
  * remaining TTL. Without locks. */
 void vfs_root_limit(struct zc_vfs *v, struct vfs_dir *d, struct zc_node *node);
+/* Returns the source whose root is entry `index` of d, or NULL. Without locks. */
+struct zc_vfs_source *vfs_source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
+
+/* writability.c */
+/* Returns the source whose root is this inode, or NULL. Without locks. */
+struct zc_vfs_source *vfs_source_with_root(struct zc_vfs *v, uint64_t node);
+/* Returns -EROFS for a change in the read-only source s, and logs a remedy the first time. s is
+ * NULL for a synthetic directory. */
+int vfs_refuse_write(struct zc_vfs_source *s);
 
 /* trim.c: shrinks the directory cache, on the thread v->trimmer. */
 void vfs_trim_init(struct zc_vfs *v);

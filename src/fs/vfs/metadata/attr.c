@@ -45,8 +45,7 @@ struct zc_attr vfs_root_attr(struct zc_vfs *v, const struct zc_vfs_source *s,
     };
 }
 
-/* The source whose root is entry `index` of d; NULL: it is none. */
-static struct zc_vfs_source *source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
+struct zc_vfs_source *vfs_source_at(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
 {
     if (d->src)
         return NULL;
@@ -59,7 +58,7 @@ static struct zc_vfs_source *source_at(struct zc_vfs *v, struct vfs_dir *d, uint
 
 void vfs_root_limit(struct zc_vfs *v, struct vfs_dir *d, struct zc_node *node)
 {
-    struct zc_vfs_source *s = source_at(v, d, (uint32_t)node->id);
+    struct zc_vfs_source *s = vfs_source_at(v, d, (uint32_t)node->id);
     if (s)
         node->valid_ns = ZC_MIN(node->valid_ns, vfs_root_valid_ns(v, s));
 }
@@ -325,7 +324,7 @@ void zc_vfs_getattr(struct zc_vfs *v, uint64_t node, zc_vfs_lookup_fn *fn, void 
         fn(user, -ESTALE, &none);
         return;
     }
-    struct zc_vfs_source *s = d ? source_at(v, d, index) : v->root->src;
+    struct zc_vfs_source *s = d ? vfs_source_at(v, d, index) : v->root->src;
     if ((!s || !look_begin(v, s, d, index, fn, user)) && !folder_look(v, d, index, fn, user))
         attr_reply(v, d, index, fn, user);
 }

@@ -214,16 +214,6 @@ bool zc_vfs_is_staged(struct zc_vfs *v, uint64_t node)
     return written;
 }
 
-bool zc_vfs_is_writable(struct zc_vfs *v, uint64_t node)
-{
-    uint32_t index;
-    struct vfs_dir *d = vfs_dir_containing(v, node, &index);
-    bool writable = d && d->src && d->src->cfg.writable;
-    if (d)
-        vfs_dir_unpin(v, d);
-    return writable;
-}
-
 int64_t zc_vfs_write_timeout_ns(struct zc_vfs *v, uint64_t node)
 {
     uint32_t index;

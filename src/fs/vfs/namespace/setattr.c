@@ -207,11 +207,13 @@ void zc_vfs_setattr(struct zc_vfs *v, uint64_t node, const struct zc_set *set, z
                               .made = fn,
                               .user = user,
                               .req = {.op = ZC_OP_SET, .set = *set}};
-    if (node != ZC_NODE_ROOT)
-        edit_start(&what, NULL, NULL);
-    else if (v->root->src && v->root->src->cfg.writable)
-        /* the root has no entry that could store attributes, so nothing changes */
+    /* The root of a source keeps its attributes, because they decide who can enter the source.
+     * Copying tools set them on their destination, so the call must succeed nevertheless. */
+    struct zc_vfs_source *s = vfs_source_with_root(v, node);
+    if (s && s->cfg.writable)
         zc_vfs_getattr(v, node, fn, user);
+    else if (s || node == ZC_NODE_ROOT)
+        edit_answer_made(&what, vfs_refuse_write(s));
     else
-        edit_answer_made(&what, -EROFS);
+        edit_start(&what, NULL, NULL);
 }
