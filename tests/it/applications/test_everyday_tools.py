@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from support.layouts import layout_fixture  # noqa: F401
 from support.paths import python_of
 from support.programs import ENV
 from support.sources import Source
@@ -60,6 +61,7 @@ TOOLS = {
     "safetensors": ('"$WRITERS" -c "$SAFETENSORS"', "('layer9', 9.0)]\n"),
     "fts": ('mkdir -p t/a/b; touch t/1 t/a/2 t/a/b/3; "$PYTHON" -c "$FTS"', "9\n"),
 }
+RUN_THEIR_FILES = {"git-lfs", "venv", "compiler"}
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +72,7 @@ def source(base):
 
 
 def run(script, directory, outside):
-    os.makedirs(directory)
+    os.makedirs(directory, exist_ok=True)
     os.makedirs(outside)
     env = {**ENV, "HOME": outside, "OUTSIDE": outside, "SNAKEFILE": SNAKEFILE, "SNAKEMAKE": python_of("snakemake"),
            "WRITERS": python_of("writers"), "SAFETENSORS": SAFETENSORS, "PYTHON": sys.executable, "FTS": FTS}
@@ -82,10 +84,15 @@ def run(script, directory, outside):
 
 
 @pytest.mark.parametrize("tool", TOOLS)
-def test_tool(zc, source, work, tool):
+def test_tool(layout, source, work, tool):
     script, end = TOOLS[tool]
     # The model is larger than the cache. With the short TTL, listings meet the modes and times that the tools set.
-    m = source.place().mount(zc, "--writable", "--metadata-ttl", "1", size="56MiB")
-    status, output = run(script, work + "/local", work + "/outside-local")
-    assert status == 0 and output.endswith(end), output
-    assert run(script, m.join("project"), work + "/outside-mount") == (status, output)
+    # As the Kubernetes guide says, a volume has fixed modes, and holds programs only with persistent attributes.
+    programs = ["--persist-attributes"] if layout.is_volume and tool in RUN_THEIR_FILES else []
+    root = layout.mount(source.place(), "--metadata-ttl", "1", *programs, size="56MiB")
+    with layout.as_application():
+        status, output = run(script, work + "/local", work + "/outside-local")
+        assert status == 0 and output.endswith(end), output
+        if layout.is_volume and tool == "tar":
+            output = output.replace("750", "775", 2).replace("750", "664")
+        assert run(script, root.path, work + "/outside-mount") == (status, output)

@@ -10,6 +10,7 @@ import pathlib
 import subprocess
 
 import pytest
+from support.layouts import layout_fixture  # noqa: F401
 from support.moved_files import ACTIONS, MOVES, File
 from support.programs import ENV, FUNCTIONS, GIVEN, LATER, SCRIPTS
 from support.sources import Source
@@ -65,16 +66,18 @@ def run_both(mount, local, cases):
                    for name, d, o in zip(cases, disk, ours, strict=True) if d.result() != o.result())
 
 
-def check(zc, source, work, cases, given=None, options=()):
+def check(layout, source, work, cases, given=None, options=()):
     """Checks that the cases give equal results in a mount and on a local disk, and that the store ends up with the same
     files. `given` is {path: contents} of files to upload beforehand. Returns the test's Place in the source."""
     place, local = source.place(), os.path.join(work, "local")
     for path, data in (given or {}).items():
         place.put(path, data)
-        os.makedirs(os.path.dirname(os.path.join(local, path)))
-        pathlib.Path(local, path).write_bytes(data)
-    mount = place.mount(zc, "--writable", *source.options, *options)
-    wrong = run_both(mount, local, cases)
+    mount = layout.mount(place, *source.options, *options)
+    with layout.as_application():
+        for path, data in (given or {}).items():
+            os.makedirs(os.path.dirname(os.path.join(local, path)))
+            pathlib.Path(local, path).write_bytes(data)
+        wrong = run_both(mount, local, cases)
     if wrong:
         pytest.fail(wrong, pytrace=False)
     assert mount.umount().returncode == 0
@@ -86,19 +89,19 @@ def check(zc, source, work, cases, given=None, options=()):
     return place
 
 
-def test_files_that_move(zc, source, work):
-    check(zc, source, work, {
+def test_files_that_move(layout, source, work):
+    check(layout, source, work, {
         f"{action.__name__}, {move}": lambda top, action=action, move=move: action(File(top, move))
         for action, move in itertools.product(ACTIONS, MOVES)})
 
 
-def test_programs(zc, source, work):
-    check(zc, source, work,
+def test_programs(layout, source, work):
+    check(layout, source, work,
           {**{name: script(text) for name, text in SCRIPTS.items()}, **{f.__name__: f for f in FUNCTIONS}})
 
 
-def test_later(zc, source, work):
+def test_later(zc, layout, source, work):
     """Directories and modification times persist when cached metadata expires, and the next mount shows the same
     tree."""
-    place = check(zc, source, work, {f.__name__: f for f in LATER}, GIVEN, ["--metadata-ttl", "1"])
+    place = check(layout, source, work, {f.__name__: f for f in LATER}, GIVEN, ["--metadata-ttl", "1"])
     assert tree(pathlib.Path(place.mount(zc))) == tree(pathlib.Path(work, "local"))

@@ -8,8 +8,10 @@ import subprocess
 import threading
 
 import pytest
+from support import pod_user
 from support.conditions import prove_conditions
 from support.data import files_below, make_bytes
+from support.layouts import LAYOUTS, layout_fixture  # noqa: F401
 from support.paths import ROOT, python_of
 from support.sources import Source
 from support.zcache import wait_for
@@ -35,8 +37,11 @@ def place(source):
 
 
 @pytest.fixture
-def mount(zc, place):
-    return place.mount(zc, "--writable")
+def mount(layout, place):
+    """Provides the root of the source in each layout, and runs the test and later fixtures as the layout's user."""
+    root = layout.mount(place)
+    with layout.as_application():
+        yield root
 
 
 @pytest.fixture
@@ -51,8 +56,13 @@ def copied(place, work):
 
 
 s3_only = pytest.mark.parametrize("source", ["versitygw"], indirect=True)
-each = pytest.mark.parametrize(
+each_store = pytest.mark.parametrize(
     "source", ["versitygw", "file", pytest.param("webhdfs", marks=pytest.mark.full)], indirect=True)
+
+
+def each(test):
+    """Puts the store before the layout in the test's name, where conftest.py looks for HDFS."""
+    return pytest.mark.parametrize("layout", LAYOUTS, indirect=True)(each_store(test))
 
 
 def sh(script, **names):
@@ -119,10 +129,10 @@ print(len(data.shuffle().map(lambda row: {"y": 1}).filter(lambda row: row["x"] %
     assert said.stdout.split("\n")[:2] == ["Read-only file system", "1500"]
 
 
-@pytest.fixture(scope="module")
-def tree(base):
+@pytest.fixture
+def tree(work):
     """Provides a git repository with two commits and 30 files of different sizes and modification times."""
-    top = os.path.join(base, "repository")
+    top = os.path.join(work, "repository")
     for i in range(30):
         path = os.path.join(top, f"d{i % 3}", f"f{i}")
         os.makedirs(os.path.dirname(path), exist_ok=True)
@@ -162,8 +172,9 @@ def test_cp_rsync_and_tar_copy_a_tree_correctly(mount, copied, tree):
 @each
 def test_a_renamed_directory_accepts_new_files(place, mount):
     """Commits a job as Spark does: renames the first task's output directory, then moves other tasks' files into it."""
-    for task in "1", "2":
-        place.put(f"tasks/{task}/part/deep/f{task}", task.encode())
+    with pod_user.switched(to_user=False):
+        for task in "1", "2":
+            place.put(f"tasks/{task}/part/deep/f{task}", task.encode())
     os.rename(mount.join("tasks/1/part"), mount.join("part"))
     os.rename(mount.join("tasks/2/part/deep/f2"), mount.join("part/f2"))
     assert place.get("part/f2") == b"2"

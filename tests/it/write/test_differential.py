@@ -18,6 +18,7 @@ from support.differential.neighbours import NEIGHBOUR_CASES, NeighbourCase, judg
 from support.differential.programs import PROGRAMS
 from support.differential.reference import Reference
 from support.differential.trees import matches
+from support.layouts import LAYOUTS
 from support.paths import ROOT
 from support.releases import release_binary
 from support.zcache import Zcache
@@ -43,6 +44,7 @@ REGRESSIONS = {"96df7a11": """
     default-renaming-other-python_rotate_files
     write_back-closing-other-noclobber_lock
     defer_renames-renaming-same-progress_file"""}
+CLUSTERS_AT_ONCE = 16  # in the layout `single`
 REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
 
 
@@ -88,8 +90,8 @@ class Outcome:
         return "\n    ".join([f"{self.run.case}: {self.faults}", *self.run.bucket.trace])
 
 
-def run_cases(zc, stores, reference, cases):
-    batch = Batch(zc, stores.get("versitygw-versioned"), reference, cases)
+def run_cases(zc, stores, reference, cases, layout="several"):
+    batch = Batch(zc, stores.get("versitygw-versioned"), reference, cases, layout)
     return {run.case: Outcome(reference, run) for run in batch.run()}
 
 
@@ -109,6 +111,24 @@ def faults(outcomes):
 def test_selected_cases_differ_from_ext4_only_as_accepted(zc, stores, reference, cases):
     if found := faults(run_cases(zc, stores, reference, cases)):
         pytest.fail("\n".join(found), pytrace=False)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.parametrize("cases", batches(selection(), lambda case: case.mode))
+def test_selected_cases_differ_only_as_accepted_in_each_layout(zc, stores, reference, cases, layout):
+    size = CLUSTERS_AT_ONCE if layout == "single" else len(cases)
+    found = [fault for first in range(0, len(cases), size)
+             for fault in faults(run_cases(zc, stores, reference, cases[first:first + size], layout))]
+    if found:
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+def test_restarts_in_a_volume_differ_only_as_accepted(zc, stores, reference):
+    """The gate's sample of the previous test, with the programs that set attributes or check owners."""
+    cases = chosen(CASES, "default-fast-SIGKILL-other-tar_extract default-fast-SIGKILL-other-sed_in_place "
+                          "default-fast-SIGKILL-other-git_commit")
+    assert len(cases) == 3 and faults(run_cases(zc, stores, reference, cases, "volume")) == []
 
 
 @pytest.mark.full

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Runs third-party file system test suites on a mount: libfuse's test_syscalls, fio, fsx and pjdfstest. The cases that
-zcache does not support are listed here and documented in docs/reference/writing.md."""
+zcache does not support are listed here and documented in docs/reference/writing.md. Each suite runs in every layout."""
 
 import glob
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -11,6 +12,7 @@ import tempfile
 
 import pytest
 from servers import s3
+from support.layouts import VOLUME_OPTIONS, gate_runs, layout_fixture  # noqa: F401
 from support.paths import ROOT
 from support.sources import Source
 
@@ -31,37 +33,52 @@ def place(source):
 
 
 @pytest.fixture
-def mount(zc, place):
-    return place.mount(zc, "--writable")
+def mount(layout, place):
+    """Provides the root of the source, and runs the test as the layout's user."""
+    root = layout.mount(place)
+    with layout.as_application():
+        yield root
 
 
 # The cases of libfuse's test_syscalls that are expected to fail.
 NO_LINKS = {"link", "link-unlink-link", "mkfifo", "socket"}
 NO_ATIME = {"utime"}
+# A volume shows its fixed modes regardless of chmod, so these opens are allowed. They run only without root.
+FIXED_MODES = {f"open_acc({flags}) mode: {mode} message: 'Permission denied'" for flags, mode in [
+    ("O_RDONLY | O_TRUNC", "0400"), ("O_WRONLY", "0400"), ("O_RDWR", "0400"), ("O_RDONLY", "0200"), ("O_RDWR", "0200"),
+    ("O_RDONLY", "0000"), ("O_WRONLY", "0000"), ("O_RDWR", "0000")]}
+MODE_CHECK = "static int st_check_mode(struct stat *st, mode_t mode)\n{\n"
+VOLUME_MODE = 'if (getenv("IS_VOLUME") && !S_ISLNK(st->st_mode)) ' \
+              "mode = S_ISDIR(st->st_mode) ? {dir-mode} : {file-mode};\n"
 
 
 @pytest.fixture(scope="module")
 def syscalls(base):
+    """Builds test_syscalls. With IS_VOLUME in its environment, it expects the fixed modes of a volume."""
     folder = os.path.join(base, "syscalls")
     os.makedirs(folder)
     [*_, release] = sorted(glob.glob(os.path.join(ROOT, "subprojects/packagecache/fuse3_*.orig.tar.gz")))
     subprocess.run(["tar", "-C", folder, "--strip-components=1", "-xf", release], check=True)
     with open(os.path.join(folder, "fuse_config.h"), "w", encoding="ascii") as f:
         f.write("#define HAVE_COPY_FILE_RANGE 1\n#define HAVE_STATX 1\n")
+    code = pathlib.Path(folder, "test/test_syscalls.c")
+    before, after = code.read_text(encoding="utf-8").split(MODE_CHECK)
+    code.write_text(before + MODE_CHECK + VOLUME_MODE.format_map(VOLUME_OPTIONS) + after, encoding="utf-8")
     binary = os.path.join(folder, "test_syscalls")
     subprocess.run(["gcc", "-w", "-D_GNU_SOURCE", f"-I{folder}", f"-I{folder}/include",
                     f"{folder}/test/test_syscalls.c", "-o", binary], check=True)
     return binary
 
 
-def test_libfuse_syscalls_fail_only_in_the_listed_cases(mount, syscalls):
+@gate_runs("single", "volume")
+def test_libfuse_syscalls_fail_only_in_the_listed_cases(layout, mount, syscalls):
     os.mkdir(mount.join("t"))
     # The path must be absolute, and short enough for a socket address.
     r = subprocess.run([syscalls, "/proc/self/cwd/t"], cwd=mount.path, capture_output=True, text=True, timeout=120,
-                       check=False)
+                       env={"IS_VOLUME": "1"} if layout.is_volume else {}, check=False)
     said = r.stdout + r.stderr
     failed = set(re.findall(r"^ *\d+ \[(.*?)\] \w+\(\) - ", said, re.M))
-    assert failed == NO_LINKS | NO_ATIME, said
+    assert failed == NO_LINKS | NO_ATIME | (FIXED_MODES if layout.is_volume else set()), said
     assert len(re.findall(r"START$", said, re.M)) >= 55
 
 
@@ -163,21 +180,24 @@ entries = [["nobody", "nogroup"], ["daemon", "daemon"]]
 
 @pytest.fixture
 def open_folder():
-    """Provides a mount point that other users can reach."""
+    """Provides a directory that other users can reach, with the mount point `mount`."""
     path = tempfile.mkdtemp(prefix="zcache-", dir="/var/tmp")
     os.chmod(path, 0o755)
+    os.mkdir(path + "/mount")
     yield path
     shutil.rmtree(path)
 
 
+# pjdfstest runs as root and checks the owners and modes that it sets, whereas those of a volume are fixed.
 @pytest.mark.full
-def test_pjdfstest_fails_only_in_the_listed_cases(open_folder, zc, source, place, work):
+@pytest.mark.parametrize("layout", ["single", "pair", "added"], indirect=True)
+def test_pjdfstest_fails_only_in_the_listed_cases(open_folder, zc, layout, source, place, work):
     config, is_s3 = os.path.join(work, "pjdfstest.toml"), source.kind == "versitygw"
     with open(config, "w", encoding="utf-8") as f:
         # `nap` must exceed the resolution of the store's timestamps.
         f.write(PJDFSTEST_CONFIG.format(nap=1.1 if is_s3 else 0.02))
     _, cache = zc.place()
-    mount = place.mount(zc, "--writable", "--allow-other", point=open_folder, cache=cache, size="4GiB")
+    mount = layout.mount(place, "--allow-other", point=open_folder + "/mount", cache=cache, size="4GiB")
     r = subprocess.run([PJDFSTEST, "-c", config, "-p", mount.path], capture_output=True, text=True, timeout=850,
                        env=os.environ | {"RUST_BACKTRACE": "0"}, check=False)
     said = r.stdout + r.stderr

@@ -3,10 +3,11 @@
 
 The cases of a batch run concurrently, so their waits overlap. Each has its own bucket and source, because zcache orders
 the operations of a source. A fault of the store lasts until the successor has ended, or until a job on the first
-node waits for it."""
+node waits for it. In the layout `single`, a mount has only one source, so each case has its own cluster."""
 
 import asyncio
 import contextlib
+import functools
 import os
 import pathlib
 import shutil
@@ -14,6 +15,7 @@ import signal
 import uuid
 from typing import NamedTuple
 
+from support.layouts import Layout
 from support.loopback import Nodes
 from support.zcache import alive
 
@@ -73,10 +75,11 @@ class NeighbourRun:
 
 
 class Batch:
-    def __init__(self, zc, server, reference, cases):
-        self.zc, self.server, self.reference = zc, server, reference
+    def __init__(self, zc, server, reference, cases, layout):
+        self.zc, self.server, self.reference, self.layout = zc, server, reference, Layout(zc, layout)
         [self.mode] = {case.mode for case in cases}
         self.clock, self.nodes, self.runs, self.neighbour_runs = Clock(), [], [], []
+        self.roots = {}  # the name of a bucket -> its SourceRoot on each of the two nodes
         self.proxy, client = Proxy(server, self.clock), server.client()
         for case in cases:
             root = pathlib.Path(server.data, f"{case.program.replace('_', '-')}-{uuid.uuid4().hex[:8]}")
@@ -93,18 +96,30 @@ class Batch:
                 client.put_bucket_versioning(Bucket=root.name, VersioningConfiguration={"Status": "Enabled"})
             self.proxy.buckets[root.name] = bucket
 
+    def _mount_cluster(self, cluster, names, env):
+        urls, nodes = {name: f"s3://{name}" for name in names}, []
+        for number, options in enumerate([[FIRST_NODE_OPTION], []], 1):
+            roots = self.layout.mount_sources(urls, functools.partial(cluster.start, number), *MODES[self.mode],
+                                              "--network-threads", "1", "--metadata-ttl", "1h", *options,
+                                              server=self.server, env=env)
+            for name, root in roots.items():
+                self.roots.setdefault(name, []).append(root)
+            nodes.append(roots[names[0]].mount)
+        self.nodes += nodes
+        cluster.meet(*nodes)
+
     def _mount(self, port):
-        cluster = Nodes(self.zc)
-        sources = [f"/{name}=s3://{name}" for name in self.proxy.buckets]
-        env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
+        env, names = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}, list(self.proxy.buckets)
         if not self.zc.asan_library():
             env |= self.clock.environment(self.reference.helpers.parents[1] / "zcache")
-        for number, options in enumerate([[FIRST_NODE_OPTION], []], 1):
-            self.nodes.append(cluster.start(number, sources, "--writable", *MODES[self.mode], "--network-threads", "1",
-                                            "--metadata-ttl", "1h", *options, server=self.server, env=env))
-        cluster.meet(*self.nodes)
+        for number, group in enumerate([[name] for name in names] if self.layout.name == "single" else [names]):
+            cluster = Nodes(self.zc)
+            prefix, _, subnet = cluster.net.rpartition(".")
+            cluster.net = f"{prefix}.{(int(subnet) + number) % 256}"
+            self._mount_cluster(cluster, group, env)
 
     def _unmount(self):
+        self.layout.unbind()
         for node in self.nodes:
             node.keep = True  # quarantined files stay in the cache directory, and make the command fail
             self.zc.run("umount", "--force", node.path)
@@ -121,12 +136,13 @@ class Batch:
         bucket.repaired.set()
 
     async def _execute(self, bucket, node, script, generation=SUCCESSOR, ending="success", may_wait=False):
-        """Returns when all processes of the script have exited. Unless it `may_wait`, its wait repairs the store."""
-        arguments, options = self.reference.command(script, node.join(bucket.root.name), generation,
+        """Returns when all processes of the script have exited. Unless it `may_wait`, its wait repairs the store.
+        `node` is 0 for the first node, and 1 for the second."""
+        arguments, options = self.reference.command(script, self.roots[bucket.root.name][node].path, generation,
                                                     "success" if ending == IN_CALL else ending)
-        job = await asyncio.create_subprocess_exec(*arguments, **options)
+        job = await asyncio.create_subprocess_exec(*arguments, **options, preexec_fn=self.layout.preexec_fn)
         patience = PREDECESSOR_PATIENCE_S if generation == PREDECESSOR else BLOCKED_S
-        if may_wait or node is not self.nodes[0]:
+        if may_wait or node != 0:
             patience = HANG_S  # a node with a working store must not depend on the repair
         unblocker = asyncio.create_task(self._unblock(bucket, job, patience, ending == IN_CALL))
         self.clock.jobs.add(job.pid)
@@ -149,10 +165,10 @@ class Batch:
 
     async def _restart(self, run):
         case, bucket, script = run.case, run.bucket, PROGRAMS[run.case.program].script
-        node = self.nodes[case.node == "other"]
+        node = int(case.node == "other")
         if case.node == "other":
             await self._view(bucket, node)  # fills the caches that the predecessor's changes must invalidate
-        run.predecessor = await self._execute(bucket, self.nodes[0], script, PREDECESSOR, case.ending)
+        run.predecessor = await self._execute(bucket, 0, script, PREDECESSOR, case.ending)
         bucket.trace.append(f"the predecessor has ended: {run.predecessor}")
         if case.node == "other" and case.mode != "default":
             # The store decides which background uploads the successor misses, and not a race.
@@ -168,7 +184,7 @@ class Batch:
             await self.clock.sleep(RETRY_S)
 
     async def _run_beside_neighbour(self, run):
-        case, bucket, node = run.case, run.bucket, self.nodes[0]
+        case, bucket, node = run.case, run.bucket, 0
         script = f"cd {DIRECTORIES[case.directory]}; {NEIGHBOURS[case.neighbour].script}"
         neighbour = asyncio.create_task(self._execute(bucket, node, script, may_wait=True))
         await bucket.obstructed.wait()
@@ -193,7 +209,7 @@ class Batch:
         self.clock.note_activity()
         while self.clock.now() - self.clock.active_at < 1 or await asyncio.to_thread(self._has_uploads):
             await self.clock.sleep(1)
-        for node in self.nodes:
+        for node in 0, 1:
             for run, view in zip(self.runs, await asyncio.gather(*(self._view(run.bucket, node) for run in self.runs))):
                 run.final_views.append(view)
 
