@@ -75,7 +75,8 @@ def run(script, directory, outside):
     os.makedirs(directory, exist_ok=True)
     os.makedirs(outside)
     env = {**ENV, "HOME": outside, "OUTSIDE": outside, "SNAKEFILE": SNAKEFILE, "SNAKEMAKE": python_of("snakemake"),
-           "WRITERS": python_of("writers"), "SAFETENSORS": SAFETENSORS, "PYTHON": sys.executable, "FTS": FTS}
+           "WRITERS": python_of("writers"), "SAFETENSORS": SAFETENSORS, "PYTHON": sys.executable, "FTS": FTS,
+           "LOGNAME": "test"}
     for name in "MAKEFLAGS", "MAKELEVEL":
         env.pop(name, None)
     done = subprocess.run(["bash", "-ec", script], cwd=directory, env=env, stdin=subprocess.DEVNULL, text=True,

@@ -37,9 +37,12 @@ def place(source):
 
 
 @pytest.fixture
-def mount(layout, place):
+def mount(layout, place, monkeypatch, work):
     """Provides the root of the source in each layout, and runs the test and later fixtures as the layout's user."""
     root = layout.mount(place)
+    if layout.is_volume:  # the user needs a writable home, and may have no entry in /etc/passwd
+        monkeypatch.setenv("HOME", work)
+        monkeypatch.setenv("LOGNAME", "pod")
     with layout.as_application():
         yield root
 
@@ -83,7 +86,9 @@ def test_a_library_reads_back_its_output(mount, copied, kind):
     write_and_check(kind, python, mount, copied)
 
 
+# Hadoop's login needs an entry in /etc/passwd, which the user of a volume may lack.
 @pytest.mark.full
+@pytest.mark.parametrize("layout", ["single", "pair", "added"], indirect=True)
 @pytest.mark.parametrize("source", ["versitygw", "file"], indirect=True)
 def test_spark_reads_back_its_output(mount, copied):
     write_and_check("spark", python_of("spark"), mount, copied)
