@@ -28,7 +28,7 @@ static int edit_dir(struct zc_vfs *v, uint64_t node, const char *name, struct vf
     *d = vfs_dir_of_node(v, node);
     if (!*d)
         return vfs_not_dir(v, node);
-    return edit_may_write(*d) ? vfs_dir_dead(*d) : -EROFS;
+    return edit_may_write(*d) ? vfs_dir_dead(*d) : vfs_refuse_write((*d)->src);
 }
 
 /* Finds the current directory and name of e->node, which a rename may have changed. */
@@ -58,7 +58,7 @@ static int edit_dirs(struct edit *e, const char *name, const char *to_name)
     e->src = e->d->src;
     if (e->to && e->to->src != e->src)
         return -EXDEV;
-    return edit_may_write(e->d) ? 0 : -EROFS;
+    return edit_may_write(e->d) ? 0 : vfs_refuse_write(e->src);
 }
 
 /* Builds the paths of the operation's names from the directories' current paths, and returns those
