@@ -7,6 +7,8 @@
 #include "backend/aws/provider.h"
 #include "backend/hub/internal.h"
 #include "base/log.h"
+#include "base/text.h"
+#include "net/client/text.h"
 
 #include <sys/stat.h>
 
@@ -50,10 +52,29 @@ static char *token_default_file(void)
     return s3_profile_home_path("/.cache/huggingface/token");
 }
 
+/* huggingface_hub takes whitespace for no token. `echo $HF_TOKEN >FILE` can leave a line break. */
+static bool token_is_blank(const char *text, size_t n)
+{
+    size_t mark = zc_text_bom_length(text, n);
+    return mark != ZC_TEXT_UTF16 && mark + strspn(text + mark, " \t\r\n") == n;
+}
+
+static bool token_has_variable(const char *name)
+{
+    const char *value = token_getenv(name);
+    return value && !token_is_blank(value, strlen(value));
+}
+
+/* A file that cannot be read counts, so that its error is reported. */
 static bool token_has_file(const struct token_provider *p)
 {
+    zc_autosecret struct zc_buf text = {0};
     struct stat st;
-    return p->file && (p->required || (stat(p->file, &st) == 0 && st.st_size > 0));
+    if (!p->file || p->required)
+        return p->required;
+    if (stat(p->file, &st) < 0 || st.st_size == 0)
+        return false;
+    return zc_secret_read(p->file, TOKEN_MAX, &text) < 0 || !token_is_blank(text.p, text.len);
 }
 
 void hub_token_rejected(struct s3_provider *provider, const struct s3_keys *keys)
@@ -124,9 +145,9 @@ struct s3_provider *hub_token_provider(const struct zc_hub_config *cfg)
         p->file = strdup(cfg->token_file);
     else if (cfg->anonymous || token_is_disabled())
         return &p->provider;
-    else if (token_getenv("HF_TOKEN"))
+    else if (token_has_variable("HF_TOKEN"))
         p->variable = "HF_TOKEN";
-    else if (token_getenv("HUGGING_FACE_HUB_TOKEN"))
+    else if (token_has_variable("HUGGING_FACE_HUB_TOKEN"))
         p->variable = "HUGGING_FACE_HUB_TOKEN";
     else
         p->file = token_default_file();

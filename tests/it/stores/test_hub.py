@@ -143,6 +143,20 @@ def test_anonymous_access_sends_no_token(zc, hub, env, options):
     assert contents(zc.mount(SOURCE, *options, server=hub, env={"HF_TOKEN": "unknown", **env})) == FILES
 
 
+@pytest.mark.parametrize("blank", ["\n", "\r\n", " \t\n\n"], ids=repr)
+def test_a_blank_login_is_no_token(zc, work, hub, blank):
+    hub.commit(NAME, FILES)
+    token = pathlib.Path(work, "token")
+    token.write_text(blank)
+    env = {"HF_TOKEN_PATH": str(token), "HF_TOKEN": blank, "HUGGING_FACE_HUB_TOKEN": blank}
+    assert contents(zc.mount(SOURCE, server=hub, env=env)) == FILES and hub.seen_tokens["api"] == {""}
+    point, cache = zc.place()
+    zc.fails("mount", "--cache-dir", cache, "--hf-token", token, SOURCE, point, env=hub.env(), words=str(token))
+    hub.restrict(NAME, "private", "owner")
+    token.write_text("owner")
+    assert contents(zc.mount(SOURCE, server=hub, env=env)) == FILES
+
+
 @pytest.mark.sanitized
 def test_a_revoked_token_denies_reads_until_its_file_is_replaced(zc, work, hub):
     hub.commit(NAME, FILES)
