@@ -56,7 +56,7 @@ void http_listing_add_prefix(struct http_listing *l, const char *key, size_t n)
     if (l->from)
         return;
     const char *name = listing_relative(l, key, &n);
-    l->keys++;
+    l->keys += name != NULL;
     if (name && n > 0 && name[n - 1] == '/' && s3_text_name_ok(name, n - 1))
         listing_append_directory(l, name, n - 1, 0);
     else
@@ -105,7 +105,7 @@ void http_listing_add_object(struct http_listing *l, const char *key, size_t n,
                              const struct zc_attr *attr)
 {
     const char *name = listing_relative(l, key, &n);
-    l->keys++;
+    l->keys += name != NULL;
     if (l->from)
         listing_add_to_tree(l, name, n, attr);
     else if (name && n == 0)

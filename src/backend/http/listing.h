@@ -20,7 +20,7 @@ struct http_listing {
 
     /* --- readable --- */
     size_t n;         /* entries so far; while it is 0, the store's next page may be added */
-    size_t keys;      /* keys and prefixes added, whether or not they became entries */
+    size_t keys;      /* keys and prefixes below `prefix`, whether or not they became entries */
     unsigned skipped; /* keys that cannot be shown */
 
     /* --- private --- */

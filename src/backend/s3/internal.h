@@ -378,6 +378,8 @@ void s3_page_next(struct s3_page *p);       /* the page after a truncated one */
 void s3_page_free(struct s3_page *p);
 /* Returns 0 if every key starts with the prefix and contains no NUL, otherwise -EBADMSG. */
 int s3_page_check(const struct s3_page *p);
+/* Returns true if a key or a common prefix of the page starts with the requested prefix. */
+bool s3_page_has_match(const struct s3_page *p);
 /* Records the page's ETags in s3->etags. Call it before s3_page_attr derives versions from them. */
 void s3_page_record_etags(const struct s3_page *p);
 /* Fills in the attributes of a listed object. out->version points into the buffer `version`.

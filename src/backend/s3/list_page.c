@@ -117,13 +117,27 @@ void s3_page_free(struct s3_page *p)
     free(p->token);
 }
 
+static bool page_key_matches(const struct s3_page *p, struct s3_xml_span key)
+{
+    size_t n = strlen(p->prefix);
+    return key.len >= n && memcmp(p->xml.text.p + key.at, p->prefix, n) == 0;
+}
+
+bool s3_page_has_match(const struct s3_page *p)
+{
+    bool found = false;
+    for (size_t i = 0; i < p->xml.n_objects && !found; i++)
+        found = page_key_matches(p, p->xml.objects[i].key);
+    for (size_t i = 0; i < p->xml.n_prefixes && !found; i++)
+        found = page_key_matches(p, p->xml.prefixes[i]);
+    return found;
+}
+
 int s3_page_check(const struct s3_page *p)
 {
-    size_t skip = strlen(p->prefix);
     for (size_t i = 0; i < p->xml.n_objects; i++) {
         struct s3_xml_span key = p->xml.objects[i].key;
-        const char *text = p->xml.text.p + key.at;
-        if (key.len < skip || memcmp(text, p->prefix, skip) != 0 || memchr(text, '\0', key.len))
+        if (!page_key_matches(p, key) || memchr(p->xml.text.p + key.at, '\0', key.len))
             return -EBADMSG;
     }
     return 0;

@@ -188,7 +188,8 @@ static void meta_end(struct s3_meta *m, int err)
             meta_drop(m, "content-encoding", NULL);
         /* Stores report this type for an object that was written without one. */
         meta_drop(m, "content-type", "binary/octet-stream");
-        if (type && !s3_meta_value(m, "content-type"))
+        /* The suffix of an encoded object may name its encoding instead of its type. */
+        if (type && !s3_meta_value(m, "content-type") && !s3_meta_value(m, "content-encoding"))
             m->more[m->n++] = (struct s3_sign_header){"content-type", type};
         meta_add_attributes(m, &m->call.req->set);
         if (m->mark[0])

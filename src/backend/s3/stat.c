@@ -103,6 +103,9 @@ static void stat_call_ended(struct s3_stat *st)
     /* It may be a directory, and there is no telling. Or there is no bucket, or no right to list,
        and the list's message is the better one. */
     bool unknown = st->list_err != -EACCES && st->list_err != -ENOENT;
+    /* No retry follows -EIO, and a server with real directories may refuse to list below a file. */
+    if (st->list_err == -EIO && st->head_err == 0)
+        unknown = false;
     if (st->dir) /* whatever the object is */
         stat_end_dir(st);
     else if (st->list_err < 0 && (unknown || st->head_err == -ENOENT))
@@ -129,7 +132,7 @@ static void stat_list_done(struct s3_page *p, int err)
 {
     struct s3_stat *st = stat_of(p);
     st->list_err = err;
-    st->dir = err == 0 && p->xml.n_objects + p->xml.n_prefixes > 0;
+    st->dir = err == 0 && s3_page_has_match(p);
     if (err == 0 && !st->dir && p->xml.truncated)
         s3_page_next(p);
     else
@@ -172,7 +175,7 @@ static void stat_ever_done(struct s3_page *p, int err)
     struct s3_stat *st = stat_of(p);
     if (err < 0)
         s3_op_end(&st->op, err, &p->call.message);
-    else if (p->xml.n_objects + p->xml.n_prefixes > 0)
+    else if (s3_page_has_match(p))
         stat_end_dir(st);
     else
         stat_list_object(st, STAT_VERSIONS, stat_versions_done);
