@@ -174,6 +174,13 @@ static uint64_t fill_begin(struct zc_staged *f, struct zc_object *o, uint64_t si
 void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_attr *attr,
                     zc_staged_fn *fn, void *user)
 {
+    if (attr->size == 0) { /* the open of a lock file waits neither for space nor for the worker */
+        pthread_mutex_lock(&f->lock);
+        fill_done(f, attr);
+        pthread_mutex_unlock(&f->lock);
+        fn(user, 0);
+        return;
+    }
     struct fill *n = calloc(1, sizeof(*n));
     if (!n) {
         fn(user, -ENOMEM);

@@ -242,7 +242,10 @@ struct staged_remote {
     int64_t closed_ns;    /* when close last asked for a commit; 0: it has not */
     /* Since when the file is closed and not revalidated; 0: it was opened or changed since. */
     int64_t idle_ns;
-    bool invalid; /* another node may have changed the path since that commit began */
+    bool invalid;           /* another node may have changed the path since that commit began */
+    int64_t invalidated_ns; /* when `invalid` was last set */
+    bool checking;          /* a request asks the store whether the path still has this version */
+    bool stale;             /* with `invalid`: the store has not confirmed that */
 };
 
 /* A file's timestamps, in nanoseconds since the epoch. */

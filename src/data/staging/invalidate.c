@@ -4,8 +4,9 @@
  *
  * An uploaded file keeps its name in the mount until it is promoted to the cache, which happens
  * after close has returned. A remote change in that time would stay hidden behind the staged file.
- * Such a file is therefore promoted without being hashed or cached, and lookups of its path wait
- * for the promotion.
+ * Lookups of its path therefore wait, and the first of them asks the store. Most invalidations cover
+ * a whole tree, as that of a global lock does, so the store usually still has the file's version, and
+ * the wait ends. Otherwise the file is promoted at once, without being hashed or cached.
  *
  * A change that precedes the start of a commit does not matter: the commit either replaces it, or
  * fails and removes the file's name before close returns.
@@ -13,6 +14,8 @@
 #include "data/staging/internal.h"
 
 #include <string.h>
+
+#define CHECK_NS (5 * ZC_NS_PER_S) /* short, because an unmount waits for the request */
 
 bool file_is_closing(const struct zc_staged *f)
 {
@@ -28,7 +31,11 @@ bool zc_staged_invalidate(struct zc_staged *f)
     pthread_mutex_lock(&s->lock);
     pthread_mutex_lock(&f->lock);
     bool matters = !zc_list_empty(&f->link) && (f->commit.kind || !file_is_unsent(f));
-    f->remote.invalid = f->remote.invalid || matters;
+    if (matters) {
+        f->remote.stale = f->remote.stale && f->remote.invalid;
+        f->remote.invalid = true;
+        f->remote.invalidated_ns = zc_now_ns();
+    }
     pthread_mutex_unlock(&f->lock);
     if (matters && zc_list_empty(&f->invalid_link)) {
         zc_list_push_back(&s->invalid_files, &f->invalid_link);
@@ -74,6 +81,69 @@ static bool file_is_at_or_below(const struct zc_staged *f, const char *path)
     return strncmp(f->path, path, n) == 0 && (n == 0 || !f->path[n] || f->path[n] == '/');
 }
 
+/* The request that compares the store's version with that of an invalidated file. */
+struct version_check {
+    struct zc_req req;
+    struct zc_list link;
+    struct zc_staged *f; /* with a reference */
+    struct zc_stage_source *source;
+    int64_t asked_ns;
+    char version[ZC_VERSION_MAX + 1];
+    char path[];
+};
+
+static void check_done(struct zc_req *req, int err)
+{
+    struct version_check *c = zc_container_of(req, struct version_check, req);
+    struct zc_staged *f = c->f;
+    struct zc_stage *s = f->stage;
+    bool same = err == 0 && c->version[0] && strcmp(req->result.attr.version, c->version) == 0;
+    pthread_mutex_lock(&f->lock);
+    /* After a rename or another commit, a difference may be this mount's own doing. */
+    bool applies = !f->pause && !f->commit.kind && strcmp(f->path, c->path) == 0 &&
+                   strcmp(f->remote.version, c->version) == 0;
+    if (applies && !same)
+        f->remote.stale = true;
+    else if (applies && f->remote.invalidated_ns < c->asked_ns)
+        f->remote.invalid = false;
+    f->remote.checking = false;
+    pthread_mutex_unlock(&f->lock);
+    zc_staged_unref(f);
+    pthread_mutex_lock(&s->lock);
+    atomic_fetch_sub(&s->requests, 1);
+    atomic_fetch_sub(&c->source->requests, 1);
+    pthread_cond_broadcast(&s->changed);
+    pthread_mutex_unlock(&s->lock);
+    free(c);
+}
+
+/* Adds a check of the file to the list, unless one is running or has failed. */
+static void check_prepare(struct zc_staged *f, struct zc_list *checks)
+{
+    zc_assert_locked(&f->stage->lock);
+    zc_assert_locked(&f->lock);
+    if (f->remote.checking || f->remote.stale || atomic_load(&f->stage->stopping))
+        return;
+    struct version_check *c = calloc(1, sizeof(*c) + strlen(f->path) + 1);
+    f->remote.stale = !c;
+    if (!c)
+        return;
+    c->f = f;
+    c->source = f->source;
+    c->asked_ns = zc_now_ns();
+    c->req = (struct zc_req){.op = ZC_OP_STAT,
+                             .prio = ZC_PRIO_DEMAND,
+                             .deadline_ns = c->asked_ns + CHECK_NS,
+                             .path = strcpy(c->path, f->path),
+                             .version = strcpy(c->version, f->remote.version),
+                             .done = check_done};
+    f->remote.checking = true;
+    zc_staged_ref(f);
+    atomic_fetch_add(&f->stage->requests, 1);
+    atomic_fetch_add(&f->source->requests, 1);
+    zc_list_push_back(checks, &c->link);
+}
+
 bool zc_stage_has_invalid_files(struct zc_stage *s)
 {
     return atomic_load(&s->has_invalid_files);
@@ -84,17 +154,22 @@ bool zc_stage_hides_change(struct zc_stage *s, const struct zc_stage_source *src
     if (atomic_load(&s->frozen) || atomic_load(&s->stopping)) /* no promotion would follow */
         return false;
     bool hides = false;
+    struct zc_list checks = ZC_LIST_INIT(checks);
     pthread_mutex_lock(&s->lock);
     zc_list_each_safe (struct zc_staged, f, &s->invalid_files, invalid_link) {
         pthread_mutex_lock(&f->lock);
-        if (!f->remote.invalid)
+        if (!f->remote.invalid) {
             zc_list_del(&f->invalid_link);
-        else if (f->source == src && f->state != STAGED_QUARANTINED && !f->pause &&
-                 file_is_closing(f) && file_is_at_or_below(f, path))
+        } else if (f->source == src && f->state != STAGED_QUARANTINED && !f->pause &&
+                   file_is_closing(f) && file_is_at_or_below(f, path)) {
             hides = true;
+            check_prepare(f, &checks);
+        }
         pthread_mutex_unlock(&f->lock);
     }
     atomic_store(&s->has_invalid_files, !zc_list_empty(&s->invalid_files));
     pthread_mutex_unlock(&s->lock);
+    zc_list_drain (struct version_check, c, &checks, link)
+        zc_backend_submit(c->source->be, &c->req);
     return hides;
 }

@@ -82,11 +82,11 @@ static bool promote_known_hash(struct zc_staged *f, const struct promotion *n,
 }
 
 /* Returns 0 if hashing should continue, -EAGAIN if the file has been reopened for writing, or
- * -ESTALE if it has been invalidated, so that lookups may be waiting for its promotion. */
+ * -ESTALE if the store has another version, so that lookups are waiting for its promotion. */
 static int promote_check(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    int r = f->remote.invalid ? -ESTALE : 0;
+    int r = f->remote.invalid && f->remote.stale ? -ESTALE : 0;
     if (!promote_is_due(f))
         r = -EAGAIN;
     pthread_mutex_unlock(&f->lock);

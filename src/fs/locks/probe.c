@@ -2,9 +2,10 @@
 /*
  * The probe of a new source, which shows that its store evaluates both preconditions of a write.
  *
- * All mounts use one object, possibly at the same moment. The false If-Match names a version that
- * this mount or another one has replaced, so it is well-formed on every store. The probe cannot show
- * that the store evaluates a precondition atomically with the write.
+ * Each probe has an object of its own, because Google limits the rate of writes to one name, and the
+ * nodes of a job mount at the same moment. The false If-Match names a version that the probe has
+ * replaced, so it is well-formed on every store. The probe cannot show that the store evaluates a
+ * precondition atomically with the write.
  */
 #include "fs/locks/locks.h"
 #include "fs/locks/object.h"
@@ -116,10 +117,23 @@ static int probe_precondition(struct probe *p, const char *old, const char *name
     return r == 1 ? zc_error_set(&p->err, -ENOTSUP, "the store ignores %s", name) : r;
 }
 
+/* An object that remains only takes space, so a refusal does not fail the probe. */
+static void probe_remove(const struct probe *p)
+{
+    struct zc_req req;
+    int r;
+    do {
+        req = (struct zc_req){
+            .op = ZC_OP_REMOVE, .path = p->path, .deadline_ns = zc_now_ns() + LEASE_REQUEST_NS};
+        r = zc_backend_wait(p->be, &req, NULL);
+    } while (probe_retries(p, r));
+}
+
 int zc_locks_probe(struct zc_backend *be, const char *directory, struct zc_error *err)
 {
-    char first[ZC_VERSION_MAX + 1];
-    zc_autofree char *path = zc_text_format("%s/probe", directory);
+    char first[ZC_VERSION_MAX + 1], unique[ZC_MARK_BYTES];
+    zc_mark_new("", unique);
+    zc_autofree char *path = zc_text_format("%s/%.*s.probe", directory, ZC_MARK_TOKEN, unique);
     if (!path)
         return zc_error_set(err, -ENOMEM, "out of memory");
     struct probe p = {.be = be, .path = path, .until_ns = zc_now_ns() + PROBE_NS};
@@ -127,6 +141,8 @@ int zc_locks_probe(struct zc_backend *be, const char *directory, struct zc_error
     memcpy(first, p.version, sizeof(first));
     if (r == 0)
         r = probe_precondition(&p, first, "If-Match");
+    if (first[0])
+        probe_remove(&p);
     if (r == 0 && !p.has_mark)
         r = zc_error_set(&p.err, -ENOTSUP, "the store does not keep the metadata of objects");
     if (r == -ENOTSUP)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The wait of a lookup or listing for a staged file that is about to lose its name, and that hides
- * a change by another node until then (zc_stage_hides_change). That takes about a millisecond and
- * needs a conflict between two nodes, so the wait polls.
+ * a change by another node until then (zc_stage_hides_change). The wait is rare, and ends with the
+ * promotion or after one request to the store, so it polls.
  */
 #include "fs/vfs/internal.h"
 

@@ -24,12 +24,14 @@ bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const
 /* Returns true if the entry's record shows that its file has been given this mode. Under
  * d->lock. */
 bool vfs_attrs_has_mode(const struct vfs_dir *d, const struct vfs_entry *e, uint32_t mode);
-/* Returns true if `name` in the source's directory `dir` is reserved for records and leases. */
+/* Returns true if `name` in the source's directory `dir` is reserved for records and leases. `name`
+ * may be a path, or a key that ends in a slash. */
 static inline bool vfs_attrs_reserve(const struct zc_vfs_source *s, const char *dir,
                                      const char *name)
 {
+    const size_t n = strlen(ZC_ATTRS_DIRECTORY);
     return s && (s->cfg.persists_attrs || s->cfg.global_locks) && !*dir &&
-           strcmp(name, ZC_ATTRS_DIRECTORY) == 0;
+           strncmp(name, ZC_ATTRS_DIRECTORY, n) == 0 && (!name[n] || name[n] == '/');
 }
 /* The job of zc_vfs_apply_attrs. */
 void vfs_attrs_run(struct zc_job *job, bool ending);

@@ -8,6 +8,7 @@
  * A file that is staged at that moment is replaced as by a rename: its open handles keep their
  * content.
  */
+#include "fs/vfs/metadata/recorded_attrs.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -109,7 +110,7 @@ static int send_begin(struct edit *e)
 }
 
 /* Validates a gateway request. -EROFS for a read-only source. -ENOTSUP for a multipart upload to a
- * store with real directories, which needs the offset of each part. */
+ * store with real directories, which needs the offset of each part. -EPERM for a reserved path. */
 static int send_check(const struct zc_vfs_source *src, const struct zc_req *req,
                       struct zc_error *why)
 {
@@ -118,6 +119,10 @@ static int send_check(const struct zc_vfs_source *src, const struct zc_req *req,
     enum zc_kind kind = req->op == ZC_OP_MKDIR ? ZC_KIND_DIR : req->kind;
     if (!src || (req->op >= ZC_OP_WRITES && !src->cfg.writable))
         return zc_error_set(why, -EROFS, "the source is mounted read-only");
+    if (req->op >= ZC_OP_WRITES && vfs_attrs_reserve(src, "", req->path))
+        return zc_error_set(why, -EPERM,
+                            "%s/%.300s is reserved for leases and attributes: leave out %s",
+                            src->cfg.be->url, req->path, ZC_ATTRS_DIRECTORY);
     if (parts && !src->keys_only)
         return zc_error_set(why, -ENOTSUP, "%s does not support multipart uploads",
                             src->cfg.be->url);
