@@ -54,14 +54,15 @@ static void check_report_failure(struct thorough *t, const struct check *check, 
     zc_buf_adds(&text, t->text.text);
     if (cause && !strstr(cause, t->text.text))
         zc_buf_addf(&text, " (%s)", cause);
+    bool denied = err == -EACCES && !t->diagnosis;
     const struct zc_doc_step step = {
         .name = check->name,
         .result = check->minor ? ZC_DOC_WARNING : ZC_DOC_FAILED,
         .ms = ms,
         .text = text.failed ? t->text.text : text.p,
         .consequence = check->consequence,
-        .fix = err == -EACCES ? "grant these credentials the permission that the store denies"
-                              : check->remedy};
+        .fix = denied ? "grant these credentials the permission that the store denies"
+                      : check->remedy};
     zc_doc_report(t->d, step);
 }
 
@@ -80,6 +81,7 @@ const char *check_obstacle(const struct thorough *t)
 static void check_run(struct thorough *t, const struct check *check)
 {
     free(check_read_log(t));
+    t->diagnosis = NULL;
     int64_t start = zc_now_ns();
     int r = check->run(t);
     double ms = zc_doc_ms(start);
@@ -88,6 +90,7 @@ static void check_run(struct thorough *t, const struct check *check)
     } else if (r == CHECK_UNTESTED) {
         zc_doc_step(t->d, check->name, ZC_DOC_UNTESTED, -1, NULL, "%s", t->text.text);
     } else {
+        check = t->diagnosis ? t->diagnosis : check;
         check_report_failure(t, check, r, ms);
         t->obstacle = check->blocks;
         t->failed_ms += ms;

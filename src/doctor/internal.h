@@ -32,6 +32,8 @@ struct thorough {
     const char *obstacle; /* why the following checks cannot run, or NULL */
     double failed_ms;     /* time spent in checks that failed */
     struct zc_error text; /* the finding of the current check */
+    /* If the current check knows the cause of its failure, this entry replaces its own. */
+    const struct check *diagnosis;
 };
 
 #define CHECK_UNTESTED 1

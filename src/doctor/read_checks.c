@@ -87,7 +87,7 @@ static int check_paging(struct thorough *t)
 }
 
 struct lookups {
-    const struct listing_entry *files[THOROUGH_PARALLEL];
+    const struct listing_entry *files[2 * THOROUGH_PARALLEL];
     size_t n;
     _Atomic size_t *verified;
 };
@@ -108,13 +108,21 @@ static int look_up_listed(struct thorough *t, const void *items, size_t i, struc
     return unless_changed(t, file, r);
 }
 
+static bool name_is_gzip(const char *path)
+{
+    const char *suffix = strrchr(path, '.');
+    return suffix && (strcmp(suffix, ".gz") == 0 || strcmp(suffix, ".tgz") == 0);
+}
+
+/* Reads the largest files, and further compressed ones, which a store may serve decompressed. */
 static int check_lookups(struct thorough *t, bool odd)
 {
     _Atomic size_t verified = 0;
     struct lookups all = {.verified = &verified};
     for (size_t i = 0; i < t->sample.files.n && all.n < ZC_ARRAY_SIZE(all.files); i++) {
         const struct listing_entry *file = &t->sample.files.at[i];
-        if (odd == (file->path[strspn(file->path, PLAIN_CHARACTERS)] != '\0'))
+        bool wanted = all.n < THOROUGH_PARALLEL || name_is_gzip(file->path);
+        if (wanted && odd == (file->path[strspn(file->path, PLAIN_CHARACTERS)] != '\0'))
             all.files[all.n++] = file;
     }
     int r = check_each(t, &all, all.n, look_up_listed);
@@ -283,7 +291,8 @@ const struct check read_checks[] = {
      .blocks = "the source cannot be listed"},
     {"paging", check_paging, "large directories appear incomplete, or cannot be listed",
      REMEDY_PROXY},
-    {"plain names", check_plain_names, "some listed files cannot be read", REMEDY_PROXY},
+    {"plain names", check_plain_names, "some listed files cannot be read",
+     "correct the object if the message names a cause; otherwise " REMEDY_PROXY},
     {"odd names", check_odd_names,
      "files with spaces, punctuation or non-ASCII names cannot be read", REMEDY_PROXY},
     {"missing names", check_missing_names, "applications cannot tell whether a file exists",

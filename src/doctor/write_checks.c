@@ -54,11 +54,23 @@ static int check_scratch(struct thorough *t)
     return check_passed(t, "created %s", name);
 }
 
+/* The store accepts a new file but denies its replacement, as under a retention policy. Further
+ * checks would only leave more files that cannot be deleted. */
+static const struct check write_once = {
+    .name = "create",
+    .consequence = "files cannot be replaced, and without --write-back cp and tar leave empty ones",
+    .remedy = "mount with --write-back, which stores a new file in one write, and write each file "
+              "once under its final name; or lift the retention policy or hold",
+    .blocks = "the store does not replace files"};
+
 static int check_create(struct thorough *t)
 {
     int r = save_and_verify(t, "new", O_TRUNC, "a new file");
-    if (r == 0)
-        r = save_and_verify(t, "copied", O_EXCL, "cp opens a new file with O_EXCL");
+    if (r < 0)
+        return r;
+    r = save_and_verify(t, "copied", O_EXCL, "cp opens a new file with O_EXCL");
+    if (r == -EACCES)
+        t->diagnosis = &write_once;
     if (r == 0)
         r = save_and_verify(t, "empty", O_TRUNC, "");
     return r < 0 ? r : check_passed(t, "a file, a file with O_EXCL, and an empty file");

@@ -4,11 +4,13 @@
     front.service = rules_for(front)
 
 The classes for hierarchical namespaces are mocks, which follow the vendors' references and recorded responses.
+Where no source decides between two behaviors, an attribute selects one.
 """
 
 import base64
 import collections
 import contextlib
+import gzip
 import http.client
 import json
 import os
@@ -19,6 +21,7 @@ import threading
 import time
 from typing import Any
 from urllib.parse import quote, unquote
+from xml.sax.saxutils import escape
 
 from . import s3
 from .clouds import Azurite, Emulator, FakeGcs, Front, Request, Sdk
@@ -53,6 +56,8 @@ def parents(key: str) -> list[str]:
 
 
 class Rules:
+    retains = False  # a retention policy forbids replacing and deleting objects
+
     def __init__(self, front: Front) -> None:
         self.front, self.lock = front, threading.RLock()
 
@@ -63,10 +68,13 @@ class Rules:
 
 class GoogleRules(Rules):
     """Enforces all preconditions, the scope of tokens, the limits of compose, and the rate of writes to one name. It
-    implements deleteSourceObjects."""
+    implements deleteSourceObjects, and decompresses an object whose type and encoding are both gzip."""
 
     BURST = 3
     interval = 1.0  # seconds between the writes to one name
+    counts_refused_writes = False  # a write with a false precondition uses up the name's rate
+    throttling_status = 429  # or 403
+    refuses_to_compose_retained = False  # with deleteSourceObjects; otherwise the sources just remain
 
     def __init__(self, front: Front) -> None:
         super().__init__(front)
@@ -104,7 +112,23 @@ class GoogleRules(Rules):
             if "ifGenerationMatch" not in request.query:
                 return self.forward(request)
             refusal = self.check(bucket, words[1], request.query["ifGenerationMatch"], must_exist=True)
-        return refusal or self.forward(request)
+        return refusal or self.download(request, bucket, words[1])
+
+    def download(self, request: Request, bucket: str, key: str) -> Response:
+        status, headers, body = self.forward(request)
+        if (headers.get("content-type"), headers.get("content-encoding")) != ("application/gzip", "gzip"):
+            return status, headers, body
+        del headers["content-encoding"]
+        headers.pop("content-range", None)
+        return 200, headers, gzip.decompress(self.front.emulator.sdk("get", bucket, key))
+
+    @staticmethod
+    def retained(bucket: str, key: str) -> Response:
+        return google_error(403, f"Object '{bucket}/{key}' is subject to bucket's retention policy and cannot be "
+                            "deleted or overwritten until 2099-01-01", "retentionPolicyNotMet")
+
+    def count_write(self, bucket: str, key: str) -> None:
+        self.busy_until[bucket, key] = max(self.busy_until[bucket, key], time.monotonic()) + self.interval
 
     def write(self, request: Request, bucket: str, words: list[str]) -> Response:
         composes = words[2:] == ["compose"]
@@ -117,19 +141,26 @@ class GoogleRules(Rules):
             return google_error(400, "Too many sources, or the deletion of a version.", "invalid")
         if self.busy_until[bucket, key] > time.monotonic() + (self.BURST - 1) * self.interval:
             self.throttled += 1
-            return google_error(429, f"The object {bucket}/{key} exceeded the rate limit for object mutation "
-                                "operations (create, update, and delete).", "rateLimitExceeded")
+            return google_error(self.throttling_status, f"The object {bucket}/{key} exceeded the rate limit for object "
+                                "mutation operations (create, update, and delete).", "rateLimitExceeded")
         conditions = [(source, request.query.get("ifSourceGenerationMatch"), True) for source in sources]
         conditions.append((key, request.query.get("ifGenerationMatch"), request.command == "DELETE"))
         for name, generation, must_exist in conditions:
             if refusal := self.check(bucket, name, generation, must_exist=must_exist):
+                if self.counts_refused_writes:
+                    self.count_write(bucket, key)
                 return refusal
+        deletes_sources = composes and json.loads(request.body).get("deleteSourceObjects")
+        if self.retains and not self.check(bucket, key, None, must_exist=True):
+            return self.retained(bucket, key)
+        if self.retains and deletes_sources and self.refuses_to_compose_retained:
+            return self.retained(bucket, sources[0])
         if composes:  # the emulator would keep the old object's time
             self.send("DELETE", f"{bucket}/o/{quote(key, safe='')}")
         response = self.forward(request)
         if response[0] < 300:
-            self.busy_until[bucket, key] = max(self.busy_until[bucket, key], time.monotonic()) + self.interval
-            for source in sources if composes and json.loads(request.body).get("deleteSourceObjects") else []:
+            self.count_write(bucket, key)
+            for source in sources if deletes_sources and not self.retains else []:
                 self.send("DELETE", f"{bucket}/o/{quote(source, safe='')}")
         return response
 
@@ -137,9 +168,16 @@ class GoogleRules(Rules):
 class GoogleFolders(GoogleRules):
     """A bucket with a hierarchical namespace. A folder arises with its first object, and outlives its last."""
 
+    denies_folder_listings = False  # as a grant on a managed folder may
+
     def __init__(self, front: Front) -> None:
         super().__init__(front)
         self.folders: set[str] = set()
+
+    def add_parents(self, _bucket: str, keys: list[str]) -> None:
+        """Creates the folders of objects that have reached the emulator directly."""
+        with self.lock:
+            self.folders.update(parent for key in keys for parent in parents(key))
 
     @staticmethod
     def document(kind: str, **members: object) -> Response:
@@ -150,6 +188,8 @@ class GoogleFolders(GoogleRules):
         prefix = request.query.get("prefix", "")
         if resource == "storageLayout":
             return self.document(resource, hierarchicalNamespace={"enabled": True}, locationType="region")
+        if request.query.get("alt") == "media":
+            return super().respond(request)
         with self.lock:
             if resource == "folders":
                 return self.folder(request, bucket, *name) if name else self.list_folders(request, prefix)
@@ -165,6 +205,8 @@ class GoogleFolders(GoogleRules):
 
     def list_folders(self, request: Request, prefix: str) -> Response:
         """Pages have two folders."""
+        if self.denies_folder_listings:
+            return google_error(403, "The caller does not have storage.folders.list access.", "forbidden")
         rest = sorted(f for f in self.folders if f.startswith(prefix) and f > request.query.get("pageToken", ""))
         items = {"items": [{"kind": "storage#folder", "name": name} for name in rest[:2]]} if rest else {}
         return self.document("folders", **items, **({"nextPageToken": rest[1]} if rest[2:] else {}))
@@ -202,8 +244,13 @@ class AzureRules(Rules):
         with self.lock:
             return self.write(request)
 
+    def has_blob(self, container: str, key: str) -> bool:
+        return key in self.front.emulator.sdk("keys", container, key)
+
     def write(self, request: Request) -> Response:
         _, _, container, key = unquote(request.route).split("/", 3)
+        if self.retains and not request.headers["If-None-Match"] and self.has_blob(container, key):
+            return azure_error(409, "BlobImmutableDueToPolicy")
         if request.query.get("comp") == "blocklist":
             if not set(re.findall("<Uncommitted>(.*?)<", request.body.decode())) <= self.blocks[request.route]:
                 return azure_error(400, "InvalidBlockList")
@@ -219,19 +266,48 @@ class AzureFolders(AzureRules):
     """An account with a hierarchical namespace. A directory arises with its first blob, cannot be overwritten, and can
     be deleted only while it is empty. No URL may end in a slash."""
 
+    overwrite_error = "OperationNotAllowedInCurrentState"  # for a write onto a directory
+    file_listing_error: tuple[int, str] | None = None  # for a listing of "FILE/"; None: it returns the file
+    blocks_occupy_directories = True  # uncommitted blocks keep their directory from being deleted
+
     def __init__(self, front: Front) -> None:
         super().__init__(front)
         self.folders: set[str] = set()
 
+    def add_parents(self, container: str, keys: list[str]) -> None:
+        """Creates the missing directories above these keys."""
+        with self.lock:
+            missing = {parent for key in keys for parent in parents(key)} - self.folders
+            self.front.emulator.sdk("put", container, {name[:-1]: b"" for name in missing}, {"hdi_isfolder": "true"},
+                                    None)
+            self.folders |= missing
+
     def __call__(self, request: Request) -> Response:
         if request.route.endswith("/"):
             return azure_error(400, "InvalidUri")
-        status, headers, body = super().__call__(request)
-        if "x-ms-meta-hdi_isfolder" in headers:
-            headers["x-ms-resource-type"] = "directory"
         if request.query.get("comp") == "list":
-            body = re.sub(b"<Blob>(.*?)</Blob>", lambda blob: self.list_entry(request, blob), body)
+            return self.list_blobs(request)
+        status, headers, body = super().__call__(request)
+        if "x-ms-blob-type" in headers:
+            headers["x-ms-resource-type"] = "directory" if "x-ms-meta-hdi_isfolder" in headers else "file"
         return status, headers, body
+
+    def list_blobs(self, request: Request) -> Response:
+        status, headers, body = self.forward(request)
+        container, prefix = request.route.split("/")[2], request.query.get("prefix", "")
+        if status == 200 and prefix and prefix not in self.folders and self.has_blob(container, prefix[:-1]):
+            if self.file_listing_error:
+                return azure_error(*self.file_listing_error)
+            return status, headers, self.file_listing(container, prefix[:-1])
+        if request.query.get("include") == "uncommittedblobs":
+            body = re.sub(b"<(Etag|Last-Modified)>[^<]*</[^>]*>", b"", body)  # such a blob has neither
+        return status, headers, re.sub(b"<Blob>(.*?)</Blob>", lambda blob: self.list_entry(request, blob), body)
+
+    def file_listing(self, container: str, key: str) -> bytes:
+        size, etag = self.front.emulator.sdk("size_and_etag", container, key)
+        return (f"<EnumerationResults><Blobs><Blob><Name>{escape(key)}</Name><Properties><Etag>{etag}</Etag>"
+                f"<ResourceType>file</ResourceType><Content-Length>{size}</Content-Length></Properties></Blob></Blobs>"
+                "<NextMarker/></EnumerationResults>").encode()
 
     @staticmethod
     def list_entry(request: Request, blob: re.Match[bytes]) -> bytes:
@@ -244,17 +320,17 @@ class AzureFolders(AzureRules):
 
     def write(self, request: Request) -> Response:
         _, _, container, key = unquote(request.route).split("/", 3)
-        sdk = self.front.emulator.sdk
         if key + "/" in self.folders and request.command == "PUT":
-            return azure_error(409, "BlobAlreadyExists" if request.headers["If-None-Match"] else "DirectoryIsNotEmpty")
-        if key + "/" in self.folders and sdk("keys", container, key + "/"):
+            return azure_error(409, self.overwrite_error)
+        occupied = self.blocks_occupy_directories and any(
+            ids and route.startswith(request.route + "/") for route, ids in self.blocks.items())
+        if key + "/" in self.folders and (occupied or self.front.emulator.sdk("keys", container, key + "/")):
             return azure_error(409, "DirectoryIsNotEmpty")
         response = super().write(request)
         if response[0] < 300 and request.command == "DELETE":
             self.folders.discard(key + "/")
         elif response[0] < 300:
-            missing = {parent[:-1]: b"" for parent in parents(key) if parent not in self.folders}
-            sdk("put", container, missing, {"hdi_isfolder": "true"}, None)
+            self.add_parents(container, [key])
             self.folders.update(parents(key + "/" * ("x-ms-meta-hdi_isfolder" in request.headers)))
         return response
 
@@ -269,11 +345,21 @@ class RulesProcess:
     """The rules in front of an emulator without TLS, in a process of their own. A test that maps a file holds Python's
     global lock during a page fault, so no thread of its process could answer the daemon."""
 
-    def __init__(self, emulator: Emulator) -> None:
-        self.process = subprocess.Popen([sys.executable, "-m", __name__, emulator.scheme, str(emulator.port)],
-                                        cwd=os.path.dirname(s3.HERE), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    def __init__(self, emulator: Emulator, *, folders: bool = False) -> None:
+        arguments = [emulator.scheme, str(emulator.port), "hierarchical" if folders else "flat"]
+        self.lock = threading.Lock()
+        self.process = subprocess.Popen([sys.executable, "-m", __name__, *arguments], cwd=os.path.dirname(s3.HERE),
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self.process.stdout
         self.port = int(self.process.stdout.readline())
+
+    def add_parents(self, bucket: str, keys: list[str]) -> None:
+        """Calls that method of a hierarchical namespace, and waits for it."""
+        assert self.process.stdin and self.process.stdout
+        with self.lock:
+            self.process.stdin.write(json.dumps([bucket, keys]).encode() + b"\n")
+            self.process.stdin.flush()
+            assert self.process.stdout.readline()
 
     def stop(self) -> None:
         self.process.kill()
@@ -288,9 +374,12 @@ def main() -> None:
         if emulator.scheme == "az":
             emulator.sdk = stack.enter_context(Sdk(emulator.sdk_arguments(), {}))
         front = stack.enter_context(Front(emulator))
-        front.service = rules_for(front)
+        front.service = rules = rules_for(front, folders=sys.argv[3] == "hierarchical")
         print(front.port, flush=True)
-        sys.stdin.read()
+        for line in sys.stdin:
+            assert isinstance(rules, (GoogleFolders, AzureFolders))
+            rules.add_parents(*json.loads(line))
+            print(flush=True)
 
 
 if __name__ == "__main__":

@@ -61,6 +61,11 @@ class Google(Sdk):
         blob = self.client.bucket(bucket).get_blob(key)
         return blob.content_type, blob.metadata or {}
 
+    def put_gzip(self, bucket, key, data, media_type):
+        blob = self.client.bucket(bucket).blob(key)
+        blob.content_encoding = "gzip"
+        blob.upload_from_string(data, media_type)
+
     def delete(self, bucket, key):
         self.client.bucket(bucket).delete_blob(key)
 
@@ -122,6 +127,10 @@ class Azure(Sdk):
     def properties(self, container, key):
         found = self.client.get_blob_client(container, key).get_blob_properties()
         return found.content_settings.content_type, found.metadata
+
+    def size_and_etag(self, container, key):
+        found = self.client.get_blob_client(container, key).get_blob_properties()
+        return found.size, found.etag.strip('"')
 
     def put_block(self, container, key, block_id):
         self.client.get_blob_client(container, key).stage_block(block_id, b"unfinished")

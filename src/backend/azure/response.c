@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #define RESPONSE_SKEW_NS (600 * ZC_NS_PER_S) /* Azure allows 15 minutes */
+#define RESPONSE_IMMUTABLE "BlobImmutableDueTo"
 
 bool azure_has_evidence(const struct http_call *c)
 {
@@ -62,8 +63,6 @@ static const struct refusal {
 } refusals[] = {
     {"Lease", "another client holds a lease on the blob",
      "wait for that client, or run 'az storage blob lease break'"},
-    {"BlobImmutableDueTo", "a retention policy or a legal hold protects the blob",
-     "write under another name, clear the hold, or wait until the retention period ends"},
     {"SnapshotsPresent", "the blob has snapshots", "delete them with 'az storage blob delete'"},
     {"BlobOperationNotSupported", "the file was written through the Data Lake API",
      "delete it before you write it"},
@@ -106,6 +105,10 @@ static int response_write_error(struct http_call *c, const char *code, const cha
         if (strncmp(code, refusals[i].code, strlen(refusals[i].code)) == 0)
             return cloud_error_refused(c, refusals[i].cause, description, refusals[i].remedy);
     }
+    if (strncmp(code, RESPONSE_IMMUTABLE, strlen(RESPONSE_IMMUTABLE)) == 0)
+        return cloud_error_protected(c, "a retention policy or a legal hold protects the blob",
+                                     description,
+                                     "clear the hold, or wait until the retention period ends");
     if (bad_blocks && op == ZC_OP_FINISH)
         return zc_error_set(
             &c->message, -ENOENT,
@@ -194,6 +197,7 @@ int azure_parse_lookup(struct http_call *c, struct cloud_object *out)
     const char *mark = http_response_header(c, "x-ms-meta-zcache_id");
     bool marked = strcasecmp(http_response_header(c, "x-ms-meta-" AZURE_FOLDER), "true") == 0;
     out->is_folder = strcmp(http_response_header(c, "x-ms-resource-type"), "directory") == 0;
+    out->is_leaf = strcmp(http_response_header(c, "x-ms-resource-type"), "file") == 0;
     out->exact_mtime_ns = response_time(http_response_header(c, "Last-Modified"));
     snprintf(out->mark, sizeof(out->mark), "%s", strlen(mark) < sizeof(out->mark) ? mark : "");
     if ((marked || out->is_folder) && c->http.content_length == 0)

@@ -51,11 +51,14 @@ static int bucket_probe(struct zc_backend *be, struct zc_error *err)
                          .max = 1,
                          .user = &be->traits.empty};
     r = zc_backend_wait(be, &req, probe_listed);
+    if (r == 0)
+        atomic_store(&b->exists, true);
+    /* Azure's hierarchical namespace may refuse to list below a file. */
+    bool shows_nothing = r == -EIO || (r == 0 && be->traits.empty);
+    if (shows_nothing && b->prefix[0] && probe_prefix_is_object(b))
+        return zc_error_set(err, -ENOTDIR, "%s is an object: mount its parent directory", be->url);
     if (r < 0)
         return zc_error_set(err, r, "%s", req.err.text);
-    atomic_store(&b->exists, true);
-    if (be->traits.empty && b->prefix[0] && probe_prefix_is_object(b))
-        return zc_error_set(err, -ENOTDIR, "%s is an object: mount its parent directory", be->url);
     return b->api->probe ? b->api->probe(b, err) : 0;
 }
 

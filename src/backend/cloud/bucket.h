@@ -29,6 +29,8 @@ struct cloud_page {
     int (*on_object)(struct cloud_page *, const char *key, const struct cloud_object *);
     bool
         lists_folders; /* with on_object and cloud_bucket.has_folders: folders instead of objects */
+    /* With on_object: also names that have only unfinished uploads, which may lack a version. */
+    bool lists_unfinished;
 };
 
 /* The metadata of one object, from a response. */
@@ -39,6 +41,7 @@ struct cloud_object {
     char mark[ZC_MARK_BYTES];     /* of a lookup; "" if it has none */
     int64_t exact_mtime_ns;       /* attr.mtime_ns before it was cut to seconds */
     bool is_folder; /* a directory of a hierarchical namespace, which arises with its first file */
+    bool is_leaf;   /* a file of a hierarchical namespace, below which no key can lie */
     bool is_part;   /* a temporary object of a multipart upload, which listings hide */
 };
 
@@ -113,6 +116,9 @@ int cloud_error(struct http_call *c, const char *description);
 /* The same for a write that the store refuses until somebody applies the remedy. */
 int cloud_error_refused(struct http_call *c, const char *cause, const char *description,
                         const char *remedy);
+/* The same for an object that a retention policy or a hold protects. */
+int cloud_error_protected(struct http_call *c, const char *cause, const char *description,
+                          const char *remedy);
 /* The same for a missing bucket. `noun` is the service's word for it. */
 int cloud_error_no_bucket(struct http_call *c, const char *noun);
 

@@ -7,6 +7,8 @@
  * does not show that somebody has created the directory. It is reported only if it is empty.
  *
  * Google lists folders apart from objects, so a token starts with a letter that names its listing.
+ * If that listing is denied, as it may be with a grant on a managed folder, a walk with one listing of
+ * objects per folder finds them all, and the last page has the result.
  */
 #include "backend/cloud/bucket.h"
 
@@ -25,6 +27,9 @@ struct keys_op {
     struct zc_key *keys; /* each name is one allocation, which includes the version */
     size_t n, capacity;
     bool has_own_folder;
+    struct cloud_page walk; /* lists the children of one folder */
+    char *walk_prefix;
+    size_t walked; /* keys[walked..n) are folders whose children have not been listed yet */
 };
 
 static struct keys_op *keys_of(const struct http_call *c)
@@ -39,6 +44,8 @@ static void keys_free(struct http_op *op)
         free((char *)k->keys[i].name);
     free(k->keys);
     cloud_page_free(&k->page);
+    cloud_page_free(&k->walk);
+    free(k->walk_prefix);
     free(k->prefix);
     free(k->next_token);
 }
@@ -114,10 +121,91 @@ static int keys_finish(struct keys_op *k, bool has_more)
     return 0;
 }
 
+/* ---- the walk through the folders ---- */
+
+static void walk_listed(struct http_call *c, int err);
+
+static void walk_folder(struct keys_op *k, const char *name)
+{
+    struct cloud_page *p = &k->walk;
+    free(k->walk_prefix);
+    free(zc_steal_ptr(&p->token));
+    p->paging = (struct zc_paging){0};
+    p->prefix = p->listing.prefix = k->walk_prefix = zc_text_format("%s%s", k->prefix, name);
+    p->call.done = walk_listed;
+    if (p->prefix)
+        cloud_page_start(p, &k->op);
+    else
+        http_op_end(&k->op, -ENOMEM, NULL);
+}
+
+/* Moves the folders of the walk's last page to the keys. */
+static int walk_collect(struct keys_op *k)
+{
+    const struct cloud_object folder = {.attr.kind = ZC_KIND_DIR};
+    struct http_listing *listing = &k->walk.listing;
+    struct zc_result page = {0};
+    int r = http_listing_finish(listing, &page);
+    for (size_t i = 0; i < page.n && r == 0; i++) {
+        if (page.entries[i].attr.kind != ZC_KIND_DIR)
+            continue;
+        zc_autofree char *name =
+            zc_text_format("%s%s", k->walk_prefix + strlen(k->prefix), page.entries[i].name);
+        r = name ? keys_append(k, name, &folder) : -ENOMEM;
+    }
+    http_listing_free(listing);
+    *listing = (struct http_listing){.prefix = k->walk_prefix};
+    return r;
+}
+
+static void walk_listed(struct http_call *c, int err)
+{
+    struct keys_op *k = keys_of(c);
+    if (err == 0)
+        err = walk_collect(k);
+    if (err < 0) {
+        http_op_end(c->op, err, &c->message);
+    } else if (k->walk.next_token) {
+        cloud_page_next(&k->walk);
+    } else if (k->walked < k->n) {
+        walk_folder(k, k->keys[k->walked++].name);
+    } else {
+        keys_sort(k);
+        http_op_end(c->op, keys_finish(k, false), NULL);
+    }
+}
+
+static void walk_own_folder_found(struct http_call *c, int err)
+{
+    struct keys_op *k = keys_of(c);
+    k->has_own_folder = err == 0;
+    k->walked = k->n;
+    if (err == 0 || err == -ENOENT || err == -EACCES)
+        walk_folder(k, "");
+    else
+        http_op_end(c->op, err, &c->message);
+}
+
+static void walk_start(struct keys_op *k)
+{
+    struct http_call *c = &k->page.call;
+    http_call_init(c, &k->op, HTTP_CALL_METADATA);
+    c->check = cloud_check_status;
+    c->done = walk_own_folder_found;
+    cloud_bucket_of(&k->op)->api->request_folder(c, k->prefix);
+    http_call_start(c);
+}
+
+/* ---- the listings of objects and folders ---- */
+
 static void keys_listed(struct http_call *c, int err)
 {
     struct keys_op *k = keys_of(c);
     struct cloud_page *p = &k->page;
+    if (err == -EACCES && p->lists_folders && k->prefix[0]) {
+        walk_start(k);
+        return;
+    }
     bool starts_folders =
         !p->next_token && !p->lists_folders && atomic_load(&cloud_bucket_of(c->op)->has_folders);
     bool has_more = p->next_token || starts_folders;

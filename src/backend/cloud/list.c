@@ -45,6 +45,10 @@ void cloud_page_free(struct cloud_page *p)
 
 int cloud_page_add(struct cloud_page *p, const char *key, size_t n, const struct cloud_object *o)
 {
+    /* Azure's hierarchical namespace may answer a listing of "NAME/" with the blob NAME itself. */
+    const char *prefix = p->on_object ? p->prefix : p->listing.prefix;
+    if (strlen(prefix) == n + 1 && prefix[n] == '/' && memcmp(prefix, key, n) == 0)
+        return 0;
     if (p->on_object) {
         bool valid = strlen(key) == n && strncmp(key, p->prefix, strlen(p->prefix)) == 0;
         return valid ? p->on_object(p, key, o) : -EBADMSG;

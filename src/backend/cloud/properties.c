@@ -108,7 +108,10 @@ json_t *cloud_properties_from_headers(const char *lines)
 
 int cloud_properties_complete(json_t *properties, const char *key, const char *mark)
 {
-    const char *old_type = zc_json_text(properties, "contentType"), *type = s3_type_of(key);
+    const char *old_type = zc_json_text(properties, "contentType");
+    /* The suffix of an encoded object may name its encoding instead of its type. Google serves an
+     * object only decompressed if both are gzip, and no mount could read it. */
+    const char *type = zc_json_text(properties, "contentEncoding")[0] ? NULL : s3_type_of(key);
     int r = properties ? 0 : -1;
     /* Both services report PROPERTIES_NO_TYPE for an object that was written without a type. */
     if (!old_type[0] || strcmp(old_type, PROPERTIES_NO_TYPE) == 0)

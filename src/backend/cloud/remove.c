@@ -27,6 +27,15 @@ static void remove_verified(struct cloud_write *w, int err)
         cloud_write_end(w, err);
 }
 
+static void remove_after_discard(struct cloud_write *w);
+
+/* Returns true if a hierarchical namespace has found entries in a directory that lists as empty. */
+static bool remove_meets_unfinished(const struct cloud_write *w, int err)
+{
+    return err == -EEXIST && w->is_marker && w->found.is_folder && !w->lists_files &&
+           !w->discarded_unfinished;
+}
+
 static void remove_responded(struct cloud_write *w, int err)
 {
     /* An empty response has only its headers as evidence, which an emulator or a proxy may omit. */
@@ -34,6 +43,8 @@ static void remove_responded(struct cloud_write *w, int err)
         cloud_write_lookup(w, w->key, remove_verified);
     else if (err == 0 || err == -ENOENT)
         w->then(w);
+    else if (remove_meets_unfinished(w, err))
+        cloud_write_api_of(w)->discard_unfinished(w, remove_after_discard);
     else if (err == -ESTALE && w->is_marker) /* the next attempt repeats the lookup */
         cloud_write_end(w, -EAGAIN);
     else
@@ -92,6 +103,12 @@ static void remove_bare_found(struct cloud_write *w, int err)
         remove_object(w, w->found.version, remove_succeed);
     else
         remove_folder_done(w, err);
+}
+
+static void remove_after_discard(struct cloud_write *w)
+{
+    w->discarded_unfinished = true;
+    cloud_write_lookup(w, w->key, remove_bare_found);
 }
 
 static void remove_other_forms(struct cloud_write *w)

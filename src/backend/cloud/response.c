@@ -49,6 +49,18 @@ int cloud_error_refused(struct http_call *c, const char *cause, const char *desc
     return zc_error_set(&c->message, -EACCES, "%s (%.400s): %s", cause, description, remedy);
 }
 
+int cloud_error_protected(struct http_call *c, const char *cause, const char *description,
+                          const char *remedy)
+{
+    if (c->kind == HTTP_CALL_DELETE)
+        return cloud_error_refused(c, cause, description, remedy);
+    /* The protected object may be the empty one that open(O_EXCL) has just created. */
+    return zc_error_set(&c->message, -EACCES,
+                        "%s (%.400s): mount with --write-back, so that cp and tar store a new file "
+                        "in one write; to replace this one, %s",
+                        cause, description, remedy);
+}
+
 int cloud_error_no_bucket(struct http_call *c, const char *noun)
 {
     const struct cloud_bucket *b = cloud_bucket_of(c->op);

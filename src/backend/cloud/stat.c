@@ -65,15 +65,22 @@ static void stat_describe_look(struct stat_op *st)
     req->result.clock_lead_ns = zc_clock_lead_ns(st->asked_ns, date_ns);
 }
 
+/* Returns true if the object decides although the listing has failed. After a temporary failure, the
+ * next attempt may still find a directory that hides the object, unless the namespace rules that out. */
+static bool stat_object_suffices(const struct stat_op *st)
+{
+    bool refused = st->directory_result == -EACCES || st->directory_result == -EIO;
+    return st->object_result == 0 && (refused || st->object.is_leaf || st->object.is_folder);
+}
+
 static void stat_branch_done(struct stat_op *st)
 {
     struct zc_req *req = st->op.req;
     if (atomic_fetch_sub(&st->running, 1) != 1)
         return;
-    bool only_object_allowed = st->directory_result == -EACCES && st->object_result == 0;
     if (st->directory_result == 0) {
         stat_end_directory(st);
-    } else if (st->directory_result != -ENOENT && !only_object_allowed) {
+    } else if (st->directory_result != -ENOENT && !stat_object_suffices(st)) {
         http_op_end(&st->op, st->directory_result, &st->children.call.message);
     } else {
         req->result.attr = st->object.attr;

@@ -96,13 +96,9 @@ static int write_check_published(struct http_call *c)
     return cloud_check_parsed(c, cloud_write_api_of(w)->parse_written(c, &w->written));
 }
 
-static void write_published(struct cloud_write *w, int err)
+static void write_failed(struct cloud_write *w, int err)
 {
     const struct zc_req *req = w->op.req;
-    if (err == 0) {
-        w->then(w);
-        return;
-    }
     if (err == -ENOENT && req->op == ZC_OP_PUT && w->condition)
         err = -ESTALE;
     if ((err == -ESTALE || err == -EEXIST) && w->condition) {
@@ -112,6 +108,40 @@ static void write_published(struct cloud_write *w, int err)
             err = -EAGAIN;
     }
     cloud_write_end(w, err);
+}
+
+static void write_obstacle_found(struct cloud_write *w, int err)
+{
+    if (err == 0 && w->found.is_folder)
+        err = zc_error_set(&w->call.message, -EEXIST, "a directory has this name");
+    else if (!zc_error_is_retryable(err) && err != -ECANCELED)
+        err = zc_error_set(&w->call.message, w->refusal.code, "%s", w->refusal.text);
+    write_failed(w, err);
+}
+
+/* A hierarchical namespace refuses a write onto a directory with one of several codes, such as
+ * OperationNotAllowedInCurrentState and PathConflict. They have other causes too, so a lookup decides. */
+static bool write_may_meet_folder(const struct cloud_write *w, int err)
+{
+    int status = w->call.http.status;
+    return cloud_bucket_of(&w->op)->api->bare_markers && (err == -EIO || err == -ENOTDIR) &&
+           (status == 400 || status == 409);
+}
+
+static void write_published(struct cloud_write *w, int err)
+{
+    if (err == 0) {
+        w->then(w);
+    } else if (err == -EACCES && w->on_denial) {
+        w->publishing = false;
+        w->on_denial(w);
+    } else if (write_may_meet_folder(w, err)) {
+        w->publishing = false;
+        zc_error_set(&w->refusal, err, "%s", w->call.message.text);
+        cloud_write_lookup(w, w->key, write_obstacle_found);
+    } else {
+        write_failed(w, err);
+    }
 }
 
 void cloud_write_publish(struct cloud_write *w, cloud_write_fn *then)

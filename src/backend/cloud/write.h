@@ -43,6 +43,9 @@ struct cloud_write {
     const char **parts;                   /* FINISH: the IDs of the parts, in order */
     size_t n_parts;
 
+    /* If set, it takes over from cloud_write_publish after -EACCES. */
+    cloud_write_fn *on_denial;
+
     /* State of the service's own, or NULL. It is freed with the operation. */
     void *service;
     void (*free_service)(void *service);
@@ -55,6 +58,8 @@ struct cloud_write {
     uint64_t summed;
     bool publishing;                /* the last call may have changed the file */
     bool lists_marker, lists_files; /* REMOVE of a directory: what its listing has shown */
+    bool discarded_unfinished;      /* likewise: discard_unfinished has run */
+    struct zc_error refusal;        /* of the publishing call, while a lookup finds its cause */
 };
 
 struct cloud_write_api {
@@ -75,6 +80,10 @@ struct cloud_write_api {
     cloud_write_fn *copy_part; /* optional; sets `part` */
     cloud_write_fn *copy;      /* optional; with `condition` */
     cloud_write_fn *abort;     /* optional, if parts expire by themselves */
+
+    /* Discards the unfinished uploads below the bare marker `key`. Continues with then(), or ends the
+     * operation: with -EEXIST if it finds a file. Needed only with cloud_api.bare_markers. */
+    void (*discard_unfinished)(struct cloud_write *, cloud_write_fn *then);
 };
 
 static inline struct cloud_write *cloud_write_of(const struct http_call *c)
@@ -126,7 +135,7 @@ extern const struct cloud_property {
  * any JSON; `same_bytes` keeps those that describe the content. */
 json_t *cloud_properties_from_headers(const char *lines);
 json_t *cloud_properties_inherit(const json_t *old, enum zc_keep keep, bool same_bytes);
-/* Adds the mark, unless it is "", and a media type for the key's suffix. Returns 0 or -ENOMEM. */
+/* Adds the mark, unless it is "", and a media type if there is none. Returns 0 or -ENOMEM. */
 int cloud_properties_complete(json_t *properties, const char *key, const char *mark);
 
 /* ---- upload.c ---- */

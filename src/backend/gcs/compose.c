@@ -8,6 +8,9 @@
  * parts. A group's ID is the hash of its members' IDs. If a FINISH is repeated, the request for a group
  * fails because the group exists or its members are gone, and is ignored. Only the last request decides:
  * it fails if any group is really missing.
+ *
+ * A retention policy or a hold protects the parts too, and Google may then refuse a request that would
+ * delete them. After a denial, the composition therefore starts again and keeps its sources.
  */
 #include "backend/gcs/internal.h"
 
@@ -39,6 +42,7 @@ struct compose {
     size_t consumed; /* ids[0..consumed) have gone into groups, */
     size_t groups;   /* whose IDs have replaced ids[0..groups) */
     size_t deleted;
+    bool keeps_sources;
     char *prefix; /* of the keys of the upload's parts */
 
     /* Concurrent requests, after all of which batch_done is called. */
@@ -192,6 +196,7 @@ void gcs_delete_parts(struct cloud_write *w)
 static void compose_request(struct http_call *c, const char *key, const char *condition,
                             json_t *properties, const struct part_id *ids, size_t n)
 {
+    const struct compose *s = cloud_write_of(c)->service;
     json_t *sources = json_array();
     for (size_t i = 0; i < n; i++) {
         zc_autofree char *name = gcs_part_key(cloud_write_of(c), ids[i].digits);
@@ -204,7 +209,7 @@ static void compose_request(struct http_call *c, const char *key, const char *co
     gcs_add_condition(c, condition);
     http_call_header(c, "Content-Type: application/json");
     gcs_add_document(c, json_pack("{s:o,s:O,s:b}", "sourceObjects", sources, "destination",
-                                  properties, "deleteSourceObjects", true));
+                                  properties, "deleteSourceObjects", !s->keeps_sources));
 }
 
 /* Returns the size of the next group. Groups take only as many parts as the list has too many. */
@@ -244,7 +249,9 @@ static void compose_continue(struct cloud_write *w, int err)
     }
     while (err == 0 && s->batch_size < COMPOSE_WIDTH && (size = compose_group_size(s)))
         err = compose_add_group(s, size);
-    if (err < 0) {
+    if (err == -EACCES && w->on_denial) {
+        w->on_denial(w);
+    } else if (err < 0) {
         cloud_write_end(w, err);
     } else if (s->batch_size) {
         batch_start(s, compose_continue);
@@ -255,14 +262,32 @@ static void compose_continue(struct cloud_write *w, int err)
     }
 }
 
-void gcs_compose(struct cloud_write *w)
+static void compose_start(struct cloud_write *w)
 {
-    struct compose *s = compose_new(w);
-    int r = s ? 0 : -ENOMEM;
+    struct compose *s = w->service;
+    int r = 0;
+    s->n = s->consumed = s->groups = 0;
     for (size_t i = 0; i < w->n_parts && r == 0; i++)
         r = strlen(w->parts[i]) == GCS_PART_DIGITS ? compose_add_id(s, w->parts[i]) : -EINVAL;
     if (r < 0)
         cloud_write_end(w, r);
     else
         compose_continue(w, 0);
+}
+
+static void compose_keep_sources(struct cloud_write *w)
+{
+    struct compose *s = w->service;
+    s->keeps_sources = true;
+    w->on_denial = NULL;
+    compose_start(w);
+}
+
+void gcs_compose(struct cloud_write *w)
+{
+    w->on_denial = compose_keep_sources;
+    if (compose_new(w))
+        compose_start(w);
+    else
+        cloud_write_end(w, -ENOMEM);
 }

@@ -30,6 +30,7 @@ bool gcs_has_evidence(const struct http_call *c)
 static const struct refusal {
     const char *reason, *words;
     const char *cause, *remedy;
+    bool protects; /* the object may be created, but not replaced or deleted */
 } refusals[] = {
     {"insufficientPermissions", "scope(s) are not authorized",
      "the token's scope does not allow writes",
@@ -37,29 +38,47 @@ static const struct refusal {
      "--gcs-credentials FILE"},
     {"retentionPolicyNotMet", "and cannot be deleted",
      "a retention policy or a hold protects the object",
-     "write under another name, release the hold, or wait until the retention period ends"},
-    {"objectUnderActiveHold", "is under active", "a hold protects the object",
-     "write under another name, or release the hold"},
+     "release the hold, or wait until the retention period ends", .protects = true},
+    {"objectUnderActiveHold", "is under active", "a hold protects the object", "release the hold",
+     .protects = true},
     {"orgPolicyConstraintFailed", "violates constraint", "an organization policy forbids the write",
      "give the bucket defaults that satisfy the policy"},
 };
 
+static const char *response_reason(const json_t *body)
+{
+    return zc_json_text(json_array_get(zc_json_at(body, "error.errors"), 0), "reason");
+}
+
+/* Throttling has the status 429, or 403 with a reason such as userRateLimitExceeded. The error of a
+ * download has no reason, but the same words. */
+static bool response_is_throttled(const struct http_call *c, const json_t *body, const char *text)
+{
+    if (c->http.status != 403)
+        return c->http.status == 429;
+    if (body)
+        return strcasestr(response_reason(body), "rateLimitExceeded");
+    return strcasestr(text, "rate limit");
+}
+
 /* Returns the result for an error that only writes have, or 0. */
 static int response_write_error(struct http_call *c, const json_t *body, const char *text)
 {
-    const char *reason =
-        zc_json_text(json_array_get(zc_json_at(body, "error.errors"), 0), "reason");
+    const char *reason = response_reason(body);
     int status = c->http.status;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(refusals) && (status == 403 || status == 412); i++) {
-        if (strcmp(reason, refusals[i].reason) == 0 || strstr(text, refusals[i].words))
-            return cloud_error_refused(c, refusals[i].cause, text, refusals[i].remedy);
+        if (strcmp(reason, refusals[i].reason) != 0 && !strstr(text, refusals[i].words))
+            continue;
+        if (refusals[i].protects)
+            return cloud_error_protected(c, refusals[i].cause, text, refusals[i].remedy);
+        return cloud_error_refused(c, refusals[i].cause, text, refusals[i].remedy);
     }
     if (status == 403 && strcasestr(reason, "quotaExceeded"))
         return zc_error_set(&c->message, -EDQUOT,
                             "a quota is used up (%.400s): delete files, or raise the quota", text);
     if (status == 412)
         return zc_error_set(&c->message, -ESTALE, "the file has changed in the store");
-    if (status == 429 && strstr(text, "object mutation operations"))
+    if (response_is_throttled(c, body, text) && strstr(text, "object mutation operations"))
         return zc_error_set(&c->message, -EBUSY,
                             "Google allows one write per second to a name: write it less often");
     if (status == 409 && c->kind == HTTP_CALL_DELETE && strstr(text, "not empty"))
@@ -79,6 +98,8 @@ int gcs_error(struct http_call *c)
     int r = http_call_writes(c) ? response_write_error(c, body, text) : 0;
     if (r < 0)
         return r;
+    if (status == 403 && response_is_throttled(c, body, text))
+        return zc_error_set(&c->message, -EAGAIN, "the store throttles requests: %.400s", text);
     if (status == 404 &&
         (c->kind == HTTP_CALL_LIST || strstr(text, "The specified bucket") == text))
         return cloud_error_no_bucket(c, "bucket");
@@ -200,10 +221,18 @@ int gcs_parse_download(struct http_call *c, struct cloud_object *out)
     const char *stored = http_response_header(c, "x-goog-stored-content-encoding");
     const char *sent = http_response_header(c, "Content-Encoding");
     const char *crc = strstr(http_response_header(c, "x-goog-hash"), "crc32c=");
-    if (stored[0] && !strcasestr(stored, "gzip") != !strcasestr(sent, "gzip"))
+    if (strcasestr(stored, "gzip") && !strcasestr(sent, "gzip")) {
+        bool labelled_twice = strcasestr(http_response_header(c, "Content-Type"), "gzip");
+        return zc_error_set(&c->message, labelled_twice ? -EIO : -EBADMSG,
+                            "the object arrives decompressed: if both its content type and its "
+                            "encoding are gzip, run 'gcloud storage objects update "
+                            "--clear-content-encoding'; otherwise check for a proxy that removes "
+                            "Accept-Encoding");
+    }
+    if (stored[0] && !strcasestr(stored, "gzip") && strcasestr(sent, "gzip"))
         return zc_error_set(&c->message, -EBADMSG,
                             "the response is not encoded like the stored object: check for a proxy "
-                            "that compresses downloads or removes Accept-Encoding");
+                            "that compresses downloads");
     crc = crc ? crc + strlen("crc32c=") : "";
     snprintf(out->crc32c, sizeof(out->crc32c), "%.*s", (int)strcspn(crc, ", "), crc);
     return response_version(http_response_header(c, "x-goog-generation"), out);

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The commands, volumes, costs and errors of docs/guide/google.md and azure.md, on the emulators."""
 
+import gzip
 import json
 import os
 import pathlib
@@ -109,11 +110,18 @@ def test_the_listed_errors_for_google_are_those_of_a_failed_mount_or_save(cloud,
         cloud.rule = lambda request: layout if request.route.endswith("/storageLayout") else None
         return cloud.refuses((), "--writable")
 
+    def decompressed():
+        cloud.rule = lambda _: None
+        cloud.emulator.sdk("put_gzip", cloud.bucket.name, "a.gz", gzip.compress(b"text"), "application/gzip")
+        errno_of(cloud.mount().read, "a.gz")
+        return cloud.zc.log_tail()
+
     guide.assert_lists_errors([
         cloud.refuses((), env={}), cloud.refuses((), env=logins.gcloud("revoked")), refusal(403, "Forbidden"),
         refusal(400, "Bucket is a requester pays bucket"), refusal(401, "Anonymous caller", "--no-sign-request"),
         zonal(), *(refused_save(cloud, cloud.error(403, text))
-                   for text in ("Provided scope(s) are not authorized", "Object 'f0' is under active hold"))])
+                   for text in ("Provided scope(s) are not authorized", "Object 'f0' is under active hold")),
+        decompressed()])
 
 
 @on_azure

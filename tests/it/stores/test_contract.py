@@ -20,7 +20,7 @@ import pytest
 from support.data import MIB, SIZES, make_bytes
 from support.idle_clock import no_timer_of
 from support.model import play, read_mapping
-from support.sources import KINDS, Source
+from support.sources import HIERARCHICAL, KINDS, Source
 
 OVERWRITES = int(os.environ.get("CONTRACT_OVERWRITES") or 30)
 STEPS = int(os.environ.get("CONTRACT_STEPS") or 400)
@@ -29,7 +29,7 @@ NFD = unicodedata.normalize("NFD", NFC)
 ODD = ["a b%+&?#;", "100%", "+", "😀", "~{}[]|^`", "a;b=c", "*<>,@$"]
 SANITIZED = {"file", "versitygw", "webhdfs"}
 FULL = {"knox", "router", "two", "ceph"}  # much like HttpFS (twice), like the two kinds alone, and like versitygw
-FULL |= {"gcs", "azure"}  # the emulators are slow with large files
+FULL |= {"gcs", "azure", *HIERARCHICAL}  # the emulators are slow with large files
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +73,8 @@ def tree(source, base):
         files |= {f"many/{i % 4}/f{i:03d}": make_bytes(500 + i * 37, f"{prefix}{i}") for i in range(80)}
         files |= {f"forms/{NFC}": b"composed", f"forms/{NFD}": b"decomposed, and longer"}
         files |= {f"odd/more/{name}": name.encode() for name in ODD}
-        if source.kind in ("seaweedfs", "azure"):  # they store a backslash as a slash, which their own tests assert
+        # These stores turn a backslash into a slash, which their own tests assert.
+        if source.kind in ("seaweedfs", "azure", "azure-folders"):
             files["odd/back/slash"] = files.pop("odd/back\\slash")
         return files
     files = place.fill(make)

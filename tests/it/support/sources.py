@@ -17,8 +17,10 @@ from support.hub import HubStore
 
 CLOUDS = ["gcs", "azure"]
 ON_CLOUDS = [pytest.param(kind, marks=pytest.mark.full) for kind in CLOUDS]  # the emulators are slow
+HIERARCHICAL = ["gcs-folders", "azure-folders"]  # the clouds with a hierarchical namespace
 READ_ONLY = ["hub", *CLOUDS]  # unless a cloud source is writable itself
-KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY]
+KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", "knox", "router", "two", *READ_ONLY,
+         *HIERARCHICAL]
 
 
 class FileStore:
@@ -120,20 +122,25 @@ class CloudStore:
 
     served = True
 
-    def __init__(self, emulator, rules):
+    def __init__(self, emulator, rules, folders=False):
         self.emulator = emulator.start()
         self.bucket = emulator.bucket({})
-        self.server = RulesProcess(emulator) if rules else emulator
+        self.server = RulesProcess(emulator, folders=folders) if rules or folders else emulator
         self.front = s3.FaultProxy(self.server)
         self.port, self.env_via = self.front.port, emulator.env
         self.env = emulator.env(self.port)
-        self.put_many, self.get, self.delete = self.bucket.put, self.bucket.get, self.bucket.delete
+        self.get, self.delete, self.folders = self.bucket.get, self.bucket.delete, folders
 
     def url(self, place):
         return f"{self.bucket.url}/{place}"
 
     def put(self, path, data):
-        self.bucket.put({path: data})
+        self.put_many({path: data})
+
+    def put_many(self, files):
+        if self.folders:
+            self.server.add_parents(self.bucket.name, list(files))
+        self.bucket.put(files)
 
     def names(self, place):
         return [name for name in self.bucket.contents(place + "/") if name and not name.endswith("/")]
@@ -269,6 +276,8 @@ class Source:
             "seaweedfs": lambda: {"": S3Store("seaweedfs", folder)},
             "gcs": lambda: {"": CloudStore(clouds.FakeGcs(folder), writes)},
             "azure": lambda: {"": CloudStore(clouds.Azurite(folder), writes)},
+            "gcs-folders": lambda: {"": CloudStore(clouds.FakeGcs(folder), writes, folders=True)},
+            "azure-folders": lambda: {"": CloudStore(clouds.Azurite(folder), writes, folders=True)},
             "webhdfs": lambda: {"": HdfsStore(cluster(), "/contract")},
             "httpfs": lambda: {"": HdfsStore(cluster(), "/contract-gateway", gateway=True)},
             "knox": lambda: {"": KnoxStore(cluster(), "/contract-knox")},
