@@ -6,6 +6,7 @@ lease. test_global_locks.py tests the exclusion itself."""
 import fcntl
 import os
 import pathlib
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -48,6 +49,15 @@ def test_an_empty_file_that_is_only_opened_is_not_uploaded(zc, bucket, options):
         f.write(b"pid")
     assert m.umount().returncode == 0
     assert "a.lock" not in written and bucket.get("b.lock") == b"pid"
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("command", ["touch a.lock", ": >a.lock"])
+def test_an_empty_file_still_signals_other_machines(zc, bucket, command):
+    m = zc.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
+    written = record_writes(bucket)
+    subprocess.run(command, shell=True, cwd=m.path, check=True)
+    assert m.umount().returncode == 0 and "a.lock" in written
 
 
 def test_a_lock_leaves_a_written_file_in_the_cache(bucket):
