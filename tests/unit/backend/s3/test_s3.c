@@ -541,8 +541,7 @@ static void a_web_server_is_no_store(void **state)
  * listed. */
 static bool script_stat(struct s3t_fixture *f, int fd, const struct ht_request *req)
 {
-    static const char one[] =
-        "<ListBucketResult><Contents><Key>k/x</Key><Size>1</Size></Contents></ListBucketResult>";
+    char one[128];
     bool head = strcmp(req->method, "HEAD") == 0;
     const char *at = strstr(req->target, head ? "fix/" : "fix%2F");
     assert_non_null(at);
@@ -561,6 +560,10 @@ static bool script_stat(struct s3t_fixture *f, int fd, const struct ht_request *
         return s3t_refuse(fd, 403, NULL, "AccessDenied", NULL);
     if (what == 's')
         return s3t_refuse(fd, 503, NULL, "SlowDown", NULL);
+    snprintf(one, sizeof(one),
+             "<ListBucketResult><Contents><Key>pre/fix/%c/x</Key><Size>1</Size></Contents>"
+             "</ListBucketResult>",
+             what);
     return strchr("db", what) ? ht_reply(fd, 200, NULL, one, strlen(one)) : s3t_empty_list(fd);
 }
 
