@@ -48,8 +48,12 @@ def test_a_file_is_no_directory_whatever_the_listing_below_it_returns(strict, er
     files = {"d/sample": b"pixels", "d/empty": b""}
     seed(strict, files)
     strict.service.file_listing_error = error
-    top = mount(strict, "--read-timeout", "20s")
+    top = mount(strict)
+    # Without the listing of its directory, only the requests for its own name can show a file.
+    denied = strict.error(403, "AuthorizationPermissionMismatch")
+    strict.rule = lambda r: denied if r.query.get("prefix") == "d/" and r.query.get("maxresults") != "1" else None
     assert {name: (top / name).read_bytes() for name in files} == files
+    strict.rule = lambda _: None
     os.rename(top / "d/sample", top / "d/renamed")
     assert sorted(os.listdir(top / "d")) == ["empty", "renamed"]
 
@@ -235,14 +239,18 @@ def test_throttling_is_waited_out(strict, status):
 # ------------------------------------------------------------------ Google's transcoding
 
 
+def move(path, to):
+    subprocess.run(["mv", path, to], check=True)  # with RENAME_NOREPLACE, unlike os.rename
+
+
 def append(path, _):
     with open(path, "ab") as f:
         f.write(ZIPPED)
 
 
 @on_gcs
-@pytest.mark.parametrize("change, name, data", [(os.rename, "b.gz", ZIPPED), (os.link, "b.gz", ZIPPED),
-                                                (append, "a.gz", 2 * ZIPPED)], ids=["rename", "link", "append"])
+@pytest.mark.parametrize("change, name, data", [(move, "b.gz", ZIPPED), (os.link, "b.gz", ZIPPED),
+                                                (append, "a.gz", 2 * ZIPPED)], ids=["mv", "link", "append"])
 def test_a_gzip_encoded_object_stays_readable(strict, change, name, data):
     strict.emulator.sdk("put_gzip", strict.bucket.name, "a.gz", ZIPPED, "application/octet-stream")
     top = mount(strict)

@@ -21,6 +21,7 @@ from support.data import MIB, SIZES, make_bytes
 from support.idle_clock import no_timer_of
 from support.model import play, read_mapping
 from support.sources import HIERARCHICAL, KINDS, Source
+from support.zcache import wait_for
 
 OVERWRITES = int(os.environ.get("CONTRACT_OVERWRITES") or 30)
 STEPS = int(os.environ.get("CONTRACT_STEPS") or 400)
@@ -311,13 +312,17 @@ def test_overwrites_never_mix(zc, place):
     threads = [threading.Thread(target=reader, args=(i,)) for i in range(4)]
     for t in threads:
         t.start()
-    # As many as it takes until readers have come between: a fast source is overwritten faster than it is read.
-    until, last = time.monotonic() + 60, 1
-    while last <= OVERWRITES or (len(seen) <= OVERWRITES // 4 and time.monotonic() < until):
-        last += 1
-        for path in files:
-            place.put(path, bytes([last % 255 + 1]) * size)
-    over.set()
+    # A source may be overwritten faster than it is read, so further versions each wait for a reader.
+    last = 1
+    try:
+        while not bad and (last <= OVERWRITES or len(seen) <= OVERWRITES // 4):
+            last += 1
+            for path in files:
+                place.put(path, bytes([last % 255 + 1]) * size)
+            if last > OVERWRITES:
+                wait_for(lambda number=last % 255 + 1: number in seen or bad)
+    finally:
+        over.set()
     for t in threads:
         t.join(60)
     assert not bad, bad[:5]
