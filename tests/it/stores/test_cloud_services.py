@@ -156,7 +156,10 @@ def test_write_back_copies_whole_files_under_retention(strict, work, command):
     strict.service.retains = True
     m = strict.mount("--writable", "--write-back")
     subprocess.run(command.format(work), shell=True, cwd=m.path, check=True)
-    assert m.umount().returncode == 0 and strict.bucket.contents() == {"model/": b"", **files}
+    assert m.umount().returncode == 0
+    # Google retains the temporary objects too.
+    stored = {key: data for key, data in strict.bucket.contents().items() if not key.endswith(".zcache-part")}
+    assert stored == {"model/": b"", **files}
 
 
 def test_the_first_refusal_under_retention_names_write_back(zc, strict):
