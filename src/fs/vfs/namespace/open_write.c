@@ -119,7 +119,7 @@ static int write_new(struct edit *e)
         return r;
     if (!(e->flags & O_TRUNC) && (x->attr.size > 0 || passed))
         r = zc_object_open(e->v->fetch, e->src->fetch, e->path, x->version, x->attr.size, &e->base);
-    if (!e->base)
+    if (r < 0 || e->flags & O_TRUNC)
         write_filled(e, r);
     else if (passed)
         write_adopt(e);
