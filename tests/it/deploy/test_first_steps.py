@@ -7,15 +7,14 @@ import re
 import shlex
 import shutil
 import subprocess
-import textwrap
 
 import pytest
+from support.guides import code_blocks
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
 README = pathlib.Path(ROOT, "README.md").read_text()
-EXAMPLES = [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", README, re.M)
-            if re.search(r"^    zcache ", block, re.M)]
+EXAMPLES = [block for block in code_blocks(README, "sh") if re.search(r"^zcache ", block, re.M)]
 TRAIN = """
 import pathlib, sys
 assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"

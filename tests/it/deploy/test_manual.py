@@ -34,23 +34,38 @@ def anchors(page):
 
 def test_links_and_anchors_resolve():
     broken = [f"{page}: {target}#{anchor}"
-              for page in files("*.md", "docs/**/*.md", "deploy/**/*.md", "python/*.md", "LICENSES/*.md")
+              for page in files("*.md", "docs/**/*.md", "deploy/**/*.md", "python/*.md", "LICENSES/*.md",
+                                "examples/*.md")
               for target, anchor in links(page) if not target.exists() or anchor and anchor not in anchors(target)]
     assert not broken, "\n".join(broken)
 
 
 def test_installed_pages_link_only_to_installed_files():
-    installed = files("SECURITY.md", "docs/*/*")
+    installed = files("SECURITY.md", "docs/**/*")
     assert not [(page, target) for page in installed if page.suffix == ".md"
                 for target, _ in links(page) if target not in installed]
 
 
 def test_installed_pages_do_not_name_the_contributors_guide():
-    assert not [page for page in files("SECURITY.md", "docs/*/*", "man/*") if matches("HACKING", page)]
+    assert not [page for page in files("SECURITY.md", "docs/**/*", "man/*") if matches("HACKING", page)]
 
 
-def test_the_readme_links_to_every_page():
-    assert not set(files("docs/**/*.md")) - {target for target, _ in links(TREE / "README.md")}
+def test_the_index_links_to_every_page():
+    index = TREE / "docs/README.md"
+    assert index in {target for target, _ in links(TREE / "README.md")}
+    assert not set(files("docs/*/*.md")) - {target for target, _ in links(index)}
+
+
+def test_the_code_of_the_guide_is_in_fenced_blocks_with_a_language():
+    """The tests that run the guide would miss any other block."""
+    for page in files("README.md", "docs/guide/*.md", "examples/*.md"):
+        prose = re.sub(r"^```(sh|python|yaml|json|text)\n.*?^```$", "", page.read_text("utf-8"), flags=re.M | re.S)
+        assert not re.findall(r"^(?:```|    ).*", prose, re.M), page
+
+
+def test_the_manual_stays_below_its_limit_of_words():
+    pages = files("README.md", "HACKING.md", "SECURITY.md", "docs/**/*.md")
+    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 62_000
 
 
 def test_pages_named_in_messages_and_man_pages_exist():

@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 from servers.hub import Hub
+from support.guides import code_blocks
 from support.hub import rate_limit, redirect_to
 from support.kubelet import Node
 from support.paths import ROOT, python_of
@@ -28,7 +29,7 @@ def repositories(hub):
 def test_each_command_succeeds(zc, hub, work, monkeypatch):
     monkeypatch.chdir(work)
     pathlib.Path("token.txt").write_text("secret\n")
-    for line in re.findall(r"^    (?!csi:)(\S.*)", PAGE, re.M):
+    for line in "".join(code_blocks(PAGE, "sh")).splitlines():
         words = [re.sub("^/mnt/", work + "/", word) for word in shlex.split(line)]
         if words[:2] == ["zcache", "mount"]:
             m = zc.mount(words[-2], *words[2:-2], point=words[-1], cache=zc.place()[1], server=hub)
@@ -37,11 +38,11 @@ def test_each_command_succeeds(zc, hub, work, monkeypatch):
             zc.ok(*words[1:], env=hub.env())
         else:
             subprocess.run(words, check=True)
-    assert len(zc.mounts) == PAGE.count("    zcache mount") > 0
+    assert len(zc.mounts) == PAGE.count("\nzcache mount") > 0
 
 
 def test_each_volume_is_readable(zc, hub):
-    volumes = re.findall(r"^    csi:\n(?:      .*\n)+", PAGE, re.M)
+    volumes = code_blocks(PAGE, "yaml")
     assert volumes
     with Node(zc, f"{hub.url},{hub.cdn_url}", hub.env()) as node:
         for text in volumes:
@@ -64,7 +65,7 @@ def test_each_listed_error_has_the_quoted_message(zc, hub):
 
 
 def test_the_shared_cache_of_the_model_serving_guide_does_not_contain_the_token(work):
-    [export] = re.findall(r"^    export .*", pathlib.Path(ROOT, "docs/guide/model-serving.md").read_text("utf-8"), re.M)
+    [export] = re.findall(r"^export .*", pathlib.Path(ROOT, "docs/guide/model-serving.md").read_text("utf-8"), re.M)
     script = "from huggingface_hub.constants import *; print(HF_HUB_CACHE, HF_TOKEN_PATH, HF_STORED_TOKENS_PATH)"
     paths = subprocess.check_output(["/bin/sh", "-c", export + '; "$0" -c "$1"', python_of("hub-client"), script],
                                     env={"HOME": work}, text=True).split()

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The examples in the guide of a store."""
+"""The code blocks of the manual."""
 
 import re
 import subprocess
-import textwrap
 from pathlib import Path
 
 from support.paths import ROOT
@@ -15,11 +14,14 @@ mount --bind cache /var/cache; mount -t tmpfs none /mnt; mkdir /mnt/data
 trap 'zcache umount --all' EXIT
 """
 SAMPLE = {"imagenet/sample": b"sample", "runs/sample": b"sample"}
+# kind of block -> its language and its first characters
+KINDS = {"commands": ("sh", ""), "python": ("python", ""), "policy": ("json", ""), "volume": ("yaml", "csi:"),
+         "values": ("yaml", "serviceAccountName:")}
 
 
-def kind_of(block):
-    starts = {"{": "policy", "csi:": "volume", "serviceAccountName:": "values"}
-    return next((kind for start, kind in starts.items() if block.startswith(start)), "commands")
+def code_blocks(text, *languages):
+    """Returns the contents of the fenced blocks that have one of these languages."""
+    return [code for language, code in re.findall(r"^```(\w+)\n(.*?)^```$", text, re.M | re.S) if language in languages]
 
 
 class Guide:
@@ -31,8 +33,8 @@ class Guide:
             self.text = self.text.replace(placeholder, name)
 
     def blocks(self, kind):
-        found = [block for block in map(textwrap.dedent, re.findall(r"(?:^    .*\n)+", self.text, re.M))
-                 if kind_of(block) == kind]
+        language, start = KINDS[kind]
+        found = [block for block in code_blocks(self.text, language) if block.startswith(start)]
         assert found, kind
         return found
 

@@ -12,6 +12,7 @@ import signal
 import subprocess
 
 import yaml
+from support.guides import code_blocks
 from support.paths import ROOT
 from support.zcache import wait_for
 
@@ -256,8 +257,7 @@ class Container:
 
 
 def commands(page):
-    """Yields each zcache command in the indented code blocks of a page, with the file that it reads."""
+    """Yields each zcache command in the shell blocks of a page, with the file that it reads."""
     verbs = "doctor|free|mount|staged|status|umount|upgrade|warm"
-    for line in re.sub(r"\\\n\s*", " ", page).splitlines():
-        if line.startswith("    "):
-            yield from re.findall(rf"\szcache ((?:{verbs})\b[^|;&#<]*)(?:<(\S+))?", line)
+    for line in re.sub(r"\\\n\s*", " ", "".join(code_blocks(page, "sh"))).splitlines():
+        yield from re.findall(rf"(?:^|\s)zcache ((?:{verbs})\b[^|;&#<]*)(?:<(\S+))?", line)

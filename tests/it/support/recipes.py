@@ -6,15 +6,14 @@ import pathlib
 import re
 import shutil
 import subprocess
-import textwrap
 
 from support import dataset_job
-from support.guides import Guide
+from support.guides import Guide, code_blocks
 
 
 def examples(page, heading, bucket):
     section = re.search(rf"^#+ {heading}\n(.*?)(?=^#|\Z)", Guide(page, {"my-bucket": bucket}).text, re.M | re.S)[1]
-    return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", section, re.M)]
+    return code_blocks(section, "sh", "yaml")
 
 
 def data_set(prefix="imagenet"):

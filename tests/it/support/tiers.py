@@ -40,7 +40,7 @@ GATE_TESTS = {
     "test_hdfs.py": ["test_a_file_of_many_blocks", "test_a_large_directory_comes_in_pages",
                      "test_append_and_truncate_are_seen"],
     "test_hdfs_writes.py": ["test_writes", "test_a_file_larger_than_the_cache"],
-    "test_manual.py": ["test_links_and_anchors_resolve", "test_the_readme_links_to_every_page",
+    "test_manual.py": ["test_links_and_anchors_resolve", "test_the_index_links_to_every_page",
                        "test_the_readme_repeats_the_published_results"],
 }
 # file -> the servers and kernels on which its tests only repeat themselves; these are left to `scripts/test full`

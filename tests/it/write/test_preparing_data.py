@@ -47,7 +47,7 @@ def test_the_commands_of_the_guide_work_at_their_stated_cost(zc, bucket):
         return sum(key.endswith(".jpg") and kind != "dry run" for kind, key in bucket.requests) // len(FILES)
 
     point, cache = zc.place()
-    guide = Guide("preparing-data", {"/mnt/data": point, "my-bucket": bucket.name, "    zcache": f"    {zc.binary}"})
+    guide = Guide("preparing-data", {"/mnt/data": point, "my-bucket": bucket.name, "\nzcache": f"\n{zc.binary}"})
     mount, upload, unpack, move, remove, delete = guide.blocks("commands")
     *options, source, _ = mount.partition(" mount ")[2].split()
     m = zc.mount(source, *options, server=bucket.proxy, point=point, cache=cache)

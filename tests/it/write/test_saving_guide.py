@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
-"""The save that docs/guide/saving.md recommends, with PyTorch in each write mode."""
+"""The save that docs/guide/training.md recommends, with PyTorch in each write mode."""
 
 import io
 import os
+from pathlib import Path
+from typing import Any
 
 import pytest
 from support.guides import Guide
@@ -20,26 +22,32 @@ def torch_fixture():
 
 @pytest.fixture(name="save")
 def save_fixture(torch):
-    [code] = [block for block in Guide("saving").blocks("commands") if block.startswith("def save")]
-    names = {"os": os, "torch": torch}
+    [code] = [block for block in Guide("training").blocks("python") if block.startswith("def save")]
+    names = {"os": os, "torch": torch, "Path": Path, "Any": Any}
     exec(code, names)
     return names["save"]
 
 
-@pytest.mark.parametrize("options", MODES.values(), ids=MODES)
-def test_the_store_has_the_new_checkpoint_when_the_save_returns(bucket, save, torch, options):
-    bucket.put("step-1.pt", b"old")
-    m = bucket.mount(*options)
-    save({"step": 2}, m.join("step-2.pt"), m.join("step-1.pt"))
-    assert {key: torch.load(io.BytesIO(data)) for key, data in bucket.contents().items()} == {"step-2.pt": {"step": 2}}
+def name(number):
+    return f"checkpoint-{number:09}.pt"
 
 
 @pytest.mark.parametrize("options", MODES.values(), ids=MODES)
-def test_a_rejected_save_fails_and_leaves_the_previous_checkpoint(bucket, save, options):
-    bucket.put("step-1.pt", b"old")
+def test_the_store_has_the_newest_two_checkpoints_when_a_save_returns(bucket, save, torch, options):
     m = bucket.mount(*options)
-    bucket.rejections.update({"step-2.pt": DENIED, "step-2.pt.tmp": DENIED})
+    for step, kept in (9, [9]), (10, [9, 10]), (11, [10, 11]):
+        save({"step": step}, Path(m), step)
+        stored = {key: torch.load(io.BytesIO(data)) for key, data in bucket.contents().items()}
+        assert stored == {name(number): {"step": number} for number in kept}
+
+
+@pytest.mark.parametrize("options", MODES.values(), ids=MODES)
+def test_a_rejected_save_fails_and_leaves_the_previous_checkpoints(bucket, save, options):
+    bucket.put(name(1), b"older")
+    bucket.put(name(2), b"old")
+    m = bucket.mount(*options)
+    bucket.rejections.update({name(3): DENIED, name(3) + ".tmp": DENIED})
     with pytest.raises(OSError):
-        save({"step": 2}, m.join("step-2.pt"), m.join("step-1.pt"))
-    assert bucket.contents() == {"step-1.pt": b"old"}
+        save({"step": 3}, Path(m), 3)
+    assert bucket.contents() == {name(1): b"older", name(2): b"old"}
     bucket.rejections.clear()

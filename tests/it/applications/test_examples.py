@@ -1,0 +1,252 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs the programs of examples/ against a real S3 server, and the Python code of the guide."""
+
+import contextlib
+import glob
+import io
+import os
+import re
+import signal
+import subprocess
+import sys
+import tarfile
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+from servers import s3
+from support.guides import code_blocks
+from support.loopback import Nodes
+from support.paths import ROOT, python_of
+from support.ranks import environment
+from support.zcache import alive, mounts_below, wait_for
+
+EXAMPLES = Path(ROOT, "examples")
+EPOCH = r"^epoch (\d): [\d.]+ s, downloaded ([\d,]+) bytes$"
+
+
+@pytest.fixture
+def store(stores):
+    return stores.get("versitygw")
+
+
+def image():
+    from PIL import Image
+    data = io.BytesIO()
+    Image.frombytes("RGB", (64, 64), os.urandom(3 * 64 * 64)).save(data, "JPEG")
+    return data.getvalue()
+
+
+def image_folder(count):
+    return {f"imagenet/train/class{number % 2}/{number}.jpg": image() for number in range(count)}
+
+
+def job_sources(bucket):
+    return [f"/data=s3://{bucket}/imagenet", f"/out=s3://{bucket}/runs"], "--frozen=/data", "--writable=/out"
+
+
+def with_libraries(zc):
+    """Adds WebDataset and transformers to Debian's Python."""
+    [libraries] = glob.glob(s3.CACHE + "/examples/lib/python3*/site-packages")
+    return {**environment(zc), "PYTHONPATH": libraries}
+
+
+def python(env, *arguments, interpreter=sys.executable):
+    r = subprocess.run([interpreter, *map(str, arguments)], env=env, capture_output=True, text=True, check=False)
+    assert r.returncode == 0, r.stdout + r.stderr[-5000:]
+    return r.stdout
+
+
+def downloads(output):
+    return {int(epoch): int(size.replace(",", "")) for epoch, size in re.findall(EPOCH, output, re.M)}
+
+
+def checkpoints(store, bucket):
+    """Returns the numbers of the checkpoints in the store."""
+    keys = [entry["Key"] for entry in store.client().list_objects_v2(Bucket=bucket, Prefix="runs/").get("Contents", [])]
+    return [int(found[1]) for key in keys if (found := re.search(r"checkpoint-(\d+)\.pt$", key))]
+
+
+def optimizer_steps(store, bucket, number):
+    import torch
+    body = store.client().get_object(Bucket=bucket, Key=f"runs/job/checkpoint-{number:09}.pt")["Body"]
+    return int(torch.load(io.BytesIO(body.read()))["optimizer"]["state"][0]["step"])
+
+
+def test_image_folder_downloads_once_rotates_checkpoints_and_resumes(zc, store, new_bucket):
+    files = image_folder(64)
+    bucket = new_bucket(store, files)
+    for epochs, expected, kept in (2, [1, 2], [1, 2]), (4, [3, 4], [3, 4]):
+        m = zc.mount(*job_sources(bucket), "--always-cache", server=store)
+        output = python(environment(zc), EXAMPLES / "image_folder.py", m.join("data/train"), m.join("out/job"),
+                        "--epochs", epochs, "--workers", 2)
+        assert downloads(output) == dict(zip(expected, [sum(map(len, files.values())), 0])), output
+        assert checkpoints(store, bucket) == kept
+        m.umount().check_returncode()
+    assert optimizer_steps(store, bucket, 4) == 4 * 2
+
+
+def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, work):
+    temporary = Path(work, "tmp")
+    temporary.mkdir()
+    env = {**environment(zc), "TMPDIR": str(temporary), "AWS_PROFILE": "missing", "ZCACHE_WRITE_BACK": "yes"}
+    output = python(env, EXAMPLES / "demo", "--images", 100)
+    assert [size > 0 for size in downloads(output).values()] == [True, False, False], output
+    [shown] = [block for block in code_blocks(Path(ROOT, "README.md").read_text("utf-8"), "text") if "epoch 1" in block]
+    assert re.sub(r"\d[\d,.]*", "N", output) == re.sub(r"\d[\d,.]*", "N", shown)
+    assert not mounts_below(str(temporary)) and not list(temporary.glob("zcache-demo*"))
+
+
+def shard(first, count):
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for number in range(first, first + count):
+            for suffix, data in ("cls", b"%d" % (number % 2)), ("jpg", image()):
+                member = tarfile.TarInfo(f"{number}.{suffix}")
+                member.size = len(data)
+                tar.addfile(member, io.BytesIO(data))
+    return archive.getvalue()
+
+
+def test_shards_are_read_in_each_epoch_and_downloaded_once(zc, store, new_bucket):
+    files = {f"{number}.tar": shard(20 * number, 20) for number in range(4)}
+    m = zc.mount("s3://" + new_bucket(store, files), "--frozen", "--always-cache", server=store)
+    before = m.status()["backend"]["bytes"]
+    output = python(with_libraries(zc), EXAMPLES / "shards.py", m, "--classes", 2, "--epochs", 2, "--workers", 2)
+    assert re.findall(r"(\d+) samples", output) == ["80", "80"]
+    assert m.status()["backend"]["bytes"] - before == sum(map(len, files.values()))
+
+
+def kill_tree(process):
+    """Kills torchrun and its ranks, which can have their own sessions."""
+    def descendants(pid):
+        children = []
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGSTOP)
+            children = " ".join(path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/children")).split()
+        return [pid, *(each for child in children for each in descendants(int(child)))]
+
+    pids = descendants(process.pid) if process.poll() is None else []
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    process.wait()
+    wait_for(lambda: not any(map(alive, pids)))
+
+
+@contextlib.contextmanager
+def torchrun(zc, nodes, epochs):
+    """Starts two_nodes.py on each node. Yields the launchers, and a function that returns their output."""
+    port, log = s3.free_port(), Path(zc.work, f"torchrun-{epochs}.log")
+    with contextlib.ExitStack() as stack:
+        output, launchers = stack.enter_context(log.open("a")), []
+        for rank, node in enumerate(nodes):
+            # The torchrun of Debian 12 fails with the default values of --redirects and --tee.
+            command = [sys.executable, "-m", "torch.distributed.run", "--redirects", 1, "--tee", 1, "--log_dir", zc.work,
+                       "--nnodes", len(nodes), "--node_rank", rank, "--master_addr", "127.0.0.1", "--master_port", port,
+                       "--nproc_per_node", 1, EXAMPLES / "two_nodes.py", node.join("data/train"), node.join("out/job"),
+                       "--epochs", epochs, "--workers", 0, "--save-every", 1]
+            launchers.append(subprocess.Popen(list(map(str, command)), stdout=output, stderr=output,
+                                              env={**environment(zc), "PYTHONUNBUFFERED": "1"}))
+            stack.callback(kill_tree, launchers[-1])
+        yield launchers, log.read_text
+
+
+def test_two_nodes_resume_at_the_saved_step_after_a_kill(zc, store, new_bucket):
+    steps_per_epoch = 3
+    bucket = new_bucket(store, image_folder(2 * 32 * steps_per_epoch))
+
+    def start_cluster():
+        nodes = [Nodes(zc).start(number, *job_sources(bucket), server=store) for number in (1, 2)]
+        Nodes.meet(*nodes)
+        return nodes
+
+    nodes = start_cluster()
+    with torchrun(zc, nodes, 1_000_000) as (launchers, output):
+        wait_for(lambda: "saved step 4" in output() or any(each.poll() is not None for each in launchers), 900)
+        assert "saved step 4" in output(), output()
+    for node in nodes:  # a preemption takes the daemons and their caches too
+        node.kill()
+        subprocess.run(["umount", "--lazy", node], check=True)
+
+    # The job can be killed anywhere. Make sure that it resumes in the middle of an epoch.
+    *_, before_last, saved = checkpoints(store, bucket)
+    if saved % steps_per_epoch == 0:
+        store.client().delete_object(Bucket=bucket, Key=f"runs/job/checkpoint-{saved:09}.pt")
+        saved = before_last
+    epochs = saved // steps_per_epoch + 2
+    with torchrun(zc, start_cluster(), epochs) as (launchers, output):
+        wait_for(lambda: any(statuses := [each.poll() for each in launchers]) or None not in statuses, 900)
+        assert [each.poll() for each in launchers] == [0, 0], output()
+    last = epochs * steps_per_epoch
+    assert re.findall(r"resuming after step (\d+)", output()) == [str(saved)] * 2
+    assert "Warning" not in output(), "the sampler did not find the owners"
+    assert checkpoints(store, bucket) == [last - 1, last] and optimizer_steps(store, bucket, last) == last
+
+
+# Saves a small model with random weights, and prints how it continues a prompt.
+MAKE_MODEL = """
+import sys, tokenizers, torch, transformers
+words = tokenizers.Tokenizer(tokenizers.models.WordLevel({f"w{number}": number for number in range(50)}, "w0"))
+words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
+tokenizer = transformers.PreTrainedTokenizerFast(tokenizer_object=words)
+config = transformers.GPT2Config(vocab_size=50, n_embd=32, n_layer=2, n_head=2, initializer_range=1.0)
+model = transformers.GPT2LMHeadModel(config).eval()
+tokenizer.save_pretrained(sys.argv[1])
+model.save_pretrained(sys.argv[1])
+print(tokenizer.decode(model.generate(torch.tensor([[1, 2]]), max_new_tokens=20)[0]))
+"""
+
+
+@pytest.mark.parametrize("current", [False, pytest.param(True, marks=pytest.mark.full)], ids=["debian", "current"])
+def test_a_served_model_answers_like_its_local_copy(zc, store, new_bucket, work, current):
+    interpreter = python_of("writers-full") if current else sys.executable
+    env = {**(environment(zc) if current else with_libraries(zc)), "HF_HUB_OFFLINE": "1"}
+    local = Path(work, "model")
+    expected = python(env, "-c", MAKE_MODEL, local, interpreter=interpreter)
+    bucket = new_bucket(store, {f"gpt2/{path.name}": path.read_bytes() for path in local.iterdir()})
+    m = zc.mount(f"s3://{bucket}", "--frozen", server=store)
+    command = [interpreter, EXAMPLES / "serve_model.py", m.join("gpt2"), "--port", "0"]
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            url = server.stdout.readline().removeprefix("listening on ").strip()
+            assert client.open(url, b"w1 w2").read().decode() == expected and len(expected.split()) == 22
+            with pytest.raises(urllib.error.HTTPError, match="400"):
+                client.open(url, b"")
+        finally:
+            server.kill()
+
+
+def python_blocks():
+    """Returns the guide's Python blocks, except those whose lines are all in one program that a test runs."""
+    programs = [path.read_text("utf-8")
+                for path in [*EXAMPLES.glob("*.py"), Path(ROOT, "tests/readers/bigdl_train.py")]]
+
+    def lines(text):
+        return {line.strip() for line in text.splitlines()} - {""}
+
+    return [block for page in sorted(Path(ROOT, "docs/guide").glob("*.md"))
+            for block in code_blocks(page.read_text("utf-8"), "python")
+            if not any(lines(block) <= lines(program) for program in programs)]
+
+
+# Defines the names that the guide leaves to the reader's program.
+PRELUDE = """
+import glob, random, torch, torchvision
+from torch.utils.data import DataLoader, RandomSampler
+rank, world_size, transform = 0, 1, torchvision.transforms.ToTensor()
+data = torchvision.datasets.ImageFolder("/mnt/data/train", transform)
+"""
+
+
+def test_the_python_code_of_the_guide_is_from_an_example_or_runs(zc, store, new_bucket):
+    m = zc.mount(f"s3://{new_bucket(store, image_folder(4))}/imagenet", server=store)
+    blocks = python_blocks()
+    assert blocks
+    script = PRELUDE + "".join(block + "assert sum(len(labels) for _, labels in loader) == 4\n" * ("loader =" in block)
+                               for block in blocks)
+    script = script.replace("/mnt/data", m.path).replace("range(90)", "range(2)")
+    python({**environment(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "RANK": "0",
+            "WORLD_SIZE": "1"}, "-c", script)
