@@ -37,6 +37,9 @@ class Proxy:
         for target in self._targets:
             if is_torch(target, "DistributedSampler") or (is_torch(target, "RandomSampler") and world_size() > 1):
                 return target.__class__
+        return self._plain_class()
+
+    def _plain_class(self) -> type:
         return type(self)
 
     def _target_with(self, name: str) -> Any:
@@ -66,11 +69,14 @@ class Proxy:
 
 
 class BatchSamplerProxy(Proxy):
-    """The `sampler` of a wrapper around a BatchSampler. Applications expect the BatchSampler there, and frameworks
-    the sampler inside it, so it stands for both."""
+    """The `sampler` of a wrapper around a batch sampler. Applications expect the batch sampler there, and
+    frameworks the sampler inside it, so it stands for both."""
 
     def __init__(self, batch_sampler: Any) -> None:
         self._targets = (batch_sampler, batch_sampler.sampler)
+
+    def _plain_class(self) -> type:
+        return type(self._targets[0])
 
     def __iter__(self) -> Iterator[Any]:
         return iter(self._targets[0])

@@ -218,11 +218,15 @@ class Follow(Proxy, Generic[Index]):
 
     @property
     def sampler(self) -> Any:
-        return BatchSamplerProxy(self.wrapped) if is_torch(self.wrapped, "BatchSampler") else self.wrapped
+        # A batch sampler need not be a BatchSampler, and a BatchSampler's subclass need not have a sampler.
+        return BatchSamplerProxy(self.wrapped) if hasattr(self.wrapped, "sampler") else self.wrapped
 
     @sampler.setter
     def sampler(self, sampler: Any) -> None:
-        if is_torch(self.wrapped, "BatchSampler") and not is_torch(sampler, "BatchSampler"):
+        if type(sampler) is BatchSamplerProxy:
+            sampler = sampler._targets[0]
+        is_inner = not hasattr(sampler, "sampler") and not is_torch(sampler, "BatchSampler")
+        if is_inner and hasattr(self.wrapped, "sampler"):
             self.wrapped.sampler = sampler
         else:
             self._targets = (sampler,)

@@ -41,8 +41,28 @@ batches = BatchSampler(plain, 2, False)
 wrapper = follow(batches, paths)
 wrapper.sampler.set_epoch(3)
 assert plain.epoch == 3 and wrapper.sampler.sampler is plain and list(wrapper.sampler) == list(batches)
+wrapper.sampler = wrapper.sampler
+assert wrapper.wrapped is batches
 wrapper.sampler = data
-assert list(wrapper)[0] == [0, 1]
+assert list(wrapper)[0] == [0, 1] and isinstance(wrapper.sampler, BatchSampler)
+
+
+class Balanced(BatchSampler):
+    def __init__(self):
+        self.epoch = 0
+
+    def set_epoch(self, epoch):
+        self.epoch = epoch
+
+
+class Bucketed:
+    def __init__(self, sampler):
+        self.sampler = sampler
+
+
+for batch_sampler, shuffler in (Balanced(),) * 2, (Bucketed(plain), plain):
+    follow(batch_sampler, paths).sampler.set_epoch(7)
+    assert shuffler.epoch == 7
 """
 
 
