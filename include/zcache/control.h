@@ -32,6 +32,13 @@
  * how much of it is cached. */
 #define ZCACHE_CONTROL_CLUSTER "/v1/cluster"
 
+/* POST {"paths": [...]} returns the owners of these files without opening them; see
+ * zcache-locate(1). The response is {"self": N, "nodes": [{"id", "name"}...], "owners": [...]}.
+ * "self" is this node's index in "nodes", or null outside a cluster. "owners" has one element for
+ * each path: an index, null for a file without a single owner, or {"error"} for a path that names no
+ * file. If the store fails, so does the whole request. */
+#define ZCACHE_CONTROL_LOCATE "/v1/locate"
+
 /* A warm, free or refresh request with "cluster": true runs on all nodes of the cluster. The work of
  * warming is divided among the nodes. */
 

@@ -56,6 +56,10 @@ const struct zc_command zc_commands[] = {
      "PATHs are those that were given to 'zcache pin'. Their data stays cached until it is "
      "evicted.",
      &zc_unpin_table, zc_cmd_unpin},
+    {"locate", "[OPTIONS] FILE... | -f LIST", "show which node of a cluster owns each file",
+     "Prints this node, and then the node that caches each file for the cluster. No file is opened "
+     "or downloaded. A file of more than 32 MiB has several owners, and none is shown.",
+     &zc_locate_table, zc_cmd_locate},
     {"cache", "list | remove NAME... | prune", "list and delete caches on the local disk",
      "'cache list' shows the size, last use and source of the caches of running mounts, and of "
      "those that earlier mounts kept (--keep-cache). 'cache remove' deletes caches by name. 'cache "

@@ -64,6 +64,7 @@ int zc_cmd_csi(struct zc_cli *c);
 int zc_cmd_warm(struct zc_cli *c);
 int zc_cmd_free(struct zc_cli *c);
 int zc_cmd_refresh(struct zc_cli *c);
+int zc_cmd_locate(struct zc_cli *c);
 int zc_cmd_pin(struct zc_cli *c);
 int zc_cmd_unpin(struct zc_cli *c);
 int zc_cmd_status(struct zc_cli *c);
@@ -89,7 +90,7 @@ int zc_cmd_follow(struct zc_cli *c);
 extern const struct zc_opt_table zc_umount_table, zc_warm_table, zc_free_table, zc_status_table,
     zc_source_cmd_table, zc_cache_table, zc_staged_table, zc_snapshot_table, zc_doctor_table,
     zc_metrics_table, zc_list_table, zc_top_table, zc_upgrade_table, zc_keep_table, zc_csi_table,
-    zc_pin_table, zc_unpin_table, zc_refresh_table;
+    zc_pin_table, zc_unpin_table, zc_refresh_table, zc_locate_table;
 
 /* Enters the mount namespace that was passed to mount(8) or umount(8) with -N. */
 int zc_cli_enter(const char *namespace, struct zc_error *err);

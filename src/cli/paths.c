@@ -33,12 +33,31 @@ static struct zc_path_group *paths_group(struct zc_paths *p, const struct zc_mnt
     return g;
 }
 
+static int paths_record(struct zc_paths *p, const char *path, size_t group, struct zc_error *err)
+{
+    if (!p->keeps_order)
+        return 0;
+    zc_buf_add(&p->order, &group, sizeof(group));
+    zc_buf_add(&p->order, path, strlen(path) + 1);
+    return p->order.failed ? zc_error_set(err, -ENOMEM, "no memory") : 0;
+}
+
+const char *zc_paths_next(const struct zc_paths *p, size_t *at, size_t *group)
+{
+    if (*at == p->order.len)
+        return NULL;
+    memcpy(group, p->order.p + *at, sizeof(*group));
+    const char *path = p->order.p + *at + sizeof(*group);
+    *at += sizeof(*group) + strlen(path) + 1;
+    return path;
+}
+
 static int paths_add(struct zc_paths *p, const char *path, struct zc_error *err)
 {
     struct zc_target t;
     int r = zc_target_find(&p->mnts, path, &t, err);
     if (r < 0)
-        return p->lenient ? 0 : r;
+        return p->lenient ? paths_record(p, path, ZC_PATHS_NO_GROUP, err) : r;
     zc_autofree char *rel = t.rel;
     if (strlen(rel) > ZC_CTL_PATH_MAX)
         return zc_error_set(err, -ENAMETOOLONG, "'%.200s...' is too long", path);
@@ -49,11 +68,14 @@ static int paths_add(struct zc_paths *p, const char *path, struct zc_error *err)
     zc_autofree char *text = v ? json_dumps(v, JSON_ENCODE_ANY) : NULL;
     if (!text)
         return zc_error_set(err, -EILSEQ, "'%.200s' is not UTF-8", path);
-    return zc_buf_addf(&g->list, "%s,\n", text) < 0 ? zc_error_set(err, -ENOMEM, "no memory") : 0;
+    if (zc_buf_addf(&g->list, "%s,\n", text) < 0)
+        return zc_error_set(err, -ENOMEM, "no memory");
+    return paths_record(p, path, (size_t)(g - p->groups), err);
 }
 
 int zc_paths_init(struct zc_paths *p, const struct zc_opt_args *args, struct zc_error *err)
 {
+    p->order.max = SIZE_MAX / 4;
     int r = zc_mnts_read_with_servers(&p->mnts, err);
     for (size_t i = 0; i < args->n_pos && r == 0; i++)
         r = paths_add(p, args->pos[i], err);
@@ -164,5 +186,6 @@ void zc_paths_free(struct zc_paths *p)
         json_decref(p->groups[i].answer);
     }
     free(p->groups);
+    zc_buf_free(&p->order);
     zc_mnts_free(&p->mnts);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Path lists for `zcache warm` and `zcache free`, read from arguments or a file and grouped by
+/* Path lists for commands such as `zcache warm`, read from arguments or a file and grouped by
  * mount. */
 #ifndef ZC_CLI_PATHS_H
 #define ZC_CLI_PATHS_H
@@ -20,8 +20,10 @@ struct zc_paths {
     struct zc_mnts mnts;
     struct zc_path_group *groups;
     size_t n;
-    size_t line;  /* number of the list's line that was read last */
-    bool lenient; /* skip paths that are not in any mount */
+    size_t line;         /* number of the list's line that was read last */
+    bool lenient;        /* skip paths that are not in any mount */
+    bool keeps_order;    /* record the paths for zc_paths_next */
+    struct zc_buf order; /* for each path: the index of its group, its text and a NUL */
 };
 #define zc_autopaths __attribute__((cleanup(zc_paths_free)))
 
@@ -38,6 +40,10 @@ int zc_paths_add_list(struct zc_paths *p, const char *name, struct zc_error *err
  * the object `take`, which it releases. The caller frees the result. Returns NULL if memory is
  * exhausted. */
 char *zc_paths_request(struct zc_path_group *g, json_t *take);
+/* Iterates over the paths as they were given, including skipped ones; *at starts at 0. Stores the
+ * index of the path's group, or ZC_PATHS_NO_GROUP. Returns NULL at the end. */
+#define ZC_PATHS_NO_GROUP SIZE_MAX
+const char *zc_paths_next(const struct zc_paths *p, size_t *at, size_t *group);
 void zc_paths_free(struct zc_paths *p);
 
 #endif

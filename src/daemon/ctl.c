@@ -3,6 +3,7 @@
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
 #include "daemon/kernel_view.h"
+#include "daemon/locate.h"
 #include "daemon/refresh.h"
 #include "daemon/status.h"
 #include "base/json.h"
@@ -188,6 +189,7 @@ const struct zc_ctl_ops zc_daemon_ctl_ops = {
     .answer[ZC_CTL_PIN] = ctl_pin,
     .answer[ZC_CTL_UNPIN] = ctl_pin,
     .answer[ZC_CTL_REFRESH] = zc_daemon_refresh,
+    .answer[ZC_CTL_LOCATE] = zc_daemon_locate,
     .warm_start = ctl_warm_start,
     .warm_poll = ctl_warm_poll,
     .warm_end = ctl_warm_end,

@@ -38,7 +38,8 @@ static const struct body_member {
     unsigned needed, optional; /* by which operations */
     unsigned min, max;         /* of a number */
 } body_members[] = {
-    {"paths", BODY_PATHS, AT(paths), OF_PATHS | OP(PIN) | OP(UNPIN) | OP(REFRESH), OP(FOLLOW)},
+    {"paths", BODY_PATHS, AT(paths), OF_PATHS | OP(PIN) | OP(UNPIN) | OP(REFRESH) | OP(LOCATE),
+     OP(FOLLOW)},
     {"parallel", BODY_NUMBER, AT(parallel), 0, OF_PATHS | OP(FOLLOW), 0, ZC_CTL_PARALLEL_MAX},
     {"cluster", BODY_FLAG, AT(cluster), 0, OF_PATHS | OP(REFRESH)},
     {"mark", BODY_NUMBER, AT(mark), 0, OF_PATHS, 0, UINT16_MAX},

@@ -28,6 +28,7 @@ enum zc_ctl_op {
     ZC_CTL_PIN,
     ZC_CTL_UNPIN,
     ZC_CTL_REFRESH,
+    ZC_CTL_LOCATE,
     ZC_CTL_OPS
 };
 

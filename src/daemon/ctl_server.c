@@ -211,6 +211,7 @@ static const struct zc_server_route ctl_routes[ZC_CTL_OPS + 1] = {
     [ZC_CTL_PIN] = {"POST", ZCACHE_CONTROL_PIN, ctl_answer},
     [ZC_CTL_UNPIN] = {"POST", ZCACHE_CONTROL_UNPIN, ctl_answer},
     [ZC_CTL_REFRESH] = {"POST", ZCACHE_CONTROL_REFRESH, ctl_answer, .shared = true},
+    [ZC_CTL_LOCATE] = {"POST", ZCACHE_CONTROL_LOCATE, ctl_answer, .shared = true},
 };
 
 static void ctl_answer(void *user, struct zc_server_req *q)

@@ -4,6 +4,7 @@
 
 #include "backend/aws/checksum.h"
 #include "base/hex.h"
+#include "fs/vfs/identify.h"
 
 #include <endian.h>
 #include <errno.h>
@@ -47,16 +48,19 @@ int webhdfs_read(struct gateway_req *r)
 
 typedef char read_hosts[READ_HOSTS][ZC_GATEWAY_HOST_BYTES];
 
+/* Finds a block's hosts without opening the file, which would start prefetch: a query planner asks
+ * about many files that it never reads. */
 static unsigned read_hosts_of(struct gateway_req *r, uint64_t off, uint64_t len, read_hosts hosts)
 {
     const struct zc_gateway_config *cfg = &r->g->cfg;
-    struct zc_objid id;
-    strcpy(hosts[0], "localhost");
-    if (r->o)
-        id = zc_object_id(r->o);
-    return !cfg->hosts ? 1
-                       : cfg->hosts(cfg->user, r->o ? &id : NULL, off, len,
-                                    !r->o || zc_object_in_file(r->o, off, len), hosts, READ_HOSTS);
+    struct zc_vfs_identity file;
+    if (!cfg->hosts) {
+        strcpy(hosts[0], "localhost");
+        return 1;
+    }
+    if (zc_vfs_identify(cfg->vfs, r->node, &file) < 0) /* Only this node has a staged file. */
+        return cfg->hosts(cfg->user, NULL, off, len, true, hosts, READ_HOSTS);
+    return cfg->hosts(cfg->user, &file.id, off, len, file.cached, hosts, READ_HOSTS);
 }
 
 /* Appends a BlockLocation object. */
@@ -109,10 +113,9 @@ static void read_located(struct gateway_req *r, struct zc_buf *b, uint64_t off, 
 int webhdfs_locations(struct gateway_req *r)
 {
     bool old = strcasecmp(gateway_target_get(&r->target, "op"), "GET_BLOCK_LOCATIONS") == 0;
-    struct zc_stored of;
     struct zc_node node;
     struct zc_buf b = {0};
-    uint64_t off, len, none = 0;
+    uint64_t off, len;
     if (webhdfs_number(r, "offset", 0, &off) < 0 ||
         webhdfs_number(r, "length", UINT64_MAX, &len) < 0)
         return -EINVAL;
@@ -121,9 +124,6 @@ int webhdfs_locations(struct gateway_req *r)
         return e;
     uint64_t size = node.kind == ZC_KIND_DIR ? 0 : node.size,
              end = off < size ? off + ZC_MIN(len, size - off) : 0;
-    /* A file that cannot be opened in the store is still staged, so only this node has it. */
-    if (end && r->g->cfg.hosts && webhdfs_open(r, 0, &none, &of) < 0)
-        gateway_close(r);
     const char *between = "";
     if (old)
         zc_buf_addf(&b,

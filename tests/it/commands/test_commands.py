@@ -324,6 +324,7 @@ SHELLS = {
     (["mount", "--metadata-t"], ["--metadata-ttl"]),
     (["mount", "--io-uring", "o"], ["on", "off"]),
     (["umount", "--d"], ["--drain"]),
+    (["locate", "--j"], ["--json"]),
 ])
 @pytest.mark.parametrize("shell", SHELLS)
 @pytest.mark.extended  # needs zsh and fish
