@@ -1,6 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tells zcache the order in which files will be read, so that it can prefetch them."""
+"""Samplers for training from zcache: follow() announces the order in which files will be read, so that zcache can
+prefetch them, and LocalitySampler gives each sample to the node that caches it."""
+
+from typing import TYPE_CHECKING, Any
 
 from .follow import Follow, follow
 
-__all__ = ["Follow", "follow"]
+if TYPE_CHECKING:
+    from .locality import LocalitySampler as LocalitySampler
+
+__all__ = ["Follow", "follow"]  # without LocalitySampler, so that `import *` needs no PyTorch
+
+
+def __getattr__(name: str) -> Any:
+    """Imports PyTorch only when LocalitySampler is used."""
+    if name == "LocalitySampler":
+        from .locality import LocalitySampler
+        return LocalitySampler
+    raise AttributeError(f"module '{__name__}' has no attribute '{name}'")

@@ -10,7 +10,6 @@ import itertools
 import os
 import queue
 import random
-import shutil
 import subprocess
 import sys
 import threading
@@ -18,14 +17,13 @@ import weakref
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Generic, TypeVar, Union
+from typing import Any, Generic, TypeVar
 
 from . import _torchdata
+from ._program import Paths, each_path, find_program
 from ._proxy import BatchSamplerProxy, Proxy, is_torch
 
 AHEAD = 8192  # how many indices, or batches of indices, are read ahead
-Path = Union[str, "os.PathLike[str]"]
-Paths = Union[Path, Iterable[Path]]
 Index = TypeVar("Index")
 
 
@@ -236,14 +234,11 @@ class Follow(Proxy, Generic[Index]):
         """Returns the paths of an index or a batch of indices, one per line."""
         if isinstance(index, (list, tuple)):
             return b"".join(map(self.lines, index))
-        paths = self._paths(index)
-        each = [paths] if isinstance(paths, (str, os.PathLike)) else paths
-        return b"".join(os.fsencode(path) + b"\n" for path in each)
+        return b"".join(os.fsencode(path) + b"\n" for path in each_path(self._paths(index)))
 
     def __iter__(self) -> Iterator[Index]:
         Follow._end(self._running)
-        # The wheel puts the executable beside the interpreter, which is not in PATH unless its environment is active.
-        program = shutil.which(self._command) or shutil.which(self._command, path=os.path.dirname(sys.executable))
+        program = find_program(self._command)
         if program is None or not _is_mounted():
             return _Epoch(self, None)
         self._running.append(_Command([program, "warm", "--follow"]))

@@ -1,0 +1,243 @@
+# SPDX-License-Identifier: Apache-2.0
+"""zcache.LocalitySampler: every step has DistributedSampler's samples, and each is read on the node that caches it."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+from servers.oddstore import OddStore
+from servers.s3 import free_port
+from support import training
+from support.loopback import Nodes
+from support.paths import ROOT, python_of
+from support.ranks import environment, run_ranks
+from support.releases import PREVIOUS, release_binary
+
+SIZE = 1000
+FILES = {f"{i // 100}/{i:03}": f"{i:04}".encode() * (SIZE // 4) for i in range(384)}
+NAMES = sorted(FILES)
+PYTHONS = [sys.executable, pytest.param(python_of("writers-full"), marks=pytest.mark.full)]
+
+
+@pytest.fixture
+def store(zc, idle_clock):
+    with OddStore(FILES) as server:
+        yield server
+        zc.finish()
+
+
+def start_node(zc, store, number):
+    return Nodes(zc).start(number, "s3://data", "--metadata-ttl", "1h", "--prefetch", "off", server=store)
+
+
+def start_cluster(zc, store, count):
+    nodes = [start_node(zc, store, i + 1) for i in range(count)]
+    Nodes.meet(*nodes)
+    return nodes
+
+
+def python(zc, *arguments, interpreter=sys.executable):
+    r = subprocess.run([interpreter, *arguments], env=environment(zc), cwd=zc.work, capture_output=True, text=True,
+                       check=False)
+    assert r.returncode == 0, r.stderr[-5000:]
+    return r.stdout
+
+
+def job(zc, scenes, ranks, interpreter=sys.executable):
+    """Runs tests/readers/locality_job.py. Each rank is a directory, or a list of a directory and settings."""
+    return run_ranks(zc, "locality_job.py", [[scenes, *(rank if isinstance(rank, list) else [rank])] for rank in ranks],
+                     interpreter)
+
+
+def global_batches(epochs):
+    return [[(sorted(sum(step, [])), list(map(len, step))) for step in epoch] for epoch in epochs]
+
+
+def samples_of(epoch, rank):
+    return [sample for step in epoch for sample in step[rank]]
+
+
+def remote_share(zc, epochs, nodes):
+    """Returns the share of the samples that went to a rank outside their owner. `nodes` has each rank's node."""
+    owners = [file["id"] for file in json.loads(zc.ok("locate", "--json", *map(nodes[0].join, NAMES)).stdout)["files"]]
+    ids = [node.status()["cluster"]["id"] for node in nodes]
+    return sum(owners[sample] != own for rank, own in enumerate(ids) for epoch in epochs
+               for sample in samples_of(epoch, rank)) / len(epochs) / len(NAMES)
+
+
+@pytest.mark.parametrize("interpreter", PYTHONS, ids=["debian", "current"])
+def test_seeded_properties(zc, interpreter):
+    seeds = os.environ.get("ZCACHE_MODEL_SEED")
+    assert python(zc, os.path.join(ROOT, "tests/readers/locality_properties.py"), seeds or "1", seeds or "300",
+                  interpreter=interpreter) == "ended\n"
+
+
+def test_two_ranks_per_node_read_their_own_cache(zc, store):
+    a, b = start_cluster(zc, store, 2)
+    zc.ok("warm", "--cluster", a.path)
+    nodes = [b, a, a, b]
+    results = job(zc, "plain,steps,gradients,groups,mismatches", nodes)
+    result = results[0]
+    epochs = result["steps"]["steps"]
+    assert global_batches(epochs) == global_batches(result["plain"]) and result["steps"]["warnings"] == []
+    assert result["gradients"] < 1e-12
+
+    sent, received = store.sent, training.peer_total([a, b], "bytes_in")
+    for rank, node in enumerate(nodes):
+        for sample in samples_of(epochs[0], rank):
+            training.read(node, NAMES[sample], FILES[NAMES[sample]])
+    # The expected share is 0.07, and that of DistributedSampler 0.5.
+    assert training.peer_total([a, b], "bytes_in") - received < 0.2 * len(FILES) * SIZE and store.sent == sent
+
+    for first in 0, 1:
+        ours, plain = ([[step[first::2] for step in epoch] for epoch in each] for each in result["groups"])
+        assert global_batches(ours) == global_batches(plain) and remote_share(zc, ours, nodes[first::2]) < 0.25
+    for name, message in result["mismatches"].items():
+        assert message and name in message and "rank 3" in message
+    assert all(each["mismatches"] == result["mismatches"] for each in results)
+
+
+def test_ranks_with_different_knowledge_agree(zc, store, monkeypatch):
+    """One rank has a current daemon, one an older daemon, one no control socket, and one a program that hangs. The
+    cluster's fourth node has no rank."""
+    a, pod, unused = start_cluster(zc, store, 3)
+    with monkeypatch.context() as patch:
+        patch.setattr(zc, "binary", release_binary(PREVIOUS))
+        old = start_node(zc, store, 4)
+    Nodes.meet(a, pod, unused, old)
+    hanging = os.path.join(zc.work, "hanging")
+    with open(os.open(hanging, os.O_CREAT | os.O_WRONLY, 0o755), "w", encoding="ascii") as f:
+        f.write("#!/bin/sh\nexec sleep 3600\n")
+    results = job(zc, "plain,steps", [a, old, [pod, "HOST=pod", f"ZCACHE_RUN_DIR={zc.work}/none"],
+                                      [a, f"COMMAND={hanging}", "TIMEOUT=1"]])
+    assert global_batches(results[0]["steps"]["steps"]) == global_batches(results[0]["plain"])
+    [warning], *others = (result["steps"]["warnings"] for result in results)
+    answers = json.loads(zc.ok("locate", "--json", *map(a.join, NAMES[:96])).stdout)["files"]
+    owned = sum(file["node"] in ("n1", "n4") for file in answers)
+    assert f"for {384 - owned} of 384 samples" in warning and "On rank 1:" in warning and "zcache upgrade" in warning
+    assert others == [[]] * 3
+
+
+def test_hashed_homes_survive_a_renumbering_of_the_ranks(zc, store):
+    """Without a cluster, each host keeps reading the same samples in every epoch and every run."""
+    mount, seen = zc.mount("s3://data", server=store), []
+    for hosts in "ab", "ba":
+        result = job(zc, "plain,steps", [[mount, f"HOST={host}"] for host in hosts])[0]
+        epochs = result["steps"]["steps"]
+        assert global_batches(epochs) == global_batches(result["plain"])
+        assert "for 384 of 384 samples" in result["steps"]["warnings"][0]
+        seen.append([set(samples_of(epoch, hosts.index("a"))) for epoch in epochs])
+    assert seen[0] == seen[1] and len(seen[0][0] & seen[0][1]) > 0.7 * 192
+
+
+STATES = """
+import itertools, pickle, pytest, torch.distributed as dist, zcache
+from unittest import mock
+from torch.utils.data import DistributedSampler
+
+def create(length=100, batch_size=5, num_replicas=2, **options):
+    return zcache.LocalitySampler(range(length), str, batch_size, num_replicas=num_replicas, rank=0, **options)
+
+def saved(count):
+    sampler = create()
+    sampler.set_epoch(4)
+    list(itertools.islice(sampler, count))
+    return sampler.state_dict()
+
+def order(epoch, num_replicas=2):
+    sampler = DistributedSampler(range(100), num_replicas, 0)
+    sampler.set_epoch(epoch)
+    return list(sampler)
+
+for change in ({"length": 99}, {"batch_size": 10}, {"num_replicas": 4}, {"seed": 1}, {"shuffle": False},
+               {"drop_last": True}, {"all_ranks": True}):
+    with pytest.raises(ValueError, match=f"middle of an epoch with {next(iter(change))}="):
+        create(**change).load_state_dict(saved(10))
+with pytest.raises(ValueError, match="not the end of a step"):
+    create().load_state_dict(saved(7))
+with pytest.raises(ValueError, match="not saved by a LocalitySampler"):
+    create().load_state_dict({"yielded": 10})
+
+# (samples seen, ranks, set_epoch before the load, set_epoch after it) -> the next two passes
+for (count, ranks, before, after), expected in {
+    (10, 2, None, None): [order(4)[10:], order(4)],
+    (10, 2, 4, 4): [order(4)[10:], order(4)],
+    (10, 2, 0, None): [order(4)[10:], order(0)],
+    (10, 2, None, 5): [order(5), order(5)],
+    (0, 4, None, None): [order(4, 4), order(4, 4)],
+    (50, 4, None, 4): [[], order(4, 4)],
+    (50, 4, 5, None): [order(5, 4), order(5, 4)],
+    (50, 4, None, 5): [order(5, 4), order(5, 4)],
+}.items():
+    sampler = create(num_replicas=ranks)
+    before is None or sampler.set_epoch(before)
+    sampler.load_state_dict(saved(count))
+    after is None or sampler.set_epoch(after)
+    sampler = pickle.loads(pickle.dumps(sampler))
+    assert [list(sampler), list(sampler)] == expected, (count, ranks, before, after)
+
+early = zcache.LocalitySampler(range(9), str, 2)
+assert list(early) == list(DistributedSampler(range(9), 1, 0))
+with mock.patch.multiple(dist, is_initialized=lambda: True, get_world_size=lambda: 2):
+    with pytest.raises(ValueError, match="created before the process group"):
+        iter(early)
+with pytest.raises(ValueError, match="needs a rank"):
+    zcache.LocalitySampler(range(9), str, 2, num_replicas=2)
+"""
+
+
+def test_states_and_jobs_without_a_process_group(zc):
+    python(zc, "-c", STATES)
+
+
+ODD_PATHS = """
+import array, pathlib, sys
+from zcache._locate import Lookup
+
+file = sys.argv[1]
+paths = ["", file + "\\n" + file, file, file + "\\r", file + "\\0", file + "\\udcff", pathlib.Path(file), [],
+         [file, ""], file + " ", "/no/file", file]
+print(*array.array("H", Lookup(paths.__getitem__, "zcache", 600).codes(range(len(paths)))))
+"""
+
+
+def test_paths_that_a_list_cannot_express_shift_no_answers(zc, store):
+    [node] = start_cluster(zc, store, 1)
+    assert python(zc, "-c", ODD_PATHS, node.join(NAMES[0])) == "0 0 1 0 0 0 1 0 1 0 0 1\n"
+
+
+def test_the_package_needs_neither_pytorch_nor_numpy(zc):
+    assert "torch" in python(zc, "-c", """
+import sys
+sys.modules.update(torch=None, numpy=None)
+from zcache import *
+assert list(follow(range(2), "ab")) == [0, 1]
+try:
+    from zcache import LocalitySampler
+except ImportError as e:
+    print(e)
+""")
+
+
+@pytest.mark.full  # needs tests/servers/install --full
+@pytest.mark.parametrize("scene", ["lightning", "accelerate", "trainer", "stateful"])
+def test_frameworks_keep_the_global_batches(zc, store, scene):
+    nodes = start_cluster(zc, store, 2)
+    result = job(zc, f"plain,{scene}", nodes, python_of("writers-full"))[0]
+    runs = result[scene] if scene == "stateful" else dict(zip(["plain", "follow"], result[scene], strict=True))
+    assert [name for name, epochs in runs.items() if global_batches(epochs) != global_batches(result["plain"])] == []
+    assert max(remote_share(zc, epochs, nodes) for epochs in runs.values()) < 0.25
+
+
+@pytest.mark.full  # needs tests/servers/install --full
+def test_torchrun_restarts_the_ranks_on_other_nodes(zc, store):
+    nodes = start_cluster(zc, store, 3)
+    output = python(zc, "-m", "torch.distributed.run", "--nproc-per-node=2", "--max-restarts=2",
+                    "--master-addr=127.0.0.1", f"--master-port={free_port()}",
+                    os.path.join(ROOT, "tests/readers/locality_job.py"), "restarts,plain", nodes[0].path,
+                    "MOUNTS=" + ":".join(node.path for node in nodes), interpreter=python_of("writers-full"))
+    result = json.loads(output.splitlines()[-1])
+    assert result["restarts"]["restarts"] == 2
+    assert global_batches(result["restarts"]["steps"]) == global_batches(result["plain"])
