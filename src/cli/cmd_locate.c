@@ -90,16 +90,27 @@ static const json_t *locate_next(struct locate *l, size_t group)
     return owner ? owner : l->paths.groups[group].answer;
 }
 
-static void locate_print_string(const char *text)
+static bool locate_needs_escaping(const char *text)
 {
-    json_auto_t *v = *text ? zc_json_string(text) : json_null();
-    json_dumpf(v, stdout, JSON_ENCODE_ANY);
+    for (const unsigned char *c = (const unsigned char *)text; *c; c++) {
+        if (*c < ' ' || *c > '~' || *c == '"' || *c == '\\')
+            return true;
+    }
+    return false;
 }
 
+/* Prints a JSON string, or null for an empty text. Most texts bypass the slower encoder. */
 static void locate_print_member(const char *before, const char *text)
 {
-    fputs(before, stdout);
-    locate_print_string(text);
+    if (!*text) {
+        printf("%snull", before);
+    } else if (!locate_needs_escaping(text)) {
+        printf("%s\"%s\"", before, text);
+    } else {
+        json_auto_t *v = zc_json_string(text);
+        fputs(before, stdout);
+        json_dumpf(v, stdout, JSON_ENCODE_ANY);
+    }
 }
 
 static const char *locate_or_dash(const char *text)
