@@ -45,6 +45,13 @@ def python(zc, *arguments, interpreter=sys.executable):
     return r.stdout
 
 
+def script(zc, name, line):
+    path = os.path.join(zc.work, name)
+    with open(os.open(path, os.O_CREAT | os.O_WRONLY, 0o755), "w", encoding="ascii") as f:
+        f.write(f"#!/bin/sh\n{line}\n")
+    return path
+
+
 def job(zc, scenes, ranks, interpreter=sys.executable):
     """Runs tests/readers/locality_job.py. Each rank is a directory, or a list of a directory and settings."""
     return run_ranks(zc, "locality_job.py", [[scenes, *(rank if isinstance(rank, list) else [rank])] for rank in ranks],
@@ -99,6 +106,7 @@ def test_two_ranks_per_node_read_their_own_cache(zc, store):
     assert all(each["mismatches"] == result["mismatches"] for each in results)
 
 
+@pytest.mark.needs("root")
 def test_ranks_with_different_knowledge_agree(zc, store, monkeypatch):
     """One rank has a current daemon, one an older daemon, one no control socket, and one a program that hangs. The
     cluster's fourth node has no rank."""
@@ -107,10 +115,10 @@ def test_ranks_with_different_knowledge_agree(zc, store, monkeypatch):
         patch.setattr(zc, "binary", release_binary(PREVIOUS))
         old = start_node(zc, store, 4)
     Nodes.meet(a, pod, unused, old)
-    hanging = os.path.join(zc.work, "hanging")
-    with open(os.open(hanging, os.O_CREAT | os.O_WRONLY, 0o755), "w", encoding="ascii") as f:
-        f.write("#!/bin/sh\nexec sleep 3600\n")
-    results = job(zc, "plain,steps", [a, old, [pod, "HOST=pod", f"ZCACHE_RUN_DIR={zc.work}/none"],
+    hanging = script(zc, "hanging", "exec sleep 3600")
+    contained = script(zc, "contained",
+                       """exec unshare --mount sh -c 'mount -t tmpfs none /run && zcache "$@"' - "$@" """)
+    results = job(zc, "plain,steps", [a, old, [pod, "HOST=pod", f"COMMAND={contained}"],
                                       [a, f"COMMAND={hanging}", "TIMEOUT=1"]])
     assert global_batches(results[0]["steps"]["steps"]) == global_batches(results[0]["plain"])
     [warning], *others = (result["steps"]["warnings"] for result in results)
