@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A simulated LAN: network namespaces connected to a switch by rate-limited links."""
+"""A simulated LAN: network namespaces connected to a switch by rate-limited links. The nodes also share
+a second, unlimited network on their interface FABRIC, as GPU servers do for their collectives."""
 
 import json
 import os
@@ -9,6 +10,7 @@ from .machine import run
 
 NETWORK = "10.203.0"
 STORE = f"{NETWORK}.2"
+FABRIC, FABRIC_NETWORK = "fabric", "10.203.1"
 
 
 def inside(machine: str) -> list[str]:
@@ -27,10 +29,14 @@ class Lan:
         self.name, self.made, self.shaped = f"zclan{os.getpid()}", [], set()  # type: str, list[str], set[str]
         try:
             self.switch = self._add("switch")
-            run(["ip", "-n", self.switch, "link", "add", "name", "hub", "type", "bridge"])
-            run(["ip", "-n", self.switch, "link", "set", "hub", "up"])
-            self.store = self._wire("store", STORE)
-            self.nodes = [self._wire(f"n{i}", address(i)) for i in range(nodes)]
+            for device in "wire", FABRIC:
+                run(["ip", "-n", self.switch, "link", "add", "name", f"{device}-hub", "type", "bridge"])
+                run(["ip", "-n", self.switch, "link", "set", f"{device}-hub", "up"])
+            self.store, self.nodes = self._add("store"), [self._add(f"n{i}") for i in range(nodes)]
+            self._connect(self.store, "wire", STORE)
+            for i, node in enumerate(self.nodes):
+                self._connect(node, "wire", address(i))
+                self._connect(node, FABRIC, f"{FABRIC_NETWORK}.{11 + i}")
         except BaseException:
             self.close()
             raise
@@ -42,19 +48,20 @@ class Lan:
         run(["ip", "-n", machine, "link", "set", "lo", "up"])
         return machine
 
-    def _wire(self, what: str, where: str) -> str:
-        machine = self._add(what)
-        run(["ip", "-n", machine, "link", "add", "wire", "type", "veth", "peer", "name", what, "netns", self.switch])
-        run(["ip", "-n", machine, "addr", "add", f"{where}/24", "dev", "wire"])
-        run(["ip", "-n", machine, "link", "set", "wire", "up"])
-        run(["ip", "-n", self.switch, "link", "set", what, "master", "hub", "up"])
-        return machine
+    def _port(self, machine: str, device: str) -> str:
+        return f"{device}-{machine.removeprefix(self.name + '-')}"
+
+    def _connect(self, machine: str, device: str, where: str) -> None:
+        port = self._port(machine, device)
+        run(["ip", "-n", machine, "link", "add", device, "type", "veth", "peer", "name", port, "netns", self.switch])
+        run(["ip", "-n", machine, "addr", "add", f"{where}/24", "dev", device])
+        run(["ip", "-n", machine, "link", "set", device, "up"])
+        run(["ip", "-n", self.switch, "link", "set", port, "master", f"{device}-hub", "up"])
 
     def shape(self, machine: str, mbit: float) -> None:
         """Limit a machine's link in both directions. The queue is bounded like a switch's, because an unbounded
         queue would hide packet loss."""
-        port = machine.removeprefix(self.name + "-")
-        for where, device in (machine, "wire"), (self.switch, port):
+        for where, device in (machine, "wire"), (self.switch, self._port(machine, "wire")):
             if machine not in self.shaped:
                 run(["tc", "-n", where, "qdisc", "add", "dev", device, "root", "handle", "1:", "htb", "default", "10"])
             run(["tc", "-n", where, "class", "replace", "dev", device, "parent", "1:", "classid", "1:10", "htb",

@@ -4,6 +4,7 @@
     {SECTION/LINE}           the line's result
     {SECTION/LINE.zcache}    the absolute value of zcache, for a line that is a ratio
     {SECTION/LINE.baseline}  the absolute value of the baseline
+    {SECTION/LINE.range}     the lowest and the highest round, even of a result that repeats
     {SECTION/LINE~OTHER}     the line's result, marked as noise if its rounds overlap those of the other line
     {SECTION}                the section's version, machine, number of rounds and command
 
@@ -19,7 +20,7 @@ from typing import Any
 
 from .measure import show
 
-RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline))?(?:~([\w-]+))?\}")
+RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range))?(?:~([\w-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
 NOISE = "†"
 MISSING = "not measured"
@@ -33,7 +34,7 @@ def with_unit(value: float, unit: str) -> str:
 
 
 def cell(line: dict[str, Any], field: str | None) -> str:
-    if field:
+    if field in ("zcache", "baseline"):
         return with_unit(line["ours_median" if field == "zcache" else "theirs_median"], line["unit"])
     is_number = line["kind"] == "ratio" or not line["unit"]
 
@@ -42,7 +43,7 @@ def cell(line: dict[str, Any], field: str | None) -> str:
 
     # The two halves of widely scattered rounds can agree by chance.
     is_scattered = line["kind"] == "ratio" and line["max"] > MAX_SPREAD * line["min"]
-    if (line["repeats"] and not is_scattered) or text("min", "") == text("max", ""):
+    if (line["repeats"] and not is_scattered and not field) or text("min", "") == text("max", ""):
         return text("median", line["unit"])
     return f"{text('min', '')} to {text('max', line['unit'])}"
 
