@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of a new user's first steps: installation with pip, the quickstart's demonstration, and the README."""
+"""Tests of a new user's first steps: installation with pip, the quickstart's demonstration, the README and the first
+three pages of the guide."""
 
 import os
 import pathlib
@@ -9,7 +10,7 @@ import shutil
 import subprocess
 
 import pytest
-from support.guides import code_blocks
+from support.guides import Guide, code_blocks
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
@@ -53,6 +54,56 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
         assert result.returncode == 0, result.stdout
     assert client.get_object(Bucket="my-bucket", Key="runs/model")["Body"].read() == b"weights"
     assert (home / "labels.csv").read_bytes() == b"labels"
+
+
+@pytest.fixture
+def paste(zc, stores, new_bucket, work, shipped_defaults):
+    """Returns a function that runs the chosen shell blocks of a guide in one shell, and returns their output."""
+    store, home = stores.get("versitygw"), pathlib.Path(work)
+    files = {f"imagenet/train/{kind}/{number}.jpg": os.urandom(1000) for kind in ("cat", "dog") for number in range(100)}
+    bucket = new_bucket(store, files)
+    (home / "hosts").write_text("127.0.0.1 localhost node1\n127.0.0.2 node2\n")
+    (home / "cache").symlink_to(shipped_defaults)
+    env = {**zc.env, **store.env(), "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}", "no_proxy": "*"}
+
+    def run_blocks(page, omit=(), replace=None):
+        guide = Guide(page, {**(replace or {}), "my-bucket": bucket, "/nvme": "/var/cache"})
+        blocks = [block for block in guide.blocks("commands") if not block.startswith(omit)]
+        script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", "".join(blocks))
+        result = run("unshare", "-m", "bash", "-ec", script, cwd=work, env=env)
+        assert result.returncode == 0, result.stdout
+        return result.stdout
+
+    run_blocks.read = lambda key: store.client().get_object(Bucket=bucket, Key=key)["Body"].read()
+    return run_blocks
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("has_bucket", [True, False], ids=["bucket", "directory"])
+def test_getting_started_works_as_pasted(paste, work, has_bucket):
+    output = paste("getting-started", omit=("scripts/quickstart", "mkdir -p ~/store" if has_bucket else "export AWS"))
+    saved = paste.read("runs/hello.txt") if has_bucket else pathlib.Path(work, "store/runs/hello.txt").read_bytes()
+    assert saved == b"hello\n"
+    status, staged = code_blocks(Guide("getting-started").text, "text")
+    rows = set(re.findall(r"^  \w+(?: \w+)?  ", status, re.M)) - {"  waited  ", "  prefetched  "}  # they follow timing
+    assert len(rows) == 7 and [row for row in rows if row not in output] == [] and staged in output
+
+
+@pytest.mark.needs("root")
+def test_the_commands_on_caching_work_as_pasted(paste):
+    output = paste("caching")
+    assert "warmed 200 files" in output and "/train: complete" in output and "freed 200 files" in output
+    assert "removed" in output, output
+
+
+@pytest.mark.needs("root")
+def test_the_commands_on_training_work_as_pasted(paste, work):
+    """test_examples.py runs the programs. The cluster has only its first node here."""
+    pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
+    output = paste("training", omit=("torchrun",), replace={
+        "examples/image_folder.py": "train.py", "--wait-nodes 2": "--wait-nodes 1",
+        "(umask": "zcache umount /mnt/job; (umask"})
+    assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
 
 
 @pytest.mark.parametrize("prefix, missing", [

@@ -64,7 +64,7 @@ def test_the_code_of_the_guide_is_in_fenced_blocks_with_a_language():
 
 
 def test_the_manual_stays_below_its_limit_of_words():
-    pages = files("README.md", "HACKING.md", "SECURITY.md", "docs/**/*.md")
+    pages = files("README.md", "SECURITY.md", "docs/**/*.md", "man/*zcache*")
     assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 62_000
 
 
