@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import tempfile
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -87,9 +88,14 @@ def test_image_folder_downloads_once_rotates_checkpoints_and_resumes(zc, store, 
     assert optimizer_steps(store, bucket, 4) == 4 * 2
 
 
-def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, work):
-    temporary = Path(work, "tmp")
-    temporary.mkdir()
+@pytest.fixture
+def temporary():
+    """A TMPDIR whose path is short enough for the sockets of the DataLoader's workers, which would hang otherwise."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as path:
+        yield Path(path)
+
+
+def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary):
     env = {**environment(zc), "TMPDIR": str(temporary), "AWS_PROFILE": "missing", "ZCACHE_WRITE_BACK": "yes"}
     output = python(env, EXAMPLES / "demo", "--images", 100)
     assert [size > 0 for size in downloads(output).values()] == [True, False, False], output
@@ -143,9 +149,10 @@ def torchrun(zc, nodes, epochs):
         output, launchers = stack.enter_context(log.open("a")), []
         for rank, node in enumerate(nodes):
             # The torchrun of Debian 12 fails with the default values of --redirects and --tee.
-            command = [sys.executable, "-m", "torch.distributed.run", "--redirects", 1, "--tee", 1, "--log_dir", zc.work,
-                       "--nnodes", len(nodes), "--node_rank", rank, "--master_addr", "127.0.0.1", "--master_port", port,
-                       "--nproc_per_node", 1, EXAMPLES / "two_nodes.py", node.join("data/train"), node.join("out/job"),
+            command = [sys.executable, "-m", "torch.distributed.run", "--redirects", 1, "--tee", 1,
+                       "--log_dir", zc.work, "--nnodes", len(nodes), "--node_rank", rank, "--nproc_per_node", 1,
+                       "--master_addr", "127.0.0.1", "--master_port", port,
+                       EXAMPLES / "two_nodes.py", node.join("data/train"), node.join("out/job"),
                        "--epochs", epochs, "--workers", 0, "--save-every", 1]
             launchers.append(subprocess.Popen(list(map(str, command)), stdout=output, stderr=output,
                                               env={**environment(zc), "PYTHONUNBUFFERED": "1"}))

@@ -10,7 +10,9 @@ import shutil
 import subprocess
 
 import pytest
+from servers.s3 import free_port
 from support.guides import Guide, code_blocks
+from support.loopback import Nodes
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
@@ -59,10 +61,10 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
 @pytest.fixture
 def paste(zc, stores, new_bucket, work, shipped_defaults):
     """Returns a function that runs the chosen shell blocks of a guide in one shell, and returns their output."""
-    store, home = stores.get("versitygw"), pathlib.Path(work)
-    files = {f"imagenet/train/{kind}/{number}.jpg": os.urandom(1000) for kind in ("cat", "dog") for number in range(100)}
+    store, home, nodes = stores.get("versitygw"), pathlib.Path(work), Nodes(zc)
+    files = {f"imagenet/train/{kind}/{i}.jpg": os.urandom(1000) for kind in ("cat", "dog") for i in range(100)}
     bucket = new_bucket(store, files)
-    (home / "hosts").write_text("127.0.0.1 localhost node1\n127.0.0.2 node2\n")
+    (home / "hosts").write_text(f"127.0.0.1 localhost\n{nodes.address(1)} node1\n{nodes.address(2)} node2\n")
     (home / "cache").symlink_to(shipped_defaults)
     env = {**zc.env, **store.env(), "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}", "no_proxy": "*"}
 
@@ -97,13 +99,36 @@ def test_the_commands_on_caching_work_as_pasted(paste):
 
 
 @pytest.mark.needs("root")
-def test_the_commands_on_training_work_as_pasted(paste, work):
-    """test_examples.py runs the programs. The cluster has only its first node here."""
+def test_the_commands_on_training_work_as_pasted(zc, paste, work):
+    """test_examples.py runs the programs."""
     pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
-    output = paste("training", omit=("torchrun",), replace={
-        "examples/image_folder.py": "train.py", "--wait-nodes 2": "--wait-nodes 1",
-        "(umask": "zcache umount /mnt/job; (umask"})
+    first, second = Nodes(zc).address(1), Nodes(zc).address(2)
+    [mount] = re.findall(r"^zcache mount --join.*\n.*\n", Guide("training").text, re.M)
+    both_nodes = f"""zcache umount /mnt/job; mkdir /mnt/second
+        {mount.replace("/mnt/job", f"--bind {second} --cache-dir /var/cache/second /mnt/second &")}
+        {mount.replace("/mnt/job", f"--bind {first} /mnt/job")}
+        wait $!
+        for _ in $(seq 600); do zcache status --cluster /mnt/job >/dev/null && break; sleep 0.1; done
+    """
+    output = paste("training", omit=("torchrun",), replace={"examples/image_folder.py": "train.py", mount: both_nodes})
     assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
+
+
+@pytest.mark.needs("root")
+def test_failed_mounts_print_the_messages_of_the_troubleshooting_guide(zc, stores, new_bucket, work):
+    store = stores.get("versitygw")
+    source, env = "s3://" + new_bucket(store), store.env()
+    point, cache = zc.place()
+    mounted = zc.mount(source, server=store).path
+    failures = [([source, point], {"AWS_ENDPOINT_URL": store.url}),
+                (["s3://my-buckit", point], env),
+                (["--endpoint-url", f"http://127.0.0.1:{free_port()}", source, point], env),
+                ([source, work + "/missing"], env),
+                ([source, mounted], env)]
+    section = Guide("troubleshooting").text.partition("## Mounting fails")[2]
+    for (arguments, variables), quoted in zip(failures, re.findall(r"^\| `(.*?)`", section, re.M)):
+        message = zc.fails("mount", "--cache-dir", cache, *arguments, env=variables).stderr
+        assert quoted.removesuffix(" ...").replace("/mnt/data", arguments[-1]) in message
 
 
 @pytest.mark.parametrize("prefix, missing", [
