@@ -11,6 +11,8 @@
 #include <errno.h>
 #include <string.h>
 
+#define BARRIER_LOG_BYTES (4 * ZC_KIB) /* see barrier_overtakes_append */
+#define BARRIER_REFUSAL_NS ZC_NS_PER_S /* see barrier_trusts_refusal */
 #define BARRIER_POLL_NS (10 * ZC_NS_PER_MS)
 #define BARRIER_DEFERRED_POLL_NS (100 * ZC_NS_PER_MS)
 
@@ -87,19 +89,15 @@ static bool path_is_lock(const char *path)
     return suffix && strcmp(suffix, ".lock") == 0;
 }
 
-/* Returns true if the save is text that was appended, and whose close or fsync has failed as it
- * would on a full disk. A script that logs its start must still be able to make space. */
+/* Returns true if the save lacks only a few appended lines, because a script that logs its start must
+ * still be able to make space. Its close has failed, but dash, Perl and Python without `with` drop that
+ * error. So the file to delete stays if the text is long enough to be its copy. */
 static bool barrier_overtakes_append(const struct barrier *b, const struct zc_staged *f)
 {
-    const struct staged_rejection *rejection = &f->failures.rejection;
     if (f->source->write_back || file_is_confirmed(f) || !log_has_only_appended_text(f))
         return false;
-    if (rejection->change == f->seal.change && rejection->known_ns == 0)
-        return true;
-    /* A shell has dropped the error, as dash does in `cat part >> all && rm part`. So the file to
-     * delete stays if the text is long enough to be its copy. */
     uint64_t stored = f->log.appends_from ? f->remote.attr.size : 0;
-    return f->size < stored + b->change.size;
+    return f->size < stored + ZC_MIN(b->change.size, BARRIER_LOG_BYTES);
 }
 
 /* Returns true if the job that has made this save deletes what may be an older checkpoint. If the
@@ -159,6 +157,14 @@ static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
     return scope_contains(scope, c->to ? c->to : c->from, f->path);
 }
 
+/* Returns true if the store has refused a background save just before this deletion, and no deletion
+ * has made space since. Otherwise `rm -r` would upload the save again for each of its files. */
+static bool barrier_trusts_refusal(const struct barrier *b, const struct zc_staged *f)
+{
+    return f->source->write_back && b->since_ns - f->failures.last_ns < BARRIER_REFUSAL_NS &&
+           f->failures.deletions == atomic_load(&f->source->deletions);
+}
+
 /* Also starts the upload of a save that the change waits for. */
 static enum obstacle barrier_check_file(const struct barrier *b, struct zc_staged *f)
 {
@@ -166,12 +172,12 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     const struct zc_stage_change *c = &b->change;
     if (!barrier_follows(b, f))
         return OBSTACLE_NONE;
-    bool failed = f->failures.last_ns >= b->since_ns;
+    bool held = barrier_is_held_by_full_store(b, f);
+    bool failed = f->failures.last_ns >= b->since_ns || (held && barrier_trusts_refusal(b, f));
     if (!failed && f->change.wanted < f->seal.change) {
         f->commit.due_ns = b->since_ns;
         zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
-    bool held = barrier_is_held_by_full_store(b, f);
     if (failed && held) {
         zc_warn("%s/%s is not deleted, because the store is full and its job has saved %s earlier; "
                 "remove that file first, or delete from another process group",

@@ -313,19 +313,20 @@ def test_a_job_whose_save_has_found_the_store_full_removes_its_journals_and_lock
 
 
 # script -> the files that it holds back without --write-back. The store has `old`, but not `new`.
-SIZES = {"old": 1000, "small": 1, "large": 500}
+SIZES = {"old": 1000, "small": 1, "large": 500, "input": 10_000}
 WRITES = {
-    "date >> new": [],
-    "date >> old": [],
-    "cat large >> old": [],
-    "echo start >> old; echo end >> old": ["small"],  # the shell drops the error
+    "date >> new": ["small"],
+    "date >> old": ["small"],
+    "cat large >> old": ["small", "large"],
+    "echo start >> old; echo end >> old": ["small"],
     "dash -c 'date >> new; :'": ["small"],
-    "dash -c 'cat large >> old && :'": ["small", "large"],
-    "date > new": ["small", "large"],
-    "date > old; date >> old": ["small", "large"],
-    "date | gzip >> old": ["small", "large"],
-    "date | gzip >> old; date >> old": ["small", "large"],
-    "date >> old; date | dd of=old conv=notrunc": ["small", "large"],
+    "dash -c 'tail -c +9 input >> old && :'": ["small", "large", "input"],
+    "perl -e 'open O, q(>>old); open I, q(input); print O <I>; close O'": ["small", "large", "input"],
+    "date > new": ["small", "large", "input"],
+    "date > old; date >> old": ["small", "large", "input"],
+    "date | gzip >> old": ["small", "large", "input"],
+    "date | gzip >> old; date >> old": ["small", "large", "input"],
+    "date >> old; date | dd of=old conv=notrunc": ["small", "large", "input"],
 }
 
 
@@ -336,7 +337,8 @@ def test_a_job_that_has_only_appended_text_can_delete_in_a_full_store(bucket, mo
             bucket.put(f"{number}/{name}", b"x" * size)
     m = bucket.mount(*["--write-back"] * (mode == "write-back"))
     for number, (script, held) in enumerate(WRITES.items()):
-        output, files = f"{number}/{'new' if 'new' in script else 'old'}", [f"{number}/small", f"{number}/large"]
+        output = f"{number}/{'new' if 'new' in script else 'old'}"
+        files = [f"{number}/{name}" for name in ("small", "large", "input")]
         with rejecting(bucket, m, output, FULL):
             shell(m, f"cd {number}; {script}")
             wait_for(lambda output=output: staged_files(m)[output].get("error"))
@@ -378,11 +380,26 @@ def test_a_held_unlink_fails_although_the_retry_outlasts_the_grace_period(bucket
         save_in_place(m.join("out/new"), b"new")
         wait_for(lambda: m.status()["stage"]["failed"])
         bucket.rejections["out/new"] = BUSY
+        idle_clock.wait(1)  # a more recent refusal would need no retry
         unlink = pool.submit(error_of, os.unlink, m.join("scratch/old"))
         wait_for(lambda: staged_files(m)["out/new"]["uploading"])
         idle_clock.wait(2)
         bucket.rejections["out/new"] = FULL
         assert unlink.result() == errno.EDQUOT and os.path.exists(m.join("scratch/old"))
+
+
+@pytest.mark.usefixtures("idle_clock")
+def test_held_deletions_share_the_retries_of_a_background_save(bucket):
+    files = [f"step-1/{number}" for number in range(20)]
+    for key in files:
+        bucket.put(key, b"old")
+    m = bucket.mount("--write-back")
+    os.listdir(m.join("step-1"))
+    with rejecting(bucket, m, "step-2", FULL):
+        save_in_place(m.join("step-2"), b"new")
+        wait_for(lambda: m.status()["stage"]["failed"])
+        assert held_back(m, files, errno.EDQUOT) == files
+        assert bucket.keys_of("PutObject").count("step-2") < len(files) / 2
 
 
 def test_a_save_is_retried_once_the_quota_is_raised_even_after_an_upgrade(zc, bucket):
