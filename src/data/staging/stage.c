@@ -267,7 +267,8 @@ static bool leave_has_commit(struct zc_staged *f)
 
 static bool leave_is_rejected_empty_file(const struct zc_staged *f)
 {
-    return f->state == STAGED_LIVE && f->size == 0 && outcome_is_rejection(f);
+    bool truncates = f->precondition.base.exists && !f->precondition.base.empty;
+    return f->state == STAGED_LIVE && f->size == 0 && !truncates && outcome_is_rejection(f);
 }
 
 /* Returns true if the source has saves to resume, other than empty files that the store has

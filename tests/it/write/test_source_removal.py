@@ -249,6 +249,19 @@ def test_a_removal_keeps_an_empty_marker(zc, bucket, rejections, save):
     assert bucket.stored == [("run/part", 4), ("run/_SUCCESS", 0)]
 
 
+def test_a_removal_keeps_a_rejected_truncation(zc, bucket):
+    source = f"/a=s3://{bucket.name}"
+    bucket.put("queue", b"old")
+    m = zc.mount([source], "--writable", *DEFERRED, server=bucket.proxy)
+    bucket.rejections["queue"] = DENIED
+    save_in_place(m.join("a/queue"), b"")
+    wait_until_all_fail(m)
+    zc.fails("source", "remove", m, "/a", status=1)
+    bucket.rejections.clear()
+    zc.ok("source", "add", m, source, env=bucket.proxy.env())
+    wait_for(lambda: bucket.contents() == {"queue": b""})
+
+
 def test_a_removal_reports_rejected_empty_files_but_leaves_none_to_the_next_job(zc, bucket):
     source, names = f"/a=s3://{bucket.name}", ["data/train.lock", "data/LOCK", "data/_SUCCESS", "data/renamed"]
     for key in "data/train", "out/step-1":
