@@ -149,6 +149,17 @@ def test_a_copy_that_preserves_times_keeps_its_order_on_another_node(zc, bucket,
     assert by_time(writer.join("run")) == by_time(other.join("run")) == ["c", "b", "a"]
 
 
+def test_the_file_of_another_client_makes_a_run_of_the_cluster_the_newest(zc, bucket):
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(writer, "mkdir run run/a; echo 1 >run/a/f; sleep 0.05; mkdir run/b; echo 2 >run/b/f")
+    assert newest(other.join("run")) == "b"
+    time.sleep(1.1)  # the store's times are whole seconds
+    bucket.write({"run/a/model": b"3"})
+    zc.ok("refresh", other)
+    shell(other, "ls -lR")
+    assert newest(other.join("run")) == "a"
+
+
 def test_a_deferred_deletion_has_the_time_of_its_call(zc, bucket):
     bucket.write({"run/old/f": b"a", "run/old/g": b"b", "run/last/f": b"c"})
     writer, other = start_nodes(zc, bucket.url, "--write-back", server=bucket)

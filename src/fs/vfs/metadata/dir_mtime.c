@@ -39,11 +39,8 @@ void vfs_entry_apply_shared_mtime(struct vfs_dir *d, uint32_t index)
     int64_t known = vfs_entry_mtime(d, &d->entries[index]);
     /* An unknown time needs a listing first, because other clients may have added files since. */
     int64_t shared = known ? entry_shared_mtime(d, &d->entries[index]) : 0;
-    if (!shared)
-        return;
-    if (shared > known)
+    if (shared && shared > known)
         entry_advance_mtime(d, index, shared);
-    d->entries[index].owner |= VFS_LOCAL_MTIME;
 }
 
 void vfs_announce_dir_mtime(const struct zc_vfs_source *s, const char *path, int64_t mtime_ns)
