@@ -186,7 +186,8 @@ struct vfs_dir {
     /* Wall-clock time at which an entry last got a mode or mtime that listings do not report; 0:
      * never. Only this table has those attributes, so it stays in memory. */
     int64_t local_attrs_ns;
-    uint32_t edits; /* number of local namespace changes in this directory */
+    int64_t own_mode_ns; /* wall-clock time at which this mount last gave an entry any mode */
+    uint32_t edits;      /* number of local namespace changes in this directory */
     uint32_t last_mtime_query,
         /* Index of the last subdirectory whose mtime was requested, and the length of the current
          * run of consecutive requests. */
@@ -224,7 +225,7 @@ struct vfs_dir {
         int64_t read_ns;     /* when an application last opened the directory; 0: never */
         bool ahead;          /* a sibling's getattr began the last check, and none has used it */
     } check;
-    struct vfs_check_budget check_budget;
+    struct vfs_check_budget check_budget, scan_budget;
 
     struct vfs_sweep *sweep;              /* the last dentry sweep, or NULL */
     _Atomic int64_t check_opens_until_ns; /* for vfs_open_needs_lookup; 0 without a sweep */

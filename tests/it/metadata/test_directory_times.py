@@ -173,6 +173,19 @@ def test_the_unused_checks_of_siblings_leave_the_budget_to_other_directories(zc,
         assert [name for name in polled if mtime(m.join(name)) > before[name]] == polled
 
 
+@pytest.mark.nightly
+def test_a_scan_leaves_the_budget_of_other_applications(zc, idle_clock):
+    names = [f"{i:03}" for i in range(80)]
+    with directories(names) as store:
+        m = zc.mount("s3://bucket", "--metadata-ttl", "6s", "--prefetch", "off", server=store)
+        before = {name: watch(m.join(name)) for name in names}
+        store.delete(f"{names[-1]}/g")
+        idle_clock.wait(7)
+        assert {path.name: mtime(path) for path in Path(m).iterdir()} == before
+        idle_clock.wait(2.5)  # the scan has ended, but not its period
+        assert mtime(m.join(names[-1])) > before[names[-1]]
+
+
 def test_the_first_scan_after_the_ttl_shows_the_new_time(zc, idle_clock):
     """A job selects the newest checkpoint like this, and an importer finds a new module."""
     with WriteStore({"run/a/f": b"f", "run/a/g": b"g", "run/b/f": b"h"}) as store:

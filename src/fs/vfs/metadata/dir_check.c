@@ -70,7 +70,8 @@ static void budget_renew(struct vfs_check_budget *budget, const struct zc_vfs_so
 
 /* The reason for a charge to a budget. */
 enum check_charge {
-    CHARGE_OWN,   /* a getattr of the directory */
+    CHARGE_STAT,  /* a getattr of the directory outside a scan */
+    CHARGE_SCAN,  /* the same within a scan */
     CHARGE_AHEAD, /* a getattr of a sibling */
     CHARGE_USED   /* a getattr of the directory, after a sibling's has started the check */
 };
@@ -90,7 +91,8 @@ static bool budget_take(struct vfs_check_budget *budget, uint32_t last_s, enum c
     return admitted;
 }
 
-/* Charges a check to the budget of d's parent. */
+/* Charges a check to a budget of d's parent. Scans have their own, so that they cannot use up the
+ * checks of an importer. */
 static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s,
                         enum check_charge charge)
 {
@@ -99,8 +101,10 @@ static bool check_admit(struct zc_vfs *v, struct vfs_dir *d, uint32_t last_s,
     if (!parent)
         return true;
     pthread_mutex_lock(&parent->lock);
-    budget_renew(&parent->check_budget, d->src);
-    bool admitted = budget_take(&parent->check_budget, last_s, charge);
+    struct vfs_check_budget *budget =
+        charge == CHARGE_STAT ? &parent->check_budget : &parent->scan_budget;
+    budget_renew(budget, d->src);
+    bool admitted = budget_take(budget, last_s, charge);
     vfs_dir_leave(v, parent);
     return admitted;
 }
@@ -325,7 +329,7 @@ static void check_directory(struct zc_vfs *v, struct vfs_dir *d, vfs_checked_fn 
         fn(user, 0);
         return;
     }
-    due = joins || (due && check_admit(v, d, last_s, CHARGE_OWN));
+    due = joins || (due && check_admit(v, d, last_s, scan ? CHARGE_SCAN : CHARGE_STAT));
     if (due && defers) {
         check_defer(v, d);
     } else if (due && check_await(v, d, fn, user)) {
