@@ -140,6 +140,21 @@ def test_a_chmod_holds_against_the_records_of_other_mounts(zc, store, record):
     assert modes() == dict.fromkeys(RECORDED, 0o464)
 
 
+@pytest.mark.usefixtures("idle_clock")
+def test_a_later_chmod_of_another_mount_replaces_a_mounts_own_mode(zc, store):
+    require("root")  # other owners always get write permission
+    first, second = mount(zc, store), mount(zc, store)
+    subprocess.run(["sh", "-ec", "echo 1 > created; echo 2 > changed; chmod 444 changed"], cwd=first, check=True)
+    wanted = {"created": 0o444, "changed": 0o664}
+    for m in first, second:
+        zc.ok("refresh", m)
+    for name, mode in wanted.items():
+        os.chmod(second.join(name), mode)
+    for m in second, first:
+        zc.ok("refresh", m)
+    assert {name: os.stat(first.join(name)).st_mode & 0o777 for name in wanted} == wanted
+
+
 def test_a_restarted_job_copies_over_its_read_only_files(zc, store):
     require("root")
     for script in "chmod 444 a; chmod 555 b; cp -p a b copies", "cp -p a b copies":

@@ -155,6 +155,7 @@ static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
     ZC_STATE(s, "listed_s", d->listed_s);
     ZC_STATE(s, "tried_index", d->tried_index);
     ZC_STATE(s, "local_attrs_ns", d->local_attrs_ns);
+    ZC_STATE(s, "own_mode_ns", d->own_mode_ns);
     d->state = listed ? VFS_LISTED : VFS_UNLISTED;
     vfs_table_state(v, s, d);
 }
