@@ -299,8 +299,6 @@ class AzureFolders(AzureRules):
             if self.file_listing_error:
                 return azure_error(*self.file_listing_error)
             return status, headers, self.file_listing(container, prefix[:-1])
-        if request.query.get("include") == "uncommittedblobs":
-            body = re.sub(b"<(Etag|Last-Modified)>[^<]*</[^>]*>", b"", body)  # such a blob has neither
         return status, headers, re.sub(b"<Blob>(.*?)</Blob>", lambda blob: self.list_entry(request, blob), body)
 
     def file_listing(self, container: str, key: str) -> bytes:

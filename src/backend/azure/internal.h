@@ -64,15 +64,13 @@ cloud_login_fn azure_entra_search;
 int azure_entra_principal(struct cloud_login *l, const struct azure_settings *s,
                           struct s3_keys **out, struct zc_error *why);
 
-/* ---- write.c, blocks.c and uncommitted.c ---- */
+/* ---- write.c and blocks.c ---- */
 
 extern const struct cloud_write_api azure_write_api;
 /* Makes the request's range of the local file the body of w->call, with its checksum. */
 void azure_send_file(struct cloud_write *w);
 /* Uploads or copies one part. */
 cloud_write_fn azure_put_block;
-/* Implements cloud_write_api.discard_unfinished. */
-void azure_discard_unfinished(struct cloud_write *w, cloud_write_fn *then);
 /* Appends the base64 form of a part's ID. */
 void azure_add_block_id(struct zc_buf *out, const char *hex);
 /* Returns the number of bytes of the IDs in a response to Get Block List, 0 if it has none, or a

@@ -32,8 +32,8 @@ static int list_end_item(struct list_parser *x, bool is_prefix)
     struct cloud_object *o = &x->item.object;
     int r = 0;
     o->attr = http_attr(o->version, item->size, o->exact_mtime_ns, item->archived);
-    bool complete = (item->has_size && o->version[0]) || x->page->lists_unfinished;
-    if (!x->name.len || (is_prefix ? x->page->on_object != NULL : !complete))
+    if (!x->name.len ||
+        (is_prefix ? x->page->on_object != NULL : !item->has_size || !o->version[0]))
         return -EBADMSG;
     size_t n = item->encoded ? zc_percent_decode(x->name.p, x->name.len) : x->name.len;
     x->name.p[n] = '\0';

@@ -20,7 +20,7 @@ void azure_request_page(struct cloud_page *p)
     zc_buf_adds(url, "?comp=list");
     if (!p->on_object)
         zc_query_add(url, "&delimiter=", "/");
-    zc_buf_adds(url, p->lists_unfinished ? "&include=uncommittedblobs" : "&include=metadata");
+    zc_buf_adds(url, "&include=metadata");
     if (p->token)
         zc_query_add(url, "&marker=", p->token);
     if (p->max)

@@ -132,5 +132,4 @@ const struct cloud_write_api azure_write_api = {
     .put_part = azure_put_block,
     .copy_part = azure_put_block,
     .finish = write_finish,
-    .discard_unfinished = azure_discard_unfinished,
 };

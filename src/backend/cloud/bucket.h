@@ -29,8 +29,6 @@ struct cloud_page {
     int (*on_object)(struct cloud_page *, const char *key, const struct cloud_object *);
     bool
         lists_folders; /* with on_object and cloud_bucket.has_folders: folders instead of objects */
-    /* With on_object: also names that have only unfinished uploads, which may lack a version. */
-    bool lists_unfinished;
 };
 
 /* The metadata of one object, from a response. */

@@ -10,6 +10,8 @@
  */
 #include "backend/cloud/write.h"
 
+#include "base/log.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -27,13 +29,16 @@ static void remove_verified(struct cloud_write *w, int err)
         cloud_write_end(w, err);
 }
 
-static void remove_after_discard(struct cloud_write *w);
-
-/* Returns true if a hierarchical namespace has found entries in a directory that lists as empty. */
-static bool remove_meets_unfinished(const struct cloud_write *w, int err)
+/* Ends the removal of a directory that is not empty. If it lists as empty, it may have the blocks of an
+ * unfinished upload. They stay, because nothing shows whether their writer is still running. */
+static void remove_found_entries(struct cloud_write *w)
 {
-    return err == -EEXIST && w->is_marker && w->found.is_folder && !w->lists_files &&
-           !w->discarded_unfinished;
+    if (w->is_marker && w->found.is_folder && !w->lists_files)
+        zc_warn(
+            "the directory %s lists as empty, but the store does not delete it; an upload in it "
+            "may be unfinished: try again after that upload, or a week after it was abandoned",
+            w->key);
+    cloud_write_end(w, -EEXIST);
 }
 
 static void remove_responded(struct cloud_write *w, int err)
@@ -43,8 +48,8 @@ static void remove_responded(struct cloud_write *w, int err)
         cloud_write_lookup(w, w->key, remove_verified);
     else if (err == 0 || err == -ENOENT)
         w->then(w);
-    else if (remove_meets_unfinished(w, err))
-        cloud_write_api_of(w)->discard_unfinished(w, remove_after_discard);
+    else if (err == -EEXIST)
+        remove_found_entries(w);
     else if (err == -ESTALE && w->is_marker) /* the next attempt repeats the lookup */
         cloud_write_end(w, -EAGAIN);
     else
@@ -103,12 +108,6 @@ static void remove_bare_found(struct cloud_write *w, int err)
         remove_object(w, w->found.version, remove_succeed);
     else
         remove_folder_done(w, err);
-}
-
-static void remove_after_discard(struct cloud_write *w)
-{
-    w->discarded_unfinished = true;
-    cloud_write_lookup(w, w->key, remove_bare_found);
 }
 
 static void remove_other_forms(struct cloud_write *w)

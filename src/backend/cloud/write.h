@@ -58,7 +58,6 @@ struct cloud_write {
     uint64_t summed;
     bool publishing;                /* the last call may have changed the file */
     bool lists_marker, lists_files; /* REMOVE of a directory: what its listing has shown */
-    bool discarded_unfinished;      /* likewise: discard_unfinished has run */
     struct zc_error refusal;        /* of the publishing call, while a lookup finds its cause */
 };
 
@@ -80,10 +79,6 @@ struct cloud_write_api {
     cloud_write_fn *copy_part; /* optional; sets `part` */
     cloud_write_fn *copy;      /* optional; with `condition` */
     cloud_write_fn *abort;     /* optional, if parts expire by themselves */
-
-    /* Discards the unfinished uploads below the bare marker `key`. Continues with then(), or ends the
-     * operation: with -EEXIST if it finds a file. Needed only with cloud_api.bare_markers. */
-    void (*discard_unfinished)(struct cloud_write *, cloud_write_fn *then);
 };
 
 static inline struct cloud_write *cloud_write_of(const struct http_call *c)

@@ -102,29 +102,22 @@ def abandon_block(cloud, key):
 
 @on_azure
 @pytest.mark.parametrize("occupy", [True, False], ids=["occupy", "ignored"])
-def test_abandoned_blocks_do_not_keep_a_directory(strict, occupy):
+def test_rmdir_and_rename_neither_publish_nor_discard_an_unfinished_upload(strict, zc, occupy):
     seed(strict, {"removed/f": b"data", "renamed/f": b"data"})
     strict.service.blocks_occupy_directories = occupy
-    for key in "removed/shard-0", "removed/shard-1", "renamed/shard-0":
+    unfinished, written = ["removed/shard-0", "removed/shard-1", "renamed/shard-0"], []
+    for key in unfinished:
         abandon_block(strict, key)
+    strict.rule = lambda request: written.append(written_key(request))
     top = mount(strict)
-    shutil.rmtree(top / "removed")
+    if occupy:
+        assert errno_of(shutil.rmtree, top / "removed") == errno.ENOTEMPTY
+    else:
+        shutil.rmtree(top / "removed")
+    assert ("may be unfinished" in zc.log_tail()) == occupy
     os.rename(top / "renamed", top / "final")
-    assert strict.bucket.contents() == {"final/": b"", "final/f": b"data"}
-
-
-@on_azure
-def test_blocks_that_are_committed_during_rmdir_stay(strict):
-    def commit_first(request):
-        if written_key(request) == "d/shard":
-            strict.bucket.put({"d/shard": b"weights"})
-
-    seed(strict, {})
-    strict.service.add_parents(strict.bucket.name, ["d/"])
-    abandon_block(strict, "d/shard")
-    strict.rule = commit_first
-    assert errno_of(os.rmdir, mount(strict) / "d") == errno.ENOTEMPTY
-    assert strict.bucket.get("d/shard") == b"weights"
+    assert [key for key in strict.bucket.contents() if not key.endswith("/")] == ["final/f"]
+    assert not set(written) & set(unfinished)
 
 
 # ------------------------------------------------------------------ Google's hierarchical namespace
