@@ -145,8 +145,10 @@ static int staged_try_resize(struct zc_staged *f, struct modification *m)
     /* Bytes from `needs` to the new end must be resident: the rest of a span that is cut, or the
      * whole file if it then fits in one PUT. */
     uint64_t needs = span && size > f->source->be->traits.put_size_max ? size - size % span : 0;
-    if (size == was && f->working.phase == PHASE_UNTOUCHED && file_has_seal(f))
-        file_changed(f); /* unlike the sealed generation, this one may replace another version */
+    /* Unlike the generation that was sealed or found empty, this one may replace another version. */
+    bool found_empty = was == 0 && f->change.stored == f->change.last && !f->remote.committed_ns;
+    if (size == was && (found_empty || (f->working.phase == PHASE_UNTOUCHED && file_has_seal(f))))
+        file_changed(f);
     if (size == was && (size == 0 || f->working.phase != PHASE_ABANDONED))
         working_note_change(f, size, UINT64_MAX);
     pthread_mutex_unlock(&f->lock);

@@ -52,12 +52,24 @@ def test_an_empty_file_that_is_only_opened_is_not_uploaded(zc, bucket, options):
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("command", ["touch a.lock", ": >a.lock"])
+@pytest.mark.parametrize("command", ["touch a.lock", ": >a.lock", "truncate -s0 a.lock"])
 def test_an_empty_file_still_signals_other_machines(zc, bucket, command):
     m = zc.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
     written = record_writes(bucket)
     subprocess.run(command, shell=True, cwd=m.path, check=True)
     assert m.umount().returncode == 0 and "a.lock" in written
+
+
+@pytest.mark.parametrize("change", ["written", "deleted"])
+def test_the_truncation_of_a_file_that_looks_empty_replaces_another_clients_change(zc, bucket, change):
+    m = zc.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
+    with open(m.join("a.lock"), "r+b", buffering=0) as f:
+        if change == "written":
+            bucket.put("a.lock", b"their pid")
+        else:
+            bucket.client.delete_object(Bucket=bucket.name, Key="a.lock")
+        f.truncate(0)
+    assert bucket.get("a.lock") == b""
 
 
 def test_a_lock_leaves_a_written_file_in_the_cache(bucket):
