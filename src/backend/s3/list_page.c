@@ -123,8 +123,18 @@ static bool page_key_matches(const struct s3_page *p, struct s3_xml_span key)
     return key.len >= n && memcmp(p->xml.text.p + key.at, p->prefix, n) == 0;
 }
 
+/* Returns true if the text has a control character, which a server may replace in XML. */
+static bool text_has_control(const char *text)
+{
+    while ((unsigned char)*text >= ' ')
+        text++;
+    return *text != '\0';
+}
+
 bool s3_page_has_match(const struct s3_page *p)
 {
+    if (text_has_control(p->prefix))
+        return p->xml.n_objects + p->xml.n_prefixes > 0;
     bool found = false;
     for (size_t i = 0; i < p->xml.n_objects && !found; i++)
         found = page_key_matches(p, p->xml.objects[i].key);

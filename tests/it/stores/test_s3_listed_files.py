@@ -25,6 +25,11 @@ def test_only_a_key_below_a_name_makes_it_a_directory(bucket, respond):
     assert m.read("f") == b"data"
 
 
+def test_a_directory_is_found_although_the_server_alters_its_name_in_xml(bucket):
+    bucket.put("a\x01b/f", b"data")
+    assert bucket.mount("--metadata-ttl", "minimal").read("a\x01b/f") == b"data"
+
+
 def test_a_throttled_listing_is_repeated(bucket):
     bucket.put("f", b"data")
     m, faults = bucket.mount("--metadata-ttl", "minimal"), [BUSY]
