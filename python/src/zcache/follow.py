@@ -69,6 +69,11 @@ class _Command:
         self.process.wait()
 
 
+def _is_named(sampler: Any, name: str) -> bool:
+    """Returns whether the sampler is an instance of a class with this name, without importing that class."""
+    return any(each.__name__ == name for each in type(sampler).__mro__)
+
+
 def _is_stateful(sampler: Any) -> bool:
     return hasattr(sampler, "state_dict") and hasattr(sampler, "load_state_dict")
 
@@ -242,6 +247,8 @@ class Follow(Proxy, Generic[Index]):
 
     def __iter__(self) -> Iterator[Index]:
         Follow._end(self._running)
+        if _is_named(self.wrapped, "LocalitySampler"):  # its own state is right until the new pass reads ahead
+            self.state = None
         program = find_program(self._command)
         if program is None or not _is_mounted():
             return _Epoch(self, None)
@@ -255,7 +262,7 @@ class Follow(Proxy, Generic[Index]):
     def _load_state_dict(self, state: dict[str, Any]) -> None:
         # The first release saved the position of the sampler, which had been read ahead, instead of the loader's.
         consumed = _torchdata.items_consumed()
-        if consumed is not None and any(c.__name__ == "StatefulDistributedSampler" for c in type(self.wrapped).__mro__):
+        if consumed is not None and _is_named(self.wrapped, "StatefulDistributedSampler"):
             state = {**state, "yielded": consumed}
         self.wrapped.load_state_dict(state)
         self.state = state

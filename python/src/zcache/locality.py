@@ -152,7 +152,12 @@ class LocalitySampler(DistributedSampler):
 
     def set_epoch(self, epoch: int) -> None:
         self.epoch, self._epoch_is_set = int(epoch), True
-        if self.epoch != self._cursor[0]:
+        if self.epoch == self._cursor[0]:
+            return
+        # Lightning creates its iterator first, so the cursor stays that of a live iterator.
+        if self._cursor[1] == 0:
+            self._cursor[0], self._resumes = self.epoch, False
+        elif self._resumes:
             self._cursor, self._resumes = [self.epoch, 0], False
 
     def __iter__(self) -> Iterator[int]:

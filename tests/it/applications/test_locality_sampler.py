@@ -81,6 +81,39 @@ def test_seeded_properties(zc, interpreter):
                   interpreter=interpreter) == "ended\n"
 
 
+LATE_EPOCH = """
+import itertools, zcache
+
+def create(followed):
+    sampler = zcache.LocalitySampler(range(24), ["/no/file"] * 24, 4)
+    return zcache.follow(sampler, ["/no/file"] * 24) if followed else sampler
+
+def rest(followed, state):
+    sampler = create(followed)
+    sampler.load_state_dict(state)
+    return list(sampler)
+
+reference = create(False)
+reference.set_epoch(1)
+order = list(reference)
+for followed in False, True:
+    sampler = create(followed)  # as under Lightning, the epoch is set after iter()
+    indices = iter(sampler)
+    sampler.set_epoch(1)
+    assert list(itertools.islice(indices, 8)) + rest(followed, sampler.state_dict()) == order
+
+    sampler = create(followed)  # the previous epoch was cut short
+    list(itertools.islice(sampler, 16))
+    sampler.set_epoch(1)
+    iter(sampler)
+    assert rest(followed, sampler.state_dict()) == order
+"""
+
+
+def test_a_saved_state_belongs_to_the_latest_iterator(zc):
+    python(zc, "-c", LATE_EPOCH)
+
+
 def test_two_ranks_per_node_read_their_own_cache(zc, store):
     a, b = start_cluster(zc, store, 2)
     zc.ok("warm", "--cluster", a.path)
