@@ -83,14 +83,16 @@ static int staged_act(const char *mount, const char *route, const char *id, cons
     return v ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
 }
 
-/* Returns the files of a staging directory as a daemon lists its own, or NULL with a message. */
+/* Returns the files of a staging directory as a daemon lists its own, and its "renames". Returns
+ * NULL with a message after a failure. */
 static json_t *directory_list(const char *dir, struct zc_error *err)
 {
     zc_autounsent struct zc_unsent all = {0};
     if (zc_unsent_read(dir, &all, err) < 0)
         return NULL;
     json_t *list =
-        json_pack("{s:o}", "files", all.n ? json_incref(all.dirs[0].files) : json_array());
+        all.n ? json_pack("{s:O s:O}", "files", all.dirs[0].files, "renames", all.dirs[0].renames)
+              : json_pack("{s:[] s:[]}", "files", "renames");
     if (!list)
         zc_error_set(err, -ENOMEM, "out of memory");
     return list;
@@ -98,6 +100,7 @@ static json_t *directory_list(const char *dir, struct zc_error *err)
 
 struct directory_job {
     const json_t *before; /* the list of files before the command */
+    char *const *ids;     /* NULL-terminated */
     int status;
 };
 
@@ -113,8 +116,25 @@ static void directory_replaced(void *user, const char *id, const json_t *stored)
     staged_print_replaced(staged_find(job->before, id), stored);
 }
 
-/* Reports the result of an upload from the files that remain. It has failed if a confirmed file
- * remains, or if it has found nothing to do about the others. */
+/* Returns true if the command was to upload the file. */
+static bool directory_wants(const struct directory_job *job, const json_t *file)
+{
+    for (char *const *id = job->ids; *id; id++) {
+        if (zc_json_is(file, "id", *id))
+            return true;
+    }
+    return zc_json_flag(file, *job->ids ? "confirmed" : "uploadable");
+}
+
+static void directory_print_discard(const json_t *file)
+{
+    fputs("zcache: '", stderr);
+    unsent_print_text(stderr, zc_json_text(file, "path"));
+    fputs("' was discarded, because some of its parts were only in an unfinished upload\n", stderr);
+}
+
+/* Reports the result of an upload from the records that remain. It has failed if a wanted file or a
+ * rename remains, if a file was discarded, or if it has found nothing to do about the others. */
 static int directory_report(const char *dir, const struct directory_job *job, struct zc_error *err)
 {
     zc_autounsent struct zc_unsent after = {0};
@@ -123,17 +143,24 @@ static int directory_report(const char *dir, const struct directory_job *job, st
         return r;
     json_auto_t *remaining = json_pack("{s:O*}", "files", after.n ? after.dirs[0].files : NULL);
     const json_t *files = json_object_get(job->before, "files");
-    size_t done = 0, missed = 0;
+    size_t renames = json_array_size(json_object_get(job->before, "renames"));
+    size_t unfinished = after.n ? json_array_size(after.dirs[0].renames) : 0;
+    size_t done = 0, missed = unfinished;
     for (size_t i = 0; i < json_array_size(files); i++) {
         const json_t *file = json_array_get(files, i);
         bool remains = staged_find(remaining, zc_json_text(file, "id")) != NULL;
+        bool discarded = !remains && zc_json_flag(file, "lost");
+        if (discarded)
+            directory_print_discard(file);
         done += !remains;
-        missed += remains && zc_json_flag(file, "confirmed");
+        missed += discarded || (remains && directory_wants(job, file));
     }
     printf("%zu of %zu files remain staged\n", json_array_size(files) - done,
            json_array_size(files));
+    if (renames)
+        printf("%zu of %zu renames remain unfinished\n", unfinished, renames);
     unsent_warn(&after);
-    bool idle = done == 0 && after.n && unsent_count(&after.dirs[0]);
+    bool idle = done == 0 && renames == 0 && after.n && unsent_count(&after.dirs[0]);
     return missed || idle ? ZC_EXIT_FAIL : job->status;
 }
 
@@ -142,9 +169,9 @@ static int directory_act(struct zc_cli *c, const char *dir, bool retry)
     json_auto_t *before = directory_list(dir, &c->err);
     if (!before)
         return c->err.code;
-    struct directory_job job = {.before = before};
+    struct directory_job job = {.before = before, .ids = c->args.pos + 2};
     const struct zc_unsent_request req = {.dir = dir,
-                                          .ids = c->args.pos + 2,
+                                          .ids = job.ids,
                                           .options = c->options,
                                           .failed = directory_failed,
                                           .replaced = directory_replaced,
@@ -182,6 +209,11 @@ static int staged_save(const char *mount, const char *dir, const char *id, const
                             "no staged file has the id '%s'; 'zcache staged list %s' shows the IDs",
                             id, mount);
     const char *from = zc_json_text(file, "file");
+    if (zc_json_flag(file, "lost"))
+        return zc_error_set(err, -ENODATA,
+                            "%s lacks the parts that were only in an unfinished upload; 'zcache "
+                            "staged drop %s %s' discards the rest",
+                            from, mount, id);
     if (zc_json_count(file, "away") && zc_json_flag(file, "superseded"))
         return zc_error_set(err, -ENODATA,
                             "%s has only the changed ranges of a superseded file; 'zcache staged "

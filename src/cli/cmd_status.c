@@ -327,9 +327,9 @@ static void status_unsent(const struct zc_mounted_list *all)
 {
     zc_autounsent struct zc_unsent unsent = {0};
     size_t n = 0;
-    unsent_find_unserved(NULL, all, &unsent);
+    unsent_find_unserved(NULL, all, &unsent, NULL);
     for (size_t i = 0; i < unsent.n; i++)
-        n += json_array_size(unsent.dirs[i].files) + unsent.dirs[i].unreadable;
+        n += json_array_size(unsent.dirs[i].files) + unsent_count(&unsent.dirs[i]);
     if (all->n && n)
         putchar('\n');
     unsent_print_all(&unsent);

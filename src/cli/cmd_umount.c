@@ -142,6 +142,19 @@ static enum umount_end umount_wait_socket(const char *sock, int64_t end)
     return UMOUNT_ENDED;
 }
 
+/* Tells why the command waits, if the kernel has not ended the daemon's session. An overlay keeps a
+ * private copy of the mount, which no mount table shows. Returns true if it has told. */
+static bool umount_explain_wait(const struct umount_job *j)
+{
+    if (j->server || j->drains || zc_cache_is_shutting_down(j->pid))
+        return false;
+    fprintf(stderr,
+            "zcache: '%s' is unmounted; waiting for its daemon, which runs while the kernel uses "
+            "the file system: unmount any overlay or other mount that is based on it\n",
+            j->point);
+    return true;
+}
+
 /* Waits until the daemon is gone. holders: who else has the mount, for UMOUNT_HELD. */
 static enum umount_end umount_wait(const struct umount_job *d, const struct zc_cli *c,
                                    struct zc_buf *holders)
@@ -149,7 +162,7 @@ static enum umount_end umount_wait(const struct umount_job *d, const struct zc_c
     int64_t timeout = c->timeout + (d->drains ? umount_drain_ns(c) : 0);
     int64_t began = d->since_ns, end = began + timeout, removal = 0, asked = began, told = 0,
             looked = 0;
-    bool seen = false, patient = umount_patient(c);
+    bool seen = false, explained = false, patient = umount_patient(c);
     if (d->pidfd < 0)
         return umount_wait_socket(d->sock, end);
     for (;;) {
@@ -181,6 +194,8 @@ static enum umount_end umount_wait(const struct umount_job *d, const struct zc_c
         }
         if (now >= end)
             return UMOUNT_LATE;
+        if (!explained && !seen && !told && !removing && now - began >= UMOUNT_TELL_NS)
+            explained = umount_explain_wait(d);
     }
 }
 

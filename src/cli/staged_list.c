@@ -59,17 +59,51 @@ static void listing_print_files(const json_t *files)
         unsent_print_file(stdout, json_array_get(files, i));
 }
 
-/* Adds the unreadable records of a mount's own staging directory, which its daemon does not list. */
-static void listing_add_unreadable(const json_t *status, struct staged_listing *l)
+/* Returns true if the directory has records that its daemon does not list. */
+static bool listing_is_partial(const struct zc_unsent_dir *dir)
 {
-    zc_autounsent struct zc_unsent own = {0};
-    zc_autofree char *path =
-        zc_text_format("%s" ZC_STAGING_SUFFIX, zc_json_text(status, "cache.dir"));
-    if (!path || zc_unsent_read(path, &own, NULL) < 0 || own.n == 0 || !own.dirs[0].in_use ||
-        own.dirs[0].unreadable == 0)
-        return;
+    return dir->unreadable || json_array_size(dir->renames);
+}
+
+static void listing_doubt_dir(const struct zc_unsent_dir *dir, struct staged_listing *l)
+{
     l->incomplete = true;
-    zc_cli_fail(0, "warning: %s has staged files whose records cannot be read; see the log", path);
+    zc_cli_fail(
+        0,
+        "warning: %s is in use by a mount or a 'zcache staged' command, and may have staged "
+        "files that are not listed",
+        dir->path);
+}
+
+/* Warns of the records in directories that are in use, unless a running mount lists them. Their user
+ * may be an upload, or a read-only daemon of a release before 0.7. */
+static void listing_doubt_unlisted(const char *cache_dir, uid_t owner, const json_t *status,
+                                   struct staged_listing *l)
+{
+    zc_autounsent struct zc_unsent all = {0};
+    zc_autolist struct zc_mounted_list mounts = {0};
+    bool queried = false;
+    if (cache_dir)
+        zc_unsent_scan(cache_dir, &all, NULL); /* unsent_find has reported the errors */
+    for (size_t i = 0; i < all.n; i++) {
+        const struct zc_unsent_dir *dir = &all.dirs[i];
+        bool own = unsent_belongs_to(dir, status);
+        if (own && dir->in_use && listing_is_partial(dir)) {
+            l->incomplete = true;
+            zc_cli_fail(
+                0,
+                "warning: %s has an unfinished rename, or staged files whose records cannot "
+                "be read; see the log",
+                dir->path);
+        }
+        if (own || !dir->in_use || dir->owner != owner || unsent_count(dir) == 0)
+            continue;
+        if (!queried)
+            zc_mounted_query(STAGED_ASK_MS, &mounts, &(struct zc_error){0});
+        queried = true;
+        if (!unsent_is_served(dir, &mounts))
+            listing_doubt_dir(dir, l);
+    }
 }
 
 /* Root may list another user's mount, and then sees that user's unmounted instances. */
@@ -89,8 +123,9 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
         return c->err.code;
     const json_t *files = json_object_get(l->reply, "files");
     zc_autofree char *cache_dir = unsent_cache_dir_of(status);
-    l->incomplete = !unsent_find(cache_dir, staged_mounting_user(mount), &l->others);
-    listing_add_unreadable(status, l);
+    uid_t owner = staged_mounting_user(mount);
+    l->incomplete = !unsent_find(cache_dir, owner, &l->others);
+    listing_doubt_unlisted(cache_dir, owner, status, l);
     if (c->json)
         return 0;
     listing_print_files(files);
@@ -106,22 +141,30 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
 static void listing_doubt_used(struct staged_listing *l)
 {
     for (size_t i = 0; i < l->others.n; i++) {
-        if (!l->others.dirs[i].in_use)
-            continue;
-        l->incomplete = true;
-        zc_cli_fail(0, "warning: %s is in use by a mount that may have further staged files",
-                    l->others.dirs[i].path);
+        if (l->others.dirs[i].in_use)
+            listing_doubt_dir(&l->others.dirs[i], l);
     }
 }
 
-static void listing_print_others(const struct staged_listing *l)
+/* A crashed mount may have had another cache directory, so the verdict names the searched ones. */
+static void listing_print_others(const struct staged_listing *l, json_t *searched)
 {
+    const char *cache_dir, *separator = " with the cache directory ";
+    const json_t *value;
     size_t n = json_array_size(json_object_get(l->reply, "files"));
     for (size_t i = 0; i < l->others.n; i++)
-        n += json_array_size(l->others.dirs[i].files) + l->others.dirs[i].unreadable;
+        n += json_array_size(l->others.dirs[i].files) + unsent_count(&l->others.dirs[i]);
     unsent_print_all(&l->others);
-    if (n == 0 && !l->incomplete)
-        puts(STAGED_NONE);
+    if (n || l->incomplete)
+        return;
+    fputs(STAGED_NONE, stdout);
+    json_object_foreach(searched, cache_dir, value)
+    {
+        fputs(separator, stdout);
+        unsent_print_word(stdout, cache_dir);
+        separator = " or ";
+    }
+    puts("; no other cache directory was searched");
 }
 
 static int list_directory(struct zc_cli *c, const char *dir, struct staged_listing *l)
@@ -167,11 +210,28 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
     listing_suggest_retry(files, m->at);
 }
 
+/* Resolves --cache-dir. The search of a wrong directory would find no staged files. */
+static int listing_resolve_cache_dir(const char *given, char **out, struct zc_error *err)
+{
+    int r = zc_place_absolute(given, out, err);
+    if (r < 0)
+        return r;
+    if (access(*out, F_OK) < 0)
+        return zc_error_set(err, -errno, "cannot read %s: %s; give the mount's --cache-dir", *out,
+                            strerror(errno));
+    zc_autofree char *staging = zc_text_format("%s" ZC_STAGING_SUFFIX, *out);
+    if (zc_unsent_is_dir(*out) || (staging && access(staging, F_OK) == 0))
+        return zc_error_set(err, -ENOTDIR,
+                            "%s belongs to a single mount: give its parent as --cache-dir", *out);
+    return 0;
+}
+
 static int list_machine(struct zc_cli *c, struct staged_listing *l)
 {
     zc_autolist struct zc_mounted_list mounts = {0};
     zc_autofree char *only = NULL;
-    int r = c->cache_dir ? zc_place_absolute(c->cache_dir, &only, &c->err) : 0;
+    json_auto_t *searched = json_object();
+    int r = c->cache_dir ? listing_resolve_cache_dir(c->cache_dir, &only, &c->err) : 0;
     if (r == 0)
         r = zc_mounted_query(STAGED_ASK_MS, &mounts, &c->err);
     if (r < 0)
@@ -182,10 +242,10 @@ static int list_machine(struct zc_cli *c, struct staged_listing *l)
         if (!only || (cache_dir && strcmp(cache_dir, only) == 0))
             listing_add_mount(c, &mounts.m[i], l);
     }
-    l->incomplete |= !unsent_find_unserved(only, &mounts, &l->others);
+    l->incomplete |= !unsent_find_unserved(only, &mounts, &l->others, searched);
     listing_doubt_used(l);
     if (!c->json)
-        listing_print_others(l);
+        listing_print_others(l, searched);
     return 0;
 }
 
@@ -209,6 +269,12 @@ int staged_list(struct zc_cli *c, const char *word, const char *dir)
         zc_cli_json(l.reply);
     }
     fflush(stdout);
+    size_t renames = 0;
+    for (size_t i = 0; i < l.others.n; i++)
+        renames += json_array_size(l.others.dirs[i].renames);
+    n -= renames;
+    if (c->check && renames && n == 0)
+        return zc_cli_fail(ZC_EXIT_FAIL, "the rename of a directory is unfinished");
     if (c->check && n)
         return zc_cli_fail(ZC_EXIT_FAIL, "the store does not have %zu staged file%s", n,
                            n == 1 ? "" : "s");

@@ -3,8 +3,8 @@
  * The reports on staged files. A command reads the staging directories itself, with the rights of
  * its user, so no daemon shows one user the names of another.
  *
- * A suggested command consists only of a staging directory and IDs, so it cannot contain a secret.
- * It leaves out incomplete files, which would replace a good version in the store.
+ * A suggested command names only a staging directory, so it cannot contain a secret. Without an ID,
+ * it replaces no file in the store with an older or unfinished one.
  */
 #include "cli/unsent.h"
 
@@ -62,42 +62,48 @@ bool unsent_find(const char *cache_dir, uid_t owner, struct zc_unsent *all)
            unsent_check_search(zc_unsent_scan_unmounted(cache_dir, owner, all, &err), &err);
 }
 
-static bool unsent_find_all(const char *cache_dir, struct zc_unsent *all)
+static bool unsent_find_all(const char *cache_dir, struct zc_unsent *all, json_t *searched)
 {
     struct zc_error err = {0};
+    if (cache_dir && searched)
+        json_object_set_new_nocheck(searched, cache_dir, json_true());
     return !cache_dir || unsent_check_search(zc_unsent_scan(cache_dir, all, &err), &err);
 }
 
-static bool unsent_is_served(const struct zc_unsent_dir *dir, const struct zc_mounted_list *mounts)
+bool unsent_belongs_to(const struct zc_unsent_dir *dir, const json_t *status)
+{
+    const char *instance = zc_json_text(status, "cache.dir");
+    size_t n = strlen(instance);
+    return json_object_get(status, "stage") && n && strncmp(dir->path, instance, n) == 0 &&
+           dir->path[n] == '.';
+}
+
+bool unsent_is_served(const struct zc_unsent_dir *dir, const struct zc_mounted_list *mounts)
 {
     for (size_t i = 0; i < mounts->n && dir->in_use; i++) {
-        const struct zc_mounted *m = &mounts->m[i];
-        const char *instance = zc_json_text(m->v, "cache.dir");
-        size_t n = strlen(instance);
-        if (m->state == ZC_MOUNT_SERVING && json_object_get(m->v, "stage") && n &&
-            strncmp(dir->path, instance, n) == 0 && dir->path[n] == '.')
+        if (mounts->m[i].state == ZC_MOUNT_SERVING && unsent_belongs_to(dir, mounts->m[i].v))
             return true;
     }
     return false;
 }
 
 bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *mounts,
-                          struct zc_unsent *all)
+                          struct zc_unsent *all, json_t *searched)
 {
-    bool complete = unsent_find_all(cache_dir, all);
+    bool complete = unsent_find_all(cache_dir, all, searched);
     if (!cache_dir) {
         zc_autofree char *standard = NULL, *configured = NULL;
         struct zc_error err = {0};
         if (zc_place_cache(NULL, &standard, NULL) == 0)
-            complete &= unsent_find_all(standard, all);
+            complete &= unsent_find_all(standard, all, searched);
         complete &= unsent_check_search(unsent_cache_dir(NULL, &configured, &err), &err);
         if (configured && !(standard && strcmp(configured, standard) == 0))
-            complete &= unsent_find_all(configured, all);
+            complete &= unsent_find_all(configured, all, searched);
     }
     for (size_t i = 0; i < mounts->n && !cache_dir; i++) {
         zc_autofree char *dir = unsent_cache_dir_of(mounts->m[i].v);
         if (dir && access(dir, R_OK) == 0) /* else the mount is another user's or container's */
-            complete &= unsent_find_all(dir, all);
+            complete &= unsent_find_all(dir, all, searched);
     }
     for (size_t i = 0; i < all->n; i++) {
         struct zc_unsent_dir *dir = &all->dirs[i];
@@ -105,6 +111,7 @@ bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *m
             continue;
         json_array_clear(dir->files);
         dir->in_use = false;
+        dir->served = true;
     }
     return complete;
 }
@@ -183,15 +190,23 @@ static const char *plural(size_t n)
 
 /* ------------------------------------------------------------------ remedies */
 
-enum unsent_kind { UNSENT_CONFIRMED, UNSENT_FAILED, UNSENT_INCOMPLETE, UNSENT_SUPERSEDED };
+enum unsent_kind {
+    UNSENT_UPLOADABLE,
+    UNSENT_DOUBTFUL,
+    UNSENT_INCOMPLETE,
+    UNSENT_LOST,
+    UNSENT_SUPERSEDED
+};
 
 static enum unsent_kind unsent_kind_of(const json_t *file)
 {
     if (zc_json_flag(file, "superseded"))
         return UNSENT_SUPERSEDED;
-    if (zc_json_flag(file, "confirmed"))
-        return UNSENT_CONFIRMED;
-    return zc_json_flag(file, "incomplete") ? UNSENT_INCOMPLETE : UNSENT_FAILED;
+    if (zc_json_flag(file, "lost"))
+        return UNSENT_LOST;
+    if (zc_json_flag(file, "uploadable"))
+        return UNSENT_UPLOADABLE;
+    return zc_json_flag(file, "incomplete") ? UNSENT_INCOMPLETE : UNSENT_DOUBTFUL;
 }
 
 static size_t unsent_count_kind(const json_t *files, enum unsent_kind kind)
@@ -209,66 +224,73 @@ size_t unsent_count_files(const json_t *files)
 
 size_t unsent_count(const struct zc_unsent_dir *dir)
 {
-    return unsent_count_files(dir->files) + dir->unreadable;
+    return unsent_count_files(dir->files) + dir->unreadable + json_array_size(dir->renames);
 }
 
-static void print_command(FILE *to, const char *verb, const struct zc_unsent_dir *dir)
+static void print_upload_command(FILE *to, const struct zc_unsent_dir *dir)
 {
-    fprintf(to, "    zcache staged %s ", verb);
+    size_t files = unsent_count_kind(dir->files, UNSENT_UPLOADABLE);
+    size_t renames = json_array_size(dir->renames);
+    if (dir->served || (!files && !renames))
+        return;
+    fputs("  This command", to);
+    if (renames)
+        fprintf(to, " finishes %zu rename%s%s", renames, plural(renames), files ? " and" : "");
+    if (files)
+        fprintf(to, " uploads %zu file%s, but keeps any newer version in the store", files,
+                plural(files));
+    fputs(":\n    zcache staged retry ", to);
     unsent_print_word(to, dir->path);
-}
-
-static void print_retry_of_failed(FILE *to, const struct zc_unsent_dir *dir)
-{
-    print_command(to, "retry", dir);
-    for (size_t i = 0; i < json_array_size(dir->files); i++) {
-        const json_t *file = json_array_get(dir->files, i);
-        if (unsent_kind_of(file) == UNSENT_FAILED)
-            fprintf(to, " %s", zc_json_text(file, "id"));
-    }
     fputc('\n', to);
 }
 
-/* `listed`: the user has seen all files. Only then does a command name files that it overwrites. */
-static void print_remedies(FILE *to, const struct zc_unsent_dir *dir, bool listed)
+/* Names the files of one kind that the command does not upload. Returns their number. */
+static size_t print_excluded(FILE *to, const struct zc_unsent_dir *dir, enum unsent_kind kind,
+                             const char *reason)
 {
-    size_t confirmed = unsent_count_kind(dir->files, UNSENT_CONFIRMED);
-    size_t failed = unsent_count_kind(dir->files, UNSENT_FAILED);
-    size_t incomplete = unsent_count_kind(dir->files, UNSENT_INCOMPLETE);
-    if (confirmed) {
-        fprintf(to, "  This command uploads %zu saved file%s:\n", confirmed, plural(confirmed));
-        print_command(to, "retry", dir);
-        fputc('\n', to);
+    size_t n = unsent_count_kind(dir->files, kind), shown = 0;
+    if (n == 0)
+        return 0;
+    fprintf(to, "  %zu file%s %s:", n, n == 1 ? " is" : "s are", reason);
+    for (size_t i = 0; i < json_array_size(dir->files) && shown < UNSENT_WARN_FILES; i++) {
+        const json_t *file = json_array_get(dir->files, i);
+        if (unsent_kind_of(file) != kind)
+            continue;
+        fprintf(to, " %s", zc_json_text(file, "id"));
+        shown++;
     }
-    if (failed && listed) {
-        fprintf(to,
-                "  This command uploads %zu file%s whose save failed, and overwrites the store's "
-                "version, even a newer one:\n",
-                failed, plural(failed));
-        print_retry_of_failed(to, dir);
-    } else if (failed) {
-        fprintf(to,
-                "  This command lists %zu file%s whose save failed, with the command for the "
-                "upload:\n",
-                failed, plural(failed));
-        print_command(to, "list", dir);
-        fputc('\n', to);
+    fputs(shown < n ? " and others\n" : "\n", to);
+    return n;
+}
+
+static void print_remedies(FILE *to, const struct zc_unsent_dir *dir)
+{
+    print_upload_command(to, dir);
+    size_t excluded = print_excluded(to, dir, UNSENT_INCOMPLETE, "incomplete");
+    excluded +=
+        print_excluded(to, dir, UNSENT_DOUBTFUL, "possibly unfinished, or older than another save");
+    excluded += print_excluded(to, dir, UNSENT_LOST,
+                               "lost, because some parts were only in an unfinished upload");
+    if (excluded) {
+        fputs("  'zcache staged list' takes ", to);
+        unsent_print_word(to, dir->path);
+        fputs(", and 'save', 'drop' and 'retry' also take an ID. With an ID, 'retry' overwrites "
+              "the store's version.\n",
+              to);
     }
-    if ((confirmed || failed) && dir->lacks_options)
+    if (!dir->served && dir->mixed_options)
+        fputs("  Mounts with different options have left these files. An upload needs its options, "
+              "as in -o sse=aws:kms, or -o writable for none.\n",
+              to);
+    else if (!dir->served && dir->lacks_options)
         fputs("  The options of the mount are not recorded. Add those that the store needs, as in "
               "-o profile=NAME,sse=aws:kms.\n",
               to);
-    if (incomplete) {
-        fprintf(to, "  %zu file%s incomplete. 'zcache staged save', 'retry' and 'drop' take ",
-                incomplete, incomplete == 1 ? " is" : "s are");
-        unsent_print_word(to, dir->path);
-        fputs(" and an ID.\n", to);
-    }
     if (dir->unreadable) {
         fprintf(to, "  %zu file%s in ", dir->unreadable, plural(dir->unreadable));
         unsent_print_word(to, dir->path);
-        fputs(" cannot be uploaded, because the record ID.rec is damaged or from a later release. "
-              "ID.data has the contents.\n",
+        fputs(" cannot be uploaded, because the record ID.rec or ID.move is damaged or from a "
+              "later release. ID.data has the contents.\n",
               to);
     }
     if (unsent_count(dir) && dir->owner != geteuid())
@@ -278,20 +300,39 @@ static void print_remedies(FILE *to, const struct zc_unsent_dir *dir, bool liste
 void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir)
 {
     if (!dir->in_use)
-        print_remedies(to, dir, true);
+        print_remedies(to, dir);
 }
 
 /* ------------------------------------------------------------------ reports */
 
 static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
 {
-    size_t n = unsent_count(dir);
+    size_t renames = json_array_size(dir->renames), n = unsent_count(dir) - renames;
     fputs("an earlier mount", to);
     if (dir->mountpoint) {
         fputs(" at ", to);
         unsent_print_word(to, dir->mountpoint);
     }
-    fprintf(to, " has left %zu staged file%s that the store does not have:\n", n, plural(n));
+    fputs(" has left", to);
+    if (renames)
+        fprintf(to, " %zu unfinished rename%s%s", renames, plural(renames), n ? " and" : "");
+    if (n)
+        fprintf(to, " %zu staged file%s that the store does not have", n, plural(n));
+    fputs(":\n", to);
+}
+
+static void print_renames(FILE *to, const struct zc_unsent_dir *dir, const char *indent)
+{
+    for (size_t i = 0; i < json_array_size(dir->renames); i++) {
+        const json_t *move = json_array_get(dir->renames, i);
+        fprintf(to, "%sthe rename of the directory ", indent);
+        unsent_print_word(to, zc_json_text(move, "path"));
+        fputs(" to ", to);
+        unsent_print_word(to, zc_json_text(move, "to"));
+        fputs(" is unfinished in ", to);
+        unsent_print_text(to, zc_json_text(move, "source"));
+        fputc('\n', to);
+    }
 }
 
 void unsent_print_all(const struct zc_unsent *all)
@@ -312,6 +353,7 @@ void unsent_print_all(const struct zc_unsent *all)
             unsent_print_text(stdout, zc_json_text(file, "file"));
             putchar('\n');
         }
+        print_renames(stdout, dir, "");
         unsent_print_remedies(stdout, dir);
     }
 }
@@ -338,7 +380,8 @@ static void warn_of_dir(const struct zc_unsent_dir *dir)
     }
     if (shown < n)
         fprintf(stderr, "    and %zu more\n", n - shown);
-    print_remedies(stderr, dir, shown == n);
+    print_renames(stderr, dir, "  ");
+    print_remedies(stderr, dir);
 }
 
 void unsent_warn(const struct zc_unsent *all)
@@ -355,16 +398,17 @@ void unsent_add_json(const struct zc_unsent *all, json_t *to)
     json_auto_t *list = json_array();
     for (size_t i = 0; i < all->n; i++) {
         const struct zc_unsent_dir *dir = &all->dirs[i];
-        if (dir->in_use || (!json_array_size(dir->files) && !dir->unreadable))
+        if (dir->in_use || (!json_array_size(dir->files) && !unsent_count(dir)))
             continue;
         /* Scripts that search the JSON text for pending uploads skip the files with "left". */
         json_auto_t *files = json_deep_copy(dir->files);
         for (size_t k = 0; k < json_array_size(files); k++)
             json_object_set_new(json_array_get(files, k), "left", json_true());
         json_array_append_new(
-            list, json_pack("{s:o s:o* s:I s:O}", "dir", zc_json_string(dir->path), "mountpoint",
-                            dir->mountpoint ? zc_json_string(dir->mountpoint) : NULL, "unreadable",
-                            (json_int_t)dir->unreadable, "files", files));
+            list,
+            json_pack("{s:o s:o* s:I s:O s:O}", "dir", zc_json_string(dir->path), "mountpoint",
+                      dir->mountpoint ? zc_json_string(dir->mountpoint) : NULL, "unreadable",
+                      (json_int_t)dir->unreadable, "files", files, "renames", dir->renames));
     }
     if (json_array_size(list))
         json_object_set(to, "unmounted", list);

@@ -24,7 +24,8 @@ void unsent_print_file(FILE *to, const json_t *file);
 
 /* Returns the number of files in a JSON list that are not superseded. */
 size_t unsent_count_files(const json_t *files);
-/* Returns the number of files in the directory that the store lacks, including unreadable ones. */
+/* Returns the number of files in the directory that the store lacks, including unreadable records
+ * and unfinished renames. */
 size_t unsent_count(const struct zc_unsent_dir *dir);
 
 /* Prints what the user can do about the files of a directory that is not in use. */
@@ -38,9 +39,14 @@ void unsent_warn(const struct zc_unsent *all);
  * a warning and returns false if some cannot be read. */
 bool unsent_find(const char *cache_dir, uid_t owner, struct zc_unsent *all);
 /* Adds the instances that no serving mount has to `all`. It searches `cache_dir` or, if that is NULL,
- * the default, ZCACHE_CACHE_DIR and the cache directories of the mounts. Returns as unsent_find. */
+ * the default, ZCACHE_CACHE_DIR and the cache directories of the mounts. These become keys of the
+ * object `searched`, which may be NULL. Returns as unsent_find. */
 bool unsent_find_unserved(const char *cache_dir, const struct zc_mounted_list *mounts,
-                          struct zc_unsent *all);
+                          struct zc_unsent *all, json_t *searched);
+/* Returns true if the staging directory is that of the writable daemon with this status. */
+bool unsent_belongs_to(const struct zc_unsent_dir *dir, const json_t *status);
+/* Returns true if the staging directory is in use by one of the mounts that answer. */
+bool unsent_is_served(const struct zc_unsent_dir *dir, const struct zc_mounted_list *mounts);
 
 /* Adds the member "unmounted" to a JSON object, if a directory that is not in use has files. */
 void unsent_add_json(const struct zc_unsent *all, json_t *to);

@@ -264,10 +264,8 @@ static void daemon_teardown(struct zc_daemon *d)
     zc_frontend_stop(d);
     if (d->stage)
         d->unsent = zc_stage_stop(d->stage);
-    if (d->unsent) { /* a cleaner of empty directories may have removed the earlier record */
-        zc_list_each (const struct zc_daemon_source, src, &d->sources, link)
-            zc_staging_record(d, src);
-    }
+    if (d->unsent)
+        zc_staging_settle(d);
     if (d->vfs)
         zc_vfs_free(d->vfs);
     zc_stage_free(d->stage);
@@ -418,7 +416,11 @@ static void daemon_doubt_cache(struct zc_daemon *d, const struct zc_cache_stats 
                      "this mount uses the cache that an earlier one kept, which stays after the "
                      "unmount; 'zcache cache remove %.300s' removes it then",
                      cache->dir);
-    if (cache->primary_pid)
+    if (cache->primary_pid < 0)
+        daemon_doubt(words, "a 'zcache staged' command has the cache of this source and its staged "
+                            "files: this mount fetches the data again, into a cache of its own; to "
+                            "use that cache, mount again when the command has finished");
+    if (cache->primary_pid > 0)
         daemon_doubt(words,
                      "another mount (process %ld) has the cache of this source: this one fetches "
                      "the data again, into a cache of its own",

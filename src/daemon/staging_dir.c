@@ -29,6 +29,8 @@
 #define ORIGIN_MOUNT "user.zcache.mount"
 #define ORIGIN_NAME_BYTES 48
 #define ORIGIN_VALUE_MAX (64 * ZC_KIB)
+/* A mixed attribute is "?DAEMON=VALUE", with the earlier value, or "?DAEMON!" if there was none. */
+#define ORIGIN_MIXED '?'
 
 /* ------------------------------------------------------------------ the lock */
 
@@ -84,11 +86,14 @@ static void origin_source_name(const char *identity, const char *credentials,
     snprintf(out, ORIGIN_NAME_BYTES, "user.zcache.source.%016" PRIx64, hash);
 }
 
-static bool origin_read(const char *dir, const char *name, struct zc_buf *out)
+/* Reads an attribute into the empty buffer `out`. */
+static enum zc_origin origin_read(const char *dir, const char *name, struct zc_buf *out)
 {
     zc_autofree char *value = malloc(ORIGIN_VALUE_MAX);
     ssize_t n = value ? lgetxattr(dir, name, value, ORIGIN_VALUE_MAX) : -1;
-    return n >= 0 && (!out || zc_buf_add(out, value, (size_t)n) == 0);
+    if (n < 0 || zc_buf_add(out, value, (size_t)n) < 0)
+        return ZC_ORIGIN_MISSING;
+    return n > 0 && value[0] == ORIGIN_MIXED ? ZC_ORIGIN_MIXED : ZC_ORIGIN_RECORDED;
 }
 
 /* After a failure, the value of an earlier mount must not stand in for the new one. */
@@ -103,15 +108,19 @@ static void origin_write(const char *dir, const char *name, const char *value, s
 char *zc_staging_mountpoint(const char *dir)
 {
     zc_autobuf struct zc_buf text = {0};
-    return origin_read(dir, ORIGIN_MOUNT, &text) ? zc_buf_steal(&text) : NULL;
+    return origin_read(dir, ORIGIN_MOUNT, &text) == ZC_ORIGIN_RECORDED ? zc_buf_steal(&text) : NULL;
 }
 
-bool zc_staging_options(const char *dir, const char *identity, const char *credentials,
-                        struct zc_buf *out)
+enum zc_origin zc_staging_options(const char *dir, const char *identity, const char *credentials,
+                                  struct zc_buf *out)
 {
     char name[ORIGIN_NAME_BYTES];
+    zc_autobuf struct zc_buf value = {0};
     origin_source_name(identity, credentials, name);
-    return origin_read(dir, name, out);
+    enum zc_origin origin = origin_read(dir, name, &value);
+    if (out && origin == ZC_ORIGIN_RECORDED && value.len)
+        zc_buf_add(out, value.p, value.len);
+    return origin;
 }
 
 /* The endpoint is left out, because the identity in each recovery record names it. */
@@ -127,22 +136,93 @@ static void origin_encode_options(const struct zc_plan_source *plan, struct zc_b
     }
 }
 
-static void origin_write_mountpoint(const struct zc_daemon *d)
+/* The mounts that have left the files which an attribute describes. */
+struct origin_writers {
+    const char *name; /* of the attribute */
+    bool earlier, own;
+};
+
+static int origin_note_writer(void *user, const struct zc_staged_info *file)
 {
-    origin_write(d->staging_dir, ORIGIN_MOUNT, d->cfg->mountpoint, strlen(d->cfg->mountpoint));
+    struct origin_writers *writers = user;
+    char name[ORIGIN_NAME_BYTES];
+    origin_source_name(file->source, file->credentials, name);
+    if (file->superseded ||
+        (strcmp(writers->name, ORIGIN_MOUNT) != 0 && strcmp(writers->name, name) != 0))
+        return 0;
+    writers->earlier |= file->inherited;
+    writers->own |= !file->inherited;
+    return 0;
+}
+
+/* Gives the attribute back the value that it had before this daemon marked it with `tag`. */
+static void origin_restore(const char *dir, const char *name, const struct zc_buf *mixed,
+                           const char *tag)
+{
+    size_t n = strlen(tag);
+    if (mixed->len <= n || memcmp(mixed->p, tag, n) != 0)
+        return;
+    if (mixed->p[n] == '=')
+        origin_write(dir, name, mixed->p + n + 1, mixed->len - n - 1);
+    else
+        lremovexattr(dir, name);
+}
+
+/* Records this daemon's value, as far as inherited files allow. `ended`: it adds no more files. */
+static void origin_update(const struct zc_daemon *d, const char *name, const char *value,
+                          size_t len, bool ended)
+{
+    struct origin_writers writers = {.name = name};
+    zc_autobuf struct zc_buf recorded = {0}, mixed = {0};
+    char tag[24];
+    if (zc_stage_each(d->stage, origin_note_writer, &writers) < 0 ||
+        zc_stage_inspect_moves(d->staging_dir, origin_note_writer, &writers) < 0)
+        writers.earlier = writers.own = true;
+    if (!writers.earlier) {
+        origin_write(d->staging_dir, name, value, len);
+        return;
+    }
+    snprintf(tag, sizeof(tag), "%c%016" PRIx64, ORIGIN_MIXED, (uint64_t)d->started_ns);
+    enum zc_origin origin = origin_read(d->staging_dir, name, &recorded);
+    bool same = recorded.len == len && (len == 0 || memcmp(recorded.p, value, len) == 0);
+    if (ended && !writers.own) {
+        origin_restore(d->staging_dir, name, &recorded, tag);
+    } else if (origin != ZC_ORIGIN_MIXED && !same) {
+        zc_buf_addf(&mixed, "%s%c", tag, origin == ZC_ORIGIN_RECORDED ? '=' : '!');
+        if (recorded.len)
+            zc_buf_add(&mixed, recorded.p, recorded.len);
+        origin_write(d->staging_dir, name, mixed.failed ? tag : mixed.p,
+                     mixed.failed ? strlen(tag) : mixed.len);
+    }
+}
+
+static void origin_update_options(const struct zc_daemon *d, const struct zc_daemon_source *s,
+                                  bool ended)
+{
+    char name[ORIGIN_NAME_BYTES];
+    zc_autobuf struct zc_buf options = {0};
+    origin_source_name(s->identity, s->credentials, name);
+    origin_encode_options(s->plan, &options);
+    if (s->plan->o.writable && !options.failed)
+        origin_update(d, name, options.p ? options.p : "", options.len, ended);
 }
 
 void zc_staging_record(const struct zc_daemon *d, const struct zc_daemon_source *s)
 {
-    char name[ORIGIN_NAME_BYTES];
-    zc_autobuf struct zc_buf options = {0};
     if (!d->staging_dir || !s->plan->o.writable)
         return;
-    origin_write_mountpoint(d);
-    origin_source_name(s->identity, s->credentials, name);
-    origin_encode_options(s->plan, &options);
-    if (!options.failed)
-        origin_write(d->staging_dir, name, options.p ? options.p : "", options.len);
+    origin_update(d, ORIGIN_MOUNT, d->cfg->mountpoint, strlen(d->cfg->mountpoint), false);
+    origin_update_options(d, s, false);
+}
+
+/* This also repeats the record if a cleaner of empty directories has removed it. */
+void zc_staging_settle(const struct zc_daemon *d)
+{
+    if (!d->staging_dir)
+        return;
+    origin_update(d, ORIGIN_MOUNT, d->cfg->mountpoint, strlen(d->cfg->mountpoint), true);
+    zc_list_each (const struct zc_daemon_source, s, &d->sources, link)
+        origin_update_options(d, s, true);
 }
 
 void zc_staging_forget(struct zc_daemon *d, const struct zc_daemon_source *s)
@@ -162,29 +242,22 @@ void zc_staging_forget(struct zc_daemon *d, const struct zc_daemon_source *s)
 
 /* ------------------------------------------------------------------ the choice */
 
-/* How well a staging directory of this cache identity suits a new mount, from worst to best. */
-enum staging_match {
-    MATCH_EMPTY,
-    MATCH_OTHER_MOUNT,
-    MATCH_UNKNOWN_MOUNT,
-    MATCH_THIS_MOUNT,
-};
-
 static int staging_stop_at_file(void *user, const struct zc_staged_info *file)
 {
     return !file->superseded;
 }
 
-static enum staging_match staging_match(const struct zc_daemon *d, const char *dir)
+/* Returns true if the directory has files or renames that this mount point has left. Those of an
+ * unknown mount point may need other credentials or options. */
+static bool staging_is_own(const struct zc_daemon *d, const char *dir)
 {
     struct stat st;
-    if (lstat(dir, &st) < 0 || !S_ISDIR(st.st_mode) || st.st_uid != geteuid() ||
-        zc_stage_inspect(dir, staging_stop_at_file, NULL) <= 0)
-        return MATCH_EMPTY;
+    if (lstat(dir, &st) < 0 || !S_ISDIR(st.st_mode) || st.st_uid != geteuid())
+        return false;
     zc_autofree char *mountpoint = zc_staging_mountpoint(dir);
-    if (!mountpoint)
-        return MATCH_UNKNOWN_MOUNT;
-    return strcmp(mountpoint, d->cfg->mountpoint) == 0 ? MATCH_THIS_MOUNT : MATCH_OTHER_MOUNT;
+    return mountpoint && strcmp(mountpoint, d->cfg->mountpoint) == 0 &&
+           (zc_stage_inspect(dir, staging_stop_at_file, NULL) > 0 ||
+            zc_stage_inspect_moves(dir, staging_stop_at_file, NULL) > 0);
 }
 
 /* Gives `from` the name `to`. If `to` has contents, these get the name `from`. */
@@ -197,13 +270,13 @@ static int staging_exchange(const char *from, const char *to)
     return renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_EXCHANGE) < 0 ? -errno : 0;
 }
 
-/* Takes the staging directory of an unused instance, if its match is `wanted`. */
-static bool staging_take(const struct zc_daemon *d, const char *instance, enum staging_match wanted)
+/* Takes the staging directory of an unused instance, if this mount point has left it. */
+static bool staging_take(const struct zc_daemon *d, const char *instance)
 {
     zc_autostaging struct zc_staging_lock lock = {0};
     zc_autofree char *dir = zc_text_format("%s" ZC_STAGING_SUFFIX, instance);
-    if (!dir || zc_instance_has_writer(instance) || staging_match(d, dir) != wanted ||
-        zc_staging_lock(dir, &lock) < 0 || staging_match(d, dir) != wanted)
+    if (!dir || zc_instance_has_writer(instance) || !staging_is_own(d, dir) ||
+        zc_staging_lock(dir, &lock) < 0 || !staging_is_own(d, dir))
         return false;
     int r = staging_exchange(dir, d->staging_dir);
     if (r < 0)
@@ -213,18 +286,14 @@ static bool staging_take(const struct zc_daemon *d, const char *instance, enum s
     return r == 0;
 }
 
-/* Files of an unknown mount are taken too, because a release before 0.7 gives them to any mount of
- * this identity that gets their instance. */
 static void staging_choose(const struct zc_daemon *d, const char *own)
 {
-    enum staging_match present = staging_match(d, d->staging_dir);
-    for (enum staging_match wanted = MATCH_THIS_MOUNT;
-         wanted > present && wanted >= MATCH_UNKNOWN_MOUNT; wanted--) {
-        for (int number = 1; number <= ZC_INSTANCES; number++) {
-            zc_autofree char *instance = zc_instance_sibling(own, number);
-            if (instance && strcmp(instance, own) != 0 && staging_take(d, instance, wanted))
-                return;
-        }
+    if (staging_is_own(d, d->staging_dir))
+        return;
+    for (int number = 1; number <= ZC_INSTANCES; number++) {
+        zc_autofree char *instance = zc_instance_sibling(own, number);
+        if (instance && strcmp(instance, own) != 0 && staging_take(d, instance))
+            return;
     }
 }
 
@@ -253,6 +322,5 @@ int zc_staging_prepare(struct zc_daemon *d, struct zc_error *err)
         staging_choose(d, instance);
     }
     mkdir(d->staging_dir, 0700); /* after a failure, the first write tries again and reports it */
-    origin_write_mountpoint(d);
     return 0;
 }

@@ -10,6 +10,10 @@
  *     user.zcache.source.HASH    the store options of the writable source whose identity and
  *                                credentials have this hash, as "NAME=VALUE\0..."
  *
+ * An attribute describes all files concerned. While files of an earlier mount remain, a mount with
+ * another value therefore marks the attribute as mixed. At its end, the attribute gets the value of
+ * the mount whose files remain, unless both have some.
+ *
  * Options name secrets only by profile or file, and the environment is not recorded. The origin may
  * be missing, because releases before 0.7 record none, and some file systems have no space for it.
  *
@@ -39,17 +43,23 @@ void zc_staging_unlock(struct zc_staging_lock *lock);
 
 /* Returns the recorded mount point, which the caller frees, or NULL. */
 char *zc_staging_mountpoint(const char *dir);
-/* Appends the recorded options of a source to `out`, if that is not NULL. Returns false if they are
- * not recorded. `credentials` may be NULL. */
-bool zc_staging_options(const char *dir, const char *identity, const char *credentials,
-                        struct zc_buf *out);
+enum zc_origin {
+    ZC_ORIGIN_RECORDED,
+    ZC_ORIGIN_MISSING,
+    ZC_ORIGIN_MIXED /* mounts with different values may have left files */
+};
+/* Appends the options of a source to `out`, if they are recorded and `out` is not NULL.
+ * `credentials` may be NULL. */
+enum zc_origin zc_staging_options(const char *dir, const char *identity, const char *credentials,
+                                  struct zc_buf *out);
 
 /* Prepares d->staging_dir for a writable daemon that holds its cache instance: fetches the files
- * that this mount has left in another instance, and records the mount point. Returns 0, or a
- * negative errno with a message. */
+ * that this mount has left in another instance. Returns 0, or a negative errno with a message. */
 int zc_staging_prepare(struct zc_daemon *d, struct zc_error *err);
 /* Records the mount point, and the options of a source if it is writable. */
 void zc_staging_record(const struct zc_daemon *d, const struct zc_daemon_source *s);
+/* Records the origin of the files that remain after zc_stage_stop. */
+void zc_staging_settle(const struct zc_daemon *d);
 /* Removes the options of a source that was removed and has left no files. */
 void zc_staging_forget(struct zc_daemon *d, const struct zc_daemon_source *s);
 

@@ -16,6 +16,7 @@ static void unsent_dir_free(struct zc_unsent_dir *dir)
     free(dir->path);
     free(dir->mountpoint);
     json_decref(dir->files);
+    json_decref(dir->renames);
 }
 
 void zc_unsent_free(struct zc_unsent *all)
@@ -32,15 +33,64 @@ bool zc_unsent_is_dir(const char *path)
     return instance != NULL;
 }
 
+static void unsent_check_options(struct zc_unsent_dir *dir, const struct zc_staged_info *file)
+{
+    enum zc_origin origin = zc_staging_options(dir->path, file->source, file->credentials, NULL);
+    dir->lacks_options |= origin == ZC_ORIGIN_MISSING;
+    dir->mixed_options |= origin == ZC_ORIGIN_MIXED;
+}
+
 static int unsent_add_file(void *user, const struct zc_staged_info *file)
 {
     struct zc_unsent_dir *dir = user;
-    dir->lacks_options =
-        dir->lacks_options || !zc_staging_options(dir->path, file->source, file->credentials, NULL);
+    unsent_check_options(dir, file);
     json_t *row = zc_staged_json(file);
-    json_object_set_new(row, "confirmed", json_boolean(file->confirmed));
+    json_object_set_new(row, "since_ns", json_integer(file->since_ns));
+    json_object_set_new(row, "confirmed", json_boolean(file->confirmed && !file->lost));
+    json_object_set_new(row, "uploadable",
+                        json_boolean((file->confirmed || file->finished) && !file->lost));
     json_object_set_new(row, "incomplete", json_boolean(file->fragment));
+    json_object_set_new(row, "lost", json_boolean(file->lost));
     return json_array_append_new(dir->files, row) < 0 ? -ENOMEM : 0;
+}
+
+static int unsent_add_rename(void *user, const struct zc_staged_info *move)
+{
+    struct zc_unsent_dir *dir = user;
+    unsent_check_options(dir, move);
+    json_t *row =
+        json_pack("{s:s s:o s:o s:o}", "id", move->id, "source", zc_json_string(move->source),
+                  "path", zc_json_string(move->path), "to", zc_json_string(move->to));
+    return json_array_append_new(dir->renames, row) < 0 ? -ENOMEM : 0;
+}
+
+static json_int_t unsent_since_ns(const json_t *file)
+{
+    return json_integer_value(json_object_get(file, "since_ns"));
+}
+
+/* Of the uploadable files of one path, a failed save stays uploadable only if it is the newest.
+ * Recovery itself chooses among confirmed files. */
+static int unsent_exclude_older_saves(json_t *files)
+{
+    json_auto_t *newest = json_object();
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        json_t *file = json_array_get(files, i);
+        if (!zc_json_flag(file, "uploadable"))
+            continue;
+        zc_autofree char *key =
+            zc_text_format("%s\n%s", zc_json_text(file, "source"), zc_json_text(file, "path"));
+        if (!key)
+            return -ENOMEM;
+        json_t *older = json_object_get(newest, key);
+        if (older && unsent_since_ns(file) < unsent_since_ns(older))
+            older = file;
+        else if (json_object_set(newest, key, file) < 0)
+            return -ENOMEM;
+        if (older && !zc_json_flag(older, "confirmed"))
+            json_object_set_new(older, "uploadable", json_false());
+    }
+    return 0;
 }
 
 static bool unsent_is_in_use(const char *dir)
@@ -58,10 +108,15 @@ static int unsent_load(const char *path, struct zc_unsent_dir *dir)
                                   .mountpoint = zc_staging_mountpoint(path),
                                   .owner = st.st_uid,
                                   .in_use = unsent_is_in_use(path),
-                                  .files = json_array()};
-    if (!dir->path || !dir->files)
+                                  .files = json_array(),
+                                  .renames = json_array()};
+    if (!dir->path || !dir->files || !dir->renames)
         return -ENOMEM;
     int r = zc_stage_inspect(path, unsent_add_file, dir);
+    if (r == 0)
+        r = unsent_exclude_older_saves(dir->files);
+    if (r == 0)
+        r = zc_stage_inspect_moves(path, unsent_add_rename, dir);
     return r < 0 ? r : zc_stage_count_unreadable(path, &dir->unreadable);
 }
 
@@ -73,7 +128,8 @@ int zc_unsent_read(const char *path, struct zc_unsent *all, struct zc_error *err
     }
     struct zc_unsent_dir dir = {0};
     int r = unsent_load(path, &dir);
-    bool listed = r == 0 && (dir.in_use || dir.unreadable || json_array_size(dir.files));
+    bool listed = r == 0 && (dir.in_use || dir.unreadable || json_array_size(dir.files) ||
+                             json_array_size(dir.renames));
     if (listed && !zc_resize(all->dirs, all->n + 1))
         r = -ENOMEM;
     if (listed && r == 0)

@@ -22,10 +22,16 @@ struct zc_unsent_dir {
     uid_t owner;
     bool in_use;        /* a writable daemon has it, and may have further files without a record */
     bool lacks_options; /* the options of some file's source are not recorded */
-    size_t unreadable;  /* files whose recovery record is damaged, or from a later release */
-    /* The files, as the control socket lists them. They also have "confirmed" if they are uploaded
-     * without a retry, and "incomplete" if their writer did not finish them. */
+    bool mixed_options; /* mounts with different options have left files of one source */
+    bool served;        /* for the caller: a daemon that has listed the files has the directory */
+    size_t unreadable;  /* recovery records that are damaged, or from a later release */
+    /* The files, as the control socket lists them. They also have "since_ns", and these flags:
+     *   confirmed    a mount uploads the file without a retry
+     *   uploadable   zc_unsent_upload without IDs uploads it
+     *   incomplete   its writer is known not to have finished it
+     *   lost         some of its bytes were only in an unfinished upload */
     json_t *files;
+    json_t *renames; /* unfinished directory renames, with "id", "source", "path" and "to" */
 };
 
 struct zc_unsent {
@@ -38,7 +44,7 @@ void zc_unsent_free(struct zc_unsent *all);
 /* Returns true if the path has the name of a staging directory. */
 bool zc_unsent_is_dir(const char *path);
 /* Adds one staging directory to `all`, unless it is listed already, or is neither in use nor has
- * files. Returns 0, or a negative errno with a message. */
+ * records. Returns 0, or a negative errno with a message. */
 int zc_unsent_read(const char *dir, struct zc_unsent *all, struct zc_error *err);
 /* Adds the staging directories of a cache directory that belong to the user `owner`. It continues
  * after a failure, and returns the last error. */
@@ -59,7 +65,8 @@ struct zc_unsent_request {
     void *user;
 };
 
-/* Uploads the confirmed files as the next mount would, and retries the files with the given IDs.
+/* Finishes the renames and uploads the confirmed files, as the next mount would. It then retries the
+ * files with the given IDs, oldest first. Without IDs, it treats all uploadable files as confirmed.
  * Returns 0, or a negative errno with a message if nothing was attempted. */
 int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err);
 /* Discards the files with the given IDs, without a request to a store. Returns the same. */

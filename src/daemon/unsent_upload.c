@@ -23,7 +23,7 @@
 struct upload_group {
     char *identity;
     char *credentials; /* NULL if the records name none */
-    json_t *ids;       /* maps each file's ID to whether it is confirmed */
+    json_t *ids;       /* maps the ID of each file and rename to whether recovery resumes it */
 };
 
 struct upload_groups {
@@ -67,22 +67,70 @@ static int groups_add(void *user, const struct zc_staged_info *file)
     const struct upload_group *group = &all->at[i];
     if (!group->identity || (file->credentials && !group->credentials))
         return -ENOMEM;
-    return json_object_set_new(group->ids, file->id, json_boolean(file->confirmed)) < 0 ? -ENOMEM
-                                                                                        : 0;
+    bool resumes = file->to || (file->confirmed && !file->lost);
+    return json_object_set_new(group->ids, file->id, json_boolean(resumes)) < 0 ? -ENOMEM : 0;
+}
+
+/* The files that a request uploads although recovery alone would not, oldest first. */
+struct upload_choice {
+    const json_t **files; /* rows of zc_unsent_dir.files */
+    size_t n;
+};
+
+static void choice_free(struct upload_choice *choice)
+{
+    free(choice->files);
+}
+
+static int choice_order(const void *a, const void *b)
+{
+    json_int_t x = json_integer_value(json_object_get(*(const json_t *const *)a, "since_ns"));
+    json_int_t y = json_integer_value(json_object_get(*(const json_t *const *)b, "since_ns"));
+    return (x > y) - (x < y);
+}
+
+static bool choice_includes(const json_t *file, char *const *ids)
+{
+    if (!*ids)
+        return zc_json_flag(file, "uploadable") && !zc_json_flag(file, "confirmed");
+    while (*ids && !zc_json_is(file, "id", *ids))
+        ids++;
+    return *ids && !zc_json_flag(file, "lost");
+}
+
+static int choice_make(const json_t *files, char *const *ids, struct upload_choice *out)
+{
+    out->files = calloc(json_array_size(files) + 1, sizeof(json_t *));
+    if (!out->files)
+        return -ENOMEM;
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        if (choice_includes(json_array_get(files, i), ids))
+            out->files[out->n++] = json_array_get(files, i);
+    }
+    qsort(out->files, out->n, sizeof(json_t *), choice_order);
+    return 0;
+}
+
+/* Returns the ID of the chosen file `i` if it belongs to the group, and otherwise NULL. */
+static const char *choice_id(const struct upload_choice *choice, size_t i,
+                             const struct upload_group *group)
+{
+    const char *id = zc_json_text(choice->files[i], "id");
+    return json_object_get(group->ids, id) ? id : NULL;
 }
 
 /* A source that the request does not need may be unreachable, and is left alone. */
-static bool group_is_needed(const struct upload_group *group, char *const *ids)
+static bool group_is_needed(const struct upload_group *group, const struct upload_choice *choice)
 {
     const char *id;
-    const json_t *confirmed;
-    for (; *ids; ids++) {
-        if (json_object_get(group->ids, *ids))
+    const json_t *resumes;
+    for (size_t i = 0; i < choice->n; i++) {
+        if (choice_id(choice, i, group))
             return true;
     }
-    json_object_foreach(group->ids, id, confirmed)
+    json_object_foreach(group->ids, id, resumes)
     {
-        if (json_is_true(confirmed))
+        if (json_is_true(resumes))
             return true;
     }
     return false;
@@ -182,7 +230,13 @@ static int plan_add_group(struct zc_plan *p, const struct zc_unsent_request *req
     if (r < 0)
         return r;
     struct zc_plan_source *s = p->s[0];
-    bool recorded = zc_staging_options(req->dir, group->identity, group->credentials, &options);
+    enum zc_origin origin =
+        zc_staging_options(req->dir, group->identity, group->credentials, &options);
+    bool recorded = origin == ZC_ORIGIN_RECORDED;
+    if (origin == ZC_ORIGIN_MIXED && !req->options)
+        return zc_error_set(err, -EINVAL,
+                            "mounts with different options have left these files: name the options "
+                            "for the upload, as in -o sse=aws:kms, or give -o writable for none");
     if (!recorded && group->credentials)
         credentials_split(s->src.kind, group->credentials, &options);
     else if (!recorded && p->o.cache_scope && !req->options && s->src.kind->options)
@@ -213,9 +267,9 @@ static void upload_daemon_stop(struct upload_daemon *u)
     free(u->cache_dir);
 }
 
-/* Starts a daemon on the staging directory, with the source of `group`, or none if that is NULL. */
-static int upload_daemon_start(struct upload_daemon *u, const struct zc_unsent_request *req,
-                               const struct upload_group *group, struct zc_error *err)
+/* Configures a daemon for the staging directory, with the source of `group`, which may be NULL. */
+static int upload_daemon_configure(struct upload_daemon *u, const struct zc_unsent_request *req,
+                                   const struct upload_group *group, struct zc_error *err)
 {
     struct zc_plan *p = &u->plan;
     zc_plan_init(p);
@@ -241,27 +295,47 @@ static int upload_daemon_start(struct upload_daemon *u, const struct zc_unsent_r
         .server = true,
         .cache_dir = u->cache_dir,
         .resume = {req->dir, group ? group->identity : NULL, group ? group->credentials : NULL}};
-    return zc_embedded_start(&u->config, &u->embedded, err);
+    return 0;
+}
+
+/* Lets recovery upload the chosen failed saves, which then replace only their base versions. */
+static int upload_confirm(const struct zc_unsent_request *req, const struct upload_group *group,
+                          const struct upload_choice *choice, struct zc_error *err)
+{
+    for (size_t i = 0; i < choice->n; i++) {
+        const char *id = choice_id(choice, i, group);
+        int r = id ? zc_stage_confirm(req->dir, id) : 0;
+        if (r < 0)
+            return zc_error_set(err, r, "cannot update %s/%s.rec: %s", req->dir, id, strerror(-r));
+    }
+    return 0;
 }
 
 /* Stopping the daemon waits for the uploads of the confirmed files. */
-static void upload_group(const struct zc_unsent_request *req, const struct upload_group *group)
+static void upload_group(const struct zc_unsent_request *req, const struct upload_group *group,
+                         const struct upload_choice *choice)
 {
     __attribute__((cleanup(upload_daemon_stop))) struct upload_daemon u = {0};
     struct zc_error err = {0};
-    if (upload_daemon_start(&u, req, group, &err) < 0) {
+    bool overwrites = *req->ids != NULL;
+    if (upload_daemon_configure(&u, req, group, &err) < 0 ||
+        (!overwrites && upload_confirm(req, group, choice, &err) < 0) ||
+        zc_embedded_start(&u.config, &u.embedded, &err) < 0) {
         zc_error_prefix(&err, "cannot upload to %.300s", group->identity);
         req->failed(req->user, err.text);
         return;
     }
-    for (char *const *id = req->ids; *id; id++) {
+    if (zc_stage_abandoned_moves(u.embedded.stage))
+        req->failed(req->user, "a rename was abandoned, and its directory keeps the old name");
+    for (size_t i = 0; overwrites && i < choice->n; i++) {
         json_auto_t *replaced = NULL;
-        if (!json_object_get(group->ids, *id))
+        const char *id = choice_id(choice, i, group);
+        if (!id)
             continue;
-        if (zc_daemon_staged_retry(u.embedded.daemon, *id, &replaced, &err) < 0)
+        if (zc_daemon_staged_retry(u.embedded.daemon, id, &replaced, &err) < 0)
             req->failed(req->user, err.text);
         else if (replaced)
-            req->replaced(req->user, *id, replaced);
+            req->replaced(req->user, id, replaced);
     }
 }
 
@@ -301,10 +375,18 @@ int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err)
 {
     zc_autostaging struct zc_staging_lock lock = {0};
     __attribute__((cleanup(groups_free))) struct upload_groups groups = {0};
+    __attribute__((cleanup(choice_free))) struct upload_choice choice = {0};
+    zc_autounsent struct zc_unsent listed = {0};
     int r = request_lock(req->dir, &lock, err);
+    if (r == 0)
+        r = zc_unsent_read(req->dir, &listed, err);
     if (r < 0)
         return r;
     r = zc_stage_inspect(req->dir, groups_add, &groups);
+    if (r == 0)
+        r = zc_stage_inspect_moves(req->dir, groups_add, &groups);
+    if (r == 0)
+        r = choice_make(listed.n ? listed.dirs[0].files : NULL, req->ids, &choice);
     if (r < 0)
         return zc_error_set(err, r, "cannot read the staged files in %s: %s", req->dir,
                             strerror(-r));
@@ -313,8 +395,8 @@ int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err)
             return zc_error_set(err, -ENOENT, ZC_STAGED_UNKNOWN_ID, *id);
     }
     for (size_t i = 0; i < groups.n; i++) {
-        if (group_is_needed(&groups.at[i], req->ids))
-            upload_group(req, &groups.at[i]);
+        if (group_is_needed(&groups.at[i], &choice))
+            upload_group(req, &groups.at[i], &choice);
     }
     return 0;
 }
@@ -326,7 +408,9 @@ int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err)
     if (r < 0)
         return r;
     __attribute__((cleanup(upload_daemon_stop))) struct upload_daemon u = {0};
-    r = upload_daemon_start(&u, req, NULL, err);
+    r = upload_daemon_configure(&u, req, NULL, err);
+    if (r == 0)
+        r = zc_embedded_start(&u.config, &u.embedded, err);
     for (char *const *id = req->ids; *id && r == 0; id++) {
         struct zc_error why = {0};
         if (zc_daemon_staged_drop(u.embedded.daemon, *id, &why) < 0)

@@ -415,7 +415,7 @@ struct zc_cache_stats {
     bool adopted;       /* the cache is kept because an earlier mount asked for that */
     /* PID of another daemon that uses this source's primary cache directory; 0 if this daemon
      * does */
-    long primary_pid;
+    long primary_pid; /* -1: a `zcache staged` command holds that directory */
     const char *dir;
 };
 extern const struct zc_stat_table zc_cache_stat_table;

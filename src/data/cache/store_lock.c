@@ -31,6 +31,7 @@
 #include <sys/file.h>
 
 #define STORE_LEGACY_CHUNK (4 * ZC_MIB) /* assumed if the lock file names no chunk size */
+#define STORE_COMMAND_WAIT_NS (2 * ZC_NS_PER_S)
 
 /* Returns true if `name` in `dir` still refers to the open file or directory. */
 static bool store_is_named(int dir, const char *name, int dir_fd)
@@ -40,16 +41,30 @@ static bool store_is_named(int dir, const char *name, int dir_fd)
            a.st_ino == b.st_ino && a.st_dev == b.st_dev;
 }
 
+/* Returns true if a `zcache staged` command has the instance. It also locks the staging directory,
+ * and leaves the text of the last daemon in the lock file. */
+static bool store_is_held_by_command(int dir, const char *name)
+{
+    char staging[STORE_DIR_NAME_MAX + 8];
+    snprintf(staging, sizeof(staging), "%s.staged", name);
+    zc_autoclose int fd = cache_dir_open(dir, staging);
+    return fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
+}
+
 /* Like marker_lock, but waits for a daemon that is shutting down, until the directory is unlocked
- * or removed or the deadline passes. */
+ * or removed or the deadline passes. It waits only briefly for a command, which may upload for
+ * hours. */
 static int store_lock_wait(int dir, const char *name, int dir_fd, int fd, int64_t until)
 {
     struct marker m;
     bool waited = false;
+    int64_t command_until = zc_now_ns() + STORE_COMMAND_WAIT_NS;
     int r;
     while ((r = marker_lock(dir_fd, fd)) == -EWOULDBLOCK && marker_read(fd, &m) && m.ending) {
         if (!store_is_named(dir, name, dir_fd))
             return 0;
+        if (zc_now_ns() >= command_until && store_is_held_by_command(dir, name))
+            break;
         if (zc_now_ns() >= until) {
             zc_warn("the daemon of the cache %s has not released it yet", name);
             break;
@@ -100,6 +115,8 @@ static int store_try(struct store *s, const struct zc_cache_config *cfg, const c
     if (lock < 0)
         return store_clear_place(s, name, errno);
     int r = store_lock_wait(s->parent, name, dir_fd, lock, until);
+    if (r == -EWOULDBLOCK && s->primary_pid == 0 && store_is_held_by_command(s->parent, name))
+        s->primary_pid = -1;
     if (r == -EWOULDBLOCK && marker_read(lock, &m) && s->primary_pid == 0)
         s->primary_pid = m.pid;
     if (r != 1)

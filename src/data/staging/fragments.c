@@ -248,6 +248,28 @@ static void fragment_check(struct zc_staged *f, const struct zc_stage_source *sr
         fragment_add_note(f, DIRECTORY_SEEN);
 }
 
+/* Keeps commands from offering the upload of an earlier mount's failed save, once the store has a
+ * later one. */
+static void failed_save_check(struct zc_staged *f, const struct zc_stage_source *src,
+                              int64_t deadline_ns)
+{
+    struct comparison c;
+    pthread_mutex_lock(&f->lock);
+    bool begun = f->inherited && file_is_finished(f) && f->source && (!src || f->source == src) &&
+                 comparison_begin(&c, f, deadline_ns);
+    pthread_mutex_unlock(&f->lock);
+    if (!begun)
+        return;
+    bool outdated = comparison_look(&c) == 0 && comparison_found_later_save(&c);
+    comparison_end(&c);
+    if (!outdated)
+        return;
+    pthread_mutex_lock(&f->lock);
+    f->record.finished = false;
+    pthread_mutex_unlock(&f->lock);
+    file_record(f, false);
+}
+
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)
 {
     if (!s->cfg.fragment_check_ns)
@@ -256,6 +278,8 @@ void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src)
     int64_t deadline_ns = zc_now_ns() + FRAGMENTS_WAIT_NS;
     for (size_t i = 0; i < all.n && zc_now_ns() < deadline_ns; i++)
         fragment_check(all.at[i], src, deadline_ns);
+    for (size_t i = 0; i < all.n && zc_now_ns() < deadline_ns; i++)
+        failed_save_check(all.at[i], src, deadline_ns);
 }
 
 int file_find_target(struct zc_staged *f, struct zc_attr *stored)

@@ -32,8 +32,8 @@ bool fragment_is_current(const struct zc_staged *f);
 void fragments_watch(struct zc_staged *f);
 /* Supersedes the fragments that this uploaded file succeeds. */
 void fragments_note_upload(struct zc_staged *uploaded);
-/* Compares the fragments of a source, or of all if it is NULL, with the store. Blocks for at most a
- * few seconds. */
+/* Compares the fragments and inherited failed saves of a source, or of all if it is NULL, with the
+ * store. Blocks for at most a few seconds. */
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src);
 
 #endif

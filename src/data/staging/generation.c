@@ -236,12 +236,13 @@ static bool generation_covers(const struct zc_staged *f, uint64_t off)
            (off < f->seal.size || file_awaits_comparison(f));
 }
 
-/* Updates the recovery record if the next mount would take the modified file for confirmed. */
+/* Updates the recovery record if the next mount would take the modified file for confirmed, or a
+ * command would take it for finished. */
 static int generation_update_record(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
     bool bounds = (file_is_confirmed(f) || file_has_seal(f)) && !f->record.bounded;
-    bool outdated = f->record.safe;
+    bool outdated = f->record.safe || f->record.finished;
     if (f->seal.promise != PROMISE_NONE && file_verdict(f, EVENT_CRASH) == VERDICT_PUBLISH)
         outdated = bounds;
     f->record.bounded |= bounds;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Inspection of a staging directory by commands. It only reads the recovery records, so it works
+/* Access to a staging directory by commands. Inspection only reads the recovery records, so it works
  * whether or not a mount is using the directory. */
 #include "data/staging/fragments.h"
 #include "data/staging/record.h"
@@ -35,6 +35,14 @@ static bool inspect_is_fragment(const struct stage_record *r)
            (!r->error || strncmp(r->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) == 0);
 }
 
+/* An error alone does not show that the writer has finished: it may have continued after an fsync. */
+static bool inspect_is_finished(int dir, const char *id, const struct stage_record *r,
+                                const struct stat *data)
+{
+    return r->finished && r->sealed == (uint64_t)data->st_size &&
+           (r->synced || !stagedir_predates_boot(stagedir_record_time(dir, id)));
+}
+
 static int inspect_record(void *user, const char *id, const struct stage_record *r)
 {
     const struct left *l = user;
@@ -57,6 +65,8 @@ static int inspect_record(void *user, const char *id, const struct stage_record 
                                      .nonresident = inspect_nonresident(r),
                                      .since_ns = r->since_ns,
                                      .confirmed = r->safe,
+                                     .finished = inspect_is_finished(l->dir, id, r, &st),
+                                     .lost = r->away && strchr(r->away, SPAN_UPLOAD),
                                      .fragment = inspect_is_fragment(r),
                                      .superseded = fragment_is_superseded(r->error),
                                      .error = r->error ? r->error : ""};
@@ -85,6 +95,34 @@ int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_stag
     return r == 0 ? legacy_each_record(fd, inspect_record, &l) : r;
 }
 
+static int inspect_move(void *user, const char *id, const char *suffix)
+{
+    const struct left *l = user;
+    struct stage_record record = {0};
+    int r = 0;
+    if (strcmp(suffix, "move") == 0 && stagedir_read_record(l->dir, id, suffix, &record) == 0 &&
+        record.to)
+        r = l->fn(l->user, &(struct zc_staged_info){.id = id,
+                                                    .source = record.source,
+                                                    .credentials = record.credentials,
+                                                    .path = record.path,
+                                                    .to = record.to,
+                                                    .inherited = true,
+                                                    .error = ""});
+    stage_record_free(&record);
+    return r;
+}
+
+int zc_stage_inspect_moves(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
+                           void *user)
+{
+    zc_autoclose int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct left l = {.dir = fd, .path = dir, .fn = fn, .user = user};
+    if (fd < 0)
+        return errno == ENOENT ? 0 : -errno;
+    return stagedir_each(fd, inspect_move, &l);
+}
+
 struct unreadable {
     int dir;
     size_t n;
@@ -94,8 +132,11 @@ static int inspect_count_unreadable(void *user, const char *id, const char *suff
 {
     struct unreadable *count = user;
     struct stage_record record = {0};
-    int r = strcmp(suffix, "rec") == 0 ? stagedir_read_record(count->dir, id, suffix, &record) : 0;
-    count->n += r < 0 && r != -ENOENT && stagedir_has(count->dir, id, "data");
+    bool move = strcmp(suffix, "move") == 0;
+    int r = move || strcmp(suffix, "rec") == 0
+                ? stagedir_read_record(count->dir, id, suffix, &record)
+                : 0;
+    count->n += r < 0 && r != -ENOENT && (move || stagedir_has(count->dir, id, "data"));
     stage_record_free(&record);
     return 0;
 }
@@ -109,5 +150,26 @@ int zc_stage_count_unreadable(const char *dir, size_t *out)
     int r = fd < 0 ? 0 : stagedir_each(fd, inspect_count_unreadable, &count);
     if (r == 0)
         *out = count.n;
+    return r;
+}
+
+int zc_stage_confirm(const char *dir, const char *id)
+{
+    struct stage_record record = {0};
+    struct stat st;
+    zc_autoclose int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    zc_autoclose int data = fd < 0 ? -errno : stagedir_open(fd, id);
+    if (data < 0)
+        return data;
+    if (fstat(data, &st) < 0)
+        return -errno;
+    int r = stagedir_read_record(fd, id, "rec", &record);
+    if (r == 0 && !inspect_is_finished(fd, id, &record, &st))
+        r = -ESTALE;
+    record.safe = true;
+    record.finished = false;
+    if (r == 0)
+        r = stagedir_write_record(fd, id, &record, record.synced);
+    stage_record_free(&record);
     return r;
 }

@@ -94,6 +94,7 @@ struct zc_stage {
     struct zc_list invalid_files;   /* those that zc_staged_invalidate has marked */
     _Atomic bool has_invalid_files; /* false only if that list is empty */
     struct zc_list moves;           /* struct stage_move: renames that wait to be resumed */
+    _Atomic unsigned abandoned_moves;
     int dirfd;                      /* the staging directory; -1 until it is needed */
     _Atomic unsigned requests;      /* number of in-flight requests */
     _Atomic unsigned space_waiters; /* writers that wait for cache space */
@@ -171,6 +172,7 @@ struct staged_record {
     uint64_t synced_change; /* the last sealed change that is known to be durable */
     bool safe;              /* the record on disk may say that the file is confirmed */
     bool bounded;           /* the record has the sealed size, because the file may be longer */
+    bool finished;          /* the record on disk may say so (stage_record.finished) */
     int64_t written_ns;     /* for an inherited file: when the record was written */
 };
 
@@ -362,6 +364,8 @@ void file_delist(struct zc_staged *f);
  * unsent. With `sync`, the caller has synced the data, and the record is durable on return.
  * Returns 0 or negative errno. */
 int file_record(struct zc_staged *f, bool sync);
+/* Returns true if the recovery record is to say `finished` (record.h). Under the lock. */
+bool file_is_finished(const struct zc_staged *f);
 /* Drops a reference to a turn, which may be NULL. */
 void turn_unref(struct stage_turn *turn);
 /* Keep and release a previous save and its descriptor. Both accept NULL. */

@@ -304,6 +304,17 @@ static const struct stage_upload *file_upload(const struct zc_staged *f)
     return NULL;
 }
 
+bool file_is_finished(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (f->writers || f->rename.old_path)
+        return false;
+    if (f->inherited)
+        return f->record.finished;
+    return f->state == STAGED_LIVE && f->error && file_has_seal(f) &&
+           f->seal.change == f->change.last && f->working.phase != PHASE_ABANDONED;
+}
+
 /* Builds the recovery record for the file's current state. publishes: the next mount is to upload
  * the file. */
 static struct stage_record file_state(const struct zc_staged *f, bool publishes)
@@ -325,7 +336,8 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .changes = f->precondition.kind == PRECONDITION_MODIFY,
         .safe = publishes,
         .bounded = publishes && f->record.bounded,
-        .sealed = f->seal.size,
+        .finished = !publishes && file_is_finished(f),
+        .sealed = publishes ? f->seal.size : f->size,
         .ordered = order_is_renamed(f->order),
         .kept = f->overwrite.kept,
         .mark = copy(f->mark),
@@ -381,12 +393,13 @@ int file_record(struct zc_staged *f, bool sync)
     if (has)
         r = file_state(f, verdict == VERDICT_PUBLISH);
     f->record.safe |= r.safe;
+    f->record.finished |= r.finished;
     pthread_mutex_unlock(&f->lock);
     if (has) {
         if (sync)
             f->record.synced_change = sealed;
         f->record.synced = sync || f->record.synced;
-        r.synced = f->record.synced && (!r.safe || file_sync_seal(f, sealed));
+        r.synced = f->record.synced && (!(r.safe || r.finished) || file_sync_seal(f, sealed));
         e = r.source && r.path && r.mark && !r.credentials == !f->credentials &&
                     !r.version == !r.away
                 ? stagedir_write_record(f->stage->dirfd, f->id, &r, f->record.synced)
@@ -399,6 +412,7 @@ int file_record(struct zc_staged *f, bool sync)
                 f->stage->dir, f->id, strerror(-e), r.path ? r.path : "a file");
     pthread_mutex_lock(&f->lock);
     f->record.safe = e < 0 ? f->record.safe : r.safe;
+    f->record.finished &= e < 0 || r.finished;
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->record.lock);
     stage_record_free(&r);

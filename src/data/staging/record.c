@@ -65,7 +65,7 @@ int stage_record_encode(const struct stage_record *r, struct zc_buf *out)
     encode_flag(out, "exclusive", r->exclusive);
     encode_flag(out, "changes", r->changes);
     encode_flag(out, "safe", r->safe);
-    encode_number(out, "sealed", r->bounded, (int64_t)r->sealed);
+    encode_number(out, "sealed", r->bounded || r->finished, (int64_t)r->sealed);
     encode_flag(out, "synced", r->synced);
     encode_text(out, "mark", r->mark);
     encode_text(out, "base", r->base);
@@ -268,6 +268,8 @@ int stage_record_decode(const char *p, size_t n, struct stage_record *out)
          (r.base && strlen(r.base) > ZC_VERSION_MAX) ||
          (r.mark && strlen(r.mark) != ZC_MARK_BYTES - 1) || (r.to && !path_is_good(r.to))))
         e = -EBADMSG;
+    r.finished = r.bounded && !r.safe;
+    r.bounded = r.bounded && r.safe;
     if (e < 0)
         stage_record_free(&r);
     else

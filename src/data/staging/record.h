@@ -40,6 +40,9 @@ struct stage_record {
     bool changes;      /* the file was modified in place, and may replace only `base` */
     bool safe;         /* close or fsync confirmed the bytes, so the next mount uploads them */
     bool bounded;      /* only the first `sealed` bytes are confirmed */
+    /* The writer has closed the file at `sealed` bytes, that save has failed, and no later save is
+     * known. It is encoded as `sealed` without `safe`, which earlier releases accept and ignore. */
+    bool finished;
     uint64_t sealed;
     bool synced;       /* the bytes are durable across a power failure */
     bool ordered;      /* the file got its path from a deferred rename (order.c) */
@@ -82,6 +85,8 @@ int stagedir_read_record(int dir, const char *id, const char *suffix, struct sta
 int stagedir_read_credentials(int dir, const char *id, char **out);
 /* Returns the modification time of a file's record, since the epoch; 0 if there is no record. */
 int64_t stagedir_record_time(int dir, const char *id);
+/* Returns true if the system has rebooted since this time of a record. */
+bool stagedir_predates_boot(int64_t written_ns);
 /* Removes the file ID.SUFFIX, and with a record its ID.cred, ID.ord and ID.kept, if they exist. */
 int stagedir_remove(int dir, const char *id, const char *suffix);
 /* Calls fn for each file named ID.SUFFIX. Stops at a non-zero result and returns it. */

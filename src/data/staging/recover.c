@@ -143,8 +143,14 @@ void zc_stage_resume_moves(struct zc_stage *s, struct zc_stage_source *src, zc_s
         int r = fn(user, m->r.path, m->r.to, zc_stage_move_mark(m));
         if (r == 0)
             move_follow(s, &m->r);
+        atomic_fetch_add(&s->abandoned_moves, r > 0);
         zc_stage_move_end(s, m, r >= 0);
     }
+}
+
+unsigned zc_stage_abandoned_moves(const struct zc_stage *s)
+{
+    return atomic_load(&s->abandoned_moves);
 }
 
 /* ------------------------------------------------------------------ files */
@@ -153,9 +159,7 @@ void zc_stage_resume_moves(struct zc_stage *s, struct zc_stage_source *src, zc_s
  * the record was written, and the data was never synced. */
 static bool recover_is_torn(const struct zc_staged *f)
 {
-    struct timespec up;
-    clock_gettime(CLOCK_BOOTTIME, &up);
-    return !f->record.synced && f->record.written_ns < zc_wall_ns() - up.tv_sec * ZC_NS_PER_S;
+    return !f->record.synced && stagedir_predates_boot(f->record.written_ns);
 }
 
 static void recover_upload(struct zc_staged *f, struct stage_record *r)
@@ -173,6 +177,7 @@ static void recover_seal(struct zc_staged *f, const struct stage_record *r)
 {
     f->record.safe = r->safe;
     f->record.bounded = r->bounded;
+    f->record.finished = r->finished && r->sealed == f->size && !recover_is_torn(f);
     f->working.phase = r->safe ? PHASE_WRITTEN : PHASE_ABANDONED;
     if (!r->safe)
         return;

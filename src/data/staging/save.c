@@ -75,6 +75,7 @@ void zc_staged_close(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     bool last = --f->writers == 0;
     staged_released(f);
+    f->record.outdated |= f->record.exists && file_is_finished(f);
     pthread_mutex_unlock(&f->lock);
     if (!last)
         return;

@@ -364,7 +364,8 @@ void zc_stage_free(struct zc_stage *s)
     zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f))
             stagedir_remove(s->dirfd, f->id, "data");
-        else if (file_is_confirmed(f) && f->fd >= 0 && !f->record.synced && fsync(f->fd) == 0)
+        else if ((file_is_confirmed(f) || f->record.finished) && f->fd >= 0 && !f->record.synced &&
+                 fsync(f->fd) == 0)
             /* The system may shut down before the next mount, which distrusts unsynced files. */
             file_record(f, true);
         zc_staged_unref(f);

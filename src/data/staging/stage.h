@@ -405,8 +405,12 @@ struct zc_staged_info {
     bool inherited;       /* an earlier mount left the file behind */
     bool superseded;      /* a fragment that a later change has made obsolete */
     const char *error;    /* error message of the last commit, or "" */
-    /* Set only by zc_stage_inspect: recovery uploads the file; its writer did not finish it. */
-    bool confirmed, fragment;
+    /* The remaining members are set only from recovery records. */
+    bool confirmed; /* recovery uploads the file */
+    bool finished;  /* its writer has closed it, but that save has failed */
+    bool fragment;  /* its writer is known not to have finished it */
+    bool lost;      /* some bytes were only in an unfinished upload, so recovery discards it */
+    const char *to; /* for a directory rename: the new name of `path` */
 };
 /* Calls fn for each file with unsent bytes. Stops at a non-zero result and returns it. */
 int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_staged_info *i),
@@ -416,8 +420,14 @@ int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_stag
  * skips unreadable records. */
 int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                      void *user);
-/* Counts the staging files whose records zc_stage_inspect skips. Returns 0 or negative errno. */
+/* Like zc_stage_inspect, for unfinished directory renames. They have no file, size or time. */
+int zc_stage_inspect_moves(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
+                           void *user);
+/* Counts the records that these two functions skip. Returns 0 or negative errno. */
 int zc_stage_count_unreadable(const char *dir, size_t *out);
+/* Confirms a `finished` file in a staging directory that no stage uses, so that recovery uploads it
+ * unless the store has another version. Returns 0, -ESTALE for any other file, or negative errno. */
+int zc_stage_confirm(const char *dir, const char *id);
 /* Returns true if a staged file at this path is fully uploaded and about to be promoted to the
  * cache, because its last writer has closed it or is closing it. */
 bool zc_stage_is_promoting(struct zc_stage *s, const char *identity, const char *path);
@@ -499,6 +509,8 @@ bool zc_stage_has_moves(struct zc_stage *s, const struct zc_stage_source *src);
 typedef int zc_stage_move_fn(void *user, const char *from, const char *to, const char *mark);
 void zc_stage_resume_moves(struct zc_stage *s, struct zc_stage_source *src, zc_stage_move_fn *fn,
                            void *user);
+/* Returns the number of renames that zc_stage_resume_moves has abandoned. */
+unsigned zc_stage_abandoned_moves(const struct zc_stage *s);
 
 #define ZC_STAGE_STATS(S)                                                                          \
     S(writing, GAUGE, COUNT, "files that are open for writing")                                    \

@@ -159,6 +159,13 @@ int64_t stagedir_record_time(int dir, const char *id)
                : st.st_mtim.tv_sec * ZC_NS_PER_S + st.st_mtim.tv_nsec;
 }
 
+bool stagedir_predates_boot(int64_t written_ns)
+{
+    struct timespec up;
+    clock_gettime(CLOCK_BOOTTIME, &up);
+    return written_ns < zc_wall_ns() - up.tv_sec * ZC_NS_PER_S;
+}
+
 /* ------------------------------------------------------------------ reading the directory */
 
 int stagedir_read_credentials(int dir, const char *id, char **out)

@@ -2,10 +2,12 @@
 """Tests of staged files that no mount has: every command reports them, the reported command uploads them, and a
 repeated mount finds them."""
 
+import contextlib
 import copy
 import fcntl
 import json
 import os
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -41,12 +43,13 @@ class Job:
     def other_point(self):
         return self.zc.place()[0]
 
-    def strand(self, mount, *names, crash=False):
+    def strand(self, mount, *names, crash=False, data=DATA):
         """Saves files while the store refuses them, and ends the mount. Returns the messages of the unmount."""
         self.proxy.fault("denied", 1, 0, "PUT")
         for name in names:
-            subprocess.run(["tee", mount.join(name)], input=DATA, capture_output=True, check=False)
-        wait_for(lambda: all("error" in file and not file["uploading"] for file in self.listing(mount)["files"]))
+            subprocess.run(["tee", mount.join(name)], input=data, capture_output=True, check=False)
+        wait_for(lambda: all("error" in file and not file["uploading"] and not file["writing"]
+                             for file in self.listing(mount)["files"]))
         if crash:
             wait_for(lambda: sum(b"\nerror " in record.read_bytes() for record in self.records()) == len(names))
             mount.kill()
@@ -320,7 +323,8 @@ def test_the_reported_command_replaces_no_file_with_a_fragment_or_an_older_save(
     assert saved.read_bytes() == b"\0half"
     job.zc.ok("staged", "drop", directory, ids["last.pt"])
     job.zc.fails("staged", "retry", directory, ids["last.pt"], words="no staged file has the id", status=1)
-    assert "overwrote 'best.pt'" in succeeds(job.paste(result.stderr)).stderr
+    assert "zcache staged retry" not in result.stderr
+    assert "overwrote 'best.pt'" in succeeds(job.paste(report, ids["best.pt"])).stderr
     assert job.stored() == {"final.pt": DATA, "last.pt": b"good", "best.pt": DATA} and job.records() == []
 
 
@@ -377,18 +381,224 @@ def test_a_cloud_source(zc, cloud):
     assert cloud.bucket.get("final.pt") == DATA
 
 
+# ---------------------------------------------------------------- older and unfinished saves
+
+def test_the_reported_command_uploads_the_newest_failed_save(job):
+    names = ["a.pt", "b.pt", "c.pt"]
+    for data in (b"first", b"second", b"third"):
+        report = job.strand(job.mount("--writable"), *names, data=data)
+    result = succeeds(job.paste(report))
+    assert job.stored() == dict.fromkeys(names, b"third")
+    assert "6 files are possibly" in result.stderr and "zcache staged retry" not in result.stderr
+
+
+@nightly
+def test_named_files_are_uploaded_oldest_first(job):
+    ids = []
+    for data in (b"first", b"second", b"third"):
+        job.strand(job.mount("--writable"), "last.pt", data=data)
+        ids += [record.stem for record in job.records() if record.stem not in ids]
+    job.zc.ok("staged", "retry", job.directory(), *reversed(ids), env=job.server.env())
+    assert job.stored() == {"last.pt": b"third"} and job.records() == []
+
+
+@nightly
+@pytest.mark.parametrize("by", ["mount", "machine"])
+def test_a_failed_save_does_not_replace_a_later_one(job, by):
+    report = job.strand(job.mount("--writable"), "last.pt")
+    if by == "mount":
+        mount = job.mount("--writable")
+        Path(mount, "last.pt").write_bytes(b"later")
+        assert "zcache staged retry" not in job.zc.fails("umount", mount, words="older than another save").stderr
+    else:
+        job.server.client().put_object(Bucket=job.bucket, Key="runs/last.pt", Body=b"later")
+    result = job.paste(report)
+    assert result.returncode == 1 and "zcache staged retry" not in result.stderr
+    assert job.stored() == {"last.pt": b"later"} and len(job.records()) == 1
+
+
+@nightly
+@pytest.mark.parametrize("then", ["waits", "appends", "reopens", "closes"])
+def test_a_refused_file_is_uploaded_only_if_its_writer_has_closed_it(job, then):
+    job.server.client().put_object(Bucket=job.bucket, Key="runs/last.pt", Body=b"good")
+    mount = job.mount("--writable")
+    job.proxy.fault("denied", 1, 0, "PUT")
+    file = open(mount.join("last.pt"), "wb", 0)
+    file.write(b"\0half")
+    with pytest.raises(OSError):
+        os.fsync(file.fileno())
+    wait_for(lambda: any(b"\nerror " in record.read_bytes() for record in job.records()))
+    if then in ("reopens", "closes"):
+        with pytest.raises(OSError):
+            file.close()
+        wait_for(lambda: b"\nsealed " in job.records()[0].read_bytes())
+    if then == "reopens":
+        file = open(mount.join("last.pt"), "ab", 0)
+    if then in ("appends", "reopens"):
+        file.write(b"\0more")
+    mount.kill()
+    with contextlib.suppress(OSError):
+        file.close()
+    report = job.zc.ok("umount", mount, env={"ZCACHE_CACHE_DIR": job.cache}).stderr
+    job.proxy.clear()
+    assert ("zcache staged retry" in report) == (then == "closes")
+    result = job.zc.run("staged", "retry", job.directory(), env=job.server.env())
+    assert (result.returncode, job.stored()["last.pt"]) == ((0, b"\0half") if then == "closes" else (1, b"good"))
+
+
+@nightly
+def test_the_previous_release_reads_the_record_of_a_failed_save(job):
+    old = copy.copy(job.zc)
+    old.binary = release_binary(RELEASE_0_6)
+    job.strand(job.mount("--writable"), "final.pt")
+    mount = job.mount("--writable", zc=old)
+    [file] = job.listing(mount)["files"]
+    assert job.stored() == {}
+    old.ok("staged", "retry", mount, file["id"])
+    old.ok("umount", mount)
+    assert job.stored() == {"final.pt": DATA}
+
+
+@nightly
+def test_a_file_whose_parts_are_lost_is_no_success(job):
+    mount = job.mount("--writable", "--write-back", "--write-timeout", "2s", size="64MiB")
+    job.proxy.fault("denied", 1, 0, "PUT /" + job.bucket + "/runs/small")
+    Path(mount, "small").write_bytes(DATA)
+    file = open(mount.join("large"), "wb", 0)
+    for _ in range(100):
+        file.write(bytes(1 << 20))
+    wait_for(lambda: any(re.search(rb"\naway \S*u", record.read_bytes()) for record in job.records()))
+    mount.kill()
+    with contextlib.suppress(OSError):
+        file.close()
+    report = job.zc.ok("umount", mount, env={"ZCACHE_CACHE_DIR": job.cache}).stderr
+    job.proxy.clear()
+    result = job.paste(report)
+    assert result.returncode == 1 and "'large' was discarded" in result.stderr
+    assert "1 file is lost" in report and "uploads 1 file," in report and job.stored() == {"small": DATA}
+
+
+# ---------------------------------------------------------------- the origin of inherited files
+
+@nightly
+@pytest.mark.parametrize("second", ["idle", "fails", "crashes"])
+def test_a_mount_with_other_options_does_not_relabel_inherited_files(job, second):
+    env = job.profile("ml")
+    job.strand(job.mount("--writable", "--profile", "ml", env=env), "final.pt")
+    other = job.mount("--writable", point=job.other_point())
+    if second == "crashes":
+        other.kill()
+        report = job.zc.ok("umount", other, env={"ZCACHE_CACHE_DIR": job.cache}).stderr
+    else:
+        report = job.strand(other, *["other.pt"] * (second == "fails"))
+    assert (f"an earlier mount at {job.point} has" if second == "idle" else "an earlier mount has") in report
+    assert job.paste(report).returncode == 1 and job.stored() == {}  # the default credentials would work
+    if second == "idle":
+        succeeds(job.paste(report, env=env))
+    else:
+        assert "different options" in report
+        succeeds(job.paste(report, "-o writable"))
+    assert job.stored()["final.pt"] == DATA and job.records() == []
+
+
+# ---------------------------------------------------------------- the check
+
+def test_the_check_names_the_cache_directories_and_refuses_wrong_ones(job):
+    job.strand(job.mount("--writable"), "final.pt")
+    for wrong in (job.cache + "x", job.directory()):
+        assert job.zc.fails("staged", "list", "--check", "--cache-dir", wrong, words="--cache-dir").stdout == ""
+    verdict = job.zc.ok("staged", "list", "--check", "--cache-dir", job.zc.logs).stdout
+    assert f"with the cache directory {job.zc.logs}; no other" in verdict
+
+
+@nightly
+@pytest.mark.parametrize("finish", ["retry", "mount", "taken"])
+def test_an_interrupted_rename_is_reported_and_finished(job, finish):
+    client = job.server.client()
+    for name in "ab":
+        client.put_object(Bucket=job.bucket, Key=f"runs/old/{name}", Body=DATA)
+    first = job.mount("--writable", point=job.other_point())
+    mount = job.mount("--writable")
+    job.proxy.fault("held", 1, 0, f"PUT /{job.bucket}/runs/new/" + ("" if finish == "taken" else "b"))
+    with subprocess.Popen(["mv", mount.join("old"), mount.join("new")], stderr=subprocess.DEVNULL):
+        wait_for(lambda: job.proxy.stats()["faults"])
+        mount.kill()
+    job.zc.ok("umount", mount)
+    job.zc.ok("umount", first)
+    job.proxy.clear()
+    check = ["staged", "list", "--check", "--cache-dir", job.cache]
+    report = job.zc.fails(*check, words="rename", status=1).stdout
+    assert "directory old to new is unfinished" in report and "has all files" not in report
+    if finish == "taken":
+        client.put_object(Bucket=job.bucket, Key="runs/new/c", Body=DATA)
+        assert job.paste(report).returncode == 1 and set(job.stored()) == {"old/a", "old/b", "new/c"}
+        return
+    succeeds(job.paste(report) if finish == "retry" else job.zc.run("umount", job.mount("--writable")))
+    assert {name: data for name, data in job.stored().items() if name != "new/"} == {"new/a": DATA, "new/b": DATA}
+    job.zc.ok(*check)
+
+
+@nightly
+def test_the_check_sees_the_files_behind_a_read_only_mount_of_the_previous_release(job):
+    old = copy.copy(job.zc)
+    old.binary = release_binary(RELEASE_0_6)
+    job.strand(job.mount("--writable"), "final.pt")
+    reader = job.mount(zc=old)
+    assert "has all files" not in job.zc.fails("staged", "list", "--check", reader, words="in use by").stdout
+    job.zc.ok("umount", reader)
+
+
+@nightly
+def test_the_check_of_a_mount_ignores_another_running_mount(job):
+    mount, other = job.mount("--writable"), job.mount("--writable", point=job.other_point())
+    with open(other.join("open"), "wb", 0) as file:
+        file.write(DATA)
+        wait_for(job.records)
+        job.zc.ok("staged", "list", "--check", mount)
+    job.zc.ok("umount", mount, other)
+
+
+@nightly
+def test_a_mount_beside_a_running_upload_says_so(job):
+    job.strand(job.mount("--writable", "--write-back", keep=True), "final.pt")
+    faults = job.proxy.stats()["faults"]
+    job.proxy.fault("held", 1, 0, "PUT")
+    env = {**job.server.env(), "AWS_ENDPOINT_URL": job.proxy.url}
+    with subprocess.Popen([job.zc.binary, "staged", "retry", job.directory()], env={**job.zc.env, **env}) as upload:
+        try:
+            wait_for(lambda: job.proxy.stats()["faults"] > faults)
+            mounted = job.zc.ok("mount", "--cache-dir", job.cache, "--log-directory", job.zc.logs, "--writable",
+                                "--keep-cache", job.source, job.point, env=env)
+            check = job.zc.run("staged", "list", "--check", job.point)
+            job.zc.ok("umount", job.point)
+        finally:
+            job.proxy.clear()
+    assert "a 'zcache staged' command has the cache" in mounted.stderr and "process" not in mounted.stderr
+    assert not any("has not released it" in log.read_text() for log in Path(job.zc.logs).iterdir())
+    assert check.returncode == 1 and "has all files" not in check.stdout
+    assert upload.returncode == 0 and job.stored() == {"final.pt": DATA}
+
+
 # ---------------------------------------------------------------- repeating a mount
 
-@pytest.mark.parametrize("recorded", [True, pytest.param(False, marks=nightly)])
-def test_a_repeated_mount_finds_the_files_of_its_second_instance(job, recorded):
-    first = job.mount("--writable", point=job.other_point())
-    job.strand(job.mount("--writable", "--write-back"), "final.pt")
-    job.zc.ok("umount", first)
+def test_a_repeated_mount_finds_the_files_of_its_second_instance(job):
+    in_another_instance(job)
     assert job.directory().name.endswith("-2.staged")
-    if not recorded:
-        job.forget_origin()
     job.zc.ok("umount", job.mount("--writable", "--write-back"))
     assert job.stored() == {"final.pt": DATA} and os.listdir(job.cache) == []
+
+
+@nightly
+@pytest.mark.parametrize("options", [[], ["--write-back"]])
+def test_a_mount_only_reports_another_instance_of_an_unknown_mount_point(job, options):
+    first = job.mount("--writable", point=job.other_point())
+    job.strand(job.mount("--writable", *options), "final.pt")
+    job.zc.ok("umount", first)
+    job.forget_origin()
+    report = job.zc.ok("umount", job.mount("--writable", point=first.path)).stderr
+    assert job.stored() == {}
+    succeeds(job.paste(report))
+    assert job.stored() == {"final.pt": DATA}
 
 
 @nightly
