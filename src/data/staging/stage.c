@@ -267,7 +267,8 @@ static bool leave_has_commit(struct zc_staged *f)
 
 static bool leave_is_rejected_empty_file(const struct zc_staged *f)
 {
-    return f->state == STAGED_LIVE && f->size == 0 && outcome_is_rejection(f);
+    bool truncates = f->precondition.base.exists && !f->precondition.base.empty;
+    return f->state == STAGED_LIVE && f->size == 0 && !truncates && outcome_is_rejection(f);
 }
 
 /* Returns true if the source has saves to resume, other than empty files that the store has
@@ -399,7 +400,8 @@ void zc_stage_free(struct zc_stage *s)
     zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f))
             stagedir_remove(s->dirfd, f->id, "data");
-        else if (file_is_confirmed(f) && f->fd >= 0 && !f->record.synced && fsync(f->fd) == 0)
+        else if ((file_is_confirmed(f) || f->record.finished) && f->fd >= 0 && !f->record.synced &&
+                 fsync(f->fd) == 0)
             /* The system may shut down before the next mount, which distrusts unsynced files. */
             file_record(f, true);
         zc_staged_unref(f);
