@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of a new user's first steps: installation with pip, the quickstart's demonstration, and the README."""
+"""Tests of a new user's first steps: installation with pip, the quickstart's demonstration, the README and the first
+three pages of the guide."""
 
 import os
 import pathlib
@@ -7,15 +8,16 @@ import re
 import shlex
 import shutil
 import subprocess
-import textwrap
 
 import pytest
+from servers.s3 import free_port
+from support.guides import Guide, code_blocks
+from support.loopback import Nodes
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
 README = pathlib.Path(ROOT, "README.md").read_text()
-EXAMPLES = [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", README, re.M)
-            if re.search(r"^    zcache ", block, re.M)]
+EXAMPLES = [block for block in code_blocks(README, "sh") if re.search(r"^zcache ", block, re.M)]
 TRAIN = """
 import pathlib, sys
 assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"
@@ -54,6 +56,79 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
         assert result.returncode == 0, result.stdout
     assert client.get_object(Bucket="my-bucket", Key="runs/model")["Body"].read() == b"weights"
     assert (home / "labels.csv").read_bytes() == b"labels"
+
+
+@pytest.fixture
+def paste(zc, stores, new_bucket, work, shipped_defaults):
+    """Returns a function that runs the chosen shell blocks of a guide in one shell, and returns their output."""
+    store, home, nodes = stores.get("versitygw"), pathlib.Path(work), Nodes(zc)
+    files = {f"imagenet/train/{kind}/{i}.jpg": os.urandom(1000) for kind in ("cat", "dog") for i in range(100)}
+    bucket = new_bucket(store, files)
+    (home / "hosts").write_text(f"127.0.0.1 localhost\n{nodes.address(1)} node1\n{nodes.address(2)} node2\n")
+    (home / "cache").symlink_to(shipped_defaults)
+    env = {**zc.env, **store.env(), "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}", "no_proxy": "*"}
+
+    def run_blocks(page, omit=(), replace=None):
+        guide = Guide(page, {**(replace or {}), "my-bucket": bucket, "/nvme": "/var/cache"})
+        blocks = [block for block in guide.blocks("commands") if not block.startswith(omit)]
+        script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", "".join(blocks))
+        result = run("unshare", "-m", "bash", "-ec", script, cwd=work, env=env)
+        assert result.returncode == 0, result.stdout
+        return result.stdout
+
+    run_blocks.read = lambda key: store.client().get_object(Bucket=bucket, Key=key)["Body"].read()
+    return run_blocks
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("has_bucket", [True, False], ids=["bucket", "directory"])
+def test_getting_started_works_as_pasted(paste, work, has_bucket):
+    output = paste("getting-started", omit=("scripts/quickstart", "mkdir -p ~/store" if has_bucket else "export AWS"))
+    saved = paste.read("runs/hello.txt") if has_bucket else pathlib.Path(work, "store/runs/hello.txt").read_bytes()
+    assert saved == b"hello\n"
+    status, staged = code_blocks(Guide("getting-started").text, "text")
+    rows = set(re.findall(r"^  \w+(?: \w+)?  ", status, re.M)) - {"  waited  ", "  prefetched  "}  # they follow timing
+    assert len(rows) == 7 and [row for row in rows if row not in output] == [] and staged in output
+
+
+@pytest.mark.needs("root")
+def test_the_commands_on_caching_work_as_pasted(paste):
+    output = paste("caching")
+    assert "warmed 200 files" in output and "/train: complete" in output and "freed 200 files" in output
+    assert "removed" in output, output
+
+
+@pytest.mark.needs("root")
+def test_the_commands_on_training_work_as_pasted(zc, paste, work):
+    """test_examples.py runs the programs."""
+    pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
+    first, second = Nodes(zc).address(1), Nodes(zc).address(2)
+    [mount] = re.findall(r"^zcache mount --join.*\n.*\n", Guide("training").text, re.M)
+    both_nodes = f"""zcache umount /mnt/job; mkdir /mnt/second
+        {mount.replace("/mnt/job", f"--bind {second} --cache-dir /var/cache/second /mnt/second &")}
+        {mount.replace("/mnt/job", f"--bind {first} /mnt/job")}
+        wait $!
+        for _ in $(seq 600); do zcache status --cluster /mnt/job >/dev/null && break; sleep 0.1; done
+    """
+    output = paste("training", omit=("torchrun",), replace={"examples/image_folder.py": "train.py", mount: both_nodes})
+    assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
+
+
+@pytest.mark.needs("root")
+def test_failed_mounts_print_the_messages_of_the_troubleshooting_guide(zc, stores, new_bucket, work):
+    store = stores.get("versitygw")
+    source, env = "s3://" + new_bucket(store), store.env()
+    point, cache = zc.place()
+    mounted = zc.mount(source, server=store).path
+    failures = [([source, point], {"AWS_ENDPOINT_URL": store.url}),
+                (["s3://my-buckit", point], env),
+                (["--endpoint-url", f"http://127.0.0.1:{free_port()}", source, point], env),
+                ([source, work + "/missing"], env),
+                ([source, mounted], env)]
+    section = Guide("troubleshooting").text.partition("## Mounting fails")[2]
+    for (arguments, variables), quoted in zip(failures, re.findall(r"^\| `(.*?)`", section, re.M)):
+        message = zc.fails("mount", "--cache-dir", cache, *arguments, env=variables).stderr
+        assert quoted.removesuffix(" ...").replace("/mnt/data", arguments[-1]) in message
 
 
 @pytest.mark.parametrize("prefix, missing", [
