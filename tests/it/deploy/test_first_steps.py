@@ -27,7 +27,7 @@ if "--output" in sys.argv:
 # Gives an example an empty /mnt, a default cache directory and the names of its nodes, all in its own namespace.
 SANDBOX = """
 mount --bind hosts /etc/hosts; mount --bind cache /var/cache; mount -t tmpfs none /mnt
-python() { /usr/bin/python3 "$@"; }
+python3() { /usr/bin/python3 "$@"; }
 trap 'zcache umount --all' EXIT
 """
 
