@@ -6,11 +6,9 @@
 
 #include "base/error.h"
 #include "base/json.h"
+#include "data/cache/instance.h"
 
 #include <sys/types.h>
-
-/* The staging directory of a cache instance has the instance's path with this suffix. */
-#define ZC_STAGING_SUFFIX ".staged"
 
 /* The message for an unknown ID, which is the argument. */
 #define ZC_STAGED_UNKNOWN_ID "no staged file has the id '%.60s'; 'zcache staged list' shows the IDs"

@@ -13,6 +13,8 @@
 #include "base/base.h"
 
 #define ZC_INSTANCES 9
+/* The staging directory of a cache instance has the instance's path with this suffix. */
+#define ZC_STAGING_SUFFIX ".staged"
 
 /* Returns the path of the instance `number`, from 1 to ZC_INSTANCES, of the same identity as
  * `instance`. The caller frees it. Returns NULL without memory. */

@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "data/cache/trash.h"
+#include "data/cache/instance.h"
 #include "data/cache/lock_file.h"
 #include "data/cache/view/guard.h"
 
@@ -227,6 +228,9 @@ static bool store_sweep_one(struct store *s, const char *name)
     int r = marker_lock(folder, lock);
     if (r != 1 || !marker_read(lock, &m) || m.keep)
         return r == -EWOULDBLOCK && m.ending;
+    char staging[NAME_MAX + 1];
+    snprintf(staging, sizeof(staging), "%s" ZC_STAGING_SUFFIX, name);
+    unlinkat(s->parent, staging, AT_REMOVEDIR); /* succeeds only if it has no files */
     r = trash_put(s->parent, name, aside);
     if (r < 0)
         zc_warn("cannot remove the old cache %s: %s", name, strerror(-r));
