@@ -13,6 +13,7 @@ from support.zcache import settle, wait_for
 KIB, MIB = 1 << 10, 1 << 20
 CACHE_MIB, FILE = 16, 128 * KIB
 RESIDENTS = CACHE_MIB * MIB // FILE
+ABANDONED_S = 4  # --abandon-after 1, and the intervals at which the daemon checks the time
 
 
 def make(root, directory, count, size=FILE):
@@ -52,13 +53,13 @@ def test_abandoned_data_gives_way_to_a_data_set_that_fits(zc, tmp_path, period, 
 
 @pytest.mark.parametrize("command, upgrades, stays", [("warm", False, True), ("warm", True, False),
                                                       pytest.param("pin", True, True, marks=pytest.mark.nightly)])
-def test_only_a_pin_protects_unread_data_after_an_upgrade(zc, tmp_path, command, upgrades, stays):
+def test_only_a_pin_protects_unread_data_after_an_upgrade(zc, tmp_path, idle_clock, command, upgrades, stays):
     warmed, new = make(tmp_path, "warmed", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
     m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
     zc.ok(command, m.join("warmed"))
     if upgrades:
         zc.ok("upgrade", "--program", zc.binary, m)
-    time.sleep(3)
+    idle_clock.wait(ABANDONED_S)
     epoch(m, new)
     assert epoch(m, warmed if stays else new) == 0
 
@@ -89,11 +90,11 @@ def test_status_counts_what_a_small_cache_downloads_again(zc, tmp_path, files, s
     assert "--abandon-after" not in text
 
 
-def test_status_names_abandon_after_when_a_paused_job_downloads_again(zc, tmp_path):
+def test_status_names_abandon_after_when_a_paused_job_downloads_again(zc, tmp_path, idle_clock):
     paused, new = make(tmp_path, "paused", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
     m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
     epoch(m, paused)
-    time.sleep(3)
+    idle_clock.wait(ABANDONED_S)
     epoch(m, new)
     assert m.status()["cache"]["evicted_bytes"] and "redownloaded" not in zc.ok("status", m).stdout
     epoch(m, paused)
