@@ -51,11 +51,17 @@ def test_abandoned_data_gives_way_to_a_data_set_that_fits(zc, tmp_path, period, 
         assert epoch(m, earlier) <= RESIDENTS // 16 * FILE
 
 
+def mount_abandoning(zc, source):
+    """Prefetching is off, because its race with the reader decides how many files a cache evicts as abandoned while
+    it fills up."""
+    return zc.mount(f"file://{source}", "--abandon-after", "1", "--prefetch", "off", size=f"{CACHE_MIB}MiB")
+
+
 @pytest.mark.parametrize("command, upgrades, stays", [("warm", False, True), ("warm", True, False),
                                                       pytest.param("pin", True, True, marks=pytest.mark.nightly)])
 def test_only_a_pin_protects_unread_data_after_an_upgrade(zc, tmp_path, idle_clock, command, upgrades, stays):
     warmed, new = make(tmp_path, "warmed", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
-    m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
+    m = mount_abandoning(zc, tmp_path)
     zc.ok(command, m.join("warmed"))
     if upgrades:
         zc.ok("upgrade", "--program", zc.binary, m)
@@ -92,14 +98,14 @@ def test_status_counts_what_a_small_cache_downloads_again(zc, tmp_path, files, s
 
 def test_status_names_abandon_after_when_a_paused_job_downloads_again(zc, tmp_path, idle_clock):
     paused, new = make(tmp_path, "paused", RESIDENTS // 4 * 3), make(tmp_path, "new", RESIDENTS // 2)
-    m = zc.mount(f"file://{tmp_path}", "--abandon-after", "1", size=f"{CACHE_MIB}MiB")
+    m = mount_abandoning(zc, tmp_path)
     epoch(m, paused)
     idle_clock.wait(ABANDONED_S)
     epoch(m, new)
     assert m.status()["cache"]["evicted_bytes"] and "redownloaded" not in zc.ok("status", m).stdout
     epoch(m, paused)
     again, abandoned, text = redownloads(zc, m)
-    assert again == served_again(m, [FILE] * len(paused + new)) >= abandoned >= RESIDENTS // 8 * FILE
+    assert again == served_again(m, [FILE] * len(paused + new)) >= abandoned >= RESIDENTS // 4 * FILE
     assert "evicted as abandoned: raise --abandon-after, or keep that data with 'zcache pin'" in text
 
 
