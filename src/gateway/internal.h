@@ -15,7 +15,7 @@
 #include "base/list.h"
 #include "base/thread.h"
 #include "base/worker.h"
-#include "data/fetch/range.h"
+#include "data/fetch/read_ahead/range.h"
 #include "gateway/gateway.h"
 #include "net/server/server.h"
 

@@ -15,9 +15,9 @@
 #include "base/lock.h"
 #include "base/worker.h"
 #include "data/cache/reclaim.h"
-#include "data/fetch/disk.h"
-#include "data/fetch/relay.h"
-#include "data/fetch/sampling.h"
+#include "data/fetch/disk/disk.h"
+#include "data/fetch/disk/relay.h"
+#include "data/fetch/read_ahead/sampling.h"
 
 #include <errno.h>
 #include <pthread.h>

@@ -26,7 +26,7 @@
 #define ZC_FILE_INTERNAL_H
 
 #include "base/worker.h"
-#include "data/fetch/disk.h"
+#include "data/fetch/disk/disk.h"
 #include "data/fetch/loan.h"
 #include "fs/file/file.h"
 #include "data/staging/stage.h"

@@ -10,7 +10,7 @@
  */
 #include "base/lock.h"
 #include "base/thread.h"
-#include "data/fetch/disk.h"
+#include "data/fetch/disk/disk.h"
 #include "fs/fuse/flock.h"
 #include "fs/fuse/readers.h"
 #include "fs/fuse/waits.h"

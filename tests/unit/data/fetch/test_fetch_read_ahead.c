@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of read-ahead (data/fetch/read_ahead.c) that replay the read traces of applications against
+ * Tests of read-ahead (data/fetch/read_ahead/read_ahead.c) that replay the read traces of applications against
  * a simulated store in virtual time.
  *
  * The store has a latency per request, and each connection delivers 50 MB/s. A trace is scored by

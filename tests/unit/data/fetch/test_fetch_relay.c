@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of the order, alignment and errors of the callbacks that a relay moves to its thread. */
 #include "base/thread.h"
-#include "data/fetch/relay.h"
+#include "data/fetch/disk/relay.h"
 #include "unit.h"
 
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Format hints from a file's magic numbers. File names would not do: the Hugging Face cache and
  * Hive store files without a suffix. */
-#include "data/fetch/format_hint.h"
+#include "data/fetch/read_ahead/format_hint.h"
 
 #include "data/fetch/internal.h"
 

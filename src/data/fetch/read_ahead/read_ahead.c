@@ -25,7 +25,7 @@
  * The source's speculation budget (speculation.c) limits all three rules. Without it, a window is at
  * most as long as its stream, and nothing else is requested.
  */
-#include "data/fetch/format_hint.h"
+#include "data/fetch/read_ahead/format_hint.h"
 #include "data/fetch/internal.h"
 
 #define STREAMS_MAX 128

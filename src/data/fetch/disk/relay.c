@@ -12,7 +12,7 @@
  * progress, the thread therefore polls its queue, and writes a piece's new blocks with one call.
  * Loops wake it only for the first data, for a half-full queue, and for the end of a download.
  */
-#include "data/fetch/relay.h"
+#include "data/fetch/disk/relay.h"
 
 #include "base/thread.h"
 

@@ -11,9 +11,9 @@
  * directory must fit too, with the siblings that may be used. Once some files have proved to be
  * sampled, the others need less evidence.
  */
-#include "data/fetch/sampling.h"
+#include "data/fetch/read_ahead/sampling.h"
 
-#include "data/fetch/format_hint.h"
+#include "data/fetch/read_ahead/format_hint.h"
 #include "data/fetch/internal.h"
 
 #define FILES_MAX 32768U

@@ -10,7 +10,7 @@
  * data after that prefix is read ahead, at the expense of the speculation budget. Readers of a
  * table, of a split or of scattered records cover no prefix; sampling.c handles the last.
  */
-#include "data/fetch/range.h"
+#include "data/fetch/read_ahead/range.h"
 
 #include "data/fetch/internal.h"
 
