@@ -51,11 +51,6 @@ WAITING = ("test_cluster", "test_write_order.py", "test_gateway.py", "test_membe
 SHORT = ("test_errors.py", "test_credentials_wrong.py", "test_mount.py", "test_names.py")  # come last
 SPREAD = ("test_cluster.py", "test_upgrade.py", "test_write_order.py", "test_write_faults.py",
           "test_differential.py::test_all", "test_preempted_training.py", *SHORT)
-PID_NAMESPACE_FILES = {"test_write.py", "test_write_posix.py", "test_write_kills.py", "test_kills.py", "test_saves.py",
-                       "test_closes.py"}
-PID_NAMESPACE_BY_DEFAULT = {"test_the_last_writer_sends", "test_a_crash_in_the_second_save_leaves_the_first"}
-# These check what only /proc shows. test_last_close.py checks what holds without it.
-NEED_HOST_PID_NAMESPACE = {"test_a_writer_is_killed", "test_programs_are_killed", "test_helpers_send_nothing"}
 HDFS_FIXTURES = {"hdfs_cluster", "simple", "hdfs_pair", "hdfs_router", "hdfs_secure", "secure_pair"}
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 
@@ -73,7 +68,8 @@ def pytest_xdist_make_scheduler(config, log):
                     return cluster
             if any("[" + kind in nodeid for kind in NEED_HDFS):
                 return "hdfs"
-            if nodeid.partition("/")[2].startswith(SPREAD):
+            path, _, test = nodeid.partition("::")
+            if f"{os.path.basename(path)}::{test}".startswith(SPREAD):
                 return nodeid
             if "test_contract.py" in nodeid:
                 return "contract-" + nodeid.rpartition("[")[2].rstrip("]")
@@ -108,7 +104,7 @@ def pytest_runtest_teardown(item, nextitem):
 
 def pytest_ignore_collect(collection_path, config):
     """The files outside the default tier import packages that it does not install."""
-    if config.getoption("markexpr") == "default" and collection_path.name.startswith("test_"):
+    if config.getoption("markexpr") == "default" and collection_path.match("test_*.py"):
         return not tiers.has_default_tests(collection_path) or None
     return None
 
@@ -142,12 +138,11 @@ def work(base, request):
 
 @pytest.hookimpl(trylast=True)  # so that this parameter comes last in a test's name
 def pytest_generate_tests(metafunc):
-    """The write and kill tests run a second time with the daemon in a PID namespace, where it cannot see them."""
-    test = metafunc.definition
-    if test.path.name in PID_NAMESPACE_FILES and "zc" in metafunc.fixturenames:
-        if test.name not in NEED_HOST_PID_NAMESPACE:
-            marks = [] if test.name in PID_NAMESPACE_BY_DEFAULT else [pytest.mark.full]
-            metafunc.parametrize("daemon_namespace", ["host", pytest.param("pidns", marks=marks)])
+    """Runs a test that is marked `pidns` a second time, with the daemon in a PID namespace where it cannot see it."""
+    mark = metafunc.definition.get_closest_marker("pidns")
+    if mark and mark.args != ("never",) and "zc" in metafunc.fixturenames:
+        marks = {"always": [], "full": [pytest.mark.full]}[mark.args[0]]
+        metafunc.parametrize("daemon_namespace", ["host", pytest.param("pidns", marks=marks)])
 
 
 @pytest.fixture
@@ -326,14 +321,9 @@ def hdfs_secure(base):
 def pytest_collection_modifyitems(items):
     """What needs HDFS comes first: these tests share few workers, which so have the longest way."""
     for item in items:
-        if tiers.is_repetition(item):
-            item.add_marker("full")
         if HDFS_FIXTURES & set(item.fixturenames) or any("[" + k in item.name for k in NEED_HDFS):
             item.add_marker("hdfs")
-        if tiers.is_default(item):
-            item.add_marker("default")
-        elif tiers.is_in_gate(item):
-            item.add_marker("gate")
+        tiers.assign(item)
     items.sort(key=lambda i: (i.get_closest_marker("hdfs") is None, not i.path.name.startswith(WAITING),
                               i.path.name.startswith(SHORT)))
 

@@ -15,9 +15,9 @@ from support.moved_files import ACTIONS, MOVES, File
 from support.programs import ENV, FUNCTIONS, GIVEN, LATER, SCRIPTS
 from support.sources import Source
 
-# The configurations in SOURCES are fast enough for the default suite. Those in MORE take minutes.
-SOURCES = [("file", "--write-back"), ("versitygw", ""), ("versitygw", "--write-back")]
-MORE = [("file", ""), *itertools.product(("minio", "webhdfs"), ("", "--write-back"))]
+# The configurations in SOURCES are fast enough for the nightly tier. Those in MORE take minutes.
+SOURCES = [("versitygw", ""), ("versitygw", "--write-back")]
+MORE = list(itertools.product(("file", "minio", "webhdfs"), ("", "--write-back")))
 
 
 @pytest.fixture(scope="module", ids="".join, params=[

@@ -13,6 +13,8 @@ from support.idle_clock import IDLE_CLOCK
 from support.loopback import Nodes
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 SECRET = b"for Alice only"
 
 

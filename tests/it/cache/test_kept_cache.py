@@ -15,6 +15,8 @@ import pytest
 from servers.oddstore import OddStore
 from support.zcache import alive, wait_for
 
+pytestmark = pytest.mark.in_default
+
 SIZE = 1 << 20
 
 

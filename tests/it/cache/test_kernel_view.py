@@ -30,7 +30,8 @@ from support.upgrade import fill, gone, readers, upgrade
 from support.view import SOAK, await_view, daemon_opens, linked, volume
 from support.zcache import mounts_below, wait_for
 
-pytestmark = pytest.mark.needs("fuse", "root")
+# The gate omits these tests, because the view is opt-in and they build old releases.
+pytestmark = [pytest.mark.nightly, pytest.mark.needs("fuse", "root")]
 
 FILES = {f"set/{split}/c{i % 2}/{i}": 5000 + i for split in ("train", "test") for i in range(10)}
 layouts = pytest.mark.parametrize("layout", ["whole", "source"])
@@ -194,6 +195,7 @@ def test_a_new_file_does_not_show_the_inode_number_of_an_evicted_one(loop_disk, 
 COPIERS = {"cp": 'cp -a "$1"/* .', "rsync": 'rsync -a "$1"/* .', "tar": 'tar -C "$1" -cf - . | tar -xf -'}
 
 
+@pytest.mark.full_cases("rsync", "tar")
 @pytest.mark.parametrize("program", COPIERS)
 def test_no_file_enters_the_view_while_a_copy_is_running(zc, stores, new_bucket, tmp_path, program):
     """Directories with so many siblings are renumbered by a flush, and links change their ctime."""

@@ -9,6 +9,8 @@ import subprocess
 import pytest
 from support.zcache import DEFAULT_FREE_SPACE_RATIO
 
+pytestmark = pytest.mark.in_default
+
 
 @pytest.fixture
 def sources(work):

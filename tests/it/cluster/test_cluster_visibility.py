@@ -14,6 +14,8 @@ from support.loopback import Nodes
 from support.sources import Source
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 OWN = make_bytes(8 * MIB, 1)  # Large enough that hashing it takes longer than a lookup.
 NEW = b"from the other node"
 

@@ -75,6 +75,7 @@ def missing(mount: Mount, path: str) -> bool:
     return not os.path.exists(mount.join(path))
 
 
+@pytest.mark.in_gate
 @pytest.mark.parametrize("kind", ["s3", "directory"])
 def test_a_checkpoint_is_there_for_all_after_a_barrier(make: Callable[..., Cluster], kind: str) -> None:
     """Rank 0 writes, the others read it when its close has returned: right bytes, none of them from the store."""
@@ -95,6 +96,7 @@ def test_a_checkpoint_is_there_for_all_after_a_barrier(make: Callable[..., Clust
         assert store.gave_nothing(), f"step {step}: the store was asked"
 
 
+@pytest.mark.in_default
 def test_all_ranks_write_shards(make: Callable[..., Cluster]) -> None:
     """At the same moment and in one folder, by a temporary name; after a barrier each rank reads all shards."""
     cluster = make("s3", 4)
@@ -193,6 +195,7 @@ def test_readers_go_on_when_another_node_renames(make: Callable[..., Cluster], w
         os.close(fd)
 
 
+@pytest.mark.in_gate
 @pytest.mark.parametrize("renames", [True, False])
 def test_both_replace_one_file(make: Callable[..., Cluster], renames: bool) -> None:
     """One of them is faster. The other one does not go on seeing its own."""
@@ -217,6 +220,7 @@ def test_both_replace_one_file(make: Callable[..., Cluster], renames: bool) -> N
         assert nodes[0].read("latest").endswith(b", step %d" % step), "both see a former one"
 
 
+@pytest.mark.in_gate
 def test_a_barrier_holds_over_an_upgrade(make: Callable[..., Cluster]) -> None:
     """A node whose daemon is replaced sees what others have written before, also while it joins them again. The
     last one has no --join, so that its new daemon serves for many seconds before the others find it."""

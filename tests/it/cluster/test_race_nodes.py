@@ -142,6 +142,7 @@ def faults(source):
         yield proxy
 
 
+@pytest.mark.full_cases("calm")
 @pytest.mark.parametrize("trouble", [[], FAULTS], ids=["calm", "troubled"])
 @pytest.mark.usefixtures("idle_clock")
 def test_concurrent_changes_are_linearizable(source, faults, zc, trouble):

@@ -11,6 +11,8 @@ import pytest
 from support.loopback import Nodes
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 LINE = re.compile(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z uid=(\d+) disk=(\d+) peer=(\d+) store=(\d+) '
                   r'written=(\d+) path="((?:[^"\\]|\\.)*)"')
 LOST = re.compile(r"\S+Z lost=(\d+)")

@@ -71,6 +71,7 @@ def test_without_writable_nothing_is_written_and_writes_are_not_tested(bucket):
     assert report.status == 0 and not report.problems and report.untested == {"writes"} and not written
 
 
+@pytest.mark.full_cases("azure")
 @pytest.mark.parametrize("kind", READ_ONLY)
 def test_each_read_only_type_of_source_passes(zc, work, kind):
     source = Source(kind, f"{work}/store", None)

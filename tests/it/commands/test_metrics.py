@@ -17,6 +17,8 @@ from servers.oddstore import OddStore
 from support.idle_clock import no_timer_of
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 SAMPLE = re.compile(r'(\w+)\{((?:\w+="(?:\\[\\"n]|[^"\\])*",?)+)\} (\S+)')
 LABEL = re.compile(r'(\w+)="((?:\\.|[^"\\])*)"')
 

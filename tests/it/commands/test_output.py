@@ -14,6 +14,8 @@ from support.loopback import Nodes
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 NAMES = ["a", "b c", "ü"]
 
 

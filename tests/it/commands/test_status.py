@@ -16,6 +16,8 @@ from servers.writestore import WriteStore
 from support.loopback import Nodes
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 MIB = 1 << 20
 CAUSES = {"store", "peers", "listings", "uploads", "full_cache", "cache_disk"}
 

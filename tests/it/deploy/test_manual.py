@@ -32,6 +32,7 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in matches(r"^#+ (.*)", page)}
 
 
+@pytest.mark.in_gate
 def test_links_and_anchors_resolve():
     broken = [f"{page}: {target}#{anchor}"
               for page in files("*.md", "docs/**/*.md", "deploy/**/*.md", "python/*.md", "LICENSES/*.md",
@@ -50,6 +51,7 @@ def test_installed_pages_do_not_name_the_contributors_guide():
     assert not [page for page in files("SECURITY.md", "docs/**/*", "man/*") if matches("HACKING", page)]
 
 
+@pytest.mark.in_gate
 def test_the_index_links_to_every_page():
     index = TREE / "docs/README.md"
     assert index in {target for target, _ in links(TREE / "README.md")}
@@ -135,6 +137,7 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
     assert len(measured) == expected
 
 
+@pytest.mark.in_gate
 def test_the_readme_repeats_the_published_results():
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\|.*\d s \|$", (TREE / "README.md").read_text(encoding="utf-8"), re.MULTILINE)

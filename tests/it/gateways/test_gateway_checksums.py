@@ -16,6 +16,8 @@ from support.data import MIB
 from support.gateway import Framed, Gateway
 from support.zcache import XXH3_128
 
+pytestmark = pytest.mark.in_default
+
 XXHASH = ctypes.CDLL("libxxhash.so.0")
 XXH64 = ctypes.CFUNCTYPE(ctypes.c_uint64, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)(("XXH64", XXHASH))
 XXH3_64 = ctypes.CFUNCTYPE(ctypes.c_uint64, ctypes.c_char_p, ctypes.c_size_t)(("XXH3_64bits", XXHASH))

@@ -46,6 +46,7 @@ def make_tree(folder):
     return files
 
 
+@pytest.mark.in_gate
 def test_rclone(gateway, work):
     g, source = gateway
     files = make_tree(work + "/local")
@@ -110,6 +111,7 @@ def test_s3fs(gateway, work):
         wait_for(lambda: subprocess.run(["umount", at], check=False, capture_output=True).returncode == 0)
 
 
+@pytest.mark.full_cases("file")
 def test_s5cmd(gateway, work):
     """s5cmd keeps hundreds of requests in flight, and expands wildcards."""
     g, source = gateway
@@ -138,6 +140,7 @@ def test_s5cmd(gateway, work):
     assert sorted(store.names(source.name)) == ["dir/f", "old"]
 
 
+@pytest.mark.full_cases("file")
 def test_pytorch_connector(gateway, work):
     """The connector uses the AWS CRT, as other AWS tools do."""
     g, source = gateway

@@ -22,6 +22,8 @@ from support.gateway import KEY, READER, READER_SECRET, SECRET, Framed, Gateway
 from support.paths import helper_library
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 MIB = 1 << 20
 
 

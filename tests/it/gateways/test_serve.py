@@ -16,6 +16,8 @@ from support.users import AS_USER, USER, open_place  # noqa: F401 (open_place is
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 FILES = {f"train/{i}": make_bytes(30_000, i) for i in range(20)} | {"large": make_bytes(5 << 20, 0)}
 
 

@@ -14,6 +14,8 @@ from support.users import AS_USER, open_place  # noqa: F401
 from support.webhdfs import HdfsGateway, shell  # noqa: F401
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 MIB = 1 << 20
 ODD = ["b c", "b+c", "b%2Fc", "b%c", "ü/ß", "日本/語", "z&<>\"'", "q=x#f", "a-b", "a/x", "a0"]
 ACCESS = "org.apache.hadoop.security.AccessControlException"

@@ -16,6 +16,8 @@ from support.idle_clock import no_timer_of
 from support.webhdfs import HdfsGateway, shell  # noqa: F401
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 MIB = 1 << 20
 ACCESS = "org.apache.hadoop.security.AccessControlException"
 EXISTS = "org.apache.hadoop.fs.FileAlreadyExistsException"
@@ -50,6 +52,7 @@ def change(g, path, op, method="PUT", **params):
     return json.loads(body)["boolean"] if body else None
 
 
+@pytest.mark.full_cases("3.5.0-dir")
 def test_hadoop_fs_writes(writable, shell, work):  # noqa: F811
     g, large, local = writable, os.urandom(37 * MIB + 5), os.path.join(work, "local")
     assert g.mount.read("old") == b"old"

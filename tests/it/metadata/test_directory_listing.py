@@ -11,6 +11,8 @@ from servers.oddstore import OddStore
 from support.readers import next_names
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 TAG = "&quot;0123456789abcdef0123456789abcdef&quot;"
 OBJECT = f"</Key><LastModified>2026-01-01T00:00:00.000Z</LastModified><ETag>{TAG}</ETag><Size>7</Size></Contents>"
 

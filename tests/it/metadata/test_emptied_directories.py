@@ -9,6 +9,8 @@ import pytest
 from support.gateway import Gateway
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 
 def keys_of(server, bucket):
     return {o["Key"] for o in server.client().list_objects_v2(Bucket=bucket).get("Contents", [])}

@@ -3,7 +3,10 @@
 
 import os
 
+import pytest
 from servers.oddstore import OddStore
+
+pytestmark = pytest.mark.in_default
 
 
 class EmptyFirst(OddStore):

@@ -10,6 +10,8 @@ from servers import s3
 from support.versions import DAY, Versions, stamp
 from support.zcache import Zcache
 
+pytestmark = pytest.mark.in_default
+
 
 @pytest.mark.parametrize("ttl", ["60", "minimal"])  # lookups use listings, or single requests
 def test_each_key_has_its_version_of_the_time(zc: Zcache, ttl: str) -> None:

@@ -6,6 +6,8 @@ import os
 import pytest
 from support.zcache import Mount
 
+pytestmark = pytest.mark.in_default
+
 
 @pytest.fixture
 def source(work):

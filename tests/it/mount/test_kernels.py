@@ -21,7 +21,7 @@ from support.view import SOAK
 # A test may include the boot, which takes minutes on a busy host. The guest's limit for each script detects a hang.
 pytestmark = pytest.mark.timeout(1800)
 
-KERNELS = ["5.10", "6.1"]
+KERNELS = ["5.10", pytest.param("6.1", marks=pytest.mark.full)]
 USERS = ["root", "user"]
 SHELLS = ["bash", "dash"]
 # Prints the status of ./mount as JSON. `zcache status` waits five seconds, which an emulated daemon on a busy host
@@ -85,6 +85,7 @@ def mount(request, guest):
         made.unmount()
 
 
+@pytest.mark.full_cases("5.10-root")
 def test_reads_writes_and_renames_work_on_an_old_kernel(mount):
     assert mount.run(f"stat -c %U /proc/{mount.status()['pid']}").strip() == mount.user
     mount.run("""
@@ -186,6 +187,7 @@ def test_direct_io_keeps_large_files_out_of_the_page_cache(guest):
         assert (json.loads(status)["fuse"]["read_bytes"], int(large), int(small)) == expected
 
 
+@pytest.mark.full_cases("5.10-root")
 def test_redirected_output_replaces_the_file_when_the_command_ends(mount):
     """The shell of `command > file` closes a descriptor of the file before the command starts. That close must not
     upload the empty file. The command itself shows what the store has while it runs."""
@@ -204,6 +206,7 @@ KILLED_WRITERS = {
 }
 
 
+@pytest.mark.full_cases("5.10-root")
 def test_a_killed_writer_does_not_replace_the_file(mount):
     for name, script in KILLED_WRITERS.items():
         mount.run(f"""

@@ -9,7 +9,7 @@ import pytest
 from support.data import make_bytes
 from support.zcache import alive, wait_for
 
-pytestmark = pytest.mark.needs("fuse")
+pytestmark = [pytest.mark.in_default, pytest.mark.needs("fuse")]
 
 
 def unmounted(result):

@@ -5,6 +5,10 @@
 import os
 import threading
 
+import pytest
+
+pytestmark = pytest.mark.in_default
+
 MIB = 1 << 20
 
 

@@ -14,6 +14,8 @@ from servers.oddstore import OddStore, Pattern
 from support.loopback import Nodes
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 KIB, MIB = 1 << 10, 1 << 20
 
 

@@ -5,7 +5,10 @@ sets that are larger than the cache."""
 import os
 import random
 
+import pytest
 from servers.oddstore import OddStore, Pattern
+
+pytestmark = pytest.mark.in_default
 
 MIB = 1 << 20
 

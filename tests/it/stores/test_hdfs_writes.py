@@ -199,6 +199,7 @@ def test_a_snapshot_has_parts_of_a_file(zc, hdfs_cluster, work):
     hdfs_cluster.delete("/snapped")
 
 
+@pytest.mark.in_gate
 def test_writes(change, hdfs_cluster, work, request):
     top = "/writes-" + request.node.callspec.params["change"]
     for size in 0, 1, 5 * MIB + 1:

@@ -337,7 +337,7 @@ ODD_NAMES = {"a%2Fb": ["a/b"], "c%41": ["cA"], "d?e": ["d"], "f?versionId=1": ["
              "100%": ["100"], "50%_done": ["50"], "j k+l&m=é#": ["j k l&m=é#"]}
 
 
-@pytest.mark.parametrize("kind", ["versitygw", "ceph"])
+@pytest.mark.parametrize("kind", ["versitygw", pytest.param("ceph", marks=pytest.mark.full)])
 def test_names_that_need_escaping_are_renamed_exactly(zc, stores, new_bucket, kind):
     server = stores.get(kind)
     places = ("replace", "no replace", "directory")

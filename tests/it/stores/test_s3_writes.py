@@ -2,7 +2,6 @@
 """Tests of the S3 backend's write operations on real servers, driven by tests/helpers/store_write.c and verified with
 boto3."""
 
-import itertools
 import os
 import subprocess
 
@@ -11,7 +10,8 @@ from servers.s3_servers import S3_SERVERS
 from support.data import MIB, make_bytes
 
 
-@pytest.fixture(params=itertools.product(S3_SERVERS, ["http", "https"]), ids="-".join)
+@pytest.fixture(ids="-".join, params=[pytest.param((kind, scheme), marks=[pytest.mark.full] if kind == "ceph" else [])
+                                      for kind in S3_SERVERS for scheme in ("http", "https")])
 def any_server(request, stores):
     """Every real S3 server in turn, with and without TLS."""
     kind, scheme = request.param

@@ -5,8 +5,11 @@ for the NameNode and the DataNodes. It refuses zcache's own temporary names, so 
 import os
 from pathlib import Path
 
+import pytest
 from support.data import MIB, make_bytes
 from support.webhdfs import HdfsGateway
+
+pytestmark = pytest.mark.in_default
 
 FILES = {"empty": b"", "a b+c": b"name", "large": make_bytes(9 * MIB + 1, 0)}
 

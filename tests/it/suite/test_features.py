@@ -17,7 +17,7 @@ from support.view import daemon_opens
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import settle, wait_for
 
-pytestmark = pytest.mark.needs("fuse")
+pytestmark = [pytest.mark.in_default, pytest.mark.needs("fuse")]
 
 SMALL_CACHE = ["--chunk-size", "64KiB", "--prefetch", "off", "--metadata-ttl", "indefinite"]
 

@@ -10,6 +10,8 @@ import pytest
 from support.idle_clock import IDLE_CLOCK, LAG, IdleClock, Processes, no_timer_of
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 COMPUTES = """
 import time
 began, end = time.monotonic(), time.time() + 1

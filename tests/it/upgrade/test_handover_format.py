@@ -24,6 +24,8 @@ from support.paths import ROOT
 from support.upgrade import FILES, FORMAT, fill, gone, job, readers
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 SCENES = sorted(Path(__file__).parent.glob("handover_states/*/*"))
 RELEASES = [scene.parent for scene in SCENES if scene.name == "files"]  # the others only add a field
 for_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)

@@ -13,6 +13,8 @@ import pytest
 from support.sources import Source
 from support.zcache import wait_for
 
+pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
+
 HALF, REST = b"a" * 300_000, b"b" * 300_000
 
 # Actions of a process that has written half of a file. None of them may upload that half.
@@ -90,6 +92,7 @@ def stored(place, name):
         return None
 
 
+@pytest.mark.pidns("never")  # only /proc shows this
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
 def test_helpers_send_nothing(zc, source, options):
     place = source.place()
@@ -101,6 +104,7 @@ def test_helpers_send_nothing(zc, source, options):
         wait_for(lambda n=name: stored(place, n) == HALF + REST, 20, message=what)
 
 
+@pytest.mark.pidns("always")
 def test_the_last_writer_sends(zc, source):
     place = source.place()
     mount = place.mount(zc, "--writable")

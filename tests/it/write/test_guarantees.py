@@ -19,6 +19,8 @@ from support.gateway import Gateway
 from support.handover import Program
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.in_default
+
 
 @pytest.fixture
 def bucket(zc, server, new_bucket):

@@ -19,6 +19,8 @@ from support.sources import CLOUDS, Source
 from support.stores import servers_are_idle
 from support.zcache import wait_for
 
+pytestmark = pytest.mark.pidns("full")
+
 SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
 KILLS = int(os.environ.get("KILLS") or 4)
 
@@ -174,6 +176,7 @@ ENDS = [
 ]
 
 
+@pytest.mark.pidns("never")  # only /proc shows this
 def test_programs_are_killed(case, zc):
     """After a signal in the middle of a save, users want the previous file. When they stop a command, they want the
     lines that it has printed."""

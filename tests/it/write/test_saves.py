@@ -18,6 +18,8 @@ from support.fragments import drop_fragments, quarantined_files
 from support.sources import Source
 from support.zcache import wait_for
 
+pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
+
 GOOD, HALF = b"the good checkpoint", b"half of a save that was killed"
 
 
@@ -171,6 +173,7 @@ KILLED = [("wb", "KILL", GOOD, True), ("wb", "TERM", GOOD, True), ("r+b", "KILL"
 WRITER = "import sys, time\nf = open(sys.argv[1], sys.argv[2])\nf.write(b'half')\nf.flush()\nprint()\ntime.sleep(60)"
 
 
+@pytest.mark.pidns("never")  # only /proc shows this
 @pytest.mark.parametrize("kind", ["file", "versitygw"])
 def test_a_writer_is_killed(zc, work, kind):
     """Only an unfinished save is withheld, and the operator can copy it."""
@@ -239,6 +242,7 @@ def test_a_folder_with_an_unsent_file_is_not_empty(zc, server, new_bucket):
     assert m.read("run/ck") == GOOD
 
 
+@pytest.mark.pidns("always")
 def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
     """With write-back, close returns before the upload. After a crash the next mount shows the file immediately."""
     p, server = proxy

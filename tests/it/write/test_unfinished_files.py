@@ -76,6 +76,7 @@ STOPS = {
 }
 
 
+@pytest.mark.in_default
 @pytest.mark.parametrize("stop, options", [*((stop, ()) for stop in STOPS), ("SIGTERM", ("--write-back",))])
 def test_a_stopped_mount_quarantines_open_files(zc, place, stop, options):
     place.fill(lambda _: BEFORE)

@@ -14,8 +14,10 @@ from support.data import MIB, make_bytes
 from support.sources import HIERARCHICAL, ON_CLOUDS, Source
 from support.zcache import wait_for
 
-KINDS = ["file", "versitygw", "ceph", "minio", "seaweedfs", "webhdfs", "httpfs", *ON_CLOUDS,
-         *(pytest.param(kind, marks=pytest.mark.full) for kind in HIERARCHICAL)]
+pytestmark = [pytest.mark.pidns("full"), pytest.mark.in_default]
+
+KINDS = ["file", "versitygw", pytest.param("ceph", marks=pytest.mark.full), "minio", "seaweedfs", "webhdfs",
+         "httpfs", *ON_CLOUDS, *(pytest.param(kind, marks=pytest.mark.full) for kind in HIERARCHICAL)]
 SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
 STEPS = int(os.environ.get("WRITE_STEPS") or 300)
 

@@ -17,6 +17,8 @@ from support.paths import helper_library
 from support.sources import ON_CLOUDS, Source
 from support.zcache import alive, wait_for
 
+pytestmark = pytest.mark.pidns("full")
+
 SEED = int(os.environ.get("ZCACHE_MODEL_SEED") or 17)
 STEPS = ["open", "write", "fsync", "write again", "close", "after it"]
 

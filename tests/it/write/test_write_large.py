@@ -30,6 +30,7 @@ def traffic(mount):
     return status["fetch"]["store_bytes"], status["backend"]["sent_bytes"]
 
 
+@pytest.mark.in_default
 def test_a_file_that_is_larger_than_the_cache(zc, place):
     m = place.mount(zc, "--writable", "--cache-size", "48M", "--write-timeout", "60s")
     data = make_bytes(90 * MIB + 5, 1)

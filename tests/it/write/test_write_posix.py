@@ -16,6 +16,8 @@ from support.layouts import VOLUME_OPTIONS, gate_runs, layout_fixture  # noqa: F
 from support.paths import ROOT
 from support.sources import Source
 
+pytestmark = pytest.mark.pidns("full")
+
 FSX = os.path.join(s3.CACHE, "bin", "fsx")
 PJDFSTEST = os.path.join(s3.CACHE, "bin", "pjdfstest")
 
