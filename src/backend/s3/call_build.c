@@ -2,7 +2,7 @@
 /*
  * The request builder: URL, headers and signature of a call. The URL and all header lines are
  * stored in one buffer. Stores are tested against the official SDKs, so requests follow botocore's;
- * tests/it/stores/test_sdk_parity.py has the reason for each difference.
+ * tests/it/stores/s3/test_sdk_parity.py has the reason for each difference.
  */
 #include "backend/s3/body.h"
 #include "base/release.h"

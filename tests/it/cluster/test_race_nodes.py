@@ -2,7 +2,7 @@
 """Tests that concurrent changes from three cluster nodes are linearizable. Each whole-file operation (a save, a rename,
 an append) must appear to take effect at one instant, and all nodes must see it once it has returned.
 
-RACE_SEEDS selects the seeds, as in test_race.py."""
+RACE_SEEDS selects the seeds, as in test_linearizability.py."""
 
 import errno
 import multiprocessing

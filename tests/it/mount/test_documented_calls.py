@@ -208,7 +208,7 @@ def test_fsync_of_a_reader_retries_a_rejected_upload(zc, server, new_bucket):
 
 
 def test_a_killed_writers_log_replaces_a_file_only_for_some_signals(zc, work):
-    """Covers the signals and columns of the table of guarantees that test_deaths.py omits."""
+    """Covers the signals and columns of the table of guarantees that test_killed_writers.py omits."""
     old, line = b"old", b"line\n"
     logs = dict.fromkeys(["SIGTERM", "SIGINT", "SIGHUP", "SIGPIPE"], line) | dict.fromkeys(["SIGKILL", "SIGUSR1"], old)
     store = pathlib.Path(work, "store")

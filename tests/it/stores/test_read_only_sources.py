@@ -57,7 +57,7 @@ def contents(path):
     return {name: pathlib.Path(path, name).read_bytes() for name in files_below(str(path))}
 
 
-@pytest.mark.parametrize("source", ["hub"], indirect=True)  # test_cloud_writable.py has the others
+@pytest.mark.parametrize("source", ["hub"], indirect=True)  # test_cloud_write_access.py has the others
 def test_asking_for_writes_is_refused_but_other_sources_stay_writable(zc, work, front, url):
     point, cache = zc.place()
     for words in (["--writable", url], ["-o", "rw", url], ["--writable", f"/a={url}", f"/b={url}"]):

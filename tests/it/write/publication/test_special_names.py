@@ -10,7 +10,7 @@ from pathlib import Path
 from support.fragments import drop_fragments
 from support.recorded_bucket import DENIED, recorded_bucket  # noqa: F401
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 SECTION = (ROOT / "docs/reference/writing.md").read_text().partition("### Special names")[2].partition("\n#")[0]
 KINDS = {kind: re.findall("`(.*?)`", names) for kind, names in re.findall(r"^\| (\w+) \| (`.*?) \|", SECTION, re.M)}
 LISTED = [name for names in KINDS.values() for name in names]

@@ -9,6 +9,9 @@ import pytest
 from support.clouds import strict_cloud  # noqa: F401
 from support.global_locks import COUNTER, STYLES, count_together
 
+# The gate does not start the emulators.
+pytestmark = pytest.mark.nightly
+
 
 @pytest.mark.parametrize("style", STYLES)
 def test_no_update_is_lost(strict, style):
