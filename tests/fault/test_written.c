@@ -7,7 +7,7 @@
 #include "../unit/support/vfstest.h"
 #include "backend/dir/dir.h"
 #include "backend/layers/layers.h"
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
  * Pages of listings, as the index keeps them. What decodes holds names that a directory can show,
  * and encodes to the same bytes again.
  */
-#include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 
 #include <endian.h>
 #include <stdlib.h>

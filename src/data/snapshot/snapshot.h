@@ -6,7 +6,7 @@
  * A file is written sequentially. Integers are little endian. It consists of:
  * - The magic string "ZCSNAP1\n".
  * - The pages of each directory. A page is a u32 length, a u64 hash and the page's bytes
- *   (fs/vfs/metadata/listing_codec.c).
+ *   (fs/vfs/metadata/listings/listing_codec.c).
  * - A table with one entry per directory, sorted by key: the key (16 bytes), the u64 offset of its
  *   first page, the u32 number of pages and a u32 zero.
  * - A summary: the i64 creation time (ns since the epoch), the u64 number of files, their u64 total

@@ -5,8 +5,8 @@
 #define ZC_TESTS_NAMESTEST_H
 
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_codec.h"
-#include "fs/vfs/metadata/version_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
+#include "fs/vfs/metadata/entries/version_codec.h"
 #include "vfstest.h"
 
 #define NT_PAGE 1000u /* entries per listing page */

@@ -6,7 +6,7 @@
  * that, for a short while; others, and those that a store that is away leaves without an answer,
  * get what is known.
  */
-#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <errno.h>

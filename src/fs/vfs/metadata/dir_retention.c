@@ -7,8 +7,8 @@
  * either, unless they have other keys. Listings and lookups keep these entries in the directory
  * cache, although the store's response lacks them.
  */
-#include "fs/vfs/metadata/listing_age.h"
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/text.h"
 

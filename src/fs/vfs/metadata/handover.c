@@ -5,7 +5,7 @@
  * left out, because they can be listed again. Entries from a listing in progress are included; the
  * rest of that listing is requested when it is needed.
  */
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/buf.h"
 #include "base/digest.h"

@@ -5,9 +5,9 @@
  * validity. The kernel's entry is invalidated too, so the next lookup queries the store.
  */
 #include "fs/vfs/metadata/dentry_sweep.h"
-#include "fs/vfs/metadata/dir_watch.h"
-#include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include "backend/change_times.h"
 

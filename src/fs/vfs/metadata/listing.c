@@ -13,11 +13,11 @@
  */
 #include "backend/paging.h"
 #include "base/log.h"
-#include "fs/vfs/metadata/dir_watch.h"
-#include "fs/vfs/metadata/key_ranges.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
+#include "fs/vfs/metadata/listings/key_ranges.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_codec.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <errno.h>
 #include <string.h>

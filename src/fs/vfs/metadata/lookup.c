@@ -9,13 +9,13 @@
  * listing, lookups always query single names. Once those have cost about as much as a listing, a
  * background listing is started for later lookups.
  */
-#include "fs/vfs/metadata/symlink_names.h"
-#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_codec.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <errno.h>
 #include <string.h>

@@ -7,7 +7,7 @@
  * A source that was given a snapshot has its names from that file, and its store is asked for none.
  */
 #include "base/log.h"
-#include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 
 #include <string.h>
 

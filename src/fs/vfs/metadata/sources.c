@@ -12,8 +12,8 @@
  * struct stays: such a directory may refer to it.
  */
 #include "base/at.h"
-#include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
 
 #include <string.h>
 #include <time.h>

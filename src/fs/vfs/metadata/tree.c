@@ -23,7 +23,7 @@
 #include "backend/shared_mtimes.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <errno.h>
 #include <string.h>

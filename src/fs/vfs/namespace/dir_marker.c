@@ -6,7 +6,7 @@
  * can remove the directory first.
  */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
 
 #include <errno.h>
 

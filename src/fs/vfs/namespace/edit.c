@@ -2,8 +2,8 @@
 /* The common steps of namespace operations: locking names, pausing staged files, sending the
  * request and updating the directory cache. */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include "base/log.h"
 

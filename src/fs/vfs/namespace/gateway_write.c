@@ -8,8 +8,8 @@
  * A file that is staged at that moment is replaced as by a rename: its open handles keep their
  * content.
  */
-#include "fs/vfs/metadata/dir_watch.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

@@ -6,7 +6,7 @@
  * staged file is uploaded directly under the new name, without being committed under its old one.
  */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
 

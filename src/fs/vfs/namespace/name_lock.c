@@ -12,7 +12,7 @@
  * A listing of a directory that is being renamed may be incomplete. So lookups and listings wait
  * too, and responses that were already in flight are discarded (vfs_response_is_obsolete).
  */
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <string.h>
 

@@ -9,7 +9,7 @@
  * and the mtime from attribute records (backend/attrs/table.h).
  */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
 
 #include "base/log.h"
 

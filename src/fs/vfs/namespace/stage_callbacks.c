@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Callbacks from the staging layer. They update a file's directory entry when the staged file is
  * promoted to the cache, quarantined or discarded. */
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 static struct zc_vfs_source *source_of(struct zc_stage_source *src)
 {

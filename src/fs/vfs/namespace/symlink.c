@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* symlink(2). A new link is cached like a written file, so reading it needs no request. */
 #include "fs/vfs/namespace/edit.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
 #include <fcntl.h>

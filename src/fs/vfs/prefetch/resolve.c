@@ -4,7 +4,7 @@
 
 #include "base/text.h"
 #include "base/thread.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Snapshot writer: saves all listings of a mount to a snapshot file. */
 #include "base/buf.h"
-#include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/prefetch/walk.h"
 
 #include <errno.h>

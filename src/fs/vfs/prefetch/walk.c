@@ -9,7 +9,7 @@
  * each file once, and takes memory only for links that leave the tree.
  */
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/prefetch/path_set.h"
 #include "fs/vfs/prefetch/walk.h"
 #include "base/buf.h"

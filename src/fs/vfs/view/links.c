@@ -6,7 +6,7 @@
  */
 #include "base/buf.h"
 #include "base/log.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #define NOTES_MAX ((size_t)4 << 20)
 /* Files may be cached without a note, by an earlier mount or for another node. Once this fraction

@@ -8,7 +8,7 @@
  * follow. RAW_LONG: the next byte is the length of the text. Otherwise it is PACKED plus the number
  * of characters, which follow two per byte.
  */
-#include "fs/vfs/metadata/version_codec.h"
+#include "fs/vfs/metadata/entries/version_codec.h"
 
 #include <string.h>
 

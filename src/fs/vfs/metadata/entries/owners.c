@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The mount's table of distinct owners and modes, to which an entry refers by a 16-bit index. */
-#include "fs/vfs/metadata/entry_table.h"
+#include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "base/log.h"
 

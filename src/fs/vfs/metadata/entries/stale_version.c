@@ -2,7 +2,7 @@
 /* Handling of stale entries: a read or write has found that the store no longer has an entry's
  * version. */
 #include "fs/vfs/internal.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include "base/log.h"
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Merging of the store's responses into an entry table, and removal of the entries that they lack. */
-#include "fs/vfs/metadata/entry_table.h"
+#include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "backend/shared_mtimes.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_age.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 /* Counts a difference between the store and a cached listing in the statistics. */
 static void merge_count_change(struct zc_vfs *v, const struct vfs_dir *d)

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The attributes of directory entries: their owners and modes, and what the kernel is told. */
-#include "fs/vfs/metadata/entry_table.h"
+#include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "base/timestamp.h"
 #include "fs/vfs/metadata/dentry_sweep.h"
-#include "fs/vfs/metadata/dir_watch.h"
-#include "fs/vfs/metadata/recorded_attrs.h"
-#include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 /* Tolerance for mtimes of one version. An upload's response gives the time at which it ended, but
  * some stores date the file by its start. Applications have already seen the first time and would

@@ -2,7 +2,7 @@
 /* The start of a listing, which chooses its origin: a snapshot, the cache index, a recursive
  * listing shared with sibling directories, or a request for this directory alone. */
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 
 /* Accounts for a listing that was read from disk, which takes as much memory as one from the
  * store. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Translation between the names of symbolic links as applications see them and the names of the
  * files that store them. */
-#include "fs/vfs/metadata/symlink_names.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>
 #include <string.h>

@@ -12,13 +12,13 @@
  * comparisons. The index is rehashed incrementally, because the directory's lock blocks readers:
  * after it has doubled, each insertion migrates a few entries, and lookups search both tables.
  */
-#include "fs/vfs/metadata/entry_table.h"
+#include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "fs/vfs/metadata/dentry_sweep.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/staged_table.h"
-#include "fs/vfs/metadata/symlink_names.h"
-#include "fs/vfs/metadata/version_codec.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
+#include "fs/vfs/metadata/symlinks/symlink_names.h"
+#include "fs/vfs/metadata/entries/version_codec.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -9,7 +9,7 @@
  * last page was truncated by a crash and is not used. An unknown mode, uid or gid is ffffffff.
  */
 #include "base/buf.h"
-#include "fs/vfs/metadata/listing_codec.h"
+#include "fs/vfs/metadata/listings/listing_codec.h"
 
 #include <endian.h>
 #include <errno.h>

@@ -3,7 +3,7 @@
  * Renames in the directory cache, after the store has renamed a file or directory. The inode stays
  * the same, because the kernel only moves the name and keeps the inode's pages, locks and size.
  */
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/buf.h"
 

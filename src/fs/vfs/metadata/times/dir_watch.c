@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The digests of watched directories, and the mtimes that follow from changes of names. */
-#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
 
 #include "fs/vfs/metadata/listing.h"
 

@@ -17,12 +17,12 @@
  * One thread at a time, in ranges_run, starts requests and delivers pages, so that buffered pages
  * and immediate responses cause no recursion.
  */
-#include "fs/vfs/metadata/key_ranges.h"
+#include "fs/vfs/metadata/listings/key_ranges.h"
 
 #include "base/text.h"
-#include "fs/vfs/metadata/key_split.h"
+#include "fs/vfs/metadata/listings/key_split.h"
 #include "fs/vfs/metadata/listing.h"
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The age of shared listings. It counts toward the TTL, so that the TTLs of nodes do not add up. */
-#include "fs/vfs/metadata/listing_age.h"
+#include "fs/vfs/metadata/listings/listing_age.h"
 
 #include "backend/change_times.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of staged files, which maps directory entries to staged files. Each row holds a
  * reference to its file and a pin on its directory. */
-#include "fs/vfs/metadata/staged_table.h"
+#include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <string.h>
 

@@ -11,7 +11,7 @@
  * of the mount.
  */
 #include "backend/shared_mtimes.h"
-#include "fs/vfs/metadata/dir_watch.h"
+#include "fs/vfs/metadata/times/dir_watch.h"
 
 /* Returns the cluster's time of a subdirectory of d, or 0. */
 static int64_t entry_shared_mtime(const struct vfs_dir *d, const struct vfs_entry *e)

@@ -8,7 +8,7 @@
  * "img_9". They get exponentially farther, so evenly spaced candidates cover directories of any
  * size.
  */
-#include "fs/vfs/metadata/key_split.h"
+#include "fs/vfs/metadata/listings/key_split.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Attribute records in the directory cache. They take effect when a response is merged, so the
  * kernel's requests never consult them. */
-#include "fs/vfs/metadata/recorded_attrs.h"
+#include "fs/vfs/metadata/times/recorded_attrs.h"
 
 #include <sys/stat.h>
 
