@@ -7,7 +7,7 @@
 #include "base/error.h"
 
 /* The subdirectory of a cache from which the kernel serves files directly, without the daemon
- * (daemon/kernel_view.c). A mount whose options contain this name is recognized as a zcache
+ * (daemon/view/kernel_view.c). A mount whose options contain this name is recognized as a zcache
  * mount. */
 #define ZC_VIEW_DIR "zcache-view"
 /* The device name of one source's kernel view begins with the device number of its FUSE mount. The

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cli.h"
 #include "daemon/daemon.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "config/options/mountopts.h"
 #include "config/options/fuzzy_match.h"

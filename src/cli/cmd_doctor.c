@@ -15,7 +15,7 @@
 #include "base/log.h"
 #include "base/redact.h"
 #include "base/text.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "doctor/thorough.h"
 
 #include <errno.h>

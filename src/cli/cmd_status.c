@@ -9,7 +9,7 @@
 #include "cli/unsent.h"
 #include "control/client/ctl_path.h"
 #include "control/client/target.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "base/json.h"
 #include "base/units.h"

@@ -4,7 +4,7 @@
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "cli/status.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "base/json.h"
 #include "base/units.h"

@@ -13,7 +13,7 @@
 #include "control/client/target.h"
 #include "data/snapshot/snapshot.h"
 #include "daemon/daemon.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "config/options/gateopts.h"
 #include "config/source/doctor.h"
 #include "data/cache/cache.h"

@@ -13,7 +13,7 @@
  * sees no reads of files that the kernel reads directly.
  */
 #include "cli/metrics.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "base/json.h"
 
 #include <stdio.h>

@@ -7,7 +7,7 @@
 #include "cli/cli.h"
 #include "cli/mount_job.h"
 #include "cli/unsent.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "control/client/place.h"
 
 #include "base/buf.h"

@@ -5,7 +5,7 @@
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
 #include "control/client/target.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "base/json.h"
 #include "base/proc.h"

@@ -9,7 +9,7 @@
 #include "cli/status.h"
 
 #include "base/text.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "net/client/text.h"
 
 #include <errno.h>

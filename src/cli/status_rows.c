@@ -4,7 +4,7 @@
 #include "cli/status.h"
 
 #include "config/options/limits.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include <limits.h>
 #include <stdarg.h>

@@ -2,7 +2,7 @@
 /* The first rows of `zcache status`: health, cache usage, hit ratio and bottleneck. */
 #include "cli/status.h"
 
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "data/cache/cache.h"
 
 #include <string.h>

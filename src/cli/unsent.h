@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "cli/mounts.h"
-#include "daemon/unsent.h"
+#include "daemon/staging/unsent.h"
 
 #include <stdio.h>
 

@@ -11,7 +11,7 @@
  *     hello                                       see control/fleet/connectivity.h
  *     shows                                       see control/fleet/source_match.h
  *     pins                                        see control/fleet/pins/pins.h
- *     refresh                                     see daemon/refresh.h
+ *     refresh                                     see daemon/control/refresh.h
  *
  * Paths are those of the mount: nodes show their sources at the same places. "source" is the
  * identity of a source's data, "prefix" a path in it.
@@ -22,9 +22,9 @@
 #include "control/fleet/status.h"
 #include "daemon/cluster.h"
 #include "control/fleet/source_match.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "daemon/ctl_body.h"
-#include "daemon/refresh.h"
+#include "daemon/control/refresh.h"
 
 #include "base/json.h"
 #include "base/log.h"

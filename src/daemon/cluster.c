@@ -10,7 +10,7 @@
 #include "control/fleet/connectivity.h"
 #include "control/fleet/drain.h"
 #include "control/fleet/pins/pins.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "base/json.h"
 #include "base/log.h"

@@ -2,10 +2,10 @@
 /* The operations behind the control socket: status, warm, free, and changes of sources. */
 #include "daemon/cluster.h"
 #include "daemon/ctl_body.h"
-#include "daemon/kernel_view.h"
-#include "daemon/locate.h"
-#include "daemon/refresh.h"
-#include "daemon/status.h"
+#include "daemon/view/kernel_view.h"
+#include "daemon/control/locate.h"
+#include "daemon/control/refresh.h"
+#include "daemon/status/status.h"
 #include "base/json.h"
 #include "control/fleet/pins/pins.h"
 

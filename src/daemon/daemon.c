@@ -5,19 +5,19 @@
  * goes the other way round, after work in flight was told to fail: nothing that waits for a store
  * may hold an unmount up.
  */
-#include "daemon/attributes.h"
+#include "daemon/sources/attributes.h"
 #include "daemon/cluster.h"
-#include "daemon/rejoin.h"
+#include "daemon/handover/rejoin.h"
 #include "daemon/embedded.h"
 #include "daemon/frontend.h"
-#include "daemon/identity.h"
-#include "daemon/kernel_view.h"
+#include "daemon/sources/identity.h"
+#include "daemon/view/kernel_view.h"
 #include "daemon/locks.h"
-#include "daemon/manifest_loader.h"
-#include "daemon/source_record.h"
-#include "daemon/source_startup.h"
-#include "daemon/staging_dir.h"
-#include "daemon/status.h"
+#include "daemon/sources/manifest_loader.h"
+#include "daemon/sources/source_record.h"
+#include "daemon/sources/source_startup.h"
+#include "daemon/staging/staging_dir.h"
+#include "daemon/status/status.h"
 
 #include "base/buf.h"
 #include "base/host.h"

@@ -10,7 +10,7 @@
 #include "cluster/membership/cluster.h"
 #include "fs/fuse/fuse.h"
 #include "gateway/gateway.h"
-#include "daemon/ctl_server.h"
+#include "daemon/control/ctl_server.h"
 #include "net/client/net.h"
 #include "cluster/peer/peer.h"
 #include "fs/vfs/vfs.h"

@@ -6,7 +6,7 @@
  * never queue behind uploads, and cause no notices in a cluster.
  */
 #include "daemon/locks.h"
-#include "daemon/lazy_probe.h"
+#include "daemon/sources/lazy_probe.h"
 
 #define LEASE_CONNECTIONS 32
 

@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "control/fleet/pins/pins.h"
 #include "daemon/cluster.h"
-#include "daemon/kernel_view.h"
+#include "daemon/view/kernel_view.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -5,8 +5,8 @@
  * waits longer for the kind of request that was too slow.
  */
 #include "daemon/handover/predecessor.h"
-#include "daemon/kernel_view.h"
-#include "daemon/rejoin.h"
+#include "daemon/view/kernel_view.h"
+#include "daemon/handover/rejoin.h"
 
 #include "base/log.h"
 

@@ -3,7 +3,7 @@
  * understands these two formats, and names any option that it does not support in its error
  * message. */
 #include "daemon/handover/upgrade_command.h"
-#include "daemon/kernel_view.h"
+#include "daemon/view/kernel_view.h"
 
 #include "base/buf.h"
 #include "fs/vfs/view.h"

@@ -5,7 +5,7 @@
 
 #include "cli/cli.h"
 #include "config/options/limits.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 #include "config/options/mountopts.h"
 
 #include <ctype.h>

@@ -5,7 +5,7 @@
 #include "base/json.h"
 #include "base/proc.h"
 #include "config/options/limits.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include <pthread.h>
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #include "base/buf.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
-#include "daemon/ctl_server.h"
+#include "daemon/control/ctl_server.h"
 
 #include <errno.h>
 #include <pthread.h>

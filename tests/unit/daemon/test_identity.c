@@ -3,7 +3,7 @@
 #include "unit.h"
 
 #include "base/base.h"
-#include "daemon/identity.h"
+#include "daemon/sources/identity.h"
 
 #include <string.h>
 

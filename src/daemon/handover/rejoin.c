@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The transfer of some members' gossip addresses from one daemon to the next. */
-#include "daemon/rejoin.h"
+#include "daemon/handover/rejoin.h"
 #include "daemon/cluster.h"
 
 #include "cluster/gossip/member.h"

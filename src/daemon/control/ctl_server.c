@@ -8,7 +8,7 @@
  * is noticed when the next line cannot be sent, within half a second; the server then frees the
  * stream, which cancels the job.
  */
-#include "daemon/ctl_server.h"
+#include "daemon/control/ctl_server.h"
 
 #include "base/json.h"
 #include "base/lock.h"

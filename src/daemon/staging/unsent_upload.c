@@ -7,12 +7,12 @@
  * and the directory's origin adds the other store options. The daemon has a temporary cache, so a
  * kept cache of the instance stays as it is.
  */
-#include "daemon/unsent.h"
+#include "daemon/staging/unsent.h"
 
 #include "base/text.h"
 #include "daemon/embedded.h"
-#include "daemon/staged.h"
-#include "daemon/staging_dir.h"
+#include "daemon/staging/staged.h"
+#include "daemon/staging/staging_dir.h"
 #include "net/client/text.h"
 
 #include <errno.h>

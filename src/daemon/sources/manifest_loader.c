@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The manifest loader. It stores each page in the cache's index at once, so that a repeated `zcache
  * source add` or the next daemon continues there. The retry wrapper below it retries each page. */
-#include "daemon/manifest_loader.h"
+#include "daemon/sources/manifest_loader.h"
 
 #include "backend/layers/layer.h"
 #include "backend/layers/layers.h"

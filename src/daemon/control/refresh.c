@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The refresh of cached names on request: its steps on one node, and their order in a cluster. */
-#include "daemon/refresh.h"
-#include "daemon/attributes.h"
+#include "daemon/control/refresh.h"
+#include "daemon/sources/attributes.h"
 
 #include "base/thread.h"
 #include "control/fleet/pins/pins.h"

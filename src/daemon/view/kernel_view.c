@@ -6,10 +6,10 @@
  * The descriptors of a view keep the FUSE session alive, so a thread watches the mount table and
  * closes them after the unmount. It never accesses the cache disk, whose failure it handles too.
  */
-#include "daemon/kernel_view.h"
+#include "daemon/view/kernel_view.h"
 #include "daemon/frontend.h"
-#include "daemon/retired_layers.h"
-#include "daemon/status.h"
+#include "daemon/view/retired_layers.h"
+#include "daemon/status/status.h"
 
 #include "base/host.h"
 #include "base/json.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The lifecycle of the attribute tables. Only S3 sources have one, and only if a cluster or the
  * store takes its records. */
-#include "daemon/attributes.h"
-#include "daemon/ctl_server.h"
-#include "daemon/kernel_view.h"
+#include "daemon/sources/attributes.h"
+#include "daemon/control/ctl_server.h"
+#include "daemon/view/kernel_view.h"
 
 #include "backend/attrs/persist.h"
 #include "backend/attrs/recorder.h"

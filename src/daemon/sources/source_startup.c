@@ -7,15 +7,15 @@
  * opened lazily, without a request. Applications are blocked while the keeper holds their mount, so
  * one slow or refusing store must not delay the others.
  */
-#include "daemon/source_startup.h"
+#include "daemon/sources/source_startup.h"
 
 #include "base/json.h"
 #include "base/log.h"
 #include "base/thread.h"
 #include "daemon/ctl_body.h"
 #include "daemon/locks.h"
-#include "daemon/manifest_loader.h"
-#include "daemon/source_record.h"
+#include "daemon/sources/manifest_loader.h"
+#include "daemon/sources/source_record.h"
 
 #include <errno.h>
 #include <string.h>

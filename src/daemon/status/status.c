@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Status document of a running daemon: collects statistics, options and the state of each source
  * into JSON. */
-#include "daemon/status.h"
-#include "daemon/identity.h"
+#include "daemon/status/status.h"
+#include "daemon/sources/identity.h"
 
 #include "control/fleet/pins/pins.h"
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
-#include "daemon/kernel_view.h"
+#include "daemon/view/kernel_view.h"
 #include "daemon/locks.h"
-#include "daemon/meter.h"
+#include "daemon/status/meter.h"
 #include "config/options/clusteropts.h"
 #include "config/options/limits.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The alias layer: invalidates the other sources of a mount that show the files that were
  * written. */
-#include "daemon/alias.h"
+#include "daemon/sources/alias.h"
 #include "daemon/frontend.h"
 
 #include "backend/layers/layer.h"

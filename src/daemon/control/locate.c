@@ -3,7 +3,7 @@
  * The owners of files, for `zcache locate`. The answer is the ring's owner even while another node
  * holds the data, because warming and pulls move it to the owner (docs/design/locality.md).
  */
-#include "daemon/locate.h"
+#include "daemon/control/locate.h"
 
 #include "cluster/membership/cluster.h"
 #include "daemon/cluster.h"

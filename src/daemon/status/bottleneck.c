@@ -6,8 +6,8 @@
  * It works on the status document alone, so the same rules apply to a daemon's lifetime and to the
  * difference between two documents.
  */
-#include "daemon/status.h"
-#include "daemon/write_hints.h"
+#include "daemon/status/status.h"
+#include "daemon/status/write_hints.h"
 
 #include "base/json.h"
 #include "base/text.h"

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The search of a cache directory for staged files. It reads their recovery records, so it needs no
  * daemon, and finds the files of every release. */
-#include "daemon/unsent.h"
+#include "daemon/staging/unsent.h"
 
 #include "base/text.h"
-#include "daemon/staged.h"
-#include "daemon/staging_dir.h"
+#include "daemon/staging/staged.h"
+#include "daemon/staging/staging_dir.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Normalization of a source's URL and endpoint into its identity. */
-#include "daemon/identity.h"
+#include "daemon/sources/identity.h"
 #include "base/buf.h"
 #include "base/text.h"
 

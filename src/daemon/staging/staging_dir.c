@@ -10,7 +10,7 @@
  * takes that lock too, unless a read-only daemon holds it, and also locks the directory itself. A
  * writable daemon that follows such a read-only one checks the second lock when it starts.
  */
-#include "daemon/staging_dir.h"
+#include "daemon/staging/staging_dir.h"
 
 #include "base/digest.h"
 #include "base/log.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The metering layer, which records the latency, throttling and denials of a store's requests, and
  * the estimate of billable requests. */
-#include "daemon/meter.h"
-#include "daemon/status.h"
+#include "daemon/status/meter.h"
+#include "daemon/status/status.h"
 
 #include "backend/layers/layer.h"
 #include "base/log.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deferred deletion of the layers of removed sources. An inotify watch reports the end of an overlay
  * without keeping it alive. */
-#include "daemon/retired_layers.h"
+#include "daemon/view/retired_layers.h"
 
 #include "base/buf.h"
 #include "data/cache/view/view.h"

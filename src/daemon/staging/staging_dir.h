@@ -23,7 +23,7 @@
 #define ZC_DAEMON_STAGING_DIR_H
 
 #include "daemon/internal.h"
-#include "daemon/unsent.h"
+#include "daemon/staging/unsent.h"
 #include "data/cache/instance.h"
 
 /* Returns the cache instance of a staging directory, which the caller frees. Returns NULL if the

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rules that recognize a job which moves, deletes or uploads many small files. Like the other
  * rules of bottleneck.c, they work on the status document alone. */
-#include "daemon/write_hints.h"
+#include "daemon/status/write_hints.h"
 
 #include "base/json.h"
 

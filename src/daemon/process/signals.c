@@ -11,7 +11,7 @@
  */
 #include "daemon/cluster.h"
 #include "daemon/frontend.h"
-#include "daemon/status.h"
+#include "daemon/status/status.h"
 
 #include "base/buf.h"
 #include "base/json.h"

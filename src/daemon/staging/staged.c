@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Control socket operations on unsent staged files: list, retry and drop. */
-#include "daemon/staged.h"
+#include "daemon/staging/staged.h"
 
-#include "daemon/unsent.h"
+#include "daemon/staging/unsent.h"
 #include "base/json.h"
 #include "base/thread.h"
 

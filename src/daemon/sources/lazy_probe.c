@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The lazy probe wrapper, which probes a store when its first request arrives. */
-#include "daemon/lazy_probe.h"
+#include "daemon/sources/lazy_probe.h"
 
 #include "backend/layers/layer.h"
 #include "backend/layers/layers.h"

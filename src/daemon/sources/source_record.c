@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The source record's file: reading, writing and repairing it. */
-#include "daemon/source_record.h"
+#include "daemon/sources/source_record.h"
 
 #include "base/json.h"
 #include "base/lock.h"
@@ -8,7 +8,7 @@
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
-#include "daemon/manifest_loader.h"
+#include "daemon/sources/manifest_loader.h"
 
 #include <errno.h>
 #include <fcntl.h>
