@@ -90,7 +90,7 @@ static void inode_register(struct zc_files *fs, struct inode *n, int fd, bool re
     struct stat st;
     if (!fs->cfg.pass || fstat(fd, &st) < 0)
         return;
-    /* A second hard link belongs to an equal file or to a kernel view (daemon/view/kernel_view.c). A
+    /* A second hard link belongs to an equal file or to a kernel view (daemon/view). A
      * writer could modify a passthrough file in place, and neither may show that. */
     if (fs->cfg.writable && st.st_nlink > 1)
         return;

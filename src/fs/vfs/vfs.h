@@ -188,7 +188,7 @@ struct zc_node {
     bool unlinked;      /* the file no longer has a name */
     bool mtime_unknown; /* the mtime is a placeholder until zc_vfs_getattr determines it */
     bool mtime_watched; /* zc_vfs_getattr may find that names have changed, and move the mtime */
-    bool link; /* a symbolic link (fs/vfs/metadata/symlinks/symlink_names.h); `kind` is ZC_KIND_FILE */
+    bool link; /* a symbolic link (metadata/symlinks/symlink_names.h); `kind` is ZC_KIND_FILE */
 };
 
 /* Result of a lookup: err 0 and the inode, or -ENOENT, where node->valid_ns says how long the
