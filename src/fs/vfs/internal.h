@@ -437,25 +437,6 @@ static inline bool vfs_response_is_obsolete(struct zc_vfs *v, const struct vfs_d
     return d->path != path || vfs_dir_is_locked(v, d);
 }
 
-/* inode_map.c: the inode map. Inode numbers and positions both have the format of vfs_node. */
-/* Returns the current position of the inode with this number. */
-uint64_t vfs_position_of(struct zc_vfs *v, uint64_t number);
-/* Returns the number of the inode at a position. If the inode was renamed, also sets *serial to the
- * serial of the directory in which it got its number. */
-uint64_t vfs_number_of(struct zc_vfs *v, uint64_t place, uint64_t *serial);
-/* Records that the inode at entry `from` of d has moved to entry `index` of `to`, which may be the
- * same directory. Under d->lock. If memory is short, the inode gets a new number. */
-void vfs_moved_to(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
-                  uint32_t index);
-/* Counts a kernel reference to the renamed inode at a position. Returns false if the inode there
- * was not renamed. */
-bool vfs_moved_ref(struct zc_vfs *v, uint64_t place);
-/* Drops the mapping of a deleted file whose number the kernel has forgotten. */
-void vfs_moved_end(struct zc_vfs *v, uint64_t number);
-/* Drops the mappings of the inodes that were renamed out of d, if the kernel has no references to
- * d's numbers any more. */
-void vfs_moved_forget(struct zc_vfs *v, struct vfs_dir *d);
-void vfs_moves_free(struct zc_vfs *v);
 /* Handover: each function saves its part of the state, or loads it after the directories are
  * loaded. */
 void vfs_moves_state(struct zc_vfs *v, struct zc_state *s);
@@ -505,106 +486,6 @@ int vfs_not_dir(struct zc_vfs *v, uint64_t node);
 /* Returns the inode number by which the kernel knows the directory. */
 uint64_t vfs_dir_node(struct zc_vfs *v, const struct vfs_dir *d);
 
-/* entry_table.c, entry_attr.c and entry_merge.c:
- * the entries of a directory. All functions require d->lock unless they say
- * otherwise. */
-uint32_t vfs_dir_find(struct vfs_dir *d, const char *name); /* UINT32_MAX: not found */
-/* Returns true if the table has a valid positive or negative answer for this name. */
-bool vfs_dir_can_answer(struct zc_vfs *v, struct vfs_dir *d, const char *name);
-/* Adds or updates an entry with attributes from the store. `name` must not point into the table's
- * own text, which may move. */
-int vfs_dir_merge(struct zc_vfs *v, struct vfs_dir *d, const char *name, const struct zc_attr *a,
-                  uint32_t *index);
-/* Like vfs_dir_merge, for the response to a request that was sent when vfs_changes_now() was
- * `asked`. Local changes made since then take precedence. Returns 1 if one of them has removed the
- * name. */
-int vfs_dir_merge_response(struct zc_vfs *v, struct vfs_dir *d, uint32_t asked, const char *name,
-                           const struct zc_attr *a, uint32_t *index);
-void vfs_dir_mark_gone(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
-/* Schedules the cached objects of the directory's files for eviction, because the store no longer
- * has the directory. */
-void vfs_dir_retire(struct zc_vfs *v, struct vfs_dir *d);
-/* Compacts the table by freeing the names of deleted files. Their entries stay, because entry
- * indexes are part of inode numbers. */
-void vfs_dir_compact(struct vfs_dir *d);
-/* Like vfs_dir_mark_gone, for a file that the store may still have: its cached object is kept. */
-void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
-/* Like vfs_dir_mark_gone, for an entry that this mount removes or replaces; sets VFS_UNLINKED_S. */
-void vfs_dir_mark_unlinked(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
-/* entry_rename.c: moves the inode at entry `from` of d to `name` in `to`, with the attributes a,
- * and replaces any entry of that name. f is its staged file, or NULL. Takes both directory
- * locks. */
-int vfs_entry_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t from, struct vfs_dir *to,
-                     const char *name, const struct zc_attr *a, struct zc_staged *f,
-                     uint32_t *index);
-/* Like vfs_entry_rename, for the directory at entry `index` of d and everything below it. */
-int vfs_dir_rename(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct vfs_dir *to,
-                   const char *to_name, const struct zc_attr *a);
-/* After a directory rename, moves the cached objects of its files to their new paths. May wait for
- * the cache disk. Without locks. */
-void vfs_dirs_recache(struct zc_vfs *v, struct zc_vfs_source *s, const char *from, const char *to);
-/* Moves the cached object of one file whose copy got a different version in a directory rename, and
- * updates its entry. */
-void vfs_file_copied(struct zc_vfs *v, struct zc_vfs_source *s, const struct zc_fetch_file *from,
-                     const struct zc_fetch_file *to);
-/* Marks the directory at entry `index` of d, and all directories below it, as removed or replaced
- * by this mount. Without locks. */
-void vfs_dir_unlinked(struct zc_vfs *v, struct vfs_dir *d, uint32_t index);
-/* Gives a file's entry a new version and attributes. 0 or -ENOMEM. */
-int vfs_entry_set(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const struct zc_attr *a);
-/* Applies the owner, group and mode that `set` contains to an entry. */
-void vfs_entry_set_owner(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                         const struct zc_set *set);
-/* Applies the mode and mtime in `set` to an entry of a store that has only keys. They hold until
- * the file gets a new version from another client. */
-void vfs_entry_set_local(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
-                         const struct zc_set *set);
-/* Returns the attributes that vfs_entry_set_local has given to an entry. */
-struct zc_set vfs_entry_local(struct zc_vfs *v, const struct vfs_dir *d, uint32_t index);
-/* Ends a complete listing: marks the entries without VFS_SEEN as gone. Clears VFS_SEEN, VFS_ORDERED
- * and, unless the listing is torn, VFS_STALE. Returns true if all remaining entries had
- * VFS_ORDERED. */
-bool vfs_dir_sweep(struct zc_vfs *v, struct vfs_dir *d);
-void vfs_dir_clear_seen(struct vfs_dir *d); /* clears VFS_SEEN and VFS_ORDERED */
-void vfs_dir_shrink(struct vfs_dir *d);     /* frees the table's unused capacity */
-void vfs_table_free(struct vfs_dir *d);
-void vfs_entry_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_node *out);
-/* Like vfs_entry_node, and also counts a kernel reference to the inode. */
-void vfs_entry_ref_node(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_node *out);
-/* Returns the entry's st_ino: its explicit value if it has one, else a hash of its name and
- * version. */
-uint64_t vfs_entry_ino(const struct vfs_dir *d, const struct vfs_entry *e);
-/* Sets an explicit st_ino. If memory is short, the entry keeps its current one. */
-void vfs_entry_set_ino(struct vfs_dir *d, uint32_t index, uint64_t ino);
-/* Gives a locally created entry a unique st_ino. */
-void vfs_entry_new_ino(struct vfs_dir *d, uint32_t index);
-struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e);
-/* Returns the mode and owner that applications see. The options of the source (of the mount, if s
- * is NULL) take precedence over the store's values, and those over the daemon's defaults. */
-struct vfs_owner vfs_owner_shown(const struct zc_vfs *v, const struct zc_vfs_source *s, bool is_dir,
-                                 struct vfs_owner stored);
-/* Adds execute permission wherever the mode allows reading. */
-static inline uint32_t vfs_mode_executable(uint32_t mode)
-{
-    return mode | (mode & 0444) >> 2;
-}
-/* Returns the entry's name. The pointer is valid until the table changes. */
-static inline const char *vfs_entry_text(const struct vfs_dir *d, const struct vfs_entry *e)
-{
-    return d->text + e->text + (e->flags & VFS_MTIME_NS ? sizeof(int64_t) : 0) +
-           (e->owner & VFS_EXPLICIT_INO ? sizeof(uint64_t) : 0);
-}
-int64_t vfs_entry_mtime(const struct vfs_dir *d, const struct vfs_entry *e);
-/* Returns true if mtime_ns is a real change of the entry's mtime, and not the same change as dated
- * by the store's clock. */
-bool vfs_entry_time_differs(const struct vfs_dir *d, const struct vfs_entry *e, int64_t mtime_ns);
-void vfs_entry_set_mtime(struct vfs_dir *d, uint32_t index, int64_t mtime_ns);
-void vfs_entry_version(const struct vfs_dir *d, const struct vfs_entry *e,
-                       char out[ZC_VERSION_MAX + 1]);
-/* Returns the entry's attributes as the store reported them. The result points to `version`. */
-struct zc_attr vfs_entry_attr(struct zc_vfs *v, const struct vfs_dir *d, const struct vfs_entry *e,
-                              char version[ZC_VERSION_MAX + 1]);
-
 /* Returns the path of a name in d, relative to the same root as d->path. The caller frees it. */
 char *vfs_entry_path(const struct vfs_dir *d, const char *name);
 /* Returns the path in the mount of a name in d, or of d itself if name is NULL. The caller frees
@@ -641,28 +522,6 @@ static inline int vfs_dir_error(const struct vfs_dir *d, int err)
 {
     return err == -ECANCELED && vfs_dir_removed(d) ? -ESTALE : err;
 }
-
-/*
- * change_log.c: a log of the names that changed while a lookup or listing was in flight, because
- * its response may predate the change. All functions require d->lock.
- */
-/* Logs that this mount has created, changed or removed a name in the store. */
-void vfs_changed(struct vfs_dir *d, const char *name);
-/* Returns the current position in the log. Save it when a request is sent, and pass it as `asked`
- * later. */
-uint32_t vfs_changes_now(const struct vfs_dir *d);
-bool vfs_changed_since(const struct vfs_dir *d, const char *name, uint32_t asked);
-/* A name for which vfs_changed_since returns true, so that no response brings it back. */
-struct vfs_hidden_name {
-    struct vfs_hidden_name *next;
-    const char *name;
-};
-/* Logs a change by another node, which the table does not reflect. A NULL name stands for all
- * names. */
-void vfs_changed_remotely(struct vfs_dir *d, const char *name);
-bool vfs_changed_remotely_since(const struct vfs_dir *d, const char *name, uint32_t asked);
-/* Call this when a lookup or listing ends. Frees the log if no other request is in flight. */
-void vfs_changes_release(struct vfs_dir *d);
 
 /* invalidate.c: returns the parent directory of a path in a source, and the last component in
  * `name`. NULL if that directory is not in memory. Under v->lock. */
@@ -706,28 +565,6 @@ static inline bool vfs_entry_is_unlinked(const struct vfs_entry *e)
 {
     return e->checked_s == VFS_UNLINKED_S && e->flags & VFS_GONE;
 }
-
-/* dir_mtime.c: returns true if d is a directory of a store that has only keys, other than the
- * source's root. */
-static inline bool vfs_dir_is_implicit(const struct vfs_dir *d)
-{
-    return d->src && *d->path && d->src->keys_only;
-}
-/* Origin of a directory's mtime: a placeholder, or its newest file. */
-enum vfs_time { VFS_TIME_GUESS, VFS_TIME_FILES };
-/* Sets the mtime of the subdirectory at an entry, unless a better or later one is known. Under
- * d->lock. */
-void vfs_entry_update_dir_mtime(struct vfs_dir *d, uint32_t index, int64_t ns, enum vfs_time how);
-/* Like vfs_entry_update_dir_mtime, for the directory d itself. Without locks. */
-void vfs_dir_set_mtime(struct zc_vfs *v, const struct vfs_dir *d, int64_t ns, enum vfs_time how);
-/* Applies the cluster's time of a subdirectory, whose notice this node may have missed. Under
- * d->lock. */
-void vfs_entry_apply_shared_mtime(struct vfs_dir *d, uint32_t index);
-/* Tells the cluster that an application has set the mtime of the directory at `path`. */
-void vfs_announce_dir_mtime(const struct zc_vfs_source *s, const char *path, int64_t mtime_ns);
-/* Derives d's mtime from its entries after a listing. If d has only subdirectories and none has a
- * known mtime, returns the index of the first one; otherwise UINT32_MAX. Without locks. */
-uint32_t vfs_dir_derive_mtime(struct zc_vfs *v, struct vfs_dir *d);
 
 /* dir_marker.c: markers of emptied directories */
 /* Call this after this mount has created or removed a name in d. Updates d's mtime, and schedules a
@@ -810,22 +647,5 @@ void vfs_sources_free(struct zc_vfs *v);
 /* recover.c: resumes the renames and uploads that an earlier mount left, before the source is used.
  * Waits for the renames, unless the source has `recovers_in_background`. */
 void vfs_recover(struct zc_vfs *v, struct zc_vfs_source *s);
-
-/* entry_object.c: the objects that entries stand for */
-/* Opens the object of an entry. Even with ZC_FOR_NOWAIT it opens an object that is not fully cached.
- * -EBUSY: the file is staged; if f is not NULL, *f then gets a reference to it. */
-int vfs_entry_open(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, enum zc_opener who,
-                   struct zc_object **out, struct zc_staged **f);
-int vfs_entry_objid(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_objid *out);
-/* Calls fn for a file as zc_vfs_each_object does, unless the file has been removed. */
-int vfs_entry_report(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, zc_vfs_object_fn *fn,
-                     void *user);
-/* Like zc_fetch_progress, but the caller must set out->path. -EBUSY: the file is staged. */
-int vfs_entry_progress(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, struct zc_loading *out);
-/* Opens an entry's object in order to prefetch it. -EEXIST: it is empty or cached, or is small and
- * being fetched. -ENOSPC: it is larger than `most`, or zc_cache_fits refuses it. Other errors as for
- * vfs_entry_open. */
-int vfs_entry_open_for_prefetch(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, uint64_t most,
-                                unsigned spaces, struct zc_object **out);
 
 #endif

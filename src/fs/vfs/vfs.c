@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The life of the module's struct; opening files. */
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "backend/change_times.h"

@@ -6,6 +6,9 @@
  * that, for a short while; others, and those that a store that is away leaves without an answer,
  * get what is known.
  */
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 

@@ -2,6 +2,7 @@
 /* The dentry sweep's state in each directory, and the check of opens that overtake the sweep. */
 #include "fs/vfs/metadata/dentry_sweep.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which directories are in memory, and how nodes lead to them. */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 
 #include "base/buf.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <errno.h>
 #include <string.h>

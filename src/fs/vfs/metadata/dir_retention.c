@@ -11,6 +11,9 @@
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include "base/text.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 
 #include <string.h>
 

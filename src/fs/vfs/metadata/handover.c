@@ -9,6 +9,7 @@
 
 #include "base/buf.h"
 #include "base/digest.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <errno.h>
 #include <string.h>

@@ -10,6 +10,8 @@
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include "backend/change_times.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -13,6 +13,9 @@
  */
 #include "backend/paging.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listings/key_ranges.h"
 #include "fs/vfs/metadata/listing.h"

@@ -9,6 +9,9 @@
  * listing, lookups always query single names. Once those have cost about as much as a listing, a
  * background listing is started for later lookups.
  */
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"

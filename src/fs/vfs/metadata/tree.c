@@ -22,8 +22,11 @@
 #include "backend/change_times.h"
 #include "backend/shared_mtimes.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 
 #include <errno.h>
 #include <string.h>

@@ -12,7 +12,8 @@
  * than live ones; while it is in use, only the names of the deleted entries are freed. The other
  * was removed by another machine, so its files were never removed one by one.
  */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 
 #include <malloc.h>
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation and removal of names: create, mkdir, unlink and rmdir. */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

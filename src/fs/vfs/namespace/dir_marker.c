@@ -5,6 +5,7 @@
  * creates. The marker is written after a delay, so that an application that removes a whole tree
  * can remove the directory first.
  */
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/namespace/edit.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 

@@ -8,6 +8,7 @@
  * the transfers have ended.
  */
 #include "base/log.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

@@ -6,6 +6,9 @@
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 
 #include <errno.h>
 #include <string.h>

@@ -12,6 +12,7 @@
 #ifndef ZC_VFS_EDIT_H
 #define ZC_VFS_EDIT_H
 
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #define EDIT_GRACE_NS ZC_NS_PER_S /* after which an unlink may be answered early */

@@ -11,6 +11,7 @@
 
 #include "backend/layers/layers.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <errno.h>
 #include <string.h>

@@ -8,6 +8,8 @@
  * thread, and a name lock on the whole source makes that source's requests wait instead.
  */
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

@@ -14,6 +14,7 @@
  * With --defer-renames, a file that only this mount has is renamed without any request.
  */
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

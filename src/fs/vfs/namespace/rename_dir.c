@@ -13,6 +13,7 @@
  * version for the same bytes, though, so base versions are translated to the versions of the
  * copies.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>

@@ -12,6 +12,9 @@
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Callbacks from the staging layer. They update a file's directory entry when the staged file is
  * promoted to the cache, quarantined or discarded. */
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 

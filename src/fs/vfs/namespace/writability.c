@@ -6,7 +6,7 @@
  * cases it belongs to the source, unlike the directory that contains it.
  */
 #include "fs/vfs/writability.h"
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include "base/log.h"
 

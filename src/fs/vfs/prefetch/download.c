@@ -15,6 +15,7 @@
 #include "fs/vfs/prefetch/group.h"
 
 #include "backend/layers/layers.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <errno.h>
 

@@ -11,6 +11,7 @@
  */
 #include "base/thread.h"
 #include "data/cache/pins/retain.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/prefetch/resolve.h"
 
 #include <string.h>

@@ -4,7 +4,7 @@
 #ifndef ZC_VFS_GROUP_H
 #define ZC_VFS_GROUP_H
 
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #define GROUP 32U
 #define GROUP_FILES 4U

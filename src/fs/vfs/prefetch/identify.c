@@ -2,6 +2,7 @@
 /* Identification of files by inode or path, without opening them. */
 #include "fs/vfs/identify.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/prefetch/resolve.h"
 
 #include <errno.h>

@@ -6,6 +6,7 @@
  * through new directories and replaced links. Only cached listings are requested again, which bounds
  * the cost by the size of the directory cache instead of the size of the tree.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/prefetch/path_set.h"
 #include "fs/vfs/prefetch/walk.h"
 

@@ -4,6 +4,7 @@
 
 #include "base/text.h"
 #include "base/thread.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>

@@ -10,6 +10,7 @@
  */
 #include "fs/vfs/prefetch/group.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <stdio.h>

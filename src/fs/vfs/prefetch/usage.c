@@ -3,6 +3,7 @@
  * their cached part, zc_vfs_each_object reports them, and zc_vfs_evict evicts them for `zcache free`.
  * A path that fails does not stop the walk. */
 #include "data/cache/pins/retain.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/prefetch/walk.h"
 

@@ -9,7 +9,7 @@
 #include "base/thread.h"
 #include "base/units.h"
 #include "data/cache/pieces.h"
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <stdio.h>
 #include <string.h>

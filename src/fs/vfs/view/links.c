@@ -6,6 +6,7 @@
  */
 #include "base/buf.h"
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #define NOTES_MAX ((size_t)4 << 20)

@@ -8,7 +8,9 @@
  * late. Instead, the lookup of the parent is answered only after its subdirectories have been
  * created, which is called expanding it. These directories form the skeleton.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 
 #include <semaphore.h>
 #include <string.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests of the readdir order, of reading a directory while it is being listed, and of trimming the
  * directory cache. */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "namestest.h"
 #include "unit.h"
 

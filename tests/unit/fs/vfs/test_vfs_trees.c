@@ -3,7 +3,7 @@
  * not say all. */
 #include "unit.h"
 
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "vfstest.h"
 
 #include <errno.h>

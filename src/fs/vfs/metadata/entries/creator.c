@@ -5,7 +5,7 @@
  * The kernel lets only a file's owner set its mode or times, which tools do right after creating
  * it. A store that has only keys records no owner, so the directory entry remembers the creator.
  */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <sys/stat.h>
 

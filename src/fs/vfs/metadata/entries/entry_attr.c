@@ -4,6 +4,8 @@
 
 #include "base/timestamp.h"
 #include "fs/vfs/metadata/dentry_sweep.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/metadata/staged/staged_table.h"

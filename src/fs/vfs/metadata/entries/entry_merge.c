@@ -3,8 +3,11 @@
 #include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "backend/shared_mtimes.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 

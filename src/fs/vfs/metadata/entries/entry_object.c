@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Mapping of directory entries to their paths and to the objects that they stand for. */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <string.h>

@@ -15,6 +15,7 @@
 #include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "fs/vfs/metadata/dentry_sweep.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"

@@ -9,7 +9,7 @@
  * its current position. Until then the directory of that position stays in memory too
  * (vfs_dir.renamed_in).
  */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 
 #include <search.h>
 

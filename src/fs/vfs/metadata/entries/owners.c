@@ -3,6 +3,7 @@
 #include "fs/vfs/metadata/entries/entry_table.h"
 
 #include "base/log.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <string.h>
 

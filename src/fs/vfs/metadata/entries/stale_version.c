@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Handling of stale entries: a read or write has found that the store no longer has an entry's
  * version. */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 
 #include "base/log.h"

@@ -3,6 +3,7 @@
  * Access to the stored versions of files, for the gateways, which serve versions and not open
  * files. For a staged file, that is the version of its last commit.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 #include <fcntl.h>

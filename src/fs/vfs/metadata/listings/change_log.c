@@ -9,7 +9,7 @@
  *
  * Nothing is logged while no request is in flight.
  */
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 
 #include <string.h>

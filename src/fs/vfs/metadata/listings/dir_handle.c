@@ -7,7 +7,9 @@
  * successor is returned at the old entry's offset, so that each name appears once. If no successor
  * is known yet, the old entry is returned.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 

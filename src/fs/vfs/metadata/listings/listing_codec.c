@@ -10,6 +10,7 @@
  */
 #include "base/buf.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <endian.h>
 #include <errno.h>

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The start of a listing, which chooses its origin: a snapshot, the cache index, a recursive
  * listing shared with sibling directories, or a request for this directory alone. */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 
 /* Accounts for a listing that was read from disk, which takes as much memory as one from the

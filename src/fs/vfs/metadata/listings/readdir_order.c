@@ -13,6 +13,7 @@
  * (d->partial_order). A file's name is withheld until no directory of the same name can follow,
  * since that would hide the file: "a/" comes after "a-b" and "a.txt".
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
 
 #include <errno.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Expiry of staged files that are uploaded and closed, but that an unused descriptor keeps staged.
  * Their names are revalidated like any other, so that they do not hide later versions. */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
 static struct zc_staged *staged_named(struct zc_vfs *v, struct vfs_dir *d, const char *name)

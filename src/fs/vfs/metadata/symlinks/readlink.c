@@ -3,6 +3,7 @@
  * Reading of symbolic links. The file that stores a link is read through the fetcher, so it is
  * cached, shared between nodes and pinned like any other file.
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
 #include <errno.h>

@@ -3,6 +3,8 @@
  * files that store them. */
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
+
 #include <errno.h>
 #include <string.h>
 

@@ -8,7 +8,7 @@
 #ifndef ZC_VFS_SYMLINK_NAMES_H
 #define ZC_VFS_SYMLINK_NAMES_H
 
-#include "fs/vfs/internal.h"
+#include "fs/vfs/metadata/entries/entries.h"
 
 #include <string.h>
 

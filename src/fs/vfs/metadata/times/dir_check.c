@@ -12,6 +12,7 @@
  * against the parent's budget only when a getattr uses it: an application that stats just a few
  * subdirectories must not lose its own checks to the others.
  */
+#include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
 

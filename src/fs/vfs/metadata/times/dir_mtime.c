@@ -11,6 +11,9 @@
  * of the mount.
  */
 #include "backend/shared_mtimes.h"
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 
 /* Returns the cluster's time of a subdirectory of d, or 0. */

@@ -2,6 +2,8 @@
 /* The digests of watched directories, and the mtimes that follow from changes of names. */
 #include "fs/vfs/metadata/times/dir_watch.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listing.h"
 
 #define WATCH_STEP_NS ZC_NS_PER_MS /* the smallest change of a time that Java can see */

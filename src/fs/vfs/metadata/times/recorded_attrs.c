@@ -3,6 +3,8 @@
  * kernel's requests never consult them. */
 #include "fs/vfs/metadata/times/recorded_attrs.h"
 
+#include "fs/vfs/metadata/entries/entries.h"
+
 #include <sys/stat.h>
 
 #define ATTRS_BATCH 256U /* entries that are updated without releasing the directory's lock */
