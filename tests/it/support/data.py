@@ -65,3 +65,12 @@ def sha256_of(path):
 def crc_of(path):
     with open(path, "rb") as f:
         return zlib.crc32(f.read())
+
+
+def write_file(path, data, flags=os.O_TRUNC):
+    """Creates or opens the file with these additional flags, and writes the data with one system call."""
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | flags)
+    try:
+        os.write(fd, data)
+    finally:
+        os.close(fd)

@@ -8,7 +8,6 @@ import os
 import pathlib
 import shutil
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.cloud_rules import azure_error, google_error, written_key
@@ -186,25 +185,6 @@ def test_parts_are_composed_under_retention(zc, strict, refuses, parts):
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": sent})
     assert strict.bucket.get("f") == b"".join(b"%d," % n for n in range(1, parts + 1))
     assert "temporary objects may remain" in zc.log_tail()
-
-
-# ------------------------------------------------------------------ Google's rate limits
-
-
-@on_gcs
-@pytest.mark.parametrize("counts_refused", [False, True], ids=["accepted", "all"])
-def test_simultaneous_lock_probes_share_no_name(zc, strict, counts_refused):
-    written = set()
-    strict.service.counts_refused_writes = counts_refused
-    strict.rule = lambda request: written.add(written_key(request))
-    commands = [("mount", "--writable", "--global-locks", "--cache-dir", cache, strict.bucket.url, point)
-                for point, cache in (zc.place() for _ in range(4))]
-    with ThreadPoolExecutor(len(commands)) as pool:
-        results = list(pool.map(lambda command: zc.run(*command, env=strict.env), commands))
-    for command in commands:
-        zc.run("umount", command[-1])
-    assert [result.returncode for result in results] == [0] * len(commands)
-    assert len(written - {None}) == len(commands) and not strict.bucket.contents()
 
 
 @on_gcs

@@ -81,27 +81,6 @@ def test_names_that_a_listing_may_encode(zc, store):
             assert set(os.listdir(m.join(d))) >= set(names)
 
 
-class ForFolders(OddStore):
-    """Allows listings only with a delimiter, like Amazon's example policy for home directories."""
-
-    def answer(self, request):
-        if request.key or request.query.get("delimiter") == "/":
-            return False
-        request.refuse(403, "AccessDenied")
-        return True
-
-
-def test_a_policy_that_allows_no_list_of_a_tree(zc):
-    objects = {f"home/u{i}/d{k}/f": b"bytes" for i in range(12) for k in range(4)}
-    with ForFolders(objects) as store:
-        m = zc.mount("s3://bucket", server=store)
-        found = {os.path.relpath(os.path.join(d, f), m.path) for d, _, files in os.walk(m.path) for f in files}
-        assert found == set(objects)
-        assert m.read("home/u3/d1/f") == b"bytes"
-        zc.ok("warm", m)
-        assert m.status()["cache"]["complete"] == len(objects)
-
-
 class FrontEnd(OddStore):
     """Acts like a front end that does not know the buckets' virtual host names."""
 

@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 from servers.filterproxy import FilterProxy, Rejection
+from servers.oddstore import OddStore
 from support.gateway import Gateway
 from support.versions import DAY, Versions, stamp
 
@@ -120,3 +121,24 @@ def test_a_bucket_at_an_earlier_time(zc, ttl):
         store.write("d/f", DAY + 7200, b"new")
         m = zc.mount("s3://bucket", "--version-at", stamp(DAY + 3600), "--metadata-ttl", ttl, server=proxy)
         assert m.read("d/f") == b"old" and os.listdir(m.join("d")) == ["f"]
+
+
+class ForFolders(OddStore):
+    """Allows listings only with a delimiter, like Amazon's example policy for home directories."""
+
+    def answer(self, request):
+        if request.key or request.query.get("delimiter") == "/":
+            return False
+        request.refuse(403, "AccessDenied")
+        return True
+
+
+def test_a_policy_that_allows_no_list_of_a_tree(zc):
+    objects = {f"home/u{i}/d{k}/f": b"bytes" for i in range(12) for k in range(4)}
+    with ForFolders(objects) as store:
+        m = zc.mount("s3://bucket", server=store)
+        found = {os.path.relpath(os.path.join(d, f), m.path) for d, _, files in os.walk(m.path) for f in files}
+        assert found == set(objects)
+        assert m.read("home/u3/d1/f") == b"bytes"
+        zc.ok("warm", m)
+        assert m.status()["cache"]["complete"] == len(objects)

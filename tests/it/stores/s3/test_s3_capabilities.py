@@ -445,3 +445,22 @@ def test_doctor_writes_nothing_that_it_cannot_remove(zc, obstacle, result):
         _, steps = doctor(zc, store, "s3://bucket", *([] if obstacle == "read-only" else ["--writable"]))
         assert steps["writes"]["result"] == result
         assert [kind for kind, _, _ in store.writes] == ["delete"] * (obstacle == "delete denied")
+
+
+# ------------------------------------------------------------------ refused deletions
+
+
+@pytest.mark.parametrize("remove, key", [(os.rmdir, "kept/"), (os.unlink, "kept")])
+def test_a_refused_deletion_logs_the_stores_error(zc, remove, key):
+    """MinIO refuses to delete a directory marker under default retention."""
+    def refuse(_, request):
+        if request.command == "DELETE":
+            raise Refusal(400, "InvalidRequest")
+
+    with WriteStore({key: b""}) as store:
+        m = zc.mount("s3://bucket", "--writable", server=store)
+        store.before = refuse
+        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+            remove(m.join("kept"))
+        assert m.umount().returncode == 0
+        assert "InvalidRequest" in zc.log_tail() and "s3://bucket/kept" in zc.log_tail()

@@ -23,6 +23,8 @@ from support.global_locks import (  # noqa: F401
     COUNTER, LEASES, STYLES, await_waiters, bucket, count_together, lock_files, locker)
 from support.guides import Guide, run_commands
 from support.kubelet import Node
+from support.loopback import Nodes
+from support.shared_datasets import ROWS, SAMPLES, Ranks
 from support.zcache import wait_for
 
 LONG_TTL = ("--metadata-ttl", "1h")
@@ -541,3 +543,23 @@ def test_doctor_finds_a_race(zc, bucket):
     bucket.proxy.filter = race
     step = doctor_step(zc, f"s3://{bucket.name}", bucket.proxy.env())
     assert step["result"] == "failed" and "both clients" in step["text"]
+
+
+# ------------------------------------------------------------------ the datasets library, which uses filelock
+
+
+@pytest.mark.full
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("clustered", [False, True], ids=["separate", "cluster"])
+def test_three_nodes_start_cold_without_a_barrier(zc, work, stores, new_bucket, clustered):
+    server = stores.get("versitygw")
+    arguments = "s3://" + new_bucket(server, {"train.jsonl": SAMPLES}), "--writable", "--global-locks"
+    if clustered:
+        nodes = [Nodes(zc).start(i, *arguments, server=server) for i in (1, 2, 3)]
+        Nodes.meet(*nodes)
+    else:
+        nodes = [zc.mount(*arguments, server=server) for _ in range(3)]
+    with Ranks(work, [node.path for node in nodes * 2]) as ranks:
+        reports = ranks.load()
+    assert [report and report["sum"] for report in reports] == [sum(range(ROWS))] * 6
+    assert sum(report["builds"] for report in reports) == 1

@@ -8,7 +8,7 @@ import subprocess
 import threading
 
 import pytest
-from support.data import MIB
+from support.data import MIB, write_file
 from support.recorded_bucket import DEFERRED, recorded_bucket, save_in_place  # noqa: F401
 from support.zcache import wait_for
 
@@ -90,3 +90,17 @@ def test_a_time_that_follows_the_close_survives_a_crash(bucket):
     m.kill()
     assert bucket.mount(point=m.path, cache=m.cache).umount().returncode == 0
     assert float(bucket.metadata("x.tmp")["mtime"]) == THEN
+
+
+def test_a_file_that_is_saved_by_rename_is_sent_once(zc, server, new_bucket):
+    """Saving by rename takes one PUT. That PUT already carries the replaced version as its precondition, so it is not
+    rejected and repeated."""
+    bucket = new_bucket(server, {"state": b"first"})
+    m = zc.mount(f"s3://{bucket}", "--writable", server=server)
+    assert m.read("state") == b"first"
+    for i in range(4):
+        write_file(m.join("state.tmp"), b"%d" % i * 100_000)
+        os.rename(m.join("state.tmp"), m.join("state"))
+    sent = m.status()["backend"]
+    assert 4 <= sent["puts"] <= 4 + sent["retries"], sent
+    assert server.client().get_object(Bucket=bucket, Key="state")["Body"].read() == b"3" * 100_000

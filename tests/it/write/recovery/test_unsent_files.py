@@ -9,9 +9,10 @@ import os
 import re
 import signal
 import subprocess
+import time
 
 import pytest
-from support.data import make_bytes
+from support.data import make_bytes, write_file
 from support.zcache import alive, wait_for
 
 
@@ -216,3 +217,31 @@ def test_killed_before_the_store_has_it(zc, own_server, new_bucket):
     again = zc.mount(*options, server=own_server, cache=m.cache, point=m.path)
     wait_for(lambda: again.status()["stage"]["unsent"] == 0)
     assert stored(own_server, bucket, "f") == data
+
+
+@pytest.mark.parametrize("rival", [None, b"node 2, later"], ids=["alone", "rival"])
+def test_a_crash_loses_nothing_and_replaces_nobodys_file(zc, proxy, new_bucket, rival):
+    """The daemon is killed after a write-back close() has succeeded. The next mount uploads the file, even without
+    --write-back. If another node has written that name in the meantime, the mount quarantines and lists the file
+    instead."""
+    p, server = proxy
+    bucket, client = new_bucket(server, {"d/result": b"before"}), server.client()
+    env = {**server.env(), "AWS_ENDPOINT_URL": p.url}
+    m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", env=env)
+    p.fault("slowdown", 1, 0, "PUT")
+    write_file(m.join("d/result"), b"node 1, before its crash")
+    m.kill()
+    if rival:
+        client.put_object(Bucket=bucket, Key="d/result", Body=rival)
+    p.clear()
+    again = zc.mount(f"s3://{bucket}", "--writable", env=env, point=m.path, cache=m.cache)
+    wait_for(lambda: client.get_object(Bucket=bucket, Key="d/result")["Body"].read() ==
+             (rival or b"node 1, before its crash"), 10)
+    if rival:
+        time.sleep(1)
+        assert client.get_object(Bucket=bucket, Key="d/result")["Body"].read() == rival
+        [file] = json.loads(zc.ok("staged", "list", "--json", again).stdout)["files"]
+        assert file["path"] == "d/result"
+        zc.ok("staged", "drop", again, file["id"])
+    # Unmount while the proxy is running, because a response may still be in flight.
+    assert again.umount().returncode == 0
