@@ -13,7 +13,7 @@ from support.zcache import wait_for
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("below", ["", "project"], ids=["mount point", "subdirectory"])
 @pytest.mark.parametrize("gap", [False, True], ids=["idle", "busy"])
-def test_the_source_follows_its_path(zc, work, below, gap):
+def test_the_source_continues_on_the_next_file_system_at_its_path(zc, work, below, gap):
     old, new, point = (pathlib.Path(work, name) for name in ("old", "new", "point"))
     for top in old, new, point:
         (top / below / "dir").mkdir(parents=True)

@@ -138,7 +138,7 @@ def test_a_secret_in_place_of_a_file_name_is_not_shown(zc, cloud, text):
 
 
 @on_gcs
-def test_a_file_from_windows_under_a_relative_quoted_name_works(zc, cloud, identity, logins, monkeypatch):
+def test_a_key_file_from_windows_works_under_a_relative_quoted_name(zc, cloud, identity, logins, monkeypatch):
     require_tokens(cloud, identity)
     logins.google_file(json.dumps(logins.key, indent=2).replace("\n", "\r\n"), encoding="utf-8-sig")
     monkeypatch.chdir(zc.work)

@@ -83,7 +83,7 @@ def test_other_nodes_see_writes_and_keep_renamed_files(zc, strict):
     assert [m.status()["backend"]["bytes"] for m in (a, b)] == before
 
 
-def test_attributes_persist(strict):
+def test_attributes_persist_across_mounts(strict):
     m = strict.mount("--writable", "--persist-attributes")
     pathlib.Path(m, "run.sh").write_bytes(b"true")
     os.chmod(m.join("run.sh"), 0o755)
@@ -138,7 +138,7 @@ def upload(client, key, parts, **headers):
     return {**target, "MultipartUpload": {"Parts": [{"PartNumber": n, "ETag": etag} for n, etag in etags.items()]}}
 
 
-def test_the_gateways_write(zc, strict):
+def test_writes_through_both_gateways_reach_the_store(zc, strict):
     port, large = free_port(), make_bytes(5 * MIB, 1)
     client = Gateway(zc, strict.bucket.url, "--writable", env=strict.env).client()
     headers = {"ContentType": "text/x-shard", "Metadata": {"run-id": "7", "hdi_isfolder": "true"}}

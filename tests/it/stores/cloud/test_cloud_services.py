@@ -75,7 +75,7 @@ def test_a_throttled_listing_does_not_uncover_the_file_behind_a_directory(strict
 @on_azure
 @pytest.mark.parametrize("code", ["OperationNotAllowedInCurrentState", "BlobAlreadyExists", "DirectoryIsNotEmpty",
                                   "PathConflict", "SomeFutureCode"])
-def test_any_refusal_to_overwrite_a_directory_is_understood(strict, code):
+def test_any_refusal_to_overwrite_a_directory_means_that_it_exists(strict, code):
     seed(strict, {"saving/model": b"weights"})
     strict.service.overwrite_error = code
     top = mount(strict, "--metadata-ttl", "1h")
@@ -87,7 +87,7 @@ def test_any_refusal_to_overwrite_a_directory_is_understood(strict, code):
 
 
 @on_azure
-def test_the_same_code_without_a_directory_is_an_error(zc, strict):
+def test_a_refusal_to_overwrite_gives_eio_if_no_directory_exists(zc, strict):
     seed(strict, {})
     strict.rule = lambda r: azure_error(409, "OperationNotAllowedInCurrentState") if written_key(r) else None
     assert errno_of(os.mkdir, mount(strict) / "d") == errno.EIO
@@ -189,7 +189,7 @@ def test_parts_are_composed_under_retention(zc, strict, refuses, parts):
 
 @on_gcs
 @pytest.mark.parametrize("status", [429, 403])
-def test_throttling_is_waited_out(strict, status):
+def test_throttled_requests_are_retried_until_they_succeed(strict, status):
     def throttle_once(request):
         kind = request.command, is_listing(request), is_download(request)
         if kind in throttled:

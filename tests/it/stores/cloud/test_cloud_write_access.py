@@ -40,7 +40,7 @@ def test_a_source_does_not_inherit_writable(zc, work, strict):
              words="--writable=/a", status=2)
 
 
-def test_a_source_is_writable_if_it_says_so(zc, work, strict):
+def test_a_source_is_writable_if_it_has_the_option_itself(zc, work, strict):
     url, config = strict.bucket.url, pathlib.Path(work, "zcache.conf")
     config.write_text(f"[/out]\nsource = {url}/config\nwritable = yes\n")
     scoped = zc.mount([f"/in={url}", f"/out={url}/scoped"], "--writable=/out", "--write-back", env=strict.env)

@@ -146,7 +146,7 @@ def test_a_file_and_a_marker_never_replace_each_other(strict):
 
 
 @SIZES
-def test_a_rival_who_writes_first_is_noticed(strict, data):
+def test_a_create_or_append_fails_if_another_client_writes_first(strict, data):
     m, top = mount(strict)
     strict.bucket.put({"log": b"base"})
     for name, call, error in (("lock", lambda path: open(path, "x").close(), errno.EEXIST),
@@ -212,7 +212,7 @@ def test_data_that_is_damaged_in_transit_is_sent_again(strict, data):
 
 
 @pytest.mark.parametrize("proxy", ["removes headers", "swallows"])
-def test_a_deletion_needs_evidence(strict, proxy):
+def test_a_deletion_takes_effect_although_a_proxy_alters_or_fakes_its_response(strict, proxy):
     strict.bucket.put({"f": b"data"})
     once(strict, "f", lambda request: (204 if proxy == "swallows" else strict.service(request)[0], {}, b""))
     os.unlink(mount(strict)[1] / "f")
@@ -270,7 +270,7 @@ def test_a_save_larger_than_the_cache_waits_for_the_previous_one(strict):
 
 @on_azure
 @pytest.mark.parametrize("length", [6, 36])
-def test_blocks_that_another_tool_has_left_are_no_obstacle(strict, length):
+def test_an_upload_succeeds_beside_the_uncommitted_blocks_of_another_tool(strict, length):
     strict.emulator.sdk("put_block", strict.bucket.name, "f", "0" * length)
     (mount(strict)[1] / "f").write_bytes(LARGE)
     assert strict.bucket.contents() == {"f": LARGE}
@@ -328,7 +328,7 @@ def test_parts_are_hidden_and_none_remains(strict):
 
 
 @on_gcs
-def test_a_copy_may_take_several_requests(strict):
+def test_a_rename_completes_a_copy_that_takes_several_requests(strict):
     def rule(request):
         step = int(request.query.get("rewriteToken", "0 &").removesuffix(" &"))
         if "/rewriteTo/" in request.route and step < 3:

@@ -85,7 +85,7 @@ def add(path: str, data: bytes) -> None:
 
 
 @pytest.mark.parametrize("server", ["namenode", "httpfs"])
-def test_only_what_is_new_is_sent(zc, hdfs_cluster, folder, server):
+def test_an_append_uploads_only_the_new_bytes(zc, hdfs_cluster, folder, server):
     port = hdfs_cluster.http if server == "namenode" else hdfs_cluster.gateway()
     data = make_bytes(8 * MIB + 5, 1)
     hdfs_cluster.put(folder + "/log", data)
@@ -113,7 +113,7 @@ def test_only_what_is_new_is_sent(zc, hdfs_cluster, folder, server):
     assert hdfs_cluster.stat(folder + "/log")["fileId"] != there["fileId"]
 
 
-def test_somebody_else_appends_in_between(zc, hdfs_cluster, folder):
+def test_close_fails_with_estale_if_another_client_has_appended(zc, hdfs_cluster, folder):
     """Another client appends while the file is open in the mount. That client's data stays intact, and close fails with
     ESTALE."""
     path = folder + "/log"
@@ -128,7 +128,7 @@ def test_somebody_else_appends_in_between(zc, hdfs_cluster, folder):
     assert drop_fragments(m) == ["log"]
 
 
-def test_somebody_else_has_the_lease(zc, hdfs_cluster, folder):
+def test_the_whole_file_is_uploaded_if_another_client_holds_its_lease(zc, hdfs_cluster, folder):
     """Another client holds the file's HDFS lease, as a crashed writer does for a minute. zcache cannot append, so it
     uploads the whole file."""
     path = folder + "/log"
@@ -147,7 +147,7 @@ def test_somebody_else_has_the_lease(zc, hdfs_cluster, folder):
 
 
 @pytest.mark.parametrize("lost", ["append", "answer"])
-def test_a_lost_append(zc, hdfs_cluster, gateway, folder, lost):
+def test_an_append_takes_effect_once_if_its_request_or_response_is_lost(zc, hdfs_cluster, gateway, folder, lost):
     """If only the response to an append is lost, zcache does not append the data twice. If the request is lost, zcache
     uploads the whole file."""
     data = make_bytes(3 * MIB, 2)
@@ -164,7 +164,7 @@ def test_a_lost_append(zc, hdfs_cluster, gateway, folder, lost):
     assert hdfs_cluster.get(folder + "/log") == data + b"line\n" * 101
 
 
-def test_the_daemon_is_killed(zc, hdfs_cluster, gateway, folder):
+def test_the_next_mount_completes_an_append_that_a_crash_interrupted(zc, hdfs_cluster, gateway, folder):
     """The daemon is killed halfway through an append. With --write-back, the next mount uploads the appended data."""
     data = make_bytes(MIB, 3)
     point, cache = zc.place()
@@ -190,7 +190,8 @@ def is_being_written(hdfs_cluster, path: str) -> bool:
 # HDFS has no conditional rename, so another client's append is noticed only up to the last status request.
 @pytest.mark.parametrize(("change", "step"), [*(("closed", n) for n in range(3)), *(("touched", n) for n in range(5)),
                                               *(("foreign", n) for n in range(2))])
-def test_a_cut_append_ends_during_recovery(zc, hdfs_cluster, gateway, folder, change, step):
+def test_recovery_completes_an_interrupted_append_unless_another_client_has_appended(
+        zc, hdfs_cluster, gateway, folder, change, step):
     """The killed daemon's append changes the file between two requests of the next mount: HDFS closes the file, or only
     its mtime changes, as in a lease recovery. The mount completes the append, unless another client's bytes follow."""
     path, data, ours = folder + "/log", b"first\n", b"line\n" * 100

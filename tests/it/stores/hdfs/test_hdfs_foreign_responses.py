@@ -173,19 +173,19 @@ def intercept_each_request(zc, cluster, proxy, operations, response):
 
 
 @pytest.mark.parametrize("name", [pytest.param(n, marks=[] if n in QUICK else pytest.mark.full) for n in RESPONSES])
-def test_every_request_of_every_operation(zc, hdfs_cluster, proxy, name):
+def test_each_operation_succeeds_whichever_request_gets_a_foreign_response(zc, hdfs_cluster, proxy, name):
     intercept_each_request(zc, hdfs_cluster, proxy, OPERATIONS, RESPONSES[name])
 
 
-def test_a_404_is_not_absence(zc, hdfs_cluster, proxy):
+def test_a_proxys_404_does_not_mean_that_a_file_is_missing(zc, hdfs_cluster, proxy):
     intercept_each_request(zc, hdfs_cluster, proxy, [Scene.stat, Scene.read, Scene.unlink], RESPONSES["html_404"])
 
 
-def test_a_page_is_not_file_data(zc, hdfs_cluster, proxy):
+def test_a_proxys_page_is_not_delivered_as_file_data(zc, hdfs_cluster, proxy):
     intercept_each_request(zc, hdfs_cluster, proxy, [Scene.read, Scene.stream], RESPONSES["html_200"])
 
 
-def test_a_gateway_that_strips_headers(zc, hdfs_cluster, proxy):
+def test_writes_succeed_behind_a_gateway_that_strips_headers(zc, hdfs_cluster, proxy):
     """Hadoop's empty responses then look like the proxy's own."""
     proxy.forwarded = ()
     intercept_each_request(zc, hdfs_cluster, proxy, [Scene.create, Scene.rename], RESPONSES["typed_empty_200"])

@@ -39,7 +39,7 @@ def cost_of_reading(m, cluster, files):
 
 @pytest.mark.parametrize(("path", "option", "per_range"), [
     ("/load", "--metadata-ttl=1h", 3), ("/load/.snapshot/s", "--metadata-ttl=1h", 2), ("/load", "--frozen", 1)])
-def test_operations_per_read(zc, cluster, path, option, per_range):
+def test_a_read_costs_a_bounded_number_of_namenode_operations(zc, cluster, path, option, per_range):
     m = zc.mount(cluster.url + path, option, "--prefetch", "off", server=cluster)
     operations, _ = cost_of_reading(m, cluster, SMALL)
     assert len(SMALL) <= operations <= 2 * len(SMALL) + 4
@@ -75,7 +75,7 @@ def open_for_append(cluster, path):
     return writer
 
 
-def test_files_that_are_open_for_append(zc, hdfs_cluster):
+def test_a_file_that_is_open_for_append_is_read_completely(zc, hdfs_cluster):
     hdfs_cluster.put("/open-files/closed", b"x")
     with contextlib.ExitStack() as writers:
         for name, (size, block) in FILES.items():

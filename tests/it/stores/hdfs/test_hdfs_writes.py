@@ -134,7 +134,7 @@ def test_distcp_copies_written_files(zc, work):
         assert c.stat("/to/from/plain")["length"] == c.stat("/to/from/coded/f")["length"] == 100 * MIB
 
 
-def test_parts(change, hdfs_cluster, work, request):
+def test_a_multipart_upload_yields_one_file_and_no_temporary_files(change, hdfs_cluster, work, request):
     """A multipart upload concatenates its parts into one file and leaves no temporary files."""
     top = "/writes-" + request.node.callspec.params["change"]
     path, data = os.path.join(work, "large"), make_bytes(7 * MIB + 1, 1)
@@ -151,7 +151,7 @@ def test_parts(change, hdfs_cluster, work, request):
 
 
 @pytest.mark.full
-def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
+def test_a_file_larger_than_the_cache_can_be_saved_and_appended_to_but_not_overwritten(zc, hdfs_cluster):
     hdfs_cluster.mkdir("/larger")
     m = zc.mount(hdfs_cluster.url + "/larger", "--writable", env=hdfs_cluster.env(), size="390M")
     data = b"".join(make_bytes(100 * MIB + 1, i) for i in range(4))
@@ -180,7 +180,7 @@ def test_a_file_larger_than_the_cache(zc, hdfs_cluster):
     hdfs_cluster.delete("/larger")
 
 
-def test_a_snapshot_has_parts_of_a_file(zc, hdfs_cluster, work):
+def test_an_upload_completes_although_a_snapshot_contains_its_parts(zc, hdfs_cluster, work):
     """An upload completes even if a snapshot contains some of its parts, which HDFS then refuses to concatenate."""
     hdfs_cluster.mkdir("/snapped")
     hdfs_cluster.must("PUT", "/snapped", "ALLOWSNAPSHOT")
@@ -200,7 +200,7 @@ def test_a_snapshot_has_parts_of_a_file(zc, hdfs_cluster, work):
 
 
 @pytest.mark.in_gate
-def test_writes(change, hdfs_cluster, work, request):
+def test_each_write_operation_of_the_backend_takes_effect_or_names_its_conflict(change, hdfs_cluster, work, request):
     top = "/writes-" + request.node.callspec.params["change"]
     for size in 0, 1, 5 * MIB + 1:
         path = os.path.join(work, f"file-{size}")
@@ -230,7 +230,7 @@ def test_writes(change, hdfs_cluster, work, request):
     assert names(hdfs_cluster, top) == []
 
 
-def test_nothing_is_left_of_uploads_that_end_early(zc, hdfs_cluster):
+def test_cancelled_uploads_leave_no_temporary_files(zc, hdfs_cluster):
     """Files are truncated or removed at varying points of their upload. After unmounting, HDFS has no temporary
     files."""
     hdfs_cluster.mkdir("/early")

@@ -54,7 +54,7 @@ def test_a_datanode_request_costs_two_operations(zc, hdfs_router, option):
     assert sent["gets"] < operations <= 2 * (sent["gets"] + sent["others"]) + 4
 
 
-def test_a_twin_confirms_no_rename(zc, hdfs_router):
+def test_a_twin_is_not_mistaken_for_the_result_of_a_refused_rename(zc, hdfs_router):
     """A Router refuses to rename across nameservices, and the target looks like the renamed file."""
     hdfs_router.put_twins(SECOND + "/rename/new", b"new", "/twins/old", b"old")
     m = zc.mount(hdfs_router.url + "/", "--writable", server=hdfs_router)

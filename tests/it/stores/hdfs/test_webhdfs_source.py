@@ -14,7 +14,7 @@ pytestmark = pytest.mark.in_default
 FILES = {"empty": b"", "a b+c": b"name", "large": make_bytes(9 * MIB + 1, 0)}
 
 
-def test_list_warm_and_read(zc, work):
+def test_a_source_is_listed_warmed_and_then_read_from_the_cache(zc, work):
     store = Path(work, "store/data")
     store.mkdir(parents=True)
     for name, data in FILES.items():

@@ -50,7 +50,7 @@ def log_in(work, token):
     return home
 
 
-def test_both_read_each_type_of_repository_with_each_access(zc, hub):
+def test_both_clients_read_each_type_of_repository_with_each_access(zc, hub):
     names = [f"{kind}org/{access}" for kind in ("", "datasets/", "spaces/")
              for access in ("public", "private", "gated")]
     for name in names:
@@ -61,7 +61,7 @@ def test_both_read_each_type_of_repository_with_each_access(zc, hub):
 
 
 @pytest.mark.sanitized
-def test_both_read_a_gated_model_from_mirrors_without_the_optional_requests(zc, hub):
+def test_both_clients_read_a_gated_model_from_mirrors_without_the_optional_requests(zc, hub):
     for name in UNKNOWN:
         hub.commit("org/" + name, FILES)
         hub.restrict("org/" + name, "gated", "secret")
@@ -102,7 +102,7 @@ def test_a_login_that_has_lost_its_access_reads_no_cached_file_whatever_the_acce
     assert hub.counts == {"api": 3}
 
 
-def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the_token(zc, hub):
+def test_both_clients_follow_a_mirrors_api_redirect_without_the_token(zc, hub):
     with Hub() as mirror:
         for server in (hub, mirror):
             server.commit("org/model", FILES)
@@ -112,7 +112,7 @@ def test_both_read_from_a_mirror_that_redirects_its_api_and_neither_forwards_the
     assert hub.seen_tokens == {"api": {""}}
 
 
-def test_both_follow_the_link_of_a_mirror_that_ignores_the_cursor(zc, hub):
+def test_both_clients_follow_the_link_of_a_mirror_that_ignores_the_cursor(zc, hub):
     with Hub() as mirror:
         for server in (hub, mirror):
             server.commit("org/model", FILES)
@@ -124,7 +124,7 @@ def test_both_follow_the_link_of_a_mirror_that_ignores_the_cursor(zc, hub):
         assert_both_read(zc, mirror, ["org/model"])
 
 
-def test_both_skip_an_entry_of_an_unknown_type(zc, hub):
+def test_both_clients_skip_an_entry_of_an_unknown_type(zc, hub):
     commit = hub.commit("org/model", FILES)
     entries = list_tree(hub.repositories["org/model"].commits[commit], "", recursive=True)
     entries.append({"type": "unknown", "oid": commit, "size": 0, "path": "vendor"})
@@ -132,7 +132,7 @@ def test_both_skip_an_entry_of_an_unknown_type(zc, hub):
     assert_both_read(zc, hub, ["org/model"])
 
 
-def test_both_read_a_public_model_with_an_expired_login(zc, hub, work):
+def test_both_clients_read_a_public_model_with_an_expired_login(zc, hub, work):
     hub.commit("org/model", FILES)
     hub.tokens.add("hf_oauth_new")
     renewal = {"access_token": "hf_oauth_new", "refresh_token": "lasting", "expires_in": 2592000,

@@ -79,7 +79,7 @@ FILES = {f"d{i % 3}/f{i}": b"bytes %d" % i for i in range(20)} | {"top": b"top"}
 
 
 @pytest.mark.parametrize("deny", [False, True])
-def test_a_directory_bucket(zc, deny):
+def test_a_directory_bucket_is_read_with_or_without_a_session(zc, deny):
     """S3 Express One Zone. The zone determines the region, whatever the environment says. Reads also work if
     CreateSession is denied."""
     host = "b--usw2-az1--x-s3.s3express-usw2-az1.localhost"
@@ -95,14 +95,14 @@ def test_a_directory_bucket(zc, deny):
         assert store.in_session == 0 if deny else store.in_session > 10 and store.sessions == 1
 
 
-def test_an_access_point_by_its_arn(zc):
+def test_an_access_point_is_mounted_by_its_arn(zc):
     arn = "arn:aws:s3:eu-west-9:123456789012:accesspoint/mine"
     with Named("mine-123456789012.s3.localhost", "/eu-west-9/s3/aws4_request", FILES) as store:
         m = zc.mount(f"s3://{arn}/d1", server=store)
         assert m.read("f1") == b"bytes 1" and len(os.listdir(m.path)) == 7
 
 
-def test_an_access_point_of_several_regions(zc):
+def test_requests_to_a_multi_region_access_point_are_signed_with_sigv4a(zc):
     arn = "arn:aws:s3::123456789012:accesspoint/abc.mrap"
     with Named("abc.mrap.s3.localhost", "/s3/aws4_request", FILES) as store:
         store.endpoint = store.endpoint.replace("mrap.s3.", "s3.")
@@ -130,7 +130,7 @@ class Sums(OddStore):
 
 
 @pytest.mark.parametrize("size", [5, 3 << 20])
-def test_damaged_files_are_asked_for_again(zc, size):
+def test_a_download_with_a_wrong_checksum_is_repeated(zc, size):
     """A download with a wrong checksum is repeated, and no reader sees its bytes."""
     data = os.urandom(size)
     with Sums({"f": data}) as store:
@@ -139,7 +139,7 @@ def test_damaged_files_are_asked_for_again(zc, size):
         assert m.read("f") == data and store.damaged == -1
 
 
-def test_a_large_damaged_file_does_not_stay(zc):
+def test_a_large_file_with_a_wrong_checksum_fails_warm_and_is_not_cached(zc):
     data = os.urandom(9 << 20)
     with Sums({"f": data}) as store:
         store.damaged = 1
@@ -149,7 +149,7 @@ def test_a_large_damaged_file_does_not_stay(zc):
         assert m.read("f") == data
 
 
-def test_a_store_with_wrong_checksums(zc):
+def test_lasting_checksum_errors_fail_reads_unless_validation_is_off(zc):
     with Sums({"f": b"bytes"}) as store:
         store.damaged = 1 << 30
         m = zc.mount("s3://bucket", server=store)
@@ -177,7 +177,7 @@ class Busy(OddStore):
 
 @pytest.mark.parametrize("wish,least,most", [
     (("Retry-After", "1"), 0.95, 30), (("x-amz-retry-after", "700"), 0.65, 30), (("Retry-After", "100"), 4.5, 30)])
-def test_a_store_says_when_to_come_again(zc, wish, least, most):
+def test_a_retry_waits_for_the_requested_delay_up_to_a_limit(zc, wish, least, most):
     with Busy({"f": b"bytes"}) as store:
         store.wish = wish
         assert zc.mount("s3://bucket", server=store).read("f") == b"bytes"
@@ -204,7 +204,7 @@ class Archive(OddStore):
         return text
 
 
-def test_archived_objects(zc):
+def test_archived_objects_are_unreadable_until_they_are_restored(zc):
     """Archived objects are unreadable until they are restored, so `zcache warm` skips them."""
     with Archive({name: name.encode() for name in ("cold", "restored", "warm")}) as store:
         store.endpoint = store.endpoint.replace("127.0.0.1", "s3.amazonaws.com.localhost")
@@ -236,7 +236,7 @@ class Encrypted(Tls):
         return True
 
 
-def test_keys_of_the_customer(zc, work):
+def test_objects_with_sse_c_are_readable_only_with_the_key(zc, work):
     objects = {f"{at}/{i}": b"bytes of %d" % i for at in ("plain", "secret") for i in range(3)}
     key = os.path.join(work, "key")
     with Encrypted(work, objects) as store:

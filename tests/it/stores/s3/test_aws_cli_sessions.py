@@ -107,7 +107,7 @@ def sign_in(work):
     server.stop()
 
 
-def test_aws_login(zc, sign_in):
+def test_a_session_of_aws_login_is_used_and_renewed(zc, sign_in):
     env = {"AWS_ENDPOINT_URL_SIGNIN": sign_in.url}
     with Store({"f": b"bytes"}) as store:
         sign_in.login(900)
@@ -125,7 +125,7 @@ def test_aws_login(zc, sign_in):
         assert os.stat(path).st_mode & 0o777 == 0o600
 
 
-def test_a_login_that_has_ended(zc, sign_in):
+def test_an_expired_login_fails_the_mount_with_the_command_to_renew_it(zc, sign_in):
     sign_in.login(-5)
     sign_in.refused = "TOKEN_EXPIRED"
     point, cache = zc.place()
@@ -136,7 +136,7 @@ def test_a_login_that_has_ended(zc, sign_in):
 
 
 @pytest.mark.parametrize("more", [{}, {"ExternalId": "x/1", "DurationSeconds": 3600, "RoleSessionName": "me@here"}])
-def test_a_role_that_needs_a_code(zc, work, more):
+def test_a_role_with_mfa_needs_a_valid_session_in_the_cache_of_the_cli(zc, work, more):
     settings = {"ExternalId": "external_id", "DurationSeconds": "duration_seconds",
                 "RoleSessionName": "role_session_name"}
     device = "arn:aws:iam::123456789012:mfa/phone"

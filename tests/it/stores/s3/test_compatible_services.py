@@ -42,7 +42,7 @@ class FirstVersion(OddStore):
             b"NextContinuationToken", b"NextMarker")
 
 
-def test_a_store_of_the_first_version(zc):
+def test_a_store_with_only_list_objects_v1_is_listed_completely(zc):
     objects = {f"d/{i}": b"bytes" for i in range(8)} | {f"d/s{i}/f": b"more" for i in range(5)} | {"top": b"top"}
     with FirstVersion(objects) as store:
         m = zc.mount("s3://bucket", server=store)
@@ -70,7 +70,7 @@ class EncodesAndSaysSo(Encodes):
 
 
 @pytest.mark.parametrize("store", [OddStore, Encodes, EncodesAndSaysSo])
-def test_names_that_a_listing_may_encode(zc, store):
+def test_names_are_exact_whether_or_not_a_listing_encodes_them(zc, store):
     names = ["a b", "a%20b", "a+b", "100%", "é&<", "50%25"]
     with store({f"{d}{n}": n.encode() for n in names for d in ("", "my dir/", "x%2Fy/")}) as server:
         m = zc.mount("s3://bucket", server=server)
@@ -91,7 +91,7 @@ class FrontEnd(OddStore):
         return False
 
 
-def test_a_front_end_without_the_buckets_host_name(zc):
+def test_a_mount_falls_back_to_path_style_if_the_buckets_host_name_fails(zc):
     with FrontEnd({"f": b"bytes"}) as store:
         store.endpoint = store.endpoint.replace("127.0.0.1", "s3.localhost")
         assert zc.mount("s3://bucket", server=store).read("f") == b"bytes"
@@ -114,7 +114,7 @@ class Hasty(OddStore):
         return True
 
 
-def test_doctor_does_what_a_mount_does(zc):
+def test_doctor_falls_back_to_path_style_and_retries_like_a_mount(zc):
     """Like a mount, the doctor falls back to path style and retries failed requests."""
     with Hasty({"f": b"bytes"}) as store:
         store.endpoint = store.endpoint.replace("127.0.0.1", "s3.localhost")
@@ -123,7 +123,7 @@ def test_doctor_does_what_a_mount_does(zc):
         assert zc.mount("s3://bucket", server=store).read("f") == b"bytes"
 
 
-def test_files_of_aws_that_cannot_be_read(zc, work):
+def test_unreadable_aws_files_fail_a_mount_only_if_it_needs_them(zc, work):
     """~/.aws/config and credentials are unreadable. Docker creates directories there when it bind-mounts missing
     files."""
     os.makedirs(os.path.join(work, ".aws", "credentials"))
@@ -144,7 +144,7 @@ def test_files_of_aws_that_cannot_be_read(zc, work):
     ({"SSL_CERT_FILE": "/absent"}, "SSL_CERT_FILE=/absent"),
     ({"SSL_CERT_FILE": "store.pem", "SSL_CERT_DIR": "hashed", "AWS_CA_BUNDLE": "other.pem"}, "certificate"),
 ])
-def test_doctor_trusts_whom_a_mount_trusts(zc, work, variables, complaint):
+def test_doctor_and_mount_trust_the_same_authorities(zc, work, variables, complaint):
     """Both follow OpenSSL's variables, whose paths may be relative."""
     point, cache = zc.place()
     make_certificate(work, "other")

@@ -89,20 +89,20 @@ def snapshot(zc, m, front):
 
 @pytest.mark.parametrize("ttl", ["60", "minimal"])
 @pytest.mark.parametrize("use", [walk, look_up, create, remove, rename_file, rename_directory, warm, snapshot])
-def test_a_mount(zc, front, use, ttl):
+def test_each_operation_works_on_a_mount(zc, front, use, ttl):
     m = zc.mount(front.source, "--writable", "--metadata-ttl", ttl, server=front)
     use(zc, m, front)
     zc.finish()  # while the proxy still runs
 
 
-def test_the_probe_and_doctor(zc, front):
+def test_doctor_passes_and_the_probe_tells_a_prefix_from_an_object(zc, front):
     zc.ok("doctor", front.source + "/top", env=front.env())
     assert os.listdir(zc.mount(front.source + "/empty", server=front).path) == []
     point, cache = zc.place()
     zc.fails("mount", "--cache-dir", cache, front.source + "/top/file", point, env=front.env(), words="is an object")
 
 
-def test_the_gateway(zc, front):
+def test_the_gateway_lists_and_deletes_objects(zc, front):
     client = Gateway(zc, front.source, "--writable", "--metadata-ttl", "minimal", server=front).client()
     assert {o["Key"] for o in client.list_objects_v2(Bucket="data")["Contents"]} >= NAMES
     assert client.head_object(Bucket="data", Key="top/d2/a/f")["ContentLength"] == len("top/d2/a/f")
@@ -114,7 +114,7 @@ def test_the_gateway(zc, front):
 
 
 @pytest.mark.parametrize("ttl", ["60", "minimal"])
-def test_a_bucket_at_an_earlier_time(zc, ttl):
+def test_version_at_shows_the_earlier_version(zc, ttl):
     with Versions() as store, FilterProxy(store) as proxy:
         proxy.filter = deny_recursive_listing
         store.write("d/f", DAY, b"old")
@@ -133,7 +133,7 @@ class ForFolders(OddStore):
         return True
 
 
-def test_a_policy_that_allows_no_list_of_a_tree(zc):
+def test_a_tree_of_many_directories_can_be_walked_and_warmed(zc):
     objects = {f"home/u{i}/d{k}/f": b"bytes" for i in range(12) for k in range(4)}
     with ForFolders(objects) as store:
         m = zc.mount("s3://bucket", server=store)

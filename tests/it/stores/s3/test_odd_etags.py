@@ -36,7 +36,7 @@ class Constant(OddStore):
 
 @pytest.mark.parametrize("tag, others", [('""', {}), (DIGEST, {}), (DIGEST, {"g": b"longer"})],
                          ids=["empty", "alone", "others"])
-def test_a_replaced_file_of_the_same_size(zc, tag, others):
+def test_a_replacement_of_the_same_size_is_noticed_despite_a_constant_etag(zc, tag, others):
     with Constant({"f": b"old", **others}, tag) as store:
         m = zc.mount("s3://bucket", *TTL, server=store)
         assert m.read("f") == b"old"
@@ -44,7 +44,7 @@ def test_a_replaced_file_of_the_same_size(zc, tag, others):
         wait_for(lambda: m.read("f") == b"new", 10, 0.2, "the old bytes stay")
 
 
-def test_one_handle_has_one_version(zc):
+def test_a_descriptor_never_mixes_versions_despite_a_constant_etag(zc):
     with Constant({"f": b"A" * (32 * MIB)}, DIGEST) as store:
         m = zc.mount("s3://bucket", server=store)
         fd = os.open(m.join("f"), os.O_RDONLY)
@@ -84,7 +84,7 @@ class Weak(Refusing):
 
 
 @pytest.mark.parametrize("kind", [Refusing, Weak])
-def test_a_refused_condition_is_no_change(zc, kind):
+def test_reads_succeed_if_the_store_refuses_every_if_match(zc, kind):
     with kind({"f": b"bytes"}) as store:
         m = zc.mount("s3://bucket", *TTL, server=store)
         assert m.read("f") == b"bytes"
@@ -110,7 +110,7 @@ class ListedOtherwise(OddStore):
 
 
 @pytest.mark.parametrize("options", [(), TTL], ids=["default", "short"])
-def test_listings_with_other_etags_than_headers(zc, options):
+def test_reads_succeed_if_listings_and_headers_have_different_etags(zc, options):
     files = {f"d{i}/{j}": f"{i}{j}".encode() * 1000 for i in range(3) for j in range(4)}
     with ListedOtherwise({**files, "large": b"L" * (9 * MIB)}) as store:
         m = zc.mount("s3://bucket", *options, server=store)

@@ -46,7 +46,7 @@ def file_of(work, size):
     return path, data
 
 
-def test_files(change, work):
+def test_a_put_stores_its_bytes_unless_its_precondition_fails(change, work):
     for size in 0, 1, 100_000, 9 * MIB + 1:
         path, data = file_of(work, size)
         done = change("put", "d/a b+c%20ü", path)
@@ -59,7 +59,7 @@ def test_files(change, work):
     assert change("put", "new", path, done[2])[0] == "0"
 
 
-def test_parts(change, work):
+def test_a_multipart_upload_stores_its_bytes_and_leaves_no_parts(change, work):
     path, data = file_of(work, 23 * MIB + 5)
     done = change("parts", "big", path, "5", "3")
     assert done[:2] == ["0", str(len(data))]
@@ -70,7 +70,7 @@ def test_parts(change, work):
     assert change.read("other") == data
 
 
-def test_names(change, work):
+def test_directories_and_files_are_created_renamed_and_removed(change, work):
     path, data = file_of(work, 1000)
     assert change("mkdir", "d")[0] == "0"
     assert change("mkdir", "d/e")[0] == "0"

@@ -257,7 +257,7 @@ def test_google_renames_large_files_without_a_download(zc):
             assert not check_renames(m, store, how, GIB + 1, PROPERTIES), how
 
 
-def test_google_keeps_a_rivals_destination(zc):
+def test_a_rename_without_replacing_keeps_another_clients_file_on_google(zc):
     with Google({"a": Pattern(GIB), "other": b"x"}) as store:
         store.before = lambda kind, _: kind == "begin" and store.put("b", b"theirs")
         with pytest.raises(FileExistsError):

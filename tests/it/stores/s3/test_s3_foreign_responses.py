@@ -51,7 +51,7 @@ def test_no_response_of_a_store_is_foreign(zc, stores, new_bucket, kind):
     assert m.umount().returncode == 0
 
 
-def test_file_operations(zc, front, new_bucket):
+def test_file_operations_succeed_after_each_foreign_response(zc, front, new_bucket):
     """The first request of each kind for each key gets the foreign response after which its directory is named."""
     bucket = new_bucket(front.upstream, {f"{name}/{key}": (name + key).encode() for name in FOREIGN for key in "abc"})
     m = zc.mount(f"s3://{bucket}", "--writable", "--prefetch", "off", server=front)
@@ -125,7 +125,7 @@ def test_a_lost_bucket_is_not_an_empty_directory(zc, front, new_bucket):
     assert os.listdir(m.join("dir")) == ["sample"]
 
 
-def test_a_proxy_that_starts_to_remove_request_ids(zc, front, new_bucket):
+def test_a_rename_succeeds_after_a_proxy_starts_to_remove_request_ids(zc, front, new_bucket):
     def remove_ids(request):
         respond = request.respond
         request.respond = lambda status, headers, body: respond(
@@ -150,7 +150,7 @@ def test_doctor_names_the_cause(zc, work, front, new_bucket, name, methods):
 
 
 @pytest.mark.parametrize("provider", ["imds", "container", "web_identity", "assume_role", "sso"])
-def test_credential_providers(zc, front, new_bucket, provider):
+def test_reads_outlast_each_foreign_response_of_a_credential_provider(zc, front, new_bucket, provider):
     """The store has ended the session. A reader waits while the provider's requests get each foreign response."""
     bucket = new_bucket(front.upstream, {f"{i}": b"%d" % i for i in range(16)})
     issuer = aws.Static(s3.ACCESS_KEY, s3.SECRET_KEY, token="first", life=3)  # a short life makes renewals frequent

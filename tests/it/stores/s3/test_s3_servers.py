@@ -105,7 +105,7 @@ def test_unusual_names_are_written_listed_and_renamed(bucket):
     assert bucket.files() == {"e %2F?/new" + name: name.encode() for name in ODD_NAMES}
 
 
-def test_a_backslash_in_a_name(bucket):
+def test_a_backslash_in_a_name_is_stored_as_boto3_stores_it(bucket):
     """A limitation of SeaweedFS: it stores a backslash in a key as a slash, whichever client writes the key."""
     bucket.put("by\\boto3", b"1")
     write(bucket.mount().join("by\\zcache"), b"2")
@@ -199,7 +199,7 @@ LIMITS = {
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-def test_the_documented_limits(zc, stores, new_bucket, kind):
+def test_doctor_reports_exactly_the_documented_limits(zc, stores, new_bucket, kind):
     server = stores.get(kind, tls=True)
     status, steps = doctor(zc, server, f"s3://{new_bucket(server, {'a': b'a'})}", "--writable")
     assert status == 0 and steps["writes"]["result"] == "ok"

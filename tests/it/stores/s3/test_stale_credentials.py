@@ -88,27 +88,27 @@ def run_steps(zc, stores, new_bucket, provider, rejection, operations):
     Rejection(400, "ExpiredToken"), Rejection(400, "InvalidToken"), Rejection(400, "InvalidArgument"),
     Rejection(403, "InvalidAccessKeyId"), Rejection(403, "SignatureDoesNotMatch"), Rejection(403, "AccessDenied"),
     Rejection(401, "Unauthorized")], ids=lambda rejection: rejection.code)
-def test_each_rejection_of_rotated_file_credentials(zc, stores, new_bucket, rejection):
+def test_each_kind_of_rejection_reloads_a_rotated_credentials_file(zc, stores, new_bucket, rejection):
     assert run_steps(zc, stores, new_bucket, "file", rejection, SMALL_STEPS) == {"small", "new"}
 
 
 @pytest.mark.parametrize("provider", ["imds", "container", "web_identity", "assume_role", "process", "sso"])
-def test_each_provider_after_an_early_expiry(zc, stores, new_bucket, provider):
+def test_each_provider_renews_credentials_that_expire_early(zc, stores, new_bucket, provider):
     assert run_steps(zc, stores, new_bucket, provider, Rejection(400, "ExpiredToken"), SMALL_STEPS) == {"small", "new"}
 
 
 @pytest.mark.parametrize("operation", ["HeadObject", "GetObject", "PutObject"])
-def test_a_revoked_session(zc, stores, new_bucket, operation):
+def test_a_revoked_session_is_renewed(zc, stores, new_bucket, operation):
     """Amazon revokes sessions with a policy, so the error is a plain AccessDenied."""
     assert "old" in run_steps(zc, stores, new_bucket, "container", Rejection(403, "AccessDenied"), [operation])
 
 
-def test_multipart_uploads(zc, stores, new_bucket):
+def test_each_step_of_a_multipart_upload_renews_expired_credentials(zc, stores, new_bucket):
     steps = [step for step in STEPS if step not in SMALL_STEPS]
     assert "large" in run_steps(zc, stores, new_bucket, "file", Rejection(400, "ExpiredToken"), steps)
 
 
-def test_a_store_that_closes_the_connection_of_a_rejected_part(zc, stores, new_bucket):
+def test_credentials_are_renewed_if_the_store_closes_the_connection_of_a_rejected_part(zc, stores, new_bucket):
     assert "large" in run_steps(zc, stores, new_bucket, "file", Rejection(0), ["UploadPart"])
 
 

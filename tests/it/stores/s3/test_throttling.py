@@ -44,7 +44,7 @@ def sts_error(code):
     ("sso", (429, {}, json.dumps({"message": "Rate exceeded"}))),
     ("sso_expired_login", (400, {}, json.dumps({"error": "slow_down"}))),
 ], ids=lambda value: value if isinstance(value, str) else str(value[0]))
-def test_a_throttled_credential_service_at_mount(zc, front, provider, response):
+def test_a_mount_outlasts_a_throttled_credential_service(zc, front, provider, response):
     setting = Setting(zc, front, aws.Static(s3.ACCESS_KEY, s3.SECRET_KEY, token="token"))
     service = getattr(setting, provider)()
     left, answer = [response] * THROTTLED, service.answer
@@ -58,7 +58,7 @@ def test_a_throttled_credential_service_at_mount(zc, front, provider, response):
 
 @pytest.mark.parametrize("rejection", [Rejection(503, "SlowDown"), Rejection(400, "RequestThrottled")],
                          ids=lambda rejection: rejection.code)
-def test_a_throttled_store_at_mount(zc, front, rejection):
+def test_a_mount_outlasts_a_throttled_store(zc, front, rejection):
     left = [rejection] * THROTTLED
     front.filter = lambda request: left.pop() if left else None
     assert zc.mount(front.source, server=front).read("f0") == b"bytes" and not left

@@ -57,7 +57,7 @@ def read_during_renames(top, steps, data):
 
 
 @pytest.mark.parametrize("kind, sent", [("versitygw", "whole"), ("versitygw", "in parts"), ("minio", "in parts")])
-def test_readers_of_what_is_not_cached(zc, stores, new_bucket, kind, sent):
+def test_readers_of_uncached_data_get_the_right_bytes_during_a_rename(zc, stores, new_bucket, kind, sent):
     """Readers of uncached data are not disturbed by a rename. The proxy delays each DELETE response by a second, so the
     old key is gone before the mount knows it. The copy of a multipart object may also have a different ETag."""
     server = stores.get(kind)
@@ -104,7 +104,7 @@ def source(request, base):
     made.stop()
 
 
-def test_readers_of_names_that_never_rest(zc, source):
+def test_first_reads_succeed_while_files_are_renamed_continuously(zc, source):
     """Files are read for the first time while they, or their directories, are continuously renamed back and forth."""
     place, data = source.place(), make_bytes(16 * CHUNK // 4, 3)
     moves = [("f", "g"), ("f", "../e/f"), ("../d", "../n")]
@@ -141,7 +141,7 @@ def test_readers_of_names_that_never_rest(zc, source):
 
 
 @pytest.mark.parametrize("rival", [True, False], ids=["replaced", "alone"])
-def test_writers_in_a_folder_that_moves(zc, source, rival):
+def test_a_directory_rename_does_not_change_which_writer_wins_a_conflict(zc, source, rival):
     """A directory is renamed while a file in it is open for writing, and another node may have replaced the file. The
     conflict is resolved as without the rename: a writer that truncated the file wins, and a writer that modified it
     gets ESTALE."""
@@ -186,7 +186,7 @@ def test_writers_in_a_folder_that_moves(zc, source, rival):
 
 
 @pytest.mark.threads
-def test_a_file_in_parts_is_changed_in_a_folder_that_moves(zc, proxy, new_bucket):
+def test_a_directory_rename_is_no_conflict_for_the_writer_of_a_multipart_object(zc, proxy, new_bucket):
     """Renaming a multipart object changes its ETag. A writer that has the file open must not see that as a conflict."""
     _, server = proxy
     bucket, client = new_bucket(server), server.client()
@@ -203,7 +203,7 @@ def test_a_file_in_parts_is_changed_in_a_folder_that_moves(zc, proxy, new_bucket
 
 
 @pytest.mark.threads
-def test_a_file_is_truncated_while_it_moves(zc, proxy, new_bucket):
+def test_a_truncation_during_a_rename_leaves_only_the_new_name(zc, proxy, new_bucket):
     """A file is opened with O_TRUNC under its old name during a rename, while a reader has it open. Afterwards only the
     new name exists."""
     p, server = proxy
@@ -235,7 +235,7 @@ REQUESTS = {
 
 
 @pytest.mark.parametrize("kind", REQUESTS)
-def test_one_request_of_a_rename_fails(zc, proxy, new_bucket, kind):
+def test_a_rename_completes_although_one_of_its_requests_fails(zc, proxy, new_bucket, kind):
     """One request of a rename fails, before or after the store has executed it. The rename still completes, and every
     file exists only under its new name."""
     p, server = proxy
@@ -255,7 +255,7 @@ def test_one_request_of_a_rename_fails(zc, proxy, new_bucket, kind):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_folder_whose_files_the_store_refuses_stays(zc, proxy, new_bucket):
+def test_a_directory_keeps_its_name_if_the_store_refuses_one_copy(zc, proxy, new_bucket):
     """If the store keeps rejecting the copy of one file, the directory rename fails and all files keep their old names.
     The rename succeeds once the store accepts the copy."""
     p, server = proxy
@@ -273,7 +273,7 @@ def test_a_folder_whose_files_the_store_refuses_stays(zc, proxy, new_bucket):
     assert "job" not in os.listdir(m.path)
 
 
-def test_an_open_file_moves_to_another_folder(zc, tmp_path):
+def test_an_open_file_keeps_its_inode_when_it_moves_to_another_directory(zc, tmp_path):
     """A lookup of the new name returns the inode that is already open. Otherwise the kernel would invalidate the open
     file."""
     for folder in "a", "b":

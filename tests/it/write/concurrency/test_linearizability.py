@@ -47,7 +47,7 @@ def race(folder, seed, *more, trouble=""):
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, check=False)
 
 
-def test_a_local_disk_passes(work):
+def test_a_local_disk_satisfies_the_model(work):
     """Validates the model: if a local disk failed the race, a failure on a mount would prove nothing."""
     for seed in range(4):
         assert race(work, seed, "25", "disk").stderr == ""

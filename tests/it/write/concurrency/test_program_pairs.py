@@ -209,7 +209,7 @@ def right():
     return ends
 
 
-def test_two_at_a_time(source, zc, right, work):
+def test_each_pair_of_programs_ends_as_some_interleaving_on_a_local_disk(source, zc, right, work):
     place, env, proxy = source.place(), {}, None
     [store] = source.stores.values()
     store.put_many({f"{place.name}/{pair}/{path}": data for pair in PAIRS for path, data in FILES.items()})

@@ -113,7 +113,7 @@ class Reader(threading.Thread):
 
 
 @pytest.mark.sanitized
-def test_all_at_once(zc, source):
+def test_concurrent_writers_and_readers_of_one_mount_lose_no_write(zc, source):
     place = source.place()
     mount = place.mount(zc, "--writable")
     end = time.monotonic() + SECONDS
@@ -239,7 +239,7 @@ def read(path):
 
 
 @pytest.mark.parametrize("seeds", [range(3), pytest.param(range(200), marks=LONG)], ids=["some", "many"])
-def test_two_machines_write_the_same_names(zc, proxy, new_bucket, seeds):
+def test_two_machines_that_write_the_same_names_agree_on_the_last_write(zc, proxy, new_bucket, seeds):
     p, server = proxy
     one = os.environ.get("ZCACHE_MODEL_SEED")
     bucket, client = new_bucket(server, {"settled": b""}), server.client()

@@ -41,7 +41,7 @@ def test_no_update_is_lost(bucket, style):
 
 
 @pytest.mark.parametrize("kind", ["versitygw", pytest.param("ceph", marks=pytest.mark.full)])
-def test_a_real_store_excludes(zc, stores, new_bucket, kind):
+def test_no_update_is_lost_on_a_real_store(zc, stores, new_bucket, kind):
     server = stores.get(kind)
     source = "s3://" + new_bucket(server, COUNTER)
     mounts = [zc.mount(source, "--writable", "--global-locks", *LONG_TTL, server=server) for _ in range(3)]
@@ -61,7 +61,7 @@ def with_size_of(old, headers):
 
 
 @pytest.mark.parametrize("old_mark", [True, False])
-def test_a_rivals_lease_does_not_pass_for_released(bucket, locker, old_mark):
+def test_a_rivals_lease_is_not_mistaken_for_a_released_one(bucket, locker, old_mark):
     """During an overwrite, versitygw's HEAD can have the old size, and the old or new mark, with the new ETag."""
     holder, rival = locker(bucket.mount(), "a.lock"), locker(bucket.mount(), "a.lock")
     holder.lock().unlock()
@@ -75,7 +75,7 @@ def test_a_rivals_lease_does_not_pass_for_released(bucket, locker, old_mark):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_late_release_does_not_pass_for_a_renewal(bucket, locker):
+def test_a_late_release_is_not_mistaken_for_a_renewal(bucket, locker):
     """The store executes a failed release during the next HEAD, which still has the size of the held lease."""
     holder = locker(bucket.mount(), "a.lock").lock()
     held, marks = lease_headers(bucket), []
@@ -136,7 +136,7 @@ def test_an_unlink_of_an_open_file_reaches_the_store_before_it_returns(bucket, l
 
 @pytest.mark.full
 @pytest.mark.needs("root")
-def test_the_recipe_of_the_guide(zc, stores, new_bucket):
+def test_the_commands_of_the_guide_work_as_pasted(zc, stores, new_bucket):
     server = stores.get("versitygw")
     name = new_bucket(server, {"shared/sample": b"sample"})
     [recipe] = Guide("lock-files", {"my-bucket": name, "/mnt/shared": "/mnt/data"}).blocks("commands")
@@ -144,7 +144,7 @@ def test_the_recipe_of_the_guide(zc, stores, new_bucket):
     assert server.client().get_object(Bucket=name, Key="shared/turns")["Body"].read().strip()
 
 
-def test_only_lock_files_cross_mounts(bucket, locker):
+def test_only_lock_files_exclude_other_mounts(bucket, locker):
     crosses = {"lock": True, "x.lock": True, "d/LOCK": True, "d/.lock": True, "d/X.Lock": True, "locks/x": True,
                "d/.Locks/e/x": True, "clock": False, "x.locks": False, "lock.txt": False, "e/locks": False,
                "y.lock/x": False, "unlocks/x": False}
@@ -161,7 +161,7 @@ def test_only_lock_files_cross_mounts(bucket, locker):
     assert seen == crosses
 
 
-def test_names_are_relative_to_the_source(zc, bucket, locker):
+def test_lock_files_are_recognized_by_their_path_within_the_source(zc, bucket, locker):
     """Two sources of one mount exclude each other like two mounts, and a source's own path is no lock directory."""
     url = f"s3://{bucket.name}"
     m = zc.mount([f"/locks={url}", f"/b={url}", f"/c={url}"], "--writable", "--global-locks=/locks",
@@ -175,7 +175,7 @@ def test_names_are_relative_to_the_source(zc, bucket, locker):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_strict_turns_are_never_refused(bucket, locker):
+def test_mounts_that_lock_in_turn_are_never_refused(bucket, locker):
     """The release is still on its way when the other mount asks."""
     lockers = [locker(bucket.mount(), "a.lock") for _ in range(2)]
     for turn in range(6):
@@ -183,7 +183,7 @@ def test_strict_turns_are_never_refused(bucket, locker):
         lockers[turn % 2].unlock()
 
 
-def test_one_write_per_second_suffices(bucket):
+def test_locks_work_if_the_store_allows_one_write_per_second(bucket):
     """Google limits the writes of a name like this."""
     written = {}
 
@@ -199,7 +199,7 @@ def test_one_write_per_second_suffices(bucket):
     assert count_together([bucket.mount(), bucket.mount()], "truncating", 2) == (4, 1)
 
 
-def test_a_busy_mount_gives_way(bucket, locker):
+def test_a_mount_that_locks_continuously_does_not_starve_another(bucket, locker):
     first, second = bucket.mount(), bucket.mount()
     for _ in range(2):
         locker(first, "a.lock").start("import time; [(fcntl.flock(f, fcntl.LOCK_EX), time.sleep(.2), "
@@ -212,7 +212,7 @@ def test_a_busy_mount_gives_way(bucket, locker):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_requests(zc, bucket, locker):
+def test_only_an_exclusive_lock_on_a_lock_file_costs_requests(zc, bucket, locker):
     m = bucket.mount("--storage-class", "STANDARD_IA")
     classes = set()
     bucket.rule = lambda request: classes.add(request.headers["x-amz-storage-class"])
@@ -332,7 +332,7 @@ def test_an_unlinked_file_needs_no_lease(bucket, locker):
     assert not unlinked.is_refused() and locker(second, "a.lock").is_refused()
 
 
-def test_signals_end_waits(bucket, locker):
+def test_a_signal_ends_the_wait_for_a_lock(bucket, locker):
     """More callers wait than the daemon has threads."""
     first, second = bucket.mount("--max-threads", "2"), bucket.mount("--max-threads", "2")
     locker(first, "a.lock").lock()
@@ -347,7 +347,7 @@ def test_signals_end_waits(bucket, locker):
 # ------------------------------------------------------------------ failures
 
 
-def test_lost_responses_are_settled(bucket, locker):
+def test_a_lease_is_acquired_and_released_although_responses_are_lost(bucket, locker):
     def drop(request, _):
         if request.command == "PUT" and request.key.startswith(LEASES):
             raise ConnectionAbortedError
@@ -362,7 +362,7 @@ def test_lost_responses_are_settled(bucket, locker):
 
 @pytest.mark.parametrize("rejection", [BUSY, DENIED, Rejection(501, "NotImplemented"), Rejection(403, "QuotaExceeded"),
                                        Rejection(412, "PreconditionFailed")], ids=lambda r: r.code)
-def test_no_lock_without_the_store(zc, bucket, locker, rejection):
+def test_a_lock_fails_with_enolck_if_the_store_refuses_its_lease(zc, bucket, locker, rejection):
     """A refused condition is never dropped. Unlocking and local locks go on."""
     m = bucket.mount("--write-timeout", "2s" if rejection.status in (503, 412) else "1h")
     holder, new = locker(m, "a.lock").lock(), locker(m, "b.lock")
@@ -485,7 +485,7 @@ def test_unsuitable_sources_fail_the_mount(zc, work, bucket):
         refuses(words, "--writable", url)
 
 
-def test_added_sources(zc, bucket, locker):
+def test_an_added_source_has_global_locks_only_if_its_mount_has_them(zc, bucket, locker):
     url = f"s3://{bucket.name}"
     without = zc.mount([f"/a={url}"], "--writable", server=bucket.proxy)
     zc.fails("source", "add", "--global-locks", without, f"/b={url}", words="mount again with --global-locks")
@@ -551,7 +551,7 @@ def test_doctor_finds_a_race(zc, bucket):
 @pytest.mark.full
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("clustered", [False, True], ids=["separate", "cluster"])
-def test_three_nodes_start_cold_without_a_barrier(zc, work, stores, new_bucket, clustered):
+def test_three_cold_nodes_build_a_dataset_only_once(zc, work, stores, new_bucket, clustered):
     server = stores.get("versitygw")
     arguments = "s3://" + new_bucket(server, {"train.jsonl": SAMPLES}), "--writable", "--global-locks"
     if clustered:

@@ -53,7 +53,7 @@ def test_an_empty_file_that_is_only_opened_is_not_uploaded(zc, bucket, options):
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("command", ["touch a.lock", ": >a.lock", "truncate -s0 a.lock"])
-def test_an_empty_file_still_signals_other_machines(zc, bucket, command):
+def test_touching_or_truncating_an_empty_file_uploads_it(zc, bucket, command):
     m = zc.mount(f"s3://{bucket.name}", "--writable", server=bucket.proxy)
     written = record_writes(bucket)
     subprocess.run(command, shell=True, cwd=m.path, check=True)

@@ -114,7 +114,7 @@ def program():
         p.process.communicate()
 
 
-def test_locks_exclude(zc, source, options, program):
+def test_locks_exclude_each_other_whichever_process_opened_the_file_first(zc, source, options, program):
     place = source.place()
     mount = place.mount(zc, "--writable", "--metadata-ttl", "minimal", *options)
     one, other = program(), program()
@@ -207,7 +207,7 @@ def test_a_reader_sees_changes_in_place(zc, source, options, program):
         assert mount.read(name) == want
 
 
-def test_maps(zc, source, options, program):
+def test_writes_to_a_mapping_are_visible_at_once_and_are_uploaded(zc, source, options, program):
     """Writes to a shared mapping are visible to readers at once. They are uploaded on fsync, on close, or on munmap if
     the mapping outlives the descriptor."""
     place = source.place()
@@ -243,7 +243,7 @@ def test_maps(zc, source, options, program):
         assert mount.read(name) == want
 
 
-def test_tail(zc, source, options):
+def test_tail_follows_appended_lines(zc, source, options):
     place = source.place()
     place.put("log", b"first\n")
     mount = place.mount(zc, "--writable", *options)
@@ -256,7 +256,7 @@ def test_tail(zc, source, options):
 
 
 @pytest.mark.parametrize("journal", ["delete", "wal"])
-def test_sqlite_reader_beside_a_writer(zc, source, program, journal):
+def test_a_sqlite_reader_sees_commits_and_its_locks_hold(zc, source, program, journal):
     place = source.place()
     mount = place.mount(zc, "--writable")
     path = mount.join("rows.db")
@@ -278,7 +278,7 @@ def test_sqlite_reader_beside_a_writer(zc, source, program, journal):
         process.do("db.close()")
 
 
-def test_hdf5_writer_is_refused_beside_a_reader(zc, source, program):
+def test_an_hdf5_writer_is_refused_beside_a_reader(zc, source, program):
     place = source.place()
     mount = place.mount(zc, "--writable")
     path = mount.join("d.h5")
@@ -304,14 +304,14 @@ class TestWithGlobalLocks:
         yield
         assert all("locks" in mount.status() for mount in zc.mounts)
 
-    def test_exclusion(self, zc, source, program):
-        test_locks_exclude(zc, source, (), program)
+    def test_locks_exclude_each_other(self, zc, source, program):
+        test_locks_exclude_each_other_whichever_process_opened_the_file_first(zc, source, (), program)
 
-    def test_renames(self, zc, source, program):
+    def test_locks_outlive_renames(self, zc, source, program):
         test_locks_outlive_renames(zc, source, program)
 
-    def test_sqlite(self, zc, source, program):
-        test_sqlite_reader_beside_a_writer(zc, source, program, "delete")
+    def test_sqlite_locks_hold(self, zc, source, program):
+        test_a_sqlite_reader_sees_commits_and_its_locks_hold(zc, source, program, "delete")
 
-    def test_hdf5(self, zc, source, program):
-        test_hdf5_writer_is_refused_beside_a_reader(zc, source, program)
+    def test_hdf5_locks_hold(self, zc, source, program):
+        test_an_hdf5_writer_is_refused_beside_a_reader(zc, source, program)

@@ -72,7 +72,7 @@ def test_an_unlink_waits_if_a_link_its_directory_or_another_node_depends_on_it(o
     assert [job.wait(120) for job in jobs.values()] == [0, 0, 0]
 
 
-def test_a_tree_is_removed_during_an_upload_elsewhere(outage):
+def test_the_removal_of_a_tree_waits_for_an_upload_in_another_directory(outage):
     removals = {"python": "import shutil; shutil.rmtree('old')", "rm": "os.execlp('rm', 'rm', '-r', 'old')"}
     outage.start({f"{tool}/old/{name}": f"{tool}{name}".encode() for tool in removals
                   for name in ("a", "b/c", "b/d/e", "f")}, "--write-back")
@@ -265,7 +265,7 @@ def test_the_deletion_of_a_journal_is_not_deferred(bucket, deferred):
 
 @pytest.mark.sanitized
 @pytest.mark.parametrize("waiter", ["rmdir", "create", "upgrade", "umount"])
-def test_nothing_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket, deferred, waiter):
+def test_no_call_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket, deferred, waiter):
     m = deferred
     if waiter == "rmdir":
         with pytest.raises(OSError, match="not empty"):
@@ -288,7 +288,7 @@ def test_nothing_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket,
 
 
 @pytest.mark.full
-def test_a_further_unlink_depends_on_the_save(zc, server, new_bucket):
+def test_an_unlink_beyond_the_limit_fails_while_the_save_is_rejected(zc, server, new_bucket):
     *deferred, further = keys = [f"old{number % 64}/{number}" for number in range(1025)]
     with FilterProxy(server) as proxy:
         bucket = Bucket(zc, server, new_bucket(server, dict.fromkeys([*keys, "new/config"], b"1")), proxy)

@@ -198,7 +198,7 @@ def test_names_end_up_as_on_a_local_disk(bucket):
                                  "open": b"after!", "empty": b""}
 
 
-def test_another_machines_newer_file_stays(bucket):
+def test_a_deferred_rename_does_not_replace_another_machines_newer_file(bucket):
     m = bucket.mount(*DEFERRED)
     bucket.rejections["result"] = BUSY
     save_by_rename(m.join("result"), b"ours")

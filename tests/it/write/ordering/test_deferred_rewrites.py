@@ -143,7 +143,7 @@ def restart(bucket, m, event):
 
 
 @pytest.mark.parametrize("event", ["crash", "upgrade"])
-def test_a_replacement_follows_a_plain_save_after_a_change_of_the_daemon(bucket, event):
+def test_a_replacement_follows_a_plain_save_after_a_crash_or_an_upgrade(bucket, event):
     m = bucket.mount(*DEFERRED, "--write-timeout", "24h")
     bucket.rejections |= {"run/A": BUSY, "run/P": DENIED}
     run_without_waiting(m, lambda: run_steps(m, "run", "ArPrr"))
@@ -484,7 +484,7 @@ def test_no_earlier_save_returns_after_its_name_has_changed(bucket, change):
     assert bucket.contents() == expected
 
 
-def test_recovery_without_upload_marks_takes_no_earlier_save_for_a_conflict(zc, work):
+def test_recovery_without_upload_marks_mistakes_no_earlier_save_for_a_conflict(zc, work):
     store = Path(work, "store")
     store.mkdir()
     m = zc.mount(f"file://{store}", "--writable", *DEFERRED, "--metadata-ttl", "1h")

@@ -174,7 +174,7 @@ def test_calls_wait_for_an_upload(scene, call):
 
 
 @pytest.mark.slow  # the thread sanitizer's cost per lock grows with the number of threads
-def test_more_writers_than_the_daemon_has_threads_for_waiting(scene):
+def test_writes_complete_if_more_of_them_wait_than_the_daemon_has_threads(scene):
     scene.start(None, CREATE, "os.write(fd, NEW)", "--write-back", count=270)
     scene.fill_cache()
     scene.call()
@@ -199,7 +199,7 @@ def test_an_upgrade_completes_waiting_writes(scene):
 
 
 @pytest.mark.sanitized
-def test_a_daemon_that_is_stopped_answers_waiting_writes(scene):
+def test_a_stopped_daemon_fails_waiting_writes_with_enotconn(scene):
     scene.start(None, CREATE, "os.write(fd, NEW)", "--write-back")
     scene.fill_cache()
     scene.call()

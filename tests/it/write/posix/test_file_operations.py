@@ -57,7 +57,7 @@ def error_of(call, *args, **kw):
 
 
 @pytest.mark.parametrize("size", [0, 1, 100_000, 5 * MIB, 40 * MIB + 123])
-def test_close_means_that_the_store_has_it(place, mount, size):
+def test_a_closed_file_is_in_the_store_and_in_the_cache(place, mount, size):
     data = make_bytes(size, size)
     write(mount.join("f"), data)
     assert place.get("f") == data
@@ -67,7 +67,7 @@ def test_close_means_that_the_store_has_it(place, mount, size):
     assert os.stat(mount.join("f")).st_size == size
 
 
-def test_writes_in_any_order(place, mount):
+def test_writes_in_any_order_give_the_right_contents(place, mount):
     """Writes out of order, as zip, HDF5 and MP4 writers do: beyond the end, back into the header, and into a hole."""
     path, want = mount.join("f"), bytearray()
     with open(path, "w+b") as f:
@@ -86,7 +86,7 @@ def test_writes_in_any_order(place, mount):
     assert place.get("f") == want == read(path)
 
 
-def test_an_existing_file_is_changed(place, mount):
+def test_overwrites_appends_and_truncations_of_a_stored_file_reach_the_store(place, mount):
     data = bytearray(make_bytes(6 * MIB, 2))
     place.put("d/f", bytes(data))
     path = mount.join("d", "f")
@@ -114,7 +114,7 @@ def test_a_reader_keeps_the_version_that_it_opened(place, mount):
     assert read(mount.join("f")) == new == place.get("f")
 
 
-def test_a_file_is_read_while_it_grows(mount):
+def test_a_reader_sees_each_appended_line_at_once(mount):
     """A reader sees each line as soon as it is written, which `tail -f` relies on."""
     with open(mount.join("log"), "wb", buffering=0) as log, open(mount.join("log"), "rb") as tail:
         for i in range(20):
@@ -123,7 +123,7 @@ def test_a_file_is_read_while_it_grows(mount):
             assert os.stat(mount.join("log")).st_size == log.tell()
 
 
-def test_a_shared_map(place, mount):
+def test_writes_to_a_shared_mapping_reach_the_store(place, mount):
     with open(mount.join("f"), "w+b") as f:
         f.truncate(3 * MIB)
         with mmap.mmap(f.fileno(), 3 * MIB) as m:
@@ -135,7 +135,7 @@ def test_a_shared_map(place, mount):
     assert place.get("f") == want
 
 
-def test_names(place, mount):
+def test_namespace_calls_have_their_posix_results(place, mount):
     os.makedirs(mount.join("a", "b"))
     write(mount.join("a", "b", "f"), b"one")
     write(mount.join("a", "g"), b"two")
@@ -158,7 +158,7 @@ def test_names(place, mount):
     assert os.listdir(mount) == []
 
 
-def test_exclusive(place, mount):
+def test_an_exclusive_create_fails_if_the_store_has_the_name(place, mount):
     write(mount.join("lock"), b"", "xb")
     assert place.get("lock") == b""
     assert error_of(open, mount.join("lock"), "xb") == "EEXIST"
@@ -167,7 +167,7 @@ def test_exclusive(place, mount):
     assert place.get("other") == b"of another node"
 
 
-def test_write_and_rename(place, mount):
+def test_a_save_by_rename_leaves_only_the_final_name(place, mount):
     """Saves as most applications do: writes a temporary file, syncs it and renames it over the target."""
     for i in range(3):
         with open(mount.join(".state.tmp"), "wb") as f:
@@ -179,7 +179,7 @@ def test_write_and_rename(place, mount):
     assert os.listdir(mount) == ["state"]
 
 
-def test_renamed_while_it_is_written(place, mount):
+def test_writes_after_a_rename_go_to_the_new_name(place, mount):
     with open(mount.join("log"), "ab") as f:
         f.write(b"before, ")
         f.flush()
@@ -188,7 +188,7 @@ def test_renamed_while_it_is_written(place, mount):
     assert place.get("log.1") == b"before, after" == read(mount.join("log.1"))
 
 
-def test_renamed_after_others_wrote_it(zc, place):
+def test_a_rename_or_chmod_does_not_label_cached_data_with_another_clients_version(zc, place):
     """Another client overwrites a file just before the mount renames it or changes its mode. The mount must not take
     its cached or staged data for the contents of that client's version."""
     place.put("f", b"one")
@@ -210,7 +210,7 @@ def test_renamed_after_others_wrote_it(zc, place):
     assert place.get("log.1") == b"mine, too" == read(m.join("log.1"))
 
 
-def test_removed_while_it_is_open(mount):
+def test_an_unlinked_file_stays_readable_while_it_is_open(mount):
     with open(mount.join("f"), "w+b") as f:
         f.write(b"still here")
         f.flush()
@@ -220,7 +220,7 @@ def test_removed_while_it_is_open(mount):
     assert os.listdir(mount) == []
 
 
-def test_attributes_through_an_open_file(place, mount):
+def test_attribute_calls_on_a_descriptor_work_after_a_rename_or_unlink(place, mount):
     """fchmod, futimens and ftruncate apply to the open file even after a rename or unlink."""
     with open(os.open(mount.join("f.tmp"), os.O_CREAT | os.O_RDWR, 0o600), "w+b") as f:
         f.write(b"x" * 5000)
@@ -244,7 +244,7 @@ def test_attributes_through_an_open_file(place, mount):
 
 
 @pytest.mark.extended  # needs rsync
-def test_tools(place, mount, work):
+def test_cp_rsync_and_tar_copy_a_tree_unchanged(place, mount, work):
     """Trees that `cp -a`, `rsync -a` and tar write into the mount arrive in the store unchanged."""
     tree = os.path.join(work, "tree")
     files = {f"d{i % 3}/f{i}": make_bytes(i * 7000, i) for i in range(12)}
@@ -260,7 +260,7 @@ def test_tools(place, mount, work):
     subprocess.run(["diff", "-r", tree, mount.join("rsync")], check=True)
 
 
-def test_many_writers(place, mount):
+def test_the_files_of_concurrent_writers_are_all_stored(place, mount):
     files = {f"dir/{i}": make_bytes(50_000 + i, i) for i in range(200)}
     os.mkdir(mount.join("dir"))
     names, failed = list(files), []
@@ -345,7 +345,7 @@ class Model:
         assert trees[0] == trees[1]
 
 
-def test_random_calls(zc, place, work):
+def test_random_calls_have_the_same_results_as_on_a_local_disk(zc, place, work):
     local = os.path.join(work, "local")
     os.mkdir(local)
     mount = place.mount(zc, "--writable")
@@ -373,7 +373,7 @@ def test_a_rename_leaves_no_directory_behind(zc, place):
     assert [reader.read("new-" + path).decode() for path in paths] == paths
 
 
-def test_without_the_option(zc, place):
+def test_writes_fail_with_erofs_without_writable(zc, place):
     place.put("f", b"x")
     m = place.mount(zc)
     assert error_of(open, m.join("f"), "ab") == "EROFS"
@@ -386,7 +386,7 @@ SEEN = {"new": (os.O_CREAT | os.O_WRONLY, False), "emptied": (os.O_TRUNC | os.O_
 
 
 @pytest.mark.parametrize("how", SEEN)
-def test_others_see_each_write(place, mount, how):
+def test_readers_and_mappings_see_each_write(place, mount, how):
     """Each write is visible to read() at once, and soon afterwards in a mapping that another thread reads
     continuously."""
     flags, there = SEEN[how]

@@ -31,7 +31,7 @@ def traffic(mount):
 
 
 @pytest.mark.in_default
-def test_a_file_that_is_larger_than_the_cache(zc, place):
+def test_a_file_larger_than_the_cache_is_saved_but_its_evicted_parts_cannot_change(zc, place):
     m = place.mount(zc, "--writable", "--cache-size", "48M", "--write-timeout", "60s")
     data = make_bytes(90 * MIB + 5, 1)
     with open(m.join("ckpt.tmp"), "wb") as f:
@@ -57,7 +57,7 @@ def test_a_file_that_is_larger_than_the_cache(zc, place):
     drop_fragments(m)
 
 
-def test_the_last_answer_is_lost(zc, proxy, new_bucket):
+def test_a_multipart_upload_succeeds_although_its_last_response_is_lost(zc, proxy, new_bucket):
     """The response to CompleteMultipartUpload is lost. zcache must detect that the upload succeeded, because most parts
     have been evicted and could not be uploaded again."""
     p, server = proxy
@@ -73,7 +73,7 @@ def test_the_last_answer_is_lost(zc, proxy, new_bucket):
     assert m.status()["stage"]["unsent"] == 0
 
 
-def test_a_large_file_is_changed_in_the_store(zc, place):
+def test_changing_an_uncached_large_file_transfers_only_the_affected_parts(zc, place):
     """Changing an uncached large file transfers only the affected parts; the store copies the others."""
     data = bytearray(make_bytes(100 * MIB + 5, 2))
     place.put("log", bytes(data))
@@ -97,7 +97,7 @@ def test_a_large_file_is_changed_in_the_store(zc, place):
     assert m.read("log") == data
 
 
-def test_a_large_file_of_the_cache_is_changed(zc, place):
+def test_changing_a_cached_large_file_uploads_only_the_affected_parts(zc, place):
     """Even if the whole file is cached, the store copies the unchanged parts instead of receiving them again."""
     data = bytearray(make_bytes(50 * MIB, 3))
     m = place.mount(zc, "--writable")

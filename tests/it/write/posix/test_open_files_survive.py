@@ -116,7 +116,7 @@ def has_all_bytes(reader):
 
 
 @pytest.mark.sanitized
-def test_readers_keep_their_bytes(zc, source):
+def test_readers_keep_their_bytes_when_the_file_is_removed_replaced_or_renamed(zc, source):
     place = source.place("survive")
     cases = {f"{change}-{how}": (change, how) for change in CHANGES for how in READERS}
     place.fill(lambda _: {f"inner/{top}/{name}": data for top in cases
@@ -149,7 +149,7 @@ def test_a_writer_keeps_the_bytes_that_were_not_resident(zc, stores, new_bucket,
         assert f.read() == data
 
 
-def test_an_open_during_the_removal_is_whole_or_fails(zc, proxy, new_bucket):
+def test_an_open_during_an_unlink_fails_with_enoent(zc, proxy, new_bucket):
     """The unlink has found no reader, and its request is still on the way to the store."""
     p, server = proxy
     bucket = new_bucket(server, {"f": DATA})

@@ -76,7 +76,7 @@ def test_tools_copy_into_the_root_of_a_source(layout, source, work):
 
 
 @gate_runs("single", "pair")
-def test_calls_on_the_root_of_a_source(layout, source):
+def test_the_root_of_a_source_accepts_attributes_and_refuses_removal(layout, source):
     root = layout.mount(source.place())
     with layout.as_application():
         fd = os.open(root, os.O_RDONLY)
@@ -105,7 +105,7 @@ def test_calls_on_the_root_of_a_source(layout, source):
 
 
 @pytest.mark.nightly
-def test_changes_of_names_move_the_time_of_the_root(layout, source):
+def test_the_mtime_of_the_root_changes_only_with_its_names(layout, source):
     """Python's importer lists a directory again only if its time has changed, and tar fails if it changes by itself."""
     place = source.place()
     place.put("old", b"")

@@ -115,7 +115,7 @@ def test_the_last_close_of_a_job_publishes(zc, work):
     assert mount.status()["fuse"]["hidden_closes"] == 0
 
 
-def test_jobs_continue_across_an_upgrade(zc, work):
+def test_after_an_upgrade_a_finished_job_publishes_and_a_killed_one_does_not(zc, work):
     killed, finished = "closes a second handle", "keeps a second handle"
     store = Store(work, [killed, finished])
     mount = zc.mount(store.url, "--writable")
@@ -193,7 +193,7 @@ def test_other_descriptors_do_not_hide_a_refused_upload(zc, work, pid_namespace)
     assert results == dict.fromkeys(OTHER_DESCRIPTORS, errno.ESTALE)
 
 
-def test_jobs_that_the_daemon_cannot_see(zc, work):
+def test_the_last_close_publishes_even_if_the_daemon_cannot_see_the_job(zc, work):
     """FUSE itself shows other handles, and which process wrote. It shows neither duplicates nor kills."""
     # With a second handle open beforehand, writes go through the page cache, and FUSE does not say who made them.
     names = [name for name in JOBS if name not in ("closes a duplicate", "holds a lock file handle")]
@@ -319,7 +319,7 @@ def stored(place, name):
 
 @pytest.mark.in_default
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
-def test_helpers_send_nothing(zc, source, options):
+def test_the_closes_of_children_and_of_duplicates_publish_nothing(zc, source, options):
     place = source.place()
     mount = place.mount(zc, "--writable", *options)
     with programs(mount, HELPERS) as names:
@@ -331,7 +331,7 @@ def test_helpers_send_nothing(zc, source, options):
 
 @pytest.mark.in_default
 @pytest.mark.pidns("always")
-def test_the_last_writer_sends(zc, source):
+def test_the_last_writers_close_or_an_fsync_publishes_a_new_file(zc, source):
     place = source.place()
     mount = place.mount(zc, "--writable")
     with programs(mount, CLOSERS) as names:

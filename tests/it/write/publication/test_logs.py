@@ -101,7 +101,7 @@ def local_size(m, name):
 @pytest.mark.parametrize("formats", [
     pytest.param(["npy", "npz", "savetxt", "pickle", "text-pickle", "gzip", "json", "csv"], id="python"),
     pytest.param(["torch", "torch-legacy"], id="torch", marks=pytest.mark.full)])
-def test_logs_reach_the_store_and_half_checkpoints_do_not(zc, source, formats):
+def test_open_logs_reach_the_store_and_partial_checkpoints_do_not(zc, source, formats):
     place = source.place()
     old = {f"old/{name}": b"good" for name in formats} | {"existing": b"good", "new/other": b"good"}
     checkpoints = [f"{directory}/{name}" for directory in ("old", "new") for name in formats]

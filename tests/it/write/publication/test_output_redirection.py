@@ -34,7 +34,7 @@ def source(work):
 
 
 @pytest.mark.parametrize("options", [(), ("--write-back",)], ids=["", "write-back"])
-def test_output_appears_once(source, zc, options):
+def test_redirected_output_reaches_the_store_once_and_complete(source, zc, options):
     """The store holds the previous file until the command exits, and the complete output afterwards."""
     place = source.place()
     top = folder_of(source, place)

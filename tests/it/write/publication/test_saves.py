@@ -63,7 +63,7 @@ def save(m, data, name, keeps_open):
 @pytest.mark.parametrize("keeps_open", [False, True], ids=["closed", "open"])
 @pytest.mark.parametrize("size", [4096, 20 * MIB], ids=["small", "large"])
 @pytest.mark.parametrize("name", ["ck.tmp", "ck-new"])
-def test_a_save_shows_the_former_file_and_then_the_new_one(zc, proxy, new_bucket, size, keeps_open, name):
+def test_the_store_shows_only_the_previous_file_and_then_the_new_one(zc, proxy, new_bucket, size, keeps_open, name):
     p, server = proxy
     bucket, client = new_bucket(server, {"ck": GOOD, name: HALF}), server.client()
     m = zc.mount(f"s3://{bucket}", "--writable", env={**server.env(), "AWS_ENDPOINT_URL": p.url})
@@ -95,7 +95,7 @@ def test_a_save_that_the_store_refuses_changes_nothing(zc, proxy, new_bucket, na
     assert client.get_object(Bucket=bucket, Key="ck")["Body"].read() == b"new"
 
 
-def test_bytes_travel_once_when_a_file_is_renamed_before_it_is_closed(zc, server, new_bucket):
+def test_a_file_that_is_renamed_before_its_close_is_uploaded_once(zc, server, new_bucket):
     """This is how safetensors saves a file."""
     bucket, size = new_bucket(server), 48 * MIB
     m = zc.mount(f"s3://{bucket}", "--writable", server=server)
@@ -112,7 +112,7 @@ except OSError as e:
     sys.exit(3 if e.errno == errno.ESTALE else 1)"""
 
 
-def test_a_confirmed_line_of_a_log_stays(zc, server, new_bucket):
+def test_concurrent_appends_of_two_machines_lose_no_confirmed_line(zc, server, new_bucket):
     """Two machines append to a log that is missing, or empty, when they open it."""
     logs = [f"log{i}" for i in range(8)]
     bucket = new_bucket(server, {log: b"" for log in logs[:4]})
@@ -132,7 +132,7 @@ def test_a_confirmed_line_of_a_log_stays(zc, server, new_bucket):
 
 
 @pytest.mark.parametrize(("mode", "wins"), [("ab", False), ("r+b", False), ("wb", True)])
-def test_a_reopened_save_has_the_usual_conflicts(zc, server, new_bucket, mode, wins):
+def test_a_reopened_save_wins_a_conflict_only_if_it_truncates(zc, server, new_bucket, mode, wins):
     """An idle descriptor keeps the saved file staged, which it otherwise is only for a moment after its close."""
     bucket, client = new_bucket(server), server.client()
     m = zc.mount(f"s3://{bucket}", "--writable", server=server)
@@ -151,7 +151,7 @@ def test_a_reopened_save_has_the_usual_conflicts(zc, server, new_bucket, mode, w
     drop_fragments(m)
 
 
-def test_machines_append_in_turns(zc, server, new_bucket):
+def test_machines_that_append_in_turn_keep_each_others_lines(zc, server, new_bucket):
     """Both machines have the directory listing cached. Each must still see the other's line, also in a new log."""
     bucket = new_bucket(server, {"old": b"0\n"})
     nodes = [zc.mount(f"s3://{bucket}", "--writable", server=server) for _ in range(2)]
@@ -175,7 +175,7 @@ WRITER = "import sys, time\nf = open(sys.argv[1], sys.argv[2])\nf.write(b'half')
 
 @pytest.mark.pidns("never")  # only /proc shows this
 @pytest.mark.parametrize("kind", ["file", "versitygw"])
-def test_a_writer_is_killed(zc, work, kind):
+def test_only_a_killed_writers_unfinished_save_is_quarantined(zc, work, kind):
     """Only an unfinished save is withheld, and the operator can copy it."""
     source = Source(kind, os.path.join(work, "store"), None)
     place = source.place()
@@ -207,7 +207,7 @@ def test_a_writer_is_killed(zc, work, kind):
 
 
 @pytest.mark.parametrize("kind", ["file", "versitygw"])
-def test_a_folder_in_the_way_publishes_nothing(zc, work, kind):
+def test_a_rename_onto_a_nonempty_directory_publishes_no_open_file(zc, work, kind):
     """Renaming a directory uploads the files being written in it, unless the rename fails because its target is not
     empty."""
     source = Source(kind, os.path.join(work, "store"), None)
@@ -231,7 +231,7 @@ def test_a_folder_in_the_way_publishes_nothing(zc, work, kind):
 
 
 @pytest.mark.sanitized
-def test_a_folder_with_an_unsent_file_is_not_empty(zc, server, new_bucket):
+def test_a_directory_with_an_unsent_file_is_not_empty(zc, server, new_bucket):
     m = zc.mount(f"s3://{new_bucket(server)}", "--writable", "--write-back", server=server)
     os.mkdir(m.join("run"))
     with open(m.join("run/ck"), "wb") as f:
@@ -280,7 +280,7 @@ def test_a_crash_in_the_second_save_leaves_the_first(zc, proxy, new_bucket):
 
 @pytest.mark.parametrize("size", [4096, 40 * MIB], ids=["small", "in parts"])
 @pytest.mark.parametrize("then", ["rename", "remove"])
-def test_a_second_save_takes_the_first_one_with_it(zc, proxy, new_bucket, size, then):
+def test_renaming_or_removing_a_second_save_also_removes_the_first(zc, proxy, new_bucket, size, then):
     """With write-back, the first save is still uploading when the second one is renamed or removed."""
     p, server = proxy
     bucket, client = new_bucket(server), server.client()
@@ -301,7 +301,7 @@ def test_a_second_save_takes_the_first_one_with_it(zc, proxy, new_bucket, size, 
 
 
 @pytest.mark.parametrize("name", ["x.tmp", "status.json"])
-def test_a_file_that_is_written_again_and_again_is_held_once(zc, work, name):
+def test_repeated_saves_leave_no_replaced_staging_file_open(zc, work, name):
     """Each save replaces one that has not been uploaded. None of the replaced staging files may stay open."""
     os.mkdir(work + "/source")
     m = zc.mount(f"file://{work}/source", "--writable", "--write-back")

@@ -194,7 +194,7 @@ def test_a_file_that_gets_its_length_first_can_exceed_the_cache(zc, place, how, 
 # ------------------------------------------------------------ Final names
 
 
-def test_a_wrong_guess_of_the_final_name_is_not_repeated(zc, place):
+def test_a_wrong_prediction_of_the_final_name_is_not_repeated(zc, place):
     """Large files are uploaded in parts under the name that they will probably get."""
     m = place.mount(zc, "--writable")
     size = 17 * MIB

@@ -109,7 +109,7 @@ def check(zc, place, mount, writer, former):
 
 @pytest.mark.parametrize("write_back", [False, True], ids=["close-waits", "write-back"])
 @pytest.mark.parametrize("rounds", [6, pytest.param(100, marks=[pytest.mark.full, pytest.mark.timeout(3000)])])
-def test_kill_while_writing(zc, source, rounds, write_back):
+def test_a_crash_between_open_and_close_leaves_a_whole_version_and_all_confirmed_data(zc, source, rounds, write_back):
     place, rng = source.place(), random.Random(SEED)
     options = ["--writable"] + ["--write-back"] * write_back
     point, cache = zc.place()
@@ -205,7 +205,7 @@ def files_of(place, top):
 
 @pytest.mark.parametrize("step", [9, pytest.param(1, marks=[pytest.mark.full, pytest.mark.timeout(3000)])],
                          ids=["some", "each"])
-def test_kill_around_each_record(zc, any_source, work, step):
+def test_a_crash_around_each_update_of_a_record_loses_no_confirmed_file(zc, any_source, work, step):
     """Kills a --write-back daemon around each update of a recovery record. The next mount uploads all confirmed files,
     although it runs without --write-back."""
     place, number = any_source.place(), os.path.join(work, "number")

@@ -113,7 +113,7 @@ class Crashes(race.Play):
 
 
 @pytest.mark.timeout(900 + 20 * KILLS)
-def test_the_daemon_is_killed(case, zc):
+def test_a_crash_among_concurrent_writers_loses_no_confirmed_change(case, zc):
     play = Crashes(zc, *case)
     for kill in range(KILLS):
         play.story.append(f"kill {kill}:")
@@ -123,7 +123,7 @@ def test_the_daemon_is_killed(case, zc):
 
 
 @pytest.mark.parametrize(("source", "target"), [("file", "link"), ("link", "file")])
-def test_a_crash_between_a_file_and_a_link(zc, proxy, new_bucket, source, target):
+def test_a_crash_in_a_rename_between_a_file_and_a_link_loses_nothing(zc, proxy, new_bucket, source, target):
     """The rename needs two requests. A crash between them loses nothing, and the next mount can clean up."""
     faults, server = proxy
     bucket = new_bucket(server, {"file": b"data", "link" + race.LINK_SUFFIX: b"elsewhere"})
@@ -177,7 +177,7 @@ ENDS = [
 
 
 @pytest.mark.pidns("never")  # only /proc shows this
-def test_programs_are_killed(case, zc):
+def test_a_signal_withholds_a_save_and_publishes_a_log(case, zc):
     """After a signal in the middle of a save, users want the previous file. When they stop a command, they want the
     lines that it has printed."""
     place, options = case

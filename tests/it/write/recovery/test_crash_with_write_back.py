@@ -214,7 +214,7 @@ def rival_bytes(rng, ours):
 
 
 @pytest.mark.timeout(900 + 10 * ROUNDS)
-def test_kill_campaign(zc, source, work):
+def test_random_crashes_lose_no_confirmed_write_and_overwrite_no_newer_file(zc, source, work):
     place = source.place()
     machine, rival = Machine(zc, place, work), place.mount(zc, "--writable", "--metadata-ttl", "minimal")
     for number in range(ROUNDS):
@@ -256,7 +256,7 @@ RENAMES = {
 
 @pytest.mark.parametrize("stride, case", [
     (7, "saved twice"), *(pytest.param(1, case, marks=pytest.mark.full) for case in RENAMES)])
-def test_kill_at_each_step_of_a_rename(zc, source, work, stride, case):
+def test_a_crash_at_each_step_of_a_rename_loses_no_confirmed_write(zc, source, work, stride, case):
     place, files = source.place(), {"a": b"version 0", "b": b"target"}
     directory = Directory(place, "step0", files)
     machine = Machine(zc, place, work)
@@ -274,7 +274,7 @@ def test_kill_at_each_step_of_a_rename(zc, source, work, stride, case):
     assert step >= 8
 
 
-def test_kill_before_a_rename_removes_the_old_name(zc, proxy, new_bucket):
+def test_a_crash_before_a_rename_deletes_the_old_name_restores_no_older_version(zc, proxy, new_bucket):
     """The rename starts while version 1 is being uploaded and version 2 waits for its turn."""
     faults, server = proxy
     bucket, client = new_bucket(server), server.client()

@@ -197,7 +197,7 @@ def test_an_unmount_cancels_an_addition_that_waits_for_a_removal(zc, bucket):
 
 
 @pytest.mark.parametrize("prefix, options", [("/elsewhere", []), ("", ["--no-writable"])], ids=["other", "read-only"])
-def test_a_source_that_inherits_nothing_is_added_during_a_removal(zc, bucket, prefix, options):
+def test_a_source_that_inherits_no_files_does_not_wait_for_a_removal(zc, bucket, prefix, options):
     m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", *DEFERRED, server=bucket.proxy)
     with removal_held_in(zc, bucket, m, "upload"):
         zc.ok("source", "add", *options, m, f"/b=s3://{bucket.name}{prefix}", env=bucket.proxy.env())

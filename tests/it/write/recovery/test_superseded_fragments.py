@@ -81,7 +81,7 @@ def assert_healthy(m):
 
 
 @pytest.mark.parametrize("successor", ["same-mount", "other-node", "other-mount", "directory-source"])
-def test_which_changes_supersede_a_fragment(zc, bucket, tmp_path, successor):
+def test_only_the_documented_changes_supersede_a_fragment(zc, bucket, tmp_path, successor):
     url, server = bucket.url, bucket
     if successor == "directory-source":
         url, server = f"file://{tmp_path}", None
@@ -184,7 +184,7 @@ def test_a_rename_of_its_directory_supersedes_no_fragment(zc, bucket, name):
                             cache=m.cache)).returncode == 1
 
 
-def test_the_life_of_two_nodes_whose_jobs_are_preempted_resumed_and_deleted(zc, bucket):
+def test_two_nodes_end_healthy_after_jobs_are_preempted_resumed_and_deleted(zc, bucket):
     def start(i, **settings):
         return Nodes(zc).start(i, bucket.url, "--writable", server=bucket, keep=True, **settings)
 

@@ -216,7 +216,7 @@ def test_the_check_fails_if_a_daemon_cannot_be_asked(job):
 
 
 @pytest.mark.parametrize("name", ["it's $(a) `b` *", pytest.param("line\nbreak \x1b[2J\\ '", marks=nightly)])
-def test_names_stay_text(job, name):
+def test_special_characters_in_names_are_escaped_in_reports_and_commands(job, name):
     job.cache = os.path.join(job.zc.work, name)
     mount = job.mount("--writable")
     job.proxy.fault("denied", 1, 0, "PUT")
@@ -271,7 +271,7 @@ def test_the_upload_has_the_options_of_the_mount_and_no_secret_is_recorded(job, 
 @nightly
 @pytest.mark.parametrize("release", [None, RELEASE_0_6])
 @pytest.mark.parametrize("several", [False, True])
-def test_files_without_a_recorded_origin(job, several, release):
+def test_files_without_a_recorded_origin_can_be_uploaded(job, several, release):
     """Records name the credential options of a source below the root. For the root, the user adds them."""
     env, old = job.profile("ml"), copy.copy(job.zc)
     old.binary = release_binary(release) if release else job.zc.binary
@@ -370,7 +370,7 @@ def test_each_type_of_source_is_found_from_its_record(zc, store):
 
 
 @pytest.mark.full
-def test_a_cloud_source(zc, cloud):
+def test_the_files_of_a_cloud_source_are_uploaded_without_a_mount(zc, cloud):
     mount = cloud.mount("--writable", "--write-back")
     cloud.rule = lambda request: cloud.error(403, "Denied") if request.command in ("PUT", "POST") else None
     Path(mount, "final.pt").write_bytes(DATA)
@@ -460,7 +460,7 @@ def test_the_previous_release_reads_the_record_of_a_failed_save(job):
 
 
 @nightly
-def test_a_file_whose_parts_are_lost_is_no_success(job):
+def test_the_upload_fails_if_a_file_has_lost_its_parts(job):
     mount = job.mount("--writable", "--write-back", "--write-timeout", "2s", size="64MiB")
     job.proxy.fault("denied", 1, 0, "PUT /" + job.bucket + "/runs/small")
     Path(mount, "small").write_bytes(DATA)
@@ -559,7 +559,7 @@ def test_the_check_of_a_mount_ignores_another_running_mount(job):
 
 
 @nightly
-def test_a_mount_beside_a_running_upload_says_so(job):
+def test_a_mount_reports_that_an_upload_command_has_its_cache(job):
     job.strand(job.mount("--writable", "--write-back", keep=True), "final.pt")
     faults = job.proxy.stats()["faults"]
     job.proxy.fault("held", 1, 0, "PUT")
@@ -638,7 +638,7 @@ def test_a_mount_does_not_share_its_files_with_a_running_upload(job):
 
 
 @nightly
-def test_a_daemon_in_the_foreground_reports_too(job):
+def test_a_daemon_in_the_foreground_reports_unsent_files(job):
     job.strand(job.mount("--writable"), "final.pt")
     mount = job.mount(foreground=True)
     wait_for(lambda: "zcache staged retry" in Path(job.zc.logs, "foreground").read_text())

@@ -37,7 +37,7 @@ def write(path, data):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_a_store_that_is_away(zc, own_server, new_bucket, work):
+def test_files_that_an_outage_left_unsent_can_be_retried_saved_or_dropped(zc, own_server, new_bucket, work):
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 1)
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-timeout", "2s", server=own_server)
     assert os.listdir(m) == ["there"]
@@ -66,7 +66,7 @@ def test_a_store_that_is_away(zc, own_server, new_bucket, work):
     assert stored(own_server, bucket, "c") == data
 
 
-def test_write_back(zc, own_server, new_bucket):
+def test_write_back_makes_the_unmount_wait_instead_of_the_close(zc, own_server, new_bucket):
     """With --write-back, close() does not wait for the upload. Unmounting waits for it and prints a progress
     message."""
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 2)
@@ -85,7 +85,7 @@ def test_write_back(zc, own_server, new_bucket):
 
 
 @pytest.mark.parametrize("own_server", ["versitygw"], indirect=True)
-def test_an_unmount_does_not_wait_for_what_a_person_must_decide(zc, own_server, new_bucket):
+def test_an_unmount_does_not_wait_for_a_quarantined_file(zc, own_server, new_bucket):
     bucket = new_bucket(own_server, {"both": b"x"})
     m = zc.mount(f"s3://{bucket}", "--writable", "--write-back", server=own_server)
     with open(m.join("both"), "ab", 0) as f:
@@ -156,7 +156,7 @@ def end_by_signal(zc, m):
 
 @pytest.mark.parametrize("end", [end_by_command, end_by_signal])
 @pytest.mark.parametrize("own_server", ["versitygw"], indirect=True)
-def test_an_end_without_the_store(zc, own_server, new_bucket, end):
+def test_a_daemon_that_stops_during_an_outage_leaves_its_files_to_the_next_mount(zc, own_server, new_bucket, end):
     """If the daemon stops while the store is unreachable, it exits with an error. `status` and `cache list` show the
     files that were not uploaded, even with nothing mounted, and the next mount uploads them."""
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 4)
@@ -187,7 +187,7 @@ def test_an_end_without_the_store(zc, own_server, new_bucket, end):
     wait_for(lambda: json.loads(zc.ok("cache", "list", "--json", "--cache-dir", m.cache).stdout)["unsent"] == [])
 
 
-def test_a_cleaner_takes_empty_folders(zc, work):
+def test_writes_work_after_a_cleanup_job_removes_empty_cache_directories(zc, work):
     """Reads and writes keep working after a cleanup job has removed the cache's empty directories, as tmpreaper and
     systemd-tmpfiles do below /tmp and /var/tmp."""
     source = os.path.join(work, "source")
@@ -204,7 +204,7 @@ def test_a_cleaner_takes_empty_folders(zc, work):
     assert {name: m.read(name) for name in ("new0", "new2", "again")} == {"new0": b"0", "new2": b"2", "again": b"2"}
 
 
-def test_killed_before_the_store_has_it(zc, own_server, new_bucket):
+def test_the_next_mount_uploads_a_file_that_was_closed_before_a_crash(zc, own_server, new_bucket):
     """After a crash, the next mount uploads a write-back file whose close() had succeeded."""
     bucket, data = new_bucket(own_server, {"there": b"x"}), make_bytes(300_000, 3)
     options = [f"s3://{bucket}", "--writable", "--write-back"]
@@ -220,7 +220,7 @@ def test_killed_before_the_store_has_it(zc, own_server, new_bucket):
 
 
 @pytest.mark.parametrize("rival", [None, b"node 2, later"], ids=["alone", "rival"])
-def test_a_crash_loses_nothing_and_replaces_nobodys_file(zc, proxy, new_bucket, rival):
+def test_a_recovered_file_is_uploaded_unless_another_node_has_written_its_name(zc, proxy, new_bucket, rival):
     """The daemon is killed after a write-back close() has succeeded. The next mount uploads the file, even without
     --write-back. If another node has written that name in the meantime, the mount quarantines and lists the file
     instead."""
