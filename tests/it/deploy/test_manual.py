@@ -36,7 +36,7 @@ def anchors(page):
 def test_links_and_anchors_resolve():
     broken = [f"{page}: {target}#{anchor}"
               for page in files("*.md", "docs/**/*.md", "deploy/**/*.md", "python/*.md", "LICENSES/*.md",
-                                "examples/*.md")
+                                "examples/*.md", "tests/*.md")
               for target, anchor in links(page) if not target.exists() or anchor and anchor not in anchors(target)]
     assert not broken, "\n".join(broken)
 
