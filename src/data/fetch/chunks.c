@@ -163,6 +163,13 @@ int fetch_prepare_stored_chunks(struct fetch_object *o)
     return r;
 }
 
+void fetch_unmark(struct fetch_object *o, uint64_t off, uint64_t len)
+{
+    uint64_t cs = o->fetch->cfg.chunk_size;
+    for (uint32_t c = (uint32_t)(off / cs); c < o->nchunks && (uint64_t)c * cs < off + len; c++)
+        fetch_chunk(o, c)->inflight &= ~fetch_mask(o, c, off, len);
+}
+
 void fetch_chunk_forget_stored(struct fetch_chunk *ch)
 {
     zc_assert_locked(&ch->owner->lock);

@@ -24,57 +24,6 @@
 
 /* ------------------------------------------------------------------ waiters */
 
-void fetch_wake_all(struct zc_list *ready, int err)
-{
-    zc_list_drain (struct zc_waiter, w, ready, link) {
-        fetch_wait_end(w);
-        w->done(w, err);
-    }
-}
-
-/* Moves the waiters that overlap the range and have all their bytes to `ready`. Under o->lock. */
-static void fetch_collect(struct fetch_object *o, uint64_t off, uint64_t len, struct zc_list *ready)
-{
-    zc_list_each_safe (struct zc_waiter, w, &o->waiters, link) {
-        if (w->off >= off + len || w->off + w->len <= off)
-            continue;
-        if (fetch_present(o, w->off, w->len)) {
-            zc_list_del(&w->link);
-            zc_list_push_back(ready, &w->link);
-        }
-    }
-}
-
-/* Moves the waiters that fail with a request of `via` to `failed`: its own, and peers, which have
- * another way to the data. Other sources' credentials may still be good. If `via` is NULL, only
- * peers fail. Under o->lock. */
-static void flight_collect_failed(struct fetch_object *o, const struct zc_object *via, uint64_t off,
-                                  uint64_t len, struct zc_list *failed)
-{
-    zc_list_each_safe (struct zc_waiter, w, &o->waiters, link) {
-        if (w->off < off + len && w->off + w->len > off && (w->via == via || w->node)) {
-            zc_list_del(&w->link);
-            zc_list_push_back(failed, &w->link);
-        }
-    }
-}
-
-/* Returns the opener of the first waiter that overlaps the range, or NULL. Under o->lock. */
-static struct zc_object *flight_waiting_opener(const struct fetch_object *o, uint64_t off,
-                                               uint64_t len)
-{
-    zc_list_each (struct zc_waiter, w, &o->waiters, link) {
-        if (w->off < off + len && w->off + w->len > off)
-            return w->via;
-    }
-    return NULL;
-}
-
-bool fetch_awaited(const struct fetch_object *o, uint64_t off, uint64_t len)
-{
-    return flight_waiting_opener(o, off, len) != NULL;
-}
-
 /* Those who wait for some of the range get the error. Clears its in-flight marks. */
 static void flight_give_up(struct zc_object *via, uint64_t off, uint64_t len, int err)
 {
@@ -82,31 +31,21 @@ static void flight_give_up(struct zc_object *via, uint64_t off, uint64_t len, in
     struct zc_list failed = ZC_LIST_INIT(failed);
     pthread_mutex_lock(&o->lock);
     fetch_unmark(o, off, len);
-    flight_collect_failed(o, via, off, len, &failed);
-    struct zc_object *other = flight_waiting_opener(o, off, len);
+    fetch_collect_failed(o, via, off, len, &failed);
+    struct zc_object *other = fetch_waiting_opener(o, off, len);
     pthread_mutex_unlock(&o->lock);
     fetch_wake_all(&failed, err);
     if (other)
         fetch_start(other, off, len, ZC_PRIO_DEMAND, 0);
 }
 
-/* Wakes those in `ready`. Their bytes stay in memory while they read them. Called with o->lock,
-   returns without it. */
-static void flight_tell(struct fetch_object *o, struct zc_list *ready)
-{
-    atomic_fetch_add(&o->waking, 1);
-    pthread_mutex_unlock(&o->lock);
-    fetch_wake_all(ready, 0);
-    atomic_fetch_sub(&o->waking, 1);
-}
-
 void fetch_wake(struct fetch_object *o, uint64_t off, uint64_t len, bool lost)
 {
     struct zc_list ready = ZC_LIST_INIT(ready);
     pthread_mutex_lock(&o->lock);
-    fetch_collect(o, off, len, &ready);
-    struct zc_object *waiting = lost ? flight_waiting_opener(o, off, len) : NULL;
-    flight_tell(o, &ready);
+    fetch_collect_ready(o, off, len, &ready);
+    struct zc_object *waiting = lost ? fetch_waiting_opener(o, off, len) : NULL;
+    fetch_unlock_and_wake(o, &ready);
     if (waiting)
         fetch_start(waiting, off, len, ZC_PRIO_DEMAND, 0);
 }
@@ -208,12 +147,12 @@ static void flight_announce(struct fetch_request *fl, uint32_t c)
     ch->inflight &= ~mask;
     ch->copied |= fl->how & FETCH_COPY ? mask & ch->stored : 0;
     fl->announced = end - fl->off;
-    fetch_collect(o, from, end - from, &ready);
+    fetch_collect_ready(o, from, end - from, &ready);
     if (!fl->in_memory)
         fetch_mark_stored(ch, mask, fl->hashing && ends_chunk ? fl->hasher : NULL);
     else if (fl->behind && (ends_chunk || fl->announced == fl->len))
         behind = fetch_write_behind_new(ch, first, end - first);
-    flight_tell(o, &ready);
+    fetch_unlock_and_wake(o, &ready);
     if (behind)
         fetch_write_behind_start(o, behind);
 }
@@ -360,13 +299,6 @@ static void flight_free(struct fetch_request *fl)
     free(fl);
 }
 
-void fetch_unmark(struct fetch_object *o, uint64_t off, uint64_t len)
-{
-    uint64_t cs = o->fetch->cfg.chunk_size;
-    for (uint32_t c = (uint32_t)(off / cs); c < o->nchunks && (uint64_t)c * cs < off + len; c++)
-        fetch_chunk(o, c)->inflight &= ~fetch_mask(o, c, off, len);
-}
-
 static void flight_landed(struct zc_fetch *f, struct zc_fetch_src *src)
 {
     pthread_mutex_lock(&f->lock);
@@ -412,10 +344,10 @@ void fetch_request_end(struct fetch_request *fl, int err)
     if (fl->pos > fl->announced && !fl->in_memory)
         fetch_chunk(o, (uint32_t)(off / f->cfg.chunk_size))->torn = true;
     if (err < 0 && err != -ERESTART && err != -ECANCELED)
-        flight_collect_failed(o, fl->via, off, len, &failed);
+        fetch_collect_failed(o, fl->via, off, len, &failed);
     else if (err == -ECANCELED && src->be->tenant) /* a waiting peer may have other credentials */
-        flight_collect_failed(o, NULL, off, len, &failed);
-    struct zc_object *waiting = err < 0 ? flight_waiting_opener(o, off, len) : NULL;
+        fetch_collect_failed(o, NULL, off, len, &failed);
+    struct zc_object *waiting = err < 0 ? fetch_waiting_opener(o, off, len) : NULL;
     bool doubts = o->unverified_chunks;
     uint64_t unwritten = flight_unwritten(o);
     pthread_mutex_unlock(&o->lock);
@@ -566,16 +498,6 @@ static int flight_room(struct fetch_object *o, struct fetch_run *run, bool *in_m
         run->len = to - run->off;
     }
     return *in_memory ? fetch_mem_take(o, run) : 0;
-}
-
-uint64_t fetch_wanted(const struct fetch_object *o, uint64_t off, uint64_t len, bool node)
-{
-    uint64_t end = 0;
-    zc_list_each (struct zc_waiter, w, &o->waiters, link) {
-        if ((w->demand || (node && w->node)) && w->off < off + len && w->off + w->len > off)
-            end = ZC_MAX(end, w->off + w->len);
-    }
-    return end;
 }
 
 static struct relay_thread *flight_relay_thread(const struct fetch_object *o, unsigned lane)

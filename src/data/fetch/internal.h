@@ -327,14 +327,6 @@ static inline bool fetch_object_complete(const struct fetch_object *o)
 /* Cancels the object's in-flight requests to `src`, or all of them if src is NULL. */
 void fetch_cancel(struct fetch_object *o, const struct zc_fetch_src *src);
 
-/* Wakes the waiters that overlap the range and have all their bytes. `lost`: some blocks that
- * were marked in flight did not arrive; they are requested again if a waiter needs them. Without
- * locks. */
-void fetch_wake(struct fetch_object *o, uint64_t off, uint64_t len, bool lost);
-
-/* Returns true if a waiter overlaps the range. Under o->lock. */
-bool fetch_awaited(const struct fetch_object *o, uint64_t off, uint64_t len);
-
 /* Returns an array of the listed objects for which `selects` returns true, with a reference to each,
  * or NULL. `selects` runs under fetch->lock. The caller frees the array. */
 struct fetch_object **fetch_objects_select(struct zc_fetch *f,
@@ -448,6 +440,8 @@ int fetch_prepare_chunks(struct fetch_object *o, uint64_t off, uint64_t len);
 /* Allocates the state of all chunks that have data in the backing file. Takes o->lock. 0 or
  * -ENOMEM. */
 int fetch_prepare_stored_chunks(struct fetch_object *o);
+/* Clears the in-flight marks of [off, off + len). Under o->lock. */
+void fetch_unmark(struct fetch_object *o, uint64_t off, uint64_t len);
 /* Marks the chunk's blocks in the backing file as absent. Under o->lock. */
 void fetch_chunk_forget_stored(struct fetch_chunk *ch);
 /* At the last close, tells the cache which blocks of incomplete chunks are in the file, for the
@@ -483,6 +477,10 @@ void fetch_mark_stored(struct fetch_chunk *ch, uint64_t mask, struct zc_hasher *
 void fetch_request_end(struct fetch_request *fl, int err);
 /* Starts GETs for the absent blocks of the range. Without locks. Returns 0 or the first error. */
 int fetch_start(struct zc_object *via, uint64_t off, uint64_t len, enum zc_prio prio, unsigned how);
+/* Wakes the waiters that overlap the range and have all their bytes. `lost`: some blocks that
+ * were marked in flight did not arrive; they are requested again if a waiter needs them. Without
+ * locks. */
+void fetch_wake(struct fetch_object *o, uint64_t off, uint64_t len, bool lost);
 
 /* Consecutive absent blocks, [off, off + len), that fetch_start has marked as in flight. */
 struct fetch_run {
@@ -492,13 +490,27 @@ struct fetch_run {
     enum zc_prio prio;
     unsigned how;
 };
+
+/* waiters.c */
+/* Returns the opener of the first waiter that overlaps the range, or NULL. Under o->lock. */
+struct zc_object *fetch_waiting_opener(const struct fetch_object *o, uint64_t off, uint64_t len);
+/* Returns true if a waiter overlaps the range. Under o->lock. */
+bool fetch_awaited(const struct fetch_object *o, uint64_t off, uint64_t len);
 /* Returns the highest end offset among the demand waiters that overlap the range, or 0 if there is
  * none. With `node`, waiters for peers count too. Under o->lock. */
 uint64_t fetch_wanted(const struct fetch_object *o, uint64_t off, uint64_t len, bool node);
-/* Clears the in-flight marks of [off, off + len). Under o->lock. */
-void fetch_unmark(struct fetch_object *o, uint64_t off, uint64_t len);
+/* Moves the waiters that overlap the range and have all their bytes to `ready`. Under o->lock. */
+void fetch_collect_ready(struct fetch_object *o, uint64_t off, uint64_t len, struct zc_list *ready);
+/* Moves the waiters that fail with a request of `via` to `failed`. These are the waiters of `via`
+ * and those of peers, which can get the data elsewhere. Waiters of other sources stay, because their
+ * credentials may still be valid. If `via` is NULL, only peers fail. Under o->lock. */
+void fetch_collect_failed(struct fetch_object *o, const struct zc_object *via, uint64_t off,
+                          uint64_t len, struct zc_list *failed);
 /* Calls `done` of every waiter in the list. Without locks. */
 void fetch_wake_all(struct zc_list *ready, int err);
+/* Wakes the waiters in `ready`, and keeps their bytes in memory until their callbacks have returned.
+ * Called with o->lock held; returns without it. */
+void fetch_unlock_and_wake(struct fetch_object *o, struct zc_list *ready);
 
 /* speculation.c */
 /* Returns the bytes that the source may download speculatively. `sampled`: see FETCH_SAMPLED. */

@@ -31,5 +31,6 @@ fetch_lib = static_library('zc_fetch',
   'rename.c',
   'request.c',
   'verify.c',
+  'waiters.c',
   include_directories: inc, dependencies: [base_dep])
 fetch_dep = declare_dependency(link_with: fetch_lib, dependencies: [base_dep])
