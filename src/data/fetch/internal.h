@@ -358,12 +358,12 @@ void fetch_prefetch(struct zc_object *via, uint64_t off, uint64_t len, enum zc_p
 /* Lets fetch_start download consumed blocks again, for a new request of the range. Under o->lock. */
 void fetch_want_again(struct fetch_object *o, uint64_t off, uint64_t len);
 
-/* read_ahead.c */
-/* Like zc_object_prefetch_spread, with FETCH_* flags. */
-void fetch_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
-                           unsigned how);
+/* read_ahead/read_ahead.c */
+/* Reports a seek to uncached data to sampling.c, and starts the download that this makes due.
+ * Returns false if the seek does not count. May wait for the cache disk. Without locks. */
+bool fetch_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek);
 
-/* disk.c */
+/* disk/disk.c */
 bool fetch_disk_is_saturated(const struct zc_fetch *f, enum zc_disk_use use);
 /* Returns true if downloads for readers should not wait for the disk. */
 bool fetch_disk_is_slow(const struct zc_fetch *f);
@@ -372,7 +372,7 @@ bool fetch_disk_was_slow(const struct zc_fetch *f);
 /* Adds a blocked operation. Returns true if it ends a period in which the disk was saturated. */
 bool disk_meter_add(struct disk_meter *m, int64_t began, int64_t ended);
 
-/* write_behind.c */
+/* disk/write_behind.c */
 /* Returns true if the object's downloads should not wait for the disk. */
 bool fetch_bypasses_disk(const struct fetch_object *o);
 /* Returns a job that caches a range which is present in the chunk's memory, or NULL if the disk has
@@ -383,11 +383,11 @@ void fetch_write_behind_start(struct fetch_object *o, struct zc_job *job);
  * Called on fetch->writer, without locks. */
 void fetch_store_from_memory(struct fetch_chunk *ch);
 
-/* offload.c */
+/* disk/offload.c */
 /* Requests copies of the cached chunks within [from, to). Returns the offset at which to continue. */
 uint64_t fetch_offload(struct zc_object *via, uint64_t from, uint64_t to);
 
-/* sweep.c */
+/* read_ahead/sweep.c */
 void fetch_sweep(struct zc_job *job, bool ending);
 /* Stops the sweeps, and releases all lingering objects. */
 void fetch_sweep_end(struct zc_fetch *f);
@@ -512,7 +512,7 @@ void fetch_wake_all(struct zc_list *ready, int err);
  * Called with o->lock held; returns without it. */
 void fetch_unlock_and_wake(struct fetch_object *o, struct zc_list *ready);
 
-/* speculation.c */
+/* read_ahead/speculation.c */
 /* Returns the bytes that the source may download speculatively. `sampled`: see FETCH_SAMPLED. */
 uint64_t fetch_budget(const struct zc_fetch_src *src, bool sampled);
 /* Returns true if recent speculation has earned enough to expect that a file is read whole. */

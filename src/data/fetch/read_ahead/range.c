@@ -115,7 +115,7 @@ void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len)
     bool misses = !fetch_present(o->shared, off, len);
     pthread_mutex_unlock(&o->shared->lock);
     if (misses)
-        sampling_note_seek(o, off, len, SAMPLING_RANGE);
+        fetch_note_seek(o, off, len, SAMPLING_RANGE);
 }
 
 bool zc_range_consumes_object(struct zc_range *range, uint64_t position)

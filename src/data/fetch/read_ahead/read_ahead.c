@@ -543,7 +543,8 @@ static void request_forward(struct zc_object *o, struct span range)
                        FETCH_SPECULATIVE | FETCH_WANTED);
 }
 
-void fetch_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
+/* Like zc_object_prefetch_spread, with FETCH_* flags. */
+static void request_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio,
                            unsigned how)
 {
     uint64_t chunk = o->shared->fetch->cfg.chunk_size, end = off + len;
@@ -557,7 +558,21 @@ void fetch_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum
 
 void zc_object_prefetch_spread(struct zc_object *o, uint64_t off, uint64_t len, enum zc_prio prio)
 {
-    fetch_prefetch_spread(o, off, len, prio, 0);
+    request_spread(o, off, len, prio, 0);
+}
+
+bool fetch_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek)
+{
+    const struct fetch_object *o = via->shared;
+    /* Headers and footers are not samples, and a query seeks to each of its columns. */
+    if (off == 0 || off + len >= o->size || fetch_format_hint(via) == FORMAT_COLUMNAR ||
+        !o->may_sample)
+        return false;
+    struct sampling_download download =
+        sampling_note_seek(o, off, len, seek, fetch_budget(via->src, true));
+    request_spread(via, download.off, download.len, ZC_PRIO_AHEAD,
+                   FETCH_SPECULATIVE | FETCH_SAMPLED | FETCH_DISK_ONLY | FETCH_REST);
+    return true;
 }
 
 /* Requests copies of the cached chunks in the window of the reader at `off`. */
@@ -610,8 +625,8 @@ void zc_streams_read_ahead(struct zc_streams *s, uint64_t off)
     request_forward(s->o, forward);
     request_backward(s->o, backward, window);
     /* This precedes the handle's own download, which the close would cancel. */
-    if (seek.to && sampling_note_seek(s->o, seek.from, seek.to - seek.from,
-                                      s->sampled ? SAMPLING_FURTHER : SAMPLING_FIRST))
+    if (seek.to && fetch_note_seek(s->o, seek.from, seek.to - seek.from,
+                                   s->sampled ? SAMPLING_FURTHER : SAMPLING_FIRST))
         s->sampled = true;
-    fetch_prefetch_spread(s->o, whole.from, whole.to - whole.from, ZC_PRIO_AHEAD, how);
+    request_spread(s->o, whole.from, whole.to - whole.from, ZC_PRIO_AHEAD, how);
 }

@@ -13,7 +13,6 @@
  */
 #include "data/fetch/read_ahead/sampling.h"
 
-#include "data/fetch/read_ahead/format_hint.h"
 #include "data/fetch/internal.h"
 
 #define FILES_MAX 32768U
@@ -191,18 +190,13 @@ void zc_object_allow_sampling(struct zc_object *o, uint64_t bytes)
     o->shared->may_sample = bytes <= zc_cache_usable_bytes(o->shared->fetch->cache);
 }
 
-bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek)
+struct sampling_download sampling_note_seek(const struct fetch_object *o, uint64_t off,
+                                            uint64_t len, enum sampling_seek seek, uint64_t budget)
 {
-    const struct fetch_object *o = via->shared;
     const struct zc_fetch *f = o->fetch;
     struct fetch_sampling *t = f->sampling;
-    /* Headers and footers are not samples, and a query seeks to each of its columns. */
-    if (off == 0 || off + len >= o->size || fetch_format_hint(via) == FORMAT_COLUMNAR)
-        return false;
-    uint64_t capacity = zc_cache_usable_bytes(f->cache), budget = fetch_budget(via->src, true);
-    if (!o->may_sample)
-        return false;
-    uint64_t from = 0, bytes = 0;
+    struct sampling_download download = {0};
+    uint64_t capacity = zc_cache_usable_bytes(f->cache);
     bool has_space = zc_cache_fits(f->cache, o->size,
                                    ZC_SPACE_UNWARMED | (o->data_set_fits ? ZC_SPACE_ABANDONED : 0));
     pthread_mutex_lock(&t->lock);
@@ -213,15 +207,13 @@ bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum 
         file->end = off + len;
         file->from_store = file->from_store || o->received[0];
         table_insert(t, file);
-        from = file->requested;
+        download.off = file->requested;
         if (file_is_sampled(t, file, has_space) && table_fits(t, capacity) &&
-            file->size - from <= budget)
-            bytes = file_advance(file, 2 * f->cfg.ahead);
+            file->size - download.off <= budget)
+            download.len = file_advance(file, 2 * f->cfg.ahead);
     }
     pthread_mutex_unlock(&t->lock);
-    fetch_prefetch_spread(via, from, bytes, ZC_PRIO_AHEAD,
-                          FETCH_SPECULATIVE | FETCH_SAMPLED | FETCH_DISK_ONLY | FETCH_REST);
-    return true;
+    return download;
 }
 
 void sampling_note_close(const struct fetch_object *o)

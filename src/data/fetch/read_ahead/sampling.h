@@ -17,9 +17,13 @@ enum sampling_seek {
     SAMPLING_FURTHER, /* another seek of that handle */
     SAMPLING_RANGE,   /* a request without a handle */
 };
-/* Records a seek to uncached data, and may start downloading the file. Returns false if the seek
- * does not count. May wait for the cache disk. */
-bool sampling_note_seek(struct zc_object *via, uint64_t off, uint64_t len, enum sampling_seek seek);
+struct sampling_download {
+    uint64_t off, len;
+};
+/* Records a seek to uncached data, and returns the range of the file that the caller must download,
+ * which is usually empty. No download is due while the rest of the file exceeds `budget` bytes. */
+struct sampling_download sampling_note_seek(const struct fetch_object *o, uint64_t off,
+                                            uint64_t len, enum sampling_seek seek, uint64_t budget);
 /* Records, at its last close, what this node has received of an object. */
 void sampling_note_close(const struct fetch_object *o);
 /* Returns, once, the speculative bytes that were unread at the object's earlier closes. */
