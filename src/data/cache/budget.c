@@ -137,37 +137,10 @@ static struct victim budget_mark(struct zc_cache *c, uint32_t slot)
     return cache_victim(c, slot);
 }
 
-struct victim cache_victim(struct zc_cache *c, uint32_t slot)
-{
-    struct slot *s = table_slot(&c->table, slot);
-    struct victim v = {.slot = slot, .id = s->id};
-    if (s->flags & SLOT_LEASED) {
-        v.lent = true;
-        v.borrower = s->flags & SLOT_PINNED ? s->u.obj->borrower : s->u.borrower;
-    }
-    return v;
-}
-
-void budget_recall(struct zc_cache *c, uint64_t borrower)
-{
-    pthread_mutex_lock(&c->lock);
-    void (*recall)(void *, uint64_t) = c->recall;
-    void *user = c->recall_user;
-    c->recalling += recall != NULL;
-    pthread_mutex_unlock(&c->lock);
-    if (!recall)
-        return;
-    recall(user, borrower);
-    pthread_mutex_lock(&c->lock);
-    c->recalling--;
-    pthread_cond_broadcast(&c->changed);
-    pthread_mutex_unlock(&c->lock);
-}
-
 void cache_unlink(struct zc_cache *c, const struct victim *v)
 {
     if (v->lent)
-        budget_recall(c, v->borrower);
+        cache_recall(c, v->borrower);
     pthread_mutex_lock(&c->lock);
     bool may = c->handed_over != CACHE_HANDED_OVER;
     c->unlinking += may; /* zc_cache_hand_over waits for these */

@@ -200,16 +200,81 @@ struct zc_cache {
     pthread_t evictor, verifier, tidier;
 };
 
+/* chunks.c */
+static inline uint64_t cache_blocks(uint64_t bytes)
+{
+    return (bytes + CACHE_BLOCK - 1) & ~(uint64_t)(CACHE_BLOCK - 1);
+}
+uint64_t cache_chunk_len(uint64_t size, unsigned shift, uint32_t chunk);
+static inline uint32_t cache_nchunks(uint64_t size, unsigned shift)
+{
+    return (uint32_t)((size >> shift) + ((size & (((uint64_t)1 << shift) - 1)) != 0));
+}
+/* Returns the bitmap of recorded chunks of a partial object that is not pinned. */
+static inline uint64_t *slot_bits(struct slot *s, unsigned shift)
+{
+    return cache_nchunks(s->size, shift) > 64 ? s->u.words : &s->u.word;
+}
+/* Returns the budget charge for the chunks in the bitmap `bits` (NULL: all chunks) of an object. */
+uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits);
+/* Punches holes over the chunks that are not in the bitmap `bits`. */
+int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits);
+
+/* slot_access.c */
+/* Returns the object's slot once it is not SLOT_BUSY, or SLOT_NONE if the object is not resident.
+ * Called with the lock held; drops it while waiting. */
+uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id);
+/* Clears SLOT_BUSY after the I/O on the slot's file has finished. Called with the lock held. */
+void cache_idle(struct zc_cache *c, struct slot *s);
+/* An object that is being evicted (see cache_doom). If it is leased, the lease is revoked before
+ * its file is unlinked. */
+struct victim {
+    uint32_t slot;
+    bool lent;
+    struct zc_objid id;
+    uint64_t borrower;
+};
+/* Describes the object in `slot` as a victim. Called with the lock held. */
+struct victim cache_victim(struct zc_cache *c, uint32_t slot);
+/* Revokes a lease, because the borrower's open file would keep its disk space allocated. Called
+ * without the lock. */
+void cache_recall(struct zc_cache *c, uint64_t borrower);
+/* The state of a loop over many objects; initialize it to zero. */
+struct cache_scan {
+    unsigned steps;
+    int64_t pause_ns;
+};
+/* Counts a step of such a loop. Called with the lock held; drops it about once per millisecond. */
+void cache_scan_step(struct zc_cache *c, struct cache_scan *scan);
+
+/* file_checks.c */
+/* Tests for exclusive access to a file by taking a kernel write lease (F_SETLEASE). Returns 0 if
+ * the file is not open or mapped elsewhere, -EAGAIN if it is, or another error if that cannot be
+ * determined. After success, other opens of the file block until `fd` is closed or the kernel lease
+ * is released. */
+int cache_lock_exclusive(int fd);
+/* Returns true if the previous daemon may still be reading this partial backing file, which it had
+ * open at the handover. The file must not be written while that is so. */
+bool handover_file_shared(struct zc_cobj *o);
+/* Returns true if the file has changed since the handover, which means that the new owner modified
+ * it. */
+bool handover_file_changed(const struct zc_cache *c, const struct stat *st);
+/* Returns true if the file has been changed since the previous daemon sealed the index at its
+ * shutdown. */
+bool cache_is_changed(const struct zc_cache *c, const struct stat *st);
+
+/* cobj.c */
+/* Returns a handle with one reference, but without a slot or descriptor, or NULL if memory is
+ * exhausted. `source` and `path` are copied unless the object is complete. */
+struct zc_cobj *cobj_new(struct zc_cache *c, struct zc_objid id, uint64_t size, bool complete,
+                         const char *source, const char *path);
+/* Closes the descriptor and frees the handle. Accepts NULL. */
+void cobj_free(struct zc_cobj *o);
+
 /* cache.c: stops the cache's background threads. */
 void cache_stop_threads(struct zc_cache *c);
 
 /* handover.c */
-/* Returns true if the file has changed since the handover, which means that the new owner modified
- * it. */
-bool handover_file_changed(const struct zc_cache *c, const struct stat *st);
-/* Returns true if the previous daemon may still be reading this partial backing file, which it had
- * open at the handover. The file must not be written while that is so. */
-bool handover_file_shared(struct zc_cobj *o);
 /* Removes the index's seal, so that the next owner verifies all files as after a crash. */
 void handover_unseal(struct zc_cache *c);
 
@@ -223,38 +288,11 @@ uint32_t pin_limit(void);
 /* Creates an empty backing file for a pinned object whose slot is SLOT_BUSY, under the number of
  * its current descriptor. Called without the lock. */
 int pin_replace_file(struct zc_cache *c, struct zc_cobj *o);
-void cache_cobj_free(struct zc_cobj *o);
-/* Returns true if the file has been changed since the previous daemon sealed the index at its
- * shutdown. */
-bool cache_is_changed(const struct zc_cache *c, const struct stat *st);
 
 /* object.c */
-static inline uint64_t cache_blocks(uint64_t bytes)
-{
-    return (bytes + CACHE_BLOCK - 1) & ~(uint64_t)(CACHE_BLOCK - 1);
-}
-uint64_t cache_chunk_len(uint64_t size, unsigned shift, uint32_t chunk);
-static inline uint32_t cache_nchunks(uint64_t size, unsigned shift)
-{
-    return (uint32_t)((size >> shift) + ((size & (((uint64_t)1 << shift) - 1)) != 0));
-}
 /* Builds the index record for an object. */
 struct rec_obj cache_record(const struct zc_cache *c, const char *source, const char *path,
                             uint64_t size, bool complete);
-/* Returns the budget charge for the chunks in the bitmap `bits` (NULL: all chunks) of an object. */
-uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits);
-/* Returns the object's slot once it is not SLOT_BUSY, or SLOT_NONE if the object is not resident.
- * Called with the lock held; drops it while waiting. */
-uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id);
-/* The state of a loop over many objects; initialize it to zero. */
-struct cache_scan {
-    unsigned steps;
-    int64_t pause_ns;
-};
-/* Counts a step of such a loop. Called with the lock held; drops it about once per millisecond. */
-void cache_scan_step(struct zc_cache *c, struct cache_scan *scan);
-/* Clears SLOT_BUSY after the I/O on the slot's file has finished. Called with the lock held. */
-void cache_idle(struct zc_cache *c, struct slot *s);
 /* Allocates an empty slot, marked SLOT_BUSY, for a new object. Called with the lock held. Returns 0
  * or a negative errno. */
 int cache_add(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot);
@@ -268,13 +306,6 @@ void cache_doom(struct zc_cache *c, uint32_t slot);
 void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded);
 /* Releases `bytes` of the object's reservation. Called with the lock held. */
 void cobj_unreserve(struct zc_cache *c, struct zc_cobj *o, uint64_t bytes);
-/* Returns the bitmap of recorded chunks of a partial object that is not pinned. */
-static inline uint64_t *slot_bits(struct slot *s, unsigned shift)
-{
-    return cache_nchunks(s->size, shift) > 64 ? s->u.words : &s->u.word;
-}
-/* Punches holes over the chunks that are not in the bitmap `bits`. */
-int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits);
 
 /* health.c */
 void health_init(struct disk_health *h);
@@ -304,11 +335,6 @@ void mark_gone(struct zc_cache *c, const struct slot *s);
 void mark_cut(struct zc_cache *c, struct slot *s, bool own);
 
 /* pieces.c */
-/* Tests for exclusive access to a file by taking a kernel write lease (F_SETLEASE). Returns 0 if
- * the file is not open or mapped elsewhere, -EAGAIN if it is, or another error if that cannot be
- * determined. After success, other opens of the file block until `fd` is closed or the kernel lease
- * is released. */
-int pieces_lock_exclusive(int fd);
 /* Returns how many bytes of an object no other node owns, or UINT64_MAX if that is all of them.
  * Called with the lock held; c->spare must be set. */
 uint64_t pieces_own(const struct zc_cache *c, struct zc_objid id, uint64_t size);
@@ -343,9 +369,6 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
 void budget_full(struct zc_cache *c, int err);
 /* Returns bytes to the budget. Called with the lock held. */
 void budget_give(struct zc_cache *c, uint64_t bytes);
-/* Revokes a lease, because the borrower's open file would keep its disk space allocated. Called
- * without the lock. */
-void budget_recall(struct zc_cache *c, uint64_t borrower);
 /* Returns true if other files fill the disk so that the cache is much smaller than its capacity.
  * Called with the lock held; may drop it temporarily. */
 bool budget_crowded(struct zc_cache *c);
@@ -365,16 +388,6 @@ uint64_t budget_evict(struct zc_cache *c, uint32_t slot);
 /* Frees the queue of retired objects. */
 void retire_free_queue(struct zc_cache *c);
 
-/* An object that is being evicted (see cache_doom). If it is leased, the lease is revoked before
- * its file is unlinked. */
-struct victim {
-    uint32_t slot;
-    bool lent;
-    struct zc_objid id;
-    uint64_t borrower;
-};
-/* Describes the object in `slot` as a victim. Called with the lock held. */
-struct victim cache_victim(struct zc_cache *c, uint32_t slot);
 /* Revokes the victim's lease and unlinks its backing file. A failure is counted and sets `untidy`.
  * Called without the lock, before cache_forget. */
 void cache_unlink(struct zc_cache *c, const struct victim *v);

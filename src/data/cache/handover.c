@@ -22,8 +22,6 @@
 
 #define CTIME_TICK_NS (20 * ZC_NS_PER_MS) /* margin for ctime, which lags by up to one 10 ms tick */
 
-/* ------------------------------------------------------------------ the old owner */
-
 /* Replaces the descriptor of a pinned partial object with a read-only descriptor. Called with the
  * lock held, so that the object cannot be released meanwhile. */
 static void handover_make_read_only(struct zc_cache *c, const struct zc_cobj *o)
@@ -97,21 +95,4 @@ void zc_cache_handover_failed(struct zc_cache *c)
 {
     handover_unseal(c);
     c->handover_failed = true;
-}
-
-bool handover_file_changed(const struct zc_cache *c, const struct stat *st)
-{
-    int64_t since = c->handover_ns;
-    return since && st->st_ctim.tv_sec * ZC_NS_PER_S + st->st_ctim.tv_nsec >= since;
-}
-
-/* ------------------------------------------------------------------ the new owner */
-
-bool handover_file_shared(struct zc_cobj *o)
-{
-    if (o->shared && pieces_lock_exclusive(o->fd) == 0) {
-        fcntl(o->fd, F_SETLEASE, F_UNLCK);
-        o->shared = false;
-    }
-    return o->shared;
 }

@@ -22,7 +22,7 @@ int zc_cobj_yield(struct zc_cache *c, struct zc_cobj *o, int dir, const char *na
     struct victim v = cache_victim(c, slot);
     pthread_mutex_unlock(&c->lock);
     if (v.lent)
-        budget_recall(c, v.borrower);
+        cache_recall(c, v.borrower);
     int r = renameat(c->store->dirfd, store_file_name(o->id, from), dir, name) < 0 ? -errno : 0;
     if (r < 0) {
         v.lent = false;

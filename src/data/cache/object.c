@@ -13,57 +13,8 @@
 
 #include "base/log.h"
 
-#define OPENSSL_SUPPRESS_DEPRECATED /* for SHA256_Init */
-#include <openssl/sha.h>
-
-#include <endian.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
-#include <sys/stat.h>
-
-#define SCAN_CLOCK_STEPS 16
-#define SCAN_HOLD_NS ZC_NS_PER_MS
-#define SCAN_PAUSE_US 50
-
-/* Hashes with SHA-256. Scopes separate parties who choose their own paths and versions, and who
- * could construct a collision of XXH3. Unlike the EVP functions, these cannot fail. */
-static struct zc_objid objid_of_scoped(const char *source, const char *path, const char *version,
-                                       uint64_t size)
-{
-    uint8_t sum[SHA256_DIGEST_LENGTH];
-    uint64_t size_le = htole64(size);
-    SHA256_CTX ctx;
-    SHA256_Init(&ctx);
-    SHA256_Update(&ctx, source, strlen(source) + 1);
-    SHA256_Update(&ctx, path, strlen(path) + 1);
-    SHA256_Update(&ctx, version, strlen(version) + 1);
-    SHA256_Update(&ctx, &size_le, sizeof(size_le));
-    SHA256_Final(sum, &ctx);
-    return (struct zc_objid){zc_digest_load(sum)};
-}
-
-struct zc_objid zc_objid_of(const char *source, const char *path, const char *version,
-                            uint64_t size)
-{
-    if (zc_identity_has_scope(source))
-        return objid_of_scoped(source, path, version, size);
-    /* Digests of fixed length side by side: no choice of strings can shift a byte from one to the
-     * next. */
-    uint8_t buf[3 * ZC_DIGEST_BYTES + 8];
-    zc_digest_store(buf, zc_digest_of(0, source, strlen(source)));
-    zc_digest_store(buf + 16, zc_digest_of(0, path, strlen(path)));
-    zc_digest_store(buf + 32, zc_digest_of(0, version, strlen(version)));
-    for (int i = 0; i < 8; i++)
-        buf[48 + i] = (uint8_t)(size >> (8 * i));
-    return (struct zc_objid){zc_digest_of(0, buf, sizeof(buf))};
-}
-
-uint64_t cache_chunk_len(uint64_t size, unsigned shift, uint32_t chunk)
-{
-    uint64_t off = (uint64_t)chunk << shift;
-    return off >= size ? 0 : ZC_MIN(size - off, (uint64_t)1 << shift);
-}
 
 struct rec_obj cache_record(const struct zc_cache *c, const char *source, const char *path,
                             uint64_t size, bool complete)
@@ -75,70 +26,6 @@ struct rec_obj cache_record(const struct zc_cache *c, const char *source, const 
                             .path = path,
                             .source_len = strlen(source),
                             .path_len = strlen(path)};
-}
-
-uint64_t cache_charge(uint64_t size, unsigned shift, const uint64_t *bits)
-{
-    uint32_t n = cache_nchunks(size, shift);
-    uint64_t bytes = 0;
-    if (n == 0)
-        return CACHE_BLOCK; /* the inode */
-    if (!bits)
-        return cache_blocks(size);
-    for (uint32_t i = 0; i < n; i++) {
-        if (chunk_in(bits, i))
-            bytes += cache_blocks(cache_chunk_len(size, shift, i));
-    }
-    return bytes;
-}
-
-int cache_punch(int fd, uint64_t size, unsigned shift, const uint64_t *bits)
-{
-    uint32_t n = cache_nchunks(size, shift);
-    for (uint32_t i = 0; i < n;) {
-        uint32_t from = i;
-        while (i < n && !chunk_in(bits, i))
-            i++;
-        if (i > from) {
-            uint64_t off = (uint64_t)from << shift;
-            uint64_t end = i == n ? cache_blocks(size) : (uint64_t)i << shift;
-            if (fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)off,
-                          (off_t)(end - off)) < 0)
-                return -errno;
-        }
-        i++;
-    }
-    return 0;
-}
-
-uint32_t cache_find_idle(struct zc_cache *c, struct zc_objid id)
-{
-    uint32_t slot;
-    while ((slot = table_find(&c->table, id)) != SLOT_NONE &&
-           table_slot(&c->table, slot)->flags & SLOT_BUSY) {
-        table_slot(&c->table, slot)->flags |= SLOT_WANTED;
-        pthread_cond_wait(&c->changed, &c->lock);
-    }
-    return slot;
-}
-
-void cache_scan_step(struct zc_cache *c, struct cache_scan *scan)
-{
-    if (++scan->steps % SCAN_CLOCK_STEPS != 0 || zc_now_ns() < scan->pause_ns)
-        return;
-    if (scan->pause_ns) {
-        /* Mutexes are not fair: without a pause, this thread would relock before a waiter wakes. */
-        pthread_mutex_unlock(&c->lock);
-        usleep(SCAN_PAUSE_US);
-        pthread_mutex_lock(&c->lock);
-    }
-    scan->pause_ns = zc_now_ns() + SCAN_HOLD_NS;
-}
-
-void cache_idle(struct zc_cache *c, struct slot *s)
-{
-    s->flags &= ~(uint32_t)(SLOT_BUSY | SLOT_WANTED);
-    pthread_cond_broadcast(&c->changed);
 }
 
 int cache_add(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot)
@@ -189,35 +76,6 @@ void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded)
 }
 
 /* ------------------------------------------------------------------ while held */
-
-int zc_cobj_fd(struct zc_cobj *o)
-{
-    return o->fd;
-}
-
-enum zc_cobj_state zc_cobj_state(struct zc_cobj *o)
-{
-    return (enum zc_cobj_state)atomic_load_explicit(&o->state, memory_order_acquire);
-}
-
-bool zc_cobj_has_chunk(struct zc_cobj *o, uint32_t chunk)
-{
-    if (chunk >= o->nchunks)
-        return false;
-    if (zc_cobj_state(o) == ZC_COBJ_COMPLETE)
-        return true;
-    return atomic_load_explicit(&o->bits[chunk / 64], memory_order_acquire) >> chunk % 64 & 1;
-}
-
-uint32_t zc_cobj_chunks(const struct zc_cobj *o)
-{
-    return o->nchunks;
-}
-
-uint64_t zc_cobj_chunk_len(const struct zc_cobj *o, uint32_t chunk)
-{
-    return cache_chunk_len(o->size, o->shift, chunk);
-}
 
 static void cobj_resized(struct zc_cache *c, struct zc_cobj *o)
 {
@@ -538,7 +396,7 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
         retain_mark(c, o->slot);
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->lock);
-    cache_cobj_free(o);
+    cobj_free(o);
 }
 
 int64_t zc_cache_evict(struct zc_cache *c, struct zc_objid id)

@@ -16,7 +16,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -74,13 +73,6 @@ static bool pieces_exempt(struct zc_cache *c, uint32_t slot)
         }
     }
     return false;
-}
-
-int pieces_lock_exclusive(int fd)
-{
-    /* If another process opens the file while the lease is held, the kernel sends a signal. Select
-     * SIGURG, which is ignored by default. */
-    return fcntl(fd, F_SETSIG, SIGURG) < 0 || fcntl(fd, F_SETLEASE, F_WRLCK) < 0 ? -errno : 0;
 }
 
 /* ------------------------------------------------------------------ partial eviction */
@@ -193,7 +185,7 @@ static int cut_index(struct zc_index *x, const struct cut *cut)
 static int cut_file(struct zc_cache *c, const struct cut *cut)
 {
     zc_autoclose int fd = store_file_open(c->store, cut->v.id, O_RDWR);
-    int r = fd < 0 ? fd : pieces_lock_exclusive(fd);
+    int r = fd < 0 ? fd : cache_lock_exclusive(fd);
     if (r == 0 && (!store_is_only_link(fd) || view_may_show(c, fd)))
         r = -EMLINK;
     if (r == 0)
@@ -243,7 +235,7 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     c->evicting += frees;
     pthread_mutex_unlock(&c->lock);
     if (cut.v.lent)
-        budget_recall(c, cut.v.borrower);
+        cache_recall(c, cut.v.borrower);
     int r = cut_file(c, &cut);
     pthread_mutex_lock(&c->lock);
     c->evicting -= frees;

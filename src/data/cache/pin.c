@@ -18,47 +18,6 @@
 #define PIN_LIMIT_MIN 16u
 #define PLACEHOLDERS_MAX 256 /* bounds the delay of one new file; see view/inodes.c */
 
-/* ------------------------------------------------------------------ struct zc_cobj */
-
-void cache_cobj_free(struct zc_cobj *o)
-{
-    if (!o)
-        return;
-    if (o->fd >= 0)
-        close(o->fd);
-    free(o->source);
-    free(o->path);
-    free(o);
-}
-
-static struct zc_cobj *cobj_new(struct zc_cache *c, struct zc_objid id, uint64_t size,
-                                bool complete, const char *source, const char *path)
-{
-    uint32_t nchunks = cache_nchunks(size, c->shift);
-    size_t words = ((size_t)nchunks + 63) / 64;
-    struct zc_cobj *o = calloc(1, sizeof(*o) + words * sizeof(o->bits[0]));
-    if (!o)
-        return NULL;
-    o->id = id;
-    o->size = size;
-    o->slot = SLOT_NONE;
-    o->nchunks = nchunks;
-    o->shift = c->shift;
-    o->fd = -1;
-    o->refs = 1;
-    o->state = complete ? ZC_COBJ_COMPLETE : ZC_COBJ_PARTIAL;
-    o->present = complete ? nchunks : 0;
-    if (!complete) {
-        o->source = strdup(source);
-        o->path = strdup(path);
-        if (!o->source || !o->path) {
-            cache_cobj_free(o);
-            return NULL;
-        }
-    }
-    return o;
-}
-
 uint32_t pin_limit(void)
 {
     struct rlimit rl;
@@ -107,11 +66,6 @@ static void cobj_attach(struct zc_cache *c, struct zc_cobj *o, uint32_t slot)
 }
 
 /* ------------------------------------------------------------------ pinning resident objects */
-
-bool cache_is_changed(const struct zc_cache *c, const struct stat *st)
-{
-    return st->st_ctim.tv_sec * ZC_NS_PER_S + st->st_ctim.tv_nsec >= c->sealed_ns;
-}
 
 /* Returns a 16-bit fingerprint of the file's identity, or 0 if unknown. It includes the birth time,
  * because inode numbers are reused soon after an unlink. It is computed only on a shared file
@@ -226,7 +180,7 @@ static int pin_resident(struct zc_cache *c, uint32_t slot, const char *source, c
     } else {
         cache_idle(c, s);
     }
-    cache_cobj_free(o);
+    cobj_free(o);
     return r;
 }
 
@@ -367,7 +321,7 @@ static int pin_new(struct zc_cache *c, struct zc_objid id, const char *source, c
     struct zc_cobj *o = cobj_new(c, id, size, false, source, path);
     int r = o ? cache_add(c, id, size, &slot) : -ENOMEM;
     if (r < 0) {
-        cache_cobj_free(o);
+        cobj_free(o);
         return r;
     }
     struct slot *s = table_slot(&c->table, slot);
@@ -379,7 +333,7 @@ static int pin_new(struct zc_cache *c, struct zc_objid id, const char *source, c
     pthread_mutex_lock(&c->lock);
     if (r < 0) {
         cache_unadd(c, slot);
-        cache_cobj_free(o);
+        cobj_free(o);
         return r;
     }
     s->flags |= fingerprint << FINGERPRINT_SHIFT;

@@ -46,7 +46,7 @@ static uint32_t rename_find(struct zc_cache *c, struct zc_objid id)
         (table_slot(&c->table, slot)->flags & (SLOT_LEASED | SLOT_PINNED)) == SLOT_LEASED) {
         uint64_t borrower = table_slot(&c->table, slot)->u.borrower;
         pthread_mutex_unlock(&c->lock);
-        budget_recall(c, borrower);
+        cache_recall(c, borrower);
         pthread_mutex_lock(&c->lock);
         slot = cache_find_idle(c, id);
     }

@@ -326,7 +326,7 @@ static int verify_entry(void *user, struct zc_objid id, const struct stat *st)
             return 1;
         zc_autoclose int fd = store_file_open(c->store, id, O_RDWR);
         /* The former owner may have more of it than the index knows. */
-        bool shared = fd >= 0 && c->inherited && pieces_lock_exclusive(fd) < 0;
+        bool shared = fd >= 0 && c->inherited && cache_lock_exclusive(fd) < 0;
         if (fd < 0 || (!shared && cache_punch(fd, s->size, c->shift, slot_bits(s, c->shift)) < 0))
             return 1;
     }

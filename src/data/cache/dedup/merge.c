@@ -98,7 +98,7 @@ static int dedup_prepare(struct zc_cache *c, const struct content_ref *file)
         return -errno;
     if (st.st_nlink != 1)
         return -EMLINK;
-    int r = pieces_lock_exclusive(fd);
+    int r = cache_lock_exclusive(fd);
     if (r == -EAGAIN || (r < 0 && c->content.writable))
         return r;
     fcntl(fd, F_SETLEASE, F_UNLCK);
@@ -126,7 +126,7 @@ static int dedup_merge(struct zc_cache *c, const struct dedup_pair *p)
     pthread_mutex_unlock(&c->lock);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(both); i++) {
         if (both[i].lent)
-            budget_recall(c, both[i].borrower);
+            cache_recall(c, both[i].borrower);
         view_unlink(c, both[i].slot);
     }
     int r = dedup_prepare(c, &p->candidate);

@@ -9,7 +9,6 @@
 #include "data/cache/pins/retain.h"
 
 #include "data/cache/cache_priv.h"
-#include "data/cache/pieces.h"
 
 int zc_retained_compare(const void *a, const void *b)
 {
@@ -26,11 +25,6 @@ int zc_retained_compare(const void *a, const void *b)
 uint64_t zc_retained_charge(const struct zc_retained *piece)
 {
     return cache_blocks(piece->bytes);
-}
-
-uint64_t zc_cache_piece_size(const struct zc_cache *c)
-{
-    return ZC_MAX(ZC_CACHE_PIECE, c->chunk_size);
 }
 
 /* ------------------------------------------------------------------ with the lock held */

@@ -29,9 +29,9 @@ bool view_is_open(struct zc_cache *c, uint32_t slot)
     s->flags = (s->flags | SLOT_BUSY) & ~(uint32_t)SLOT_LEASED;
     pthread_mutex_unlock(&c->lock);
     if (v.lent) /* an unused passthrough registration keeps the file open too */
-        budget_recall(c, v.borrower);
+        cache_recall(c, v.borrower);
     int fd = store_file_open(c->store, v.id, O_RDONLY);
-    bool is_open = fd >= 0 && pieces_lock_exclusive(fd) == -EAGAIN;
+    bool is_open = fd >= 0 && cache_lock_exclusive(fd) == -EAGAIN;
     if (fd >= 0)
         close(fd);
     pthread_mutex_lock(&c->lock);
