@@ -92,7 +92,7 @@ void blocks_drop(struct zc_cache *c, uint32_t n)
         cache_idle(c, s);
     }
     if (!some) {
-        budget_evict(c, n);
+        evict_object(c, n);
         return;
     }
     uint64_t bytes = table_partial_chunks(&c->table, n)->bytes;

@@ -28,23 +28,17 @@
 #include "base/units.h"
 
 #include <errno.h>
-#include <string.h>
 
 #define ROOM_NS (100 * ZC_NS_PER_MS)
 #define ROOM_BYTES (64 * ZC_MIB)
 #define BUDGET_VICTIMS 32 /* unlinked in one go */
-#define AHEAD_SHARE 128   /* of the capacity, kept free under pressure */
-#define AHEAD_MAX (256 * ZC_MIB)
-#define COPIES_SHARE 64  /* of the capacity, for which own pieces make room */
-#define COPIES_HELD 8    /* of the size, that copies in open files may always have */
-#define COPIES_SPARED 16 /* of the size, kept for what this node owns of files not seen yet */
+#define COPIES_SHARE 64   /* of the capacity, for which own pieces make room */
+#define COPIES_HELD 8     /* of the size, that copies in open files may always have */
+#define COPIES_SPARED 16  /* of the size, kept for what this node owns of files not seen yet */
 #define AHEAD_NS (2 * ZC_NS_PER_S) /* pressure is over when nobody ran short for so long */
-#define FULL_NS (2 * ZC_NS_PER_S)  /* nothing new after ENOSPC */
-#define BOUND_NS (10 * ZC_NS_PER_S)
-#define CROWD_SHARE 8 /* less by so much than the cache had at first */
+#define CROWD_SHARE 8              /* less by so much than the cache had at first */
 #define CROWD_LOOK_NS ZC_NS_PER_S
 #define BOUND_SAID_NS (600 * ZC_NS_PER_S) /* said again only after so long without */
-#define PRESSURE_NS (60 * ZC_NS_PER_S)
 #define RECLAIM_SHARE 64 /* of the cache, reclaimed beyond the need so that calls are rare */
 #define RECLAIM_READER_NS (20 * ZC_NS_PER_MS) /* readers request a reclaim at most this often */
 #define FLOOR_CHECK_NS ZC_NS_PER_S
@@ -130,66 +124,6 @@ static uint64_t budget_ahead(const struct zc_cache *c)
     return ZC_MIN(c->headroom, c->used / AHEAD_SHARE);
 }
 
-static struct victim budget_mark(struct zc_cache *c, uint32_t slot)
-{
-    cache_doom(c, slot);
-    c->evicting += table_slot(&c->table, slot)->bytes;
-    return cache_victim(c, slot);
-}
-
-void cache_unlink(struct zc_cache *c, const struct victim *v)
-{
-    if (v->lent)
-        cache_recall(c, v->borrower);
-    pthread_mutex_lock(&c->lock);
-    bool may = c->handed_over != CACHE_HANDED_OVER;
-    c->unlinking += may; /* zc_cache_hand_over waits for these */
-    pthread_mutex_unlock(&c->lock);
-    if (!may)
-        return;
-    view_discard(c, v->slot);
-    int r = store_file_unlink(c->store, v->id);
-    pthread_mutex_lock(&c->lock);
-    c->unlinking--;
-    if (c->handed_over)
-        pthread_cond_broadcast(&c->changed);
-    pthread_mutex_unlock(&c->lock);
-    if (r < 0) {
-        char name[STORE_NAME_MAX];
-        zc_warn("%s/%s: cannot be removed: %s", c->store->path, store_file_name(v->id, name),
-                strerror(-r));
-        c->untidy = true;
-        zc_cache_disk_error(c, r);
-    }
-}
-
-/* Those that are marked go: their files without the lock. */
-static void budget_bury(struct zc_cache *c, const struct victim *v, unsigned n)
-{
-    pthread_mutex_unlock(&c->lock);
-    for (unsigned i = 0; i < n; i++)
-        cache_unlink(c, &v[i]);
-    pthread_mutex_lock(&c->lock);
-    for (unsigned i = 0; i < n; i++) {
-        uint64_t bytes = table_slot(&c->table, v[i].slot)->bytes;
-        c->evicting -= bytes;
-        zc_stat_count(&c->stats.evictions, 1);
-        zc_stat_count(&c->stats.evicted_bytes, bytes);
-        c->free_files++;
-        budget_give(c, bytes);
-        cache_forget(c, v[i].slot, true);
-    }
-    pthread_cond_broadcast(&c->changed);
-}
-
-uint64_t budget_evict(struct zc_cache *c, uint32_t slot)
-{
-    struct victim v = budget_mark(c, slot);
-    uint64_t bytes = table_slot(&c->table, slot)->bytes;
-    budget_bury(c, &v, 1);
-    return bytes;
-}
-
 /* What the policy's residents may take is what they have, and what is free. Where files run out and
    bytes do not, they have all that they can get. */
 static void budget_tell(struct zc_cache *c, int64_t now, unsigned files)
@@ -199,18 +133,6 @@ static void budget_tell(struct zc_cache *c, int64_t now, unsigned files)
         budget_free_files(c) < files ? 0 : ZC_MIN(left, (uint64_t)ZC_MAX(c->free_bytes, 0));
     zc_policy_set_capacity(c->policy, zc_policy_bytes(c->policy) + c->evicting + free);
     c->usable = c->used + free;
-}
-
-uint64_t zc_cache_usable_bytes(const struct zc_cache *c)
-{
-    uint64_t usable = c->usable, retained = c->retained_bytes;
-    return usable - ZC_MIN(usable, retained);
-}
-
-bool zc_cache_under_pressure(const struct zc_cache *c)
-{
-    int64_t at = c->pressed_ns;
-    return at && zc_now_ns() - at < PRESSURE_NS;
 }
 
 bool budget_has_copies(const struct zc_cache *c)
@@ -265,7 +187,7 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         int64_t freed = pieces_cut(c, slot, need);
         if (freed < 0) {
             redownloads_note_eviction(c, slot, NULL);
-            v[n++] = budget_mark(c, slot);
+            v[n++] = evict_begin(c, slot);
         } else {
             need -= ZC_MIN(need, (uint64_t)freed);
         }
@@ -279,7 +201,7 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         pthread_cond_wait(&c->changed, &c->lock);
         return true;
     }
-    budget_bury(c, v, n);
+    evict_finish(c, v, n);
     return true;
 }
 
@@ -314,10 +236,10 @@ void budget_trim(struct zc_cache *c)
         if (slot == UINT32_MAX)
             break;
         if (pieces_cut(c, slot, 1) < 0)
-            v[n++] = budget_mark(c, slot);
+            v[n++] = evict_begin(c, slot);
     }
     if (n)
-        budget_bury(c, v, n);
+        evict_finish(c, v, n);
 }
 
 /* Asks the evictor thread to reclaim data of pinned objects. Returns false if that is futile. */
@@ -470,30 +392,6 @@ bool zc_cache_fits(struct zc_cache *c, uint64_t bytes, unsigned spaces)
           zc_policy_has_abandoned(c->policy, need, budget_may_evict, c)));
     pthread_mutex_unlock(&c->lock);
     return fits;
-}
-
-void budget_give(struct zc_cache *c, uint64_t bytes)
-{
-    c->used -= bytes;
-    c->free_bytes += (int64_t)bytes;
-}
-
-void budget_full(struct zc_cache *c, int err)
-{
-    pthread_mutex_lock(&c->lock);
-    int64_t now = zc_now_ns();
-    bool news = now >= c->full_until_ns; /* else others were writing at that time, too */
-    bool say = news && (!c->bound_until_ns || now - c->bound_until_ns > BOUND_SAID_NS);
-    if (news) {
-        uint64_t fits = c->used - c->unwritten;
-        c->bound = fits - ZC_MIN(fits / AHEAD_SHARE, AHEAD_MAX);
-        c->bound_until_ns = now + BOUND_NS;
-        c->full_until_ns = now + FULL_NS;
-    }
-    pthread_mutex_unlock(&c->lock);
-    if (say)
-        zc_warn("cache disk %s: full (%s): evicting old data to cache new data", c->store->path,
-                strerror(err));
 }
 
 /* Evicts until the file system has its floor again, which other files may have taken. */

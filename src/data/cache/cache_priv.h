@@ -31,6 +31,9 @@
 #define CACHE_MARKS 64
 #define CACHE_USED 64    /* entries in the table of files found to be in use (pieces.c) */
 #define CACHE_BLOCK 4096 /* disk usage is rounded up to multiples of this */
+/* The evictor keeps this fraction of a full cache free, but at most AHEAD_MAX bytes. */
+#define AHEAD_SHARE 128
+#define AHEAD_MAX (256 * ZC_MIB)
 
 struct zc_cobj {
     struct zc_objid id;
@@ -271,6 +274,33 @@ struct zc_cobj *cobj_new(struct zc_cache *c, struct zc_objid id, uint64_t size, 
 /* Closes the descriptor and frees the handle. Accepts NULL. */
 void cobj_free(struct zc_cobj *o);
 
+/* budget_state.c */
+/* Returns bytes to the budget. Called with the lock held. */
+void budget_give(struct zc_cache *c, uint64_t bytes);
+/* Reports that a write into reserved space failed with `err` (ENOSPC or EDQUOT). Called without the
+ * lock. */
+void budget_full(struct zc_cache *c, int err);
+
+/* evict.c */
+/* Starts the removal of an object: marks its slot so that other threads do not use it and wait on
+ * `changed` instead. Called with the lock held. */
+void cache_doom(struct zc_cache *c, uint32_t slot);
+/* Revokes the victim's lease and unlinks its backing file. A failure is counted and sets `untidy`.
+ * Called without the lock, before cache_forget. */
+void cache_unlink(struct zc_cache *c, const struct victim *v);
+/* Completes the removal that cache_doom started: frees the slot and, if `recorded` is set, deletes
+ * the object's index records. Called with the lock held. */
+void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded);
+/* Starts the eviction of an object that is neither pinned nor busy, and counts its bytes in
+ * c->evicting. Called with the lock held. */
+struct victim evict_begin(struct zc_cache *c, uint32_t slot);
+/* Completes `n` such evictions, and returns their bytes to the budget. Called with the lock held;
+ * drops it temporarily. */
+void evict_finish(struct zc_cache *c, const struct victim *v, unsigned n);
+/* Evicts an object that is neither pinned nor busy, and returns the number of bytes freed. Called
+ * with the lock held; drops it temporarily. */
+uint64_t evict_object(struct zc_cache *c, uint32_t slot);
+
 /* cache.c: stops the cache's background threads. */
 void cache_stop_threads(struct zc_cache *c);
 
@@ -298,12 +328,6 @@ struct rec_obj cache_record(const struct zc_cache *c, const char *source, const 
 int cache_add(struct zc_cache *c, struct zc_objid id, uint64_t size, uint32_t *slot);
 /* Undoes cache_add if the backing file could not be created. */
 void cache_unadd(struct zc_cache *c, uint32_t slot);
-/* Starts the removal of an object: marks its slot so that other threads do not use it and wait on
- * `changed` instead. Called with the lock held. */
-void cache_doom(struct zc_cache *c, uint32_t slot);
-/* Completes the removal that cache_doom started: frees the slot and, if `recorded` is set, deletes
- * the object's index records. Called with the lock held. */
-void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded);
 /* Releases `bytes` of the object's reservation. Called with the lock held. */
 void cobj_unreserve(struct zc_cache *c, struct zc_cobj *o, uint64_t bytes);
 
@@ -364,11 +388,6 @@ bool budget_has_copies(const struct zc_cache *c);
  * Bytes with ZC_POLICY_MUST are written data, which may take space below the floor.
  * Returns 0 with the lock held, or -ENOSPC without the lock. */
 int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t grows, bool copy);
-/* Reports that a write into reserved space failed with `err` (ENOSPC or EDQUOT). Called without the
- * lock. */
-void budget_full(struct zc_cache *c, int err);
-/* Returns bytes to the budget. Called with the lock held. */
-void budget_give(struct zc_cache *c, uint64_t bytes);
 /* Returns true if other files fill the disk so that the cache is much smaller than its capacity.
  * Called with the lock held; may drop it temporarily. */
 bool budget_crowded(struct zc_cache *c);
@@ -381,16 +400,6 @@ void budget_free_slot(struct zc_cache *c);
 /* Evicts until a cache that was opened above its capacity is within it, or is stopped. Called
  * without the lock. */
 void budget_shrink(struct zc_cache *c);
-/* Evicts an object that is neither pinned nor busy, and returns the number of bytes freed. Called
- * with the lock held; drops it temporarily. */
-uint64_t budget_evict(struct zc_cache *c, uint32_t slot);
-
-/* Frees the queue of retired objects. */
-void retire_free_queue(struct zc_cache *c);
-
-/* Revokes the victim's lease and unlinks its backing file. A failure is counted and sets `untidy`.
- * Called without the lock, before cache_forget. */
-void cache_unlink(struct zc_cache *c, const struct victim *v);
 
 /* Starts the evictor thread, which frees space in advance of reservations, and when other files
  * fill the disk. Returns 0 or a negative errno. */
@@ -398,6 +407,10 @@ int budget_start(struct zc_cache *c);
 /* Does one piece of that thread's work. Returns false if there is none. Called with the lock held;
  * drops it temporarily. */
 bool budget_step(struct zc_cache *c);
+
+/* retire.c */
+/* Frees the queue of retired objects. */
+void retire_free_queue(struct zc_cache *c);
 
 /* verify.c */
 /* Reads the chunks in `bits` (NULL: all) and verifies their checksums. Returns 1 if all match, 0 if

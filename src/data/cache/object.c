@@ -50,31 +50,6 @@ void cache_unadd(struct zc_cache *c, uint32_t slot)
     pthread_cond_broadcast(&c->changed);
 }
 
-void cache_doom(struct zc_cache *c, uint32_t slot)
-{
-    struct slot *s = table_slot(&c->table, slot);
-    s->flags |= SLOT_BUSY | SLOT_DYING;
-    if (s->retained && s->bytes)
-        c->retain_losses++;
-    content_remove(c, slot);
-    zc_policy_remove(c->policy, slot);
-}
-
-void cache_forget(struct zc_cache *c, uint32_t slot, bool recorded)
-{
-    struct slot *s = table_slot(&c->table, slot);
-    if (s->flags & SLOT_COMPLETE)
-        c->complete--;
-    else if (!(s->flags & SLOT_PINNED) && cache_nchunks(s->size, c->shift) > 64)
-        free(s->u.words);
-    if (s->flags & SLOT_UNVERIFIED)
-        c->unverified--;
-    mark_gone(c, s);
-    if (recorded)
-        index_del_obj(c->index, s->id);
-    table_remove(&c->table, slot);
-}
-
 /* ------------------------------------------------------------------ while held */
 
 static void cobj_resized(struct zc_cache *c, struct zc_cobj *o)
@@ -407,7 +382,7 @@ int64_t zc_cache_evict(struct zc_cache *c, struct zc_objid id)
     if (slot != SLOT_NONE)
         r = table_slot(&c->table, slot)->flags & (SLOT_PINNED | SLOT_LEASE_IN_USE)
                 ? -EBUSY
-                : (int64_t)budget_evict(c, slot);
+                : (int64_t)evict_object(c, slot);
     pthread_mutex_unlock(&c->lock);
     return r;
 }

@@ -246,7 +246,7 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     if (r < 0 && !(r == -EAGAIN && pieces_exempt(c, slot)) &&
         !(unchanged && retain_protect(c, slot))) {
         redownloads_note_eviction(c, slot, NULL);
-        return (int64_t)budget_evict(c, slot);
+        return (int64_t)evict_object(c, slot);
     }
     cache_idle(c, s);
     return r == 0 ? (int64_t)frees : 0;

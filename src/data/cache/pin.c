@@ -176,7 +176,7 @@ static int pin_resident(struct zc_cache *c, uint32_t slot, const char *source, c
         char name[STORE_NAME_MAX];
         zc_warn("%s/%s is missing or damaged: dropped", c->store->path,
                 store_file_name(o->id, name));
-        budget_evict(c, slot);
+        evict_object(c, slot);
     } else {
         cache_idle(c, s);
     }

@@ -49,7 +49,7 @@ void zc_cache_evict_retired(struct zc_cache *c, bool now)
         }
         free(r);
         if (flags & SLOT_RETIRED)
-            budget_evict(c, slot); /* drops the lock temporarily */
+            evict_object(c, slot); /* drops the lock temporarily */
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -64,7 +64,7 @@ void zc_cache_clear(struct zc_cache *c, uint64_t *files, uint64_t *bytes)
             pthread_cond_wait(&c->changed, &c->lock);
         if (!s->used || s->retained || s->flags & (SLOT_PINNED | SLOT_LEASE_IN_USE | SLOT_BUSY))
             continue;
-        *bytes += budget_evict(c, n);
+        *bytes += evict_object(c, n);
         ++*files;
     }
     pthread_mutex_unlock(&c->lock);

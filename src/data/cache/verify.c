@@ -204,7 +204,7 @@ static void verify_slot(struct zc_cache *c, uint32_t n)
     }
     pthread_mutex_lock(&c->lock);
     if (r == 0 || r == -EIO) {
-        budget_evict(c, n);
+        evict_object(c, n);
         return;
     }
     if (r == 1) {

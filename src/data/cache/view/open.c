@@ -88,6 +88,6 @@ bool view_open_evict_for_writer(struct zc_cache *c)
     if (bytes <= zc_cache_usable_bytes(c) / 2)
         return false;
     redownloads_note_eviction(c, victim, NULL);
-    budget_evict(c, victim);
+    evict_object(c, victim);
     return true;
 }
