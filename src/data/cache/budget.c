@@ -279,6 +279,18 @@ static bool budget_reclaim_for_writer(struct zc_cache *c, uint64_t need)
     return r->freed != freed;
 }
 
+/* Evicts a file that is open through the kernel view, as a writer's last resort. Returns false if
+ * there is no such victim. Drops the lock meanwhile. */
+static bool budget_evict_open_in_view(struct zc_cache *c)
+{
+    uint32_t slot = view_open_victim(c);
+    if (slot == SLOT_NONE)
+        return false;
+    redownloads_note_eviction(c, slot, NULL);
+    evict_object(c, slot);
+    return true;
+}
+
 /* Runs the requested reclaim on the evictor thread. Drops the lock meanwhile. */
 static void budget_reclaim(struct zc_cache *c)
 {
@@ -365,7 +377,7 @@ int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t gro
         exhausted = !budget_evict_some(c, need, grows, copy) &&
                     !(written && budget_reclaim_for_writer(c, need));
         if (exhausted && written && c->used + bytes > c->capacity)
-            exhausted = !view_open_evict_for_writer(c);
+            exhausted = !budget_evict_open_in_view(c);
         if (exhausted && !written)
             break;
     }

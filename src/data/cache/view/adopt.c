@@ -69,7 +69,7 @@ static int adopt_entry(void *user, int dir, const struct dirent *e, const char *
     if (*a->stop)
         return -ECANCELED;
     if (e->d_type == DT_DIR && ++a->directories > a->c->view.directories)
-        view_tree_charge(a->c);
+        view_charge_directory(a->c);
     if (e->d_type != DT_REG)
         return 0;
     const struct adopt_file key = {.inode = e->d_ino};

@@ -49,15 +49,14 @@ struct cache_view {
 int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st,
                    const struct zc_view_entry *e);
 int view_tree_unlink(struct zc_cache *c, const char *path);
-/* Charges one directory to the budget. */
-int view_tree_charge(struct zc_cache *c);
+/* Creates a directory, which the caller has charged to the budget. */
+int view_tree_mkdir(struct zc_cache *c, enum zc_view_layer layer, const struct zc_view_entry *e);
+/* Gives the open directory `dir` the attributes of `e`. */
+int view_tree_update_directory(struct zc_cache *c, int dir, const struct zc_view_entry *e);
 /* Calls fn for each entry below `path`, for a directory after its contents, until fn fails. */
 typedef int view_visit_fn(void *user, int dir, const struct dirent *e, const char *path);
 int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *path,
                    view_visit_fn *fn, void *user);
-/* Deletes the files of a tree in both layers, and stops charging for its directories. Gives up at
- * until_ns. */
-int view_tree_empty(struct zc_cache *c, const char *path, int64_t until_ns);
 /* Moves a tree out of both layers; see zc_cache_view_retire. */
 int view_tree_retire(struct zc_cache *c, const char *path, int64_t id);
 
@@ -76,13 +75,16 @@ bool view_is_open(struct zc_cache *c, uint32_t slot);
 bool view_open_protect(struct zc_cache *c, uint32_t slot);
 /* Ends the exemption of files that have been closed. Only one thread may call it. */
 void view_open_poll(struct zc_cache *c);
-/* Evicts one exempt file if such files take over half of the cache, and returns true in that case.
- * Exceeding the cache's size until the file is closed is better than failing a save. */
-bool view_open_evict_for_writer(struct zc_cache *c);
+/* Returns the slot of an exempt file to evict for a writer if such files take over half of the cache,
+ * or else SLOT_NONE. Exceeding the cache's size until the file is closed is better than failing a
+ * save. Keeps the lock. */
+uint32_t view_open_victim(const struct zc_cache *c);
 
 /* view/links.c */
 /* Records an existing link of the object in `slot`. Called with the lock held. */
 int view_record(struct zc_cache *c, uint32_t slot, const char *path);
+/* Frees the records of all links at or below `path`. Called without the lock. */
+void view_forget(struct zc_cache *c, const char *path);
 /* Removes the links of an object whose slot is SLOT_BUSY. Called without the lock. */
 void view_unlink(struct zc_cache *c, uint32_t slot);
 /* The same, before its backing file is deleted. */
@@ -92,6 +94,10 @@ void view_note_demand(struct zc_cache *c, uint32_t grows, uint64_t bytes);
 /* Returns true if a complete backing file of several pieces may have been linked at some time. The
  * kernel may then still reach it, for example through a bind mount, so it must not get holes. */
 bool view_may_show(struct zc_cache *c, int fd);
+
+/* view/layers.c; called without the cache's lock */
+/* Charges one directory to the budget. */
+int view_charge_directory(struct zc_cache *c);
 /* Frees the records. With `unlink` it removes the links too, which changes the ctime of their files:
  * after the index is sealed, that would make the next mount verify them. */
 void view_close(struct zc_cache *c, bool unlink);

@@ -11,16 +11,13 @@
 #include "base/buf.h"
 #include "base/path.h"
 #include "data/cache/pins/retain.h"
-#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 
-#define AGING_RATE 2                 /* bytes that lose their link for each byte of new data */
-#define BACKING_MODE 0600            /* of a backing file that was never linked */
-#define CLOSE_NS (20 * ZC_NS_PER_S)  /* less than the next mount waits for this cache */
-#define UNMOUNT_NS (3 * ZC_NS_PER_S) /* for the kernel to finish an unmount */
+#define AGING_RATE 2      /* bytes that lose their link for each byte of new data */
+#define BACKING_MODE 0600 /* of a backing file that was never linked */
 
 struct view_link {
     struct view_link *next; /* several sources may show one object */
@@ -72,8 +69,7 @@ int view_record(struct zc_cache *c, uint32_t slot, const char *path)
     return 0;
 }
 
-/* Frees the records of all links at or below `path`. */
-static void links_forget(struct zc_cache *c, const char *path)
+void view_forget(struct zc_cache *c, const char *path)
 {
     struct cache_scan scan = {0};
     pthread_mutex_lock(&c->lock);
@@ -257,16 +253,6 @@ static bool links_age(struct zc_cache *c, uint32_t slot)
     return true;
 }
 
-void zc_cache_view_tick(struct zc_cache *c, const _Atomic bool *stop)
-{
-    if (c->view.guarded) /* a cleaner may have deleted the guard */
-        view_guard_set(c->store->dirfd, c->view.guarded);
-    view_inodes_expire(c, stop);
-    pthread_mutex_lock(&c->lock);
-    view_open_poll(c);
-    pthread_mutex_unlock(&c->lock);
-}
-
 /* Lets the policy take a linked object for idle. If that is wrong, it costs one more download. */
 static void links_postpone_aging(struct zc_cache *c, uint32_t slot)
 {
@@ -309,46 +295,4 @@ void zc_cache_view_age(struct zc_cache *c, bool may_unlink, const _Atomic bool *
     pthread_mutex_unlock(&c->lock);
     if (unlinked)
         c->view.flush(c->view.flush_user, NULL);
-}
-
-/* ------------------------------------------------------------------ whole layers */
-
-int zc_cache_view_retire(struct zc_cache *c, const char *path, int64_t id)
-{
-    if (c->handed_over || zc_cache_is_bypassed(c))
-        return -EROFS;
-    int r = view_tree_empty(c, path, INT64_MAX);
-    if (r < 0)
-        return r;
-    links_forget(c, path);
-    return view_tree_retire(c, path, id);
-}
-
-int zc_cache_view_guard(struct zc_cache *c, dev_t device)
-{
-    c->view.guarded = device;
-    return view_guard_set(c->store->dirfd, device);
-}
-
-/* The FUSE session ends shortly before its superblock, which would leave the layers behind. */
-static void links_await_unmount(struct zc_cache *c)
-{
-    int64_t until = zc_now_ns() + UNMOUNT_NS;
-    while (view_guard_holds(c->store->dirfd) && zc_now_ns() < until)
-        usleep(10 * 1000);
-}
-
-void view_close(struct zc_cache *c, bool unlink)
-{
-    bool owns_layers = c->view.flush && !c->handed_over && !zc_cache_is_bypassed(c);
-    view_inodes_close(c, owns_layers && unlink);
-    if (owns_layers && unlink) /* the next mount moves the directories to the trash */
-        view_tree_empty(c, "", zc_now_ns() + CLOSE_NS);
-    else if (owns_layers && !c->guest)
-        links_await_unmount(c);
-    free(c->view.aged.slots);
-    links_forget(c, "");
-    free(c->view.links);
-    free(c->view.open.slots);
-    pthread_mutex_destroy(&c->view.tree_lock);
 }

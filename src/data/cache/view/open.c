@@ -73,7 +73,7 @@ void view_open_poll(struct zc_cache *c)
     }
 }
 
-bool view_open_evict_for_writer(struct zc_cache *c)
+uint32_t view_open_victim(const struct zc_cache *c)
 {
     const struct view_open *all = &c->view.open;
     uint64_t bytes = 0;
@@ -85,9 +85,5 @@ bool view_open_evict_for_writer(struct zc_cache *c)
             victim = all->slots[i];
         }
     }
-    if (bytes <= zc_cache_usable_bytes(c) / 2)
-        return false;
-    redownloads_note_eviction(c, victim, NULL);
-    evict_object(c, victim);
-    return true;
+    return bytes > zc_cache_usable_bytes(c) / 2 ? victim : SLOT_NONE;
 }

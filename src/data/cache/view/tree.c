@@ -12,7 +12,6 @@
 #include "base/text.h"
 #include "base/timestamp.h"
 #include "data/cache/trash.h"
-#include "data/cache/view/guard.h"
 
 #include <errno.h>
 #include <linux/openat2.h>
@@ -21,7 +20,6 @@
 #include <sys/syscall.h>
 
 #define TREE_NEW ZC_VIEW_DIR ".new" /* an entry that is being prepared */
-#define TREE_SHARE 8                /* directories take at most this fraction of the cache */
 
 static const char *const tree_layers[ZC_VIEW_LAYERS] = {
     [ZC_VIEW_DIRECTORIES] = ZC_VIEW_DIR ".dirs", [ZC_VIEW_LINKS] = ZC_VIEW_DIR};
@@ -163,50 +161,20 @@ int zc_cache_view_create(struct zc_cache *c, const struct zc_view_entry *e, cons
     return tree_create(c, ZC_VIEW_LINKS, e, target ? S_IFLNK : S_IFREG, target);
 }
 
-int view_tree_charge(struct zc_cache *c)
+int view_tree_mkdir(struct zc_cache *c, enum zc_view_layer layer, const struct zc_view_entry *e)
 {
-    if (c->view.directories * CACHE_BLOCK >= c->usable / TREE_SHARE)
+    if (!tree_has_free_inodes(c))
         return -ENOSPC;
-    int r = zc_cache_reserve_external(c, CACHE_BLOCK);
-    c->view.directories += r == 0;
-    return r;
+    return tree_create(c, layer, e, S_IFDIR, NULL);
 }
 
-static void tree_uncharge(struct zc_cache *c)
-{
-    pthread_mutex_lock(&c->lock);
-    if (c->view.directories) {
-        c->view.directories--;
-        budget_give(c, CACHE_BLOCK);
-    }
-    pthread_mutex_unlock(&c->lock);
-}
-
-static int tree_update_directory(struct zc_cache *c, int dir, const struct zc_view_entry *e)
+int view_tree_update_directory(struct zc_cache *c, int dir, const struct zc_view_entry *e)
 {
     struct stat st;
     pthread_mutex_lock(&c->view.tree_lock);
     int r = fstat(dir, &st) < 0 ? -errno : tree_set_attributes(dir, ".", &st, e);
     pthread_mutex_unlock(&c->view.tree_lock);
     return r;
-}
-
-int zc_cache_view_mkdir(struct zc_cache *c, enum zc_view_layer layer, const struct zc_view_entry *e)
-{
-    zc_autoclose int dir = zc_cache_view_open(c, layer, e->path);
-    if (dir != -ENOENT)
-        return dir < 0 ? dir : tree_update_directory(c, dir, e);
-    if (!*e->path && layer == ZC_VIEW_LINKS)
-        view_guard_init(c->store->dirfd);
-    int r = *e->path ? view_tree_charge(c) : 0;
-    if (r < 0)
-        return r;
-    r = tree_has_free_inodes(c) ? tree_create(c, layer, e, S_IFDIR, NULL) : -ENOSPC;
-    if (r < 0 && *e->path)
-        tree_uncharge(c);
-    if (r == -EEXIST) /* another thread was first */
-        return 0;
-    return r < 0 ? r : 1;
 }
 
 int view_tree_link(struct zc_cache *c, struct zc_objid id, const struct stat *st,
@@ -259,36 +227,6 @@ int view_tree_walk(struct zc_cache *c, enum zc_view_layer layer, const char *pat
             r = fn(user, own, e, below);
     }
     return r;
-}
-
-struct tree_removal {
-    struct zc_cache *c;
-    int64_t until_ns;
-};
-
-static int tree_remove_entry(void *user, int dir, const struct dirent *e, const char *path)
-{
-    const struct tree_removal *x = user;
-    if (zc_now_ns() > x->until_ns)
-        return -ETIMEDOUT;
-    if (e->d_type == DT_DIR)
-        tree_uncharge(x->c);
-    else if (unlinkat(dir, e->d_name, 0) < 0 && errno != ENOENT)
-        return -errno;
-    return 0;
-}
-
-int view_tree_empty(struct zc_cache *c, const char *path, int64_t until_ns)
-{
-    struct tree_removal removal = {c, until_ns};
-    for (enum zc_view_layer layer = 0; layer < ZC_VIEW_LAYERS; layer++) {
-        int r = view_tree_walk(c, layer, path, tree_remove_entry, &removal);
-        if (r == 0 && *path)
-            tree_uncharge(c);
-        if (r < 0 && r != -ENOENT)
-            return r;
-    }
-    return 0;
 }
 
 static const char *tree_retired_name(enum zc_view_layer layer, int64_t id, char out[NAME_MAX])
