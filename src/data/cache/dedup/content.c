@@ -11,26 +11,6 @@
 #define ROUND_NS (250 * ZC_NS_PER_MS)
 #define LOAD_GROUPS_MAX 32 /* groups with one key that are told apart when a cache is opened */
 
-uint64_t content_hash(uint64_t size, const struct zc_digest *sums, uint32_t n)
-{
-    return zc_hash64(size, sums, n * sizeof(*sums));
-}
-
-/* Returns a cryptographic hash of the cache scope in a source's identity, or 0 if it has none. */
-static uint64_t content_scope(const char *source, size_t len)
-{
-    char scope[REC_STRING_MAX + 1];
-    if (len == 0 || !zc_identity_has_scope(source))
-        return 0;
-    len = ZC_MIN(len, (size_t)REC_STRING_MAX);
-    const char *end = memrchr(source, ']', len);
-    if (end)
-        len = (size_t)(end - source);
-    memcpy(scope, source, len);
-    scope[len] = '\0';
-    return zc_objid_of(scope, "", "", 0).id.lo;
-}
-
 /* ------------------------------------------------------------------ the hash table */
 
 /* If memory is short, the head stays unlisted, and no further file joins its group. */
@@ -274,22 +254,6 @@ void content_load(struct zc_cache *c, uint32_t slot, const struct index_object *
         content_start_group(&c->content, slot);
     else if (!content_restore_group(c, slot))
         content_enqueue(c, slot);
-}
-
-struct content_ref content_ref_of(const struct zc_cache *c, uint32_t slot)
-{
-    const struct slot *s = table_slot(&c->table, slot);
-    return (struct content_ref){.id = s->id,
-                                .size = s->size,
-                                .slot = slot,
-                                .serial = content_at(&c->content, slot)->serial};
-}
-
-bool content_is_current(const struct zc_cache *c, const struct content_ref *ref)
-{
-    zc_assert_locked(&c->lock);
-    return !c->stop && content_at(&c->content, ref->slot)->serial == ref->serial &&
-           zc_digest_eq(table_slot(&c->table, ref->slot)->id.id, ref->id.id);
 }
 
 void content_clear(struct zc_cache *c)
