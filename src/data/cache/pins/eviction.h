@@ -9,6 +9,10 @@
 
 /* Returns true if the piece that contains `off` is retained. */
 bool retain_has(const struct zc_cache *c, struct zc_objid id, uint64_t off);
+/* Returns true if any piece of the object is retained. */
+bool retain_has_some(const struct zc_cache *c, struct zc_objid id);
+/* Returns the resident bytes of one piece of an object. */
+uint64_t retain_piece_bytes(const struct zc_cache *c, struct slot *s, uint32_t piece);
 /* Updates the slot's retention, and its exemption from the policy. */
 void retain_mark(struct zc_cache *c, uint32_t slot);
 /* Lets the object displace any other data if the chunk that it is about to reserve is retained. */
