@@ -302,7 +302,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
         r = cache_set_floor(c, cfg, &room, err);
     }
     if (r == 0 && cfg->lock && cfg->state_lost)
-        handover_unseal(c);
+        store_remove_seal(c->store);
     if (r == 0)
         r = cache_take_over(c, err);
     if (r == 0)

@@ -1,8 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Internal declarations of the cache, shared by cache.c (open, close, statistics), pin.c
- * (pinning), object.c (pinned objects), budget.c (space and eviction), verify.c (checksums) and
- * others.
+ * Internal declarations of the cache. Its files depend on each other in one direction only:
+ *
+ *     cache.c, handover.c           opening, closing and handing over the cache
+ *     pin.c, object.c               pinned objects
+ *     budget.c, pieces.c            reservations, and the choice of what to evict
+ *     evict.c                       the removal of objects
+ *     view/links.c, dedup/content.c the state that a removal must update
+ *     budget_state.c, slot_access.c primitives for all of these
  *
  * Locks: zc_cache.lock protects the table, the policy, the budget and the reference counts of
  * pinned objects. Index records may be queued under it; that takes the index's own lock and never
@@ -303,10 +308,6 @@ uint64_t evict_object(struct zc_cache *c, uint32_t slot);
 
 /* cache.c: stops the cache's background threads. */
 void cache_stop_threads(struct zc_cache *c);
-
-/* handover.c */
-/* Removes the index's seal, so that the next owner verifies all files as after a crash. */
-void handover_unseal(struct zc_cache *c);
 
 /* blocks.c: discards the blocks of incomplete chunks of an unpinned object. Called with the lock
  * held; drops it temporarily. */

@@ -63,17 +63,12 @@ static void handover_prepare_files(struct zc_cache *c)
         pthread_cond_wait(&c->changed, &c->lock);
 }
 
-void handover_unseal(struct zc_cache *c)
-{
-    unlinkat(c->store->dirfd, "index.sum", 0);
-}
-
 int zc_cache_hand_over(struct zc_cache *c)
 {
     c->handover_failed = false;
     store_restore_lock(c->store); /* the new owner finds the directory through its lock file */
     if (c->handed_over == CACHE_HANDED_OVER) {
-        handover_unseal(c);
+        store_remove_seal(c->store);
         return c->store->lockfd;
     }
     cache_stop_threads(c);
@@ -93,6 +88,6 @@ int zc_cache_hand_over(struct zc_cache *c)
 
 void zc_cache_handover_failed(struct zc_cache *c)
 {
-    handover_unseal(c);
+    store_remove_seal(c->store);
     c->handover_failed = true;
 }

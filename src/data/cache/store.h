@@ -60,6 +60,8 @@ int store_tidy(struct store *s, _Atomic bool *stop);
 /* Empties the trash because the disk is full. Returns true if the trash was not empty. */
 bool store_reclaim(struct store *s);
 bool store_is_dir_name(const char *name);
+/* Removes the index's seal, so that the next owner verifies all files as after a crash. */
+void store_remove_seal(struct store *s);
 
 /* Formats the path of an object's backing file, relative to dirfd. Returns `out`. */
 #define STORE_NAME_MAX 48

@@ -179,3 +179,8 @@ int store_scan(struct store *s, int (*fn)(void *user, struct zc_objid id, const 
     }
     return 0;
 }
+
+void store_remove_seal(struct store *s)
+{
+    unlinkat(s->dirfd, "index.sum", 0);
+}
