@@ -13,7 +13,7 @@ from support import training
 from support.loopback import Nodes
 from support.paths import ROOT, python_of
 from support.ranks import environment, run_ranks
-from support.releases import PREVIOUS, release_binary
+from support.releases import WITHOUT_LOCATE, release_binary
 
 SIZE = 1000
 FILES = {f"{i // 100}/{i:03}": f"{i:04}".encode() * (SIZE // 4) for i in range(384)}
@@ -145,7 +145,7 @@ def test_ranks_with_different_knowledge_agree(zc, store, monkeypatch):
     cluster's fourth node has no rank."""
     a, pod, unused = start_cluster(zc, store, 3)
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(PREVIOUS))
+        patch.setattr(zc, "binary", release_binary(WITHOUT_LOCATE))
         old = start_node(zc, store, 4)
     Nodes.meet(a, pod, unused, old)
     hanging = script(zc, "hanging", "exec sleep 3600")

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from servers.oddstore import OddStore, Pattern
 from support.loopback import Nodes
-from support.releases import PREVIOUS, release_binary
+from support.releases import WITHOUT_LOCATE, release_binary
 from support.users import AS_USER, open_place  # noqa: F401
 from support.webhdfs import HdfsGateway
 from support.zcache import settle
@@ -165,7 +165,7 @@ def test_a_server_locates(zc, tmp_path):
 def test_an_older_daemon_still_names_its_node(zc, tmp_path, monkeypatch):
     (tmp_path / "file").write_bytes(b"x")
     with monkeypatch.context() as patch:
-        patch.setattr(zc, "binary", release_binary(PREVIOUS))
+        patch.setattr(zc, "binary", release_binary(WITHOUT_LOCATE))
         node = Nodes(zc).start(1, f"file://{tmp_path}")
     answer = locate(zc, node.join("file"), status=1)
     assert answer["mounts"][0]["id"] == identity(node)["id"]
