@@ -1,14 +1,31 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Cleanup of the staged files that failed uploads and killed or refused writers leave behind."""
+"""Creation and cleanup of the staged files that failed uploads and killed or refused writers leave behind."""
 
 import json
+import subprocess
+import sys
 from typing import Any
 
 from .zcache import Mount, wait_for
 
+PREEMPTED = """
+import os, sys
+for path in sys.argv[1:]:
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    os.write(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), bytes(1000))
+os.kill(os.getpid(), 9)
+"""
+
 
 def _staged_files(mount: Mount) -> list[dict[str, Any]]:
     return json.loads(mount.zc.ok("staged", "list", "--json", mount).stdout)["files"]
+
+
+def preempt(mount: Mount, *paths: str) -> None:
+    """Kills a process that has saved 1000 bytes of each file, and waits until the files are quarantined."""
+    expected = len(_staged_files(mount)) + len(paths)
+    assert subprocess.run([sys.executable, "-c", PREEMPTED, *map(mount.join, paths)], check=False).returncode == -9
+    wait_for(lambda: sum("error" in file and not file["writing"] for file in _staged_files(mount)) == expected)
 
 
 def quarantined_files(mount: Mount) -> list[dict[str, Any]]:

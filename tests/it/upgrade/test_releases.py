@@ -1,26 +1,32 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Compatibility tests against released versions: their caches, staged files, snapshots, running mounts and cluster
-protocol must work with this build. All releases but the previous one belong to the long tests."""
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""Compatibility tests against released versions: their caches, staged files, leases, snapshots, running mounts and
+cluster protocol must work with this build. All releases but the previous one belong to the long tests."""
 
 import copy
 import os
 import shutil
 import time
+from pathlib import Path
 
 import pytest
 from support.content import deduplicated
 from support.data import make_bytes
+from support.fragments import preempt, wait_for_running_uploads
+from support.global_locks import await_waiters, bucket, count_together, locker  # noqa: F401
 from support.handover import Program
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loopback import Nodes
-from support.recorded_bucket import save_by_rename, staged_files
+from support.recorded_bucket import DEFERRED, save_by_rename, save_in_place, staged_files
 from support.releases import PREVIOUS, RELEASES, release_binary
+from support.upgrade import gone
 from support.zcache import wait_for
 
 pytestmark = pytest.mark.timeout(1800)
 
 WRITING = RELEASES[1:]
 TAGGED = RELEASES[4:]  # the releases whose handover state has the tagged format
+SINCE_0_6 = RELEASES[RELEASES.index("6103374a"):]  # these have leases, superseded fragments and attribute records
 FILES = {f"d/{i}": make_bytes(100_000, i) for i in range(20)} | {"large": make_bytes(9 << 20, 0)}
 
 
@@ -232,7 +238,7 @@ def test_an_upgrade_from_the_untagged_format_is_refused_with_a_remedy(zc, releas
 @for_releases(["851bbc6"])
 @pytest.mark.parametrize("stop", [end, kill])
 @pytest.mark.parametrize("old_keeper", [True, False], ids=["its-keeper", "new-keeper"])
-def test_readers_of_the_untagged_format_continue(zc, release, store, keeper, stop, old_keeper):  # noqa: F811
+def test_readers_of_the_untagged_format_continue(zc, release, store, keeper, stop, old_keeper):
     """Under a keeper, this build recovers the release's mount as after a crash, and later hands it over whole."""
     source, env, _, get = store
     keeper(binary=release.binary if old_keeper else zc.binary)
@@ -316,3 +322,132 @@ def test_a_rollback_completes_deferred_renames(zc, release, store, way):
     faults.clear()
     assert m.umount().returncode == 0
     assert (get("d/0"), get("d/done")) == (b"d/0", b"d/done")
+
+
+# ------------------------------------------------------------------ the stored data of release 0.6.0
+
+
+def hand_over(zc, mount, binary, env):
+    assert "took over" in zc.ok("upgrade", "--program", binary, mount, env=env).stdout
+    previous, mount.pid = mount.pid, mount.status()["pid"]
+    gone(previous)
+    return mount
+
+
+def replace_daemon(successor, mount, way, options, env):
+    """Returns the mount after `successor` has taken it over, or has mounted it again after a crash."""
+    if way == "handover":
+        return hand_over(successor, mount, successor.binary, env)
+    mount.kill()
+    return successor.mount(mount.source, *options, env=env, keep=True, point=mount.path, cache=mount.cache)
+
+
+@pytest.mark.nightly
+@for_releases(SINCE_0_6)
+@pytest.mark.parametrize("way", ["handover", "crash"])
+def test_fragments_keep_their_state_and_bytes_through_an_upgrade_and_a_rollback(zc, release, store, work, way):
+    def states():
+        return {path: (file["superseded"], file["size"]) for path, file in staged_files(m).items()}
+
+    source, env, _, get = store
+    superseded = {"saved": True, "d/0": True, "removed/f": True, "renamed/f": False, "d/1": False}
+    expected = {path: (state, 1000) for path, state in superseded.items()}
+    m = release.mount(source, "--writable", env=env, keep=True)
+    preempt(m, *superseded)
+    Path(m, "saved").write_bytes(b"later")
+    os.unlink(m.join("d/0"))
+    os.rmdir(m.join("removed"))
+    os.rename(m.join("renamed"), m.join("final"))
+    wait_for(lambda: states() == expected)
+    for successor in zc, release, zc:
+        m = replace_daemon(successor, m, way, ["--writable"], env)
+        assert states() == expected
+        assert "its directory was renamed" in staged_files(m)["renamed/f"]["error"]
+    for number, file in enumerate(staged_files(m).values()):
+        zc.ok("staged", "save", m, file["id"], f"{work}/{number}")
+        assert Path(work, str(number)).read_bytes() == bytes(1000)
+    zc.fails("umount", m, words="does not have 2 files", status=1)
+    m.ended()
+    assert (get("saved"), get("d/1")) == (b"later", FILES["d/1"])
+
+
+@pytest.mark.nightly
+@for_releases(SINCE_0_6)
+@pytest.mark.parametrize("way", ["handover", "crash"])
+def test_the_deferred_renames_of_a_release_keep_their_order(zc, release, store, way):
+    """Each version of `latest` must follow its checkpoint."""
+    def wait_until_all_fail():
+        wait_for(lambda: all(file.get("error") for file in staged_files(m).values()))
+        wait_for_running_uploads(m)
+
+    source, env, faults, get = store
+    options = ["--writable", *DEFERRED]
+    m = release.mount(source, *options, env=env, keep=True)
+    faults.fault("denied", 1, 0, "PUT")
+    for step in "12":
+        save_by_rename(m.join(f"step-{step}"), step.encode())
+        save_in_place(m.join("latest"), step.encode())
+    wait_until_all_fail()
+    m = replace_daemon(zc, m, way, options, env)
+    wait_until_all_fail()
+    assert m.read("latest") == b"2"
+    faults.clear()
+    faults.fault("denied", 1, 0, f"PUT /{source.removeprefix('s3://')}/step-2")
+    zc.ok("staged", "retry", m, staged_files(m)["step-1"]["id"])
+    wait_for(lambda: m.status()["stage"]["unsent"] == 2)
+    wait_until_all_fail()
+    assert (get("step-1"), get("latest")) == (b"1", b"1")
+    faults.clear()
+    assert m.umount().returncode == 0
+    assert (get("step-2"), get("latest")) == (b"2", b"2")
+
+
+@pytest.mark.nightly
+@for_releases(SINCE_0_6)
+def test_a_release_and_this_build_read_each_others_attribute_records(zc, release, store):
+    source, env, _, _ = store
+    for name, writer, reader in ("d/0", release, zc), ("d/1", zc, release):
+        m = writer.mount(source, "--writable", "--persist-attributes", env=env)
+        os.chmod(m.join(name), 0o755)
+        os.utime(m.join(name), (5, 5))
+        assert m.umount().returncode == 0
+        found = os.stat(reader.mount(source, "--persist-attributes", env=env).join(name))
+        assert found.st_mode & 0o100 and found.st_mtime == 5
+
+
+def mount_with_locks(zc, bucket):
+    return zc.mount(f"s3://{bucket.name}", "--writable", "--global-locks", server=bucket.proxy)
+
+
+@pytest.mark.nightly
+@for_releases(SINCE_0_6)
+def test_a_release_and_this_build_respect_each_others_leases(zc, release, bucket, locker):
+    mounts = [mount_with_locks(build, bucket) for build in (release, zc)]
+    old, new = (locker(m, "a.lock") for m in mounts)
+    for holder, rival in (old, new), (new, old):
+        holder.lock()
+        assert rival.is_refused()
+        holder.unlock()
+    assert count_together(mounts, "blocking", 3) == (6, 1)
+    assert [m.status()["locks"]["taken_over"] for m in mounts] == [0, 0]
+
+
+@pytest.mark.nightly
+@pytest.mark.needs("root")
+@for_releases(SINCE_0_6)
+@pytest.mark.parametrize("way", ["handover", "crash"])
+def test_locks_and_waiters_survive_an_upgrade_and_a_rollback(zc, release, bucket, keeper, locker, way):
+    keeper(binary=release.binary)
+    m, other = mount_with_locks(release, bucket), bucket.mount()
+    holder, remote_holder = locker(m, "a.lock").lock(), locker(other, "b.lock").lock()
+    waiter, rival = locker(m, "b.lock").begin(), locker(other, "a.lock")
+    for successor in zc, release, zc:
+        await_waiters(m, "/b.lock")
+        wait_for(lambda m=m: m.status()["keeper"])
+        m = replace_daemon(successor, m, way, ["--writable", "--global-locks"], bucket.proxy.env())
+        assert rival.is_refused() and locker(m, "a.lock").is_refused() and waiter.waits()
+    holder.unlock()
+    remote_holder.unlock()
+    rival.lock()
+    assert waiter.finish()[0] == 0
+    assert [where.status()["locks"][name] for where in (m, other) for name in ("lost", "taken_over")] == [0] * 4

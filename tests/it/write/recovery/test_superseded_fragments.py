@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from servers.filterproxy import Rejection
+from support.fragments import PREEMPTED, preempt
 from support.idle_clock import no_timer_of
 from support.loopback import Nodes
 from support.upgrade import upgrade
@@ -21,13 +22,6 @@ from support.zcache import wait_for
 
 pytestmark = pytest.mark.usefixtures("idle_clock")
 
-PREEMPTED = """
-import os, sys
-for path in sys.argv[1:]:
-    os.makedirs(os.path.dirname(path), exist_ok=True)
-    os.write(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), bytes(1000))
-os.kill(os.getpid(), 9)
-"""
 # case -> (the fragment, a later script in its directory's parent)
 SUPERSEDING = {
     "saved": ("d/new.pt", "echo 1 >d/new.pt"),
@@ -54,12 +48,6 @@ CASES = SUPERSEDING | SUCCEEDING | UNRELATED
 
 def staged(m):
     return json.loads(m.zc.ok("staged", "list", "--json", m).stdout)["files"]
-
-
-def preempt(m, *paths):
-    before = len(staged(m))
-    assert subprocess.run([sys.executable, "-c", PREEMPTED, *map(m.join, paths)], check=False).returncode == -9
-    wait_for(lambda: sum("error" in file and not file["writing"] for file in staged(m)) == before + len(paths))
 
 
 def unmount(m):
