@@ -17,6 +17,7 @@ options:
   log-level: info
   free-space-ratio: "0.2" # the kubelet removes images when its disk is 85% full, and soon evicts pods
   # kernel-view: auto     # frozen volumes open small files faster; docs/reference/reading.md lists the drawbacks
+  # direct-passthrough: "yes" # O_DIRECT reads take less CPU time, but all volumes must align them; see docs/guide/model-serving.md
 
 # Further files for /etc/zcache in the daemon's container, by name, such as core-site.xml or krb5.conf.
 files: {}

@@ -35,6 +35,7 @@ static int frontend_start_mount(struct zc_daemon *d, struct zc_state *state, str
         .allow_other = o->allow_other,
         .passthrough = (enum zc_toggle)o->passthrough,
         .direct_io = o->direct_io,
+        .direct_passthrough = o->direct_passthrough,
         .locks = d->locks,
         .max_threads = (unsigned)o->max_threads,
         .fetch = d->fetch,

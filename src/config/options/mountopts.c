@@ -288,6 +288,10 @@ static const struct zc_opt mount_rows[] = {
      "later, root). "
      "Default: auto.",
      .choices = "auto|off", .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
+    {"direct-passthrough", 0, ZC_OPT_FLAG, AT(direct_passthrough), NULL,
+     "Use passthrough for O_DIRECT reads too, which saves most of their CPU time. Reads of cached "
+     "files must then be aligned as on the cache disk. Default: the daemon serves them.",
+     .flags = ZC_OPT_FUSE, .group = GROUP_TUNING},
     {"direct-io", 0, ZC_OPT_FLAG, AT(direct_io), NULL,
      "Bypass the page cache for files larger than --chunk-size, unless they use passthrough. Large "
      "reads get faster, and repeated small ones slower. Before Linux 6.6, such files cannot be "
@@ -513,6 +517,10 @@ int zc_mount_opts_finish(struct zc_mount_opts *o, zc_opt_rows given, uid_t euid,
     o->prefetch = auto_off[o->prefetch];
     o->kernel_view = auto_on_off[o->kernel_view];
     o->io_uring = auto_on_off[o->io_uring];
+    if (o->direct_passthrough && o->passthrough == ZC_OFF)
+        return zc_error_set(err, -EINVAL,
+                            "--direct-passthrough has no effect with --passthrough off: omit one "
+                            "of them");
     if (o->kernel_view == ZC_ON && euid != 0)
         return zc_error_set(err, -EINVAL, "--kernel-view on needs root");
     if (o->access_log && o->kernel_view == ZC_ON)

@@ -45,7 +45,7 @@ struct zc_mount_opts {
     uint64_t memory_target;              /* bytes */
     int passthrough;                     /* enum zc_toggle, after zc_mount_opts_finish */
     int io_uring, prefetch, kernel_view; /* enum zc_toggle, like passthrough */
-    bool direct_io;
+    bool direct_io, direct_passthrough;
     /* Limits that follow the machine, like max_threads, max_connections and memory_target; see
      * limits.h. */
     struct zc_machine machine;

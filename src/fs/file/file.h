@@ -49,6 +49,9 @@ struct zc_files_config {
     /* Files of more than one chunk bypass the page cache, even if the kernel then cannot map
      * them. */
     bool direct_io;
+    /* Read-only opens with O_DIRECT use ZC_PASS instead of ZC_PASS_DIRECT, unless the file is
+     * staged. */
+    bool direct_passthrough;
     const char *access_log; /* path of the access log (see zc_file_log), or NULL for none */
 };
 

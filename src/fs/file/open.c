@@ -27,13 +27,21 @@ static void open_end(struct opener *c, int err, const struct zc_opened *o)
     free(c);
 }
 
-/* Chooses between the page cache and direct I/O for a handle. With O_DIRECT the daemon serves the
- * reads even if the file is cached. The cache disk would accept only sector-aligned reads, and an
- * application should not have to know whether a file is cached. */
+/* Whether the kernel may read the backing file for an open with these flags. It opens that file
+ * with the same flags, so with O_DIRECT the cache disk accepts only aligned reads. By default the
+ * daemon serves such opens, because an application should not have to know whether a file is
+ * cached. */
+static bool open_may_pass_reads(const struct zc_files *fs, int flags)
+{
+    return !(flags & ZC_OPEN_INTERNAL) && (!(flags & O_DIRECT) || fs->cfg.direct_passthrough);
+}
+
+/* Chooses between the page cache and direct I/O for a handle. */
 static void open_choose(struct handle *h, uint64_t node, int flags)
 {
     struct zc_files *fs = h->fs;
-    h->direct = flags & O_DIRECT || h->avoids_disk;
+    bool kernel_reads = h->passthrough && open_may_pass_reads(fs, flags);
+    h->direct = (flags & O_DIRECT && !kernel_reads) || h->avoids_disk;
     if (h->internal) {
         h->direct = true;
         return;
@@ -83,7 +91,7 @@ static void open_answer(struct opener *c)
     h->fetched = c->fetched;
     h->size = zc_object_size(o);
     open_choose(h, c->n->node, c->flags);
-    if (h->passthrough && !h->direct)
+    if (h->passthrough && !h->direct && !(c->flags & O_DIRECT))
         backing_readahead(fd, zc_object_size(o));
     struct zc_opened opened = handle_open_result(h, !complete);
     if (mode == INODE_LEASED && !h->direct) {
@@ -101,7 +109,7 @@ static bool open_leased(struct zc_files *fs, uint64_t node, int flags, zc_file_o
                         void *user)
 {
     int64_t began = zc_now_ns();
-    struct handle *h = flags & (O_DIRECT | ZC_OPEN_INTERNAL) ? NULL : handle_new(fs);
+    struct handle *h = open_may_pass_reads(fs, flags) ? handle_new(fs) : NULL;
     if (!h)
         return false;
     if (!inode_open_leased(h, node)) {
@@ -109,7 +117,8 @@ static bool open_leased(struct zc_files *fs, uint64_t node, int flags, zc_file_o
         return false;
     }
     h->size = h->n->loan.size;
-    backing_readahead(h->n->fd, h->size);
+    if (!(flags & O_DIRECT)) /* such reads do not use the page cache */
+        backing_readahead(h->n->fd, h->size);
     zc_vfs_opened(fs->cfg.vfs, node);
     struct zc_opened opened = handle_open_result(h, false);
     opened.kept = true;
@@ -165,7 +174,8 @@ static void open_staged(struct opener *c, struct zc_staged *f)
         h->internal = c->flags & ZC_OPEN_INTERNAL;
         content_set(c->fs, c->n, f, false);
         inode_join(h, c->n);
-        h->direct = h->internal || (h->passthrough && c->flags & O_DIRECT); /* see open_choose */
+        /* An O_DIRECT read of the staging file would have to wait for the writeback of its pages. */
+        h->direct = h->internal || (h->passthrough && c->flags & O_DIRECT);
         if (!h->internal && !h->passthrough && atomic_load(&h->n->direct))
             inode_use_direct_io(h);
         h->size = zc_staged_size(f);

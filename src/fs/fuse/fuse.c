@@ -156,6 +156,7 @@ static int fuse_prepare(struct zc_fuse *f, struct zc_error *err)
                                           .took = &f->took,
                                           .kept_files = f->cfg.kept_files,
                                           .direct_io = f->cfg.direct_io,
+                                          .direct_passthrough = f->cfg.direct_passthrough,
                                           .access_log = f->cfg.access_log};
     f->mountpoint = strdup(f->cfg.mountpoint);
     f->callers = fuse_callers_new();

@@ -28,8 +28,9 @@ struct zc_fuse_config {
     unsigned max_threads; /* maximum number of threads that read requests; 0 means 10 */
     /* maximum number of closed files that stay registered for passthrough */
     unsigned kept_files;
-    bool direct_io;         /* see struct zc_files_config */
-    const char *access_log; /* path of the access log, or NULL for none */
+    bool direct_io;          /* see struct zc_files_config */
+    bool direct_passthrough; /* see struct zc_files_config */
+    const char *access_log;  /* path of the access log, or NULL for none */
     /* The previous daemon's crash record (zc_fuse_save_record), or NULL for a new mount. */
     struct zc_state *record;
     /* With `record`: its state (zc_fuse_save), or NULL to recover as after a crash. */

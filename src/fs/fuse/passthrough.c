@@ -31,6 +31,9 @@ bool fuse_disable_passthrough(struct zc_fuse *f, const char *why, ...)
     vsnprintf(f->passthrough_off_text + n, sizeof(f->passthrough_off_text) - (size_t)n, why, ap);
     va_end(ap);
     atomic_store(&f->passthrough, f->passthrough_off_text);
+    if (f->cfg.direct_passthrough)
+        zc_warn("--direct-passthrough has no effect, because passthrough is %s",
+                f->passthrough_off_text);
     return true;
 }
 

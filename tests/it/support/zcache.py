@@ -290,8 +290,8 @@ class ServerForMount:
 
     @staticmethod
     def suits(options):
-        of_mounts = {"--access-log", "--direct-io", "--kernel-view", "--max-threads", "--open-cache-limit",
-                     "--passthrough", "-o"}
+        of_mounts = {"--access-log", "--direct-io", "--direct-passthrough", "--kernel-view", "--max-threads",
+                     "--open-cache-limit", "--passthrough", "-o"}
         return {"--s3-gateway", "--hdfs-gateway", "--bind"} & set(options) and not of_mounts & set(options)
 
     def __init__(self, server):
