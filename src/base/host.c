@@ -92,6 +92,12 @@ int zc_fs_at(const char *path, struct zc_fs *out)
     return 0;
 }
 
+bool zc_fs_refuses_o_direct(const char *dir)
+{
+    zc_autoclose int fd = open(dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
+    return fd >= 0 && fcntl(fd, F_SETFL, O_DIRECT) < 0 && errno == EINVAL;
+}
+
 bool zc_may_mount(void)
 {
     struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};

@@ -19,6 +19,9 @@ struct zc_fs {
 
 /* Identifies the file system that contains an existing path. Returns 0 or a negative errno. */
 int zc_fs_at(const char *path, struct zc_fs *out);
+/* Returns true if the file system of a writable directory is known to refuse O_DIRECT, as ramfs
+ * does. Creates an unnamed file to find out. */
+bool zc_fs_refuses_o_direct(const char *dir);
 /* Classifies a file system without system calls. `magic` is statfs's f_type, `block_device` says
  * whether a block device backs the file system, and `type` is its name in mountinfo, or NULL. */
 struct zc_fs zc_fs_describe(uint64_t magic, bool block_device, const char *type);

@@ -33,6 +33,7 @@ static int frontend_start_mount(struct zc_daemon *d, struct zc_state *state, str
         .context = d->cfg->plan->args.context,
         .stacked = zc_fs_at(d->cfg->cache_dir, &fs) == 0 && fs.kind == ZC_FS_OVERLAY,
         .allow_other = o->allow_other,
+        .cache_refuses_o_direct = zc_fs_refuses_o_direct(d->cfg->cache_dir),
         .passthrough = (enum zc_toggle)o->passthrough,
         .direct_io = o->direct_io,
         .direct_passthrough = o->direct_passthrough,

@@ -3,6 +3,8 @@ executable('member_node', 'member_node.c', dependencies: [member_dep])
 # Not linked to any sanitizer: what it is loaded into has one.
 shared_module('refuse_backing', 'refuse_backing.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
+shared_module('sized_ramfs', 'sized_ramfs.c', dependencies: cc.find_library('dl', required: false),
+  override_options: ['b_sanitize=none', 'b_lundef=false'])
 shared_module('slow_sync', 'slow_sync.c', dependencies: cc.find_library('dl', required: false),
   override_options: ['b_sanitize=none', 'b_lundef=false'])
 shared_module('slow_attribute', 'slow_attribute.c', dependencies: cc.find_library('dl', required: false),

@@ -134,6 +134,10 @@ static void fuse_init(struct zc_fuse *f)
         fuse_disable_passthrough(f, "needs root (CAP_SYS_ADMIN)");
     else if (zc_in_user_namespace())
         fuse_disable_passthrough(f, "needs the host's root, not that of a user namespace");
+    /* The kernel opens a backing file with the application's flags, even if the daemon serves the
+     * reads. With passthrough, an open with O_DIRECT would therefore fail with EIO. */
+    else if (f->cfg.cache_refuses_o_direct)
+        fuse_disable_passthrough(f, "the cache's file system does not support O_DIRECT");
 }
 
 static bool fuse_is_wanted(void *user, const void *request, bool claim)

@@ -21,7 +21,8 @@ struct zc_fuse_config {
     const char *context; /* SELinux mount options in the form of mount(2), or NULL */
     bool allow_other;    /* needs root or user_allow_other in /etc/fuse.conf */
     bool stacked; /* the cache is on overlayfs, so passthrough needs one more stacking level */
-    enum zc_toggle passthrough; /* ZC_AUTO or ZC_OFF */
+    bool cache_refuses_o_direct; /* see zc_fs_refuses_o_direct */
+    enum zc_toggle passthrough;  /* ZC_AUTO or ZC_OFF */
     /* The paused table that takes all flock(2) calls, or NULL to leave them to the kernel. It must
      * be stopped before zc_fuse_stop, and freed after it. */
     struct zc_locks *locks;

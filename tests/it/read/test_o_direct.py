@@ -13,6 +13,7 @@ import pytest
 from support.data import make_bytes
 from support.keeper import end, keeper, kill  # noqa: F401
 from support.loop_disk import loop_disk  # noqa: F401
+from support.paths import helper_library
 from support.readers import pages_of, wait_for_releases
 from support.releases import release_binary
 from support.upgrade import upgrade
@@ -252,3 +253,24 @@ def test_a_mount_without_root_warns(open_place):  # noqa: F811
         z.ok("umount", point, prefix=AS_USER)
     assert unaligned.stdout == make_bytes(70_000, "sub/small")
     assert f"{OPTION} has no effect, because passthrough is off: needs root" in z.log_tail()
+
+
+@pytest.fixture(name="ramfs")
+def _ramfs(tmp_path):
+    """Request it before `zc`, so that it outlives the mounts."""
+    path = tmp_path / "ramfs"
+    path.mkdir()
+    subprocess.run(["mount", "-t", "ramfs", "none", path], check=True)
+    yield str(path)
+    subprocess.run(["umount", "--lazy", path], check=True)
+
+
+@pytest.mark.parametrize("options", [[], [OPTION]], ids=["default", "option"])
+def test_a_cache_on_a_file_system_without_o_direct(ramfs, zc, source, options):
+    preload = " ".join(filter(None, [zc.asan_library(), helper_library(zc.binary, "sized_ramfs")]))
+    m = zc.mount(source, "--allow-tmpfs", *options, point=zc.place()[0], cache=ramfs, env={"LD_PRELOAD": preload})
+    m.warm()
+    with opened(m.join("large"), os.O_RDONLY), opened(m.join("large")) as fd:
+        assert_daemon_serves(m, fd, LARGE)
+    assert "does not support O_DIRECT" in m.status()["passthrough"]
+    assert (f"{OPTION} has no effect" in zc.log_tail()) == bool(options)
