@@ -12,8 +12,8 @@
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 const char s3_empty_hash[] = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
@@ -23,11 +23,7 @@ void s3_sign_date(int64_t unix_s, char out[17])
     struct tm tm;
     if (!gmtime_r(&t, &tm) || tm.tm_year < 0 || tm.tm_year > 8099)
         memset(&tm, 0, sizeof(tm));
-    char text[80];
-    snprintf(text, sizeof(text), "%04d%02d%02dT%02d%02d%02dZ", tm.tm_year + 1900, tm.tm_mon + 1,
-             tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec);
-    memcpy(out, text, 16);
-    out[16] = '\0';
+    strftime(out, 17, "%Y%m%dT%H%M%SZ", &tm);
 }
 
 /* What OpenSSL needs for a hash, kept by each thread: looked up and made anew it costs more than
@@ -121,8 +117,12 @@ int s3_sign_key(const char *secret, const char *date, const char *region, const 
 
 static void sign_header_name(const char *name, struct zc_buf *out)
 {
-    for (const char *c = name; *c; c++)
-        zc_buf_addc(out, (char)(*c >= 'A' && *c <= 'Z' ? *c | 0x20 : *c));
+    size_t start = out->len;
+    if (zc_buf_adds(out, name) < 0)
+        return;
+    for (char *c = out->p + start; *c; c++)
+        if (*c >= 'A' && *c <= 'Z')
+            *c |= 0x20;
 }
 
 static void sign_header_names(const struct s3_sign_request *req, struct zc_buf *out)
@@ -137,9 +137,13 @@ static void sign_header_names(const struct s3_sign_request *req, struct zc_buf *
 /* With one blank for several, and none at the end, as the other side counts them. */
 static void sign_header_value(const char *value, struct zc_buf *out)
 {
-    for (const char *v = value; *v; v++)
-        if (*v != ' ' || (v[1] && v[1] != ' '))
-            zc_buf_addc(out, *v);
+    while (*value) {
+        size_t word = strcspn(value, " ");
+        zc_buf_add(out, value, word);
+        value += word + strspn(value + word, " ");
+        if (*value)
+            zc_buf_addc(out, ' ');
+    }
 }
 
 static void sign_canonical(const struct s3_sign_request *req, struct zc_buf *out)

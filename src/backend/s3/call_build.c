@@ -202,7 +202,9 @@ static int call_lines(struct s3_call *c, struct call_headers *l, const char *pat
     for (; n < l->n; n++) {
         const struct s3_sign_header *h = &l->h[n];
         at[n] = t->len;
-        zc_buf_addf(t, "%s%s%s%c", h->name, header_separator(h), h->value, 0);
+        zc_buf_adds(t, h->name);
+        zc_buf_adds(t, header_separator(h));
+        zc_buf_add(t, h->value, strlen(h->value) + 1);
     }
     if (c->keys && !t->failed) {
         at[n++] = t->len;
