@@ -12,6 +12,7 @@
  * piece arrives, data() gets the block, and the pieces that follow are only checked off. Without
  * the announcement, or when it does not fit, pieces are passed on as they come. Formatting the
  * words that nobody reads costs some microseconds a request, so that small bodies go without.
+ * So do bodies over TLS, where a block is one record of at most 16 KiB.
  */
 #include "net/client/net_priv.h"
 
@@ -394,12 +395,17 @@ static bool transfer_tls_has_more(const struct zc_net_tls *t)
     return t->ca_pem || t->cert_pem || t->key_pem || t->pinned || t->tls13;
 }
 
+static bool transfer_uses_tls(const struct zc_http *req)
+{
+    return strncasecmp(req->url, "https:", 6) == 0;
+}
+
 static void transfer_tls(struct net_easy *e, const struct zc_http *req)
 {
     static const struct zc_net_tls none;
     const struct zc_net_tls *t = req->tls ? req->tls : &none;
     CURL *c = e->curl;
-    if (strncasecmp(req->url, "https:", 6) != 0)
+    if (!transfer_uses_tls(req))
         return;
     curl_easy_setopt(c, CURLOPT_SSL_VERIFYPEER, t->no_verify ? 0L : 1L);
     curl_easy_setopt(c, CURLOPT_SSL_VERIFYHOST, t->no_verify || t->no_name ? 0L : 2L);
@@ -422,7 +428,8 @@ static void transfer_sizes(struct net_easy *e, const struct zc_http *req)
     long buffer = req->expect >= TRANSFER_BIG ? TRANSFER_BUFFER_BIG
                   : req->expect               ? TRANSFER_BUFFER_SMALL
                                               : TRANSFER_BUFFER_ANSWER;
-    bool verbose = req->expect >= TRANSFER_ANNOUNCED || e->p->pushes, direct = transfer_direct(req);
+    bool announced = req->expect >= TRANSFER_ANNOUNCED && !transfer_uses_tls(req);
+    bool verbose = announced || e->p->pushes, direct = transfer_direct(req);
     long ms = req->connect_timeout_ns ? (long)(req->connect_timeout_ns / ZC_NS_PER_MS)
                                       : TRANSFER_CONNECT_MS;
     ms = ZC_MAX(ms, 1L);
