@@ -171,7 +171,8 @@ def test_three_servers_share_their_caches(zc, store, new_bucket):
     (["--keep-cache", "/mnt/data"], "takes no mount point"),
     *((["--keep-cache", name], "not a valid server name") for name in ("@", "@a/b", "@a b", "@" + "x" * 32)),
     *((["--keep-cache", option], "no effect without a mount")
-      for option in ("--direct-io", "--direct-passthrough", "--passthrough=off", "--max-threads=2", "--access-log=log")),
+      for option in ("--direct-io", "--direct-passthrough", "--passthrough=off", "--max-threads=2",
+                     "--access-log=log")),
 ])
 def test_usage_errors(zc, work, arguments, message):
     zc.fails("serve", f"file://{work}", *arguments, words=message, status=2)

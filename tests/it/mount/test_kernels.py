@@ -188,6 +188,19 @@ def test_direct_io_keeps_large_files_out_of_the_page_cache(guest):
 
 
 @pytest.mark.full_cases("5.10-root")
+def test_direct_passthrough_warns_and_needs_no_alignment(guest):
+    log = guest.run("""
+        cd "$(mktemp -d)"
+        mkdir source mount
+        head -c 10000 /dev/urandom >source/file
+        zcache mount --direct-passthrough --cache-dir "$PWD/cache" --log-directory "$PWD" \
+            "file://$PWD/source" mount &>output
+        [ "$(dd if=mount/file iflag=direct bs=1001 status=none | md5sum)" = "$(md5sum <source/file)" ] || exit 1
+        cat ./*.log
+        """ + UNMOUNT)
+    assert "--direct-passthrough has no effect, because passthrough is off: this kernel has none" in log
+
+
 def test_redirected_output_replaces_the_file_when_the_command_ends(mount):
     """The shell of `command > file` closes a descriptor of the file before the command starts. That close must not
     upload the empty file. The command itself shows what the store has while it runs."""

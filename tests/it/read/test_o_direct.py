@@ -106,6 +106,19 @@ def test_cached_files(mount, options, check):
     assert m.status()["fuse"]["opens_kept"] == (len(FILES) if options else 0)
 
 
+def test_asynchronous_reads(mount, tmp_path):
+    """The kernel has a separate path for these. fio writes blocks with checksums, and verifies them in the mount."""
+    def fio(path, *options):
+        subprocess.run(["fio", "--name=job", f"--filename={path}", "--size=8M", "--bs=64k", "--verify=crc32c",
+                        *options], cwd=tmp_path, check=True)
+
+    fio(tmp_path / "source/blocks", "--rw=write")
+    m = mount(OPTION)
+    m.warm("blocks")
+    fio(m.join("blocks"), "--rw=read", "--readonly", "--direct=1", "--ioengine=libaio", "--iodepth=16")
+    assert daemon_reads(m) == 0 and m.status()["fuse"]["opens_passthrough"] > 0
+
+
 def test_the_page_cache_stays_empty(mount):
     m = mount(OPTION)
     m.warm()
