@@ -19,6 +19,7 @@ from support.upgrade import upgrade
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import wait_for
 
+SEEDS = [int(os.environ["ZCACHE_MODEL_SEED"])] if os.environ.get("ZCACHE_MODEL_SEED") else [1, 2, 3, 4]
 ROUNDS, STEPS = 16, 6
 LARGE, LARGE_FILES = "large", 1000
 TICK_S = 0.025  # exceeds the resolution of the local disk's times
@@ -174,8 +175,8 @@ def start_node(zc, bucket, number, *options):
 
 
 @pytest.mark.usefixtures("idle_clock")
-def test_every_node_orders_directories_by_time_like_the_local_disk(zc, bucket, work):
-    seed = int(os.environ.get("ZCACHE_MODEL_SEED", "1"))
+@pytest.mark.parametrize("seed", SEEDS)
+def test_every_node_orders_directories_by_time_like_the_local_disk(zc, bucket, work, seed):
     rng = random.Random(seed)
     modes = [[], ["--write-back"], ["--write-back", "--defer-renames"]]
     gateways = [start_node(zc, bucket, number, *options) for number, options in enumerate(modes, 1)]
