@@ -216,11 +216,18 @@ struct zc_about {
 };
 
 /* Callback for each file that a directory rename has copied, before the old names are deleted. It
-   is called again if another client rewrites the file meanwhile. `path` is the old path. `was` is
-   the version of the original, and now->version that of the copy ("" if the store does not report
-   it). Calls never overlap. */
+   is called again if another client rewrites the file meanwhile. `path` is the old path. `was` has
+   the version and time of the original, and `now` the attributes of the copy (its version is "" if
+   the store does not report it). Calls never overlap. */
 struct zc_copied {
-    void (*fn)(struct zc_copied *, const char *path, const char *was, const struct zc_attr *now);
+    void (*fn)(struct zc_copied *, const char *path, const struct zc_attr *was,
+               const struct zc_attr *now);
+};
+
+/* Callback for each directory below a renamed one, before the rename copies its first key. `path`
+   is the old path, and `marker_ns` the time of its marker, or 0. Calls never overlap. */
+struct zc_subdirs {
+    void (*fn)(struct zc_subdirs *, const char *path, int64_t marker_ns);
 };
 
 /* Callback that refreshes a write request, because the application may have changed the file since
@@ -402,10 +409,11 @@ struct zc_req {
        epoch. 0: it has done none of these. The cluster's other nodes give this time to the parent
        directory. Stores ignore it. */
     int64_t named_ns;
-    struct zc_moved *moved;   /* RENAME; may be NULL */
-    struct zc_copied *copied; /* RENAME of a directory; may be NULL */
-    struct zc_about *about;   /* GET, PUT; may be NULL */
-    struct zc_latest *latest; /* PUT, APPEND; may be NULL */
+    struct zc_moved *moved;     /* RENAME; may be NULL */
+    struct zc_copied *copied;   /* RENAME of a directory; may be NULL */
+    struct zc_subdirs *subdirs; /* RENAME of a directory; may be NULL */
+    struct zc_about *about;     /* GET, PUT; may be NULL */
+    struct zc_latest *latest;   /* PUT, APPEND; may be NULL */
 
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */

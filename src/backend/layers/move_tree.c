@@ -20,6 +20,7 @@
 
 #include "base/buf.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "base/units.h"
 
 #include <errno.h>
@@ -39,8 +40,9 @@ struct move_key {
     char *class; /* storage class; NULL for the store's default */
     uint64_t size;
     int64_t mtime_ns;
-    char *copied; /* the source version that was copied, or NULL */
-    char *made;   /* version of the copy, in the form that REMOVE takes; "" if unknown */
+    char *copied;    /* the source version that was copied, or NULL */
+    char *made;      /* version of the copy, in the form that REMOVE takes; "" if unknown */
+    int64_t made_ns; /* mtime of a copy that a crashed daemon has made */
 };
 
 struct tree_job {
@@ -209,8 +211,9 @@ static int key_copied(struct move *m, struct move_key *k, const char *made,
     k->copied = copied;
     k->made = text;
     if (told && now) {
+        const struct zc_attr was = {.version = k->was, .mtime_ns = k->mtime_ns};
         pthread_mutex_lock(move_lock(m)); /* the callback must not run concurrently */
-        told->fn(told, path, k->was, now);
+        told->fn(told, path, &was, now);
         pthread_mutex_unlock(move_lock(m));
     }
     return 0;
@@ -249,6 +252,23 @@ static void tree_marked(void *arg, struct zc_req *req, int err)
     tree_job_end(arg, err);
 }
 
+/* Reports the subdirectories whose first key is the one at index i. The keys are sorted, so those of
+ * one directory are adjacent, and its marker comes first. */
+static void tree_report_subdirs(struct move *m, size_t i)
+{
+    const struct zc_req *in = &m->base.in;
+    const struct move_key *k = &m->keys[i];
+    const char *previous = i ? m->keys[i - 1].name : "";
+    for (const char *slash = strchr(k->name, '/'); slash; slash = strchr(slash + 1, '/')) {
+        size_t len = (size_t)(slash - k->name);
+        if (strncmp(k->name, previous, len + 1) == 0)
+            continue;
+        zc_autofree char *path = zc_text_format("%s/%.*s", in->path, (int)len, k->name);
+        if (path)
+            in->subdirs->fn(in->subdirs, path, slash[1] ? 0 : k->mtime_ns);
+    }
+}
+
 static void tree_copy(struct move_each *e, size_t i)
 {
     struct move *m = e->m;
@@ -258,6 +278,8 @@ static void tree_copy(struct move_each *e, size_t i)
         move_each_done(e, key_needs_copy(m, k) ? -ENOMEM : 0);
         return;
     }
+    if (m->base.in.subdirs)
+        tree_report_subdirs(m, i);
     j->i = i;
     j->from = key_path(k, m->base.in.path);
     j->to = key_path(k, m->base.in.to);
@@ -416,14 +438,14 @@ static int tree_note(struct move *m, const struct zc_result *page, bool there)
             free(k->made);
             k->size = is->attr.size;
             k->made = strdup(is->text);
-            k->mtime_ns = is->attr.mtime_ns;
+            k->made_ns = is->attr.mtime_ns;
             continue;
         }
         /* The claim's empty marker is no copy of a marker with content. */
         bool is_claim = !k->name[0] && k->size == 0 && is->attr.size > 0;
         if (is_claim && !k->copied)
             free(zc_steal_ptr(&k->made));
-        bool done = k->made && !k->copied && is->attr.mtime_ns <= k->mtime_ns;
+        bool done = k->made && !k->copied && is->attr.mtime_ns <= k->made_ns;
         free(k->text);
         free(k->was);
         free(k->class);
@@ -431,6 +453,7 @@ static int tree_note(struct move *m, const struct zc_result *page, bool there)
         k->was = strdup(is->attr.version);
         k->class = is->class && is->class[0] ? strdup(is->class) : NULL;
         k->size = is->attr.size;
+        k->mtime_ns = is->attr.mtime_ns;
         if (done)
             k->copied = strdup(is->text);
         if (!k->text || !k->was || (done && !k->copied))

@@ -160,6 +160,62 @@ def test_the_file_of_another_client_makes_a_run_of_the_cluster_the_newest(zc, bu
     assert newest(other.join("run")) == "a"
 
 
+@pytest.mark.parametrize("creator", ["cluster", "other-client"])
+def test_renamed_runs_stay_older_than_an_active_one(zc, bucket, creator):
+    """The store dates the copies by the rename. There are enough runs for recursive listings, which show markers."""
+    layouts = [["model"], ["model", "empty/"], ["empty/"], ["step/model"], ["step/", "step/deep/"]]
+    keys = {f"idle-{i}": layout for i, layout in enumerate(layouts * 3)}
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    for run, layout in keys.items():
+        for key in (f"runs/{run}/{name}" for name in layout):
+            if creator == "cluster":
+                shell(writer, f"mkdir -p {os.path.dirname(key)}; [ -d {key} ] || echo {key} >{key}")
+            else:
+                bucket.write({key: b"" if key.endswith("/") else key.encode()})
+    shell(writer, "mkdir runs/active; echo 1 >runs/active/model")
+    time.sleep(1.1)  # the store's times are whole seconds
+    for run in keys:
+        os.rename(writer.join("runs", run), writer.join("runs", f"moved-{run}"))
+    assert newest(other.join("runs")) == "active"
+
+
+@pytest.mark.parametrize("target", ["new", "known"])
+def test_the_checkpoints_of_a_renamed_run_keep_their_times(zc, bucket, target):
+    """No listing could give these times. The other node may know other checkpoints under the same names."""
+    def times(run):
+        return {step.name: step.stat().st_mtime_ns for step in Path(run, "steps").iterdir()}
+
+    bucket.write({f"first/steps/no-marker/{name}": name.encode() for name in ("model", "lock")})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(writer, "cd first/steps; mkdir empty pruned; echo 1 >pruned/model; echo 2 >pruned/lock")
+    shell(writer, "cd first/steps; rm pruned/lock no-marker/lock")
+    before = times(other.join("first"))
+    if target == "known":
+        shell(writer, "mkdir -p second/steps; cd second/steps; mkdir empty pruned no-marker; echo 3 >pruned/other")
+        shell(other, "ls -lR second")
+        shell(writer, "mv second third")
+    time.sleep(1.1)  # the store's times are whole seconds
+    shell(writer, "mv first second")
+    assert times(other.join("second")) == before
+
+
+def test_a_run_keeps_its_time_if_the_renaming_node_has_never_looked_at_it(zc, bucket):
+    """The parent has a file, so that its own time needs no listing of the runs."""
+    bucket.write({"run/config": b"config"})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(writer, "mkdir run/a run/b; echo 1 >run/a/f; echo 2 >run/a/g; echo 3 >run/b/f; sleep 0.05; rm run/a/g")
+    os.rename(other.join("run/a"), other.join("run/c"))
+    assert by_time(writer.join("run")) == by_time(other.join("run")) == ["config", "b", "c"]
+
+
+def test_a_change_in_a_subdirectory_does_not_move_the_time_of_its_run(zc, bucket):
+    """There are enough runs for recursive listings, which show the subdirectories."""
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    shell(writer, "for i in $(seq 12); do mkdir -p runs/$i/tmp; echo $i >runs/$i/model; echo >runs/$i/tmp/f; done")
+    shell(writer, "mkdir runs/active; sleep 0.05; rm runs/*/tmp/f")
+    assert newest(other.join("runs")) == "active"
+
+
 def test_a_deferred_deletion_has_the_time_of_its_call(zc, bucket):
     bucket.write({"run/old/f": b"a", "run/old/g": b"b", "run/last/f": b"c"})
     writer, other = start_nodes(zc, bucket.url, "--write-back", server=bucket)

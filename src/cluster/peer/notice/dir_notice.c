@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Times of directories in change notices: what a received change means for the time of its
- * directory, and the announcement of a time that an application has set.
+ * directory, and the announcement of a time that an application or a rename has set.
  *
  * A writer states when it changed a directory's names, or that it changed none. Its statement is a
  * directory record of backend/shared_mtimes.h. Releases up to 0.6.0 make none, and neither does a
@@ -89,7 +89,7 @@ void peer_notice_date(struct peer_notice *n, struct zc_shared_mtimes *table)
     }
 }
 
-/* ------------------------------------------------------------------ times that applications set */
+/* ------------------------------------------------------------------ times that are set */
 
 struct time_notice {
     struct peer_notification told;

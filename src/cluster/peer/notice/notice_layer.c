@@ -26,6 +26,7 @@ struct write_req {
     void (*then)(void *arg);       /* the continuation of the rename */
     void *then_arg;
     struct zc_copied copied, *copied_above; /* copied_above: the caller's hook, or NULL */
+    struct zc_subdirs subdirs;
     bool move_told;
     int err;
     /* Copy of the response's version, which outlives the callback. */
@@ -108,12 +109,17 @@ static void write_moved(struct zc_moved *moved, void (*then)(void *arg), void *a
         write_moved_above(r);
 }
 
-/* Finds the cluster's mtime for the version that a file had before its rename. */
-static bool write_old_mtime(const struct writes *w, const char *path, const char *version,
+/* Replaces *mtime_ns by the cluster's mtime of the file before its rename, if there is one. */
+static void write_old_mtime(const struct writes *w, const char *path, const struct zc_attr *was,
                             int64_t *mtime_ns)
 {
-    return zc_shared_mtimes_find(w->p->mtimes, zc_shared_mtimes_key(w->identity, "", path),
-                                 &(struct zc_attr){.version = version}, mtime_ns);
+    zc_shared_mtimes_find(w->p->mtimes, zc_shared_mtimes_key(w->identity, "", path), was, mtime_ns);
+}
+
+/* Returns the cluster's time of a directory, or 0. */
+static int64_t write_dir_mtime(const struct writes *w, const char *path)
+{
+    return zc_shared_mtimes_find_dir(w->p->mtimes, zc_shared_mtimes_dir_key(w->identity, "", path));
 }
 
 /* Adds the mtime of the file that the request has written to the request's notification. Even a
@@ -125,7 +131,7 @@ static void write_share_mtime(struct write_req *r)
     bool renamed = in->op == ZC_OP_RENAME;
     int64_t mtime_ns = in->shown_mtime_ns ? in->shown_mtime_ns : in->result.attr.mtime_ns;
     if (renamed && in->version && in->result.same)
-        write_old_mtime(w, in->path, in->version, &mtime_ns);
+        write_old_mtime(w, in->path, &(struct zc_attr){.version = in->version}, &mtime_ns);
     uint64_t key = zc_shared_mtimes_key(w->identity, "", renamed ? in->to : in->path);
     zc_shared_mtimes_add(w->p->mtimes, key, &in->result.attr, mtime_ns, r->mtime_record);
     r->told.of[r->told.n++] =
@@ -165,6 +171,16 @@ static void write_date_directory(struct write_req *r, const char *path, int64_t 
                              mtime_ns, write_add_dir_record(r));
 }
 
+/* This node shows no time for a directory whose attributes no application has asked for. */
+static void write_date_renamed_directory(struct write_req *r)
+{
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    const struct zc_req *in = &r->base.in;
+    int64_t mtime_ns = in->shown_mtime_ns ? in->shown_mtime_ns : write_dir_mtime(w, in->path);
+    write_date_directory(r, in->path, 0);
+    write_date_directory(r, in->to, mtime_ns);
+}
+
 /* States when the request has changed names, or that it is not known to have changed any. */
 static void write_share_dir_times(struct write_req *r)
 {
@@ -177,10 +193,10 @@ static void write_share_dir_times(struct write_req *r)
         write_date_parent(r, in->to, at_ns);
     if (at_ns && in->op == ZC_OP_MKDIR)
         write_date_directory(r, in->path, at_ns);
-    if (at_ns && in->kind == ZC_KIND_DIR && (in->op == ZC_OP_REMOVE || in->op == ZC_OP_RENAME))
-        write_date_directory(r, in->path, 0);
     if (at_ns && in->kind == ZC_KIND_DIR && in->op == ZC_OP_RENAME)
-        write_date_directory(r, in->to, in->shown_mtime_ns);
+        write_date_renamed_directory(r);
+    if (at_ns && in->kind == ZC_KIND_DIR && in->op == ZC_OP_REMOVE)
+        write_date_directory(r, in->path, 0);
 }
 
 struct write_copy {
@@ -193,18 +209,19 @@ static void copy_told(struct peer_notification *told)
     free(zc_container_of(told, struct write_copy, told));
 }
 
-/* Lets a file keep its mtime in a renamed directory. Notifications stay in order, so the rename
- * needs to wait only for its own. */
-static void write_copied(struct zc_copied *copied, const char *path, const char *was,
+/* Lets a file keep its mtime in a renamed directory: the cluster's, or else that of the original in
+ * the store. Notifications stay in order, so the rename needs to wait only for its own. */
+static void write_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
                          const struct zc_attr *now)
 {
     struct write_req *r = zc_container_of(copied, struct write_req, copied);
     const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
     const struct zc_req *in = &r->base.in;
-    int64_t mtime_ns;
+    int64_t mtime_ns = was->mtime_ns;
     if (r->copied_above)
         r->copied_above->fn(r->copied_above, path, was, now);
-    struct write_copy *c = write_old_mtime(w, path, was, &mtime_ns) ? malloc(sizeof(*c)) : NULL;
+    write_old_mtime(w, path, was, &mtime_ns);
+    struct write_copy *c = mtime_ns ? malloc(sizeof(*c)) : NULL;
     if (!c)
         return;
     uint64_t key = zc_shared_mtimes_key(w->identity, in->to, path + strlen(in->path) + 1);
@@ -214,6 +231,20 @@ static void write_copied(struct zc_copied *copied, const char *path, const char 
     peer_tell(w->p->tell, &c->told);
 }
 
+/* Lets a subdirectory keep its mtime in a renamed directory. If it has none, the record of an earlier
+ * directory at its new path is cleared. */
+static void write_subdir(struct zc_subdirs *subdirs, const char *path, int64_t marker_ns)
+{
+    struct write_req *r = zc_container_of(subdirs, struct write_req, subdirs);
+    const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
+    const struct zc_req *in = &r->base.in;
+    int64_t recorded_ns = write_dir_mtime(w, path);
+    int64_t mtime_ns = recorded_ns ? recorded_ns : marker_ns;
+    uint64_t key = zc_shared_mtimes_dir_key(w->identity, in->to, path + strlen(in->path) + 1);
+    if (mtime_ns != zc_shared_mtimes_find_dir(w->p->mtimes, key))
+        zc_peer_announce_dir_time(w->p, key, mtime_ns);
+}
+
 static void writes_init(struct zc_layer_req *base)
 {
     struct write_req *r = zc_container_of(base, struct write_req, base);
@@ -221,10 +252,13 @@ static void writes_init(struct zc_layer_req *base)
     r->moved.fn = write_moved;
     r->copied_above = base->in.copied;
     r->copied.fn = write_copied;
+    r->subdirs.fn = write_subdir;
     if (base->in.op == ZC_OP_RENAME)
         base->in.moved = &r->moved;
-    if (base->in.op == ZC_OP_RENAME && base->in.kind == ZC_KIND_DIR)
+    if (base->in.op == ZC_OP_RENAME && base->in.kind == ZC_KIND_DIR) {
         base->in.copied = &r->copied;
+        base->in.subdirs = &r->subdirs;
+    }
 }
 
 static void write_told(struct peer_notification *told)

@@ -12,6 +12,7 @@
 #include "backend/change_times.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/times/dir_mtime.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -241,15 +242,44 @@ static void invalidate_changed_name(struct zc_vfs *v, struct zc_vfs_source *s, c
         vfs_watch_note_unlisted(v, d, name, change);
 }
 
+/* Forgets the mtimes of all directories below `top`, which may be NULL. */
+static void forget_mtimes_below(struct zc_vfs *v, struct vfs_dir *top)
+{
+    for (struct vfs_dir *d = top; d; d = vfs_dir_next(v, top, d)) {
+        pthread_mutex_lock(&d->lock);
+        for (uint32_t i = 0; i < d->n; i++) {
+            if ((d->entries[i].flags & (VFS_DIR | VFS_GONE)) == VFS_DIR)
+                vfs_entry_forget_dir_mtime(d, i);
+        }
+        pthread_mutex_unlock(&d->lock);
+    }
+}
+
+static void forget_mtime(struct vfs_dir *parent, const char *name)
+{
+    pthread_mutex_lock(&parent->lock);
+    uint32_t i = vfs_dir_find(parent, name);
+    if (i != UINT32_MAX && parent->entries[i].flags & VFS_DIR)
+        vfs_entry_forget_dir_mtime(parent, i);
+    pthread_mutex_unlock(&parent->lock);
+}
+
 static void invalidate_changed_directory(struct zc_vfs *v, struct zc_vfs_source *s,
                                          const char *path, bool tree, struct zc_dir_change change)
 {
     char name[ZC_NAME_BYTES];
     struct vfs_dir *top = vfs_path_dir(v, s, path);
+    struct vfs_dir *parent = *path ? vfs_path_find(v, s, path, name) : NULL;
+    /* The known times belong to the previous directories of these paths. A listing would not
+     * correct them, because in a store that has only keys it can only advance them. */
+    if (parent && change.effect == ZC_DIR_REPLACED && s->keys_only) {
+        forget_mtimes_below(v, top);
+        if (!change.mtime_ns)
+            forget_mtime(parent, name);
+    }
     invalidate_directories(v, top, tree, false);
     if (!change.mtime_ns) /* the next listing shows whether its names have changed */
         return;
-    struct vfs_dir *parent = *path ? vfs_path_find(v, s, path, name) : NULL;
     if (parent)
         vfs_watch_note_unlisted(v, parent, name, change);
     else if (top)

@@ -136,33 +136,45 @@ static struct vfs_dir *tree_claim(struct zc_vfs *v, struct vfs_dir *parent, uint
     return NULL;
 }
 
-/* Returns the time of a key at `path` below d: the cluster's, or else the store's. */
-static int64_t tree_key_time(const struct vfs_dir *d, const char *path, const struct zc_attr *a)
+/* Returns the cluster's time of the key at `path` below d, or 0. */
+static int64_t tree_shared_time(const struct vfs_dir *d, const char *path, const struct zc_attr *a)
 {
     struct zc_shared_mtimes *table = d->src->cfg.mtimes;
     int64_t ns = 0;
     if (zc_shared_mtimes_is_empty(table))
-        return a->mtime_ns;
+        return 0;
     if (a->kind == ZC_KIND_DIR)
         ns = zc_shared_mtimes_find_dir(table,
                                        zc_shared_mtimes_dir_key(d->src->identity, d->path, path));
     else
         zc_shared_mtimes_find(table, zc_shared_mtimes_key(d->src->identity, d->path, path), a, &ns);
-    return ns ? ns : a->mtime_ns;
+    return ns;
 }
 
 /* Returns the time of a subdirectory of d that has these entries; see dir_mtime.c. Their names
- * begin with `skip` bytes for d's path, and `len` bytes for the subdirectory's name. */
+ * begin with `skip` bytes for d's path, and `len` bytes for the subdirectory's name.
+ *
+ * The store's time of a marker one level down dates a mkdir, so it counts like that of a file. The
+ * cluster's time of that directory does not, because it follows the changes inside. The
+ * subdirectory's own marker comes last, because a rename writes a new one. */
 static int64_t tree_time(const struct vfs_dir *d, const struct zc_entry *e, size_t n, size_t skip,
                          size_t len)
 {
-    int64_t newest[2] = {0};
+    int64_t names_ns = 0, below_ns = 0, own_ns = 0;
     for (size_t i = 0; i < n; i++) {
         const char *path = e[i].name + skip;
-        bool below = !path[len] || strchr(path + len + 1, '/');
-        newest[below] = ZC_MAX(newest[below], tree_key_time(d, path, &e[i].attr));
+        int64_t shared_ns = tree_shared_time(d, path, &e[i].attr);
+        int64_t ns = shared_ns ? shared_ns : e[i].attr.mtime_ns;
+        if (!path[len])
+            own_ns = ZC_MAX(own_ns, ns);
+        else if (strchr(path + len + 1, '/') || (shared_ns && e[i].attr.kind == ZC_KIND_DIR))
+            below_ns = ZC_MAX(below_ns, ns);
+        else
+            names_ns = ZC_MAX(names_ns, ns);
     }
-    return newest[0] ? newest[0] : newest[1];
+    if (names_ns)
+        return names_ns;
+    return below_ns ? below_ns : own_ns;
 }
 
 static bool tree_leave(struct vfs_dir *d, int err);

@@ -354,14 +354,14 @@ struct told {
     unsigned n, same, right;
 };
 
-static void on_copied(struct zc_copied *copied, const char *path, const char *was,
+static void on_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
                       const struct zc_attr *now)
 {
     struct told *t = zc_container_of(copied, struct told, copied);
     char key[100];
     snprintf(key, sizeof(key), "pre/fix/e%s", path + 1);
     t->n++;
-    t->same += strcmp(was, now->version) == 0;
+    t->same += strcmp(was->version, now->version) == 0;
     t->right += st_find(key) && strcmp(st_find(key)->etag, now->version + 1) == 0;
 }
 
@@ -384,6 +384,35 @@ static void versions_of_copies_are_told(void **state)
         assert_int_equal(t.right, 20);
         assert_int_equal(t.same, odd ? 0 : 20);
     }
+}
+
+struct subdirs_seen {
+    struct zc_subdirs subdirs;
+    char paths[100]; /* each is followed by '+' if it has a marker, and by a space */
+};
+
+static void on_subdir(struct zc_subdirs *subdirs, const char *path, int64_t marker_ns)
+{
+    struct subdirs_seen *seen = zc_container_of(subdirs, struct subdirs_seen, subdirs);
+    size_t n = strlen(seen->paths);
+    snprintf(seen->paths + n, sizeof(seen->paths) - n, "%s%s ", path, marker_ns ? "+" : "");
+}
+
+static void each_subdirectory_is_reported_once(void **state)
+{
+    static const char *const keys[] = {"pre/fix/d/",    "pre/fix/d/a-b/f",   "pre/fix/d/a/",
+                                       "pre/fix/d/a/f", "pre/fix/d/a/x/y/f", "pre/fix/d/a/z",
+                                       "pre/fix/d/ab/", "pre/fix/d/f"};
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(keys); i++)
+        st_put(keys[i], "", 0);
+    struct subdirs_seen seen = {.subdirs.fn = on_subdir};
+    struct st_call c = {.req = {.op = ZC_OP_RENAME,
+                                .kind = ZC_KIND_DIR,
+                                .path = "d",
+                                .to = "e",
+                                .subdirs = &seen.subdirs}};
+    assert_int_equal(st_run(*state, &c), 0);
+    assert_string_equal(seen.paths, "d/a-b d/a+ d/a/x d/a/x/y d/ab+ ");
 }
 
 /* As with a lock file, the source is missing when it is to be copied, and then reappears with the
@@ -529,6 +558,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_large_file_is_copied_in_parts, setup, teardown),
         cmocka_unit_test_setup_teardown(a_directory_gets_another_name, setup, teardown),
         cmocka_unit_test_setup_teardown(versions_of_copies_are_told, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_subdirectory_is_reported_once, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_that_comes_back_is_copied, setup, teardown),
         cmocka_unit_test_setup_teardown(a_file_that_is_replaced_is_copied_again, setup, teardown),
         cmocka_unit_test_setup_teardown(a_directory_is_not_replaced, setup, teardown),

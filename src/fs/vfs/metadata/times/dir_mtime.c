@@ -6,9 +6,9 @@
  * Applications select directories by time, for example to keep the newest checkpoints. So a
  * directory gets the mtime of its newest file, or of its newest subdirectory if it has no files, or
  * the time of a later change (dir_watch.h), which may be one that the cluster has recorded
- * (backend/shared_mtimes.h). The mtime never decreases. A directory with an unknown mtime is listed
- * when an application asks for its attributes; if it is empty and has no record, it gets the time
- * of the mount.
+ * (backend/shared_mtimes.h). The mtime decreases only if another directory takes the path. A
+ * directory with an unknown mtime is listed when an application asks for its attributes; if it is
+ * empty and has no record, it gets the time of the mount.
  */
 #include "backend/shared_mtimes.h"
 #include "fs/vfs/metadata/entries/entries.h"
@@ -44,6 +44,13 @@ void vfs_entry_apply_shared_mtime(struct vfs_dir *d, uint32_t index)
     int64_t shared = known ? entry_shared_mtime(d, &d->entries[index]) : 0;
     if (shared && shared > known)
         entry_advance_mtime(d, index, shared);
+}
+
+void vfs_entry_forget_dir_mtime(struct vfs_dir *d, uint32_t index)
+{
+    zc_assert_locked(&d->lock);
+    vfs_entry_set_mtime(d, index, 0);
+    d->entries[index].watch &= ~VFS_WATCH_DIGEST; /* the other names are no change */
 }
 
 void vfs_announce_dir_mtime(const struct zc_vfs_source *s, const char *path, int64_t mtime_ns)

@@ -20,6 +20,9 @@ void vfs_dir_set_mtime(struct zc_vfs *v, const struct vfs_dir *d, int64_t ns, en
 /* Applies the cluster's time of a subdirectory, whose notice this node may have missed. Under
  * d->lock. */
 void vfs_entry_apply_shared_mtime(struct vfs_dir *d, uint32_t index);
+/* Makes the mtime of a subdirectory unknown, because another directory has taken its path. Under
+ * d->lock. */
+void vfs_entry_forget_dir_mtime(struct vfs_dir *d, uint32_t index);
 /* Tells the cluster that an application has set the mtime of the directory at `path`. */
 void vfs_announce_dir_mtime(const struct zc_vfs_source *s, const char *path, int64_t mtime_ns);
 /* Derives d's mtime from its entries after a listing. If d has only subdirectories and none has a
