@@ -56,7 +56,7 @@ test('sim-leases', sim_leases, suite: 'sim', timeout: 300)
 sim_writes_wraps = []
 foreach name : ['clock_gettime', 'fsync', 'pwrite64', 'zc_worker_post', 'stage_wait', 'zc_cache_reserve_external',
   'zc_cache_release_external', 'zc_cache_adopt', 'deferred_post', 'process_of_thread', 'process_state_of',
-  'process_is_shell', 'fallocate64', 'stagedir_write_record']
+  'process_is_shell', 'fallocate64', 'stagedir_write_record', 'getrandom', 'getpid', 'zc_log_write']
   sim_writes_wraps += '-Wl,--wrap=' + name
 endforeach
 # The daemon restarts in most sequences, and would spend two thirds of the time on the empty buckets of its inode table.

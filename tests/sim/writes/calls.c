@@ -13,6 +13,7 @@ const struct zc_file_caller caller = {.thread = 1, .owner = 1};
 void call_done(void *user, int err)
 {
     struct call *c = user;
+    machine_align_clock();
     c->done = true;
     c->result = err;
 }
@@ -62,6 +63,7 @@ int call_wait(struct call *c)
     while (!c->done)
         machine_step();
     c->done = false;
+    trace("    result %d", c->result);
     return c->result;
 }
 

@@ -46,7 +46,7 @@ static void file_read(struct file *f, int dir, const char *path)
     REQUIRE(fstat(fd, &st) == 0);
     free(f->bytes);
     f->size = (size_t)st.st_size;
-    f->mtime = st.st_mtim;
+    f->mtime = strstr(f->name, ".rec") ? st.st_mtim : (struct timespec){.tv_sec = START_S};
     f->bytes = malloc(f->size + 1);
     REQUIRE(f->bytes && read(fd, f->bytes, f->size) == st.st_size);
 }
@@ -59,6 +59,18 @@ static void file_write(const struct file *f, int dir, enum ending ending)
     zc_autoclose int fd = openat(dir, f->name, O_WRONLY | O_CREAT, 0600);
     REQUIRE(fd >= 0 && (!f->size || write(fd, f->bytes, f->size) == (ssize_t)f->size));
     futimens(fd, (struct timespec[]){mtime, mtime});
+}
+
+void disk_date_record(int dir, const char *id, bool synced)
+{
+    static long count;
+    char name[NAME_BYTES];
+    count++;
+    const struct timespec now = {START_S + count / ZC_NS_PER_S, count % ZC_NS_PER_S};
+    snprintf(name, sizeof(name), "%s.rec", id);
+    REQUIRE(utimensat(dir, name, (struct timespec[]){now, now}, 0) == 0);
+    if (synced && store_fault != FAULT_DISCONNECTED)
+        durable_file(id, "rec")->mtime = now;
 }
 
 /* ------------------------------------------------------------------ fsync */

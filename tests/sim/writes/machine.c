@@ -4,19 +4,25 @@
 #include "sim.h"
 
 #include "../../unit/support/cachetest.h"
+#include "base/hex.h"
+#include "base/log.h"
 #include "data/staging/internal.h"
 #include "fs/vfs/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #define MIN_SHM_BYTES (256 * ZC_MIB)
 #define RUNS_PER_MOUNT 200 /* bounds the directory table, to which each run adds names */
-#define MAX_STEPS 100000   /* a run that needs more has a call that never returns */
+#define ALIGNMENT_NS 10000
+#define DAEMON_PID 2
+#define MAX_STEPS 100000 /* a run that needs more has a call that never returns */
 
 struct machine machine;
 static struct scenario mounted;
@@ -47,18 +53,50 @@ WRAP(process_state_of);
 WRAP(process_is_shell);
 WRAP(fallocate64);
 WRAP(stagedir_write_record);
+WRAP(getrandom);
+WRAP(getpid);
+WRAP(zc_log_write);
 
 int __wrap_clock_gettime(clockid_t clock, struct timespec *out)
 {
-    static struct timespec start[CLOCK_BOOTTIME + 1];
     if (!simulated || clock > CLOCK_BOOTTIME)
         return __real_clock_gettime(clock, out);
-    if (!start[clock].tv_sec)
-        __real_clock_gettime(clock, &start[clock]);
     elapsed_ns++;
-    *out =
-        (struct timespec){start[clock].tv_sec + elapsed_ns / ZC_NS_PER_S, elapsed_ns % ZC_NS_PER_S};
+    time_t start = clock == CLOCK_BOOTTIME ? UPTIME_S : START_S;
+    *out = (struct timespec){start + elapsed_ns / ZC_NS_PER_S, elapsed_ns % ZC_NS_PER_S};
     return 0;
+}
+
+ssize_t __wrap_getrandom(void *p, size_t n, unsigned flags)
+{
+    static unsigned seed = 1;
+    if (!simulated)
+        return __real_getrandom(p, n, flags);
+    for (size_t i = 0; i < n; i++)
+        ((unsigned char *)p)[i] = (unsigned char)rand_r(&seed);
+    return (ssize_t)n;
+}
+
+/* The IDs of staged files depend on it. */
+pid_t __wrap_getpid(void)
+{
+    return simulated ? DAEMON_PID : __real_getpid();
+}
+
+void __wrap_zc_log_write(enum zc_log_level level, const char *format, ...)
+{
+    char line[1000];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(line, sizeof(line), format, args);
+    va_end(args);
+    const char *dir = simulated && staging_dir ? strstr(line, staging_dir) : NULL;
+    if (!simulated || !tracing)
+        __real_zc_log_write(level, "%s", line);
+    else if (dir) /* its name is random */
+        trace("    log: %.*sSTAGING%s", (int)(dir - line), line, dir + strlen(staging_dir));
+    else
+        trace("    log: %s", line);
 }
 
 int __wrap_fsync(int fd)
@@ -78,11 +116,20 @@ int __wrap_fallocate64(int fd, int mode, off64_t off, off64_t len)
 
 int __wrap_stagedir_write_record(int dir, const char *id, const struct stage_record *r, bool sync)
 {
-    return machine.records_fail ? -ENOSPC : __real_stagedir_write_record(dir, id, r, sync);
+    struct zc_buf text = {0};
+    if (tracing && stage_record_encode(r, &text) == 0)
+        trace("    record %s, sync %d:\n%.*s", id, sync, (int)text.len - 1, text.p);
+    zc_buf_free(&text);
+    int err = machine.records_fail ? -ENOSPC : __real_stagedir_write_record(dir, id, r, sync);
+    if (err == 0 && !r->to)
+        disk_date_record(dir, id, sync);
+    return err;
 }
 
 ssize_t __wrap_pwrite64(int fd, const void *p, size_t n, off64_t off)
 {
+    if (simulated)
+        machine_align_clock();
     if (!simulated || !machine.disk_fails)
         return __real_pwrite64(fd, p, n, off);
     errno = ENOSPC;
@@ -158,6 +205,7 @@ static bool run_one_job(void)
             continue;
         zc_list_del(&job->link);
         job->queued = false;
+        machine_align_clock();
         job->run(job, worker_stopped);
         return true;
     }
@@ -169,6 +217,11 @@ void machine_advance(int64_t ns)
     elapsed_ns += ns;
     while (run_one_job())
         REQUIRE(steps++ < MAX_STEPS);
+}
+
+void machine_align_clock(void)
+{
+    elapsed_ns += ALIGNMENT_NS - elapsed_ns % ALIGNMENT_NS;
 }
 
 void machine_step(void)
@@ -236,7 +289,7 @@ static void daemon_stop(void)
     zc_stage_free(machine.stage);
     zc_fetch_free(fetch);
     mkdir(staging_dir, 0700); /* the stage removes it if it is empty */
-    ct_rmdir(staging_dir);
+    ct_rmdir(zc_steal_ptr(&staging_dir));
     REQUIRE(machine.space_used == 0);
 }
 
@@ -266,6 +319,24 @@ void machine_crash(enum ending ending)
     store_fault = FAULT_DISCONNECTED;
 }
 
+/* Prints the staging module's part of the handover state in hexadecimal. */
+static void trace_handover_state(void)
+{
+    struct zc_stage_source *sources[] = {&source->stage};
+    struct zc_state state;
+    unsigned char bytes[BLOCK];
+    char text[2 * BLOCK + 1];
+    REQUIRE(zc_state_save(&state) == 0);
+    zc_stage_state(machine.stage, &state, sources, 1);
+    zc_autoclose int saved = zc_state_saved(&state);
+    REQUIRE(saved >= 0);
+    ssize_t n;
+    for (off_t at = 0; (n = pread(saved, bytes, sizeof(bytes), at)) > 0; at += n) {
+        zc_hex(text, bytes, (size_t)n);
+        trace("    state %s", text);
+    }
+}
+
 void machine_hand_over(void)
 {
     struct zc_state state;
@@ -275,6 +346,8 @@ void machine_hand_over(void)
     enum store_fault fault = store_fault;
     if (fault == FAULT_DISCONNECTED)
         return;
+    if (tracing)
+        trace_handover_state();
     REQUIRE(zc_state_save(&state) == 0);
     zc_fetch_state(fetch, &state);
     zc_vfs_state(machine.vfs, &state);

@@ -6,6 +6,10 @@
  *     sim_writes random COUNT SEED      that many longer sequences
  *         [FIRST LAST]                  only those in these scenarios, to divide a long run
  *     sim_writes replay SCENARIO EVENTS one sequence, with a trace
+ *     sim_writes trace COUNT SEED       traces of that many sequences, with and without handovers
+ *
+ * A trace has each call's result, request, log message, recovery record and handover state. It is
+ * the same in every run, so a change that alters no behavior leaves the output of `trace` as it is.
  *
  * A failing sequence is shortened, and printed as the arguments that replay it. If
  * SIM_FIRST_FAILURE is set, no further sequence runs after that.
@@ -57,7 +61,7 @@ static const char *const rare_sequences[] = {
     /* A confirmed save meets a power loss, a rejection or a handover. */
     "scZ", "scY", "Nscd", "sHk", "sfwHk", "sxHc"};
 
-static bool tracing;
+bool tracing;
 static unsigned scenario_number;
 static const char *running;
 static char failure[100]; /* the first violation of the current run, or "" */
@@ -84,6 +88,7 @@ void violation(unsigned invariant, const char *what)
 void fatal(const char *condition)
 {
     printf("replay %u %s: expected %s\n", scenario_number, running ? running : "", condition);
+    fflush(stdout);
     abort();
 }
 
@@ -105,8 +110,8 @@ static bool run(const char *letters)
     s.defer_renames = number == MOUNTS - 1;
     s.write_back = take_digit(&number, 2) || s.defer_renames;
     s.store = take_digit(&number, STORE_KINDS);
-    trace("store %d, write-back %d, deferred renames %d, base %d, size %d", s.store, s.write_back,
-          s.defer_renames, s.base, s.size);
+    trace("replay %u %s: store %d, write-back %d, deferred renames %d, base %d, size %d",
+          scenario_number, letters, s.store, s.write_back, s.defer_renames, s.base, s.size);
     failure[0] = '\0';
     running = letters;
     bool happened = job_run(&s, letters);
@@ -158,10 +163,10 @@ static void enumerate(char *letters, size_t length, size_t limit)
     }
 }
 
-static void sample(unsigned *seed, bool selected)
+static void sample(unsigned *seed, char letters[MAX_EVENTS + 1])
 {
     static const char saving[] = "ssewwffcc"; /* half of the events make data to lose */
-    char letters[MAX_EVENTS + 1] = "";
+    memset(letters, 0, MAX_EVENTS + 1);
     for (int i = 4 + rand_r(seed) % (MAX_EVENTS - 3); i-- > 0;) {
         size_t pick = (size_t)rand_r(seed);
         if (rand_r(seed) % 2)
@@ -169,8 +174,29 @@ static void sample(unsigned *seed, bool selected)
         else
             letters[i] = events[pick % event_count].letter;
     }
-    if (selected)
-        check(letters);
+}
+
+/* Traces a sequence, and then the same sequence with a handover after each event. */
+static void trace_twice(const char *letters)
+{
+    char interrupted[2 * MAX_EVENTS + 1] = "";
+    for (size_t i = 0; letters[i]; i++) {
+        interrupted[2 * i] = letters[i];
+        interrupted[2 * i + 1] = 'H';
+    }
+    run(letters);
+    run(interrupted);
+    sequences += 2;
+}
+
+static void trace_scenario(unsigned long count, unsigned *seed)
+{
+    char letters[MAX_EVENTS + 1];
+    for (unsigned long i = scenario_number; i < count; i += (unsigned long)SCENARIOS) {
+        sample(seed, letters);
+        size_t rare = (size_t)rand_r(seed) % (3 * ZC_ARRAY_SIZE(rare_sequences));
+        trace_twice(rare < ZC_ARRAY_SIZE(rare_sequences) ? rare_sequences[rare] : letters);
+    }
 }
 
 int main(int argc, char **argv)
@@ -179,16 +205,19 @@ int main(int argc, char **argv)
     unsigned long number = argc > 2 ? strtoul(argv[2], NULL, 10) : 0;
     bool all = argc == 3 && strcmp(argv[1], "all") == 0 && number <= MAX_EVENTS;
     bool samples = (argc == 4 || argc == 6) && strcmp(argv[1], "random") == 0;
-    tracing = argc == 4 && strcmp(argv[1], "replay") == 0 && strlen(argv[3]) <= MAX_EVENTS;
-    if (!all && !samples && !tracing) {
+    bool replays = argc == 4 && strcmp(argv[1], "replay") == 0 && strlen(argv[3]) <= MAX_EVENTS;
+    bool traces = argc == 4 && strcmp(argv[1], "trace") == 0;
+    if (!all && !samples && !replays && !traces) {
         fprintf(stderr, "usage: sim_writes all LENGTH | random COUNT SEED [FIRST LAST] | "
-                        "replay SCENARIO EVENTS\n");
+                        "replay SCENARIO EVENTS | trace COUNT SEED\n");
         return 2;
     }
-    unsigned seed = samples ? (unsigned)strtoul(argv[3], NULL, 10) : 0;
+    unsigned seed = samples || traces ? (unsigned)strtoul(argv[3], NULL, 10) : 0;
     unsigned long first = argc == 6 ? strtoul(argv[4], NULL, 10) : 0;
     unsigned long last = argc == 6 ? strtoul(argv[5], NULL, 10) : ULONG_MAX;
-    setlinebuf(stdout);
+    tracing = replays || traces;
+    if (!traces)
+        setlinebuf(stdout);
     if (!tracing)
         zc_log_set_level(ZC_LOG_ERR);
     events_init();
@@ -199,10 +228,15 @@ int main(int argc, char **argv)
         for (size_t i = 0; all && i < ZC_ARRAY_SIZE(rare_sequences); i++)
             check(rare_sequences[i]);
         for (unsigned long i = scenario_number; samples && i < number;
-             i += (unsigned long)SCENARIOS)
-            sample(&seed, first <= scenario_number && scenario_number <= last);
-        if (tracing && scenario_number == number)
+             i += (unsigned long)SCENARIOS) {
+            sample(&seed, letters);
+            if (first <= scenario_number && scenario_number <= last)
+                check(letters);
+        }
+        if (replays && scenario_number == number)
             check(argv[3]);
+        if (traces)
+            trace_scenario(number, &seed);
     }
     machine_exit();
     printf("%lu sequences, %lu failed\n", sequences, failures);

@@ -31,6 +31,7 @@ static void job_start(const struct scenario *scenario)
 {
     static unsigned serial;
     struct call c = {0};
+    machine_align_clock();
     machine_prepare(scenario);
     store_clear();
     memset(&job, 0, sizeof(job));
@@ -83,6 +84,7 @@ static bool job_step(char letter)
     while (events[i].letter != letter)
         REQUIRE(++i < event_count);
     trace("%s", events[i].name);
+    machine_align_clock();
     job.letter++;
     if (islower(letter))
         job_revive();
@@ -107,6 +109,7 @@ static void job_finish(void)
 {
     unsigned listed = 0;
     trace("the end");
+    machine_align_clock();
     store_fault = FAULT_NONE;
     machine.space_limit = UINT64_MAX;
     machine.crashes_at_hole = false;

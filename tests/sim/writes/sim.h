@@ -22,6 +22,9 @@
 #define BLOCK ((size_t)4096)
 #define MAX_BLOCKS 60
 #define NAME_BYTES 32
+/* The clocks start at fixed values, so that traces can be compared. */
+#define START_S 4000000000L /* of the wall clock and the monotonic clock */
+#define UPTIME_S 86400L
 
 /* The bytes of a file, with one letter for each block. */
 struct content {
@@ -43,6 +46,7 @@ struct scenario {
 /* main.c */
 /* Reports that an invariant, numbered as in docs/reference/writing.md, does not hold. */
 void violation(unsigned invariant, const char *what);
+extern bool tracing;
 void trace(const char *format, ...) __attribute__((format(printf, 1, 2)));
 #define REQUIRE(condition) ((condition) ? (void)0 : fatal(#condition))
 _Noreturn void fatal(const char *condition);
@@ -78,6 +82,8 @@ enum ending {
 };
 void disk_clear(void);
 void disk_sync(int fd);
+/* Gives a record that was just written a modification time later than those of all others. */
+void disk_date_record(int dir, const char *id, bool synced);
 /* Returns a new staging directory, for ct_rmdir. */
 char *disk_image(const char *staging_dir, enum ending ending);
 
@@ -109,6 +115,9 @@ void machine_demand_space(void);
 void machine_retry_uploads(void);
 /* Advances the clock, and runs the jobs that are due. */
 void machine_advance(int64_t ns);
+/* Advances the clock to the next multiple of 10 microseconds. Each reading takes a nanosecond, and the cache's
+ * threads influence the number of readings. */
+void machine_align_clock(void);
 /* Lets the daemon make progress while a call is blocked. */
 void machine_step(void);
 

@@ -7,6 +7,7 @@
 #include "backend/layers/layers.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -314,11 +315,27 @@ static int serve(struct zc_req *req)
     }
 }
 
+static void trace_request(const struct zc_req *req, int result)
+{
+    const struct zc_set *set = &req->set;
+    trace("    operation %d on %s: %d", req->op, req->path, result);
+    if (req->op < ZC_OP_WRITES)
+        return;
+    trace("      version %s or older than %" PRId64 ", bytes %" PRIu64 "+%" PRIu64 " of %" PRIu64
+          ", mark %s, keep %d, same bytes %d, CRC %s",
+          req->version ? req->version : "any", req->overwrite_until_ns, req->off, req->len,
+          req->size, req->mark, req->keep, req->same_bytes, req->crc32c);
+    trace("      priority %d, stall %" PRId64 ", mode %o, mtime %" PRId64 ", shown %" PRId64
+          ", named %" PRId64,
+          req->prio, req->stall_ns, set->mode_set ? set->mode : 0,
+          set->mtime_set ? set->mtime_ns : 0, req->shown_mtime_ns, req->named_ns);
+}
+
 static void answer(struct zc_backend *be, struct zc_req *req)
 {
     req->result = (struct zc_result){0};
     int r = serve(req);
-    trace("    operation %d on %s: %d", req->op, req->path, r);
+    trace_request(req, r);
     req->done(req, r);
 }
 
