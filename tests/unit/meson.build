@@ -122,6 +122,7 @@ unit_tests = [
   ['data/fetch', 'fetch_reopen', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/snapshot', 'snapshot', [], [snapshot_dep]],
   ['data/staging', 'stage', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
+  ['data/staging', 'stage_messages', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['data/staging', 'stage_large', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['data/staging', 'stage_quarantine', ['cachetest.c', 'stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep]],
   ['fs/file', 'file', ['cachetest.c', 'vfstest.c'], [file_dep, vfs_dep, stage_dep, fetch_dep, cache_dep, backend_dep]],
