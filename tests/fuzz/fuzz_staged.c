@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the decoder of recovery records. A record that decodes must survive encoding and decoding
  * unchanged. */
-#include "data/staging/record.h"
+#include "data/staging/recovery/record.h"
 
 #include <string.h>
 

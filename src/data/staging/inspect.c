@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to a staging directory by commands. Inspection only reads the recovery records, so it works
  * whether or not a mount is using the directory. */
-#include "data/staging/fragments.h"
-#include "data/staging/record.h"
-#include "data/staging/seal.h"
-#include "data/staging/spans.h"
+#include "data/staging/recovery/fragments.h"
+#include "data/staging/recovery/record.h"
+#include "data/staging/commit/seal.h"
+#include "data/staging/content/spans.h"
 #include "data/staging/stage.h"
 
 #include <errno.h>

@@ -2,7 +2,7 @@
 /* The stage of a mount: start and shutdown, periodic work and statistics. */
 #include "base/log.h"
 #include "base/thread.h"
-#include "data/staging/commit.h"
+#include "data/staging/commit/commit.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -2,7 +2,7 @@
 /* The system calls of the simulated job. Each waits for its result, and updates the model. */
 #include "job.h"
 
-#include "data/staging/seal.h"
+#include "data/staging/commit/seal.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -4,7 +4,7 @@
 #include "sim.h"
 
 #include "../../unit/support/cachetest.h"
-#include "data/staging/record.h"
+#include "data/staging/recovery/record.h"
 
 #include <fcntl.h>
 #include <limits.h>

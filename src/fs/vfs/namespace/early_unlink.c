@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The early answer to an unlink that waits for the download of an open file (preserve_open.c), or
- * with write-back for the upload of saves in other directories (data/staging/barrier.c).
+ * with write-back for the upload of saves in other directories (data/staging/ordering/barrier.c).
  *
  * The kernel locks the directory until it has the answer. So after a grace period the name is hidden
  * and the unlink succeeds. The operation keeps its name lock, and deletes the file in the store when

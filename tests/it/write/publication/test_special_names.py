@@ -21,7 +21,7 @@ NAMES = LISTED + TEMPORARY + ORDINARY
 
 
 def test_the_table_has_each_pattern_of_the_source_code_once():
-    code = "".join((ROOT / "src/data/staging" / name).read_text() for name in ("temp_names.c", "log.c"))
+    code = "".join((ROOT / "src/data/staging/policy" / name).read_text() for name in ("temp_names.c", "log.c"))
     literals = re.findall('"(.*?)"', re.sub(r"/\*.*?\*/", "", code, flags=re.S))
     patterns = [text for text in literals if not re.search("/|0123|abcd", text)]  # paths and sets of characters
     fixed_parts = [re.sub("^x|x$|123$|(x_)?a8Fk2q$", "", name) for name in LISTED]

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sealing applies the publication policy (publication.h) to a staged file.
+ *
+ * A seal is a change number and a size. It copies nothing: the sealed generation is the start of
+ * the staging file, and generation.c keeps those bytes unchanged until the store has them. Commits
+ * upload only the sealed generation.
+ */
+#include "base/log.h"
+#include "data/staging/commit/commit.h"
+
+#include <string.h>
+
+void seal_working_copy(struct zc_staged *f)
+{
+    f->seal.change = f->change.requested = f->change.last;
+    f->seal.size = f->size;
+    f->seal.sealed_ns = zc_now_ns();
+    f->working.from_scratch = false;
+    f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
+}
+
+void seal_revoke(struct zc_staged *f)
+{
+    f->seal.change = f->change.wanted = f->change.requested = f->change.stored;
+    f->commit.due_ns = 0;
+    f->seal.promise = PROMISE_NONE;
+}
+
+enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
+{
+    zc_assert_locked(&f->lock);
+    if (f->state != STAGED_LIVE)
+        return VERDICT_WAIT;
+    enum verdict verdict = file_verdict(f, event);
+    uint64_t requested = f->change.requested;
+    if (verdict == VERDICT_PUBLISH)
+        seal_working_copy(f);
+    else if (verdict == VERDICT_WAIT && (event == EVENT_SYNC || event == EVENT_CLOSE))
+        f->working.from_scratch = false; /* the last seal already has this content */
+    if (event == EVENT_TIMER)            /* see commit_is_periodic */
+        f->change.requested = requested;
+    else if (f->seal.change == f->change.last)
+        f->change.requested = f->change.last;
+    if (verdict == VERDICT_QUARANTINE) {
+        f->working.phase = PHASE_ABANDONED;
+        fragment_quarantine(f);
+    }
+    return verdict;
+}
+
+void fragment_quarantine(struct zc_staged *f)
+{
+    if (f->working.phase != PHASE_ABANDONED || !f->source || f->state != STAGED_LIVE ||
+        file_has_seal(f))
+        return;
+    const char *why = FRAGMENT_PREFIX "its writer was killed or has failed";
+    const char *remedy = "";
+    if (working_is_damaged(f))
+        why = FRAGMENT_PREFIX "a write to it failed";
+    else if (atomic_load(&f->stage->draining))
+        why = FRAGMENT_PREFIX "the mount was stopped while the file was being written";
+    else if (f->working.from_scratch && !f->log.conflict)
+        remedy = ", and --publish-unfinished uploads all such files";
+    free(f->error);
+    f->error = strdup(why);
+    if (f->size > 0)
+        zc_warn("%s/%s is quarantined as %s; 'zcache staged' can upload or drop it (%s)%s",
+                f->source->be->url, f->path, why, f->id, remedy);
+    file_quarantine(f);
+    commit_cancel_detached(f);
+    if (!f->commit.kind)
+        upload_abandon(f);
+}

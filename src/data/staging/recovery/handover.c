@@ -1,0 +1,613 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Handover of the staged files to the next daemon. The stage is quiesced without completing the
+ * callers that wait for the store, and each file is saved as it is, even in the middle of a commit.
+ * So nothing is uploaded twice, and a long multipart upload keeps its parts.
+ */
+#include "data/staging/commit/commit.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define SAVE_POLL_NS (5 * ZC_NS_PER_MS)
+
+/* ------------------------------------------------------------------ quiescing */
+
+void zc_stage_unquiesce(struct zc_stage *s)
+{
+    atomic_store(&s->frozen, false);
+    atomic_store(&s->parts_held, false);
+    autofiles all = files_get(s);
+    for (size_t i = 0; i < all.n; i++)
+        commit_step(all.at[i]);
+}
+
+bool zc_stage_is_quiesced(const struct zc_stage *s)
+{
+    return atomic_load(&s->frozen);
+}
+
+static bool stage_sends_parts(struct zc_stage *s)
+{
+    autofiles all = files_get(s);
+    bool sends = false;
+    for (size_t i = 0; i < all.n && !sends; i++) {
+        pthread_mutex_lock(&all.at[i]->lock);
+        sends = all.at[i]->upload && all.at[i]->upload->in_flight;
+        pthread_mutex_unlock(&all.at[i]->lock);
+    }
+    return sends;
+}
+
+bool zc_stage_hold_parts(struct zc_stage *s)
+{
+    atomic_store(&s->parts_held, true);
+    return !stage_sends_parts(s);
+}
+
+int zc_stage_quiesce(struct zc_stage *s, int64_t until_ns)
+{
+    atomic_store(&s->frozen, true);
+    {
+        autofiles all = files_get(s);
+        /* A thread that missed the flag holds a file's lock until its requests are counted. The step
+         * takes that lock, and cancels a detached commit. */
+        for (size_t i = 0; i < all.n; i++)
+            commit_step(all.at[i]);
+    }
+    bool rests = false;
+    pthread_mutex_lock(&s->lock);
+    while (!rests && zc_now_ns() < until_ns) {
+        rests = !atomic_load(&s->requests) && zc_worker_flush(&s->worker, 0);
+        if (!rests)
+            stage_wait(s, SAVE_POLL_NS);
+    }
+    pthread_mutex_unlock(&s->lock);
+    if (!rests)
+        zc_stage_unquiesce(s);
+    return rests ? 0 : -ETIMEDOUT;
+}
+
+/* ------------------------------------------------------------------ one file */
+
+/* Saves or loads a flag that stands for one value of an enum. Returns true if a set flag was
+ * loaded. */
+static bool flag_state(struct zc_state *s, const char *name, bool set)
+{
+    ZC_STATE(s, name, set);
+    return s->loads && set;
+}
+
+static void precondition_state(struct zc_state *s, struct staged_precondition *p)
+{
+    static const char *const kinds[] = {[PRECONDITION_REPLACE] = "replace",
+                                        [PRECONDITION_MODIFY] = "modify",
+                                        [PRECONDITION_CREATE] = "create",
+                                        NULL};
+    p->kind = zc_state_choice(s, "precondition", p->kind, kinds);
+    ZC_STATE(s, "base_exists", p->base.exists);
+    ZC_STATE(s, "base_known", p->base.known);
+    ZC_STATE_CHARS(s, "base_version", p->base.version);
+    ZC_STATE(s, "base_empty", p->base.empty);
+    bool unknown = flag_state(s, "base_uncertain", p->base.outcome == OUTCOME_UNKNOWN);
+    if (flag_state(s, "base_unsettled", p->base.outcome == OUTCOME_UNSETTLED))
+        p->base.outcome = OUTCOME_UNSETTLED;
+    if (unknown)
+        p->base.outcome = OUTCOME_UNKNOWN;
+    ZC_STATE(s, "base_request_change", p->base.request_change);
+    ZC_STATE(s, "truncated", p->truncated);
+    ZC_STATE_CHARS(s, "fingerprint", p->fingerprint);
+}
+
+static void set_state(struct zc_state *s, struct zc_set *set)
+{
+    if (!zc_state_enter(s, "attributes_to_set"))
+        return;
+    ZC_STATE(s, "mode_set", set->mode_set);
+    ZC_STATE(s, "uid_set", set->uid_set);
+    ZC_STATE(s, "gid_set", set->gid_set);
+    ZC_STATE(s, "mtime_set", set->mtime_set);
+    ZC_STATE(s, "only_if_new", set->made);
+    ZC_STATE(s, "mode", set->mode);
+    ZC_STATE(s, "uid", set->uid);
+    ZC_STATE(s, "gid", set->gid);
+    ZC_STATE(s, "mtime_ns", set->mtime_ns);
+    zc_state_leave(s);
+}
+
+static void remote_state(struct zc_state *s, struct zc_staged *f)
+{
+    struct staged_remote *r = &f->remote;
+    bool has_version = r->attr.version != NULL;
+    if (!zc_state_require(s, "remote"))
+        return;
+    ZC_STATE(s, "size", r->attr.size);
+    ZC_STATE(s, "mtime_ns", r->attr.mtime_ns);
+    ZC_STATE(s, "mode", r->attr.mode);
+    ZC_STATE(s, "uid", r->attr.uid);
+    ZC_STATE(s, "gid", r->attr.gid);
+    ZC_STATE(s, "archived", r->attr.archived);
+    ZC_STATE(s, "has_version", has_version);
+    ZC_STATE_CHARS(s, "version", r->version);
+    ZC_STATE(s, "committed_ns", r->committed_ns);
+    ZC_STATE(s, "no_part_copy", f->transport.no_part_copy);
+    ZC_STATE(s, "no_multipart", f->transport.no_multipart);
+    if (s->loads && has_version)
+        r->attr.version = r->version;
+    zc_state_leave(s);
+}
+
+static void change_state(struct zc_state *s, struct zc_staged *f)
+{
+    struct staged_change *c = &f->change;
+    if (!zc_state_require(s, "changes"))
+        return;
+    ZC_STATE(s, "last", c->last);
+    ZC_STATE(s, "stored", c->stored);
+    ZC_STATE(s, "wanted", c->wanted);
+    if (s->loads)
+        c->requested = c->wanted;
+    ZC_STATE(s, "requested", c->requested);
+    ZC_STATE(s, "failed", c->failed);
+    ZC_STATE(s, "first_offset", c->first_offset);
+    ZC_STATE(s, "prior_offset", c->prior_offset);
+    ZC_STATE(s, "appends_from", f->log.appends_from);
+    ZC_STATE(s, "appends_to", f->log.appends_to);
+    ZC_STATE(s, "appends_text", f->log.appends_text);
+    ZC_STATE(s, "attributes", c->attributes);
+    zc_state_leave(s);
+}
+
+static void commit_state(struct zc_state *s, struct zc_staged *f)
+{
+    struct staged_commit *c = &f->commit;
+    static const char *const kinds[] = {
+        [COMMIT_NONE] = "none", [COMMIT_SINGLE] = "single", [COMMIT_MULTIPART] = "multipart", NULL};
+    if (!zc_state_enter(s, "commit"))
+        return;
+    c->kind = zc_state_choice(s, "kind", c->kind, kinds);
+    ZC_STATE(s, "change", c->change);
+    ZC_STATE(s, "size", c->size);
+    ZC_STATE(s, "errno", c->err);
+    ZC_STATE(s, "fault_in_errno", c->fault_in_err);
+    ZC_STATE(s, "restarts", c->restarts);
+    ZC_STATE(s, "due_ns", c->due_ns);
+    ZC_STATE(s, "log_since_ns", f->log.since_ns);
+    ZC_STATE(s, "early_parts_ns", f->transport.early_parts_ns);
+    zc_state_leave(s);
+}
+
+static void log_state(struct zc_state *s, struct staged_log *log)
+{
+    static const char *const evidence[] = {[LOG_NONE] = "none",
+                                           [LOG_TEXT] = "text",
+                                           [LOG_GRADUAL] = "gradual",
+                                           [LOG_ESTABLISHED] = "established",
+                                           NULL};
+    if (!zc_state_enter(s, "log"))
+        return;
+    log->evidence = zc_state_choice(s, "evidence", log->evidence, evidence);
+    ZC_STATE(s, "end", log->end);
+    ZC_STATE(s, "first_write_ns", log->first_write_ns);
+    ZC_STATE(s, "conflict", log->conflict);
+    zc_state_leave(s);
+}
+
+/* Returns a zeroed array for the list `name` that is about to be loaded, and sets *n. */
+static void *list_alloc(struct zc_state *s, const char *name, size_t size, uint32_t *n)
+{
+    size_t count = zc_state_count(s, name);
+    void *array = count ? calloc(count, size) : NULL;
+    if (count && !array)
+        zc_state_fail(s, -ENOMEM);
+    *n = array ? (uint32_t)count : 0;
+    return array;
+}
+
+/* Opens the next record of a list, in either direction. */
+static bool list_item(struct zc_state *s, const char *name, size_t *at)
+{
+    return s->loads ? zc_state_next(s, name, at) : zc_state_enter(s, name);
+}
+
+static void upload_state(struct zc_state *s, struct stage_upload *up)
+{
+    size_t at = 0;
+    zc_state_text(s, "path", &up->path);
+    zc_state_text(s, "id", &up->id);
+    ZC_STATE_CHARS(s, "mark", up->mark);
+    ZC_STATE(s, "part_size", up->part_size);
+    ZC_STATE(s, "largest_part", up->part_most);
+    ZC_STATE(s, "equal_parts", up->even);
+    ZC_STATE(s, "doubling_step", up->step);
+    ZC_STATE(s, "max_parts", up->max);
+    ZC_STATE(s, "begun", up->begun);
+    ZC_STATE(s, "finish_lost", up->finish_lost);
+    if (!up->path)
+        zc_state_fail(s, -EBADMSG);
+    if (s->loads)
+        up->parts = list_alloc(s, "part", sizeof(*up->parts), &up->n);
+    for (uint32_t i = 0; i < up->n && list_item(s, "part", &at); i++) {
+        struct upload_part *part = &up->parts[i];
+        zc_state_text(s, "id", &part->text);
+        ZC_STATE(s, "size", part->len);
+        ZC_STATE(s, "sent", part->sent);
+        ZC_STATE(s, "changed", part->changed);
+        ZC_STATE(s, "changed_ns", part->changed_ns);
+        zc_state_leave(s);
+    }
+}
+
+static struct stage_upload *upload_load(struct zc_state *s)
+{
+    struct stage_upload *up = calloc(1, sizeof(*up));
+    if (!up) {
+        zc_state_fail(s, -ENOMEM);
+        return NULL;
+    }
+    zc_list_init(&up->link);
+    upload_state(s, up);
+    return up;
+}
+
+static void uploads_save(struct zc_state *s, struct zc_staged *f)
+{
+    if (f->upload && zc_state_enter(s, "upload")) {
+        upload_state(s, f->upload);
+        zc_state_leave(s);
+    }
+    zc_list_each (struct stage_upload, up, &f->transport.abandoned_uploads, link) {
+        if (!zc_state_enter(s, "abandoned_upload"))
+            return;
+        upload_state(s, up);
+        zc_state_leave(s);
+    }
+}
+
+static void uploads_load(struct zc_state *s, struct zc_staged *f)
+{
+    if (zc_state_enter(s, "upload")) {
+        f->upload = upload_load(s);
+        zc_state_leave(s);
+    }
+    for (size_t at = 0; zc_state_next(s, "abandoned_upload", &at); zc_state_leave(s)) {
+        struct stage_upload *up = upload_load(s);
+        if (up)
+            zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
+    }
+    /* Only the live upload needs a part size. One from a recovery record has none. */
+    if (f->upload ? !f->upload->part_size
+                  : f->commit.kind == COMMIT_MULTIPART && f->state == STAGED_LIVE)
+        zc_state_fail(s, -EBADMSG);
+}
+
+static void spans_state(struct zc_state *s, struct stage_spans *sp)
+{
+    size_t at = 0;
+    ZC_STATE(s, "span_size", sp->size);
+    if (s->loads)
+        sp->at = list_alloc(s, "span", sizeof(*sp->at), &sp->n);
+    for (uint32_t i = 0; i < sp->n && list_item(s, "span", &at); i++) {
+        /* the values of enum span_where are also those of the recovery record on disk */
+        ZC_STATE(s, "location", sp->at[i].where);
+        ZC_STATE(s, "changed", sp->at[i].changed);
+        if (s->loads)
+            sp->nonresident += sp->at[i].where != SPAN_RESIDENT;
+        zc_state_leave(s);
+    }
+}
+
+/* Derives the seal from the state of a release that has none. */
+static void seal_infer(struct zc_staged *f)
+{
+    bool intact = f->commit.kind && f->change.first_offset >= f->commit.size;
+    if (f->commit.kind && !intact) {
+        f->commit.kind = COMMIT_NONE;
+        upload_abandon(f);
+    }
+    f->commit.written_ns = f->time.written_ns;
+    if (!f->writers || file_is_confirmed(f) || f->change.requested == f->change.last) {
+        seal_working_copy(f);
+    } else if (intact) {
+        f->seal.change = f->change.wanted = f->commit.change;
+        f->seal.size = f->commit.size;
+        f->seal.written_ns = f->time.written_ns;
+    } else {
+        seal_revoke(f);
+    }
+}
+
+static void seal_state(struct zc_state *s, struct zc_staged *f)
+{
+    if (s->loads)
+        f->record.safe = f->record.exists;
+    if (!zc_state_enter(s, "seal")) {
+        if (s->loads)
+            seal_infer(f);
+        return;
+    }
+    ZC_STATE(s, "change", f->seal.change);
+    ZC_STATE(s, "size", f->seal.size);
+    ZC_STATE(s, "written_ns", f->seal.written_ns);
+    ZC_STATE(s, "sealed_ns", f->seal.sealed_ns);
+    ZC_STATE(s, "commit_written_ns", f->commit.written_ns);
+    ZC_STATE(s, "previous_change", f->overwrite.previous_change);
+    ZC_STATE(s, "record_bounded", f->record.bounded);
+    ZC_STATE(s, "refused_from", f->working.refused.from);
+    ZC_STATE(s, "refused_to", f->working.refused.to);
+    if (flag_state(s, "untouched", f->working.phase == PHASE_UNTOUCHED))
+        f->working.phase = PHASE_UNTOUCHED;
+    if (flag_state(s, "abandoned", f->working.phase == PHASE_ABANDONED))
+        f->working.phase = PHASE_ABANDONED;
+    zc_state_leave(s);
+}
+
+static void from_scratch_state(struct zc_state *s, struct zc_staged *f)
+{
+    /* An older release does not say. Such a file keeps no sealed or stored byte. */
+    if (s->loads && file_has_seal(f))
+        f->working.from_scratch = f->seal.size == 0;
+    else if (s->loads)
+        f->working.from_scratch =
+            f->precondition.truncated || (f->seal.size == 0 && f->remote.attr.size == 0);
+    ZC_STATE(s, "from_scratch", f->working.from_scratch);
+}
+
+static void failures_state(struct zc_state *s, struct zc_staged *f)
+{
+    struct staged_failures *failures = &f->failures;
+    if (!zc_state_enter(s, "failures")) {
+        /* An older release does not say. A failure that it does not retry is an old rejection. */
+        if (s->loads && f->error && f->change.failed >= f->seal.change && !f->commit.due_ns &&
+            f->change.wanted <= f->change.stored)
+            failures->rejection.change = f->seal.change;
+        return;
+    }
+    ZC_STATE(s, "errno", failures->last_err);
+    ZC_STATE(s, "group", failures->group);
+    ZC_STATE(s, "unchecked", failures->unchecked);
+    ZC_STATE(s, "rejected_change", failures->rejection.change);
+    ZC_STATE(s, "rejection_known_ns", failures->rejection.known_ns);
+    ZC_STATE(s, "full_retry_ns", failures->full_retry_ns);
+    zc_state_leave(s);
+}
+
+/* Saves or loads a file's state. The members left out describe work in flight, and a quiesced stage
+ * has none. */
+static void file_values(struct zc_state *s, struct zc_staged *f)
+{
+    static const char *const states[] = {
+        [STAGED_LIVE] = "live",       [STAGED_QUARANTINED] = "quarantined",
+        [STAGED_CACHED] = "promoted", [STAGED_DISCARDED] = "discarded",
+        [STAGED_DROPPED] = "dropped", NULL};
+    ZC_STATE_CHARS(s, "id", f->id);
+    f->state = zc_state_choice(s, "state", f->state, states);
+    zc_state_text(s, "error", &f->error);
+    ZC_STATE(s, "inherited", f->inherited);
+    if (flag_state(s, "confirmed", file_is_confirmed(f)))
+        f->seal.promise = PROMISE_CONFIRMED;
+    ZC_STATE(s, "passthrough", f->passthrough);
+    ZC_STATE(s, "writers", f->writers);
+    ZC_STATE(s, "size", f->size);
+    ZC_STATE_CHARS(s, "mark", f->mark);
+    ZC_STATE(s, "created_ns", f->name.since_ns);
+    ZC_STATE(s, "record_exists", f->record.exists);
+    ZC_STATE(s, "record_outdated", f->record.outdated);
+    ZC_STATE(s, "record_synced", f->record.synced);
+    ZC_STATE(s, "record_written_ns", f->record.written_ns);
+    ZC_STATE(s, "reserved", f->space.reserved);
+    ZC_STATE(s, "hole_from", f->space.hole.from);
+    ZC_STATE(s, "hole_to", f->space.hole.to);
+    ZC_STATE(s, "space_pressure", f->space.pressure);
+    ZC_STATE(s, "mtime_ns", f->time.mtime_ns);
+    ZC_STATE(s, "written_ns", f->time.written_ns);
+    ZC_STATE(s, "dirty_ns", f->time.dirty_ns);
+    ZC_STATE(s, "named_ns", f->time.named_ns);
+    ZC_STATE(s, "reported_ns", f->time.reported_ns);
+    ZC_STATE(s, "run_start", f->run.start);
+    ZC_STATE(s, "run_end", f->run.end);
+    precondition_state(s, &f->precondition);
+    set_state(s, &f->set);
+    remote_state(s, f);
+    change_state(s, f);
+    commit_state(s, f);
+    log_state(s, &f->log);
+    spans_state(s, &f->spans);
+    (s->loads ? uploads_load : uploads_save)(s, f);
+    seal_state(s, f);
+    from_scratch_state(s, f);
+    failures_state(s, f);
+}
+
+/* Rebuilds the state of a loaded file that is not saved, and adds the file to the stage. */
+static void file_register(struct zc_stage *s, struct zc_staged *f)
+{
+    if (f->passthrough)
+        atomic_fetch_add(&f->pins, 1); /* the permanent pin of zc_staged_adopt */
+    /* the checksums are not handed over; they are recomputed on demand */
+    f->checksums.lost = f->size > 0;
+    if (f->space.reserved && zc_cache_reserve_external(s->cfg.cache, f->space.reserved) < 0)
+        f->space.reserved = 0;
+    if (f->record.exists && !f->change.stored && stagedir_has(s->dirfd, f->id, "ord"))
+        f->order = ORDER_WAITING;
+    else if (order_may_follow(f))
+        f->order = ORDER_FOLLOWING;
+    f->overwrite.kept = f->record.exists && stagedir_has(s->dirfd, f->id, "kept");
+    outcome_restore(f);
+    fault_in_init(f);
+    promote_keep_version(f);
+    if (f->state < STAGED_CACHED)
+        file_enlist(f);
+    else
+        zc_staged_unref(f); /* drops the reference that was meant for zc_stage.files */
+}
+
+/* The credentials are not part of the state, because a daemon of an older release would drop them. */
+static int file_load_credentials(struct zc_staged *f)
+{
+    if (!f->source)
+        return f->record.exists ? stagedir_read_credentials(f->stage->dirfd, f->id, &f->credentials)
+                                : 0;
+    if (f->source->credentials && !(f->credentials = strdup(f->source->credentials)))
+        return -ENOMEM;
+    return 0;
+}
+
+/* Loads the file in the open record, and adds it to s->saved with a reference. */
+static struct zc_staged *file_load(struct zc_stage *s, struct zc_state *st)
+{
+    zc_autofree char *identity = NULL, *path = NULL;
+    int fd = -1;
+    uint32_t source = UINT32_MAX;
+    zc_state_text(st, "identity", &identity);
+    zc_state_text(st, "path", &path);
+    zc_state_file(st, "data", &fd);
+    ZC_STATE(st, "source", source);
+    if (!identity || !path)
+        zc_state_fail(st, -EBADMSG);
+    struct zc_staged *f =
+        !st->err && zc_resize(s->saved, s->saved_n + 1) ? file_new(s, identity, path, fd) : NULL;
+    if (!f) {
+        if (fd >= 0)
+            close(fd);
+        zc_state_fail(st, -ENOMEM);
+        return NULL;
+    }
+    f->source = source < s->sources_n ? s->sources[source] : NULL;
+    file_values(st, f);
+    if (file_load_credentials(f) == -ENOMEM)
+        zc_state_fail(st, -ENOMEM);
+    if (!f->source && source != UINT32_MAX && f->state == STAGED_LIVE)
+        zc_state_fail(st, -ENOENT); /* this daemon lacks the file's source */
+    zc_staged_ref(f);
+    file_register(s, f);
+    s->saved[s->saved_n++] = f;
+    return f;
+}
+
+static void file_save(struct zc_stage *s, struct zc_state *st, struct zc_staged *f)
+{
+    zc_state_text(st, "identity", &f->identity);
+    zc_state_text(st, "path", &f->path);
+    int fd = f->fd;
+    zc_state_file(st, "data", &fd);
+    for (uint32_t source = 0; f->source && source < s->sources_n; source++) {
+        if (s->sources[source] == f->source)
+            ZC_STATE(st, "source", source);
+    }
+    turn_update_base(f);
+    file_values(st, f);
+}
+
+bool zc_staged_stored_version(struct zc_staged *f, char version[ZC_VERSION_MAX + 1])
+{
+    pthread_mutex_lock(&f->lock);
+    bool stored = f->change.stored > 0 && f->change.stored == f->change.last;
+    if (stored)
+        memcpy(version, f->remote.version, sizeof(f->remote.version));
+    pthread_mutex_unlock(&f->lock);
+    return stored;
+}
+
+/* ------------------------------------------------------------------ all files */
+
+/* Loads a pointer: either the index of a file in the stage's list, or a whole file. */
+static struct zc_staged *pointer_load(struct zc_stage *s, struct zc_state *st)
+{
+    char id[RECORD_ID + 1] = "";
+    uint64_t index = 0;
+    if (zc_state_number(st, "index", &index))
+        return index < s->saved_n ? s->saved[index] : NULL;
+    ZC_STATE_CHARS(st, "id", id);
+    for (uint32_t i = s->saved_n; i-- > 0;) {
+        if (strcmp(s->saved[i]->id, id) == 0)
+            return s->saved[i];
+    }
+    return file_load(s, st);
+}
+
+/* A promoted or discarded file is not in the stage's list. It is saved with each pointer to it, so
+ * that the pointers can be loaded in any order. */
+void zc_staged_state(struct zc_stage *s, struct zc_state *st, const char *name,
+                     struct zc_staged **of)
+{
+    struct zc_staged *f = *of;
+    if ((!st->loads && !f) || !zc_state_enter(st, name))
+        return;
+    if (st->loads) {
+        *of = s ? pointer_load(s, st) : NULL;
+        if (*of)
+            zc_staged_ref(*of);
+        else
+            zc_state_fail(st, -EBADMSG);
+    } else if (f->handover.generation == s->saves) {
+        ZC_STATE(st, "index", f->handover.number);
+    } else {
+        file_save(s, st, f);
+    }
+    zc_state_leave(st);
+}
+
+static void files_save(struct zc_stage *s, struct zc_state *st)
+{
+    autofiles all = files_get(s);
+    s->saves++;
+    for (size_t i = 0; i < all.n && zc_state_enter(st, "file"); i++) {
+        all.at[i]->handover.generation = s->saves;
+        all.at[i]->handover.number = (uint32_t)i;
+        file_save(s, st, all.at[i]);
+        zc_state_leave(st);
+    }
+    for (size_t i = 0; i < all.n; i++) {
+        if (!all.at[i]->overwrite.previous || !zc_state_enter(st, "overwrite"))
+            continue;
+        zc_staged_state(s, st, "file", &all.at[i]);
+        zc_staged_state(s, st, "previous", &all.at[i]->overwrite.previous);
+        zc_state_leave(st);
+    }
+}
+
+static void files_load(struct zc_stage *s, struct zc_state *st)
+{
+    for (size_t at = 0; zc_state_next(st, "file", &at); zc_state_leave(st))
+        file_load(s, st);
+    for (size_t at = 0; zc_state_next(st, "overwrite", &at); zc_state_leave(st)) {
+        struct zc_staged *f = NULL;
+        zc_staged_state(s, st, "file", &f);
+        if (!f)
+            continue;
+        zc_staged_state(s, st, "previous", &f->overwrite.previous);
+        if (f->overwrite.previous) {
+            f->overwrite.turn = turn_join(f->overwrite.previous, f);
+            if (!file_is_confirmed(f)) /* it may have no record yet */
+                f->order = f->overwrite.previous->order;
+            else if (f->overwrite.previous->overwrite.kept && !order_waits(f->order))
+                f->order = ORDER_FOLLOWING;
+        }
+        zc_staged_unref(f);
+    }
+}
+
+void zc_stage_state(struct zc_stage *s, struct zc_state *st, struct zc_stage_source *const *sources,
+                    uint32_t n)
+{
+    free(s->sources);
+    s->sources = calloc(n + 1, sizeof(struct zc_stage_source *));
+    s->sources_n = s->sources ? n : 0;
+    if (s->sources)
+        memcpy(s->sources, sources, n * sizeof(struct zc_stage_source *));
+    else
+        zc_state_fail(st, -ENOMEM);
+    if (!zc_state_enter(st, "staging"))
+        return;
+    (st->loads ? files_load : files_save)(s, st);
+    creations_state(&s->creations, st);
+    zc_state_leave(st);
+}
+
+void zc_stage_loaded(struct zc_stage *s)
+{
+    while (s->saved_n)
+        zc_staged_unref(s->saved[--s->saved_n]);
+    free(zc_steal_ptr(&s->saved));
+}
