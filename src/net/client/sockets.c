@@ -118,6 +118,10 @@ void net_socket_event(struct net_loop *l, const struct epoll_event *ev)
         return;
     }
     uint32_t events = ev->events;
+    /* While the kernel processes a reset, EPOLLERR comes alone. curl would then fail the transfer,
+     * instead of reading the error and repeating the request on a new connection. */
+    if (events & (EPOLLERR | EPOLLHUP))
+        events |= s->wanted;
     if (sockets_pushes(s) && events & EPOLLOUT) {
         net_push(s->pushes, fd);
         if (!sockets_pushes(s))

@@ -10,8 +10,10 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 struct fixture {
@@ -101,6 +103,12 @@ static bool serve(void *user, int fd, const struct ht_request *req)
         return ht_write(fd, "220 mail.example ESMTP\r\n\r\n", 26) && false;
     if (strncmp(t, "/once/", 6) == 0) /* closes without having said so */
         return ht_reply(fd, 200, NULL, body, n) && false;
+    if (strncmp(t, "/reset/", 7) == 0 && atomic_exchange(&f->hangs_up, false)) {
+        setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+        return false;
+    }
+    if (strncmp(t, "/reset/", 7) == 0)
+        return ht_reply(fd, 200, NULL, body, n);
     if (strncmp(t, "/hangup/", 8) == 0 && atomic_exchange(&f->hangs_up, false))
         return false;
     if (strncmp(t, "/echo/", 6) == 0 || strncmp(t, "/hangup/", 8) == 0)
@@ -489,6 +497,32 @@ static void connection_that_was_closed_is_replaced(void **state)
     assert_true(reset < 20);
 }
 
+static _Atomic bool errors_come_alone;
+
+/* While the kernel processes a reset, the socket has an error but is not yet readable or hung up. */
+int epoll_wait(int epoll, struct epoll_event *events, int max, int timeout_ms)
+{
+    int n = epoll_pwait(epoll, events, max, timeout_ms, NULL);
+    for (int i = 0; i < n; i++) {
+        if (errors_come_alone && events[i].events & EPOLLERR)
+            events[i].events = EPOLLERR;
+    }
+    return n;
+}
+
+static void a_read_is_repeated_however_epoll_reports_a_reset(void **state)
+{
+    struct fixture *f = *state;
+    for (int alone = 0; alone < 2; alone++) {
+        body_of(f, "body", 10, 0);
+        atomic_store(&f->hangs_up, true);
+        errors_come_alone = alone;
+        int r = body_try(f, "reset", 10, 0);
+        errors_come_alone = false;
+        assert_int_equal(r, 0);
+    }
+}
+
 struct chain {
     struct fixture *f;
     struct call *c;
@@ -843,6 +877,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_changes_something_is_sent_once, setup_one, teardown),
         cmocka_unit_test_setup_teardown(any_status_is_an_answer, setup_one, teardown),
         cmocka_unit_test_setup_teardown(connections_are_kept, setup_one, teardown),
+        cmocka_unit_test_setup_teardown(a_read_is_repeated_however_epoll_reports_a_reset, setup_one,
+                                        teardown),
         cmocka_unit_test_setup_teardown(connection_that_was_closed_is_replaced, setup_one,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_request_can_start_the_next, setup_one, teardown),
