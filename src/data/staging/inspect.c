@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to a staging directory by commands. Inspection only reads the recovery records, so it works
  * whether or not a mount is using the directory. */
-#include "data/staging/recovery/fragments.h"
 #include "data/staging/recovery/record.h"
-#include "data/staging/commit/seal.h"
+#include "data/staging/policy/diagnosis.h"
 #include "data/staging/content/spans.h"
 #include "data/staging/stage.h"
 
@@ -31,8 +30,7 @@ static uint64_t inspect_nonresident(const struct stage_record *r)
 /* An unconfirmed file without an error was still being written when its daemon stopped. */
 static bool inspect_is_fragment(const struct stage_record *r)
 {
-    return !r->safe &&
-           (!r->error || strncmp(r->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) == 0);
+    return !r->safe && diagnosis_kind_of(r->error) != DIAGNOSIS_FAILURE;
 }
 
 /* An error alone does not show that the writer has finished: it may have continued after an fsync. */
@@ -68,7 +66,8 @@ static int inspect_record(void *user, const char *id, const struct stage_record 
                                      .finished = inspect_is_finished(l->dir, id, r, &st),
                                      .lost = r->away && strchr(r->away, SPAN_UPLOAD),
                                      .fragment = inspect_is_fragment(r),
-                                     .superseded = fragment_is_superseded(r->error),
+                                     .superseded =
+                                         diagnosis_kind_of(r->error) == DIAGNOSIS_SUPERSEDED,
                                      .error = r->error ? r->error : ""};
     return l->fn(l->user, &i);
 }

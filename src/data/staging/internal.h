@@ -53,6 +53,7 @@
 #include "data/staging/policy/creations.h"
 #include "data/staging/recovery/fragments.h"
 #include "data/staging/content/generation.h"
+#include "data/staging/policy/diagnosis.h"
 #include "data/staging/policy/history.h"
 #include "data/staging/policy/log.h"
 #include "data/staging/ordering/order.h"
@@ -299,7 +300,7 @@ struct zc_staged {
     pthread_mutex_t lock;           /* covers all members below */
     struct zc_stage_source *source; /* NULL: inherited, and its source is not mounted */
     char *path;
-    char *error; /* error message of the last commit; or NULL */
+    struct diagnosis diagnosis;
     enum stage_state state;
     enum stage_pause pause;
     enum stage_step step;
@@ -389,6 +390,16 @@ static inline bool file_is_quarantined(const struct zc_staged *f)
     return f->state == STAGED_QUARANTINED || f->state == STAGED_DROPPED;
 }
 
+/* Returns true if the file's last commit has failed, or it is known to be incomplete. */
+static inline bool file_has_error(const struct zc_staged *f)
+{
+    return f->diagnosis.kind != DIAGNOSIS_NONE;
+}
+static inline bool file_is_superseded_fragment(const struct zc_staged *f)
+{
+    return f->diagnosis.kind == DIAGNOSIS_SUPERSEDED;
+}
+
 /* Returns true if the file has a sealed generation that the store lacks. */
 static inline bool file_has_seal(const struct zc_staged *f)
 {
@@ -438,7 +449,8 @@ static inline bool file_is_saved(const struct zc_staged *f)
 static inline bool file_is_replaceable(const struct zc_staged *f)
 {
     return f->writers == 0 && f->state == STAGED_LIVE && f->seal.change == f->change.last &&
-           file_is_confirmed(f) && !f->error && !f->spans.nonresident && !file_is_evidence(f);
+           file_is_confirmed(f) && !file_has_error(f) && !f->spans.nonresident &&
+           !file_is_evidence(f);
 }
 
 /* Returns true if a commit of the file has been requested and has not ended. commit.err is set

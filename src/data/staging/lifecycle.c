@@ -114,7 +114,7 @@ void zc_staged_unref(struct zc_staged *f)
     free(f->identity);
     free(f->credentials);
     free(f->path);
-    free(f->error);
+    diagnosis_clear(&f->diagnosis);
     free(f);
 }
 
@@ -312,7 +312,7 @@ bool file_is_finished(const struct zc_staged *f)
         return false;
     if (f->inherited)
         return f->record.finished;
-    return f->state == STAGED_LIVE && f->error && file_has_seal(f) &&
+    return f->state == STAGED_LIVE && file_has_error(f) && file_has_seal(f) &&
            f->seal.change == f->change.last && f->working.phase != PHASE_ABANDONED;
 }
 
@@ -351,7 +351,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .span = away ? f->spans.size : 0,
         .version = copy(away ? f->remote.version : NULL),
         .version_size = away ? f->remote.attr.size : 0,
-        .error = copy(f->error)};
+        .error = diagnosis_format(&f->diagnosis)};
 }
 
 /* Removes the recovery record from the disk. */

@@ -17,7 +17,8 @@ static void file_get_id(struct zc_staged *f, char id[RECORD_ID + 1])
 static bool file_uploads_soon(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    return !f->error && f->commit.due_ns && f->commit.due_ns <= zc_now_ns() + STAGE_GRACE_NS;
+    return !file_has_error(f) && f->commit.due_ns &&
+           f->commit.due_ns <= zc_now_ns() + STAGE_GRACE_NS;
 }
 
 static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_staged_info *i),
@@ -33,7 +34,8 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
         return -ENOMEM;
     }
     pthread_mutex_lock(&f->lock);
-    zc_autofree char *path = strdup(f->path), *error = strdup(f->error ? f->error : "");
+    zc_autofree char *path = strdup(f->path),
+                     *error = file_has_error(f) ? diagnosis_format(&f->diagnosis) : strdup("");
     struct zc_staged_info i = {.id = id,
                                .source = f->identity,
                                .credentials = f->credentials,
@@ -46,7 +48,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .writing = f->writers > 0,
                                .uploading = file_is_uploading(f) || file_uploads_soon(f),
                                .inherited = f->inherited,
-                               .superseded = fragment_is_superseded(f->error),
+                               .superseded = file_is_superseded_fragment(f),
                                .error = error};
     bool unsent = file_is_unsent(f);
     pthread_mutex_unlock(&f->lock);
@@ -97,8 +99,8 @@ static int retry_prepare(struct zc_staged *f)
         return 0;
     if (!f->source)
         return -ENXIO;
-    if (fragment_is_superseded(f->error))
-        free(zc_steal_ptr(&f->error));
+    if (file_is_superseded_fragment(f))
+        diagnosis_clear(&f->diagnosis);
     f->state = STAGED_LIVE;
     f->working = (struct staged_working){.phase = PHASE_WRITTEN};
     f->precondition.kind = PRECONDITION_REPLACE;

@@ -385,7 +385,7 @@ unsigned zc_stage_stop(struct zc_stage *s)
     for (size_t i = 0; i < all.n; i++) {
         file_record(all.at[i], false);
         pthread_mutex_lock(&all.at[i]->lock);
-        left += all.at[i]->record.exists && !fragment_is_superseded(all.at[i]->error);
+        left += all.at[i]->record.exists && !file_is_superseded_fragment(all.at[i]);
         pthread_mutex_unlock(&all.at[i]->lock);
     }
     return left;
@@ -447,7 +447,7 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
-        bool superseded = file_is_unsent(f) && fragment_is_superseded(f->error);
+        bool superseded = file_is_unsent(f) && file_is_superseded_fragment(f);
         bool unsent = file_is_unsent(f) && !superseded;
         zc_stat_count(&out->superseded, superseded);
         zc_stat_count(&out->superseded_bytes, superseded ? f->size : 0);

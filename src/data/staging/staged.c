@@ -102,7 +102,7 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .replaceable = file_is_replaceable(f),
                                   .deferred = f->order == ORDER_WAITING && f->state == STAGED_LIVE,
                                   .claims = f->precondition.kind == PRECONDITION_CREATE &&
-                                            file_is_confirmed(f) && !f->error,
+                                            file_is_confirmed(f) && !file_has_error(f),
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,
                                   .in_store = f->precondition.base.exists,
                                   .sent = f->remote.version[0] != '\0',

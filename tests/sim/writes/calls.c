@@ -2,7 +2,7 @@
 /* The system calls of the simulated job. Each waits for its result, and updates the model. */
 #include "job.h"
 
-#include "data/staging/commit/seal.h"
+#include "data/staging/policy/diagnosis.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -115,7 +115,7 @@ static void check_opened(void)
 
 static int is_not_quarantined(void *user, const struct zc_staged_info *info)
 {
-    return strncmp(info->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) != 0;
+    return !diagnosis_is_incomplete(diagnosis_kind_of(info->error));
 }
 
 /* Until its sealed start is uploaded, a damaged file keeps its name and its damage. The content

@@ -268,7 +268,7 @@ static bool commit_follows_save(const struct zc_staged *f)
 static void commit_note_idle(struct zc_staged *f)
 {
     bool retries = f->commit.kind || f->commit.due_ns || f->change.wanted > f->change.stored;
-    bool gave_up = f->state != STAGED_LIVE || (f->error && !retries);
+    bool gave_up = f->state != STAGED_LIVE || (file_has_error(f) && !retries);
     atomic_store(&f->overwrite.idle, !file_is_unsent(f) || (gave_up && !commit_follows_save(f)));
 }
 

@@ -27,7 +27,7 @@ static bool error_is_outage(int err)
 
 void outcome_restore(struct zc_staged *f)
 {
-    bool failed = f->error && file_has_seal(f) && f->change.failed >= f->seal.change;
+    bool failed = file_has_error(f) && file_has_seal(f) && f->change.failed >= f->seal.change;
     bool retries = f->commit.due_ns || f->change.wanted > f->change.stored;
     if (f->state != STAGED_LIVE || !failed || !retries)
         return;
@@ -69,7 +69,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->precondition.base.empty = attr->size == 0;
     f->log.conflict = false;
     if (!file_is_fragment(f))
-        free(zc_steal_ptr(&f->error));
+        diagnosis_clear(&f->diagnosis);
     zc_stat_count(&f->stage->stats.commits, 1);
     zc_stat_count(&f->stage->stats.commit_bytes, attr->size);
 }
@@ -93,13 +93,13 @@ bool outcome_is_rejection(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     int err = f->failures.last_err;
-    return f->error && err && !error_is_outage(err) && !file_found_store_full(f);
+    return file_has_error(f) && err && !error_is_outage(err) && !file_found_store_full(f);
 }
 
 bool outcome_may_fit(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (!f->error || !file_found_store_full(f) || f->state != STAGED_LIVE || !f->source ||
+    if (!file_has_error(f) || !file_found_store_full(f) || f->state != STAGED_LIVE || !f->source ||
         !file_has_seal(f) || file_is_uploading(f) || f->pause || order_waits(f->order) ||
         atomic_load(&f->stage->draining))
         return false;
@@ -136,7 +136,7 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
         f->step = STEP_REPEAT; /* to notify the waiters */
     upload_abandon(f);
     /* The retry of a superseded save is recalled, and ends with -ECANCELED even if it timed out. */
-    if (zc_error_is_retryable(err) || (ours && f->error))
+    if (zc_error_is_retryable(err) || (ours && file_has_error(f)))
         atomic_store(&f->source->uploads.outage_ns, zc_now_ns());
     if (ours || file_is_fragment(f))
         return;
@@ -144,8 +144,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     f->failures.last_err = err;
     f->failures.last_ns = zc_now_ns();
     f->failures.full_retry_ns = zc_now_ns() + ZC_MAX(FULL_RETRY_NS, FULL_RETRY_REST * spent_ns);
-    free(f->error);
-    f->error = strdup(why && why[0] ? why : strerror(-err));
+    const char *cause = why && why[0] ? why : strerror(-err);
+    diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, cause);
     /* Few applications repeat a failed close, and none repeats a successful one. */
     bool retries = file_has_seal(f) && error_is_outage(err);
     if (!file_is_confirmed(f))
@@ -159,7 +159,7 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
         return;
     zc_stat_count(&f->stage->stats.failed, 1);
     zc_warn("%s/%s: not written: %s; its bytes stay in %s/%s.data%s", f->source->be->url, f->path,
-            f->error ? f->error : "out of memory", f->stage->dir, f->id,
+            cause, f->stage->dir, f->id,
             upload_has_only_copy(f) ? " and, until the mount ends, in an unfinished upload" : "");
 }
 

@@ -30,7 +30,7 @@ static bool staged_is_event_log(const struct zc_staged *f)
 static bool staged_has_grace(const struct zc_staged *f)
 {
     return f->source && f->source->write_back && file_is_confirmed(f) && !file_is_uploading(f) &&
-           !f->overwrite.turn && !f->error && !atomic_load(&f->stage->draining);
+           !f->overwrite.turn && !file_has_error(f) && !atomic_load(&f->stage->draining);
 }
 
 /* Schedules the upload of a generation that a close has sealed. */

@@ -9,8 +9,6 @@
 #include "base/log.h"
 #include "data/staging/commit/commit.h"
 
-#include <string.h>
-
 void seal_working_copy(struct zc_staged *f)
 {
     f->seal.change = f->change.requested = f->change.last;
@@ -54,19 +52,19 @@ void fragment_quarantine(struct zc_staged *f)
     if (f->working.phase != PHASE_ABANDONED || !f->source || f->state != STAGED_LIVE ||
         file_has_seal(f))
         return;
-    const char *why = FRAGMENT_PREFIX "its writer was killed or has failed";
+    const char *why = "its writer was killed or has failed";
     const char *remedy = "";
     if (working_is_damaged(f))
-        why = FRAGMENT_PREFIX "a write to it failed";
+        why = "a write to it failed";
     else if (atomic_load(&f->stage->draining))
-        why = FRAGMENT_PREFIX "the mount was stopped while the file was being written";
+        why = "the mount was stopped while the file was being written";
     else if (f->working.from_scratch && !f->log.conflict)
         remedy = ", and --publish-unfinished uploads all such files";
-    free(f->error);
-    f->error = strdup(why);
+    diagnosis_set(&f->diagnosis, DIAGNOSIS_FRAGMENT, why);
     if (f->size > 0)
-        zc_warn("%s/%s is quarantined as %s; 'zcache staged' can upload or drop it (%s)%s",
-                f->source->be->url, f->path, why, f->id, remedy);
+        zc_warn(
+            "%s/%s is quarantined as incomplete: %s; 'zcache staged' can upload or drop it (%s)%s",
+            f->source->be->url, f->path, why, f->id, remedy);
     file_quarantine(f);
     commit_cancel_detached(f);
     if (!f->commit.kind)

@@ -7,9 +7,6 @@
 #include "data/staging/policy/publication.h"
 #include "data/staging/stage.h"
 
-/* The error message of a fragment starts with this text, in recovery records too. */
-#define FRAGMENT_PREFIX "incomplete: "
-
 /* The reason why the daemon owes the store a sealed generation that no call waits for. */
 enum seal_promise {
     PROMISE_NONE,

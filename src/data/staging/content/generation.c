@@ -157,7 +157,7 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     f->record.bounded = false;
     p->overwrite.kept = f->overwrite.kept;
     f->overwrite.kept = false;
-    p->error = zc_steal_ptr(&f->error);
+    diagnosis_move(&p->diagnosis, &f->diagnosis);
     f->space.reserved += n->reserved;
     p->space.reserved = ZC_MIN(f->space.reserved, fork_space(f, p->size));
     f->space.reserved -= p->space.reserved;
@@ -263,7 +263,8 @@ int modification_begin(struct zc_staged *f, struct modification *m)
     struct fork n = fork_plan(f, m);
     uint64_t size = f->size;
     bool covered = generation_covers(f, m->off);
-    bool affordable = m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || f->error);
+    bool affordable =
+        m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || file_has_error(f));
     bool forks = covered && fork_is_possible(f);
     m->compares = file_awaits_comparison(f);
     int r = file_is_quarantined(f) ? -ESTALE : 0;

@@ -169,7 +169,7 @@ static bool evict_prepare(struct zc_staged *f)
         upload_drop(f);
     }
     bool may_succeed =
-        !f->error || (f->commit.due_ns && zc_now_ns() - f->failures.last_ns > ZC_NS_PER_S);
+        !file_has_error(f) || (f->commit.due_ns && zc_now_ns() - f->failures.last_ns > ZC_NS_PER_S);
     if (file_has_seal(f) && may_succeed && f->change.wanted < f->seal.change) {
         commit_request(f);
         work = true;

@@ -124,7 +124,7 @@ static enum save_state save_state_of(const struct barrier *b, struct zc_staged *
     if (!file_is_confirmed(f) &&
         (!file_has_seal(f) || commit_is_periodic(f) || file_lacks_only_attributes(f)))
         return SAVE_NONE;
-    if (f->error && barrier_is_held_by_full_store(b, f))
+    if (file_has_error(f) && barrier_is_held_by_full_store(b, f))
         return file_is_confirmed(f) ? SAVE_CONFIRMED : SAVE_UNREPORTED;
     if (!file_is_confirmed(f)) {
         /* A caller that has missed the rejection does not learn of it by waiting for the retry. */

@@ -77,7 +77,7 @@ static int order_error(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     bool due = f->commit.due_ns && f->commit.due_ns <= zc_now_ns();
-    if (!f->error || due || file_is_uploading(f))
+    if (!file_has_error(f) || due || file_is_uploading(f))
         return 0;
     return f->failures.last_err ? f->failures.last_err : -EIO;
 }
@@ -192,7 +192,7 @@ static void order_apply(const struct order_file *file, const struct order_file *
                      f->time.dirty_ns == file->position && !f->pause;
     if (unchanged && !failed) {
         f->order = file->renamed ? ORDER_READY : ORDER_NONE;
-        if (f->error && file_has_seal(f) && f->fd >= 0)
+        if (file_has_error(f) && file_has_seal(f) && f->fd >= 0)
             commit_request(f);
     } else if (unchanged && !f->commit.kind && f->change.wanted > f->change.stored) {
         zc_error_set(&why, failed->err, "it must follow %.300s, which cannot be uploaded",
@@ -279,8 +279,8 @@ void order_enqueue(struct zc_staged *f, enum order_state state)
 void order_retry(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (f->state == STAGED_LIVE && file_is_confirmed(f) && f->error && !order_waits(f->order) &&
-        !file_is_uploading(f))
+    if (f->state == STAGED_LIVE && file_is_confirmed(f) && file_has_error(f) &&
+        !order_waits(f->order) && !file_is_uploading(f))
         f->commit.due_ns = zc_now_ns();
 }
 

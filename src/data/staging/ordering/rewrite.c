@@ -112,7 +112,8 @@ static void rewrite_retry_earlier(struct zc_stage *s, const struct zc_stage_sour
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, other, &s->files, link) {
         pthread_mutex_lock(&other->lock);
-        if (other->source == src && other->error && strncmp(other->path, path, parent_len) == 0 &&
+        if (other->source == src && file_has_error(other) &&
+            strncmp(other->path, path, parent_len) == 0 &&
             (strcmp(other->path, path) == 0 ? other->overwrite.kept
                                             : order_is_renamed(other->order)))
             order_retry(other);

@@ -2,8 +2,6 @@
 /* The input of the publication policy: the states of a file's working copy and sealed generation. */
 #include "data/staging/internal.h"
 
-#include <string.h>
-
 bool working_is_damaged(const struct zc_staged *f)
 {
     if (f->working.refused.from == f->working.refused.to)
@@ -71,8 +69,9 @@ bool file_is_fragment(const struct zc_staged *f)
 {
     if (f->state != STAGED_QUARANTINED)
         return false;
-    return f->error ? strncmp(f->error, FRAGMENT_PREFIX, strlen(FRAGMENT_PREFIX)) == 0
-                    : f->working.phase == PHASE_ABANDONED;
+    if (file_has_error(f))
+        return diagnosis_is_incomplete(f->diagnosis.kind);
+    return f->working.phase == PHASE_ABANDONED;
 }
 
 static enum generation_state generation_state_of(const struct zc_staged *f)

@@ -6,69 +6,48 @@
  *
  * An upload of this mount is evidence by itself. Any other change only triggers a comparison with
  * the store, which also runs at growing intervals and before an unmount.
- *
- * The verdict is a part of the file's error message, so recovery records and handovers keep it, and
- * every release can read them.
  */
 #include "base/text.h"
 #include "data/staging/internal.h"
 
 #include <string.h>
 
-#define SUPERSEDED_PREFIX FRAGMENT_PREFIX "superseded by "
 #define BY_SAVE "a later save"
-/* Notes in the error message of a fragment. */
-#define DIRECTORY_SEEN "; the store has its directory" /* an object store has shown the marker */
-#define DIRECTORY_RENAMED "; its directory was renamed"
 #define FRAGMENTS_WAIT_NS (3 * ZC_NS_PER_S) /* for the store's answers */
 #define FRAGMENTS_INTERVAL_MAX_NS (1800 * ZC_NS_PER_S)
-
-bool fragment_is_superseded(const char *error)
-{
-    return error && strncmp(error, SUPERSEDED_PREFIX, strlen(SUPERSEDED_PREFIX)) == 0;
-}
 
 bool fragment_is_current(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    return f->source && file_is_fragment(f) && file_is_unsent(f) &&
-           !fragment_is_superseded(f->error);
+    return f->source && file_is_fragment(f) && file_is_unsent(f) && !file_is_superseded_fragment(f);
 }
 
-/* Replaces the error message of a current fragment. Takes ownership of `error`, which may be NULL. */
-static void fragment_set_error(struct zc_staged *f, char *error)
+/* A quiesced stage's records may belong to the next daemon. */
+static bool fragment_may_change(const struct zc_staged *f)
 {
-    pthread_mutex_lock(&f->lock);
-    /* A quiesced stage's records may belong to the next daemon. */
-    bool changes = error && fragment_is_current(f) && !atomic_load(&f->stage->frozen);
-    if (changes) {
-        free(f->error);
-        f->error = zc_steal_ptr(&error);
-    }
-    pthread_mutex_unlock(&f->lock);
-    free(error);
-    if (changes)
-        file_record(f, false);
+    return fragment_is_current(f) && !atomic_load(&f->stage->frozen);
 }
 
 static void fragment_supersede(struct zc_staged *f, const char *cause)
 {
-    fragment_set_error(f, zc_text_format(SUPERSEDED_PREFIX "%s", cause));
+    pthread_mutex_lock(&f->lock);
+    bool changes = fragment_may_change(f);
+    if (changes)
+        diagnosis_set(&f->diagnosis, DIAGNOSIS_SUPERSEDED, cause);
+    pthread_mutex_unlock(&f->lock);
+    if (changes)
+        file_record(f, false);
 }
 
-static bool fragment_has_note(const struct zc_staged *f, const char *note)
-{
-    zc_assert_locked(&f->lock);
-    return f->error && strstr(f->error, note);
-}
-
-static void fragment_add_note(struct zc_staged *f, const char *note)
+static void fragment_note_directory(struct zc_staged *f, enum directory_fact fact)
 {
     pthread_mutex_lock(&f->lock);
-    const char *text = f->error ? f->error : FRAGMENT_PREFIX "its save was interrupted";
-    char *error = fragment_has_note(f, note) ? NULL : zc_text_format("%s%s", text, note);
+    bool changes = fragment_may_change(f) && !f->diagnosis.directory[fact];
+    if (changes)
+        diagnosis_note_directory(&f->diagnosis, fact);
     pthread_mutex_unlock(&f->lock);
-    fragment_set_error(f, error);
+    if (changes)
+        file_record(f, false);
 }
 
 /* Returns true if a later file at `saved` takes the place of the fragment at `path`. A file with
@@ -116,8 +95,8 @@ static bool comparison_begin(struct comparison *c, const struct zc_staged *f, in
                              .base = f->precondition.base,
                              .inherited = f->inherited,
                              .directory_seen = f->source->be->traits.directories ||
-                                               fragment_has_note(f, DIRECTORY_SEEN),
-                             .directory_renamed = fragment_has_note(f, DIRECTORY_RENAMED),
+                                               f->diagnosis.directory[DIRECTORY_SEEN],
+                             .directory_renamed = f->diagnosis.directory[DIRECTORY_RENAMED],
                              .directory_changed = atomic_load(&f->fragment.directory_changed),
                              .written_ns = f->time.written_ns,
                              .deadline_ns = deadline_ns};
@@ -245,7 +224,7 @@ static void fragment_check(struct zc_staged *f, const struct zc_stage_source *sr
     if (cause)
         fragment_supersede(f, cause);
     else if (c.marker_found)
-        fragment_add_note(f, DIRECTORY_SEEN);
+        fragment_note_directory(f, DIRECTORY_SEEN);
 }
 
 /* Keeps commands from offering the upload of an earlier mount's failed save, once the store has a
@@ -405,7 +384,7 @@ void zc_stage_note_rename(struct zc_stage *s, const struct zc_stage_source *src,
         bool below = f->source == src && fragment_is_current(f) && path_is_below(f->path, dir);
         pthread_mutex_unlock(&f->lock);
         if (below)
-            fragment_add_note(f, DIRECTORY_RENAMED);
+            fragment_note_directory(f, DIRECTORY_RENAMED);
     }
 }
 

@@ -22,8 +22,6 @@ struct staged_fragment {
 };
 
 void fragments_init(struct stage_fragments *all);
-/* Returns true if this error message, which may be NULL, is that of a superseded fragment. */
-bool fragment_is_superseded(const char *error);
 /* Returns true for a fragment of a mounted source that is not superseded. Under the lock. */
 bool fragment_is_current(const struct zc_staged *f);
 

@@ -78,6 +78,16 @@ static bool flag_state(struct zc_state *s, const char *name, bool set)
     return s->loads && set;
 }
 
+static void diagnosis_state(struct zc_state *s, struct zc_staged *f)
+{
+    zc_autofree char *message = diagnosis_format(&f->diagnosis);
+    if (!message && file_has_error(f))
+        zc_state_fail(s, -ENOMEM);
+    zc_state_text(s, "error", &message);
+    if (s->loads)
+        diagnosis_parse(&f->diagnosis, message);
+}
+
 static void precondition_state(struct zc_state *s, struct staged_precondition *p)
 {
     static const char *const kinds[] = {[PRECONDITION_REPLACE] = "replace",
@@ -358,8 +368,8 @@ static void failures_state(struct zc_state *s, struct zc_staged *f)
     struct staged_failures *failures = &f->failures;
     if (!zc_state_enter(s, "failures")) {
         /* An older release does not say. A failure that it does not retry is an old rejection. */
-        if (s->loads && f->error && f->change.failed >= f->seal.change && !f->commit.due_ns &&
-            f->change.wanted <= f->change.stored)
+        if (s->loads && file_has_error(f) && f->change.failed >= f->seal.change &&
+            !f->commit.due_ns && f->change.wanted <= f->change.stored)
             failures->rejection.change = f->seal.change;
         return;
     }
@@ -382,7 +392,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
         [STAGED_DROPPED] = "dropped", NULL};
     ZC_STATE_CHARS(s, "id", f->id);
     f->state = zc_state_choice(s, "state", f->state, states);
-    zc_state_text(s, "error", &f->error);
+    diagnosis_state(s, f);
     ZC_STATE(s, "inherited", f->inherited);
     if (flag_state(s, "confirmed", file_is_confirmed(f)))
         f->seal.promise = PROMISE_CONFIRMED;

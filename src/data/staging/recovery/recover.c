@@ -203,7 +203,7 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
         f->time.named_ns = r->since_ns;
     f->order = r->ordered ? ORDER_WAITING : ORDER_NONE;
     f->overwrite.kept = r->kept;
-    f->error = zc_steal_ptr(&r->error);
+    diagnosis_parse(&f->diagnosis, r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
     f->size = (uint64_t)st->st_size;
@@ -212,8 +212,7 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     /* Checked at once, because rewriting the record would hide that it predates the reboot. */
     if (r->safe && r->mark && recover_is_torn(f)) {
         f->seal.promise = PROMISE_NONE;
-        free(f->error);
-        f->error = strdup(TORN_MESSAGE);
+        diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
     }
     f->change.failed = f->change.last;
     if (r->fingerprint)
@@ -353,7 +352,7 @@ static enum verdict recover_decide(const struct zc_staged *f, const struct zc_st
     zc_assert_locked(&f->lock);
     struct publication_state state = publication_state_of(f);
     /* A legacy record names no credentials, so a failed upload may be another volume's. */
-    bool foreign = src->tenant_len && !f->credentials && f->error;
+    bool foreign = src->tenant_len && !f->credentials && file_has_error(f);
     /* Only a record without a mark can still be torn here. That format cannot say whether the data
      * was synced, which it always was with write-back. */
     bool torn = !src->write_back && recover_is_torn(f);
@@ -395,9 +394,9 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     }
     bool sends = verdict == VERDICT_PUBLISH;
     f->source = src;
-    /* With an error message, the file never counts as a fragment. */
-    if (file_is_confirmed(f) && !sends && !replaced && !f->error)
-        f->error = strdup(TORN_MESSAGE);
+    /* With this diagnosis, the file never counts as a fragment. */
+    if (file_is_confirmed(f) && !sends && !replaced && !file_has_error(f))
+        diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
     f->seal.promise = sends ? PROMISE_CONFIRMED : PROMISE_NONE;
     f->state = sends ? STAGED_LIVE : STAGED_QUARANTINED;
     if (order_may_follow(f))
@@ -479,7 +478,7 @@ static int recover_all(struct zc_stage *s, struct zc_stage_source *src, zc_stage
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
         pthread_mutex_lock(&f->lock);
-        superseded += fragment_is_superseded(f->error);
+        superseded += file_is_superseded_fragment(f);
         pthread_mutex_unlock(&f->lock);
         enum verdict verdict =
             recover_one(f, src, last && strcmp(f->path, last->path) == 0, enter, user);
