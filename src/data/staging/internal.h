@@ -49,6 +49,11 @@
 #include "base/lock.h"
 #include "base/wait.h"
 #include "base/worker.h"
+#include "data/staging/recovery/handover.h"
+#include "data/staging/policy/working.h"
+#include "data/staging/policy/temp_names.h"
+#include "data/staging/policy/series.h"
+#include "data/staging/commit/multipart.h"
 #include "data/staging/content/checksums.h"
 #include "data/staging/policy/creations.h"
 #include "data/staging/recovery/fragments.h"
@@ -289,10 +294,7 @@ struct zc_staged {
     char *identity;        /* of the source */
     char *credentials;     /* as in zc_stage_source, of the source that wrote the file */
     _Atomic unsigned pins; /* reads and writes in progress; no span is evicted while it is > 0 */
-    struct {
-        uint32_t generation; /* zc_stage.saves when the file was last saved */
-        uint32_t number;     /* the file's number in that handover */
-    } handover;
+    struct staged_handover handover;
     struct {
         struct zc_job promote, fault_in, disk_writeback;
     } jobs;
@@ -334,14 +336,6 @@ struct zc_staged {
     struct stage_upload *upload;     /* the current multipart upload; or NULL */
     struct zc_list waiters, pausers; /* struct stage_waiter: for a commit, and to pause the file */
 };
-
-/* Returns the path to which a file with a temporary name will probably be renamed, or a copy of any
- * other path. The caller frees it; NULL without memory. */
-char *stage_final_path(const char *path);
-/* Returns true for a temporary name from which the final name cannot be derived. */
-bool stage_is_nameless(const char *path);
-/* Returns the length of a path up to and including its last slash. */
-size_t stage_parent_len(const char *path);
 
 /* Life cycle of a staged file. */
 /* Waits at most `ns` for zc_stage.changed. The caller holds the stage's lock. */

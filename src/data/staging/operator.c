@@ -102,7 +102,7 @@ static int retry_prepare(struct zc_staged *f)
     if (file_is_superseded_fragment(f))
         diagnosis_clear(&f->diagnosis);
     f->state = STAGED_LIVE;
-    f->working = (struct staged_working){.phase = PHASE_WRITTEN};
+    working_accept(f);
     f->precondition.kind = PRECONDITION_REPLACE;
     f->precondition.base.known = false;
     return 1;

@@ -35,9 +35,8 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     precondition_set_base(f, cfg->replaces);
     f->precondition.base.empty = cfg->replaces_empty;
     f->precondition.truncated = f->precondition.base.exists;
-    f->log.evidence = LOG_TEXT;
-    f->working.phase = cfg->untouched ? PHASE_UNTOUCHED : PHASE_WRITTEN;
-    f->working.from_scratch = !cfg->replaces || !cfg->untouched;
+    log_restart(f);
+    working_init(f, cfg);
     zc_mark_new("", f->mark);
     f->writers = 1;
     zc_staged_ref(f);

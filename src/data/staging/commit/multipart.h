@@ -9,17 +9,9 @@
 #include "backend/backend.h"
 #include "base/buf.h"
 #include "base/list.h"
+#include "data/staging/hole.h"
 
 #define UPLOAD_QUIET_NS (2 * ZC_NS_PER_S) /* idle time after which a full part is uploaded early */
-
-/* The byte range [from, to) of a sparse file. It is empty if both offsets are equal. */
-struct stage_hole {
-    uint64_t from, to;
-};
-static inline bool hole_overlaps(struct stage_hole hole, uint64_t from, uint64_t to)
-{
-    return ZC_MAX(hole.from, from) < ZC_MIN(hole.to, to);
-}
 
 struct upload_part {
     char *text;         /* the store's ID for the part (its ETag); NULL: not uploaded */

@@ -67,7 +67,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     precondition_set_base(f, f->remote.version);
     f->precondition.fingerprint[0] = '\0';
     f->precondition.base.empty = attr->size == 0;
-    f->log.conflict = false;
+    log_set_conflict(f, false);
     if (!file_is_fragment(f))
         diagnosis_clear(&f->diagnosis);
     zc_stat_count(&f->stage->stats.commits, 1);
@@ -317,7 +317,7 @@ static void outcome_log_conflict(struct zc_staged *f)
     f->change.wanted = ZC_MAX(f->change.stored, f->change.requested);
     if (commit_is_periodic(f))
         seal_revoke(f);
-    f->log.conflict = true;
+    log_set_conflict(f, true);
     zc_warn("%s/%s: another client has written this file, so this mount uploads it only at fsync "
             "or close; give each machine its own log",
             f->source->be->url, f->path);

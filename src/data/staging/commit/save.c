@@ -54,8 +54,7 @@ static void staged_released(struct zc_staged *f)
     if (f->writers)
         return;
     seal_decide(f, EVENT_CLOSE);
-    if (f->working.phase != PHASE_ABANDONED) /* the failed writes have left no trace */
-        f->working.refused = (struct stage_hole){0};
+    working_note_release(f);
     if (f->state == STAGED_LIVE && file_has_seal(f) && f->change.failed < f->seal.change)
         staged_schedule_commit(f);
 }
@@ -216,8 +215,8 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
     if (how == ZC_COMMIT_CLOSE)
         f->remote.closed_ns = f->remote.idle_ns = zc_now_ns();
     int r = staged_seal(f, how == ZC_COMMIT_CLOSE ? EVENT_CLOSE : EVENT_SYNC);
-    /* The commit of an exclusive create only claims the name. The save is still to come. */
-    f->working.from_scratch |= how == ZC_COMMIT_NOW && f->size == 0;
+    if (how == ZC_COMMIT_NOW && f->size == 0)
+        working_note_claim(f);
     bool sealed = r == 0 && f->state == STAGED_LIVE && file_has_seal(f);
     if (sealed)
         r = f->source ? staged_commit_sealed(f, how, fn, user) : -ESTALE;
@@ -315,8 +314,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     /* The upload may replace any version that is older than the rename. */
     f->precondition.kind = PRECONDITION_REPLACE;
     f->seal.written_ns = f->time.written_ns = f->time.named_ns = zc_wall_ns();
-    if (f->working.phase == PHASE_UNTOUCHED)
-        f->working.phase = PHASE_WRITTEN;
+    working_touch(f);
     upload_abandon(f);
     return 0;
 }

@@ -14,7 +14,7 @@ void seal_working_copy(struct zc_staged *f)
     f->seal.change = f->change.requested = f->change.last;
     f->seal.size = f->size;
     f->seal.sealed_ns = zc_now_ns();
-    f->working.from_scratch = false;
+    working_note_seal(f);
     f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
 }
 
@@ -35,13 +35,13 @@ enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
     if (verdict == VERDICT_PUBLISH)
         seal_working_copy(f);
     else if (verdict == VERDICT_WAIT && (event == EVENT_SYNC || event == EVENT_CLOSE))
-        f->working.from_scratch = false; /* the last seal already has this content */
-    if (event == EVENT_TIMER)            /* see commit_is_periodic */
+        working_note_seal(f); /* the last seal already has this content */
+    if (event == EVENT_TIMER) /* see commit_is_periodic */
         f->change.requested = requested;
     else if (f->seal.change == f->change.last)
         f->change.requested = f->change.last;
     if (verdict == VERDICT_QUARANTINE) {
-        f->working.phase = PHASE_ABANDONED;
+        working_abandon(f);
         fragment_quarantine(f);
     }
     return verdict;

@@ -81,8 +81,7 @@ void fill_done(struct zc_staged *f, const struct zc_attr *attr)
     precondition_set_base(f, f->remote.version);
     f->precondition.kind = attr->size > 0 ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
     f->precondition.truncated = false;
-    if (f->working.phase == PHASE_UNTOUCHED)
-        f->working.phase = PHASE_WRITTEN;
+    working_touch(f);
     f->precondition.base.empty = attr->size == 0;
 }
 

@@ -104,10 +104,8 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     }
     file_changed(f);
     working_note_change(f, size, UINT64_MAX);
-    if (size == 0) {
-        f->log.evidence = LOG_TEXT;
-        f->log.end = 0;
-    }
+    if (size == 0)
+        log_restart(f);
     was = f->size;
     if (size > was)
         f->space.hole = space_hole_after(f, size, size);

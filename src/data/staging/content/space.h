@@ -3,7 +3,7 @@
 #ifndef ZC_STAGE_SPACE_H
 #define ZC_STAGE_SPACE_H
 
-#include "data/staging/commit/multipart.h"
+#include "data/staging/hole.h"
 #include "data/staging/stage.h"
 
 /* A file's share of the cache disk. */

@@ -35,11 +35,6 @@ struct stage_order {
     unsigned suspended;        /* zc_stage.lock covers it */
 };
 
-/* Hashes a path without the decimal and hexadecimal numbers in its last component. */
-uint64_t order_series(const char *path);
-/* Like order_series, but also ignores the numbers in directory names and a temporary suffix. */
-uint64_t order_pattern(const char *path);
-
 void order_init(struct stage_order *o);
 /* Returns true for a confirmed save that deferred renames may precede. Under the file's lock. */
 bool order_may_follow(const struct zc_staged *f);

@@ -81,6 +81,17 @@ static enum log_evidence log_evidence_after(const struct zc_staged *f, uint64_t 
     return log->evidence;
 }
 
+void log_restart(struct zc_staged *f)
+{
+    f->log.evidence = LOG_TEXT;
+    f->log.end = 0;
+}
+
+void log_set_conflict(struct zc_staged *f, bool conflict)
+{
+    f->log.conflict = conflict;
+}
+
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends)
 {
     if (appends) {

@@ -33,6 +33,10 @@ bool log_is_event_file(const char *path);
 bool log_is_journal(const char *path);
 /* Returns true if the staging file is not empty, and starts like text. Reads the cache disk. */
 bool log_is_text(int fd);
+/* Starts the search for evidence in a file that is empty. */
+void log_restart(struct zc_staged *f);
+/* Notes that a periodic commit has found another writer's version, or that a commit has succeeded. */
+void log_set_conflict(struct zc_staged *f, bool conflict);
 /* Examines the write that has just got the last change number, before the file's size is updated.
  * p: its bytes, or NULL if they are not known. appends: it was made with O_APPEND. */
 void log_note_write(struct zc_staged *f, uint64_t off, const void *p, size_t len, bool appends);

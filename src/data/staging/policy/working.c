@@ -43,6 +43,12 @@ bool zc_staged_is_unfilled(struct zc_staged *f)
     return unfilled;
 }
 
+void working_init(struct zc_staged *f, const struct zc_staged_config *cfg)
+{
+    f->working.phase = cfg->untouched ? PHASE_UNTOUCHED : PHASE_WRITTEN;
+    f->working.from_scratch = !cfg->replaces || !cfg->untouched;
+}
+
 void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end)
 {
     struct stage_hole *refused = &f->working.refused;
@@ -63,6 +69,38 @@ void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end)
         *refused = (struct stage_hole){0};
     f->working.phase = PHASE_WRITTEN;
     f->working.from_scratch |= off == 0 && end == UINT64_MAX;
+}
+
+void working_note_seal(struct zc_staged *f)
+{
+    f->working.from_scratch = false;
+}
+
+void working_note_claim(struct zc_staged *f)
+{
+    f->working.from_scratch = true;
+}
+
+void working_note_release(struct zc_staged *f)
+{
+    if (f->working.phase != PHASE_ABANDONED)
+        f->working.refused = (struct stage_hole){0};
+}
+
+void working_touch(struct zc_staged *f)
+{
+    if (f->working.phase == PHASE_UNTOUCHED)
+        f->working.phase = PHASE_WRITTEN;
+}
+
+void working_abandon(struct zc_staged *f)
+{
+    f->working.phase = PHASE_ABANDONED;
+}
+
+void working_accept(struct zc_staged *f)
+{
+    f->working = (struct staged_working){.phase = PHASE_WRITTEN};
 }
 
 bool file_is_fragment(const struct zc_staged *f)

@@ -70,24 +70,6 @@ int zc_stage_quiesce(struct zc_stage *s, int64_t until_ns)
 
 /* ------------------------------------------------------------------ one file */
 
-/* Saves or loads a flag that stands for one value of an enum. Returns true if a set flag was
- * loaded. */
-static bool flag_state(struct zc_state *s, const char *name, bool set)
-{
-    ZC_STATE(s, name, set);
-    return s->loads && set;
-}
-
-static void diagnosis_state(struct zc_state *s, struct zc_staged *f)
-{
-    zc_autofree char *message = diagnosis_format(&f->diagnosis);
-    if (!message && file_has_error(f))
-        zc_state_fail(s, -ENOMEM);
-    zc_state_text(s, "error", &message);
-    if (s->loads)
-        diagnosis_parse(&f->diagnosis, message);
-}
-
 static void precondition_state(struct zc_state *s, struct staged_precondition *p)
 {
     static const char *const kinds[] = {[PRECONDITION_REPLACE] = "replace",
@@ -161,9 +143,7 @@ static void change_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "failed", c->failed);
     ZC_STATE(s, "first_offset", c->first_offset);
     ZC_STATE(s, "prior_offset", c->prior_offset);
-    ZC_STATE(s, "appends_from", f->log.appends_from);
-    ZC_STATE(s, "appends_to", f->log.appends_to);
-    ZC_STATE(s, "appends_text", f->log.appends_text);
+    log_appends_state(s, f);
     ZC_STATE(s, "attributes", c->attributes);
     zc_state_leave(s);
 }
@@ -182,42 +162,9 @@ static void commit_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "fault_in_errno", c->fault_in_err);
     ZC_STATE(s, "restarts", c->restarts);
     ZC_STATE(s, "due_ns", c->due_ns);
-    ZC_STATE(s, "log_since_ns", f->log.since_ns);
+    log_timer_state(s, f);
     ZC_STATE(s, "early_parts_ns", f->transport.early_parts_ns);
     zc_state_leave(s);
-}
-
-static void log_state(struct zc_state *s, struct staged_log *log)
-{
-    static const char *const evidence[] = {[LOG_NONE] = "none",
-                                           [LOG_TEXT] = "text",
-                                           [LOG_GRADUAL] = "gradual",
-                                           [LOG_ESTABLISHED] = "established",
-                                           NULL};
-    if (!zc_state_enter(s, "log"))
-        return;
-    log->evidence = zc_state_choice(s, "evidence", log->evidence, evidence);
-    ZC_STATE(s, "end", log->end);
-    ZC_STATE(s, "first_write_ns", log->first_write_ns);
-    ZC_STATE(s, "conflict", log->conflict);
-    zc_state_leave(s);
-}
-
-/* Returns a zeroed array for the list `name` that is about to be loaded, and sets *n. */
-static void *list_alloc(struct zc_state *s, const char *name, size_t size, uint32_t *n)
-{
-    size_t count = zc_state_count(s, name);
-    void *array = count ? calloc(count, size) : NULL;
-    if (count && !array)
-        zc_state_fail(s, -ENOMEM);
-    *n = array ? (uint32_t)count : 0;
-    return array;
-}
-
-/* Opens the next record of a list, in either direction. */
-static bool list_item(struct zc_state *s, const char *name, size_t *at)
-{
-    return s->loads ? zc_state_next(s, name, at) : zc_state_enter(s, name);
 }
 
 static void upload_state(struct zc_state *s, struct stage_upload *up)
@@ -343,24 +290,8 @@ static void seal_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "commit_written_ns", f->commit.written_ns);
     ZC_STATE(s, "previous_change", f->overwrite.previous_change);
     ZC_STATE(s, "record_bounded", f->record.bounded);
-    ZC_STATE(s, "refused_from", f->working.refused.from);
-    ZC_STATE(s, "refused_to", f->working.refused.to);
-    if (flag_state(s, "untouched", f->working.phase == PHASE_UNTOUCHED))
-        f->working.phase = PHASE_UNTOUCHED;
-    if (flag_state(s, "abandoned", f->working.phase == PHASE_ABANDONED))
-        f->working.phase = PHASE_ABANDONED;
+    working_copy_state(s, f);
     zc_state_leave(s);
-}
-
-static void from_scratch_state(struct zc_state *s, struct zc_staged *f)
-{
-    /* An older release does not say. Such a file keeps no sealed or stored byte. */
-    if (s->loads && file_has_seal(f))
-        f->working.from_scratch = f->seal.size == 0;
-    else if (s->loads)
-        f->working.from_scratch =
-            f->precondition.truncated || (f->seal.size == 0 && f->remote.attr.size == 0);
-    ZC_STATE(s, "from_scratch", f->working.from_scratch);
 }
 
 static void failures_state(struct zc_state *s, struct zc_staged *f)
@@ -421,7 +352,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     remote_state(s, f);
     change_state(s, f);
     commit_state(s, f);
-    log_state(s, &f->log);
+    log_state(s, f);
     spans_state(s, &f->spans);
     (s->loads ? uploads_load : uploads_save)(s, f);
     seal_state(s, f);

@@ -178,14 +178,15 @@ static void recover_seal(struct zc_staged *f, const struct stage_record *r)
     f->record.safe = r->safe;
     f->record.bounded = r->bounded;
     f->record.finished = r->finished && r->sealed == f->size && !recover_is_torn(f);
-    f->working.phase = r->safe ? PHASE_WRITTEN : PHASE_ABANDONED;
-    if (!r->safe)
+    if (!r->safe) {
+        working_abandon(f);
         return;
+    }
     seal_working_copy(f);
     if (r->bounded && r->sealed < f->size) {
         f->seal.size = r->sealed;
         f->change.last++;
-        f->working.phase = PHASE_ABANDONED;
+        working_abandon(f);
     }
 }
 

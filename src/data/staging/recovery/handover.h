@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The handover state of a staged file. Each directory saves and loads its own parts in its state.c,
+ * and handover.c calls these functions in the order of the format. That format is older than the
+ * parts, so some of its records have fields of several parts.
+ */
+#ifndef ZC_STAGE_HANDOVER_H
+#define ZC_STAGE_HANDOVER_H
+
+#include "data/staging/stage.h"
+
+/* The place of a file in the last handover. */
+struct staged_handover {
+    uint32_t generation; /* zc_stage.saves when the file was last saved */
+    uint32_t number;     /* the file's number in that handover */
+};
+
+/* fields.c */
+/* Saves or loads a flag that stands for one value of an enum. Returns true if a set flag was
+ * loaded. */
+bool flag_state(struct zc_state *s, const char *name, bool set);
+/* Returns a zeroed array for the list `name` that is about to be loaded, and sets *n. */
+void *list_alloc(struct zc_state *s, const char *name, size_t size, uint32_t *n);
+/* Opens the next record of a list, in either direction. */
+bool list_item(struct zc_state *s, const char *name, size_t *at);
+
+/* policy/state.c */
+void diagnosis_state(struct zc_state *s, struct zc_staged *f);
+void log_state(struct zc_state *s, struct zc_staged *f);
+void log_appends_state(struct zc_state *s, struct zc_staged *f);
+void log_timer_state(struct zc_state *s, struct zc_staged *f);
+void working_copy_state(struct zc_state *s, struct zc_staged *f);
+/* Call it after seal_state. */
+void from_scratch_state(struct zc_state *s, struct zc_staged *f);
+
+#endif
