@@ -49,6 +49,7 @@
 #include "base/lock.h"
 #include "base/wait.h"
 #include "base/worker.h"
+#include "data/staging/recovery/recorder.h"
 #include "data/staging/recovery/handover.h"
 #include "data/staging/policy/working.h"
 #include "data/staging/policy/temp_names.h"
@@ -80,13 +81,6 @@
 #define STAGE_RETRY_NS (60 * ZC_NS_PER_S)     /* pause of early parts after one has failed */
 #define STAGE_UPLOADED_IDS ((size_t)16384)    /* capacity of zc_stage.uploaded */
 #define CONTENT_POLL_US 50                    /* while readers and a fork wait for each other */
-
-/* A directory rename that is recorded on disk, so that the next mount can resume it. */
-struct stage_move {
-    struct zc_list link;
-    char id[RECORD_ID + 1];
-    struct stage_record r;
-};
 
 struct zc_stage {
     struct zc_stage_config cfg;
@@ -165,21 +159,6 @@ enum stage_step {
     STEP_IDLE,
     STEP_RUNNING,
     STEP_REPEAT /* running, and the file has changed since, so that thread must look again */
-};
-
-/* The state of a file's recovery record. The file's lock covers the members, except those that `lock`
- * covers. */
-struct staged_record {
-    pthread_mutex_t
-        lock;      /* held while the record is written; covers `synced` and `synced_change` */
-    bool exists;   /* the record is on disk, or is being written */
-    bool outdated; /* the record must be rewritten or removed */
-    bool synced;   /* the record and the data are durable across a power failure */
-    uint64_t synced_change; /* the last sealed change that is known to be durable */
-    bool safe;              /* the record on disk may say that the file is confirmed */
-    bool bounded;           /* the record has the sealed size, because the file may be longer */
-    bool finished;          /* the record on disk may say so (stage_record.finished) */
-    int64_t written_ns;     /* for an inherited file: when the record was written */
 };
 
 /* Each write or truncation of a file gets the next change number. */
@@ -359,12 +338,6 @@ void file_enlist(struct zc_staged *f);
 void file_note_position(const struct zc_staged *f);
 /* Removes a promoted or discarded file from zc_stage.files, and drops the list's reference. */
 void file_delist(struct zc_staged *f);
-/* Writes the file's current state to its recovery record, or removes the record if nothing is
- * unsent. With `sync`, the caller has synced the data, and the record is durable on return.
- * Returns 0 or negative errno. */
-int file_record(struct zc_staged *f, bool sync);
-/* Returns true if the recovery record is to say `finished` (record.h). Under the lock. */
-bool file_is_finished(const struct zc_staged *f);
 /* Drops a reference to a turn, which may be NULL. */
 void turn_unref(struct stage_turn *turn);
 /* Keep and release a previous save and its descriptor. Both accept NULL. */
@@ -531,19 +504,9 @@ int range_check_writable(struct zc_staged *f, uint64_t off);
 bool disk_writeback_is_due(struct zc_staged *f);
 void disk_writeback_start(struct zc_staged *f);
 
-/* Crash recovery. */
-/* Loads the recovery records in the staging directory. */
-int recover_scan(struct zc_stage *s);
-void recover_free(struct zc_stage *s);
-
 /* Returns true if the store has all of the file's bytes, and its last writer has closed it or is
  * probably closing it. Under the lock. */
 bool file_is_closing(const struct zc_staged *f);
-
-/* Finds the store's file that the upload of a quarantined file would replace. Blocks for at most a
- * few seconds. Returns 0, -ENOENT if there is none or the file is not quarantined, or another
- * negative errno. */
-int file_find_target(struct zc_staged *f, struct zc_attr *stored);
 
 /* Opens remote.object, if the file is promoted and needs it. */
 void promote_keep_version(struct zc_staged *f);

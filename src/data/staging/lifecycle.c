@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life cycle of struct zc_staged: allocation, reference counting, and its recovery record. */
-#include "base/log.h"
+/* The life cycle of struct zc_staged: allocation, reference counting, and the list of files. */
 #include "base/thread.h"
 #include "data/staging/internal.h"
 
@@ -63,7 +62,7 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->name.since_ns = f->seal.covered_ns = zc_now_ns();
     zc_list_init(&f->link);
     zc_list_init(&f->invalid_link);
-    zc_list_init(&f->fragment.link);
+    fragment_init(&f->fragment);
     zc_list_init(&f->waiters);
     zc_list_init(&f->pausers);
     zc_list_init(&f->transport.requests);
@@ -190,7 +189,7 @@ void file_delist(struct zc_staged *f)
         stage_note_uploaded(s, f->id);
     zc_list_del(&f->link);
     zc_list_del(&f->invalid_link);
-    zc_list_del(&f->fragment.link);
+    fragment_unwatch(&f->fragment);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     zc_staged_unref(f);
@@ -236,7 +235,7 @@ bool stage_is_thread(const struct zc_stage *s)
     return pthread_equal(pthread_self(), s->worker.thread);
 }
 
-/* ------------------------------------------------------------------ state and recovery record */
+/* ------------------------------------------------------------------ state */
 
 void file_changed(struct zc_staged *f)
 {
@@ -286,136 +285,4 @@ bool span_is_unmodified(const struct zc_staged *f, uint32_t span)
     return sp->at[span].where == SPAN_STORE ||
            (sp->at[span].where == SPAN_RESIDENT && sp->at[span].changed <= f->change.stored &&
             end <= f->remote.attr.size);
-}
-
-static char *copy(const char *s)
-{
-    return s ? strdup(s) : NULL;
-}
-
-/* Returns the multipart upload that the next mount must abort if this daemon crashes, or NULL. */
-static const struct stage_upload *file_upload(const struct zc_staged *f)
-{
-    if (f->upload && f->upload->id)
-        return f->upload;
-    zc_list_each (const struct stage_upload, up, &f->transport.abandoned_uploads, link) {
-        if (up->id)
-            return up;
-    }
-    return NULL;
-}
-
-bool file_is_finished(const struct zc_staged *f)
-{
-    zc_assert_locked(&f->lock);
-    if (f->writers || f->rename.old_path)
-        return false;
-    if (f->inherited)
-        return f->record.finished;
-    return f->state == STAGED_LIVE && file_has_error(f) && file_has_seal(f) &&
-           f->seal.change == f->change.last && f->working.phase != PHASE_ABANDONED;
-}
-
-/* Builds the recovery record for the file's current state. publishes: the next mount is to upload
- * the file. */
-static struct stage_record file_state(const struct zc_staged *f, bool publishes)
-{
-    zc_assert_locked(&f->lock);
-    const struct stage_upload *up = file_upload(f);
-    bool away = f->spans.nonresident > 0;
-    /* A rename may replace a target that the mount has not seen, but its recovery after a crash
-     * must not. So an unknown base version is recorded as "no file". */
-    const char *base = f->rename.old_path ? "" : NULL;
-    if (f->precondition.base.known)
-        base = f->precondition.base.version;
-    return (struct stage_record){
-        .source = copy(f->identity),
-        .credentials = copy(f->credentials),
-        .path = copy(f->path),
-        .set = f->set,
-        .exclusive = f->precondition.kind == PRECONDITION_CREATE,
-        .changes = f->precondition.kind == PRECONDITION_MODIFY,
-        .safe = publishes,
-        .bounded = publishes && f->record.bounded,
-        .finished = !publishes && file_is_finished(f),
-        .sealed = publishes ? f->seal.size : f->size,
-        .ordered = order_is_renamed(f->order),
-        .kept = f->overwrite.kept,
-        .mark = copy(f->mark),
-        .base = copy(base),
-        .fingerprint = copy(f->precondition.fingerprint[0] ? f->precondition.fingerprint : NULL),
-        .since_ns = f->time.dirty_ns,
-        .upload = copy(up ? up->id : NULL),
-        .upload_path = copy(up ? up->path : NULL),
-        .away = away ? spans_text(&f->spans) : NULL,
-        .span = away ? f->spans.size : 0,
-        .version = copy(away ? f->remote.version : NULL),
-        .version_size = away ? f->remote.attr.size : 0,
-        .error = diagnosis_format(&f->diagnosis)};
-}
-
-/* Removes the recovery record from the disk. */
-static void file_remove_record(struct zc_staged *f)
-{
-    zc_assert_locked(&f->record.lock);
-    struct zc_stage *s = f->stage;
-    int r = stagedir_remove(s->dirfd, f->id, "rec");
-    if (r < 0)
-        zc_warn("%s/%s.rec cannot be removed: %s", s->dir, f->id, strerror(-r));
-    if (!f->record.synced)
-        return;
-    f->record.synced = false;
-    stage_run(s, &s->sync);
-}
-
-/* Makes a generation durable that was sealed without an fsync, as by a log's timer, and returns
- * true on success. */
-static bool file_sync_seal(struct zc_staged *f, uint64_t change)
-{
-    zc_assert_locked(&f->record.lock);
-    if (change > f->record.synced_change && f->fd >= 0 && fsync(f->fd) < 0)
-        return false;
-    f->record.synced_change = change;
-    return true;
-}
-
-int file_record(struct zc_staged *f, bool sync)
-{
-    struct stage_record r = {0};
-    int e = 0;
-    pthread_mutex_lock(&f->record.lock);
-    pthread_mutex_lock(&f->lock);
-    bool had = f->record.exists;
-    enum verdict verdict = file_is_unsent(f) ? file_verdict(f, EVENT_CRASH) : VERDICT_DISCARD;
-    uint64_t sealed = f->seal.change;
-    /* An empty file needs a record only if it was confirmed. */
-    bool has = f->record.exists =
-        verdict != VERDICT_DISCARD && (f->size > 0 || file_is_confirmed(f));
-    if (has)
-        r = file_state(f, verdict == VERDICT_PUBLISH);
-    f->record.safe |= r.safe;
-    f->record.finished |= r.finished;
-    pthread_mutex_unlock(&f->lock);
-    if (has) {
-        if (sync)
-            f->record.synced_change = sealed;
-        f->record.synced = sync || f->record.synced;
-        r.synced = f->record.synced && (!(r.safe || r.finished) || file_sync_seal(f, sealed));
-        e = r.source && r.path && r.mark && !r.credentials == !f->credentials &&
-                    !r.version == !r.away
-                ? stagedir_write_record(f->stage->dirfd, f->id, &r, f->record.synced)
-                : -ENOMEM;
-    } else if (had) {
-        file_remove_record(f);
-    }
-    if (e < 0)
-        zc_warn("%s/%s.rec cannot be written: %s; a crash would lose what was written to %s",
-                f->stage->dir, f->id, strerror(-e), r.path ? r.path : "a file");
-    pthread_mutex_lock(&f->lock);
-    f->record.safe = e < 0 ? f->record.safe : r.safe;
-    f->record.finished &= e < 0 || r.finished;
-    pthread_mutex_unlock(&f->lock);
-    pthread_mutex_unlock(&f->record.lock);
-    stage_record_free(&r);
-    return e;
 }

@@ -46,6 +46,7 @@ stage_lib = static_library('zc_stage',
   'recovery/handover.c',
   'recovery/legacy_format.c',
   'recovery/record.c',
+  'recovery/recorder.c',
   'recovery/recover.c',
   'recovery/stagedir.c',
   include_directories: inc, dependencies: [base_dep])

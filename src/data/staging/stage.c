@@ -2,6 +2,7 @@
 /* The stage of a mount: start and shutdown, periodic work and statistics. */
 #include "base/log.h"
 #include "base/thread.h"
+#include "data/staging/recovery/recover.h"
 #include "data/staging/commit/commit.h"
 
 #include <errno.h>
@@ -308,7 +309,7 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
         leave_give_up(f);
     if (unsent) {
         f->pending.unname = f->inherited = true;
-        f->record.written_ns = zc_wall_ns();
+        record_note_left_behind(f);
         f->commit.due_ns = 0;
         f->failures.last_err = 0; /* ends the retries in a full store */
         upload_drop(f);

@@ -106,7 +106,8 @@ static void commit_done(struct zc_req *req, int err)
     else
         outcome_take(f, r, err);
     /* After a failed ABORT the record keeps the upload ID, so that the next mount can abort it. */
-    f->record.outdated |= req->op != ZC_OP_PART && (req->op != ZC_OP_ABORT || err == 0);
+    if (req->op != ZC_OP_PART && (req->op != ZC_OP_ABORT || err == 0))
+        record_mark_outdated(f);
     pthread_mutex_unlock(&f->lock);
     commit_submit(f, &todo);
     commit_step(f);
@@ -568,8 +569,7 @@ void commit_step(struct zc_staged *f)
             f->step = STEP_REPEAT;
         else
             turn_leave(f);
-        todo.record = todo.record || f->record.outdated;
-        f->record.outdated = false;
+        todo.record |= record_take_outdated(f);
         pthread_mutex_unlock(&f->lock);
         commit_do(f, &todo);
         pthread_mutex_lock(&f->lock);

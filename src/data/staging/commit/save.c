@@ -74,7 +74,8 @@ void zc_staged_close(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     bool last = --f->writers == 0;
     staged_released(f);
-    f->record.outdated |= f->record.exists && file_is_finished(f);
+    if (file_is_finished(f))
+        record_refresh(f);
     pthread_mutex_unlock(&f->lock);
     if (!last)
         return;
@@ -132,7 +133,8 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
     if (before != PROMISE_CONFIRMED && !f->overwrite.previous && order_may_follow(f))
         order_enqueue(f, ORDER_FOLLOWING);
     file_note_position(f);
-    f->record.bounded = f->record.bounded && how == ZC_COMMIT_SYNC;
+    if (how != ZC_COMMIT_SYNC) /* after an fsync, the file usually continues to grow */
+        record_unbound(f);
     f->time.reported_ns = f->time.mtime_ns;
     pthread_mutex_unlock(&f->lock);
     int r = sync && fsync(f->fd) < 0 ? -errno : 0;
@@ -276,10 +278,11 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
         r = staged_add_waiter(
             f, (struct stage_waiter){.paused = true, .caller = caller, .fn = fn, .user = user});
     if (r > 0) {
-        if (to)
+        if (to) {
             precondition_rename_begin(f, zc_steal_ptr(&path), to);
+            record_refresh(f);
+        }
         f->pause = PAUSE_COMMITTING;
-        f->record.outdated |= to && f->record.exists;
     }
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->content.lock);
@@ -308,7 +311,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
     if (precondition_rename_end(f, r)) {
         f->order = order;
         f->time.dirty_ns = position;
-        f->record.outdated = true;
+        record_mark_outdated(f);
         return r;
     }
     /* The upload may replace any version that is older than the rename. */

@@ -40,10 +40,9 @@ static int fault_in_span(struct zc_staged *f, uint32_t i)
         r = fill_now(f, o, i * size, (i + 1) * size);
         zc_object_close_background(o);
     }
-    /* A durable record may call the span resident only after another fsync of the data. */
     pthread_mutex_lock(&f->record.lock);
-    f->record.synced_change = 0;
     pthread_mutex_lock(&f->lock);
+    record_note_fault_in(f);
     if (r == 0) {
         spans_move(&f->spans, i, SPAN_RESIDENT);
         f->space.reserved += size;

@@ -122,9 +122,6 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->change.requested = commit_is_periodic(f) ? 0 : f->seal.change;
     p->commit.due_ns = f->commit.due_ns;
     p->space.hole = hole_before(f->space.hole, p->size);
-    p->record.exists = p->record.safe = f->record.exists;
-    p->record.synced = f->record.synced;
-    p->record.outdated = f->record.outdated;
     p->overwrite.superseded = true;
     p->overwrite.turns_seen = f->overwrite.turns_seen;
     return p;
@@ -147,14 +144,12 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     if (n->reversed) {
         p->fd = n->fd;
         memcpy(p->id, n->id, sizeof(p->id));
-        p->record.exists = p->record.outdated = true; /* see fork_copy_record */
     } else {
         p->fd = f->fd;
         f->fd = n->fd;
         memcpy(f->id, n->id, sizeof(f->id));
-        f->record.exists = f->record.safe = f->record.synced = false;
     }
-    f->record.bounded = false;
+    record_fork(f, p, n->reversed);
     p->overwrite.kept = f->overwrite.kept;
     f->overwrite.kept = false;
     diagnosis_move(&p->diagnosis, &f->diagnosis);
@@ -236,26 +231,6 @@ static bool generation_covers(const struct zc_staged *f, uint64_t off)
            (off < f->seal.size || file_awaits_comparison(f));
 }
 
-/* Updates the recovery record if the next mount would take the modified file for confirmed, or a
- * command would take it for finished. */
-static int generation_update_record(struct zc_staged *f)
-{
-    pthread_mutex_lock(&f->lock);
-    bool bounds = (file_is_confirmed(f) || file_has_seal(f)) && !f->record.bounded;
-    bool outdated = f->record.safe || f->record.finished;
-    if (f->seal.promise != PROMISE_NONE && file_verdict(f, EVENT_CRASH) == VERDICT_PUBLISH)
-        outdated = bounds;
-    f->record.bounded |= bounds;
-    pthread_mutex_unlock(&f->lock);
-    int r = outdated ? file_record(f, false) : 0;
-    if (r < 0 && bounds) {
-        pthread_mutex_lock(&f->lock);
-        f->record.bounded = false;
-        pthread_mutex_unlock(&f->lock);
-    }
-    return r;
-}
-
 int modification_begin(struct zc_staged *f, struct modification *m)
 {
     pthread_mutex_lock(&f->content.lock);
@@ -276,7 +251,7 @@ int modification_begin(struct zc_staged *f, struct modification *m)
     else if (covered)
         r = forks && fork_file(f, &n) ? 0 : -EAGAIN;
     if (r == 0 && (!covered || n.reversed))
-        r = generation_update_record(f);
+        r = record_prepare_modification(f);
     if (forks || m->truncates)
         f->content.fenced = false;
     if (r == 0 && !m->truncates && !f->content.fenced)

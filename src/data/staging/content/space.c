@@ -191,7 +191,7 @@ static bool evict_cancel(struct zc_staged *f, uint32_t from, uint32_t to)
     bool cancels = f->record.safe;
     for (uint32_t i = from; cancels && i < to; i++)
         spans_move(&f->spans, i, SPAN_RESIDENT);
-    f->record.outdated = true;
+    record_mark_outdated(f);
     pthread_mutex_unlock(&f->lock);
     return cancels;
 }

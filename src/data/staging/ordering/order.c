@@ -198,7 +198,7 @@ static void order_apply(const struct order_file *file, const struct order_file *
         zc_error_set(&why, failed->err, "it must follow %.300s, which cannot be uploaded",
                      failed->path);
         outcome_failed(f, failed->err, why.text);
-        f->record.outdated = true;
+        record_mark_outdated(f);
     }
     pthread_mutex_unlock(&f->lock);
     commit_step(f);

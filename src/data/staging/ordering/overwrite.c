@@ -87,7 +87,7 @@ void turn_update_base(struct zc_staged *f)
     f->precondition.base.request_change = 0;
     if (f->precondition.kind == PRECONDITION_CREATE && f->precondition.base.exists)
         f->precondition.kind = PRECONDITION_REPLACE; /* an earlier save has created the file */
-    f->record.outdated = f->record.outdated || f->record.exists;
+    record_refresh(f);
 }
 
 bool turn_take(struct zc_staged *f)

@@ -21,6 +21,16 @@ struct staged_fragment {
     _Atomic bool directory_changed; /* zc_stage_note_change has named one of its directories */
 };
 
+static inline void fragment_init(struct staged_fragment *fragment)
+{
+    zc_list_init(&fragment->link);
+}
+/* Stops watching a file. The caller holds the stage's lock. */
+static inline void fragment_unwatch(struct staged_fragment *fragment)
+{
+    zc_list_del(&fragment->link);
+}
+
 void fragments_init(struct stage_fragments *all);
 /* Returns true for a fragment of a mounted source that is not superseded. Under the lock. */
 bool fragment_is_current(const struct zc_staged *f);
@@ -33,5 +43,9 @@ void fragments_note_upload(struct zc_staged *uploaded);
 /* Compares the fragments and inherited failed saves of a source, or of all if it is NULL, with the
  * store. Blocks for at most a few seconds. */
 void fragments_check_now(struct zc_stage *s, const struct zc_stage_source *src);
+/* Finds the store's file that the upload of a quarantined file would replace. Blocks for at most a
+ * few seconds. Returns 0, -ENOENT if there is none or the file is not quarantined, or another
+ * negative errno. */
+int file_find_target(struct zc_staged *f, struct zc_attr *stored);
 
 #endif

@@ -8,6 +8,7 @@
  */
 #include "base/log.h"
 #include "data/staging/internal.h"
+#include "data/staging/recovery/recover.h"
 #include "data/staging/ordering/rewrite.h"
 
 #include <errno.h>
@@ -17,6 +18,13 @@
 #include <sys/stat.h>
 
 #define TORN_MESSAGE "a power failure may have damaged it"
+
+/* A directory rename that is recorded on disk, so that the next mount can resume it. */
+struct stage_move {
+    struct zc_list link;
+    char id[RECORD_ID + 1];
+    struct stage_record r;
+};
 
 int zc_staged_open_data(struct zc_staged *f)
 {
