@@ -239,7 +239,6 @@ struct staged_remote {
 struct staged_time {
     int64_t mtime_ns;    /* the modification time, which applications can set */
     int64_t written_ns;  /* the time of the last write, whatever applications have set */
-    int64_t dirty_ns;    /* the time of the oldest change that the store does not have */
     int64_t uploaded_ns; /* see zc_staged_status */
     int64_t named_ns;    /* for zc_req.named_ns; 0 once the store has the name */
     int64_t reported_ns; /* the mtime that stat has shown since a close; 0: the store's time */
@@ -285,7 +284,6 @@ struct zc_staged {
     enum stage_state state;
     enum stage_pause pause;
     enum stage_step step;
-    enum order_state order;
     bool inherited;   /* an earlier mount left this file behind */
     bool passthrough; /* the kernel may serve reads directly from the staging file */
     unsigned writers;
@@ -304,6 +302,7 @@ struct zc_staged {
     struct staged_remote remote;
     struct staged_record record;
     struct staged_rename rename;
+    struct staged_order order;
     struct staged_overwrite overwrite;
     struct staged_space space;
     struct staged_time time;
@@ -334,12 +333,8 @@ int stage_directory(struct zc_stage *s);
  * ownership of fd on success. Returns NULL without memory. */
 struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char *path, int fd);
 void file_enlist(struct zc_staged *f);
-/* Makes later deferred renames follow this file, even if the clock is set back. Under the lock. */
-void file_note_position(const struct zc_staged *f);
 /* Removes a promoted or discarded file from zc_stage.files, and drops the list's reference. */
 void file_delist(struct zc_staged *f);
-/* Drops a reference to a turn, which may be NULL. */
-void turn_unref(struct stage_turn *turn);
 /* Keep and release a previous save and its descriptor. Both accept NULL. */
 struct zc_staged *file_borrow(struct zc_staged *f);
 void file_return(struct zc_staged *f);

@@ -57,9 +57,10 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->path = strdup(path);
     f->change.last = 1;
     f->change.first_offset = f->change.prior_offset = UINT64_MAX;
-    f->time.mtime_ns = f->time.written_ns = f->time.dirty_ns = zc_wall_ns();
+    f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
     f->time.named_ns = ZC_NAMED_UNKNOWN;
-    f->name.since_ns = f->seal.covered_ns = zc_now_ns();
+    f->name.since_ns = zc_now_ns();
+    position_init(f);
     zc_list_init(&f->link);
     zc_list_init(&f->invalid_link);
     fragment_init(&f->fragment);
@@ -81,12 +82,6 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
 void zc_staged_ref(struct zc_staged *f)
 {
     atomic_fetch_add(&f->refs, 1);
-}
-
-void turn_unref(struct stage_turn *turn)
-{
-    if (turn && atomic_fetch_sub(&turn->files, 1) == 1)
-        free(turn);
 }
 
 void zc_staged_unref(struct zc_staged *f)
@@ -152,19 +147,10 @@ struct zc_staged *zc_staged_named(struct zc_staged_name *name)
     return zc_container_of(name, struct zc_staged, name);
 }
 
-void file_note_position(const struct zc_staged *f)
-{
-    _Atomic int64_t *latest = &f->stage->order.latest_ns;
-    int64_t seen = atomic_load(latest);
-    while (seen < f->time.dirty_ns &&
-           !atomic_compare_exchange_weak(latest, &seen, f->time.dirty_ns))
-        continue;
-}
-
 void file_enlist(struct zc_staged *f)
 {
     struct zc_stage *s = f->stage;
-    file_note_position(f);
+    position_publish(f);
     pthread_mutex_lock(&s->lock);
     /* Posted for every file, because posting fails whenever the worker thread cannot be started. */
     zc_worker_post(&s->worker, &s->tick, zc_now_ns() + STAGE_TICK_NS);
@@ -243,7 +229,7 @@ void file_changed(struct zc_staged *f)
     f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
     f->time.reported_ns = f->remote.idle_ns = 0;
     if (f->change.stored == f->change.last)
-        f->time.dirty_ns = f->time.mtime_ns;
+        position_note_change(f, f->time.mtime_ns);
     f->change.last++;
     f->change.attributes = 0;
 }

@@ -44,7 +44,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .size = f->size,
                                .sent = f->upload ? upload_sent(f->upload) : 0,
                                .nonresident = spans_nonresident_bytes(&f->spans),
-                               .since_ns = f->time.dirty_ns,
+                               .since_ns = f->order.dirty_ns,
                                .writing = f->writers > 0,
                                .uploading = file_is_uploading(f) || file_uploads_soon(f),
                                .inherited = f->inherited,

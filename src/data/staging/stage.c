@@ -66,7 +66,7 @@ static void stage_scan(struct zc_stage *s)
             f->upload || f->overwrite.turn || f->pending.unname || !zc_list_empty(&f->pausers);
         bool record = !f->record.exists && file_is_unsent(f) && f->size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
-        ordered = ordered || order_waits(f->order);
+        ordered = ordered || order_waits(f->order.state);
         bool fragment = fragment_is_current(f);
         pthread_mutex_unlock(&f->lock);
         if (fragment)

@@ -99,7 +99,8 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .saved = file_is_saved(f),
                                   .local = staged_is_local(f),
                                   .replaceable = file_is_replaceable(f),
-                                  .deferred = f->order == ORDER_WAITING && f->state == STAGED_LIVE,
+                                  .deferred =
+                                      f->order.state == ORDER_WAITING && f->state == STAGED_LIVE,
                                   .claims = f->precondition.kind == PRECONDITION_CREATE &&
                                             file_is_confirmed(f) && !file_has_error(f),
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,

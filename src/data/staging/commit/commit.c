@@ -260,19 +260,6 @@ static void commit_finish(struct zc_staged *f, struct todo *todo)
     f->upload->finishing = true;
 }
 
-/* Returns true if an earlier save of the path is still to be stored. */
-static bool commit_follows_save(const struct zc_staged *f)
-{
-    return f->overwrite.previous && !atomic_load(&f->overwrite.previous->overwrite.idle);
-}
-
-static void commit_note_idle(struct zc_staged *f)
-{
-    bool retries = f->commit.kind || f->commit.due_ns || f->change.wanted > f->change.stored;
-    bool gave_up = f->state != STAGED_LIVE || (file_has_error(f) && !retries);
-    atomic_store(&f->overwrite.idle, !file_is_unsent(f) || (gave_up && !commit_follows_save(f)));
-}
-
 /* Returns the number of the next part to upload, or -1. */
 static int64_t commit_next(const struct zc_staged *f, bool *missing)
 {
@@ -285,7 +272,7 @@ static int64_t commit_next(const struct zc_staged *f, bool *missing)
      * down. */
     early = early && !f->transport.no_multipart &&
             (f->space.pressure || !(f->source->write_back || commit_appends(f, f->size)));
-    if (f->source->be->traits.shared_parts && commit_follows_save(f)) /* it would discard them */
+    if (f->source->be->traits.shared_parts && overwrite_follows_save(f)) /* it would discard them */
         early = false;
     /* The upload must not get parts that the commit of a pending seal would leave out. */
     uint64_t size = file_has_seal(f) ? f->seal.size : f->size;
@@ -440,21 +427,20 @@ static void commit_release_previous(struct zc_staged *f, struct todo *todo)
         todo->released = zc_steal_ptr(&f->commit.detached);
         upload_drop(f); /* its parts are those of the detached generation */
     }
-    if (f->change.stored > 0 && f->change.stored >= f->overwrite.previous_change)
-        todo->obsolete = zc_steal_ptr(&f->overwrite.previous);
+    todo->obsolete = overwrite_take_obsolete(f);
 }
 
 /* Returns true if the order of uploads lets a commit begin. The vfs waits for earlier saves before
  * it pauses a file, since it may pause those too. A comparison only reads, and writers wait for it. */
 static bool commit_is_in_order(const struct zc_staged *f)
 {
-    return !order_waits(f->order) || f->pause || file_awaits_comparison(f);
+    return !order_waits(f->order.state) || f->pause || file_awaits_comparison(f);
 }
 
 static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     fragment_quarantine(f);
-    commit_note_idle(f);
+    overwrite_update_idle(f);
     todo->unname = f->pending.unname && !f->pause;
     f->pending.unname = f->pending.unname && !todo->unname;
     commit_refuse_if_leaving(f);
@@ -508,7 +494,7 @@ static void commit_unname(struct zc_staged *f)
     bool empty = (f->size == 0 && !resumes) || !file_is_unsent(f);
     bool sealed = file_has_seal(f);
     bool fragment = !empty && fragment_is_current(f);
-    f->overwrite.superseded = false;
+    overwrite_note_unnamed(f);
     pthread_mutex_unlock(&f->lock);
     if (fragment) /* before its directory can be removed */
         fragments_watch(f);

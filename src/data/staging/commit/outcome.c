@@ -50,14 +50,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->transport.no_part_copy = f->transport.no_multipart = f->space.pressure = false;
     f->precondition.base.outcome = OUTCOME_KNOWN;
     f->precondition.truncated = f->commit.detached && f->precondition.truncated;
-    if (changes == f->commit.change) {
-        f->seal.covered_ns = f->commit.begun_ns;
-        f->time.dirty_ns = ZC_MAX(f->time.dirty_ns, f->commit.written_ns);
-    }
-    /* A rewrite during the upload may have moved the file behind later renames. */
-    if (f->order != ORDER_FOLLOWING || !file_is_unsent(f))
-        f->order = ORDER_NONE;
-    f->overwrite.kept = f->overwrite.kept && file_has_seal(f);
+    position_note_stored(f, changes);
     f->precondition.kind =
         f->precondition.kind == PRECONDITION_CREATE ? PRECONDITION_REPLACE : f->precondition.kind;
     if (!file_is_confirmed(f) || !file_has_seal(f))
@@ -100,7 +93,7 @@ bool outcome_may_fit(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     if (!file_has_error(f) || !file_found_store_full(f) || f->state != STAGED_LIVE || !f->source ||
-        !file_has_seal(f) || file_is_uploading(f) || f->pause || order_waits(f->order) ||
+        !file_has_seal(f) || file_is_uploading(f) || f->pause || order_waits(f->order.state) ||
         atomic_load(&f->stage->draining))
         return false;
     /* Other machines delete files too, and some stores update their usage only periodically. */

@@ -12,7 +12,7 @@
 static enum zc_keep request_keep(const struct zc_staged *f)
 {
     /* A renamed file is unrelated to the file that it replaces. */
-    if (!f->precondition.base.exists || order_is_renamed(f->order))
+    if (!f->precondition.base.exists || order_is_renamed(f->order.state))
         return ZC_KEEP_NONE;
     bool modifies = f->precondition.kind == PRECONDITION_MODIFY && f->overwrite.superseded;
     return modifies || (f->change.stored > 0 && f->remote.attr.size > 0) ? ZC_KEEP_BYTES

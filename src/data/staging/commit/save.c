@@ -132,7 +132,7 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
     f->seal.promise = PROMISE_CONFIRMED;
     if (before != PROMISE_CONFIRMED && !f->overwrite.previous && order_may_follow(f))
         order_enqueue(f, ORDER_FOLLOWING);
-    file_note_position(f);
+    position_publish(f);
     if (how != ZC_COMMIT_SYNC) /* after an fsync, the file usually continues to grow */
         record_unbound(f);
     f->time.reported_ns = f->time.mtime_ns;
@@ -300,8 +300,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
 {
     zc_assert_locked(&f->content.lock);
     zc_assert_locked(&f->lock);
-    enum order_state order = f->order;
-    int64_t position = f->time.dirty_ns;
+    const struct staged_order order = f->order;
     precondition_rename_begin(f, take_path, &(struct zc_staged_to){.version = ""});
     precondition_set_base(f, replaces);
     order_enqueue(f, ORDER_WAITING);
@@ -309,8 +308,7 @@ static int staged_confirm_rename(struct zc_staged *f, char *take_path, const cha
         replacement_inherit(replacement, f);
     int r = staged_confirm(f, ZC_COMMIT_CLOSE);
     if (precondition_rename_end(f, r)) {
-        f->order = order;
-        f->time.dirty_ns = position;
+        position_revert(f, &order);
         record_mark_outdated(f);
         return r;
     }

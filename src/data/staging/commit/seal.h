@@ -18,8 +18,7 @@ struct staged_seal {
     uint64_t change, size;
     int64_t written_ns; /* time of its last write, since the epoch; 0: the file was untouched */
     enum seal_promise promise;
-    int64_t sealed_ns;  /* the zc_now_ns() of the last seal or rename; 0: before a handover */
-    int64_t covered_ns; /* the store has all saves that were confirmed before this zc_now_ns() */
+    int64_t sealed_ns; /* the zc_now_ns() of the last seal or rename; 0: before a handover */
 };
 
 /* Sealing. All functions are called under the lock. */

@@ -97,9 +97,7 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     if (!p)
         return NULL;
     p->credentials = f->credentials ? strdup(f->credentials) : NULL;
-    p->overwrite.turn = turn_join(f, NULL);
-    f->overwrite.superseded = false;
-    if (!p->overwrite.turn || !p->credentials != !f->credentials) {
+    if (!overwrite_prepare_fork(f, p) || !p->credentials != !f->credentials) {
         zc_staged_unref(p);
         return NULL;
     }
@@ -114,7 +112,6 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->failures.rejection = f->failures.rejection;
     p->failures.group = f->failures.group;
     p->time = f->time;
-    p->order = f->order;
     p->precondition = f->precondition;
     p->change.last = f->seal.change;
     p->change.first_offset = 0; /* it need not extend a version that a reconciliation finds */
@@ -122,8 +119,6 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->change.requested = commit_is_periodic(f) ? 0 : f->seal.change;
     p->commit.due_ns = f->commit.due_ns;
     p->space.hole = hole_before(f->space.hole, p->size);
-    p->overwrite.superseded = true;
-    p->overwrite.turns_seen = f->overwrite.turns_seen;
     return p;
 }
 
@@ -150,17 +145,12 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
         memcpy(f->id, n->id, sizeof(f->id));
     }
     record_fork(f, p, n->reversed);
-    p->overwrite.kept = f->overwrite.kept;
-    f->overwrite.kept = false;
     diagnosis_move(&p->diagnosis, &f->diagnosis);
     f->space.reserved += n->reserved;
     p->space.reserved = ZC_MIN(f->space.reserved, fork_space(f, p->size));
     f->space.reserved -= p->space.reserved;
 
-    p->overwrite.previous = zc_steal_ptr(&f->overwrite.previous);
-    zc_staged_ref(p);
-    f->overwrite.previous = p;
-    f->overwrite.previous_change = f->seal.change;
+    overwrite_fork(f, p);
     if (f->commit.kind)
         fork_retain(&f->commit.detached, p);
     zc_list_each (struct stage_request, r, &f->transport.requests, link)
@@ -171,8 +161,6 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     file_changed(f);
     f->change.first_offset = 0;
     spans_wrote(&f->spans, 0, UINT64_MAX, f->change.last);
-    /* barrier.c relies on a previous save preceding its successor. */
-    zc_list_insert(f->link.prev, &p->link);
 }
 
 /* Switches to the filled staging file. Returns false if the file's state has changed meanwhile. */

@@ -233,14 +233,14 @@ bool zc_staged_request_attributes(struct zc_staged *f)
         (!file_is_unsent(f) || file_lacks_only_attributes(f) || f->change.wanted == f->change.last);
     if (uploads) {
         if (!file_is_unsent(f))
-            f->time.dirty_ns = zc_wall_ns();
+            position_note_change(f, zc_wall_ns());
         f->change.last++;
         f->change.attributes++;
         f->set.mtime_set = true; /* chmod must not change the stored mtime */
         f->set.mtime_ns = f->time.mtime_ns;
     }
     /* Deferred renames are meant for many small files, so their attributes get no extra sync. */
-    bool scheduled = f->source->defer_renames && !order_is_renamed(f->order) &&
+    bool scheduled = f->source->defer_renames && !order_is_renamed(f->order.state) &&
                      file_is_confirmed(f) && f->seal.change == f->change.last && f->commit.due_ns;
     /* An empty file that is open elsewhere is usually about to be written. */
     bool commits =

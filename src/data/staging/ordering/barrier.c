@@ -149,7 +149,7 @@ static bool change_names(const struct zc_stage_change *c, const char *path)
 static bool barrier_follows(const struct barrier *b, struct zc_staged *f)
 {
     const struct zc_stage_change *c = &b->change;
-    if (f->source != b->source || f->state != STAGED_LIVE || f->seal.covered_ns > b->since_ns)
+    if (f->source != b->source || f->state != STAGED_LIVE || f->order.covered_ns > b->since_ns)
         return false;
     if (change_names(c, f->path))
         return false;
@@ -219,7 +219,7 @@ static enum obstacle barrier_check(const struct barrier *b)
     zc_list_each (struct zc_staged, f, &b->stage->files, link) {
         pthread_mutex_lock(&f->lock);
         enum obstacle obstacle = barrier_check_file(b, f);
-        ordered = ordered || (obstacle != OBSTACLE_NONE && order_waits(f->order));
+        ordered = ordered || (obstacle != OBSTACLE_NONE && order_waits(f->order.state));
         pthread_mutex_unlock(&f->lock);
         worst = ZC_MAX(worst, obstacle);
         /* Many deletions may be deferred, so each watches only the oldest save. */
@@ -278,7 +278,7 @@ void zc_staged_pass_on_barriers(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     const struct zc_stage_source *source = f->source;
     bool awaited = file_is_confirmed(f) || f->overwrite.previous;
-    int64_t covered_ns = f->seal.covered_ns;
+    int64_t covered_ns = f->order.covered_ns;
     pthread_mutex_unlock(&f->lock);
     if (!awaited)
         return;
@@ -286,7 +286,7 @@ void zc_staged_pass_on_barriers(struct zc_staged *f)
     zc_list_each (struct zc_staged, other, &s->files, link) {
         pthread_mutex_lock(&other->lock);
         if (other->source == source && file_is_confirmed(other))
-            other->seal.covered_ns = ZC_MIN(other->seal.covered_ns, covered_ns);
+            other->order.covered_ns = ZC_MIN(other->order.covered_ns, covered_ns);
         pthread_mutex_unlock(&other->lock);
     }
     pthread_mutex_unlock(&s->lock);

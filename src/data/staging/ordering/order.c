@@ -8,7 +8,7 @@
  * That alone would upload the chunks of an array one by one. So files of one series, which are in
  * one directory and whose names differ only in numbers, do not wait for each other.
  *
- * A file's position is its time.dirty_ns, which a deferred rename sets, and which recovery records
+ * A file's position is its order.dirty_ns, which a deferred rename sets, and which recovery records
  * and the handover state contain. Files wait only for earlier positions, so they cannot deadlock.
  * One pass decides for all files, because a search for each would take quadratic time.
  */
@@ -87,7 +87,7 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
 {
     zc_assert_locked(&f->lock);
     /* A file that was renamed during the snapshot may depend on saves that the snapshot lacks. */
-    bool waits = order_waits(f->order) && f->time.dirty_ns <= latest_ns;
+    bool waits = order_waits(f->order.state) && f->order.dirty_ns <= latest_ns;
     if (f->state != STAGED_LIVE || !f->source || file_is_leaving(f) ||
         !(waits || file_is_confirmed(f)))
         return true;
@@ -97,10 +97,10 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
     zc_staged_ref(f);
     pass->files[pass->count++] = (struct order_file){.f = f,
                                                      .path = path,
-                                                     .position = f->time.dirty_ns,
+                                                     .position = f->order.dirty_ns,
                                                      .source = (uintptr_t)f->source,
                                                      .waits = waits,
-                                                     .renamed = order_is_renamed(f->order),
+                                                     .renamed = order_is_renamed(f->order.state),
                                                      .kept = f->overwrite.kept,
                                                      .blocks = file_is_confirmed(f),
                                                      .err = order_error(f)};
@@ -188,10 +188,10 @@ static void order_apply(const struct order_file *file, const struct order_file *
     struct zc_staged *f = file->f;
     struct zc_error why;
     pthread_mutex_lock(&f->lock);
-    bool unchanged = f->state == STAGED_LIVE && f->source && order_waits(f->order) &&
-                     f->time.dirty_ns == file->position && !f->pause;
+    bool unchanged = f->state == STAGED_LIVE && f->source && order_waits(f->order.state) &&
+                     f->order.dirty_ns == file->position && !f->pause;
     if (unchanged && !failed) {
-        f->order = file->renamed ? ORDER_READY : ORDER_NONE;
+        f->order.state = file->renamed ? ORDER_READY : ORDER_NONE;
         if (file_has_error(f) && file_has_seal(f) && f->fd >= 0)
             commit_request(f);
     } else if (unchanged && !f->commit.kind && f->change.wanted > f->change.stored) {
@@ -260,27 +260,11 @@ void order_init(struct stage_order *o)
     o->job.run = order_run;
 }
 
-bool order_may_follow(const struct zc_staged *f)
-{
-    return f->source && f->source->defer_renames && f->order == ORDER_NONE &&
-           file_is_confirmed(f) && !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path);
-}
-
-void order_enqueue(struct zc_staged *f, enum order_state state)
-{
-    zc_assert_locked(&f->lock);
-    int64_t latest_ns = atomic_load(&f->stage->order.latest_ns);
-    f->order = state;
-    /* A damaged recovery record can contain any time. */
-    f->time.dirty_ns = ZC_MAX(zc_wall_ns(), latest_ns + (latest_ns < INT64_MAX));
-    file_note_position(f);
-}
-
 void order_retry(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     if (f->state == STAGED_LIVE && file_is_confirmed(f) && file_has_error(f) &&
-        !order_waits(f->order) && !file_is_uploading(f))
+        !order_waits(f->order.state) && !file_is_uploading(f))
         f->commit.due_ns = zc_now_ns();
 }
 

@@ -45,9 +45,8 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     if (follows) /* an append would have no fingerprint, which f needs after a crash */
         previous->change.first_offset = 0;
     const struct zc_set set = previous->set;
-    int64_t covered_ns = previous->seal.covered_ns, dirty_ns = previous->time.dirty_ns;
     int64_t named_ns = previous->time.named_ns;
-    enum order_state order = previous->order;
+    const struct staged_order order = previous->order;
     const struct stage_base base = previous->precondition.base;
     char fingerprint[sizeof(f->precondition.fingerprint)];
     strcpy(fingerprint, previous->precondition.fingerprint);
@@ -58,8 +57,6 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     pthread_mutex_lock(&f->lock);
     f->overwrite.previous = previous;
     f->overwrite.turn = turn;
-    f->seal.covered_ns = covered_ns;
-    f->time.dirty_ns = dirty_ns;
     f->time.named_ns = named_ns;
     f->order = order;
     f->set = set;
@@ -122,10 +119,63 @@ void turn_leave(struct zc_staged *f)
     atomic_store(&turn->owner, NULL);
 }
 
+/* ------------------------------------------------------------------ the chain of saves */
+
 struct zc_staged *overwrite_detach_previous(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
     struct zc_staged *previous = zc_steal_ptr(&f->overwrite.previous);
     pthread_mutex_unlock(&f->lock);
     return previous;
+}
+
+bool overwrite_follows_save(const struct zc_staged *f)
+{
+    return f->overwrite.previous && !atomic_load(&f->overwrite.previous->overwrite.idle);
+}
+
+void overwrite_update_idle(struct zc_staged *f)
+{
+    bool retries = f->commit.kind || f->commit.due_ns || f->change.wanted > f->change.stored;
+    bool gave_up = f->state != STAGED_LIVE || (file_has_error(f) && !retries);
+    atomic_store(&f->overwrite.idle, !file_is_unsent(f) || (gave_up && !overwrite_follows_save(f)));
+}
+
+struct zc_staged *overwrite_take_obsolete(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    bool obsolete = f->change.stored > 0 && f->change.stored >= f->overwrite.previous_change;
+    return obsolete ? zc_steal_ptr(&f->overwrite.previous) : NULL;
+}
+
+void overwrite_note_unnamed(struct zc_staged *f)
+{
+    f->overwrite.superseded = false;
+}
+
+/* ------------------------------------------------------------------ forks */
+
+bool overwrite_prepare_fork(struct zc_staged *f, struct zc_staged *p)
+{
+    zc_assert_locked(&f->lock);
+    p->overwrite.turn = turn_join(f, NULL);
+    f->overwrite.superseded = false;
+    return p->overwrite.turn != NULL;
+}
+
+void overwrite_fork(struct zc_staged *f, struct zc_staged *p)
+{
+    zc_assert_locked(&f->stage->lock);
+    zc_assert_locked(&f->lock);
+    p->order = f->order;
+    p->overwrite.superseded = true;
+    p->overwrite.turns_seen = f->overwrite.turns_seen;
+    p->overwrite.kept = f->overwrite.kept;
+    f->overwrite.kept = false;
+    p->overwrite.previous = f->overwrite.previous;
+    zc_staged_ref(p);
+    f->overwrite.previous = p;
+    f->overwrite.previous_change = f->seal.change;
+    /* barrier.c relies on a previous save preceding its successor. */
+    zc_list_insert(f->link.prev, &p->link);
 }

@@ -33,6 +33,13 @@ struct staged_overwrite {
     uint64_t turns_seen;     /* stage_turn.ended when this file last updated its base version */
 };
 
+/* Drops a reference to a turn, which may be NULL. */
+static inline void turn_unref(struct stage_turn *turn)
+{
+    if (turn && atomic_fetch_sub(&turn->files, 1) == 1)
+        free(turn);
+}
+
 /* Returns the turn that `previous` shares with its next save, with a new reference. The caller
  * holds the lock of `previous`. f: the next save, if it may have a commit in progress; otherwise
  * NULL. */
@@ -49,5 +56,21 @@ void turn_leave(struct zc_staged *f);
 bool turn_is_unresolved(const struct zc_staged *f);
 /* Detaches the previous save from f, and returns it with f's reference; or NULL. */
 struct zc_staged *overwrite_detach_previous(struct zc_staged *f);
+
+/* The remaining functions are called under the lock. */
+/* Returns true if an earlier save of the path is still to be stored. */
+bool overwrite_follows_save(const struct zc_staged *f);
+/* Tells the next save whether this one, or an earlier one, will still write the path. */
+void overwrite_update_idle(struct zc_staged *f);
+/* Like overwrite_detach_previous, but only if an upload of f has made the previous save obsolete. */
+struct zc_staged *overwrite_take_obsolete(struct zc_staged *f);
+/* Notes that the file has lost its name, and with it its next save. */
+void overwrite_note_unnamed(struct zc_staged *f);
+/* Lets p, which is to become the previous save of a fork, take turns with f. Returns false without
+ * memory. */
+bool overwrite_prepare_fork(struct zc_staged *f, struct zc_staged *p);
+/* Makes p the previous save of f, at f's position, and adds it to the stage, whose lock the caller
+ * holds too. */
+void overwrite_fork(struct zc_staged *f, struct zc_staged *p);
 
 #endif

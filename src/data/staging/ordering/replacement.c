@@ -20,7 +20,7 @@ static bool replacement_overtakes(const struct zc_staged *other, const char *pat
 {
     zc_assert_locked(&other->lock);
     /* An upload can advance the position of `other` up to the time of its last write. */
-    return ZC_MAX(other->time.dirty_ns, other->seal.written_ns) >= position &&
+    return ZC_MAX(other->order.dirty_ns, other->seal.written_ns) >= position &&
            strncmp(other->path, path, stage_parent_len(path)) == 0 &&
            !zc_staged_is_temporary(other->path) && !log_is_event_file(other->path) &&
            order_series(other->path) != order_series(path);
@@ -65,8 +65,8 @@ int replacement_begin(struct replacement *r, struct zc_staged *f, const char *pa
     pthread_mutex_lock(&target->lock);
     r->turn = file_is_replaceable(target) ? turn_join(target, NULL) : NULL;
     r->precondition = target->precondition;
-    r->position = target->time.dirty_ns;
-    r->covered_ns = target->seal.covered_ns;
+    r->position = target->order.dirty_ns;
+    r->covered_ns = target->order.covered_ns;
     pthread_mutex_unlock(&target->lock);
     int err = r->turn ? replacement_decide(r, f, path) : -EAGAIN;
     if (err == 0 && r->keeps)
@@ -86,8 +86,8 @@ void replacement_inherit(const struct replacement *r, struct zc_staged *f)
     zc_mark_new(r->target->mark, f->mark);
     if (r->keeps)
         return;
-    f->time.dirty_ns = r->position;
-    f->seal.covered_ns = ZC_MIN(f->seal.covered_ns, r->covered_ns);
+    f->order.dirty_ns = r->position;
+    f->order.covered_ns = ZC_MIN(f->order.covered_ns, r->covered_ns);
 }
 
 void replacement_end(const struct replacement *r, struct zc_staged *f, int err)

@@ -56,10 +56,10 @@ static bool rewrite_would_overtake(struct zc_stage *s, const struct zc_stage_sou
     zc_list_each (struct zc_staged, other, &s->files, link) {
         pthread_mutex_lock(&other->lock);
         if (other->source == src && other->state == STAGED_LIVE && file_is_confirmed(other) &&
-            other->time.dirty_ns >= position && strncmp(other->path, path, parent_len) == 0) {
+            other->order.dirty_ns >= position && strncmp(other->path, path, parent_len) == 0) {
             if (strcmp(other->path, path) == 0)
                 overtakes = other->overwrite.kept;
-            else if (order_is_renamed(other->order) && !zc_staged_is_temporary(other->path))
+            else if (order_is_renamed(other->order.state) && !zc_staged_is_temporary(other->path))
                 overtakes = order_series(other->path) != order_series(path);
         }
         pthread_mutex_unlock(&other->lock);
@@ -75,7 +75,7 @@ bool rewrite_follows_rename(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     const struct zc_stage_source *src = f->source;
     /* The state alone does not tell, because every save has it until the next pass of order.c. */
-    zc_autofree char *path = f->order == ORDER_FOLLOWING ? strdup(f->path) : NULL;
+    zc_autofree char *path = f->order.state == ORDER_FOLLOWING ? strdup(f->path) : NULL;
     pthread_mutex_unlock(&f->lock);
     return path && rewrite_would_overtake(f->stage, src, path, INT64_MIN);
 }
@@ -115,7 +115,7 @@ static void rewrite_retry_earlier(struct zc_stage *s, const struct zc_stage_sour
         if (other->source == src && file_has_error(other) &&
             strncmp(other->path, path, parent_len) == 0 &&
             (strcmp(other->path, path) == 0 ? other->overwrite.kept
-                                            : order_is_renamed(other->order)))
+                                            : order_is_renamed(other->order.state)))
             order_retry(other);
         pthread_mutex_unlock(&other->lock);
     }
@@ -131,7 +131,7 @@ void rewrite_choose_position(struct zc_staged *f)
                      f->overwrite.previous && file_is_unsent(f) && !file_is_confirmed(f) &&
                      !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path);
     zc_autofree char *path = rewritten ? strdup(f->path) : NULL;
-    int64_t position = order_waits(f->order) ? f->time.dirty_ns : INT64_MIN;
+    int64_t position = order_waits(f->order.state) ? f->order.dirty_ns : INT64_MIN;
     bool in_place = !f->working.from_scratch;
     pthread_mutex_unlock(&f->lock);
     if (!rewritten)
@@ -141,7 +141,7 @@ void rewrite_choose_position(struct zc_staged *f)
         rewrite_keep_previous(f);
         pthread_mutex_lock(&f->lock);
         order_enqueue(f, ORDER_FOLLOWING);
-        f->seal.covered_ns = zc_now_ns(); /* earlier barriers wait only for the kept save */
+        f->order.covered_ns = zc_now_ns(); /* earlier barriers wait only for the kept save */
         pthread_mutex_unlock(&f->lock);
     }
     if (path)
@@ -186,8 +186,8 @@ bool rewrite_relink(struct zc_staged *f, struct zc_staged *previous)
     if (turn) {
         zc_staged_ref(previous);
         f->overwrite.previous = previous;
-        if (!order_waits(f->order))
-            f->order = ORDER_FOLLOWING;
+        if (!order_waits(f->order.state))
+            f->order.state = ORDER_FOLLOWING;
     }
     pthread_mutex_unlock(&f->lock);
     if (!turn)

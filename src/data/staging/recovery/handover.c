@@ -288,7 +288,7 @@ static void seal_state(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "written_ns", f->seal.written_ns);
     ZC_STATE(s, "sealed_ns", f->seal.sealed_ns);
     ZC_STATE(s, "commit_written_ns", f->commit.written_ns);
-    ZC_STATE(s, "previous_change", f->overwrite.previous_change);
+    overwrite_state(s, f);
     ZC_STATE(s, "record_bounded", f->record.bounded);
     working_copy_state(s, f);
     zc_state_leave(s);
@@ -342,7 +342,7 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "space_pressure", f->space.pressure);
     ZC_STATE(s, "mtime_ns", f->time.mtime_ns);
     ZC_STATE(s, "written_ns", f->time.written_ns);
-    ZC_STATE(s, "dirty_ns", f->time.dirty_ns);
+    position_state(s, f);
     ZC_STATE(s, "named_ns", f->time.named_ns);
     ZC_STATE(s, "reported_ns", f->time.reported_ns);
     ZC_STATE(s, "run_start", f->run.start);
@@ -369,11 +369,7 @@ static void file_register(struct zc_stage *s, struct zc_staged *f)
     f->checksums.lost = f->size > 0;
     if (f->space.reserved && zc_cache_reserve_external(s->cfg.cache, f->space.reserved) < 0)
         f->space.reserved = 0;
-    if (f->record.exists && !f->change.stored && stagedir_has(s->dirfd, f->id, "ord"))
-        f->order = ORDER_WAITING;
-    else if (order_may_follow(f))
-        f->order = ORDER_FOLLOWING;
-    f->overwrite.kept = f->record.exists && stagedir_has(s->dirfd, f->id, "kept");
+    order_restore(f);
     outcome_restore(f);
     fault_in_init(f);
     promote_keep_version(f);
@@ -500,10 +496,11 @@ static void files_save(struct zc_stage *s, struct zc_state *st)
         zc_state_leave(st);
     }
     for (size_t i = 0; i < all.n; i++) {
-        if (!all.at[i]->overwrite.previous || !zc_state_enter(st, "overwrite"))
+        struct zc_staged *previous = all.at[i]->overwrite.previous;
+        if (!previous || !zc_state_enter(st, "overwrite"))
             continue;
         zc_staged_state(s, st, "file", &all.at[i]);
-        zc_staged_state(s, st, "previous", &all.at[i]->overwrite.previous);
+        zc_staged_state(s, st, "previous", &previous);
         zc_state_leave(st);
     }
 }
@@ -513,18 +510,13 @@ static void files_load(struct zc_stage *s, struct zc_state *st)
     for (size_t at = 0; zc_state_next(st, "file", &at); zc_state_leave(st))
         file_load(s, st);
     for (size_t at = 0; zc_state_next(st, "overwrite", &at); zc_state_leave(st)) {
-        struct zc_staged *f = NULL;
+        struct zc_staged *f = NULL, *previous = NULL;
         zc_staged_state(s, st, "file", &f);
         if (!f)
             continue;
-        zc_staged_state(s, st, "previous", &f->overwrite.previous);
-        if (f->overwrite.previous) {
-            f->overwrite.turn = turn_join(f->overwrite.previous, f);
-            if (!file_is_confirmed(f)) /* it may have no record yet */
-                f->order = f->overwrite.previous->order;
-            else if (f->overwrite.previous->overwrite.kept && !order_waits(f->order))
-                f->order = ORDER_FOLLOWING;
-        }
+        zc_staged_state(s, st, "previous", &previous);
+        if (previous)
+            overwrite_restore(f, previous);
         zc_staged_unref(f);
     }
 }

@@ -33,4 +33,12 @@ void working_copy_state(struct zc_state *s, struct zc_staged *f);
 /* Call it after seal_state. */
 void from_scratch_state(struct zc_state *s, struct zc_staged *f);
 
+/* ordering/state.c */
+void position_state(struct zc_state *s, struct zc_staged *f);
+void overwrite_state(struct zc_state *s, struct zc_staged *f);
+/* Derives the rest of a loaded file's place in the order from the staging directory. */
+void order_restore(struct zc_staged *f);
+/* Links a loaded file to its previous save, and takes over the caller's reference to that. */
+void overwrite_restore(struct zc_staged *f, struct zc_staged *take_previous);
+
 #endif

@@ -207,11 +207,9 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
         f->precondition.kind = PRECONDITION_CREATE;
     else
         f->precondition.kind = r->changes ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
-    f->time.dirty_ns = r->since_ns;
+    order_recover(f, r);
     if (r->ordered) /* a deferred rename may replace a name that other nodes know */
         f->time.named_ns = r->since_ns;
-    f->order = r->ordered ? ORDER_WAITING : ORDER_NONE;
-    f->overwrite.kept = r->kept;
     diagnosis_parse(&f->diagnosis, r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
@@ -347,7 +345,7 @@ static int recover_order(const void *a, const void *b)
     r = r ? r : file_is_confirmed(g) - file_is_confirmed(f);
     r = r ? r : f->overwrite.kept - g->overwrite.kept;
     if (r == 0 && f->overwrite.kept)
-        r = (f->time.dirty_ns < g->time.dirty_ns) - (f->time.dirty_ns > g->time.dirty_ns);
+        r = (f->order.dirty_ns < g->order.dirty_ns) - (f->order.dirty_ns > g->order.dirty_ns);
     return r ? r
              : (f->record.written_ns < g->record.written_ns) -
                    (f->record.written_ns > g->record.written_ns);
@@ -408,8 +406,7 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
     f->seal.promise = sends ? PROMISE_CONFIRMED : PROMISE_NONE;
     f->state = sends ? STAGED_LIVE : STAGED_QUARANTINED;
-    if (order_may_follow(f))
-        f->order = ORDER_FOLLOWING;
+    order_follow(f);
     pthread_mutex_unlock(&f->lock);
     if (sends) {
         if (!precedes)

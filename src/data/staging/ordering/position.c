@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The position of one file in the order of uploads, which order.c explains. */
+#include "data/staging/internal.h"
+
+void position_init(struct zc_staged *f)
+{
+    f->order.dirty_ns = f->time.written_ns;
+    f->order.covered_ns = f->name.since_ns;
+}
+
+void position_publish(const struct zc_staged *f)
+{
+    _Atomic int64_t *latest = &f->stage->order.latest_ns;
+    int64_t seen = atomic_load(latest);
+    while (seen < f->order.dirty_ns &&
+           !atomic_compare_exchange_weak(latest, &seen, f->order.dirty_ns))
+        continue;
+}
+
+void position_note_change(struct zc_staged *f, int64_t at_ns)
+{
+    f->order.dirty_ns = at_ns;
+}
+
+void position_note_stored(struct zc_staged *f, uint64_t changes)
+{
+    if (changes == f->commit.change) {
+        f->order.covered_ns = f->commit.begun_ns;
+        f->order.dirty_ns = ZC_MAX(f->order.dirty_ns, f->commit.written_ns);
+    }
+    /* A rewrite during the upload may have moved the file behind later renames. */
+    if (f->order.state != ORDER_FOLLOWING || !file_is_unsent(f))
+        f->order.state = ORDER_NONE;
+    f->overwrite.kept = f->overwrite.kept && file_has_seal(f);
+}
+
+void position_revert(struct zc_staged *f, const struct staged_order *before)
+{
+    f->order.state = before->state;
+    f->order.dirty_ns = before->dirty_ns;
+}
+
+bool order_may_follow(const struct zc_staged *f)
+{
+    return f->source && f->source->defer_renames && f->order.state == ORDER_NONE &&
+           file_is_confirmed(f) && !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path);
+}
+
+void order_enqueue(struct zc_staged *f, enum order_state state)
+{
+    zc_assert_locked(&f->lock);
+    int64_t latest_ns = atomic_load(&f->stage->order.latest_ns);
+    f->order.state = state;
+    /* A damaged recovery record can contain any time. */
+    f->order.dirty_ns = ZC_MAX(zc_wall_ns(), latest_ns + (latest_ns < INT64_MAX));
+    position_publish(f);
+}
+
+void order_follow(struct zc_staged *f)
+{
+    if (order_may_follow(f))
+        f->order.state = ORDER_FOLLOWING;
+}
