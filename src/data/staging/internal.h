@@ -49,6 +49,7 @@
 #include "base/lock.h"
 #include "base/wait.h"
 #include "base/worker.h"
+#include "data/staging/content/content.h"
 #include "data/staging/recovery/recorder.h"
 #include "data/staging/recovery/handover.h"
 #include "data/staging/policy/working.h"
@@ -80,7 +81,6 @@
 #define STAGE_LEAVE_NS (20 * ZC_NS_PER_MS)    /* polling interval while a source is removed */
 #define STAGE_RETRY_NS (60 * ZC_NS_PER_S)     /* pause of early parts after one has failed */
 #define STAGE_UPLOADED_IDS ((size_t)16384)    /* capacity of zc_stage.uploaded */
-#define CONTENT_POLL_US 50                    /* while readers and a fork wait for each other */
 
 struct zc_stage {
     struct zc_stage_config cfg;
@@ -187,6 +187,7 @@ struct staged_commit {
     int fault_in_err;  /* the error of faulting in the spans that it needs */
     unsigned restarts; /* consecutive requests that failed because the file was modified */
     int64_t due_ns;    /* when a background commit starts; 0: none is scheduled */
+    bool unname;       /* the source must be notified that the file has lost its name */
 };
 
 /* The last seal that the store has rejected. */
@@ -211,20 +212,21 @@ struct staged_failures {
 struct staged_transport {
     struct zc_list requests;          /* struct stage_request: in flight */
     struct zc_list abandoned_uploads; /* multipart uploads that still have to be aborted */
-    struct zc_timed_wait parts_wait;  /* runs while a part waits for the limit on parts in flight */
-    int64_t early_parts_ns;           /* no part is uploaded ahead of a commit before this time */
-    int64_t pause_call_ns;            /* when the call that holds the pause began */
-    int parts_err;                    /* why no part has been uploaded since the last one; or 0 */
-    bool no_part_copy;                /* the store failed to copy parts from its version */
-    bool no_multipart;                /* the store accepts this file only in a single PUT */
+    struct zc_job fault_in_job;       /* see missing_spans.c */
+    _Atomic unsigned
+        borrowers; /* detached commits and requests of a later save that read this file */
+    struct zc_timed_wait parts_wait; /* runs while a part waits for the limit on parts in flight */
+    int64_t early_parts_ns;          /* no part is uploaded ahead of a commit before this time */
+    int64_t pause_call_ns;           /* when the call that holds the pause began */
+    int parts_err;                   /* why no part has been uploaded since the last one; or 0 */
+    bool no_part_copy;               /* the store failed to copy parts from its version */
+    bool no_multipart;               /* the store accepts this file only in a single PUT */
 };
 
 /* The version in the store that the file was filled from or last committed as. */
 struct staged_remote {
     struct zc_attr attr; /* valid if change.stored > 0 */
     char version[ZC_VERSION_MAX + 1];
-    /* Of a promoted file with non-resident spans: keeps that version readable across renames. */
-    struct zc_object *_Atomic object;
     int64_t committed_ns; /* when the last commit succeeded; 0: none has */
     int64_t closed_ns;    /* when close last asked for a commit; 0: it has not */
     /* Since when the file is closed and not revalidated; 0: it was opened or changed since. */
@@ -244,21 +246,6 @@ struct staged_time {
     int64_t reported_ns; /* the mtime that stat has shown since a close; 0: the store's time */
 };
 
-/* The byte range of the latest sequential writes. */
-struct staged_run {
-    uint64_t start, end;
-    uint64_t flushed_to; /* writeback to the local disk has been started up to this offset */
-};
-
-/* Operations that are in progress outside the file's lock. Several can overlap. */
-struct staged_pending {
-    bool unname;         /* the source must be notified that the file has lost its name */
-    bool promotion;      /* the job that promotes the file to the cache is queued or running */
-    bool truncation;     /* ftruncate is running, so no upload may start */
-    bool span_move;      /* a thread holds the span lock, to fault in or evict spans */
-    bool disk_writeback; /* the job that starts writeback to the local disk is queued */
-};
-
 struct zc_staged {
     struct zc_list link;         /* in zc_stage.files */
     struct zc_list invalid_link; /* in zc_stage.invalid_files */
@@ -266,16 +253,11 @@ struct zc_staged {
     struct zc_staged_name name;
     struct zc_stage *stage;
     _Atomic unsigned refs;  /* zc_stage.files holds one reference */
-    char id[RECORD_ID + 1]; /* a fork changes it and `fd`, while it holds all locks */
+    char id[RECORD_ID + 1]; /* a fork changes it, while it holds all locks */
     struct staged_content content;
-    _Atomic int fd;        /* the staging file; -1 for an inherited file until it is needed */
-    char *identity;        /* of the source */
-    char *credentials;     /* as in zc_stage_source, of the source that wrote the file */
-    _Atomic unsigned pins; /* reads and writes in progress; no span is evicted while it is > 0 */
+    char *identity;    /* of the source */
+    char *credentials; /* as in zc_stage_source, of the source that wrote the file */
     struct staged_handover handover;
-    struct {
-        struct zc_job promote, fault_in, disk_writeback;
-    } jobs;
 
     pthread_mutex_t lock;           /* covers all members below */
     struct zc_stage_source *source; /* NULL: inherited, and its source is not mounted */
@@ -284,10 +266,8 @@ struct zc_staged {
     enum stage_state state;
     enum stage_pause pause;
     enum stage_step step;
-    bool inherited;   /* an earlier mount left this file behind */
-    bool passthrough; /* the kernel may serve reads directly from the staging file */
+    bool inherited; /* an earlier mount left this file behind */
     unsigned writers;
-    uint64_t size;
     struct zc_set set;        /* attributes that the next commit sets */
     char mark[ZC_MARK_BYTES]; /* the marks of all uploads of this file share its token */
 
@@ -307,7 +287,6 @@ struct zc_staged {
     struct staged_space space;
     struct staged_time time;
     struct staged_run run;
-    struct staged_pending pending;
     struct stage_checksums checksums;
     struct stage_spans spans; /* which parts of a large file are resident */
 
@@ -402,8 +381,8 @@ static inline bool file_is_evidence(const struct zc_staged *f)
 static inline bool file_is_saved(const struct zc_staged *f)
 {
     return f->writers == 0 && f->state == STAGED_LIVE && f->seal.change == f->change.last &&
-           file_is_unsent(f) && f->size > 0 && !f->passthrough && !f->spans.nonresident &&
-           !file_is_evidence(f);
+           file_is_unsent(f) && f->content.size > 0 && !f->content.passthrough &&
+           !f->spans.nonresident && !file_is_evidence(f);
 }
 
 /* See zc_staged_status.replaceable. After a failed upload, only a rename that waits for the store
@@ -458,14 +437,9 @@ static inline bool file_keeps_mtime(const struct zc_staged *f)
 void file_changed(struct zc_staged *f);
 /* Sets the attributes and version of this file's copy in the store. Under the lock. */
 void file_set_attr(struct zc_staged *f, const struct zc_attr *attr);
-/* Returns true if the file has non-resident bytes that the store cannot copy, so that it can only
- * be appended to. Under the lock. */
-bool file_is_append_only(const struct zc_staged *f);
 /* Creates a multipart upload that suits the file's current size. Takes ownership of `take_path`.
  * Returns NULL without memory. Under the lock. */
 struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path);
-/* Returns true if the store's version has the current bytes of this span. Under the lock. */
-bool span_is_unmodified(const struct zc_staged *f, uint32_t span);
 /* Queues a job on the module's worker unless it is queued already. At shutdown, runs it at once. */
 void stage_run(struct zc_stage *s, struct zc_job *job);
 /* Returns true on the module's worker thread, which must not wait for its own jobs. */
@@ -475,39 +449,12 @@ bool stage_is_cancelled(void);
 /* Returns true if a call that began at call_ns has used up the source's timeout in an outage. */
 bool stage_call_timed_out(const struct zc_stage_source *src, int64_t call_ns);
 
-/* Filling a staging file from a version in the store. */
-/* Notes that the staging file equals this version, apart from non-resident spans. Under the
- * lock. */
-void fill_done(struct zc_staged *f, const struct zc_attr *attr);
-/* Copies [at, end) of an object to the staging file. Waits for the store. */
-int fill_now(struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end);
-
-/* Non-resident spans. */
-/* Initializes the job that faults in all spans for a commit. Call it for each new file. The thread
- * that queues the job must hold the span lock, which the job releases. */
-void fault_in_init(struct zc_staged *f);
-/* Faults in [off, end), and keeps it resident until range_unpin. Waits for the store, or without
- * may_block returns -EAGAIN. Returns -EFBIG if some bytes exist only in an unfinished upload. */
-int range_pin(struct zc_staged *f, uint64_t off, uint64_t end, bool may_block);
-void range_unpin(struct zc_staged *f);
-/* Returns -EFBIG if the file is append-only (file_is_append_only) and `off` is below its stored
- * end. */
-int range_check_writable(struct zc_staged *f, uint64_t off);
-
-/* Returns true if enough was written sequentially to start writeback to the local disk. Under the
- * lock. After true, call disk_writeback_start without the lock. */
-bool disk_writeback_is_due(struct zc_staged *f);
-void disk_writeback_start(struct zc_staged *f);
-
 /* Returns true if the store has all of the file's bytes, and its last writer has closed it or is
  * probably closing it. Under the lock. */
 bool file_is_closing(const struct zc_staged *f);
 
-/* Opens remote.object, if the file is promoted and needs it. */
-void promote_keep_version(struct zc_staged *f);
-/* Returns true if the file can be promoted to the cache. Under the lock. */
-bool promote_is_due(const struct zc_staged *f);
-void promote_run(struct zc_job *job, bool ending);
+/* Initializes the job that faults in all spans for a commit. Call it for each new file. */
+void missing_spans_init(struct zc_staged *f);
 
 /* Recalls requests for bytes that a truncation has removed, since retrying them could never
  * succeed. Under the lock. */

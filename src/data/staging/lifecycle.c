@@ -48,13 +48,15 @@ int stage_directory(struct zc_stage *s)
 struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char *path, int fd)
 {
     struct zc_staged *f = calloc(1, sizeof(*f));
-    if (!f)
+    zc_autofree char *own_identity = strdup(identity), *own_path = strdup(path);
+    if (!f || !own_identity || !own_path) {
+        free(f);
         return NULL;
+    }
     f->stage = s;
     f->refs = 1;
-    f->fd = -1;
-    f->identity = strdup(identity);
-    f->path = strdup(path);
+    f->identity = zc_steal_ptr(&own_identity);
+    f->path = zc_steal_ptr(&own_path);
     f->change.last = 1;
     f->change.first_offset = f->change.prior_offset = UINT64_MAX;
     f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
@@ -68,14 +70,9 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     zc_list_init(&f->pausers);
     zc_list_init(&f->transport.requests);
     zc_list_init(&f->transport.abandoned_uploads);
-    pthread_mutex_init(&f->content.lock, NULL);
+    content_init(f, fd);
     pthread_mutex_init(&f->record.lock, NULL);
     pthread_mutex_init(&f->lock, NULL);
-    if (!f->identity || !f->path) {
-        zc_staged_unref(f);
-        return NULL;
-    }
-    f->fd = fd;
     return f;
 }
 
@@ -88,21 +85,13 @@ void zc_staged_unref(struct zc_staged *f)
 {
     if (atomic_fetch_sub(&f->refs, 1) > 1)
         return;
-    if (f->fd >= 0)
-        close(f->fd);
-    if (f->space.reserved)
-        zc_cache_release_external(f->stage->cfg.cache, f->space.reserved);
-    spans_free(&f->spans);
-    checksums_free(&f->checksums);
+    content_free(f);
     upload_free(f->upload);
     turn_unref(f->overwrite.turn);
     zc_list_drain (struct stage_upload, upload, &f->transport.abandoned_uploads, link)
         upload_free(upload);
-    if (f->remote.object)
-        zc_object_close(f->remote.object);
     if (f->overwrite.previous)
         zc_staged_unref(f->overwrite.previous);
-    pthread_mutex_destroy(&f->content.lock);
     pthread_mutex_destroy(&f->record.lock);
     pthread_mutex_destroy(&f->lock);
     free(f->identity);
@@ -116,7 +105,7 @@ struct zc_staged *file_borrow(struct zc_staged *f)
 {
     if (f) {
         zc_staged_ref(f);
-        atomic_fetch_add(&f->content.borrowers, 1);
+        atomic_fetch_add(&f->transport.borrowers, 1);
     }
     return f;
 }
@@ -124,7 +113,7 @@ struct zc_staged *file_borrow(struct zc_staged *f)
 void file_return(struct zc_staged *f)
 {
     if (f) {
-        atomic_fetch_sub(&f->content.borrowers, 1);
+        atomic_fetch_sub(&f->transport.borrowers, 1);
         zc_staged_unref(f);
     }
 }
@@ -244,31 +233,12 @@ void file_set_attr(struct zc_staged *f, const struct zc_attr *attr)
         f->remote.attr.mtime_ns = f->time.mtime_ns;
 }
 
-bool file_is_append_only(const struct zc_staged *f)
-{
-    zc_assert_locked(&f->lock);
-    return f->spans.nonresident && !f->source->be->traits.copies &&
-           spans_find(&f->spans, SPAN_STORE) >= 0;
-}
-
 struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path)
 {
     zc_assert_locked(&f->lock);
     const struct zc_traits *t = &f->source->be->traits;
     /* The store copies non-resident spans as parts, so parts must have the size of a span. */
     bool away = f->spans.nonresident > 0;
-    uint64_t part = away ? f->spans.size : upload_part_size(t, f->spans.size, f->size);
+    uint64_t part = away ? f->spans.size : upload_part_size(t, f->spans.size, f->content.size);
     return upload_new(take_path, t, part, !away);
-}
-
-bool span_is_unmodified(const struct zc_staged *f, uint32_t span)
-{
-    zc_assert_locked(&f->lock);
-    const struct stage_spans *sp = &f->spans;
-    if (span >= sp->n)
-        return false;
-    uint64_t end = ZC_MIN((span + 1) * sp->size, f->size);
-    return sp->at[span].where == SPAN_STORE ||
-           (sp->at[span].where == SPAN_RESIDENT && sp->at[span].changed <= f->change.stored &&
-            end <= f->remote.attr.size);
 }

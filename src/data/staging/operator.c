@@ -41,7 +41,7 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .credentials = f->credentials,
                                .path = path,
                                .file = file,
-                               .size = f->size,
+                               .size = f->content.size,
                                .sent = f->upload ? upload_sent(f->upload) : 0,
                                .nonresident = spans_nonresident_bytes(&f->spans),
                                .since_ns = f->order.dirty_ns,

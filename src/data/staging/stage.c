@@ -63,8 +63,8 @@ static void stage_scan(struct zc_stage *s)
         bool due = (f->commit.due_ns && zc_now_ns() >= f->commit.due_ns) || outcome_may_fit(f);
         bool timer = log_timer_expires(f);
         bool waits =
-            f->upload || f->overwrite.turn || f->pending.unname || !zc_list_empty(&f->pausers);
-        bool record = !f->record.exists && file_is_unsent(f) && f->size > 0;
+            f->upload || f->overwrite.turn || f->commit.unname || !zc_list_empty(&f->pausers);
+        bool record = !f->record.exists && file_is_unsent(f) && f->content.size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || order_waits(f->order.state);
         bool fragment = fragment_is_current(f);
@@ -175,7 +175,7 @@ static unsigned finish_remaining(struct zc_stage *s, const struct zc_stage_sourc
         pthread_mutex_lock(&f->lock);
         bool waits = (!src || f->source == src) && (file_is_uploading(f) || promote_is_due(f));
         n += waits;
-        *bytes += waits ? f->size : 0;
+        *bytes += waits ? f->content.size : 0;
         pthread_mutex_unlock(&f->lock);
     }
     return n;
@@ -269,7 +269,7 @@ static bool leave_has_commit(struct zc_staged *f)
 static bool leave_is_rejected_empty_file(const struct zc_staged *f)
 {
     bool truncates = f->precondition.base.exists && !f->precondition.base.empty;
-    return f->state == STAGED_LIVE && f->size == 0 && !truncates && outcome_is_rejection(f);
+    return f->state == STAGED_LIVE && f->content.size == 0 && !truncates && outcome_is_rejection(f);
 }
 
 /* Returns true if the source has saves to resume, other than empty files that the store has
@@ -308,7 +308,7 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
     if (!resumes && file_is_confirmed(f) && leave_is_rejected_empty_file(f))
         leave_give_up(f);
     if (unsent) {
-        f->pending.unname = f->inherited = true;
+        f->commit.unname = f->inherited = true;
         record_note_left_behind(f);
         f->commit.due_ns = 0;
         f->failures.last_err = 0; /* ends the retries in a full store */
@@ -324,7 +324,7 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
 static bool leave_try_finish(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool waits = f->pending.unname || f->step != STEP_IDLE || f->change.wanted > f->change.stored ||
+    bool waits = f->commit.unname || f->step != STEP_IDLE || f->change.wanted > f->change.stored ||
                  !zc_list_empty(&f->transport.requests) ||
                  !zc_list_empty(&f->transport.abandoned_uploads);
     if (!waits)
@@ -401,8 +401,8 @@ void zc_stage_free(struct zc_stage *s)
     zc_list_drain (struct zc_staged, f, &s->files, link) {
         if (!file_is_unsent(f))
             stagedir_remove(s->dirfd, f->id, "data");
-        else if ((file_is_confirmed(f) || f->record.finished) && f->fd >= 0 && !f->record.synced &&
-                 fsync(f->fd) == 0)
+        else if ((file_is_confirmed(f) || f->record.finished) && f->content.fd >= 0 &&
+                 !f->record.synced && fsync(f->content.fd) == 0)
             /* The system may shut down before the next mount, which distrusts unsynced files. */
             file_record(f, true);
         zc_staged_unref(f);
@@ -451,14 +451,14 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
         bool superseded = file_is_unsent(f) && file_is_superseded_fragment(f);
         bool unsent = file_is_unsent(f) && !superseded;
         zc_stat_count(&out->superseded, superseded);
-        zc_stat_count(&out->superseded_bytes, superseded ? f->size : 0);
+        zc_stat_count(&out->superseded_bytes, superseded ? f->content.size : 0);
         zc_stat_count(&out->writing, f->writers > 0);
         zc_stat_count(&out->unsent, unsent);
         if (unsent && f->state == STAGED_QUARANTINED) {
             zc_stat_count(&out->quarantined, 1);
-            zc_stat_count(&out->quarantined_bytes, f->size);
+            zc_stat_count(&out->quarantined_bytes, f->content.size);
         }
-        zc_stat_count(&out->unsent_bytes, unsent ? f->size : 0);
+        zc_stat_count(&out->unsent_bytes, unsent ? f->content.size : 0);
         pthread_mutex_unlock(&f->lock);
     }
     pthread_mutex_unlock(&s->lock);

@@ -27,7 +27,7 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
             close(fd);
         return r;
     }
-    fault_in_init(f);
+    missing_spans_init(f);
     memcpy(f->id, id, sizeof(id));
     f->set = cfg->set;
     f->time.named_ns = cfg->replaces ? 0 : f->time.mtime_ns;
@@ -45,15 +45,10 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     return 0;
 }
 
-int zc_staged_fd(const struct zc_staged *f)
-{
-    return f->fd;
-}
-
 void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns)
 {
     pthread_mutex_lock(&f->lock);
-    *size = f->size;
+    *size = f->content.size;
     /* Report the store's mtime once the file is uploaded, unless close returned earlier with the
      * local one. make, tar and editors would take a later change of the time for a modification. */
     *mtime_ns = f->change.stored == f->change.last && !file_keeps_mtime(f) ? f->remote.attr.mtime_ns
@@ -64,7 +59,7 @@ void zc_staged_attr(struct zc_staged *f, uint64_t *size, int64_t *mtime_ns)
 uint64_t zc_staged_size(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    uint64_t size = f->size;
+    uint64_t size = f->content.size;
     pthread_mutex_unlock(&f->lock);
     return size;
 }
@@ -128,7 +123,7 @@ void zc_staged_set_modifying(struct zc_staged *f, bool appends)
     /* A file stays staged for a moment after its close, which must not change the result. */
     bool stored = f->remote.closed_ns && !file_is_unsent(f) && f->precondition.base.version[0] &&
                   !f->rename.old_path;
-    if (f->precondition.kind == PRECONDITION_REPLACE && (f->size == 0 ? appends : stored))
+    if (f->precondition.kind == PRECONDITION_REPLACE && (f->content.size == 0 ? appends : stored))
         f->precondition.kind = PRECONDITION_MODIFY;
     pthread_mutex_unlock(&f->lock);
 }

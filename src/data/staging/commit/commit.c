@@ -231,7 +231,7 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
         outcome_failed(f, -EIO, why.text);
         return;
     }
-    if (up && (whole || moved || !upload_is_even(up, f->size)))
+    if (up && (whole || moved || !upload_is_even(up, f->content.size)))
         upload_abandon(f);
     if (whole) {
         (appends ? commit_append : commit_put)(f, todo);
@@ -240,8 +240,9 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
     if (!f->upload)
         f->upload = file_new_upload(f, strdup(f->path));
     if (!f->upload ||
-        !upload_wrote(f->upload, f->size, f->size, f->size, f->change.last, zc_now_ns()) ||
-        !spans_track(&f->spans, f->upload->part_size, f->size, f->change.last))
+        !upload_wrote(f->upload, f->content.size, f->content.size, f->content.size, f->change.last,
+                      zc_now_ns()) ||
+        !spans_track(&f->spans, f->upload->part_size, f->content.size, f->change.last))
         outcome_failed(f, -ENOMEM, NULL);
 }
 
@@ -271,11 +272,11 @@ static int64_t commit_next(const struct zc_staged *f, bool *missing)
     /* With write-back, close does not wait for the store, so early parts would only slow the writer
      * down. */
     early = early && !f->transport.no_multipart &&
-            (f->space.pressure || !(f->source->write_back || commit_appends(f, f->size)));
+            (f->space.pressure || !(f->source->write_back || commit_appends(f, f->content.size)));
     if (f->source->be->traits.shared_parts && overwrite_follows_save(f)) /* it would discard them */
         early = false;
     /* The upload must not get parts that the commit of a pending seal would leave out. */
-    uint64_t size = file_has_seal(f) ? f->seal.size : f->size;
+    uint64_t size = file_has_seal(f) ? f->seal.size : f->content.size;
     return early ? upload_next_early(f->upload, size, f->space.hole, f->run.start, f->run.end, now)
                  : -1;
 }
@@ -315,7 +316,7 @@ static bool commit_send_part(struct zc_staged *f, struct todo *todo, uint32_t pa
     }
     r->req.part = part;
     r->req.off = upload_part_off(up, part);
-    r->req.len = upload_part_len(up, part, f->commit.kind ? f->commit.size : f->size);
+    r->req.len = upload_part_len(up, part, f->commit.kind ? f->commit.size : f->content.size);
     up->parts[part].in_flight = true;
     return true;
 }
@@ -326,13 +327,12 @@ static void commit_send(struct zc_staged *f, struct todo *todo)
     struct stage_upload *up = f->upload;
     bool missing = true;
     int64_t part;
-    if (!up || f->pause == PAUSE_IDLE || f->pending.truncation || up->finishing ||
+    if (!up || f->pause == PAUSE_IDLE || f->content.truncating || up->finishing ||
         f->commit.kind == COMMIT_SINGLE || atomic_load(&f->stage->parts_held))
         return;
     if (file_is_append_only(f) ||
         (f->transport.no_part_copy && spans_find(&f->spans, SPAN_STORE) >= 0)) {
-        todo->bring = f->commit.kind && !f->pending.span_move;
-        f->pending.span_move = f->pending.span_move || todo->bring;
+        todo->fault_in = f->commit.kind && span_try_lock(f);
         return;
     }
     if (!up->begun) {
@@ -378,7 +378,7 @@ static void commit_pause(struct zc_staged *f, struct todo *todo)
         f->transport.pause_call_ns = zc_list_entry(first, struct stage_waiter, link)->call_ns;
         zc_list_push_back(&todo->completed, first);
     } else if (f->state == STAGED_QUARANTINED ||
-               (f->state == STAGED_CACHED && !f->pending.promotion)) {
+               (f->state == STAGED_CACHED && !f->content.promoting)) {
         complete_waiters(f, &f->pausers, todo, UINT64_MAX, -ESTALE);
     }
 }
@@ -414,7 +414,7 @@ static void commit_revise(struct zc_staged *f)
                        "the version that it changes cannot be read any more");
     }
     f->commit.fault_in_err = 0;
-    if (f->upload && !f->commit.kind && !upload_is_even(f->upload, f->size))
+    if (f->upload && !f->commit.kind && !upload_is_even(f->upload, f->content.size))
         upload_abandon(f);              /* the next upload gets larger parts */
     if (atomic_load(&f->stage->frozen)) /* the handover state cannot express it */
         commit_cancel_detached(f);
@@ -441,8 +441,8 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     fragment_quarantine(f);
     overwrite_update_idle(f);
-    todo->unname = f->pending.unname && !f->pause;
-    f->pending.unname = f->pending.unname && !todo->unname;
+    todo->unname = f->commit.unname && !f->pause;
+    f->commit.unname = f->commit.unname && !todo->unname;
     commit_refuse_if_leaving(f);
     if (file_is_discarded(f) || atomic_load(&f->stage->stopping)) {
         commit_stop(f, todo);
@@ -461,7 +461,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     if (atomic_load(&f->stage->frozen))
         return;
     bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&
-               !f->pending.truncation;
+               !f->content.truncating;
     /* Checked twice, because the turn can show that another save has made the comparison. */
     if (may && f->change.wanted > f->change.stored && commit_is_in_order(f) && turn_take(f) &&
         commit_is_in_order(f))
@@ -470,8 +470,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
         requests_promote(f);
     commit_send(f, todo);
     uploads_abort(f, todo);
-    todo->settle = !f->pending.promotion && promote_is_due(f);
-    f->pending.promotion = f->pending.promotion || todo->settle;
+    todo->promote = promote_claim(f);
 }
 
 static bool commit_is_kept_in_quarantine(struct zc_staged *save)
@@ -491,7 +490,7 @@ static void commit_unname(struct zc_staged *f)
     struct zc_stage_source *src = f->source;
     /* A removed source resumes its confirmed saves, among them empty markers such as _SUCCESS. */
     bool resumes = file_is_leaving(f) && f->state == STAGED_LIVE && file_is_confirmed(f);
-    bool empty = (f->size == 0 && !resumes) || !file_is_unsent(f);
+    bool empty = (f->content.size == 0 && !resumes) || !file_is_unsent(f);
     bool sealed = file_has_seal(f);
     bool fragment = !empty && fragment_is_current(f);
     overwrite_note_unnamed(f);
@@ -525,15 +524,12 @@ static void commit_do(struct zc_staged *f, struct todo *todo)
         w->fn(w->user, w->err);
         free(w);
     }
-    if (todo->bring) {
+    if (todo->fault_in) {
         zc_staged_ref(f);
-        stage_run(f->stage, &f->jobs.fault_in);
+        stage_run(f->stage, &f->transport.fault_in_job);
     }
-    if (todo->settle) {
-        f->jobs.promote.run = promote_run;
-        zc_staged_ref(f);
-        stage_run(f->stage, &f->jobs.promote);
-    }
+    if (todo->promote)
+        promote_start(f);
 }
 
 void commit_step(struct zc_staged *f)

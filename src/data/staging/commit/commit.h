@@ -36,7 +36,10 @@ struct todo {
     struct zc_list completed;               /* struct stage_waiter: the waiters to notify */
     struct zc_staged *obsolete;             /* a previous save to discard */
     struct zc_staged *released;             /* a borrowed file to return */
-    bool record, settle, bring, unname;
+    bool record;                            /* write the recovery record */
+    bool unname;                            /* remove the file's name from the mount */
+    bool fault_in;                          /* start the job of missing_spans.c */
+    bool promote;                           /* start the promotion to the cache */
     bool parts_limited; /* a part is ready, but the file has too many in flight */
 };
 

@@ -48,7 +48,7 @@ bool zc_staged_invalidate(struct zc_staged *f)
 static bool file_is_idle(const struct zc_staged *f, int64_t before_ns)
 {
     return f->state == STAGED_LIVE && f->writers && !file_is_unsent(f) && !f->pause &&
-           !f->passthrough && f->remote.idle_ns &&
+           !f->content.passthrough && f->remote.idle_ns &&
            ZC_MAX(f->remote.idle_ns, f->remote.committed_ns) < before_ns;
 }
 

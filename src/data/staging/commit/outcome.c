@@ -47,7 +47,8 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
     f->time.named_ns = 0;
     f->change.wanted = ZC_MAX(f->change.wanted, changes);
     f->change.failed = f->commit.restarts = 0;
-    f->transport.no_part_copy = f->transport.no_multipart = f->space.pressure = false;
+    f->transport.no_part_copy = f->transport.no_multipart = false;
+    space_note_stored(f);
     f->precondition.base.outcome = OUTCOME_KNOWN;
     f->precondition.truncated = f->commit.detached && f->precondition.truncated;
     position_note_stored(f, changes);
@@ -164,10 +165,10 @@ static bool outcome_restarts(struct zc_staged *f, const struct stage_request *r,
     bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
     bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
     /* Sealed bytes change only through a shared mapping of an adopted file. */
-    bool unsealed = f->passthrough ||
+    bool unsealed = f->content.passthrough ||
                     (r->req.op == ZC_OP_PART && (!f->commit.kind || r->changes < f->commit.change));
     bool changed = unsealed && (err == -EAGAIN || err == -ECANCELED) &&
-                   (f->pending.truncation || f->change.last != r->changes);
+                   (f->content.truncating || f->change.last != r->changes);
     return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
            f->commit.restarts++ < COMMIT_MAX_RESTARTS;
 }
@@ -245,7 +246,7 @@ static void outcome_conflict(struct zc_staged *f, int err, const char *why)
         outcome_failed(f, err, why);
         return;
     }
-    if (!exclusive && f->size == 0 && !f->pause &&
+    if (!exclusive && f->content.size == 0 && !f->pause &&
         file_verdict(f, EVENT_CONFLICT) == VERDICT_DISCARD)
         f->commit.kind = COMMIT_NONE; /* commit_unname discards the empty file */
     else

@@ -75,7 +75,7 @@ void file_quarantine(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     if (f->state == STAGED_LIVE)
         f->state = STAGED_QUARANTINED;
-    f->pending.unname = true;
+    f->commit.unname = true;
     f->seal.promise = PROMISE_NONE;
     f->change.wanted = f->change.stored;
     f->commit.due_ns = 0;

@@ -43,7 +43,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
                 .stall_ns = request_stall_ns(f),
                 .progress = &r->progress,
                 .path = up ? up->path : take_text,
-                .fd = f->commit.detached ? f->commit.detached->fd : f->fd,
+                .fd = f->commit.detached ? f->commit.detached->content.fd : f->content.fd,
                 .set = f->set,
                 .shown_mtime_ns = file_keeps_mtime(f) ? f->time.mtime_ns : 0,
                 .named_ns = f->rename.old_path ? ZC_NAMED_NOW : f->time.named_ns,
@@ -107,7 +107,7 @@ void requests_recall_truncated(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     zc_list_each (struct stage_request, r, &f->transport.requests, link) {
         bool sends = r->req.op == ZC_OP_PART && !r->detached;
-        if (sends && r->req.off + r->req.len > f->size && !atomic_load(&r->req.recalled))
+        if (sends && r->req.off + r->req.len > f->content.size && !atomic_load(&r->req.recalled))
             zc_backend_recall(f->source->be, &r->req);
     }
 }

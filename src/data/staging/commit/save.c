@@ -137,7 +137,7 @@ static int staged_confirm(struct zc_staged *f, enum zc_commit how)
         record_unbound(f);
     f->time.reported_ns = f->time.mtime_ns;
     pthread_mutex_unlock(&f->lock);
-    int r = sync && fsync(f->fd) < 0 ? -errno : 0;
+    int r = sync && fsync(f->content.fd) < 0 ? -errno : 0;
     if (r == 0 && record)
         r = file_record(f, sync);
     pthread_mutex_lock(&f->lock);
@@ -217,7 +217,7 @@ void zc_staged_commit(struct zc_staged *f, enum zc_commit how, zc_staged_fn *fn,
     if (how == ZC_COMMIT_CLOSE)
         f->remote.closed_ns = f->remote.idle_ns = zc_now_ns();
     int r = staged_seal(f, how == ZC_COMMIT_CLOSE ? EVENT_CLOSE : EVENT_SYNC);
-    if (how == ZC_COMMIT_NOW && f->size == 0)
+    if (how == ZC_COMMIT_NOW && f->content.size == 0)
         working_note_claim(f);
     bool sealed = r == 0 && f->state == STAGED_LIVE && file_has_seal(f);
     if (sealed)
@@ -237,7 +237,7 @@ void zc_staged_abandon(struct zc_staged *f, enum zc_death death)
     pthread_mutex_lock(&f->content.lock);
     enum publication_event event = death == ZC_DEATH_KILLED ? EVENT_KILLED : EVENT_TERMINATED;
     /* A program that reports its own failure has flushed its logs and reports. */
-    if (death == ZC_DEATH_FAILED && log_is_text(f->fd))
+    if (death == ZC_DEATH_FAILED && log_is_text(f->content.fd))
         event = EVENT_CLOSE;
     pthread_mutex_lock(&f->lock);
     seal_decide(f, event);

@@ -12,7 +12,7 @@
 void seal_working_copy(struct zc_staged *f)
 {
     f->seal.change = f->change.requested = f->change.last;
-    f->seal.size = f->size;
+    f->seal.size = f->content.size;
     f->seal.sealed_ns = zc_now_ns();
     working_note_seal(f);
     f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
@@ -61,7 +61,7 @@ void fragment_quarantine(struct zc_staged *f)
     else if (f->working.from_scratch && !f->log.conflict)
         remedy = ", and --publish-unfinished uploads all such files";
     diagnosis_set(&f->diagnosis, DIAGNOSIS_FRAGMENT, why);
-    if (f->size > 0)
+    if (f->content.size > 0)
         zc_warn(
             "%s/%s is quarantined as incomplete: %s; 'zcache staged' can upload or drop it (%s)%s",
             f->source->be->url, f->path, why, f->id, remedy);

@@ -27,16 +27,16 @@ int zc_staged_adopt(struct zc_staged *f, struct zc_object *o, const struct zc_at
         zc_cache_release_external(f->stage->cfg.cache, taken);
         return r;
     }
-    close(f->fd);
-    f->fd = fd;
+    close(f->content.fd);
+    f->content.fd = fd;
     /* Never unpinned: passthrough readers would get zeros for evicted spans. */
-    atomic_fetch_add(&f->pins, 1);
+    atomic_fetch_add(&f->content.pins, 1);
     pthread_mutex_lock(&f->lock);
     if (t->copies && attr->size > t->put_size_max)
         spans_track(&f->spans, upload_part_size(t, 0, 2 * attr->size), attr->size, f->change.last);
     f->space.reserved += taken;
     fill_done(f, attr);
-    f->passthrough = true;
+    f->content.passthrough = true;
     f->checksums.lost = true; /* shared mappings modify the file without notice */
     pthread_mutex_unlock(&f->lock);
     return 0;

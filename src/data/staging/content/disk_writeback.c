@@ -13,9 +13,9 @@
 bool disk_writeback_is_due(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    bool due = f->source->write_back && !f->pending.disk_writeback &&
+    bool due = f->source->write_back && !f->run.writeback_queued &&
                f->run.end - f->run.flushed_to >= DISK_WRITEBACK_STEP;
-    f->pending.disk_writeback = f->pending.disk_writeback || due;
+    f->run.writeback_queued = f->run.writeback_queued || due;
     return due;
 }
 
@@ -23,20 +23,20 @@ bool disk_writeback_is_due(struct zc_staged *f)
  * errors. */
 static void disk_writeback_run(struct zc_job *job, bool ending)
 {
-    struct zc_staged *f = zc_container_of(job, struct zc_staged, jobs.disk_writeback);
+    struct zc_staged *f = zc_container_of(job, struct zc_staged, run.writeback_job);
     pthread_mutex_lock(&f->lock);
     uint64_t from = f->run.flushed_to, to = f->run.end;
     f->run.flushed_to = to;
-    f->pending.disk_writeback = false;
+    f->run.writeback_queued = false;
     pthread_mutex_unlock(&f->lock);
     if (from < to)
-        sync_file_range(f->fd, (off_t)from, (off_t)(to - from), SYNC_FILE_RANGE_WRITE);
+        sync_file_range(f->content.fd, (off_t)from, (off_t)(to - from), SYNC_FILE_RANGE_WRITE);
     zc_staged_unref(f);
 }
 
 void disk_writeback_start(struct zc_staged *f)
 {
-    f->jobs.disk_writeback.run = disk_writeback_run;
+    f->run.writeback_job.run = disk_writeback_run;
     zc_staged_ref(f);
-    stage_run(f->stage, &f->jobs.disk_writeback);
+    stage_run(f->stage, &f->run.writeback_job);
 }

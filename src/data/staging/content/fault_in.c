@@ -27,8 +27,7 @@ static int remote_open(struct zc_staged *f, struct zc_object **out)
                 : -ENOMEM;
 }
 
-/* Copies span i from the store into the staging file. The caller holds the span lock. */
-static int fault_in_span(struct zc_staged *f, uint32_t i)
+int fault_in_span(struct zc_staged *f, uint32_t i)
 {
     struct zc_object *o;
     uint64_t size = f->spans.size; /* constant while any span is non-resident */
@@ -59,7 +58,7 @@ static int fault_in_span(struct zc_staged *f, uint32_t i)
 
 void range_unpin(struct zc_staged *f)
 {
-    atomic_fetch_sub(&f->pins, 1);
+    atomic_fetch_sub(&f->content.pins, 1);
 }
 
 /* Descriptions of where non-resident bytes are, for log messages. */
@@ -71,7 +70,7 @@ void range_unpin(struct zc_staged *f)
 static int64_t range_try_pin(struct zc_staged *f, uint64_t off, uint64_t end,
                              enum span_where *where)
 {
-    atomic_fetch_add(&f->pins, 1);
+    atomic_fetch_add(&f->content.pins, 1);
     pthread_mutex_lock(&f->lock);
     int64_t i = spans_find_nonresident(&f->spans, off, end);
     *where = i < 0 ? SPAN_RESIDENT : f->spans.at[i].where;
@@ -190,7 +189,7 @@ static int gap_find(const struct stage_spans *sp, uint64_t off, uint64_t end,
 /* Keeps the staging file's descriptor and its resident spans until read_unpin. */
 static void read_pin(struct zc_staged *f)
 {
-    atomic_fetch_add(&f->pins, 1);
+    atomic_fetch_add(&f->content.pins, 1);
     for (;;) {
         atomic_fetch_add(&f->content.readers, 1);
         if (!atomic_load(&f->content.switching))
@@ -214,9 +213,9 @@ int zc_staged_read_begin(struct zc_staged *f, uint64_t off, uint64_t len, struct
     int some = gap_find(&f->spans, off, off + len, gap);
     pthread_mutex_unlock(&f->lock);
     int r = 0;
-    gap->borrowed = some > 0 && f->remote.object;
+    gap->borrowed = some > 0 && f->content.stored_object;
     if (gap->borrowed)
-        gap->o = f->remote.object;
+        gap->o = f->content.stored_object;
     else if (some > 0)
         r = remote_open(f, &gap->o);
     else if (some < 0)
@@ -295,33 +294,6 @@ void zc_staged_fault_in(struct zc_staged *f, zc_staged_fn *fn, void *user)
     *n = (struct fault_in){.job.run = fault_in_run, .f = f, .fn = fn, .user = user};
     zc_staged_ref(f);
     /* Without the pin, one span could be evicted to make space for the next. */
-    atomic_fetch_add(&f->pins, 1);
+    atomic_fetch_add(&f->content.pins, 1);
     stage_run(f->stage, &n->job);
-}
-
-/* ------------------------------------------------------------------ commits */
-
-static void fault_in_for_commit(struct zc_job *job, bool ending)
-{
-    struct zc_staged *f = zc_container_of(job, struct zc_staged, jobs.fault_in);
-    pthread_mutex_lock(&f->lock);
-    int64_t i = atomic_load(&f->stage->stopping) || file_is_discarded(f)
-                    ? -1
-                    : spans_find(&f->spans, SPAN_STORE);
-    pthread_mutex_unlock(&f->lock);
-    int r = i < 0 ? 0 : fault_in_span(f, (uint32_t)i);
-    if (i >= 0 && r == 0) {
-        stage_run(f->stage, job); /* requeued, so that other jobs run between spans */
-        return;
-    }
-    pthread_mutex_lock(&f->lock);
-    f->commit.fault_in_err = r;
-    pthread_mutex_unlock(&f->lock);
-    span_unlock(f);
-    zc_staged_unref(f);
-}
-
-void fault_in_init(struct zc_staged *f)
-{
-    f->jobs.fault_in.run = fault_in_for_commit;
 }

@@ -28,7 +28,7 @@ static uint64_t copy_file(const struct zc_staged *f, struct zc_object *o, uint64
 {
     while (at < end && zc_object_in_file(o, at, end - at)) {
         off_t from = (off_t)at, to = (off_t)at;
-        ssize_t r = copy_file_range(zc_object_fd(o), &from, f->fd, &to, end - at, 0);
+        ssize_t r = copy_file_range(zc_object_fd(o), &from, f->content.fd, &to, end - at, 0);
         if (r <= 0)
             break;
         at += (uint64_t)r;
@@ -48,7 +48,7 @@ static int copy(const struct zc_staged *f, struct zc_object *o, uint64_t *at, ui
         ssize_t r = zc_object_read(o, buf, *at, ZC_MIN(end - *at, FILL_BUFFER));
         if (r <= 0)
             return r < 0 ? (int)r : -EIO;
-        ssize_t w = pwrite(f->fd, buf, (size_t)r, (off_t)*at);
+        ssize_t w = pwrite(f->content.fd, buf, (size_t)r, (off_t)*at);
         if (w != r)
             return w < 0 ? -errno : -ENOSPC;
         *at += (uint64_t)r;
@@ -74,7 +74,7 @@ struct fill {
 void fill_done(struct zc_staged *f, const struct zc_attr *attr)
 {
     zc_assert_locked(&f->lock);
-    f->size = attr->size;
+    f->content.size = attr->size;
     f->time.mtime_ns = attr->mtime_ns;
     f->change.stored = f->change.last;
     file_set_attr(f, attr);
@@ -88,7 +88,7 @@ void fill_done(struct zc_staged *f, const struct zc_attr *attr)
 static void fill_end(struct fill *n, int err)
 {
     struct zc_staged *f = n->f;
-    if (err == 0 && ftruncate(f->fd, (off_t)n->attr->size) < 0)
+    if (err == 0 && ftruncate(f->content.fd, (off_t)n->attr->size) < 0)
         err = -errno;
     if (err == 0) {
         pthread_mutex_lock(&f->lock);

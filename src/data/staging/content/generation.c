@@ -34,10 +34,10 @@ struct fork {
 static bool fork_is_possible(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (f->passthrough && (f->commit.kind || !zc_list_empty(&f->transport.requests)))
+    if (f->content.passthrough && (f->commit.kind || !zc_list_empty(&f->transport.requests)))
         return false; /* they would continue to read the working copy */
-    return f->state == STAGED_LIVE && file_has_seal(f) && !atomic_load(&f->content.borrowers) &&
-           !f->spans.nonresident && !f->pending.span_move && !f->pause &&
+    return f->state == STAGED_LIVE && file_has_seal(f) && !atomic_load(&f->transport.borrowers) &&
+           !f->spans.nonresident && !f->content.moving_spans && !f->pause &&
            zc_list_empty(&f->waiters) && !file_is_evidence(f);
 }
 
@@ -56,7 +56,8 @@ static uint64_t fork_space(const struct zc_staged *f, uint64_t end)
 
 static struct fork fork_plan(const struct zc_staged *f, const struct modification *m)
 {
-    struct fork n = {.reversed = f->passthrough, .size = f->passthrough ? f->seal.size : f->size};
+    struct fork n = {.reversed = f->content.passthrough,
+                     .size = f->content.passthrough ? f->seal.size : f->content.size};
     n.keep = m->truncates && !n.reversed ? ZC_MIN(m->off, n.size) : n.size;
     n.hole = hole_before(f->space.hole, n.keep);
     n.reserved = fork_space(f, ZC_MIN(n.keep, f->seal.size));
@@ -101,12 +102,12 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
         zc_staged_unref(p);
         return NULL;
     }
-    p->jobs.fault_in.run = f->jobs.fault_in.run;
+    p->transport.fault_in_job.run = f->transport.fault_in_job.run;
     memcpy(p->id, f->id, sizeof(p->id));
     memcpy(p->mark, f->mark, sizeof(p->mark));
     p->source = f->source;
     p->inherited = f->inherited;
-    p->size = f->seal.size;
+    p->content.size = f->seal.size;
     p->set = f->set;
     p->seal = f->seal;
     p->failures.rejection = f->failures.rejection;
@@ -118,7 +119,7 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
     p->change.wanted = f->change.wanted > f->change.stored ? f->seal.change : 0;
     p->change.requested = commit_is_periodic(f) ? 0 : f->seal.change;
     p->commit.due_ns = f->commit.due_ns;
-    p->space.hole = hole_before(f->space.hole, p->size);
+    p->space.hole = hole_before(f->space.hole, p->content.size);
     return p;
 }
 
@@ -137,17 +138,17 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     zc_assert_locked(&f->stage->lock);
     zc_assert_locked(&f->lock);
     if (n->reversed) {
-        p->fd = n->fd;
+        p->content.fd = n->fd;
         memcpy(p->id, n->id, sizeof(p->id));
     } else {
-        p->fd = f->fd;
-        f->fd = n->fd;
+        p->content.fd = f->content.fd;
+        f->content.fd = n->fd;
         memcpy(f->id, n->id, sizeof(f->id));
     }
     record_fork(f, p, n->reversed);
     diagnosis_move(&p->diagnosis, &f->diagnosis);
     f->space.reserved += n->reserved;
-    p->space.reserved = ZC_MIN(f->space.reserved, fork_space(f, p->size));
+    p->space.reserved = ZC_MIN(f->space.reserved, fork_space(f, p->content.size));
     f->space.reserved -= p->space.reserved;
 
     overwrite_fork(f, p);
@@ -174,7 +175,8 @@ static bool fork_finish(struct zc_staged *f, const struct fork *n)
     pthread_mutex_lock(&f->lock);
     struct zc_staged *p = fork_is_possible(f) ? fork_previous(f) : NULL;
     /* The unsealed tail must be gone before another thread can see the previous save. */
-    bool forks = p && (n->reversed || f->size == p->size || ftruncate(f->fd, (off_t)p->size) == 0);
+    bool forks = p && (n->reversed || f->content.size == p->content.size ||
+                       ftruncate(f->content.fd, (off_t)p->content.size) == 0);
     if (forks)
         fork_switch(f, p, n);
     pthread_mutex_unlock(&f->lock);
@@ -195,8 +197,8 @@ static bool fork_file(struct zc_staged *f, struct fork *n)
         return false;
     n->fd = stagedir_create(s->dirfd, n->id);
     if (n->fd >= 0 && ftruncate(n->fd, (off_t)n->size) == 0 &&
-        fork_copy(f->fd, n->fd, 0, n->hole.from) == 0 &&
-        fork_copy(f->fd, n->fd, n->hole.to, n->keep) == 0 &&
+        fork_copy(f->content.fd, n->fd, 0, n->hole.from) == 0 &&
+        fork_copy(f->content.fd, n->fd, n->hole.to, n->keep) == 0 &&
         (!n->reversed || fork_copy_record(f, n)) && fork_finish(f, n))
         return true;
     if (n->fd >= 0) {
@@ -224,7 +226,7 @@ int modification_begin(struct zc_staged *f, struct modification *m)
     pthread_mutex_lock(&f->content.lock);
     pthread_mutex_lock(&f->lock);
     struct fork n = fork_plan(f, m);
-    uint64_t size = f->size;
+    uint64_t size = f->content.size;
     bool covered = generation_covers(f, m->off);
     bool affordable =
         m->may_block && (fork_space(f, n.keep) <= FORK_MAX_BYTES || file_has_error(f));
@@ -243,7 +245,8 @@ int modification_begin(struct zc_staged *f, struct modification *m)
     if (forks || m->truncates)
         f->content.fenced = false;
     if (r == 0 && !m->truncates && !f->content.fenced)
-        f->content.fenced = zc_cache_fence_file(f->stage->cfg.cache, f->fd, ZC_MAX(size, m->off));
+        f->content.fenced =
+            zc_cache_fence_file(f->stage->cfg.cache, f->content.fd, ZC_MAX(size, m->off));
     if (r < 0)
         modification_end(f);
     return r;

@@ -5,17 +5,6 @@
 
 #include "data/staging/stage.h"
 
-#include <pthread.h>
-
-/* Access to the bytes of the staging file. */
-struct staged_content {
-    pthread_mutex_t lock;       /* held to modify the bytes, and to seal a file that has writers */
-    _Atomic unsigned readers;   /* reads that use the descriptor */
-    _Atomic unsigned borrowers; /* detached commits and requests of a later save that use it */
-    _Atomic bool switching;     /* a fork is about to replace the descriptor */
-    bool fenced;                /* the result of zc_cache_fence_file; under `lock` */
-};
-
 /* A write or a size change. */
 struct modification {
     uint64_t off;   /* the bytes before this offset stay */

@@ -15,13 +15,13 @@ static bool staged_parts(struct zc_staged *f, uint64_t off, uint64_t end)
     spans_wrote(&f->spans, off, end, f->change.last);
     if (f->commit.detached) /* the upload belongs to that generation */
         return false;
-    if (!f->upload && f->size > t->put_size_max) {
+    if (!f->upload && f->content.size > t->put_size_max) {
         f->upload = file_new_upload(f, history_upload_path(f));
         off = 0; /* the new upload has none of the earlier bytes either */
     }
     if (!f->upload)
         return false;
-    upload_wrote(f->upload, off, end, f->size, f->change.last, now);
+    upload_wrote(f->upload, off, end, f->content.size, f->change.last, now);
     return upload_part_at(f->upload, off) != upload_part_at(f->upload, end);
 }
 
@@ -51,7 +51,7 @@ void zc_staged_write_end_with(struct zc_staged *f, uint64_t off, const void *p, 
     log_note_write(f, off, p, len, appends);
     f->set.mtime_set = false;
     f->space.hole = space_hole_after(f, off, end);
-    f->size = ZC_MAX(f->size, end);
+    f->content.size = ZC_MAX(f->content.size, end);
     if (off != f->run.end)
         f->run.start = f->run.flushed_to = off;
     f->run.end = end;
@@ -79,11 +79,11 @@ void zc_staged_write_refused(struct zc_staged *f, uint64_t off, uint64_t len)
 
 void zc_staged_mapped_write(struct zc_staged *f)
 {
-    atomic_fetch_add(&f->pins, 1);
+    atomic_fetch_add(&f->content.pins, 1);
     pthread_mutex_lock(&f->content.lock);
     pthread_mutex_lock(&f->lock);
     checksums_begin(&f->checksums);
-    uint64_t size = f->size;
+    uint64_t size = f->content.size;
     pthread_mutex_unlock(&f->lock);
     zc_staged_write_end(f, 0, size);
 }
@@ -93,11 +93,11 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
 {
     uint64_t was;
     pthread_mutex_lock(&f->lock);
-    f->pending.truncation = true;
+    f->content.truncating = true;
     pthread_mutex_unlock(&f->lock);
-    int r = ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
+    int r = ftruncate(f->content.fd, (off_t)size) < 0 ? -errno : 0;
     pthread_mutex_lock(&f->lock);
-    f->pending.truncation = false;
+    f->content.truncating = false;
     if (r < 0) {
         pthread_mutex_unlock(&f->lock);
         return r;
@@ -106,18 +106,18 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     working_note_change(f, size, UINT64_MAX);
     if (size == 0)
         log_restart(f);
-    was = f->size;
+    was = f->content.size;
     if (size > was)
         f->space.hole = space_hole_after(f, size, size);
     f->space.hole.from = ZC_MIN(f->space.hole.from, size);
     f->space.hole.to = ZC_MIN(f->space.hole.to, size);
-    f->size = size;
+    f->content.size = size;
     if (size == 0 && f->precondition.kind == PRECONDITION_MODIFY)
         f->precondition.kind = PRECONDITION_REPLACE;
     f->precondition.truncated =
         f->precondition.truncated ||
         (size == 0 && (f->precondition.base.exists || f->overwrite.previous));
-    if (size == 0 && !f->passthrough)
+    if (size == 0 && !f->content.passthrough)
         checksums_reset(&f->checksums);
     else
         f->checksums.lost |= size < f->checksums.end || f->checksums.writing;
@@ -139,7 +139,7 @@ static int staged_try_resize(struct zc_staged *f, struct modification *m)
     uint64_t size = m->off;
     bool may_block = m->may_block;
     pthread_mutex_lock(&f->lock);
-    uint64_t was = f->size, span = f->spans.size;
+    uint64_t was = f->content.size, span = f->spans.size;
     /* Bytes from `needs` to the new end must be resident: the rest of a span that is cut, or the
      * whole file if it then fits in one PUT. */
     uint64_t needs = span && size > f->source->be->traits.put_size_max ? size - size % span : 0;
@@ -229,7 +229,7 @@ bool zc_staged_request_attributes(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     /* Otherwise the file has bytes whose commit has not started, and that sets the attributes. */
     bool uploads =
-        f->state == STAGED_LIVE && f->size <= f->source->be->traits.put_size_max &&
+        f->state == STAGED_LIVE && f->content.size <= f->source->be->traits.put_size_max &&
         (!file_is_unsent(f) || file_lacks_only_attributes(f) || f->change.wanted == f->change.last);
     if (uploads) {
         if (!file_is_unsent(f))
@@ -243,8 +243,8 @@ bool zc_staged_request_attributes(struct zc_staged *f)
     bool scheduled = f->source->defer_renames && !order_is_renamed(f->order.state) &&
                      file_is_confirmed(f) && f->seal.change == f->change.last && f->commit.due_ns;
     /* An empty file that is open elsewhere is usually about to be written. */
-    bool commits =
-        (f->writers == 1 && f->working.phase != PHASE_ABANDONED) || (uploads && f->size > 0);
+    bool commits = (f->writers == 1 && f->working.phase != PHASE_ABANDONED) ||
+                   (uploads && f->content.size > 0);
     pthread_mutex_unlock(&f->lock);
     return commits && !scheduled;
 }

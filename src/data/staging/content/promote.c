@@ -28,10 +28,10 @@ struct promotion {
 static bool promote_object_id(const struct zc_staged *f, struct zc_objid *id)
 {
     zc_assert_locked(&f->lock);
-    if (!f->remote.attr.version || !f->remote.attr.version[0] || f->remote.attr.size != f->size ||
-        f->spans.nonresident)
+    if (!f->remote.attr.version || !f->remote.attr.version[0] ||
+        f->remote.attr.size != f->content.size || f->spans.nonresident)
         return false;
-    *id = zc_fetch_objid(f->source->fetch, f->path, f->remote.attr.version, f->size);
+    *id = zc_fetch_objid(f->source->fetch, f->path, f->remote.attr.version, f->content.size);
     return true;
 }
 
@@ -40,11 +40,11 @@ static bool promote_object_id(const struct zc_staged *f, struct zc_objid *id)
 static bool promote_begin(struct zc_staged *f, struct promotion *n)
 {
     pthread_mutex_lock(&f->lock);
-    bool due = f->pending.promotion = promote_is_due(f);
+    bool due = f->content.promoting = promote_is_due(f);
     n->changes = f->change.last;
-    n->size = f->size;
+    n->size = f->content.size;
     n->wanted = due && promote_object_id(f, &n->id);
-    bool passed = f->passthrough;
+    bool passed = f->content.passthrough;
     pthread_mutex_unlock(&f->lock);
     /* A file can get a version that it had before. The cache must then hold the backing file that
      * passthrough readers use, so that the next writer adopts that one. */
@@ -105,7 +105,7 @@ static int promote_hash(struct zc_staged *f, struct promotion *n)
     for (uint32_t i = 0; i < chunks && r == 0; i++) {
         r = promote_check(f);
         if (r == 0)
-            r = zc_cache_checksum(s->cfg.cache, f->fd, n->size, i, &n->sums[i]);
+            r = zc_cache_checksum(s->cfg.cache, f->content.fd, n->size, i, &n->sums[i]);
     }
     return r;
 }
@@ -148,7 +148,7 @@ void promote_keep_version(struct zc_staged *f)
     if (f->state == STAGED_CACHED && f->spans.nonresident && f->source &&
         zc_object_open(f->stage->cfg.fetch, f->source->fetch, f->path, f->remote.version,
                        f->remote.attr.size, &o) == 0)
-        f->remote.object = o;
+        f->content.stored_object = o;
 }
 
 static void promote_notify(struct zc_staged *f)
@@ -159,7 +159,7 @@ static void promote_notify(struct zc_staged *f)
     bool named = src->promoted(src, f, &f->remote.attr);
     pthread_mutex_lock(&f->lock);
     bool followed = f->overwrite.superseded, known = promote_object_id(f, &id);
-    f->pending.promotion = false;
+    f->content.promoting = false;
     zc_list_splice(&pausers, &f->pausers);
     pthread_mutex_unlock(&f->lock);
     if (!named && !followed)
@@ -172,9 +172,9 @@ static void promote_notify(struct zc_staged *f)
     }
 }
 
-void promote_run(struct zc_job *job, bool ending)
+static void promote_run(struct zc_job *job, bool ending)
 {
-    struct zc_staged *f = zc_container_of(job, struct zc_staged, jobs.promote);
+    struct zc_staged *f = zc_container_of(job, struct zc_staged, content.promote_job);
     struct zc_stage *s = f->stage;
     struct promotion n = {0};
     bool settled = false;
@@ -193,4 +193,19 @@ void promote_run(struct zc_job *job, bool ending)
         file_delist(f);
     }
     zc_staged_unref(f);
+}
+
+bool promote_claim(struct zc_staged *f)
+{
+    if (f->content.promoting)
+        return false;
+    f->content.promoting = promote_is_due(f);
+    return f->content.promoting;
+}
+
+void promote_start(struct zc_staged *f)
+{
+    f->content.promote_job.run = promote_run;
+    zc_staged_ref(f);
+    stage_run(f->stage, &f->content.promote_job);
 }

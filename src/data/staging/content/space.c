@@ -10,7 +10,7 @@
  * file can have one hole, which takes no space and is not uploaded early. Writes shrink the hole
  * from either end.
  *
- * The span lock (zc_staged.pending.span_move) lets only one thread at a time move a file's spans,
+ * The span lock (zc_staged.content.moving_spans) lets only one thread at a time move a file's spans,
  * because a span that is being faulted in must not be modified, truncated or evicted.
  */
 #include "base/log.h"
@@ -49,12 +49,12 @@ struct stage_hole space_hole_after(const struct zc_staged *f, uint64_t off, uint
 {
     zc_assert_locked(&f->lock);
     struct stage_hole hole = f->space.hole;
-    if (f->passthrough) /* a shared mapping could fill a hole without notice */
+    if (f->content.passthrough) /* a shared mapping could fill a hole without notice */
         return hole;
-    if (off > f->size && hole.to == f->size)
+    if (off > f->content.size && hole.to == f->content.size)
         return (struct stage_hole){hole.from, off};
-    if (off > f->size)
-        return hole_larger(hole, (struct stage_hole){f->size, off});
+    if (off > f->content.size)
+        return hole_larger(hole, (struct stage_hole){f->content.size, off});
     if (!hole_overlaps(hole, off, end))
         return hole;
     return hole_larger((struct stage_hole){ZC_MIN(end, hole.to), hole.to},
@@ -68,8 +68,7 @@ int span_lock(struct zc_staged *f, bool may_block)
     struct zc_stage *s = f->stage;
     for (;;) {
         pthread_mutex_lock(&f->lock);
-        bool mine = !f->pending.span_move;
-        f->pending.span_move = true;
+        bool mine = span_try_lock(f);
         pthread_mutex_unlock(&f->lock);
         if (mine)
             return 0;
@@ -87,7 +86,7 @@ void span_unlock(struct zc_staged *f)
 {
     struct zc_stage *s = f->stage;
     pthread_mutex_lock(&f->lock);
-    f->pending.span_move = false;
+    f->content.moving_spans = false;
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_lock(&s->lock);
     pthread_cond_broadcast(&s->changed);
@@ -135,12 +134,12 @@ static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
     zc_assert_locked(&f->lock);
     struct stage_spans *sp = &f->spans;
     *from = *to = 0;
-    if (!f->upload || atomic_load(&f->pins) || f->pending.span_move || file_is_discarded(f) ||
-        f->commit.kind == COMMIT_SINGLE || f->commit.detached ||
-        !spans_track(sp, f->upload->part_size, f->size, f->change.last))
+    if (!f->upload || atomic_load(&f->content.pins) || f->content.moving_spans ||
+        file_is_discarded(f) || f->commit.kind == COMMIT_SINGLE || f->commit.detached ||
+        !spans_track(sp, f->upload->part_size, f->content.size, f->change.last))
         return false;
     uint64_t first = (f->source->be->traits.put_size_max - 1) / sp->size + 1;
-    for (uint64_t i = first; i < f->size / sp->size; i++) {
+    for (uint64_t i = first; i < f->content.size / sp->size; i++) {
         enum span_where where = evict_target(f, (uint32_t)i);
         if (where == SPAN_RESIDENT && *to)
             break; /* evict one contiguous run per call */
@@ -150,8 +149,8 @@ static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
         *from = *to ? *from : (uint32_t)i;
         *to = (uint32_t)i + 1;
     }
-    f->pending.span_move = *to > 0;
-    return f->pending.span_move;
+    f->content.moving_spans = *to > 0;
+    return f->content.moving_spans;
 }
 
 /* Starts the uploads that can free the file's space. Returns true if commit_step has new work. */
@@ -160,7 +159,7 @@ static bool evict_prepare(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     bool work = !f->space.pressure;
     f->space.pressure = true;
-    if (f->state != STAGED_LIVE || !f->source || f->fd < 0 || f->commit.kind || f->pause)
+    if (f->state != STAGED_LIVE || !f->source || f->content.fd < 0 || f->commit.kind || f->pause)
         return work;
     if (upload_is_elsewhere(f)) {
         if (upload_has_only_copy(f)) /* inherited from an older release */
@@ -174,10 +173,11 @@ static bool evict_prepare(struct zc_staged *f)
         commit_request(f);
         work = true;
     }
-    if (!f->upload && f->writers && f->size > f->source->be->traits.put_size_max) {
+    if (!f->upload && f->writers && f->content.size > f->source->be->traits.put_size_max) {
         f->upload = file_new_upload(f, strdup(f->path));
         if (f->upload)
-            upload_wrote(f->upload, 0, f->size, f->size, f->change.last, zc_now_ns());
+            upload_wrote(f->upload, 0, f->content.size, f->content.size, f->change.last,
+                         zc_now_ns());
         work = true;
     }
     return work;
@@ -213,7 +213,7 @@ static uint64_t evict_spans(struct zc_staged *f)
         span_unlock(f);
         return 0;
     }
-    if (fallocate(f->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(from * size),
+    if (fallocate(f->content.fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(from * size),
                   (off_t)bytes) < 0) {
         zc_warn("%s/%s.data: cannot free the space of uploaded parts: %s", f->stage->dir, f->id,
                 strerror(errno));
@@ -293,8 +293,8 @@ static bool evict_fragment(struct zc_staged *f, uint64_t bytes)
 void space_release_surplus(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    uint64_t size =
-        f->size - ZC_MIN(f->size, spans_nonresident_bytes(&f->spans) + hole_bytes(f->space.hole));
+    uint64_t size = f->content.size - ZC_MIN(f->content.size, spans_nonresident_bytes(&f->spans) +
+                                                                  hole_bytes(f->space.hole));
     uint64_t need = ZC_MAX(space_blocks(size), (uint64_t)SPACE_BLOCK);
     uint64_t surplus = f->space.reserved > need ? f->space.reserved - need : 0;
     f->space.reserved -= surplus;
@@ -320,13 +320,13 @@ static bool space_uploads_parts(const struct zc_staged *f)
     zc_assert_locked(&f->lock);
     const struct stage_upload *up = f->upload;
     if (f->change.wanted > f->change.stored && f->source &&
-        f->size > f->source->be->traits.put_size_max)
+        f->content.size > f->source->be->traits.put_size_max)
         return true;
     if (!up || f->transport.no_multipart || f->state != STAGED_LIVE || !file_is_unsent(f) ||
         f->change.failed == f->change.last || zc_now_ns() < f->transport.early_parts_ns)
         return false;
-    return up->in_flight || f->pending.span_move || atomic_load(&f->pins) ||
-           upload_lacks_full_part(up, f->size, f->space.hole);
+    return up->in_flight || f->content.moving_spans || atomic_load(&f->content.pins) ||
+           upload_lacks_full_part(up, f->content.size, f->space.hole);
 }
 
 static bool space_is_expected(struct zc_stage *s, const struct zc_staged *f, bool may_block)
@@ -459,7 +459,7 @@ int space_refused(struct zc_staged *f, uint64_t end)
 static bool space_outgrown(const struct zc_staged *f, uint64_t end)
 {
     zc_assert_locked(&f->lock);
-    end = ZC_MAX(end, f->size);
+    end = ZC_MAX(end, f->content.size);
     if (!f->spans.nonresident ||
         (f->upload ? upload_fits(f->upload, end)
                    : upload_size_fits(&f->source->be->traits, f->spans.size, end)))
@@ -508,7 +508,7 @@ int space_reserve_range(struct zc_staged *f, uint64_t off, uint64_t end, bool ma
     pthread_mutex_lock(&f->lock);
     uint64_t unwritten = hole_bytes(space_hole_after(f, off, end));
     if (unwritten || hole_bytes(f->space.hole))
-        end = ZC_MAX(end, f->size);
+        end = ZC_MAX(end, f->content.size);
     pthread_mutex_unlock(&f->lock);
     /* The cache does not limit the length of a sparse file, but the store does. */
     if (unwritten && !upload_size_fits(t, upload_part_size(t, 0, end), end))

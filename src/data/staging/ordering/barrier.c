@@ -97,7 +97,7 @@ static bool barrier_overtakes_append(const struct barrier *b, const struct zc_st
     if (f->source->write_back || file_is_confirmed(f) || !log_has_only_appended_text(f))
         return false;
     uint64_t stored = f->log.appends_from ? f->remote.attr.size : 0;
-    return f->size < stored + ZC_MIN(b->change.size, BARRIER_LOG_BYTES);
+    return f->content.size < stored + ZC_MIN(b->change.size, BARRIER_LOG_BYTES);
 }
 
 /* Returns true if the job that has made this save deletes what may be an older checkpoint. If the

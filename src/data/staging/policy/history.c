@@ -66,8 +66,9 @@ char *history_upload_path(const struct zc_staged *f)
     size_t dir = stage_parent_len(f->path);
     char *path;
     pthread_mutex_lock(&h->lock);
-    const char *name = history_next_name(h, history_key(f->identity, &f->size, sizeof(f->size)),
-                                         zc_hash64(0, f->path, dir));
+    const char *name =
+        history_next_name(h, history_key(f->identity, &f->content.size, sizeof(f->content.size)),
+                          zc_hash64(0, f->path, dir));
     int r = asprintf(&path, "%.*s%s", (int)dir, f->path, name ? name : f->path + dir);
     pthread_mutex_unlock(&h->lock);
     return r < 0 ? NULL : path;
@@ -98,8 +99,8 @@ static void history_note_name(const struct zc_staged *f, const char *to)
     const char *upload_path = f->upload->path;
     size_t dir = stage_parent_len(to);
     pthread_mutex_lock(&h->lock);
-    struct history_name *n =
-        history_use_name(h, history_key(f->identity, &f->size, sizeof(f->size)), to + dir);
+    struct history_name *n = history_use_name(
+        h, history_key(f->identity, &f->content.size, sizeof(f->content.size)), to + dir);
     n->directory = zc_hash64(0, to, dir);
     n->serial = ++h->rename_count;
     n->mispredicted |= strcmp(upload_path, f->path) != 0 && strcmp(upload_path, to) != 0;

@@ -66,7 +66,7 @@ static enum log_evidence log_evidence_after(const struct zc_staged *f, uint64_t 
                                             size_t len)
 {
     const struct staged_log *log = &f->log;
-    if (log->evidence == LOG_NONE || !p || off != log->end || off != f->size)
+    if (log->evidence == LOG_NONE || !p || off != log->end || off != f->content.size)
         return LOG_NONE;
     if (log->evidence == LOG_ESTABLISHED)
         return LOG_ESTABLISHED;
@@ -119,7 +119,7 @@ bool log_has_only_appended_text(const struct zc_staged *f)
 
 enum working_state log_working_state(const struct zc_staged *f)
 {
-    bool text = f->log.evidence >= LOG_GRADUAL && f->log.end == f->size;
+    bool text = f->log.evidence >= LOG_GRADUAL && f->log.end == f->content.size;
     bool replaces =
         (f->precondition.truncated && !f->precondition.base.empty) || f->overwrite.previous;
     if ((replaces && !file_has_seal(f)) || f->log.conflict)
@@ -140,7 +140,7 @@ bool log_timer_expires(struct zc_staged *f)
     if (!f->log.since_ns)
         f->log.since_ns = now;
     /* A commit uploads or copies the whole file, so the interval grows with its size. */
-    int64_t interval = LOG_INTERVAL_NS + (int64_t)(f->size / LOG_RATE) * ZC_NS_PER_S;
+    int64_t interval = LOG_INTERVAL_NS + (int64_t)(f->content.size / LOG_RATE) * ZC_NS_PER_S;
     if (now - f->log.since_ns < interval)
         return false;
     f->log.since_ns = 0;

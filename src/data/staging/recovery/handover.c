@@ -238,22 +238,6 @@ static void uploads_load(struct zc_state *s, struct zc_staged *f)
         zc_state_fail(s, -EBADMSG);
 }
 
-static void spans_state(struct zc_state *s, struct stage_spans *sp)
-{
-    size_t at = 0;
-    ZC_STATE(s, "span_size", sp->size);
-    if (s->loads)
-        sp->at = list_alloc(s, "span", sizeof(*sp->at), &sp->n);
-    for (uint32_t i = 0; i < sp->n && list_item(s, "span", &at); i++) {
-        /* the values of enum span_where are also those of the recovery record on disk */
-        ZC_STATE(s, "location", sp->at[i].where);
-        ZC_STATE(s, "changed", sp->at[i].changed);
-        if (s->loads)
-            sp->nonresident += sp->at[i].where != SPAN_RESIDENT;
-        zc_state_leave(s);
-    }
-}
-
 /* Derives the seal from the state of a release that has none. */
 static void seal_infer(struct zc_staged *f)
 {
@@ -327,33 +311,29 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "inherited", f->inherited);
     if (flag_state(s, "confirmed", file_is_confirmed(f)))
         f->seal.promise = PROMISE_CONFIRMED;
-    ZC_STATE(s, "passthrough", f->passthrough);
+    passthrough_state(s, f);
     ZC_STATE(s, "writers", f->writers);
-    ZC_STATE(s, "size", f->size);
+    size_state(s, f);
     ZC_STATE_CHARS(s, "mark", f->mark);
     ZC_STATE(s, "created_ns", f->name.since_ns);
     ZC_STATE(s, "record_exists", f->record.exists);
     ZC_STATE(s, "record_outdated", f->record.outdated);
     ZC_STATE(s, "record_synced", f->record.synced);
     ZC_STATE(s, "record_written_ns", f->record.written_ns);
-    ZC_STATE(s, "reserved", f->space.reserved);
-    ZC_STATE(s, "hole_from", f->space.hole.from);
-    ZC_STATE(s, "hole_to", f->space.hole.to);
-    ZC_STATE(s, "space_pressure", f->space.pressure);
+    space_state(s, f);
     ZC_STATE(s, "mtime_ns", f->time.mtime_ns);
     ZC_STATE(s, "written_ns", f->time.written_ns);
     position_state(s, f);
     ZC_STATE(s, "named_ns", f->time.named_ns);
     ZC_STATE(s, "reported_ns", f->time.reported_ns);
-    ZC_STATE(s, "run_start", f->run.start);
-    ZC_STATE(s, "run_end", f->run.end);
+    run_state(s, f);
     precondition_state(s, &f->precondition);
     set_state(s, &f->set);
     remote_state(s, f);
     change_state(s, f);
     commit_state(s, f);
     log_state(s, f);
-    spans_state(s, &f->spans);
+    spans_state(s, f);
     (s->loads ? uploads_load : uploads_save)(s, f);
     seal_state(s, f);
     from_scratch_state(s, f);
@@ -363,15 +343,10 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
 /* Rebuilds the state of a loaded file that is not saved, and adds the file to the stage. */
 static void file_register(struct zc_stage *s, struct zc_staged *f)
 {
-    if (f->passthrough)
-        atomic_fetch_add(&f->pins, 1); /* the permanent pin of zc_staged_adopt */
-    /* the checksums are not handed over; they are recomputed on demand */
-    f->checksums.lost = f->size > 0;
-    if (f->space.reserved && zc_cache_reserve_external(s->cfg.cache, f->space.reserved) < 0)
-        f->space.reserved = 0;
+    content_restore(f);
     order_restore(f);
     outcome_restore(f);
-    fault_in_init(f);
+    missing_spans_init(f);
     promote_keep_version(f);
     if (f->state < STAGED_CACHED)
         file_enlist(f);
@@ -426,7 +401,7 @@ static void file_save(struct zc_stage *s, struct zc_state *st, struct zc_staged 
 {
     zc_state_text(st, "identity", &f->identity);
     zc_state_text(st, "path", &f->path);
-    int fd = f->fd;
+    int fd = f->content.fd;
     zc_state_file(st, "data", &fd);
     for (uint32_t source = 0; f->source && source < s->sources_n; source++) {
         if (s->sources[source] == f->source)

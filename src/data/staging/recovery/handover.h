@@ -41,4 +41,13 @@ void order_restore(struct zc_staged *f);
 /* Links a loaded file to its previous save, and takes over the caller's reference to that. */
 void overwrite_restore(struct zc_staged *f, struct zc_staged *take_previous);
 
+/* content/state.c */
+void passthrough_state(struct zc_state *s, struct zc_staged *f);
+void size_state(struct zc_state *s, struct zc_staged *f);
+void space_state(struct zc_state *s, struct zc_staged *f);
+void run_state(struct zc_state *s, struct zc_staged *f);
+void spans_state(struct zc_state *s, struct zc_staged *f);
+/* Reserves the space of a loaded file, and rebuilds what is not saved. */
+void content_restore(struct zc_staged *f);
+
 #endif

@@ -56,7 +56,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .safe = publishes,
         .bounded = publishes && f->record.bounded,
         .finished = !publishes && file_is_finished(f),
-        .sealed = publishes ? f->seal.size : f->size,
+        .sealed = publishes ? f->seal.size : f->content.size,
         .ordered = order_is_renamed(f->order.state),
         .kept = f->overwrite.kept,
         .mark = copy(f->mark),
@@ -91,7 +91,7 @@ static void file_remove_record(struct zc_staged *f)
 static bool file_sync_seal(struct zc_staged *f, uint64_t change)
 {
     zc_assert_locked(&f->record.lock);
-    if (change > f->record.synced_change && f->fd >= 0 && fsync(f->fd) < 0)
+    if (change > f->record.synced_change && f->content.fd >= 0 && fsync(f->content.fd) < 0)
         return false;
     f->record.synced_change = change;
     return true;
@@ -108,7 +108,7 @@ int file_record(struct zc_staged *f, bool sync)
     uint64_t sealed = f->seal.change;
     /* An empty file needs a record only if it was confirmed. */
     bool has = f->record.exists =
-        verdict != VERDICT_DISCARD && (f->size > 0 || file_is_confirmed(f));
+        verdict != VERDICT_DISCARD && (f->content.size > 0 || file_is_confirmed(f));
     if (has)
         r = file_state(f, verdict == VERDICT_PUBLISH);
     f->record.safe |= r.safe;

@@ -26,23 +26,6 @@ struct stage_move {
     struct stage_record r;
 };
 
-int zc_staged_open_data(struct zc_staged *f)
-{
-    pthread_mutex_lock(&f->lock);
-    bool open = f->fd >= 0;
-    pthread_mutex_unlock(&f->lock);
-    int fd = open ? 0 : stagedir_open(f->stage->dirfd, f->id);
-    if (open || fd < 0)
-        return fd;
-    pthread_mutex_lock(&f->lock);
-    if (f->fd < 0)
-        f->fd = zc_steal_fd(&fd);
-    pthread_mutex_unlock(&f->lock);
-    if (fd >= 0)
-        close(fd);
-    return 0;
-}
-
 /* Returns true if `src` may complete the work that a source with this identity and these credentials
  * has left. Other credentials might succeed where the store has refused the writer. */
 static bool recover_belongs_to(const struct zc_stage_source *src, const char *identity,
@@ -185,13 +168,13 @@ static void recover_seal(struct zc_staged *f, const struct stage_record *r)
 {
     f->record.safe = r->safe;
     f->record.bounded = r->bounded;
-    f->record.finished = r->finished && r->sealed == f->size && !recover_is_torn(f);
+    f->record.finished = r->finished && r->sealed == f->content.size && !recover_is_torn(f);
     if (!r->safe) {
         working_abandon(f);
         return;
     }
     seal_working_copy(f);
-    if (r->bounded && r->sealed < f->size) {
+    if (r->bounded && r->sealed < f->content.size) {
         f->seal.size = r->sealed;
         f->change.last++;
         working_abandon(f);
@@ -213,7 +196,7 @@ static void recover_values(struct zc_staged *f, struct stage_record *r, const st
     diagnosis_parse(&f->diagnosis, r->error);
     f->credentials = zc_steal_ptr(&r->credentials);
     f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
-    f->size = (uint64_t)st->st_size;
+    content_recover(f, (uint64_t)st->st_size);
     f->time.mtime_ns = f->time.written_ns = st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
     recover_seal(f, r);
     /* Checked at once, because rewriting the record would hide that it predates the reboot. */
@@ -282,13 +265,10 @@ static void recover_file(struct zc_stage *s, const char *id, struct stage_record
             zc_staged_unref(f);
         return;
     }
-    fault_in_init(f);
+    missing_spans_init(f);
     memcpy(f->id, id, RECORD_ID + 1);
     recover_values(f, r, &st);
     recover_upload(f, r);
-    uint64_t here = f->size - spans_nonresident_bytes(&f->spans);
-    if (zc_cache_reserve_external(s->cfg.cache, here) == 0)
-        f->space.reserved = here;
     file_enlist(f);
 }
 
