@@ -49,6 +49,8 @@
 #include "base/lock.h"
 #include "base/wait.h"
 #include "base/worker.h"
+#include "data/staging/commit/invalidate.h"
+#include "data/staging/commit/machine.h"
 #include "data/staging/content/content.h"
 #include "data/staging/recovery/recorder.h"
 #include "data/staging/recovery/handover.h"
@@ -144,9 +146,6 @@ enum stage_state {
     STAGED_DROPPED      /* discarded after quarantine; commits still fail with -ESTALE */
 };
 
-/* The kind of commit in progress: none, a single request, or a multipart upload. */
-enum commit_kind { COMMIT_NONE, COMMIT_SINGLE, COMMIT_MULTIPART };
-
 /* Whether the vfs has paused the file to change its name. */
 enum stage_pause {
     PAUSE_NONE,
@@ -176,7 +175,7 @@ struct staged_change {
 
 /* The commit in progress, and the schedule of the next one. */
 struct staged_commit {
-    enum commit_kind kind;
+    enum commit_phase phase;
     uint64_t change, size; /* the change number and the file size that it uploads */
     int64_t written_ns;    /* staged_seal.written_ns of that generation */
     int64_t begun_ns;
@@ -231,10 +230,6 @@ struct staged_remote {
     int64_t closed_ns;    /* when close last asked for a commit; 0: it has not */
     /* Since when the file is closed and not revalidated; 0: it was opened or changed since. */
     int64_t idle_ns;
-    bool invalid;           /* another node may have changed the path since that commit began */
-    int64_t invalidated_ns; /* when `invalid` was last set */
-    bool checking;          /* a request asks the store whether the path still has this version */
-    bool stale;             /* with `invalid`: the store has not confirmed that */
 };
 
 /* A file's timestamps, in nanoseconds since the epoch. */
@@ -247,8 +242,7 @@ struct staged_time {
 };
 
 struct zc_staged {
-    struct zc_list link;         /* in zc_stage.files */
-    struct zc_list invalid_link; /* in zc_stage.invalid_files */
+    struct zc_list link; /* in zc_stage.files */
     struct staged_fragment fragment;
     struct zc_staged_name name;
     struct zc_stage *stage;
@@ -280,6 +274,7 @@ struct zc_staged {
     struct staged_log log;
     struct staged_precondition precondition;
     struct staged_remote remote;
+    struct staged_invalidation invalidation;
     struct staged_record record;
     struct staged_rename rename;
     struct staged_order order;
@@ -341,6 +336,11 @@ static inline bool file_is_superseded_fragment(const struct zc_staged *f)
     return f->diagnosis.kind == DIAGNOSIS_SUPERSEDED;
 }
 
+static inline bool file_is_committing(const struct zc_staged *f)
+{
+    return f->commit.phase != COMMIT_IDLE;
+}
+
 /* Returns true if the file has a sealed generation that the store lacks. */
 static inline bool file_has_seal(const struct zc_staged *f)
 {
@@ -374,7 +374,7 @@ static inline bool file_is_evidence(const struct zc_staged *f)
 {
     return file_awaits_comparison(f) ||
            (f->commit.appends &&
-            (f->commit.kind || f->precondition.base.outcome == OUTCOME_UNKNOWN));
+            (file_is_committing(f) || f->precondition.base.outcome == OUTCOME_UNKNOWN));
 }
 
 /* See zc_staged_status.saved. */
@@ -399,7 +399,7 @@ static inline bool file_is_replaceable(const struct zc_staged *f)
 static inline bool file_is_uploading(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    return f->change.wanted > f->change.stored || f->commit.kind || f->commit.err;
+    return f->change.wanted > f->change.stored || file_is_committing(f) || f->commit.err;
 }
 
 /* Returns true if the file's source is being removed, so that no further commit may begin. */
@@ -449,10 +449,6 @@ bool stage_is_cancelled(void);
 /* Returns true if a call that began at call_ns has used up the source's timeout in an outage. */
 bool stage_call_timed_out(const struct zc_stage_source *src, int64_t call_ns);
 
-/* Returns true if the store has all of the file's bytes, and its last writer has closed it or is
- * probably closing it. Under the lock. */
-bool file_is_closing(const struct zc_staged *f);
-
 /* Initializes the job that faults in all spans for a commit. Call it for each new file. */
 void missing_spans_init(struct zc_staged *f);
 
@@ -467,6 +463,11 @@ void commit_step(struct zc_staged *f);
 bool file_discard_on(struct zc_staged *f, enum publication_event event);
 /* Discards a detached previous save, which may be NULL, and drops its reference. Without locks. */
 void overwrite_discard(struct zc_staged *previous);
+/* Moves the commit to the phase that follows the event. Under the lock. */
+static inline void commit_advance(struct zc_staged *f, enum commit_event event)
+{
+    f->commit.phase = commit_phase_after(event);
+}
 /* Requests a commit of the sealed generation. Call it under the lock, then call commit_step. */
 static inline void commit_request(struct zc_staged *f)
 {

@@ -64,7 +64,7 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->name.since_ns = zc_now_ns();
     position_init(f);
     zc_list_init(&f->link);
-    zc_list_init(&f->invalid_link);
+    zc_list_init(&f->invalidation.link);
     fragment_init(&f->fragment);
     zc_list_init(&f->waiters);
     zc_list_init(&f->pausers);
@@ -163,7 +163,7 @@ void file_delist(struct zc_staged *f)
     if (f->state == STAGED_CACHED) /* the state is final, so it needs no lock */
         stage_note_uploaded(s, f->id);
     zc_list_del(&f->link);
-    zc_list_del(&f->invalid_link);
+    invalidation_unlist(&f->invalidation);
     fragment_unwatch(&f->fragment);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);

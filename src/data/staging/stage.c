@@ -29,7 +29,7 @@ static void stage_send(struct zc_staged *f)
     f->commit.due_ns = 0;
     if (live && r == 0)
         commit_request(f);
-    else if (live && !f->commit.kind) /* other files may be waiting for this one */
+    else if (live && !file_is_committing(f)) /* other files may be waiting for this one */
         outcome_failed(f, -EIO, strerror(-r));
     pthread_mutex_unlock(&f->lock);
     commit_step(f);
@@ -261,7 +261,7 @@ static void leave_stop_uploads(struct zc_stage *s, struct zc_stage_source *src)
 static bool leave_has_commit(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool running = f->commit.kind != COMMIT_NONE;
+    bool running = file_is_committing(f);
     pthread_mutex_unlock(&f->lock);
     return running;
 }
@@ -433,8 +433,9 @@ bool zc_stage_is_promoting(struct zc_stage *s, const char *identity, const char 
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);
-        found = found || (file_is_closing(f) && !f->remote.invalid && !f->spans.nonresident &&
-                          strcmp(f->path, path) == 0 && strcmp(f->identity, identity) == 0);
+        found = found || (file_is_closing(f) && f->invalidation.state == INVALIDATION_NONE &&
+                          !f->spans.nonresident && strcmp(f->path, path) == 0 &&
+                          strcmp(f->identity, identity) == 0);
         pthread_mutex_unlock(&f->lock);
     }
     pthread_mutex_unlock(&s->lock);

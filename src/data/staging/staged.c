@@ -89,7 +89,7 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     struct zc_staged_status is = {.writing = f->writers > 0,
                                   .unsent = file_is_unsent(f),
-                                  .sending = f->commit.kind != COMMIT_NONE,
+                                  .sending = file_is_committing(f),
                                   .discarded = file_is_discarded(f),
                                   .saved = file_is_saved(f),
                                   .local = staged_is_local(f),

@@ -137,11 +137,12 @@ static bool commit_appends(const struct zc_staged *f, uint64_t size)
 
 /* Starts a commit that consists of a single request. Fails the commit and returns NULL without
  * memory. */
-static struct stage_request *commit_one(struct zc_staged *f, struct todo *todo, enum zc_op op)
+static struct stage_request *commit_one(struct zc_staged *f, struct todo *todo,
+                                        enum commit_event event, enum zc_op op)
 {
+    commit_advance(f, event);
     char *path = strdup(f->path);
     struct stage_request *r = path ? request_add(f, todo, op, NULL, path) : NULL;
-    f->commit.kind = COMMIT_SINGLE;
     if (!r)
         outcome_failed(f, -ENOMEM, NULL);
     return r;
@@ -161,7 +162,7 @@ static void commit_condition(struct zc_staged *f, struct stage_request *r)
 
 static void commit_put(struct zc_staged *f, struct todo *todo)
 {
-    struct stage_request *r = commit_one(f, todo, ZC_OP_PUT);
+    struct stage_request *r = commit_one(f, todo, ON_SMALL_FILE, ZC_OP_PUT);
     if (!r)
         return;
     r->req.len = f->commit.size;
@@ -174,7 +175,7 @@ static void commit_put(struct zc_staged *f, struct todo *todo)
 
 static void commit_append(struct zc_staged *f, struct todo *todo)
 {
-    struct stage_request *r = commit_one(f, todo, ZC_OP_APPEND);
+    struct stage_request *r = commit_one(f, todo, ON_GROWN_FILE, ZC_OP_APPEND);
     if (!r)
         return;
     memcpy(r->version, f->remote.version, sizeof(r->version));
@@ -190,7 +191,8 @@ static void commit_choose_generation(struct zc_staged *f)
 {
     /* A FINISH without a response may have consumed the only copy of some bytes. It is repeated
      * first, and a newer generation then takes those bytes from the resulting version. */
-    if (f->upload && f->upload->finish_lost && f->precondition.base.outcome == OUTCOME_UNKNOWN)
+    if (f->upload && f->upload->finish != FINISH_NOT_LOST &&
+        f->precondition.base.outcome == OUTCOME_UNKNOWN)
         return;
     f->commit.change = f->seal.change;
     f->commit.size = f->seal.size;
@@ -203,16 +205,16 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
     const struct zc_traits *t = &f->source->be->traits;
     struct stage_upload *up = f->upload;
     struct zc_error why;
-    f->commit.kind = COMMIT_MULTIPART;
+    commit_advance(f, ON_DUE);
     f->failures.deletions = atomic_load(&f->source->deletions);
     commit_choose_generation(f);
     if (turn_is_unresolved(f)) { /* waiting instead could block an unmount for good */
         outcome_failed(f, -EIO, "the store has not yet answered the upload of a later save");
         return;
     }
-    f->remote.invalid = false;
+    f->invalidation.state = INVALIDATION_NONE;
     if (reconcile_is_due(f)) {
-        struct stage_request *r = commit_one(f, todo, ZC_OP_STAT);
+        struct stage_request *r = commit_one(f, todo, ON_DOUBT, ZC_OP_STAT);
         if (r && f->precondition.base.version[0])
             r->req.version = strcpy(r->version, f->precondition.base.version);
         return;
@@ -237,6 +239,7 @@ static void commit_begin(struct zc_staged *f, struct todo *todo)
         (appends ? commit_append : commit_put)(f, todo);
         return;
     }
+    commit_advance(f, ON_LARGE_FILE);
     if (!f->upload)
         f->upload = file_new_upload(f, strdup(f->path));
     if (!f->upload ||
@@ -258,14 +261,14 @@ static void commit_finish(struct zc_staged *f, struct todo *todo)
     r->req.parts = texts;
     r->req.size = f->commit.size;
     commit_condition(f, r);
-    f->upload->finishing = true;
+    commit_advance(f, ON_PARTS_SENT);
 }
 
 /* Returns the number of the next part to upload, or -1. */
 static int64_t commit_next(const struct zc_staged *f, bool *missing)
 {
     int64_t now = zc_now_ns();
-    if (f->commit.kind)
+    if (file_is_committing(f))
         return upload_next(f->upload, f->commit.size, f->commit.change, missing);
     bool early = f->state == STAGED_LIVE && now >= f->transport.early_parts_ns &&
                  f->change.failed != f->change.last && f->change.stored < f->change.last;
@@ -316,7 +319,8 @@ static bool commit_send_part(struct zc_staged *f, struct todo *todo, uint32_t pa
     }
     r->req.part = part;
     r->req.off = upload_part_off(up, part);
-    r->req.len = upload_part_len(up, part, f->commit.kind ? f->commit.size : f->content.size);
+    r->req.len =
+        upload_part_len(up, part, file_is_committing(f) ? f->commit.size : f->content.size);
     up->parts[part].in_flight = true;
     return true;
 }
@@ -327,19 +331,20 @@ static void commit_send(struct zc_staged *f, struct todo *todo)
     struct stage_upload *up = f->upload;
     bool missing = true;
     int64_t part;
-    if (!up || f->pause == PAUSE_IDLE || f->content.truncating || up->finishing ||
-        f->commit.kind == COMMIT_SINGLE || atomic_load(&f->stage->parts_held))
+    bool sends = f->commit.phase == COMMIT_IDLE || f->commit.phase == COMMIT_SENDING_PARTS;
+    if (!up || !sends || f->pause == PAUSE_IDLE || f->content.truncating ||
+        atomic_load(&f->stage->parts_held))
         return;
     if (file_is_append_only(f) ||
         (f->transport.no_part_copy && spans_find(&f->spans, SPAN_STORE) >= 0)) {
-        todo->fault_in = f->commit.kind && span_try_lock(f);
+        todo->fault_in = file_is_committing(f) && span_try_lock(f);
         return;
     }
     if (!up->begun) {
-        if (!f->commit.kind && commit_next(f, &missing) < 0)
+        if (!file_is_committing(f) && commit_next(f, &missing) < 0)
             return;
         up->begun = request_add(f, todo, ZC_OP_BEGIN, up, NULL) != NULL;
-        if (!up->begun && f->commit.kind)
+        if (!up->begun && file_is_committing(f))
             outcome_failed(f, -ENOMEM, NULL);
     }
     while (up->id && (part = commit_next(f, &missing)) >= 0) {
@@ -348,7 +353,7 @@ static void commit_send(struct zc_staged *f, struct todo *todo)
         if (!has_slot || !commit_send_part(f, todo, (uint32_t)part))
             break; /* the next response triggers another step */
     }
-    if (up->id && f->commit.kind && !missing && !up->in_flight)
+    if (up->id && file_is_committing(f) && !missing && !up->in_flight)
         commit_finish(f, todo);
 }
 
@@ -360,9 +365,10 @@ static void commit_stop(struct zc_staged *f, struct todo *todo)
     upload_drop(f);
     requests_drop(f, NULL);
     complete_waiters(f, &f->waiters, todo, UINT64_MAX, discarded ? 0 : -ESHUTDOWN);
-    if (zc_list_empty(&f->transport.requests)) /* no single response ends a multipart commit */
-        f->commit.kind = COMMIT_NONE;
-    if (!f->commit.kind)
+    /* No single response ends a commit that is sending parts. */
+    if (file_is_committing(f) && zc_list_empty(&f->transport.requests))
+        commit_advance(f, ON_CANCELLED);
+    if (!file_is_committing(f))
         complete_waiters(f, &f->pausers, todo, UINT64_MAX, discarded ? -ESTALE : -ESHUTDOWN);
 }
 
@@ -370,7 +376,7 @@ static void commit_stop(struct zc_staged *f, struct todo *todo)
  * but only after the source has been notified. */
 static void commit_pause(struct zc_staged *f, struct todo *todo)
 {
-    if (f->pause || f->commit.kind || zc_list_empty(&f->pausers))
+    if (f->pause || file_is_committing(f) || zc_list_empty(&f->pausers))
         return;
     if (f->state == STAGED_LIVE && turn_take(f)) {
         struct zc_list *first = zc_list_pop_front(&f->pausers);
@@ -396,7 +402,7 @@ static void commit_expire_pauses(struct zc_staged *f, struct todo *todo)
 /* Refuses a requested commit if the file's source is being removed. */
 static void commit_refuse_if_leaving(struct zc_staged *f)
 {
-    if (!file_is_leaving(f) || f->commit.kind || f->change.wanted <= f->change.stored)
+    if (!file_is_leaving(f) || file_is_committing(f) || f->change.wanted <= f->change.stored)
         return;
     f->change.wanted = f->change.stored;
     f->commit.err = -ENXIO;
@@ -405,16 +411,16 @@ static void commit_refuse_if_leaving(struct zc_staged *f)
 /* Adjusts the commit and its upload to what has happened to the file since the last step. */
 static void commit_revise(struct zc_staged *f)
 {
-    if (f->commit.fault_in_err == -ENOSPC && f->commit.kind) {
+    if (f->commit.fault_in_err == -ENOSPC && file_is_committing(f)) {
         f->transport.no_part_copy = false; /* the copy may have failed because of an outage */
         outcome_failed(f, -EIO,
                        "the store did not copy its unchanged parts, which do not fit in the cache");
-    } else if (f->commit.fault_in_err < 0 && f->commit.kind) {
+    } else if (f->commit.fault_in_err < 0 && file_is_committing(f)) {
         outcome_failed(f, f->commit.fault_in_err,
                        "the version that it changes cannot be read any more");
     }
     f->commit.fault_in_err = 0;
-    if (f->upload && !f->commit.kind && !upload_is_even(f->upload, f->content.size))
+    if (f->upload && !file_is_committing(f) && !upload_is_even(f->upload, f->content.size))
         upload_abandon(f);              /* the next upload gets larger parts */
     if (atomic_load(&f->stage->frozen)) /* the handover state cannot express it */
         commit_cancel_detached(f);
@@ -423,7 +429,7 @@ static void commit_revise(struct zc_staged *f)
 /* Lets go of the earlier generations that the file does not need any more. */
 static void commit_release_previous(struct zc_staged *f, struct todo *todo)
 {
-    if (f->commit.detached && !f->commit.kind) {
+    if (f->commit.detached && !file_is_committing(f)) {
         todo->released = zc_steal_ptr(&f->commit.detached);
         upload_drop(f); /* its parts are those of the detached generation */
     }
@@ -460,7 +466,7 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     commit_expire_pauses(f, todo);
     if (atomic_load(&f->stage->frozen))
         return;
-    bool may = f->state == STAGED_LIVE && !f->commit.kind && f->pause != PAUSE_IDLE &&
+    bool may = f->state == STAGED_LIVE && !file_is_committing(f) && f->pause != PAUSE_IDLE &&
                !f->content.truncating;
     /* Checked twice, because the turn can show that another save has made the comparison. */
     if (may && f->change.wanted > f->change.stored && commit_is_in_order(f) && turn_take(f) &&

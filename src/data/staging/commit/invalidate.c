@@ -30,15 +30,15 @@ bool zc_staged_invalidate(struct zc_staged *f)
     struct zc_stage *s = f->stage;
     pthread_mutex_lock(&s->lock);
     pthread_mutex_lock(&f->lock);
-    bool matters = !zc_list_empty(&f->link) && (f->commit.kind || !file_is_unsent(f));
+    bool matters = !zc_list_empty(&f->link) && (file_is_committing(f) || !file_is_unsent(f));
     if (matters) {
-        f->remote.stale = f->remote.stale && f->remote.invalid;
-        f->remote.invalid = true;
-        f->remote.invalidated_ns = zc_now_ns();
+        if (f->invalidation.state == INVALIDATION_NONE)
+            f->invalidation.state = INVALIDATION_SUSPECTED;
+        f->invalidation.at_ns = zc_now_ns();
     }
     pthread_mutex_unlock(&f->lock);
-    if (matters && zc_list_empty(&f->invalid_link)) {
-        zc_list_push_back(&s->invalid_files, &f->invalid_link);
+    if (matters && zc_list_empty(&f->invalidation.link)) {
+        zc_list_push_back(&s->invalid_files, &f->invalidation.link);
         atomic_store(&s->has_invalid_files, true);
     }
     pthread_mutex_unlock(&s->lock);
@@ -100,13 +100,13 @@ static void check_done(struct zc_req *req, int err)
     bool same = err == 0 && c->version[0] && strcmp(req->result.attr.version, c->version) == 0;
     pthread_mutex_lock(&f->lock);
     /* After a rename or another commit, a difference may be this mount's own doing. */
-    bool applies = !f->pause && !f->commit.kind && strcmp(f->path, c->path) == 0 &&
+    bool applies = !f->pause && !file_is_committing(f) && strcmp(f->path, c->path) == 0 &&
                    strcmp(f->remote.version, c->version) == 0;
-    if (applies && !same)
-        f->remote.stale = true;
-    else if (applies && f->remote.invalidated_ns < c->asked_ns)
-        f->remote.invalid = false;
-    f->remote.checking = false;
+    if (applies && !same && f->invalidation.state != INVALIDATION_NONE)
+        f->invalidation.state = INVALIDATION_CONFIRMED;
+    else if (applies && same && f->invalidation.at_ns < c->asked_ns)
+        f->invalidation.state = INVALIDATION_NONE;
+    f->invalidation.checking = false;
     pthread_mutex_unlock(&f->lock);
     zc_staged_unref(f);
     pthread_mutex_lock(&s->lock);
@@ -122,12 +122,14 @@ static void check_prepare(struct zc_staged *f, struct zc_list *checks)
 {
     zc_assert_locked(&f->stage->lock);
     zc_assert_locked(&f->lock);
-    if (f->remote.checking || f->remote.stale || atomic_load(&f->stage->stopping))
+    if (f->invalidation.checking || f->invalidation.state == INVALIDATION_CONFIRMED ||
+        atomic_load(&f->stage->stopping))
         return;
     struct version_check *c = calloc(1, sizeof(*c) + strlen(f->path) + 1);
-    f->remote.stale = !c;
-    if (!c)
+    if (!c) {
+        f->invalidation.state = INVALIDATION_CONFIRMED;
         return;
+    }
     c->f = f;
     c->source = f->source;
     c->asked_ns = zc_now_ns();
@@ -137,7 +139,7 @@ static void check_prepare(struct zc_staged *f, struct zc_list *checks)
                              .path = strcpy(c->path, f->path),
                              .version = strcpy(c->version, f->remote.version),
                              .done = check_done};
-    f->remote.checking = true;
+    f->invalidation.checking = true;
     zc_staged_ref(f);
     atomic_fetch_add(&f->stage->requests, 1);
     atomic_fetch_add(&f->source->requests, 1);
@@ -156,10 +158,10 @@ bool zc_stage_hides_change(struct zc_stage *s, const struct zc_stage_source *src
     bool hides = false;
     struct zc_list checks = ZC_LIST_INIT(checks);
     pthread_mutex_lock(&s->lock);
-    zc_list_each_safe (struct zc_staged, f, &s->invalid_files, invalid_link) {
+    zc_list_each_safe (struct zc_staged, f, &s->invalid_files, invalidation.link) {
         pthread_mutex_lock(&f->lock);
-        if (!f->remote.invalid) {
-            zc_list_del(&f->invalid_link);
+        if (f->invalidation.state == INVALIDATION_NONE) {
+            zc_list_del(&f->invalidation.link);
         } else if (f->source == src && f->state != STAGED_QUARANTINED && !f->pause &&
                    file_is_closing(f) && file_is_at_or_below(f, path)) {
             hides = true;

@@ -22,6 +22,13 @@ struct upload_part {
     bool in_flight;
 };
 
+/* Whether a FINISH without a response may have completed the upload. */
+enum finish_outcome {
+    FINISH_NOT_LOST,
+    FINISH_LOST,      /* the outcome of a FINISH is unknown */
+    FINISH_UNRESOLVED /* and the store has not answered a repetition either */
+};
+
 struct stage_upload {
     struct zc_list link;
     char *path; /* the path under which the upload was or will be started */
@@ -34,10 +41,9 @@ struct stage_upload {
     struct upload_part *parts;
     uint32_t n;
     unsigned in_flight; /* number of in-flight requests of any kind for this upload */
-    bool begun, finishing;
-    bool finish_lost;       /* the outcome of a FINISH is unknown */
-    bool finish_unresolved; /* and the store has not answered a repetition either */
-    bool filling;           /* a batch of part requests is being started */
+    enum finish_outcome finish;
+    bool begun;   /* BEGIN has been sent */
+    bool filling; /* a batch of part requests is being started */
 };
 
 /* Returns the size of equal parts for a file of `size` bytes: min_size or a multiple of it. If

@@ -33,13 +33,13 @@ void outcome_restore(struct zc_staged *f)
         return;
     if (!file_is_confirmed(f))
         f->seal.promise = PROMISE_RETRY;
-    if (f->upload)
-        f->upload->finish_unresolved = f->upload->finish_lost;
+    if (f->upload && f->upload->finish == FINISH_LOST)
+        f->upload->finish = FINISH_UNRESOLVED;
 }
 
 void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_attr *attr)
 {
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_STORED);
     f->change.stored = changes;
     f->change.prior_offset = UINT64_MAX;
     f->remote.committed_ns = zc_now_ns();
@@ -117,11 +117,12 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
     zc_assert_locked(&f->lock);
     bool ours = err == -ECANCELED && (file_is_discarded(f) || atomic_load(&f->stage->stopping));
-    int64_t spent_ns = f->commit.kind && f->commit.begun_ns ? zc_now_ns() - f->commit.begun_ns : 0;
+    bool uploaded = file_is_committing(f) && !commit_phase_reconciles(f->commit.phase);
+    int64_t spent_ns = uploaded && f->commit.begun_ns ? zc_now_ns() - f->commit.begun_ns : 0;
     /* the store lost the upload, which had the only copy of some bytes */
     if (err == -ENOENT && upload_has_only_copy(f))
         err = -EIO;
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_FAILED);
     f->change.wanted = f->change.stored;
     f->change.failed = f->change.last;
     f->commit.restarts = 0;
@@ -165,8 +166,9 @@ static bool outcome_restarts(struct zc_staged *f, const struct stage_request *r,
     bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
     bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
     /* Sealed bytes change only through a shared mapping of an adopted file. */
-    bool unsealed = f->content.passthrough ||
-                    (r->req.op == ZC_OP_PART && (!f->commit.kind || r->changes < f->commit.change));
+    bool unsealed =
+        f->content.passthrough ||
+        (r->req.op == ZC_OP_PART && (!file_is_committing(f) || r->changes < f->commit.change));
     bool changed = unsealed && (err == -EAGAIN || err == -ECANCELED) &&
                    (f->content.truncating || f->change.last != r->changes);
     return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
@@ -205,12 +207,13 @@ static void outcome_part(struct zc_staged *f, struct stage_request *r, int err)
     }
     if (outcome_restarts(f, r, err)) {
         if (err == -ENOENT) { /* restart the commit with a new upload */
-            f->commit.kind = COMMIT_NONE;
+            if (file_is_committing(f))
+                commit_advance(f, ON_REPEAT);
             upload_abandon(f);
         }
         return;
     }
-    if (f->commit.kind) {
+    if (file_is_committing(f)) {
         outcome_failed(f, err, r->req.err.text);
         return;
     }
@@ -228,10 +231,10 @@ static void outcome_begin(struct zc_staged *f, struct stage_request *r, int err)
         return;
     if (err == -ENOTSUP) { /* no part was uploaded yet, so a single PUT can still send the file */
         f->transport.no_multipart = true;
-        if (f->commit.kind == COMMIT_MULTIPART)
-            f->commit.kind = COMMIT_NONE;
+        if (f->commit.phase == COMMIT_SENDING_PARTS)
+            commit_advance(f, ON_REPEAT);
     }
-    if (f->commit.kind == COMMIT_MULTIPART)
+    if (f->commit.phase == COMMIT_SENDING_PARTS)
         outcome_failed(f, err ? err : -ENOMEM, r->req.err.text);
     f->transport.early_parts_ns = zc_now_ns() + STAGE_RETRY_NS;
     upload_abandon(f);
@@ -248,7 +251,7 @@ static void outcome_conflict(struct zc_staged *f, int err, const char *why)
     }
     if (!exclusive && f->content.size == 0 && !f->pause &&
         file_verdict(f, EVENT_CONFLICT) == VERDICT_DISCARD)
-        f->commit.kind = COMMIT_NONE; /* commit_unname discards the empty file */
+        commit_advance(f, ON_SKIPPED); /* commit_unname discards the empty file */
     else
         outcome_failed(f, err, why);
     file_quarantine(f);
@@ -259,7 +262,7 @@ static void outcome_conflict(struct zc_staged *f, int err, const char *why)
 static void outcome_superseded(struct zc_staged *f, const char *why)
 {
     if (file_is_awaited(f)) { /* a later call has arrived since the check, and wins */
-        f->commit.kind = COMMIT_NONE;
+        commit_advance(f, ON_REPEAT);
         return;
     }
     outcome_failed(f, -ESTALE, why);
@@ -272,7 +275,7 @@ static void outcome_superseded(struct zc_staged *f, const char *why)
  * mount keeps showing the attributes, so the file does not stay staged. */
 static void outcome_attributes_failed(struct zc_staged *f, int err, const char *why)
 {
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_SKIPPED);
     f->commit.restarts = 0;
     f->change.stored = f->change.wanted = f->change.last;
     f->seal.promise = PROMISE_NONE;
@@ -284,7 +287,7 @@ static void outcome_attributes_failed(struct zc_staged *f, int err, const char *
 /* Ends the commit of a generation that has no new bytes, as if the store had taken it. */
 static void outcome_skipped(struct zc_staged *f)
 {
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_SKIPPED);
     f->change.stored = f->commit.change;
     if (!file_has_seal(f))
         f->seal.promise = PROMISE_NONE;
@@ -306,7 +309,7 @@ static void outcome_declined(struct zc_staged *f)
  * staged, and its close decides which version wins, as for any other file. */
 static void outcome_log_conflict(struct zc_staged *f)
 {
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_SKIPPED);
     f->commit.restarts = 0;
     f->change.wanted = ZC_MAX(f->change.stored, f->change.requested);
     if (commit_is_periodic(f))
@@ -323,7 +326,7 @@ static void outcome_committed(struct zc_staged *f, struct stage_request *r, int 
     if (err == 0)
         outcome_succeeded(f, r->changes, &r->req.result.attr);
     else if (outcome_restarts(f, r, err) || (conflict && outcome_reconciles_again(f, r)))
-        f->commit.kind = COMMIT_NONE;
+        commit_advance(f, ON_REPEAT);
     else if (err == -EOWNERDEAD)
         outcome_superseded(f, r->req.err.text);
     else if (err == -ENOTSUP && r->req.same_bytes)
@@ -374,16 +377,15 @@ void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
         /* The store's file is in an unknown or unexpected state, so upload the whole file
          * instead. */
         if ((err == -ESTALE || err == -ECANCELED) && !file_is_append_only(f)) {
-            f->commit.kind = COMMIT_NONE;
+            commit_advance(f, ON_REPEAT);
             f->change.prior_offset = 0;
             break;
         }
         outcome_committed(f, r, err);
         break;
     case ZC_OP_FINISH:
-        up->finishing = false;
-        up->finish_lost |= r->req.lost;
-        up->finish_unresolved = up->finish_lost && error_is_outage(err);
+        if (r->req.lost || up->finish != FINISH_NOT_LOST)
+            up->finish = error_is_outage(err) ? FINISH_UNRESOLVED : FINISH_LOST;
         if (err == 0) { /* the upload is complete, and needs no ABORT */
             free(zc_steal_ptr(&up->id));
             outcome_upload_stored(f, UINT64_MAX);

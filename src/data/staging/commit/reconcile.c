@@ -33,10 +33,12 @@ bool reconcile_is_due(const struct zc_staged *f)
     return f->precondition.base.outcome == OUTCOME_UNKNOWN && !f->source->be->traits.marks;
 }
 
-/* Ends a reconciliation. `foreign`: another writer has changed the store's file. */
+/* Ends a reconciliation that has not found an upload of ours, so that the commit starts again with
+ * the same base. `foreign`: another writer has changed the store's file. */
 static void reconcile_end(struct zc_staged *f, bool foreign)
 {
     f->precondition.base.outcome = foreign ? OUTCOME_KNOWN : OUTCOME_UNSETTLED;
+    commit_advance(f, ON_REPEAT);
 }
 
 /* ------------------------------------------------------------------ fingerprints */
@@ -97,6 +99,7 @@ bool reconcile_publishing(struct zc_publishing *publishing, const char *fingerpr
  * ours. */
 static void fingerprint_matched(struct zc_staged *f, const struct zc_attr *remote)
 {
+    f->precondition.base.outcome = OUTCOME_UNSETTLED;
     /* The change number is known if this process made the upload, from this staging file. */
     if (f->precondition.base.request_change) {
         outcome_upload_stored(f, remote->size);
@@ -108,6 +111,7 @@ static void fingerprint_matched(struct zc_staged *f, const struct zc_attr *remot
     if (f->spans.nonresident)
         file_set_attr(f, remote);
     precondition_set_base(f, remote->version);
+    commit_advance(f, ON_REPEAT);
 }
 
 /* ------------------------------------------------------------------ comparing bytes */
@@ -148,11 +152,13 @@ static int64_t compare_start(const struct zc_staged *f, const struct zc_result *
  * all of it. */
 static void compare_matched(struct zc_staged *f, const struct zc_attr *remote)
 {
+    f->precondition.base.outcome = OUTCOME_UNSETTLED;
     if (f->commit.size == remote->size) {
         upload_abandon(f);
         outcome_succeeded(f, f->commit.change, remote);
     } else {
         precondition_set_base(f, remote->version);
+        commit_advance(f, ON_REPEAT);
     }
 }
 
@@ -165,7 +171,7 @@ static void compare_begin(struct zc_staged *f, struct todo *todo, const struct z
         outcome_failed(f, -ENOMEM, NULL);
         return;
     }
-    f->commit.kind = COMMIT_SINGLE;
+    commit_advance(f, ON_OTHER_VERSION);
     r->compare.at = start;
     r->compare.attr = *remote;
     r->compare.attr.version = r->req.version = strcpy(r->version, remote->version);
@@ -178,15 +184,14 @@ static void compare_begin(struct zc_staged *f, struct todo *todo, const struct z
 void reconcile_compared(struct zc_staged *f, struct stage_request *r, int err)
 {
     zc_assert_locked(&f->lock);
-    f->commit.kind = COMMIT_NONE;
     if (zc_error_is_retryable(err) || err == -ECANCELED || err == -ENOMEM) {
         outcome_failed(f, err, r->req.err.text);
         return;
     }
-    /* -ESTALE without a differing byte: the version changed again after the STAT. */
-    reconcile_end(f, err < 0 && (err != -ESTALE || r->compare.differs));
     if (err == 0)
         compare_matched(f, &r->compare.attr);
+    else /* -ESTALE without a differing byte: the version changed again after the STAT */
+        reconcile_end(f, err != -ESTALE || r->compare.differs);
 }
 
 /* ------------------------------------------------------------------ the store's current version */
@@ -196,7 +201,6 @@ void reconcile_found(struct zc_staged *f, struct stage_request *r, int err, stru
     zc_assert_locked(&f->lock);
     const struct zc_result *found = &r->req.result;
     const struct zc_attr *remote = &found->attr;
-    f->commit.kind = COMMIT_NONE;
     if (err < 0 && err != -ENOENT) {
         outcome_failed(f, err, r->req.err.text);
         return;
@@ -211,17 +215,16 @@ void reconcile_found(struct zc_staged *f, struct stage_request *r, int err, stru
         return;
     }
     if (found->fingerprint && strcmp(found->fingerprint, f->precondition.fingerprint) == 0) {
-        reconcile_end(f, false);
         fingerprint_matched(f, remote);
         return;
     }
     int64_t start = compare_start(f, found);
-    if (start < 0) {
+    if (start < 0)
         reconcile_end(f, true);
-    } else if ((uint64_t)start == remote->size) {
-        reconcile_end(f, false);
+    else if ((uint64_t)start == remote->size)
         compare_matched(f, remote);
-    } else if (!file_is_discarded(f) && !atomic_load(&f->stage->stopping)) {
+    else if (file_is_discarded(f) || atomic_load(&f->stage->stopping))
+        commit_advance(f, ON_REPEAT); /* the next step stops it */
+    else
         compare_begin(f, todo, remote, (uint64_t)start);
-    }
 }

@@ -54,7 +54,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
         .detached = file_borrow(f->commit.detached),
         .up = up,
         .prior = f->precondition.base.outcome,
-        .changes = f->commit.kind && op != ZC_OP_PART ? f->commit.change : f->change.last,
+        .changes = file_is_committing(f) && op != ZC_OP_PART ? f->commit.change : f->change.last,
         .text = take_text};
     /* Keep the mtime that applications have seen. Only for directory sources, since other stores
      * would need an extra request. */
@@ -136,10 +136,9 @@ void upload_abandon(struct zc_staged *f)
 
 void commit_cancel_detached(struct zc_staged *f)
 {
-    if (!f->commit.detached || f->commit.kind != COMMIT_MULTIPART || !f->upload ||
-        f->upload->finishing)
+    if (!f->commit.detached || f->commit.phase != COMMIT_SENDING_PARTS || !f->upload)
         return;
-    f->commit.kind = COMMIT_NONE;
+    commit_advance(f, ON_CANCELLED);
     upload_drop(f);
 }
 

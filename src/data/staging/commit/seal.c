@@ -67,6 +67,6 @@ void fragment_quarantine(struct zc_staged *f)
             f->source->be->url, f->path, why, f->id, remedy);
     file_quarantine(f);
     commit_cancel_detached(f);
-    if (!f->commit.kind)
+    if (!file_is_committing(f))
         upload_abandon(f);
 }

@@ -34,7 +34,7 @@ struct fork {
 static bool fork_is_possible(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (f->content.passthrough && (f->commit.kind || !zc_list_empty(&f->transport.requests)))
+    if (f->content.passthrough && (file_is_committing(f) || !zc_list_empty(&f->transport.requests)))
         return false; /* they would continue to read the working copy */
     return f->state == STAGED_LIVE && file_has_seal(f) && !atomic_load(&f->transport.borrowers) &&
            !f->spans.nonresident && !f->content.moving_spans && !f->pause &&
@@ -152,7 +152,7 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     f->space.reserved -= p->space.reserved;
 
     overwrite_fork(f, p);
-    if (f->commit.kind)
+    if (file_is_committing(f))
         fork_retain(&f->commit.detached, p);
     zc_list_each (struct stage_request, r, &f->transport.requests, link)
         fork_retain(&r->detached, p);
@@ -262,8 +262,9 @@ void modification_end(struct zc_staged *f)
 static int generation_give_up(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (file_is_confirmed(f) || f->commit.kind || f->precondition.base.outcome == OUTCOME_UNKNOWN ||
-        f->commit.due_ns || !zc_list_empty(&f->waiters))
+    if (file_is_confirmed(f) || file_is_committing(f) ||
+        f->precondition.base.outcome == OUTCOME_UNKNOWN || f->commit.due_ns ||
+        !zc_list_empty(&f->waiters))
         return -EIO;
     seal_revoke(f);
     return 0;

@@ -12,7 +12,7 @@ bool promote_is_due(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     return f->state == STAGED_LIVE && f->writers == 0 && f->change.stored == f->change.last &&
-           !f->commit.kind && !f->pause && zc_list_empty(&f->pausers) &&
+           !file_is_committing(f) && !f->pause && zc_list_empty(&f->pausers) &&
            !atomic_load(&f->stage->stopping);
 }
 
@@ -86,7 +86,7 @@ static bool promote_known_hash(struct zc_staged *f, const struct promotion *n,
 static int promote_check(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    int r = f->remote.invalid && f->remote.stale ? -ESTALE : 0;
+    int r = f->invalidation.state == INVALIDATION_CONFIRMED ? -ESTALE : 0;
     if (!promote_is_due(f))
         r = -EAGAIN;
     pthread_mutex_unlock(&f->lock);

@@ -135,7 +135,7 @@ static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
     struct stage_spans *sp = &f->spans;
     *from = *to = 0;
     if (!f->upload || atomic_load(&f->content.pins) || f->content.moving_spans ||
-        file_is_discarded(f) || f->commit.kind == COMMIT_SINGLE || f->commit.detached ||
+        file_is_discarded(f) || commit_phase_is_single(f->commit.phase) || f->commit.detached ||
         !spans_track(sp, f->upload->part_size, f->content.size, f->change.last))
         return false;
     uint64_t first = (f->source->be->traits.put_size_max - 1) / sp->size + 1;
@@ -159,7 +159,8 @@ static bool evict_prepare(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     bool work = !f->space.pressure;
     f->space.pressure = true;
-    if (f->state != STAGED_LIVE || !f->source || f->content.fd < 0 || f->commit.kind || f->pause)
+    if (f->state != STAGED_LIVE || !f->source || f->content.fd < 0 || file_is_committing(f) ||
+        f->pause)
         return work;
     if (upload_is_elsewhere(f)) {
         if (upload_has_only_copy(f)) /* inherited from an older release */

@@ -194,7 +194,7 @@ static void order_apply(const struct order_file *file, const struct order_file *
         f->order.state = file->renamed ? ORDER_READY : ORDER_NONE;
         if (file_has_error(f) && file_has_seal(f) && f->content.fd >= 0)
             commit_request(f);
-    } else if (unchanged && !f->commit.kind && f->change.wanted > f->change.stored) {
+    } else if (unchanged && !file_is_committing(f) && f->change.wanted > f->change.stored) {
         zc_error_set(&why, failed->err, "it must follow %.300s, which cannot be uploaded",
                      failed->path);
         outcome_failed(f, failed->err, why.text);

@@ -13,7 +13,7 @@
  * The earlier saves must leave that version alone while the FINISH is being retried. */
 static void turn_note_unresolved(struct stage_turn *turn, const struct zc_staged *f)
 {
-    if (f->upload && f->upload->finish_unresolved && f->seal.promise != PROMISE_NONE &&
+    if (f->upload && f->upload->finish == FINISH_UNRESOLVED && f->seal.promise != PROMISE_NONE &&
         spans_find(&f->spans, SPAN_UPLOAD) >= 0)
         atomic_store(&turn->unresolved, f);
     else
@@ -26,8 +26,8 @@ struct stage_turn *turn_join(struct zc_staged *previous, const struct zc_staged 
     if (!turn && (turn = previous->overwrite.turn = calloc(1, sizeof(*turn)))) {
         atomic_init(&turn->files, 1);
         /* After a handover, either file may already have a commit in progress. */
-        const struct zc_staged *committing = f && f->commit.kind ? f : NULL;
-        atomic_init(&turn->owner, previous->commit.kind ? previous : committing);
+        const struct zc_staged *committing = f && file_is_committing(f) ? f : NULL;
+        atomic_init(&turn->owner, file_is_committing(previous) ? previous : committing);
     }
     if (turn)
         atomic_fetch_add(&turn->files, 1);
@@ -111,7 +111,7 @@ void turn_leave(struct zc_staged *f)
     struct stage_turn *turn = f->overwrite.turn;
     if (turn)
         turn_note_unresolved(turn, f);
-    if (!turn || atomic_load(&turn->owner) != f || f->commit.kind || f->pause ||
+    if (!turn || atomic_load(&turn->owner) != f || file_is_committing(f) || f->pause ||
         !zc_list_empty(&f->transport.requests))
         return;
     turn->base = f->precondition.base;
@@ -136,7 +136,7 @@ bool overwrite_follows_save(const struct zc_staged *f)
 
 void overwrite_update_idle(struct zc_staged *f)
 {
-    bool retries = f->commit.kind || f->commit.due_ns || f->change.wanted > f->change.stored;
+    bool retries = file_is_committing(f) || f->commit.due_ns || f->change.wanted > f->change.stored;
     bool gave_up = f->state != STAGED_LIVE || (file_has_error(f) && !retries);
     atomic_store(&f->overwrite.idle, !file_is_unsent(f) || (gave_up && !overwrite_follows_save(f)));
 }

@@ -132,7 +132,7 @@ enum working_state log_working_state(const struct zc_staged *f)
 bool log_timer_expires(struct zc_staged *f)
 {
     int64_t now = zc_now_ns();
-    if (!f->writers || f->state != STAGED_LIVE || !file_is_unsent(f) || f->commit.kind ||
+    if (!f->writers || f->state != STAGED_LIVE || !file_is_unsent(f) || file_is_committing(f) ||
         log_working_state(f) != WORKING_LOG) {
         f->log.since_ns = 0;
         return false;

@@ -148,14 +148,25 @@ static void change_state(struct zc_state *s, struct zc_staged *f)
     zc_state_leave(s);
 }
 
+/* A quiesced stage has no request in flight, so a commit can only be between two parts. */
+static void phase_state(struct zc_state *s, struct zc_staged *f)
+{
+    enum { NONE, SINGLE, MULTIPART };
+    static const char *const kinds[] = {
+        [NONE] = "none", [SINGLE] = "single", [MULTIPART] = "multipart", NULL};
+    unsigned kind = zc_state_choice(s, "kind", file_is_committing(f) ? MULTIPART : NONE, kinds);
+    if (s->loads && kind == MULTIPART) {
+        commit_advance(f, ON_DUE);
+        commit_advance(f, ON_LARGE_FILE);
+    }
+}
+
 static void commit_state(struct zc_state *s, struct zc_staged *f)
 {
     struct staged_commit *c = &f->commit;
-    static const char *const kinds[] = {
-        [COMMIT_NONE] = "none", [COMMIT_SINGLE] = "single", [COMMIT_MULTIPART] = "multipart", NULL};
     if (!zc_state_enter(s, "commit"))
         return;
-    c->kind = zc_state_choice(s, "kind", c->kind, kinds);
+    phase_state(s, f);
     ZC_STATE(s, "change", c->change);
     ZC_STATE(s, "size", c->size);
     ZC_STATE(s, "errno", c->err);
@@ -179,7 +190,8 @@ static void upload_state(struct zc_state *s, struct stage_upload *up)
     ZC_STATE(s, "doubling_step", up->step);
     ZC_STATE(s, "max_parts", up->max);
     ZC_STATE(s, "begun", up->begun);
-    ZC_STATE(s, "finish_lost", up->finish_lost);
+    if (flag_state(s, "finish_lost", up->finish != FINISH_NOT_LOST))
+        up->finish = FINISH_LOST;
     if (!up->path)
         zc_state_fail(s, -EBADMSG);
     if (s->loads)
@@ -233,17 +245,16 @@ static void uploads_load(struct zc_state *s, struct zc_staged *f)
             zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
     }
     /* Only the live upload needs a part size. One from a recovery record has none. */
-    if (f->upload ? !f->upload->part_size
-                  : f->commit.kind == COMMIT_MULTIPART && f->state == STAGED_LIVE)
+    if (f->upload ? !f->upload->part_size : file_is_committing(f) && f->state == STAGED_LIVE)
         zc_state_fail(s, -EBADMSG);
 }
 
 /* Derives the seal from the state of a release that has none. */
 static void seal_infer(struct zc_staged *f)
 {
-    bool intact = f->commit.kind && f->change.first_offset >= f->commit.size;
-    if (f->commit.kind && !intact) {
-        f->commit.kind = COMMIT_NONE;
+    bool intact = file_is_committing(f) && f->change.first_offset >= f->commit.size;
+    if (file_is_committing(f) && !intact) {
+        commit_advance(f, ON_CANCELLED);
         upload_abandon(f);
     }
     f->commit.written_ns = f->time.written_ns;
