@@ -232,13 +232,3 @@ void file_set_attr(struct zc_staged *f, const struct zc_attr *attr)
     if (file_keeps_mtime(f) && f->change.stored == f->change.last)
         f->remote.attr.mtime_ns = f->time.mtime_ns;
 }
-
-struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path)
-{
-    zc_assert_locked(&f->lock);
-    const struct zc_traits *t = &f->source->be->traits;
-    /* The store copies non-resident spans as parts, so parts must have the size of a span. */
-    bool away = f->spans.nonresident > 0;
-    uint64_t part = away ? f->spans.size : upload_part_size(t, f->spans.size, f->content.size);
-    return upload_new(take_path, t, part, !away);
-}

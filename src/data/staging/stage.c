@@ -3,7 +3,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "data/staging/recovery/recover.h"
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>

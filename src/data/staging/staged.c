@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation of a staged file, and queries of its state. */
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <string.h>

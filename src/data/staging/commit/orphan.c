@@ -4,7 +4,7 @@
  * job's upload may arrive long after its successor's, so it spares versions that are newer than the
  * call. Its request may already be in flight, so the backend applies that rule (struct zc_requester).
  */
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Response handling for commits: updates a staged file when one of its requests succeeds or
- * fails. */
-#include "data/staging/commit/commit.h"
+/* The ends of a commit: what success and each kind of failure do to a staged file. */
+#include "data/staging/commit/internal.h"
 
 #include "backend/layers/layers.h"
 #include "base/log.h"
@@ -9,8 +8,6 @@
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
-
-#define COMMIT_MAX_RESTARTS 20 /* restarts in a row after concurrent writes */
 
 #define COMMIT_RETRY_NS (10 * ZC_NS_PER_S) /* each failure adds this to the delay of the retry */
 #define COMMIT_RETRY_STEPS UINT64_C(3)
@@ -20,7 +17,7 @@
 #define FULL_RETRY_NS (30 * ZC_NS_PER_S) /* the shortest pause between retries in a full store */
 #define FULL_RETRY_REST 10 /* as a multiple of the upload's duration, which may fail at its end */
 
-static bool error_is_outage(int err)
+bool error_is_outage(int err)
 {
     return zc_error_is_retryable(err) || err == -EIO;
 }
@@ -158,91 +155,9 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
             upload_has_only_copy(f) ? " and, until the mount ends, in an unfinished upload" : "");
 }
 
-/* Returns true if a failed request should be repeated, because the file was modified while the
- * request read it. An upload that the store has expired, as some do after a week, is also restarted
- * once. With shared parts, each rival that stores the file first causes a restart. */
-static bool outcome_restarts(struct zc_staged *f, const struct stage_request *r, int err)
-{
-    bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
-    bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
-    /* Sealed bytes change only through a shared mapping of an adopted file. */
-    bool unsealed =
-        f->content.passthrough ||
-        (r->req.op == ZC_OP_PART && (!file_is_committing(f) || r->changes < f->commit.change));
-    bool changed = unsealed && (err == -EAGAIN || err == -ECANCELED) &&
-                   (f->content.truncating || f->change.last != r->changes);
-    return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
-           f->commit.restarts++ < COMMIT_MAX_RESTARTS;
-}
-
-/* Returns true if a failed write precondition may be the late effect of an upload of ours. The
- * commit then starts again with a reconciliation. */
-static bool outcome_reconciles_again(struct zc_staged *f, const struct stage_request *r)
-{
-    if (r->prior != OUTCOME_UNSETTLED || f->commit.restarts++ >= COMMIT_MAX_RESTARTS)
-        return false;
-    f->precondition.base.outcome = OUTCOME_UNKNOWN;
-    return true;
-}
-
-static void outcome_part(struct zc_staged *f, struct stage_request *r, int err)
-{
-    struct upload_part *p = &r->up->parts[r->req.part];
-    p->in_flight = false;
-    if (err == 0) {
-        free(p->text);
-        p->text = strdup(r->req.result.text);
-        p->len = r->req.len;
-        p->sent = r->changes;
-        if (p->text)
-            return;
-        err = -ENOMEM;
-    }
-    if (r->up != f->upload)
-        return;
-    if (r->req.source && err != -ENOENT && err != -ECANCELED) {
-        f->transport.no_part_copy =
-            true; /* upload the bytes instead of copying them in the store */
-        return;
-    }
-    if (outcome_restarts(f, r, err)) {
-        if (err == -ENOENT) { /* restart the commit with a new upload */
-            if (file_is_committing(f))
-                commit_advance(f, ON_REPEAT);
-            upload_abandon(f);
-        }
-        return;
-    }
-    if (file_is_committing(f)) {
-        outcome_failed(f, err, r->req.err.text);
-        return;
-    }
-    /* An early part failed. Pause early uploads; the commit reports the error if it persists. */
-    f->transport.early_parts_ns = zc_now_ns() + STAGE_RETRY_NS;
-    upload_abandon(f);
-}
-
-static void outcome_begin(struct zc_staged *f, struct stage_request *r, int err)
-{
-    struct stage_upload *up = r->up;
-    if (err == 0)
-        up->id = strdup(r->req.result.text);
-    if (up->id || up != f->upload)
-        return;
-    if (err == -ENOTSUP) { /* no part was uploaded yet, so a single PUT can still send the file */
-        f->transport.no_multipart = true;
-        if (f->commit.phase == COMMIT_SENDING_PARTS)
-            commit_advance(f, ON_REPEAT);
-    }
-    if (f->commit.phase == COMMIT_SENDING_PARTS)
-        outcome_failed(f, err ? err : -ENOMEM, r->req.err.text);
-    f->transport.early_parts_ns = zc_now_ns() + STAGE_RETRY_NS;
-    upload_abandon(f);
-}
-
 /* Handles a failed write precondition: the store keeps another writer's file, and applications see
  * that file. If an application waits for a rename or an exclusive create, it only gets the error. */
-static void outcome_conflict(struct zc_staged *f, int err, const char *why)
+void outcome_conflict(struct zc_staged *f, int err, const char *why)
 {
     bool exclusive = f->precondition.kind == PRECONDITION_CREATE;
     if (outcome_has_claimant(f)) {
@@ -259,7 +174,7 @@ static void outcome_conflict(struct zc_staged *f, int err, const char *why)
 
 /* Handles a save that another writer has superseded since its caller was killed. A file that was
  * being renamed loses its old name too, as it would have on a local disk. */
-static void outcome_superseded(struct zc_staged *f, const char *why)
+void outcome_superseded(struct zc_staged *f, const char *why)
 {
     if (file_is_awaited(f)) { /* a later call has arrived since the check, and wins */
         commit_advance(f, ON_REPEAT);
@@ -269,11 +184,11 @@ static void outcome_superseded(struct zc_staged *f, const char *why)
     file_quarantine(f);
 }
 
-/* ------------------------------------------------------------------ dispatching responses */
+/* ------------------------------------------------------------------ ends without an error */
 
 /* Gives up an upload that was to change only the mode or mtime. The store has lost nothing, and the
  * mount keeps showing the attributes, so the file does not stay staged. */
-static void outcome_attributes_failed(struct zc_staged *f, int err, const char *why)
+void outcome_attributes_failed(struct zc_staged *f, int err, const char *why)
 {
     commit_advance(f, ON_SKIPPED);
     f->commit.restarts = 0;
@@ -285,7 +200,7 @@ static void outcome_attributes_failed(struct zc_staged *f, int err, const char *
 }
 
 /* Ends the commit of a generation that has no new bytes, as if the store had taken it. */
-static void outcome_skipped(struct zc_staged *f)
+void outcome_skipped(struct zc_staged *f)
 {
     commit_advance(f, ON_SKIPPED);
     f->change.stored = f->commit.change;
@@ -294,7 +209,7 @@ static void outcome_skipped(struct zc_staged *f)
 }
 
 /* Ends a commit of unchanged bytes that the store has declined. The base version stays. */
-static void outcome_declined(struct zc_staged *f)
+void outcome_declined(struct zc_staged *f)
 {
     struct zc_attr attr = f->remote.attr;
     if (!attr.version)
@@ -307,7 +222,7 @@ static void outcome_declined(struct zc_staged *f)
 
 /* Gives up the periodic commits of a log whose path another writer has taken. The file stays
  * staged, and its close decides which version wins, as for any other file. */
-static void outcome_log_conflict(struct zc_staged *f)
+void outcome_log_conflict(struct zc_staged *f)
 {
     commit_advance(f, ON_SKIPPED);
     f->commit.restarts = 0;
@@ -318,83 +233,4 @@ static void outcome_log_conflict(struct zc_staged *f)
     zc_warn("%s/%s: another client has written this file, so this mount uploads it only at fsync "
             "or close; give each machine its own log",
             f->source->be->url, f->path);
-}
-
-static void outcome_committed(struct zc_staged *f, struct stage_request *r, int err)
-{
-    bool conflict = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
-    if (err == 0)
-        outcome_succeeded(f, r->changes, &r->req.result.attr);
-    else if (outcome_restarts(f, r, err) || (conflict && outcome_reconciles_again(f, r)))
-        commit_advance(f, ON_REPEAT);
-    else if (err == -EOWNERDEAD)
-        outcome_superseded(f, r->req.err.text);
-    else if (err == -ENOTSUP && r->req.same_bytes)
-        outcome_declined(f);
-    else if (file_lacks_only_attributes(f) && !f->rename.old_path)
-        outcome_attributes_failed(f, err, r->req.err.text);
-    else if (conflict && !f->commit.written_ns && f->working.phase != PHASE_UNTOUCHED &&
-             f->precondition.kind == PRECONDITION_REPLACE && !f->rename.old_path)
-        outcome_skipped(f); /* the file was written since its creation, so its next seal decides */
-    else if (conflict && r->periodic && !f->overwrite.superseded &&
-             f->precondition.kind == PRECONDITION_REPLACE)
-        outcome_log_conflict(f);
-    else if (conflict)
-        outcome_conflict(f, f->precondition.kind == PRECONDITION_CREATE ? err : -ESTALE,
-                         r->req.err.text);
-    else
-        outcome_failed(f, err, r->req.err.text);
-}
-
-void outcome_take(struct zc_staged *f, struct stage_request *r, int err)
-{
-    struct stage_upload *up = r->up;
-    if (up)
-        up->in_flight--;
-    if (err == 0 && r->req.op != ZC_OP_BEGIN && r->req.op != ZC_OP_ABORT) {
-        atomic_store(&f->source->uploads.progress_ns, zc_now_ns());
-        f->transport.parts_err = 0;
-    } else if (err < 0 && err != -ENOTSUP && err != -ECANCELED && up && up == f->upload) {
-        f->transport.parts_err = err;
-    }
-    bool replaces = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_FINISH;
-    bool refused = err == -EEXIST || err == -ESTALE; /* the write precondition failed */
-    if (err < 0 && r->req.lost && (r->req.op == ZC_OP_APPEND || (replaces && !refused))) {
-        f->precondition.base.outcome = OUTCOME_UNKNOWN;
-        f->precondition.base.request_change = r->changes;
-    }
-    switch (r->req.op) {
-    case ZC_OP_BEGIN:
-        outcome_begin(f, r, err);
-        break;
-    case ZC_OP_PART:
-        outcome_part(f, r, err);
-        break;
-    case ZC_OP_ABORT: /* uploads_abort frees the upload once it has no ID */
-        free(zc_steal_ptr(&up->id));
-        break;
-    case ZC_OP_APPEND:
-        /* The store's file is in an unknown or unexpected state, so upload the whole file
-         * instead. */
-        if ((err == -ESTALE || err == -ECANCELED) && !file_is_append_only(f)) {
-            commit_advance(f, ON_REPEAT);
-            f->change.prior_offset = 0;
-            break;
-        }
-        outcome_committed(f, r, err);
-        break;
-    case ZC_OP_FINISH:
-        if (r->req.lost || up->finish != FINISH_NOT_LOST)
-            up->finish = error_is_outage(err) ? FINISH_UNRESOLVED : FINISH_LOST;
-        if (err == 0) { /* the upload is complete, and needs no ABORT */
-            free(zc_steal_ptr(&up->id));
-            outcome_upload_stored(f, UINT64_MAX);
-        }
-        if (up == f->upload)
-            upload_abandon(f);
-        outcome_committed(f, r, err);
-        break;
-    default:
-        outcome_committed(f, r, err);
-    }
 }

@@ -17,7 +17,7 @@
  * connection broke. Unless reconciliation has seen another writer's file, the base is therefore
  * unsettled until a commit succeeds, and a failed write precondition leads to another reconciliation.
  */
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include "backend/layers/layers.h"
 

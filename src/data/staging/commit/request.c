@@ -1,12 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests of commits: their creation and withdrawal, and the abort of abandoned multipart
- * uploads. */
-#include "data/staging/commit/commit.h"
+/* Requests of commits: their creation and withdrawal. */
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <string.h>
-
-#define COMMIT_ABORT_NS (10 * ZC_NS_PER_S) /* short, because an unmount waits for the ABORT */
 
 /* Returns what the upload preserves of the file that it replaces. */
 static enum zc_keep request_keep(const struct zc_staged *f)
@@ -109,57 +106,5 @@ void requests_recall_truncated(struct zc_staged *f)
         bool sends = r->req.op == ZC_OP_PART && !r->detached;
         if (sends && r->req.off + r->req.len > f->content.size && !atomic_load(&r->req.recalled))
             zc_backend_recall(f->source->be, &r->req);
-    }
-}
-
-/* ------------------------------------------------------------------ abandoned uploads */
-
-void upload_drop(struct zc_staged *f)
-{
-    struct stage_upload *up = zc_steal_ptr(&f->upload);
-    if (!up)
-        return;
-    zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
-    requests_drop(f, up);
-}
-
-bool upload_has_only_copy(const struct zc_staged *f)
-{
-    return spans_find(&f->spans, SPAN_UPLOAD) >= 0;
-}
-
-void upload_abandon(struct zc_staged *f)
-{
-    if (!upload_has_only_copy(f))
-        upload_drop(f);
-}
-
-void commit_cancel_detached(struct zc_staged *f)
-{
-    if (!f->commit.detached || f->commit.phase != COMMIT_SENDING_PARTS || !f->upload)
-        return;
-    commit_advance(f, ON_CANCELLED);
-    upload_drop(f);
-}
-
-bool upload_is_elsewhere(const struct zc_staged *f)
-{
-    return f->upload && strcmp(f->upload->path, f->path) != 0;
-}
-
-void uploads_abort(struct zc_staged *f, struct todo *todo)
-{
-    if (!f->source)
-        return;
-    zc_list_each_safe (struct stage_upload, up, &f->transport.abandoned_uploads, link) {
-        if (up->in_flight)
-            continue;
-        struct stage_request *r = up->id ? request_add(f, todo, ZC_OP_ABORT, up, NULL) : NULL;
-        if (r) {
-            r->req.stall_ns = COMMIT_ABORT_NS;
-            continue;
-        }
-        zc_list_del(&up->link);
-        upload_free(up);
     }
 }

@@ -7,7 +7,7 @@
  * upload only the sealed generation.
  */
 #include "base/log.h"
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 void seal_working_copy(struct zc_staged *f)
 {

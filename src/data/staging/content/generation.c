@@ -9,7 +9,7 @@
  *     passthrough, the fork is "reversed": the working copy stays, and the previous save moves.
  *   - It waits for the upload, if a fork is impossible or would copy too much.
  */
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 #include "data/staging/ordering/rewrite.h"
 
 #include <errno.h>

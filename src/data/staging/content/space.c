@@ -16,7 +16,7 @@
 #include "base/log.h"
 #include "base/units.h"
 #include "data/cache/pins/retain.h"
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>

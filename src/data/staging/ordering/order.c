@@ -13,7 +13,7 @@
  * One pass decides for all files, because a search for each would take quadratic time.
  */
 #include "base/digest.h"
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <string.h>

@@ -4,7 +4,7 @@
  * callers that wait for the store, and each file is saved as it is, even in the middle of a commit.
  * So nothing is uploaded twice, and a long multipart upload keeps its parts.
  */
-#include "data/staging/commit/commit.h"
+#include "data/staging/commit/internal.h"
 
 #include <errno.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Building blocks of a commit: its requests and the handling of their responses. */
-#ifndef ZC_STAGE_COMMIT_H
-#define ZC_STAGE_COMMIT_H
+#ifndef ZC_STAGE_COMMIT_INTERNAL_H
+#define ZC_STAGE_COMMIT_INTERNAL_H
 
 #include "data/staging/internal.h"
 
@@ -86,8 +86,39 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
 /* Notes that the multipart upload has become a file of `size` bytes, so that the store's version
  * has the spans that were only in the upload. */
 void outcome_upload_stored(struct zc_staged *f, uint64_t size);
+
+/* The other ends, which outcome.c describes. */
+void outcome_conflict(struct zc_staged *f, int err, const char *why);
+void outcome_superseded(struct zc_staged *f, const char *why);
+void outcome_attributes_failed(struct zc_staged *f, int err, const char *why);
+void outcome_skipped(struct zc_staged *f);
+void outcome_declined(struct zc_staged *f);
+void outcome_log_conflict(struct zc_staged *f);
+/* Returns true if the error may end by itself, so that the commit is worth a retry. */
+bool error_is_outage(int err);
+
 /* Updates the file with the response to a request that writes. */
-void outcome_take(struct zc_staged *f, struct stage_request *r, int err);
+void response_take(struct zc_staged *f, struct stage_request *r, int err);
+
+/* Starts a commit of the sealed generation. Under the lock. */
+void commit_begin(struct zc_staged *f, struct todo *todo);
+/* Starts the requests of a multipart upload that are due: BEGIN, parts or FINISH. Under the lock. */
+void commit_send(struct zc_staged *f, struct todo *todo);
+/* Rounds an upload's part size up to the store's unit, before its first part is sent. Without
+ * locks. */
+void commit_align_parts(struct zc_staged *f, struct stage_upload *up, uint64_t unit);
+
+/* Completes those of a list of waiters whose changes go up to `until`. Under the lock. */
+void waiters_complete(struct zc_staged *f, struct zc_list *from, struct todo *todo, uint64_t until,
+                      int err);
+/* Grants the next waiting pause. If the file has lost its name, fails all waiting pauses instead,
+ * but only after the source has been notified. Under the lock. */
+void pausers_grant(struct zc_staged *f, struct todo *todo);
+/* Fails the waiting pauses whose time is up. The commit that they wait for may have begun later
+ * than their calls, and has the whole timeout. Under the lock. */
+void pausers_expire(struct zc_staged *f, struct todo *todo);
+/* Calls and frees completed waiters. Without locks. */
+void waiters_notify(struct zc_list *completed);
 
 /* Returns true if the next commit must start with a STAT, to learn the outcome of an earlier
  * upload. Under the lock. */

@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Responses to the requests that write, and what each means for the commit. */
+#include "data/staging/commit/internal.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define COMMIT_MAX_RESTARTS 20 /* restarts in a row after concurrent writes */
+
+/* Returns true if a failed request should be repeated, because the file was modified while the
+ * request read it. An upload that the store has expired, as some do after a week, is also restarted
+ * once. With shared parts, each rival that stores the file first causes a restart. */
+static bool response_restarts(struct zc_staged *f, const struct stage_request *r, int err)
+{
+    bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
+    bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
+    /* Sealed bytes change only through a shared mapping of an adopted file. */
+    bool unsealed =
+        f->content.passthrough ||
+        (r->req.op == ZC_OP_PART && (!file_is_committing(f) || r->changes < f->commit.change));
+    bool changed = unsealed && (err == -EAGAIN || err == -ECANCELED) &&
+                   (f->content.truncating || f->change.last != r->changes);
+    return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
+           f->commit.restarts++ < COMMIT_MAX_RESTARTS;
+}
+
+/* Returns true if a failed write precondition may be the late effect of an upload of ours. The
+ * commit then starts again with a reconciliation. */
+static bool response_reconciles_again(struct zc_staged *f, const struct stage_request *r)
+{
+    if (r->prior != OUTCOME_UNSETTLED || f->commit.restarts++ >= COMMIT_MAX_RESTARTS)
+        return false;
+    f->precondition.base.outcome = OUTCOME_UNKNOWN;
+    return true;
+}
+
+static void response_to_part(struct zc_staged *f, struct stage_request *r, int err)
+{
+    struct upload_part *p = &r->up->parts[r->req.part];
+    p->in_flight = false;
+    if (err == 0) {
+        free(p->text);
+        p->text = strdup(r->req.result.text);
+        p->len = r->req.len;
+        p->sent = r->changes;
+        if (p->text)
+            return;
+        err = -ENOMEM;
+    }
+    if (r->up != f->upload)
+        return;
+    if (r->req.source && err != -ENOENT && err != -ECANCELED) {
+        f->transport.no_part_copy =
+            true; /* upload the bytes instead of copying them in the store */
+        return;
+    }
+    if (response_restarts(f, r, err)) {
+        if (err == -ENOENT) { /* restart the commit with a new upload */
+            if (file_is_committing(f))
+                commit_advance(f, ON_REPEAT);
+            upload_abandon(f);
+        }
+        return;
+    }
+    if (file_is_committing(f)) {
+        outcome_failed(f, err, r->req.err.text);
+        return;
+    }
+    /* An early part failed. Pause early uploads; the commit reports the error if it persists. */
+    f->transport.early_parts_ns = zc_now_ns() + STAGE_RETRY_NS;
+    upload_abandon(f);
+}
+
+static void response_to_begin(struct zc_staged *f, struct stage_request *r, int err)
+{
+    struct stage_upload *up = r->up;
+    if (err == 0)
+        up->id = strdup(r->req.result.text);
+    if (up->id || up != f->upload)
+        return;
+    if (err == -ENOTSUP) { /* no part was uploaded yet, so a single PUT can still send the file */
+        f->transport.no_multipart = true;
+        if (f->commit.phase == COMMIT_SENDING_PARTS)
+            commit_advance(f, ON_REPEAT);
+    }
+    if (f->commit.phase == COMMIT_SENDING_PARTS)
+        outcome_failed(f, err ? err : -ENOMEM, r->req.err.text);
+    f->transport.early_parts_ns = zc_now_ns() + STAGE_RETRY_NS;
+    upload_abandon(f);
+}
+
+static void response_to_publication(struct zc_staged *f, struct stage_request *r, int err)
+{
+    bool conflict = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
+    if (err == 0)
+        outcome_succeeded(f, r->changes, &r->req.result.attr);
+    else if (response_restarts(f, r, err) || (conflict && response_reconciles_again(f, r)))
+        commit_advance(f, ON_REPEAT);
+    else if (err == -EOWNERDEAD)
+        outcome_superseded(f, r->req.err.text);
+    else if (err == -ENOTSUP && r->req.same_bytes)
+        outcome_declined(f);
+    else if (file_lacks_only_attributes(f) && !f->rename.old_path)
+        outcome_attributes_failed(f, err, r->req.err.text);
+    else if (conflict && !f->commit.written_ns && f->working.phase != PHASE_UNTOUCHED &&
+             f->precondition.kind == PRECONDITION_REPLACE && !f->rename.old_path)
+        outcome_skipped(f); /* the file was written since its creation, so its next seal decides */
+    else if (conflict && r->periodic && !f->overwrite.superseded &&
+             f->precondition.kind == PRECONDITION_REPLACE)
+        outcome_log_conflict(f);
+    else if (conflict)
+        outcome_conflict(f, f->precondition.kind == PRECONDITION_CREATE ? err : -ESTALE,
+                         r->req.err.text);
+    else
+        outcome_failed(f, err, r->req.err.text);
+}
+
+void response_take(struct zc_staged *f, struct stage_request *r, int err)
+{
+    struct stage_upload *up = r->up;
+    if (up)
+        up->in_flight--;
+    if (err == 0 && r->req.op != ZC_OP_BEGIN && r->req.op != ZC_OP_ABORT) {
+        atomic_store(&f->source->uploads.progress_ns, zc_now_ns());
+        f->transport.parts_err = 0;
+    } else if (err < 0 && err != -ENOTSUP && err != -ECANCELED && up && up == f->upload) {
+        f->transport.parts_err = err;
+    }
+    bool replaces = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_FINISH;
+    bool refused = err == -EEXIST || err == -ESTALE; /* the write precondition failed */
+    if (err < 0 && r->req.lost && (r->req.op == ZC_OP_APPEND || (replaces && !refused))) {
+        f->precondition.base.outcome = OUTCOME_UNKNOWN;
+        f->precondition.base.request_change = r->changes;
+    }
+    switch (r->req.op) {
+    case ZC_OP_BEGIN:
+        response_to_begin(f, r, err);
+        break;
+    case ZC_OP_PART:
+        response_to_part(f, r, err);
+        break;
+    case ZC_OP_ABORT: /* uploads_abort frees the upload once it has no ID */
+        free(zc_steal_ptr(&up->id));
+        break;
+    case ZC_OP_APPEND:
+        /* The store's file is in an unknown or unexpected state, so upload the whole file
+         * instead. */
+        if ((err == -ESTALE || err == -ECANCELED) && !file_is_append_only(f)) {
+            commit_advance(f, ON_REPEAT);
+            f->change.prior_offset = 0;
+            break;
+        }
+        response_to_publication(f, r, err);
+        break;
+    case ZC_OP_FINISH:
+        if (r->req.lost || up->finish != FINISH_NOT_LOST)
+            up->finish = error_is_outage(err) ? FINISH_UNRESOLVED : FINISH_LOST;
+        if (err == 0) { /* the upload is complete, and needs no ABORT */
+            free(zc_steal_ptr(&up->id));
+            outcome_upload_stored(f, UINT64_MAX);
+        }
+        if (up == f->upload)
+            upload_abandon(f);
+        response_to_publication(f, r, err);
+        break;
+    default:
+        response_to_publication(f, r, err);
+    }
+}

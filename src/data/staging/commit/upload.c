@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The multipart upload of a staged file: its creation, and its abort when it is abandoned. */
+#include "data/staging/commit/internal.h"
+
+#include <string.h>
+
+#define COMMIT_ABORT_NS (10 * ZC_NS_PER_S) /* short, because an unmount waits for the ABORT */
+
+struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path)
+{
+    zc_assert_locked(&f->lock);
+    const struct zc_traits *t = &f->source->be->traits;
+    /* The store copies non-resident spans as parts, so parts must have the size of a span. */
+    bool away = f->spans.nonresident > 0;
+    uint64_t part = away ? f->spans.size : upload_part_size(t, f->spans.size, f->content.size);
+    return upload_new(take_path, t, part, !away);
+}
+
+void upload_drop(struct zc_staged *f)
+{
+    struct stage_upload *up = zc_steal_ptr(&f->upload);
+    if (!up)
+        return;
+    zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
+    requests_drop(f, up);
+}
+
+bool upload_has_only_copy(const struct zc_staged *f)
+{
+    return spans_find(&f->spans, SPAN_UPLOAD) >= 0;
+}
+
+void upload_abandon(struct zc_staged *f)
+{
+    if (!upload_has_only_copy(f))
+        upload_drop(f);
+}
+
+void commit_cancel_detached(struct zc_staged *f)
+{
+    if (!f->commit.detached || f->commit.phase != COMMIT_SENDING_PARTS || !f->upload)
+        return;
+    commit_advance(f, ON_CANCELLED);
+    upload_drop(f);
+}
+
+bool upload_is_elsewhere(const struct zc_staged *f)
+{
+    return f->upload && strcmp(f->upload->path, f->path) != 0;
+}
+
+void uploads_abort(struct zc_staged *f, struct todo *todo)
+{
+    if (!f->source)
+        return;
+    zc_list_each_safe (struct stage_upload, up, &f->transport.abandoned_uploads, link) {
+        if (up->in_flight)
+            continue;
+        struct stage_request *r = up->id ? request_add(f, todo, ZC_OP_ABORT, up, NULL) : NULL;
+        if (r) {
+            r->req.stall_ns = COMMIT_ABORT_NS;
+            continue;
+        }
+        zc_list_del(&up->link);
+        upload_free(up);
+    }
+}
