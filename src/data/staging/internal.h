@@ -47,10 +47,9 @@
 #define ZC_STAGE_INTERNAL_H
 
 #include "base/lock.h"
-#include "base/wait.h"
 #include "base/worker.h"
 #include "data/staging/commit/invalidate.h"
-#include "data/staging/commit/machine.h"
+#include "data/staging/commit/commit.h"
 #include "data/staging/content/content.h"
 #include "data/staging/recovery/recorder.h"
 #include "data/staging/recovery/handover.h"
@@ -124,19 +123,6 @@ struct zc_stage {
     struct zc_staged **saved; /* the loaded files by number, each with a reference */
 };
 
-/* A caller that waits for a commit, or for its turn to pause the file. */
-struct stage_waiter {
-    struct zc_list link;
-    uint64_t until;  /* the change number that the store must have */
-    bool paused;     /* the caller has paused the file and called zc_staged_send */
-    int64_t call_ns; /* when the application's call began */
-    bool gone;       /* see zc_staged_orphan */
-    const struct zc_requester *caller; /* of zc_staged_send; may be NULL */
-    int err;
-    zc_staged_fn *fn;
-    void *user;
-};
-
 /* The life cycle of a staged file. The code compares these values, so their order matters. */
 enum stage_state {
     STAGED_LIVE,        /* visible under its name: being written or uploaded, or still open */
@@ -146,97 +132,10 @@ enum stage_state {
     STAGED_DROPPED      /* discarded after quarantine; commits still fail with -ESTALE */
 };
 
-/* Whether the vfs has paused the file to change its name. */
-enum stage_pause {
-    PAUSE_NONE,
-    PAUSE_IDLE,      /* paused: nothing is uploaded */
-    PAUSE_COMMITTING /* paused, but the commit that zc_staged_send asked for is running */
-};
-
-/* Whether a thread is running commit_step for the file. */
-enum stage_step {
-    STEP_IDLE,
-    STEP_RUNNING,
-    STEP_REPEAT /* running, and the file has changed since, so that thread must look again */
-};
-
-/* Each write or truncation of a file gets the next change number. */
-struct staged_change {
-    uint64_t last;      /* the most recent change */
-    uint64_t stored;    /* the store has all changes up to this one */
-    uint64_t wanted;    /* a commit is requested for all changes up to this one */
-    uint64_t requested; /* the last change that was sealed other than by a log's timer */
-    uint64_t failed;    /* the last commit failed, and included changes up to this one */
-    /* Lowest offsets that were modified, or UINT64_MAX. They decide whether an append suffices. */
-    uint64_t first_offset; /* since the last commit started */
-    uint64_t prior_offset; /* between the last successful commit and the start of the last commit */
-    uint64_t attributes;   /* how many of the most recent changes altered only the mode or mtime */
-};
-
-/* The commit in progress, and the schedule of the next one. */
-struct staged_commit {
-    enum commit_phase phase;
-    uint64_t change, size; /* the change number and the file size that it uploads */
-    int64_t written_ns;    /* staged_seal.written_ns of that generation */
-    int64_t begun_ns;
-    bool appends; /* the last upload was an APPEND */
-    /* The previous save whose staging file it has borrowed; NULL: the file's own. */
-    struct zc_staged *detached;
-    int err;           /* the error of a failed commit, until the waiters have been notified */
-    int fault_in_err;  /* the error of faulting in the spans that it needs */
-    unsigned restarts; /* consecutive requests that failed because the file was modified */
-    int64_t due_ns;    /* when a background commit starts; 0: none is scheduled */
-    bool unname;       /* the source must be notified that the file has lost its name */
-};
-
-/* The last seal that the store has rejected. */
-struct staged_rejection {
-    uint64_t change;
-    int64_t known_ns; /* from this zc_now_ns() on, its writer is assumed to know of the rejection */
-};
-
-/* The failed commits of a file. */
-struct staged_failures {
-    uint64_t count;
-    int64_t last_ns; /* by zc_now_ns() */
-    int last_err;
-    pid_t group;    /* see zc_staged_set_group */
-    bool unchecked; /* see zc_staged_set_unchecked */
-    struct staged_rejection rejection;
-    int64_t full_retry_ns; /* when a save that found the store full is retried at the latest */
-    uint64_t deletions;    /* zc_stage_source.deletions when the last commit began */
-};
-
-/* The requests that carry a file to the store. No member affects which bytes are published. */
-struct staged_transport {
-    struct zc_list requests;          /* struct stage_request: in flight */
-    struct zc_list abandoned_uploads; /* multipart uploads that still have to be aborted */
-    struct zc_job fault_in_job;       /* see missing_spans.c */
-    _Atomic unsigned
-        borrowers; /* detached commits and requests of a later save that read this file */
-    struct zc_timed_wait parts_wait; /* runs while a part waits for the limit on parts in flight */
-    int64_t early_parts_ns;          /* no part is uploaded ahead of a commit before this time */
-    int64_t pause_call_ns;           /* when the call that holds the pause began */
-    int parts_err;                   /* why no part has been uploaded since the last one; or 0 */
-    bool no_part_copy;               /* the store failed to copy parts from its version */
-    bool no_multipart;               /* the store accepts this file only in a single PUT */
-};
-
-/* The version in the store that the file was filled from or last committed as. */
-struct staged_remote {
-    struct zc_attr attr; /* valid if change.stored > 0 */
-    char version[ZC_VERSION_MAX + 1];
-    int64_t committed_ns; /* when the last commit succeeded; 0: none has */
-    int64_t closed_ns;    /* when close last asked for a commit; 0: it has not */
-    /* Since when the file is closed and not revalidated; 0: it was opened or changed since. */
-    int64_t idle_ns;
-};
-
 /* A file's timestamps, in nanoseconds since the epoch. */
 struct staged_time {
     int64_t mtime_ns;    /* the modification time, which applications can set */
     int64_t written_ns;  /* the time of the last write, whatever applications have set */
-    int64_t uploaded_ns; /* see zc_staged_status */
     int64_t named_ns;    /* for zc_req.named_ns; 0 once the store has the name */
     int64_t reported_ns; /* the mtime that stat has shown since a close; 0: the store's time */
 };
@@ -258,12 +157,9 @@ struct zc_staged {
     char *path;
     struct diagnosis diagnosis;
     enum stage_state state;
-    enum stage_pause pause;
-    enum stage_step step;
     bool inherited; /* an earlier mount left this file behind */
     unsigned writers;
-    struct zc_set set;        /* attributes that the next commit sets */
-    char mark[ZC_MARK_BYTES]; /* the marks of all uploads of this file share its token */
+    struct zc_set set; /* attributes that the next commit sets */
 
     struct staged_change change;
     struct staged_working working;
@@ -285,8 +181,7 @@ struct zc_staged {
     struct stage_checksums checksums;
     struct stage_spans spans; /* which parts of a large file are resident */
 
-    struct stage_upload *upload;     /* the current multipart upload; or NULL */
-    struct zc_list waiters, pausers; /* struct stage_waiter: for a commit, and to pause the file */
+    struct stage_upload *upload; /* the current multipart upload; or NULL */
 };
 
 /* Life cycle of a staged file. */
@@ -309,9 +204,6 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
 void file_enlist(struct zc_staged *f);
 /* Removes a promoted or discarded file from zc_stage.files, and drops the list's reference. */
 void file_delist(struct zc_staged *f);
-/* Keep and release a previous save and its descriptor. Both accept NULL. */
-struct zc_staged *file_borrow(struct zc_staged *f);
-void file_return(struct zc_staged *f);
 
 static inline bool file_is_unsent(const struct zc_staged *f)
 {
@@ -415,9 +307,6 @@ static inline bool file_found_store_full(const struct zc_staged *f)
     return f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT;
 }
 
-/* Returns true if a living application waits for the file's commit. Under the lock. */
-bool file_is_awaited(struct zc_staged *f);
-
 /* Returns true if the store has the file's bytes, but not its mode or mtime. */
 static inline bool file_lacks_only_attributes(const struct zc_staged *f)
 {
@@ -433,13 +322,6 @@ static inline bool file_keeps_mtime(const struct zc_staged *f)
 {
     return f->time.reported_ns || (f->set.mtime_set && f->source && !f->source->be->traits.owned);
 }
-/* Notes a modification of the file's bytes: assigns the next change number. Under the lock. */
-void file_changed(struct zc_staged *f);
-/* Sets the attributes and version of this file's copy in the store. Under the lock. */
-void file_set_attr(struct zc_staged *f, const struct zc_attr *attr);
-/* Creates a multipart upload that suits the file's current size. Takes ownership of `take_path`.
- * Returns NULL without memory. Under the lock. */
-struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path);
 /* Queues a job on the module's worker unless it is queued already. At shutdown, runs it at once. */
 void stage_run(struct zc_stage *s, struct zc_job *job);
 /* Returns true on the module's worker thread, which must not wait for its own jobs. */
@@ -448,32 +330,5 @@ bool stage_is_thread(const struct zc_stage *s);
 bool stage_is_cancelled(void);
 /* Returns true if a call that began at call_ns has used up the source's timeout in an outage. */
 bool stage_call_timed_out(const struct zc_stage_source *src, int64_t call_ns);
-
-/* Initializes the job that faults in all spans for a commit. Call it for each new file. */
-void missing_spans_init(struct zc_staged *f);
-
-/* Recalls requests for bytes that a truncation has removed, since retrying them could never
- * succeed. Under the lock. */
-void requests_recall_truncated(struct zc_staged *f);
-
-/* The commit state machine. */
-/* Does all work that is due for the file in its current state. Call it without locks. */
-void commit_step(struct zc_staged *f);
-/* Discards the file and returns true if that is the verdict for the event. Without locks. */
-bool file_discard_on(struct zc_staged *f, enum publication_event event);
-/* Discards a detached previous save, which may be NULL, and drops its reference. Without locks. */
-void overwrite_discard(struct zc_staged *previous);
-/* Moves the commit to the phase that follows the event. Under the lock. */
-static inline void commit_advance(struct zc_staged *f, enum commit_event event)
-{
-    f->commit.phase = commit_phase_after(event);
-}
-/* Requests a commit of the sealed generation. Call it under the lock, then call commit_step. */
-static inline void commit_request(struct zc_staged *f)
-{
-    zc_assert_locked(&f->lock);
-    f->change.wanted = file_sealed_change(f);
-    f->commit.due_ns = 0;
-}
 
 #endif

@@ -57,19 +57,13 @@ struct zc_staged *file_new(struct zc_stage *s, const char *identity, const char 
     f->refs = 1;
     f->identity = zc_steal_ptr(&own_identity);
     f->path = zc_steal_ptr(&own_path);
-    f->change.last = 1;
-    f->change.first_offset = f->change.prior_offset = UINT64_MAX;
     f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
     f->time.named_ns = ZC_NAMED_UNKNOWN;
     f->name.since_ns = zc_now_ns();
     position_init(f);
     zc_list_init(&f->link);
-    zc_list_init(&f->invalidation.link);
     fragment_init(&f->fragment);
-    zc_list_init(&f->waiters);
-    zc_list_init(&f->pausers);
-    zc_list_init(&f->transport.requests);
-    zc_list_init(&f->transport.abandoned_uploads);
+    commit_init(f);
     content_init(f, fd);
     pthread_mutex_init(&f->record.lock, NULL);
     pthread_mutex_init(&f->lock, NULL);
@@ -86,10 +80,8 @@ void zc_staged_unref(struct zc_staged *f)
     if (atomic_fetch_sub(&f->refs, 1) > 1)
         return;
     content_free(f);
-    upload_free(f->upload);
+    commit_free(f);
     turn_unref(f->overwrite.turn);
-    zc_list_drain (struct stage_upload, upload, &f->transport.abandoned_uploads, link)
-        upload_free(upload);
     if (f->overwrite.previous)
         zc_staged_unref(f->overwrite.previous);
     pthread_mutex_destroy(&f->record.lock);
@@ -99,23 +91,6 @@ void zc_staged_unref(struct zc_staged *f)
     free(f->path);
     diagnosis_clear(&f->diagnosis);
     free(f);
-}
-
-struct zc_staged *file_borrow(struct zc_staged *f)
-{
-    if (f) {
-        zc_staged_ref(f);
-        atomic_fetch_add(&f->transport.borrowers, 1);
-    }
-    return f;
-}
-
-void file_return(struct zc_staged *f)
-{
-    if (f) {
-        atomic_fetch_sub(&f->transport.borrowers, 1);
-        zc_staged_unref(f);
-    }
 }
 
 char *zc_staged_path(struct zc_staged *f)
@@ -208,27 +183,4 @@ void stage_run(struct zc_stage *s, struct zc_job *job)
 bool stage_is_thread(const struct zc_stage *s)
 {
     return pthread_equal(pthread_self(), s->worker.thread);
-}
-
-/* ------------------------------------------------------------------ state */
-
-void file_changed(struct zc_staged *f)
-{
-    zc_assert_locked(&f->lock);
-    f->time.mtime_ns = f->time.written_ns = zc_wall_ns();
-    f->time.reported_ns = f->remote.idle_ns = 0;
-    if (f->change.stored == f->change.last)
-        position_note_change(f, f->time.mtime_ns);
-    f->change.last++;
-    f->change.attributes = 0;
-}
-
-void file_set_attr(struct zc_staged *f, const struct zc_attr *attr)
-{
-    f->remote.attr = *attr;
-    snprintf(f->remote.version, sizeof(f->remote.version), "%s",
-             attr->version ? attr->version : "");
-    f->remote.attr.version = f->remote.version;
-    if (file_keeps_mtime(f) && f->change.stored == f->change.last)
-        f->remote.attr.mtime_ns = f->time.mtime_ns;
 }

@@ -103,8 +103,7 @@ static int retry_prepare(struct zc_staged *f)
         diagnosis_clear(&f->diagnosis);
     f->state = STAGED_LIVE;
     working_accept(f);
-    f->precondition.kind = PRECONDITION_REPLACE;
-    f->precondition.base.known = false;
+    precondition_waive(f);
     return 1;
 }
 
@@ -142,7 +141,7 @@ int zc_stage_drop(struct zc_stage *s, const char *id)
     if (!f)
         return -ENOENT;
     pthread_mutex_lock(&f->lock);
-    int r = f->writers || f->pause ? -EBUSY : file_is_unsent(f) ? 0 : -ENOENT;
+    int r = f->writers || f->commit.pause ? -EBUSY : file_is_unsent(f) ? 0 : -ENOENT;
     if (r == 0)
         file_quarantine(f);
     pthread_mutex_unlock(&f->lock);

@@ -3,7 +3,7 @@
 #include "base/log.h"
 #include "base/thread.h"
 #include "data/staging/recovery/recover.h"
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,22 +18,6 @@
 const struct zc_stat_table zc_stage_stat_table = ZC_STAT_TABLE(ZC_STAGE_STATS);
 
 /* ------------------------------------------------------------------ the worker */
-
-/* Starts a background commit. */
-static void stage_send(struct zc_staged *f)
-{
-    int r = zc_staged_open_data(f);
-    pthread_mutex_lock(&f->lock);
-    /* Since the caller released the lock, the file may have been quarantined or lost its source. */
-    bool live = f->state == STAGED_LIVE && f->source;
-    f->commit.due_ns = 0;
-    if (live && r == 0)
-        commit_request(f);
-    else if (live && !file_is_committing(f)) /* other files may be waiting for this one */
-        outcome_failed(f, -EIO, strerror(-r));
-    pthread_mutex_unlock(&f->lock);
-    commit_step(f);
-}
 
 /* Applies the policy to an open file, and starts the upload of a generation that this seals. */
 static void stage_decide(struct zc_staged *f, enum publication_event event)
@@ -62,8 +46,8 @@ static void stage_scan(struct zc_stage *s)
         pthread_mutex_lock(&f->lock);
         bool due = (f->commit.due_ns && zc_now_ns() >= f->commit.due_ns) || outcome_may_fit(f);
         bool timer = log_timer_expires(f);
-        bool waits =
-            f->upload || f->overwrite.turn || f->commit.unname || !zc_list_empty(&f->pausers);
+        bool waits = f->upload || f->overwrite.turn || f->commit.unname ||
+                     !zc_list_empty(&f->commit.pausers);
         bool record = !f->record.exists && file_is_unsent(f) && f->content.size > 0;
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || order_waits(f->order.state);
@@ -76,7 +60,7 @@ static void stage_scan(struct zc_stage *s)
         if (timer)
             stage_decide(f, EVENT_TIMER);
         if (due)
-            stage_send(f);
+            commit_start_background(f);
         else if (waits)
             commit_step(f);
     }
@@ -158,7 +142,7 @@ static void finish_begin(struct zc_stage *s, const struct zc_stage_source *src)
             f->source && file_has_seal(f) && f->state == STAGED_LIVE && (!src || f->source == src);
         pthread_mutex_unlock(&f->lock);
         if (sends)
-            stage_send(f);
+            commit_start_background(f);
     }
     order_resume(s);
 }
@@ -292,7 +276,7 @@ static bool leave_has_saves(const struct files *all, const struct zc_stage_sourc
 static void leave_give_up(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    f->seal.promise = PROMISE_NONE;
+    seal_set_promise(f, PROMISE_NONE);
     f->source->discarded++;
     zc_warn("%s/%s is discarded with its source, because it is empty and the store has rejected "
             "it; create it again if you need it",
@@ -308,11 +292,9 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
     if (!resumes && file_is_confirmed(f) && leave_is_rejected_empty_file(f))
         leave_give_up(f);
     if (unsent) {
-        f->commit.unname = f->inherited = true;
+        f->inherited = true;
         record_note_left_behind(f);
-        f->commit.due_ns = 0;
-        f->failures.last_err = 0; /* ends the retries in a full store */
-        upload_drop(f);
+        commit_leave_behind(f);
     }
     pthread_mutex_unlock(&f->lock);
     if (unsent)
@@ -324,8 +306,8 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
 static bool leave_try_finish(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    bool waits = f->commit.unname || f->step != STEP_IDLE || f->change.wanted > f->change.stored ||
-                 !zc_list_empty(&f->transport.requests) ||
+    bool waits = f->commit.unname || f->commit.step != STEP_IDLE ||
+                 f->change.wanted > f->change.stored || !zc_list_empty(&f->transport.requests) ||
                  !zc_list_empty(&f->transport.abandoned_uploads);
     if (!waits)
         f->source = NULL;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation of a staged file, and queries of its state. */
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 #include <string.h>
@@ -31,13 +31,9 @@ int zc_staged_new(struct zc_stage *s, const struct zc_staged_config *cfg, struct
     memcpy(f->id, id, sizeof(id));
     f->set = cfg->set;
     f->time.named_ns = cfg->replaces ? 0 : f->time.mtime_ns;
-    f->precondition.kind = cfg->exclusive ? PRECONDITION_CREATE : PRECONDITION_REPLACE;
-    precondition_set_base(f, cfg->replaces);
-    f->precondition.base.empty = cfg->replaces_empty;
-    f->precondition.truncated = f->precondition.base.exists;
+    precondition_init(f, cfg);
     log_restart(f);
     working_init(f, cfg);
-    zc_mark_new("", f->mark);
     f->writers = 1;
     zc_staged_ref(f);
     file_enlist(f);
@@ -101,7 +97,7 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
                                   .fragment = working_state_of(f) == WORKING_FRAGMENT,
                                   .in_store = f->precondition.base.exists,
                                   .sent = f->remote.version[0] != '\0',
-                                  .uploaded_ns = f->time.uploaded_ns,
+                                  .uploaded_ns = f->remote.uploaded_ns,
                                   .attr = f->remote.attr};
     /* A previous save may have replaced the version of this file. */
     if (f->overwrite.turn && strcmp(f->remote.version, f->precondition.base.version) != 0)
@@ -112,20 +108,9 @@ struct zc_staged_status zc_staged_status(struct zc_staged *f)
         strcpy(is.version, f->precondition.base.version);
     is.attr.version = NULL;
     if (f->precondition.base.outcome == OUTCOME_UNKNOWN)
-        memcpy(is.doubt, f->mark, ZC_MARK_TOKEN + 1);
+        memcpy(is.doubt, f->precondition.mark, ZC_MARK_TOKEN + 1);
     pthread_mutex_unlock(&f->lock);
     return is;
-}
-
-void zc_staged_set_modifying(struct zc_staged *f, bool appends)
-{
-    pthread_mutex_lock(&f->lock);
-    /* A file stays staged for a moment after its close, which must not change the result. */
-    bool stored = f->remote.closed_ns && !file_is_unsent(f) && f->precondition.base.version[0] &&
-                  !f->rename.old_path;
-    if (f->precondition.kind == PRECONDITION_REPLACE && (f->content.size == 0 ? appends : stored))
-        f->precondition.kind = PRECONDITION_MODIFY;
-    pthread_mutex_unlock(&f->lock);
 }
 
 bool zc_staged_uploads_before_rename(struct zc_staged *f, const char *to)

@@ -1,13 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Building blocks of a commit: its requests and the handling of their responses. */
+/* Building blocks of a commit, which only this directory uses. */
 #ifndef ZC_STAGE_COMMIT_INTERNAL_H
 #define ZC_STAGE_COMMIT_INTERNAL_H
 
 #include "data/staging/internal.h"
 
+/* A caller that waits for a commit, or for its turn to pause the file. */
+struct stage_waiter {
+    struct zc_list link;
+    uint64_t until;  /* the change number that the store must have */
+    bool paused;     /* the caller has paused the file and called zc_staged_send */
+    int64_t call_ns; /* when the application's call began */
+    bool gone;       /* see zc_staged_orphan */
+    const struct zc_requester *caller; /* of zc_staged_send; may be NULL */
+    int err;
+    zc_staged_fn *fn;
+    void *user;
+};
+
 struct stage_request {
     struct zc_req req;
-    struct zc_list link; /* in zc_staged.requests */
+    struct zc_list link; /* in staged_transport.requests */
     struct stage_request *next;
     struct zc_staged *f;     /* with a reference */
     struct stage_upload *up; /* the multipart upload that it belongs to; or NULL */
@@ -43,6 +56,14 @@ struct todo {
     bool parts_limited; /* a part is ready, but the file has too many in flight */
 };
 
+/* Moves the commit to the phase that follows the event. Under the lock. */
+void commit_advance(struct zc_staged *f, enum commit_event event);
+/* Sets the attributes and version of this file's copy in the store. Under the lock. */
+void file_set_attr(struct zc_staged *f, const struct zc_attr *attr);
+/* Keep and release a previous save and its descriptor. Both accept NULL. */
+struct zc_staged *file_borrow(struct zc_staged *f);
+void file_return(struct zc_staged *f);
+
 /* Creates a request and adds it to `todo`. The request takes ownership of take_text, which may be
  * NULL. Under the lock, as are all functions down to uploads_abort. */
 struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum zc_op op,
@@ -52,16 +73,15 @@ void requests_promote(struct zc_staged *f);
  * that has been sent continues, so that its outcome is known. At shutdown it is cancelled, and the
  * next mount finds out its outcome. */
 void requests_drop(struct zc_staged *f, const struct stage_upload *up);
+/* Creates a multipart upload that suits the file's current size. Takes ownership of `take_path`.
+ * Returns NULL without memory. */
+struct stage_upload *file_new_upload(const struct zc_staged *f, char *take_path);
 void upload_drop(struct zc_staged *f);
-/* Returns true if some bytes of the file exist only in its unfinished multipart upload. */
-bool upload_has_only_copy(const struct zc_staged *f);
 /* Abandons the multipart upload so that the next commit starts a new one, unless the upload has the
  * only copy of some bytes. */
 void upload_abandon(struct zc_staged *f);
 /* Ends a detached multipart commit, whose generation the previous save then uploads. */
 void commit_cancel_detached(struct zc_staged *f);
-/* Returns true if the multipart upload runs under a path that the file does not have. */
-bool upload_is_elsewhere(const struct zc_staged *f);
 /* Sends ABORT for each abandoned upload that has no request in flight. Does nothing for an
  * inherited file until its source is mounted. */
 void uploads_abort(struct zc_staged *f, struct todo *todo);
@@ -71,15 +91,8 @@ void orphan_prepare(struct zc_staged *f, struct stage_request *r);
 /* Tells such requests whether an application still waits. Under the lock. */
 void orphan_update(struct zc_staged *f);
 
-/* Ends the commit with an error; `why` is the error message or NULL. Under the lock, as are all
- * outcome functions. */
-void outcome_failed(struct zc_staged *f, int err, const char *why);
-/* After a handover: infers from a pending retry that the last commit failed in an outage. */
-void outcome_restore(struct zc_staged *f);
-/* Returns true if the last commit has failed for a reason other than an outage or a full store. */
-bool outcome_is_rejection(const struct zc_staged *f);
-/* Returns true if a save that found the store full should be tried again. */
-bool outcome_may_fit(const struct zc_staged *f);
+/* All outcome functions are called under the lock. */
+
 /* Ends the commit successfully: the store has all changes up to number `changes`, in the version
  * that `attr` describes. */
 void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_attr *attr);
@@ -117,8 +130,6 @@ void pausers_grant(struct zc_staged *f, struct todo *todo);
 /* Fails the waiting pauses whose time is up. The commit that they wait for may have begun later
  * than their calls, and has the whole timeout. Under the lock. */
 void pausers_expire(struct zc_staged *f, struct todo *todo);
-/* Calls and frees completed waiters. Without locks. */
-void waiters_notify(struct zc_list *completed);
 
 /* Returns true if the next commit must start with a STAT, to learn the outcome of an earlier
  * upload. Under the lock. */

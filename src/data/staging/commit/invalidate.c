@@ -11,7 +11,7 @@
  * A change that precedes the start of a commit does not matter: the commit either replaces it, or
  * fails and removes the file's name before close returns.
  */
-#include "data/staging/internal.h"
+#include "data/staging/commit/internal.h"
 
 #include <string.h>
 
@@ -47,7 +47,7 @@ bool zc_staged_invalidate(struct zc_staged *f)
 
 static bool file_is_idle(const struct zc_staged *f, int64_t before_ns)
 {
-    return f->state == STAGED_LIVE && f->writers && !file_is_unsent(f) && !f->pause &&
+    return f->state == STAGED_LIVE && f->writers && !file_is_unsent(f) && !f->commit.pause &&
            !f->content.passthrough && f->remote.idle_ns &&
            ZC_MAX(f->remote.idle_ns, f->remote.committed_ns) < before_ns;
 }
@@ -100,7 +100,7 @@ static void check_done(struct zc_req *req, int err)
     bool same = err == 0 && c->version[0] && strcmp(req->result.attr.version, c->version) == 0;
     pthread_mutex_lock(&f->lock);
     /* After a rename or another commit, a difference may be this mount's own doing. */
-    bool applies = !f->pause && !file_is_committing(f) && strcmp(f->path, c->path) == 0 &&
+    bool applies = !f->commit.pause && !file_is_committing(f) && strcmp(f->path, c->path) == 0 &&
                    strcmp(f->remote.version, c->version) == 0;
     if (applies && !same && f->invalidation.state != INVALIDATION_NONE)
         f->invalidation.state = INVALIDATION_CONFIRMED;
@@ -162,7 +162,7 @@ bool zc_stage_hides_change(struct zc_stage *s, const struct zc_stage_source *src
         pthread_mutex_lock(&f->lock);
         if (f->invalidation.state == INVALIDATION_NONE) {
             zc_list_del(&f->invalidation.link);
-        } else if (f->source == src && f->state != STAGED_QUARANTINED && !f->pause &&
+        } else if (f->source == src && f->state != STAGED_QUARANTINED && !f->commit.pause &&
                    file_is_closing(f) && file_is_at_or_below(f, path)) {
             hides = true;
             check_prepare(f, &checks);

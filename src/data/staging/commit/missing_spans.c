@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The job that faults in the spans which a multipart commit must upload, because the store cannot
  * copy them. The step that queues it takes the span lock, and the job releases that. */
-#include "data/staging/internal.h"
+#include "data/staging/commit/internal.h"
 
 static void missing_spans_run(struct zc_job *job, bool ending)
 {

@@ -11,7 +11,7 @@
 bool file_is_awaited(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    zc_list_each (struct stage_waiter, w, &f->waiters, link) {
+    zc_list_each (struct stage_waiter, w, &f->commit.waiters, link) {
         if (!w->gone && !(w->caller && atomic_load(&w->caller->gone)))
             return true;
     }
@@ -27,7 +27,7 @@ static int64_t orphan_limit_ns(struct zc_requester *caller, const char *path, co
 void orphan_prepare(struct zc_staged *f, struct stage_request *r)
 {
     r->caller.call_ns = f->commit.written_ns;
-    zc_list_each (struct stage_waiter, w, &f->waiters, link) {
+    zc_list_each (struct stage_waiter, w, &f->commit.waiters, link) {
         if (w->caller && f->rename.old_path)
             r->caller.call_ns = w->caller->call_ns;
     }
@@ -48,7 +48,7 @@ void orphan_update(struct zc_staged *f)
 void zc_staged_orphan(struct zc_staged *f, int64_t before_ns)
 {
     pthread_mutex_lock(&f->lock);
-    zc_list_each (struct stage_waiter, w, &f->waiters, link)
+    zc_list_each (struct stage_waiter, w, &f->commit.waiters, link)
         w->gone |= !w->caller && w->call_ns <= before_ns;
     orphan_update(f);
     pthread_mutex_unlock(&f->lock);

@@ -22,25 +22,13 @@ bool error_is_outage(int err)
     return zc_error_is_retryable(err) || err == -EIO;
 }
 
-void outcome_restore(struct zc_staged *f)
-{
-    bool failed = file_has_error(f) && file_has_seal(f) && f->change.failed >= f->seal.change;
-    bool retries = f->commit.due_ns || f->change.wanted > f->change.stored;
-    if (f->state != STAGED_LIVE || !failed || !retries)
-        return;
-    if (!file_is_confirmed(f))
-        f->seal.promise = PROMISE_RETRY;
-    if (f->upload && f->upload->finish == FINISH_LOST)
-        f->upload->finish = FINISH_UNRESOLVED;
-}
-
 void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_attr *attr)
 {
     commit_advance(f, ON_STORED);
     f->change.stored = changes;
     f->change.prior_offset = UINT64_MAX;
     f->remote.committed_ns = zc_now_ns();
-    f->time.uploaded_ns = zc_wall_ns();
+    f->remote.uploaded_ns = zc_wall_ns();
     f->time.named_ns = 0;
     f->change.wanted = ZC_MAX(f->change.wanted, changes);
     f->change.failed = f->commit.restarts = 0;
@@ -77,7 +65,7 @@ void outcome_upload_stored(struct zc_staged *f, uint64_t size)
 static bool outcome_has_claimant(const struct zc_staged *f)
 {
     return f->rename.old_path ||
-           (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->waiters));
+           (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->commit.waiters));
 }
 
 bool outcome_is_rejection(const struct zc_staged *f)
@@ -91,8 +79,8 @@ bool outcome_may_fit(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     if (!file_has_error(f) || !file_found_store_full(f) || f->state != STAGED_LIVE || !f->source ||
-        !file_has_seal(f) || file_is_uploading(f) || f->pause || order_waits(f->order.state) ||
-        atomic_load(&f->stage->draining))
+        !file_has_seal(f) || file_is_uploading(f) || f->commit.pause ||
+        order_waits(f->order.state) || atomic_load(&f->stage->draining))
         return false;
     /* Other machines delete files too, and some stores update their usage only periodically. */
     return f->failures.deletions != atomic_load(&f->source->deletions) ||
@@ -124,8 +112,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     f->change.failed = f->change.last;
     f->commit.restarts = 0;
     f->commit.err = err;
-    if (f->step == STEP_RUNNING)
-        f->step = STEP_REPEAT; /* to notify the waiters */
+    if (f->commit.step == STEP_RUNNING)
+        f->commit.step = STEP_REPEAT; /* to notify the waiters */
     upload_abandon(f);
     /* The retry of a superseded save is recalled, and ends with -ECANCELED even if it timed out. */
     if (zc_error_is_retryable(err) || (ours && file_has_error(f)))
@@ -164,7 +152,7 @@ void outcome_conflict(struct zc_staged *f, int err, const char *why)
         outcome_failed(f, err, why);
         return;
     }
-    if (!exclusive && f->content.size == 0 && !f->pause &&
+    if (!exclusive && f->content.size == 0 && !f->commit.pause &&
         file_verdict(f, EVENT_CONFLICT) == VERDICT_DISCARD)
         commit_advance(f, ON_SKIPPED); /* commit_unname discards the empty file */
     else

@@ -17,7 +17,7 @@
  * If a response is lost, the backend finds out the outcome from the object's mark in stores that
  * keep marks (S3). For other stores see reconcile.c.
  */
-#include "data/staging/internal.h"
+#include "data/staging/commit/internal.h"
 
 #include <string.h>
 
@@ -29,14 +29,75 @@ void precondition_set_base(struct zc_staged *f, const char *version)
     strcpy(f->precondition.base.version, version ? version : "");
 }
 
+void precondition_init(struct zc_staged *f, const struct zc_staged_config *cfg)
+{
+    f->precondition.kind = cfg->exclusive ? PRECONDITION_CREATE : PRECONDITION_REPLACE;
+    precondition_set_base(f, cfg->replaces);
+    f->precondition.base.empty = cfg->replaces_empty;
+    f->precondition.truncated = f->precondition.base.exists;
+    zc_mark_new("", f->precondition.mark);
+}
+
+void zc_staged_set_modifying(struct zc_staged *f, bool appends)
+{
+    pthread_mutex_lock(&f->lock);
+    /* A file stays staged for a moment after its close, which must not change the result. */
+    bool stored = f->remote.closed_ns && !file_is_unsent(f) && f->precondition.base.version[0] &&
+                  !f->rename.old_path;
+    if (f->precondition.kind == PRECONDITION_REPLACE && (f->content.size == 0 ? appends : stored))
+        f->precondition.kind = PRECONDITION_MODIFY;
+    pthread_mutex_unlock(&f->lock);
+}
+
+void precondition_note_emptied(struct zc_staged *f)
+{
+    if (f->precondition.kind == PRECONDITION_MODIFY)
+        f->precondition.kind = PRECONDITION_REPLACE;
+    if (f->precondition.base.exists || f->overwrite.previous)
+        f->precondition.truncated = true;
+}
+
+void precondition_waive(struct zc_staged *f)
+{
+    f->precondition.kind = PRECONDITION_REPLACE;
+    f->precondition.base.known = false;
+}
+
+/* ------------------------------------------------------------------ several saves of one path */
+
+void precondition_inherit(struct zc_staged *f, const struct staged_precondition *previous)
+{
+    f->precondition.base = previous->base;
+    f->precondition.base.request_change = 0;
+    strcpy(f->precondition.fingerprint, previous->fingerprint);
+    /* A shared token lets the backend recognize both saves as the work of one writer. */
+    zc_mark_new(previous->mark, f->precondition.mark);
+}
+
+void precondition_supersede(struct zc_staged *f, const struct staged_precondition *previous)
+{
+    precondition_inherit(f, previous);
+    f->precondition.truncated = previous->base.exists;
+}
+
+void precondition_rebase(struct zc_staged *f, const struct stage_base *base)
+{
+    f->precondition.base = *base;
+    f->precondition.base.request_change = 0;
+    if (f->precondition.kind == PRECONDITION_CREATE && base->exists)
+        f->precondition.kind = PRECONDITION_REPLACE; /* an earlier save has created the file */
+}
+
+/* ------------------------------------------------------------------ requests */
+
 /* Returns true if the commit uploads bytes whose close has already returned. This includes the
  * upload under the old name that precedes a rename, because waiting for it does not make the bytes
  * any newer. */
 static bool commit_is_background(const struct zc_staged *f)
 {
-    bool flushes = f->pause == PAUSE_COMMITTING && !f->rename.old_path &&
+    bool flushes = f->commit.pause == PAUSE_COMMITTING && !f->rename.old_path &&
                    (file_is_confirmed(f) || f->overwrite.previous);
-    return flushes || zc_list_empty(&f->waiters);
+    return flushes || zc_list_empty(&f->commit.waiters);
 }
 
 /* A deletion leaves no time to compare. But if it has removed this file's own upload, a local disk
@@ -68,17 +129,6 @@ void precondition_apply(const struct zc_staged *f, struct zc_req *req)
     /* Expect no file, as most renames create a new name. After a refusal the backend checks. */
     if (!f->precondition.base.known)
         req->version = "";
-}
-
-void file_quarantine(struct zc_staged *f)
-{
-    zc_assert_locked(&f->lock);
-    if (f->state == STAGED_LIVE)
-        f->state = STAGED_QUARANTINED;
-    f->commit.unname = true;
-    f->seal.promise = PROMISE_NONE;
-    f->change.wanted = f->change.stored;
-    f->commit.due_ns = 0;
 }
 
 /* ------------------------------------------------------------------ commits under a new name */

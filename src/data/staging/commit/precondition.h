@@ -38,6 +38,7 @@ struct staged_precondition {
     bool truncated; /* the file was truncated to zero over a version that the store still has */
     /* Identifies the file that the last upload to this path was about to publish; or "". */
     char fingerprint[RECORD_FINGERPRINT_MAX + 1];
+    char mark[ZC_MARK_BYTES]; /* the marks of all uploads of this file share its token */
 };
 
 /* The values to restore if a commit under a new name fails. */
@@ -50,12 +51,21 @@ struct staged_rename {
 /* Write preconditions. All functions are called under the lock. */
 /* Sets the base version. `version` is interpreted like zc_staged_config.replaces. */
 void precondition_set_base(struct zc_staged *f, const char *version);
+void precondition_init(struct zc_staged *f, const struct zc_staged_config *cfg);
+/* Notes a truncation to zero, after which the file is a new save instead of a modification. */
+void precondition_note_emptied(struct zc_staged *f);
+/* Lets the next commit replace any version. */
+void precondition_waive(struct zc_staged *f);
+/* Makes the file continue from the base version and the uploads of the previous save of its path. */
+void precondition_inherit(struct zc_staged *f, const struct staged_precondition *previous);
+/* Like precondition_inherit, for a file that an open has truncated. */
+void precondition_supersede(struct zc_staged *f, const struct staged_precondition *previous);
+/* Adopts the base version with which another save of the path has ended its turn. */
+void precondition_rebase(struct zc_staged *f, const struct stage_base *base);
 /* Makes the next commit upload the file under a new path. Takes ownership of `take_path`. */
 void precondition_rename_begin(struct zc_staged *f, char *take_path, const struct zc_staged_to *to);
 /* Ends a commit under a new path. Returns true if it failed and the old path was restored. */
 bool precondition_rename_end(struct zc_staged *f, int err);
-/* Quarantines the file, and schedules the removal of its name from the mount. */
-void file_quarantine(struct zc_staged *f);
 /* Returns true if a background commit must not recreate a base version that was deleted. */
 bool precondition_continues_base(const struct zc_staged *f);
 /* Sets the write precondition of a PUT or FINISH request. */

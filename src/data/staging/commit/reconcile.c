@@ -137,7 +137,7 @@ static int compare_data(struct zc_req *req, const void *p, size_t n)
 static int64_t compare_start(const struct zc_staged *f, const struct zc_result *found)
 {
     /* Lock files are often equal, and only one creator may be told that it has won. */
-    if (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->waiters))
+    if (f->precondition.kind == PRECONDITION_CREATE && !zc_list_empty(&f->commit.waiters))
         return -1;
     if (found->appended ? found->attr.size > f->commit.size : found->attr.size != f->commit.size)
         return -1;

@@ -5,6 +5,23 @@
 #include <errno.h>
 #include <string.h>
 
+struct zc_staged *file_borrow(struct zc_staged *f)
+{
+    if (f) {
+        zc_staged_ref(f);
+        atomic_fetch_add(&f->transport.borrowers, 1);
+    }
+    return f;
+}
+
+void file_return(struct zc_staged *f)
+{
+    if (f) {
+        atomic_fetch_sub(&f->transport.borrowers, 1);
+        zc_staged_unref(f);
+    }
+}
+
 /* Returns what the upload preserves of the file that it replaces. */
 static enum zc_keep request_keep(const struct zc_staged *f)
 {
@@ -20,7 +37,7 @@ static enum zc_keep request_keep(const struct zc_staged *f)
 static int64_t request_stall_ns(struct zc_staged *f)
 {
     int64_t call_ns = zc_now_ns();
-    zc_list_each (struct stage_waiter, w, &f->waiters, link)
+    zc_list_each (struct stage_waiter, w, &f->commit.waiters, link)
         call_ns = ZC_MIN(call_ns, w->call_ns);
     return zc_stage_timeout_ns(f->source, call_ns);
 }
@@ -36,7 +53,7 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
     }
     *r = (struct stage_request){
         .req = {.op = op,
-                .prio = zc_list_empty(&f->waiters) ? ZC_PRIO_AHEAD : ZC_PRIO_DEMAND,
+                .prio = zc_list_empty(&f->commit.waiters) ? ZC_PRIO_AHEAD : ZC_PRIO_DEMAND,
                 .stall_ns = request_stall_ns(f),
                 .progress = &r->progress,
                 .path = up ? up->path : take_text,
@@ -64,10 +81,10 @@ struct stage_request *request_add(struct zc_staged *f, struct todo *todo, enum z
         r->req.upload = up->id;
         up->in_flight++;
         if (op == ZC_OP_BEGIN)
-            zc_mark_new(f->mark, up->mark);
+            zc_mark_new(f->precondition.mark, up->mark);
         memcpy(r->req.mark, up->mark, sizeof(up->mark));
     } else {
-        zc_mark_new(f->mark, r->req.mark);
+        zc_mark_new(f->precondition.mark, r->req.mark);
     }
     zc_staged_ref(f);
     atomic_fetch_add(&f->stage->requests, 1);

@@ -161,8 +161,8 @@ static int staged_add_waiter(struct zc_staged *f, struct stage_waiter waiter)
         return -ENOMEM;
     *w = waiter;
     w->until = f->seal.change;
-    w->call_ns = w->paused ? f->transport.pause_call_ns : zc_now_ns();
-    zc_list_push_back(&f->waiters, &w->link);
+    w->call_ns = w->paused ? f->commit.pause_call_ns : zc_now_ns();
+    zc_list_push_back(&f->commit.waiters, &w->link);
     orphan_update(f);
     commit_request(f);
     return 1;
@@ -185,7 +185,7 @@ static struct zc_staged *staged_take_superseded(struct zc_staged *f)
     /* A conflict may have quarantined a save that was confirmed. */
     superseded =
         superseded || (previous->state != STAGED_QUARANTINED && !file_is_confirmed(previous) &&
-                       !previous->overwrite.previous && zc_list_empty(&previous->waiters));
+                       !previous->overwrite.previous && zc_list_empty(&previous->commit.waiters));
     pthread_mutex_unlock(&previous->lock);
     zc_staged_unref(previous);
     return superseded ? rewrite_detach_superseded(f) : NULL;
@@ -258,7 +258,7 @@ void zc_staged_pause(struct zc_staged *f, int64_t call_ns, zc_staged_fn *fn, voi
     *w = (struct stage_waiter){.call_ns = call_ns, .fn = fn, .user = user};
     zc_staged_ref(f); /* another thread may call fn, which may drop the caller's reference */
     pthread_mutex_lock(&f->lock);
-    zc_list_push_back(&f->pausers, &w->link);
+    zc_list_push_back(&f->commit.pausers, &w->link);
     pthread_mutex_unlock(&f->lock);
     commit_step(f);
     zc_staged_unref(f);
@@ -282,7 +282,7 @@ void zc_staged_send(struct zc_staged *f, const struct zc_staged_to *to,
             precondition_rename_begin(f, zc_steal_ptr(&path), to);
             record_refresh(f);
         }
-        f->pause = PAUSE_COMMITTING;
+        f->commit.pause = PAUSE_COMMITTING;
     }
     pthread_mutex_unlock(&f->lock);
     pthread_mutex_unlock(&f->content.lock);
@@ -346,7 +346,7 @@ int zc_staged_resume(struct zc_staged *f, const char *path, const struct zc_attr
 {
     char *copy = path ? strdup(path) : NULL;
     pthread_mutex_lock(&f->lock);
-    f->pause = PAUSE_NONE;
+    f->commit.pause = PAUSE_NONE;
     if (f->remote.idle_ns) /* a lookup in flight may have seen the store before this change */
         f->remote.idle_ns = zc_now_ns();
     if (copy) {

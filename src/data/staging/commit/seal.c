@@ -18,6 +18,11 @@ void seal_working_copy(struct zc_staged *f)
     f->seal.written_ns = f->working.phase == PHASE_UNTOUCHED ? 0 : f->time.written_ns;
 }
 
+void seal_set_promise(struct zc_staged *f, enum seal_promise promise)
+{
+    f->seal.promise = promise;
+}
+
 void seal_revoke(struct zc_staged *f)
 {
     f->seal.change = f->change.wanted = f->change.requested = f->change.stored;

@@ -28,6 +28,8 @@ struct staged_seal {
 enum verdict seal_decide(struct zc_staged *f, enum publication_event event);
 /* Seals the working copy regardless of the policy. */
 void seal_working_copy(struct zc_staged *f);
+/* Sets the promise of a file that recovery has judged, or that the daemon gives up. */
+void seal_set_promise(struct zc_staged *f, enum seal_promise promise);
 /* Forgets the pending seal and the request to upload it. */
 void seal_revoke(struct zc_staged *f);
 /* Quarantines an abandoned working copy, unless its sealed start still has to be uploaded. */

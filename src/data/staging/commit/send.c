@@ -220,7 +220,7 @@ void commit_send(struct zc_staged *f, struct todo *todo)
     bool missing = true;
     int64_t part;
     bool sends = f->commit.phase == COMMIT_IDLE || f->commit.phase == COMMIT_SENDING_PARTS;
-    if (!up || !sends || f->pause == PAUSE_IDLE || f->content.truncating ||
+    if (!up || !sends || f->commit.pause == PAUSE_IDLE || f->content.truncating ||
         atomic_load(&f->stage->parts_held))
         return;
     if (file_is_append_only(f) ||

@@ -10,6 +10,7 @@
 #include "data/staging/commit/internal.h"
 
 #include <errno.h>
+#include <string.h>
 
 /* ------------------------------------------------------------------ responses */
 
@@ -72,12 +73,12 @@ static void commit_stop(struct zc_staged *f, struct todo *todo)
     f->commit.due_ns = 0;
     upload_drop(f);
     requests_drop(f, NULL);
-    waiters_complete(f, &f->waiters, todo, UINT64_MAX, discarded ? 0 : -ESHUTDOWN);
+    waiters_complete(f, &f->commit.waiters, todo, UINT64_MAX, discarded ? 0 : -ESHUTDOWN);
     /* No single response ends a commit that is sending parts. */
     if (file_is_committing(f) && zc_list_empty(&f->transport.requests))
         commit_advance(f, ON_CANCELLED);
     if (!file_is_committing(f))
-        waiters_complete(f, &f->pausers, todo, UINT64_MAX, discarded ? -ESTALE : -ESHUTDOWN);
+        waiters_complete(f, &f->commit.pausers, todo, UINT64_MAX, discarded ? -ESTALE : -ESHUTDOWN);
 }
 
 /* Refuses a requested commit if the file's source is being removed. */
@@ -121,14 +122,14 @@ static void commit_release_previous(struct zc_staged *f, struct todo *todo)
  * it pauses a file, since it may pause those too. A comparison only reads, and writers wait for it. */
 static bool commit_is_in_order(const struct zc_staged *f)
 {
-    return !order_waits(f->order.state) || f->pause || file_awaits_comparison(f);
+    return !order_waits(f->order.state) || f->commit.pause || file_awaits_comparison(f);
 }
 
 static void commit_decide(struct zc_staged *f, struct todo *todo)
 {
     fragment_quarantine(f);
     overwrite_update_idle(f);
-    todo->unname = f->commit.unname && !f->pause;
+    todo->unname = f->commit.unname && !f->commit.pause;
     f->commit.unname = f->commit.unname && !todo->unname;
     commit_refuse_if_leaving(f);
     if (file_is_discarded(f) || atomic_load(&f->stage->stopping)) {
@@ -139,21 +140,21 @@ static void commit_decide(struct zc_staged *f, struct todo *todo)
     }
     commit_revise(f);
     commit_release_previous(f, todo);
-    waiters_complete(f, &f->waiters, todo, f->change.stored, 0);
+    waiters_complete(f, &f->commit.waiters, todo, f->change.stored, 0);
     if (f->commit.err)
-        waiters_complete(f, &f->waiters, todo, UINT64_MAX, f->commit.err);
+        waiters_complete(f, &f->commit.waiters, todo, UINT64_MAX, f->commit.err);
     f->commit.err = 0;
     pausers_grant(f, todo);
     pausers_expire(f, todo);
     if (atomic_load(&f->stage->frozen))
         return;
-    bool may = f->state == STAGED_LIVE && !file_is_committing(f) && f->pause != PAUSE_IDLE &&
+    bool may = f->state == STAGED_LIVE && !file_is_committing(f) && f->commit.pause != PAUSE_IDLE &&
                !f->content.truncating;
     /* Checked twice, because the turn can show that another save has made the comparison. */
     if (may && f->change.wanted > f->change.stored && commit_is_in_order(f) && turn_take(f) &&
         commit_is_in_order(f))
         commit_begin(f, todo);
-    if (!zc_list_empty(&f->waiters))
+    if (!zc_list_empty(&f->commit.waiters))
         requests_promote(f);
     commit_send(f, todo);
     uploads_abort(f, todo);
@@ -220,19 +221,19 @@ void commit_step(struct zc_staged *f)
 {
     zc_staged_ref(f);
     pthread_mutex_lock(&f->lock);
-    bool owner = f->step == STEP_IDLE;
-    f->step = STEP_REPEAT;
-    while (owner && f->step == STEP_REPEAT) {
+    bool owner = f->commit.step == STEP_IDLE;
+    f->commit.step = STEP_REPEAT;
+    while (owner && f->commit.step == STEP_REPEAT) {
         struct todo todo = {.done = commit_done};
         todo.end = &todo.first;
         zc_list_init(&todo.completed);
-        f->step = STEP_RUNNING;
+        f->commit.step = STEP_RUNNING;
         commit_decide(f, &todo);
         zc_wait_charge(&f->transport.parts_wait,
                        todo.parts_limited ? &zc_fetch_waits(f->stage->cfg.fetch)->upload_parts
                                           : NULL);
         if (todo.obsolete) /* it must not get a turn before it is discarded */
-            f->step = STEP_REPEAT;
+            f->commit.step = STEP_REPEAT;
         else
             turn_leave(f);
         todo.record |= record_take_outdated(f);
@@ -241,9 +242,24 @@ void commit_step(struct zc_staged *f)
         pthread_mutex_lock(&f->lock);
     }
     if (owner)
-        f->step = STEP_IDLE;
+        f->commit.step = STEP_IDLE;
     pthread_mutex_unlock(&f->lock);
     zc_staged_unref(f);
+}
+
+void commit_start_background(struct zc_staged *f)
+{
+    int r = zc_staged_open_data(f);
+    pthread_mutex_lock(&f->lock);
+    /* Since the caller released the lock, the file may have been quarantined or lost its source. */
+    bool live = f->state == STAGED_LIVE && f->source;
+    f->commit.due_ns = 0;
+    if (live && r == 0)
+        commit_request(f);
+    else if (live && !file_is_committing(f)) /* other files may be waiting for this one */
+        outcome_failed(f, -EIO, strerror(-r));
+    pthread_mutex_unlock(&f->lock);
+    commit_step(f);
 }
 
 /* ------------------------------------------------------------------ discarding a file */

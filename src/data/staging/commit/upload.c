@@ -49,6 +49,62 @@ bool upload_is_elsewhere(const struct zc_staged *f)
     return f->upload && strcmp(f->upload->path, f->path) != 0;
 }
 
+bool commit_note_range(struct zc_staged *f, uint64_t off, uint64_t end)
+{
+    zc_assert_locked(&f->lock);
+    const struct zc_traits *t = &f->source->be->traits;
+    int64_t now = zc_now_ns();
+    f->change.first_offset = ZC_MIN(f->change.first_offset, off);
+    if (f->commit.detached) /* the upload belongs to that generation */
+        return false;
+    if (!f->upload && f->content.size > t->put_size_max) {
+        f->upload = file_new_upload(f, history_upload_path(f));
+        off = 0; /* the new upload has none of the earlier bytes either */
+    }
+    if (!f->upload)
+        return false;
+    upload_wrote(f->upload, off, end, f->content.size, f->change.last, now);
+    return upload_part_at(f->upload, off) != upload_part_at(f->upload, end);
+}
+
+bool commit_note_pressure(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (f->state != STAGED_LIVE || !f->source || f->content.fd < 0 || file_is_committing(f) ||
+        f->commit.pause)
+        return false;
+    if (upload_is_elsewhere(f)) {
+        if (upload_has_only_copy(f)) /* inherited from an older release */
+            return false;
+        atomic_store(&f->source->temporary_use, ZC_TEMPORARY_STORED);
+        upload_drop(f);
+    }
+    bool work = false;
+    bool may_succeed =
+        !file_has_error(f) || (f->commit.due_ns && zc_now_ns() - f->failures.last_ns > ZC_NS_PER_S);
+    if (file_has_seal(f) && may_succeed && f->change.wanted < f->seal.change) {
+        commit_request(f);
+        work = true;
+    }
+    if (!f->upload && f->writers && f->content.size > f->source->be->traits.put_size_max) {
+        f->upload = file_new_upload(f, strdup(f->path));
+        if (f->upload)
+            upload_wrote(f->upload, 0, f->content.size, f->content.size, f->change.last,
+                         zc_now_ns());
+        work = true;
+    }
+    return work;
+}
+
+void commit_leave_behind(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    f->commit.unname = true;
+    f->commit.due_ns = 0;
+    f->failures.last_err = 0; /* ends the retries in a full store */
+    upload_drop(f);
+}
+
 void uploads_abort(struct zc_staged *f, struct todo *todo)
 {
     if (!f->source)

@@ -16,7 +16,7 @@ void waiters_complete(struct zc_staged *f, struct zc_list *from, struct todo *to
         if (w->until > until)
             continue;
         if (w->paused) {
-            f->pause = PAUSE_IDLE;
+            f->commit.pause = PAUSE_IDLE;
             todo->record |= precondition_rename_end(f, err);
         }
         waiter_complete(w, todo, err);
@@ -25,25 +25,33 @@ void waiters_complete(struct zc_staged *f, struct zc_list *from, struct todo *to
 
 void pausers_grant(struct zc_staged *f, struct todo *todo)
 {
-    if (f->pause || file_is_committing(f) || zc_list_empty(&f->pausers))
+    if (f->commit.pause || file_is_committing(f) || zc_list_empty(&f->commit.pausers))
         return;
     if (f->state == STAGED_LIVE && turn_take(f)) {
-        struct zc_list *first = zc_list_pop_front(&f->pausers);
-        f->pause = PAUSE_IDLE;
-        f->transport.pause_call_ns = zc_list_entry(first, struct stage_waiter, link)->call_ns;
+        struct zc_list *first = zc_list_pop_front(&f->commit.pausers);
+        f->commit.pause = PAUSE_IDLE;
+        f->commit.pause_call_ns = zc_list_entry(first, struct stage_waiter, link)->call_ns;
         zc_list_push_back(&todo->completed, first);
     } else if (f->state == STAGED_QUARANTINED ||
                (f->state == STAGED_CACHED && !f->content.promoting)) {
-        waiters_complete(f, &f->pausers, todo, UINT64_MAX, -ESTALE);
+        waiters_complete(f, &f->commit.pausers, todo, UINT64_MAX, -ESTALE);
     }
 }
 
 void pausers_expire(struct zc_staged *f, struct todo *todo)
 {
-    zc_list_each_safe (struct stage_waiter, w, &f->pausers, link) {
+    zc_list_each_safe (struct stage_waiter, w, &f->commit.pausers, link) {
         if (f->state == STAGED_LIVE && f->source && stage_call_timed_out(f->source, w->call_ns))
             waiter_complete(w, todo, -EIO);
     }
+}
+
+void pausers_refuse(struct zc_staged *f, struct zc_list *completed)
+{
+    zc_assert_locked(&f->lock);
+    zc_list_each (struct stage_waiter, w, &f->commit.pausers, link)
+        w->err = -ESTALE;
+    zc_list_splice(completed, &f->commit.pausers);
 }
 
 void waiters_notify(struct zc_list *completed)

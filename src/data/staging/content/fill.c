@@ -76,13 +76,8 @@ void fill_done(struct zc_staged *f, const struct zc_attr *attr)
     zc_assert_locked(&f->lock);
     f->content.size = attr->size;
     f->time.mtime_ns = attr->mtime_ns;
-    f->change.stored = f->change.last;
-    file_set_attr(f, attr);
-    precondition_set_base(f, f->remote.version);
-    f->precondition.kind = attr->size > 0 ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
-    f->precondition.truncated = false;
     working_touch(f);
-    f->precondition.base.empty = attr->size == 0;
+    commit_note_fill(f, attr);
 }
 
 static void fill_end(struct fill *n, int err)

@@ -9,7 +9,7 @@
  *     passthrough, the fork is "reversed": the working copy stays, and the previous save moves.
  *   - It waits for the upload, if a fork is impossible or would copy too much.
  */
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 #include "data/staging/ordering/rewrite.h"
 
 #include <errno.h>
@@ -37,8 +37,8 @@ static bool fork_is_possible(const struct zc_staged *f)
     if (f->content.passthrough && (file_is_committing(f) || !zc_list_empty(&f->transport.requests)))
         return false; /* they would continue to read the working copy */
     return f->state == STAGED_LIVE && file_has_seal(f) && !atomic_load(&f->transport.borrowers) &&
-           !f->spans.nonresident && !f->content.moving_spans && !f->pause &&
-           zc_list_empty(&f->waiters) && !file_is_evidence(f);
+           !f->spans.nonresident && !f->content.moving_spans && !f->commit.pause &&
+           zc_list_empty(&f->commit.waiters) && !file_is_evidence(f);
 }
 
 static struct stage_hole hole_before(struct stage_hole hole, uint64_t end)
@@ -102,32 +102,14 @@ static struct zc_staged *fork_previous(struct zc_staged *f)
         zc_staged_unref(p);
         return NULL;
     }
-    p->transport.fault_in_job.run = f->transport.fault_in_job.run;
     memcpy(p->id, f->id, sizeof(p->id));
-    memcpy(p->mark, f->mark, sizeof(p->mark));
     p->source = f->source;
     p->inherited = f->inherited;
     p->content.size = f->seal.size;
     p->set = f->set;
-    p->seal = f->seal;
-    p->failures.rejection = f->failures.rejection;
-    p->failures.group = f->failures.group;
     p->time = f->time;
-    p->precondition = f->precondition;
-    p->change.last = f->seal.change;
-    p->change.first_offset = 0; /* it need not extend a version that a reconciliation finds */
-    p->change.wanted = f->change.wanted > f->change.stored ? f->seal.change : 0;
-    p->change.requested = commit_is_periodic(f) ? 0 : f->seal.change;
-    p->commit.due_ns = f->commit.due_ns;
     p->space.hole = hole_before(f->space.hole, p->content.size);
     return p;
-}
-
-/* Makes *holder keep the old staging file open, unless it already reads an even older one. */
-static void fork_retain(struct zc_staged **holder, struct zc_staged *previous)
-{
-    if (!*holder)
-        *holder = file_borrow(previous);
 }
 
 /* Gives the old staging file to p and the new one to f, or the reverse. */
@@ -152,15 +134,7 @@ static void fork_switch(struct zc_staged *f, struct zc_staged *p, const struct f
     f->space.reserved -= p->space.reserved;
 
     overwrite_fork(f, p);
-    if (file_is_committing(f))
-        fork_retain(&f->commit.detached, p);
-    zc_list_each (struct stage_request, r, &f->transport.requests, link)
-        fork_retain(&r->detached, p);
-
-    /* The previous save will replace the store's version, so no bytes of that can be reused. */
-    seal_revoke(f);
-    file_changed(f);
-    f->change.first_offset = 0;
+    commit_fork(f, p);
     spans_wrote(&f->spans, 0, UINT64_MAX, f->change.last);
 }
 
@@ -264,7 +238,7 @@ static int generation_give_up(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     if (file_is_confirmed(f) || file_is_committing(f) ||
         f->precondition.base.outcome == OUTCOME_UNKNOWN || f->commit.due_ns ||
-        !zc_list_empty(&f->waiters))
+        !zc_list_empty(&f->commit.waiters))
         return -EIO;
     seal_revoke(f);
     return 0;

@@ -1,28 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Modifications of a staged file: the bookkeeping of writes, truncation, and attribute changes. */
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 
-/* Notes that [off, end) was modified, and creates the multipart upload once the file needs one.
- * Returns true if a part may have become ready for an early upload. */
-static bool staged_parts(struct zc_staged *f, uint64_t off, uint64_t end)
+/* Returns true if a part may have become ready for an early upload. */
+static bool staged_note_range(struct zc_staged *f, uint64_t off, uint64_t end)
 {
-    zc_assert_locked(&f->lock);
-    const struct zc_traits *t = &f->source->be->traits;
-    int64_t now = zc_now_ns();
-    f->change.first_offset = ZC_MIN(f->change.first_offset, off);
     spans_wrote(&f->spans, off, end, f->change.last);
-    if (f->commit.detached) /* the upload belongs to that generation */
-        return false;
-    if (!f->upload && f->content.size > t->put_size_max) {
-        f->upload = file_new_upload(f, history_upload_path(f));
-        off = 0; /* the new upload has none of the earlier bytes either */
-    }
-    if (!f->upload)
-        return false;
-    upload_wrote(f->upload, off, end, f->content.size, f->change.last, now);
-    return upload_part_at(f->upload, off) != upload_part_at(f->upload, end);
+    return commit_note_range(f, off, end);
 }
 
 void zc_staged_checksum(struct zc_staged *f, uint64_t off, const void *p, size_t len)
@@ -46,7 +32,7 @@ void zc_staged_write_end_with(struct zc_staged *f, uint64_t off, const void *p, 
         range_unpin(f);
         return;
     }
-    file_changed(f);
+    commit_note_change(f);
     working_note_change(f, off, end);
     log_note_write(f, off, p, len, appends);
     f->set.mtime_set = false;
@@ -55,7 +41,7 @@ void zc_staged_write_end_with(struct zc_staged *f, uint64_t off, const void *p, 
     if (off != f->run.end)
         f->run.start = f->run.flushed_to = off;
     f->run.end = end;
-    bool step = staged_parts(f, off, end), ahead = disk_writeback_is_due(f);
+    bool step = staged_note_range(f, off, end), ahead = disk_writeback_is_due(f);
     pthread_mutex_unlock(&f->lock);
     modification_end(f);
     range_unpin(f);
@@ -102,7 +88,7 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
         pthread_mutex_unlock(&f->lock);
         return r;
     }
-    file_changed(f);
+    commit_note_change(f);
     working_note_change(f, size, UINT64_MAX);
     if (size == 0)
         log_restart(f);
@@ -112,11 +98,8 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     f->space.hole.from = ZC_MIN(f->space.hole.from, size);
     f->space.hole.to = ZC_MIN(f->space.hole.to, size);
     f->content.size = size;
-    if (size == 0 && f->precondition.kind == PRECONDITION_MODIFY)
-        f->precondition.kind = PRECONDITION_REPLACE;
-    f->precondition.truncated =
-        f->precondition.truncated ||
-        (size == 0 && (f->precondition.base.exists || f->overwrite.previous));
+    if (size == 0)
+        precondition_note_emptied(f);
     if (size == 0 && !f->content.passthrough)
         checksums_reset(&f->checksums);
     else
@@ -125,7 +108,7 @@ static int staged_truncate(struct zc_staged *f, uint64_t size)
     f->run.start = f->run.end = f->run.flushed_to = size;
     bool record = f->record.exists && f->spans.nonresident;
     spans_truncate(&f->spans, size);
-    staged_parts(f, ZC_MIN(was, size), ZC_MAX(was, size));
+    staged_note_range(f, ZC_MIN(was, size), ZC_MAX(was, size));
     requests_recall_truncated(f);
     pthread_mutex_unlock(&f->lock);
     if (record) /* with the old span map, recovery would ignore later writes to the removed spans */
@@ -146,7 +129,7 @@ static int staged_try_resize(struct zc_staged *f, struct modification *m)
     /* Unlike the generation that was sealed or found empty, this one may replace another version. */
     bool found_empty = was == 0 && f->change.stored == f->change.last && !f->remote.committed_ns;
     if (size == was && (found_empty || (f->working.phase == PHASE_UNTOUCHED && file_has_seal(f))))
-        file_changed(f);
+        commit_note_change(f);
     if (size == was && (size == 0 || f->working.phase != PHASE_ABANDONED))
         working_note_change(f, size, UINT64_MAX);
     pthread_mutex_unlock(&f->lock);
@@ -219,7 +202,7 @@ bool zc_staged_set(struct zc_staged *f, const struct zc_set *set)
     f->set.mtime_set |= set->mtime_set;
     bool live = f->state == STAGED_LIVE;
     if (live && set->mtime_set && !f->source->be->traits.owned && !file_is_unsent(f))
-        f->remote.attr.mtime_ns = set->mtime_ns;
+        commit_note_mtime(f, set->mtime_ns);
     pthread_mutex_unlock(&f->lock);
     return live;
 }
@@ -232,10 +215,7 @@ bool zc_staged_request_attributes(struct zc_staged *f)
         f->state == STAGED_LIVE && f->content.size <= f->source->be->traits.put_size_max &&
         (!file_is_unsent(f) || file_lacks_only_attributes(f) || f->change.wanted == f->change.last);
     if (uploads) {
-        if (!file_is_unsent(f))
-            position_note_change(f, zc_wall_ns());
-        f->change.last++;
-        f->change.attributes++;
+        commit_note_attributes(f);
         f->set.mtime_set = true; /* chmod must not change the stored mtime */
         f->set.mtime_ns = f->time.mtime_ns;
     }

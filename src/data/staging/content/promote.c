@@ -12,7 +12,7 @@ bool promote_is_due(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     return f->state == STAGED_LIVE && f->writers == 0 && f->change.stored == f->change.last &&
-           !file_is_committing(f) && !f->pause && zc_list_empty(&f->pausers) &&
+           !file_is_committing(f) && !f->commit.pause && zc_list_empty(&f->commit.pausers) &&
            !atomic_load(&f->stage->stopping);
 }
 
@@ -160,16 +160,13 @@ static void promote_notify(struct zc_staged *f)
     pthread_mutex_lock(&f->lock);
     bool followed = f->overwrite.superseded, known = promote_object_id(f, &id);
     f->content.promoting = false;
-    zc_list_splice(&pausers, &f->pausers);
+    pausers_refuse(f, &pausers);
     pthread_mutex_unlock(&f->lock);
     if (!named && !followed)
         src->appeared(src, f->path);
     else if (!named && known) /* a later save has superseded this version */
         zc_cache_retire(f->stage->cfg.cache, id);
-    zc_list_drain (struct stage_waiter, w, &pausers, link) {
-        w->fn(w->user, -ESTALE);
-        free(w);
-    }
+    waiters_notify(&pausers);
 }
 
 static void promote_run(struct zc_job *job, bool ending)

@@ -16,7 +16,7 @@
 #include "base/log.h"
 #include "base/units.h"
 #include "data/cache/pins/retain.h"
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -104,7 +104,7 @@ static bool evict_trusts_upload(const struct zc_staged *f)
     if (upload_has_only_copy(f))
         return true;
     return !file_is_confirmed(f) && !file_is_evidence(f) && !upload_is_elsewhere(f) &&
-           !f->rename.old_path && f->pause != PAUSE_IDLE;
+           !f->rename.old_path && f->commit.pause != PAUSE_IDLE;
 }
 
 /* Returns where span i would remain if it were evicted, or SPAN_RESIDENT if it cannot be evicted.
@@ -157,31 +157,9 @@ static bool evict_mark(struct zc_staged *f, uint32_t *from, uint32_t *to)
 static bool evict_prepare(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    bool work = !f->space.pressure;
+    bool begins = !f->space.pressure;
     f->space.pressure = true;
-    if (f->state != STAGED_LIVE || !f->source || f->content.fd < 0 || file_is_committing(f) ||
-        f->pause)
-        return work;
-    if (upload_is_elsewhere(f)) {
-        if (upload_has_only_copy(f)) /* inherited from an older release */
-            return work;
-        atomic_store(&f->source->temporary_use, ZC_TEMPORARY_STORED);
-        upload_drop(f);
-    }
-    bool may_succeed =
-        !file_has_error(f) || (f->commit.due_ns && zc_now_ns() - f->failures.last_ns > ZC_NS_PER_S);
-    if (file_has_seal(f) && may_succeed && f->change.wanted < f->seal.change) {
-        commit_request(f);
-        work = true;
-    }
-    if (!f->upload && f->writers && f->content.size > f->source->be->traits.put_size_max) {
-        f->upload = file_new_upload(f, strdup(f->path));
-        if (f->upload)
-            upload_wrote(f->upload, 0, f->content.size, f->content.size, f->change.last,
-                         zc_now_ns());
-        work = true;
-    }
-    return work;
+    return commit_note_pressure(f) || begins;
 }
 
 /* Handles an eviction that could not be recorded. If the record on disk lets the next mount upload

@@ -175,7 +175,7 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     bool held = barrier_is_held_by_full_store(b, f);
     bool failed = f->failures.last_ns >= b->since_ns || (held && barrier_trusts_refusal(b, f));
     if (!failed && f->change.wanted < f->seal.change) {
-        f->commit.due_ns = b->since_ns;
+        commit_schedule(f, b->since_ns);
         zc_worker_post(&b->stage->worker, &b->stage->tick, 0);
     }
     if (failed && held) {

@@ -13,7 +13,7 @@
  * One pass decides for all files, because a search for each would take quadratic time.
  */
 #include "base/digest.h"
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 #include <string.h>
@@ -189,7 +189,7 @@ static void order_apply(const struct order_file *file, const struct order_file *
     struct zc_error why;
     pthread_mutex_lock(&f->lock);
     bool unchanged = f->state == STAGED_LIVE && f->source && order_waits(f->order.state) &&
-                     f->order.dirty_ns == file->position && !f->pause;
+                     f->order.dirty_ns == file->position && !f->commit.pause;
     if (unchanged && !failed) {
         f->order.state = file->renamed ? ORDER_READY : ORDER_NONE;
         if (file_has_error(f) && file_has_seal(f) && f->content.fd >= 0)
@@ -265,7 +265,7 @@ void order_retry(struct zc_staged *f)
     zc_assert_locked(&f->lock);
     if (f->state == STAGED_LIVE && file_is_confirmed(f) && file_has_error(f) &&
         !order_waits(f->order.state) && !file_is_uploading(f))
-        f->commit.due_ns = zc_now_ns();
+        commit_schedule(f, zc_now_ns());
 }
 
 void order_suspend(struct zc_stage *s)

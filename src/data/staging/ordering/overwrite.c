@@ -42,14 +42,12 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     pthread_mutex_lock(&previous->lock);
     bool follows = file_is_saved(previous);
     struct stage_turn *turn = follows ? turn_join(previous, NULL) : NULL;
-    if (follows) /* an append would have no fingerprint, which f needs after a crash */
-        previous->change.first_offset = 0;
+    if (follows)
+        commit_forbid_append(previous);
     const struct zc_set set = previous->set;
     int64_t named_ns = previous->time.named_ns;
     const struct staged_order order = previous->order;
-    const struct stage_base base = previous->precondition.base;
-    char fingerprint[sizeof(f->precondition.fingerprint)];
-    strcpy(fingerprint, previous->precondition.fingerprint);
+    const struct staged_precondition precondition = previous->precondition;
     pthread_mutex_unlock(&previous->lock);
     if (!follows)
         return false;
@@ -61,12 +59,7 @@ bool zc_staged_supersede(struct zc_staged *f, struct zc_staged *previous)
     f->order = order;
     f->set = set;
     f->set.mtime_set = false;
-    f->precondition.base = base;
-    f->precondition.base.request_change = 0;
-    strcpy(f->precondition.fingerprint, fingerprint);
-    f->precondition.truncated = base.exists;
-    /* A shared token lets the backend recognize both saves as the work of one writer. */
-    zc_mark_new(previous->mark, f->mark);
+    precondition_supersede(f, &precondition);
     pthread_mutex_unlock(&f->lock);
     return true;
 }
@@ -80,10 +73,7 @@ void turn_update_base(struct zc_staged *f)
     f->overwrite.turns_seen = f->overwrite.turn->ended;
     if (atomic_load(&f->overwrite.turn->unresolved) == f) /* the other saves have sent nothing */
         return;
-    f->precondition.base = f->overwrite.turn->base;
-    f->precondition.base.request_change = 0;
-    if (f->precondition.kind == PRECONDITION_CREATE && f->precondition.base.exists)
-        f->precondition.kind = PRECONDITION_REPLACE; /* an earlier save has created the file */
+    precondition_rebase(f, &f->overwrite.turn->base);
     record_refresh(f);
 }
 
@@ -111,7 +101,7 @@ void turn_leave(struct zc_staged *f)
     struct stage_turn *turn = f->overwrite.turn;
     if (turn)
         turn_note_unresolved(turn, f);
-    if (!turn || atomic_load(&turn->owner) != f || file_is_committing(f) || f->pause ||
+    if (!turn || atomic_load(&turn->owner) != f || file_is_committing(f) || f->commit.pause ||
         !zc_list_empty(&f->transport.requests))
         return;
     turn->base = f->precondition.base;

@@ -54,7 +54,7 @@ static int replacement_keep(struct zc_staged *target)
 {
     pthread_mutex_lock(&target->lock);
     target->overwrite.kept = true;
-    target->change.first_offset = 0; /* an append has no fingerprint, which its successor needs */
+    commit_forbid_append(target);
     pthread_mutex_unlock(&target->lock);
     return file_record(target, false);
 }
@@ -79,11 +79,7 @@ int replacement_begin(struct replacement *r, struct zc_staged *f, const char *pa
 void replacement_inherit(const struct replacement *r, struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    f->precondition.base = r->precondition.base;
-    f->precondition.base.request_change = 0;
-    memcpy(f->precondition.fingerprint, r->precondition.fingerprint,
-           sizeof(f->precondition.fingerprint));
-    zc_mark_new(r->target->mark, f->mark);
+    precondition_inherit(f, &r->precondition);
     if (r->keeps)
         return;
     f->order.dirty_ns = r->position;

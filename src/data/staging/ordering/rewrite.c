@@ -175,7 +175,8 @@ struct zc_staged *rewrite_detach_superseded(struct zc_staged *f)
 
 bool rewrite_relink(struct zc_staged *f, struct zc_staged *previous)
 {
-    if (!previous->overwrite.kept || strncmp(f->mark, previous->mark, ZC_MARK_TOKEN) != 0)
+    if (!previous->overwrite.kept ||
+        strncmp(f->precondition.mark, previous->precondition.mark, ZC_MARK_TOKEN) != 0)
         return false;
     pthread_mutex_lock(&f->lock);
     bool superseded = f->overwrite.superseded;

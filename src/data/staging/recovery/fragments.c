@@ -100,7 +100,7 @@ static bool comparison_begin(struct comparison *c, const struct zc_staged *f, in
                              .directory_changed = atomic_load(&f->fragment.directory_changed),
                              .written_ns = f->time.written_ns,
                              .deadline_ns = deadline_ns};
-    memcpy(c->mark, f->mark, sizeof(c->mark));
+    memcpy(c->mark, f->precondition.mark, sizeof(c->mark));
     if (c->path)
         atomic_fetch_add(&c->source->requests, 1);
     return c->path != NULL;
@@ -418,7 +418,7 @@ void fragments_note_upload(struct zc_staged *uploaded)
     pthread_mutex_lock(&uploaded->lock);
     const struct zc_stage_source *src = uploaded->source;
     /* A file that was only opened for writing is promoted without an upload. */
-    int64_t written_ns = uploaded->time.uploaded_ns ? uploaded->seal.written_ns : 0;
+    int64_t written_ns = uploaded->remote.uploaded_ns ? uploaded->seal.written_ns : 0;
     zc_autofree char *path = strdup(uploaded->path);
     pthread_mutex_unlock(&uploaded->lock);
     struct zc_staged *f;

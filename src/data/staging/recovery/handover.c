@@ -4,7 +4,7 @@
  * callers that wait for the store, and each file is saved as it is, even in the middle of a commit.
  * So nothing is uploaded twice, and a long multipart upload keeps its parts.
  */
-#include "data/staging/commit/internal.h"
+#include "data/staging/internal.h"
 
 #include <errno.h>
 #include <string.h>
@@ -70,27 +70,6 @@ int zc_stage_quiesce(struct zc_stage *s, int64_t until_ns)
 
 /* ------------------------------------------------------------------ one file */
 
-static void precondition_state(struct zc_state *s, struct staged_precondition *p)
-{
-    static const char *const kinds[] = {[PRECONDITION_REPLACE] = "replace",
-                                        [PRECONDITION_MODIFY] = "modify",
-                                        [PRECONDITION_CREATE] = "create",
-                                        NULL};
-    p->kind = zc_state_choice(s, "precondition", p->kind, kinds);
-    ZC_STATE(s, "base_exists", p->base.exists);
-    ZC_STATE(s, "base_known", p->base.known);
-    ZC_STATE_CHARS(s, "base_version", p->base.version);
-    ZC_STATE(s, "base_empty", p->base.empty);
-    bool unknown = flag_state(s, "base_uncertain", p->base.outcome == OUTCOME_UNKNOWN);
-    if (flag_state(s, "base_unsettled", p->base.outcome == OUTCOME_UNSETTLED))
-        p->base.outcome = OUTCOME_UNSETTLED;
-    if (unknown)
-        p->base.outcome = OUTCOME_UNKNOWN;
-    ZC_STATE(s, "base_request_change", p->base.request_change);
-    ZC_STATE(s, "truncated", p->truncated);
-    ZC_STATE_CHARS(s, "fingerprint", p->fingerprint);
-}
-
 static void set_state(struct zc_state *s, struct zc_set *set)
 {
     if (!zc_state_enter(s, "attributes_to_set"))
@@ -107,207 +86,6 @@ static void set_state(struct zc_state *s, struct zc_set *set)
     zc_state_leave(s);
 }
 
-static void remote_state(struct zc_state *s, struct zc_staged *f)
-{
-    struct staged_remote *r = &f->remote;
-    bool has_version = r->attr.version != NULL;
-    if (!zc_state_require(s, "remote"))
-        return;
-    ZC_STATE(s, "size", r->attr.size);
-    ZC_STATE(s, "mtime_ns", r->attr.mtime_ns);
-    ZC_STATE(s, "mode", r->attr.mode);
-    ZC_STATE(s, "uid", r->attr.uid);
-    ZC_STATE(s, "gid", r->attr.gid);
-    ZC_STATE(s, "archived", r->attr.archived);
-    ZC_STATE(s, "has_version", has_version);
-    ZC_STATE_CHARS(s, "version", r->version);
-    ZC_STATE(s, "committed_ns", r->committed_ns);
-    ZC_STATE(s, "no_part_copy", f->transport.no_part_copy);
-    ZC_STATE(s, "no_multipart", f->transport.no_multipart);
-    if (s->loads && has_version)
-        r->attr.version = r->version;
-    zc_state_leave(s);
-}
-
-static void change_state(struct zc_state *s, struct zc_staged *f)
-{
-    struct staged_change *c = &f->change;
-    if (!zc_state_require(s, "changes"))
-        return;
-    ZC_STATE(s, "last", c->last);
-    ZC_STATE(s, "stored", c->stored);
-    ZC_STATE(s, "wanted", c->wanted);
-    if (s->loads)
-        c->requested = c->wanted;
-    ZC_STATE(s, "requested", c->requested);
-    ZC_STATE(s, "failed", c->failed);
-    ZC_STATE(s, "first_offset", c->first_offset);
-    ZC_STATE(s, "prior_offset", c->prior_offset);
-    log_appends_state(s, f);
-    ZC_STATE(s, "attributes", c->attributes);
-    zc_state_leave(s);
-}
-
-/* A quiesced stage has no request in flight, so a commit can only be between two parts. */
-static void phase_state(struct zc_state *s, struct zc_staged *f)
-{
-    enum { NONE, SINGLE, MULTIPART };
-    static const char *const kinds[] = {
-        [NONE] = "none", [SINGLE] = "single", [MULTIPART] = "multipart", NULL};
-    unsigned kind = zc_state_choice(s, "kind", file_is_committing(f) ? MULTIPART : NONE, kinds);
-    if (s->loads && kind == MULTIPART) {
-        commit_advance(f, ON_DUE);
-        commit_advance(f, ON_LARGE_FILE);
-    }
-}
-
-static void commit_state(struct zc_state *s, struct zc_staged *f)
-{
-    struct staged_commit *c = &f->commit;
-    if (!zc_state_enter(s, "commit"))
-        return;
-    phase_state(s, f);
-    ZC_STATE(s, "change", c->change);
-    ZC_STATE(s, "size", c->size);
-    ZC_STATE(s, "errno", c->err);
-    ZC_STATE(s, "fault_in_errno", c->fault_in_err);
-    ZC_STATE(s, "restarts", c->restarts);
-    ZC_STATE(s, "due_ns", c->due_ns);
-    log_timer_state(s, f);
-    ZC_STATE(s, "early_parts_ns", f->transport.early_parts_ns);
-    zc_state_leave(s);
-}
-
-static void upload_state(struct zc_state *s, struct stage_upload *up)
-{
-    size_t at = 0;
-    zc_state_text(s, "path", &up->path);
-    zc_state_text(s, "id", &up->id);
-    ZC_STATE_CHARS(s, "mark", up->mark);
-    ZC_STATE(s, "part_size", up->part_size);
-    ZC_STATE(s, "largest_part", up->part_most);
-    ZC_STATE(s, "equal_parts", up->even);
-    ZC_STATE(s, "doubling_step", up->step);
-    ZC_STATE(s, "max_parts", up->max);
-    ZC_STATE(s, "begun", up->begun);
-    if (flag_state(s, "finish_lost", up->finish != FINISH_NOT_LOST))
-        up->finish = FINISH_LOST;
-    if (!up->path)
-        zc_state_fail(s, -EBADMSG);
-    if (s->loads)
-        up->parts = list_alloc(s, "part", sizeof(*up->parts), &up->n);
-    for (uint32_t i = 0; i < up->n && list_item(s, "part", &at); i++) {
-        struct upload_part *part = &up->parts[i];
-        zc_state_text(s, "id", &part->text);
-        ZC_STATE(s, "size", part->len);
-        ZC_STATE(s, "sent", part->sent);
-        ZC_STATE(s, "changed", part->changed);
-        ZC_STATE(s, "changed_ns", part->changed_ns);
-        zc_state_leave(s);
-    }
-}
-
-static struct stage_upload *upload_load(struct zc_state *s)
-{
-    struct stage_upload *up = calloc(1, sizeof(*up));
-    if (!up) {
-        zc_state_fail(s, -ENOMEM);
-        return NULL;
-    }
-    zc_list_init(&up->link);
-    upload_state(s, up);
-    return up;
-}
-
-static void uploads_save(struct zc_state *s, struct zc_staged *f)
-{
-    if (f->upload && zc_state_enter(s, "upload")) {
-        upload_state(s, f->upload);
-        zc_state_leave(s);
-    }
-    zc_list_each (struct stage_upload, up, &f->transport.abandoned_uploads, link) {
-        if (!zc_state_enter(s, "abandoned_upload"))
-            return;
-        upload_state(s, up);
-        zc_state_leave(s);
-    }
-}
-
-static void uploads_load(struct zc_state *s, struct zc_staged *f)
-{
-    if (zc_state_enter(s, "upload")) {
-        f->upload = upload_load(s);
-        zc_state_leave(s);
-    }
-    for (size_t at = 0; zc_state_next(s, "abandoned_upload", &at); zc_state_leave(s)) {
-        struct stage_upload *up = upload_load(s);
-        if (up)
-            zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
-    }
-    /* Only the live upload needs a part size. One from a recovery record has none. */
-    if (f->upload ? !f->upload->part_size : file_is_committing(f) && f->state == STAGED_LIVE)
-        zc_state_fail(s, -EBADMSG);
-}
-
-/* Derives the seal from the state of a release that has none. */
-static void seal_infer(struct zc_staged *f)
-{
-    bool intact = file_is_committing(f) && f->change.first_offset >= f->commit.size;
-    if (file_is_committing(f) && !intact) {
-        commit_advance(f, ON_CANCELLED);
-        upload_abandon(f);
-    }
-    f->commit.written_ns = f->time.written_ns;
-    if (!f->writers || file_is_confirmed(f) || f->change.requested == f->change.last) {
-        seal_working_copy(f);
-    } else if (intact) {
-        f->seal.change = f->change.wanted = f->commit.change;
-        f->seal.size = f->commit.size;
-        f->seal.written_ns = f->time.written_ns;
-    } else {
-        seal_revoke(f);
-    }
-}
-
-static void seal_state(struct zc_state *s, struct zc_staged *f)
-{
-    if (s->loads)
-        f->record.safe = f->record.exists;
-    if (!zc_state_enter(s, "seal")) {
-        if (s->loads)
-            seal_infer(f);
-        return;
-    }
-    ZC_STATE(s, "change", f->seal.change);
-    ZC_STATE(s, "size", f->seal.size);
-    ZC_STATE(s, "written_ns", f->seal.written_ns);
-    ZC_STATE(s, "sealed_ns", f->seal.sealed_ns);
-    ZC_STATE(s, "commit_written_ns", f->commit.written_ns);
-    overwrite_state(s, f);
-    ZC_STATE(s, "record_bounded", f->record.bounded);
-    working_copy_state(s, f);
-    zc_state_leave(s);
-}
-
-static void failures_state(struct zc_state *s, struct zc_staged *f)
-{
-    struct staged_failures *failures = &f->failures;
-    if (!zc_state_enter(s, "failures")) {
-        /* An older release does not say. A failure that it does not retry is an old rejection. */
-        if (s->loads && file_has_error(f) && f->change.failed >= f->seal.change &&
-            !f->commit.due_ns && f->change.wanted <= f->change.stored)
-            failures->rejection.change = f->seal.change;
-        return;
-    }
-    ZC_STATE(s, "errno", failures->last_err);
-    ZC_STATE(s, "group", failures->group);
-    ZC_STATE(s, "unchecked", failures->unchecked);
-    ZC_STATE(s, "rejected_change", failures->rejection.change);
-    ZC_STATE(s, "rejection_known_ns", failures->rejection.known_ns);
-    ZC_STATE(s, "full_retry_ns", failures->full_retry_ns);
-    zc_state_leave(s);
-}
-
 /* Saves or loads a file's state. The members left out describe work in flight, and a quiesced stage
  * has none. */
 static void file_values(struct zc_state *s, struct zc_staged *f)
@@ -320,14 +98,15 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     f->state = zc_state_choice(s, "state", f->state, states);
     diagnosis_state(s, f);
     ZC_STATE(s, "inherited", f->inherited);
-    if (flag_state(s, "confirmed", file_is_confirmed(f)))
-        f->seal.promise = PROMISE_CONFIRMED;
+    promise_state(s, f);
     passthrough_state(s, f);
     ZC_STATE(s, "writers", f->writers);
     size_state(s, f);
-    ZC_STATE_CHARS(s, "mark", f->mark);
+    mark_state(s, f);
     ZC_STATE(s, "created_ns", f->name.since_ns);
     ZC_STATE(s, "record_exists", f->record.exists);
+    if (s->loads)
+        f->record.safe = f->record.exists;
     ZC_STATE(s, "record_outdated", f->record.outdated);
     ZC_STATE(s, "record_synced", f->record.synced);
     ZC_STATE(s, "record_written_ns", f->record.written_ns);
@@ -338,14 +117,14 @@ static void file_values(struct zc_state *s, struct zc_staged *f)
     ZC_STATE(s, "named_ns", f->time.named_ns);
     ZC_STATE(s, "reported_ns", f->time.reported_ns);
     run_state(s, f);
-    precondition_state(s, &f->precondition);
+    precondition_state(s, f);
     set_state(s, &f->set);
     remote_state(s, f);
     change_state(s, f);
     commit_state(s, f);
     log_state(s, f);
     spans_state(s, f);
-    (s->loads ? uploads_load : uploads_save)(s, f);
+    uploads_state(s, f);
     seal_state(s, f);
     from_scratch_state(s, f);
     failures_state(s, f);
@@ -356,7 +135,7 @@ static void file_register(struct zc_stage *s, struct zc_staged *f)
 {
     content_restore(f);
     order_restore(f);
-    outcome_restore(f);
+    commit_restore(f);
     missing_spans_init(f);
     promote_keep_version(f);
     if (f->state < STAGED_CACHED)

@@ -50,4 +50,20 @@ void spans_state(struct zc_state *s, struct zc_staged *f);
 /* Reserves the space of a loaded file, and rebuilds what is not saved. */
 void content_restore(struct zc_staged *f);
 
+/* recorder.c */
+void record_bound_state(struct zc_state *s, struct zc_staged *f);
+
+/* commit/state.c */
+void promise_state(struct zc_state *s, struct zc_staged *f);
+void mark_state(struct zc_state *s, struct zc_staged *f);
+void precondition_state(struct zc_state *s, struct zc_staged *f);
+void remote_state(struct zc_state *s, struct zc_staged *f);
+void change_state(struct zc_state *s, struct zc_staged *f);
+void commit_state(struct zc_state *s, struct zc_staged *f);
+void uploads_state(struct zc_state *s, struct zc_staged *f);
+void seal_state(struct zc_state *s, struct zc_staged *f);
+void failures_state(struct zc_state *s, struct zc_staged *f);
+/* Rebuilds the part of a loaded file's commit state that is not saved. */
+void commit_restore(struct zc_staged *f);
+
 #endif

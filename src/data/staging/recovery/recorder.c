@@ -59,7 +59,7 @@ static struct stage_record file_state(const struct zc_staged *f, bool publishes)
         .sealed = publishes ? f->seal.size : f->content.size,
         .ordered = order_is_renamed(f->order.state),
         .kept = f->overwrite.kept,
-        .mark = copy(f->mark),
+        .mark = copy(f->precondition.mark),
         .base = copy(base),
         .fingerprint = copy(f->precondition.fingerprint[0] ? f->precondition.fingerprint : NULL),
         .since_ns = f->order.dirty_ns,
@@ -202,4 +202,9 @@ void record_fork(struct zc_staged *f, struct zc_staged *p, bool reversed)
     if (!reversed)
         f->record.exists = f->record.safe = f->record.synced = false;
     f->record.bounded = false;
+}
+
+void record_bound_state(struct zc_state *s, struct zc_staged *f)
+{
+    ZC_STATE(s, "record_bounded", f->record.bounded);
 }

@@ -153,71 +153,27 @@ static bool recover_is_torn(const struct zc_staged *f)
     return !f->record.synced && stagedir_predates_boot(f->record.written_ns);
 }
 
-static void recover_upload(struct zc_staged *f, struct stage_record *r)
-{
-    struct stage_upload *up = r->upload ? calloc(1, sizeof(*up)) : NULL;
-    if (!up)
-        return;
-    up->id = zc_steal_ptr(&r->upload);
-    up->path = zc_steal_ptr(&r->upload_path);
-    zc_list_push_back(&f->transport.abandoned_uploads, &up->link);
-}
-
-/* Restores the seal of a confirmed file. Bytes that were appended to it later are a fragment. */
-static void recover_seal(struct zc_staged *f, const struct stage_record *r)
-{
-    f->record.safe = r->safe;
-    f->record.bounded = r->bounded;
-    f->record.finished = r->finished && r->sealed == f->content.size && !recover_is_torn(f);
-    if (!r->safe) {
-        working_abandon(f);
-        return;
-    }
-    seal_working_copy(f);
-    if (r->bounded && r->sealed < f->content.size) {
-        f->seal.size = r->sealed;
-        f->change.last++;
-        working_abandon(f);
-    }
-}
-
 static void recover_values(struct zc_staged *f, struct stage_record *r, const struct stat *st)
 {
-    f->inherited = f->record.exists = true;
-    f->precondition.base.outcome = OUTCOME_UNKNOWN;
+    f->inherited = true;
+    f->credentials = zc_steal_ptr(&r->credentials);
     f->set = r->set;
-    if (r->exclusive)
-        f->precondition.kind = PRECONDITION_CREATE;
-    else
-        f->precondition.kind = r->changes ? PRECONDITION_MODIFY : PRECONDITION_REPLACE;
-    order_recover(f, r);
+    f->time.mtime_ns = f->time.written_ns = st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
     if (r->ordered) /* a deferred rename may replace a name that other nodes know */
         f->time.named_ns = r->since_ns;
+    f->record.exists = true;
+    f->record.safe = r->safe;
+    f->record.bounded = r->bounded;
+    f->record.finished = r->finished && r->sealed == (uint64_t)st->st_size && !recover_is_torn(f);
     diagnosis_parse(&f->diagnosis, r->error);
-    f->credentials = zc_steal_ptr(&r->credentials);
-    f->seal.promise = r->safe ? PROMISE_CONFIRMED : PROMISE_NONE;
+    order_recover(f, r);
     content_recover(f, (uint64_t)st->st_size);
-    f->time.mtime_ns = f->time.written_ns = st->st_mtim.tv_sec * ZC_NS_PER_S + st->st_mtim.tv_nsec;
-    recover_seal(f, r);
+    commit_recover(f, r);
     /* Checked at once, because rewriting the record would hide that it predates the reboot. */
     if (r->safe && r->mark && recover_is_torn(f)) {
-        f->seal.promise = PROMISE_NONE;
+        seal_set_promise(f, PROMISE_NONE);
         diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
     }
-    f->change.failed = f->change.last;
-    if (r->fingerprint)
-        strcpy(f->precondition.fingerprint, r->fingerprint);
-    if (r->mark)
-        strcpy(f->mark, r->mark);
-    else
-        zc_mark_new("", f->mark);
-    if (r->version) {
-        const struct zc_attr attr = {.size = r->version_size, .version = r->version};
-        file_set_attr(f, &attr);
-        precondition_set_base(f, r->version); /* the non-resident spans belong to this version */
-    }
-    if (r->base)
-        precondition_set_base(f, r->base[0] ? r->base : NULL);
 }
 
 static void recover_move(struct zc_stage *s, const char *id, struct stage_record *r)
@@ -268,7 +224,6 @@ static void recover_file(struct zc_stage *s, const char *id, struct stage_record
     missing_spans_init(f);
     memcpy(f->id, id, RECORD_ID + 1);
     recover_values(f, r, &st);
-    recover_upload(f, r);
     file_enlist(f);
 }
 
@@ -384,7 +339,7 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     /* With this diagnosis, the file never counts as a fragment. */
     if (file_is_confirmed(f) && !sends && !replaced && !file_has_error(f))
         diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
-    f->seal.promise = sends ? PROMISE_CONFIRMED : PROMISE_NONE;
+    seal_set_promise(f, sends ? PROMISE_CONFIRMED : PROMISE_NONE);
     f->state = sends ? STAGED_LIVE : STAGED_QUARANTINED;
     order_follow(f);
     pthread_mutex_unlock(&f->lock);
@@ -392,7 +347,7 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
         if (!precedes)
             enter(user, f, f->path);
         pthread_mutex_lock(&f->lock);
-        f->commit.due_ns = zc_now_ns();
+        commit_schedule(f, zc_now_ns());
         pthread_mutex_unlock(&f->lock);
     } else if (replaced) { /* record it as unconfirmed, so that no later mount uploads it */
         file_record(f, false);
