@@ -10,7 +10,8 @@
 /* Returns true if a failed request should be repeated, because the file was modified while the
  * request read it. An upload that the store has expired, as some do after a week, is also restarted
  * once. With shared parts, each rival that stores the file first causes a restart. */
-static bool response_restarts(struct zc_staged *f, const struct stage_request *r, int err)
+static bool response_allows_restart(const struct zc_staged *f, const struct stage_request *r,
+                                    int err)
 {
     bool outrun = f->source->be->traits.shared_parts && !upload_has_only_copy(f);
     bool gone = err == -ENOENT && r->up && (f->commit.restarts == 0 || outrun);
@@ -21,18 +22,10 @@ static bool response_restarts(struct zc_staged *f, const struct stage_request *r
     bool changed = unsealed && (err == -EAGAIN || err == -ECANCELED) &&
                    (f->content.truncating || f->change.last != r->changes);
     return (gone || changed) && !file_is_discarded(f) && !atomic_load(&f->stage->stopping) &&
-           f->commit.restarts++ < COMMIT_MAX_RESTARTS;
+           f->commit.restarts < COMMIT_MAX_RESTARTS;
 }
 
-/* Returns true if a failed write precondition may be the late effect of an upload of ours. The
- * commit then starts again with a reconciliation. */
-static bool response_reconciles_again(struct zc_staged *f, const struct stage_request *r)
-{
-    if (r->prior != OUTCOME_UNSETTLED || f->commit.restarts++ >= COMMIT_MAX_RESTARTS)
-        return false;
-    f->precondition.base.outcome = OUTCOME_UNKNOWN;
-    return true;
-}
+/* ------------------------------------------------------------------ multipart uploads */
 
 static void response_to_part(struct zc_staged *f, struct stage_request *r, int err)
 {
@@ -54,7 +47,8 @@ static void response_to_part(struct zc_staged *f, struct stage_request *r, int e
             true; /* upload the bytes instead of copying them in the store */
         return;
     }
-    if (response_restarts(f, r, err)) {
+    if (response_allows_restart(f, r, err)) {
+        f->commit.restarts++;
         if (err == -ENOENT) { /* restart the commit with a new upload */
             if (file_is_committing(f))
                 commit_advance(f, ON_REPEAT);
@@ -89,31 +83,91 @@ static void response_to_begin(struct zc_staged *f, struct stage_request *r, int 
     upload_abandon(f);
 }
 
+/* ------------------------------------------------------------------ publications */
+
+/* The meaning of a response to a PUT, APPEND or FINISH. A *refusal* is a failed write precondition. */
+enum response_meaning {
+    RESPONSE_STORED,
+    RESPONSE_RESTART,         /* see response_allows_restart */
+    RESPONSE_OWN_UPLOAD,      /* a refusal that may be the late effect of an upload of ours */
+    RESPONSE_SUCCESSOR,       /* the caller is gone, and another writer has saved the file since */
+    RESPONSE_DECLINED,        /* the store does not rewrite unchanged bytes */
+    RESPONSE_ATTRIBUTES_LOST, /* any failure of an upload that was to change only attributes */
+    RESPONSE_EMPTY_START,     /* a refusal of the empty file, which has been written since */
+    RESPONSE_LOG_CONFLICT,    /* a refusal of a log's periodic commit */
+    RESPONSE_CONFLICT,        /* any other refusal: the store keeps another writer's file */
+    RESPONSE_FAILURE
+};
+
+/* The first rule that applies decides. */
+static enum response_meaning response_interpret(const struct zc_staged *f,
+                                                const struct stage_request *r, int err)
+{
+    bool refused = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
+    bool replaces = f->precondition.kind == PRECONDITION_REPLACE;
+    bool renames = f->rename.old_path != NULL;
+    if (err == 0)
+        return RESPONSE_STORED;
+    if (response_allows_restart(f, r, err))
+        return RESPONSE_RESTART;
+    if (refused && r->prior == OUTCOME_UNSETTLED && f->commit.restarts < COMMIT_MAX_RESTARTS)
+        return RESPONSE_OWN_UPLOAD;
+    if (err == -EOWNERDEAD)
+        return RESPONSE_SUCCESSOR;
+    if (err == -ENOTSUP && r->req.same_bytes)
+        return RESPONSE_DECLINED;
+    if (file_lacks_only_attributes(f) && !renames)
+        return RESPONSE_ATTRIBUTES_LOST;
+    if (!refused)
+        return RESPONSE_FAILURE;
+    if (replaces && !renames && !f->commit.written_ns && f->working.phase != PHASE_UNTOUCHED)
+        return RESPONSE_EMPTY_START;
+    if (replaces && r->periodic && !f->overwrite.superseded)
+        return RESPONSE_LOG_CONFLICT;
+    return RESPONSE_CONFLICT;
+}
+
 static void response_to_publication(struct zc_staged *f, struct stage_request *r, int err)
 {
-    bool conflict = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
-    if (err == 0)
+    const char *why = r->req.err.text;
+    switch (response_interpret(f, r, err)) {
+    case RESPONSE_STORED:
         outcome_succeeded(f, r->changes, &r->req.result.attr);
-    else if (response_restarts(f, r, err) || (conflict && response_reconciles_again(f, r)))
+        break;
+    case RESPONSE_RESTART:
+        f->commit.restarts++;
         commit_advance(f, ON_REPEAT);
-    else if (err == -EOWNERDEAD)
-        outcome_superseded(f, r->req.err.text);
-    else if (err == -ENOTSUP && r->req.same_bytes)
+        break;
+    case RESPONSE_OWN_UPLOAD: /* the commit starts again, with a reconciliation */
+        f->commit.restarts++;
+        f->precondition.base.outcome = OUTCOME_UNKNOWN;
+        commit_advance(f, ON_REPEAT);
+        break;
+    case RESPONSE_SUCCESSOR:
+        outcome_superseded(f, why);
+        break;
+    case RESPONSE_DECLINED:
         outcome_declined(f);
-    else if (file_lacks_only_attributes(f) && !f->rename.old_path)
-        outcome_attributes_failed(f, err, r->req.err.text);
-    else if (conflict && !f->commit.written_ns && f->working.phase != PHASE_UNTOUCHED &&
-             f->precondition.kind == PRECONDITION_REPLACE && !f->rename.old_path)
-        outcome_skipped(f); /* the file was written since its creation, so its next seal decides */
-    else if (conflict && r->periodic && !f->overwrite.superseded &&
-             f->precondition.kind == PRECONDITION_REPLACE)
+        break;
+    case RESPONSE_ATTRIBUTES_LOST:
+        outcome_attributes_failed(f, err, why);
+        break;
+    case RESPONSE_EMPTY_START: /* the next seal decides */
+        outcome_skipped(f);
+        break;
+    case RESPONSE_LOG_CONFLICT:
         outcome_log_conflict(f);
-    else if (conflict)
-        outcome_conflict(f, f->precondition.kind == PRECONDITION_CREATE ? err : -ESTALE,
-                         r->req.err.text);
-    else
-        outcome_failed(f, err, r->req.err.text);
+        break;
+    case RESPONSE_CONFLICT:
+        outcome_conflict(f, f->precondition.kind == PRECONDITION_CREATE ? err : -ESTALE, why);
+        break;
+    case RESPONSE_FAILURE:
+        outcome_failed(f, err, why);
+        break;
+    }
 }
+
+/* ------------------------------------------------------------------ all requests */
 
 void response_take(struct zc_staged *f, struct stage_request *r, int err)
 {
