@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Access to a staging directory by commands. Inspection only reads the recovery records, so it works
  * whether or not a mount is using the directory. */
-#include "data/staging/recovery/record.h"
-#include "data/staging/policy/diagnosis.h"
 #include "data/staging/content/spans.h"
+#include "data/staging/policy/diagnosis.h"
+#include "data/staging/recovery/record.h"
 #include "data/staging/stage.h"
 
 #include <errno.h>

@@ -2,8 +2,8 @@
 /* The stage of a mount: start and shutdown, periodic work and statistics. */
 #include "base/log.h"
 #include "base/thread.h"
-#include "data/staging/recovery/recover.h"
 #include "data/staging/internal.h"
+#include "data/staging/recovery/recover.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -11,6 +11,7 @@
 #include "base/wait.h"
 #include "base/worker.h"
 #include "data/staging/commit/machine.h"
+#include "data/staging/commit/multipart.h"
 #include "data/staging/policy/publication.h"
 #include "data/staging/recovery/record.h"
 #include "data/staging/stage.h"
@@ -164,6 +165,8 @@ bool file_is_awaited(struct zc_staged *f);
 bool upload_has_only_copy(const struct zc_staged *f);
 /* Returns true if the multipart upload runs under a path that the file does not have. */
 bool upload_is_elsewhere(const struct zc_staged *f);
+/* Returns the multipart upload that the next mount must abort if this daemon crashes, or NULL. */
+const struct stage_upload *upload_unfinished(const struct zc_staged *f);
 /* Returns true if the last commit has failed for a reason other than an outage or a full store. */
 bool outcome_is_rejection(const struct zc_staged *f);
 /* Returns true if a save that found the store full should be tried again. */

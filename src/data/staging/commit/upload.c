@@ -44,6 +44,17 @@ void commit_cancel_detached(struct zc_staged *f)
     upload_drop(f);
 }
 
+const struct stage_upload *upload_unfinished(const struct zc_staged *f)
+{
+    if (f->upload && f->upload->id)
+        return f->upload;
+    zc_list_each (const struct stage_upload, up, &f->transport.abandoned_uploads, link) {
+        if (up->id)
+            return up;
+    }
+    return NULL;
+}
+
 bool upload_is_elsewhere(const struct zc_staged *f)
 {
     return f->upload && strcmp(f->upload->path, f->path) != 0;

@@ -9,8 +9,8 @@
 #ifndef ZC_STAGE_CHECKSUMS_H
 #define ZC_STAGE_CHECKSUMS_H
 
-#include "backend/backend.h"
 #include "backend/aws/checksum.h"
+#include "backend/backend.h"
 #include "data/cache/cache.h"
 
 struct stage_checksums {

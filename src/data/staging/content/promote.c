@@ -156,7 +156,8 @@ static void promote_notify(struct zc_staged *f)
     struct zc_stage_source *src = f->source;
     struct zc_objid id;
     struct zc_list pausers = ZC_LIST_INIT(pausers);
-    bool named = src->promoted(src, f, &f->remote.attr);
+    const struct zc_attr *attr = &f->remote.attr;
+    bool named = src->promoted(src, f, attr);
     pthread_mutex_lock(&f->lock);
     bool followed = f->overwrite.superseded, known = promote_object_id(f, &id);
     f->content.promoting = false;

@@ -37,6 +37,12 @@ static uint64_t history_key(const char *identity, const void *p, size_t len)
 
 /* ------------------------------------------------------------------ final names */
 
+static uint64_t history_size_key(const struct zc_staged *f)
+{
+    uint64_t size = f->content.size;
+    return history_key(f->identity, &size, sizeof(size));
+}
+
 /* Shards of equal size are saved in the same order each time, so the least recently used name is
  * next. In its own directory, a name is expected again only once it has been repeated. */
 static const char *history_next_name(const struct stage_history *h, uint64_t key,
@@ -66,9 +72,7 @@ char *history_upload_path(const struct zc_staged *f)
     size_t dir = stage_parent_len(f->path);
     char *path;
     pthread_mutex_lock(&h->lock);
-    const char *name =
-        history_next_name(h, history_key(f->identity, &f->content.size, sizeof(f->content.size)),
-                          zc_hash64(0, f->path, dir));
+    const char *name = history_next_name(h, history_size_key(f), zc_hash64(0, f->path, dir));
     int r = asprintf(&path, "%.*s%s", (int)dir, f->path, name ? name : f->path + dir);
     pthread_mutex_unlock(&h->lock);
     return r < 0 ? NULL : path;
@@ -99,8 +103,7 @@ static void history_note_name(const struct zc_staged *f, const char *to)
     const char *upload_path = f->upload->path;
     size_t dir = stage_parent_len(to);
     pthread_mutex_lock(&h->lock);
-    struct history_name *n = history_use_name(
-        h, history_key(f->identity, &f->content.size, sizeof(f->content.size)), to + dir);
+    struct history_name *n = history_use_name(h, history_size_key(f), to + dir);
     n->directory = zc_hash64(0, to, dir);
     n->serial = ++h->rename_count;
     n->mispredicted |= strcmp(upload_path, f->path) != 0 && strcmp(upload_path, to) != 0;

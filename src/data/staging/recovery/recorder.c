@@ -11,18 +11,6 @@ static char *copy(const char *s)
     return s ? strdup(s) : NULL;
 }
 
-/* Returns the multipart upload that the next mount must abort if this daemon crashes, or NULL. */
-static const struct stage_upload *file_upload(const struct zc_staged *f)
-{
-    if (f->upload && f->upload->id)
-        return f->upload;
-    zc_list_each (const struct stage_upload, up, &f->transport.abandoned_uploads, link) {
-        if (up->id)
-            return up;
-    }
-    return NULL;
-}
-
 bool file_is_finished(const struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
@@ -39,7 +27,7 @@ bool file_is_finished(const struct zc_staged *f)
 static struct stage_record file_state(const struct zc_staged *f, bool publishes)
 {
     zc_assert_locked(&f->lock);
-    const struct stage_upload *up = file_upload(f);
+    const struct stage_upload *up = upload_unfinished(f);
     bool away = f->spans.nonresident > 0;
     /* A rename may replace a target that the mount has not seen, but its recovery after a crash
      * must not. So an unknown base version is recorded as "no file". */

@@ -8,8 +8,8 @@
  */
 #include "base/log.h"
 #include "data/staging/internal.h"
-#include "data/staging/recovery/recover.h"
 #include "data/staging/ordering/rewrite.h"
+#include "data/staging/recovery/recover.h"
 
 #include <errno.h>
 #include <fcntl.h>
