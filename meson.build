@@ -115,14 +115,14 @@ inc = include_directories('src', 'include')
 subdir('src')
 subdir('man')
 
-# Debug and sanitizer builds check their locks while they run.
+# Debug and sanitizer builds check their locks and invariants while they run.
 wrapped = []
 foreach call : ['mutex_init', 'mutex_lock', 'mutex_trylock', 'mutex_unlock', 'rwlock_init',
     'rwlock_rdlock', 'rwlock_wrlock', 'rwlock_tryrdlock', 'rwlock_trywrlock', 'rwlock_unlock']
   wrapped += '-Wl,--wrap=pthread_' + call
 endforeach
-lock_order_dep = declare_dependency(sources: files('tests/sanitizers/lock_order.c'), link_args: wrapped,
-  include_directories: inc, dependencies: thread_dep)
+lock_order_dep = declare_dependency(sources: files('tests/sanitizers/lock_order.c', 'tests/sanitizers/invariants.c'),
+  link_args: wrapped, include_directories: inc, dependencies: thread_dep)
 checks_locks = not fuzzing and (get_option('buildtype') == 'debug' or get_option('b_sanitize').contains('address')
   or get_option('b_sanitize').contains('thread'))
 

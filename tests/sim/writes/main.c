@@ -16,6 +16,7 @@
  */
 #include "sim.h"
 
+#include "base/invariant.h"
 #include "base/log.h"
 
 #include <limits.h>
@@ -90,6 +91,11 @@ void fatal(const char *condition)
     printf("replay %u %s: expected %s\n", scenario_number, running ? running : "", condition);
     fflush(stdout);
     abort();
+}
+
+void zc_invariant_broken(const char *invariant)
+{
+    fatal(invariant);
 }
 
 /* Removes the lowest digit in this radix from *number, and returns it. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commit state of a staged file, and the events that need no request. */
+#include "base/invariant.h"
 #include "data/staging/commit/internal.h"
 
 #include <stdio.h>
@@ -24,6 +25,8 @@ void commit_free(struct zc_staged *f)
 
 void commit_advance(struct zc_staged *f, enum commit_event event)
 {
+    zc_invariant(commit_phase_accepts(f->commit.phase, event),
+                 "a commit gets only the events of its phase");
     f->commit.phase = commit_phase_after(event);
 }
 

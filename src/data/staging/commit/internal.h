@@ -58,6 +58,8 @@ struct todo {
 
 /* Moves the commit to the phase that follows the event. Under the lock. */
 void commit_advance(struct zc_staged *f, enum commit_event event);
+/* Aborts a test whose file is in an impossible state (base/invariant.h). Under the lock. */
+void commit_check_invariants(struct zc_staged *f);
 /* Sets the attributes and version of this file's copy in the store. Under the lock. */
 void file_set_attr(struct zc_staged *f, const struct zc_attr *attr);
 /* Keep and release a previous save and its descriptor. Both accept NULL. */

@@ -229,6 +229,7 @@ void commit_step(struct zc_staged *f)
         zc_list_init(&todo.completed);
         f->commit.step = STEP_RUNNING;
         commit_decide(f, &todo);
+        commit_check_invariants(f);
         zc_wait_charge(&f->transport.parts_wait,
                        todo.parts_limited ? &zc_fetch_waits(f->stage->cfg.fetch)->upload_parts
                                           : NULL);
