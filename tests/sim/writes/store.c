@@ -318,6 +318,9 @@ static int serve(struct zc_req *req)
 static void trace_request(const struct zc_req *req, int result)
 {
     const struct zc_set *set = &req->set;
+    /* Whether an application's read finds its bytes in the cache depends on the cache's threads. */
+    if (req->op == ZC_OP_GET && !req->mark[0])
+        return;
     trace("    operation %d on %s: %d", req->op, req->path, result);
     if (req->op < ZC_OP_WRITES)
         return;
