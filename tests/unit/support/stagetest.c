@@ -255,12 +255,24 @@ static void store_run(struct st_store *s, struct zc_req *req)
     req->done(req, r);
 }
 
+/* Removes the oldest request that is not held from the queue. */
+static struct zc_list *store_take(struct st_store *s)
+{
+    zc_list_each (struct st_op, op, &s->queue, link) {
+        if (!(s->held_ops & 1u << op->req->op)) {
+            zc_list_del(&op->link);
+            return &op->link;
+        }
+    }
+    return NULL;
+}
+
 static void *store_main(void *arg)
 {
     struct st_store *s = arg;
     pthread_mutex_lock(&s->lock);
     while (!s->end) {
-        struct zc_list *it = s->hold ? NULL : zc_list_pop_front(&s->queue);
+        struct zc_list *it = s->hold ? NULL : store_take(s);
         if (!it) {
             pthread_cond_wait(&s->changed, &s->lock);
             continue;
@@ -366,6 +378,24 @@ void st_hold(struct st_store *s, bool hold)
     s->hold = hold;
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
+}
+
+void st_hold_ops(struct st_store *s, unsigned ops)
+{
+    pthread_mutex_lock(&s->lock);
+    s->held_ops = ops;
+    pthread_cond_broadcast(&s->changed);
+    pthread_mutex_unlock(&s->lock);
+}
+
+bool st_holds_op(struct st_store *s, enum zc_op op)
+{
+    bool holds = false;
+    pthread_mutex_lock(&s->lock);
+    zc_list_each (const struct st_op, queued, &s->queue, link)
+        holds = holds || queued->req->op == op;
+    pthread_mutex_unlock(&s->lock);
+    return holds;
 }
 
 void st_fail(struct st_store *s, enum zc_op op, unsigned times, int err, bool lost)

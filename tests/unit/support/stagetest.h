@@ -25,6 +25,7 @@ struct st_store {
     struct zc_list queue;
     pthread_t threads[ST_THREADS];
     bool hold, end;
+    unsigned held_ops; /* see st_hold_ops */
     unsigned ops[ZC_OP_N], uploads, copied;
     uint64_t got;                 /* bytes that GETs have requested */
     char crc32c[ZC_CRC32C_BYTES]; /* the checksum that came with the last PUT */
@@ -61,6 +62,10 @@ int st_teardown(void **state);
 
 /* Makes the store hold all requests, or release them. */
 void st_hold(struct st_store *s, bool hold);
+/* Makes the store hold the requests whose bit 1 << op is set, and release the others. */
+void st_hold_ops(struct st_store *s, unsigned ops);
+/* Returns true if the store holds a request of this kind. */
+bool st_holds_op(struct st_store *s, enum zc_op op);
 void st_fail(struct st_store *s, enum zc_op op, unsigned times, int err, bool lost);
 unsigned st_ops(struct st_store *s, enum zc_op op);
 /* Waits until the store has handled n requests of this kind. */

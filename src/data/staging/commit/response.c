@@ -43,20 +43,21 @@ static void response_to_part(struct zc_staged *f, struct stage_request *r, int e
     if (r->up != f->upload)
         return;
     if (r->req.source && err != -ENOENT && err != -ECANCELED) {
-        f->transport.no_part_copy =
-            true; /* upload the bytes instead of copying them in the store */
+        f->transport.no_part_copy = true; /* upload the bytes instead */
         return;
     }
+    /* In any other phase, the commit waits for another request, and this part was sent early. */
+    bool needed = f->commit.phase == COMMIT_SENDING_PARTS;
     if (response_allows_restart(f, r, err)) {
         f->commit.restarts++;
         if (err == -ENOENT) { /* restart the commit with a new upload */
-            if (file_is_committing(f))
+            if (needed)
                 commit_advance(f, ON_REPEAT);
             upload_abandon(f);
         }
         return;
     }
-    if (file_is_committing(f)) {
+    if (needed) {
         outcome_failed(f, err, r->req.err.text);
         return;
     }

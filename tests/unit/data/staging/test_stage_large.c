@@ -594,6 +594,36 @@ static void test_length_first(void **state)
     st_close(&w);
 }
 
+/* An upload without a response makes the next commit start with a STAT, while parts are in flight
+ * that were sent ahead of that commit. */
+static void an_early_part_does_not_end_a_commit_that_awaits_another_request(void **state)
+{
+    static const int errors[] = {-EIO, -ETIMEDOUT, -EACCES, -ENOENT};
+    struct st_world *w = *state;
+    for (unsigned i = 0; i < ZC_ARRAY_SIZE(errors); i++) {
+        struct st_answer synced = ST_ANSWER;
+        const char path[] = {(char)('a' + i), '\0'};
+        struct zc_staged *f = st_new(w, path);
+        assert_int_equal(st_write(f, 1, 0, ST_PUT), 0);
+        st_fail(w->store, ZC_OP_PUT, 1, -EACCES, true);
+        assert_int_equal(st_commit(f, ZC_COMMIT_SYNC), -EACCES);
+
+        st_hold_ops(w->store, 1u << ZC_OP_PART | 1u << ZC_OP_STAT);
+        assert_int_equal(st_write(f, 1, ST_PUT, ST_PART), 0);
+        ST_UNTIL(st_holds_op(w->store, ZC_OP_PART));
+        zc_staged_commit(f, ZC_COMMIT_SYNC, st_answered, &synced);
+        ST_UNTIL(st_holds_op(w->store, ZC_OP_STAT));
+        st_fail(w->store, ZC_OP_PART, 1, errors[i], false);
+        st_hold_ops(w->store, 1u << ZC_OP_STAT);
+        st_await(w->store, ZC_OP_ABORT, i + 1);
+        st_hold_ops(w->store, 0);
+
+        assert_int_equal(st_wait(&synced), 0);
+        assert_true(st_has(w->store, path, 1, 0, ST_PUT + ST_PART));
+        st_leave(f);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -614,6 +644,7 @@ int main(void)
         ST_TEST(test_disk_begins),
         ST_TEST(test_long_stream),
         ST_TEST(test_length_first),
+        ST_TEST(an_early_part_does_not_end_a_commit_that_awaits_another_request),
     };
     zc_log_set_level(ZC_LOG_ERR);
     return cmocka_run_group_tests(tests, NULL, NULL);
