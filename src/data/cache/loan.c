@@ -3,7 +3,7 @@
  * Loans: who keeps the file of a complete object open without holding the object.
  *
  * A loan is two bits and the borrower's number in the object's slot, so that taking it up again is
- * one look at the slot. It is recalled where room is made (budget.c).
+ * one look at the slot. It is recalled where room is made (evict.c).
  */
 #include "data/cache/cache_priv.h"
 

@@ -159,3 +159,16 @@ def test_benchmarks_refuse_a_disk_on_which_nothing_would_be_cached(zc, tmp_path)
         subprocess.run(["umount", disk], check=True)
     assert report.returncode == 1 and "1 MiB free, and the caches need 2 MiB" in report.stderr, report.stderr
     assert list(results.iterdir()) == []
+
+
+def test_the_diagram_of_a_commit_has_the_transitions_of_the_code():
+    table = (TREE / "src/data/staging/commit/machine.c").read_text()
+    groups = dict(re.findall(r"^#define (RECONCILING|PUBLISHING) (.*)", table, re.MULTILINE))
+    coded = set()
+    for event, sources, target in re.findall(r"\[ON_(\w+)\] = \{(.*), COMMIT_(\w+)\}", table):
+        expanded = re.sub(r"\w+", lambda word: groups.get(word[0], word[0]), sources)
+        coded |= {(source, event, target) for source in re.findall(r"COMMIT_(\w+)", expanded)}
+    page = (TREE / "docs/design/write-path.md").read_text()
+    drawn = {(source, event, target) for source, target, events in re.findall(r"(\w+) --> (\w+): (.*)", page)
+             for event in events.split(", ")}
+    assert drawn == coded != set()
