@@ -18,9 +18,15 @@ use mountpoint_s3_fs::{
         config::{ClientConfig, MemoryLimitSetting, PartConfig, Region, TargetThroughputSetting},
     },
 };
-use std::env;
+use std::{env, time::Duration};
 
 const CACHE_BLOCK: usize = 1 << 20;
+
+// mount-s3 allocates with jemalloc, and builds these settings into it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_SETTINGS: &[u8] = b"abort_conf:true,background_thread:true,narenas:32\0";
 
 fn data_cache() -> Result<DataCacheConfig> {
     let mut config = DataCacheConfig::default();
@@ -61,13 +67,14 @@ fn main() -> Result<()> {
             .map(|path| TlsConfig::new().with_trust_store_path(path)),
     };
     let sizes = [
-        CACHE_BLOCK,
-        client_config.part_config.read_size_bytes,
-        client_config.part_config.write_size_bytes,
+        CandidateSize::prunable(CACHE_BLOCK),
+        CandidateSize::prunable(client_config.part_config.read_size_bytes),
+        CandidateSize::new(client_config.part_config.write_size_bytes),
     ];
     let pool = PagedPool::config()
-        .with_candidate_sizes(sizes.map(CandidateSize::new))
+        .with_candidate_sizes(sizes)
         .with_memory_limit(memory)
+        .with_maintenance_interval(Duration::from_secs(60))
         .build();
     let client = client_config
         .create_client(pool.clone(), None)
