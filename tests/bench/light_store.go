@@ -9,6 +9,7 @@ package main
 
 import (
 	"crypto/md5"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/xml"
 	"flag"
@@ -292,5 +293,7 @@ func main() {
 	if err := s.load(flag.Arg(3)); err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(http.ListenAndServeTLS(flag.Arg(0), flag.Arg(1), flag.Arg(2), s))
+	// Like Amazon S3, it offers no HTTP/2, over which a client would send all requests on one connection.
+	server := http.Server{Addr: flag.Arg(0), Handler: s, TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}}
+	log.Fatal(server.ListenAndServeTLS(flag.Arg(1), flag.Arg(2)))
 }

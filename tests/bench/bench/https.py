@@ -60,7 +60,7 @@ class Sample:
 
 @dataclasses.dataclass
 class FileSystem:
-    store: LightStore
+    store: s3.Server  # `measure` needs a LightStore
     path: pathlib.Path
     pid: int | None = None
 
@@ -77,7 +77,7 @@ class FileSystem:
 
 
 @contextlib.contextmanager
-def zcache(program: str, store: LightStore, cache_mib: int, writable: bool, *options: str) -> Iterator[FileSystem]:
+def zcache(program: str, store: s3.Server, cache_mib: int, writable: bool, *options: str) -> Iterator[FileSystem]:
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
         command = [program, "mount", "--foreground", "--log-level", "error", "--force-path-style", "--cache-dir", cache,
                    "--cache-size", f"{cache_mib}MiB", *["--writable"] * writable, *options, "s3://bucket"]
@@ -87,7 +87,7 @@ def zcache(program: str, store: LightStore, cache_mib: int, writable: bool, *opt
 
 
 @contextlib.contextmanager
-def mountpoint(store: LightStore, cache_mib: int = 0, frozen: bool = False) -> Iterator[FileSystem]:
+def mountpoint(store: s3.Server, cache_mib: int = 0, frozen: bool = False) -> Iterator[FileSystem]:
     """mountpoint-s3 with the metadata TTL that zcache would have, and with a disk cache if it is given a size."""
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
         command = [rival.build_mountpoint(), store.url, "10", "8192", "s3://bucket"]
@@ -95,6 +95,13 @@ def mountpoint(store: LightStore, cache_mib: int = 0, frozen: bool = False) -> I
         ttl = "indefinite" if frozen else "60"
         with rival.daemon(command, store.folder, METADATA_TTL=ttl, **caching, **store.env()) as (path, pid):
             yield FileSystem(store, pathlib.Path(path), pid)
+
+
+@contextlib.contextmanager
+def other_rival(mount: Callable, store: LightStore, cache_mib: int) -> Iterator[FileSystem]:
+    """`mount` is rival.rclone or rival.s3fs."""
+    with mount(store.url, "bucket", store.folder, cache_mib, store.ca) as path:
+        yield FileSystem(store, pathlib.Path(path))
 
 
 def generated(name: str, generate: Callable[[pathlib.Path], None]) -> pathlib.Path:

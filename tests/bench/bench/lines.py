@@ -22,7 +22,7 @@ from .machine import (
     SERVER_HOST, TESTS, Mount, Program, ShapedLink, available_memory, drop_caches, drop_pages, run, s3, touch_memory,
     wait_in_namespace)
 from .measure import Line
-from .rival import minimal_fuse, mountpoint
+from .rival import minimal_fuse
 
 MIB, GIB = 1 << 20, 1 << 30
 LINK = "2gbit"
@@ -103,11 +103,6 @@ LINES = [
     Line("million-rss", "daemon's peak RSS in that walk", "MiB", "<=", 300, ratio=False),
     Line("write-large", "1 GiB written and closed, of a parallel upload", "MiB/s", ">=", 0.9),
     Line("write-large-cpu", "daemon CPU for a written GiB", "s", ratio=False),
-    Line("write-rival", "1 GiB written and closed, of mountpoint-s3", "MiB/s", ">=", 1.2),
-    Line("write-rival-rename", "the same, renamed afterwards, of a plain write by mountpoint-s3", "MiB/s", ">=", 1.2),
-    Line("write-rival-first", "the same as the first large save of the mount", "MiB/s", ">=", 1.2),
-    Line("write-rival-fsync", "the same with an fsync before the rename", "MiB/s"),
-    Line("write-rival-sent", "bytes uploaded for each byte of that save", "", "<=", 1.01, ratio=False),
     Line("write-large-2gbit", "the same over 2 Gbit/s", "MiB/s", ">=", 0.9),
     Line("write-back", "1 GiB with --write-back, of write and fsync on the disk", "MiB/s", ">=", 0.8),
     Line("write-small", "2,000 files of 105 KB, 32 writers, of 32 parallel PUTs", "files/s", ">=", 0.9),
@@ -772,38 +767,6 @@ def write_large(bench, lines):
                        lambda: written_large(bench, written, server,
                                              functools.partial(lines.add, "write-large-cpu")),
                        written.clear)
-
-
-@group("write-rival", "write-rival-rename", "write-rival-first", "write-rival-fsync", "write-rival-sent")
-def write_rival(bench, lines):
-    source = os.path.join(bench.data.folder("large"), "large.bin")
-
-    def theirs():
-        with mountpoint(server.url, written.name, bench.scratch) as path:
-            return rate(bench.tools.writers("large", os.path.join(path, "large.bin"), source))
-
-    def renamed(workload, first):
-        with written.mount(server) as m:
-            path = os.path.join(m.path, "large.bin")
-            if not first:  # an earlier multipart save shows the mount that this job renames without an fsync
-                with open(path + ".tmp", "wb") as f:
-                    f.truncate(GIB // 32)
-                os.rename(path + ".tmp", path)
-            r = bench.tools.writers(workload, path + ".tmp", source)
-            began = time.monotonic()
-            os.rename(path + ".tmp", path)
-            r["seconds"] += time.monotonic() - began
-            if workload == "synced":
-                lines.add("write-rival-sent", m.status()["backend"]["sent_bytes"] / r["bytes"])
-            return rate(r)
-
-    keep_hot(bench, "large")
-    with Written(bench) as written, bench.server() as server:
-        for _ in bench.rounds():
-            lines.pair("write-rival", theirs, lambda: written_large(bench, written, server), written.clear)
-            lines.pair("write-rival-rename", theirs, lambda: renamed("large", first=False), written.clear)
-            lines.pair("write-rival-first", theirs, lambda: renamed("large", first=True), written.clear)
-            lines.pair("write-rival-fsync", theirs, lambda: renamed("synced", first=True), written.clear)
 
 
 @group("write-large-2gbit")

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The Python environments for DLIO and for the data loaders, which are installed on first use (1.8 GB).
+"""The programs and Python environments that the benchmarks install on first use.
 
-They extend the system's packages, because Debian's PyTorch is a fraction of the size of PyPI's."""
+The environments for DLIO and for the data loaders (1.8 GB) extend the system's packages, because Debian's PyTorch is a
+fraction of the size of PyPI's. rclone and s3fs come from conda-forge, which has newer releases than Debian."""
 
 import os
 import pathlib
+import shutil
 
-from .machine import run, s3
+from .machine import BenchError, run, s3
 
 FOLDER = pathlib.Path(s3.CACHE, "bench", "python")
 PACKAGES = [
@@ -17,6 +19,7 @@ PACKAGES = [
     "safetensors==0.4.5"]
 DLIO = "dlio-benchmark==2.0.0"  # installed without its dependencies, which include CUDA libraries
 LOADERS = ["av==13.1.0", "pyarrow==18.1.0", "webdataset==0.2.100"]
+RIVALS = ["rclone=1.73.3", "s3fs-fuse=1.97"]  # tests/bench/report.md names these versions
 
 
 def environment(folder: pathlib.Path, packages: list[str], without_dependencies: list[str]) -> str:
@@ -39,3 +42,17 @@ def python() -> str:
 
 def loaders_python() -> str:
     return environment(FOLDER.with_name("loaders"), LOADERS, [])
+
+
+def rival(program: str) -> str:
+    """Installs rclone and s3fs if necessary, and returns the path of one of them."""
+    folder = FOLDER.with_name("rivals")
+    stamp = folder / "installed"
+    if not stamp.exists() or stamp.read_text() != str(RIVALS):
+        if not shutil.which("micromamba"):
+            raise BenchError(f"{program} is installed from conda-forge, which needs micromamba: put it on PATH")
+        shutil.rmtree(folder, ignore_errors=True)
+        run(["micromamba", "create", "--quiet", "--yes", "--prefix", folder, "--override-channels", "--channel",
+             "conda-forge", *RIVALS])
+        stamp.write_text(str(RIVALS))
+    return os.fspath(folder / "bin" / program)

@@ -12,6 +12,9 @@ A ratio is marked as noise if it has rounds on both sides of 1. A result that do
 as the range of its rounds.
 
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
+
+The README's section on performance has a template of its own, which draws on several sections. It also has {release}
+and {cores}.
 """
 
 import re
@@ -54,6 +57,14 @@ def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
     return line["kind"] == "ratio" and line["min"] < 1 < line["max"]
 
 
+def result(match: re.Match[str], lines: dict[str, Any]) -> str:
+    """The text for a match of RESULT, given the lines of its section by name."""
+    _, name, field, other = match.groups()
+    if name not in lines:
+        return MISSING
+    return cell(lines[name], field) + NOISE * (not field and is_noise(lines[name], lines.get(other)))
+
+
 def paragraph(text: str) -> str:
     return textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
 
@@ -86,10 +97,7 @@ def fill(text: str, record: dict[str, Any], command: str, has_chart: bool) -> st
         return bool(names) and not any(name in lines for name in names)
 
     def value(match: re.Match[str]) -> str:
-        _, name, field, other = match.groups()
-        if name not in lines:
-            return MISSING
-        return cell(lines[name], field) + NOISE * (not field and is_noise(lines[name], lines.get(other)))
+        return result(match, lines)
 
     blocks = []
     for block in text.split("\n\n"):
@@ -121,3 +129,14 @@ def render(template: str, records: dict[str, Any], commands: dict[str, str], cha
             else:
                 parts[heading] = previous[heading]
     return "\n\n".join(parts.values()) + "\n"
+
+
+def render_readme(template: str, records: dict[str, Any], readme: str) -> str:
+    """Replaces the template's section of the README, but only if `records` has all of its results."""
+    lines = {section: {line["name"]: line for line in record["lines"]} for section, record in records.items()}
+    if any(name not in lines.get(section, {}) for section, name, *_ in RESULT.findall(template)):
+        return readme
+    identity = next(iter(records.values()))["identity"]
+    text = RESULT.sub(lambda match: result(match, lines[match[1]]), template)
+    text = text.format(release=identity["version"].partition(" (")[0], cores=identity["cores"])
+    return "\n\n".join((by_heading(readme) | by_heading(text)).values()) + "\n"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Other file systems as baselines: mountpoint-s3, rclone, s3fs and a minimal FUSE server.
 
-cargo builds tests/bench/mountpoint on first use, which takes ten minutes. rclone and s3fs come from Debian."""
+cargo builds tests/bench/mountpoint on first use, which takes about a quarter of an hour of CPU time."""
 
 import contextlib
 import hashlib
@@ -13,6 +13,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 
+from . import packages
 from .machine import HERE, BenchError, run, s3
 
 FOLDER = os.path.join(s3.CACHE, "bench", "mountpoint")
@@ -46,7 +47,7 @@ def daemon(command: list[str], parent: str, **variables: str) -> Iterator[tuple[
     """Runs a daemon in the foreground, with a new mount point below `parent` as its last argument, and yields the
     mount point and the process ID."""
     if not shutil.which(command[0]):
-        raise BenchError(f"{command[0]} is missing: apt-get install {command[0]}")
+        raise BenchError(f"{command[0]} is missing: build it first")
     env = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
     env.update(AWS_ACCESS_KEY_ID=s3.ACCESS_KEY, AWS_SECRET_ACCESS_KEY=s3.SECRET_KEY, AWS_EC2_METADATA_DISABLED="true")
     path = tempfile.mkdtemp(prefix="rival-", dir=parent)
@@ -65,8 +66,8 @@ def daemon(command: list[str], parent: str, **variables: str) -> Iterator[tuple[
 
 
 @contextlib.contextmanager
-def mounted(command: list[str], parent: str) -> Iterator[str]:
-    with daemon(command, parent) as (path, _):
+def mounted(command: list[str], parent: str, **variables: str) -> Iterator[str]:
+    with daemon(command, parent, **variables) as (path, _):
         yield path
 
 
@@ -77,21 +78,31 @@ def mountpoint(url: str, bucket: str, parent: str, gbps: int = 10,
 
 
 @contextlib.contextmanager
-def rclone(url: str, bucket: str, parent: str) -> Iterator[str]:
-    """rclone with an empty disk cache."""
+def rclone(url: str, bucket: str, parent: str, cache_mib: int = 0, ca: str = "") -> Iterator[str]:
+    """rclone with an empty disk cache, and the tuning that `rclone mount --help` gives for S3 in its sections on
+    attribute caching, the cache mode "full", fingerprinting, chunked reading and VFS performance."""
+    tuning = ["--vfs-cache-mode", "full", "--attr-timeout", "1m", "--vfs-read-ahead", "128M", "--vfs-fast-fingerprint",
+              "--vfs-read-chunk-streams", "16", "--vfs-read-chunk-size", "4M", "--use-server-modtime"]
+    # By default, rclone enforces the size only once a minute, which is longer than an epoch.
+    limit = ["--vfs-cache-max-size", f"{cache_mib}M", "--vfs-cache-poll-interval", "1s"] if cache_mib else []
     with tempfile.TemporaryDirectory(dir=parent) as cache, mounted(
-            ["rclone", "mount", "--config", os.devnull, "--log-level", "ERROR", "--vfs-cache-mode", "full",
-             "--cache-dir", cache, "--s3-provider", "Other", "--s3-endpoint", url, "--s3-access-key-id", s3.ACCESS_KEY,
-             "--s3-secret-access-key", s3.SECRET_KEY, f":s3:{bucket}"], parent) as path:
+            [packages.rival("rclone"), "mount", "--config", os.devnull, "--log-level", "ERROR", *tuning, *limit,
+             *["--ca-cert", ca] * bool(ca), "--cache-dir", cache, "--s3-provider", "Other", "--s3-endpoint", url,
+             "--s3-list-version", "2", "--s3-access-key-id", s3.ACCESS_KEY, "--s3-secret-access-key", s3.SECRET_KEY,
+             f":s3:{bucket}"], parent) as path:
         yield path
 
 
 @contextlib.contextmanager
-def s3fs(url: str, bucket: str, parent: str) -> Iterator[str]:
-    """s3fs with an empty disk cache."""
+def s3fs(url: str, bucket: str, parent: str, cache_mib: int = 0, ca: str = "") -> Iterator[str]:
+    """s3fs with an empty disk cache. Under "Performance considerations", s3fs(1) recommends the defaults."""
+    program, options = packages.rival("s3fs"), f"url={url},use_path_request_style,listobjectsv2,umask=022"
+    if cache_mib:  # s3fs can limit only the space that stays free
+        os.sync()
+        options += f",ensure_diskfree={(shutil.disk_usage(parent).free >> 20) - cache_mib}"
     with tempfile.TemporaryDirectory(dir=parent) as cache, mounted(
-            ["s3fs", "-f", "-o", f"url={url},use_path_request_style,use_cache={cache},umask=022", bucket],
-            parent) as path:
+            [program, "-f", "-o", f"{options},use_cache={cache}", bucket], parent,
+            **({"CURL_CA_BUNDLE": ca} if ca else {})) as path:
         yield path
 
 

@@ -89,13 +89,13 @@ def test_a_benchmark_run_replaces_only_its_own_section(monkeypatch):
     template = (TREE / "tests/bench/report.md").read_text(encoding="utf-8")
     published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
     identity = {"version": "zcache 9", "cores": 1, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
-    line = {"name": "put-large", "kind": "ratio", "unit": "MiB/s", "median": 0.5, "min": 0.4, "max": 0.6,
-            "ours_median": 7, "runs": 3, "repeats": True}
-    records = {"gateway": {"identity": identity, "lines": [line]}}
-    new = page.by_heading(page.render(template, records, {"gateway": "gateway --runs 3"}, set(), published))
-    old = page.by_heading(published)
-    assert "---|\n| PUT, 1 GiB | 0.50 | 7 MiB/s |\n\nMedian of 3 rounds with zcache 9," in new.pop("## S3 gateway")
-    del old["## S3 gateway"]
+    line = {"name": "default", "kind": "ratio", "unit": "s", "median": 0.5, "min": 0.4, "max": 0.6,
+            "ours_median": 7, "theirs_median": 14, "runs": 3, "repeats": True}
+    records = {"direct": {"identity": identity, "lines": [line]}}
+    new = page.by_heading(page.render(template, records, {"direct": "direct --runs 3"}, set(), published))
+    old, heading = page.by_heading(published), "## Direct reads of a cached model"
+    assert "---|\n| default options | 7 s | 14 s | 0.50 |\n\nMedian of 3 rounds with zcache 9," in new.pop(heading)
+    del old[heading]
     assert new == old
 
 
@@ -137,12 +137,36 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
     assert len(measured) == expected
 
 
-@pytest.mark.in_gate
-def test_the_readme_repeats_the_published_results():
-    published = (TREE / "docs/reference/benchmarks.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\|.*\d s \|$", (TREE / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
+def assert_repeats_the_results(readme, published):
+    rows = re.findall(r"^\|.*\d s \|$", readme, re.MULTILINE)
     results = [".*".join(re.escape(f"| {cell.strip()}") for cell in row.split("|")[2:-1]) for row in rows]
     assert rows and [row for row, pattern in zip(rows, results) if not re.search(pattern, published)] == []
+
+
+@pytest.mark.in_gate
+def test_the_readme_repeats_the_published_results():
+    assert_repeats_the_results(*((TREE / name).read_text("utf-8")
+                                 for name in ("README.md", "docs/reference/benchmarks.md")))
+
+
+def test_only_a_complete_benchmark_run_replaces_the_figures_of_the_readme(monkeypatch):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    page = importlib.import_module("bench.page")
+    template, summary, readme = ((TREE / name).read_text("utf-8")
+                                 for name in ("tests/bench/report.md", "tests/bench/report-readme.md", "README.md"))
+    identity = {"version": "zcache 9 (abc)", "cores": 5, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
+    records = {}
+    for value, (section, name, *_) in enumerate(page.RESULT.findall(template)):
+        line = {"name": name, "kind": "value", "unit": "s", "runs": 3, "repeats": True}
+        line |= dict.fromkeys(["min", "median", "max", "ours_median", "theirs_median"], value)
+        records.setdefault(section, {"identity": identity, "lines": []})["lines"].append(line)
+    new = page.render_readme(summary, records, readme)
+    assert_repeats_the_results(new, page.render(template, records, dict.fromkeys(records, "command"), set(), ""))
+    figures = page.by_heading(new)["## Performance"]
+    assert "from zcache 9 on 5 cores" in figures
+    assert new == readme.replace(page.by_heading(readme)["## Performance"], figures)
+    del records["saving"]
+    assert page.render_readme(summary, records, readme) == readme
 
 
 @pytest.mark.needs("root")
