@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calls that save a staged file: close, fsync and rename. Each seals a generation, and either
- * confirms it locally or waits for its upload, which commit.c performs. */
+ * confirms it locally or waits for its upload, which step.c drives. */
 #include "data/staging/commit/internal.h"
 #include "data/staging/ordering/replacement.h"
 #include "data/staging/ordering/rewrite.h"
