@@ -60,10 +60,10 @@ static bool fingerprint_note(struct zc_staged *f, const struct stage_request *r,
     return record;
 }
 
-static struct stage_turn *fingerprint_turn(struct zc_staged *f)
+static const struct stage_turn *fingerprint_turn(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
-    struct stage_turn *turn = f->overwrite.turn;
+    const struct stage_turn *turn = f->overwrite.turn;
     pthread_mutex_unlock(&f->lock);
     return turn;
 }
