@@ -296,9 +296,9 @@ bool zc_staged_set(struct zc_staged *f, const struct zc_set *set);
  * finds another writer's version, it is given up, and its waiters get no error. */
 bool zc_staged_request_attributes(struct zc_staged *f);
 
-/* Add and remove a writer. When the last writer closes the file, unsent bytes are uploaded, and the
- * file is then promoted to the cache. zc_staged_open returns false if the file has been promoted,
- * quarantined or discarded. */
+/* Add and remove a writer, at its open and at its release; close(2) itself is zc_staged_commit. When
+ * the last writer is gone, unsent bytes are uploaded, and the file is then promoted to the cache.
+ * zc_staged_open returns false if the file has been promoted, quarantined or discarded. */
 bool zc_staged_open(struct zc_staged *f);
 void zc_staged_close(struct zc_staged *f);
 

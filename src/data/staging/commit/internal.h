@@ -104,7 +104,7 @@ void outcome_upload_stored(struct zc_staged *f, uint64_t size);
 
 /* The other ends, which outcome.c describes. */
 void outcome_conflict(struct zc_staged *f, int err, const char *why);
-void outcome_superseded(struct zc_staged *f, const char *why);
+void outcome_overtaken(struct zc_staged *f, const char *why);
 void outcome_attributes_failed(struct zc_staged *f, int err, const char *why);
 void outcome_skipped(struct zc_staged *f);
 void outcome_declined(struct zc_staged *f);

@@ -3,7 +3,8 @@
  * The phases of a commit and the events between them, without I/O, clock or locks.
  * docs/design/write-path.md has the diagram.
  *
- * A file has at most one commit. Only commit_advance changes its phase.
+ * A file has at most one commit. Only commit_advance changes its phase. response.c decides which
+ * event a response causes; a conflict with another writer is usually ON_FAILED.
  */
 #ifndef ZC_STAGE_MACHINE_H
 #define ZC_STAGE_MACHINE_H

@@ -154,15 +154,16 @@ void outcome_conflict(struct zc_staged *f, int err, const char *why)
     }
     if (!exclusive && f->content.size == 0 && !f->commit.pause &&
         file_verdict(f, EVENT_CONFLICT) == VERDICT_DISCARD)
-        commit_advance(f, ON_SKIPPED); /* commit_unname discards the empty file */
+        commit_advance(
+            f, ON_SKIPPED); /* commit_unname discards the file, which completes the waiters */
     else
         outcome_failed(f, err, why);
     file_quarantine(f);
 }
 
-/* Handles a save that another writer has superseded since its caller was killed. A file that was
+/* Handles a save that another writer has overtaken since its caller was killed. A file that was
  * being renamed loses its old name too, as it would have on a local disk. */
-void outcome_superseded(struct zc_staged *f, const char *why)
+void outcome_overtaken(struct zc_staged *f, const char *why)
 {
     if (file_is_awaited(f)) { /* a later call has arrived since the check, and wins */
         commit_advance(f, ON_REPEAT);

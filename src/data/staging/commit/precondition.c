@@ -11,6 +11,9 @@
  *     MODIFY    The other version stays, and the staged file is quarantined (-ESTALE).
  *     CREATE    The other version stays (-EEXIST).
  *
+ * The backend replaces the other version by itself if the request's overwrite_until_ns allows that
+ * (backend/layers/confirm.c). So response.c sees a refusal only if the other version is to stay.
+ *
  * A file that is recovered after a crash replaces only its base version, and so does the periodic
  * commit of an open log.
  *

@@ -86,7 +86,13 @@ static void response_to_begin(struct zc_staged *f, struct stage_request *r, int 
 
 /* ------------------------------------------------------------------ publications */
 
-/* The meaning of a response to a PUT, APPEND or FINISH. A *refusal* is a failed write precondition. */
+/* Returns true if the store has refused a request because its write precondition was false. */
+static bool error_is_refusal(int err)
+{
+    return err == -ESTALE || err == -EEXIST;
+}
+
+/* The meaning of a response to a PUT, APPEND or FINISH. */
 enum response_meaning {
     RESPONSE_STORED,
     RESPONSE_RESTART,         /* see response_allows_restart */
@@ -104,7 +110,7 @@ enum response_meaning {
 static enum response_meaning response_interpret(const struct zc_staged *f,
                                                 const struct stage_request *r, int err)
 {
-    bool refused = err == -ESTALE || err == -EEXIST || err == -EOWNERDEAD;
+    bool refused = error_is_refusal(err) || err == -EOWNERDEAD; /* the latter: see orphan.c */
     bool replaces = f->precondition.kind == PRECONDITION_REPLACE;
     bool renames = f->rename.old_path != NULL;
     if (err == 0)
@@ -145,7 +151,7 @@ static void response_to_publication(struct zc_staged *f, struct stage_request *r
         commit_advance(f, ON_REPEAT);
         break;
     case RESPONSE_SUCCESSOR:
-        outcome_superseded(f, why);
+        outcome_overtaken(f, why);
         break;
     case RESPONSE_DECLINED:
         outcome_declined(f);
@@ -182,8 +188,8 @@ void response_take(struct zc_staged *f, struct stage_request *r, int err)
         f->transport.parts_err = err;
     }
     bool replaces = r->req.op == ZC_OP_PUT || r->req.op == ZC_OP_FINISH;
-    bool refused = err == -EEXIST || err == -ESTALE; /* the write precondition failed */
-    if (err < 0 && r->req.lost && (r->req.op == ZC_OP_APPEND || (replaces && !refused))) {
+    if (err < 0 && r->req.lost &&
+        (r->req.op == ZC_OP_APPEND || (replaces && !error_is_refusal(err)))) {
         f->precondition.base.outcome = OUTCOME_UNKNOWN;
         f->precondition.base.request_change = r->changes;
     }
