@@ -132,6 +132,14 @@ static void local_trial(struct zc_doctor *d)
         zc_doc_step(d, "trial mount", ZC_DOC_OK, -1, NULL, "this process may mount");
 }
 
+static bool local_cache_refuses_o_direct(const struct zc_doctor *d)
+{
+    zc_autofree char *dir = NULL;
+    struct zc_error err = {0};
+    return zc_place_cache(d->o->cache_dir, &dir, &err) == 0 && zc_path_nearest(dir) >= 0 &&
+           zc_fs_refuses_o_direct(dir);
+}
+
 static void local_fast(struct zc_doctor *d, unsigned kernel)
 {
     if (kernel < 6009)
@@ -146,6 +154,10 @@ static void local_fast(struct zc_doctor *d, unsigned kernel)
         zc_doc_step(d, "passthrough", ZC_DOC_WARNING, -1,
                     "mount as the host's root: then cached files are read without the daemon",
                     "supported, but not for the root of a user namespace");
+    else if (local_cache_refuses_o_direct(d))
+        zc_doc_step(d, "passthrough", ZC_DOC_WARNING, -1,
+                    "pass --cache-dir with a directory on a local disk",
+                    "supported, but the cache's file system does not support O_DIRECT");
     else
         zc_doc_step(d, "passthrough", ZC_DOC_OK, -1, NULL, "the kernel has it");
 }

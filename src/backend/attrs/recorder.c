@@ -77,13 +77,13 @@ static void recorder_renamed(const struct recorder *rec, const struct zc_req *in
     recorder_clear(rec, zc_attrs_key("", in->path));
 }
 
-static void recorder_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
+static void recorder_copied(struct zc_copied *copied, const char *path, const char *was,
                             const struct zc_attr *now)
 {
     struct recorder_req *r = zc_container_of(copied, struct recorder_req, copied);
     const struct recorder *rec = zc_container_of(r->base.layer, struct recorder, layer);
     const struct zc_req *in = &r->base.in;
-    const struct zc_attrs_value value = recorder_find(rec, path, was->version);
+    const struct zc_attrs_value value = recorder_find(rec, path, was);
     uint64_t old_key = zc_attrs_key("", path);
     recorder_set(rec, zc_attrs_key(in->to, path + strlen(in->path) + 1), now, value);
     if (value.flags)

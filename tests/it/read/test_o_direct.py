@@ -287,3 +287,4 @@ def test_a_cache_on_a_file_system_without_o_direct(ramfs, zc, source, options):
         assert_daemon_serves(m, fd, LARGE)
     assert "does not support O_DIRECT" in m.status()["passthrough"]
     assert (f"{OPTION} has no effect" in zc.log_tail()) == bool(options)
+    assert "does not support O_DIRECT" in zc.run("doctor", source, "--cache-dir", ramfs, "--allow-tmpfs").stdout

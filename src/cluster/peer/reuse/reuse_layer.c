@@ -108,7 +108,7 @@ static const char *text_append(char **at, const char *text)
 }
 
 /* The rename calls this under a lock, so a worker makes the records. */
-static void layer_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
+static void layer_copied(struct zc_copied *copied, const char *path, const char *was,
                          const struct zc_attr *now)
 {
     struct reuse_req *r = zc_container_of(copied, struct reuse_req, copied);
@@ -117,9 +117,9 @@ static void layer_copied(struct zc_copied *copied, const char *path, const struc
         outer->copied->fn(outer->copied, path, was, now);
     zc_autofree char *to = zc_text_format("%s%s", outer->to, path + strlen(outer->path));
     if (!to || !now->version[0] || now->size == 0 ||
-        copy_is_doubtful(r->base.layer, was->version, now->version))
+        copy_is_doubtful(r->base.layer, was, now->version))
         return;
-    const char *const texts[] = {r->source->identity, path, was->version, to, now->version};
+    const char *const texts[] = {r->source->identity, path, was, to, now->version};
     size_t size = sizeof(struct renamed_file);
     for (size_t i = 0; i < ZC_ARRAY_SIZE(texts); i++)
         size += strlen(texts[i]) + 1;
@@ -131,7 +131,7 @@ static void layer_copied(struct zc_copied *copied, const char *path, const struc
     f->source = *r->source;
     f->source.identity = text_append(&at, r->source->identity);
     f->from.path = text_append(&at, path);
-    f->from.version = text_append(&at, was->version);
+    f->from.version = text_append(&at, was);
     f->to.path = text_append(&at, to);
     f->to.version = text_append(&at, now->version);
     f->from.size = f->to.size = now->size;

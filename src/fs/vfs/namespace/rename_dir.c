@@ -138,14 +138,14 @@ static void tree_done(struct zc_req *req, int err)
 
 /* Records a copy whose version differs from the original's. If memory is short, the file is later
  * treated as changed by another machine. */
-static void tree_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
+static void tree_copied(struct zc_copied *copied, const char *path, const char *was,
                         const struct zc_attr *now)
 {
     struct rename_below *b = zc_container_of(copied, struct rename_below, copied);
     const char *rest = path + strlen(b->e->path),
-               *texts[] = {path, was->version, b->e->to_path, rest, now->version};
+               *texts[] = {path, was, b->e->to_path, rest, now->version};
     size_t n = 1;
-    if (strcmp(was->version, now->version) == 0)
+    if (strcmp(was, now->version) == 0)
         return;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(texts); i++)
         n += strlen(texts[i]) + 1;
@@ -156,7 +156,7 @@ static void tree_copied(struct zc_copied *copied, const char *path, const struct
     c->from = (struct zc_fetch_file){.path = p, .size = now->size};
     p = stpcpy(p, path) + 1;
     c->from.version = p;
-    p = stpcpy(p, was->version) + 1;
+    p = stpcpy(p, was) + 1;
     c->to = (struct zc_fetch_file){.path = p, .size = now->size};
     p = stpcpy(stpcpy(p, b->e->to_path), rest) + 1;
     c->to.version = strcpy(p, now->version);
