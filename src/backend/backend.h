@@ -216,18 +216,17 @@ struct zc_about {
 };
 
 /* Callback for each file that a directory rename has copied, before the old names are deleted. It
-   is called again if another client rewrites the file meanwhile. `path` is the old path. `was` has
-   the version and time of the original, and `now` the attributes of the copy (its version is "" if
-   the store does not report it). Calls never overlap. */
+   is called again if another client rewrites the file meanwhile. `path` is the old path. `was` is
+   the version of the original, and now->version that of the copy ("" if the store does not report
+   it). Calls never overlap. */
 struct zc_copied {
-    void (*fn)(struct zc_copied *, const char *path, const struct zc_attr *was,
-               const struct zc_attr *now);
+    void (*fn)(struct zc_copied *, const char *path, const char *was, const struct zc_attr *now);
 };
 
 /* Callback for each directory below a renamed one, before the rename copies its first key. `path`
-   is the old path, and `marker_ns` the time of its marker, or 0. Calls never overlap. */
+   is the old path. Calls never overlap. */
 struct zc_subdirs {
-    void (*fn)(struct zc_subdirs *, const char *path, int64_t marker_ns);
+    void (*fn)(struct zc_subdirs *, const char *path);
 };
 
 /* Callback that refreshes a write request, because the application may have changed the file since

@@ -40,9 +40,8 @@ struct move_key {
     char *class; /* storage class; NULL for the store's default */
     uint64_t size;
     int64_t mtime_ns;
-    char *copied;    /* the source version that was copied, or NULL */
-    char *made;      /* version of the copy, in the form that REMOVE takes; "" if unknown */
-    int64_t made_ns; /* mtime of a copy that a crashed daemon has made */
+    char *copied; /* the source version that was copied, or NULL */
+    char *made;   /* version of the copy, in the form that REMOVE takes; "" if unknown */
 };
 
 struct tree_job {
@@ -211,9 +210,8 @@ static int key_copied(struct move *m, struct move_key *k, const char *made,
     k->copied = copied;
     k->made = text;
     if (told && now) {
-        const struct zc_attr was = {.version = k->was, .mtime_ns = k->mtime_ns};
         pthread_mutex_lock(move_lock(m)); /* the callback must not run concurrently */
-        told->fn(told, path, &was, now);
+        told->fn(told, path, k->was, now);
         pthread_mutex_unlock(move_lock(m));
     }
     return 0;
@@ -253,7 +251,7 @@ static void tree_marked(void *arg, struct zc_req *req, int err)
 }
 
 /* Reports the subdirectories whose first key is the one at index i. The keys are sorted, so those of
- * one directory are adjacent, and its marker comes first. */
+ * one directory are adjacent. */
 static void tree_report_subdirs(struct move *m, size_t i)
 {
     const struct zc_req *in = &m->base.in;
@@ -265,7 +263,7 @@ static void tree_report_subdirs(struct move *m, size_t i)
             continue;
         zc_autofree char *path = zc_text_format("%s/%.*s", in->path, (int)len, k->name);
         if (path)
-            in->subdirs->fn(in->subdirs, path, slash[1] ? 0 : k->mtime_ns);
+            in->subdirs->fn(in->subdirs, path);
     }
 }
 
@@ -438,14 +436,14 @@ static int tree_note(struct move *m, const struct zc_result *page, bool there)
             free(k->made);
             k->size = is->attr.size;
             k->made = strdup(is->text);
-            k->made_ns = is->attr.mtime_ns;
+            k->mtime_ns = is->attr.mtime_ns;
             continue;
         }
         /* The claim's empty marker is no copy of a marker with content. */
         bool is_claim = !k->name[0] && k->size == 0 && is->attr.size > 0;
         if (is_claim && !k->copied)
             free(zc_steal_ptr(&k->made));
-        bool done = k->made && !k->copied && is->attr.mtime_ns <= k->made_ns;
+        bool done = k->made && !k->copied && is->attr.mtime_ns <= k->mtime_ns;
         free(k->text);
         free(k->was);
         free(k->class);
@@ -453,7 +451,6 @@ static int tree_note(struct move *m, const struct zc_result *page, bool there)
         k->was = strdup(is->attr.version);
         k->class = is->class && is->class[0] ? strdup(is->class) : NULL;
         k->size = is->attr.size;
-        k->mtime_ns = is->attr.mtime_ns;
         if (done)
             k->copied = strdup(is->text);
         if (!k->text || !k->was || (done && !k->copied))

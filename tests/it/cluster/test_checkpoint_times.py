@@ -160,23 +160,36 @@ def test_the_file_of_another_client_makes_a_run_of_the_cluster_the_newest(zc, bu
     assert newest(other.join("run")) == "a"
 
 
-@pytest.mark.parametrize("creator", ["cluster", "other-client"])
-def test_renamed_runs_stay_older_than_an_active_one(zc, bucket, creator):
+def test_renamed_runs_stay_older_than_an_active_one(zc, bucket):
     """The store dates the copies by the rename. There are enough runs for recursive listings, which show markers."""
     layouts = [["model"], ["model", "empty/"], ["empty/"], ["step/model"], ["step/", "step/deep/"]]
     keys = {f"idle-{i}": layout for i, layout in enumerate(layouts * 3)}
     writer, other = start_nodes(zc, bucket.url, server=bucket)
     for run, layout in keys.items():
         for key in (f"runs/{run}/{name}" for name in layout):
-            if creator == "cluster":
-                shell(writer, f"mkdir -p {os.path.dirname(key)}; [ -d {key} ] || echo {key} >{key}")
-            else:
-                bucket.write({key: b"" if key.endswith("/") else key.encode()})
+            shell(writer, f"mkdir -p {os.path.dirname(key)}; [ -d {key} ] || echo {key} >{key}")
     shell(writer, "mkdir runs/active; echo 1 >runs/active/model")
     time.sleep(1.1)  # the store's times are whole seconds
     for run in keys:
         os.rename(writer.join("runs", run), writer.join("runs", f"moved-{run}"))
     assert newest(other.join("runs")) == "active"
+
+
+@pytest.mark.parametrize("suffix", ["", "/"], ids=["files", "markers"])
+def test_the_rename_of_another_clients_data_set_leaves_the_times_of_saves_alone(zc, bucket, suffix):
+    """A record for each of its keys would overflow the notice for a late node, which then loses those of the saves."""
+    bucket.write({f"data/{i}{suffix}": b"" if suffix else str(i).encode() for i in range(400)} | {"out/": b""})
+    writer, other = start_nodes(zc, bucket.url, server=bucket)
+    os.kill(other.pid, signal.SIGSTOP)
+    try:
+        with open(writer.join("out/first"), "wb", buffering=0) as first:
+            first.write(b"1")
+            shell(writer, "sleep 0.05; echo 2 >out/second; sleep 1.1")  # the store's times are whole seconds
+        shell(writer, "mv data moved")
+    finally:
+        os.kill(other.pid, signal.SIGCONT)
+    Nodes.meet(writer, other)
+    wait_for(lambda: by_time(other.join("out")) == ["first", "second"])
 
 
 @pytest.mark.parametrize("target", ["new", "known"])
@@ -185,10 +198,10 @@ def test_the_checkpoints_of_a_renamed_run_keep_their_times(zc, bucket, target):
     def times(run):
         return {step.name: step.stat().st_mtime_ns for step in Path(run, "steps").iterdir()}
 
-    bucket.write({f"first/steps/no-marker/{name}": name.encode() for name in ("model", "lock")})
+    bucket.write({"first/steps/no-marker/lock": b"lock"})
     writer, other = start_nodes(zc, bucket.url, server=bucket)
     shell(writer, "cd first/steps; mkdir empty pruned; echo 1 >pruned/model; echo 2 >pruned/lock")
-    shell(writer, "cd first/steps; rm pruned/lock no-marker/lock")
+    shell(writer, "cd first/steps; echo 4 >no-marker/model; rm pruned/lock no-marker/lock")
     before = times(other.join("first"))
     if target == "known":
         shell(writer, "mkdir -p second/steps; cd second/steps; mkdir empty pruned no-marker; echo 3 >pruned/other")

@@ -109,11 +109,12 @@ static void write_moved(struct zc_moved *moved, void (*then)(void *arg), void *a
         write_moved_above(r);
 }
 
-/* Replaces *mtime_ns by the cluster's mtime of the file before its rename, if there is one. */
-static void write_old_mtime(const struct writes *w, const char *path, const struct zc_attr *was,
+/* Finds the cluster's mtime for the version that a file had before its rename. */
+static bool write_old_mtime(const struct writes *w, const char *path, const char *version,
                             int64_t *mtime_ns)
 {
-    zc_shared_mtimes_find(w->p->mtimes, zc_shared_mtimes_key(w->identity, "", path), was, mtime_ns);
+    return zc_shared_mtimes_find(w->p->mtimes, zc_shared_mtimes_key(w->identity, "", path),
+                                 &(struct zc_attr){.version = version}, mtime_ns);
 }
 
 /* Returns the cluster's time of a directory, or 0. */
@@ -131,7 +132,7 @@ static void write_share_mtime(struct write_req *r)
     bool renamed = in->op == ZC_OP_RENAME;
     int64_t mtime_ns = in->shown_mtime_ns ? in->shown_mtime_ns : in->result.attr.mtime_ns;
     if (renamed && in->version && in->result.same)
-        write_old_mtime(w, in->path, &(struct zc_attr){.version = in->version}, &mtime_ns);
+        write_old_mtime(w, in->path, in->version, &mtime_ns);
     uint64_t key = zc_shared_mtimes_key(w->identity, "", renamed ? in->to : in->path);
     zc_shared_mtimes_add(w->p->mtimes, key, &in->result.attr, mtime_ns, r->mtime_record);
     r->told.of[r->told.n++] =
@@ -209,19 +210,19 @@ static void copy_told(struct peer_notification *told)
     free(zc_container_of(told, struct write_copy, told));
 }
 
-/* Lets a file keep its mtime in a renamed directory: the cluster's, or else that of the original in
- * the store. Notifications stay in order, so the rename needs to wait only for its own. */
-static void write_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
+/* Lets a file keep the cluster's mtime in a renamed directory. A file without a record gets none,
+ * because the records of a large data set would displace those of saves. Notifications stay in
+ * order, so the rename needs to wait only for its own. */
+static void write_copied(struct zc_copied *copied, const char *path, const char *was,
                          const struct zc_attr *now)
 {
     struct write_req *r = zc_container_of(copied, struct write_req, copied);
     const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
     const struct zc_req *in = &r->base.in;
-    int64_t mtime_ns = was->mtime_ns;
+    int64_t mtime_ns;
     if (r->copied_above)
         r->copied_above->fn(r->copied_above, path, was, now);
-    write_old_mtime(w, path, was, &mtime_ns);
-    struct write_copy *c = mtime_ns ? malloc(sizeof(*c)) : NULL;
+    struct write_copy *c = write_old_mtime(w, path, was, &mtime_ns) ? malloc(sizeof(*c)) : NULL;
     if (!c)
         return;
     uint64_t key = zc_shared_mtimes_key(w->identity, in->to, path + strlen(in->path) + 1);
@@ -231,15 +232,14 @@ static void write_copied(struct zc_copied *copied, const char *path, const struc
     peer_tell(w->p->tell, &c->told);
 }
 
-/* Lets a subdirectory keep its mtime in a renamed directory. If it has none, the record of an earlier
- * directory at its new path is cleared. */
-static void write_subdir(struct zc_subdirs *subdirs, const char *path, int64_t marker_ns)
+/* Lets a subdirectory keep the cluster's mtime in a renamed directory. If it has none, the record of
+ * an earlier directory at its new path is cleared. */
+static void write_subdir(struct zc_subdirs *subdirs, const char *path)
 {
     struct write_req *r = zc_container_of(subdirs, struct write_req, subdirs);
     const struct writes *w = zc_container_of(r->base.layer, struct writes, layer);
     const struct zc_req *in = &r->base.in;
-    int64_t recorded_ns = write_dir_mtime(w, path);
-    int64_t mtime_ns = recorded_ns ? recorded_ns : marker_ns;
+    int64_t mtime_ns = write_dir_mtime(w, path);
     uint64_t key = zc_shared_mtimes_dir_key(w->identity, in->to, path + strlen(in->path) + 1);
     if (mtime_ns != zc_shared_mtimes_find_dir(w->p->mtimes, key))
         zc_peer_announce_dir_time(w->p, key, mtime_ns);

@@ -354,14 +354,14 @@ struct told {
     unsigned n, same, right;
 };
 
-static void on_copied(struct zc_copied *copied, const char *path, const struct zc_attr *was,
+static void on_copied(struct zc_copied *copied, const char *path, const char *was,
                       const struct zc_attr *now)
 {
     struct told *t = zc_container_of(copied, struct told, copied);
     char key[100];
     snprintf(key, sizeof(key), "pre/fix/e%s", path + 1);
     t->n++;
-    t->same += strcmp(was->version, now->version) == 0;
+    t->same += strcmp(was, now->version) == 0;
     t->right += st_find(key) && strcmp(st_find(key)->etag, now->version + 1) == 0;
 }
 
@@ -388,14 +388,14 @@ static void versions_of_copies_are_told(void **state)
 
 struct subdirs_seen {
     struct zc_subdirs subdirs;
-    char paths[100]; /* each is followed by '+' if it has a marker, and by a space */
+    char paths[100]; /* each is followed by a space */
 };
 
-static void on_subdir(struct zc_subdirs *subdirs, const char *path, int64_t marker_ns)
+static void on_subdir(struct zc_subdirs *subdirs, const char *path)
 {
     struct subdirs_seen *seen = zc_container_of(subdirs, struct subdirs_seen, subdirs);
     size_t n = strlen(seen->paths);
-    snprintf(seen->paths + n, sizeof(seen->paths) - n, "%s%s ", path, marker_ns ? "+" : "");
+    snprintf(seen->paths + n, sizeof(seen->paths) - n, "%s ", path);
 }
 
 static void each_subdirectory_is_reported_once(void **state)
@@ -412,7 +412,7 @@ static void each_subdirectory_is_reported_once(void **state)
                                 .to = "e",
                                 .subdirs = &seen.subdirs}};
     assert_int_equal(st_run(*state, &c), 0);
-    assert_string_equal(seen.paths, "d/a-b d/a+ d/a/x d/a/x/y d/ab+ ");
+    assert_string_equal(seen.paths, "d/a-b d/a d/a/x d/a/x/y d/ab ");
 }
 
 /* As with a lock file, the source is missing when it is to be copied, and then reappears with the
