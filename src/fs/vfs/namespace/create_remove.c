@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creation and removal of names: create, mkdir, unlink and rmdir. */
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -58,7 +59,7 @@ static void create_failed(struct edit *e, int err)
     zc_staged_unref(zc_steal_ptr(&e->f));
     if (err == -EEXIST) { /* another machine has created the file since the last listing */
         pthread_mutex_lock(&e->d->lock);
-        e->d->state = VFS_UNLISTED;
+        vfs_dir_mark_incomplete(e->d);
         pthread_mutex_unlock(&e->d->lock);
     }
     /* The answer follows the removal, so that a repeated create does not find its own lock. */

@@ -54,7 +54,7 @@ static void early_end(const struct edit *e, int err)
     *link = e->hidden.next;
     vfs_changed(d, e->name);
     if (err < 0)
-        d->state = VFS_UNLISTED;
+        vfs_dir_mark_incomplete(d);
     pthread_mutex_unlock(&d->lock);
     if (err < 0) {
         edit_refuse_waiters(e); /* they expect a free name, and would append to the old content */

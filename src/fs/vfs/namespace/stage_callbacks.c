@@ -49,7 +49,7 @@ static void entry_unstage(struct zc_vfs *v, struct vfs_dir *d, const struct zc_s
     struct vfs_entry *e = &d->entries[n->index];
     if (!attr || vfs_entry_set(v, d, n->index, attr) < 0) {
         vfs_dir_mark_gone(v, d, n->index);
-        d->state = VFS_UNLISTED;
+        vfs_dir_mark_incomplete(d);
     }
     /* If another node has written the name too, only the store knows whose version is the current
      * one. */

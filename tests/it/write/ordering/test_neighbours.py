@@ -7,6 +7,7 @@ import errno
 import os
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -370,6 +371,36 @@ def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(b
         bucket.rejections["out/new"] = FULL
         wait_for(lambda: all(os.path.exists(m.join(key)) for key in files))
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"] and sorted(bucket.contents()) == files
+
+
+@pytest.mark.nightly
+def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(zc, bucket):
+    listed, failed = threading.Event(), threading.Event()
+
+    def hold_listing(request, _):
+        if request.query.get("prefix") == "scratch/" and not listed.is_set():
+            listed.set()
+            failed.wait()
+
+    bucket.put("scratch/a", b"old")
+    bucket.put("scratch/b", b"old")
+    m = bucket.mount("--write-back", "--metadata-ttl", "indefinite")
+    with rejecting(bucket, m, "out/new", BUSY), ThreadPoolExecutor(1) as pool:
+        save_in_place(m.join("out/new"), b"new")
+        assert not held_back(m, ["scratch/a"])
+        scratch = os.open(m.join("scratch"), os.O_RDONLY)
+        zc.ok("refresh", m.join("scratch"))
+        bucket.proxy.on_response = hold_listing
+        try:
+            listing = pool.submit(os.listdir, f"/proc/self/fd/{scratch}")
+            wait_for(listed.is_set)
+            bucket.rejections["out/new"] = FULL
+            wait_for(lambda: "stays in the store" in zc.log_tail())
+        finally:
+            failed.set()
+        listing.result()
+        os.close(scratch)
+        assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"]
 
 
 @pytest.mark.nightly

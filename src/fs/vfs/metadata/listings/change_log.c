@@ -70,6 +70,13 @@ void vfs_changed_remotely(struct vfs_dir *d, const char *name)
     change_add(d, name ? change_hash(name) : CHANGE_ALL, true);
 }
 
+void vfs_dir_mark_incomplete(struct vfs_dir *d)
+{
+    zc_assert_locked(&d->lock);
+    d->state = VFS_UNLISTED;
+    d->torn = d->torn || d->listing;
+}
+
 uint32_t vfs_changes_now(const struct vfs_dir *d)
 {
     zc_assert_locked(&d->lock);

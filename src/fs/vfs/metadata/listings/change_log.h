@@ -8,6 +8,9 @@
 
 /* Logs that this mount has created, changed or removed a name in the store. */
 void vfs_changed(struct vfs_dir *d, const char *name);
+/* Notes that the store may have a name that the table lacks. A listing in flight may have skipped
+ * that name, so it does not complete the table either. */
+void vfs_dir_mark_incomplete(struct vfs_dir *d);
 /* Returns the current position in the log. Save it when a request is sent, and pass it as `asked`
  * later. */
 uint32_t vfs_changes_now(const struct vfs_dir *d);
