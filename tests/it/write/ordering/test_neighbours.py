@@ -378,9 +378,13 @@ def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(
     listed, failed = threading.Event(), threading.Event()
 
     def hold_listing(request, _):
-        if request.query.get("prefix") == "scratch/" and not listed.is_set():
+        if request.query.get("prefix") == "scratch/" and request.query.get("max-keys") != "1" and not listed.is_set():
             listed.set()
             failed.wait()
+
+    def list_again():
+        zc.ok("refresh", m.join("scratch"))
+        os.listdir(m.join("scratch"))
 
     bucket.put("scratch/a", b"old")
     bucket.put("scratch/b", b"old")
@@ -388,18 +392,15 @@ def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(
     with rejecting(bucket, m, "out/new", BUSY), ThreadPoolExecutor(1) as pool:
         save_in_place(m.join("out/new"), b"new")
         assert not held_back(m, ["scratch/a"])
-        scratch = os.open(m.join("scratch"), os.O_RDONLY)
-        zc.ok("refresh", m.join("scratch"))
         bucket.proxy.on_response = hold_listing
         try:
-            listing = pool.submit(os.listdir, f"/proc/self/fd/{scratch}")
+            listing = pool.submit(list_again)
             wait_for(listed.is_set)
             bucket.rejections["out/new"] = FULL
             wait_for(lambda: "stays in the store" in zc.log_tail())
         finally:
             failed.set()
         listing.result()
-        os.close(scratch)
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"]
 
 
