@@ -170,7 +170,7 @@ enum zc_changed {
     ZC_CHANGED_N
 };
 
-/* What such a change means for the mtime of a directory: the parent of a changed name, and
+/* The effect of such a change on the mtime of a directory: the parent of a changed name, and
  * otherwise the directory at the path. */
 struct zc_dir_change {
     enum zc_dir_effect {

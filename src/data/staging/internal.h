@@ -3,7 +3,7 @@
  * The stage, and the declarations that all parts of the staging module share. This directory has the
  * stage's life cycle, the creation of files and the commands of `zcache staged`. The parts are:
  *
- *     policy/     decisions without requests: what is published, and what must precede what
+ *     policy/     decisions without requests: which changes are published, and in which order
  *     content/    the bytes: writes, cache space, non-resident spans, and promotion to the cache
  *     commit/     seals, and the state machine that uploads them
  *     ordering/   the order among saves, renames and deletions

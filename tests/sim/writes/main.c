@@ -8,8 +8,9 @@
  *     sim_writes replay SCENARIO EVENTS one sequence, with a trace
  *     sim_writes trace COUNT SEED       traces of that many sequences, with and without handovers
  *
- * A trace has each call's result, request, log message, recovery record and handover state. It is
- * the same in every run, so a change that alters no behavior leaves the output of `trace` as it is.
+ * A trace has each call's result, request, log message, recovery record and handover state. A change
+ * that alters no behavior leaves the output of `trace` as it is. The cache's threads can shift a time
+ * by a nanosecond, so replay a sequence that differs only in times.
  *
  * A failing sequence is shortened, and printed as the arguments that replay it. If
  * SIM_FIRST_FAILURE is set, no further sequence runs after that.

@@ -14,7 +14,7 @@
 enum commit_phase {
     COMMIT_IDLE,          /* none is running, although parts may be uploaded ahead of the next */
     COMMIT_STARTING,      /* commit_begin is choosing the first request, under the file's lock */
-    COMMIT_CHECKING,      /* a STAT asks what an upload without a response has done */
+    COMMIT_CHECKING,      /* a STAT finds the result of an upload without a response */
     COMMIT_COMPARING,     /* a GET compares the store's version with the staging file */
     COMMIT_PUTTING,       /* a PUT uploads the whole file */
     COMMIT_APPENDING,     /* an APPEND uploads the bytes beyond the store's version */
@@ -36,7 +36,7 @@ enum commit_event {
     ON_SKIPPED,   /* the store does not have it, but no call gets an error */
     ON_FAILED,    /* the waiting calls get an error */
     ON_REPEAT,    /* the commit stays requested, so the next step starts it again */
-    ON_CANCELLED, /* its parts are given up, because of what has happened to the file */
+    ON_CANCELLED, /* its parts are given up, because the file has changed or its upload must stop */
     COMMIT_EVENTS
 };
 
@@ -52,7 +52,7 @@ static inline bool commit_phase_is_single(enum commit_phase phase)
            phase == COMMIT_APPENDING;
 }
 
-/* Returns true if the commit only finds out what the store has (reconcile.c). */
+/* Returns true if the commit only examines the store's version (reconcile.c). */
 static inline bool commit_phase_reconciles(enum commit_phase phase)
 {
     return phase == COMMIT_CHECKING || phase == COMMIT_COMPARING;

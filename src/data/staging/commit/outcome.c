@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The ends of a commit: what success and each kind of failure do to a staged file. */
+/* The outcomes of a commit: the effects of success and of each kind of failure on a staged file. */
 #include "data/staging/commit/internal.h"
 
 #include "backend/layers/layers.h"

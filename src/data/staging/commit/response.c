@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Responses to the requests that write, and what each means for the commit. */
+/* Responses to write requests, and their meaning for the commit. */
 #include "data/staging/commit/internal.h"
 
 #include <errno.h>

@@ -90,7 +90,7 @@ static void commit_refuse_if_leaving(struct zc_staged *f)
     f->commit.err = -ENXIO;
 }
 
-/* Adjusts the commit and its upload to what has happened to the file since the last step. */
+/* Adjusts the commit and its upload to the file's changes since the last step. */
 static void commit_revise(struct zc_staged *f)
 {
     if (f->commit.fault_in_err == -ENOSPC && file_is_committing(f)) {

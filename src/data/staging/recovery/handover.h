@@ -47,7 +47,7 @@ void size_state(struct zc_state *s, struct zc_staged *f);
 void space_state(struct zc_state *s, struct zc_staged *f);
 void run_state(struct zc_state *s, struct zc_staged *f);
 void spans_state(struct zc_state *s, struct zc_staged *f);
-/* Reserves the space of a loaded file, and rebuilds what is not saved. */
+/* Reserves the space of a loaded file, and rebuilds the state that is not saved. */
 void content_restore(struct zc_staged *f);
 
 /* recorder.c */
