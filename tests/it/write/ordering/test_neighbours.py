@@ -373,35 +373,75 @@ def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(b
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"] and sorted(bucket.contents()) == files
 
 
-@pytest.mark.nightly
-def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(zc, bucket):
-    listed, failed = threading.Event(), threading.Event()
+@contextlib.contextmanager
+def listing_in_flight(bucket, m, directory):
+    """Lists the directory again, and withholds the store's response until the block ends."""
+    listed, released = threading.Event(), threading.Event()
 
     def hold_listing(request, _):
-        if request.query.get("prefix") == "scratch/" and request.query.get("max-keys") != "1" and not listed.is_set():
+        if request.query.get("prefix") == f"{directory}/" and request.query.get("max-keys") != "1":
             listed.set()
-            failed.wait()
+            released.wait()
 
     def list_again():
-        zc.ok("refresh", m.join("scratch"))
-        os.listdir(m.join("scratch"))
+        m.zc.ok("refresh", m.join(directory))
+        os.listdir(m.join(directory))
 
-    bucket.put("scratch/a", b"old")
-    bucket.put("scratch/b", b"old")
-    m = bucket.mount("--write-back", "--metadata-ttl", "indefinite")
-    with rejecting(bucket, m, "out/new", BUSY), ThreadPoolExecutor(1) as pool:
-        save_in_place(m.join("out/new"), b"new")
-        assert not held_back(m, ["scratch/a"])
-        bucket.proxy.on_response = hold_listing
+    bucket.proxy.on_response = hold_listing
+    with ThreadPoolExecutor(1) as pool:
         try:
             listing = pool.submit(list_again)
             wait_for(listed.is_set)
+            bucket.proxy.on_response = bucket.record_response
+            yield
+        finally:
+            released.set()
+        listing.result()
+
+
+@pytest.mark.nightly
+def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(zc, bucket):
+    bucket.put("scratch/a", b"old")
+    bucket.put("scratch/b", b"old")
+    m = bucket.mount("--write-back", "--metadata-ttl", "indefinite")
+    with rejecting(bucket, m, "out/new", BUSY):
+        save_in_place(m.join("out/new"), b"new")
+        assert not held_back(m, ["scratch/a"])
+        with listing_in_flight(bucket, m, "scratch"):
             bucket.rejections["out/new"] = FULL
             wait_for(lambda: "stays in the store" in zc.log_tail())
-        finally:
-            failed.set()
-        listing.result()
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name, mode, error", [("new", "xb", errno.EEXIST), ("old", "ab", errno.ESTALE)],
+                         ids=["create", "append"])
+def test_a_listing_in_flight_does_not_hide_the_file_that_wins_a_conflict(zc, bucket, name, mode, error):
+    key, sent = f"run/{name}", threading.Event()
+
+    def write():
+        with open(m.join(key), mode) as file:
+            file.write(b"mine")
+
+    def note_upload(request):
+        if request.command == "PUT" and request.key == key:
+            sent.set()
+        return bucket.filter(request)
+
+    bucket.put("run/old", b"old")
+    m = bucket.mount("--metadata-ttl", "indefinite")
+    os.listdir(m.join("run"))
+    bucket.proxy.filter, bucket.rejections[key] = note_upload, BUSY
+    with ThreadPoolExecutor(1) as pool:
+        loser = pool.submit(error_of, write)
+        wait_for(sent.is_set)
+        with listing_in_flight(bucket, m, "run"):
+            bucket.put(key, b"theirs")
+            del bucket.rejections[key]
+            assert loser.result() == error
+    assert name in os.listdir(m.join("run")) and m.read(key) == b"theirs"
+    for file in staged_files(m).values():
+        zc.ok("staged", "drop", m, file["id"])
 
 
 @pytest.mark.nightly
