@@ -14,7 +14,6 @@ import os
 import random
 import subprocess
 import threading
-import time
 import zlib
 
 from servers import s3
@@ -281,9 +280,11 @@ def read_all(mounts, data, seconds=300, **kw):
 
 
 def finish(readers, seconds=300):
-    end = time.monotonic() + seconds
+    """The limit is on the idle clock, as are the timeouts of the nodes that the readers may be waiting for."""
+    end = IDLE_CLOCK.now() + seconds
     for r in readers:
-        r.join(max(0.1, end - time.monotonic()))
+        while r.is_alive() and IDLE_CLOCK.now() < end:
+            r.join(1)
         assert not r.is_alive(), f"a reader of {r.mount} hangs after {r.done} files"
     bad = [e for r in readers for e in r.errors]
     assert not bad, bad[:10]
