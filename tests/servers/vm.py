@@ -13,6 +13,8 @@ Arm64Guest is the same machine with an arm64 processor and Debian's arm64 progra
 """
 
 import base64
+import contextlib
+import glob
 import os
 import platform
 import re
@@ -23,7 +25,7 @@ import time
 
 from .s3 import CACHE
 
-TIMEOUT_SECONDS = 240  # for the boot and for each script, on an overloaded machine
+TIMEOUT_SECONDS = 240  # for the boot and for each script, not counting the time that qemu waits for a CPU
 
 INITRAMFS_INIT = """\
 #!/busybox sh
@@ -83,6 +85,15 @@ def copy_program(program, root):
     for library in re.findall(r"(/\S+) \(0x", linked):
         os.makedirs(root + os.path.dirname(library), exist_ok=True)
         shutil.copy(library, root + library)
+
+
+def seconds_waited_for_cpu(pid):
+    """Returns the longest time that a thread of the process has spent on a run queue."""
+    waits = [0]
+    for path in glob.glob(f"/proc/{pid}/task/*/schedstat"):
+        with contextlib.suppress(OSError), open(path, encoding="ascii") as f:  # the thread may have exited
+            waits.append(int(f.read().split()[1]))
+    return max(waits) / 1e9
 
 
 class Guest:
@@ -172,11 +183,16 @@ class Guest:
         with open(self.console, encoding="utf-8", errors="replace") as f:
             raise RuntimeError(f"{reason}; its console shows:\n{f.read()[-4000:]}")
 
+    def now(self):
+        """A clock that stops while the host keeps qemu from running."""
+        return time.monotonic() - seconds_waited_for_cpu(self.process.pid)
+
     def read_line(self):
-        line, deadline = b"", time.monotonic() + TIMEOUT_SECONDS
+        line, deadline = b"", self.now() + TIMEOUT_SECONDS
         while not line.endswith(b"\n"):
-            if not select.select([self.process.stdout], [], [], max(0, deadline - time.monotonic()))[0]:
-                self.abort(f"the guest did not respond within {TIMEOUT_SECONDS} s")
+            while not select.select([self.process.stdout], [], [], 1)[0]:
+                if self.now() > deadline:
+                    self.abort(f"the guest did not respond within {TIMEOUT_SECONDS} s")
             received = os.read(self.process.stdout.fileno(), 65536)
             if not received:
                 self.abort("qemu has exited")
