@@ -374,8 +374,9 @@ def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(b
 
 
 @contextlib.contextmanager
-def listing_in_flight(bucket, m, directory):
-    """Lists the directory again, and withholds the store's response until the block ends."""
+def listing_in_flight(bucket, m, directory, expired=False):
+    """Lists the directory again, and withholds the store's response until the block ends. A listing that has not
+    `expired` is refreshed first."""
     listed, released = threading.Event(), threading.Event()
 
     def hold_listing(request, _):
@@ -384,7 +385,8 @@ def listing_in_flight(bucket, m, directory):
             released.wait()
 
     def list_again():
-        m.zc.ok("refresh", m.join(directory))
+        if not expired:
+            m.zc.ok("refresh", m.join(directory))
         os.listdir(m.join(directory))
 
     bucket.proxy.on_response = hold_listing
@@ -440,6 +442,26 @@ def test_a_listing_in_flight_does_not_hide_the_file_that_wins_a_conflict(zc, buc
             del bucket.rejections[key]
             assert loser.result() == error
     assert name in os.listdir(m.join("run")) and m.read(key) == b"theirs"
+    for file in staged_files(m).values():
+        zc.ok("staged", "drop", m, file["id"])
+
+
+@pytest.mark.nightly
+def test_a_listing_in_flight_does_not_hide_the_file_that_a_killed_writer_was_replacing(zc, bucket):
+    """After a refresh, the quarantine would invalidate the listing in any case, so this test lets it expire."""
+    clock = IdleClock()
+    bucket.put("run/last.pt", b"old")
+    m = bucket.mount("--metadata-ttl", "1h", env=clock.environment(zc.binary))
+    os.listdir(m.join("run"))
+    script = "import sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(100)); print(flush=True); sys.stdin.read()"
+    with subprocess.Popen([sys.executable, "-c", script, m.join("run/last.pt")], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as writer:
+        assert writer.stdout.readline()
+        clock.skip(2 * 3600)
+        with listing_in_flight(bucket, m, "run", expired=True):
+            writer.kill()
+            wait_for(lambda: m.status()["stage"]["quarantined"])
+    assert os.listdir(m.join("run")) == ["last.pt"] and m.read("run/last.pt") == b"old"
     for file in staged_files(m).values():
         zc.ok("staged", "drop", m, file["id"])
 
