@@ -37,6 +37,7 @@ from support.upgrade import upgrade
 from support.zcache import wait_for
 
 FULL = Rejection(400, "XMinioAdminBucketQuotaExceeded")
+DEFAULT_TTL_S = 60
 
 
 def error_of(call, *arguments):
@@ -374,9 +375,9 @@ def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(b
 
 
 @contextlib.contextmanager
-def listing_in_flight(bucket, m, directory, expired=False):
-    """Lists the directory again, and withholds the store's response until the block ends. A listing that has not
-    `expired` is refreshed first."""
+def listing_in_flight(bucket, m, directory, clock=None):
+    """Lists the directory again, and withholds the store's response until the block ends. With the mount's clock, the
+    old listing expires. Otherwise it is refreshed, after which the end of a staged file invalidates the response."""
     listed, released = threading.Event(), threading.Event()
 
     def hold_listing(request, _):
@@ -385,7 +386,9 @@ def listing_in_flight(bucket, m, directory, expired=False):
             released.wait()
 
     def list_again():
-        if not expired:
+        if clock:
+            clock.skip(DEFAULT_TTL_S + 1)
+        else:
             m.zc.ok("refresh", m.join(directory))
         os.listdir(m.join(directory))
 
@@ -419,7 +422,7 @@ def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(
 @pytest.mark.parametrize("name, mode, error", [("new", "xb", errno.EEXIST), ("old", "ab", errno.ESTALE)],
                          ids=["create", "append"])
 def test_a_listing_in_flight_does_not_hide_the_file_that_wins_a_conflict(zc, bucket, name, mode, error):
-    key, sent = f"run/{name}", threading.Event()
+    key, sent, clock = f"run/{name}", threading.Event(), IdleClock()
 
     def write():
         with open(m.join(key), mode) as file:
@@ -431,13 +434,13 @@ def test_a_listing_in_flight_does_not_hide_the_file_that_wins_a_conflict(zc, buc
         return bucket.filter(request)
 
     bucket.put("run/old", b"old")
-    m = bucket.mount("--metadata-ttl", "indefinite")
+    m = bucket.mount(env=clock.environment(zc.binary))
     os.listdir(m.join("run"))
     bucket.proxy.filter, bucket.rejections[key] = note_upload, BUSY
     with ThreadPoolExecutor(1) as pool:
         loser = pool.submit(error_of, write)
         wait_for(sent.is_set)
-        with listing_in_flight(bucket, m, "run"):
+        with listing_in_flight(bucket, m, "run", clock):
             bucket.put(key, b"theirs")
             del bucket.rejections[key]
             assert loser.result() == error
@@ -448,17 +451,15 @@ def test_a_listing_in_flight_does_not_hide_the_file_that_wins_a_conflict(zc, buc
 
 @pytest.mark.nightly
 def test_a_listing_in_flight_does_not_hide_the_file_that_a_killed_writer_was_replacing(zc, bucket):
-    """After a refresh, the quarantine would invalidate the listing in any case, so this test lets it expire."""
     clock = IdleClock()
     bucket.put("run/last.pt", b"old")
-    m = bucket.mount("--metadata-ttl", "1h", env=clock.environment(zc.binary))
+    m = bucket.mount(env=clock.environment(zc.binary))
     os.listdir(m.join("run"))
     script = "import sys; f = open(sys.argv[1], 'wb', 0); f.write(bytes(100)); print(flush=True); sys.stdin.read()"
     with subprocess.Popen([sys.executable, "-c", script, m.join("run/last.pt")], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE) as writer:
         assert writer.stdout.readline()
-        clock.skip(2 * 3600)
-        with listing_in_flight(bucket, m, "run", expired=True):
+        with listing_in_flight(bucket, m, "run", clock):
             writer.kill()
             wait_for(lambda: m.status()["stage"]["quarantined"])
     assert os.listdir(m.join("run")) == ["last.pt"] and m.read("run/last.pt") == b"old"
