@@ -87,13 +87,15 @@ def zcache(program: str, store: s3.Server, cache_mib: int, writable: bool, *opti
 
 
 @contextlib.contextmanager
-def mountpoint(store: s3.Server, cache_mib: int = 0, frozen: bool = False) -> Iterator[FileSystem]:
-    """mountpoint-s3 with the metadata TTL that zcache would have, and with a disk cache if it is given a size."""
+def mountpoint(store: s3.Server, cache_mib: int = 0, frozen: bool = False, **variables: str) -> Iterator[FileSystem]:
+    """mountpoint-s3 with the metadata TTL that zcache would have, and with a disk cache if it is given a size.
+    `variables` are further settings of the wrapper."""
     with tempfile.TemporaryDirectory(dir=store.folder) as cache:
         command = [rival.build_mountpoint(), store.url, "10", "8192", "s3://bucket"]
         caching = {"CACHE": cache, "MAX_CACHE_SIZE": str(cache_mib)} if cache_mib else {}
         ttl = "indefinite" if frozen else "60"
-        with rival.daemon(command, store.folder, METADATA_TTL=ttl, **caching, **store.env()) as (path, pid):
+        variables |= caching | store.env()
+        with rival.daemon(command, store.folder, METADATA_TTL=ttl, **variables) as (path, pid):
             yield FileSystem(store, pathlib.Path(path), pid)
 
 

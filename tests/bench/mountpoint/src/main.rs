@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Mounts a bucket with mountpoint-s3, in the foreground.
 //!
-//! The variables METADATA_TTL, CACHE and MAX_CACHE_SIZE stand for the options of mount-s3 with these names.
+//! The variables METADATA_TTL, CACHE, MAX_CACHE_SIZE and MAX_THREADS stand for the options of mount-s3 with these
+//! names.
 use anyhow::{Context, Result};
 use mountpoint_s3_client::{
     config::{AddressingStyle, TlsConfig},
@@ -87,7 +88,8 @@ fn main() -> Result<()> {
         auto_unmount: false,
         clone_fd: false,
     };
-    let session = FuseSessionConfig::new(MountPoint::new(folder)?, options, 16)?;
+    let threads = env::var("MAX_THREADS").unwrap_or("16".to_owned()).parse()?;
+    let session = FuseSessionConfig::new(MountPoint::new(folder)?, options, threads)?;
     let ttl = env::var("METADATA_TTL").unwrap_or("minimal".to_owned());
     let files = S3FilesystemConfig {
         cache_config: CacheConfig::new(ttl.parse()?),
