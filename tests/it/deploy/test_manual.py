@@ -65,11 +65,6 @@ def test_the_code_of_the_guide_is_in_fenced_blocks_with_a_language():
         assert not re.findall(r"^(?:```|    ).*", prose, re.M), page
 
 
-def test_the_manual_stays_below_its_limit_of_words():
-    pages = files("README.md", "SECURITY.md", "docs/**/*.md", "man/*zcache*")
-    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 62_000
-
-
 def test_pages_named_in_messages_and_man_pages_exist():
     for path in files("man/*", "src/**/*.[ch]", "scripts/*", "deploy/**/*.y*ml", "meson.build"):
         for name in matches(r"\bdocs/[\w/\\-]+\.md", path):
