@@ -87,7 +87,9 @@ struct zc_key {
 /* The priority of a request in the queue of the limit wrapper, from highest to lowest. */
 enum zc_prio { ZC_PRIO_DEMAND, ZC_PRIO_AHEAD, ZC_PRIO_WARM, ZC_PRIO_N };
 
-/* The operations. Names in backquotes are members of struct zc_req. */
+/* The operations. Each takes `path` and the common arguments of struct zc_req. "Arguments" names the
+ * further members of that struct that it reads, and "Results" those of struct zc_result that it
+ * sets. */
 enum zc_op {
     /* Returns one page of a directory's direct children, in the store's order.
      *
@@ -95,18 +97,35 @@ enum zc_op {
      * relative paths, sorted bytewise as if directory names ended in '/'. A directory has an entry
      * only if no file's path implies it.
      *
-     * A missing directory is -ENOENT if the store has real directories, and an empty page on S3. */
+     * A missing directory is -ENOENT if the store has real directories, and an empty page on S3.
+     *
+     * Arguments: from, token, after, max, max_age_ns, health_check, extends_manifest
+     * Results:   entries, n, next_token, skipped, listed_ns, has_checksums, attr */
     ZC_OP_LIST,
-    /* Returns the attributes of a path. */
+    /* Returns the attributes of a path. `version` is that of a file that was last seen at the path,
+     * or NULL.
+     *
+     * Arguments: version
+     * Results:   attr, fingerprint, appended */
     ZC_OP_STAT,
-    /* Reads bytes [off, off + len) of one version of an object. */
+    /* Reads bytes [off, off + len) of an object. If the object does not have `version`, the request
+     * ends with -ESTALE, even after some bytes.
+     *
+     * Arguments: version, off, len, size, lane, about, locator
+     * Results:   none; the callback `data` receives the bytes */
     ZC_OP_GET,
     /* Returns the attributes of the file that a write would replace, and its mark if the store
-     * keeps marks (traits.marks). -ENOENT if there is no such file. Only writable stores have
-     * it. */
+     * keeps marks (traits.marks). -ENOENT if there is no such file. `version` is only compared, for
+     * result.same, and may be NULL. Only writable stores have this operation.
+     *
+     * Arguments: version
+     * Results:   attr, class, text, mark, about, clock_lead_ns, same */
     ZC_OP_LOOK,
-    /* Returns one page of all keys below a directory in result.keys, sorted bytewise. `token` is as
-       for LIST. Only stores without directories (traits.flat) have it. */
+    /* Returns one page of all keys below a directory, sorted bytewise. Only stores without
+     * directories (traits.flat) have it.
+     *
+     * Arguments: token and max, as for LIST
+     * Results:   keys, n, next_token */
     ZC_OP_KEYS,
     /* Returns one page of unfinished multipart uploads, whichever client began them. S3 only.
      *
@@ -114,49 +133,97 @@ enum zc_op {
      * of the last upload on the previous page. Otherwise it lists the parts of `upload`, and
      * `token` is the number of the last part on the previous page.
      *
-     * result.text is the store's XML. result.n is the length of the source's prefix, with which
-     * every key in that XML starts. */
+     * Arguments: from or upload, token, max
+     * Results:   text (the store's XML), n (the length of the source's prefix, with which every key
+     *            in that XML starts) */
     ZC_OP_UPLOADS,
-    /* Returns the store's collision-resistant checksum of the file with `version` and `size` in
-     * result.text, or "" if there is none or the file has changed. Equal texts mean equal bytes. It
-     * needs the permission to read the file. S3 only. */
+    /* Returns the store's collision-resistant checksum of the file with `version` and `size`, or ""
+     * if there is none or the file has changed. Equal checksums mean equal bytes. It needs the
+     * permission to read the file. S3 only.
+     *
+     * Arguments: version, size
+     * Results:   text */
     ZC_OP_CHECKSUM,
-    /* Returns a file's location in result.text: a URL, often signed, from which another node can
-     * download it. `token` is a location that has stopped working, or NULL. See traits.locates. */
+    /* Returns a file's location: a URL, often signed, from which another node can download it. See
+     * traits.locates.
+     *
+     * Arguments: token (a location that has stopped working, or NULL)
+     * Results:   text */
     ZC_OP_LOCATE,
 
-    /* The remaining operations write. A file is created or replaced atomically, or not at all. */
+    /* The remaining operations write. A file is created or replaced atomically, or not at all. They
+     * also take `named_ns`, `progress` and `caller`. */
 
-    /* Writes bytes [off, off + len) of `fd` as the whole file. */
+    /* Writes bytes [off, off + len) of `fd` as the whole file. `version` is the precondition:
+     *   a version   the file must have that version, else -ESTALE
+     *   ""          no file may exist, else -EEXIST
+     *   NULL        any file is replaced
+     *
+     * Arguments: version, overwrite_until_ns, strict, fd, off, len, crc32c, mark, headers, keep, set,
+     *            same_bytes, shown_mtime_ns, about, latest, publishing
+     * Results:   attr */
     ZC_OP_PUT,
-    /* Appends those bytes to a file that has `version` and the size `off`. Readers may see a part
-       of them meanwhile. -ESTALE: the store cannot append to this file, or the outcome is unknown;
-       the caller recovers with a PUT of the whole file. */
+    /* Appends bytes [off, off + len) of `fd` to a file that has `version` and the size `off`. Readers
+     * may see a part of them meanwhile. -ESTALE: the store cannot append to this file, or the outcome
+     * is unknown; the caller recovers with a PUT of the whole file.
+     *
+     * Arguments: version, fd, off, len, shown_mtime_ns, latest
+     * Results:   attr */
     ZC_OP_APPEND,
-    /* Starts a multipart upload. result.text identifies the upload. */
+    /* Starts a multipart upload.
+     *
+     * Arguments: mark, headers, keep, source, set, same_bytes
+     * Results:   text (the ID of the upload), part_unit */
     ZC_OP_BEGIN,
-    /* Uploads part number `part` (from 0) from `fd`, or has the store copy it from `source`. `off`
-       is also the part's offset in the new file. FINISH needs result.text. Sending a part again
-       replaces it. */
+    /* Uploads part number `part` (from 0) from `fd`, or has the store copy it from the file `source`,
+     * which must have `version`. `off` is also the part's offset in the new file. Sending a part
+     * again replaces it.
+     *
+     * Arguments: upload, part, off, len; and either fd, or source, version and size
+     * Results:   text (which FINISH needs) */
     ZC_OP_PART,
-    /* Completes a multipart upload. -ENOENT: the upload no longer exists, and the caller must start
-       over with BEGIN. */
+    /* Completes a multipart upload. `version` is the precondition, as for PUT. -ENOENT: the upload no
+     * longer exists, and the caller must start over with BEGIN.
+     *
+     * Arguments: upload, parts, size, version, overwrite_until_ns, mark, set, shown_mtime_ns,
+     *            publishing
+     * Results:   attr, text */
     ZC_OP_FINISH,
-    /* Aborts a multipart upload. Succeeds if the upload does not exist. */
+    /* Aborts a multipart upload. Succeeds if the upload does not exist.
+     *
+     * Arguments: upload */
     ZC_OP_ABORT,
-    /* Deletes a file or an empty directory, as `kind` says. Succeeds if it does not exist. */
+    /* Deletes a file or an empty directory. Succeeds if it does not exist. A file must have
+     * `version`, unless that is NULL.
+     *
+     * Arguments: kind, version, overwrite_until_ns, mark, keep */
     ZC_OP_REMOVE,
     /* Creates a directory whose parent exists. An existing directory is a success, or -EEXIST if
-       `version` is "". */
+     * `version` is "".
+     *
+     * Arguments: version, set */
     ZC_OP_MKDIR,
-    /* Renames a file or a whole directory, as `kind` says, to `to`. It replaces a file or an empty
-       directory there. -EXDEV: the store cannot rename it, and the caller has to copy it. */
+    /* Renames a file or a whole directory to `to`. It replaces a file or an empty directory there.
+     * -EXDEV: the store cannot rename it, and the caller has to copy it. `version` is only compared,
+     * for result.same, and may be NULL.
+     *
+     * Arguments: kind, to, moved
+     *            for a file: version, no_replace
+     *            for a directory: resumes, shown_mtime_ns, copied, subdirs
+     * Results:   for a file: attr, same */
     ZC_OP_RENAME,
     /* Copies the file `source` to `path`. -ESTALE: the source does not have `version`. -EPERM: the
-       store cannot copy, and the file is too large to pass through this machine. */
+     * store cannot copy, and the file is too large to pass through this machine.
+     *
+     * Arguments: source, version, size, headers, no_replace
+     * Results:   attr, text */
     ZC_OP_COPY,
-    /* Sets the mode, owner and modification time of a file or directory. A flat store copies a file
-       that has `version` onto itself (else -ESTALE), or fails with -ENOTSUP. */
+    /* Sets the mode, owner and modification time of a file or directory. `version` is compared for
+     * result.same, and may be NULL. A flat store copies a file that has `version` onto itself (else
+     * -ESTALE), or fails with -ENOTSUP.
+     *
+     * Arguments: set, version
+     * Results:   for a file: attr, same */
     ZC_OP_SET,
     ZC_OP_N
 };
@@ -313,6 +380,7 @@ struct zc_result {
 
 struct zc_req {
     /* ---- arguments: set by the caller, unchanged until done(); zc_req_copy copies them ---- */
+    /* `prio`, `deadline_ns`, `stall_ns` and `peering` are common to all operations. */
     enum zc_op op;
     enum zc_prio prio;
     int64_t deadline_ns; /* by zc_now_ns(); 0: no deadline */
@@ -326,16 +394,7 @@ struct zc_req {
     union {
         struct {
             const char *path;
-            /* The version that the request expects:
-             *   GET          any other version ends it with -ESTALE, even after some bytes
-             *   PUT, FINISH  the version to replace, else -ESTALE; "": no file may exist, else
-             *                -EEXIST; NULL: replace anything
-             *   REMOVE       the version to delete, if the file exists; NULL: any version
-             *   APPEND       the version to append to
-             *   PART, COPY   the version of `source`
-             *   RENAME, SET, LOOK   compared for zc_result.same; or NULL
-             *   STAT         the version of a file last seen at the path; or NULL */
-            const char *version;
+            const char *version; /* enum zc_op gives its meaning for each operation */
             union {
                 /* LIST: the directory below `path` at which a listing of the tree starts. NULL
                    lists only the direct children. */
@@ -384,7 +443,7 @@ struct zc_req {
        unknown. */
     char crc32c[ZC_CRC32C_BYTES];
     /* PUT, BEGIN: only `set` differs from the replaced version. S3 declines with -ENOTSUP if a
-   rewrite would store a second copy or lose a checksum. */
+       rewrite would store a second copy or lose a checksum. */
     bool same_bytes;
     /* PUT: only the store may evaluate `version`, so the request fails rather than fall back to a
        separate check or to an unconditional write. */
@@ -514,8 +573,8 @@ struct zc_traits {
     bool trees;       /* LIST accepts `from`, although a request may still fail with -ENOTSUP */
     bool empty;       /* the probe found no entries, which may mean a mistyped source */
     bool directories; /* directories exist by themselves, and not only as prefixes of paths */
-    bool
-        atomic_renames; /* a rename removes the old name at once, before other nodes are notified */
+    /* A rename removes the old name at once, before other nodes are notified. */
+    bool atomic_renames;
     bool lists_locally; /* LIST needs no request, so sharing listings would save nothing */
     bool locates;       /* the store has LOCATE, and its GETs use zc_req.locator */
     /* Classifies a version, which is opaque outside its backend. NULL: always ZC_PROOF_NONE. */
@@ -523,8 +582,8 @@ struct zc_traits {
     /* Properties that concern writing. */
     bool writes; /* the store has the write operations */
     bool owned;  /* files have owners, modes and times that can be set */
-    uint64_t
-        put_size_max; /* largest file that is best sent by a single PUT; UINT64_MAX: any file */
+    /* Largest file that is best sent by a single PUT; UINT64_MAX: any file. */
+    uint64_t put_size_max;
     /* The unit of part sizes. All parts of an upload but the last have the same multiple of it. */
     uint64_t write_part;
     uint64_t write_part_max; /* if not 0, later parts may grow up to this size */

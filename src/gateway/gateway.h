@@ -64,10 +64,9 @@ int zc_gateway_new(const struct zc_gateway_config *cfg, struct zc_gateway **out,
                    struct zc_error *err);
 /* A source of the mount, which the S3 API presents as a bucket. */
 struct zc_gateway_source {
-    const char
-        /* Path in the mount, without leading or trailing slashes. The bucket of "a/b" is named
-         * "a.b", and that of "" is named "data". */
-        *at;
+    /* Path in the mount, without leading or trailing slashes. The bucket of "a/b" is named "a.b",
+     * and that of "" is named "data". */
+    const char *at;
     bool real_directories; /* The store has real directories. */
 };
 /* Replaces the list of buckets. Returns 0 or -ENOMEM. */

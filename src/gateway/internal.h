@@ -220,8 +220,8 @@ struct gateway_req {
     struct gateway_body *body; /* The body of a PUT or POST, or NULL. */
     struct gateway_checksums checksums;
     struct gateway_slow *slow; /* The background work of a slow response, or NULL. */
-    struct zc_list
-        reservation; /* Link in zc_gateway.reservations while the request has reserved its key. */
+    /* Link in zc_gateway.reservations while the request has reserved its key. */
+    struct zc_list reservation;
     bool reserved;
     /* The members below keep resources alive until the response has been sent. */
     pthread_mutex_t nodes_lock; /* Protects `nodes`, because DeleteObjects uses several threads. */
@@ -274,8 +274,8 @@ struct zc_gateway {
     struct stat keys_stat;
     struct gateway_bucket *buckets;
     size_t n_buckets;
-    struct gateway_metadata
-        metadata[GATEWAY_METADATA_SLOTS]; /* Direct-mapped cache of object metadata. */
+    /* Direct-mapped cache of object metadata. */
+    struct gateway_metadata metadata[GATEWAY_METADATA_SLOTS];
     /* List of struct webhdfs_write: the WebHDFS writes in progress. */
     struct zc_list writes;
     /* List of struct gateway_req: the requests that have reserved a key. */
@@ -571,8 +571,8 @@ void gateway_part_etag_take_checksum(char *etag, struct s3_checksum *out);
 
 /* The state of checksum verification while a list of parts is parsed. */
 struct gateway_part_checksums {
-    const struct gateway_checksums
-        *request;              /* set by the caller; all other members start as zero */
+    /* Set by the caller; all other members start as zero. */
+    const struct gateway_checksums *request;
     struct s3_checksum listed; /* the value that the client lists for the current part */
     struct s3_sum composite;   /* checksum of the checksums of the parts so far */
     struct s3_checksum whole;  /* checksum of their bytes, if it can be derived */

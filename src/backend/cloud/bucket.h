@@ -27,8 +27,8 @@ struct cloud_page {
     /* If set, the page lists all keys with the prefix, and passes them here instead of to `listing`.
      * Returns 0 or a negative errno. */
     int (*on_object)(struct cloud_page *, const char *key, const struct cloud_object *);
-    bool
-        lists_folders; /* with on_object and cloud_bucket.has_folders: folders instead of objects */
+    /* With on_object and cloud_bucket.has_folders: folders instead of objects. */
+    bool lists_folders;
 };
 
 /* The metadata of one object, from a response. */

@@ -17,8 +17,8 @@ struct zc_cloud_config {
     const char *ca_bundle;
     const char *redirect_endpoints; /* see http/redirect.h */
     bool anonymous, no_verify_ssl;
-    bool
-        writable; /* tokens must allow writes, and the probe refuses a bucket that cannot take them */
+    /* Tokens must allow writes, and the probe refuses a bucket that cannot take them. */
+    bool writable;
     int64_t probe_ns; /* time limit of each request of the probe */
 };
 

@@ -39,14 +39,14 @@ struct s3_xml_list {
     struct s3_xml_span *prefixes;
     size_t n_prefixes, prefixes_cap;
     bool truncated;
-    struct s3_xml_span
-        token; /* NextContinuationToken, or the marker of the next page; empty if absent */
+    /* NextContinuationToken, or the marker of the next page; empty if absent. */
+    struct s3_xml_span token;
     bool by_marker;
     bool has_checksums; /* some object has a checksum for which s3_sum_is_strong holds */
     bool versions;      /* the page comes from ListObjectVersions */
-    struct s3_xml_span
-        version_marker; /* the version ID within the token's key after which the next page starts */
-    bool url_encoded;   /* the keys arrived URL-encoded, so they are exactly as in the store */
+    /* The version ID within the token's key after which the next page starts. */
+    struct s3_xml_span version_marker;
+    bool url_encoded; /* the keys arrived URL-encoded, so they are exactly as in the store */
     struct s3_xml_parser *parser;
 };
 

@@ -57,8 +57,8 @@ struct zc_cluster_node {
     /* A small, dense index for tables. An ID keeps its index while the node is in the view, and
      * afterwards until the indices run out. */
     uint32_t index;
-    uint8_t
-        weight; /* current weight (cluster/ring/ring.h); 0 if the node is draining or only reads */
+    /* Current weight (cluster/ring/ring.h); 0 if the node is draining or only reads. */
+    uint8_t weight;
     uint8_t nominal; /* the weight when the node is neither joining nor leaving */
     bool is_self;
     bool suspect;               /* gossip suspects that the node is dead */
@@ -92,8 +92,8 @@ int zc_cluster_new(const struct zc_cluster_config *cfg, struct zc_cluster **out,
                    struct zc_error *err);
 
 struct zc_cluster_gossip {
-    struct zc_member_config
-        *member;         /* listening address, seeds and keys; see cluster/gossip/member.h */
+    /* Listening address, seeds and keys; see cluster/gossip/member.h. */
+    struct zc_member_config *member;
     uint16_t peer_port;  /* port of this node's peer server */
     const uint8_t *spki; /* ZC_NODE_SPKI bytes, or NULL */
     bool at_once;        /* applications are waiting for this node, so do not delay */

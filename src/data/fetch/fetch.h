@@ -42,8 +42,8 @@ struct zc_fetch_config {
     unsigned disk_threads; /* write what the network loops receive; 0: 1 */
     bool bypass_slow_disk; /* readers are served from memory while the cache disk is saturated */
     uint64_t seed;         /* seed of the content hashes; must equal the cache's */
-    bool
-        object_metadata; /* store the object metadata of downloaded files; see zc_object_metadata_read */
+    /* Store the object metadata of downloaded files; see zc_object_metadata_read. */
+    bool object_metadata;
 };
 
 int zc_fetch_new(const struct zc_fetch_config *cfg, struct zc_cache *cache, struct zc_fetch **out);

@@ -111,8 +111,8 @@ struct fetch_object {
     struct zc_objid id;
     unsigned refs;  /* opens plus in-flight requests; under fetch->lock */
     unsigned opens; /* under fetch->lock */
-    unsigned
-        background_opens; /* the opens by peers and the prefetcher, which do not keep a source open */
+    /* The opens by peers and the prefetcher, which do not keep a source open. */
+    unsigned background_opens;
     struct zc_object opener;         /* that of the first source, and the head of the list of all */
     const char *identity;            /* of all these sources */
     struct fetch_name *_Atomic name; /* points to `first` until the object is renamed */
@@ -163,10 +163,9 @@ struct fetch_object {
     struct zc_blocks *left;
     uint32_t nleft;
     bool listed; /* it was inserted in the table, so it owns the cached state of its id */
-    bool
-        /* The last reference is gone, and its state is being handed back to the cache. Under
-         * fetch->lock. */
-        closing;
+    /* The last reference is gone, and its state is being handed back to the cache. Under
+     * fetch->lock. */
+    bool closing;
     struct zc_list renamed_link; /* in fetch->renamed while the cache knows it by its old id */
     struct zc_list waiters;
     struct zc_list flights;

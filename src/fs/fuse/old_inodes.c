@@ -24,8 +24,8 @@
 
 struct old_inode {
     struct zc_list link; /* in fuse_old_inodes.by_number */
-    struct zc_list
-        shared_link; /* in by_node if it is bound, else in by_path; empty if not shared */
+    /* In by_node if it is bound, else in by_path; empty if not shared. */
+    struct zc_list shared_link;
     uint64_t number, generation;
     uint64_t version;   /* as in struct fuse_open */
     uint64_t ino, size; /* the attributes that the kernel had when `path` was set */

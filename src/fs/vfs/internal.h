@@ -137,8 +137,8 @@ struct zc_vfs_source {
     _Atomic bool no_trees; /* the store does not support recursive listings, or refused one */
     _Atomic bool outdated; /* the source is frozen, and a replaced file has been logged */
     _Atomic bool in_order; /* the store's pages arrive in readdir order */
-    _Atomic uint32_t
-        prefetch_paused_until_s; /* vfs time until which prefetching is suspended; 0: it is not */
+    /* Vfs time until which prefetching is suspended; 0: it is not. */
+    _Atomic uint32_t prefetch_paused_until_s;
 };
 
 struct vfs_dir {
@@ -153,16 +153,13 @@ struct vfs_dir {
     char *_Atomic path;
     char **old_paths; /* paths from before renames, which other threads may still be reading */
     uint32_t old_path_count;
-    uint64_t
-        /* Hash of the directory's original path, from which the st_ino of its entries is
-         * derived. */
-        path_hash;
+    /* Hash of the directory's original path, from which the st_ino of its entries is derived. */
+    uint64_t path_hash;
     _Atomic uint32_t pins;     /* users that keep it in memory; incremented under vfs->lock */
     _Atomic uint64_t krefs;    /* kernel references to its entries */
     _Atomic uint32_t children; /* subdirectories that are in memory */
-    _Atomic uint32_t
-        /* Inodes that were renamed into this directory and keep a number from another one. */
-        renamed_in;
+    /* Inodes that were renamed into this directory and keep a number from another one. */
+    _Atomic uint32_t renamed_in;
     struct zc_list renamed_out; /* struct vfs_moved: inodes numbered here that were renamed */
     _Atomic uint32_t used;      /* vfs->round of the last use */
     uint32_t asked;        /* vfs->round in which the kernel was last asked to prune its inodes */
@@ -311,8 +308,8 @@ struct zc_vfs {
 
     _Atomic uint64_t entries, dirs_live;
     struct zc_vfs_stats stats; /* counters */
-    _Atomic int64_t
-        changed_ns; /* When the store last reported a change; initially the time of the mount. */
+    /* When the store last reported a change; initially the time of the mount. */
+    _Atomic int64_t changed_ns;
     pthread_mutex_t ops_lock;
     struct zc_list edits;           /* struct edit: those in progress; under ops_lock */
     _Atomic unsigned early_unlinks; /* answered, but not complete; changed under ops_lock */
@@ -331,8 +328,8 @@ struct zc_vfs {
     struct zc_worker trimmer;
     struct zc_job trim;
     uint64_t keep; /* number of entries above which unused directories are dropped */
-    _Atomic bool
-        needs_compaction;   /* a directory needs compaction or has vanished; see trim_compact */
+    /* A directory needs compaction or has vanished; see trim_compact. */
+    _Atomic bool needs_compaction;
     _Atomic uint32_t round; /* counts trimmer passes, about one per second */
     _Atomic(zc_vfs_prune_fn *) let_go;
     _Atomic(void *) let_go_user;

@@ -102,8 +102,8 @@ struct zc_vfs_source_config {
     /* Owned by the caller, who frees it after zc_vfs_source_remove or zc_vfs_shutdown. */
     struct zc_backend *be;
     const char *identity; /* names the source's data in the cache; see zc_fetch_src_new */
-    const char
-        *legacy_identity;    /* the identity under which an earlier release cached it, or NULL */
+    /* The identity under which an earlier release cached it, or NULL. */
+    const char *legacy_identity;
     const char *credentials; /* see zc_stage_source; owned by the caller, like `be` */
     size_t tenant_len;       /* see zc_stage_source */
     /* Path-like name of the source's root among all stores; sources whose locations overlap are
@@ -510,10 +510,9 @@ struct zc_follow_stats {
     unsigned job;
     uint64_t listed, fetched, read, failed; /* numbers of files; `read`: opened by the reader */
     uint64_t waiting;                       /* paths that the job has not looked up yet */
-    bool
-        /* The job has ended: the reader has reached the end of the list, or has not opened any of
-         * its files for a minute. */
-        finished;
+    /* The job has ended: the reader has reached the end of the list, or has not opened any of its
+     * files for a minute. */
+    bool finished;
     char error[300]; /* message of the first failure */
 };
 /* Appends paths to a follow job. Blocks until the job can take more paths, or after the last paths

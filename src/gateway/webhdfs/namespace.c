@@ -232,10 +232,9 @@ int webhdfs_delete(struct gateway_req *r)
 
 struct change_rename {
     char *to; /* The destination, relative to the mount. Owned by this struct. */
-    bool
-        /* The request has `renameoptions` (Hadoop's newer rename), so failures are exceptions. The
-         * original rename responds with "false" instead. */
-        options;
+    /* The request has `renameoptions` (Hadoop's newer rename), so failures are exceptions. The
+     * original rename responds with "false" instead. */
+    bool options;
     bool replaces;
 };
 

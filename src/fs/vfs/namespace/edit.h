@@ -40,8 +40,8 @@ struct edit {
     /* The target: either a name in the directory `parent`, or the inode `node`. */
     uint64_t parent, node;
     uint64_t to_parent; /* directory of the second name, or 0 */
-    struct zc_vfs_source
-        *src; /* If neither `parent` nor `node` is set, the target is req.path in this source. */
+    /* If neither `parent` nor `node` is set, the target is req.path in this source. */
+    struct zc_vfs_source *src;
     /* Runs once the names are locked. Returns 0 if the operation continues asynchronously or has
      * ended, or an error that ends it. */
     int (*begin)(struct edit *);
