@@ -7,7 +7,9 @@
  * Otherwise it is /tmp/zcache-<uid>. The digits are the XXH3-128 hash of the mount point's absolute
  * path, or of /proc/<pid>/fd/<n> for a daemon whose mount point was given as /dev/fd/<n>. `zcache
  * status --json` without a mount point lists all mounts. An error response has a status of 400 or
- * above and the body {"error": "message"}. Paths are relative to the mount point.
+ * above and the body {"error": "message", "cause": "name"}. The message is for people. The cause is
+ * "unknown-option", "invalid-option", "no-program" (an upgrade finds no executable) or "other"; treat
+ * any other name as "other". Paths are relative to the mount point.
  *
  * The socket of a server (`zcache serve`) is <run dir>/zcache/@<name>.sock.
  *

@@ -3,6 +3,7 @@
  * so a missing field is not a problem. */
 #include "cli/cluster_check.h"
 #include "base/json.h"
+#include "control/client/legacy_text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -174,10 +175,11 @@ json_t *zc_cluster_check(const json_t *v)
             add(out, loopback ? m : self,
                 "advertises a loopback address: start it with --advertise");
         const char *error = zc_json_text(m, "error");
-        const char *reason = strstr(error, ": "); /* skip the node's name */
+        const char *reason = zc_json_text(m, "reason");
         const char *trouble = zc_json_text(m, "trouble");
         if (*error)
-            add(out, m, "does not answer: %.300s", reason ? reason + 2 : error);
+            add(out, m, "does not answer: %.300s",
+                *reason ? reason : zc_legacy_member_reason(error));
         else if (*trouble && !json_object_get(m, "status"))
             add(out, m, "has a problem: %.300s", trouble);
         check_view(out, v, m);

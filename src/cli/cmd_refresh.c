@@ -16,7 +16,7 @@ const struct zc_opt_table zc_refresh_table = {refresh_rows, ZC_ARRAY_SIZE(refres
 /* Returns the exit status for one mount. A command line fits in one request. */
 static int refresh_mount(const struct zc_cli *c, struct zc_path_group *g)
 {
-    struct zc_error err = {-ENOMEM, "out of memory"};
+    struct zc_error err = {.code = -ENOMEM, .text = "out of memory"};
     zc_autofree char *body = zc_paths_request(g, json_pack("{s:b}", "cluster", c->cluster));
     json_auto_t *reply =
         body ? zc_client_json(g->socket, ZCACHE_CONTROL_REFRESH, body, &err) : NULL;

@@ -85,7 +85,7 @@ static int add_run(struct zc_cli *c, struct zc_plan *p)
  */
 static void add_not_here(int argc, char **argv, struct zc_error *err)
 {
-    for (int i = 1; i < argc && strncmp(err->text, "unknown", 7) == 0; i++) {
+    for (int i = 1; i < argc && err->cause == ZC_CAUSE_UNKNOWN_OPTION; i++) {
         const struct zc_opt *o = NULL;
         if (strncmp(argv[i], "--", 2) != 0)
             continue;

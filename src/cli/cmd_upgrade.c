@@ -99,7 +99,7 @@ static int upgrade_request(const struct zc_mounted *m, const struct zc_cli *c, s
     char own[PATH_MAX];
     json_auto_t *v = upgrade_post(m, c, c->program, err);
     /* Daemons before 0.2 lose the path of their executable when pip replaces it. */
-    if (!v && strstr(err->text, ZC_UPGRADE_NO_PROGRAM) && zc_proc_program(own) == 0)
+    if (!v && err->cause == ZC_CAUSE_NO_PROGRAM && zc_proc_program(own) == 0)
         v = upgrade_post(m, c, own, err);
     if (!v && err->code == -ENOSYS)
         return zc_error_set(err, -EOPNOTSUPP,

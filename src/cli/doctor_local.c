@@ -108,11 +108,11 @@ static void local_helper(struct zc_doctor *d)
         zc_doc_step(d, "fusermount3", ZC_DOC_OK, -1, NULL, "%.300s", found);
 }
 
-static const char *local_trial_remedy(const struct zc_error *err)
+static const char *local_trial_remedy(bool allow_other)
 {
     if (geteuid() == 0)
         return "let the sandbox allow mount(2); with Docker: --security-opt apparmor=unconfined";
-    if (strstr(err->text, "user_allow_other"))
+    if (allow_other && !zc_may_allow_other())
         return "add the line user_allow_other to /etc/fuse.conf, or omit --allow-other";
     if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1)
         return "no_new_privs is set, so fusermount3 has no privileges: " LOCAL_UNSHARE;
@@ -124,7 +124,8 @@ static void local_trial(struct zc_doctor *d)
     struct zc_error err = {0};
     int r = zc_trial_mount(d->o->allow_other, &err);
     if (r < 0)
-        zc_doc_step(d, "trial mount", ZC_DOC_FAILED, -1, local_trial_remedy(&err), "%s", err.text);
+        zc_doc_step(d, "trial mount", ZC_DOC_FAILED, -1, local_trial_remedy(d->o->allow_other),
+                    "%s", err.text);
     else if (r > 0)
         zc_doc_step(d, "trial mount", ZC_DOC_NOTE, -1, NULL,
                     "not tried: neither /tmp, /dev/shm nor TMPDIR is writable");

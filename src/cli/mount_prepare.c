@@ -13,6 +13,7 @@
 #include "base/proc.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "cli/trial_mount.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -68,11 +69,7 @@ static int mount_access_log(struct mount_job *j, struct zc_error *err)
 /* FUSE's helper would refuse it, with words that get lost. */
 static int mount_allow_other(struct zc_error *err)
 {
-    bool allowed = geteuid() == 0;
-    zc_autofree char *text = allowed ? NULL : zc_proc_text("/etc/fuse.conf");
-    for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
-        allowed |= strcmp(strsep(&line, " \t#"), "user_allow_other") == 0;
-    return allowed
+    return zc_may_allow_other()
                ? 0
                : zc_error_set(
                      err, -EPERM,

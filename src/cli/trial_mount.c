@@ -7,6 +7,7 @@
 #include "cli/trial_mount.h"
 
 #include "base/text.h"
+#include "base/proc.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -104,4 +105,13 @@ int zc_trial_mount(bool allow_other, struct zc_error *err)
         zc_error_set(err, r, "mount(2) fails: %s", strerror(-r));
     rmdir(dir);
     return r;
+}
+
+bool zc_may_allow_other(void)
+{
+    bool allowed = geteuid() == 0;
+    zc_autofree char *text = allowed ? NULL : zc_proc_text("/etc/fuse.conf");
+    for (char *rest = text, *line; (line = strsep(&rest, "\n"));)
+        allowed |= strcmp(strsep(&line, " \t#"), "user_allow_other") == 0;
+    return allowed;
 }

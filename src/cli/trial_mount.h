@@ -10,5 +10,7 @@
  * if that worked, 1 if there is no place for the directory, or a negative errno with the message of
  * the kernel or of fusermount3. */
 int zc_trial_mount(bool allow_other, struct zc_error *err);
+/* Returns true if this process is root, or /etc/fuse.conf lets users mount with allow_other. */
+bool zc_may_allow_other(void);
 
 #endif

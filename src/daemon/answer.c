@@ -461,7 +461,7 @@ json_t *zc_daemon_cluster_all(struct zc_daemon *d, const struct zc_ctl_body *req
     zc_cluster_sums_add(&sums, zc_json_text(out, "id"), own, NULL);
     for (size_t i = 0; i < n; i++) {
         zc_digest_hex(id, zc_digest_load(to[i].node.id));
-        zc_cluster_sums_add(&sums, id, to[i].reply, to[i].err.text);
+        zc_cluster_sums_add(&sums, id, to[i].reply, &to[i].err);
     }
     json_object_set_new(out, "pins", zc_pins_total(d->pins, to, n));
     zc_calls_free(to, n);

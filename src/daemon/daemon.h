@@ -31,9 +31,6 @@ struct zc_daemon_config {
 /* The environment variable that passes the number of the handover socket to the new daemon. */
 #define ZC_HANDOVER_VARIABLE "ZCACHE_FORMER"
 
-/* The end of the error message, in all releases, of a daemon that finds no executable to upgrade to. */
-#define ZC_UPGRADE_NO_PROGRAM "name the new program with --program"
-
 /* The socket on which `zcache keep` listens, if its user may create it. */
 #define ZC_KEEPER_SOCKET "/run/zcache-keeper/socket"
 /* Returns the keeper's socket for other users, which is below the directory of this control socket.

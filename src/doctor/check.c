@@ -48,9 +48,6 @@ static void check_report_failure(struct thorough *t, const struct check *check, 
 {
     zc_autofree char *cause = check_read_log(t);
     zc_autobuf struct zc_buf text = {0};
-    char *staging_note = cause ? strstr(cause, "; its bytes stay in") : NULL;
-    if (staging_note) /* that file is about to be deleted */
-        *staging_note = '\0';
     zc_buf_adds(&text, t->text.text);
     if (cause && !strstr(cause, t->text.text))
         zc_buf_addf(&text, " (%s)", cause);

@@ -94,7 +94,7 @@ static void answer(const uint8_t *data, size_t size)
     struct zc_cluster_sums s = {.members = members, .total = json_object(), .rows = rows};
     /* As two nodes of which both say so: sums of large figures. */
     for (int i = 0; i < 2; i++)
-        zc_cluster_sums_add(&s, ID, reply, err.text);
+        zc_cluster_sums_add(&s, ID, reply, &err);
     zc_cluster_rows_split(rows, sources, paths);
     json_t *out = json_pack("{s:i s:s s:o s:o s:o s:o}", "nodes", 2, "ring", "0", "members",
                             members, "sources", sources, "paths", paths, "total", s.total);

@@ -65,8 +65,8 @@ static int opt_theirs(struct zc_opt_table t, const char *dashes, const char *s, 
 }
 
 /* value: as it was given, NULL: none. */
-static int opt_unknown(struct zc_opt_table t, const char *dashes, const char *s, size_t n,
-                       const char *value, struct zc_error *err)
+static int opt_describe_unknown(struct zc_opt_table t, const char *dashes, const char *s, size_t n,
+                                const char *value, struct zc_error *err)
 {
     /* A long name behind one dash has the dash missing. */
     const char *ours = strcmp(dashes, "-") == 0 ? "--" : dashes;
@@ -81,6 +81,14 @@ static int opt_unknown(struct zc_opt_table t, const char *dashes, const char *s,
                             (int)ZC_MIN(n, (size_t)100), s, ours, near.best);
     return zc_error_set(err, -EINVAL, "unknown option '%s%.*s'", dashes,
                         (int)ZC_MIN(n, (size_t)100), s);
+}
+
+static int opt_unknown(struct zc_opt_table t, const char *dashes, const char *s, size_t n,
+                       const char *value, struct zc_error *err)
+{
+    int r = opt_describe_unknown(t, dashes, s, n, value, err);
+    zc_error_set_cause(err, ZC_CAUSE_UNKNOWN_OPTION);
+    return r;
 }
 
 static int opt_set(struct zc_opt_table t, const struct zc_opt *o, const char *s, void *values,
@@ -222,7 +230,7 @@ int zc_opt_set(struct zc_opt_table t, const char *name, const char *value, void 
     if (!value && o->type != ZC_OPT_FLAG)
         return zc_error_set(err, -EINVAL, "%s needs a value: %s", o->name, o->arg);
     int r = opt_set(t, o, copy, values, args, err);
-    if (r < 0 && err && strncmp(err->text, "--", 2) == 0)
+    if (r < 0 && err && err->cause == ZC_CAUSE_INVALID_OPTION)
         memmove(err->text, err->text + 2, strlen(err->text + 2) + 1);
     return r;
 }

@@ -20,9 +20,8 @@ static int value_bad(const struct zc_opt *o, const char *s, int r, const char *w
                      struct zc_error *err)
 {
     if (r == -ERANGE)
-        return zc_error_set(err, -EINVAL, "--%s '%.100s' is out of range: give %s", o->name, s,
-                            want);
-    return zc_error_set(err, -EINVAL, "--%s '%.100s' is not %s", o->name, s, want);
+        return zc_error_option(err, o->name, "'%.100s' is out of range: give %s", s, want);
+    return zc_error_option(err, o->name, "'%.100s' is not %s", s, want);
 }
 
 /* ------------------------------------------------------------------ keywords */
@@ -166,15 +165,13 @@ static int value_range(const struct zc_opt *o, const char *s, uint64_t v, struct
     }
     /* Other programs interpret a bare number as MiB or GiB, so explain the unit. */
     if (v && v < o->min && o->type == ZC_OPT_SIZE && s[strspn(s, "0123456789")] == 0)
-        return zc_error_set(err, -EINVAL,
-                            "--%s '%.100s' is too small: a number without a unit counts bytes, and "
-                            "the minimum is %s; write the unit, such as %.100sMiB or %.100sGiB",
-                            o->name, s, lo, s, s);
+        return zc_error_option(err, o->name,
+                               "'%.100s' is too small: a number without a unit counts bytes, and "
+                               "the minimum is %s; write the unit, such as %.100sMiB or %.100sGiB",
+                               s, lo, s, s);
     if (v < o->min)
-        return zc_error_set(err, -EINVAL, "--%s '%.100s' is too small: the minimum is %s", o->name,
-                            s, lo);
-    return zc_error_set(err, -EINVAL, "--%s '%.100s' is too large: the maximum is %s", o->name, s,
-                        hi);
+        return zc_error_option(err, o->name, "'%.100s' is too small: the minimum is %s", s, lo);
+    return zc_error_option(err, o->name, "'%.100s' is too large: the maximum is %s", s, hi);
 }
 
 /* Parses a size, a duration or an integer, and checks its range. */
@@ -200,10 +197,10 @@ static int value_number(const struct zc_opt *o, const char *s, uint64_t *out, st
         expected = "a whole number";
     }
     if (r < 0 && o->type == ZC_OPT_SIZE && strchr(s, '%'))
-        return zc_error_set(err, -EINVAL,
-                            "--%s '%.100s' is a share, and a size such as 100GiB is expected; "
-                            "--free-space-ratio says what share of the disk stays free",
-                            o->name, s);
+        return zc_error_option(err, o->name,
+                               "'%.100s' is a share, and a size such as 100GiB is expected; "
+                               "--free-space-ratio says what share of the disk stays free",
+                               s);
     if (r < 0)
         return value_bad(o, s, r, expected, err);
     r = value_range(o, s, v, err);
@@ -244,10 +241,10 @@ static int value_path(const struct zc_opt *o, const char *s, const char **out,
     size_t n = strcspn(s + 1, "/");
     zc_autofree char *home = value_home(s + 1, n);
     if (!home)
-        return zc_error_set(err, -EINVAL,
-                            "--%s '%.200s': there is no home directory to substitute for '%.*s'; "
-                            "write an absolute path",
-                            o->name, s, (int)ZC_MIN(n + 1, (size_t)64), s);
+        return zc_error_option(err, o->name,
+                               "'%.200s': there is no home directory to substitute for '%.*s'; "
+                               "write an absolute path",
+                               s, (int)ZC_MIN(n + 1, (size_t)64), s);
     if (asprintf(&path, "%s%s", strcmp(home, "/") == 0 && s[1 + n] ? "" : home, s + 1 + n) < 0 ||
         !zc_opt_own(args, path))
         return zc_error_set(err, -ENOMEM, "no memory");
@@ -279,13 +276,13 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
     case ZC_OPT_FLAG:
         r = s ? value_bool(s) : 1;
         if (r < 0)
-            return zc_error_set(err, -EINVAL, "--%s '%.100s' is neither yes nor no", o->name, s);
+            return zc_error_option(err, o->name, "'%.100s' is neither yes nor no", s);
         *(bool *)at = r;
         return 0;
     case ZC_OPT_STRING:
     case ZC_OPT_PATH:
         if (!*s)
-            return zc_error_set(err, -EINVAL, "--%s needs a value that is not empty", o->name);
+            return zc_error_option(err, o->name, "needs a value that is not empty");
         if (o->type == ZC_OPT_PATH)
             return value_path(o, s, at, args, err);
         *(const char **)at = s;
@@ -318,8 +315,7 @@ int zc_opt_store(const struct zc_opt *o, const char *s, void *values, struct zc_
         return r < 0 ? value_bad(o, s, r, "permission bits in octal, such as 0644", err) : 0;
     case ZC_OPT_CHOICE:
         r = value_choice(o, s, at);
-        return r < 0 ? zc_error_set(err, -EINVAL, "--%s '%.100s' is not one of %s", o->name, s,
-                                    o->choices)
+        return r < 0 ? zc_error_option(err, o->name, "'%.100s' is not one of %s", s, o->choices)
                      : 0;
     }
     return -EINVAL;

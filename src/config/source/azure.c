@@ -72,13 +72,13 @@ static int azure_check(const struct zc_source *src, const struct zc_mount_opts *
     const char *account = o->azure_account;
     size_t n = account ? strlen(account) : 0;
     if (account && !zc_azure_is_account(account, n))
-        return zc_error_set(err, -EINVAL,
-                            "--azure-account must have 3 to 24 lower-case letters and digits");
+        return zc_error_option(err, "azure-account",
+                               "must have 3 to 24 lower-case letters and digits");
     if (account && src->authority &&
         (strncmp(src->authority, account, n) != 0 || src->authority[n] != '.'))
-        return zc_error_set(err, -EINVAL,
-                            "--azure-account %s contradicts the source's host %s: give one of them",
-                            account, src->authority);
+        return zc_error_option(err, "azure-account",
+                               "%s contradicts the source's host %s: give one of them", account,
+                               src->authority);
     return source_cloud_check(&cfg, "azure", err);
 }
 

@@ -6,6 +6,7 @@
 #include "net/client/text.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <strings.h>
 #include <unistd.h>
 
@@ -57,23 +58,22 @@ static bool cloud_looks_secret(const char *text)
 
 int source_cloud_check(const struct zc_cloud_config *cfg, const char *service, struct zc_error *err)
 {
+    char option[sizeof(err->option)];
+    snprintf(option, sizeof(option), "%s-credentials", service);
     /* The error message for a missing file would quote its name. */
     if (cfg->credentials && cloud_looks_secret(cfg->credentials) &&
         access(cfg->credentials, F_OK) < 0)
-        return zc_error_set(
-            err, -EINVAL,
-            "--%s-credentials has credentials in place of a file name: save them in a file",
-            service);
+        return zc_error_option(err, option,
+                               "has credentials in place of a file name: save them in a file");
     if (cfg->anonymous && cfg->credentials)
-        return zc_error_set(
-            err, -EINVAL, "--%s-credentials has no effect with --no-sign-request: give one of them",
-            service);
+        return zc_error_option(err, option,
+                               "has no effect with --no-sign-request: give one of them");
     if (cfg->no_verify_ssl && cfg->ca_bundle)
-        return zc_error_set(err, -EINVAL,
-                            "--ca-bundle has no effect with --no-verify-ssl: give one of them");
+        return zc_error_option(err, "ca-bundle",
+                               "has no effect with --no-verify-ssl: give one of them");
     if (!source_cloud_tls(cfg->endpoint) && (cfg->no_verify_ssl || cfg->ca_bundle))
-        return zc_error_set(err, -EINVAL, "--%s has no effect: --%s-endpoint does not use TLS",
-                            cfg->ca_bundle ? "ca-bundle" : "no-verify-ssl", service);
+        return zc_error_option(err, cfg->ca_bundle ? "ca-bundle" : "no-verify-ssl",
+                               "has no effect: --%s-endpoint does not use TLS", service);
     return 0;
 }
 

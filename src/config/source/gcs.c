@@ -55,9 +55,8 @@ static int gcs_check(const struct zc_source *src, const struct zc_mount_opts *o,
 {
     struct zc_cloud_config cfg = source_cloud_config(src, o, o->gcs_endpoint, o->gcs_credentials);
     if (o->no_sign_request && o->gcs_billing_project)
-        return zc_error_set(
-            err, -EINVAL,
-            "--gcs-billing-project needs credentials, and --no-sign-request uses none");
+        return zc_error_option(err, "gcs-billing-project",
+                               "needs credentials, and --no-sign-request uses none");
     return source_cloud_check(&cfg, "gcs", err);
 }
 

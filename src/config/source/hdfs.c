@@ -44,30 +44,28 @@ static int hdfs_check(const struct zc_source *src, const struct zc_mount_opts *o
                       struct zc_error *err)
 {
     if (!src->kind->tls && (o->no_verify_ssl || o->ca_bundle))
-        return zc_error_set(err, -EINVAL, "--%s has no effect: %s:// does not use TLS",
-                            o->ca_bundle ? "ca-bundle" : "no-verify-ssl", src->kind->scheme);
+        return zc_error_option(err, o->ca_bundle ? "ca-bundle" : "no-verify-ssl",
+                               "has no effect: %s:// does not use TLS", src->kind->scheme);
     if (o->no_verify_ssl && o->ca_bundle)
-        return zc_error_set(err, -EINVAL,
-                            "--ca-bundle has no effect with --no-verify-ssl: give one of them");
+        return zc_error_option(err, "ca-bundle",
+                               "has no effect with --no-verify-ssl: give one of them");
     const char *kerberos = hdfs_kerberos_option(o);
     if (o->hdfs_login && (o->hdfs_user || kerberos))
-        return zc_error_set(
-            err, -EINVAL,
-            "--hdfs-login is all that a gateway needs; it cannot be combined with --%s",
-            o->hdfs_user ? "hdfs-user" : kerberos);
+        return zc_error_option(err, "hdfs-login",
+                               "is all that a gateway needs; it cannot be combined with --%s",
+                               o->hdfs_user ? "hdfs-user" : kerberos);
     if (o->hdfs_user && kerberos)
-        return zc_error_set(
-            err, -EINVAL,
-            "--hdfs-user is for clusters without Kerberos; it cannot be combined with --%s",
-            kerberos);
+        return zc_error_option(err, "hdfs-user",
+                               "is for clusters without Kerberos; it cannot be combined with --%s",
+                               kerberos);
     if (o->hdfs_token && o->hdfs_proxy_user)
-        return zc_error_set(err, -EINVAL,
-                            "--hdfs-proxy-user has no effect with --hdfs-token: the token says "
-                            "which user it is for");
+        return zc_error_option(err, "hdfs-proxy-user",
+                               "has no effect with --hdfs-token: the token says "
+                               "which user it is for");
     if (o->hdfs_token && (o->hdfs_keytab || o->hdfs_principal))
-        return zc_error_set(
-            err, -EINVAL, "--hdfs-token replaces a Kerberos login; it cannot be combined with --%s",
-            kerberos);
+        return zc_error_option(err, "hdfs-token",
+                               "replaces a Kerberos login; it cannot be combined with --%s",
+                               kerberos);
     return 0;
 }
 

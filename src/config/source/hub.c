@@ -133,16 +133,16 @@ static int hub_check(const struct zc_source *src, const struct zc_mount_opts *o,
                      struct zc_error *err)
 {
     if (o->hf_token && strncmp(o->hf_token, "hf_", 3) == 0 && access(o->hf_token, F_OK) < 0)
-        return zc_error_set(err, -EINVAL,
-                            "--hf-token takes a file, because other users can see a command line: "
-                            "put the token into a file, or into HF_TOKEN");
+        return zc_error_option(err, "hf-token",
+                               "takes a file, because other users can see a command line: "
+                               "put the token into a file, or into HF_TOKEN");
     if (o->hf_token && o->no_sign_request)
-        return zc_error_set(
-            err, -EINVAL,
-            "--hf-token names credentials, and --no-sign-request uses none: give one of them");
+        return zc_error_option(
+            err, "hf-token",
+            "names credentials, and --no-sign-request uses none: give one of them");
     if (o->no_verify_ssl && o->ca_bundle)
-        return zc_error_set(err, -EINVAL,
-                            "--ca-bundle has no effect with --no-verify-ssl: give one of them");
+        return zc_error_option(err, "ca-bundle",
+                               "has no effect with --no-verify-ssl: give one of them");
     return 0;
 }
 

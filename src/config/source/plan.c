@@ -278,10 +278,7 @@ static void source_say_where(const struct zc_plan *p, const struct zc_plan_sourc
 {
     unsigned line = s->line;
     for (size_t i = 0; i < zc_source_table.n && s->line; i++) {
-        /* The words name the option that is wrong first, if they name one. */
-        size_t n = strlen(zc_source_table.opts[i].name);
-        if (s->option_line[i] && strncmp(err->text, "--", 2) == 0 &&
-            strncmp(err->text + 2, zc_source_table.opts[i].name, n) == 0 && err->text[2 + n] != '-')
+        if (s->option_line[i] && strcmp(err->option, zc_source_table.opts[i].name) == 0)
             line = s->option_line[i];
     }
     if (s->line)
@@ -324,19 +321,18 @@ static int source_check_frozen(const struct zc_plan *p, const struct zc_plan_sou
     if (!o->frozen && p->o.kernel_view != ZC_ON)
         return 0;
     if (o->writable)
-        r = zc_error_set(err, -EINVAL,
-                         "--writable and --%s exclude each other: make one source frozen and "
-                         "another writable, as in --frozen=/data --writable=/out",
-                         o->frozen ? "frozen" : "kernel-view on");
+        r = zc_error_option(err, "writable",
+                            "and --%s exclude each other: make one source frozen and "
+                            "another writable, as in --frozen=/data --writable=/out",
+                            o->frozen ? "frozen" : "kernel-view on");
     else if (may_change && o->frozen)
-        r = zc_error_set(err, -EINVAL,
-                         "--%smetadata-ttl has no effect with --frozen, whose names never change",
-                         o->metadata_ttl != INT64_MAX ? "" : "negative-");
+        r = zc_error_option(err,
+                            o->metadata_ttl != INT64_MAX ? "metadata-ttl" : "negative-metadata-ttl",
+                            "has no effect with --frozen, whose names never change");
     else if (may_change)
-        r = zc_error_set(
-            err, -EINVAL,
-            "--kernel-view on is for names that never change: give --frozen, --snapshot, or "
-            "--metadata-ttl indefinite without --negative-metadata-ttl");
+        r = zc_error_option(err, "kernel-view",
+                            "on is for names that never change: give --frozen, --snapshot, or "
+                            "--metadata-ttl indefinite without --negative-metadata-ttl");
     if (r < 0)
         source_say_where(p, s, err);
     return r;
@@ -402,9 +398,9 @@ int zc_plan_check_flag_words(const struct zc_plan *p, char *const *words, size_t
             continue;
         const char *path = words[next] + strspn(words[next], "/");
         if (words_name_path(words, n, path))
-            return zc_error_set(
-                err, -EINVAL, "--%s takes no separate argument: for one source, write --%s=/%.200s",
-                o->name, o->name, path);
+            return zc_error_option(err, o->name,
+                                   "takes no separate argument: for one source, write --%s=/%.200s",
+                                   o->name, path);
     }
     return 0;
 }
@@ -499,9 +495,9 @@ static int plan_check_snapshot(const struct zc_plan *p, struct zc_error *err)
     }
     if (p->n == 0 || !p->o.snapshot)
         return 0;
-    return zc_error_set(err, -EINVAL,
-                        "--writable and --snapshot exclude each other, and every source is "
-                        "writable: omit one of the options");
+    return zc_error_option(err, "writable",
+                           "and --snapshot exclude each other, and every source is "
+                           "writable: omit one of the options");
 }
 
 int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
@@ -520,7 +516,7 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
         const struct zc_opt *o = &zc_source_table.opts[i];
         if (!(p->args.given & ~used & (zc_opt_rows)1 << i) || !(o->flags & ZC_OPT_KINDS))
             continue;
-        int r = zc_error_set(err, -EINVAL, "--%s has no effect on any of the sources", o->name);
+        int r = zc_error_option(err, o->name, "has no effect on any of the sources");
         if (p->option_line[i])
             zc_error_prefix(err, "%.300s:%u", p->file, p->option_line[i]);
         return r;
@@ -535,9 +531,8 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
     if (r < 0 && p->mount_line && p->file)
         zc_error_prefix(err, "%.300s:%u", p->file, p->mount_line);
     if (r == 0 && p->n == 0 && p->o.kernel_view == ZC_ON)
-        return zc_error_set(
-            err, -EINVAL,
-            "--kernel-view on needs a source, because none can be added to such a mount");
+        return zc_error_option(err, "kernel-view",
+                               "on needs a source, because none can be added to such a mount");
     for (size_t i = 0; i < p->n && r == 0; i++) {
         /* `zcache doctor` reads these options of the mount from a source's copy. */
         p->s[i]->o.kernel_view = p->o.kernel_view;

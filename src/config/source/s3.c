@@ -100,20 +100,19 @@ static int s3_check_write_options(const struct zc_mount_opts *o, struct zc_error
     for (size_t i = 0; i < ZC_ARRAY_SIZE(texts); i++) {
         const char *v = texts[i].value;
         if (v && !o->writable)
-            return zc_error_set(err, -EINVAL, "--%s has no effect without --writable",
-                                texts[i].name);
+            return zc_error_option(err, texts[i].name, "has no effect without --writable");
         if (v && (!*v || v[strspn(v, word)]))
-            return zc_error_set(err, -EINVAL, "--%s '%.100s' is empty or has invalid characters",
-                                texts[i].name, v);
+            return zc_error_option(err, texts[i].name,
+                                   "'%.100s' is empty or has invalid characters", v);
     }
     if (o->sse_kms_key_id && (!o->sse || strncmp(o->sse, "aws:kms", 7) != 0))
-        return zc_error_set(err, -EINVAL, "--sse-kms-key-id has no effect without --sse aws:kms");
+        return zc_error_option(err, "sse-kms-key-id", "has no effect without --sse aws:kms");
     if (o->sse && o->sse_c_key)
-        return zc_error_set(err, -EINVAL,
-                            "--sse and --sse-c-key exclude each other: an object has one key");
+        return zc_error_option(err, "sse",
+                               "and --sse-c-key exclude each other: an object has one key");
     if (o->sign_payload && s3_tls(o))
-        return zc_error_set(err, -EINVAL,
-                            "--sign-payload has no effect with TLS, which protects all bytes");
+        return zc_error_option(err, "sign-payload",
+                               "has no effect with TLS, which protects all bytes");
     return 0;
 }
 
@@ -134,40 +133,37 @@ static int s3_check(const struct zc_source *src, const struct zc_mount_opts *o,
     bool http = !s3_tls(o);
     const struct zc_redacted shown = zc_redact_url(o->endpoint_url ? o->endpoint_url : "");
     if (o->endpoint_url && !http && strncasecmp(o->endpoint_url, "https://", 8) != 0)
-        return zc_error_set(
-            err, -EINVAL,
-            "--endpoint-url '%.200s' does not begin with http:// or https://: write "
-            "https://%.200s, or http:// when the store has no TLS",
-            shown.text, s3_host_in(shown.text));
+        return zc_error_option(err, "endpoint-url",
+                               "'%.200s' does not begin with http:// or https://: write "
+                               "https://%.200s, or http:// when the store has no TLS",
+                               shown.text, s3_host_in(shown.text));
     if (o->no_sign_request && o->profile)
-        return zc_error_set(
-            err, -EINVAL,
-            "--profile names credentials, and --no-sign-request uses none: give one of them");
+        return zc_error_option(
+            err, "profile", "names credentials, and --no-sign-request uses none: give one of them");
     if (o->no_sign_request && o->requester_pays)
-        return zc_error_set(err, -EINVAL,
-                            "--requester-pays needs credentials, and --no-sign-request uses none");
+        return zc_error_option(err, "requester-pays",
+                               "needs credentials, and --no-sign-request uses none");
     if (http && o->sse_c_key)
-        return zc_error_set(err, -EINVAL,
-                            "--sse-c-key needs TLS, and the endpoint '%.200s' does not use it: "
-                            "the key would be sent in plain text",
-                            shown.text);
+        return zc_error_option(err, "sse-c-key",
+                               "needs TLS, and the endpoint '%.200s' does not use it: "
+                               "the key would be sent in plain text",
+                               shown.text);
     int64_t at;
     if (o->version_at && zc_s3_time(o->version_at, &at) < 0)
-        return zc_error_set(err, -EINVAL,
-                            "--version-at '%.100s' is not a time such as 2026-12-24 or "
-                            "2026-12-24T18:00:00Z",
-                            o->version_at);
+        return zc_error_option(err, "version-at",
+                               "'%.100s' is not a time such as 2026-12-24 or "
+                               "2026-12-24T18:00:00Z",
+                               o->version_at);
     if (o->version_at && o->writable)
-        return zc_error_set(err, -EINVAL,
-                            "--version-at shows a past state, which is read-only: leave "
-                            "--writable out");
+        return zc_error_option(err, "version-at",
+                               "shows a past state, which is read-only: leave "
+                               "--writable out");
     if (o->no_verify_ssl && o->ca_bundle)
-        return zc_error_set(err, -EINVAL,
-                            "--ca-bundle has no effect with --no-verify-ssl: give one of them");
+        return zc_error_option(err, "ca-bundle",
+                               "has no effect with --no-verify-ssl: give one of them");
     if (http && (o->no_verify_ssl || o->ca_bundle))
-        return zc_error_set(err, -EINVAL,
-                            "--%s has no effect: the endpoint '%.200s' does not use TLS",
-                            o->ca_bundle ? "ca-bundle" : "no-verify-ssl", shown.text);
+        return zc_error_option(err, o->ca_bundle ? "ca-bundle" : "no-verify-ssl",
+                               "has no effect: the endpoint '%.200s' does not use TLS", shown.text);
     return s3_check_write_options(o, err);
 }
 

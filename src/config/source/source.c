@@ -219,8 +219,7 @@ int zc_source_opts_fit(zc_opt_rows given, const struct zc_source_kind *kind, str
         if ((row->flags & ZC_OPT_WRITES) && row->type == ZC_OPT_FLAG)
             continue;
         if ((given >> i & 1) && !zc_source_opt_fits(row, kind))
-            return zc_error_set(err, -EINVAL, "--%s has no effect on a %s:// source", row->name,
-                                kind->scheme);
+            return zc_error_option(err, row->name, "has no effect on a %s:// source", kind->scheme);
     }
     return 0;
 }
@@ -233,20 +232,20 @@ static int source_check_scope(const char *scope, struct zc_error *err)
     size_t n = strlen(scope);
     if (n > 0 && n <= SOURCE_SCOPE_MAX && strspn(scope, allowed) == n)
         return 0;
-    return zc_error_set(err, -EINVAL,
-                        "--cache-scope '%.100s' is not a valid name: use 1 to %d letters, digits, "
-                        "'.', '_', '-' and '/'",
-                        scope, SOURCE_SCOPE_MAX);
+    return zc_error_option(err, "cache-scope",
+                           "'%.100s' is not a valid name: use 1 to %d letters, digits, "
+                           "'.', '_', '-' and '/'",
+                           scope, SOURCE_SCOPE_MAX);
 }
 
 int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
                           const struct zc_source *src, struct zc_error *err)
 {
     if (o->writable && src->kind->read_only)
-        return zc_error_set(err, -EINVAL,
-                            "--writable is not supported, because %s:// sources are read-only: "
-                            "omit it, and write to another source or a local directory",
-                            src->kind->scheme);
+        return zc_error_option(err, "writable",
+                               "is not supported, because %s:// sources are read-only: "
+                               "omit it, and write to another source or a local directory",
+                               src->kind->scheme);
     int r = zc_source_opts_fit(given, src->kind, err);
     if (r == 0 && src->kind->check)
         r = src->kind->check(src, o, err);
@@ -255,32 +254,31 @@ int zc_source_opts_finish(const struct zc_mount_opts *o, zc_opt_rows given,
     if (r < 0)
         return r;
     if (o->writable && o->read_only)
-        return zc_error_set(err, -EINVAL, "--writable and --read-only exclude each other");
+        return zc_error_option(err, "writable", "and --read-only exclude each other");
     for (size_t i = 0; i < zc_source_table.n; i++) {
         if ((given >> i & 1) && o->snapshot && zc_source_table.opts[i].type == ZC_OPT_TTL)
-            return zc_error_set(err, -EINVAL,
-                                "--%s has no effect with --snapshot, whose names never change",
-                                zc_source_table.opts[i].name);
+            return zc_error_option(err, zc_source_table.opts[i].name,
+                                   "has no effect with --snapshot, whose names never change");
     }
     if (o->writable && o->snapshot)
-        return zc_error_set(err, -EINVAL,
-                            "--writable and --snapshot exclude each other: the names of a snapshot "
-                            "never change");
+        return zc_error_option(err, "writable",
+                               "and --snapshot exclude each other: the names of a snapshot "
+                               "never change");
     if (o->publish_unfinished && !o->writable)
-        return zc_error_set(err, -EINVAL, "--publish-unfinished has no effect without --writable");
+        return zc_error_option(err, "publish-unfinished", "has no effect without --writable");
     if (o->write_back && !o->writable)
-        return zc_error_set(err, -EINVAL, "--write-back has no effect without --writable");
+        return zc_error_option(err, "write-back", "has no effect without --writable");
     if (o->defer_renames && !o->write_back)
-        return zc_error_set(err, -EINVAL, "--defer-renames has no effect without --write-back");
+        return zc_error_option(err, "defer-renames", "has no effect without --write-back");
     if (o->global_locks && !o->writable)
-        return zc_error_set(err, -EINVAL, "--global-locks has no effect without --writable");
+        return zc_error_option(err, "global-locks", "has no effect without --writable");
     if (o->global_locks && o->write_back)
-        return zc_error_set(err, -EINVAL,
-                            "--global-locks and --write-back exclude each other: the next holder "
-                            "of a lock file would miss the files that are not uploaded yet");
+        return zc_error_option(err, "global-locks",
+                               "and --write-back exclude each other: the next holder "
+                               "of a lock file would miss the files that are not uploaded yet");
     if (o->negative_metadata_ttl >= 0 && o->metadata_ttl == 0 && o->negative_metadata_ttl > 0)
-        return zc_error_set(err, -EINVAL,
-                            "--negative-metadata-ttl has no effect with --metadata-ttl minimal, "
-                            "which caches no names");
+        return zc_error_option(err, "negative-metadata-ttl",
+                               "has no effect with --metadata-ttl minimal, "
+                               "which caches no names");
     return 0;
 }

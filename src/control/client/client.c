@@ -3,6 +3,7 @@
 
 #include "base/buf.h"
 #include "base/pidfd.h"
+#include "control/client/legacy_text.h"
 
 #include <curl/curl.h>
 #include <zcache/control.h>
@@ -106,6 +107,16 @@ static int client_silent(struct zc_call *c, pid_t pid)
     return zc_error_set(&c->err, -ETIMEDOUT, "the daemon%s does not answer", who);
 }
 
+/* Converts an error reply. -ENOSYS means a daemon of an earlier release that lacks the operation. */
+static int client_refused(const json_t *reply, long status, struct zc_error *err)
+{
+    const char *message = zc_json_text(reply, "error"), *cause = zc_json_text(reply, "cause");
+    int r = zc_error_set(err, status == 404 ? -ENOSYS : -EIO, "%s",
+                         *message ? message : "the daemon refused without a reason");
+    zc_error_set_cause(err, *cause ? zc_cause_from_name(cause) : zc_legacy_cause(message));
+    return r;
+}
+
 /* All of the answer has come. */
 static int client_answered(struct zc_call *c)
 {
@@ -115,10 +126,8 @@ static int client_answered(struct zc_call *c)
     if (p->status == 200 && (c->line || c->bytes))
         return 0;
     json_auto_t *v = p->in.p ? json_loadb(p->in.p, p->in.len, 0, NULL) : NULL;
-    const char *message = zc_json_text(v, "error");
-    if (p->status != 200) /* ENOSYS: a daemon of an earlier release */
-        return zc_error_set(&c->err, p->status == 404 ? -ENOSYS : -EIO, "%s",
-                            *message ? message : "the daemon refused without a reason");
+    if (p->status != 200)
+        return client_refused(v, p->status, &c->err);
     if (!json_is_object(v))
         return zc_error_set(&c->err, -EBADMSG, "the daemon's answer is not a JSON object");
     c->reply = zc_steal_ptr(&v);

@@ -155,8 +155,7 @@ static void contact_failed(struct zc_contacts *r, struct contact *n, const struc
     if (now_ns - n->failed_ns < CONTACT_CONFIRM_NS ||
         !zc_cluster_find(r->cfg.calls.cluster, n->id, &now) || now.suspect)
         return;
-    const char *message = to->err.text, *own = strstr(message, ": "); /* skip the node's name */
-    snprintf(n->why, sizeof(n->why), "%.160s; %s", own ? own + 2 : message,
+    snprintf(n->why, sizeof(n->why), "%.160s; %s", zc_error_reason(&to->err),
              key ? "give both nodes the same --cluster-key, or valid certificates (--tls-cert)"
                  : "open its port for data (TCP)");
     n->next_ns = now_ns + CONTACT_SOON_NS;

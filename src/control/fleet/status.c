@@ -99,7 +99,8 @@ static void sums_total(json_t *total, const json_t *status)
 }
 
 /* Puts a node's own figures, or why there are none, to its row among the members. */
-static void sums_member(json_t *members, const char *id, json_t *status, const char *error)
+static void sums_member(json_t *members, const char *id, json_t *status,
+                        const struct zc_error *error)
 {
     size_t i;
     json_t *m;
@@ -107,15 +108,17 @@ static void sums_member(json_t *members, const char *id, json_t *status, const c
     {
         if (!zc_json_is(m, "id", id) || !zc_json_is(m, "standing", "in"))
             continue;
-        if (status)
+        if (status) {
             json_object_set(m, "status", status);
-        else
-            json_object_set_new(m, "error", zc_json_string(error));
+        } else if (error) {
+            json_object_set_new(m, "error", zc_json_string(error->text));
+            json_object_set_new(m, "reason", zc_json_string(zc_error_reason(error)));
+        }
     }
 }
 
 void zc_cluster_sums_add(struct zc_cluster_sums *s, const char *id, json_t *status,
-                         const char *error)
+                         const struct zc_error *error)
 {
     sums_member(s->members, id, status, error);
     if (!status)

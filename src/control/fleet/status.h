@@ -51,7 +51,7 @@ struct zc_cluster_sums {
 /* Adds one node's response, keeping a reference to it. If the node did not respond, `status` is
  * NULL and `error` gives the reason. */
 void zc_cluster_sums_add(struct zc_cluster_sums *s, const char *id, json_t *status,
-                         const char *error);
+                         const struct zc_error *error);
 /* After the last response, splits the rows into those for sources and those for paths whose size
  * was measured ("bytes"), each with its cached share. */
 void zc_cluster_rows_split(json_t *rows, json_t *sources, json_t *paths);

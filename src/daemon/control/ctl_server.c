@@ -67,9 +67,11 @@ static void ctl_reply(struct zc_server_req *q, unsigned status, json_t *take)
         zc_server_bytes(q, status, "application/json", text, strlen(text));
 }
 
-static void ctl_fail(struct zc_server_req *q, unsigned status, const char *text)
+static void ctl_fail(struct zc_server_req *q, unsigned status, enum zc_cause cause,
+                     const char *text)
 {
-    ctl_reply(q, status, json_pack("{s:o}", "error", zc_json_string(text)));
+    ctl_reply(q, status,
+              json_pack("{s:o s:s}", "error", zc_json_string(text), "cause", zc_cause_name(cause)));
 }
 
 static const char *ctl_refusal_message(unsigned status)
@@ -90,7 +92,7 @@ static const char *ctl_refusal_message(unsigned status)
 
 static void ctl_refuse(void *user, struct zc_server_req *q, unsigned status)
 {
-    ctl_fail(q, status, ctl_refusal_message(status));
+    ctl_fail(q, status, ZC_CAUSE_OTHER, ctl_refusal_message(status));
 }
 
 /* ------------------------------------------------------------------ warm */
@@ -228,7 +230,7 @@ static void ctl_answer(void *user, struct zc_server_req *q)
     else if (r == 0)
         r = ctl_json(user, q, &req, &err);
     if (r < 0)
-        ctl_fail(q, r == -EINVAL ? 400 : 500, err.text[0] ? err.text : strerror(-r));
+        ctl_fail(q, r == -EINVAL ? 400 : 500, err.cause, err.text[0] ? err.text : strerror(-r));
 }
 
 /* ------------------------------------------------------------------ startup and shutdown */

@@ -10,17 +10,9 @@
 
 #include "daemon/handover/upgrade_command.h"
 #include "daemon/handover/upgrade_process.h"
+#include "control/client/legacy_text.h"
 
 #include <errno.h>
-#include <string.h>
-
-/* Removes the position in the generated configuration file, which means nothing to the user. */
-static const char *check_reason(const char *message)
-{
-    const char *file = strstr(message, "/proc/self/fd/");
-    const char *reason = file ? strstr(file, ": ") : NULL;
-    return reason ? reason + strlen(": ") : message;
-}
 
 /* A section lacks the mount's options, and can be invalid without them. A rejection therefore counts
  * only if this daemon's own program accepts the same section. */
@@ -39,7 +31,7 @@ static int check_source(const struct zc_daemon *d, const struct zc_plan_source *
     return zc_error_set(err, -EOPNOTSUPP,
                         "the new program rejects the added source /%.200s (%.500s): remove it "
                         "first with 'zcache source remove'",
-                        s->at, check_reason(why.text));
+                        s->at, zc_legacy_config_reason(why.text));
 }
 
 int zc_upgrade_check_added(struct zc_daemon *d, const char *program, int64_t timeout_ns,

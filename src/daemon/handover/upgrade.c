@@ -28,6 +28,7 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/thread.h"
+#include "control/client/legacy_text.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -125,10 +126,11 @@ static int upgrade_refuse(const struct zc_daemon *d, struct zc_error *err)
  * renames that, as pip does. */
 static int upgrade_check_program(const char *path, struct zc_error *err)
 {
-    return access(path, X_OK) < 0
-               ? zc_error_set(err, -errno, "'%.500s': %s; " ZC_UPGRADE_NO_PROGRAM, path,
-                              strerror(errno))
-               : 0;
+    if (access(path, X_OK) == 0)
+        return 0;
+    int r = zc_error_set(err, -errno, "'%.500s': %s; " ZC_LEGACY_NO_PROGRAM, path, strerror(errno));
+    zc_error_set_cause(err, ZC_CAUSE_NO_PROGRAM);
+    return r;
 }
 
 static bool upgrade_is_own(const char *path)

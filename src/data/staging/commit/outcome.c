@@ -138,8 +138,9 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     if (err == -EEXIST && outcome_has_claimant(f)) /* a lost race for a name is normal */
         return;
     zc_stat_count(&f->stage->stats.failed, 1);
-    zc_warn("%s/%s: not written: %s; its bytes stay in %s/%s.data%s", f->source->be->url, f->path,
-            cause, f->stage->dir, f->id,
+    zc_warn("%s/%s: not written: %s", f->source->be->url, f->path, cause);
+    zc_warn("%s/%s: its bytes stay in %s/%s.data%s", f->source->be->url, f->path, f->stage->dir,
+            f->id,
             upload_has_only_copy(f) ? " and, until the mount ends, in an unfinished upload" : "");
 }
 
