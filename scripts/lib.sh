@@ -4,7 +4,7 @@
 
 set -euo pipefail
 
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+root=$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/zcache
 
 # Without the preprocessor's output ccache has less to do for files that it does not have yet.
@@ -19,6 +19,24 @@ say() {
 die() {
     printf '%s: %s\n' "${0##*/}" "$*" >&2
     exit 1
+}
+
+# accept_arguments PATTERN ARGUMENT...: answers --help with the script's first comment, and refuses the arguments unless
+# they match the extended regular expression. In the pattern, a comma follows each argument, and WORD stands for any
+# argument that is not an option.
+accept_arguments() {
+    local pattern="^(${1//WORD/[^-,][^,]*})\$" argument joined=''
+    shift
+    for argument in "$@"; do
+        joined+=${argument//,/_},
+    done
+    if [[ ${1:-} == -h || ${1:-} == --help ]]; then
+        sed -n '1,2d; 3{/^#$/d}; /^#/!q; s/^# \{0,1\}//p' "$0"
+        exit 0
+    fi
+    [[ ! $joined =~ $pattern ]] || return 0
+    [ $# -gt 0 ] || die "an argument is missing; see $0 --help"
+    die "missing or unknown argument: $*; see $0 --help"
 }
 
 # libfuse releases that we take, newest first: version and SHA-256 of the release file.  The wrap

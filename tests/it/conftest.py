@@ -21,12 +21,12 @@ from servers import hdfs, s3
 from servers.hdfs_router import Federation
 from servers.hub import Hub
 from servers.s3_servers import S3_SERVERS
-from support import machine, tiers
+from support import environment, machine, tiers
 from support.clouds import Cloud, Emulators
 from support.data import SIZES, make_bytes, sha256_of
 from support.idle_clock import IDLE_CLOCK
 from support.loop_disk import LoopDisk
-from support.paths import ROOT
+from support.paths import ROOT, RUNS
 from support.stores import STORES, TOKEN_LIFE, Stores
 from support.zcache import Zcache
 
@@ -79,7 +79,8 @@ def pytest_xdist_make_scheduler(config, log):
 
 
 def pytest_configure(config):
-    os.environ.setdefault("GOGC", "800")  # versitygw's heap is so small that it would collect after each body
+    environment.reset()
+    os.environ["GOGC"] = "800"  # versitygw's heap is so small that it would collect after each body
     machine.isolate(runs_tests=hasattr(config, "workerinput") or not config.getoption("numprocesses", None))
 
 
@@ -118,9 +119,8 @@ def pytest_runtest_setup(item):
 @pytest.fixture(scope="session")
 def base():
     """A folder on a real disk for all that the session makes."""
-    parent = os.environ.get("ZCACHE_IT_DIR") or os.path.join(s3.CACHE, "it")
-    os.makedirs(parent, exist_ok=True)
-    path = tempfile.mkdtemp(prefix="run-", dir=parent)
+    os.makedirs(RUNS, exist_ok=True)
+    path = tempfile.mkdtemp(prefix="run-", dir=RUNS)
     yield path
     if not os.environ.get("ZCACHE_IT_KEEP"):
         shutil.rmtree(path, ignore_errors=True)

@@ -14,6 +14,7 @@ import tempfile
 import pytest
 from support.data import sha256_of
 from support.paths import helper_library
+from support.paths import cover
 from support.zcache import Mount, alive, mounts_below, wait_for
 
 pytestmark = pytest.mark.needs("fuse")
@@ -114,9 +115,9 @@ def test_a_root_that_cannot_be_written(zc, tree, folders):
     """As containers have it: the control socket finds another place, or is given one."""
     point, cache = zc.place()
     named = {"ZCACHE_RUN_DIR": tempfile.mkdtemp(prefix="zcache-run-", dir="/var/tmp")} if "shm" in folders else {}
-    script = (f'for d in {folders}; do mount -t tmpfs -o ro none $d; done; "$1" mount --cache-dir "$2" '
-              '--cache-size 64MiB "$3" "$4" && '
-              '"$1" status "$4" && "$1" umount "$4"')
+    script = "".join(cover(folder, keep=[os.path.dirname(zc.binary)]) + f"mount -o remount,bind,ro {folder}\n"
+                     for folder in folders.split())
+    script += '"$1" mount --cache-dir "$2" --cache-size 64MiB "$3" "$4" && "$1" status "$4" && "$1" umount "$4"'
     subprocess.run(["unshare", "-m", "sh", "-ec", script, "sh", os.path.abspath(zc.binary), cache,
                     f"file://{tree[0]}", point], check=True, env={**zc.env, "PATH": os.environ["PATH"], **named},
                    timeout=60)

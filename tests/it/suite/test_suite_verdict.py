@@ -60,7 +60,7 @@ def tree(work):
     """A tiny project with the real scripts/test, without .git, in a path with a space."""
     top = Path(work, "a tree")
     for name in "scripts/test", "scripts/test-results", "scripts/lib.sh", "tests/it/pytest.ini", \
-            "tests/sanitizers/lsan.supp":
+            "tests/it/support/environment.py", "tests/sanitizers/lsan.supp":
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(os.path.join(ROOT, name), top / name)
     with open(top / "scripts/lib.sh", "a", encoding="utf-8") as lib:

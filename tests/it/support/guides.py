@@ -5,12 +5,14 @@ import re
 import subprocess
 from pathlib import Path
 
-from support.paths import ROOT
+from support.paths import ROOT, cover
 
+EMPTY_MNT_AND_CACHE = cover("/var/cache", "--bind cache") + cover("/mnt")
 # Gives an example an empty mount point and the default cache directory, in its own namespace.
-SANDBOX = """
+SANDBOX = f"""
 mkdir -p cache; cp "$0" zcache; PATH=.:$PATH
-mount --bind cache /var/cache; mount -t tmpfs none /mnt; mkdir /mnt/data
+{EMPTY_MNT_AND_CACHE}
+mkdir /mnt/data
 trap 'zcache umount --all' EXIT
 """
 SAMPLE = {"imagenet/sample": b"sample", "runs/sample": b"sample"}

@@ -13,10 +13,12 @@ import re
 import stat
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
 import pytest
+from support.paths import ROOT, cover
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
 DOCKER = "docker run --device /dev/fuse --cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined"
@@ -102,7 +104,7 @@ def _hide_daemons():
         points = [line.split(" ")[4] for line in f if " - fuse.zcache " in line or "zcache-view" in line]
     for point in reversed(points):
         _succeeds("umount", "-ilc", re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), point))
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "none", "/run"], check=True)
+    subprocess.run(cover("/run", "-t tmpfs -o mode=755 none", [ROOT, tempfile.gettempdir()]), shell=True, check=True)
     for sockets in "/run/zcache", "/run/zcache-keeper", "/tmp/zcache-0", "/dev/shm/zcache-0":
         if sockets.startswith("/run/") or _is_real_root():
             os.makedirs(sockets, 0o700, exist_ok=True)

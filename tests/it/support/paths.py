@@ -3,11 +3,24 @@
 
 import functools
 import os
+import shlex
 import subprocess
 
 from servers import s3
 
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
+ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
+RUNS = os.path.realpath(os.environ.get("ZCACHE_IT_DIR") or os.path.join(s3.CACHE, "it"))
+
+
+def cover(directory, source="-t tmpfs none", keep=()):
+    """Returns shell commands that mount `source` on a system directory. The tests' downloads, their working directories
+    and the directories in `keep` stay visible, if the user has put them below it."""
+    below = sorted({path for path in map(os.path.realpath, [s3.CACHE, RUNS, *keep]) if path.startswith(directory + "/")})
+    commands = f"mount {source} {shlex.quote(directory)}"
+    for fd, path in enumerate(map(shlex.quote, below), 3):
+        commands = (f"mkdir -p {path} && {{ {commands} && mkdir -p {path} && "
+                    f"mount --no-canonicalize --rbind /proc/self/fd/{fd} {path}; }} {fd}<{path}")
+    return commands + " || exit\n"
 
 
 def python_of(folder):
