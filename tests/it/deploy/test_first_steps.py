@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 from servers.s3 import free_port
-from support.guides import Guide, code_blocks
+from support.guides import EMPTY_MNT_AND_CACHE, Guide, code_blocks
 from support.loopback import Nodes
 from support.paths import ROOT
 
@@ -25,8 +25,8 @@ if "--output" in sys.argv:
     pathlib.Path(sys.argv[-1], "model").write_bytes(b"weights")
 """
 # Gives an example an empty /mnt, a default cache directory and the names of its nodes, all in its own namespace.
-SANDBOX = """
-mount --bind hosts /etc/hosts; mount --bind cache /var/cache; mount -t tmpfs none /mnt
+SANDBOX = EMPTY_MNT_AND_CACHE + """
+mount --bind hosts /etc/hosts
 python3() { /usr/bin/python3 "$@"; }
 trap 'zcache umount --all' EXIT
 """
@@ -66,7 +66,8 @@ def paste(zc, stores, new_bucket, work, shipped_defaults):
     bucket = new_bucket(store, files)
     (home / "hosts").write_text(f"127.0.0.1 localhost\n{nodes.address(1)} node1\n{nodes.address(2)} node2\n")
     (home / "cache").symlink_to(shipped_defaults)
-    env = {**zc.env, **store.env(), "PATH": f"{os.path.dirname(zc.binary)}:{zc.env['PATH']}", "no_proxy": "*"}
+    shutil.copy(zc.binary, home / "zcache")  # the checkout may be below /mnt
+    env = {**zc.env, **store.env(), "PATH": f"{work}:{zc.env['PATH']}", "no_proxy": "*"}
 
     def run_blocks(page, omit=(), replace=None):
         guide = Guide(page, {**(replace or {}), "my-bucket": bucket, "/nvme": "/var/cache"})
@@ -139,13 +140,15 @@ def test_failed_mounts_print_the_messages_of_the_troubleshooting_guide(zc, store
 @pytest.mark.needs("root")
 def test_the_demonstration_runs_or_names_what_is_missing(zc, work, prefix, missing):
     demo, env = [*prefix, ROOT + "/scripts/demo", zc.binary], {**zc.env, "XDG_CACHE_HOME": work + "/a b"}
-    result = run(*demo, env=env)
+    result = run(*demo, env={**env, "ZCACHE_WRITE_BACK": "yes", "ZCACHE_CACHE_SIZE": "none"})
     assert result.returncode == 0 and not os.listdir(work + "/a b/zcache"), result.stdout
     assert ("$ zcache mount" in result.stdout) == (missing is None)
+    assert re.search(r"cold read.* 500000 bytes.*\n.*\ncached read.* 0 bytes", result.stdout)
+    screen = result.stdout[result.stdout.index("In this demonstration"):]
+    assert work not in screen and screen.count("\n") <= 20 and max(map(len, screen.splitlines())) <= 80, screen
     if missing:
         message = missing + " is missing\n.*\n.*docker run --device /dev/fuse --cap-add SYS_ADMIN"
         assert re.search(message, result.stdout)
-        assert re.search(r"cold read.* 500000 bytes.*\ncached read.* 0 bytes", result.stdout)
         result = run(*demo, "file://" + zc.logs, work + "/mnt", env=env)
         assert result.returncode == 1 and re.search(message, result.stdout)
 
