@@ -143,6 +143,8 @@ meson.add_dist_script(find_program('scripts/commit'), '--dist')
 
 install_data('LICENSE', 'SECURITY.md', install_dir: share_dir / 'doc' / 'zcache')
 install_subdir('docs', install_dir: share_dir / 'doc' / 'zcache')
+install_subdir('examples', exclude_directories: ['__pycache__'], install_mode: 'rw-r--r--',
+  install_dir: share_dir / 'doc' / 'zcache')
 install_subdir('LICENSES', install_dir: share_dir / 'doc' / 'zcache')
 install_data('completions/zcache', install_dir: share_dir / 'bash-completion' / 'completions')
 install_data('completions/_zcache', install_dir: share_dir / 'zsh' / 'site-functions')

@@ -91,6 +91,7 @@ fi
 %dir %{_datadir}/doc/zcache
 %doc %{_datadir}/doc/zcache/SECURITY.md
 %doc %{_datadir}/doc/zcache/docs
+%doc %{_datadir}/doc/zcache/examples
 %dir %{_sysconfdir}/zcache
 %{_bindir}/zcache
 %{_sbindir}/*mount.*

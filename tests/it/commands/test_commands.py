@@ -281,7 +281,7 @@ def test_scripts_that_are_called_wrongly(work):
 
 
 def manual_pages():
-    return ["SECURITY.md", *glob.glob("docs/**/*.*", root_dir=ROOT, recursive=True)]
+    return ["SECURITY.md", "examples/image_folder.py", *glob.glob("docs/**/*.*", root_dir=ROOT, recursive=True)]
 
 
 def test_scripts_install(zc, work):
@@ -289,7 +289,7 @@ def test_scripts_install(zc, work):
     root = ROOT
     copy, dest = os.path.join(work, "copy"), os.path.join(work, "dest")
     os.makedirs(copy + "/build")
-    for name in ("scripts", "man", "docs", "SECURITY.md", "completions", "deploy"):
+    for name in ("scripts", "man", "docs", "examples", "SECURITY.md", "completions", "deploy"):
         os.symlink(f"{root}/{name}", f"{copy}/{name}")
     shutil.copy(zc.binary, copy + "/build/zcache")
     shutil.copytree(os.path.dirname(zc.binary) + "/man", copy + "/build/man")
