@@ -75,11 +75,23 @@ static void mount_note_rw(const struct mount_job *j)
               stderr);
 }
 
+/* Removes the argument by which `zcache run` names its socket. Returns that name, or NULL. */
+static const char *mount_take_supervisor(struct zc_cli *c)
+{
+    size_t length = strlen(ZC_SUPERVISOR_ARGUMENT);
+    if (c->argc < 2 || strncmp(c->argv[1], ZC_SUPERVISOR_ARGUMENT, length) != 0)
+        return NULL;
+    c->argc--;
+    c->argv++;
+    return c->argv[0] + length;
+}
+
 int zc_cmd_mount(struct zc_cli *c)
 {
     __attribute__((cleanup(mount_job_free))) struct mount_job j = {0};
     struct zc_opt_args *args = &j.plan.args;
     zc_plan_init(&j.plan);
+    j.cfg.supervisor = mount_take_supervisor(c);
     int r = zc_opt_parse(zc_mount_table, true, c->argc, c->argv, &j.plan.o, args, &c->err);
     if (r == 0 && (c->args.help = args->help))
         return ZC_EXIT_OK;

@@ -224,7 +224,7 @@ static int mount_point(struct mount_job *j, const char *point, struct zc_error *
     j->cfg.device = zc_path_fd(point);
     if (j->cfg.device >= 0)
         return mount_handed(j, point, err);
-    if (j->plan.o.foreground && *point)
+    if ((j->plan.o.foreground || j->cfg.supervisor) && *point)
         mount_make_point(point);
     int r = zc_target_point(point, &j->point, err);
     if (r < 0 || mount_former(j))

@@ -13,6 +13,7 @@
 #include "daemon/sources/identity.h"
 #include "daemon/view/kernel_view.h"
 #include "daemon/locks.h"
+#include "daemon/process/supervisor.h"
 #include "daemon/sources/manifest_loader.h"
 #include "daemon/sources/source_record.h"
 #include "daemon/sources/source_startup.h"
@@ -246,6 +247,7 @@ static void daemon_teardown(struct zc_daemon *d)
         zc_stage_drain(d->stage); /* the control socket tells for what the unmount waits */
     zc_attributes_stop(d);
     zc_locks_stop(d->locks); /* after the uploads that the locks protect */
+    zc_supervisor_send_counters(d);
     if (d->ctl)
         zc_ctl_stop(d->ctl);
     zc_gateway_stop(d->gate);
@@ -269,6 +271,7 @@ static void daemon_teardown(struct zc_daemon *d)
     if (d->vfs)
         zc_vfs_free(d->vfs);
     zc_stage_free(d->stage);
+    zc_supervisor_end(d);
     zc_reuse_stop(d->reuse);
     if (d->fetch)
         zc_fetch_free(d->fetch);
@@ -293,6 +296,8 @@ static void daemon_teardown(struct zc_daemon *d)
 static int daemon_start(struct zc_daemon *d, struct zc_error *err)
 {
     int r = zc_signals_start(d, err);
+    if (r == 0)
+        r = zc_supervisor_start(d, err);
     if (r < 0)
         return r;
     r = zc_daemon_sources_open(d, err);
@@ -465,6 +470,7 @@ static int daemon_ready(struct zc_daemon *d, int (*ready)(void *user, const char
     struct zc_error words = {0};
     if (!d->handover_fd) /* who was told before, and programs wait */
         daemon_doubts(d, &words);
+    zc_supervisor_send_paths(d);
     int r = ready(user, words.text);
     if (d->handover_fd) /* whoever waits for the answer */
         r = 0;
@@ -497,6 +503,7 @@ static void daemon_last_words(struct zc_daemon *d)
 static _Noreturn void daemon_leave(struct zc_daemon *d)
 {
     zc_fuse_flush_after_handover(d->fuse);
+    zc_supervisor_send_counters(d);
     zc_log_flush_suppressed(true);
     _exit(0);
 }

@@ -127,6 +127,7 @@ struct zc_daemon {
     _Atomic bool saving_attrs;  /* zc_attributes_stop is waiting for a store */
     struct zc_error lost_attrs; /* set by zc_attributes_stop if a store lacks records */
     struct zc_watch *watch;
+    struct zc_supervisor *supervisor; /* NULL unless `zcache run` has started the mount */
     struct zc_inherited inherited;
     _Atomic unsigned answering; /* number of upgrade requests whose reply has not been sent */
     pthread_mutex_t upgrading;  /* held during a handover, or to prevent one; taken before `lock` */
@@ -205,7 +206,7 @@ const char *zc_daemon_crash_recovery(const struct zc_daemon *d);
  * descriptors that it needs. Returns 0 or negative errno. */
 int zc_legacy_record_load(struct zc_state *record, int state, int *fds, uint32_t n);
 /* Whether the keeper can hold this mount. It cannot if another program made the mount, or if the
- * mount has SELinux options. */
+ * mount has SELinux options or a supervisor. */
 bool zc_daemon_may_keep(const struct zc_daemon *d);
 /* Asks the keeper to hold the mount in case this daemon crashes. Call it about once a second. */
 void zc_keeper_hold(struct zc_daemon *d);

@@ -182,7 +182,8 @@ int zc_handover_send(struct zc_daemon *d, int sock, const struct zc_handover *h)
 
 bool zc_daemon_may_keep(const struct zc_daemon *d)
 {
-    return !d->cfg->server && d->cfg->device < 0 && !d->cfg->plan->args.context;
+    return !d->cfg->server && !d->cfg->supervisor && d->cfg->device < 0 &&
+           !d->cfg->plan->args.context;
 }
 
 /* Returns the reason why the keeper cannot hold this mount after a crash, or NULL. */
@@ -190,6 +191,8 @@ static const char *keeper_obstacle(const struct zc_daemon *d)
 {
     if (d->cfg->server)
         return ZC_FRONTEND_NO_MOUNT;
+    if (d->cfg->supervisor)
+        return "off: 'zcache run' does not restart its daemon";
     if (!zc_daemon_may_keep(d))
         return "off: another program made the mount, or it has SELinux options";
     if (!zc_fuse_resends(d->fuse))

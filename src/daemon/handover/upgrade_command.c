@@ -139,6 +139,8 @@ int zc_upgrade_call_make(struct zc_daemon *d, struct zc_upgrade_call *out, struc
 {
     *out = (struct zc_upgrade_call){.file = -1};
     zc_buf_addf(&out->words, "zcache%cmount%c", 0, 0);
+    if (d->cfg->supervisor)
+        zc_buf_addf(&out->words, ZC_SUPERVISOR_ARGUMENT "%s%c", d->cfg->supervisor, 0);
     call_options(d, &out->words);
     call_keep_view(d, &out->words);
     return call_finish(d, out, call_sources(d, out, err), err);

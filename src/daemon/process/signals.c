@@ -98,12 +98,19 @@ static void signals_handled(sigset_t *set)
         sigdelset(set, others[i]);
 }
 
+/* Returns true if SIGTERM or SIGINT is meant for this daemon. Under `zcache run`, a plain signal is
+ * meant for the job, which may still save. `zcache umount` and supervisor.c queue their signals. */
+static bool signals_is_for_daemon(const struct zc_daemon *d, const siginfo_t *info)
+{
+    return !d->cfg->supervisor || info->si_code == SI_QUEUE || d->ending;
+}
+
 /* Waits for SIGTERM or SIGINT and returns it. Other signals are handled meanwhile. */
 static int signals_wait(struct zc_daemon *d, const sigset_t *set, siginfo_t *info)
 {
     for (;;) {
         int sig = sigwaitinfo(set, info);
-        if (sig == SIGTERM || sig == SIGINT)
+        if ((sig == SIGTERM || sig == SIGINT) && signals_is_for_daemon(d, info))
             return sig;
         if (sig == SIGHUP && zc_log_reopen() < 0)
             zc_warn("cannot reopen the log file");

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The daemon's side of the supervisor protocol, which daemon/daemon.h describes. */
+#include "daemon/process/supervisor.h"
+
+#include "base/fd_message.h"
+#include "base/json.h"
+#include "base/text.h"
+#include "base/thread.h"
+#include "daemon/internal.h"
+#include "daemon/status/status.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+struct zc_supervisor {
+    int sock;
+    pthread_t thread;
+    _Atomic bool ending;
+};
+
+static int supervisor_connect(const char *name)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    struct ucred peer;
+    socklen_t peer_size = sizeof(peer);
+    size_t length = strnlen(name, sizeof(at.sun_path) - 1);
+    memcpy(at.sun_path + 1, name, length);
+    socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + length);
+    zc_autoclose int sock = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    if (sock < 0 || connect(sock, (const struct sockaddr *)&at, size) < 0 ||
+        getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &peer_size) < 0)
+        return -errno;
+    return peer.uid == geteuid() ? zc_steal_fd(&sock) : -EPERM;
+}
+
+/* Waits for an upgrade in progress, and returns true if it has replaced this daemon. The lock is
+ * also held while a new mount starts, which must not delay a stop. */
+static bool supervisor_await_upgrade(struct zc_daemon *d)
+{
+    if (!d->serving && (!d->cfg->handover_fd || d->cfg->kept))
+        return false;
+    pthread_mutex_lock(&d->upgrading);
+    bool replaced = d->replaced;
+    pthread_mutex_unlock(&d->upgrading);
+    return replaced;
+}
+
+static void *supervisor_watch(void *arg)
+{
+    struct zc_daemon *d = arg;
+    char byte;
+    while (TEMP_FAILURE_RETRY(recv(d->supervisor->sock, &byte, 1, 0)) > 0)
+        continue;
+    if (d->supervisor->ending || supervisor_await_upgrade(d))
+        return NULL;
+    /* A job's nodes usually end together, so only an explicit --drain-time makes them drain. */
+    bool drains = zc_opt_given(zc_mount_table, &d->cfg->plan->args, "drain-time");
+    sigqueue(getpid(), drains ? SIGTERM : SIGINT, (union sigval){0});
+    return NULL;
+}
+
+int zc_supervisor_start(struct zc_daemon *d, struct zc_error *err)
+{
+    if (!d->cfg->supervisor)
+        return 0;
+    int sock = supervisor_connect(d->cfg->supervisor);
+    if (sock < 0)
+        return zc_error_set(err, sock, "cannot reach the 'zcache run' command of this mount: %s",
+                            strerror(-sock));
+    int r = -ENOMEM;
+    d->supervisor = calloc(1, sizeof(*d->supervisor));
+    if (d->supervisor) {
+        d->supervisor->sock = sock;
+        r = zc_thread_start(&d->supervisor->thread, supervisor_watch, d);
+    }
+    if (r == 0)
+        return 0;
+    close(sock);
+    free(zc_steal_ptr(&d->supervisor));
+    return zc_error_set(err, r, "cannot start a thread: %s", strerror(-r));
+}
+
+static void supervisor_send(struct zc_daemon *d, enum zc_supervisor_message kind, const char *text)
+{
+    zc_autofree char *message = text ? zc_text_format("%c%s", kind, text) : NULL;
+    if (message)
+        zc_fd_message_send(d->supervisor->sock, message, NULL, 0);
+}
+
+void zc_supervisor_send_paths(struct zc_daemon *d)
+{
+    if (!d->supervisor)
+        return;
+    supervisor_send(d, ZC_SUPERVISOR_MOUNTED, d->cfg->mountpoint);
+    supervisor_send(d, ZC_SUPERVISOR_STAGING, d->staging_dir);
+}
+
+void zc_supervisor_send_counters(struct zc_daemon *d)
+{
+    if (!d->supervisor || !d->ctl) /* a daemon that has failed to start has no status */
+        return;
+    json_auto_t *status = zc_daemon_status_json(d);
+    zc_autofree char *text = zc_json_line(json_pack(
+        "{s:O* s:O* s:{s:O*}}", "backend", zc_json_at(status, "backend"), "waits",
+        zc_json_at(status, "waits"), "cluster", "peer", zc_json_at(status, "cluster.peer")));
+    supervisor_send(d, ZC_SUPERVISOR_COUNTERS, text);
+}
+
+void zc_supervisor_end(struct zc_daemon *d)
+{
+    if (!d->supervisor)
+        return;
+    if (!d->handover_fd || d->inherited.own) /* after a failed upgrade, the mount continues */
+        supervisor_send(d, ZC_SUPERVISOR_STOPPED, d->lost_attrs.code ? d->lost_attrs.text : "");
+    d->supervisor->ending = true;
+    shutdown(d->supervisor->sock, SHUT_RD);
+    pthread_join(d->supervisor->thread, NULL);
+    free(zc_steal_ptr(&d->supervisor));
+}
