@@ -22,7 +22,15 @@ const struct zc_command zc_commands[] = {
      "Each option also has an environment variable, such as ZCACHE_CACHE_SIZE=100G, which the "
      "command line overrides.",
      &zc_mount_table, zc_cmd_mount, .parses = true, .heading = "Starting and stopping",
-     .example = "s3://my-bucket/imagenet /mnt/data"},
+     .example = "s3://my-bucket/imagenet /mnt/data\n"
+                "         zcache mount --frozen=/data --writable=/out \\\n"
+                "             /data=s3://my-bucket/imagenet /out=s3://my-bucket/runs /mnt/job"},
+    {"run", "[OPTIONS] SOURCE... MOUNTPOINT -- COMMAND...",
+     "mount, run a command, wait for its uploads and unmount",
+     "Takes the sources and options of 'zcache mount'. The mount lasts until COMMAND has exited, "
+     "so a job can still save after SIGTERM or Ctrl-C. The exit status is that of COMMAND, or 74 "
+     "if COMMAND has succeeded but the store lacks a written file, or 125 if the mount has failed.",
+     &zc_run_table, zc_cmd_run, .parses = true},
     {"serve", "[OPTIONS] SOURCE... [@NAME]",
      "run a gateway or cache node without FUSE or privileges",
      "Runs the daemon of 'zcache mount' without a mount. Applications read through its S3 or HDFS "
@@ -74,14 +82,15 @@ const struct zc_command zc_commands[] = {
     {"staged", "list|retry|save|drop [MOUNTPOINT|DIR] ...",
      "manage written files that are not uploaded yet",
      "Written files stay on the local disk until they are uploaded. 'staged list [MOUNTPOINT]' "
-     "lists them with the reason, 'staged retry MOUNTPOINT ID...' uploads them, "
+     "lists them with the reason and the remedy. 'staged retry MOUNTPOINT' uploads the complete "
+     "ones; with IDs, it uploads those files over any version in the store. "
      "'staged save MOUNTPOINT ID FILE' copies one, and 'staged drop MOUNTPOINT ID...' discards "
-     "them. After an unmount, the staging directory DIR takes the place of MOUNTPOINT, and "
-     "'staged retry DIR' uploads all files whose save succeeded.",
+     "them. After an unmount, the staging directory DIR takes the place of MOUNTPOINT.",
      &zc_staged_table, zc_cmd_staged},
-    {"snapshot", "save FILE MOUNTPOINT | show FILE",
+    {"snapshot", "save FILE MOUNTPOINT[/PATH] | show FILE",
      "save a mount's metadata, so that others need not list it",
-     "'snapshot save' writes the names and attributes of all files in a mount to FILE. With "
+     "'snapshot save' writes the names and attributes of all files in a mount, or in the source "
+     "at PATH, to FILE. With "
      "'zcache mount --snapshot FILE', any node then serves them without listing the store. "
      "'snapshot show' describes such a file.",
      &zc_snapshot_table, zc_cmd_snapshot},
@@ -164,6 +173,7 @@ static const char *const cli_meant[][2] = {
     {"stop", "umount"},
     {"eject", "umount"},
     {"start", "mount"},
+    {"exec", "run"},
     {"gateway", "serve"},
     {"update", "upgrade"},
     {"reload", "upgrade"},
@@ -253,7 +263,7 @@ static int cli_run(const struct zc_command *cmd, int argc, char **argv)
     int status = ZC_EXIT_USAGE;
     if (cmd->parses || zc_opt_parse(*cmd->table, false, argc, argv, &c, &c.args, &c.err) == 0)
         status = c.args.help ? ZC_EXIT_OK : cmd->run(&c);
-    if (status == ZC_EXIT_USAGE)
+    if (status == ZC_EXIT_USAGE && c.err.text[0])
         fprintf(stderr, "zcache: %s\nTry 'zcache %s --help'.\n", c.err.text, cmd->name);
     else if (status < 0)
         status = zc_cli_fail(ZC_EXIT_FAIL, "%s", c.err.text[0] ? c.err.text : strerror(-status));
@@ -274,7 +284,8 @@ static int cli_helper(const char *name, int (*run)(struct zc_cli *c), int argc, 
 int zc_cli_main(int argc, char **argv)
 {
     cli_open_missing();
-    zc_cli_environment();
+    if (argc < 2 || strcmp(argv[1], "run") != 0) /* a job gets its environment unchanged */
+        zc_cli_environment();
     const char *self = argc ? argv[0] : "zcache";
     const char *slash = strrchr(self, '/'), *name = slash ? slash + 1 : self;
     if (strcmp(name, "mount.zcache") == 0)

@@ -45,7 +45,7 @@ struct zc_command {
     const char *detail;  /* a paragraph for --help */
     const struct zc_opt_table *table;
     /* Runs the command and returns its exit status or a negative errno. For a negative errno or
-     * ZC_EXIT_USAGE, the caller prints the message in c->err. */
+     * ZC_EXIT_USAGE, the caller prints the message in c->err, if there is one. */
     int (*run)(struct zc_cli *c);
     bool parses;         /* `run` parses c->argv itself and sets c->args.help for --help */
     const char *heading; /* set if the command starts a group in the list of commands */
@@ -58,6 +58,7 @@ extern const struct zc_command zc_commands[];
 int zc_cli_main(int argc, char **argv);
 
 int zc_cmd_mount(struct zc_cli *c);
+int zc_cmd_run(struct zc_cli *c);
 int zc_cmd_serve(struct zc_cli *c);
 int zc_cmd_umount(struct zc_cli *c);
 int zc_cmd_upgrade(struct zc_cli *c);
@@ -92,7 +93,7 @@ int zc_cmd_follow(struct zc_cli *c);
 extern const struct zc_opt_table zc_umount_table, zc_warm_table, zc_free_table, zc_status_table,
     zc_source_cmd_table, zc_cache_table, zc_staged_table, zc_snapshot_table, zc_doctor_table,
     zc_metrics_table, zc_list_table, zc_top_table, zc_upgrade_table, zc_keep_table, zc_csi_table,
-    zc_pin_table, zc_unpin_table, zc_refresh_table, zc_locate_table;
+    zc_pin_table, zc_unpin_table, zc_refresh_table, zc_locate_table, zc_run_table;
 
 /* Enters the mount namespace that was passed to mount(8) or umount(8) with -N. */
 int zc_cli_enter(const char *namespace, struct zc_error *err);

@@ -439,7 +439,8 @@ static const struct zc_opt mount_rows[] = {
 };
 
 #define MOUNT_SOURCE_ROWS 51
-const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups};
+const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
+                                            .hidden = ZC_OPT_OBSOLETE};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_FUSE};
 const struct zc_opt_table zc_source_table = {mount_rows, MOUNT_SOURCE_ROWS};

@@ -314,7 +314,7 @@ def test_scripts_install(zc, work):
 SHELLS = {
     "bash": ("zcache", '. "$0"; COMP_WORDS=(zcache "$@"); COMP_CWORD=$#; _zcache; printf "%s\\n" "${COMPREPLY[@]}"'),
     "zsh": ("_zcache", 'fits() { print -l -- ${(M)${(P)1}:#${words[CURRENT]}*} }; compadd() { fits $2 }; '
-                       '_describe() { fits $2 }; words=(zcache "$@"); CURRENT=$#words; . "$0"'),
+                       '_describe() { fits $2 }; _normal() { : }; words=(zcache "$@"); CURRENT=$#words; . "$0"'),
     "fish": ("zcache.fish", 'source $argv[1]; complete -C "zcache $argv[2..-1]"'),
 }
 
@@ -322,7 +322,12 @@ SHELLS = {
 @pytest.mark.parametrize("typed,offered", [
     (["s"], ["source", "status", "staged", "serve", "snapshot"]),
     (["mount", "--metadata-t"], ["--metadata-ttl"]),
-    (["mount", "--io-uring", "o"], ["on", "off"]),
+    (["mount", "--passthrough", "o"], ["off"]),
+    (["mount", "--io-uri"], []),
+    (["run", "--no-forw"], ["--no-forward-signals"]),
+    (["run", "--metadata-t"], ["--metadata-ttl"]),
+    (["run", "--passthrough", "a"], ["auto"]),
+    (["run", "s3://bucket", "/mnt", "--", "true", "--metadata-t"], []),
     (["umount", "--d"], ["--drain"]),
     (["locate", "--j"], ["--json"]),
 ])
@@ -336,7 +341,7 @@ def test_completion(zc, work, shell, typed, offered):
     out = subprocess.run([shell, "-c", script, f"{root}/completions/{file}", *typed], check=True, capture_output=True,
                          text=True, env={**zc.env, "PATH": f"{work}:{os.environ['PATH']}"}, timeout=60,
                          cwd=work).stdout
-    assert sorted(line.partition("\t")[0].partition(":")[0] for line in out.splitlines()) == sorted(offered)
+    assert sorted(line.partition("\t")[0].partition(":")[0] for line in out.strip().splitlines()) == sorted(offered)
 
 
 def test_install(zc, work):

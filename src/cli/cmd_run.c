@@ -1,0 +1,324 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `zcache run`: a mount that lasts as long as one command.
+ *
+ * This process runs `zcache mount` and then the command as its children, and supervises the daemon
+ * (daemon/daemon.h). It never accesses a live mount itself, so a signal can end each of its waits.
+ */
+#include "cli/cli.h"
+#include "cli/run_daemons.h"
+#include "cli/run_signals.h"
+
+#include "base/path.h"
+#include "base/proc.h"
+#include "config/options/mountopts.h"
+#include "control/client/client.h"
+#include "control/client/place.h"
+#include "control/client/target.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/statvfs.h>
+#include <sys/wait.h>
+
+#define RUN_EXIT_UNSENT 74    /* EX_IOERR */
+#define RUN_EXIT_NO_MOUNT 125 /* this and the next three are as in env(1) and the shells */
+#define RUN_EXIT_NOT_EXECUTABLE 126
+#define RUN_EXIT_NOT_FOUND 127
+#define RUN_EXIT_SIGNAL 128
+
+#define RUN_NOTE_NS (2 * ZC_NS_PER_S) /* a wait is announced after this time */
+#define RUN_POLL_MS 500
+#define RUN_NO_FORWARD "no-forward-signals"
+
+/* The options besides those of `zcache mount`. */
+static const struct zc_opt run_rows[] = {
+    {RUN_NO_FORWARD, 0, ZC_OPT_FLAG, 0, NULL,
+     "Pass no signals on to the command, because their sender, such as systemd, signals every "
+     "process of the job."},
+};
+const struct zc_opt_table zc_run_table = {run_rows, ZC_ARRAY_SIZE(run_rows)};
+
+struct run {
+    char **mount_argv, **command;
+    bool forwards;
+    struct run_signals signals;
+    struct run_daemons daemons;
+    pid_t child;      /* the child that is awaited; 0 once it has exited */
+    int child_status; /* as from wait(2) */
+    bool stop_seen;   /* a request to stop has arrived */
+    int fatal_signal; /* the signal that has ended the job, or 0 */
+};
+
+/* ------------------------------------------------------------------ the command line */
+
+/* Rejects the arguments of `zcache mount` that do not suit a job. That command checks the rest. */
+static int run_parse_mount(struct zc_cli *c, struct run *run, int argc)
+{
+    struct zc_mount_opts options;
+    zc_mount_opts_init(&options);
+    if (zc_opt_parse(zc_mount_table, true, argc, c->argv, &options, &c->args, &c->err) < 0) {
+        if (!run->command)
+            zc_error_prefix(&c->err, "'--' and a COMMAND are missing");
+        return ZC_EXIT_USAGE;
+    }
+    if (c->args.help)
+        return ZC_EXIT_OK;
+    if (!run->command || c->args.n_pos == 0)
+        return zc_cli_usage(c, "run takes a SOURCE and a MOUNTPOINT, and then '--' and a COMMAND");
+    if (options.foreground)
+        return zc_cli_usage(c, "--foreground does not apply to 'zcache run': leave it out");
+    const char *point = c->args.pos[c->args.n_pos - 1];
+    if (zc_path_fd(point) >= 0)
+        return zc_cli_usage(c, "run needs a directory as its MOUNTPOINT, not '%s'", point);
+    return ZC_EXIT_OK;
+}
+
+static int run_parse(struct zc_cli *c, struct run *run)
+{
+    int end = 1, argc = 1;
+    run->forwards = true;
+    for (; end < c->argc && strcmp(c->argv[end], "--") != 0; end++) {
+        if (strcmp(c->argv[end], "--" RUN_NO_FORWARD) == 0)
+            run->forwards = false;
+        else
+            c->argv[argc++] = c->argv[end];
+    }
+    run->command = end + 1 < c->argc ? c->argv + end + 1 : NULL;
+    run->mount_argv = calloc((size_t)argc + 3, sizeof(*run->mount_argv));
+    if (!run->mount_argv)
+        return -ENOMEM;
+    run->mount_argv[0] = "zcache";
+    run->mount_argv[1] = "mount";
+    run->mount_argv[2] = run->daemons.argument;
+    for (int i = 1; i < argc; i++)
+        run->mount_argv[i + 2] = c->argv[i];
+    return run_parse_mount(c, run, argc);
+}
+
+/* ------------------------------------------------------------------ child processes */
+
+static int child_mount(const struct run *run)
+{
+    char program[PATH_MAX];
+    sigprocmask(SIG_SETMASK, &run->signals.mask, NULL);
+    unsetenv("ZCACHE_FOREGROUND");
+    execv(zc_proc_program(program) == 0 ? program : "/proc/self/exe", run->mount_argv);
+    return zc_cli_fail(ZC_EXIT_FAIL, "cannot run 'zcache mount': %s", strerror(errno));
+}
+
+static int child_command(const struct run *run)
+{
+    run_signals_restore(&run->signals);
+    /* A working directory that predates the mount refers to the local disk below it. */
+    zc_autofree char *cwd = getcwd(NULL, 0);
+    if (cwd && zc_path_below(cwd, run->daemons.report.point) && chdir(cwd) < 0)
+        return zc_cli_fail(RUN_EXIT_NO_MOUNT,
+                           "cannot enter the working directory '%s' in the mount (%s): start from "
+                           "another directory",
+                           cwd, strerror(errno));
+    execvp(run->command[0], run->command);
+    return zc_cli_fail(errno == ENOENT ? RUN_EXIT_NOT_FOUND : RUN_EXIT_NOT_EXECUTABLE,
+                       "cannot run '%s': %s", run->command[0], strerror(errno));
+}
+
+/* The kernel releases an exited process's files asynchronously, and an unmount quarantines files
+ * that still seem open. A request that is never cached follows those releases in the queue. */
+static int child_flush_releases(const struct run *run)
+{
+    struct statvfs st;
+    return statvfs(run->daemons.report.point, &st) < 0;
+}
+
+/* Starts a child that does not outlive this process, because the mount does not either. */
+static void run_start_child(struct run *run, int (*body)(const struct run *run))
+{
+    pid_t parent = getpid();
+    run->child = fork();
+    if (run->child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        _exit(getppid() == parent ? body(run) : RUN_EXIT_NO_MOUNT);
+    }
+    if (run->child < 0) {
+        zc_cli_fail(0, "cannot start a process: %s", strerror(errno));
+        run->child = 0;
+        run->child_status = W_EXITCODE(RUN_EXIT_NO_MOUNT, 0);
+    }
+}
+
+/* Waits for the next event, and returns true if it is a signal. A child is reaped only after the
+ * signals and messages that have preceded its exit. */
+static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *info)
+{
+    int status;
+    siginfo_t exited = {0};
+    waitid(P_ALL, 0, &exited, WEXITED | WNOHANG | WNOWAIT);
+    run_daemons_poll(&run->daemons, run->signals.fd, exited.si_pid ? 0 : timeout_ms);
+    if (run_signals_next(&run->signals, info))
+        return true;
+    if (exited.si_pid && waitpid(exited.si_pid, &status, 0) == run->child) {
+        run->child = 0;
+        run->child_status = status;
+    }
+    return false;
+}
+
+/* ------------------------------------------------------------------ after the command */
+
+/* Waits while `busy` is true. Returns false if a request to stop has ended the wait. */
+static bool run_wait_while(struct run *run, bool (*busy)(const struct run *run), const char *what)
+{
+    struct signalfd_siginfo info;
+    int64_t note_at = zc_now_ns() + RUN_NOTE_NS;
+    while (busy(run)) {
+        /* A sender that signals every process may reach this one only after the command has died of
+         * that signal, so its first signal must not cost the uploads. */
+        bool next_stops = run->forwards || run->stop_seen;
+        if (zc_now_ns() >= note_at) {
+            note_at = INT64_MAX;
+            fprintf(stderr, "zcache: waiting for %s; %sSIGTERM or SIGINT ends the wait\n", what,
+                    next_stops ? "" : "a second ");
+        }
+        if (!run_wait(run, RUN_POLL_MS, &info) || !run_signals_is_stop((int)info.ssi_signo))
+            continue;
+        if (next_stops)
+            return false;
+        run->stop_seen = true;
+    }
+    return true;
+}
+
+/* Orphans become children of this process. Daemons, including ours, have left its group. */
+static bool run_has_orphans(const struct run *run)
+{
+    return waitpid(0, NULL, WNOHANG) >= 0;
+}
+
+static bool run_has_child(const struct run *run)
+{
+    return run->child != 0;
+}
+
+static bool run_has_daemon(const struct run *run)
+{
+    return run->daemons.n > 0;
+}
+
+static bool run_is_serving(const struct run *run)
+{
+    return run_has_daemon(run) && !run->daemons.report.stopped;
+}
+
+/* Kills the daemon. Its staged files stay on the cache disk, as after a crash. */
+static void run_abandon_uploads(struct run *run)
+{
+    pid_t pid;
+    zc_autofree char *sock = zc_target_daemon(geteuid(), run->daemons.report.point, &pid);
+    run->daemons.report.abandoned = true;
+    run_report_add_counters(&run->daemons.report, sock ? zc_client_status(sock, NULL) : NULL);
+    run_daemons_kill(&run->daemons);
+}
+
+/* Removes the mount and the control socket of a daemon that has not shut down. */
+static void run_remove_dead_mount(const struct run *run)
+{
+    pid_t pid;
+    struct zc_error err = {0};
+    if (zc_place_check(run->daemons.report.point, &pid, &err) < 0)
+        zc_cli_fail(0, "%s", err.text);
+    zc_autofree char *sock = zc_target_daemon(geteuid(), run->daemons.report.point, &pid);
+    if (sock && pid == 0)
+        unlink(sock);
+}
+
+/* This also waits for the removal of the cache, which the end of a container or job would cut off. */
+static void run_unmount(struct run *run)
+{
+    if (run_is_serving(run))
+        run_start_child(run, child_flush_releases);
+    bool responds = run_wait_while(run, run_has_child, "the daemon to respond");
+    run_daemons_stop(&run->daemons);
+    if (!responds || !run_wait_while(run, run_is_serving, "uploads and the unmount"))
+        run_abandon_uploads(run);
+    if (run_wait_while(run, run_has_daemon, "the daemon to exit") && !run->daemons.report.stopped)
+        run_remove_dead_mount(run);
+}
+
+/* ------------------------------------------------------------------ the job */
+
+/* Returns the exit status. A signal that would have ended the command cancels the mount. */
+static int run_mount(struct run *run)
+{
+    struct signalfd_siginfo info;
+    run_start_child(run, child_mount);
+    while (run->child) {
+        if (run_wait(run, -1, &info) && run_signals_is_fatal((int)info.ssi_signo)) {
+            run->fatal_signal = (int)info.ssi_signo;
+            run->stop_seen = true;
+            kill(run->child, SIGKILL);
+        }
+    }
+    if (run->fatal_signal)
+        return RUN_EXIT_SIGNAL + run->fatal_signal;
+    if (run->child_status == W_EXITCODE(ZC_EXIT_USAGE, 0))
+        return ZC_EXIT_USAGE;
+    if (run->child_status != 0)
+        return zc_cli_fail(RUN_EXIT_NO_MOUNT, "the mount has failed, so '%s' was not started",
+                           run->command[0]);
+    return ZC_EXIT_OK;
+}
+
+/* Returns the command's exit status. */
+static int run_command(struct run *run)
+{
+    struct signalfd_siginfo info;
+    run_start_child(run, child_command);
+    while (run->child) {
+        if (!run_wait(run, -1, &info))
+            continue;
+        run->stop_seen |= run_signals_is_stop((int)info.ssi_signo);
+        if (run->forwards)
+            run_signals_forward(&info, run->child);
+    }
+    if (WIFEXITED(run->child_status))
+        return WEXITSTATUS(run->child_status);
+    int sig = run->fatal_signal = WTERMSIG(run->child_status);
+    /* A shell script dies of a scheduler's signal at once, while its program is still saving. */
+    if (!run->forwards && (sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2))
+        run_wait_while(run, run_has_orphans, "the command's other processes");
+    return RUN_EXIT_SIGNAL + sig;
+}
+
+static int run_job(struct run *run)
+{
+    struct zc_error err = {0};
+    if (run_daemons_listen(&run->daemons, &err) < 0 || run_signals_start(&run->signals, &err) < 0)
+        return zc_cli_fail(RUN_EXIT_NO_MOUNT, "%s", err.text);
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    int status = run_mount(run);
+    if (status != ZC_EXIT_OK) {
+        run_daemons_stop(&run->daemons);
+        run_wait_while(run, run_has_daemon, "the daemon to exit");
+        return status;
+    }
+    status = run_command(run);
+    run_unmount(run);
+    bool saved = run_report_check_saves(&run->daemons.report);
+    run_report_print_summary(&run->daemons.report);
+    return status == ZC_EXIT_OK && !saved ? RUN_EXIT_UNSENT : status;
+}
+
+int zc_cmd_run(struct zc_cli *c)
+{
+    struct run run = {.signals.fd = -1, .daemons.listener = -1};
+    int status = run_parse(c, &run);
+    if (status == ZC_EXIT_OK && !c->args.help)
+        status = run_job(&run);
+    run_daemons_free(&run.daemons);
+    if (run.signals.fd >= 0)
+        close(run.signals.fd);
+    free(run.mount_argv);
+    run_signals_raise(run.fatal_signal);
+    return status;
+}

@@ -1,0 +1,465 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`zcache run`, with real signals, terminals and namespaces, on a real S3 server."""
+
+import base64
+import contextlib
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from servers.s3 import free_port
+from support.data import MIB
+from support.filtered_bucket import BUSY, DENIED
+from support.guides import Guide, run_commands
+from support.keeper import keeper  # noqa: F401
+from support.releases import release_binary
+from support.users import AS_USER, USER, open_place  # noqa: F401
+from support.watched_bucket import watched_bucket  # noqa: F401
+from support.zcache import alive, mounts_below, wait_for
+
+pytestmark = pytest.mark.needs("fuse")
+
+UNSENT, NO_MOUNT = 74, 125
+CHECKPOINT = bytes(MIB)
+# A job that evaluates each line of its input, and prints the result. Its signals stay pending until it takes them.
+JOB = """
+import os, signal, sys, time
+point = sys.argv[1]
+SIGNALS = signal.valid_signals() - {signal.SIGCHLD, signal.SIGCONT}
+signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+def take():
+    return int(signal.sigtimedwait(SIGNALS, 100).si_signo)
+def pending():
+    return sorted(map(int, signal.sigpending() & SIGNALS))
+def read(name="sample"):
+    return len(open(f"{point}/{name}", "rb").read())
+def save(name="last.pt"):
+    os.makedirs(point, exist_ok=True)
+    with open(f"{point}/{name}", "wb") as file:
+        return file.write(bytes(1 << 20))
+print("ready", flush=True)
+for line in sys.stdin:
+    print(eval(line), flush=True)
+"""
+
+
+def children(pid):
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def is_asleep_without_signals(pid):
+    status = Path(f"/proc/{pid}/status").read_text
+    return re.search(r"ShdPnd:\t0+\n", status()) and "State:\tS" in status()
+
+
+class Job:
+    """One `zcache run` in its own session. Its command is JOB, unless `command` is given."""
+
+    def __init__(self, zc, bucket, *options, command=None, wrapper=(), prefix=(), place=None, **popen):
+        self.zc, self.place = zc, place or zc.place()
+        self.point, self.cache = self.place
+        self.log = Path(f"{self.point}.stderr")
+        command = command or [*wrapper, sys.executable, "-ISc", JOB, self.point]
+        arguments = ["--writable", "--cache-dir", self.cache, "--log-directory", zc.logs, *options, bucket.url]
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen([*prefix, zc.binary, "run", *arguments, self.point, "--", *command],
+                                            env={**zc.env, **bucket.env()}, text=True, stdin=subprocess.PIPE,
+                                            stdout=subprocess.PIPE, stderr=log, start_new_session=True, **popen)
+        self.pid = self.process.pid
+
+    @property
+    def errors(self):
+        return self.log.read_text()
+
+    def ready(self):
+        assert self.process.stdout.readline() == "ready\n", self.errors
+        return self
+
+    def do(self, expression):
+        print(expression, file=self.process.stdin, flush=True)
+        line = self.process.stdout.readline()
+        assert line, self.errors
+        return json.loads(line.replace("None", "null"))
+
+    def status(self):
+        return json.loads(self.zc.ok("status", "--json", self.point).stdout)
+
+    def signal(self, number, *pids):
+        """Signals zcache's processes, and waits until they have handled the signal."""
+        for pid in pids:
+            os.kill(pid, number)
+            wait_for(lambda pid=pid: is_asleep_without_signals(pid))
+
+    def wait_for_note(self, text):
+        wait_for(lambda: text in self.errors)
+
+    def finish(self):
+        """Ends the job's input, and returns the exit status."""
+        self.process.stdin.close()
+        status = self.process.wait(120)
+        assert not mounts_below(self.point), self.errors
+        assert not os.path.isdir(self.point) or not os.listdir(self.point), "a file is in the bare mount point"
+        return status
+
+
+@pytest.fixture
+def start(zc, bucket):
+    jobs = []
+    bucket.write({"sample": bytes(2 * MIB)})
+
+    def start_job(*options, zc=zc, **settings):
+        jobs.append(Job(zc, bucket, *options, **settings))
+        return jobs[-1]
+
+    yield start_job
+    reject_uploads(bucket, None)
+    for job in jobs:
+        if job.process.poll() is None:
+            os.killpg(job.pid, signal.SIGKILL)
+        with job.process:
+            print(job.errors)
+
+
+def stored(bucket, key="last.pt"):
+    with contextlib.suppress(bucket.client.exceptions.NoSuchKey):
+        return bucket.client.get_object(Bucket=bucket.name, Key=key)["Body"].read()
+    return None
+
+
+def reject_uploads(bucket, rejection):
+    bucket.filter = lambda request: rejection if request.operation == "PutObject" else None
+
+
+def follow_remedy(job, bucket):
+    reject_uploads(bucket, None)
+    [command] = re.findall(r"^ +zcache (staged retry .*)", job.errors, re.M)
+    job.zc.ok(*shlex.split(command), env=bucket.env())
+
+
+# ------------------------------------------------------------ signals
+
+
+@pytest.mark.parametrize("to_all", [False, pytest.param(True, marks=pytest.mark.in_gate)], ids=["to-run", "to-all"])
+def test_the_job_gets_each_signal_once_and_can_still_save(start, bucket, to_all):
+    job = start(*["--no-forward-signals"] * to_all).ready()
+    daemon, command = job.status()["pid"], job.do("os.getpid()")
+    for name in "TERM", "INT", "HUP", "QUIT", "USR1", "USR2", "ALRM", "XCPU", "WINCH", "RTMAX", "TERM":
+        number = signal.Signals[f"SIG{name}"]
+        os.kill(command if to_all else job.pid, number)
+        assert job.do("take()") == number
+        job.signal(number, daemon, *[job.pid] * to_all)
+        assert job.do("pending()") == [], name
+    job.do("save()")
+    assert job.finish() == 0
+    assert stored(bucket) == CHECKPOINT
+    assert os.listdir(job.cache) == []
+    wait_for(lambda: not alive(daemon))
+
+
+def test_the_job_has_the_terminal_and_gets_its_signals_once(start, bucket):
+    master, slave = os.openpty()
+    with open(master, "wb", buffering=0) as keyboard, open(slave, "rb"):
+        job = start(prefix=["sh", "-c", 'exec "$@" 3<>"$0"', os.ttyname(slave)]).ready()
+        keyboard.write(b"42\n")
+        assert job.do("int(open('/dev/tty').readline())") == 42
+        for key, number in (b"\x03", signal.SIGINT), (b"\x1c", signal.SIGQUIT):
+            os.kill(job.pid, signal.SIGSTOP)  # A copy of the signal must not merge with the pending original.
+            wait_for(lambda: "State:\tT" in Path(f"/proc/{job.pid}/status").read_text())
+            keyboard.write(key)
+            assert job.do("take()") == number
+            job.signal(signal.SIGCONT, job.pid)
+            assert job.do("pending()") == []
+        job.do("os.setpgid(0, 0)")  # as `timeout` does
+        keyboard.write(b"\x03")
+        assert job.do("take()") == signal.SIGINT
+    assert job.do("take()") == signal.SIGHUP
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
+
+
+def test_a_program_saves_after_the_signal_has_killed_its_script(start, bucket):
+    job = start("--no-forward-signals", wrapper=["sh", "-c", '"$@"; exit', "sh"]).ready()
+    os.killpg(job.pid, signal.SIGTERM)
+    job.wait_for_note("waiting for the command's other processes")
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (-signal.SIGTERM, CHECKPOINT)
+
+
+def test_a_signal_cancels_a_mount_that_waits_for_the_store(start, bucket, work):
+    bucket.filter = lambda _: BUSY
+    job = start(command=["touch", f"{work}/started"])
+    wait_for(lambda: bucket.requests)
+    [daemon] = children(*children(job.pid))
+    job.process.terminate()
+    assert job.finish() == -signal.SIGTERM
+    assert not os.path.exists(f"{work}/started")
+    wait_for(lambda: not alive(daemon))
+
+
+# ------------------------------------------------------------ the command
+
+
+@pytest.mark.parametrize(("command", "status"), [
+    ("sh -c 'exit 1'", 1), ("sh -c 'exit 2'", 2), ("sh -c 'exit 255'", 255), ("sh -c 'kill -KILL $$'", 137),
+    ("sh -c 'kill $$'", -signal.SIGTERM), ("/no/such/program", 127), ("/etc/passwd", 126), ("true --help -- -f", 0)])
+def test_the_status_is_that_of_the_command(start, command, status):
+    job = start(command=shlex.split(command))
+    assert job.finish() == status
+    assert job.errors.splitlines()[-2:] == ["zcache: downloaded 0 B, uploaded 0 B",
+                                            "zcache: the job waited 0.0 s for the store"]
+
+
+@pytest.mark.parametrize("command", ["grep -E ^(Sig[BI]|Umask) /proc/self/status", "env", "ls /proc/self/fd"])
+def test_the_command_inherits_what_it_would_without_zcache(zc, start, bucket, command):
+    prefix = ["sh", "-c", 'umask 002; exec "$@" 7</dev/null', "sh", "env", "--ignore-signal=HUP,INT,CHLD",
+              "--block-signal=USR1", "AWS_NOTE='quoted' ", "SSL_CERT_DIR=.", "ZCACHE_FOREGROUND=yes"]
+    expected = subprocess.check_output([*prefix, *command.split()], env={**zc.env, **bucket.env()}, text=True)
+    job = start(prefix=prefix, command=command.split())
+    assert job.process.stdout.read() == expected
+    assert job.finish() == 0
+
+
+def test_a_failed_mount_starts_no_command(start, bucket, work):
+    bucket.filter = lambda _: DENIED
+    job = start(command=["touch", f"{work}/started"])
+    assert job.finish() == NO_MOUNT
+    assert "the store refuses" in job.errors and not os.path.exists(f"{work}/started")
+
+
+def test_a_second_job_leaves_the_mount_of_the_first_alone(zc, start):
+    job = start().ready()
+    zc.fails("run", f"file://{zc.logs}", job.point, "--", "true", status=NO_MOUNT, words="already a zcache mount")
+    assert (job.do("read()"), job.finish()) == (2 * MIB, 0)
+
+
+@pytest.mark.parametrize(("arguments", "message"), [
+    ("", "takes a SOURCE"), ("file:///etc m true", "'--' and a COMMAND"), ("file:///etc m --", "'--' and a COMMAND"),
+    ("file:///etc m train --epochs 3", "'--' and a COMMAND"), ("file:///etc -- true", "MOUNTPOINT"),
+    ("-f file:///etc m -- true", "--foreground"), ("file:///etc /dev/fd/3 -- true", "needs a directory"),
+    ("--cache-size=much file:///etc m -- true", "much")])
+def test_invalid_arguments_are_explained(zc, work, arguments, message):
+    zc.fails("run", *arguments.split(), status=2, words=message, cwd=work)
+    assert not os.path.exists(f"{work}/m")
+
+
+# ------------------------------------------------------------ the end of the job
+
+MAPPED = """
+import ctypes, os
+fd = os.open("f", os.O_RDWR | os.O_CREAT)
+os.ftruncate(fd, 1 << 20)
+mmap = ctypes.CDLL(None).mmap
+mmap.restype = ctypes.c_void_p
+address = mmap(None, 1 << 20, 3, 1, fd, ctypes.c_long(0))
+os.close(fd)
+ctypes.memset(address, 1, 1 << 20)
+os._exit(0)
+"""
+LAST_WRITES = {
+    "temporary": (["sh", "-c", "head -c 1M /dev/zero >f.tmp"], "f.tmp", CHECKPOINT),
+    "open": (["sh", "-c", "exec >f; echo line"], "f", b"line\n"),
+    "emptied": (["sh", "-c", ": >sample"], "sample", b""),
+    "mapped": ([sys.executable, "-ISc", MAPPED], "f", b"\1" * MIB),
+}
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+@pytest.mark.parametrize("kind", LAST_WRITES)
+def test_the_last_write_in_the_working_directory_is_stored(zc, start, bucket, kind, options):
+    command, key, data = LAST_WRITES[kind]
+    place = zc.place()
+    assert start(*options, command=command, place=place, cwd=place[0]).finish() == 0
+    assert stored(bucket, key) == data
+
+
+@pytest.mark.parametrize(("own", "status"), [pytest.param(0, UNSENT, marks=pytest.mark.in_gate), (3, 3)])
+def test_a_rejected_save_fails_the_job_with_a_remedy(start, bucket, own, status):
+    job = start("--write-back", wrapper=["sh", "-c", f'"$@"; exit {own}', "sh"]).ready()
+    reject_uploads(bucket, DENIED)
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (status, None)
+    follow_remedy(job, bucket)
+    assert stored(bucket) == CHECKPOINT
+
+
+@pytest.mark.parametrize(("name", "options"), [("last.pt", ["--write-back"]), ("last.tmp", []),
+                                               ("last.pt", ["--write-back", "--no-forward-signals"])])
+def test_a_signal_ends_the_wait_for_uploads_and_leaves_them_staged(start, bucket, name, options):
+    job = start(*options).ready()
+    daemon = job.status()["pid"]
+    reject_uploads(bucket, BUSY)
+    job.do(f"save({name!r})")
+    job.process.stdin.close()
+    job.wait_for_note("waiting for uploads")
+    if "--no-forward-signals" in options:
+        job.signal(signal.SIGTERM, job.pid)
+    job.process.terminate()
+    assert job.finish() == UNSENT
+    assert "zcache: downloaded" in job.errors.splitlines()[-2]
+    wait_for(lambda: not alive(daemon))
+    follow_remedy(job, bucket)
+    assert stored(bucket, name) == CHECKPOINT
+
+
+def test_a_schedulers_first_signal_does_not_end_the_uploads(start, bucket):
+    job = start("--write-back", "--no-forward-signals").ready()
+    daemon = job.status()["pid"]
+    reject_uploads(bucket, BUSY)
+    job.do("save()")
+    job.process.stdin.close()
+    job.wait_for_note("waiting for uploads")
+    job.signal(signal.SIGTERM, daemon, job.pid)
+    reject_uploads(bucket, None)
+    assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
+    assert "uploaded 0 B" not in job.errors
+
+
+def test_the_interrupted_save_of_an_earlier_job_does_not_fail_the_next(start):
+    job = start().ready()
+    job.do("os.write(os.open(point + '/model.pt', os.O_WRONLY | os.O_CREAT), bytes(1 << 20))")
+    os.kill(job.do("os.getpid()"), signal.SIGKILL)
+    assert job.finish() == 137
+    again = start(place=job.place, command=["true"])
+    assert again.finish() == 0
+    assert "model.pt" in again.errors
+
+
+def leave_process_behind(job):
+    return job.do("os.fork() or [os.chdir(point), open('sample'), print(os.getpid(), file=sys.stderr, flush=True), "
+                  "time.sleep(300), os._exit(0)]")
+
+
+def finish_despite_leftover(job):
+    leftover = leave_process_behind(job)
+    try:
+        job.wait_for_note(f"{leftover}\n")
+        assert job.finish() == 0
+        assert alive(leftover)
+    finally:
+        os.kill(leftover, signal.SIGKILL)
+
+
+def test_a_process_that_is_left_behind_does_not_block_the_unmount(start):
+    finish_despite_leftover(start().ready())
+
+
+def test_a_job_may_unmount_by_itself(zc, start):
+    job = start().ready()
+    zc.ok("umount", "--force", job.point)
+    assert job.finish() == 0
+
+
+@pytest.mark.needs("root")
+def test_a_killed_daemon_fails_the_job_although_a_keeper_runs(keeper, start):  # noqa: F811
+    keeper()
+    job = start().ready()
+    assert job.status()["crash_recovery"].startswith("off")
+    os.kill(job.status()["pid"], signal.SIGKILL)
+    assert job.finish() == UNSENT
+    assert "has crashed or was killed" in job.errors
+
+
+@pytest.mark.parametrize("upgraded", [False, True])
+def test_the_daemon_of_a_killed_run_uploads_and_exits(zc, start, bucket, upgraded):
+    job = start().ready()
+    if upgraded:
+        zc.ok("upgrade", "--program", zc.binary, job.point)
+    processes = job.status()["pid"], job.do("os.getpid()")
+    job.do("save('last.tmp')")
+    job.process.kill()
+    wait_for(lambda: not any(map(alive, processes)))
+    assert (job.finish(), stored(bucket, "last.tmp")) == (-signal.SIGKILL, CHECKPOINT)
+
+
+# ------------------------------------------------------------ deployments
+
+
+def test_an_upgrade_keeps_the_protection_and_the_counters(zc, start, bucket):
+    job = start("--prefetch=off").ready()
+    job.do("read() + save('first.pt')")
+    before = job.status()
+    zc.ok("upgrade", "--program", zc.binary, job.point)
+    daemon = job.status()["pid"]
+    assert daemon != before["pid"]
+    job.signal(signal.SIGTERM, daemon)
+    job.do("save('last.tmp')")  # Only the unmount uploads it.
+    assert (job.finish(), stored(bucket, "last.tmp")) == (0, CHECKPOINT)
+    transferred, waited = job.errors.splitlines()[-2:]
+    assert transferred == "zcache: downloaded 2.0 MiB, uploaded 2.0 MiB"
+    assert waited.startswith(f"zcache: the job waited {before['waits']['store']['elapsed_s']:.1f} s for the store")
+
+
+def test_a_release_without_run_cannot_take_the_mount_over(zc, start):
+    job = start().ready()
+    zc.fails("upgrade", "--program", release_binary("6f89fe6b"), job.point, words="--supervisor")
+    assert (job.do("save()"), job.finish()) == (MIB, 0)
+
+
+@pytest.mark.needs("root")
+def test_as_process_1_it_forwards_signals_reaps_orphans_and_allows_upgrades(zc, start, bucket):
+    job = start(prefix=["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]).ready()
+    [init] = children(job.pid)
+    assert job.do("os.getppid()") == 1
+    upgrade = shlex.join([zc.binary, "upgrade", "--program", zc.binary, job.point])
+    assert job.do(f"os.system({f'true & true & exec {upgrade} >&2'!r})") == 0
+    wait_for(lambda: len(children(init)) == 2)
+    os.kill(init, signal.SIGTERM)
+    assert job.do("take()") == signal.SIGTERM
+    job.do("save('last.tmp')")
+    assert (job.finish(), stored(bucket, "last.tmp"), os.listdir(job.cache)) == (0, CHECKPOINT, [])
+
+
+@pytest.mark.needs("root", "mtab")
+def test_an_ordinary_user_runs_a_job(open_place, start, bucket):  # noqa: F811
+    place = open_place.place()
+    for path in *place, open_place.logs:
+        shutil.chown(path, USER, USER)
+    script = f"""
+        mknod -m 666 "$0" c 10 229; mount --bind "$0" /dev/fuse
+        {shlex.join(AS_USER)} "$@"
+        ! grep -F {shlex.quote(place[0])} /proc/self/mounts"""
+    job = start(zc=open_place, place=place, prefix=["unshare", "-m", "sh", "-ec", script, f"{open_place.work}/fuse"])
+    assert job.ready().do("os.getuid()") == USER
+    [daemon] = set(children(job.do("os.getppid()"))) - {job.do("os.getpid()")}
+    job.signal(signal.SIGTERM, daemon)
+    job.do("save('last.tmp')")
+    finish_despite_leftover(job)
+    assert stored(bucket, "last.tmp") == CHECKPOINT
+
+
+@pytest.mark.parametrize("drains", [False, True])
+def test_jobs_share_their_caches_in_a_cluster(zc, start, work, drains):
+    key = Path(work, "key")
+    key.touch(0o600)
+    key.write_bytes(base64.b64encode(os.urandom(32)))
+    addresses = [f"127.0.0.{host}:{free_port()}" for host in (2, 3)]
+    options = ["--cluster-key", key, "--join", addresses[0], "--log-level=info", *["--drain-time=60s"] * drains]
+    jobs = [start("--bind", address, *options).ready() for address in addresses]
+    wait_for(lambda: all(job.status()["cluster"]["nodes"] == 2 for job in jobs))
+    jobs[0].do("save()")
+    assert jobs[1].do("read('last.pt')") == MIB
+    assert [job.finish() for job in jobs] == [0, 0]
+    assert "1.0 MiB from other nodes" in jobs[1].errors
+    assert ("draining for" in zc.log_tail()) == drains
+
+
+@pytest.mark.needs("root")
+def test_the_example_of_the_guide_works(zc, bucket, work):
+    bucket.write({"imagenet/sample": b"sample"})
+    Path(work, "train.py").write_text("import shutil, sys; shutil.copy(sys.argv[1] + '/sample', sys.argv[3])")
+    blocks = Guide("mounting", {"my-bucket": bucket.name}).blocks("commands")
+    [example] = [block for block in blocks if block.startswith("zcache run")]
+    run_commands(zc, example, bucket.env())
+    assert stored(bucket, "runs/sample") == b"sample"
+
+
+def test_the_short_help_of_mount_shows_the_same_sources(zc):
+    [arguments] = re.findall(r"^zcache run (.*) \\$", Guide("mounting").text, re.M)
+    assert arguments in re.sub(r"\\\n +", "", zc.ok("mount", "-h").stdout)
