@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * WebHDFS operations that change names and attributes: MKDIRS, DELETE, RENAME, TRUNCATE and the SET
+ * WebHDFS operations that change names and attributes: MKDIRS, RENAME, TRUNCATE and the SET
  * operations.
  *
  * They use the same vfs calls as applications do, but bypass the kernel. So the gateway checks
@@ -16,9 +16,7 @@
 #include <string.h>
 #include <strings.h>
 
-#define CHANGE_AT_ONCE 32 /* Maximum number of concurrent file removals in one directory. */
-
-static int change_answer(struct gateway_req *r, bool yes)
+int webhdfs_respond_boolean(struct gateway_req *r, bool yes)
 {
     struct zc_buf b = {0};
     zc_buf_addf(&b, "{\"boolean\":%s}", yes ? "true" : "false");
@@ -117,115 +115,8 @@ int webhdfs_mkdirs(struct gateway_req *r)
     if (e == 0)
         e = webhdfs_make_directories(r, r->key, mode, &node);
     if (e == 0)
-        return change_answer(r, true);
+        return webhdfs_respond_boolean(r, true);
     return e == -ENOTDIR ? -EEXIST : e;
-}
-
-/* ---- DELETE ---- */
-
-/* One asynchronous removal. */
-struct change_removal {
-    struct gateway_call call;
-    bool is_dir;
-    char name[ZC_NAME_BYTES]; /* "" if no removal is pending. */
-};
-
-static int removal_begin(struct gateway_req *r, const struct zc_node *dir, const char *name,
-                         const struct zc_node *node, struct change_removal *one)
-{
-    if (!gateway_key_may_remove(r->user, dir, node))
-        return -EACCES;
-    *one = (struct change_removal){GATEWAY_CALL, node->kind == ZC_KIND_DIR};
-    strcpy(one->name, name);
-    zc_vfs_remove(r->g->cfg.vfs, dir->id, one->name, node->kind, gateway_call_done, &one->call);
-    return 0;
-}
-
-static int removal_end(struct gateway_req *r, const struct zc_node *dir, struct change_removal *one)
-{
-    int e = *one->name ? gateway_call_wait(&one->call) : 0;
-    if (e == 0 && *one->name)
-        zc_vfs_invalidate_dentry(r->g->cfg.vfs, dir->id, one->name, one->is_dir);
-    *one->name = '\0';
-    return e == -ENOENT ? 0 : e;
-}
-
-static int change_remove(struct gateway_req *r, const struct zc_node *dir, const char *name,
-                         const struct zc_node *node, bool all);
-
-/* Removes everything in a directory. Files are removed concurrently, because each removal costs a
- * round trip to the store and Hadoop's client waits only a minute. */
-static int delete_children(struct gateway_req *r, const struct zc_node *dir)
-{
-    struct gateway_dir d;
-    zc_autofree struct change_removal *files = calloc(CHANGE_AT_ONCE, sizeof(*files));
-    int e = files ? gateway_opendir(r, dir, &d) : -ENOMEM;
-    if (e < 0)
-        return e == -ENOENT ? 0 : e;
-    for (unsigned n = 0; e == 0 && (e = gateway_readdir(&d)) == 1; n++) {
-        struct change_removal *one = &files[n % CHANGE_AT_ONCE];
-        e = removal_end(r, dir, one);
-        if (e == 0)
-            e = d.node.kind == ZC_KIND_DIR ? change_remove(r, dir, d.name, &d.node, true)
-                                           : removal_begin(r, dir, d.name, &d.node, one);
-    }
-    gateway_closedir(r->g, &d, false);
-    for (unsigned i = 0; i < CHANGE_AT_ONCE; i++) {
-        int failed = removal_end(r, dir, &files[i]);
-        e = e < 0 ? e : failed;
-    }
-    return e;
-}
-
-static int change_remove(struct gateway_req *r, const struct zc_node *dir, const char *name,
-                         const struct zc_node *node, bool all)
-{
-    struct change_removal one;
-    bool is_dir = node->kind == ZC_KIND_DIR;
-    int e =
-        is_dir && all && gateway_key_may_remove(r->user, dir, node) ? delete_children(r, node) : 0;
-    /* A directory that the user may not list can still be removed if it is empty. */
-    bool unlistable = e == -EACCES;
-    if (e == 0 || unlistable)
-        e = removal_begin(r, dir, name, node, &one);
-    if (e == 0)
-        e = removal_end(r, dir, &one);
-    if (unlistable && e < 0)
-        return -EACCES;
-    return is_dir && e == -EEXIST ? -ENOTEMPTY : e;
-}
-
-/* Handles DELETE of the root. As in HDFS, neither the root nor its content is removed. */
-static int delete_root(struct gateway_req *r, const struct zc_node *root, bool all)
-{
-    struct gateway_dir d;
-    int e = all ? 0 : gateway_opendir(r, root, &d);
-    if (e == 0 && !all) {
-        e = gateway_readdir(&d);
-        gateway_closedir(r->g, &d, false);
-    }
-    if (e < 0)
-        return e;
-    return e == 1 ? -ENOTEMPTY : change_answer(r, false);
-}
-
-int webhdfs_delete(struct gateway_req *r)
-{
-    struct zc_node dir, node;
-    const char *name, *recursive = gateway_target_get(&r->target, "recursive");
-    bool all = recursive && strcasecmp(recursive, "true") == 0;
-    int e = webhdfs_find(r, 0, &node);
-    if (e == -ENOENT)
-        return change_answer(r, false);
-    if (e == 0 && !*r->key)
-        return delete_root(r, &node, all);
-    if (e == 0)
-        e = webhdfs_parent(r, r->key, false, &dir, &name);
-    if (e < 0)
-        return e;
-    e = change_remove(r, &dir, name, &node, all);
-    webhdfs_invalidate(r, dir.id, name, node.kind == ZC_KIND_DIR);
-    return e < 0 ? e : change_answer(r, true);
 }
 
 /* ---- RENAME ---- */
@@ -330,7 +221,7 @@ int webhdfs_rename(struct gateway_req *r)
     int e = rename_all(r, &c);
     free(c.to);
     if (!c.options && (e == 0 || e == -ENOENT || e == -EEXIST || e == -EINVAL || e == -ENOTDIR))
-        return change_answer(r, e == 0);
+        return webhdfs_respond_boolean(r, e == 0);
     if (e == 0)
         zc_server_text(r->q, 200, "");
     return e;
@@ -445,7 +336,7 @@ int webhdfs_truncate(struct gateway_req *r)
     if (size > node.size) /* HDFS cannot extend a file */
         return -EINVAL;
     e = change_apply(r, &node, &none, &size);
-    return e < 0 ? e : change_answer(r, true);
+    return e < 0 ? e : webhdfs_respond_boolean(r, true);
 }
 
 /* SETREPLICATION has no effect, because the store decides how many replicas it keeps. */
@@ -453,5 +344,5 @@ int webhdfs_set_replication(struct gateway_req *r)
 {
     struct zc_node node;
     int e = webhdfs_find(r, 0, &node);
-    return e < 0 ? e : change_answer(r, node.kind == ZC_KIND_FILE);
+    return e < 0 ? e : webhdfs_respond_boolean(r, node.kind == ZC_KIND_FILE);
 }

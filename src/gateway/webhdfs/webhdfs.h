@@ -66,8 +66,8 @@ int webhdfs_find(struct gateway_req *r, int how, struct zc_node *node);
 /* Fetches the exact attributes of an inode whose modification time is only an estimate. */
 void webhdfs_refresh_attrs(struct gateway_req *r, struct zc_node *node);
 /* Opens the stored version of the request's file as r->o, and waits for the first bytes of a range.
- * *len is clamped to the end of the file; with *len 0 nothing is fetched. Returns -EISDIR for a
- * directory. */
+ * *len is clamped to the end of the file; with *len 0 nothing is fetched, and UINT64_MAX means that
+ * the client named no length. Returns -EISDIR for a directory. */
 int webhdfs_open(struct gateway_req *r, uint64_t off, uint64_t *len, struct zc_stored *of);
 /* Parses a numeric parameter; *out is `fallback` if it is absent. Returns -EINVAL if it is
  * malformed. */
@@ -93,6 +93,8 @@ int webhdfs_revalidate(struct gateway_req *r);
 
 /* ---- namespace changes ---- */
 
+/* Responds with the result of an operation that returns a boolean. Returns 0. */
+int webhdfs_respond_boolean(struct gateway_req *r, bool yes);
 /* Invalidates a changed name in the kernel's cache, and waits until that is done. */
 void webhdfs_invalidate(struct gateway_req *r, uint64_t dir, const char *name, bool is_dir);
 /* Resolves a directory, and creates it and its parents if they are missing. */

@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Recursive deletions through the WebHDFS gateway, with which Spark overwrites a table."""
+
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from servers.writestore import Refusal, WriteStore
+from support.webhdfs import HdfsGateway
+from support.zcache import wait_for
+
+pytestmark = [pytest.mark.nightly, pytest.mark.sanitized, pytest.mark.threads]
+
+DENIED = 403, "org.apache.hadoop.security.AccessControlException"
+NEIGHBOUR = {"table2/part": b"kept"}
+SHAPES = {
+    "flat": [f"part-{i}" for i in range(100)],
+    "partitions": [f"day={i}/part" for i in range(100)],
+    "nested": [f"year={i % 2}/month={i % 5}/day={i}/part" for i in range(100)],
+    "full-partitions": [f"day={i % 10}/part-{i}" for i in range(200)],
+}
+
+
+class Store(WriteStore):
+    """Holds the deletions of the table's files until `release` is set, and refuses that of `protected`."""
+
+    def __init__(self, shape):
+        super().__init__({**NEIGHBOUR, **{f"table/{name}": b"rows" for name in SHAPES[shape]}})
+        self.release, self.held, self.protected = threading.Event(), set(), None
+
+    def on_delete(self, request):
+        if request.key == self.protected:
+            raise Refusal(403, "AccessDenied")
+        if "/part" in request.key:
+            self.held.add(request.key)
+            self.release.wait()
+        super().on_delete(request)
+
+
+def delete_table(gateway):
+    return gateway.json("/table", "DELETE", method="DELETE", recursive="true")["boolean"]
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_tree_of_any_shape_is_deleted_concurrently_within_a_bound(zc, shape):
+    with Store(shape) as store, ThreadPoolExecutor() as pool:
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", "--max-connections", "80", server=store)
+        seen = gateway.mount.join("table/" + SHAPES[shape][0])
+        assert os.path.exists(seen)
+        deletion = pool.submit(delete_table, gateway)
+        try:
+            wait_for(lambda: len(store.held) >= 32)
+            assert gateway.mount.read("table2/part") == b"kept"
+            assert len(store.held) <= 65
+        finally:
+            store.release.set()
+        assert deletion.result()
+        assert store.contents() == NEIGHBOUR
+        assert not os.path.exists(seen) and os.listdir(gateway.mount.path) == ["table2"]
+
+
+@pytest.mark.parametrize("shape", ["flat", "nested"])
+def test_a_refused_removal_fails_the_deletion_which_can_be_repeated(zc, shape):
+    with Store(shape) as store:
+        store.release.set()
+        store.protected = "table/" + SHAPES[shape][7]
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", "--max-connections", "2", server=store)
+        assert gateway.exception("/table", "DELETE", method="DELETE", recursive="true") == DENIED
+        assert gateway.mount.read(store.protected) == b"rows"
+        store.protected = None
+        assert delete_table(gateway)
+        assert store.contents() == NEIGHBOUR
+
+
+def test_a_client_that_repeats_a_running_deletion_succeeds(zc):
+    with Store("nested") as store, ThreadPoolExecutor() as pool:
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", server=store)
+        deletions = [pool.submit(delete_table, gateway) for _ in range(2)]
+        try:
+            wait_for(lambda: store.held and gateway.mount.status()["gate"]["requests"] == 2)
+        finally:
+            store.release.set()
+        assert True in [deletion.result() for deletion in deletions]
+        assert store.contents() == NEIGHBOUR
