@@ -28,81 +28,35 @@ static void gate_told(void *user)
  * first that the caches evict.
  */
 
-#define GATE_NODES 16 /* nodes considered per HDFS block; 128 MiB are four pieces */
-
-struct gate_holder {
-    struct zc_cluster_node node;
-    unsigned pieces; /* number of the range's pieces that the node has */
-    bool spare;      /* the node only has copies of pieces that others own */
-};
-
-static int gate_holder_compare(const void *a, const void *b)
+/* Lists a node by name and by address, because Spark may know its hosts by either. Returns the
+ * number of entries. */
+static unsigned gate_list_node(const struct zc_cluster_node *node,
+                               char out[][ZC_GATEWAY_HOST_BYTES])
 {
-    const struct gate_holder *x = a, *y = b;
-    if (x->pieces != y->pieces)
-        return x->pieces > y->pieces ? -1 : 1;
-    return x->spare != y->spare ? x->spare - y->spare
-                                : memcmp(x->node.id, y->node.id, sizeof(x->node.id));
+    const void *address = node->addr.sa.sa_family == AF_INET6
+                              ? (const void *)&node->addr.in6.sin6_addr
+                              : (const void *)&node->addr.in.sin_addr;
+    snprintf(out[0], ZC_GATEWAY_HOST_BYTES, "%s", node->name);
+    return inet_ntop(node->addr.sa.sa_family, address, out[1], ZC_GATEWAY_HOST_BYTES) ? 2 : 1;
 }
 
-/* Returns the node's entry in the list, appending one if necessary. Returns NULL if the list is
- * full. */
-static struct gate_holder *gate_holder(struct gate_holder *all, unsigned *n,
-                                       const struct zc_cluster_node *node)
-{
-    unsigned i = 0;
-    while (i < *n && memcmp(all[i].node.id, node->id, sizeof(node->id)) != 0)
-        i++;
-    if (i == GATE_NODES)
-        return NULL;
-    if (i == *n)
-        all[(*n)++] = (struct gate_holder){.node = *node};
-    return &all[i];
-}
-
-static unsigned gate_holders(struct zc_daemon *d, const struct zc_objid *object, uint64_t off,
-                             uint64_t len, bool here, struct gate_holder all[GATE_NODES])
-{
-    unsigned n = 0, pieces = 0;
-    struct zc_cluster_node node;
-    struct gate_holder *h;
-    for (uint64_t at = off; at < off + len; at += ZC_CLUSTER_GROUP, pieces++) {
-        uint64_t key = object ? zc_cluster_key(object->id, at) : 0;
-        if (object &&
-            (zc_peer_holder(d->peer, key, &node) ||
-             zc_cluster_rank(d->cluster, key, &node, 1) == 1) &&
-            (h = gate_holder(all, &n, &node)))
-            h->pieces++;
-    }
-    zc_cluster_self(d->cluster, &node);
-    if (here && (h = gate_holder(all, &n, &node))) {
-        h->spare = h->pieces == 0;
-        h->pieces = pieces;
-    }
-    qsort(all, n, sizeof(all[0]), gate_holder_compare);
-    return n;
-}
-
-/* The `hosts` callback of struct zc_gateway_config: lists the hosts that cache a range. Each node
- * is listed by name and by address, because Spark may know its hosts by either. */
-static unsigned gate_hosts(void *user, const struct zc_objid *object, uint64_t off, uint64_t len,
-                           bool here, char out[][ZC_GATEWAY_HOST_BYTES], unsigned max)
+/* The `hosts` callback of struct zc_gateway_config. */
+static unsigned gate_hosts(void *user, const struct zc_objid *object, uint64_t off, bool here,
+                           char out[ZC_GATEWAY_HOSTS][ZC_GATEWAY_HOST_BYTES])
 {
     struct zc_daemon *d = user;
-    struct gate_holder all[GATE_NODES];
-    unsigned n = gate_holders(d, object, off, len, here, all), told = 0;
-    for (unsigned i = 0; i < n && told + 2 <= max; i++) {
-        const struct zc_cluster_node *node = &all[i].node;
-        const void *address = node->addr.sa.sa_family == AF_INET6
-                                  ? (const void *)&node->addr.in6.sin6_addr
-                                  : (const void *)&node->addr.in.sin_addr;
-        snprintf(out[told++], ZC_GATEWAY_HOST_BYTES, "%s", node->name);
-        if (inet_ntop(node->addr.sa.sa_family, address, out[told], ZC_GATEWAY_HOST_BYTES))
-            told++;
-    }
-    if (told == 0)
-        snprintf(out[told++], ZC_GATEWAY_HOST_BYTES, "localhost");
-    return told;
+    struct zc_cluster_node holder, self;
+    uint64_t key = object ? zc_cluster_key(object->id, off) : 0;
+    unsigned n = 0;
+    if (object && (zc_peer_holder(d->peer, key, &holder) ||
+                   zc_cluster_rank(d->cluster, key, &holder, 1) == 1))
+        n = gate_list_node(&holder, out);
+    zc_cluster_self(d->cluster, &self);
+    if (here && (n == 0 || memcmp(holder.id, self.id, sizeof(self.id)) != 0))
+        n += gate_list_node(&self, out + n);
+    if (n == 0)
+        snprintf(out[n++], ZC_GATEWAY_HOST_BYTES, "localhost");
+    return n;
 }
 
 /* ------------------------------------------------------------------ clients on other nodes */
@@ -206,6 +160,7 @@ static int gate_start_hdfs(struct zc_daemon *d, struct zc_error *err)
                                     .hdfs = true,
                                     .files = zc_frontend_files(d),
                                     .flush_invalidations = gate_told,
+                                    .piece_size = d->cluster ? ZC_CLUSTER_GROUP : 0,
                                     .hosts = d->cluster ? gate_hosts : NULL,
                                     .client_node = d->cluster ? gate_near : NULL,
                                     .user = d,

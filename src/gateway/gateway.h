@@ -19,6 +19,7 @@ struct zc_gateway;
 struct zc_state;
 
 #define ZC_GATEWAY_HOST_BYTES 64 /* Buffer size for a cluster node's host name or address. */
+#define ZC_GATEWAY_HOSTS 4       /* The hosts of a piece: two nodes, by name and by address. */
 
 struct zc_gateway_config {
     struct zc_vfs *vfs;
@@ -42,12 +43,14 @@ struct zc_gateway_config {
     bool hdfs;
     /* HDFS API: the open-file layer of `vfs`, through which clients write. */
     struct zc_files *files;
-    /* HDFS API: fills `out` with the names and addresses of the cluster nodes that hold a range of
-     * an object, starting with the node that holds most of it. `object` is NULL for a file that
-     * exists only on this node. `here` means that this node has the whole range. Returns the number
-     * of entries, at least one. The callback is NULL without a cluster. */
-    unsigned (*hosts)(void *user, const struct zc_objid *object, uint64_t off, uint64_t len,
-                      bool here, char out[][ZC_GATEWAY_HOST_BYTES], unsigned max);
+    /* HDFS API: the unit in which the cluster places data, or 0 without a cluster. */
+    uint64_t piece_size;
+    /* HDFS API: fills `out` with the names and addresses of the cluster nodes that have or own the
+     * piece at `off`. `object` is NULL for a file that exists only on this node. `here` means that
+     * this node has the whole file. Returns the number of entries, at least one. The callback is
+     * NULL without a cluster. */
+    unsigned (*hosts)(void *user, const struct zc_objid *object, uint64_t off, bool here,
+                      char out[ZC_GATEWAY_HOSTS][ZC_GATEWAY_HOST_BYTES]);
     /* HDFS API: if the client runs on another cluster node that serves the same files, writes that
      * node's gateway address as "address:port" and returns true. NULL without a cluster. */
     bool (*client_node)(void *user, const struct sockaddr *client, char out[ZC_GATEWAY_HOST_BYTES]);

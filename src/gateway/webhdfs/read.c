@@ -44,13 +44,18 @@ int webhdfs_read(struct gateway_req *r)
 
 /* ---- block locations ---- */
 
-#define READ_HOSTS 6 /* Three nodes, each by name and by address. */
+typedef char read_hosts[ZC_GATEWAY_HOSTS][ZC_GATEWAY_HOST_BYTES];
 
-typedef char read_hosts[READ_HOSTS][ZC_GATEWAY_HOST_BYTES];
+/* Returns the length of a location. Schedulers take the hosts of a location for replicas, so it
+ * must not span pieces. File statuses and checksums use HDFS_BLOCK regardless, for DistCp. */
+static uint64_t read_location_size(const struct gateway_req *r)
+{
+    return r->g->cfg.piece_size ? r->g->cfg.piece_size : HDFS_BLOCK;
+}
 
 /* Finds a block's hosts without opening the file, which would start prefetch: a query planner asks
  * about many files that it never reads. */
-static unsigned read_hosts_of(struct gateway_req *r, uint64_t off, uint64_t len, read_hosts hosts)
+static unsigned read_hosts_of(struct gateway_req *r, uint64_t off, read_hosts hosts)
 {
     const struct zc_gateway_config *cfg = &r->g->cfg;
     struct zc_vfs_identity file;
@@ -59,8 +64,8 @@ static unsigned read_hosts_of(struct gateway_req *r, uint64_t off, uint64_t len,
         return 1;
     }
     if (zc_vfs_identify(cfg->vfs, r->node, &file) < 0) /* Only this node has a staged file. */
-        return cfg->hosts(cfg->user, NULL, off, len, true, hosts, READ_HOSTS);
-    return cfg->hosts(cfg->user, &file.id, off, len, file.cached, hosts, READ_HOSTS);
+        return cfg->hosts(cfg->user, NULL, off, true, hosts);
+    return cfg->hosts(cfg->user, &file.id, off, file.cached, hosts);
 }
 
 /* Appends a BlockLocation object. */
@@ -68,7 +73,7 @@ static void read_block(struct gateway_req *r, struct zc_buf *b, uint64_t off, ui
 {
     static const char *const members[] = {"hosts", "names", "topologyPaths"};
     read_hosts hosts;
-    unsigned n = read_hosts_of(r, off, len, hosts);
+    unsigned n = read_hosts_of(r, off, hosts);
     zc_buf_addf(b, "{\"offset\":%" PRIu64 ",\"length\":%" PRIu64 ",\"corrupt\":false", off, len);
     for (size_t m = 0; m < ZC_ARRAY_SIZE(members); m++) {
         zc_buf_addf(b, ",\"%s\":[", members[m]);
@@ -88,13 +93,13 @@ static void read_block(struct gateway_req *r, struct zc_buf *b, uint64_t off, ui
 static void read_located(struct gateway_req *r, struct zc_buf *b, uint64_t off, uint64_t len)
 {
     read_hosts hosts;
-    unsigned n = read_hosts_of(r, off, len, hosts);
+    unsigned n = read_hosts_of(r, off, hosts);
     zc_buf_addf(b,
                 "{\"block\":{\"blockPoolId\":\"zcache\",\"blockId\":%" PRIu64
                 ",\"generationStamp\":1,\"numBytes\":%" PRIu64 "},\"startOffset\":%" PRIu64
                 ",\"isCorrupt\":false,\"blockToken\":{\"urlString\":\"AAAAAA\"},"
                 "\"cachedLocations\":[],\"storageTypes\":[",
-                off / HDFS_BLOCK, len, off);
+                off / read_location_size(r), len, off);
     for (unsigned i = 0; i < n; i++)
         zc_buf_adds(b, i ? ",\"DISK\"" : "\"DISK\"");
     zc_buf_adds(b, "],\"locations\":[");
@@ -133,10 +138,10 @@ int webhdfs_locations(struct gateway_req *r)
                     size);
     else
         zc_buf_adds(&b, "{\"BlockLocations\":{\"BlockLocation\":[");
-    for (uint64_t at = off - off % HDFS_BLOCK; at < end && !b.failed;
-         at += HDFS_BLOCK, between = ",") {
+    uint64_t step = read_location_size(r);
+    for (uint64_t at = off - off % step; at < end && !b.failed; at += step, between = ",") {
         zc_buf_adds(&b, between);
-        (old ? read_located : read_block)(r, &b, at, ZC_MIN(HDFS_BLOCK, size - at));
+        (old ? read_located : read_block)(r, &b, at, ZC_MIN(step, size - at));
     }
     zc_buf_adds(&b, "]}}");
     return webhdfs_respond(r, &b);

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from servers.oddstore import OddStore, Pattern
-from support.loopback import Nodes
+from support.loopback import Nodes, owner
 from support.releases import WITHOUT_LOCATE, release_binary
 from support.users import AS_USER, open_place  # noqa: F401
 from support.webhdfs import HdfsGateway
@@ -190,4 +190,31 @@ def test_block_locations_name_the_owners_and_download_nothing(zc, operation):
         settle([other, gateway.mount])
         assert downloads(store) == []
         assert hosts == [file["node"] for file in locate(zc, *map(other.join, FILES))["files"]]
+        zc.finish()
+
+
+@pytest.mark.parametrize("operation", ["GETFILEBLOCKLOCATIONS", "GET_BLOCK_LOCATIONS"])
+def test_each_piece_has_one_location_with_its_owner(zc, operation):
+    def locations(**span):
+        answer = gateway.json("/large", operation, **span)
+        if operation == "GETFILEBLOCKLOCATIONS":
+            return [(b["offset"], b["length"], b["hosts"]) for b in answer["BlockLocations"]["BlockLocation"]]
+        return [(b["startOffset"], b["block"]["numBytes"], [host["hostName"] for host in b["locations"]])
+                for b in answer["LocatedBlocks"]["locatedBlocks"]]
+
+    nodes, size = Nodes(zc), 20 * PIECE + 5
+    with OddStore({"large": Pattern(size)}) as store:
+        other = nodes.start(1, "s3://data", server=store)
+        gateway = HdfsGateway(zc, "s3://data", "--bind", nodes.address(2), "--node-name", "n2", "--join",
+                              nodes.address(1), server=store)
+        Nodes.meet(other, gateway.mount)
+        found = locations()
+        assert locations(offset=2 * PIECE - 1, length=2) == found[1:3]
+        assert gateway.json("/large", "GETFILESTATUS")["FileStatus"]["blockSize"] == 4 * PIECE
+        ids = [bytes.fromhex(identity(mount)["id"]) for mount in (other, gateway.mount)]
+        with open(other.join("large"), "rb"):
+            name_hash = int(other.backing_file(size)[-16:], 16)
+        owners = [1 + owner(ids, name_hash, piece) for piece in range(21)]
+        assert found == [(piece * PIECE, min(PIECE, size - piece * PIECE), [f"n{node}", nodes.address(node)])
+                         for piece, node in enumerate(owners)]
         zc.finish()

@@ -275,7 +275,8 @@ def test_cluster(zc, folder, work):
         told = [blocks_of(i, "large") for i in (0, 1)]
         assert told[0] == told[1]
         blocks = told[0]
-        assert [(b["offset"] // MIB, b["length"] // MIB) for b in blocks] == [(0, 128), (128, 128), (256, 44)]
+        assert [(b["offset"] // MIB, b["length"] // MIB) for b in blocks] == [
+            *((32 * piece, 32) for piece in range(9)), (288, 12)]
         nodes = [f"node{i}" for i in (0, 1)]
         for b in blocks:
             assert b["hosts"][0] in nodes and b["hosts"][1] == net.address(nodes.index(b["hosts"][0]))
