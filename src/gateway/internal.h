@@ -166,6 +166,7 @@ enum gateway_error {
     GATEWAY_NO_LENGTH,
     GATEWAY_NO_SHA256,
     GATEWAY_NO_UPLOAD,
+    GATEWAY_NO_LOCAL_UPLOAD,
     GATEWAY_NOT_IMPLEMENTED,
     GATEWAY_UNSUPPORTED_SIGV2,
     GATEWAY_PRECONDITION,
@@ -315,10 +316,10 @@ void gateway_fail_late(struct gateway_req *r, enum gateway_error e, struct zc_bu
 /* Appends an error's <Code> and <Message> elements. */
 void gateway_error_xml(struct zc_buf *b, enum gateway_error e);
 /* These map a negative errno to an S3 error: in general, for a write, and for a request that
- * belongs to a multipart upload. */
+ * belongs to a multipart upload (`upload` is its zc_req.upload, or NULL). */
 enum gateway_error gateway_error_of(int err);
 enum gateway_error gateway_error_of_write(int err);
-enum gateway_error gateway_error_of_upload(int err);
+enum gateway_error gateway_error_of_upload(const char *upload, int err);
 /* Responds with an XML document and frees the buffer. */
 void gateway_respond_xml(struct gateway_req *r, struct zc_buf *xml);
 #define GATEWAY_XML "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"

@@ -45,6 +45,11 @@ static const struct {
                            "The header x-amz-content-sha256 is missing, so the signature does not "
                            "cover the body."},
     [GATEWAY_NO_UPLOAD] = {404, "NoSuchUpload", "The specified upload does not exist."},
+    [GATEWAY_NO_LOCAL_UPLOAD] =
+        {404, "NoSuchUpload",
+         "The specified upload does not exist on this node. Its parts cannot be forwarded to this "
+         "source, so send all its requests to the gateway that started it. With Spark or Hadoop on "
+         "several nodes, set fs.s3a.committer.name=file."},
     [GATEWAY_TOO_LARGE] = {400, "EntityTooLarge", "The body or its metadata is too large."},
     [GATEWAY_BAD_KEY_ID] = {403, "InvalidAccessKeyId",
                             "The access key is not in the gateway's key file."},
@@ -217,9 +222,11 @@ enum gateway_error gateway_error_of_write(int err)
     }
 }
 
-enum gateway_error gateway_error_of_upload(int err)
+enum gateway_error gateway_error_of_upload(const char *upload, int err)
 {
-    return err == -ENOENT ? GATEWAY_NO_UPLOAD : gateway_error_of_write(err);
+    if (err != -ENOENT)
+        return gateway_error_of_write(err);
+    return upload && *upload == GATEWAY_LOCAL_UPLOAD ? GATEWAY_NO_LOCAL_UPLOAD : GATEWAY_NO_UPLOAD;
 }
 
 enum gateway_error gateway_error_of(int err)

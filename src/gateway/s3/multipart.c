@@ -196,8 +196,8 @@ enum gateway_error gateway_upload_part(struct gateway_req *r)
     if (e == GATEWAY_OK && copies)
         e = part_range(r, &s, &req);
     if (e == GATEWAY_OK)
-        e = gateway_error_of_upload(copies ? part_copy(r, &s, &req, &sent)
-                                           : gateway_parts_send(r, &req, &sent));
+        e = gateway_error_of_upload(req.upload, copies ? part_copy(r, &s, &req, &sent)
+                                                       : gateway_parts_send(r, &req, &sent));
     gateway_copy_source_free(&s);
     if (e == GATEWAY_OK) {
         gateway_part_etag(sent.text, req.len, etag);
@@ -299,7 +299,7 @@ static enum gateway_error complete_send(struct gateway_req *r, const struct comp
     if (err == -EIO) /* The store has rejected the list of parts. */
         return c->small && *req.upload != GATEWAY_LOCAL_UPLOAD ? GATEWAY_TOO_SMALL
                                                                : GATEWAY_INVALID_PART;
-    return gateway_error_of_upload(err);
+    return gateway_error_of_upload(req.upload, err);
 }
 
 /* Appends the object's URL as <Location>, which minio-js requires. */
@@ -354,7 +354,7 @@ enum gateway_error gateway_upload_abort(struct gateway_req *r)
         return GATEWAY_NO_UPLOAD;
     enum gateway_error e = gateway_authorize_write(r, r->key, false);
     if (e == GATEWAY_OK)
-        e = gateway_error_of_upload(gateway_parts_send(r, &req, &sent));
+        e = gateway_error_of_upload(req.upload, gateway_parts_send(r, &req, &sent));
     if (e == GATEWAY_OK)
         zc_server_text(r->q, 204, "");
     return e;

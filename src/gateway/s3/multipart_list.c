@@ -179,7 +179,7 @@ static enum gateway_error uploads_answer(struct uploads *u, const struct zc_req 
         gateway_respond_xml(r, &u->out);
     }
     zc_buf_free(&u->out);
-    return u->error != GATEWAY_OK ? u->error : gateway_error_of_upload(e);
+    return u->error != GATEWAY_OK ? u->error : gateway_error_of_upload(req->upload, e);
 }
 
 static unsigned uploads_max(const struct gateway_req *r, const char *name)

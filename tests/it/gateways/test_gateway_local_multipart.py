@@ -234,3 +234,17 @@ def test_a_mount_without_a_gateway_removes_the_parts_of_a_killed_daemon(zc, work
     m = zc.mount(f"file://{work}/data", keep=True, point=g.mount.path, cache=g.mount.cache)
     wait_for(lambda: waiting(g) == [], message="the parts are still on the cache disk")
     assert m.used() < MIB
+
+
+def test_another_node_names_the_committer_that_works(zc, tmp_path):
+    executor, driver = (Gateway(zc, f"file://{tmp_path}", "--writable").client() for _ in range(2))
+    upload = Upload(executor, "part-0")
+    upload.put(1, b"rows")
+    upload.client = driver
+    for request in (upload.complete, lambda: upload.put(2, b"more"), lambda: driver.list_parts(**upload.at),
+                    lambda: driver.abort_multipart_upload(**upload.at)):
+        with pytest.raises(ClientError, match=r"NoSuchUpload.*fs\.s3a\.committer\.name=file"):
+            request()
+    upload.client = executor
+    upload.complete()
+    assert (tmp_path / "part-0").read_bytes() == b"rows"
