@@ -432,8 +432,9 @@ int gateway_open(struct gateway_req *r, uint64_t node, struct zc_stored *of);
 /* Closes r->o. */
 void gateway_close(struct gateway_req *r);
 /* Waits for the first bytes of a range of r->o, so that a fetch error can still become the response
- * status. A small file is fetched completely. Returns 0 or a negative errno. */
-int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len);
+ * status. A small file is fetched completely. `open_ended` means that the range extends to the end
+ * of the file only because the client named no length. Returns 0 or a negative errno. */
+int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len, bool open_ended);
 /* Responds with a range of r->o, after gateway_range_begin. Returns 0 or a negative errno. */
 int gateway_range_send(struct gateway_req *r, unsigned status, uint64_t off, uint64_t len);
 enum gateway_error gateway_read(struct gateway_req *r);

@@ -8,6 +8,8 @@
 #include "gateway/internal.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <string.h>
 
 #define STREAM_BLOCK (256 * ZC_KIB)
@@ -50,12 +52,22 @@ static ssize_t stream_read(void *arg, uint64_t pos, char *buf, size_t max)
     return got;
 }
 
+/* Keeps the stream's position close to the client's. The kernel would otherwise accept megabytes
+ * for a client that has stopped reading. A failure only costs their download. */
+static void stream_limit_unsent(struct gateway_req *r)
+{
+    const int bytes = STREAM_BLOCK / 2;
+    setsockopt(zc_server_socket(r->q), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+}
+
 int gateway_stream(struct gateway_req *r, unsigned status, uint64_t off, uint64_t len)
 {
     struct gateway_stream *st = malloc(sizeof(*st));
     if (!st)
         return -ENOMEM;
     *st = (struct gateway_stream){.r = r, .pos = off, .end = off + len};
+    if (r->range.open_ended)
+        stream_limit_unsent(r);
     zc_object_allow_eviction(r->o, true);
     r->evictable = true;
     return zc_server_stream(r->q, status, len, STREAM_BLOCK, stream_read, free, st);

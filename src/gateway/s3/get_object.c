@@ -151,7 +151,7 @@ int gateway_open(struct gateway_req *r, uint64_t node, struct zc_stored *of)
     return e == 0 && !r->pinned ? -EBUSY : e;
 }
 
-int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len)
+int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len, bool open_ended)
 {
     uint64_t size = zc_object_size(r->o), limit = zc_object_chunk_size(r->o);
     if (len == 0 || zc_object_complete(r->o))
@@ -162,7 +162,8 @@ int gateway_range_begin(struct gateway_req *r, uint64_t off, uint64_t len)
         return gateway_fetch_range(r->o, 0, size);
     zc_range_note(r->o, off, len);
     if (len > READ_FIRST)
-        r->range = zc_range_begin(r->o, off, len);
+        r->range = open_ended ? zc_range_begin_open_ended(r->o, off, r->g->cfg.piece_size)
+                              : zc_range_begin(r->o, off, len);
     return gateway_fetch_range(r->o, off, ZC_MIN(len, (uint64_t)READ_FIRST));
 }
 
@@ -274,7 +275,7 @@ static enum gateway_error read_once(struct gateway_req *r, struct read *d, bool 
     }
     e = read_select_range(r, d);
     if (e == GATEWAY_OK && !d->head && !d->is_dir) {
-        int begun = gateway_range_begin(r, d->off, d->len);
+        int begun = gateway_range_begin(r, d->off, d->len, false);
         if (begun == -ESTALE)
             zc_vfs_stale(r->g->cfg.vfs, r->node);
         e = read_error_of(begun);

@@ -43,9 +43,10 @@ static int find_open(struct gateway_req *r, uint64_t off, uint64_t *len, struct 
         e = node.kind == ZC_KIND_DIR ? -EISDIR : gateway_open(r, r->node, of);
     if (e < 0)
         return e;
+    bool open_ended = *len == UINT64_MAX;
     off = ZC_MIN(off, of->size);
     *len = ZC_MIN(*len, of->size - off);
-    return gateway_range_begin(r, off, *len);
+    return gateway_range_begin(r, off, *len, open_ended);
 }
 
 int webhdfs_open(struct gateway_req *r, uint64_t off, uint64_t *len, struct zc_stored *of)

@@ -1,13 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the gateway requests from the store for uncached reads."""
 
+import contextlib
+import http.client
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.oddstore import OddStore, Pattern
 from support.gateway import Gateway
-from support.zcache import wait_for
+from support.loopback import Nodes
+from support.webhdfs import HdfsGateway
+from support.zcache import settle, wait_for
 
 MIB = 1 << 20
 LARGE = Pattern(1024 * MIB)
@@ -111,3 +116,54 @@ def test_a_streamed_object_gives_way_to_an_upload(zc, tmp_path):
     head = body.read(16 * MIB)
     client.put_object(Bucket="data", Key="checkpoint", Body=data[:8 * MIB])
     assert head + body.read() == data
+
+
+@contextlib.contextmanager
+def open_without_length(gateway, name, offset):
+    """Reads as Hadoop does. The receive buffer is fixed, because the kernel would size it by the machine's speed."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", gateway.port)) as connection:
+        connection.connect()
+        connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 << 10)
+        connection.request("GET", f"/webhdfs/v1/{name}?op=OPEN&data=true&offset={offset}")
+        yield connection.getresponse()
+
+
+class Table(Pattern):
+    rest = Pattern.rest[:-4] + b"PAR1"
+
+
+@pytest.mark.parametrize(("content", "cluster", "offset", "length", "least_mib", "most_mib"), [
+    pytest.param(Pattern, False, 4, 100_000, 0, 2, id="first-column"),
+    pytest.param(Pattern, False, 70 * MIB + 3, 2 * MIB, 2, 6, id="record"),
+    pytest.param(Table, False, 4, 10 * MIB, 14, 22, id="wide-column"),
+    pytest.param(Pattern, False, 0, 2 * MIB, 32, 52, id="scan"),
+    pytest.param(Pattern, False, 128 * MIB, 8 * MIB, 40, 58, id="scan-after-a-seek"),
+    pytest.param(Pattern, True, 0, 32 * MIB + 100, 32, 34, id="first-split"),
+    pytest.param(Pattern, True, 64 * MIB, 32 * MIB + 100, 32, 34, id="later-split"),
+    pytest.param(Pattern, True, 30 * MIB, 10 * MIB, 40, 60, id="scan-across-pieces"),
+])
+def test_an_open_without_a_length_is_read_ahead_by_what_the_client_takes(zc, store, content, cluster, offset, length,
+                                                                         least_mib, most_mib):
+    data = content(len(LARGE))
+    store.put("file", data)
+    options = ["--bind", Nodes(zc).address(1)] if cluster else []
+    gateway = HdfsGateway(zc, "s3://bucket", "--max-read-ahead", "48M", *options, serve=True, server=store)
+    with open_without_length(gateway, "file", len(data) - 8) as footer:
+        assert footer.read() == data[-8:]
+    store.ranges.clear()
+    with open_without_length(gateway, "file", offset) as response:
+        assert response.read(length) == data[offset:offset + length]
+        wait_for(lambda: store.end() >= offset + least_mib * MIB)
+        settle([gateway.mount])
+    assert store.end() <= offset + most_mib * MIB
+
+
+@pytest.mark.parametrize("cache", ["8M", "1G"])
+def test_a_scan_without_a_length_downloads_each_byte_once(zc, store, cache):
+    data = Pattern(48 * MIB + 5)
+    store.put("file", data)
+    gateway = HdfsGateway(zc, "s3://bucket", "--buffer-memory", "16M", "--bind", Nodes(zc).address(1), serve=True,
+                          server=store, size=cache)
+    with open_without_length(gateway, "file", 4) as response:
+        assert response.read() == data[4:]
+    assert store.sent == len(data)

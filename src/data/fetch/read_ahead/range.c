@@ -9,22 +9,42 @@
  * in flight to a distant store. Once the requested ranges cover most of a prefix of the object, the
  * data after that prefix is read ahead, at the expense of the speculation budget. Readers of a
  * table, of a split or of scattered records cover no prefix; sampling.c handles the last.
+ *
+ * An open-ended range has only a start: Hadoop's client closes the connection at its next seek. Its
+ * window gets no head start, and grows with the bytes that the reader takes. In a cluster, a task
+ * runs on the node that has its piece, so the window starts over at the end of the first piece.
  */
 #include "data/fetch/read_ahead/range.h"
 
 #include "data/fetch/internal.h"
+#include "data/fetch/read_ahead/format_hint.h"
 
 #define RANGE_HEAD_START (64 * ZC_MIB)
 #define RANGE_GAIN 32U       /* growth of the window within a range, for each byte that is read */
 #define PREFIX_GAIN 4U       /* the window after a prefix, relative to its length */
 #define PREFIX_MIN_RANGES 3U /* two ranges may be a header and the record that it points to */
 #define SAMPLE_MAX ZC_MIB    /* a range of this length may be a part of a parallel download */
+#define OPEN_STEP_MIN (256 * ZC_KIB) /* the shortest request for an open-ended range */
+/* After a seek, so many bytes prove no scan, because they may be unread in a socket's buffer. */
+#define OPEN_SCAN_MIN (6 * ZC_MIB)
+
+static uint64_t open_ended_window(const struct zc_range *range, uint64_t position)
+{
+    uint64_t start = position < range->pause ? range->from : range->pause;
+    uint64_t taken = position - start, window = ZC_MAX(taken, OPEN_STEP_MIN);
+    if (start == 0)
+        return window + RANGE_GAIN * taken;
+    if (taken <= OPEN_SCAN_MIN || fetch_format_hint(range->o) == FORMAT_COLUMNAR)
+        return window;
+    return window + RANGE_GAIN * (taken - OPEN_SCAN_MIN);
+}
 
 static uint64_t range_window(const struct zc_range *range, uint64_t position)
 {
     const struct fetch_object *o = range->o->shared;
-    uint64_t window =
-        ZC_MIN(RANGE_HEAD_START + RANGE_GAIN * (position - range->from), o->fetch->cfg.ahead);
+    uint64_t window = range->open_ended ? open_ended_window(range, position)
+                                        : RANGE_HEAD_START + RANGE_GAIN * (position - range->from);
+    window = ZC_MIN(window, o->fetch->cfg.ahead);
     return o->uses_memory ? ZC_MIN(window, o->fetch->cfg.memory / 2) : window;
 }
 
@@ -35,11 +55,13 @@ void zc_range_advance(struct zc_range *range, uint64_t position)
     if (range->reclaims != reclaims) /* the read-ahead may have been evicted */
         range->requested = position;
     range->reclaims = reclaims;
-    while (range->requested < range->to) {
+    uint64_t end = position < range->pause ? range->pause : range->to;
+    while (range->requested < end) {
         uint64_t window = range_window(range, position);
-        uint64_t step = ZC_MAX(ZC_MIN(range->o->src->part, window / 2), chunk);
+        uint64_t unit = range->open_ended && window < 2 * chunk ? OPEN_STEP_MIN : chunk;
+        uint64_t step = ZC_MAX(ZC_MIN(range->o->src->part, window / 2), unit);
         uint64_t to = range->requested + step;
-        to = to < range->to ? to - to % chunk : range->to;
+        to = to < end ? to - to % unit : end;
         if (to > position + window && range->requested > position)
             break;
         zc_object_prefetch(range->o, range->requested, to - range->requested, ZC_PRIO_AHEAD);
@@ -104,6 +126,18 @@ struct zc_range zc_range_begin(struct zc_object *o, uint64_t off, uint64_t len)
     zc_range_advance(&range, off);
     if (range.continues)
         prefix_read_ahead(o, prefix.end);
+    return range;
+}
+
+struct zc_range zc_range_begin_open_ended(struct zc_object *o, uint64_t off, uint64_t piece_size)
+{
+    uint64_t size = o->shared->size;
+    struct zc_range range = {.o = o, .from = off, .to = off, .requested = off, .open_ended = true};
+    prefix_record(&range); /* as an empty range, because it promises no bytes */
+    range.to = size;
+    range.pause = piece_size ? ZC_MIN(off - off % piece_size + piece_size, size) : size;
+    range.half = off + size / 2 + 1;
+    zc_range_advance(&range, off);
     return range;
 }
 

@@ -13,11 +13,16 @@ struct zc_range {
     bool continues;     /* data beyond the range is being read ahead */
     uint64_t half;      /* the position at which the object counts as consumed; 0: there is none */
     unsigned reclaims;  /* the object's count of evictions when `requested` was last valid */
+    bool open_ended;    /* the reader may stop anywhere */
+    uint64_t pause;     /* read-ahead passes this offset only after the reader; at most `to` */
 };
 
 /* Starts to download a range, which must lie within the object. If the object is being read in
  * consecutive ranges, the download extends beyond this one. */
 struct zc_range zc_range_begin(struct zc_object *o, uint64_t off, uint64_t len);
+/* Starts to download for a reader that has named only an offset, which must lie within the object.
+ * `piece_size` is the unit in which a cluster places data, or 0. */
+struct zc_range zc_range_begin_open_ended(struct zc_object *o, uint64_t off, uint64_t piece_size);
 /* Records a range of any length before it is read. Many short, scattered ranges of an object start
  * the download of all of it. */
 void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len);
