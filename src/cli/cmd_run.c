@@ -47,7 +47,6 @@ struct run {
     struct run_daemons daemons;
     pid_t child;      /* the child that is awaited; 0 once it has exited */
     int child_status; /* as from wait(2) */
-    bool stop_seen;   /* a request to stop has arrived */
     int fatal_signal; /* the signal that has ended the job, or 0 */
 };
 
@@ -166,25 +165,27 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
 
 /* ------------------------------------------------------------------ after the command */
 
-/* Waits while `busy` is true. Returns false if a request to stop has ended the wait. */
+/* A scheduler's SIGTERM must not cost the uploads. It may reach this process only after the command
+ * has died of it, and Slurm sends a second one in a preemption. */
+static bool run_ends_wait(const struct run *run, int sig)
+{
+    bool stops = sig == SIGINT || sig == SIGQUIT || (sig == SIGTERM && run->forwards);
+    return stops && run_signals_is_fatal(sig);
+}
+
+/* Waits while `busy` is true. Returns false if a signal has ended the wait. */
 static bool run_wait_while(struct run *run, bool (*busy)(const struct run *run), const char *what)
 {
     struct signalfd_siginfo info;
     int64_t note_at = zc_now_ns() + RUN_NOTE_NS;
     while (busy(run)) {
-        /* A sender that signals every process may reach this one only after the command has died of
-         * that signal, so its first signal must not cost the uploads. */
-        bool next_stops = run->forwards || run->stop_seen;
         if (zc_now_ns() >= note_at) {
             note_at = INT64_MAX;
-            fprintf(stderr, "zcache: waiting for %s; %sSIGTERM or SIGINT ends the wait\n", what,
-                    next_stops ? "" : "a second ");
+            fprintf(stderr, "zcache: waiting for %s; %sSIGINT ends the wait\n", what,
+                    run->forwards ? "SIGTERM or " : "");
         }
-        if (!run_wait(run, RUN_POLL_MS, &info) || !run_signals_is_stop((int)info.ssi_signo))
-            continue;
-        if (next_stops)
+        if (run_wait(run, RUN_POLL_MS, &info) && run_ends_wait(run, (int)info.ssi_signo))
             return false;
-        run->stop_seen = true;
     }
     return true;
 }
@@ -255,7 +256,6 @@ static int run_mount(struct run *run)
     while (run->child) {
         if (run_wait(run, -1, &info) && run_signals_is_fatal((int)info.ssi_signo)) {
             run->fatal_signal = (int)info.ssi_signo;
-            run->stop_seen = true;
             kill(run->child, SIGKILL);
         }
     }
@@ -275,10 +275,7 @@ static int run_command(struct run *run)
     struct signalfd_siginfo info;
     run_start_child(run, child_command);
     while (run->child) {
-        if (!run_wait(run, -1, &info))
-            continue;
-        run->stop_seen |= run_signals_is_stop((int)info.ssi_signo);
-        if (run->forwards)
+        if (run_wait(run, -1, &info) && run->forwards)
             run_signals_forward(&info, run->child);
     }
     if (WIFEXITED(run->child_status))

@@ -44,11 +44,6 @@ bool run_signals_is_fatal(int sig)
            action.sa_handler != SIG_IGN;
 }
 
-bool run_signals_is_stop(int sig)
-{
-    return (sig == SIGTERM || sig == SIGINT || sig == SIGQUIT) && run_signals_is_fatal(sig);
-}
-
 /* Returns true if the terminal has sent the signal to this process's whole group. */
 static bool signals_sent_to_group(const struct signalfd_siginfo *info)
 {

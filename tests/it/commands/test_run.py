@@ -68,8 +68,9 @@ class Job:
         self.log = Path(f"{self.point}.stderr")
         command = command or [*wrapper, sys.executable, "-ISc", JOB, self.point]
         arguments = ["--writable", "--cache-dir", self.cache, "--log-directory", zc.logs, *options, bucket.url]
+        program = ["env", "--default-signal", *prefix, zc.binary, "run"]
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([*prefix, zc.binary, "run", *arguments, self.point, "--", *command],
+            self.process = subprocess.Popen([*program, *arguments, self.point, "--", *command],
                                             env={**zc.env, **bucket.env()}, text=True, stdin=subprocess.PIPE,
                                             stdout=subprocess.PIPE, stderr=log, start_new_session=True, **popen)
         self.pid = self.process.pid
@@ -218,8 +219,8 @@ def test_the_status_is_that_of_the_command(start, command, status):
 
 @pytest.mark.parametrize("command", ["grep -E ^(Sig[BI]|Umask) /proc/self/status", "env", "ls /proc/self/fd"])
 def test_the_command_inherits_what_it_would_without_zcache(zc, start, bucket, command):
-    prefix = ["sh", "-c", 'umask 002; exec "$@" 7</dev/null', "sh", "env", "--ignore-signal=HUP,INT,CHLD",
-              "--block-signal=USR1", "AWS_NOTE='quoted' ", "SSL_CERT_DIR=.", "ZCACHE_FOREGROUND=yes"]
+    prefix = ["sh", "-c", 'umask 002; exec "$@" 7</dev/null', "sh", "env", "--default-signal", "--block-signal=USR1",
+              "--ignore-signal=HUP,INT,CHLD", "AWS_NOTE='quoted' ", "SSL_CERT_DIR=.", "ZCACHE_FOREGROUND=yes"]
     expected = subprocess.check_output([*prefix, *command.split()], env={**zc.env, **bucket.env()}, text=True)
     job = start(prefix=prefix, command=command.split())
     assert job.process.stdout.read() == expected
@@ -298,9 +299,7 @@ def test_a_signal_ends_the_wait_for_uploads_and_leaves_them_staged(start, bucket
     job.do(f"save({name!r})")
     job.process.stdin.close()
     job.wait_for_note("waiting for uploads")
-    if "--no-forward-signals" in options:
-        job.signal(signal.SIGTERM, job.pid)
-    job.process.terminate()
+    job.process.send_signal(signal.SIGINT if "--no-forward-signals" in options else signal.SIGTERM)
     assert job.finish() == UNSENT
     assert "zcache: downloaded" in job.errors.splitlines()[-2]
     wait_for(lambda: not alive(daemon))
@@ -308,27 +307,38 @@ def test_a_signal_ends_the_wait_for_uploads_and_leaves_them_staged(start, bucket
     assert stored(bucket, name) == CHECKPOINT
 
 
-def test_a_schedulers_first_signal_does_not_end_the_uploads(start, bucket):
+def test_a_schedulers_repeated_sigterm_does_not_end_the_uploads(start, bucket):
     job = start("--write-back", "--no-forward-signals").ready()
     daemon = job.status()["pid"]
     reject_uploads(bucket, BUSY)
     job.do("save()")
     job.process.stdin.close()
     job.wait_for_note("waiting for uploads")
-    job.signal(signal.SIGTERM, daemon, job.pid)
+    job.signal(signal.SIGTERM, daemon, job.pid, daemon, job.pid)
     reject_uploads(bucket, None)
     assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
     assert "uploaded 0 B" not in job.errors
 
 
-def test_the_interrupted_save_of_an_earlier_job_does_not_fail_the_next(start):
+@pytest.mark.parametrize("with_daemon", [False, True])
+def test_the_interrupted_save_of_an_earlier_job_does_not_fail_the_next(start, with_daemon):
     job = start().ready()
     job.do("os.write(os.open(point + '/model.pt', os.O_WRONLY | os.O_CREAT), bytes(1 << 20))")
+    if with_daemon:
+        os.kill(job.status()["pid"], signal.SIGKILL)
     os.kill(job.do("os.getpid()"), signal.SIGKILL)
     assert job.finish() == 137
     again = start(place=job.place, command=["true"])
     assert again.finish() == 0
-    assert "model.pt" in again.errors
+    assert with_daemon or "model.pt" in again.errors
+
+
+def test_lost_attributes_fail_the_job(start, bucket):
+    job = start("--persist-attributes").ready()
+    bucket.filter = lambda request: DENIED if request.command == "PUT" and request.key.startswith(".zcache/") else None
+    job.do("save() and os.chmod(point + '/last.pt', 0o755)")
+    assert job.finish() == UNSENT
+    assert "is unmounted, but" in job.errors
 
 
 def leave_process_behind(job):
