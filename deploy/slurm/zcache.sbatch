@@ -1,52 +1,111 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 #SBATCH --ntasks-per-node=1
-#
-# sbatch --nodes=4 zcache.sbatch SOURCE COMMAND...
-#
-# Mounts SOURCE on each node of the job, and joins the nodes into one cache. Runs COMMAND once per node, with the
-# mount point in $DATA. Unmounts when COMMAND exits or the job is cancelled.
-#
-#     LOCAL_DISK=/tmp   a directory on each node's own disk, for the cache and the mount point
-#     UNSHARE=1         mount in a user namespace, for nodes without fusermount3
 
-on_node() {
-    local source=$1 directory=${LOCAL_DISK:-/tmp}/zcache-job-$SLURM_JOB_ID status=0
-    shift
-    mkdir -m 700 "$directory" || return
-    export DATA=$directory/data
-    mkdir "$DATA"
-    (umask 077 && echo "$JOB_KEY" >"$directory/key")
-    unset JOB_KEY
+usage() {
+    cat <<'EOF'
+usage: sbatch --nodes=4 zcache.sbatch [OPTIONS] SOURCE... -- COMMAND...
+       sbatch --nodes=4 zcache.sbatch SOURCE COMMAND...
 
-    trap : TERM INT USR1 USR2 # Slurm signals COMMAND too; this shell stays to clean up
-    if zcache mount --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
-        --bind "[::]:$JOB_PORT" --join "$JOB_SEEDS" --drain-time 0 "$source" "$DATA"; then
-        "$@" || status=$?
-        if grep -q " $DATA " /proc/self/mounts; then
-            zcache umount --force "$DATA" || status=1
-        fi
-    else
-        status=1
-    fi
+Runs COMMAND under 'zcache run' on each node of the job, with the mount point in $DATA, and joins the nodes
+into one cache. OPTIONS and SOURCEs are those of 'zcache mount'.
 
-    cat "$directory"/*.log >&2
-    rm -f "$directory"/*.log "$directory/key"
-    # Files that could not be uploaded stay in the cache directory.
-    rm -f "$directory"/cache/*.node
-    rmdir "$DATA" "$directory/cache" "$directory"
-    return $status
+    LOCAL_DISK=/tmp   a directory on each node's own disk, for the cache and the mount point
+    UNSHARE=1         mount in a user namespace, for nodes without fusermount3
+EOF
 }
 
-if [ $# -lt 2 ]; then
-    echo "usage: sbatch zcache.sbatch SOURCE COMMAND..." >&2
+# Prints the processes of a step that get Slurm's signals: "task" or "all".
+signalled_processes() {
+    local settings
+    settings=$(scontrol show config) || return
+    # scontrol omits SignalChildrenProcesses.
+    settings+=$'\n'$(cat "$(dirname "${SLURM_CONF:-/etc/slurm/slurm.conf}")/cgroup.conf" 2>/dev/null)
+    if grep -q '^ProctrackType.*cgroup' <<<"$settings" &&
+        ! grep -Eiq '^\s*SignalChildrenProcesses\s*=\s*"?(yes|true|1)' <<<"$settings"; then
+        echo task
+    else
+        echo all
+    fi
+}
+
+# Runs `zcache run`, so that its command gets Slurm's signals without duplicates. This shell stays to clean up.
+supervise() {
+    local signal pid status interrupted=yes signals=(HUP INT QUIT TERM USR1 USR2 ALRM URG XCPU)
+    if [ "$JOB_SIGNALLED" = all ]; then
+        trap : "${signals[@]}"
+        zcache run --no-forward-signals "$@"
+        status=$?
+    else
+        (trap - INT QUIT && exec zcache run "$@") <&0 &
+        pid=$!
+        for signal in "${signals[@]}"; do
+            # shellcheck disable=SC2064
+            trap "interrupted=yes; kill -$signal $pid 2>/dev/null" "$signal"
+        done
+        # A preemption sends SIGTERM twice, and the second one would end the wait for uploads.
+        trap 'trap "" TERM; interrupted=yes; kill -TERM "$pid" 2>/dev/null' TERM
+        while [ "$interrupted" ]; do
+            interrupted=
+            wait "$pid"
+            status=$?
+        done
+    fi
+    trap "" "${signals[@]}"
+    return "$status"
+}
+
+on_node() {
+    local directory=${LOCAL_DISK:-/tmp}/zcache-job-$SLURM_JOB_ID arguments=() status
+    # A requeued job keeps its ID, and takes over the directory with its predecessor's unsent files.
+    [ -d "$directory" ] || mkdir -m 700 "$directory" || return
+    if [ -L "$directory" ] || [ ! -O "$directory" ]; then
+        echo "zcache.sbatch: $directory is a link or belongs to another user: set another LOCAL_DISK" >&2
+        return 1
+    fi
+    export DATA=$directory/data
+    (umask 077 && echo "$JOB_KEY" >"$directory/key")
+    unset JOB_KEY
+    while [ "$1" != -- ]; do
+        arguments+=("$1")
+        shift
+    done
+
+    supervise --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
+        --bind "[::]:$JOB_PORT" --join "$JOB_SEEDS" --drain-time 0 "${arguments[@]}" "$DATA" "$@"
+    status=$?
+
+    cat "$directory"/*.log >&2 2>/dev/null
+    rm -f "$directory"/*.log "$directory/key" "$directory"/cache/*.node
+    rmdir "$DATA" "$directory/cache" "$directory" 2>/dev/null # unsent files stay
+    return "$status"
+}
+
+has_command() {
+    while [ $# -gt 0 ] && [ "$1" != -- ]; do shift; done
+    [ $# -ge 2 ]
+}
+
+case $1 in
+-h | --help)
+    usage
+    exit
+    ;;
+[!-]* | --config=*) # One source needs no "--", and its command may have its own.
+    [[ $2 == -* || $2 == /*=*://* ]] || set -- "$1" -- "${@:2}"
+    ;;
+esac
+if ! has_command "$@"; then
+    usage >&2
     exit 2
 fi
 # Each job has its own key and its own two ports, so jobs can share a node.
 JOB_KEY=$(head -c 32 /dev/urandom | base64)
 JOB_PORT=$((20000 + SLURM_JOB_ID % 5000 * 2))
 JOB_SEEDS=$(scontrol show hostnames | head -n 3 | sed "s/$/:$JOB_PORT/" | paste -sd ,)
-export JOB_KEY JOB_PORT JOB_SEEDS
+JOB_SIGNALLED=$(signalled_processes) || exit
+export JOB_KEY JOB_PORT JOB_SEEDS JOB_SIGNALLED
 
+trap : TERM # The job ends with this shell, which must therefore outlast the command's last save.
 srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" --ntasks-per-node=1 --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" \
-    ${UNSHARE:+unshare -Urm} bash -c "$(declare -f on_node)"'; on_node "$@"' bash "$@"
+    ${UNSHARE:+unshare -Urm} bash -c "$(declare -f supervise on_node)"'; on_node "$@"' bash "$@"

@@ -6,6 +6,7 @@ Each of the two nodes has its own network, host name and mounts. The controller 
 import json
 import os
 import pathlib
+import shlex
 import shutil
 import subprocess
 import tempfile
@@ -13,6 +14,7 @@ import tempfile
 import pytest
 from support.cluster import Net
 from support.data import MIB, make_bytes
+from support.guides import Guide
 from support.paths import ROOT
 from support.users import AS_USER, USER
 from support.zcache import NO_FREE_SPACE_RATIO, wait_for
@@ -26,19 +28,23 @@ CONFIGURATION = """\
 ClusterName=test
 SlurmctldHost=head
 SlurmUser=root
-AuthInfo=socket={top}/munge/socket
+AuthInfo=socket={top}/munge/socket,cred_expire=15
 StateSaveLocation={top}/state
 SlurmdSpoolDir={top}/%n/spool
 SlurmctldPidFile={top}/slurmctld.pid
 SlurmdPidFile={top}/%n/slurmd.pid
 ProctrackType=proctrack/linuxproc
-SchedulerParameters=batch_sched_delay=0,sched_min_interval=0
+PreemptType=preempt/partition_prio
+PreemptMode=REQUEUE
+KillWait=120
+SchedulerParameters=batch_sched_delay=0,sched_min_interval=0,sched_interval=1
 MpiDefault=none
 MailProg=/bin/true
 ReturnToService=2
 SlurmdParameters=config_overrides
 NodeName=node[0-1] CPUs=1
 PartitionName=all Nodes=ALL Default=YES
+PartitionName=urgent Nodes=ALL PriorityTier=2
 """
 
 # Gives a daemon the host name $1, the directory $1/disk as /srv, and a /dev/fuse that users may open.
@@ -55,7 +61,7 @@ exec "$@"
 
 class Slurm:
     def __init__(self, top, net, store):
-        self.top, self.net, self.daemons = top, net, {}
+        self.top, self.net, self.store, self.daemons = top, net, store, {}
         self.env = {"PATH": f"{top}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "SLURM_CONF": f"{top}/slurm.conf",
                     "HOME": f"{top}/home", "LOCAL_DISK": "/srv", "TEST_RUN": os.environ["TEST_RUN"], **store.env(),
                     **NO_FREE_SPACE_RATIO}
@@ -187,7 +193,7 @@ def test_a_cancelled_job_unmounts(slurm, unshare):
     job = slurm.submit(2, "s3://data", 'exec <"$DATA/sample"; echo "$(hostname) is training"; sleep 1000',
                        UNSHARE=unshare)
     wait_for(lambda: slurm.output(job).count("is training") == 2)
-    assert len(slurm.zcache_processes()) == 2
+    assert len(slurm.zcache_processes()) == 4
     slurm.run("scancel", job)
     assert slurm.finish(job) == "CANCELLED"
 
@@ -196,3 +202,47 @@ def test_a_cancelled_job_unmounts(slurm, unshare):
                          ids=["command", "mount"])
 def test_a_failed_command_or_mount_fails_the_job(slurm, source, script):
     assert slurm.finish(slurm.submit(1, source, script)) == "FAILED"
+
+
+# Saves three seconds after SIGTERM, by when an unprotected mount would be gone, and counts its signals.
+PREEMPTED = """#!/usr/bin/python3 -u
+import os, pathlib, signal
+data, node = pathlib.Path(os.environ["DATA"]), os.uname().nodename
+checkpoint = data / "out" / node / "last.pt"
+assert (data / "data/sample").read_bytes() == pathlib.Path("expected").read_bytes()
+if checkpoint.exists():
+    print(f"{node} resumes after {checkpoint.read_text()}")
+    raise SystemExit
+signals, received = {signal.SIGUSR1, signal.SIGTERM}, []
+signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+print(node, "is training")
+while info := signal.sigtimedwait(signals, 3 if "SIGTERM" in received else 300):
+    if "SIGTERM" in received and info.si_pid != os.getppid():  # Slurm itself repeats SIGTERM.
+        continue
+    received.append(signal.Signals(info.si_signo).name)
+    print(f"{node} got {received[-1]}")
+checkpoint.parent.mkdir(parents=True)
+checkpoint.with_suffix(".tmp").write_text(" ".join(received))
+checkpoint.with_suffix(".tmp").rename(checkpoint)
+"""
+
+
+def test_a_preempted_job_saves_and_resumes_after_its_requeue(slurm):
+    """proctrack/linuxproc signals all descendants of the task, and so the daemon too."""
+    shutil.copytree(slurm.top / "files", slurm.top / "bucket/imagenet")
+    slurm.store.fill("my-bucket", slurm.top / "bucket")
+    (slurm.top / "home/train.sh").write_text(PREEMPTED)
+    (slurm.top / "home/train.sh").chmod(0o755)
+    guide = Guide("slurm", {"--nodes=4 --cpus-per-task=32": "--nodes=2 --parsable --open-mode=append", "\\\n": ""})
+    job = slurm.run(*shlex.split(guide.blocks("commands")[0].splitlines()[-1]), ZCACHE_LOG_LEVEL="info")
+    wait_for(lambda: slurm.output(job).count("is training") == 2)
+    slurm.run("scancel", "--signal=USR1", job)
+    wait_for(lambda: slurm.output(job).count("got SIGUSR1") == 2)
+
+    slurm.run("srun", "--partition=urgent", "--nodes=2", "true")
+    print(slurm.output(job))
+    for name in NODES:
+        assert pathlib.Path(slurm.store.data, f"my-bucket/runs/{name}/last.pt").read_text() == "SIGUSR1 SIGTERM"
+    assert slurm.output(job).count("Terminated: ignored") >= 2
+    assert slurm.finish(job) == "COMPLETED"
+    assert slurm.output(job).count("resumes after SIGUSR1 SIGTERM") == 2
