@@ -435,6 +435,23 @@ static json_t *cluster_trouble(struct zc_daemon *d)
     return out;
 }
 
+static json_t *cluster_deaths(struct zc_daemon *d)
+{
+    struct zc_cluster_deaths deaths;
+    char address[64];
+    json_t *out = json_array();
+    zc_cluster_get_deaths(d->cluster, &deaths);
+    for (unsigned i = deaths.n; i-- > 0;) {
+        const struct zc_cluster_death *death = &deaths.list[i];
+        union zc_sockaddr a = {.in6 = death->node.addr.in6};
+        json_array_append_new(out,
+                              json_pack("{s:s s:s s:f}", "node", death->node.name, "address",
+                                        zc_sockaddr_text(&a, address, sizeof(address)), "since_s",
+                                        (double)(zc_now_ns() - death->since_ns) / 1e9));
+    }
+    return out;
+}
+
 static json_t *cluster_member(struct zc_daemon *d, const struct zc_cluster_member *m)
 {
     static const char *const states[] = {
@@ -488,9 +505,10 @@ json_t *zc_daemon_cluster_json(struct zc_daemon *d)
     json_auto_t *view = zc_daemon_cluster_view(d);
     char rejection[ZC_CLUSTER_LINE] = "";
     zc_cluster_rejection(d->cluster, rejection);
-    return json_pack("{s:s s:s s:O s:O s:f s:O s:O s:o s:o s:o s:s}", "node", self.name, "id", id,
-                     "nodes", json_object_get(view, "nodes"), "ring", json_object_get(view, "ring"),
-                     "share_percent", 100 * share, "shows", json_object_get(view, "sources"),
-                     "added", json_object_get(view, "added"), "peer", cluster_peer(d), "members",
-                     list, "trouble", cluster_trouble(d), "rejection", rejection);
+    return json_pack("{s:s s:s s:O s:O s:f s:O s:O s:o s:o s:o s:s s:o}", "node", self.name, "id",
+                     id, "nodes", json_object_get(view, "nodes"), "ring",
+                     json_object_get(view, "ring"), "share_percent", 100 * share, "shows",
+                     json_object_get(view, "sources"), "added", json_object_get(view, "added"),
+                     "peer", cluster_peer(d), "members", list, "trouble", cluster_trouble(d),
+                     "rejection", rejection, "deaths", cluster_deaths(d));
 }

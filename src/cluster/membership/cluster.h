@@ -206,6 +206,17 @@ unsigned zc_cluster_trouble(struct zc_cluster *c, char lines[][ZC_CLUSTER_LINE],
 /* Returns true, with a message, if this node is alone because other nodes reject its gossip. */
 bool zc_cluster_rejection(struct zc_cluster *c, char line[ZC_CLUSTER_LINE]);
 
+/* The latest nodes that were declared dead and have not returned, the newest last. Gossip itself
+ * may drop a dead member within a minute. */
+struct zc_cluster_deaths {
+    unsigned n;
+    struct zc_cluster_death {
+        struct zc_cluster_node node;
+        int64_t since_ns;
+    } list[16];
+};
+void zc_cluster_get_deaths(struct zc_cluster *c, struct zc_cluster_deaths *out);
+
 /* Returns a copy of all known members, sorted by name, which the caller frees. Returns NULL if
  * memory is exhausted. */
 struct zc_cluster_member *zc_cluster_members(struct zc_cluster *c, unsigned *n);

@@ -61,6 +61,8 @@ struct cluster_live {
     struct zc_cluster_gate gate;
     bool quits, quit; /* under lock: is to leave the others; has left them */
     bool decided;     /* under lock: the weight is announced */
+
+    struct zc_cluster_deaths deaths; /* under lock: a copy from nodes_news */
 };
 
 /* ------------------------------------------------------------------ what others say */
@@ -119,6 +121,9 @@ static void live_read(struct cluster_live *l)
     uint64_t before = zc_cluster_digest(l->c);
     /* Only this thread replaces them. */
     cluster_news_read(&l->nodes_news, l->c->members, l->c->n_members, &r, zc_now_ns());
+    pthread_mutex_lock(&l->lock);
+    l->deaths = l->nodes_news.deaths;
+    pthread_mutex_unlock(&l->lock);
     cluster_publish(l->c, &r);
     if (zc_cluster_digest(l->c) != before) {
         l->ring_ns = zc_now_ns();
@@ -404,6 +409,17 @@ bool zc_cluster_rejection(struct zc_cluster *c, char line[ZC_CLUSTER_LINE])
     bool rejected = l->member && zc_member_rejection(l->member, line);
     pthread_mutex_unlock(&l->lock);
     return rejected;
+}
+
+void zc_cluster_get_deaths(struct zc_cluster *c, struct zc_cluster_deaths *out)
+{
+    struct cluster_live *l = c->live;
+    out->n = 0;
+    if (!l)
+        return;
+    pthread_mutex_lock(&l->lock);
+    *out = l->deaths;
+    pthread_mutex_unlock(&l->lock);
 }
 
 unsigned zc_cluster_trouble(struct zc_cluster *c, char lines[][ZC_CLUSTER_LINE], unsigned max)

@@ -2,6 +2,7 @@
 /* Rate-limited logging of nodes that join, leave or die, and of misconfigured addresses. */
 #include "cluster/membership/membership_log.h"
 #include "base/log.h"
+#include "base/plural.h"
 
 #include <arpa/inet.h>
 #include <string.h>
@@ -51,6 +52,35 @@ static void news_count_suppressed(struct cluster_news *news, enum news_kind kind
     }
 }
 
+static void deaths_add(struct zc_cluster_deaths *d, const struct zc_cluster_node *node,
+                       int64_t now_ns)
+{
+    if (d->n == ZC_ARRAY_SIZE(d->list))
+        memmove(d->list, d->list + 1, --d->n * sizeof(d->list[0]));
+    d->list[d->n++] = (struct zc_cluster_death){*node, now_ns};
+}
+
+/* A node that has lost its cache returns with a new ID, so its name counts too. */
+static bool has_returned(const struct zc_cluster_node *dead, const struct cluster_reading *now)
+{
+    for (unsigned i = 0; i < now->view->n; i++) {
+        const struct zc_cluster_node *node = &now->view->nodes[i];
+        if (!node->is_self && strcmp(node->name, dead->name) == 0)
+            return true;
+    }
+    return cluster_view_find(now->view, dead->id);
+}
+
+static void deaths_remove_returned(struct zc_cluster_deaths *d, const struct cluster_reading *now)
+{
+    unsigned n = 0;
+    for (unsigned i = 0; i < d->n; i++) {
+        if (!has_returned(&d->list[i].node, now))
+            d->list[n++] = d->list[i];
+    }
+    d->n = n;
+}
+
 static void news_log(struct cluster_news *news, enum news_kind kind,
                      const struct zc_cluster_node *n, unsigned nodes, int64_t now_ns)
 {
@@ -63,11 +93,13 @@ static void news_log(struct cluster_news *news, enum news_kind kind,
         [NEWS_DIED] = {ZC_LOG_WARN, "does not answer any more and counts as dead"},
     };
     char address[INET6_ADDRSTRLEN];
+    if (kind == NEWS_DIED)
+        deaths_add(&news->deaths, n, now_ns);
     if (kinds[kind].level > zc_log_level_now)
         return;
     if (news_may_log(news, now_ns))
-        zc_log_at(kinds[kind].level, "cluster: node %s (%s) %s; the cluster has %u nodes", n->name,
-                  news_address(n, address), kinds[kind].text, nodes);
+        zc_log_at(kinds[kind].level, "cluster: node %s (%s) %s; the cluster has %u node%s", n->name,
+                  news_address(n, address), kinds[kind].text, nodes, zc_plural(nodes));
     else
         news_count_suppressed(news, kind);
 }
@@ -143,6 +175,7 @@ void cluster_news_read(struct cluster_news *news, const struct zc_cluster_member
         i += order <= 0;
         k += order >= 0;
     }
+    deaths_remove_returned(&news->deaths, now);
 }
 
 void cluster_news_flush(struct cluster_news *news, int64_t now_ns)
@@ -150,7 +183,7 @@ void cluster_news_flush(struct cluster_news *news, int64_t now_ns)
     if ((!news->joined && !news->left && !news->died) || !news_may_log(news, now_ns))
         return;
     zc_log_at(news->died ? ZC_LOG_WARN : ZC_LOG_INFO,
-              "cluster: besides these %u nodes joined, %u left, and %u do not answer any more",
-              news->joined, news->left, news->died);
+              "cluster: besides these %u node%s joined, %u left, and %u stopped answering",
+              news->joined, zc_plural(news->joined), news->left, news->died);
     news->joined = news->left = news->died = 0;
 }

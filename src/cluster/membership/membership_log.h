@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Logging of membership changes. Each node that joins or leaves gets one log line. The lines are
- * rate-limited, and suppressed changes are later summarized as counts.
+ * rate-limited, and suppressed changes are later summarized as counts. The latest deaths are also
+ * kept for `zcache status`.
  *
  * It is not thread-safe.
  */
@@ -17,6 +18,7 @@ struct cluster_news {
     int64_t until_ns;            /* rate limiter: when its budget will be full again */
     unsigned joined, left, died; /* suppressed changes */
     bool told_own_loopback;
+    struct zc_cluster_deaths deaths;
 };
 
 /* Logs the differences between two readings. The members must be sorted by name, as cluster_read

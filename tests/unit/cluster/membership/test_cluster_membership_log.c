@@ -110,6 +110,30 @@ static void started_again(void **state)
     cluster_view_unref(r.view);
 }
 
+static void the_latest_deaths_are_kept_until_the_nodes_return(void **state)
+{
+    struct zc_cluster_member was[21], is[3];
+    struct cluster_news news = {0};
+    for (unsigned i = 0; i < ZC_ARRAY_SIZE(was); i++)
+        member(&was[i], i, 1);
+    struct cluster_reading r = reading(was, 1);
+    cluster_news_read(&news, was, ZC_ARRAY_SIZE(was), &r, 1);
+    cluster_view_unref(r.view);
+    assert_int_equal(news.deaths.n, 16);
+    assert_string_equal(news.deaths.list[15].node.name, "n0020");
+
+    is[0] = was[0];
+    member(&is[1], 19, 2);
+    strcpy(is[1].node.name, "renamed");
+    member(&is[2], 20, 2);
+    is[2].node.id[8] = 1;
+    r = reading(is, 3);
+    cluster_news_read(&news, was, 1, &r, 2);
+    cluster_view_unref(r.view);
+    assert_int_equal(news.deaths.n, 14);
+    assert_string_equal(news.deaths.list[13].node.name, "n0018");
+}
+
 static void hundreds_at_once(void **state)
 {
     static struct zc_cluster_member m[MANY + 1];
@@ -173,6 +197,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_line_for_each, log_begin, log_end),
         cmocka_unit_test_setup_teardown(started_again, log_begin, log_end),
+        cmocka_unit_test_setup_teardown(the_latest_deaths_are_kept_until_the_nodes_return,
+                                        log_begin, log_end),
         cmocka_unit_test_setup_teardown(hundreds_at_once, log_begin, log_end),
         cmocka_unit_test_setup_teardown(an_address_of_one_machine, log_begin, log_end),
         cmocka_unit_test(machines_that_do_not_fit_in),
