@@ -384,22 +384,66 @@ static json_t *status_source(const struct zc_daemon_source *s)
     return out;
 }
 
-json_t *zc_daemon_sources_json(struct zc_daemon *d)
+/* Callback for zc_stage_each that counts the files whose upload has failed. `failures` maps a
+ * source's identity, and then its credentials, to the "count" and the first "error". */
+static int status_count_failure(void *failures, const struct zc_staged_info *file)
+{
+    const char *credentials = file->credentials ? file->credentials : "";
+    if (!*file->error || file->fragment || file->superseded)
+        return 0;
+    if (!json_object_get(failures, file->source))
+        json_object_set_new_nocheck(failures, file->source, json_object());
+    json_t *of_source = json_object_get(failures, file->source);
+    json_t *count = json_object_get(json_object_get(of_source, credentials), "count");
+    if (count)
+        return json_integer_set(count, json_integer_value(count) + 1);
+    return json_object_set_new_nocheck(
+        of_source, credentials,
+        json_pack("{s:i s:o}", "count", 1, "error", zc_json_string(file->error)));
+}
+
+static void status_add_failures(json_t *health, const struct zc_daemon_source *s,
+                                const json_t *failures)
+{
+    const char *credentials;
+    const json_t *failure;
+    uint64_t n = 0;
+    json_object_foreach(json_object_get(failures, s->identity), credentials, failure)
+    {
+        if (*credentials && strcmp(credentials, s->credentials) != 0)
+            continue;
+        n += zc_json_count(failure, "count");
+        json_object_set(health, "upload_error", json_object_get(failure, "error"));
+    }
+    json_object_set_new(health, "failed_uploads", json_integer(N(n)));
+}
+
+static json_t *status_sources(struct zc_daemon *d, const json_t *failures)
 {
     json_t *list = json_array();
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
         json_t *source = status_source(src);
         json_object_set_new(source, "kernel_view", zc_views_source_status(d, src));
+        if (src->plan->o.writable)
+            status_add_failures(json_object_get(source, "health"), src, failures);
         json_array_append_new(list, source);
     }
     pthread_mutex_unlock(&d->sources_lock);
     return list;
 }
 
+json_t *zc_daemon_sources_json(struct zc_daemon *d)
+{
+    json_auto_t *failures = json_object();
+    if (d->stage)
+        zc_stage_each(d->stage, status_count_failure, failures);
+    return status_sources(d, failures);
+}
+
 void zc_daemon_add_costs(struct zc_daemon *d, json_t *to)
 {
-    json_t *sources = zc_daemon_sources_json(d), *s;
+    json_t *sources = status_sources(d, NULL), *s;
     size_t i;
     json_array_foreach(sources, i, s)
     {
