@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/log.h"
 
+#include "base/plural.h"
 #include "base/redact.h"
 
 #include <errno.h>
@@ -247,8 +248,8 @@ void zc_log_flush_suppressed(bool all)
     struct limit l;
     int64_t now = zc_now_ns();
     while (limit_rest(now, all, &l))
-        log_plain(l.level, "%u more messages like this one in %.0f s: %s", l.more,
-                  (double)(now - l.since_ns) / 1e9, l.text);
+        log_plain(l.level, "%u more message%s like this one in %.0f s: %s", l.more,
+                  zc_plural(l.more), (double)(now - l.since_ns) / 1e9, l.text);
 }
 
 void zc_log_write(enum zc_log_level level, const char *fmt, ...)

@@ -3,6 +3,7 @@
  * same information in two ways and compares the results. */
 #include "doctor/internal.h"
 
+#include "base/plural.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -278,10 +279,10 @@ static int check_throughput(struct thorough *t)
     if (!meter.bytes)
         return check_untested(t, NO_DATA);
     double per_s = (double)meter.bytes * 1000 / ZC_MAX(zc_doc_ms(start), 0.001);
-    return check_passed(t, "%s/s for %s, with up to %zu concurrent requests",
+    return check_passed(t, "%s/s for %s, with up to %zu concurrent request%s",
                         zc_format_size((uint64_t)per_s, rate, sizeof(rate)),
                         zc_format_size(meter.bytes, total, sizeof(total)),
-                        ZC_MIN(n, (size_t)THOROUGH_PARALLEL));
+                        ZC_MIN(n, (size_t)THOROUGH_PARALLEL), zc_plural(n));
 }
 
 #define REMEDY_PROXY "bypass any proxy in front of the store, or " REMEDY_REPORT

@@ -14,6 +14,7 @@
 
 #include "base/lock.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/text.h"
 
 #include <errno.h>
@@ -278,7 +279,7 @@ static void keys_reload(struct zc_gateway *g)
     }
     gateway_keys_unref(g->keys);
     g->keys = keys;
-    zc_info("the S3 gateway reloaded its key file: %zu keys", keys->n);
+    zc_info("the S3 gateway reloaded its key file: %zu key%s", keys->n, zc_plural(keys->n));
 }
 
 struct gateway_keys *gateway_keys_current(struct zc_gateway *g)

@@ -345,8 +345,9 @@ static int chain_load(struct s3_provider *p, struct s3_keys **out, struct zc_err
         return r < 0 ? zc_error_set(err, r, "%s", why.text) : 0;
     return zc_error_set(
         err, -EACCES,
-        "no AWS credentials found%s (%.779s). Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or "
-        "name a profile with --profile, or pass --no-sign-request for a public bucket",
+        "no AWS credentials found%s. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or "
+        "name a profile with --profile, or pass --no-sign-request for a public bucket. Tried: "
+        "%.770s",
         getenv("SUDO_USER")
             ? "; sudo drops variables such as AWS_ACCESS_KEY_ID, so use sudo -E, or --profile"
             : "",

@@ -27,6 +27,7 @@
 
 #include "base/backoff.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "net/client/net.h"
 
 #include <assert.h>
@@ -210,8 +211,8 @@ static void retry_note(struct retry *r, int err, const struct zc_error *why)
     }
     pthread_mutex_unlock(&r->layer.lock);
     if (over)
-        zc_warn("%s answers again, after %" PRIu64 " failures in %.1f s", r->layer.be.url, n,
-                (double)(zc_now_ns() - since) / ZC_NS_PER_S);
+        zc_warn("%s answers again, after %" PRIu64 " failure%s in %.1f s", r->layer.be.url, n,
+                zc_plural(n), (double)(zc_now_ns() - since) / ZC_NS_PER_S);
 }
 
 /* ---- attempts ---- */

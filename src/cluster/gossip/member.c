@@ -6,6 +6,7 @@
  */
 #include "cluster/gossip/driver.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/thread.h"
 
 #include <arpa/inet.h>
@@ -138,7 +139,8 @@ static void key_look(struct zc_member *m)
         zc_warn("cluster: %s; the former keys stay", err.text);
         return;
     }
-    zc_info("cluster: %zu keys from %s", zc_keyring_count(m->keys), m->key_file);
+    zc_info("cluster: %zu key%s from %s", zc_keyring_count(m->keys),
+            zc_plural(zc_keyring_count(m->keys)), m->key_file);
     m->counters.keys_loaded++;
 }
 

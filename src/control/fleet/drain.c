@@ -11,6 +11,7 @@
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -104,8 +105,9 @@ static void *leave_main(void *arg)
     if (r < 0)
         zc_warn("cluster: cannot hand over cached files to the other nodes: %s", strerror(-r));
     else
-        zc_info("cluster: the other nodes have %llu files (%s) of this one%s",
-                (unsigned long long)sum.files_done, size, l->stop ? "; there are more" : "");
+        zc_info("cluster: the other nodes have %llu file%s (%s) of this one%s",
+                (unsigned long long)sum.files_done, zc_plural(sum.files_done), size,
+                l->stop ? "; there are more" : "");
     l->done = true;
     return NULL;
 }

@@ -9,6 +9,7 @@
 #include "base/backoff.h"
 #include "base/lock.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/worker.h"
 #include "cluster/peer/listing/manifest_share.h"
 
@@ -76,8 +77,9 @@ static bool loader_report(const struct zc_manifest_loader *l, int64_t *reported_
     if (now - *reported_ns < LOADER_REPORT_NS)
         return false;
     *reported_ns = now;
-    zc_error_set(line, -EINPROGRESS, "listing %.600s: %zu files so far", l->layer.be.url,
-                 atomic_load(&l->manifest->files));
+    size_t files = atomic_load(&l->manifest->files);
+    zc_error_set(line, -EINPROGRESS, "listing %.600s: %zu file%s so far", l->layer.be.url, files,
+                 zc_plural(files));
     return true;
 }
 

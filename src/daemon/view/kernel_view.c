@@ -126,7 +126,7 @@ static const char *views_absence(const struct zc_daemon *d, const struct zc_daem
     if (!s || !source_never_changes(s))
         return views_requested(d)
                    ? "names may change (--frozen, --snapshot)"
-                   : "names may change, and not requested (--frozen with --kernel-view auto)";
+                   : "names may change; if they never do, use --frozen with --kernel-view auto";
     if (!views_requested(d))
         return "not requested (--kernel-view)";
     if (!d->views->whole && !source_wants_overlay(s))

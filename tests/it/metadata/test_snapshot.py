@@ -88,7 +88,7 @@ def test_the_view_is_refused_if_names_may_change(zc, work):
                            (["--metadata-ttl", "indefinite", "--negative-metadata-ttl", "5s"], "without --negative"),
                            (["--metadata-ttl", "indefinite", "--writable"], "exclude each other")):
         zc.fails("mount", "--cache-dir", cache, "--kernel-view", "on", *options, url, point, words=words)
-    assert "names may change, and not requested" in zc.mount(url).status()["kernel_view"]
+    assert "if they never do, use --frozen with --kernel-view auto" in zc.mount(url).status()["kernel_view"]
 
 
 def test_one_view_serves_several_sources_and_keeps_them(zc, work):

@@ -239,9 +239,9 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
     else if (source_close(s, force) < 0) {
         struct zc_fetch_src_stats st;
         zc_fetch_src_get_stats(s->fetch, &st);
-        r = zc_error_set(err, -EBUSY,
-                         "%llu of its files are open; close them, or remove it with --force",
-                         (unsigned long long)st.open);
+        r = zc_error_set(err, -EBUSY, "%llu of its files %s, or remove the source with --force",
+                         (unsigned long long)st.open,
+                         st.open == 1 ? "is open; close it" : "are open; close them");
     }
     if (r == 0) {
         pthread_mutex_lock(&v->ops_lock);
