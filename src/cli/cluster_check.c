@@ -3,6 +3,7 @@
  * so a missing field is not a problem. */
 #include "cli/cluster_check.h"
 #include "base/json.h"
+#include "base/plural.h"
 #include "control/client/legacy_text.h"
 
 #include <stdarg.h>
@@ -95,7 +96,8 @@ static void check_view(json_t *out, const json_t *v, const json_t *m)
     json_int_t nodes = json_integer_value(json_object_get(sees, "nodes"));
     json_int_t own = json_integer_value(json_object_get(v, "nodes"));
     if (nodes != own)
-        add(out, m, "sees %d nodes, but this node sees %d", (int)nodes, (int)own);
+        add(out, m, "sees %d node%s, but this node sees %d", (int)nodes, zc_plural((uint64_t)nodes),
+            (int)own);
     else if (strcmp(zc_json_text(sees, "ring"), zc_json_text(v, "ring")) != 0)
         add(out, m, "has a different hash ring: a node is joining or leaving");
 }

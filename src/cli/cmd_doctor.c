@@ -13,6 +13,7 @@
 
 #include "base/json.h"
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/redact.h"
 #include "base/text.h"
 #include "daemon/status/status.h"
@@ -39,6 +40,9 @@ struct doctor_output {
     json_t *steps;     /* NULL: as text */
     const char *group; /* whose name was printed last */
     bool thorough;
+    json_t *earlier;   /* the local findings that the reports on earlier sources have printed */
+    json_t *findings;  /* collects this source's local findings; NULL after the local checks */
+    unsigned repeated; /* the warnings and failures that were omitted as repetitions */
 };
 
 static const struct {
@@ -56,12 +60,30 @@ static const char *doctor_text_prefix(const struct zc_doc_step *s)
     return s->result == ZC_DOC_UNTESTED ? "not tested: " : "";
 }
 
+/* Records a local finding, and returns true if an earlier source had it too. The text of a success
+ * is not compared, because it may contain a measurement such as the free space. */
+static bool doctor_repeats(struct doctor_output *out, const struct zc_doc_step *s)
+{
+    bool problem = s->result == ZC_DOC_WARNING || s->result == ZC_DOC_FAILED;
+    json_t *finding =
+        json_pack("[s i o]", s->name, (int)s->result, zc_json_string(problem ? s->text : ""));
+    bool repeats = zc_json_has(out->earlier, finding);
+    if (!repeats)
+        json_array_append(out->findings, finding);
+    json_decref(finding);
+    out->repeated += repeats && problem;
+    return repeats;
+}
+
 static void doctor_print(void *user, const struct zc_doc_step *s)
 {
     struct doctor_output *out = user;
     int indent;
+    if (out->findings && doctor_repeats(out, s))
+        return;
+    bool additional = out->findings && json_array_size(out->earlier);
     if (out->group != s->group)
-        printf("%s\n", s->group);
+        puts(additional ? "further local checks for this source" : s->group);
     out->group = s->group;
     if (out->thorough)
         indent = printf("  %-10s  %-19s ", doctor_words[s->result].thorough, s->name);
@@ -108,7 +130,10 @@ static void doctor_end_json(const struct zc_doctor *d, const char *source, json_
 
 static void doctor_end_text(const struct zc_doctor *d)
 {
-    const char *plural = d->warnings == 1 ? "" : "s";
+    const struct doctor_output *out = d->user;
+    const char *plural = zc_plural(d->warnings);
+    if (out->repeated)
+        printf("\nthis source also has %s shown above", ZC_COUNTED(out->repeated, "local problem"));
     if (d->thorough)
         printf("\n%u failed, %u warning%s, %u not tested\n", d->failed, d->warnings, plural,
                d->untested);
@@ -127,16 +152,21 @@ struct doctor_call {
     struct zc_plan plan;
     const char *point; /* NULL: none was named */
     bool json, thorough;
+    json_t *findings; /* the local findings that have been printed */
 };
 
 static void doctor_check(struct zc_doctor *d, const struct doctor_call *c, struct zc_plan_source *s)
 {
+    struct doctor_output *out = d->user;
+    out->findings = json_array();
     if (c->thorough && !c->point) { /* a machine without FUSE can test a store too */
         zc_doc_group(d, "this machine");
         zc_doc_step(d, "mounting", ZC_DOC_UNTESTED, -1, NULL, "no MOUNTPOINT was given");
     } else {
         zc_doc_local(d, c->point);
     }
+    json_array_extend(out->earlier, out->findings);
+    json_decref(zc_steal_ptr(&out->findings));
     unsigned failed = d->failed;
     s->src.kind->doctor(d);
     bool reachable = d->listed || d->failed == failed;
@@ -170,7 +200,7 @@ static int doctor_run(const struct doctor_call *c, struct zc_plan_source *s, con
 {
     char random[ZC_MARK_BYTES];
     struct doctor_signals signals;
-    struct doctor_output out = {.thorough = c->thorough};
+    struct doctor_output out = {.thorough = c->thorough, .earlier = c->findings};
     struct zc_doctor d = {.o = &s->o,
                           .src = &s->src,
                           .thorough = c->thorough,
@@ -304,7 +334,8 @@ static int doctor_parse(struct zc_cli *c, struct doctor_call *call)
 
 int zc_cmd_doctor(struct zc_cli *c)
 {
-    struct doctor_call call = {0};
+    json_auto_t *findings = json_array();
+    struct doctor_call call = {.findings = findings};
     zc_plan_init(&call.plan);
     int status = doctor_parse(c, &call);
     zc_plan_free(&call.plan);

@@ -51,13 +51,15 @@ int zc_cmd_free(struct zc_cli *c)
         while (free_ask(c, &p.groups[i], &sum))
             ;
     }
-    printf("freed %s files, %s", zc_format_count(sum.files, count, sizeof(count)),
+    printf("freed %s, %s", ZC_COUNTED(sum.files, "file"),
            zc_format_size(sum.bytes, size, sizeof(size)));
     if (sum.busy)
-        printf("; %s left, because they are open", zc_format_count(sum.busy, count, sizeof(count)));
+        printf("; %s left, because %s open", zc_format_count(sum.busy, count, sizeof(count)),
+               sum.busy == 1 ? "it is" : "they are");
     if (sum.pinned)
-        printf("; %s left, because they are pinned (zcache unpin)",
-               zc_format_count(sum.pinned, count, sizeof(count)));
+        printf("; %s left, because %s pinned (zcache unpin)",
+               zc_format_count(sum.pinned, count, sizeof(count)),
+               sum.pinned == 1 ? "it is" : "they are");
     putchar('\n');
     return c->err.code;
 }

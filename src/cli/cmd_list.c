@@ -2,8 +2,7 @@
 /* `zcache list`: prints one line for each mount. */
 #include "cli/cli.h"
 #include "cli/mounts.h"
-
-#include "base/units.h"
+#include "cli/status.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -16,22 +15,17 @@ static const struct zc_opt list_rows[] = {
 };
 const struct zc_opt_table zc_list_table = {list_rows, ZC_ARRAY_SIZE(list_rows)};
 
-static const char *list_size(const json_t *v, const char *path, char buf[24])
-{
-    return zc_format_size(zc_json_count(v, path), buf, 24);
-}
-
 static void list_print(const struct zc_mounted_list *l)
 {
     int width = (int)strlen("MOUNT POINT");
-    char used[24], capacity[24], cache[56];
+    char cache[72];
     for (size_t i = 0; i < l->n; i++)
         width = ZC_MAX(width, (int)strlen(l->m[i].at));
     printf("%-*s  %-8s  %-23s  %s\n", width, "MOUNT POINT", "STATE", "CACHE", "SOURCE");
     for (size_t i = 0; i < l->n; i++) {
         const struct zc_mounted *m = &l->m[i];
-        snprintf(cache, sizeof(cache), "%s of %s", list_size(m->v, "cache.used_bytes", used),
-                 list_size(m->v, "cache.capacity_bytes", capacity));
+        snprintf(cache, sizeof(cache), "%s of %s", STATUS_SIZE(m->v, "cache.used_bytes"),
+                 STATUS_BYTES(status_cache_limit(m->v)));
         printf("%-*s  %-8s  %-23s  %s\n", width, m->at, zc_mount_states[m->state],
                m->state == ZC_MOUNT_SERVING ? cache : "-", zc_json_text(m->v, "source"));
     }

@@ -88,7 +88,7 @@ static int pin_wait(struct zc_cli *c, const struct zc_path_group *g)
         }
         bool ended = pin_count(status, "filling") == 0;
         if (ended || zc_now_ns() >= progress_ns) {
-            status_pins_print(status, false);
+            status_pins_print(NULL, status, false);
             fflush(stdout);
             progress_ns = zc_now_ns() + PROGRESS_NS;
         }

@@ -21,14 +21,13 @@ const struct zc_opt_table zc_snapshot_table = {snapshot_rows, ZC_ARRAY_SIZE(snap
 
 static void snapshot_print(const struct zc_snapshot_summary *s)
 {
-    char files[32], dirs[32], size[24], made[40] = "";
+    char size[24], made[40] = "";
     time_t t = (time_t)(s->made_ns / ZC_NS_PER_S);
     struct tm tm;
     strftime(made, sizeof(made), "%Y-%m-%d %H:%M:%S %z", localtime_r(&t, &tm));
     zc_format_size(s->bytes, size, sizeof(size));
-    printf("%s files in %s directories, %s, as of %s\n",
-           zc_format_count(s->files, files, sizeof(files)),
-           zc_format_count(s->dirs, dirs, sizeof(dirs)), size, made);
+    printf("%s in %s, %s, as of %s\n", ZC_COUNTED(s->files, "file"),
+           ZC_COUNTED(s->dirs, "directory"), size, made);
     for (const char *p = s->sources; p < s->sources + s->len; p += strlen(p) + 1)
         puts(p);
 }

@@ -4,6 +4,7 @@
  * anything is asked, and so that relative paths are made absolute. */
 #include "cli/cli.h"
 #include "cli/source_environment.h"
+#include "cli/status.h"
 #include "config/source/plan.h"
 #include "control/client/client.h"
 
@@ -124,15 +125,13 @@ static int source_remove(struct zc_cli *c)
 
 static int source_list(struct zc_cli *c)
 {
-    json_t *s;
-    size_t i;
     if (c->args.n_pos != 1)
         return zc_cli_usage(c, "source list takes one MOUNTPOINT");
     json_auto_t *v = zc_cli_get(c->args.pos[0], ZCACHE_CONTROL_SOURCES, &c->err);
     if (v && c->json)
         zc_cli_json(v);
-    else
-        json_array_foreach(json_object_get(v, "sources"), i, s) zc_status_source_rows(s, true);
+    else if (v)
+        status_sources_list(json_object_get(v, "sources"));
     return v ? 0 : c->err.code;
 }
 

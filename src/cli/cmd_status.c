@@ -22,6 +22,8 @@
 #define STATUS_WAIT_MS 5000
 
 static const struct zc_opt status_rows[] = {
+    {"all", 'a', ZC_OPT_FLAG, ZC_CLI(all), NULL,
+     "Show every row on a terminal too, instead of one screen for each mount."},
     {"json", 0, ZC_OPT_FLAG, ZC_CLI(json), NULL,
      "Print one JSON object (without MOUNTPOINT: a list of them)."},
     {"cluster", 0, ZC_OPT_FLAG, ZC_CLI(cluster), NULL, "Query all nodes of the mount's cluster."},
@@ -37,45 +39,26 @@ const struct zc_opt_table zc_status_table = {status_rows, ZC_ARRAY_SIZE(status_r
 
 /* ------------------------------------------------------------------ for a person */
 
-#define STATUS_FROZEN_S 86400 /* without a change */
 #define ROW STATUS_ROW
 #define COUNT STATUS_COUNT
 #define SIZE STATUS_SIZE
-#define TIME(v, path) zc_format_time((uint64_t)zc_json_real(v, path), (char[32]){0}, 32)
+#define COUNTED STATUS_COUNTED
+#define TIME STATUS_TIME
 
 static void status_cache_rows(const json_t *v)
 {
     printf(ROW "%s%s\n", "cache", zc_json_text(v, "cache.dir"),
            zc_json_flag(v, "cache.keep") ? ", kept when unmounted" : "");
     if (zc_json_count(v, "cache.evictions"))
-        printf(ROW "%s objects, %s\n", "evicted", COUNT(v, "cache.evictions"),
+        printf(ROW "%s, %s\n", "evicted", COUNTED(v, "cache.evictions", "object"),
                SIZE(v, "cache.evicted_bytes"));
-}
-
-/* What programs wrote and the store does not have yet. */
-static void status_stage_row(const json_t *v)
-{
-    if (zc_json_count(v, "stage.unsent"))
-        printf(ROW
-               "%s files, %s, not uploaded yet, the oldest for %s; see 'zcache staged list %s'\n",
-               "unsent", COUNT(v, "stage.unsent"), SIZE(v, "stage.unsent_bytes"),
-               TIME(v, "stage.oldest_unsent_s"), zc_json_text(v, "mountpoint"));
-    if (zc_json_count(v, "stage.quarantined"))
-        printf(ROW "%s of these files, %s, wait for 'zcache staged retry' or 'drop'\n",
-               "quarantine", COUNT(v, "stage.quarantined"), SIZE(v, "stage.quarantined_bytes"));
-    if (zc_json_count(v, "stage.superseded"))
-        printf(ROW
-               "%s incomplete files, %s, are obsolete; 'zcache staged drop' frees their space\n",
-               "superseded", COUNT(v, "stage.superseded"), SIZE(v, "stage.superseded_bytes"));
-    if (*zc_json_text(v, "stage.hidden_writers"))
-        printf(ROW "%s\n", "writers", zc_json_text(v, "stage.hidden_writers"));
 }
 
 static void status_gate_row(const json_t *v)
 {
     if (json_object_get(v, "gate"))
-        printf(ROW "%s requests; %s sent from the cache, %s while downloading\n", "gateways",
-               COUNT(v, "gate.requests"), SIZE(v, "gate.cached_bytes"),
+        printf(ROW "%s; %s sent from the cache, %s while downloading\n", "gateways",
+               COUNTED(v, "gate.requests", "request"), SIZE(v, "gate.cached_bytes"),
                SIZE(v, "gate.fetched_bytes"));
 }
 
@@ -86,83 +69,6 @@ static bool status_is_single(const json_t *sources)
            strcmp(zc_json_text(json_array_get(sources, 0), "path"), "/") == 0;
 }
 
-/* What was asked of a store; the caller ends the second line. */
-static void status_requests(const char *label, const json_t *v)
-{
-    printf(ROW "%s received; requests: %s get, %s list, %s head, %s other\n", label,
-           SIZE(v, "backend.bytes"), COUNT(v, "backend.gets"), COUNT(v, "backend.lists"),
-           COUNT(v, "backend.heads"), COUNT(v, "backend.others"));
-    printf(ROW "%s retries, %s errors, %s in flight", "", COUNT(v, "backend.retries"),
-           COUNT(v, "backend.errors"), COUNT(v, "backend.in_flight"));
-}
-
-/* Requests and data for which the store may charge: only object stores do. */
-static void status_cost_row(const json_t *s, bool named)
-{
-    bool charges =
-        zc_json_is(s, "kind", "s3") || zc_json_is(s, "kind", "gs") || zc_json_is(s, "kind", "az");
-    if (!charges || !json_object_get(s, "cost"))
-        return;
-    printf(ROW "%s", named ? "" : "cost", named ? "cost: " : "");
-    status_cost_print(s);
-}
-
-void zc_status_source_rows(const json_t *s, bool named)
-{
-    const json_t *health = json_object_get(s, "health");
-    if (!named) {
-        status_cost_row(s, false);
-        return;
-    }
-    printf(ROW "%s\n", zc_json_text(s, "path"), zc_json_text(s, "source"));
-    if (zc_json_flag(health, "ok"))
-        printf(ROW "healthy\n", "");
-    else
-        printf(ROW "not answering for %s, %s failures: %s\n", "", TIME(health, "since_s"),
-               COUNT(s, "health.failures"), zc_json_text(health, "error"));
-    status_requests("", s);
-    printf("; %s hits, %s misses, %s files open\n", COUNT(s, "fetch.hits"),
-           COUNT(s, "fetch.misses"), COUNT(s, "fetch.open"));
-    status_cost_row(s, true);
-}
-
-/* Most data sets never change, but only the user can know: after a day without a change it is worth a
-   line. */
-static void status_suggest_frozen(const json_t *v)
-{
-    uint64_t unchanged = zc_json_count(v, "vfs.unchanged_s");
-    bool may = strstr(zc_json_text(v, "kernel_view"), "names may change") ||
-               strstr(zc_json_text(v, "kernel_view"), "(--kernel-view on)");
-    if (may && unchanged >= STATUS_FROZEN_S && zc_json_flag(v, "read_only"))
-        printf(ROW "nothing has changed for %s: if it never does, --frozen makes reading faster\n",
-               "suggestion", TIME(v, "vfs.unchanged_s"));
-}
-
-/* How much of a file is there, and how fast the rest comes, if it does. */
-static void status_file_row(const json_t *x)
-{
-    char a[32];
-    const json_t *per_s = json_object_get(x, "bytes_per_s");
-    zc_autobuf struct zc_buf more = {0};
-    if (per_s)
-        zc_buf_addf(&more, ", %s/s",
-                    zc_format_size((uint64_t)json_number_value(per_s), a, sizeof(a)));
-    if (json_object_get(x, "left_s"))
-        zc_buf_addf(&more, ", left: %s", TIME(x, "left_s"));
-    status_row(per_s ? "loading" : "cached", "%s: %s of %s%s", zc_json_text(x, "path"),
-               SIZE(x, "cached_bytes"), SIZE(x, "bytes"), more.p ? more.p : "");
-}
-
-void zc_status_loading_print(const json_t *v)
-{
-    size_t i, k;
-    json_t *s, *x;
-    json_array_foreach(json_object_get(v, "sources"), i, s)
-    {
-        json_array_foreach(json_object_get(s, "loading"), k, x) status_file_row(x);
-    }
-}
-
 static void status_daemon_rows(const json_t *v)
 {
     const char *commit = zc_json_text(v, "commit");
@@ -170,7 +76,7 @@ static void status_daemon_rows(const json_t *v)
            *commit ? " (" : "", commit, *commit ? ")" : "", (int)zc_json_count(v, "pid"),
            TIME(v, "uptime_s"));
     if (zc_json_count(v, "taken_over"))
-        printf(", taken over %s times", COUNT(v, "taken_over"));
+        printf(", taken over %s", COUNTED(v, "taken_over", "time"));
     putchar('\n');
     if (zc_is_server_name(zc_json_text(v, "mountpoint")))
         return;
@@ -179,8 +85,8 @@ static void status_daemon_rows(const json_t *v)
     const char *recovery = zc_json_text(v, "crash_recovery");
     if (*recovery && strcmp(recovery, "on") != 0)
         printf(ROW "recovery from a daemon crash is %s\n", "keeper", recovery);
-    printf(ROW "%s\n", "passthrough", zc_json_text(v, "passthrough"));
-    printf(ROW "%s\n", "kernel view", zc_json_text(v, "kernel_view"));
+    status_row("passthrough", "%s", zc_json_text(v, "passthrough"));
+    status_row("kernel view", "%s", zc_json_text(v, "kernel_view"));
 }
 
 static void status_print(const json_t *v)
@@ -188,11 +94,12 @@ static void status_print(const json_t *v)
     const json_t *sources = json_object_get(v, "sources"), *file = json_object_get(v, "file");
     bool several = json_is_array(sources) && !status_is_single(sources);
     if (several)
-        printf("%zu sources at %s\n", json_array_size(sources), zc_json_text(v, "mountpoint"));
+        printf("%s at %s\n", ZC_COUNTED(json_array_size(sources), "source"),
+               zc_json_text(v, "mountpoint"));
     else
         printf("%s at %s\n", zc_json_text(v, "source"), zc_json_text(v, "mountpoint"));
     if (file) {
-        status_file_row(file);
+        status_file_print(NULL, file);
         return;
     }
     if (json_object_get(v, "paths")) {
@@ -202,45 +109,53 @@ static void status_print(const json_t *v)
     size_t i;
     json_t *s;
     status_summary_print(v);
-    status_pins_print(v, json_object_get(v, "cluster") != NULL);
-    status_stage_row(v);
-    status_locks_print(v);
-    status_renames_print(v);
+    status_pins_print(NULL, v, json_object_get(v, "cluster") != NULL);
+    status_stage_print(NULL, v);
+    status_locks_print(NULL, v);
+    status_renames_print(NULL, v);
     putchar('\n');
     status_daemon_rows(v);
-    status_suggest_frozen(v);
+    status_suggest_frozen(NULL, v);
     status_cache_rows(v);
-    zc_status_loading_print(v);
+    status_loading_print(NULL, v);
     status_gate_row(v);
-    const json_t *cluster = json_object_get(v, "cluster");
-    if (cluster && zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
-        printf(ROW "this node, %s, alone: no other node is reachable\n", "cluster",
-               zc_json_text(cluster, "node"));
-    else if (cluster)
-        printf(ROW "%d nodes; this one, %s, owns %.1f%%\n", "cluster",
-               (int)json_integer_value(json_object_get(cluster, "nodes")),
-               zc_json_text(cluster, "node"), zc_json_real(cluster, "share_percent"));
+    status_cluster_row(NULL, v);
     if (zc_json_count(v, "fuse.opens"))
-        printf(ROW "%s, %s passed through; daemon answered %s reads, %s\n", "opens",
-               COUNT(v, "fuse.opens"), COUNT(v, "fuse.opens_passthrough"), COUNT(v, "fuse.reads"),
-               SIZE(v, "fuse.read_bytes"));
-    status_requests("from source", v);
-    printf("\n");
+        printf(ROW "%s, %s passed through; daemon answered %s, %s\n", "opens",
+               COUNT(v, "fuse.opens"), COUNT(v, "fuse.opens_passthrough"),
+               COUNTED(v, "fuse.reads", "read"), SIZE(v, "fuse.read_bytes"));
+    status_requests_print("from source", v, "");
     if (zc_json_count(v, "fetch.early_bytes"))
         printf(ROW "%s downloaded early, %s of them read\n", "read-ahead",
                SIZE(v, "fetch.early_bytes"), SIZE(v, "fetch.early_read_bytes"));
     if (zc_json_count(v, "vfs.prefetched"))
-        printf(ROW "%s files, after reads in their directories\n", "prefetched",
-               COUNT(v, "vfs.prefetched"));
-    printf(ROW "%s directories and %s names in memory, %s listings\n", "metadata",
-           COUNT(v, "vfs.dirs"), COUNT(v, "vfs.entries"), COUNT(v, "vfs.listings"));
+        printf(ROW "%s, after reads in their directories\n", "prefetched",
+               COUNTED(v, "vfs.prefetched", "file"));
+    printf(ROW "%s and %s in memory, %s\n", "metadata", COUNTED(v, "vfs.dirs", "directory"),
+           COUNTED(v, "vfs.entries", "name"), COUNTED(v, "vfs.listings", "listing"));
     printf(ROW "%s, at most %s\n", "memory", SIZE(v, "memory.rss_bytes"),
            SIZE(v, "memory.peak_rss_bytes"));
     printf(ROW "%.2f s user, %.2f s system\n", "cpu", zc_json_real(v, "cpu.user_s"),
            zc_json_real(v, "cpu.system_s"));
     status_limits_print(v);
-    status_waits_print(v);
+    status_waits_print(NULL, v);
     json_array_foreach(sources, i, s) zc_status_source_rows(s, several);
+}
+
+static bool status_is_brief(const struct zc_cli *c, const json_t *v)
+{
+    return !c->all && screen_new().terminal && !json_object_get(v, "file") &&
+           !json_object_get(v, "paths");
+}
+
+static size_t status_left_behind(const struct zc_unsent *unmounted)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < unmounted->n; i++) {
+        if (!unmounted->dirs[i].in_use)
+            n += unsent_count(&unmounted->dirs[i]);
+    }
+    return n;
 }
 
 /* ------------------------------------------------------------------ asking */
@@ -315,6 +230,8 @@ static int status_one(struct zc_cli *c, const struct zc_mnts *mnts)
         status_add_unmounted(one.v, &unmounted);
     if (c->json) {
         zc_cli_json(one.v);
+    } else if (r == 0 && status_is_brief(c, one.v)) {
+        status_brief_print(one.v, status_left_behind(&unmounted));
     } else if (r == 0) {
         status_print(one.v);
         unsent_warn(&unmounted);
@@ -347,7 +264,10 @@ static int status_all(struct zc_cli *c)
             status = zc_cli_fail(ZC_EXIT_FAIL, "%s: %s", m->at, m->err.text);
         } else if (!c->json) {
             fputs(shown++ ? "\n" : "", stdout);
-            status_print(m->v);
+            if (status_is_brief(c, m->v))
+                status_brief_print(m->v, 0);
+            else
+                status_print(m->v);
         } else {
             zc_autounsent struct zc_unsent unmounted = {0};
             status_add_unmounted(m->v, &unmounted);
@@ -367,7 +287,9 @@ int zc_cmd_status(struct zc_cli *c)
     zc_automnts struct zc_mnts mnts = {0};
     bool cached = c->cached || c->list || c->args.n_pos > 1;
     if (c->since && (cached || c->args.n_pos == 0))
-        return zc_cli_usage(c, "status --since takes one MOUNTPOINT, and excludes --cached");
+        return zc_cli_usage(c,
+                            "status --since takes one MOUNTPOINT after the FILE with its earlier "
+                            "'zcache status --json', and excludes --cached");
     if (cached && c->args.n_pos == 0 && !c->list)
         return zc_cli_usage(c, "status --cached takes PATHs or --files-from LIST");
     if (cached)

@@ -66,9 +66,9 @@ static void checks(const json_t *wrong)
 
 static void cached(const char *name, const json_t *row)
 {
-    printf("  %-18s %.1f%% cached: %s of %s in %s files\n", name,
-           zc_json_real(row, "cached_percent"), STATUS_SIZE(row, "kept_bytes"),
-           STATUS_SIZE(row, "bytes"), STATUS_COUNT(row, "files"));
+    printf("  %-18s %.1f%% cached: %s of %s in %s\n", name, zc_json_real(row, "cached_percent"),
+           STATUS_SIZE(row, "kept_bytes"), STATUS_SIZE(row, "bytes"),
+           STATUS_COUNTED(row, "files", "file"));
 }
 
 void zc_status_cluster_print(const json_t *v, const json_t *wrong)
@@ -76,7 +76,7 @@ void zc_status_cluster_print(const json_t *v, const json_t *wrong)
     size_t i;
     const json_t *m, *members = json_object_get(v, "members");
     char a[32], b[32];
-    printf("%u nodes, ring %s\n", (unsigned)zc_json_count(v, "nodes"), zc_json_text(v, "ring"));
+    printf("%s, ring %s\n", STATUS_COUNTED(v, "nodes", "node"), zc_json_text(v, "ring"));
     printf(ROW, "node", "address", "state", "share", "cache", "hits", "disk", "peers", "store");
     json_array_foreach(members, i, m)
     {
@@ -90,11 +90,11 @@ void zc_status_cluster_print(const json_t *v, const json_t *wrong)
     json_array_foreach(json_object_get(v, "paths"), i, m)
     {
         cached(zc_json_text(m, "path"), m);
-        status_links_print(m);
+        status_links_print(NULL, m);
     }
     if (json_object_get(v, "all_paths"))
         cached("all paths", json_object_get(v, "all_paths"));
-    status_pins_print(v, false);
+    status_pins_print(NULL, v, false);
     checks(wrong);
 }
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `zcache top`: shows the current activity of all mounts, computed from the difference between two
- * samples of their counters. */
+ * samples of their counters. A terminal gets the screen of top_screen.c, and a pipe gets lines. */
 #include "cli/cli.h"
 #include "cli/mounts.h"
 #include "cli/status.h"
-#include "daemon/status/status.h"
+#include "cli/terminal.h"
+#include "cli/top_screen.h"
 
 #include "base/json.h"
 #include "base/units.h"
@@ -12,8 +13,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TOP_NUMBERS_WIDTH 59 /* of the columns before the mount point */
-#define TOP_NAME_MIN 12
 #define TOP_WAIT_MS 2000
 #define TOP_INTERVAL_NS (2 * ZC_NS_PER_S)
 
@@ -45,13 +44,10 @@ static void top_read(const json_t *v, double out[TOP_N])
     out[TOP_HITS] = zc_json_real(v, "fetch.hits");
     out[TOP_OPENS] = out[TOP_HITS] + zc_json_real(v, "fetch.misses");
     out[TOP_HIT_BYTES] = zc_json_real(v, "fetch.hit_bytes");
-    out[TOP_SERVED] = zc_json_real(v, "fuse.read_bytes") + zc_json_real(v, "gate.cached_bytes") +
-                      zc_json_real(v, "gate.fetched_bytes");
+    out[TOP_SERVED] = status_served_bytes(v);
     out[TOP_PEER] = zc_json_real(v, "cluster.peer.bytes_in");
     out[TOP_STORE] = zc_json_real(v, "backend.bytes");
-    out[TOP_REQUESTS] = zc_json_real(v, "backend.gets") + zc_json_real(v, "backend.lists") +
-                        zc_json_real(v, "backend.heads") + zc_json_real(v, "backend.puts") +
-                        zc_json_real(v, "backend.others");
+    out[TOP_REQUESTS] = status_request_count(v);
 }
 
 /* Returns the mount's entry in the previous sample, or NULL if the mount is new or has a different
@@ -94,53 +90,12 @@ static json_t *top_interval(const struct zc_mounted *m, const struct zc_mounted 
     return status_interval(m->v, before ? before->v : m->v);
 }
 
-/* Returns, for each cause, the share of the interval during which applications waited for it. */
-static json_t *top_waits(const json_t *interval)
-{
-    json_t *out = json_object();
-    double s = zc_json_real(interval, "interval_s");
-    for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
-        const json_t *wait = json_object_get(json_object_get(interval, "waits"), c->name);
-        double percent = s > 0 ? 100 * zc_json_real(wait, "elapsed_s") / s : 0;
-        json_object_set_new(out, c->name, json_real(ZC_MIN(percent, 100.0)));
-    }
-    return out;
-}
-
-static void top_waits_print(const json_t *interval)
-{
-    json_auto_t *waits = top_waits(interval);
-    zc_autobuf struct zc_buf text = {0};
-    for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
-        double percent = zc_json_real(waits, c->name);
-        if (percent >= 1)
-            zc_buf_addf(&text, text.len ? ", %.0f%% for %s" : "%.0f%% of the time for %s", percent,
-                        c->text);
-    }
-    if (text.len)
-        status_row("waited", "%s", text.p);
-    status_bottleneck_print(interval);
-}
-
 static void top_uncounted_print(const json_t *v)
 {
     if (zc_json_is(v, "kernel_view", "on"))
-        status_kernel_view_print(v);
+        status_kernel_view_print(NULL, v);
     else if (zc_json_count(v, "fuse.opens_passthrough"))
         status_row("not counted", "bytes that the kernel reads from cached files (passthrough)");
-}
-
-/* Prints a mount point, without its beginning if the terminal is too narrow. */
-static void top_name_print(const char *name)
-{
-    size_t width = (size_t)ZC_MAX(status_columns() - TOP_NUMBERS_WIDTH, TOP_NAME_MIN);
-    if (strlen(name) > width) {
-        fputs("...", stdout);
-        name += strlen(name) - width + strlen("...");
-        while ((*name & 0xc0) == 0x80) /* a continuation byte of UTF-8 */
-            name++;
-    }
-    puts(name);
 }
 
 static void top_row(const struct zc_mounted *m, const double d[TOP_N])
@@ -152,7 +107,7 @@ static void top_row(const struct zc_mounted *m, const double d[TOP_N])
            top_bytes(d[TOP_SERVED], served), top_bytes(d[TOP_PEER], peer),
            top_bytes(d[TOP_STORE], store), d[TOP_REQUESTS],
            top_bytes(zc_json_real(m->v, "memory.rss_bytes"), memory), (int)m->pid);
-    top_name_print(m->at);
+    puts(m->at);
 }
 
 static json_t *top_loading(const json_t *v)
@@ -182,8 +137,8 @@ static void top_json(const struct zc_mounted_list *now, const struct zc_mounted_
                       "peer_bytes_per_s", d[TOP_PEER], "store_bytes_per_s", d[TOP_STORE],
                       "requests_per_s", d[TOP_REQUESTS], "memory_bytes",
                       (json_int_t)zc_json_real(m->v, "memory.rss_bytes"), "loading",
-                      top_loading(m->v), "waiting_percent", top_waits(interval), "bottleneck",
-                      json_object_get(interval, "bottleneck")));
+                      top_loading(m->v), "waiting_percent", status_wait_shares(interval),
+                      "bottleneck", json_object_get(interval, "bottleneck")));
     }
     zc_autofree char *text = zc_json_line(list);
     puts(text ? text : "");
@@ -192,8 +147,6 @@ static void top_json(const struct zc_mounted_list *now, const struct zc_mounted_
 static void top_print(const struct zc_mounted_list *now, const struct zc_mounted_list *before,
                       double s)
 {
-    if (isatty(STDOUT_FILENO))
-        fputs("\033[H\033[J", stdout);
     puts("OPENS/S HITS SERVED/S PEERS/S STORE/S REQ/S   MEM     PID  MOUNT POINT");
     for (size_t i = 0; i < now->n; i++) {
         const struct zc_mounted *m = &now->m[i];
@@ -203,8 +156,9 @@ static void top_print(const struct zc_mounted_list *now, const struct zc_mounted
             json_auto_t *interval = top_interval(m, top_before(before, m));
             top_row(m, d);
             top_uncounted_print(m->v);
-            top_waits_print(interval);
-            zc_status_loading_print(m->v);
+            status_wait_shares_print(NULL, interval);
+            status_bottleneck_print(NULL, interval);
+            status_loading_print(NULL, m->v);
         } else {
             status_row(zc_mount_states[m->state], "%s: %s", m->at, m->err.text);
         }
@@ -220,14 +174,14 @@ static int top_sample(struct zc_cli *c, struct zc_mounted_list *out)
     return zc_mounted_query(TOP_WAIT_MS, out, &c->err);
 }
 
-int zc_cmd_top(struct zc_cli *c)
+static int top_run_lines(struct zc_cli *c)
 {
     zc_autolist struct zc_mounted_list before = {0};
     int64_t at = zc_now_ns();
     int r = top_sample(c, &before);
     for (uint64_t i = 0; r == 0 && (!c->count || i < c->count); i++) {
         struct zc_mounted_list now = {0};
-        usleep((useconds_t)((c->interval ? c->interval : TOP_INTERVAL_NS) / 1000));
+        usleep((useconds_t)(c->interval / 1000));
         int64_t was = at;
         at = zc_now_ns();
         r = top_sample(c, &now);
@@ -238,4 +192,58 @@ int zc_cmd_top(struct zc_cli *c)
         before = now;
     }
     return r;
+}
+
+static int top_update(struct zc_cli *c, struct top_view *view)
+{
+    zc_autolist struct zc_mounted_list mounts = {0};
+    int r = top_sample(c, &mounts);
+    if (r == 0)
+        top_view_update(view, &mounts);
+    return r;
+}
+
+/* Shows the view until the next sample is due. Returns false if the user quits. */
+static bool top_show(struct terminal *terminal, const struct top_view *view, int64_t deadline_ns)
+{
+    enum terminal_event event;
+    do {
+        autoscreen s = screen_new();
+        top_view_draw(&s, view);
+        terminal_draw(terminal, &s);
+        event = terminal_wait(terminal, deadline_ns);
+    } while (event == TERMINAL_REDRAW);
+    return event == TERMINAL_DEADLINE;
+}
+
+static int top_run_screen(struct zc_cli *c)
+{
+    __attribute__((cleanup(top_view_free))) struct top_view view = {0};
+    struct terminal terminal;
+    view.interval_s = (double)c->interval / 1e9;
+    int r = top_update(c, &view);
+    if (r < 0)
+        return r;
+    r = terminal_open(&terminal);
+    if (r < 0)
+        return zc_error_set(&c->err, r, "cannot set up the terminal: %s", strerror(-r));
+    for (uint64_t i = 0; r == 0 && (!c->count || i < c->count); i++) {
+        if (!top_show(&terminal, &view, view.sampled_ns + c->interval))
+            break;
+        r = top_update(c, &view);
+    }
+    terminal_close(&terminal);
+    if (r == 0 && c->count) { /* the last sample must outlast the alternate screen */
+        autoscreen s = screen_new();
+        top_view_draw(&s, &view);
+        screen_print(&s, s.rows - 1, "");
+    }
+    return r;
+}
+
+int zc_cmd_top(struct zc_cli *c)
+{
+    if (!c->interval)
+        c->interval = TOP_INTERVAL_NS;
+    return !c->json && screen_new().addressable ? top_run_screen(c) : top_run_lines(c);
 }

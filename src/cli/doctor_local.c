@@ -407,8 +407,8 @@ static void local_snapshot(struct zc_doctor *d)
         zc_doc_step(d, "snapshot", ZC_DOC_FAILED, -1, "save it again: zcache snapshot save", "%s",
                     err.text);
     else
-        zc_doc_step(d, "snapshot", ZC_DOC_OK, -1, NULL, "%.300s has the names of %llu files",
-                    d->o->snapshot, (unsigned long long)zc_snapshot_summary(s)->files);
+        zc_doc_step(d, "snapshot", ZC_DOC_OK, -1, NULL, "%.300s lists %s", d->o->snapshot,
+                    ZC_COUNTED(zc_snapshot_summary(s)->files, "file"));
     zc_snapshot_close(s);
 }
 

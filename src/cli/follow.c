@@ -67,15 +67,15 @@ static int follow_call_all(struct zc_cli *c, struct zc_paths *p, bool last)
 
 static int follow_summary(const struct zc_path_group *g)
 {
-    char a[32], b[32];
-    printf("%s: %s files prefetched, %s of the list opened by the reader\n", g->mnt->point,
-           zc_format_count(zc_json_count(g->answer, "fetched"), a, sizeof(a)),
+    char b[32];
+    printf("%s: %s prefetched, %s of the list opened by the reader\n", g->mnt->point,
+           ZC_COUNTED(zc_json_count(g->answer, "fetched"), "file"),
            zc_format_count(zc_json_count(g->answer, "read"), b, sizeof(b)));
     uint64_t failed = zc_json_count(g->answer, "failed");
     if (!failed)
         return ZC_EXIT_OK;
-    return zc_cli_fail(ZC_EXIT_FAIL, "%s: %s files failed, the first one: %s", g->mnt->point,
-                       zc_format_count(failed, a, sizeof(a)), zc_json_text(g->answer, "error"));
+    return zc_cli_fail(ZC_EXIT_FAIL, "%s: %s failed, the first one: %s", g->mnt->point,
+                       ZC_COUNTED(failed, "file"), zc_json_text(g->answer, "error"));
 }
 
 static int follow_run(struct zc_cli *c, struct zc_paths *p, int fd, const char *name)

@@ -2,6 +2,7 @@
 #include "cli/progress.h"
 #include "fs/vfs/vfs.h"
 
+#include "base/plural.h"
 #include "base/units.h"
 
 #include <stdio.h>
@@ -46,6 +47,21 @@ const char *zc_format_count(uint64_t n, char *buf, size_t size)
     return buf;
 }
 
+const char *zc_format_counted(uint64_t n, const char *noun, char *buf, size_t size)
+{
+    char count[32];
+    int stem = (int)strlen(noun);
+    const char *ending = zc_plural(n);
+    if (n != 1 && noun[stem - 1] == 's') {
+        ending = "es";
+    } else if (n != 1 && noun[stem - 1] == 'y' && !strchr("aeou", noun[stem - 2])) {
+        ending = "ies";
+        stem--;
+    }
+    snprintf(buf, size, "%s %.*s%s", zc_format_count(n, count, sizeof(count)), stem, noun, ending);
+    return buf;
+}
+
 const char *zc_format_time(uint64_t seconds, char *buf, size_t n)
 {
     if (seconds >= (uint64_t)2 * 86400)
@@ -65,12 +81,11 @@ static uint64_t progress_left(const struct zc_warm_stats *p, uint64_t rate)
 
 void zc_progress_line(const struct zc_warm_stats *p, const struct zc_rate *r, struct zc_buf *out)
 {
-    char a[32], b[32], c[24], d[24], e[24], t[24];
+    char a[32], c[24], d[24], e[24], t[24];
     uint64_t rate = zc_rate_now(r);
     const char *least = p->listed ? "" : "at least ";
-    zc_buf_addf(out, "%s of %s%s files, %s of %s%s, %s/s",
-                zc_format_count(p->files_done, a, sizeof(a)), least,
-                zc_format_count(p->files_found, b, sizeof(b)),
+    zc_buf_addf(out, "%s of %s%s, %s of %s%s, %s/s", zc_format_count(p->files_done, a, sizeof(a)),
+                least, ZC_COUNTED(p->files_found, "file"),
                 zc_format_size(p->bytes_done, c, sizeof(c)), least,
                 zc_format_size(p->bytes_found, d, sizeof(d)), zc_format_size(rate, e, sizeof(e)));
     if (p->listed && rate)
@@ -109,9 +124,8 @@ void zc_progress_summary(const struct zc_warm_stats *p, int64_t took_ns, bool ca
     char a[32], b[32], c[24], d[24], e[24];
     uint64_t got = p->bytes_done - ZC_MIN(p->bytes_hit, p->bytes_done);
     double s = (double)took_ns / 1e9;
-    zc_buf_addf(out, "%s %s files, %s: fetched %s, already cached %s, in %.1f s (%s/s)",
-                cancelled ? "cancelled after" : "warmed",
-                zc_format_count(p->files_done, a, sizeof(a)),
+    zc_buf_addf(out, "%s %s, %s: fetched %s, already cached %s, in %.1f s (%s/s)",
+                cancelled ? "cancelled after" : "warmed", ZC_COUNTED(p->files_done, "file"),
                 zc_format_size(p->bytes_done, c, sizeof(c)), zc_format_size(got, d, sizeof(d)),
                 zc_format_size(p->bytes_done - got, e, sizeof(e)), s,
                 zc_format_size(s > 0 ? (uint64_t)((double)got / s) : 0, b, sizeof(b)));

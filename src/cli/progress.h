@@ -23,6 +23,10 @@ uint64_t zc_rate_now(const struct zc_rate *r);
 
 /* Formats a count like "12,345" into a buffer of at least 32 bytes. */
 const char *zc_format_count(uint64_t n, char *buf, size_t size);
+/* Formats a count with its noun, like "1 file", "2 misses" or "1,000 retries". The macro's text is
+ * valid until the end of the block. */
+const char *zc_format_counted(uint64_t n, const char *noun, char *buf, size_t size);
+#define ZC_COUNTED(n, noun) zc_format_counted(n, noun, (char[56]){0}, 56)
 /* Formats a duration like "3:07" or "2:03:07"; from two days on, like "41 days". */
 const char *zc_format_time(uint64_t seconds, char *buf, size_t n);
 /* Appends one progress line with a bar, at most `columns` wide and without a newline. */

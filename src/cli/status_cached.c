@@ -63,15 +63,15 @@ static void cached_print(const char *name, const json_t *row)
 {
     /* Rounded down, so that 100% means that nothing is missing. */
     double percent = (double)(unsigned)(zc_json_real(row, "cached_percent") * 10) / 10;
-    printf(STATUS_ROW "%s: %s of %s (%.1f%%), %s of %s files complete\n", "cached", name,
+    printf(STATUS_ROW "%s: %s of %s (%.1f%%), %s of %s complete\n", "cached", name,
            STATUS_SIZE(row, "cached_bytes"), STATUS_SIZE(row, "bytes"), percent,
-           STATUS_COUNT(row, "cached_files"), STATUS_COUNT(row, "files"));
+           STATUS_COUNT(row, "cached_files"), STATUS_COUNTED(row, "files", "file"));
 }
 
 void status_cached_row(const json_t *row)
 {
     cached_print(zc_json_text(row, "path"), row);
-    status_links_print(row);
+    status_links_print(NULL, row);
 }
 
 /* Queries one mount, and appends its rows to `rows`. */

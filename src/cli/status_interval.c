@@ -252,7 +252,7 @@ static void since_print(const json_t *v, bool cluster)
     size_t i;
     const json_t *s;
     if (cluster)
-        printf("%zu nodes", json_array_size(json_object_get(v, "members")));
+        printf("%s", ZC_COUNTED(json_array_size(json_object_get(v, "members")), "node"));
     else
         printf("%s", zc_json_text(v, "mountpoint"));
     printf(", during the last %s\n",
@@ -276,8 +276,8 @@ static void since_print(const json_t *v, bool cluster)
         printf(STATUS_ROW "%s: ", "", zc_json_text(s, cluster ? "node" : "path"));
         status_cost_print(cluster ? json_object_get(s, "status") : s);
     }
-    status_waits_print(v);
-    status_bottleneck_print(v);
+    status_waits_print(NULL, v);
+    status_bottleneck_print(NULL, v);
     json_array_foreach(json_object_get(v, "incomplete"), i, s)
         printf(STATUS_ROW "%s\n", "incomplete", json_string_value(s));
 }
@@ -310,6 +310,13 @@ int status_since(struct zc_cli *c, const json_t *now)
 {
     json_auto_t *saved = NULL;
     int r = since_load(c->since, &saved, &c->err);
+    if (r == -ENOENT)
+        return zc_error_set(
+            &c->err, r,
+            "cannot read '%.300s': %s. --since takes a file, not a time: run 'zcache "
+            "status %s--json MOUNTPOINT > FILE' at the start of the period, or "
+            "'zcache top' for the current rates",
+            c->since, strerror(-r), c->cluster ? "--cluster " : "");
     if (r < 0)
         return r;
     /* A status of all mounts is an array. */

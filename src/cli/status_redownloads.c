@@ -16,7 +16,7 @@ static const char *space_remedy(const json_t *v)
     return "raise --cache-size";
 }
 
-void status_redownloads_print(const json_t *v)
+void status_redownloads_print(struct screen *s, const json_t *v)
 {
     uint64_t again = zc_json_count(v, "cache.redownloaded_bytes");
     uint64_t abandoned = ZC_MIN(zc_json_count(v, "cache.redownloaded_abandoned_bytes"), again);
@@ -24,14 +24,15 @@ void status_redownloads_print(const json_t *v)
     char size[32];
     if (!again)
         return;
-    status_row("redownloaded", "at least %s that the cache had not kept, %.1f%% of all downloads",
+    screen_row(s, "redownloaded",
+               "at least %s that the cache had not kept, %.1f%% of all downloads",
                zc_format_size(again, size, sizeof(size)), 100 * (double)again / (double)all);
     if (abandoned > all / ADVICE_SHARE)
-        status_row("",
+        screen_row(s, "",
                    "%s had been evicted as abandoned: raise --abandon-after, or keep that data "
                    "with 'zcache pin'",
                    zc_format_size(abandoned, size, sizeof(size)));
     if (again - abandoned > all / ADVICE_SHARE)
-        status_row("", "%s had no space: %s; 'zcache pin' keeps the data that matters most",
+        screen_row(s, "", "%s had no space: %s; 'zcache pin' keeps the data that matters most",
                    zc_format_size(again - abandoned, size, sizeof(size)), space_remedy(v));
 }

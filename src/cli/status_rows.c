@@ -1,47 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Text rows that `zcache status` and `zcache top` share: waits, the bottleneck, limits and costs.
- * A daemon of an earlier release reports only the costs, and gets no other rows. */
+/* The rows that the forms of `zcache status` and `zcache top` share. A row is omitted if a daemon of
+ * an earlier release does not report its data. */
 #include "cli/status.h"
 
 #include "config/options/limits.h"
 #include "daemon/status/status.h"
 
-#include <limits.h>
-#include <stdarg.h>
 #include <string.h>
-#include <sys/ioctl.h>
 
+#define SUGGEST_FROZEN_S 86400 /* without a change */
 #define LIMITS_PER_LINE 3
 #define LOCK_ROWS 10 /* for each state */
 
-int status_columns(void)
+void status_insert_sorted(json_t *rows, json_t *row, const char *key)
 {
-    struct winsize size = {0};
-    return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : INT_MAX;
+    size_t i = json_array_size(rows);
+    while (i && zc_json_real(json_array_get(rows, i - 1), key) < zc_json_real(row, key))
+        i--;
+    json_array_insert(rows, i, row);
 }
 
-void status_row(const char *label, const char *fmt, ...)
+double status_served_bytes(const json_t *v)
 {
-    zc_autobuf struct zc_buf row = {0};
-    char *text;
-    va_list ap;
-    va_start(ap, fmt);
-    int n = vasprintf(&text, fmt, ap);
-    va_end(ap);
-    if (n < 0)
-        return;
-    zc_buf_addf(&row, STATUS_ROW, label);
-    zc_opt_wrap(&row, text, row.len, (size_t)status_columns());
-    fputs(row.p ? row.p : "", stdout);
-    free(text);
+    return zc_json_real(v, "fuse.read_bytes") + zc_json_real(v, "gate.cached_bytes") +
+           zc_json_real(v, "gate.fetched_bytes");
 }
 
-void status_kernel_view_print(const json_t *v)
+double status_request_count(const json_t *v)
+{
+    return zc_json_real(v, "backend.gets") + zc_json_real(v, "backend.lists") +
+           zc_json_real(v, "backend.heads") + zc_json_real(v, "backend.puts") +
+           zc_json_real(v, "backend.others");
+}
+
+void status_kernel_view_print(struct screen *s, const json_t *v)
 {
     if (zc_json_count(v, "cache.view_files") ||
         (zc_json_is(v, "kernel_view", "on") && zc_json_count(v, "cache.complete")))
-        status_row("not counted", "hits through the kernel view (--kernel-view): "
-                                  "these epochs bypass the daemon");
+        screen_row(s, "not counted",
+                   "hits through the kernel view (--kernel-view): "
+                   "these epochs bypass the daemon");
 }
 
 static const char *format_duration(double s, char buf[32])
@@ -55,7 +53,7 @@ static const char *format_duration(double s, char buf[32])
     return buf;
 }
 
-void status_waits_print(const json_t *v)
+void status_waits_print(struct screen *s, const json_t *v)
 {
     const char *label = "waited";
     char buf[32];
@@ -64,25 +62,51 @@ void status_waits_print(const json_t *v)
         uint64_t count = zc_json_count(w, "count"), waiting = zc_json_count(w, "waiting");
         if (!count && !waiting)
             continue;
-        printf(STATUS_ROW "%s for %s", label, format_duration(zc_json_real(w, "elapsed_s"), buf),
-               c->text);
+        zc_autobuf struct zc_buf more = {0};
         if (count)
-            printf("; %s requests, %s on average", STATUS_COUNT(w, "count"),
-                   format_duration(zc_json_real(w, "total_s") / (double)count, buf));
+            zc_buf_addf(&more, "; %s, %s on average", ZC_COUNTED(count, "request"),
+                        format_duration(zc_json_real(w, "total_s") / (double)count, buf));
         if (waiting)
-            printf("; %s waiting now", STATUS_COUNT(w, "waiting"));
-        putchar('\n');
+            zc_buf_addf(&more, "; %s waiting now", STATUS_COUNT(w, "waiting"));
+        screen_row(s, label, "%s for %s%s", format_duration(zc_json_real(w, "elapsed_s"), buf),
+                   c->text, more.p ? more.p : "");
         label = "";
     }
 }
 
-void status_bottleneck_print(const json_t *v)
+json_t *status_wait_shares(const json_t *interval)
+{
+    json_t *out = json_object();
+    double s = zc_json_real(interval, "interval_s");
+    for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
+        const json_t *wait = json_object_get(json_object_get(interval, "waits"), c->name);
+        double percent = s > 0 ? 100 * zc_json_real(wait, "elapsed_s") / s : 0;
+        json_object_set_new(out, c->name, json_real(ZC_MIN(percent, 100.0)));
+    }
+    return out;
+}
+
+void status_wait_shares_print(struct screen *s, const json_t *interval)
+{
+    json_auto_t *waits = status_wait_shares(interval);
+    zc_autobuf struct zc_buf text = {0};
+    for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
+        double percent = zc_json_real(waits, c->name);
+        if (percent >= 1)
+            zc_buf_addf(&text, text.len ? ", %.0f%% for %s" : "%.0f%% of the time for %s", percent,
+                        c->text);
+    }
+    if (text.len)
+        screen_row(s, "waited", "%s", text.p);
+}
+
+void status_bottleneck_print(struct screen *s, const json_t *v)
 {
     if (zc_json_is(v, "bottleneck.cause", "threads"))
-        status_row("bottleneck", "%s", zc_json_text(v, "bottleneck.advice"));
+        screen_row(s, "bottleneck", "%s", zc_json_text(v, "bottleneck.advice"));
     for (const struct zc_wait_cause *c = zc_wait_causes; c->name; c++) {
         if (zc_json_is(v, "bottleneck.cause", c->name))
-            status_row("bottleneck", "%s: %s", c->text, zc_json_text(v, "bottleneck.advice"));
+            screen_row(s, "bottleneck", "%s: %s", c->text, zc_json_text(v, "bottleneck.advice"));
     }
 }
 
@@ -91,8 +115,9 @@ void status_limits_print(const json_t *v)
     const json_t *limits = json_object_get(v, "limits");
     if (!limits)
         return;
-    printf(STATUS_ROW "for %s processors and %s of memory:", "limits",
-           STATUS_COUNT(limits, "processors"), STATUS_SIZE(limits, "machine_memory_bytes"));
+    printf(STATUS_ROW "for %s and %s of memory:", "limits",
+           STATUS_COUNTED(limits, "processors", "processor"),
+           STATUS_SIZE(limits, "machine_memory_bytes"));
     for (size_t i = 0; i < zc_limits_n; i++) {
         const struct zc_limit *l = &zc_limits[i];
         if (i % LIMITS_PER_LINE == 0)
@@ -108,27 +133,32 @@ void status_limits_print(const json_t *v)
 
 void status_cost_print(const json_t *v)
 {
-    printf("%s writes and listings, %s reads, %s out", STATUS_COUNT(v, "cost.writes"),
-           STATUS_COUNT(v, "cost.reads"), STATUS_SIZE(v, "cost.out_bytes"));
+    /* Stores charge listings as writes, so the counter includes them. */
+    uint64_t charged = zc_json_count(v, "cost.writes");
+    uint64_t listings = ZC_MIN(zc_json_count(v, "backend.lists"), charged);
+    if (charged > listings)
+        printf("%s and ", ZC_COUNTED(charged - listings, "write"));
+    printf("%s, %s, %s out", ZC_COUNTED(listings, "listing"),
+           STATUS_COUNTED(v, "cost.reads", "read"), STATUS_SIZE(v, "cost.out_bytes"));
     if (zc_json_count(v, "cost.saved_reads"))
-        printf("; repeated opens saved %s reads, of files with %s",
-               STATUS_COUNT(v, "cost.saved_reads"), STATUS_SIZE(v, "cost.saved_bytes"));
+        printf("; repeated opens saved %s, of files with %s",
+               STATUS_COUNTED(v, "cost.saved_reads", "read"), STATUS_SIZE(v, "cost.saved_bytes"));
     putchar('\n');
 }
 
-static void rename_print(const char *at, const json_t *rename)
+static void rename_print(struct screen *s, const char *at, const json_t *rename)
 {
     const char *slash = strcmp(at, "/") == 0 ? "" : "/";
     bool lists = zc_json_is(rename, "phase", "listing"); /* its total is unknown */
     char elapsed[32];
-    status_row("renaming", "%s%s%s to %s%s%s for %s: %s, %s%s%s keys", at, slash,
+    screen_row(s, "renaming", "%s%s%s to %s%s%s for %s: %s, %s%s%s", at, slash,
                zc_json_text(rename, "from"), at, slash, zc_json_text(rename, "to"),
                format_duration(zc_json_real(rename, "elapsed_s"), elapsed),
-               zc_json_text(rename, "phase"), STATUS_COUNT(rename, "done"), lists ? "" : " of ",
-               lists ? "" : STATUS_COUNT(rename, "keys"));
+               zc_json_text(rename, "phase"), lists ? "" : STATUS_COUNT(rename, "done"),
+               lists ? "" : " of ", STATUS_COUNTED(rename, lists ? "done" : "keys", "key"));
 }
 
-void status_renames_print(const json_t *v)
+void status_renames_print(struct screen *s, const json_t *v)
 {
     size_t i;
     const json_t *source;
@@ -136,41 +166,42 @@ void status_renames_print(const json_t *v)
     {
         const json_t *renames = json_object_get(source, "renames");
         for (size_t k = 0; k < json_array_size(renames); k++)
-            rename_print(zc_json_text(source, "path"), json_array_get(renames, k));
+            rename_print(s, zc_json_text(source, "path"), json_array_get(renames, k));
     }
 }
 
-void status_links_print(const json_t *row)
+void status_links_print(struct screen *s, const json_t *row)
 {
     if (zc_json_count(row, "skipped_links"))
-        status_row("", "symbolic links not followed: %s, such as %s",
+        screen_row(s, "", "symbolic links not followed: %s, such as %s",
                    STATUS_COUNT(row, "skipped_links"), zc_json_text(row, "first_skipped_link"));
 }
 
-void status_pins_print(const json_t *v, bool share)
+void status_pins_print(struct screen *s, const json_t *v, bool share)
 {
     size_t i;
     const json_t *pin;
     json_array_foreach(json_object_get(v, "pins"), i, pin)
     {
         uint64_t replicas = zc_json_count(pin, "replicas");
-        status_row("pinned", "%s: %s, %s of %s%s (%.1f%%); %s files, %u replica%s",
-                   zc_json_text(pin, "path"), zc_json_text(pin, "state"),
-                   STATUS_SIZE(pin, "cached_bytes"), share ? "this node's " : "",
-                   STATUS_SIZE(pin, "assigned_bytes"), zc_json_real(pin, "cached_percent"),
-                   STATUS_COUNT(pin, "files"), (unsigned)replicas, replicas == 1 ? "" : "s");
-        status_links_print(pin);
+        screen_row(s, "pinned", "%s: %s, %s of %s%s (%.1f%%); %s, %s", zc_json_text(pin, "path"),
+                   zc_json_text(pin, "state"), STATUS_SIZE(pin, "cached_bytes"),
+                   share ? "this node's " : "", STATUS_SIZE(pin, "assigned_bytes"),
+                   zc_json_real(pin, "cached_percent"), STATUS_COUNTED(pin, "files", "file"),
+                   ZC_COUNTED(replicas, "replica"));
+        status_links_print(s, pin);
         if (*zc_json_text(pin, "error"))
-            status_row("", "%s", zc_json_text(pin, "error"));
+            screen_row(s, "", "%s", zc_json_text(pin, "error"));
         if (zc_json_count(pin, "missing_nodes"))
-            status_row("", "missing nodes: %s; the others take over within two minutes",
+            screen_row(s, "", "missing nodes: %s; the others take over within two minutes",
                        STATUS_COUNT(pin, "missing_nodes"));
         else if (zc_json_is(pin, "state", "degraded") && zc_json_count(pin, "nodes") < replicas)
-            status_row("", "there are fewer nodes than replicas: add nodes, or lower --replicas");
+            screen_row(s, "",
+                       "there are fewer nodes than replicas: add nodes, or lower --replicas");
     }
 }
 
-static void status_lock_print(const json_t *lock)
+static void status_lock_print(struct screen *s, const json_t *lock)
 {
     const char *holder = zc_json_text(lock, "holder");
     zc_autobuf struct zc_buf text = {0};
@@ -181,10 +212,10 @@ static void status_lock_print(const json_t *lock)
         zc_buf_addf(&text, ", %s waiting here", STATUS_COUNT(lock, "waiters"));
     if (*zc_json_text(lock, "error"))
         zc_buf_addf(&text, "; %s", zc_json_text(lock, "error"));
-    status_row("lock file", "%s", text.p ? text.p : "");
+    screen_row(s, "lock file", "%s", text.p ? text.p : "");
 }
 
-void status_locks_print(const json_t *v)
+void status_locks_print(struct screen *s, const json_t *v)
 {
     static const char *const states[] = {"lost", "awaited", "held"};
     for (size_t k = 0; k < ZC_ARRAY_SIZE(states); k++) {
@@ -193,9 +224,87 @@ void status_locks_print(const json_t *v)
         json_array_foreach(zc_json_at(v, "locks.files"), i, lock)
         {
             if (zc_json_is(lock, "state", states[k]) && n++ < LOCK_ROWS)
-                status_lock_print(lock);
+                status_lock_print(s, lock);
         }
         if (n > LOCK_ROWS)
-            status_row("", "%zu more are %s; --json lists all", n - LOCK_ROWS, states[k]);
+            screen_row(s, "", "%zu more %s; --json lists all", n - LOCK_ROWS, states[k]);
     }
+}
+
+void status_unsent_print(struct screen *s, const json_t *v)
+{
+    if (zc_json_count(v, "stage.unsent"))
+        screen_row(s, "unsent",
+                   "%s, %s, not uploaded yet, the oldest for %s; see 'zcache staged list %s'",
+                   STATUS_COUNTED(v, "stage.unsent", "file"), STATUS_SIZE(v, "stage.unsent_bytes"),
+                   STATUS_TIME(v, "stage.oldest_unsent_s"), zc_json_text(v, "mountpoint"));
+}
+
+void status_stage_print(struct screen *s, const json_t *v)
+{
+    status_unsent_print(s, v);
+    if (zc_json_count(v, "stage.quarantined"))
+        screen_row(s, "quarantine", "%s of these files, %s, will not be uploaded automatically",
+                   STATUS_COUNT(v, "stage.quarantined"), STATUS_SIZE(v, "stage.quarantined_bytes"));
+    if (zc_json_count(v, "stage.superseded"))
+        screen_row(s, "superseded", "%s, %s, obsolete; 'zcache staged drop' frees the space",
+                   STATUS_COUNTED(v, "stage.superseded", "incomplete file"),
+                   STATUS_SIZE(v, "stage.superseded_bytes"));
+    if (*zc_json_text(v, "stage.hidden_writers"))
+        screen_row(s, "writers", "%s", zc_json_text(v, "stage.hidden_writers"));
+}
+
+void status_file_print(struct screen *s, const json_t *file)
+{
+    bool loading = json_object_get(file, "bytes_per_s");
+    zc_autobuf struct zc_buf more = {0};
+    if (loading)
+        zc_buf_addf(&more, ", %s/s", STATUS_BYTES(zc_json_real(file, "bytes_per_s")));
+    if (json_object_get(file, "left_s"))
+        zc_buf_addf(&more, ", left: %s", STATUS_TIME(file, "left_s"));
+    screen_row(s, loading ? "loading" : "cached", "%s: %s of %s%s", zc_json_text(file, "path"),
+               STATUS_SIZE(file, "cached_bytes"), STATUS_SIZE(file, "bytes"), more.p ? more.p : "");
+}
+
+void status_loading_print(struct screen *s, const json_t *v)
+{
+    const json_t *sources = json_object_get(v, "sources");
+    for (size_t i = 0; i < json_array_size(sources); i++) {
+        const json_t *files = json_object_get(json_array_get(sources, i), "loading");
+        for (size_t k = 0; k < json_array_size(files); k++)
+            status_file_print(s, json_array_get(files, k));
+    }
+}
+
+void status_cluster_row(struct screen *s, const json_t *v)
+{
+    const char *node = zc_json_text(v, "cluster.node");
+    if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
+        screen_row(s, "cluster", "this node, %s, alone: no other node is reachable", node);
+    else if (json_object_get(v, "cluster"))
+        screen_row(s, "cluster", "%s; this one, %s, owns %.1f%%",
+                   STATUS_COUNTED(v, "cluster.nodes", "node"), node,
+                   zc_json_real(v, "cluster.share_percent"));
+}
+
+static bool has_mutable_source(const json_t *v)
+{
+    size_t i;
+    const json_t *source;
+    json_array_foreach(json_object_get(v, "sources"), i, source)
+    {
+        if (!zc_json_flag(source, "options.frozen") && !*zc_json_text(source, "options.snapshot") &&
+            !*zc_json_text(source, "commit"))
+            return true;
+    }
+    return false;
+}
+
+void status_suggest_frozen(struct screen *s, const json_t *v)
+{
+    if (zc_json_count(v, "vfs.unchanged_s") >= SUGGEST_FROZEN_S && zc_json_flag(v, "read_only") &&
+        !zc_json_is(v, "kernel_view", "on") && has_mutable_source(v))
+        screen_row(s, "suggestion",
+                   "nothing has changed for %s: if it never does, --frozen makes reading faster",
+                   STATUS_TIME(v, "vfs.unchanged_s"));
 }

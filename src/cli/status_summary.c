@@ -2,142 +2,62 @@
 /* The first rows of `zcache status`: health, cache usage, hit ratio and bottleneck. */
 #include "cli/status.h"
 
-#include "daemon/status/status.h"
 #include "data/cache/cache.h"
 
-#include <string.h>
-
-/* Returns the label for the next row about a problem, and counts that problem. */
-static const char *health_label(unsigned *problems)
+uint64_t status_cache_limit(const json_t *v)
 {
-    return (*problems)++ ? "" : "health";
+    uint64_t capacity = zc_json_count(v, "cache.capacity_bytes");
+    if (!zc_json_at(v, "cache.disk_limit_bytes"))
+        return capacity;
+    return ZC_MIN(capacity, zc_json_count(v, "cache.disk_limit_bytes"));
 }
 
-/* A proxy may intercept only some requests, such as uploads, so that the source still responds. */
-static void health_of_proxy(const json_t *source, unsigned *problems)
+void status_cache_limit_print(struct screen *s, const json_t *v)
 {
-    const double recent_s = 300;
-    const json_t *last = zc_json_at(source, "health.last_foreign_response");
-    char age[32];
-    if (!last || zc_json_real(last, "age_s") > recent_s)
-        return;
-    zc_format_time((uint64_t)zc_json_real(last, "age_s"), age, sizeof(age));
-    status_row(health_label(problems), "%s responses did not come from %s, the last %s ago: %s",
-               STATUS_COUNT(source, "backend.foreign_responses"), zc_json_text(source, "source"),
-               age, zc_json_text(last, "error"));
+    if (zc_cache_reserve_dominates(zc_json_count(v, "options.cache-size"),
+                                   zc_json_count(v, "cache.disk_limit_bytes"),
+                                   zc_json_count(v, "cache.disk_reserve_bytes")))
+        screen_row(
+            s, "", "the disk has space for %s, because %s must stay free: " ZC_CACHE_DISK_REMEDY,
+            STATUS_SIZE(v, "cache.disk_limit_bytes"), STATUS_SIZE(v, "cache.disk_reserve_bytes"));
+    else if (status_cache_limit(v) < zc_json_count(v, "cache.capacity_bytes"))
+        screen_row(s, "", "the disk lacks the space for a cache of %s: " ZC_CACHE_DISK_REMEDY,
+                   STATUS_SIZE(v, "cache.capacity_bytes"));
 }
 
-static void health_of_sources(const json_t *v, unsigned *problems)
+/* A cache without any space is full as soon as it holds data. */
+static double fill_share(uint64_t used, uint64_t limit)
 {
-    size_t i;
-    const json_t *source;
-    char since[32];
-    json_array_foreach(json_object_get(v, "sources"), i, source)
-    {
-        if (zc_json_at(source, "health.paused_s")) {
-            zc_format_time((uint64_t)zc_json_real(source, "health.paused_s") + 1, since,
-                           sizeof(since));
-            status_row(health_label(problems),
-                       "DEGRADED: the rate limit of %s pauses new downloads for another %s",
-                       zc_json_text(source, "source"), since);
-        }
-        if (zc_json_flag(source, "health.ok")) {
-            health_of_proxy(source, problems);
-            continue;
-        }
-        zc_format_time((uint64_t)zc_json_real(source, "health.since_s"), since, sizeof(since));
-        status_row(health_label(problems), "DEGRADED: %s is not answering for %s, %s failures: %s",
-                   zc_json_text(source, "source"), since, STATUS_COUNT(source, "health.failures"),
-                   zc_json_text(source, "health.error"));
-    }
+    return limit ? (double)used / (double)limit : used > 0;
 }
 
-static void health_of_pins(const json_t *v, unsigned *problems)
+void status_fill_print(struct screen *s, uint64_t used, uint64_t limit, uint64_t files)
 {
-    size_t i;
-    const json_t *pin;
-    json_array_foreach(json_object_get(v, "pins"), i, pin)
-    {
-        if (zc_json_is(pin, "state", "failed") || zc_json_is(pin, "state", "degraded"))
-            status_row(health_label(problems), "DEGRADED: the pin of %s is incomplete",
-                       zc_json_text(pin, "path"));
-    }
-}
-
-/* Prints the alarms that are raised, or the error counters that are not zero. */
-static void health_of_stats(const json_t *v, enum zc_stat_kind kind, unsigned *problems)
-{
-    for (const struct zc_status_group *g = zc_status_groups; g->name; g++) {
-        const json_t *group =
-            zc_json_at(v, strcmp(g->name, "peer") == 0 ? "cluster.peer" : g->name);
-        for (const struct zc_stat *s = g->table->rows; s < g->table->rows + g->table->n; s++) {
-            if (s->kind != kind)
-                continue;
-            if (kind == ZC_STAT_ALARM && zc_json_flag(group, s->name))
-                status_row(health_label(problems), "DEGRADED: %s", s->help);
-            if (kind == ZC_STAT_ERRORS && zc_json_count(group, s->name))
-                status_row(health_label(problems), "errors since the start: %s %s",
-                           s->unit == ZC_STAT_BYTES ? STATUS_SIZE(group, s->name)
-                                                    : STATUS_COUNT(group, s->name),
-                           s->help);
-        }
-    }
-}
-
-static bool has_damaged_view(const json_t *v)
-{
-    const json_t *sources = json_object_get(v, "sources");
-    for (size_t i = 0; i < json_array_size(sources); i++) {
-        if (zc_json_is(json_array_get(sources, i), "kernel_view", "off: " ZC_VIEW_DAMAGED))
-            return true;
-    }
-    return false;
-}
-
-static void summary_health(const json_t *v)
-{
-    unsigned problems = 0;
-    health_of_sources(v, &problems);
-    if (*zc_json_text(v, "cluster.rejection"))
-        status_row(health_label(&problems), "DEGRADED: %s", zc_json_text(v, "cluster.rejection"));
-    else if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
-        status_row(health_label(&problems), "DEGRADED: no other node of the cluster is reachable");
-    if (has_damaged_view(v))
-        status_row(health_label(&problems),
-                   "DEGRADED: " ZC_VIEW_DAMAGED
-                   ", so running programs may see directories of the kernel "
-                   "view as empty: restart them");
-    health_of_pins(v, &problems);
-    health_of_stats(v, ZC_STAT_ALARM, &problems);
-    health_of_stats(v, ZC_STAT_ERRORS, &problems);
-    if (!problems)
-        status_row("health", "healthy");
+    screen_label(s, "cached");
+    screen_gauge(s, SCREEN_BLUE, fill_share(used, limit));
+    screen_wrap(s, SCREEN_PLAIN, "%s of %s (%.0f%%), %s", STATUS_BYTES(used), STATUS_BYTES(limit),
+                100 * fill_share(used, limit), ZC_COUNTED(files, "file"));
 }
 
 static void summary_cached(const json_t *v)
 {
-    double capacity = zc_json_real(v, "cache.capacity_bytes");
-    status_row("cached", "%s of %s (%.1f%%), %s objects, %s of them complete",
-               STATUS_SIZE(v, "cache.used_bytes"), STATUS_SIZE(v, "cache.capacity_bytes"),
-               capacity > 0 ? 100 * zc_json_real(v, "cache.used_bytes") / capacity : 0,
-               STATUS_COUNT(v, "cache.objects"), STATUS_COUNT(v, "cache.complete"));
-    if (zc_cache_reserve_dominates(zc_json_count(v, "options.cache-size"),
-                                   zc_json_count(v, "cache.disk_limit_bytes"),
-                                   zc_json_count(v, "cache.disk_reserve_bytes")))
-        status_row(
-            "", "the disk has space for %s, because %s must stay free: " ZC_CACHE_DISK_REMEDY,
-            STATUS_SIZE(v, "cache.disk_limit_bytes"), STATUS_SIZE(v, "cache.disk_reserve_bytes"));
+    uint64_t used = zc_json_count(v, "cache.used_bytes"), limit = status_cache_limit(v);
+    status_row("cached", "%s of %s (%.1f%%), %s, %s of them complete", STATUS_BYTES(used),
+               STATUS_BYTES(limit), 100 * fill_share(used, limit),
+               STATUS_COUNTED(v, "cache.objects", "object"), STATUS_COUNT(v, "cache.complete"));
+    status_cache_limit_print(NULL, v);
 }
 
 static void summary_hit_ratio(const json_t *v)
 {
     double hits = zc_json_real(v, "fetch.hits"), opens = hits + zc_json_real(v, "fetch.misses");
     if (opens > 0)
-        status_row("hit ratio", "%.1f%% of opens (%s hits, %s misses)", 100 * hits / opens,
-                   STATUS_COUNT(v, "fetch.hits"), STATUS_COUNT(v, "fetch.misses"));
+        status_row("hit ratio", "%.1f%% of opens (%s, %s)", 100 * hits / opens,
+                   STATUS_COUNTED(v, "fetch.hits", "hit"),
+                   STATUS_COUNTED(v, "fetch.misses", "miss"));
     else
         status_row("hit ratio", "no opens counted");
-    status_kernel_view_print(v);
+    status_kernel_view_print(NULL, v);
 }
 
 static void summary_deduplicated(const json_t *v)
@@ -151,14 +71,19 @@ static void summary_deduplicated(const json_t *v)
                    STATUS_SIZE(v, "cache.reflinked_bytes"));
 }
 
+void status_verdict_print(struct screen *s, const json_t *v)
+{
+    if (json_object_get(v, "bottleneck") && !*zc_json_text(v, "bottleneck.cause"))
+        screen_row(s, "bottleneck", "none");
+    status_bottleneck_print(s, v);
+    status_redownloads_print(s, v);
+}
+
 void status_summary_print(const json_t *v)
 {
-    summary_health(v);
+    status_health_print(NULL, v);
     summary_cached(v);
     summary_hit_ratio(v);
-    if (json_object_get(v, "bottleneck") && !*zc_json_text(v, "bottleneck.cause"))
-        status_row("bottleneck", "none");
-    status_bottleneck_print(v);
-    status_redownloads_print(v);
+    status_verdict_print(NULL, v);
     summary_deduplicated(v);
 }

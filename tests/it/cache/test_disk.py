@@ -406,10 +406,10 @@ def test_free_leaves_open_files_alone(zc, stores, server, tree):
     with open(m.join("large/ten"), "rb") as f, open(os.path.join(folder, "large/ten"), "rb") as want:
         assert f.read(MIB) == want.read(MIB)
         r = zc.ok("free", m.path)
-        assert r.stdout == "freed 0 files, 0 B; 1 left, because they are open\n"
+        assert r.stdout == "freed 0 files, 0 B; 1 left, because it is open\n"
         assert f.read() == want.read()
     wait_for_releases(m)
-    assert zc.ok("free", m.path).stdout.startswith("freed 1 files, 10.0 MiB\n")
+    assert zc.ok("free", m.path).stdout.startswith("freed 1 file, 10.0 MiB\n")
     assert m.status()["cache"]["objects"] == 0
     assert sha256_of(m.join("large/ten")) == sha256_of(os.path.join(folder, "large/ten"))
 

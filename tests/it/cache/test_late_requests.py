@@ -33,7 +33,7 @@ def _m(zc: Zcache) -> Iterator[Any]:
 def test_free_evicts_a_file_that_has_just_arrived(zc: Zcache, m: Any, download: str) -> None:
     getattr(m, download)("a")
     wait_for_releases(m)
-    assert zc.ok("free", m).stdout == "freed 1 files, 5.0 MiB\n"
+    assert zc.ok("free", m).stdout == "freed 1 file, 5.0 MiB\n"
 
 
 def test_the_next_warm_job_gets_the_space(m: Any) -> None:

@@ -163,7 +163,7 @@ def test_what_a_store_charges_for(zc):
         assert lists and source["cost"] == {"writes": lists, "reads": reads, "out_bytes": store.sent, "saved_reads": 1,
                                             "saved_bytes": 10_000}
         assert m.status()["cost"] == source["cost"]
-        assert f"{lists} writes and listings, {reads} reads, " in zc.ok("status", m).stdout
+        assert re.search(f"cost +{lists} listings?, {reads} reads?, ", zc.ok("status", m).stdout)
         found = parse(zc.ok("metrics").stdout)
         assert value(found, "zcache_cost_reads_total", mountpoint=m.path, source=source["source"]) == reads
 

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of what the commands show to a person, and of the path lists that people write."""
 
-import contextlib
 import json
 import os
 import pathlib
 import re
 import subprocess
-import termios
 
 import pytest
+from servers.s3 import free_port
 from support.loopback import Nodes
+from support.terminal import ENV, LEAVE, Terminal, plain
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -29,17 +29,9 @@ def source(work):
 
 def on_terminal(zc, *arguments):
     """Returns the lines that a command prints on a terminal of 80 columns."""
-    master, slave = os.openpty()
-    termios.tcsetwinsize(slave, (24, 80))
-    output = b""
-    with subprocess.Popen([zc.binary, *arguments], env=zc.env, stdout=slave) as process:
-        os.close(slave)
-        with contextlib.suppress(OSError):  # EIO is the end of a terminal's output
-            while block := os.read(master, 4096):
-                output += block
-    os.close(master)
-    assert process.returncode == 0
-    return re.sub(r"\x1b\[[HJ]", "", output.decode()).splitlines()
+    with Terminal([zc.binary, *arguments], {**zc.env, **ENV}) as terminal:
+        assert terminal.finish() == 0
+        return plain(terminal.output().split(LEAVE)[-1]).splitlines()
 
 
 @pytest.mark.parametrize("command", ["mount", "serve"])
@@ -75,7 +67,41 @@ def test_status_says_that_the_hit_ratio_omits_the_kernel_view(zc, source):
     assert bool(re.search(r"hit ratio.*\n +not counted .*bypass the daemon", zc.ok("status", mount).stdout)) == bypassed
     zc.serve(source)
     lines = on_terminal(zc, "top", "-n1", "-i100ms", mount.join("a"))
-    assert max(map(len, lines)) <= 80 and lines[1].endswith(mount.path[-15:]) and "@" not in "".join(lines)
+    assert max(map(len, lines)) <= 80 and mount.path[-15:] in lines[0] and "@" not in "".join(lines)
+    assert ("not counted" in "".join(lines)) == bypassed
+
+
+def test_one_of_anything_is_singular(zc, source, work):
+    for name in NAMES[1:]:
+        os.unlink(f"{work}/source/{name}")
+    node = Nodes(zc).start(1, f"/data={source}", serve=True)
+    data = node.join("data")
+    node.read("data/a")
+    pathlib.Path(work, "before").write_text(zc.ok("status", "--json", "--cluster", node).stdout)
+    for command in (["warm", data], ["status", data], ["status", "--cluster", "--cached", data], ["pin", data],
+                    ["status", node], ["source", "list", node], ["snapshot", "save", f"{work}/snapshot", node],
+                    ["status", "--cluster", "--since", f"{work}/before", node], ["free", data]):
+        result = zc.run(*command)
+        text = result.stdout
+        assert re.search(r"\b1 [a-z]", text) and not re.search(r"(?<![\w.,])1 (\w\w+[^s ]s\b|left.* they)", text), result
+
+
+@pytest.mark.parametrize("time", ["5m", "yesterday"])
+def test_since_explains_that_it_takes_a_file(zc, source, time):
+    zc.fails("status", "--since", time, zc.serve(source), status=1, words="not a time: run 'zcache status --json")
+
+
+def test_the_remedy_for_missing_credentials_precedes_the_providers(zc, work):
+    zc.fails("serve", "--cache-dir", work, "--hdfs-gateway", free_port(), "--endpoint-url", "http://127.0.0.1:1",
+             "s3://bucket", f"@c{os.getpid()}", words=r"no AWS credentials found\. Set AWS_ACCESS_KEY_ID .* Tried: ")
+
+
+def test_doctor_reports_the_machine_once(zc, source, work):
+    arguments = ["doctor", "--cache-dir", work, f"/a={source}", f"/b={source}", f"{work}/absent"]
+    text = zc.run(*arguments).stdout
+    assert text.count("\nthis machine\n") == len(re.findall("FAILED +mount point", text)) == 1
+    assert "shown above" in text.split("looks at /b")[1] and "it would mount" not in text
+    assert zc.run(*arguments, "--json").stdout.count('"step": "mount point"') == 2
 
 
 def test_top_counts_the_bytes_that_were_read(zc, source):

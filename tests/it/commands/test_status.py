@@ -174,7 +174,7 @@ def test_a_wait_is_charged_to_its_cause_while_it_lasts(zc, call):
         wait_for(lambda: not waiting(m))
         wait = m.status()["waits"][cause]
         assert wait["count"] >= 1 and wait["total_s"] >= wait["elapsed_s"] - 0.01 and wait["elapsed_s"] > 0.1
-        assert re.search(r"s for (the store|listings|uploads|a full cache); \d+ requests", zc.ok("status", m).stdout)
+        assert re.search(r"s for (the store|listings|uploads|a full cache); \d+ request", zc.ok("status", m).stdout)
         assert f'zcache_wait_seconds_total{{mountpoint="{m.path}",cause="{cause}"}} ' in zc.ok("metrics").stdout
 
 

@@ -394,7 +394,7 @@ def test_one_that_is_killed_leaves_warm_and_umount(zc, work, folder):
         assert not health["ok"] and health["failures"] and "127.0.0.1" in health["error"]
         assert "not answering" in zc.ok("status", m).stdout
         r = zc.run("free", m.join("dir/f"), m.join("s3/x/y"))  # some of it is done
-        assert r.returncode == 1 and "s3/x" in r.stderr and "freed 1 files" in r.stdout, (r.stdout, r.stderr)
+        assert r.returncode == 1 and "s3/x" in r.stderr and "freed 1 file," in r.stdout, (r.stdout, r.stderr)
         with no_timer_of(15):
             assert m.umount().returncode == 0
     finally:
@@ -765,7 +765,7 @@ def test_warm_and_free_across_sources(zc, folder):
     status = m.status()
     assert status["backend"]["bytes"] == status["cost"]["out_bytes"] == sum(got.values())
     assert "freed 4 files" in zc.ok("free", m.join("x")).stdout
-    assert "freed 1 files" in zc.ok("free", m).stdout
+    assert "freed 1 file," in zc.ok("free", m).stdout
     zc.fails("warm", m.join("x/nothing"), words="nothing")
 
 

@@ -81,10 +81,20 @@ static void the_summary(void **state)
     assert_non_null(strstr(b.p, "; 1 failed; 1,200 evicted"));
 }
 
+static void nouns_agree_with_their_counts(void **state)
+{
+    assert_string_equal(ZC_COUNTED(0, "file"), "0 files");
+    assert_string_equal(ZC_COUNTED(1, "retry"), "1 retry");
+    assert_string_equal(ZC_COUNTED(1001, "retry"), "1,001 retries");
+    assert_string_equal(ZC_COUNTED(2, "key"), "2 keys");
+    assert_string_equal(ZC_COUNTED(2, "miss"), "2 misses");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(counts),
+        cmocka_unit_test(nouns_agree_with_their_counts),
         cmocka_unit_test(rate_of_the_last_seconds),
         cmocka_unit_test(a_bar_fits_its_terminal),
         cmocka_unit_test(the_summary),
