@@ -97,12 +97,15 @@
  * request to store the file until that succeeds or fails. "left" is true for a file that an earlier
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
  * sources, "credentials" has the options that select the credentials of the file's source.
+ * "state" is one of the states in zcache-staged(1); daemons before 0.8.0 omit it.
+ * "undone_deletions": [{"source", "path"}...] is present if unlinked files stay in the store.
  * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
 /* POST {"id": "..."} uploads one staged file immediately. When the upload is complete, the response
  * is the list of staged files, with "replaced": {"size", "age_s"} if a quarantined file has
- * overwritten one in the store. */
+ * overwritten one in the store. Without "id", it uploads the files in the state "complete", but
+ * keeps any newer version in the store; the files that fail stay in the list. */
 #define ZCACHE_CONTROL_STAGED_RETRY "/v1/staged/retry"
 
 /* POST {"id": "..."} discards the data of one staged file and returns the list of staged files. */

@@ -8,6 +8,7 @@
 #include "control/client/target.h"
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "base/units.h"
 #include <zcache/control.h>
 
@@ -83,6 +84,47 @@ static int staged_act(const char *mount, const char *route, const char *id, cons
     return v ? ZC_EXIT_OK : zc_cli_fail(ZC_EXIT_FAIL, "%s", err.text);
 }
 
+static void staged_print_remaining(size_t remaining, size_t total)
+{
+    printf("%zu of %zu file%s remain%s staged\n", remaining, total, zc_plural(total),
+           remaining == 1 ? "s" : "");
+}
+
+/* Uploads the complete files of a running mount. That has failed if one of them remains, or if there
+ * were only files that need an ID. */
+static int staged_upload_complete(const char *mount, struct zc_error *err)
+{
+    json_auto_t *before = zc_cli_get(mount, ZCACHE_CONTROL_STAGED, err);
+    if (!before)
+        return err->code;
+    const json_t *files = json_object_get(before, "files");
+    if (zc_unsent_is_legacy_list(files))
+        return zc_error_set(err, -ENOTSUP,
+                            "the daemon of '%s' precedes release 0.8.0, and retries files only by "
+                            "ID: see 'zcache staged list', or run 'zcache upgrade'",
+                            mount);
+    size_t total = json_array_size(files), remaining = 0, missed = 0, withheld = 0;
+    json_auto_t *after = total ? zc_cli_post(mount, ZCACHE_CONTROL_STAGED_RETRY, json_object(), err)
+                               : json_incref(before);
+    if (!after)
+        return err->code;
+    for (size_t i = 0; i < total; i++) {
+        const json_t *file = json_array_get(files, i);
+        const json_t *left = staged_find(after, zc_json_text(file, "id"));
+        if (!left)
+            continue;
+        enum zc_unsent_state state = zc_unsent_state_of(left);
+        unsent_print_file(stderr, left);
+        remaining++;
+        missed += zc_unsent_is_retried(file);
+        withheld +=
+            state == ZC_UNSENT_DOUBTFUL || state == ZC_UNSENT_INCOMPLETE || state == ZC_UNSENT_LOST;
+    }
+    staged_print_remaining(remaining, total);
+    unsent_advise(json_object_get(after, "files"), mount, false);
+    return missed || (withheld && remaining == total) ? ZC_EXIT_FAIL : ZC_EXIT_OK;
+}
+
 /* Returns the files of a staging directory as a daemon lists its own, and its "renames". Returns
  * NULL with a message after a failure. */
 static json_t *directory_list(const char *dir, struct zc_error *err)
@@ -123,7 +165,7 @@ static bool directory_wants(const struct directory_job *job, const json_t *file)
         if (zc_json_is(file, "id", *id))
             return true;
     }
-    return zc_json_flag(file, *job->ids ? "confirmed" : "uploadable");
+    return *job->ids ? zc_json_flag(file, "confirmed") : zc_unsent_is_retried(file);
 }
 
 static void directory_print_discard(const json_t *file)
@@ -155,10 +197,10 @@ static int directory_report(const char *dir, const struct directory_job *job, st
         done += !remains;
         missed += discarded || (remains && directory_wants(job, file));
     }
-    printf("%zu of %zu files remain staged\n", json_array_size(files) - done,
-           json_array_size(files));
+    staged_print_remaining(json_array_size(files) - done, json_array_size(files));
     if (renames)
-        printf("%zu of %zu renames remain unfinished\n", unfinished, renames);
+        printf("%zu of %zu rename%s remain%s unfinished\n", unfinished, renames, zc_plural(renames),
+               unfinished == 1 ? "s" : "");
     unsent_warn(&after);
     bool idle = done == 0 && renames == 0 && after.n && unsent_count(&after.dirs[0]);
     return missed || idle ? ZC_EXIT_FAIL : job->status;
@@ -221,9 +263,9 @@ static int staged_save(const char *mount, const char *dir, const char *id, const
                             from, mount, id);
     if (zc_json_count(file, "away"))
         return zc_error_set(err, -ENODATA,
-                            "%s is incomplete: the rest of the file is only in the store; "
-                            "'zcache staged retry %s %s' uploads the changes",
-                            from, mount, id);
+                            "%s has only the changed ranges: the rest of the file is only in the "
+                            "store; 'zcache staged list %s' shows what to do with it",
+                            from, mount);
     int r = staged_copy(from, to);
     return r < 0 ? zc_error_set(err, r, "cannot copy %s to '%s': %s", from, to, strerror(-r)) : 0;
 }
@@ -259,9 +301,11 @@ int zc_cmd_staged(struct zc_cli *c)
         return staged_save(pos[1], dir, pos[2], pos[3], &c->err);
     if (dir && (retry || (drop && n >= 3)))
         return directory_act(c, dir, retry);
+    if (retry && n == 2)
+        return staged_upload_complete(pos[1], &c->err);
     if ((!retry && !drop) || n < 3)
         return zc_cli_usage(
-            c, "staged takes 'list [MOUNTPOINT]', 'retry MOUNTPOINT ID...', 'save MOUNTPOINT "
+            c, "staged takes 'list [MOUNTPOINT]', 'retry MOUNTPOINT [ID...]', 'save MOUNTPOINT "
                "ID FILE' or 'drop MOUNTPOINT ID...'; a staging directory may replace MOUNTPOINT");
     const char *route = retry ? ZCACHE_CONTROL_STAGED_RETRY : ZCACHE_CONTROL_STAGED_DROP;
     json_auto_t *list =

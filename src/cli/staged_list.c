@@ -36,21 +36,13 @@ static size_t listing_count_others(const struct staged_listing *l)
     return n;
 }
 
-/* Tells how to upload the files that the daemon does not retry by itself. */
-static void listing_suggest_retry(const json_t *files, const char *mount)
+/* Classifies the files if their daemon is too old for that, and returns true in that case. */
+static bool listing_classify_legacy(json_t *files)
 {
-    for (size_t i = 0; i < json_array_size(files); i++) {
-        const json_t *file = json_array_get(files, i);
-        if (!(zc_json_flag(file, "left") || json_object_get(file, "error")) ||
-            zc_json_flag(file, "uploading") || zc_json_flag(file, "superseded"))
-            continue;
-        fflush(stdout);
-        fputs("zcache: note: to upload a file over the store's version, run: zcache staged retry ",
-              stderr);
-        unsent_print_word(stderr, mount);
-        fputs(" ID\n", stderr);
-        return;
-    }
+    bool legacy = zc_unsent_is_legacy_list(files);
+    if (legacy && zc_unsent_classify_legacy(files) < 0)
+        zc_cli_fail(0, "warning: the staged files cannot be classified: out of memory");
+    return legacy;
 }
 
 static void listing_print_files(const json_t *files)
@@ -121,7 +113,8 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
     json_auto_t *status = l->reply ? zc_cli_get(mount, ZCACHE_CONTROL_STATUS, &c->err) : NULL;
     if (!status)
         return c->err.code;
-    const json_t *files = json_object_get(l->reply, "files");
+    json_t *files = json_object_get(l->reply, "files");
+    bool legacy = listing_classify_legacy(files);
     zc_autofree char *cache_dir = unsent_cache_dir_of(status);
     uid_t owner = staged_mounting_user(mount);
     l->incomplete = !unsent_find(cache_dir, owner, &l->others);
@@ -132,7 +125,7 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
     if (json_array_size(files) == 0)
         puts(l->incomplete || listing_count_others(l) ? "this mount lists no staged files"
                                                       : STAGED_NONE);
-    listing_suggest_retry(files, mount);
+    unsent_advise(files, mount, legacy);
     unsent_warn(&l->others);
     return 0;
 }
@@ -194,6 +187,7 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
         return;
     json_auto_t *v = serving ? zc_client_json(m->socket, ZCACHE_CONTROL_STAGED, NULL, &err) : NULL;
     json_t *files = json_object_get(v, "files");
+    bool legacy = listing_classify_legacy(files);
     if (!v) {
         l->incomplete = true;
         zc_cli_fail(0, "warning: the staged files of %s are unknown: %s", m->at, err.text);
@@ -207,7 +201,7 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
     unsent_print_word(stdout, m->at);
     puts(":");
     listing_print_files(files);
-    listing_suggest_retry(files, m->at);
+    unsent_advise(files, m->at, legacy);
 }
 
 /* Resolves --cache-dir. The search of a wrong directory would find no staged files. */

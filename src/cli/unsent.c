@@ -3,11 +3,12 @@
  * The reports on staged files. A command reads the staging directories itself, with the rights of
  * its user, so no daemon shows one user the names of another.
  *
- * A suggested command names only a staging directory, so it cannot contain a secret. Without an ID,
- * it replaces no file in the store with an older or unfinished one.
+ * A suggested command names only a staging directory or a mount point, so it cannot contain a secret.
+ * Without an ID, it replaces no file in the store with an older or unfinished one.
  */
 #include "cli/unsent.h"
 
+#include "base/plural.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/cli.h"
@@ -173,6 +174,8 @@ void unsent_print_file(FILE *to, const json_t *file)
 {
     char size[24], age[24];
     const char *error = zc_json_text(file, "error");
+    if (!*error && zc_unsent_state_of(file) == ZC_UNSENT_INCOMPLETE)
+        error = "incomplete: its save was interrupted";
     zc_format_size(zc_json_count(file, "size"), size, sizeof(size));
     snprintf(age, sizeof(age), "%.0f s", zc_json_real(file, "age_s"));
     fprintf(to, "%s  %9s  %8s  ", zc_json_text(file, "id"), size, age);
@@ -183,43 +186,19 @@ void unsent_print_file(FILE *to, const json_t *file)
     fputc('\n', to);
 }
 
-static const char *plural(size_t n)
-{
-    return n == 1 ? "" : "s";
-}
-
 /* ------------------------------------------------------------------ remedies */
 
-enum unsent_kind {
-    UNSENT_UPLOADABLE,
-    UNSENT_DOUBTFUL,
-    UNSENT_INCOMPLETE,
-    UNSENT_LOST,
-    UNSENT_SUPERSEDED
-};
-
-static enum unsent_kind unsent_kind_of(const json_t *file)
-{
-    if (zc_json_flag(file, "superseded"))
-        return UNSENT_SUPERSEDED;
-    if (zc_json_flag(file, "lost"))
-        return UNSENT_LOST;
-    if (zc_json_flag(file, "uploadable"))
-        return UNSENT_UPLOADABLE;
-    return zc_json_flag(file, "incomplete") ? UNSENT_INCOMPLETE : UNSENT_DOUBTFUL;
-}
-
-static size_t unsent_count_kind(const json_t *files, enum unsent_kind kind)
+static size_t unsent_count_state(const json_t *files, enum zc_unsent_state state)
 {
     size_t n = 0;
     for (size_t i = 0; i < json_array_size(files); i++)
-        n += unsent_kind_of(json_array_get(files, i)) == kind;
+        n += zc_unsent_state_of(json_array_get(files, i)) == state;
     return n;
 }
 
 size_t unsent_count_files(const json_t *files)
 {
-    return json_array_size(files) - unsent_count_kind(files, UNSENT_SUPERSEDED);
+    return json_array_size(files) - unsent_count_state(files, ZC_UNSENT_SUPERSEDED);
 }
 
 size_t unsent_count(const struct zc_unsent_dir *dir)
@@ -227,57 +206,100 @@ size_t unsent_count(const struct zc_unsent_dir *dir)
     return unsent_count_files(dir->files) + dir->unreadable + json_array_size(dir->renames);
 }
 
-static void print_upload_command(FILE *to, const struct zc_unsent_dir *dir)
+/* `place` is a mount point or a staging directory. */
+static void print_command(FILE *to, const char *verb, const char *place, const char *arguments)
 {
-    size_t files = unsent_count_kind(dir->files, UNSENT_UPLOADABLE);
-    size_t renames = json_array_size(dir->renames);
-    if (dir->served || (!files && !renames))
+    fprintf(to, "    zcache staged %s ", verb);
+    unsent_print_word(to, place);
+    fprintf(to, "%s\n", arguments);
+}
+
+static void print_upload_command(FILE *to, const json_t *files, size_t renames, const char *place)
+{
+    size_t n = unsent_count_state(files, ZC_UNSENT_COMPLETE);
+    if (!n && !renames)
         return;
     fputs("  This command", to);
     if (renames)
-        fprintf(to, " finishes %zu rename%s%s", renames, plural(renames), files ? " and" : "");
-    if (files)
-        fprintf(to, " uploads %zu file%s, but keeps any newer version in the store", files,
-                plural(files));
-    fputs(":\n    zcache staged retry ", to);
-    unsent_print_word(to, dir->path);
-    fputc('\n', to);
+        fprintf(to, " finishes %zu rename%s%s", renames, zc_plural(renames), n ? " and" : "");
+    if (n)
+        fprintf(to, " uploads %zu file%s, but keeps any newer version in the store", n,
+                zc_plural(n));
+    fputs(":\n", to);
+    print_command(to, "retry", place, "");
 }
 
-/* Names the files of one kind that the command does not upload. Returns their number. */
-static size_t print_excluded(FILE *to, const struct zc_unsent_dir *dir, enum unsent_kind kind,
-                             const char *reason)
+/* Names the files in one state. Returns true if there are any. */
+static bool print_ids(FILE *to, const json_t *files, enum zc_unsent_state state,
+                      const char *description)
 {
-    size_t n = unsent_count_kind(dir->files, kind), shown = 0;
+    size_t n = unsent_count_state(files, state), shown = 0;
     if (n == 0)
-        return 0;
-    fprintf(to, "  %zu file%s %s:", n, n == 1 ? " is" : "s are", reason);
-    for (size_t i = 0; i < json_array_size(dir->files) && shown < UNSENT_WARN_FILES; i++) {
-        const json_t *file = json_array_get(dir->files, i);
-        if (unsent_kind_of(file) != kind)
+        return false;
+    fprintf(to, "  %zu file%s %s:", n, n == 1 ? " is" : "s are", description);
+    for (size_t i = 0; i < json_array_size(files) && shown < UNSENT_WARN_FILES; i++) {
+        const json_t *file = json_array_get(files, i);
+        if (zc_unsent_state_of(file) != state)
             continue;
         fprintf(to, " %s", zc_json_text(file, "id"));
         shown++;
     }
     fputs(shown < n ? " and others\n" : "\n", to);
-    return n;
+    return true;
+}
+
+static bool unsent_has_local_copy(const json_t *files, enum zc_unsent_state state)
+{
+    for (size_t i = 0; i < json_array_size(files); i++) {
+        const json_t *file = json_array_get(files, i);
+        if (zc_unsent_state_of(file) == state && !zc_json_count(file, "away"))
+            return true;
+    }
+    return false;
+}
+
+/* Prints the remedies for the files whose upload could destroy a good version. */
+static void print_withheld(FILE *to, const json_t *files, const char *place)
+{
+    static const struct {
+        enum zc_unsent_state state;
+        const char *description, *advice;
+    } remedies[] = {
+        {ZC_UNSENT_INCOMPLETE, "incomplete", "Drop such a file, unless you need the fragment"},
+        {ZC_UNSENT_DOUBTFUL, "possibly unfinished, or older than another save",
+         "Compare such a file with the store's version. Then drop it, or overwrite that version "
+         "with 'retry' and the ID"},
+        {ZC_UNSENT_LOST, "lost, because some parts were only in an unfinished upload",
+         "Drop the rest of such a file"},
+    };
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(remedies); i++) {
+        if (!print_ids(to, files, remedies[i].state, remedies[i].description))
+            continue;
+        fprintf(to, "  %s:\n", remedies[i].advice);
+        if (unsent_has_local_copy(files, remedies[i].state))
+            print_command(to, "save", place, " ID FILE");
+        print_command(to, "drop", place, " ID");
+    }
+}
+
+void unsent_advise(const json_t *files, const char *mount, bool legacy)
+{
+    fflush(stdout);
+    if (!legacy) {
+        print_upload_command(stderr, files, 0, mount);
+    } else if (print_ids(stderr, files, ZC_UNSENT_COMPLETE, "complete")) {
+        fputs("  This command uploads such a file, even over a newer version in the store:\n",
+              stderr);
+        print_command(stderr, "retry", mount, " ID");
+    }
+    print_withheld(stderr, files, mount);
 }
 
 static void print_remedies(FILE *to, const struct zc_unsent_dir *dir)
 {
-    print_upload_command(to, dir);
-    size_t excluded = print_excluded(to, dir, UNSENT_INCOMPLETE, "incomplete");
-    excluded +=
-        print_excluded(to, dir, UNSENT_DOUBTFUL, "possibly unfinished, or older than another save");
-    excluded += print_excluded(to, dir, UNSENT_LOST,
-                               "lost, because some parts were only in an unfinished upload");
-    if (excluded) {
-        fputs("  'zcache staged list' takes ", to);
-        unsent_print_word(to, dir->path);
-        fputs(", and 'save', 'drop' and 'retry' also take an ID. With an ID, 'retry' overwrites "
-              "the store's version.\n",
-              to);
-    }
+    if (!dir->served)
+        print_upload_command(to, dir->files, json_array_size(dir->renames), dir->path);
+    print_withheld(to, dir->files, dir->path);
     if (!dir->served && dir->mixed_options)
         fputs("  Mounts with different options have left these files. An upload needs its options, "
               "as in -o sse=aws:kms, or -o writable for none.\n",
@@ -287,7 +309,7 @@ static void print_remedies(FILE *to, const struct zc_unsent_dir *dir)
               "-o profile=NAME,sse=aws:kms.\n",
               to);
     if (dir->unreadable) {
-        fprintf(to, "  %zu file%s in ", dir->unreadable, plural(dir->unreadable));
+        fprintf(to, "  %zu file%s in ", dir->unreadable, zc_plural(dir->unreadable));
         unsent_print_word(to, dir->path);
         fputs(" cannot be uploaded, because the record ID.rec or ID.move is damaged or from a "
               "later release. ID.data has the contents.\n",
@@ -315,9 +337,9 @@ static void print_origin(FILE *to, const struct zc_unsent_dir *dir)
     }
     fputs(" has left", to);
     if (renames)
-        fprintf(to, " %zu unfinished rename%s%s", renames, plural(renames), n ? " and" : "");
+        fprintf(to, " %zu unfinished rename%s%s", renames, zc_plural(renames), n ? " and" : "");
     if (n)
-        fprintf(to, " %zu staged file%s that the store does not have", n, plural(n));
+        fprintf(to, " %zu staged file%s that the store does not have", n, zc_plural(n));
     fputs(":\n", to);
 }
 
@@ -341,7 +363,7 @@ void unsent_print_all(const struct zc_unsent *all)
     for (size_t i = 0; i < all->n; i++)
         n += json_array_size(all->dirs[i].files);
     if (n)
-        printf("%zu file%s that the store does not have:\n", n, plural(n));
+        printf("%zu file%s that the store does not have:\n", n, zc_plural(n));
     for (size_t i = 0; i < all->n; i++) {
         const struct zc_unsent_dir *dir = &all->dirs[i];
         for (size_t k = 0; k < json_array_size(dir->files); k++) {
@@ -366,7 +388,7 @@ static void warn_of_dir(const struct zc_unsent_dir *dir)
     print_origin(stderr, dir);
     for (size_t i = 0; i < json_array_size(dir->files) && shown < UNSENT_WARN_FILES; i++) {
         const json_t *file = json_array_get(dir->files, i);
-        if (unsent_kind_of(file) == UNSENT_SUPERSEDED)
+        if (zc_unsent_state_of(file) == ZC_UNSENT_SUPERSEDED)
             continue;
         if (!zc_json_is(file, "source", source)) {
             source = zc_json_text(file, "source");

@@ -28,6 +28,9 @@ size_t unsent_count_files(const json_t *files);
  * and unfinished renames. */
 size_t unsent_count(const struct zc_unsent_dir *dir);
 
+/* Prints to stderr what the user can do about the classified files of a running mount. `legacy`: its
+ * daemon precedes 0.8.0, and retries files only by ID. */
+void unsent_advise(const json_t *files, const char *mount, bool legacy);
 /* Prints what the user can do about the files of a directory that is not in use. */
 void unsent_print_remedies(FILE *to, const struct zc_unsent_dir *dir);
 /* Prints all files to stdout, each with its source and its staging file, and then the remedies. */

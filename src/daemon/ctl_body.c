@@ -51,7 +51,7 @@ static const struct body_member {
     {"source", BODY_TEXT, AT(source), OP(SOURCE_ADD)},
     {"options", BODY_OPTIONS, AT(options), 0, OP(SOURCE_ADD)},
     {"force", BODY_FLAG, AT(force), 0, OP(SOURCE_REMOVE)},
-    {"id", BODY_TEXT, AT(id), OP(STAGED_RETRY) | OP(STAGED_DROP)},
+    {"id", BODY_TEXT, AT(id), OP(STAGED_DROP), OP(STAGED_RETRY)},
     {"program", BODY_PROGRAM, AT(program), 0, OP(UPGRADE)},
     {"timeout_s", BODY_NUMBER, AT(timeout_s), OP(UPGRADE), 0, 1, INT_MAX},
 };

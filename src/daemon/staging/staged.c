@@ -12,19 +12,35 @@
 json_t *zc_staged_json(const struct zc_staged_info *i)
 {
     double age = i->since_ns ? (double)(zc_wall_ns() - i->since_ns) / 1e9 : 0;
-    return json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:b s:o* s:o*}", "id", i->id,
-                     "path", zc_json_string(i->path), "source", zc_json_string(i->source), "file",
-                     zc_json_string(i->file), "size", (json_int_t)i->size, "sent",
-                     (json_int_t)i->sent, "away", (json_int_t)i->nonresident, "age_s",
-                     age > 0 ? age : 0, "writing", i->writing, "uploading", i->uploading, "left",
-                     i->inherited, "superseded", i->superseded, "error",
-                     *i->error ? zc_json_string(i->error) : NULL, "credentials",
-                     i->credentials ? zc_json_string(i->credentials) : NULL);
+    json_t *row =
+        json_pack("{s:s s:o s:o s:o s:I s:I s:I s:f s:b s:b s:b s:b s:o* s:o*}", "id", i->id,
+                  "path", zc_json_string(i->path), "source", zc_json_string(i->source), "file",
+                  zc_json_string(i->file), "size", (json_int_t)i->size, "sent", (json_int_t)i->sent,
+                  "away", (json_int_t)i->nonresident, "age_s", age > 0 ? age : 0, "writing",
+                  i->writing, "uploading", i->uploading, "left", i->inherited, "superseded",
+                  i->superseded, "error", *i->error ? zc_json_string(i->error) : NULL,
+                  "credentials", i->credentials ? zc_json_string(i->credentials) : NULL);
+    json_object_set_new(row, "since_ns", json_integer(i->since_ns));
+    json_object_set_new(row, "pending", json_boolean(i->pending));
+    json_object_set_new(row, "confirmed", json_boolean(i->confirmed && !i->lost));
+    json_object_set_new(row, "uploadable", json_boolean((i->confirmed || i->finished) && !i->lost));
+    json_object_set_new(row, "incomplete", json_boolean(i->fragment));
+    json_object_set_new(row, "lost", json_boolean(i->lost));
+    return row;
 }
 
 static int staged_row(void *list, const struct zc_staged_info *i)
 {
     return json_array_append_new(list, zc_staged_json(i));
+}
+
+/* Returns the classified list of the daemon's staged files, or NULL without memory. */
+static json_t *staged_files(struct zc_daemon *d)
+{
+    json_auto_t *files = json_array();
+    if (d->stage && zc_stage_each(d->stage, staged_row, files) != 0)
+        return NULL;
+    return zc_unsent_classify(files) == 0 ? json_incref(files) : NULL;
 }
 
 /* ------------------------------------------------------------------ retry and drop */
@@ -107,17 +123,40 @@ int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *
     return staged_explain(d->stage ? zc_stage_drop(d->stage, id) : -ENOENT, id, err);
 }
 
+/* Uploads the complete files one by one, oldest first, so that a marker follows its shards. An outage
+ * ends that, because each further file would wait for its own timeout. */
+static int staged_upload_complete(struct zc_daemon *d, struct zc_error *err)
+{
+    json_auto_t *files = staged_files(d);
+    size_t n = json_array_size(files);
+    zc_autofree const json_t **sorted = calloc(n + 1, sizeof(json_t *));
+    if (!files || !sorted)
+        return zc_error_set(err, -ENOMEM, "out of memory");
+    for (size_t i = 0; i < n; i++)
+        sorted[i] = json_array_get(files, i);
+    qsort(sorted, n, sizeof(json_t *), zc_unsent_compare_age);
+    int r = 0;
+    for (size_t i = 0; i < n && (r == 0 || r == -ENXIO); i++) {
+        const char *id = zc_json_text(sorted[i], "id");
+        int one = zc_unsent_is_retried(sorted[i]) ? zc_stage_upload_complete(d->stage, id) : 0;
+        if (one < 0)
+            r = staged_explain(one, id, err);
+    }
+    return r;
+}
+
 json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, struct zc_error *err)
 {
-    json_auto_t *list = json_array(), *replaced = NULL;
+    json_auto_t *replaced = NULL;
     int r = 0;
-    if (req->id && req->op == ZC_CTL_STAGED_RETRY)
+    if (req->op == ZC_CTL_STAGED_RETRY && req->id)
         r = zc_daemon_staged_retry(d, req->id, &replaced, err);
+    else if (req->op == ZC_CTL_STAGED_RETRY)
+        r = staged_upload_complete(d, err);
     else if (req->id)
         r = zc_daemon_staged_drop(d, req->id, err);
-    if (r < 0)
-        return NULL;
-    if (d->stage && zc_stage_each(d->stage, staged_row, list) != 0)
+    json_auto_t *list = r == 0 ? staged_files(d) : NULL;
+    if (!list)
         return NULL;
     return json_pack("{s:O s:O* s:o*}", "files", list, "replaced", replaced, "saving_attributes",
                      d->saving_attrs ? json_true() : NULL);

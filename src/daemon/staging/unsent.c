@@ -44,14 +44,7 @@ static int unsent_add_file(void *user, const struct zc_staged_info *file)
 {
     struct zc_unsent_dir *dir = user;
     unsent_check_options(dir, file);
-    json_t *row = zc_staged_json(file);
-    json_object_set_new(row, "since_ns", json_integer(file->since_ns));
-    json_object_set_new(row, "confirmed", json_boolean(file->confirmed && !file->lost));
-    json_object_set_new(row, "uploadable",
-                        json_boolean((file->confirmed || file->finished) && !file->lost));
-    json_object_set_new(row, "incomplete", json_boolean(file->fragment));
-    json_object_set_new(row, "lost", json_boolean(file->lost));
-    return json_array_append_new(dir->files, row) < 0 ? -ENOMEM : 0;
+    return json_array_append_new(dir->files, zc_staged_json(file)) < 0 ? -ENOMEM : 0;
 }
 
 static int unsent_add_rename(void *user, const struct zc_staged_info *move)
@@ -64,33 +57,38 @@ static int unsent_add_rename(void *user, const struct zc_staged_info *move)
     return json_array_append_new(dir->renames, row) < 0 ? -ENOMEM : 0;
 }
 
-static json_int_t unsent_since_ns(const json_t *file)
+bool zc_unsent_is_legacy_list(const json_t *files)
 {
-    return json_integer_value(json_object_get(file, "since_ns"));
+    return json_array_size(files) && !json_object_get(json_array_get(files, 0), "state");
 }
 
-/* Of the uploadable files of one path, a failed save stays uploadable only if it is the newest.
- * Recovery itself chooses among confirmed files. */
-static int unsent_exclude_older_saves(json_t *files)
+static int unsent_index_record(void *by_id, const struct zc_staged_info *file)
 {
-    json_auto_t *newest = json_object();
+    return json_object_set_new(by_id, file->id, zc_staged_json(file));
+}
+
+int zc_unsent_classify_legacy(json_t *files)
+{
+    json_auto_t *records = json_object();
+    const char *first = zc_json_text(json_array_get(files, 0), "file"),
+               *slash = strrchr(first, '/');
+    zc_autofree char *dir = slash ? strndup(first, (size_t)(slash - first)) : NULL;
+    if (dir) /* a failed or inherited file without a readable record is doubtful */
+        zc_stage_inspect(dir, unsent_index_record, records);
     for (size_t i = 0; i < json_array_size(files); i++) {
         json_t *file = json_array_get(files, i);
-        if (!zc_json_flag(file, "uploadable"))
-            continue;
-        zc_autofree char *key =
-            zc_text_format("%s\n%s", zc_json_text(file, "source"), zc_json_text(file, "path"));
-        if (!key)
-            return -ENOMEM;
-        json_t *older = json_object_get(newest, key);
-        if (older && unsent_since_ns(file) < unsent_since_ns(older))
-            older = file;
-        else if (json_object_set(newest, key, file) < 0)
-            return -ENOMEM;
-        if (older && !zc_json_flag(older, "confirmed"))
-            json_object_set_new(older, "uploadable", json_false());
+        bool inherited = zc_json_flag(file, "left");
+        bool pending =
+            zc_json_flag(file, "uploading") || !(inherited || json_object_get(file, "error"));
+        json_object_set_new(file, "pending", json_boolean(pending));
+        /* Such a daemon can only overwrite, and its mount may have saved the path again. */
+        if (inherited)
+            json_object_set_new(file, "uploadable", json_false());
+        json_t *record = json_object_get(records, zc_json_text(file, "id"));
+        json_object_del(record, "error"); /* the daemon's is more recent */
+        json_object_update_missing(file, record);
     }
-    return 0;
+    return zc_unsent_classify(files);
 }
 
 static bool unsent_is_in_use(const char *dir)
@@ -114,7 +112,7 @@ static int unsent_load(const char *path, struct zc_unsent_dir *dir)
         return -ENOMEM;
     int r = zc_stage_inspect(path, unsent_add_file, dir);
     if (r == 0)
-        r = unsent_exclude_older_saves(dir->files);
+        r = zc_unsent_classify(dir->files);
     if (r == 0)
         r = zc_stage_inspect_moves(path, unsent_add_rename, dir);
     return r < 0 ? r : zc_stage_count_unreadable(path, &dir->unreadable);

@@ -13,6 +13,36 @@
 /* The message for an unknown ID, which is the argument. */
 #define ZC_STAGED_UNKNOWN_ID "no staged file has the id '%.60s'; 'zcache staged list' shows the IDs"
 
+/* The states of zcache-staged(1). Each has its own remedy. */
+enum zc_unsent_state {
+    ZC_UNSENT_WRITING,
+    ZC_UNSENT_PENDING,
+    ZC_UNSENT_COMPLETE,
+    ZC_UNSENT_DOUBTFUL,
+    ZC_UNSENT_INCOMPLETE,
+    ZC_UNSENT_LOST,
+    ZC_UNSENT_SUPERSEDED
+};
+
+/* Adds "state" to each file of a JSON list. Returns 0 or -ENOMEM. It goes by "writing", "superseded",
+ * "since_ns" and these flags:
+ *   pending      a running daemon uploads the file without a command
+ *   confirmed    the next mount uploads it without a command
+ *   uploadable   it has a complete save; this function clears the flag of an outdated one
+ *   incomplete   its writer is known not to have finished it
+ *   lost         some of its bytes were only in an unfinished upload */
+int zc_unsent_classify(json_t *files);
+/* Returns true if a daemon before 0.8.0 has listed these files, which therefore lack the flags. */
+bool zc_unsent_is_legacy_list(const json_t *files);
+/* Like zc_unsent_classify for such a list. It takes the flags from the recovery records. */
+int zc_unsent_classify_legacy(json_t *files);
+/* Returns the state of a file in a classified list. */
+enum zc_unsent_state zc_unsent_state_of(const json_t *file);
+/* Returns true if `zcache staged retry` without IDs uploads such a file. */
+bool zc_unsent_is_retried(const json_t *file);
+/* Lets qsort(3) order pointers to such files, oldest first. */
+int zc_unsent_compare_age(const void *a, const void *b);
+
 /* The contents of one staging directory. */
 struct zc_unsent_dir {
     char *path;
@@ -23,13 +53,8 @@ struct zc_unsent_dir {
     bool mixed_options; /* mounts with different options have left files of one source */
     bool served;        /* for the caller: a daemon that has listed the files has the directory */
     size_t unreadable;  /* recovery records that are damaged, or from a later release */
-    /* The files, as the control socket lists them. They also have "since_ns", and these flags:
-     *   confirmed    a mount uploads the file without a retry
-     *   uploadable   zc_unsent_upload without IDs uploads it
-     *   incomplete   its writer is known not to have finished it
-     *   lost         some of its bytes were only in an unfinished upload */
-    json_t *files;
-    json_t *renames; /* unfinished directory renames, with "id", "source", "path" and "to" */
+    json_t *files;      /* as the control socket lists them */
+    json_t *renames;    /* unfinished directory renames, with "id", "source", "path" and "to" */
 };
 
 struct zc_unsent {

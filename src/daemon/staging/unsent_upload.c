@@ -82,17 +82,10 @@ static void choice_free(struct upload_choice *choice)
     free(choice->files);
 }
 
-static int choice_order(const void *a, const void *b)
-{
-    json_int_t x = json_integer_value(json_object_get(*(const json_t *const *)a, "since_ns"));
-    json_int_t y = json_integer_value(json_object_get(*(const json_t *const *)b, "since_ns"));
-    return (x > y) - (x < y);
-}
-
 static bool choice_includes(const json_t *file, char *const *ids)
 {
     if (!*ids)
-        return zc_json_flag(file, "uploadable") && !zc_json_flag(file, "confirmed");
+        return zc_unsent_is_retried(file) && !zc_json_flag(file, "confirmed");
     while (*ids && !zc_json_is(file, "id", *ids))
         ids++;
     return *ids && !zc_json_flag(file, "lost");
@@ -107,7 +100,7 @@ static int choice_make(const json_t *files, char *const *ids, struct upload_choi
         if (choice_includes(json_array_get(files, i), ids))
             out->files[out->n++] = json_array_get(files, i);
     }
-    qsort(out->files, out->n, sizeof(json_t *), choice_order);
+    qsort(out->files, out->n, sizeof(json_t *), zc_unsent_compare_age);
     return 0;
 }
 

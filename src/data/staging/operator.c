@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands of `zcache staged`, which list, upload and drop the files that the store lacks. */
+#include "backend/layers/layers.h"
 #include "data/staging/internal.h"
 
 #include <errno.h>
@@ -19,6 +20,24 @@ static bool file_uploads_soon(const struct zc_staged *f)
     zc_assert_locked(&f->lock);
     return !file_has_error(f) && f->commit.due_ns &&
            f->commit.due_ns <= zc_now_ns() + STAGE_GRACE_NS;
+}
+
+static bool file_is_promised(const struct zc_staged *f)
+{
+    return file_verdict(f, EVENT_CRASH) == VERDICT_PUBLISH;
+}
+
+/* Unlike file_is_fragment, this also covers an inherited file whose source is not mounted. */
+static bool file_is_incomplete(const struct zc_staged *f)
+{
+    if (file_has_error(f))
+        return diagnosis_is_incomplete(f->diagnosis.kind);
+    return f->working.phase == PHASE_ABANDONED && !file_has_seal(f);
+}
+
+static bool file_is_pending(const struct zc_staged *f)
+{
+    return f->source && f->state == STAGED_LIVE && (file_is_uploading(f) || !file_has_error(f));
 }
 
 static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_staged_info *i),
@@ -49,7 +68,12 @@ static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_s
                                .uploading = file_is_uploading(f) || file_uploads_soon(f),
                                .inherited = f->inherited,
                                .superseded = file_is_superseded_fragment(f),
-                               .error = error};
+                               .error = error,
+                               .pending = file_is_pending(f),
+                               .confirmed = file_is_promised(f),
+                               .finished = file_is_finished(f),
+                               .fragment = file_is_incomplete(f),
+                               .lost = !f->upload && spans_find(&f->spans, SPAN_UPLOAD) >= 0};
     bool unsent = file_is_unsent(f);
     pthread_mutex_unlock(&f->lock);
     if (!path || !error)
@@ -131,6 +155,57 @@ int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *u
     r = zc_staged_open_data(f);
     if (r == 0)
         zc_staged_commit(f, ZC_COMMIT_NOW, fn, user);
+    return r;
+}
+
+/* Returns true if the file has a complete save, which is then sealed and out of quarantine. */
+static bool complete_prepare(struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (!file_is_unsent(f) || !(file_is_promised(f) || file_is_finished(f)))
+        return false;
+    if (f->state == STAGED_QUARANTINED) {
+        f->state = STAGED_LIVE;
+        working_accept(f);
+        seal_working_copy(f);
+    }
+    return true;
+}
+
+/* Returns the result of zc_stage_upload_complete, or -EINPROGRESS. */
+static int complete_result(struct zc_staged *f)
+{
+    int r = 0;
+    pthread_mutex_lock(&f->lock);
+    bool unsent = file_is_unsent(f);
+    if (atomic_load(&f->stage->draining) || atomic_load(&f->stage->stopping))
+        r = -ESHUTDOWN;
+    else if ((unsent && file_is_uploading(f)) || promote_is_due(f))
+        r = -EINPROGRESS;
+    else if (unsent && file_has_error(f) && zc_error_is_retryable(f->failures.last_err))
+        r = -EIO;
+    pthread_mutex_unlock(&f->lock);
+    return r;
+}
+
+int zc_stage_upload_complete(struct zc_stage *s, const char *id)
+{
+    autofiles all = files_get(s);
+    struct zc_staged *f = stage_find(&all, id);
+    if (!f)
+        return 0;
+    pthread_mutex_lock(&f->lock);
+    bool mounted = f->source != NULL, complete = mounted && complete_prepare(f);
+    pthread_mutex_unlock(&f->lock);
+    if (!complete)
+        return mounted ? 0 : -ENXIO;
+    /* A commit with a waiter would count as the last close, and replace any version. */
+    commit_start_background(f);
+    int r;
+    pthread_mutex_lock(&s->lock);
+    while ((r = complete_result(f)) == -EINPROGRESS)
+        stage_wait(s, STAGE_TICK_NS);
+    pthread_mutex_unlock(&s->lock);
     return r;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The stage of a mount: start and shutdown, periodic work and statistics. */
 #include "base/log.h"
+#include "base/plural.h"
 #include "base/thread.h"
 #include "data/staging/internal.h"
 #include "data/staging/recovery/recover.h"
@@ -176,8 +177,8 @@ static void finish_wait(struct zc_stage *s, const struct zc_stage_source *src)
         if (zc_now_ns() - said < STAGE_PROGRESS_S * ZC_NS_PER_S)
             continue;
         said = zc_now_ns();
-        zc_warn("the %s stops when its uploads are complete: %u files, %" PRIu64 " MiB",
-                src ? "source" : "mount", n, bytes / ZC_MIB);
+        zc_warn("the %s stops when its uploads are complete: %u file%s, %" PRIu64 " MiB",
+                src ? "source" : "mount", n, zc_plural(n), bytes / ZC_MIB);
     }
     pthread_mutex_unlock(&s->lock);
 }

@@ -407,10 +407,10 @@ struct zc_staged_info {
     bool inherited;       /* an earlier mount left the file behind */
     bool superseded;      /* a fragment that a later change has made obsolete */
     const char *error;    /* error message of the last commit, or "" */
-    /* The remaining members are set only from recovery records. */
-    bool confirmed; /* recovery uploads the file */
-    bool finished;  /* its writer has closed it, but that save has failed */
-    bool fragment;  /* its writer is known not to have finished it */
+    bool pending;         /* the daemon uploads the file without a command */
+    bool confirmed;       /* recovery uploads the file */
+    bool finished;        /* its writer has closed it, but that save has failed */
+    bool fragment;        /* its writer is known not to have finished it */
     bool lost;      /* some bytes were only in an unfinished upload, so recovery discards it */
     const char *to; /* for a directory rename: the new name of `path` */
 };
@@ -418,8 +418,8 @@ struct zc_staged_info {
 int zc_stage_each(struct zc_stage *s, int (*fn)(void *user, const struct zc_staged_info *i),
                   void *user);
 /* Like zc_stage_each, but reads the recovery records in a staging directory, so it works in any
- * process and without a mount. Leaves `sent`, `writing`, `uploading` and `inherited` zero, and
- * skips unreadable records. */
+ * process and without a mount. Leaves `sent`, `writing`, `uploading`, `pending` and `inherited`
+ * zero, and skips unreadable records. */
 int zc_stage_inspect(const char *dir, int (*fn)(void *user, const struct zc_staged_info *i),
                      void *user);
 /* Like zc_stage_inspect, for unfinished directory renames. They have no file, size or time. */
@@ -478,6 +478,11 @@ int zc_stage_find_target(struct zc_stage *s, const char *id, struct zc_attr *sto
 /* Uploads the file with this id at once, replacing any version. Also succeeds if the file was
  * uploaded recently. Returns -ENOENT for an unknown id. */
 int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *user);
+/* Uploads the last seal of a `confirmed` or `finished` file as recovery would, so that a newer version
+ * in the store stays. Waits for the store. Returns 0 if the upload has succeeded or was refused, which
+ * zc_stage_each shows, -ENXIO if its source is not mounted, -EIO after an outage, or -ESHUTDOWN.
+ * Ignores any other id. */
+int zc_stage_upload_complete(struct zc_stage *s, const char *id);
 /* Deletes the unsent file with this id. Returns -ENOENT, or -EBUSY while the file is being
  * written. */
 int zc_stage_drop(struct zc_stage *s, const char *id);

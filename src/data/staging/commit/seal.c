@@ -68,7 +68,7 @@ void fragment_quarantine(struct zc_staged *f)
     diagnosis_set(&f->diagnosis, DIAGNOSIS_FRAGMENT, why);
     if (f->content.size > 0)
         zc_warn(
-            "%s/%s is quarantined as incomplete: %s; 'zcache staged' can upload or drop it (%s)%s",
+            "%s/%s is quarantined as incomplete: %s; 'zcache staged' can save or drop it (%s)%s",
             f->source->be->url, f->path, why, f->id, remedy);
     file_quarantine(f);
     commit_cancel_detached(f);

@@ -155,6 +155,18 @@ static int file_load_credentials(struct zc_staged *f)
     return 0;
 }
 
+/* Only its record says whether the writer of an inherited file has finished it. */
+static void file_load_finished(struct zc_staged *f)
+{
+    struct stage_record record = {0};
+    int dir = f->stage->dirfd;
+    if (f->inherited && f->record.exists && stagedir_read_record(dir, f->id, "rec", &record) == 0)
+        f->record.finished =
+            record.finished && record.sealed == f->content.size &&
+            (record.synced || !stagedir_predates_boot(stagedir_record_time(dir, f->id)));
+    stage_record_free(&record);
+}
+
 /* Loads the file in the open record, and adds it to s->saved with a reference. */
 static struct zc_staged *file_load(struct zc_stage *s, struct zc_state *st)
 {
@@ -177,6 +189,7 @@ static struct zc_staged *file_load(struct zc_stage *s, struct zc_state *st)
     }
     f->source = source < s->sources_n ? s->sources[source] : NULL;
     file_values(st, f);
+    file_load_finished(f);
     if (file_load_credentials(f) == -ENOMEM)
         zc_state_fail(st, -ENOMEM);
     if (!f->source && source != UINT32_MAX && f->state == STAGED_LIVE)

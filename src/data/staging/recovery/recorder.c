@@ -16,8 +16,8 @@ bool file_is_finished(const struct zc_staged *f)
     zc_assert_locked(&f->lock);
     if (f->writers || f->rename.old_path)
         return false;
-    if (f->inherited)
-        return f->record.finished;
+    if (f->inherited) /* an upload that ends in quarantine has found another version */
+        return f->record.finished && !(f->state == STAGED_QUARANTINED && f->failures.last_err);
     return f->state == STAGED_LIVE && file_has_error(f) && file_has_seal(f) &&
            f->seal.change == f->change.last && f->working.phase != PHASE_ABANDONED;
 }

@@ -7,6 +7,7 @@
  * was in flight at the crash is recognized. All other files are quarantined.
  */
 #include "base/log.h"
+#include "base/plural.h"
 #include "data/staging/internal.h"
 #include "data/staging/ordering/rewrite.h"
 #include "data/staging/recovery/recover.h"
@@ -432,11 +433,13 @@ static int recover_all(struct zc_stage *s, struct zc_stage_source *src, zc_stage
     }
     order_resume(s);
     if (sent)
-        zc_warn("%s: uploading %d files that an earlier mount left behind", src->identity, sent);
+        zc_warn("%s: uploading %d file%s that an earlier mount left behind", src->identity, sent,
+                zc_plural((size_t)sent));
     if (quarantined > superseded)
-        zc_warn("%s: an earlier mount has left %d files that the store does not have; 'zcache "
+        zc_warn("%s: an earlier mount has left %d file%s that the store does not have; 'zcache "
                 "staged list' shows them",
-                src->identity, quarantined - superseded);
+                src->identity, quarantined - superseded,
+                zc_plural((size_t)(quarantined - superseded)));
     return sent + quarantined;
 }
 

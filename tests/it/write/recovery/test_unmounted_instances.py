@@ -224,7 +224,7 @@ def test_special_characters_in_names_are_escaped_in_reports_and_commands(job, na
         Path(mount, "a\r\n\t\x9b2Jé").write_bytes(DATA)
     listed = job.zc.ok("staged", "list", mount)
     assert listed.stdout.count("\n") == 1 and r"a\x0d\x0a\x09\xc2\x9b2Jé" in listed.stdout
-    assert f"zcache staged retry {mount} ID" in listed.stderr
+    assert f"zcache staged retry {mount}\n" in listed.stderr
     job.strand(mount)
     report = job.zc.ok("staged", "list", "--cache-dir", job.cache).stdout
     assert not set(report + listed.stdout) & set("\r\x1b\x9b")
