@@ -204,6 +204,12 @@ static inline bool file_found_store_full(const struct zc_staged *f)
     return f->failures.last_err == -ENOSPC || f->failures.last_err == -EDQUOT;
 }
 
+/* Returns true if the file's upload replaces a version that may have bytes. */
+static inline bool file_replaces_data(const struct zc_staged *f)
+{
+    return f->precondition.base.exists && !f->precondition.base.empty;
+}
+
 /* Returns true if the store has the file's bytes, but not its mode or mtime. */
 static inline bool file_lacks_only_attributes(const struct zc_staged *f)
 {

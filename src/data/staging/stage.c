@@ -26,8 +26,7 @@ static void stage_decide(struct zc_staged *f, enum publication_event event)
     pthread_mutex_lock(&f->content.lock);
     pthread_mutex_lock(&f->lock);
     /* An open that is still copying the stored version has only an empty file so far. */
-    bool filling = f->working.phase == PHASE_UNTOUCHED && f->precondition.base.exists &&
-                   !f->precondition.base.empty;
+    bool filling = f->working.phase == PHASE_UNTOUCHED && file_replaces_data(f);
     if (f->writers && !filling && seal_decide(f, event) == VERDICT_PUBLISH)
         commit_request(f);
     pthread_mutex_unlock(&f->lock);
@@ -49,7 +48,7 @@ static void stage_scan(struct zc_stage *s)
         bool timer = log_timer_expires(f);
         bool waits = f->upload || f->overwrite.turn || f->commit.unname ||
                      !zc_list_empty(&f->commit.pausers);
-        bool record = !f->record.exists && file_is_unsent(f) && f->content.size > 0;
+        bool record = !f->record.exists && file_is_unsent(f) && file_needs_record(f);
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
         ordered = ordered || order_waits(f->order.state);
         bool fragment = fragment_is_current(f);
@@ -253,8 +252,8 @@ static bool leave_has_commit(struct zc_staged *f)
 
 static bool leave_is_rejected_empty_file(const struct zc_staged *f)
 {
-    bool truncates = f->precondition.base.exists && !f->precondition.base.empty;
-    return f->state == STAGED_LIVE && f->content.size == 0 && !truncates && outcome_is_rejection(f);
+    return f->state == STAGED_LIVE && f->content.size == 0 && !file_replaces_data(f) &&
+           outcome_is_rejection(f);
 }
 
 /* Returns true if the source has saves to resume, other than empty files that the store has
@@ -273,11 +272,12 @@ static bool leave_has_saves(const struct files *all, const struct zc_stage_sourc
     return found;
 }
 
-/* Revokes the confirmation of an empty file, which is then discarded when it loses its name. */
+/* Forgets the save of an empty file, which is then discarded when it loses its name. */
 static void leave_give_up(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
     seal_set_promise(f, PROMISE_NONE);
+    diagnosis_clear(&f->diagnosis);
     f->source->discarded++;
     zc_warn("%s/%s is discarded with its source, because it is empty and the store has rejected "
             "it; create it again if you need it",
@@ -290,7 +290,7 @@ static bool leave_behind(struct zc_staged *f, bool resumes)
 {
     pthread_mutex_lock(&f->lock);
     bool unsent = file_is_unsent(f);
-    if (!resumes && file_is_confirmed(f) && leave_is_rejected_empty_file(f))
+    if (!resumes && file_needs_record(f) && leave_is_rejected_empty_file(f))
         leave_give_up(f);
     if (unsent) {
         f->inherited = true;
@@ -382,7 +382,7 @@ void zc_stage_free(struct zc_stage *s)
     zc_worker_end(&s->worker);
     zc_worker_end(&s->fragments.worker);
     zc_list_drain (struct zc_staged, f, &s->files, link) {
-        if (!file_is_unsent(f))
+        if (!file_is_unsent(f) || (f->content.size == 0 && !f->record.exists))
             stagedir_remove(s->dirfd, f->id, "data");
         else if ((file_is_confirmed(f) || f->record.finished) && f->content.fd >= 0 &&
                  !f->record.synced && fsync(f->content.fd) == 0)

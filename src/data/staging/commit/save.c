@@ -75,7 +75,7 @@ void zc_staged_close(struct zc_staged *f)
     bool last = --f->writers == 0;
     staged_released(f);
     if (file_is_finished(f))
-        record_refresh(f);
+        record_mark_outdated(f);
     pthread_mutex_unlock(&f->lock);
     if (!last)
         return;

@@ -176,8 +176,8 @@ static void commit_unname(struct zc_staged *f)
     struct zc_staged *previous = overwrite_detach_previous(f);
     pthread_mutex_lock(&f->lock);
     struct zc_stage_source *src = f->source;
-    /* A removed source resumes its confirmed saves, among them empty markers such as _SUCCESS. */
-    bool resumes = file_is_leaving(f) && f->state == STAGED_LIVE && file_is_confirmed(f);
+    /* A removed source leaves its saves behind, among them empty markers such as _SUCCESS. */
+    bool resumes = file_is_leaving(f) && f->state == STAGED_LIVE && file_needs_record(f);
     bool empty = (f->content.size == 0 && !resumes) || !file_is_unsent(f);
     bool sealed = file_has_seal(f);
     bool fragment = !empty && fragment_is_current(f);

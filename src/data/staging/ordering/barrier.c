@@ -83,12 +83,6 @@ static enum name_change name_change_of(const struct barrier *b, const struct zc_
     return b->created_ns > f->seal.sealed_ns ? CHANGE_UNLINK_NEWER : CHANGE_UNLINK;
 }
 
-static bool path_is_lock(const char *path)
-{
-    const char *suffix = strrchr(path, '.');
-    return suffix && strcmp(suffix, ".lock") == 0;
-}
-
 /* Returns true if the save lacks only a few appended lines, because a script that logs its start must
  * still be able to make space. Its close has failed, but dash, Perl and Python without `with` drop that
  * error. So the file to delete stays if the text is long enough to be its copy. */
@@ -105,7 +99,7 @@ static bool barrier_overtakes_append(const struct barrier *b, const struct zc_st
 static bool barrier_is_by_saver(const struct barrier *b, const struct zc_staged *f)
 {
     const struct zc_stage_change *c = &b->change;
-    if (name_change_of(b, f) != CHANGE_UNLINK || path_is_lock(c->from) ||
+    if (name_change_of(b, f) != CHANGE_UNLINK || stage_is_lock(c->from) ||
         c->group != f->failures.group)
         return false;
     return c->group || order_pattern(c->from) == order_pattern(f->path);

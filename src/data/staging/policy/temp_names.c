@@ -135,3 +135,9 @@ char *stage_final_path(const char *path)
     final[dir + to - from] = '\0';
     return final;
 }
+
+bool stage_is_lock(const char *path)
+{
+    const char *suffix = strrchr(path, '.');
+    return suffix && strcmp(suffix, ".lock") == 0;
+}

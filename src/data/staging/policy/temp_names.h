@@ -10,6 +10,8 @@
 char *stage_final_path(const char *path);
 /* Returns true for a temporary name from which the final name cannot be derived. */
 bool stage_is_nameless(const char *path);
+/* Returns true for a name that ends in ".lock". */
+bool stage_is_lock(const char *path);
 /* Returns the length of a path up to and including its last slash. */
 size_t stage_parent_len(const char *path);
 

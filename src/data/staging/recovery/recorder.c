@@ -22,6 +22,17 @@ bool file_is_finished(const struct zc_staged *f)
            f->seal.change == f->change.last && f->working.phase != PHASE_ABANDONED;
 }
 
+bool file_needs_record(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    if (f->content.size > 0 || file_is_confirmed(f))
+        return true;
+    /* A job that takes a lock beside a read-only data set has lost nothing. */
+    if (stage_is_lock(f->path) && !file_replaces_data(f))
+        return false;
+    return f->inherited ? f->diagnosis.kind == DIAGNOSIS_FAILURE : file_is_finished(f);
+}
+
 /* Builds the recovery record for the file's current state. publishes: the next mount is to upload
  * the file. */
 static struct stage_record file_state(const struct zc_staged *f, bool publishes)
@@ -94,9 +105,7 @@ int file_record(struct zc_staged *f, bool sync)
     bool had = f->record.exists;
     enum verdict verdict = file_is_unsent(f) ? file_verdict(f, EVENT_CRASH) : VERDICT_DISCARD;
     uint64_t sealed = f->seal.change;
-    /* An empty file needs a record only if it was confirmed. */
-    bool has = f->record.exists =
-        verdict != VERDICT_DISCARD && (f->content.size > 0 || file_is_confirmed(f));
+    bool has = f->record.exists = verdict != VERDICT_DISCARD && file_needs_record(f);
     if (has)
         r = file_state(f, verdict == VERDICT_PUBLISH);
     f->record.safe |= r.safe;

@@ -34,6 +34,9 @@ int record_prepare_modification(struct zc_staged *f);
 /* The remaining functions are called under the lock. */
 /* Returns true if the recovery record is to say `finished` (record.h). */
 bool file_is_finished(const struct zc_staged *f);
+/* Returns true if an unsent file must outlive its mount. An empty one must only if it is a save, such as
+ * a marker or a truncation, that was confirmed or has failed. */
+bool file_needs_record(const struct zc_staged *f);
 /* Makes the next commit_step write or remove the record. */
 void record_mark_outdated(struct zc_staged *f);
 /* Like record_mark_outdated, but only if the file has a record. */
