@@ -34,6 +34,49 @@ static void stage_decide(struct zc_staged *f, enum publication_event event)
     commit_step(f);
 }
 
+/* Returns true if the rename of a file that was created before `before_ns` is uploading that file into
+ * the directory of `path`. */
+static bool stage_has_rename_beside(const struct files *all, const struct zc_stage_source *src,
+                                    const char *path, int64_t before_ns)
+{
+    size_t parent_len = stage_parent_len(path);
+    bool found = false;
+    for (size_t i = 0; i < all->n && !found; i++) {
+        struct zc_staged *f = all->at[i];
+        pthread_mutex_lock(&f->lock);
+        found = f->source == src && f->commit.pause == PAUSE_COMMITTING &&
+                f->name.since_ns < before_ns && stage_parent_len(f->path) == parent_len &&
+                strncmp(f->path, path, parent_len) == 0;
+        pthread_mutex_unlock(&f->lock);
+    }
+    return found;
+}
+
+/* Returns true if the timer of a temporary file would discard the parts under its expected name. */
+static bool stage_expects_rename(const struct zc_staged *f)
+{
+    zc_assert_locked(&f->lock);
+    return f->commit.due_ns && upload_is_elsewhere(f) && zc_staged_is_temporary(f->path) &&
+           !f->commit.pause && !file_has_error(f);
+}
+
+/* Restarts that timer while the file's rename cannot arrive, because the kernel has locked the directory
+ * for another one. Files that are created after the first deadline do not count, so the delay ends. */
+static void stage_await_rename(const struct files *all, struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    zc_autofree char *path = stage_expects_rename(f) ? strdup(f->path) : NULL;
+    const struct zc_stage_source *src = f->source;
+    int64_t deadline_ns = f->remote.closed_ns + STAGE_TEMPORARY_NS;
+    pthread_mutex_unlock(&f->lock);
+    if (!path || !stage_has_rename_beside(all, src, path, deadline_ns))
+        return;
+    pthread_mutex_lock(&f->lock);
+    if (stage_expects_rename(f))
+        commit_schedule(f, zc_now_ns() + STAGE_TEMPORARY_NS);
+    pthread_mutex_unlock(&f->lock);
+}
+
 /* Does the periodic work for each file: writes a missing recovery record, starts a scheduled
  * commit, and uploads parts that have been idle for long enough. */
 static void stage_scan(struct zc_stage *s)
@@ -43,6 +86,7 @@ static void stage_scan(struct zc_stage *s)
     bool ordered = false;
     for (size_t i = 0; i < all.n; i++) {
         struct zc_staged *f = all.at[i];
+        stage_await_rename(&all, f);
         pthread_mutex_lock(&f->lock);
         bool due = (f->commit.due_ns && zc_now_ns() >= f->commit.due_ns) || outcome_may_fit(f);
         bool timer = log_timer_expires(f);

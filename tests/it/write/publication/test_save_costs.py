@@ -2,14 +2,16 @@
 """Tests that the store receives each saved byte once, and does not copy it. tests/bench/saves runs the frameworks
 whose system calls these tests repeat."""
 
+import contextlib
 import os
 import shutil
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.data import MIB, write_file
-from support.recorded_bucket import DEFERRED, recorded_bucket, save_in_place  # noqa: F401
+from support.recorded_bucket import DEFERRED, recorded_bucket, save_by_rename, save_in_place  # noqa: F401
 from support.zcache import wait_for
 
 LARGE = 16 * MIB + 1
@@ -46,6 +48,38 @@ def test_a_temporary_file_as_long_as_an_earlier_save_is_uploaded_under_its_predi
     assert m.umount().returncode == 0
     assert bucket.contents() == expected
     assert not bucket.client.list_multipart_uploads(Bucket=bucket.name).get("Uploads")
+
+
+@pytest.mark.nightly
+def test_ranks_that_wait_for_a_rename_in_their_directory_upload_once(fast_clock, bucket):
+    m, completing, released = bucket.mount(), threading.Event(), threading.Event()
+    ranks = {f"run/rank{rank}.pt": bytes([rank]) * LARGE for rank in range(3)}
+    save_by_rename(m.join("run/earlier.pt"), bytes(LARGE))  # a mount's first save is copied
+
+    def hold_completion(request):
+        if request.operation == "CompleteMultipartUpload" and request.key in ranks:
+            completing.set()
+            released.wait()
+        return bucket.filter(request)
+
+    bucket.requests.clear()
+    bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold_completion
+    with contextlib.ExitStack() as open_files:
+        for path, data in (ranks | {"run/abandoned": bytes(LARGE)}).items():
+            open_files.enter_context(open(m.join(path + ".tmp"), "wb", 0)).write(data)
+            wait_for(lambda path=path: path in bucket.keys_of("UploadPart"))
+    with ThreadPoolExecutor(len(ranks)) as pool:
+        try:
+            renames = [pool.submit(os.rename, m.join(path + ".tmp"), m.join(path)) for path in ranks]
+            wait_for(completing.is_set)
+            save_in_place(m.join("later.tmp"), b"its timer expires after those of the ranks")
+            wait_for(lambda: "later.tmp" in bucket.stored_keys())
+        finally:
+            released.set()
+    assert [rename.exception() for rename in renames] == [None] * len(ranks)
+    assert sorted(key for key in bucket.keys_of("CreateMultipartUpload") if "rank" in key) == sorted(ranks)
+    assert not bucket.keys_of(*COPIES) and ranks.items() <= bucket.contents().items()
+    wait_for(lambda: "run/abandoned.tmp" in bucket.keys_of("CompleteMultipartUpload"))
 
 
 @pytest.mark.usefixtures("idle_clock")
