@@ -3,6 +3,7 @@
  * store has all files only if it has read every staging directory and asked every daemon concerned. */
 #include "cli/staged_list.h"
 
+#include "base/plural.h"
 #include "base/text.h"
 #include "cli/unsent.h"
 #include "control/client/client.h"
@@ -49,6 +50,38 @@ static void listing_print_files(const json_t *files)
 {
     for (size_t i = 0; i < json_array_size(files); i++)
         unsent_print_file(stdout, json_array_get(files, i));
+}
+
+static void listing_warn_undone(const json_t *reply, const char *mount)
+{
+    const json_t *undone = json_object_get(reply, "undone_deletions");
+    size_t n = json_array_size(undone);
+    if (n == 0)
+        return;
+    fflush(stdout);
+    fprintf(stderr, "zcache: warning: the store still has %zu file%s that applications deleted in ",
+            n, zc_plural(n));
+    unsent_print_word(stderr, mount);
+    fputs("; once it has their earlier saves, delete these again:\n", stderr);
+    for (size_t i = 0; i < n; i++) {
+        fputs("    ", stderr);
+        unsent_print_word(stderr, zc_json_text(json_array_get(undone, i), "path"));
+        fputs(" of ", stderr);
+        unsent_print_text(stderr, zc_json_text(json_array_get(undone, i), "source"));
+        fputc('\n', stderr);
+    }
+}
+
+/* Adds the members of one array in a mount's reply to the listing, each with its "mountpoint". */
+static void listing_merge(struct staged_listing *l, const json_t *reply, const char *name,
+                          const char *mount)
+{
+    json_t *rows = json_object_get(reply, name);
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        json_object_set_new(json_array_get(rows, i), "mountpoint", zc_json_string(mount));
+    if (rows && !json_object_get(l->reply, name))
+        json_object_set_new(l->reply, name, json_array());
+    json_array_extend(json_object_get(l->reply, name), rows);
 }
 
 /* Returns true if the directory has records that its daemon does not list. */
@@ -126,6 +159,7 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
         puts(l->incomplete || listing_count_others(l) ? "this mount lists no staged files"
                                                       : STAGED_NONE);
     unsent_advise(files, mount, legacy);
+    listing_warn_undone(l->reply, mount);
     unsent_warn(&l->others);
     return 0;
 }
@@ -192,9 +226,10 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
         l->incomplete = true;
         zc_cli_fail(0, "warning: the staged files of %s are unknown: %s", m->at, err.text);
     }
-    for (size_t i = 0; i < json_array_size(files); i++)
-        json_object_set_new(json_array_get(files, i), "mountpoint", zc_json_string(m->at));
-    json_array_extend(json_object_get(l->reply, "files"), files);
+    listing_merge(l, v, "files", m->at);
+    listing_merge(l, v, "undone_deletions", m->at);
+    if (!c->json)
+        listing_warn_undone(v, m->at);
     if (c->json || json_array_size(files) == 0)
         return;
     fputs("in the mount ", stdout);

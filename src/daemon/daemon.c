@@ -17,6 +17,7 @@
 #include "daemon/sources/manifest_loader.h"
 #include "daemon/sources/source_record.h"
 #include "daemon/sources/source_startup.h"
+#include "daemon/staging/staged.h"
 #include "daemon/staging/staging_dir.h"
 #include "daemon/status/status.h"
 
@@ -246,6 +247,9 @@ static void daemon_teardown(struct zc_daemon *d)
     if (d->stage)
         zc_stage_drain(d->stage); /* the control socket tells for what the unmount waits */
     zc_attributes_stop(d);
+    d->losses = d->lost_attrs;
+    if (zc_daemon_report_undone(d, NULL, d->losses.code, &d->losses) < 0 && d->ctl)
+        zc_ctl_leave_note(d->ctl, d->losses.text);
     zc_locks_stop(d->locks); /* after the uploads that the locks protect */
     zc_supervisor_send_counters(d);
     if (d->ctl)
@@ -654,8 +658,8 @@ int zc_daemon_run(const struct zc_daemon_config *cfg, int (*ready)(void *user, c
             "%s: the store does not have %u file%s that applications wrote; 'zcache staged list "
             "--cache-dir %s' shows them, and the 'zcache staged retry' command that uploads them",
             cfg->mountpoint, d.unsent, d.unsent == 1 ? "" : "s", cfg->cache_dir);
-    if (r == 0 && d.lost_attrs.code)
-        r = zc_error_set(err, d.lost_attrs.code, "%s", d.lost_attrs.text);
+    if (r == 0 && d.losses.code)
+        r = zc_error_set(err, d.losses.code, "%s", d.losses.text);
     daemon_destroy(&d);
     return r;
 }

@@ -18,6 +18,7 @@
 #include "daemon/sources/manifest_loader.h"
 #include "daemon/status/meter.h"
 #include "daemon/sources/source_record.h"
+#include "daemon/staging/staged.h"
 #include "daemon/staging/staging_dir.h"
 
 #include "backend/layers/layers.h"
@@ -638,6 +639,7 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     r = source_check_unsent(d, s, err);
     if (r == 0)
         zc_staging_forget(d, s);
+    r = zc_daemon_report_undone(d, s, r < 0 ? r : saved, err);
     zc_daemon_source_close(s);
-    return r < 0 ? r : saved;
+    return r;
 }

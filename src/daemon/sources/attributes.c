@@ -115,8 +115,6 @@ void zc_attributes_stop(struct zc_daemon *d)
             break;
     }
     pthread_mutex_unlock(&d->sources_lock);
-    if (d->lost_attrs.code && d->ctl)
-        zc_ctl_leave_note(d->ctl, d->lost_attrs.text);
 }
 
 void zc_attributes_reload(struct zc_daemon *d)

@@ -10,7 +10,7 @@ int zc_attributes_start(struct zc_daemon *d, struct zc_state *state);
 /* Lets late records update the directory cache, which must be completely loaded. */
 void zc_attributes_ready(struct zc_daemon *d);
 /* Saves the records of all sources, and ends those updates. Blocks for a limited time. Reports a
- * loss in d->lost_attrs, and in the daemon's exit note. */
+ * loss in d->lost_attrs. */
 void zc_attributes_stop(struct zc_daemon *d);
 /* Reads the persisted records of all sources again. Blocks for a limited time. */
 void zc_attributes_reload(struct zc_daemon *d);

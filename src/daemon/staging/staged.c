@@ -43,6 +43,39 @@ static json_t *staged_files(struct zc_daemon *d)
     return zc_unsent_classify(files) == 0 ? json_incref(files) : NULL;
 }
 
+/* ------------------------------------------------------------------ undone deletions */
+
+static void staged_add_undone(void *list, const char *identity, const char *path)
+{
+    json_array_append_new(list, json_pack("{s:o s:o}", "source", zc_json_string(identity), "path",
+                                          zc_json_string(path)));
+}
+
+/* Returns the list of undone deletions, or NULL if there are none. */
+static json_t *staged_undone(struct zc_daemon *d)
+{
+    json_auto_t *list = json_array();
+    if (d->stage)
+        zc_stage_each_undone(d->stage, staged_add_undone, list);
+    return json_array_size(list) ? json_incref(list) : NULL;
+}
+
+int zc_daemon_report_undone(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
+                            struct zc_error *err)
+{
+    struct zc_error undone = {0}, earlier = *err;
+    if (!d->stage ||
+        zc_stage_report_undone(d->stage, source ? source->identity : NULL, &undone) == 0)
+        return r;
+    if (r < 0)
+        return zc_error_set(err, r, "%s. Also, %s", earlier.text, undone.text);
+    if (source)
+        return zc_error_set(err, undone.code, "/%.300s is removed, but %s", source->plan->at,
+                            undone.text);
+    *err = undone;
+    return err->code;
+}
+
 /* ------------------------------------------------------------------ retry and drop */
 
 /* Lets the control thread block until a commit has ended. */
@@ -158,6 +191,7 @@ json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, str
     json_auto_t *list = r == 0 ? staged_files(d) : NULL;
     if (!list)
         return NULL;
-    return json_pack("{s:O s:O* s:o*}", "files", list, "replaced", replaced, "saving_attributes",
+    return json_pack("{s:O s:o* s:O* s:o*}", "files", list, "undone_deletions", staged_undone(d),
+                     "replaced", replaced, "saving_attributes",
                      d->saving_attrs ? json_true() : NULL);
 }

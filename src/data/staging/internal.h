@@ -20,6 +20,7 @@
 
 #include "base/worker.h"
 #include "data/staging/file.h"
+#include "data/staging/ordering/undone.h"
 #include "data/staging/policy/creations.h"
 #include "data/staging/policy/history.h"
 #include "data/staging/policy/series.h"
@@ -71,6 +72,7 @@ struct zc_stage {
     struct stage_creations creations;
     struct stage_order order;
     struct stage_fragments fragments;
+    struct stage_undone undone;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
     uint32_t sources_n;

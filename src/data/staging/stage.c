@@ -155,6 +155,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     creations_init(&s->creations);
     order_init(&s->order);
     fragments_init(&s->fragments);
+    undone_init(&s->undone);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
     s->sync.run = stage_sync;
@@ -243,6 +244,7 @@ void zc_stage_drain(struct zc_stage *s)
     finish_wait(s, NULL);
     zc_worker_end(&s->fragments.worker); /* its requests must not outlast the cluster */
     fragments_check_now(s, NULL);
+    undone_settle(s, NULL);
 }
 
 /* ------------------------------------------------------------------ removing a source */
@@ -373,6 +375,7 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     finish_begin(s, src);
     finish_wait(s, src);
     fragments_check_now(s, src);
+    undone_settle(s, src);
     leave_stop_uploads(s, src);
     autofiles all = files_get(s);
     bool resumes = leave_has_saves(&all, src);
@@ -437,6 +440,7 @@ void zc_stage_free(struct zc_stage *s)
     recover_free(s);
     stage_history_free(&s->history);
     creations_free(&s->creations);
+    undone_free(&s->undone);
     free(s->sources);
     free(s->uploaded.ids);
     if (s->dirfd >= 0) {
@@ -473,6 +477,7 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
 {
     *out = (struct zc_stage_stats){0};
     zc_stats_add(&zc_stage_stat_table, &s->stats, out);
+    zc_stat_count(&out->undone_deletions, undone_count(&s->undone));
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);

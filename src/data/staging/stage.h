@@ -467,7 +467,8 @@ void zc_stage_forget_creations(struct zc_stage *s, const struct zc_stage_source 
  * the saves that were confirmed since, one of which may be its successor. */
 void zc_staged_pass_on_barriers(struct zc_staged *f);
 /* Notes that the file or directory at `path` may have been saved, renamed or deleted by other means
- * than an upload of this stage. That may have superseded fragments. `s` may be NULL. */
+ * than an upload of this stage. That may have superseded fragments or undone deletions. `s` may be
+ * NULL. */
 void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path);
 /* Notes that the directory has been renamed, so that its absence supersedes none of its fragments.
  * Call it before zc_stage_note_change. It may wait for the disk. `s` may be NULL. */
@@ -486,6 +487,26 @@ int zc_stage_upload_complete(struct zc_stage *s, const char *id);
 /* Deletes the unsent file with this id. Returns -ENOENT, or -EBUSY while the file is being
  * written. */
 int zc_stage_drop(struct zc_stage *s, const char *id);
+
+/* ------------------------------------------------------------------ undone deletions */
+
+/* Notes that the store keeps the version in `attr`, although an unlink of it has succeeded. */
+void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const char *path,
+                          const struct zc_attr *attr);
+/* Notes that this mount has deleted or replaced the file at `path` in the store. */
+void zc_stage_forget_undone(struct zc_stage *s, const struct zc_stage_source *src,
+                            const char *path);
+/* Notes a rename in the store. The undone deletions in a directory move with it. */
+void zc_stage_move_undone(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
+                          const char *to);
+/* Calls fn for each undone deletion. It runs under a leaf lock. */
+void zc_stage_each_undone(struct zc_stage *s,
+                          void (*fn)(void *user, const char *identity, const char *path),
+                          void *user);
+/* Reports and forgets the undone deletions of a detached source, or if `identity` is NULL, those of a
+ * drained stage. Returns 0 if there are none, and otherwise -EIO with a message. */
+int zc_stage_report_undone(struct zc_stage *s, const char *identity, struct zc_error *err);
+
 /* ------------------------------------------------------------------ crash recovery */
 
 /* Blocks while a source that is being removed has unsent files that `src` would inherit. Call it
@@ -529,6 +550,7 @@ unsigned zc_stage_abandoned_moves(const struct zc_stage *s);
     S(quarantined_bytes, GAUGE, BYTES, "the size of these files")                                  \
     S(superseded, GAUGE, COUNT, "incomplete files that later changes have made obsolete")          \
     S(superseded_bytes, GAUGE, BYTES, "the size of these files")                                   \
+    S(undone_deletions, GAUGE, COUNT, "files that applications deleted, but the store still has")  \
     S(fragments_dropped, ERRORS, COUNT, "incomplete files deleted to make space for a write")      \
     S(commits, COUNTER, COUNT, "files that the store took")                                        \
     S(commit_bytes, COUNTER, BYTES, "the size of these files")                                     \

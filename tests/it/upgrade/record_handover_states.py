@@ -143,6 +143,21 @@ def test_rejection(zc, bucket, scene):
           "vfs.staging.file.failures.group")
 
 
+def test_undone_deletion(zc, bucket, scene):
+    """A deferred deletion that the handover undoes, because the store rejects an earlier save."""
+    source, proxy, _ = bucket
+    m = zc.mount(source, "--writable", "--write-back", server=proxy)
+    proxy.filter = lambda request: Rejection(403, "AccessDenied") if request.command == "PUT" else None
+    Path(m.join("new")).write_bytes(b"new")
+    os.unlink(m.join("d/last"))
+    record(m, scene)
+    os.unlink(m.join("new"))
+    proxy.filter = lambda request: None
+    os.unlink(m.join("d/last"))
+    m.umount()
+    check(scene, "vfs.staging.undone_deletion.version")
+
+
 def test_view(zc, work, scene):
     """A mount that its kernel view covers."""
     record(zc.mount(fill(work, SCENE)[0], "--frozen", "--kernel-view=auto"), scene)

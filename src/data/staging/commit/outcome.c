@@ -43,6 +43,7 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
         f->seal.promise = PROMISE_NONE;
     file_set_attr(f, attr);
     history_note_upload(f);
+    zc_stage_forget_undone(f->stage, f->source, f->path);
     precondition_set_base(f, f->remote.version);
     f->precondition.fingerprint[0] = '\0';
     f->precondition.base.empty = attr->size == 0;

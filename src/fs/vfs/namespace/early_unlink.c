@@ -47,6 +47,8 @@ static void early_continue(const struct early_unlink *u)
 static void early_end(const struct edit *e, int err)
 {
     struct vfs_dir *d = e->d;
+    if (err < 0)
+        zc_stage_note_undone(e->v->cfg.stage, &e->src->stage, e->path, &e->file.attr);
     pthread_mutex_lock(&d->lock);
     struct vfs_hidden_name **link = &d->hidden;
     while (*link != &e->hidden)

@@ -437,6 +437,12 @@ static void edit_note_success(struct edit *e)
 {
     if (e->req.op == ZC_OP_REMOVE)
         atomic_fetch_add(&e->src->stage.deletions, 1);
+    const char *path =
+        e->path ? e->path : e->req.path; /* a gateway's request has only the latter */
+    if (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_PUT || e->req.op == ZC_OP_FINISH)
+        zc_stage_forget_undone(e->v->cfg.stage, &e->src->stage, path);
+    if (e->path && e->to_path && e->req.op == ZC_OP_RENAME)
+        zc_stage_move_undone(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
     if (e->path && (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_RENAME))
         zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->path);
     if (e->to_path)

@@ -140,7 +140,7 @@ def test_removing_the_source_completes_a_deletion_only_after_its_save(zc, stores
             zc.ok("source", "remove", m, "/a")
             assert (bucket.get("save"), bucket.get("d/f")) == (b"new", None)
         else:
-            zc.fails("source", "remove", m, "/a", words="does not have 1 file", status=1)
+            zc.fails("source", "remove", m, "/a", words=["does not have 1 file", "delete 'd/f' again"], status=1)
             bucket.reject(None)
             zc.ok("source", "add", m, source, env=proxy.env())
             wait_for(lambda: bucket.get("save") == b"new")
@@ -282,6 +282,10 @@ def test_no_call_waits_forever_for_a_deletion_behind_a_rejected_save(zc, bucket,
         m.over = True
     assert bucket.get("step1/model") == OLD["step1/model"]
     wait_for(lambda: "step1/model was unlinked, but stays in the store" in zc.log_tail())
+    if not m.over:
+        stop_denying(m, bucket)
+        zc.fails("umount", m, words="applications deleted.*'step1/model'", status=1)
+        m.ended()
 
 
 # ------------------------------------------------------------------ the limit on deferred deletions

@@ -372,6 +372,8 @@ def test_a_deferred_deletion_that_a_full_store_holds_back_shows_its_file_again(b
         bucket.rejections["out/new"] = FULL
         wait_for(lambda: all(os.path.exists(m.join(key)) for key in files))
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"] and sorted(bucket.contents()) == files
+    m.zc.fails("umount", m, words=files, status=1)
+    m.ended()
 
 
 @contextlib.contextmanager
@@ -416,6 +418,8 @@ def test_a_listing_in_flight_does_not_keep_the_file_of_a_failed_deletion_hidden(
             bucket.rejections["out/new"] = FULL
             wait_for(lambda: "stays in the store" in zc.log_tail())
         assert sorted(os.listdir(m.join("scratch"))) == ["a", "b"]
+    zc.fails("umount", m, words="scratch/a", status=1)
+    m.ended()
 
 
 @pytest.mark.nightly
