@@ -222,6 +222,7 @@ def test_special_characters_in_names_are_escaped_in_reports_and_commands(job, na
     job.proxy.fault("denied", 1, 0, "PUT")
     with pytest.raises(OSError):
         Path(mount, "a\r\n\t\x9b2Jé").write_bytes(DATA)
+    wait_for(lambda: not mount.status()["stage"]["writing"])
     listed = job.zc.ok("staged", "list", mount)
     assert listed.stdout.count("\n") == 1 and r"a\x0d\x0a\x09\xc2\x9b2Jé" in listed.stdout
     assert f"zcache staged retry {mount}\n" in listed.stderr
