@@ -213,6 +213,13 @@ struct vfs_dir {
     int64_t list_age_ns, list_oldest_ns;
     int64_t looked_up_ns; /* when the store last confirmed a single name */
 
+    /* Values of zc_vfs.contradictions. */
+    struct {
+        _Atomic uint64_t last;   /* after the last contradiction in this directory */
+        uint64_t before_listing; /* at the start of the listing in progress */
+        uint64_t before_listed;  /* at the start of the last complete listing */
+    } contradiction;
+
     uint32_t names_sum; /* sum of the hashes of the live entries' names */
     /* State of dir_check.c for this directory, and for its subdirectories. */
     struct {
@@ -293,6 +300,7 @@ struct zc_vfs {
      * the same path that was in flight at that time may be the older of the two. */
     _Atomic int64_t remote_changes[VFS_REMOTE_CHANGE_SLOTS + 1];
     struct zc_change_times *change_times; /* for sources that are not given the cluster's */
+    _Atomic uint64_t contradictions;      /* see contradiction.h */
     _Atomic bool open_retry_reserved;
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */

@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/digest.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 
 #include <errno.h>
 #include <string.h>
@@ -144,6 +145,10 @@ static void sources_state(struct zc_vfs *v, struct zc_state *s, struct all_sourc
 static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
 {
     bool listed = d->state == VFS_LISTED;
+    /* A contradicted listing is saved as an invalidated one, which every release understands. */
+    bool outdated =
+        !s->loads && d->contradiction.before_listed < vfs_contradiction_last_locked(v, d);
+    uint32_t listed_s = outdated ? 0 : d->listed_s;
     ZC_STATE(s, "serial", d->serial);
     ZC_STATE(s, "parent", d->parent);
     ZC_STATE(s, "parent_index", d->parent_index);
@@ -153,11 +158,13 @@ static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
     ZC_STATE(s, "unlinked", d->unlinked);
     ZC_STATE(s, "edits", d->edits);
     ZC_STATE(s, "listed", listed);
-    ZC_STATE(s, "listed_s", d->listed_s);
+    ZC_STATE(s, "listed_s", listed_s);
     ZC_STATE(s, "tried_index", d->tried_index);
     ZC_STATE(s, "local_attrs_ns", d->local_attrs_ns);
     ZC_STATE(s, "own_mode_ns", d->own_mode_ns);
     d->state = listed ? VFS_LISTED : VFS_UNLISTED;
+    if (s->loads)
+        d->listed_s = listed_s;
     vfs_table_state(v, s, d);
 }
 

@@ -126,6 +126,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
         atomic_store(&d->src->unreachable_until_s, 0);
         atomic_store(&d->src->unreachable_count, 0);
         d->listed_s = vfs_list_time_s(v, d);
+        d->contradiction.before_listed = d->contradiction.before_listing;
         err = 0;
     } else {
         vfs_dir_clear_seen(d);

@@ -23,6 +23,9 @@ struct vfs_wait {
     const char *name; /* the name to wait for; NULL: wait for the whole listing */
     bool first;       /* wait only for the first page; d->partial_order then receives the rest */
     bool tree;        /* wait only for one page of a recursive listing */
+    /* A cached listing must have begun after this contradiction (contradiction.h). One that is in
+     * progress may be older, so the waiter checks that afterwards. */
+    uint64_t contradiction;
     void (*done)(struct vfs_wait *w, int err);
 };
 

@@ -12,6 +12,7 @@
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
@@ -25,6 +26,13 @@
 
 #define LOOKUP_MAX_QUERIES 3 /* maximum queries of a name that other nodes keep changing */
 
+/* The directory's cached listing at the start of a lookup. */
+struct lookup_baseline {
+    bool listed; /* see vfs_listing_can_be_contradicted */
+    bool fresh, has_name;
+    uint32_t names_sum, edits;
+};
+
 struct lookup {
     struct vfs_op op;
     struct vfs_wait wait;
@@ -36,6 +44,7 @@ struct lookup {
     char *path;
     uint32_t asked; /* vfs_changes_now() when the request was sent */
     int64_t asked_ns;
+    struct lookup_baseline baseline;
     unsigned times;
     bool revalidate; /* query the store even if the table could answer */
     bool link;       /* the plain name is missing; now querying the name with the link suffix */
@@ -177,9 +186,12 @@ static void lookup_stat_done(struct zc_req *req, int err)
     /* Query again after a remote change: an application that already knows of it may be waiting for
      * this lookup. */
     again = again || (old && ++l->times < LOOKUP_MAX_QUERIES);
-    uint32_t names_sum = d->names_sum;
+    uint32_t names_sum = d->names_sum, entries = d->n;
     err = again ? 0 : lookup_merge(l, err, old, &node);
     bool differs = d->state == VFS_LISTED && d->names_sum != names_sum;
+    bool added = d->n != entries; /* a new name or a new version */
+    if ((differs || added) && vfs_listing_can_be_contradicted(d))
+        vfs_contradiction_note(l->v, d);
     d->lookups_in_flight--;
     vfs_changes_release(d);
     pthread_mutex_unlock(&d->lock);
@@ -222,13 +234,26 @@ static void lookup_single(struct lookup *l)
     zc_backend_submit(l->d->src->cfg.be, &l->stat);
 }
 
+/* Returns true if the listing that a lookup has awaited contradicts the previous one. If that was
+ * still valid, any name counts, because an application may poll several markers in turn. */
+static bool lookup_contradicts_baseline(const struct lookup *l, bool has_name)
+{
+    zc_assert_locked(&l->d->lock);
+    const struct lookup_baseline *was = &l->baseline;
+    bool changed_remotely = l->d->names_sum != was->names_sum && l->d->edits == was->edits;
+    return was->listed && (has_name != was->has_name || (was->fresh && changed_remotely));
+}
+
 static void lookup_listed(struct vfs_wait *w, int err)
 {
     struct lookup *l = zc_container_of(w, struct lookup, wait);
     struct zc_node node = {0};
     if (err == 0) {
         pthread_mutex_lock(&l->d->lock);
-        if (l->d->state == VFS_LISTED || vfs_dir_find_shown(l->d, l->name) != UINT32_MAX)
+        bool has_name = vfs_dir_find_shown(l->d, l->name) != UINT32_MAX;
+        if (lookup_contradicts_baseline(l, has_name))
+            vfs_contradiction_note(l->v, l->d);
+        if (l->d->state == VFS_LISTED || has_name)
             err = lookup_answer(l->v, l->d, l->name, &node);
         else
             err = VFS_QUERY_SINGLE; /* the listing was incomplete and lacks the name */
@@ -264,8 +289,13 @@ static void lookup_start(void *user)
     struct zc_vfs *v = l->v;
     struct vfs_dir *d = l->d;
     pthread_mutex_lock(&d->lock);
-    l->stat.deadline_ns = vfs_dir_fresh(v, d) ? vfs_revalidate_deadline(d->src) : 0;
     uint32_t i = vfs_dir_find_shown(d, l->name);
+    l->baseline = (struct lookup_baseline){.listed = vfs_listing_can_be_contradicted(d),
+                                           .fresh = vfs_dir_fresh(v, d),
+                                           .has_name = i != UINT32_MAX,
+                                           .names_sum = d->names_sum,
+                                           .edits = d->edits};
+    l->stat.deadline_ns = l->baseline.fresh ? vfs_revalidate_deadline(d->src) : 0;
     bool staged = !l->revalidate && i != UINT32_MAX && vfs_entry_is_staged(&d->entries[i]);
     /* A listing may have completed since the table was checked; vfs_list then answers at once. */
     enum lookup_strategy way = LOOKUP_SINGLE;

@@ -25,6 +25,7 @@
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/listings/listing_age.h"
 #include "fs/vfs/metadata/times/dir_mtime.h"
 
@@ -120,13 +121,16 @@ static struct vfs_dir *tree_claim(struct zc_vfs *v, struct vfs_dir *parent, uint
         return NULL;
     *path = d->path;
     bool stays = d->parent_index == index && !vfs_dir_is_locked(v, d);
+    uint64_t contradiction = vfs_contradiction_last(v, d);
     pthread_mutex_lock(&d->lock);
     unsigned known = d->state == VFS_LISTED ? TREE_ALL : d->n ? TREE_SOME : TREE_NONE;
-    bool due = !vfs_dir_fresh(v, d) || vfs_dir_expires_soon(v, d);
+    bool due = !vfs_dir_fresh(v, d) || vfs_dir_expires_soon(v, d) ||
+               vfs_listing_is_outdated(v, d, contradiction);
     bool free = stays && !d->listing && due && d->live <= VFS_SHORT_DIR && (which & known) != 0;
     if (free) {
         d->listing = true;
         d->list_log_position = vfs_changes_now(d);
+        d->contradiction.before_listing = atomic_load(&v->contradictions);
         d->wanted = d->torn = false;
     }
     pthread_mutex_unlock(&d->lock);

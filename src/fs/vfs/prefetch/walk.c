@@ -9,6 +9,7 @@
  * each file once, and takes memory only for links that leave the tree.
  */
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/symlinks/symlink_names.h"
 #include "fs/vfs/prefetch/path_set.h"
 #include "fs/vfs/prefetch/walk.h"
@@ -237,6 +238,7 @@ static struct walk_dir *walk_next(struct walk *k)
     if (zc_list_empty(&k->todo))
         return NULL;
     struct walk_dir *wd = zc_list_entry(k->todo.next, struct walk_dir, link);
+    wd->wait.contradiction = vfs_contradiction_last(k->v, wd->d);
     pthread_mutex_lock(&wd->d->lock);
     wd->asks = !wd->d->listing;
     pthread_mutex_unlock(&wd->d->lock);
@@ -251,12 +253,13 @@ static struct walk_dir *walk_next(struct walk *k)
     return wd;
 }
 
-/* Queues a directory once more if it was invalidated during its listing, which may be older than
- * the walk. */
+/* Queues a directory once more if it was invalidated or contradicted during its listing, which may
+ * be older than the walk. */
 static bool walk_repeats(struct walk *k, struct walk_dir *wd)
 {
     pthread_mutex_lock(&wd->d->lock);
-    bool repeats = wd->d->torn && !wd->asks && !wd->repeated;
+    bool outdated = wd->d->torn || vfs_listing_is_outdated(k->v, wd->d, wd->wait.contradiction);
+    bool repeats = outdated && !wd->asks && !wd->repeated;
     pthread_mutex_unlock(&wd->d->lock);
     wd->repeated = true;
     if (repeats)

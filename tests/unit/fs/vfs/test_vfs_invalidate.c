@@ -437,6 +437,90 @@ static void a_directory_without_a_number_is_not_empty_or_missing(void **state)
     assert_string_equal(names, "a b dir ");
 }
 
+static int revalidate(const char *name)
+{
+    struct vt_answer answer = VT_ANSWER;
+    zc_vfs_revalidate(t.w.v, ZC_NODE_ROOT, name, vt_on_lookup, &answer);
+    return vt_answer_get(&answer);
+}
+
+/* Reads the root and its subdirectory, and returns the number of listings that this took. */
+static unsigned listings_of_a_walk(void)
+{
+    char names[256];
+    struct zc_node dir;
+    unsigned before = t.shop.lists;
+    nt_listed(&t);
+    assert_int_equal(nt_look(&t, "dir", &dir), 0);
+    assert_int_equal(vt_list(&t.w, dir.id, names), 0);
+    return t.shop.lists - before;
+}
+
+static void only_a_contradicting_lookup_renews_the_listings_below(void **state)
+{
+    static const struct {
+        const char *name, *version; /* a NULL version means that the store lacks the name */
+        bool notified;
+        unsigned listings;
+    } cases[] = {
+        {"a", "1", false, 0}, {"missing", NULL, false, 0}, {"new", "1", false, 2},
+        {"a", "2", false, 2}, {"b", NULL, false, 2},       {"notified", "1", true, 1},
+    };
+    listings_of_a_walk();
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(cases); i++) {
+        if (cases[i].version)
+            nt_put(&t.shop, cases[i].name, cases[i].version);
+        else if (nt_find(&t.shop, cases[i].name))
+            nt_drop(&t.shop, cases[i].name);
+        if (cases[i].notified)
+            changed(cases[i].name, ZC_CHANGED_NAME);
+        assert_int_equal(revalidate(cases[i].name), cases[i].version ? 0 : -ENOENT);
+        assert_int_equal(listings_of_a_walk(), cases[i].listings);
+        assert_int_equal(listings_of_a_walk(), 0);
+    }
+}
+
+static void a_lookup_of_another_marker_can_contradict_a_listing(void **state)
+{
+    struct zc_node node;
+    t.source->cfg.negative_ttl_ns = 0;
+    listings_of_a_walk();
+    nt_put(&t.shop, "success", "1");
+    for (unsigned before = t.shop.lists; t.shop.lists == before;)
+        assert_int_equal(nt_look(&t, "failure", &node), -ENOENT);
+    assert_int_equal(listings_of_a_walk(), 2);
+}
+
+static void opendir_does_not_join_a_listing_from_before_a_contradiction(void **state)
+{
+    struct vt_answer reader = VT_ANSWER;
+    struct zc_node node;
+    nt_listed(&t);
+    t.source->in_order = t.shop.hold = true;
+    vfs_list(t.w.v, t.w.v->root, NULL);
+    nt_put(&t.shop, "marker", "1");
+    assert_int_equal(revalidate("marker"), 0);
+    zc_vfs_opendir(t.w.v, ZC_NODE_ROOT, vt_on_opendir, &reader);
+    assert_int_equal(nt_look(&t, "a", &node), 0); /* a known name does not wait */
+    nt_release(&t.shop);
+    assert_int_equal(vt_answer_get(&reader), 0);
+    zc_vfs_closedir(reader.dh);
+    assert_int_equal(t.shop.lists, 3);
+}
+
+static void a_contradicted_listing_is_used_until_an_outage_ends(void **state)
+{
+    listings_of_a_walk();
+    nt_put(&t.shop, "marker", "1");
+    assert_int_equal(revalidate("marker"), 0);
+    t.shop.down = -ETIMEDOUT;
+    listings_of_a_walk();
+    t.shop.down = 0;
+    assert_int_equal(listings_of_a_walk(), 0);
+    nt_later(&t, 11);
+    assert_int_equal(listings_of_a_walk(), 2);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -457,6 +541,10 @@ int main(void)
         T(opendir_does_not_join_an_outdated_listing),
         T(the_age_of_a_shared_listing_counts_toward_the_ttl),
         T(a_shared_listing_does_not_undo_later_lookups),
+        T(only_a_contradicting_lookup_renews_the_listings_below),
+        T(a_lookup_of_another_marker_can_contradict_a_listing),
+        T(opendir_does_not_join_a_listing_from_before_a_contradiction),
+        T(a_contradicted_listing_is_used_until_an_outage_ends),
         T(colliding_paths_hide_no_change),
         T(a_directory_without_a_number_is_not_empty_or_missing),
     };

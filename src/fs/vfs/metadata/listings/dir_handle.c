@@ -12,6 +12,7 @@
 #include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
 #include "fs/vfs/metadata/listing.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 
 #include <errno.h>
 #include <string.h>
@@ -21,6 +22,7 @@ struct zc_dirh {
     struct vfs_dir *d;       /* pinned */
     struct vfs_order *order; /* a reference; under d->lock */
     uint32_t edits;          /* d->edits when that order was taken */
+    uint64_t contradiction;  /* the last one before its opendir or rewinddir; under d->lock */
     _Atomic unsigned refs;
 };
 
@@ -107,7 +109,8 @@ void zc_vfs_dirh_state(struct zc_vfs *v, struct zc_state *s, struct zc_dirh **of
 static bool dirh_is_cached(const struct zc_dirh *dh)
 {
     zc_assert_locked(&dh->d->lock);
-    return vfs_dir_fresh(dh->v, dh->d) && !dh->d->torn;
+    return vfs_dir_fresh(dh->v, dh->d) && !dh->d->torn &&
+           !vfs_listing_is_outdated(dh->v, dh->d, dh->contradiction);
 }
 
 /* Points the handle at the directory's current order. Returns 0 or -ENOMEM, or, if `whole` is set,
@@ -116,7 +119,8 @@ static int dirh_take(struct zc_dirh *dh, bool whole)
 {
     zc_assert_locked(&dh->d->lock);
     struct vfs_dir *d = dh->d;
-    if (!d->partial_order && d->state != VFS_LISTED && whole)
+    bool complete = d->state == VFS_LISTED && !vfs_listing_is_outdated(dh->v, d, dh->contradiction);
+    if (!d->partial_order && !complete && whole)
         return -EAGAIN;
     struct vfs_order *o = dirh_is_cached(dh) ? NULL : d->partial_order;
     if (o)
@@ -161,8 +165,10 @@ static void dirh_list(void *user)
 {
     struct dirh_request *a = user;
     struct zc_dirh *dh = a->dh;
+    a->wait.contradiction = vfs_contradiction_last(dh->v, dh->d);
     vfs_refresh_listed(dh->v, dh->d);
     pthread_mutex_lock(&dh->d->lock);
+    dh->contradiction = a->wait.contradiction;
     bool refreshing = dh->d->listing && dirh_is_cached(dh);
     pthread_mutex_unlock(&dh->d->lock);
     if (refreshing)

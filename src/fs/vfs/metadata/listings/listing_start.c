@@ -4,6 +4,7 @@
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/metadata/listing.h"
 #include "fs/vfs/metadata/listings/change_log.h"
+#include "fs/vfs/metadata/listings/contradiction.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 
 /* Accounts for a listing that was read from disk, which takes as much memory as one from the
@@ -13,6 +14,14 @@ static void list_read(struct zc_vfs *v, struct vfs_dir *d)
     vfs_dir_use(v, d);
     if (vfs_cached_entries(v) > v->keep)
         vfs_trim_wake(v);
+}
+
+static bool list_is_cached(struct zc_vfs *v, struct vfs_dir *d, const struct vfs_wait *w)
+{
+    zc_assert_locked(&d->lock);
+    if (w->name)
+        return vfs_dir_can_answer(v, d, w->name);
+    return vfs_dir_fresh(v, d) && !vfs_listing_is_outdated(v, d, w->contradiction);
 }
 
 void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
@@ -34,21 +43,24 @@ void vfs_list(struct zc_vfs *v, struct vfs_dir *d, struct vfs_wait *w)
         list_read(v, d);
 
     pthread_mutex_lock(&d->lock);
-    if (w && !d->listing && (w->name ? vfs_dir_can_answer(v, d, w->name) : vfs_dir_fresh(v, d))) {
+    if (w && !d->listing && list_is_cached(v, d, w)) {
         pthread_mutex_unlock(&d->lock);
         w->done(w, 0);
         return;
     }
     /* A reader must not follow a listing that may lack a change from before its opendir. */
-    if (w && d->listing && d->torn)
+    if (w && d->listing && (d->torn || d->contradiction.before_listing < w->contradiction))
         w->first = false;
     if (w)
         zc_list_push_back(&d->waiters, &w->link);
     bool start = !d->listing;
     uint32_t most = w ? VFS_BIG_DIR : ZC_MAX(VFS_BIG_DIR, 2 * d->live);
     d->wanted = (w && !w->name && !w->first) || (d->listing && d->wanted);
-    d->torn = d->listing && d->torn;
-    d->list_log_position = d->listing ? d->list_log_position : vfs_changes_now(d);
+    if (start) {
+        d->torn = false;
+        d->list_log_position = vfs_changes_now(d);
+        d->contradiction.before_listing = atomic_load(&v->contradictions);
+    }
     d->listing = true;
     pthread_mutex_unlock(&d->lock);
     if (start && !vfs_tree_list(v, d, w && w->tree))
