@@ -34,6 +34,10 @@
 #define TRANSFER_BUFFER_ANSWER (32L << 10) /* no body, or one of unknown length */
 #define TRANSFER_UPLOAD (512L << 10)       /* curl's buffer for bodies */
 #define TRANSFER_CONNECT_MS 10000L
+/* A connection is reused only within this idle time, which is well below the 60 seconds after which
+   zcache's servers close it. A request could cross that close, or curl could overlook it behind the
+   unread TLS alert, and a POST is not repeated. */
+#define TRANSFER_IDLE_S 45L
 #define TRANSFER_STEADY 1024u /* bytes a second */
 /* curl shuffles a host's addresses only when it resolves the name, so all connections that use one
    cached answer go to one address. To spread them, each new connection resolves the name itself,
@@ -293,6 +297,7 @@ struct net_easy *net_easy_new(struct net_loop *l)
     curl_easy_setopt(c, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
     curl_easy_setopt(c, CURLOPT_TCP_NODELAY, 1L);
     curl_easy_setopt(c, CURLOPT_TCP_KEEPALIVE, 1L);
+    curl_easy_setopt(c, CURLOPT_MAXAGE_CONN, TRANSFER_IDLE_S);
     curl_easy_setopt(c, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
     curl_easy_setopt(c, CURLOPT_DNS_CACHE_TIMEOUT, e->names_s);
     curl_easy_setopt(c, CURLOPT_RESOLVER_START_FUNCTION, transfer_on_lookup);
