@@ -31,7 +31,8 @@ RELEASES = [scene.parent for scene in SCENES if scene.name == "files"]  # the ot
 for_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 
 VARYING = ("partial_objects.", "fuse.directory_handle.order")  # present or not, by timing and listing order
-RETIRED = set()  # the fields that were removed on purpose, by path; their names must not be used again
+# The fields that were removed on purpose, by path. Their names must not be used again.
+RETIRED = {"vfs.directory.own_mode_ns"}
 
 
 # ------------------------------------------------------------------ the set of fields
