@@ -114,6 +114,8 @@
 /* GET returns a metadata snapshot of all sources, for use with --snapshot. The daemon responds
  * after it has listed all directories. */
 #define ZCACHE_CONTROL_SNAPSHOT "/v1/snapshot"
+/* POST {"path": "/data"} does the same for the sources at or below that path. */
+#define ZCACHE_CONTROL_SOURCE_SNAPSHOT "/v1/sources/snapshot"
 
 /* POST {"program": "/usr/bin/zcache", "timeout_s": 60} hands the mount over to a new daemon while
  * the mount is in use. "program" defaults to the path that the daemon was started from; "current":

@@ -47,7 +47,7 @@ static const struct body_member {
     {"replicas", BODY_NUMBER, AT(replicas), 0, OP(PIN), 1, ZC_PIN_REPLICAS_MAX},
     {"job", BODY_NUMBER, AT(job), 0, OP(FOLLOW), 0, UINT32_MAX},
     {"last", BODY_FLAG, AT(last), 0, OP(FOLLOW)},
-    {"path", BODY_PATH, AT(path), OF_SOURCE},
+    {"path", BODY_PATH, AT(path), OF_SOURCE | OP(SOURCE_SNAPSHOT)},
     {"source", BODY_TEXT, AT(source), OP(SOURCE_ADD)},
     {"options", BODY_OPTIONS, AT(options), 0, OP(SOURCE_ADD)},
     {"force", BODY_FLAG, AT(force), 0, OP(SOURCE_REMOVE)},

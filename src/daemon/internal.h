@@ -278,10 +278,10 @@ void zc_daemon_gate_state(struct zc_daemon *d, struct zc_state *s);
 void zc_daemon_gate_leave(struct zc_daemon *d);
 void zc_daemon_gate_free(struct zc_daemon *d);
 
-/* snapshot.c: writes a snapshot of the mount to an anonymous file, which blocks. Returns its
- * descriptor, which the caller closes, and sets *len. On failure returns negative errno and sets
- * `err`. */
-int zc_daemon_snapshot(struct zc_daemon *d, uint64_t *len, struct zc_error *err);
+/* snapshot.c: writes a snapshot of the sources at or below `path` to an anonymous file, which
+ * blocks. Returns its descriptor, which the caller closes, and sets *len. On failure returns
+ * negative errno and sets `err`. */
+int zc_daemon_snapshot(struct zc_daemon *d, const char *path, uint64_t *len, struct zc_error *err);
 
 /* Frees a source that the vfs does not use, or does not use any more. */
 void zc_daemon_source_close(struct zc_daemon_source *s);

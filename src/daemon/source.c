@@ -127,8 +127,11 @@ static int source_snapshot(struct zc_daemon_source *s, struct zc_error *err)
     const char *first = zc_snapshot_summary(s->snapshot)->sources;
     return zc_error_set(
         err, -EINVAL,
-        "the snapshot '%.300s' is not of %.200s, but of %.200s (see 'zcache snapshot show')", file,
-        s->identity, *first ? first : "nothing");
+        "the snapshot '%.300s' is not of %.200s, but of %.200s (see 'zcache snapshot show')%s",
+        file, s->identity, *first ? first : "nothing",
+        *s->plan->at ? "; to use it for one source, set 'snapshot' in that source's section of a "
+                       "--config file"
+                     : "");
 }
 
 /* Probes the store. A new mount waits while the store's rate limit imposes a pause. */

@@ -163,10 +163,11 @@ static int ctl_warm(struct zc_ctl *c, struct zc_server_req *q, const struct zc_c
 
 /* ------------------------------------------------------------------ all operations */
 
-static int ctl_snapshot(struct zc_ctl *c, struct zc_server_req *q, struct zc_error *err)
+static int ctl_snapshot(struct zc_ctl *c, struct zc_server_req *q, const struct zc_ctl_body *req,
+                        struct zc_error *err)
 {
     uint64_t len;
-    int fd = c->ops->snapshot(c->d, &len, err);
+    int fd = c->ops->snapshot(c->d, req->path ? req->path : "", &len, err);
     if (fd >= 0 && zc_server_file(q, 200, fd, 0, len) == 0)
         zc_server_header(q, "Content-Type", "application/octet-stream");
     return ZC_MIN(fd, 0);
@@ -208,6 +209,7 @@ static const struct zc_server_route ctl_routes[ZC_CTL_OPS + 1] = {
     [ZC_CTL_STAGED_RETRY] = {"POST", ZCACHE_CONTROL_STAGED_RETRY, ctl_answer},
     [ZC_CTL_STAGED_DROP] = {"POST", ZCACHE_CONTROL_STAGED_DROP, ctl_answer},
     [ZC_CTL_SNAPSHOT] = {"GET", ZCACHE_CONTROL_SNAPSHOT, ctl_answer},
+    [ZC_CTL_SOURCE_SNAPSHOT] = {"POST", ZCACHE_CONTROL_SOURCE_SNAPSHOT, ctl_answer},
     [ZC_CTL_UPGRADE] = {"POST", ZCACHE_CONTROL_UPGRADE, ctl_answer},
     [ZC_CTL_PINS] = {"GET", ZCACHE_CONTROL_PINS, ctl_answer, .shared = true},
     [ZC_CTL_PIN] = {"POST", ZCACHE_CONTROL_PIN, ctl_answer},
@@ -225,8 +227,8 @@ static void ctl_answer(void *user, struct zc_server_req *q)
                 : 0;
     if (r == 0 && req.op == ZC_CTL_WARM)
         r = ctl_warm(user, q, &req, &err);
-    else if (r == 0 && req.op == ZC_CTL_SNAPSHOT)
-        r = ctl_snapshot(user, q, &err);
+    else if (r == 0 && (req.op == ZC_CTL_SNAPSHOT || req.op == ZC_CTL_SOURCE_SNAPSHOT))
+        r = ctl_snapshot(user, q, &req, &err);
     else if (r == 0)
         r = ctl_json(user, q, &req, &err);
     if (r < 0)

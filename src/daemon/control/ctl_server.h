@@ -26,7 +26,7 @@ struct zc_ctl_ops {
     void (*warm_end)(void *job); /* cancels the job if necessary, and frees it */
     /* Writes a snapshot to a temporary file. Returns its descriptor and stores its length, or
      * returns a negative errno. */
-    int (*snapshot)(struct zc_daemon *d, uint64_t *len, struct zc_error *err);
+    int (*snapshot)(struct zc_daemon *d, const char *path, uint64_t *len, struct zc_error *err);
     /* Called after the response to each ZC_CTL_UPGRADE request has been sent. */
     void (*upgraded)(struct zc_daemon *d);
 };

@@ -25,13 +25,13 @@ static int snapshot_file(const char *dir, FILE **out)
     return -ENOMEM;
 }
 
-int zc_daemon_snapshot(struct zc_daemon *d, uint64_t *len, struct zc_error *err)
+int zc_daemon_snapshot(struct zc_daemon *d, const char *path, uint64_t *len, struct zc_error *err)
 {
     FILE *f = NULL;
     int r = snapshot_file(d->cfg->cache_dir, &f);
     if (r < 0)
         return zc_error_set(err, r, "cannot write to %s: %s", d->cfg->cache_dir, strerror(-r));
-    r = zc_vfs_snapshot(d->vfs, f, err);
+    r = zc_vfs_snapshot(d->vfs, path, f, err);
     off_t end = r == 0 ? ftello(f) : 0;
     int fd = r == 0 ? fcntl(fileno(f), F_DUPFD_CLOEXEC, 0) : -1;
     if (r == 0 && (end < 0 || fd < 0))

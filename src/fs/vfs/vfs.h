@@ -594,9 +594,9 @@ void zc_vfs_expire(struct zc_vfs *v, const struct zc_vfs_scope *scope);
  * the store is unreachable. */
 int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_error *err);
 
-/* Writes the listings of all sources to a snapshot file. Blocks while it lists the directories that
- * are not cached. Returns 0, or a negative errno with a message. */
-int zc_vfs_snapshot(struct zc_vfs *v, FILE *to, struct zc_error *err);
+/* Writes the listings of the sources at or below `path` to a snapshot file. Blocks while it lists
+ * the directories that are not cached. Returns 0, or a negative errno with a message. */
+int zc_vfs_snapshot(struct zc_vfs *v, const char *path, FILE *to, struct zc_error *err);
 
 #define ZC_VFS_STATS(S)                                                                            \
     S(dirs, GAUGE, COUNT, "directories in memory")                                                 \

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Snapshot writer: saves all listings of a mount to a snapshot file. */
+/* Snapshot writer: saves all listings of some sources to a snapshot file. */
 #include "base/buf.h"
 #include "fs/vfs/metadata/listings/listing_codec.h"
 #include "fs/vfs/prefetch/walk.h"
@@ -9,6 +9,7 @@
 
 struct snapshot {
     struct zc_vfs *v;
+    const char *path;
     struct zc_snapshot_writer *w;
     struct zc_snapshot_summary summary;
     struct zc_buf sources;
@@ -22,6 +23,17 @@ static int snapshot_page(void *user, uint32_t page, const void *p, size_t n)
     return zc_snapshot_add(s->w, s->dir, page, p, n);
 }
 
+/* Fails unless the walk has passed the root of a source on its way to d. */
+static int snapshot_require_root(struct snapshot *s, const struct vfs_dir *d)
+{
+    if (s->sources.len)
+        return 0;
+    return zc_error_set(s->err, -EINVAL,
+                        "/%s is inside the source at /%s, and a snapshot holds whole sources: give "
+                        "the source's path",
+                        s->path, d->src->at);
+}
+
 static int snapshot_dir(void *user, struct vfs_dir *d)
 {
     struct snapshot *s = user;
@@ -31,6 +43,8 @@ static int snapshot_dir(void *user, struct vfs_dir *d)
         return 0;
     if (!*d->path && zc_buf_add(&s->sources, d->src->identity, strlen(d->src->identity) + 1) < 0)
         return -ENOMEM;
+    if (snapshot_require_root(s, d) < 0)
+        return s->err->code;
     s->dir = vfs_listing_key(d);
     int r = vfs_pages_make(s->v, d, snapshot_page, s);
     if (r == -EAGAIN)
@@ -47,7 +61,7 @@ static int snapshot_file(void *user, struct vfs_dir *d, uint32_t index, uint64_t
     struct snapshot *s = user;
     s->summary.files++;
     s->summary.bytes += size;
-    return 0;
+    return snapshot_require_root(s, d);
 }
 
 static void snapshot_failed(void *user, const char *path, int err)
@@ -57,14 +71,14 @@ static void snapshot_failed(void *user, const char *path, int err)
         zc_error_set(s->err, err, "/%s cannot be listed: %s", path, strerror(-err));
 }
 
-int zc_vfs_snapshot(struct zc_vfs *v, FILE *to, struct zc_error *err)
+int zc_vfs_snapshot(struct zc_vfs *v, const char *path, FILE *to, struct zc_error *err)
 {
     static const struct vfs_walk_ops ops = {
         .dir = snapshot_dir, .file = snapshot_file, .failed = snapshot_failed};
-    struct snapshot s = {.v = v, .err = err, .summary = {.made_ns = zc_wall_ns()}};
+    struct snapshot s = {.v = v, .path = path, .err = err, .summary = {.made_ns = zc_wall_ns()}};
     *err = (struct zc_error){0};
     s.w = zc_snapshot_writer_new(to);
-    int r = s.w ? vfs_walk(v, "", &ops, &s) : -ENOMEM;
+    int r = s.w ? vfs_walk(v, path, &ops, &s) : -ENOMEM;
     if (r == 0)
         r = err->code;
     if (r == 0) {
