@@ -141,6 +141,7 @@ struct zc_vfs_source {
     _Atomic uint32_t prefetch_paused_until_s;
 };
 
+/* A directory in memory. metadata/invariants.c states the relations among its members. */
 struct vfs_dir {
     uint32_t id;
     uint64_t serial;           /* unique; unlike `id`, it is never reused */

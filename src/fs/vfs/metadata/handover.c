@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/digest.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
 
 #include <errno.h>
@@ -184,6 +185,7 @@ static void dir_save(struct zc_vfs *v, struct zc_state *s, const struct all_sour
     }
     pthread_mutex_lock(&d->lock);
     dir_values(v, s, d);
+    vfs_dir_check_invariants(v, d);
     pthread_mutex_unlock(&d->lock);
     zc_state_leave(s);
 }

@@ -14,6 +14,7 @@
 #include "backend/paging.h"
 #include "base/log.h"
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
@@ -144,6 +145,7 @@ void vfs_list_end(struct zc_vfs *v, struct vfs_dir *d, int err, const char *why)
     vfs_order_end(d, err, whole && d->state == VFS_LISTED, old, &readers);
     bool keep = renewed && d->state == VFS_LISTED;
     zc_list_splice(&ready, &d->waiters);
+    vfs_dir_check_invariants(v, d);
     pthread_mutex_unlock(&d->lock);
     vfs_dir_use(v, d);
     if (renewed)

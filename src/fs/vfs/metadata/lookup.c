@@ -10,6 +10,7 @@
  * background listing is started for later lookups.
  */
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/listings/contradiction.h"
@@ -194,6 +195,7 @@ static void lookup_stat_done(struct zc_req *req, int err)
         vfs_contradiction_note(l->v, d);
     d->lookups_in_flight--;
     vfs_changes_release(d);
+    vfs_dir_check_invariants(l->v, d);
     pthread_mutex_unlock(&d->lock);
     if (differs)
         vfs_watch_note(l->v, d, VFS_NAMES_LISTED);

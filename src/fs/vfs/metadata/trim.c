@@ -13,6 +13,7 @@
  * was removed by another machine, so its files were never removed one by one.
  */
 #include "fs/vfs/metadata/entries/entries.h"
+#include "fs/vfs/metadata/invariants.h"
 #include "fs/vfs/metadata/entries/inode_map.h"
 
 #include <malloc.h>
@@ -109,6 +110,7 @@ static bool trim_compact(struct zc_vfs *v, uint32_t id)
             vfs_dir_retire(v, d);
         else if (worn)
             vfs_dir_compact(d);
+        vfs_dir_check_invariants(v, d);
         pthread_mutex_unlock(&d->lock);
         /* The root stays, and so does a directory that the kernel still references after a prune
          * request. */

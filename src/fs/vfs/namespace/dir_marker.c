@@ -8,6 +8,7 @@
 #include "fs/vfs/metadata/times/dir_mtime.h"
 #include "fs/vfs/namespace/edit.h"
 #include "fs/vfs/metadata/times/dir_watch.h"
+#include "fs/vfs/metadata/invariants.h"
 
 #include <errno.h>
 
@@ -116,6 +117,7 @@ void vfs_names_stored(struct zc_vfs *v, struct vfs_dir *d)
 {
     pthread_mutex_lock(&d->lock);
     d->edits++;
+    vfs_dir_check_invariants(v, d);
     /* Writing a marker again could bring back a directory that another machine has just removed. */
     bool has_marker = d->marker_ns && vfs_dir_fresh(v, d);
     pthread_mutex_unlock(&d->lock);

@@ -8,6 +8,8 @@
 /* entry_table.c, entry_attr.c and entry_merge.c: the table of entries. All functions require
  * d->lock unless they say otherwise. */
 uint32_t vfs_dir_find(struct vfs_dir *d, const char *name); /* UINT32_MAX: not found */
+/* Returns an entry's share of vfs_dir.names_sum, which is the same after a rename of d. */
+uint32_t vfs_entry_name_summand(const struct vfs_dir *d, const struct vfs_entry *e);
 /* Returns true if the table has a valid positive or negative answer for this name. */
 bool vfs_dir_can_answer(struct zc_vfs *v, struct vfs_dir *d, const char *name);
 /* Adds or updates an entry with attributes from the store. `name` must not point into the table's

@@ -198,8 +198,7 @@ static uint64_t name_hash(const struct vfs_dir *d, const char *name, size_t len)
     return zc_hash64(d->path_hash, name, len);
 }
 
-/* Returns an entry's share of vfs_dir.names_sum, which is the same after a rename of d. */
-static uint32_t name_summand(const struct vfs_dir *d, const struct vfs_entry *e)
+uint32_t vfs_entry_name_summand(const struct vfs_dir *d, const struct vfs_entry *e)
 {
     return (uint32_t)zc_hash64(e->flags & VFS_DIR, vfs_entry_text(d, e), e->name_len);
 }
@@ -460,7 +459,7 @@ void vfs_table_state(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
             continue;
         d->entries[d->n++] = e;
         d->live += !(e.flags & VFS_GONE);
-        d->names_sum += e.flags & VFS_GONE ? 0 : name_summand(d, &e);
+        d->names_sum += e.flags & VFS_GONE ? 0 : vfs_entry_name_summand(d, &e);
     }
     vfs_dir_shrink(d);
     if (d->n && index_grow(d) < 0)
@@ -498,7 +497,7 @@ int vfs_table_add(struct zc_vfs *v, struct vfs_dir *d, const char *name, const s
     index_put(d, d->n++);
     index_migrate(d, MIGRATE_STEP);
     d->live++;
-    d->names_sum += name_summand(d, e);
+    d->names_sum += vfs_entry_name_summand(d, e);
     d->disordered = true;
     atomic_fetch_add_explicit(&v->entries, 1, memory_order_relaxed);
     return 0;
@@ -568,7 +567,7 @@ void vfs_dir_forget(struct zc_vfs *v, struct vfs_dir *d, uint32_t index)
         /* The entry stays in the hash index until that is rebuilt; vfs_dir_find skips it. */
         VFS_GONE;
     d->live--;
-    d->names_sum -= name_summand(d, e);
+    d->names_sum -= vfs_entry_name_summand(d, e);
     atomic_fetch_add(&v->epoch, 1);
     bool below = e->flags & VFS_DIR && e->child;
     if ((below || vfs_dir_needs_compaction(d)) && !atomic_exchange(&v->needs_compaction, true))
