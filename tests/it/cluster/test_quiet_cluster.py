@@ -11,7 +11,7 @@ from support.idle_clock import IdleClock
 from support.loopback import Nodes
 from support.releases import PREVIOUS, release_binary
 from support.upgrade import fill
-from support.zcache import wait_for
+from support.zcache import settle, wait_for
 
 SERVER_IDLE_S = 60  # in every release
 DATA_PORT = 7947
@@ -41,6 +41,7 @@ def test_no_request_uses_a_connection_that_the_peer_may_have_closed(zc, work, tm
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(node.read, files))
         zc.ok("status", "--cluster", node)
+        settle([node])
         old = connections_to(nodes.address(2))
     assert old
     clock.skip(pause)
