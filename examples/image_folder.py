@@ -9,8 +9,12 @@
 import argparse
 import json
 import os
+import shutil
 import subprocess
 import time
+from collections.abc import Callable, Iterator
+from concurrent import futures
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,14 +25,34 @@ from torchvision import transforms
 from torchvision.datasets import ImageFolder
 
 
-def save(state: dict[str, Any], directory: Path, number: int) -> None:
-    """Stores a checkpoint, and then deletes all but the newest two."""
-    path = directory / f"checkpoint-{number:09}.pt"
-    with open(f"{path}.tmp", "wb") as file:
-        torch.save(state, file)
-    os.replace(f"{path}.tmp", path)  # returns when the store has the file
-    for old in sorted(directory.glob("checkpoint-*.pt"))[:-2]:
-        old.unlink()
+@contextmanager
+def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.Future]]:
+    """Yields save(state, number), which returns before the upload ends. The next save and the end of the
+    block wait for that upload, and raise its error. Keep only checkpoints in the directory."""
+    uploads: list[futures.Future] = []
+
+    def publish(path: Path) -> None:
+        os.replace(f"{path}.tmp", path)  # returns when the store has the file
+        for old in sorted(directory.glob("checkpoint-*.pt"))[:-2]:
+            old.unlink()
+
+    def wait() -> None:
+        while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
+            uploads.pop().result()
+
+    def save(state: Any, number: int) -> futures.Future:
+        wait()
+        path = directory / f"checkpoint-{number:09}.pt"
+        with open(f"{path}.tmp", "wb") as file:
+            torch.save(state, file)
+        uploads.append(thread.submit(publish, path))
+        return uploads[-1]
+
+    with futures.ThreadPoolExecutor(1) as thread:
+        try:
+            yield save
+        finally:
+            wait()
 
 
 def load_newest(directory: Path) -> dict[str, Any] | None:
@@ -36,17 +60,21 @@ def load_newest(directory: Path) -> dict[str, Any] | None:
     return torch.load(paths[-1], map_location="cpu") if paths else None
 
 
-def downloaded_bytes(path: Path) -> int:
-    """Returns the number of bytes that the mount which contains `path` has downloaded."""
+def downloaded_bytes(path: Path) -> int | None:
+    """Returns the bytes that the zcache mount at or above `path` has downloaded, or None without such a mount."""
+    if not shutil.which("zcache"):
+        return None
+    path = path.resolve()
     while not path.is_mount():
         path = path.parent
-    return json.loads(subprocess.check_output(["zcache", "status", "--json", path]))["backend"]["bytes"]
+    status = subprocess.run(["zcache", "status", "--json", path], capture_output=True, check=False)
+    return json.loads(status.stdout)["backend"]["bytes"] if status.stdout else None
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("data", type=Path, help="a directory in a mount, with one subdirectory per class")
-    parser.add_argument("output", type=Path, help="the directory of the checkpoints")
+    parser.add_argument("data", type=Path, help="a directory with one subdirectory per class")
+    parser.add_argument("output", type=Path, help="a directory for checkpoints only")
     parser.add_argument("--epochs", type=int, default=3)
     parser.add_argument("--workers", type=int, default=min(8, os.cpu_count() or 1))
     args = parser.parse_args()
@@ -67,15 +95,17 @@ def main() -> None:
         finished = state["epoch"]
         print(f"resuming after epoch {finished}")
 
-    for epoch in range(finished + 1, args.epochs + 1):
-        start, before = time.monotonic(), downloaded_bytes(args.data.resolve())
-        for images, labels in loader:
-            optimizer.zero_grad()
-            nn.functional.cross_entropy(model(images.to(device)), labels.to(device)).backward()
-            optimizer.step()
-        seconds, downloaded = time.monotonic() - start, downloaded_bytes(args.data.resolve()) - before
-        save({"model": model.state_dict(), "optimizer": optimizer.state_dict(), "epoch": epoch}, args.output, epoch)
-        print(f"epoch {epoch}: {seconds:.1f} s, downloaded {downloaded:,} bytes", flush=True)
+    with background_saver(args.output) as save:
+        for epoch in range(finished + 1, args.epochs + 1):
+            start, before = time.monotonic(), downloaded_bytes(args.data)
+            for images, labels in loader:
+                optimizer.zero_grad()
+                nn.functional.cross_entropy(model(images.to(device)), labels.to(device)).backward()
+                optimizer.step()
+            seconds, after = time.monotonic() - start, downloaded_bytes(args.data)
+            save({"model": model.state_dict(), "optimizer": optimizer.state_dict(), "epoch": epoch}, epoch)
+            downloaded = "" if before is None or after is None else f", downloaded {after - before:,} bytes"
+            print(f"epoch {epoch}: {seconds:.1f} s{downloaded}", flush=True)
 
 
 if __name__ == "__main__":

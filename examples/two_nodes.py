@@ -12,6 +12,9 @@ Run these commands on both nodes, with --node_rank 1 on the second:
 
 import argparse
 import os
+from collections.abc import Callable, Iterator
+from concurrent import futures
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -26,14 +29,34 @@ from torchvision.datasets import ImageFolder
 BATCH_SIZE = 32
 
 
-def save(state: dict[str, Any], directory: Path, number: int) -> None:
-    """Stores a checkpoint, and then deletes all but the newest two."""
-    path = directory / f"checkpoint-{number:09}.pt"
-    with open(f"{path}.tmp", "wb") as file:
-        torch.save(state, file)
-    os.replace(f"{path}.tmp", path)  # returns when the store has the file
-    for old in sorted(directory.glob("checkpoint-*.pt"))[:-2]:
-        old.unlink()
+@contextmanager
+def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.Future]]:
+    """Yields save(state, number), which returns before the upload ends. The next save and the end of the
+    block wait for that upload, and raise its error. Keep only checkpoints in the directory."""
+    uploads: list[futures.Future] = []
+
+    def publish(path: Path) -> None:
+        os.replace(f"{path}.tmp", path)  # returns when the store has the file
+        for old in sorted(directory.glob("checkpoint-*.pt"))[:-2]:
+            old.unlink()
+
+    def wait() -> None:
+        while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
+            uploads.pop().result()
+
+    def save(state: Any, number: int) -> futures.Future:
+        wait()
+        path = directory / f"checkpoint-{number:09}.pt"
+        with open(f"{path}.tmp", "wb") as file:
+            torch.save(state, file)
+        uploads.append(thread.submit(publish, path))
+        return uploads[-1]
+
+    with futures.ThreadPoolExecutor(1) as thread:
+        try:
+            yield save
+        finally:
+            wait()
 
 
 def load_newest(directory: Path) -> dict[str, Any] | None:
@@ -48,7 +71,7 @@ def load_newest(directory: Path) -> dict[str, Any] | None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("data", type=Path, help="a directory in a mount, with one subdirectory per class")
-    parser.add_argument("output", type=Path, help="the directory of the checkpoints")
+    parser.add_argument("output", type=Path, help="a directory for checkpoints only")
     parser.add_argument("--epochs", type=int, default=3)
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--save-every", type=int, default=100, metavar="STEPS")
@@ -78,18 +101,19 @@ def main() -> None:
         step = state["step"]
         print(f"rank {dist.get_rank()}: resuming after step {step}", flush=True)
 
-    for epoch in range(step // len(batches), args.epochs):
-        sampler.set_epoch(epoch)
-        remaining = list(batches)[step % len(batches):]  # skips finished steps without reading their files
-        for images, labels in DataLoader(data, batch_sampler=remaining, num_workers=args.workers):
-            optimizer.zero_grad()
-            nn.functional.cross_entropy(model(images.to(device)), labels.to(device)).backward()
-            optimizer.step()
-            step += 1
-            if dist.get_rank() == 0 and (step % args.save_every == 0 or step == args.epochs * len(batches)):
-                state = {"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}
-                save(state, args.output, step)
-                print(f"saved step {step}", flush=True)
+    with background_saver(args.output) as save:
+        for epoch in range(step // len(batches), args.epochs):
+            sampler.set_epoch(epoch)
+            remaining = list(batches)[step % len(batches):]  # skips finished steps without reading their files
+            for images, labels in DataLoader(data, batch_sampler=remaining, num_workers=args.workers):
+                optimizer.zero_grad()
+                nn.functional.cross_entropy(model(images.to(device)), labels.to(device)).backward()
+                optimizer.step()
+                step += 1
+                if dist.get_rank() == 0 and (step % args.save_every == 0 or step == args.epochs * len(batches)):
+                    state = {"model": model.state_dict(), "optimizer": optimizer.state_dict(), "step": step}
+                    save(state, step)
+                    print(f"uploading step {step}", flush=True)
     dist.barrier()
     dist.destroy_process_group()
 

@@ -21,6 +21,7 @@ from support.guides import code_blocks
 from support.loopback import Nodes
 from support.paths import ROOT, python_of
 from support.ranks import environment
+from support.recorded_bucket import save_in_place
 from support.zcache import alive, mounts_below, wait_for
 
 EXAMPLES = Path(ROOT, "examples")
@@ -86,6 +87,16 @@ def test_image_folder_downloads_once_rotates_checkpoints_and_resumes(zc, store, 
         assert checkpoints(store, bucket) == kept
         m.umount().check_returncode()
     assert optimizer_steps(store, bucket, 4) == 4 * 2
+
+
+@pytest.mark.parametrize("installed", [True, False], ids=["with-zcache", "without-zcache"])
+def test_image_folder_trains_on_a_local_directory(zc, work, installed):
+    for key, data in image_folder(4).items():
+        save_in_place(os.path.join(work, key), data)
+    env = environment(zc) | ({} if installed else {"PATH": work})
+    output = python(env, EXAMPLES / "image_folder.py", Path(work, "imagenet/train"), Path(work, "out"), "--workers", 0)
+    assert re.findall(r"^epoch (\d): [\d.]+ s$", output, re.M) == ["1", "2", "3"], output
+    assert sorted(os.listdir(Path(work, "out"))) == [f"checkpoint-{number:09}.pt" for number in (2, 3)]
 
 
 @pytest.fixture
@@ -171,8 +182,8 @@ def test_two_nodes_resume_at_the_saved_step_after_a_kill(zc, store, new_bucket):
 
     nodes = start_cluster()
     with torchrun(zc, nodes, 1_000_000) as (launchers, output):
-        wait_for(lambda: "saved step 4" in output() or any(each.poll() is not None for each in launchers), 900)
-        assert "saved step 4" in output(), output()
+        wait_for(lambda: "uploading step 4" in output() or any(each.poll() is not None for each in launchers), 900)
+        assert "uploading step 4" in output(), output()
     for node in nodes:  # a preemption takes the daemons and their caches too
         node.kill()
         subprocess.run(["umount", "--lazy", node], check=True)

@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
-"""The save that docs/guide/training.md recommends, with PyTorch in each write mode."""
+"""The plain save of docs/guide/saving.md, with PyTorch in each write mode."""
 
 import io
-import os
 from pathlib import Path
-from typing import Any
 
 import pytest
 from support.guides import Guide
@@ -21,9 +19,9 @@ def torch_fixture():
 
 
 @pytest.fixture(name="save")
-def save_fixture(torch):
-    [code] = [block for block in Guide("training").blocks("python") if block.startswith("def save")]
-    names = {"os": os, "torch": torch, "Path": Path, "Any": Any}
+def save_fixture():
+    [code] = [block for block in Guide("saving").blocks("python") if "\ndef save" in block]
+    names = {}
     exec(code, names)
     return names["save"]
 

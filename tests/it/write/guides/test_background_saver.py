@@ -1,0 +1,223 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""The background_saver of docs/guide/saving.md, with stores that stall or fail and jobs that are interrupted."""
+
+import contextlib
+import errno
+import io
+import signal
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import pytest
+from support.data import MIB
+from support.guides import Guide
+from support.paths import ROOT
+from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
+from support.zcache import HANG_S, wait_for
+
+pytestmark = pytest.mark.nightly
+
+[RECIPE] = [block for block in Guide("saving").blocks("python") if "def background_saver" in block]
+SIZES = {"small": 1000, "multipart": 20 * MIB}
+
+# Saves checkpoint 3, and sends itself a signal before a given line of the recipe. Line 0 is the middle of the file's
+# data. Importing PyTorch for each line would take minutes, so a function replaces it.
+JOB = """
+import os, pathlib, signal, sys, threading, types
+recipe, directory, line, signals = sys.argv[1], pathlib.Path(sys.argv[2]), int(sys.argv[3]), [int(sys.argv[4])]
+signal.signal(signal.SIGINT, signal.default_int_handler)
+def reach(number):
+    if number == line and signals:
+        print("signalled", flush=True)
+        signal.pthread_kill(threading.main_thread().ident, signals.pop())
+def write_twice(data, file):
+    os.write(file.fileno(), data)
+    reach(0)
+    os.write(file.fileno(), data)
+def trace(frame, event, _):
+    if frame.f_code.co_filename == "recipe":
+        reach(frame.f_lineno)
+        return trace
+sys.modules["torch"] = types.SimpleNamespace(save=write_twice)
+exec(compile(recipe, "recipe", "exec"))
+sys.settrace(trace)
+threading.settrace(trace)
+with background_saver(directory) as save:
+    save(b"3\\0", 3)
+"""
+STEPS = ["with open(", "torch.save(", "thread.submit(", "return uploads", "os.replace(", "for old in", "old.unlink(",
+         "uploads.pop("]
+
+
+@pytest.fixture
+def server(stores):
+    return stores.get("versitygw")
+
+
+@pytest.fixture
+def saver():
+    names = {}
+    exec(RECIPE, names)
+    return names["background_saver"]
+
+
+def key(number, directory="run"):
+    return f"{directory}/checkpoint-{number:09}.pt"
+
+
+def put_two(bucket, directory="run"):
+    objects = {key(number, directory): b"%d\0" % number * 2 for number in (1, 2)}
+    for name, data in objects.items():
+        bucket.put(name, data)
+    return objects
+
+
+def weights(value, size):
+    import torch
+    return torch.full((size,), value, dtype=torch.uint8)
+
+
+def assert_stored(bucket, numbers, size):
+    import torch
+    stored = {name: data for name, data in bucket.contents().items() if name.startswith("run/")}
+    assert list(stored) == list(map(key, numbers))
+    assert all(torch.load(io.BytesIO(stored[key(number)])).equal(weights(number, size)) for number in numbers)
+
+
+def reject(bucket, number, rejection):
+    bucket.rejections.update({key(number): rejection, key(number) + ".tmp": rejection})
+
+
+@contextlib.contextmanager
+def silent_uploads(bucket):
+    """Leaves the uploads of checkpoints unanswered. Yields an event that the first of them sets."""
+    arrived, released = threading.Event(), threading.Event()
+
+    def hold(request):
+        if request.command == "PUT" and "checkpoint" in request.key:
+            arrived.set()
+            released.wait()
+
+    bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold
+    try:
+        yield arrived
+    finally:
+        released.set()
+
+
+@pytest.mark.parametrize("example", ["image_folder.py", "two_nodes.py"])
+def test_the_examples_contain_the_recipe(example):
+    assert RECIPE[RECIPE.index("@contextmanager"):] in Path(ROOT, "examples", example).read_text("utf-8")
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+def test_training_and_logs_continue_during_the_upload(bucket, saver, size, options):
+    put_two(bucket)
+    top = Path(bucket.mount(*options))
+    with saver(top / "run") as save:
+        for number in 3, 4:
+            with silent_uploads(bucket) as arrived:
+                model = weights(number, size)
+                upload = save(model, number)
+                model.zero_()
+                assert arrived.wait(HANG_S)
+                subprocess.run(["sh", "-ec", "echo loss >> log; sync log; mkdir -p plots; echo 1 > plots/a; ls -l;"
+                                "echo {} > metrics.tmp; mv metrics.tmp metrics.json; rm plots/a"],
+                               cwd=top, check=True, timeout=HANG_S)
+                assert not upload.done() and key(number - 2) in bucket.contents()
+            upload.result()
+            assert key(number) in bucket.contents()
+        save(weights(5, size), 5)
+    assert_stored(bucket, [4, 5], size)
+
+
+@pytest.mark.parametrize("then", ["save", "end", "exit"])
+@pytest.mark.parametrize("rejection, error", [(DENIED, errno.EACCES), (BUSY, errno.EIO)], ids=["refusal", "outage"])
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+@pytest.mark.usefixtures("idle_clock")
+def test_a_failed_upload_stops_the_job_and_deletes_nothing(bucket, saver, size, rejection, error, then):
+    before = put_two(bucket)
+    m = bucket.mount("--write-timeout", "2s")
+    reject(bucket, 3, rejection)
+    with pytest.raises(OSError) as raised, saver(Path(m, "run")) as save:
+        save(weights(3, size), 3)
+        if then == "save":
+            save(weights(4, size), 4)
+        elif then == "exit":
+            sys.exit(0)
+    assert raised.value.errno == error and bucket.contents() == before
+    bucket.rejections.clear()
+
+
+def test_a_job_can_repeat_a_refused_save(bucket, saver):
+    put_two(bucket)
+    reject(bucket, 3, DENIED)
+    with saver(Path(bucket.mount(), "run")) as save:
+        save(weights(3, 10), 3)
+        with pytest.raises(PermissionError):
+            save(weights(3, 10), 3)
+        bucket.rejections.clear()
+        for number in 3, 4:
+            save(weights(number, 10), number)
+    assert_stored(bucket, [3, 4], 10)
+
+
+def test_a_checkpoint_can_be_larger_than_the_cache(bucket, saver):
+    put_two(bucket)
+    with saver(Path(bucket.mount(size="64MiB"), "run")) as save:
+        for number in 3, 4:
+            save(weights(number, 72 * MIB), number)
+    assert_stored(bucket, [3, 4], 72 * MIB)
+
+
+def line_of(step):
+    return RECIPE[:RECIPE.index(step)].count("\n") + 1
+
+
+def start_job(directory, line=-1, number=0):
+    return subprocess.Popen([sys.executable, "-Ic", JOB, RECIPE, directory, str(line), str(int(number))],
+                            stdout=subprocess.PIPE, text=True)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
+def test_a_signal_at_any_step_leaves_two_whole_checkpoints_and_the_job_can_restart(bucket, number):
+    def stored(line):
+        return {name: data for name, data in bucket.contents().items() if name.startswith(f"{line}/")}
+
+    whole = {line: put_two(bucket, line) | {key(3, line): b"3\0" * 2} for line in [0, *map(line_of, STEPS)]}
+    m = bucket.mount(keep=True)  # superseded fragments stay in the cache directory
+    for line, expected in whole.items():
+        with start_job(Path(m, str(line)), line, number) as job:
+            assert job.stdout.read() == "signalled\n" and job.wait() == -number, line
+        found = {name: data for name, data in stored(line).items() if name.endswith(".pt")}
+        assert len(found) >= 2 and found.items() <= expected.items(), line
+        with start_job(Path(m, str(line))) as job:
+            assert job.wait() == 0, line
+        del expected[key(1, line)]
+        assert stored(line) == expected
+
+
+def test_one_ctrl_c_lets_the_upload_finish(bucket):
+    put_two(bucket)
+    with silent_uploads(bucket) as arrived:
+        job = start_job(Path(bucket.mount(), "run"))
+        assert arrived.wait(HANG_S)
+        job.send_signal(signal.SIGINT)
+    job.communicate()
+    assert job.returncode == -signal.SIGINT and list(bucket.contents()) == [key(2), key(3)]
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=lambda number: number.name)
+def test_a_job_that_waits_for_a_silent_store_can_be_ended(bucket, number):
+    before = put_two(bucket)
+    m = bucket.mount("--write-timeout", "24h")
+    with silent_uploads(bucket) as arrived:
+        job = start_job(Path(m, "run"))
+        assert arrived.wait(HANG_S)
+        wait_for(lambda: job.send_signal(number) or job.poll() is not None, step=0.5)
+        job.communicate()
+        assert job.returncode != 0 and bucket.contents() == before

@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Saves and loads checkpoints with the settings of docs/guide/saving.md.
+
+Each line of standard input is a JSON array of "save" or "load" and a path. A save writes the checkpoints 1 and 2, whose
+weights all equal their number. It prints "training" when the second has stopped blocking the job, and then "finished"
+or "failed". A load prints the distinct weights. One process serves all lines, because the imports are slow."""
+
+import argparse
+import json
+import os
+import sys
+import traceback
+
+WIDTH = 512
+
+
+def set_weights(model, value):
+    for parameter in model.parameters():
+        parameter.data.fill_(value)
+
+
+def save_lightning(directory, training):
+    import lightning.pytorch as pl
+    import torch
+    from lightning.pytorch.plugins.io import AsyncCheckpointIO
+
+    class Model(pl.LightningModule):
+        def training_step(self, *_):
+            set_weights(self, self.global_step + 1)
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(self.parameters())
+
+        def on_train_end(self):
+            set_weights(self, 0)
+            training()
+
+    model = Model()
+    model.layer = torch.nn.Linear(WIDTH, WIDTH)
+    callback = pl.callbacks.ModelCheckpoint(directory, "checkpoint-{step}", auto_insert_metric_name=False,
+                                            save_top_k=-1)
+    pl.Trainer(max_epochs=2, accelerator="cpu", logger=False, enable_progress_bar=False, callbacks=[callback],
+               plugins=[AsyncCheckpointIO()]).fit(model, torch.utils.data.DataLoader([0]))
+
+
+def load_lightning(path):
+    import torch
+    return torch.load(f"{path}.ckpt")["state_dict"]["layer.weight"]
+
+
+def save_distributed(directory, training):
+    import torch
+    from torch.distributed.checkpoint import async_save
+
+    weights = torch.ones(WIDTH, WIDTH)
+    async_save({"weights": weights}, checkpoint_id=f"{directory}/checkpoint-1").result()
+    upload = async_save({"weights": weights.fill_(2)}, checkpoint_id=f"{directory}/checkpoint-2")
+    weights.zero_()
+    training()
+    upload.result()
+
+
+def load_distributed(path):
+    import torch.distributed.checkpoint
+
+    state = {"weights": torch.zeros(WIDTH, WIDTH)}
+    torch.distributed.checkpoint.load(state, checkpoint_id=path)
+    return state["weights"]
+
+
+def save_orbax(directory, training):
+    import jax.numpy as jnp
+    import numpy as np
+    import orbax.checkpoint as ocp
+
+    noise = np.random.default_rng(0).random(WIDTH * WIDTH)  # keeps the compressed file large
+    options = ocp.CheckpointManagerOptions(max_to_keep=1, step_prefix="checkpoint")
+    with ocp.CheckpointManager(directory, options=options) as manager:
+        for step in 1, 2:
+            manager.save(step, args=ocp.args.StandardSave({"weights": jnp.full(WIDTH, step), "noise": noise}))
+        training()
+        manager.wait_until_finished()
+
+
+def load_orbax(path):
+    """Loads the checkpoint that orbax considers the newest."""
+    import orbax.checkpoint as ocp
+
+    options = ocp.CheckpointManagerOptions(step_prefix="checkpoint")
+    with ocp.CheckpointManager(os.path.dirname(path), options=options) as manager:
+        return manager.restore(manager.latest_step(), args=ocp.args.StandardRestore())["weights"]
+
+
+def save_trainer(directory, training):
+    import torch
+    import transformers
+
+    class Callback(transformers.TrainerCallback):
+        def on_step_end(self, _arguments, state, _control, **_):
+            set_weights(model, state.global_step)
+
+    model = transformers.GPT2LMHeadModel(transformers.GPT2Config(vocab_size=8 * WIDTH, n_embd=64, n_layer=1, n_head=1))
+    arguments = transformers.TrainingArguments(directory, max_steps=2, save_steps=1, use_cpu=True, report_to="none",
+                                               save_total_limit=None)
+    samples = [dict.fromkeys(["input_ids", "labels"], torch.arange(2))]
+    transformers.Trainer(model, arguments, train_dataset=samples, callbacks=[Callback()]).train()
+    training()
+
+
+def load_trainer(path):
+    import torch
+    import transformers
+
+    assert torch.load(f"{path}/optimizer.pt")["state"]
+    return transformers.GPT2LMHeadModel.from_pretrained(path).lm_head.weight
+
+
+def save_keras(directory, training):
+    import keras
+    import numpy as np
+
+    def end_epoch(epoch, _):
+        model.set_weights([np.full((WIDTH, WIDTH), epoch + 1)])
+
+    model = keras.Sequential([keras.Input([WIDTH]), keras.layers.Dense(WIDTH, use_bias=False)])
+    model.compile("sgd", "mse")
+    callbacks = [keras.callbacks.LambdaCallback(on_epoch_end=end_epoch),
+                 keras.callbacks.ModelCheckpoint(directory + "/checkpoint-{epoch}.keras")]
+    model.fit(np.ones((1, WIDTH)), np.ones((1, WIDTH)), epochs=2, callbacks=callbacks)
+    training()
+
+
+def load_keras(path):
+    import keras
+    return keras.saving.load_model(f"{path}.keras").get_weights()[0]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("framework", choices=["lightning", "distributed", "orbax", "trainer", "keras"])
+    framework = parser.parse_args().framework
+    replies = os.fdopen(os.dup(1), "w", buffering=1)
+    os.dup2(2, 1)  # the frameworks print their progress
+    for action, path in map(json.loads, sys.stdin):
+        function = globals()[f"{action}_{framework}"]
+        try:
+            if action == "load":
+                print(*{f"{weight:g}" for weight in function(path).flatten().tolist()}, file=replies)
+            else:
+                function(path, lambda: print("training", file=replies))
+                print("finished", file=replies)
+        except BaseException:  # PyTorch's CheckpointException is not an Exception
+            traceback.print_exc()
+            print("failed", file=replies)
+
+
+if __name__ == "__main__":
+    main()
