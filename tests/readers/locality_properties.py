@@ -28,11 +28,11 @@ class Group:
     is_available = is_initialized = staticmethod(lambda: True)
     get_rank = staticmethod(lambda group: here.rank)
 
-    def __init__(self, size):
-        self.messages, self.barrier = [None] * size, threading.Barrier(size, timeout=300)
+    def __init__(self, size, groups):
+        self.messages, self.barrier, self.groups = [None] * size, threading.Barrier(size, timeout=300), groups
 
-    def get_world_size(self, group):
-        return len(self.messages)
+    def get_world_size(self, group=None):
+        return len(self.messages) * (1 if group else self.groups)
 
     def all_gather_object(self, out, message, group):
         self.messages[here.rank] = message
@@ -82,7 +82,8 @@ class Job:
             return LocalitySampler(range(self.length), "/{}".format, self.batch, command=sys.executable,
                                    **self.options, **more)
 
-        with mock.patch.object(locality, "dist", Group(self.ranks)), mock.patch.object(_locate, "_run", self.locate), \
+        group = Group(self.ranks, 2 if "group" in more else 1)
+        with mock.patch.object(locality, "dist", group), mock.patch.object(_locate, "_run", self.locate), \
                 mock.patch("socket.gethostname", lambda: "host of " + self.nodes[here.rank]), \
                 ThreadPoolExecutor(self.ranks) as pool:
             return list(pool.map(create, range(self.ranks)))
@@ -112,6 +113,28 @@ def check_locality(job, steps):
         assert local == sum((wanted & places).values())
 
 
+def check_all_ranks(job, steps):
+    """The steps have the samples of an undivided sampler. A framework pads a short last step with the start of the
+    first, so these two also have its order."""
+    [plain] = at_epoch([DistributedSampler(range(job.length), 1, 0, **job.options)], job.epoch)
+    wanted = list(plain)[:job.length - job.length % job.ranks * job.options["drop_last"]]
+    width = job.ranks * job.batch
+    if job.options["shuffle"]:
+        for step in range(1 if len(wanted) % width else 0, len(wanted) // width):
+            wanted[step * width:(step + 1) * width] = sum(steps[step], [])
+    for sampler in at_epoch(job.samplers(all_ranks=True), job.epoch):
+        assert list(sampler) == wanted and len(sampler) == len(wanted)
+
+
+def check_groups(job, wanted):
+    """Groups on different nodes get the same batches, without a lookup."""
+    with mock.patch.object(locality, "_look_up", side_effect=AssertionError):
+        steps = job.steps(at_epoch(job.samplers(group="first"), job.epoch))
+        job.place()
+        assert job.steps(at_epoch(job.samplers(group="second"), job.epoch)) == steps
+    assert global_batches(steps) == global_batches(wanted) and (job.options["shuffle"] or steps == wanted)
+
+
 def check(job):
     plain = [DistributedSampler(range(job.length), job.ranks, rank, **job.options) for rank in range(job.ranks)]
     wanted = job.steps(at_epoch(plain, job.epoch))
@@ -119,12 +142,12 @@ def check(job):
     steps = job.steps(samplers)
     assert global_batches(steps) == global_batches(wanted)
     assert list(map(len, samplers)) == list(map(len, plain)) and job.steps(samplers) == steps
+    dealt = len(plain[0]) // job.batch if job.options["shuffle"] else 0
+    assert steps[dealt:] == wanted[dealt:]
     if job.is_ideal:
-        check_locality(job, steps)
-
-    for sampler in at_epoch(job.samplers(all_ranks=True), job.epoch):
-        assert list(sampler) == [sample for step in steps for batch in step for sample in batch]
-        assert len(sampler) == len(plain[0]) * job.ranks
+        check_locality(job, steps[:dealt])
+    check_all_ranks(job, steps)
+    check_groups(job, wanted)
 
     alone = [LocalitySampler(range(job.length), str, job.batch, num_replicas=job.ranks, rank=rank, **job.options)
              for rank in range(job.ranks)]

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Samplers for training from zcache: follow() announces the order in which files will be read, so that zcache can
-prefetch them, and LocalitySampler gives each sample to the node that caches it."""
+prefetch them, and LocalitySampler gives most samples to the node that caches them."""
 
 from typing import TYPE_CHECKING, Any
 

@@ -13,6 +13,7 @@ import torch
 
 BLOCK = 1 << 16  # samples per array operation, which bounds the temporary memory
 SLOTS = 1 << 18  # of the rendezvous hash; a multiple of BLOCK
+HOMES_SEED = 0x7a636163  # unlike the usual seeds of a shuffle, which must be independent of the homes
 
 
 class Report(NamedTuple):
@@ -28,7 +29,7 @@ class Homes(NamedTuple):
 
     of_ranks: list[int]
     of_samples: torch.Tensor
-    hashed: int  # the number of samples that have no owner among the job's nodes
+    hashed: int  # the number of samples for which the lookup found no owner among the job's nodes
 
 
 def share(length: int, ranks: int, rank: int) -> range:
@@ -52,6 +53,18 @@ def _hash_table(nodes: Sequence[str], slots: int) -> torch.Tensor:
     return winners
 
 
+def _home_type(nodes: int) -> torch.dtype:
+    return torch.int16 if nodes < 1 << 15 else torch.int32
+
+
+def homes_by_index(length: int, ranks: int) -> Homes:
+    """Returns homes that are the same in every group of this size, because each rank counts as a node. They are
+    pseudorandom, so that a pattern in the data set's order does not bias a rank's batches."""
+    homes = torch.randint(ranks, (length,), generator=torch.Generator().manual_seed(HOMES_SEED),
+                          dtype=_home_type(ranks), device="cpu")
+    return Homes(list(range(ranks)), homes, 0)
+
+
 def find_homes(reports: Sequence[Report]) -> Homes:
     nodes = sorted({report.names[0] for report in reports})
     numbers = {name: number for number, name in enumerate(nodes)}
@@ -61,7 +74,7 @@ def find_homes(reports: Sequence[Report]) -> Homes:
             numbers.setdefault(name, node)
 
     length = sum(len(report.codes) // 2 for report in reports)
-    homes = torch.empty(length, dtype=torch.int16 if len(nodes) < 1 << 15 else torch.int32, device="cpu")
+    homes = torch.empty(length, dtype=_home_type(len(nodes)), device="cpu")
     at = 0
     for report in reports:
         table = torch.tensor([-1, *(numbers.get(owner, -1) for owner in report.owners)], device="cpu")

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable
 from typing import Union
 
-Path = Union[str, "os.PathLike[str]"]
+Path = Union[str, bytes, "os.PathLike[str]", "os.PathLike[bytes]"]
 Paths = Union[Path, Iterable[Path]]
 
 
@@ -21,4 +21,4 @@ def find_program(command: str) -> str | None:
 
 def each_path(paths: Paths) -> Iterable[Path]:
     """Returns the one or several paths of a sample."""
-    return [paths] if isinstance(paths, (str, os.PathLike)) else paths
+    return [paths] if isinstance(paths, (str, bytes, os.PathLike)) else paths

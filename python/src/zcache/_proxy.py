@@ -8,6 +8,7 @@ order by replacing a RandomSampler, or by assigning its `generator`. Both reach 
 
 from __future__ import annotations
 
+import functools
 import sys
 from collections.abc import Iterator
 from typing import Any
@@ -25,6 +26,15 @@ def world_size() -> int:
     return module.get_world_size() if module and module.is_available() and module.is_initialized() else 1
 
 
+@functools.lru_cache(maxsize=None)
+def _subclass_of_both(outer: type, inner: type) -> type:
+    """Returns a class that passes for both in isinstance(), or else `inner`, on which frameworks depend."""
+    try:
+        return type(outer.__name__, (outer, inner), {})
+    except TypeError:
+        return inner
+
+
 class Proxy:
     """An object whose missing attributes are read from, and assigned to, the first of its targets that has them."""
 
@@ -36,7 +46,8 @@ class Proxy:
         with it, so that type is shown only if there are ranks to agree on an order."""
         for target in self._targets:
             if is_torch(target, "DistributedSampler") or (is_torch(target, "RandomSampler") and world_size() > 1):
-                return target.__class__
+                outer = self._targets[0]
+                return target.__class__ if target is outer else _subclass_of_both(outer.__class__, target.__class__)
         return self._plain_class()
 
     def _plain_class(self) -> type:
@@ -53,16 +64,22 @@ class Proxy:
             raise AttributeError(f"neither {type(self).__name__} nor its sampler has the attribute '{name}'")
         return getattr(target, name)
 
+    def _owns(self, name: str) -> bool:
+        """Returns whether an assignment stays with the proxy, even if a target has that attribute."""
+        return name in vars(self) or hasattr(type(self), name)
+
     def __setattr__(self, name: str, value: Any) -> None:
-        is_own = name in vars(self) or hasattr(type(self), name)
-        if not is_own and (target := self._target_with(name)) is not None:
+        if not self._owns(name) and (target := self._target_with(name)) is not None:
             setattr(target, name, value)
         else:
             object.__setattr__(self, name, value)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """The default would pickle the type that __class__ shows."""
-        return object.__new__, (type(self),), vars(self)
+        return object.__new__, (type(self),), self.__getstate__()
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self)
 
     def __len__(self) -> int:
         return len(self._targets[0])
@@ -80,3 +97,9 @@ class BatchSamplerProxy(Proxy):
 
     def __iter__(self) -> Iterator[Any]:
         return iter(self._targets[0])
+
+    def __eq__(self, other: object) -> bool:
+        return bool(other == self._targets[0])
+
+    def __hash__(self) -> int:
+        return hash(self._targets[0])

@@ -52,6 +52,12 @@ def items_to_skip() -> int:
     return position[0] if position and position[1] is None else 0
 
 
+def drops(count: int) -> bool:
+    """Returns whether the loader whose state is being restored discards a last batch of `count` samples."""
+    batches = next(_arguments("self"), None)
+    return getattr(batches, "drop_last", False) and count < getattr(batches, "batch_size", 0)
+
+
 def items_consumed() -> int | None:
     """Returns how many items the loader had taken from the sampler whose state is being restored, if known."""
     return next((position[0] for position in map(_position, _arguments("state_dict")) if position), None)

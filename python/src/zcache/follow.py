@@ -7,6 +7,7 @@ epoch. A background thread writes the paths, because that process stops reading 
 from __future__ import annotations
 
 import itertools
+import numbers
 import os
 import queue
 import random
@@ -85,38 +86,55 @@ def _copied(state: Any) -> Any:
     return [_copied(value) for value in state] if isinstance(state, list) else state
 
 
-def _generators(sampler: Any) -> Iterator[Any]:
-    """Yields the random generators of a sampler and of the samplers that it wraps."""
+def _nested(sampler: Any) -> Iterator[Any]:
+    """Yields a sampler and the samplers that it wraps."""
     for _ in range(8):
-        if hasattr(getattr(sampler, "generator", None), "get_state"):
-            yield sampler.generator
-        sampler = getattr(sampler, "sampler", None)
+        yield sampler
+        if (sampler := getattr(sampler, "sampler", None)) is None:
+            return
+
+
+def _generators(sampler: Any) -> list[Any]:
+    return [each.generator for each in _nested(sampler) if hasattr(getattr(each, "generator", None), "get_state")]
+
+
+def _setting(sampler: Any, name: str) -> int | None:
+    """Returns the epoch or the rank of a sampler that has DistributedSampler's interface."""
+    value = getattr(sampler, name, None)
+    return int(value) if isinstance(value, numbers.Integral) and hasattr(sampler, "set_epoch") else None
 
 
 def _random_state(sampler: Any) -> dict[str, Any]:
+    """Returns the inputs of a shuffle: the states of the random generators, and the epoch and rank of each sampler."""
     torch = sys.modules.get("torch")
     return {"python": random.getstate(), "torch": torch.get_rng_state() if torch else None,
-            "generators": [generator.get_state() for generator in _generators(sampler)]}
+            "generators": [generator.get_state() for generator in _generators(sampler)],
+            "epochs": [_setting(each, "epoch") for each in _nested(sampler)],
+            "ranks": [_setting(each, "rank") for each in _nested(sampler)]}
 
 
 def _set_random_state(sampler: Any, state: dict[str, Any]) -> None:
-    version, numbers, gauss = state["python"]
-    random.setstate((version, tuple(numbers), gauss))
+    version, words, gauss = state["python"]
+    random.setstate((version, tuple(words), gauss))
     if state["torch"] is not None:
         sys.modules["torch"].set_rng_state(state["torch"])
     for generator, saved in zip(_generators(sampler), state["generators"]):
         generator.set_state(saved)
+    for each, epoch in zip(_nested(sampler), state.get("epochs", ())):  # releases up to 0.7.0 saved no epochs
+        if epoch is not None and epoch != _setting(each, "epoch") and hasattr(each, "set_epoch"):
+            each.set_epoch(epoch)
 
 
 class _Epoch(Generic[Index]):
     """The iterator for one epoch. It reads indices ahead, but its state reflects only those that it has yielded.
 
     A stateful sampler provides its own state. For any other sampler, the state consists of the number of yielded
-    indices, their checksum, and the state of the random generators at the start of the epoch."""
+    indices, their checksum, the epoch, and the state of the random generators at its start."""
 
     def __init__(self, owner: Follow[Index], command: _Command | None) -> None:
         self._owner = owner
         self._command = command
+        self._locality = next((each for each in _nested(owner.wrapped) if _is_named(each, "LocalitySampler")), None)
         self._started = False
         if _is_stateful(owner.wrapped):
             self._restart()
@@ -158,8 +176,10 @@ class _Epoch(Generic[Index]):
                 self._ended = True
             else:
                 self._drawn.append((index, _copied(sampler.state_dict()) if stateful else None))
-            if self._command:
-                self._command.send(None if self._ended else self._owner.lines(index))
+            if self._command and self._ended:
+                self._command.send(None)
+            elif self._command and (self._locality is None or not self._locality._yielded_for_other_rank()):
+                self._command.send(self._owner.lines(index))
 
     def _give(self, index: Index) -> Index:
         self._given += 1
@@ -185,18 +205,23 @@ class _Epoch(Generic[Index]):
         sampler = self._owner.wrapped
         if set(state) != {"given", "sum", "random"}:
             raise ValueError(f"this state was not saved by follow() around a {type(sampler).__name__}")
-        now = _random_state(sampler)
-        _set_random_state(sampler, state["random"][0])
+        now, start = _random_state(sampler), state["random"][0]
+        _set_random_state(sampler, start if state["given"] else {**start, "epochs": []})
         self._restart()
         if state["given"]:
             _set_random_state(sampler, state["random"][1])
             self._random.append(state["random"][1])
         self._fast_forward(state["given"])
-        _set_random_state(sampler, {**now, "generators": []})
-        if (self._given, self._sum) != (state["given"], state["sum"]):
+        # The saved epoch applies only to this pass. If it was not changed here, a sampler that counts its own epochs
+        # keeps its count.
+        was_changed = state["given"] and start.get("epochs", now["epochs"]) != now["epochs"]
+        _set_random_state(sampler, {**now, "generators": [], "epochs": now["epochs"] if was_changed else []})
+        # Lightning gives the state of rank 0 to all ranks, and only that rank can verify the checksum.
+        is_own = start.get("ranks", now["ranks"]) == now["ranks"]
+        if self._given != state["given"] or (is_own and self._sum != state["sum"]):
             raise ValueError(f"cannot resume: {type(sampler).__name__} gives other samples than when the state was "
-                             "saved. Give it a fixed seed, or take a sampler that has a state, as those of "
-                             "torchdata.stateful_dataloader.sampler")
+                             "saved. Give it the same seed and epoch, or use a sampler that has a state, such as "
+                             "those of torchdata.stateful_dataloader.sampler")
 
 
 class Follow(Proxy, Generic[Index]):
@@ -207,12 +232,30 @@ class Follow(Proxy, Generic[Index]):
         self.state: Any = None  # the wrapped sampler's state after the last yielded index
         self._paths: Callable[[Any], Paths] = paths if callable(paths) else paths.__getitem__
         self._command = command
+        self._attach(sampler)
+
+    def _attach(self, sampler: Any) -> None:
         self._running: list[_Command] = []
         weakref.finalize(self, Follow._end, self._running)
         if _is_stateful(sampler):  # StatefulDataLoader detects the two methods by attribute
             self.state_dict = self._state_dict
             self.load_state_dict = self._load_state_dict
         self._targets = (sampler,)  # last, because it redirects assignments
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_running": []}  # a copy starts its own process
+
+    def __setstate__(self, saved: dict[str, Any]) -> None:
+        saved = {"state": None, **saved}  # the first release had no state
+        sampler = saved.pop("_targets")[0] if "_targets" in saved else saved.pop("sampler")  # up to release 0.6.0
+        vars(self).update(saved)
+        self._attach(sampler)
+
+    def _owns(self, name: str) -> bool:
+        """A subclass keeps its attributes apart from the sampler's. Accelerate must still be able to supply a missing
+        generator, through which the ranks agree on an order."""
+        supplies_generator = name == "generator" and getattr(self, name, None) is None
+        return super()._owns(name) or (type(self) is not Follow and not supplies_generator)
 
     @property
     def wrapped(self) -> Any:
@@ -229,7 +272,7 @@ class Follow(Proxy, Generic[Index]):
         if type(sampler) is BatchSamplerProxy:
             sampler = sampler._targets[0]
         is_inner = not hasattr(sampler, "sampler") and not is_torch(sampler, "BatchSampler")
-        if is_inner and hasattr(self.wrapped, "sampler"):
+        if is_inner and self._targets and hasattr(self.wrapped, "sampler"):
             self.wrapped.sampler = sampler
         else:
             self._targets = (sampler,)

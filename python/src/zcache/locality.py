@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A distributed sampler that gives each sample to a rank on the node that caches it.
+"""A distributed sampler that gives most samples to a rank on the node that caches them.
 
 The ranks communicate once, in the constructor, and afterwards each computes the whole assignment by itself.
 docs/design/locality.md gives the reasons."""
@@ -7,6 +7,7 @@ docs/design/locality.md gives the reasons."""
 from __future__ import annotations
 
 import operator
+import os
 import socket
 import warnings
 from collections.abc import Callable, Iterator, Sequence, Sized
@@ -16,8 +17,9 @@ import torch
 import torch.distributed as dist
 from torch.utils.data import DistributedSampler
 
+from . import _torchdata
 from ._deal import Dealer
-from ._homes import BLOCK, Homes, Report, find_homes, share
+from ._homes import BLOCK, Homes, Report, find_homes, homes_by_index, share
 from ._locate import Lookup
 from ._program import Paths
 from ._proxy import world_size
@@ -36,7 +38,7 @@ def _integer(name: str, value: Any, least: int | None = None) -> int:
 def _path_function(paths: Sequence[Paths] | Callable[[int], Paths], length: int) -> Callable[[int], Paths]:
     if callable(paths):
         return paths
-    if isinstance(paths, str) or len(paths) != length:
+    if isinstance(paths, (str, bytes)) or len(paths) != length:
         raise ValueError(f"paths must have one entry for each of the {length} samples")
     return paths.__getitem__
 
@@ -74,13 +76,15 @@ class LocalitySampler(DistributedSampler):
     batch_size: the samples of one rank in one step, as given to the DataLoader. With gradient accumulation, it may be
     the samples per optimizer step.
 
-    shuffle, seed, drop_last: as for DistributedSampler.
+    shuffle, seed, drop_last: as for DistributedSampler. Without shuffling, the order is exactly that sampler's.
 
-    group: the data-parallel process group, if that is not the default group.
+    group: the data-parallel process group, if that is not the default group. All groups of one size get the same
+    batches, as pipeline and tensor parallelism require.
 
     num_replicas, rank: needed only without a process group, in which case the order is DistributedSampler's.
 
-    all_ranks: yield the batches of all ranks in turn, for frameworks that divide them, such as Accelerate.
+    all_ranks: yield the batches of all ranks in turn, for frameworks that divide them, such as Accelerate. The
+    steps then have the samples of DistributedSampler(dataset, num_replicas=1, rank=0).
 
     timeout: the seconds after which a rank stops looking up owners. Keep it below the timeout of the process group.
 
@@ -98,6 +102,7 @@ class LocalitySampler(DistributedSampler):
         else:
             ranks, own = 1 if num_replicas is None else num_replicas, rank or 0
         self._assumes_one_rank = not has_group and num_replicas is None
+        is_subgroup = has_group and ranks < dist.get_world_size()
 
         # Every failure waits for the exchange, because the other ranks would otherwise wait forever.
         cause = None
@@ -115,7 +120,7 @@ class LocalitySampler(DistributedSampler):
             self._length = len(dataset)
             lookup = Lookup(_path_function(paths, self._length), command, timeout)
             message: dict[str, Any] = {"settings": self._settings()}
-            if has_group and ranks > 1:
+            if has_group and ranks > 1 and self.shuffle and not is_subgroup:
                 message.update(report=tuple(_look_up(lookup, self._length, ranks, own)), problem=lookup.problem)
         except Exception as e:
             cause, message = e, {"error": str(e) if isinstance(e, ValueError) else repr(e)}
@@ -126,7 +131,9 @@ class LocalitySampler(DistributedSampler):
         _check_agreement(messages, cause)
 
         self._homes: Homes | None = None
-        if len(messages) > 1:
+        if is_subgroup and self.shuffle:
+            self._homes = homes_by_index(self._length, ranks)
+        elif "report" in message:
             self._homes = find_homes([Report(*each["report"]) for each in messages])
             if self._homes.hashed and own == 0:
                 problem = next((f" On rank {number}: {each['problem']}" for number, each in enumerate(messages)
@@ -144,11 +151,16 @@ class LocalitySampler(DistributedSampler):
                 "shuffle": self.shuffle, "seed": self.seed, "drop_last": self.drop_last, "all_ranks": self.all_ranks}
 
     def __len__(self) -> int:
-        return self.total_size if self.all_ranks else self.num_samples
+        # A framework that divides the batches also pads them, and can remove only its own padding from the results.
+        return min(self.total_size, self._length) if self.all_ranks else self.num_samples
 
     def _step_size(self) -> int:
         """Returns how many indices are yielded in a full step."""
         return self.batch_size * (self.num_replicas if self.all_ranks else 1)
+
+    def _yielded_for_other_rank(self) -> bool:
+        """Returns whether the framework will give the latest index to another rank. follow() does not prefetch it."""
+        return self.all_ranks and (self._cursor[1] - 1) // self.batch_size % self.num_replicas != self.rank
 
     def set_epoch(self, epoch: int) -> None:
         self.epoch, self._epoch_is_set = int(epoch), True
@@ -160,10 +172,19 @@ class LocalitySampler(DistributedSampler):
         elif self._resumes:
             self._cursor, self._resumes = [self.epoch, 0], False
 
-    def __iter__(self) -> Iterator[int]:
-        if self._assumes_one_rank and not self.all_ranks and world_size() > 1:
+    def _check_single_rank(self) -> None:
+        if world_size() > 1 and not self.all_ranks:
             raise ValueError("LocalitySampler was created before the process group, so every rank would get all "
                              "samples: create it later, under Lightning in train_dataloader()")
+        # This is no error, because a launcher also sets the variable for processes that work independently.
+        if world_size() > 1 or os.environ.get("WORLD_SIZE", "") not in ("", "1"):
+            effect = "it ignores where samples are cached" if self.all_ranks else "every rank gets all samples"
+            warnings.warn(f"LocalitySampler was created without a process group in a job of several ranks, so {effect}"
+                          ": create it after init_process_group(), or pass num_replicas and rank", stacklevel=3)
+
+    def __iter__(self) -> Iterator[int]:
+        if self._assumes_one_rank:
+            self._check_single_rank()
         # Loaders create iterators that they never start, so a loaded position is kept until an iterator yields.
         self._cursor = list(self._cursor) if self._resumes else [self.epoch, 0]
         if self._cursor[1] == len(self):
@@ -180,27 +201,33 @@ class LocalitySampler(DistributedSampler):
                 yield index
 
     def _blocks(self, epoch: int, first_step: int) -> Iterator[torch.Tensor]:
-        """Yields the rest of an epoch as arrays of [step, rank, sample]."""
+        """Yields the rest of an epoch as arrays of indices."""
         permutation = None
         if self.shuffle:
             permutation = torch.randperm(self._length, generator=torch.Generator().manual_seed(self.seed + epoch),
                                          dtype=torch.int32 if self._length < 1 << 31 else torch.int64, device="cpu")
-        nodes = self._homes.of_ranks if self._homes else [0] * self.num_replicas
-        ranks = slice(None) if self.all_ranks else slice(self.rank, self.rank + 1)
 
-        def deal(dealer: Dealer, start: int, end: int, width: int) -> torch.Tensor:
-            samples = torch.arange(start, end, device="cpu") % self._length  # the padding repeats the first samples
-            samples = (samples if permutation is None else permutation[samples].long()).view(-1, width)
-            return dealer.deal(samples, self._homes.of_samples[samples] if self._homes else samples * 0, ranks)
+        def samples(start: int, end: int) -> torch.Tensor:
+            places = torch.arange(start, end, device="cpu") % self._length  # the padding repeats the first samples
+            return places if permutation is None else permutation[places].long()
 
         width = self.batch_size * self.num_replicas
-        end, block = self.total_size // width * width, max(BLOCK // width, 1) * width
-        if first_step * width < end:
-            dealer = Dealer(nodes, self.batch_size)
-            for start in range(first_step * width, end, block):
-                yield deal(dealer, start, min(start + block, end), width)
-        if rest := self.total_size - end:
-            yield deal(Dealer(nodes, rest // self.num_replicas), end, self.total_size, rest)
+        total = len(self) if self.all_ranks else self.total_size
+        start, block = first_step * width, max(BLOCK // width, 1) * width
+        if self._homes and self.shuffle:
+            if self.all_ranks and start == 0 and total > width and total % width:
+                yield samples(0, width)  # Accelerate pads the short last step with the first indices of the epoch
+                start = width
+            dealer = Dealer(self._homes.of_ranks, self.batch_size)
+            ranks = slice(None) if self.all_ranks else slice(self.rank, self.rank + 1)
+            # A short last step is not dealt, because the loader may drop or pad a part of it.
+            while (end := min(start + block, total // width * width)) > start:
+                steps = samples(start, end).view(-1, width)
+                yield dealer.deal(steps, self._homes.of_samples[steps], ranks)
+                start = end
+        for at in range(start, total, block):
+            rest = samples(at, min(at + block, total))
+            yield rest if self.all_ranks else rest[self.rank::self.num_replicas]
 
     def state_dict(self) -> dict[str, Any]:
         """Returns the epoch and the position. After a step, all ranks have the same state, and it does not depend on
@@ -209,11 +236,13 @@ class LocalitySampler(DistributedSampler):
         return {"epoch": epoch, "position": position, "left": len(self) - position, **self._settings()}
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        """Makes the next iterator continue the saved epoch, unless set_epoch() then selects another one."""
+        """Makes the next iterator continue the saved epoch, unless set_epoch() has selected a later one, or then
+        selects another one."""
         if not {"epoch", "position", "left", *self._settings()} <= set(state):
             raise ValueError("this state was not saved by a LocalitySampler")
         epoch, position = state["epoch"], state["position"]
-        if position and state["left"]:
+        is_finished = not state["left"] or (state["left"] < state["batch_size"] and _torchdata.drops(state["left"]))
+        if position and not is_finished and not (self._epoch_is_set and self.epoch > epoch):
             self._check_position(state)
         elif self._epoch_is_set and self.epoch != epoch:  # between epochs, the application's choice stands
             epoch, position = self.epoch, 0

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """zcache.LocalitySampler: every step has DistributedSampler's samples, and each is read on the node that caches it."""
 
+import glob
 import json
 import os
 import subprocess
@@ -8,7 +9,7 @@ import sys
 
 import pytest
 from servers.oddstore import OddStore
-from servers.s3 import free_port
+from servers.s3 import CACHE, free_port
 from support import training
 from support.loopback import Nodes
 from support.paths import ROOT, python_of
@@ -133,7 +134,9 @@ def test_two_ranks_per_node_read_their_own_cache(zc, store):
 
     for first in 0, 1:
         ours, plain = ([[step[first::2] for step in epoch] for epoch in each] for each in result["groups"])
-        assert global_batches(ours) == global_batches(plain) and remote_share(zc, ours, nodes[first::2]) < 0.25
+        assert global_batches(ours) == global_batches(plain)
+        assert len(set(samples_of(ours[0], 0)) & set(samples_of(ours[1], 0))) > 0.7 * 192
+    assert all(step[0::2] == step[1::2] for epoch in result["groups"][0] for step in epoch)
     for name, message in result["mismatches"].items():
         assert message and name in message and "rank 3" in message
     assert all(each["mismatches"] == result["mismatches"] for each in results)
@@ -174,7 +177,7 @@ def test_hashed_homes_survive_a_renumbering_of_the_ranks(zc, store):
 
 
 STATES = """
-import itertools, pickle, pytest, torch.distributed as dist, zcache
+import itertools, os, pickle, pytest, torch.distributed as dist, zcache
 from unittest import mock
 from torch.utils.data import DistributedSampler
 
@@ -207,6 +210,8 @@ for (count, ranks, before, after), expected in {
     (10, 2, 4, 4): [order(4)[10:], order(4)],
     (10, 2, 0, None): [order(4)[10:], order(0)],
     (10, 2, None, 5): [order(5), order(5)],
+    (10, 2, 5, None): [order(5), order(5)],
+    (48, 4, 5, None): [order(5, 4), order(5, 4)],
     (0, 4, None, None): [order(4, 4), order(4, 4)],
     (50, 4, None, 4): [[], order(4, 4)],
     (50, 4, 5, None): [order(5, 4), order(5, 4)],
@@ -224,6 +229,10 @@ assert list(early) == list(DistributedSampler(range(9), 1, 0))
 with mock.patch.multiple(dist, is_initialized=lambda: True, get_world_size=lambda: 2):
     with pytest.raises(ValueError, match="created before the process group"):
         iter(early)
+with mock.patch.dict(os.environ, WORLD_SIZE="2"):
+    for all_ranks, effect in (False, "every rank gets all samples"), (True, "ignores where samples are cached"):
+        with pytest.warns(UserWarning, match=effect):
+            iter(zcache.LocalitySampler(range(9), str, 2, all_ranks=all_ranks))
 with pytest.raises(ValueError, match="needs a rank"):
     zcache.LocalitySampler(range(9), str, 2, num_replicas=2)
 """
@@ -233,20 +242,49 @@ def test_states_and_jobs_without_a_process_group(zc):
     python(zc, "-c", STATES)
 
 
+DROPPED_TAIL = """
+import itertools, pytest, sys, zcache
+sys.path.append(sys.argv[1])
+from torchdata.stateful_dataloader import StatefulDataLoader
+
+def create(ranks, followed=False, workers=0, epoch=0, drop_last=True):
+    sampler = zcache.LocalitySampler(range(150), str, 8, num_replicas=ranks, rank=0)
+    sampler.set_epoch(epoch)
+    return StatefulDataLoader(range(150), 8, sampler=zcache.follow(sampler, str) if followed else sampler,
+                              num_workers=workers, drop_last=drop_last, collate_fn=list)
+
+for followed, workers, epoch in itertools.product((False, True), (0, 1), (0, 1)):
+    first, second = create(2, followed, workers), create(3, followed, workers, epoch)
+    list(itertools.islice(first, 9))
+    second.load_state_dict(first.state_dict())
+    assert list(second) == (list(create(3, epoch=1)) if epoch else []), (followed, workers, epoch)
+
+first, second = create(2, drop_last=False), create(3, drop_last=False)
+list(itertools.islice(first, 9))
+second.load_state_dict(first.state_dict())
+with pytest.raises(ValueError, match="middle of an epoch"):
+    list(second)
+"""
+
+
+def test_an_epoch_is_finished_if_the_loader_drops_its_rest(zc):
+    python(zc, "-c", DROPPED_TAIL, *glob.glob(CACHE + "/torchdata/lib/python3*/site-packages"))
+
+
 ODD_PATHS = """
 import array, pathlib, sys
 from zcache._locate import Lookup
 
 file = sys.argv[1]
 paths = ["", file + "\\n" + file, file, file + "\\r", file + "\\0", file + "\\udcff", pathlib.Path(file), [],
-         [file, ""], file + " ", "/no/file", file]
+         [file, ""], file + " ", "/no/file", file, file.encode()]
 print(*array.array("H", Lookup(paths.__getitem__, "zcache", 600).codes(range(len(paths)))))
 """
 
 
 def test_paths_that_a_list_cannot_express_shift_no_answers(zc, store):
     [node] = start_cluster(zc, store, 1)
-    assert python(zc, "-c", ODD_PATHS, node.join(NAMES[0])) == "0 0 1 0 0 0 1 0 1 0 0 1\n"
+    assert python(zc, "-c", ODD_PATHS, node.join(NAMES[0])) == "0 0 1 0 0 0 1 0 1 0 0 1 1\n"
 
 
 def test_the_package_needs_neither_pytorch_nor_numpy(zc):
