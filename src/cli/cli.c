@@ -104,7 +104,7 @@ const struct zc_command zc_commands[] = {
      zc_cmd_list},
     {"top", "[OPTIONS] [MOUNTPOINT...]", "show live throughput and waits",
      "Shows opens, hits, bytes by origin and requests to the store per second, and what "
-     "applications wait for.",
+     "applications wait for. On a terminal, it draws graphs, and q quits.",
      &zc_top_table, zc_cmd_top},
     {"metrics", "[OPTIONS]", "export statistics to Prometheus",
      "Prints the statistics of all mounts and servers in Prometheus's text format. A daemon that "

@@ -108,8 +108,6 @@ json_t *zc_cli_post(const char *mount, const char *route, json_t *take, struct z
 /* Prints the response to GET /v1/cluster, followed by the problems (`wrong`) that zc_cluster_check
  * found. */
 void zc_status_cluster_print(const json_t *v, const json_t *wrong);
-/* Prints one line for each large file that the mount is downloading. */
-void zc_status_loading_print(const json_t *v);
 /* Prints the lines of `zcache status` for one source. If `named` is set, they include the source's
  * path and all its statistics. */
 void zc_status_source_rows(const json_t *source, bool named);
