@@ -114,7 +114,7 @@ void zc_supervisor_end(struct zc_daemon *d)
     if (!d->supervisor)
         return;
     if (!d->handover_fd || d->inherited.own) /* after a failed upgrade, the mount continues */
-        supervisor_send(d, ZC_SUPERVISOR_STOPPED, d->lost_attrs.code ? d->lost_attrs.text : "");
+        supervisor_send(d, ZC_SUPERVISOR_STOPPED, d->losses.code ? d->losses.text : "");
     d->supervisor->ending = true;
     shutdown(d->supervisor->sock, SHUT_RD);
     pthread_join(d->supervisor->thread, NULL);
