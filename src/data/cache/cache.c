@@ -287,6 +287,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     health_init(&c->health);
     zc_worker_init(&c->sync.worker, "zc-syncfs");
     zc_list_init(&c->retired);
+    zc_list_init(&c->waivers);
     zc_cond_init(&c->changed);
     zc_cond_init(&c->work);
     zc_cond_init(&c->stopping);
@@ -406,6 +407,8 @@ void zc_cache_close(struct zc_cache *c)
     index_close(c->index, keep && !c->half_open, c->unverified == 0 && !c->untidy);
     cache_empty_table(c);
     retire_free_queue(c);
+    zc_list_drain (struct zc_waiver, w, &c->waivers, link)
+        free(w);
     redownloads_free(&c->redownloads);
     zc_worker_free(&c->content.worker);
     zc_policy_free(c->policy);

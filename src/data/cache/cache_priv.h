@@ -103,6 +103,17 @@ struct cache_reclaim {
     int64_t reader_ns;          /* when a reader last requested a call */
 };
 
+/* See zc_cache_waive. Protected by the cache's lock. */
+struct zc_waiver {
+    struct zc_list link;
+    struct zc_objid id;
+    enum {
+        WAIVER_ACTIVE,
+        WAIVER_ENDED,   /* the next set of pieces may have been planned before the end */
+        WAIVER_EXPIRING /* the next set of pieces decides about the object */
+    } state;
+};
+
 struct zc_cache {
     struct store *store;
     struct zc_index *index;
@@ -190,6 +201,7 @@ struct zc_cache {
     /* The retained pieces (retain.h), and their charge. Written under `lock`. */
     const struct zc_retained *retained;
     size_t n_retained;
+    struct zc_list waivers; /* struct zc_waiver */
     _Atomic uint64_t retained_bytes, retain_losses;
 
     pthread_cond_t work; /* used with `lock`; wakes the evictor thread */

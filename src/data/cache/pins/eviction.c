@@ -23,9 +23,9 @@ int zc_retained_compare(const void *a, const void *b)
     return (x->tag > y->tag) - (x->tag < y->tag);
 }
 
-/* Returns the object's first retained piece whose number is at least `from`, or NULL. */
-static const struct zc_retained *retain_next(const struct zc_cache *c, struct zc_objid id,
-                                             uint32_t from)
+/* Returns the object's first listed piece whose number is at least `from`, or NULL. */
+static const struct zc_retained *retain_search(const struct zc_cache *c, struct zc_objid id,
+                                               uint32_t from)
 {
     zc_assert_locked(&c->lock);
     const struct zc_retained key = {.id = id, .piece = from};
@@ -39,6 +39,28 @@ static const struct zc_retained *retain_next(const struct zc_cache *c, struct zc
     }
     bool found = low < c->n_retained && zc_digest_eq(c->retained[low].id.id, id.id);
     return found ? &c->retained[low] : NULL;
+}
+
+/* Like retain_search, but an object with a waiver has no retained pieces. */
+static const struct zc_retained *retain_next(const struct zc_cache *c, struct zc_objid id,
+                                             uint32_t from)
+{
+    zc_list_each (const struct zc_waiver, w, &c->waivers, link) {
+        if (zc_digest_eq(w->id.id, id.id))
+            return NULL;
+    }
+    return retain_search(c, id, from);
+}
+
+uint64_t zc_cache_retained_bytes(struct zc_cache *c, struct zc_objid id)
+{
+    uint64_t bytes = 0;
+    pthread_mutex_lock(&c->lock);
+    for (const struct zc_retained *p = retain_search(c, id, 0); p;
+         p = retain_search(c, id, p->piece + 1))
+        bytes += cache_blocks(p->bytes);
+    pthread_mutex_unlock(&c->lock);
+    return bytes;
 }
 
 bool retain_has(const struct zc_cache *c, struct zc_objid id, uint64_t off)

@@ -20,6 +20,45 @@ uint64_t zc_cache_retain_limit(struct zc_cache *c)
     return size * ZC_RETAIN_PERCENT / 100;
 }
 
+struct zc_waiver *zc_cache_waive(struct zc_cache *c, struct zc_objid id)
+{
+    struct zc_waiver *w = zc_cache_retained_bytes(c, id) ? malloc(sizeof(*w)) : NULL;
+    if (!w)
+        return NULL;
+    *w = (struct zc_waiver){.id = id, .state = WAIVER_ACTIVE};
+    pthread_mutex_lock(&c->lock);
+    zc_list_push_back(&c->waivers, &w->link);
+    uint32_t slot = table_find(&c->table, id);
+    if (slot != SLOT_NONE && zc_policy_knows(c->policy, slot))
+        spare_mark(c, slot);
+    pthread_mutex_unlock(&c->lock);
+    return w;
+}
+
+void zc_cache_end_waiver(struct zc_cache *c, struct zc_waiver *w)
+{
+    if (!w)
+        return;
+    pthread_mutex_lock(&c->lock);
+    w->state = WAIVER_ENDED;
+    c->retain_losses++; /* makes the pins plan again */
+    pthread_mutex_unlock(&c->lock);
+}
+
+static void retain_expire_waivers(struct zc_cache *c)
+{
+    zc_assert_locked(&c->lock);
+    zc_list_each_safe (struct zc_waiver, w, &c->waivers, link) {
+        if (w->state == WAIVER_EXPIRING) {
+            zc_list_del(&w->link);
+            free(w);
+        } else if (w->state == WAIVER_ENDED) {
+            w->state = WAIVER_EXPIRING;
+            c->retain_losses++;
+        }
+    }
+}
+
 void zc_cache_retain(struct zc_cache *c, const struct zc_retained *pieces, size_t n)
 {
     uint64_t bytes = 0;
@@ -33,6 +72,7 @@ void zc_cache_retain(struct zc_cache *c, const struct zc_retained *pieces, size_
     c->retained = pieces;
     c->n_retained = n;
     c->retained_bytes = bytes;
+    retain_expire_waivers(c);
     struct cache_scan scan = {0};
     for (uint32_t slot = 0; affects_slots && slot < c->table.top; slot++) {
         if (zc_policy_knows(c->policy, slot))

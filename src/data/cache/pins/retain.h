@@ -4,7 +4,7 @@
  * that an object is open, so these pieces are called retained.
  *
  * A piece can be retained before it is resident, and then displaces any other data. It still leaves
- * the cache if it is corrupt, or if its file is replaced or deleted.
+ * the cache if it is corrupt, or if its file is replaced, deleted or being written.
  *
  * Threads: any, but calls of zc_cache_retain must not overlap.
  */
@@ -40,6 +40,15 @@ uint64_t zc_cache_retain_limit(struct zc_cache *c);
 /* Replaces the retained pieces. The array is sorted, and must stay unchanged until the next call.
  * Takes time in proportion to the number of resident objects. */
 void zc_cache_retain(struct zc_cache *c, const struct zc_retained *pieces, size_t n);
+
+/* Makes a retained object evictable, because its file is about to be staged and may need the space.
+ * The pins omit staged files, so a waiver only has to last until they have been planned again.
+ * Returns NULL if the object is not retained, or without memory. */
+struct zc_waiver *zc_cache_waive(struct zc_cache *c, struct zc_objid id);
+/* Reports that the file has been staged, or will not be. The cache frees `w`, which may be NULL. */
+void zc_cache_end_waiver(struct zc_cache *c, struct zc_waiver *w);
+/* Returns the object's part of zc_cache_stats.pinned_bytes, whether or not it has a waiver. */
+uint64_t zc_cache_retained_bytes(struct zc_cache *c, struct zc_objid id);
 
 /* Returns true if the piece that contains `off` is retained. */
 bool zc_cache_retains(struct zc_cache *c, struct zc_objid id, uint64_t off);

@@ -7,6 +7,9 @@
  * Of a large version that is not cached, only the tail is copied, which suffices for appending; the
  * other spans stay in the store (spans.h). If the store cannot copy parts by itself, such a file
  * becomes append-only, so this is done only for files that are larger than the cache.
+ *
+ * A cached version is copied whole if the copy fits beside it, so that the next version is cached
+ * too. Otherwise it is treated as uncached, and may be evicted for its copy even if it is pinned.
  */
 #include "data/cache/pins/retain.h"
 #include "data/staging/internal.h"
@@ -26,6 +29,7 @@
  * Returns the offset that it has reached. */
 static uint64_t copy_file(const struct zc_staged *f, struct zc_object *o, uint64_t at, uint64_t end)
 {
+    unsigned hold = zc_object_hold_file(o);
     while (at < end && zc_object_in_file(o, at, end - at)) {
         off_t from = (off_t)at, to = (off_t)at;
         ssize_t r = copy_file_range(zc_object_fd(o), &from, f->content.fd, &to, end - at, 0);
@@ -33,6 +37,7 @@ static uint64_t copy_file(const struct zc_staged *f, struct zc_object *o, uint64
             break;
         at += (uint64_t)r;
     }
+    zc_object_release_file(o, hold);
     return at;
 }
 
@@ -64,6 +69,7 @@ struct fill {
     struct zc_staged *f; /* with a reference */
     struct zc_object *o;
     const struct zc_attr *attr;
+    struct zc_waiver *waiver; /* lets a pinned version be evicted; may be NULL */
     uint64_t at;
     int64_t space_deadline_ns; /* the fill fails if the cache has no free space by then */
     int err;                   /* result of the last fetch or copy */
@@ -90,7 +96,9 @@ static void fill_end(struct fill *n, int err)
         fill_done(f, n->attr);
         pthread_mutex_unlock(&f->lock);
     }
+    zc_object_allow_eviction(n->o, false);
     n->fn(n->user, err);
+    zc_cache_end_waiver(f->stage->cfg.cache, n->waiver);
     zc_staged_unref(f);
     free(n);
 }
@@ -143,26 +151,57 @@ static void fill_reserve(struct zc_job *job, bool ending)
     stage_run(s, job);
 }
 
-/* Creates the span map of a large file, and marks the spans that stay in the store. Returns the
- * offset from which bytes must be copied to the staging file. */
-static uint64_t fill_begin(struct zc_staged *f, struct zc_object *o, uint64_t size)
+/* Returns the cache space that the version and its copy can take together. */
+static uint64_t fill_capacity(struct zc_cache *cache, struct zc_objid id)
+{
+    struct zc_cache_stats st;
+    zc_cache_get_stats(cache, &st);
+    return zc_cache_unretained_bytes(&st) + zc_cache_retained_bytes(cache, id);
+}
+
+/* Reserves space for a whole copy and returns true, unless that would have to wait for uploads. */
+static bool fill_reserve_copy(struct zc_staged *f, uint64_t size)
+{
+    if (share_reserve(f, size) < 0)
+        return false;
+    pthread_mutex_lock(&f->lock);
+    f->space.reserved += size;
+    pthread_mutex_unlock(&f->lock);
+    return true;
+}
+
+/* Creates the span map of a large file, and unless it is copied `whole`, marks the spans that stay
+ * in the store. Returns the offset from which bytes must be copied to the staging file. */
+static uint64_t fill_map_spans(struct zc_staged *f, uint64_t size, uint64_t capacity, bool whole)
 {
     const struct zc_traits *t = &f->source->be->traits;
-    struct zc_cache_stats st;
-    zc_cache_get_stats(f->stage->cfg.cache, &st);
     /* A file that does not fit in the cache can at least be appended to. */
-    bool grows = t->appends && size > zc_cache_unretained_bytes(&st);
+    bool grows = t->appends && size > capacity;
     if ((!t->copies && !grows) || size <= t->put_size_max)
         return 0;
     /* Choose the part size for twice the current size, since the file may grow. */
     uint64_t part = upload_part_size(t, 0, 2 * size), from = 0;
-    bool leaves = !zc_object_complete(o);
     pthread_mutex_lock(&f->lock);
     bool noted = spans_track(&f->spans, part, size, f->change.last);
-    for (uint32_t i = 0; noted && leaves && i < size / part; i++, from += part)
+    for (uint32_t i = 0; noted && !whole && i < size / part; i++, from += part)
         spans_move(&f->spans, i, SPAN_STORE);
     pthread_mutex_unlock(&f->lock);
     return from;
+}
+
+/* Decides how much of the version is copied, and lets the cache evict it from then on. */
+static void fill_begin(struct fill *n)
+{
+    struct zc_staged *f = n->f;
+    struct zc_cache *cache = f->stage->cfg.cache;
+    uint64_t size = n->attr->size;
+    struct zc_objid id = zc_fetch_objid(f->source->fetch, f->path, n->attr->version, size);
+    uint64_t capacity = fill_capacity(cache, id);
+    bool whole = zc_object_complete(n->o) && size <= capacity / 2 && fill_reserve_copy(f, size);
+    if (!whole)
+        n->waiver = zc_cache_waive(cache, id);
+    zc_object_allow_eviction(n->o, true);
+    n->at = fill_map_spans(f, size, capacity, whole);
 }
 
 void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_attr *attr,
@@ -184,12 +223,12 @@ void zc_staged_fill(struct zc_staged *f, struct zc_object *o, const struct zc_at
                        .f = f,
                        .o = o,
                        .attr = attr,
-                       .at = fill_begin(f, o, attr->size),
                        .space_deadline_ns = zc_now_ns() + space_timeout_ns(f),
                        .fn = fn,
                        .user = user};
     n->waiter.done = fill_arrived;
     zc_staged_ref(f);
+    fill_begin(n);
     fill_reserve(&n->job, false);
 }
 
