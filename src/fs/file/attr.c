@@ -160,6 +160,8 @@ void zc_file_setattr(struct zc_files *fs, uint64_t inode, uint64_t handle, const
     struct handle *h = handle ? handle_get(fs, handle) : NULL;
     if (h && h->staged && h->writes)
         staged_resize(h, RESIZE_SET, *size, user, truncate_end, c);
+    else if (h && h->write_error)
+        truncate_end(c, h->write_error);
     else /* truncate(2) acts like open, ftruncate and close */
         write_open(fs, inode, O_WRONLY | (*size ? 0 : O_TRUNC), 0, false, truncate_opened, c);
     if (h)

@@ -42,6 +42,7 @@ static void handle_values(struct handle *h, struct zc_state *s)
 {
     ZC_STATE(s, "size", h->size);
     ZC_STATE(s, "writes", h->writes);
+    ZC_STATE(s, "write_error", h->write_error);
     ZC_STATE(s, "internal", h->internal);
     ZC_STATE(s, "direct", h->direct);
     ZC_STATE(s, "opener", h->opener);

@@ -65,6 +65,8 @@ struct handle {
     struct zc_streams *_Atomic streams; /* read-ahead state; NULL as long as the file is cached */
     bool evictable;                     /* see zc_object_allow_eviction */
     bool writes;
+    /* Of a handle that was opened for update but can only read: the error of its writes. Else 0. */
+    int write_error;
     bool internal; /* opened with ZC_OPEN_INTERNAL */
     /* The process that opened it for writing; 0 if that is unknown or has closed the handle. */
     _Atomic pid_t opener;

@@ -4,11 +4,13 @@
  * (data/staging/stage.h). The kernel's page cache is write-through, so mappings work and all
  * handles see the same content.
  */
+#include "base/log.h"
 #include "fs/file/internal.h"
 #include "fs/vfs/writability.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 
 struct writer {
     struct handle *h;
@@ -107,9 +109,54 @@ static void write_ready(void *user, int err)
     writer_end(c, 0);
 }
 
+/* Whether an open that could not stage the file leaves the error to its writes, as a disk would.
+ * Applications such as Python's zipfile take a failed open for update to mean that the file does not
+ * exist, and then open it with O_TRUNC. */
+static bool write_defers_error(const struct writer *c, int err)
+{
+    const struct handle *h = c->h;
+    if (err == -ESTALE || err == -ECANCELED || err == -ESHUTDOWN || err == -EROFS)
+        return false;
+    return (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == O_RDWR && !c->created && !h->internal &&
+           !h->passthrough && zc_vfs_is_current(h->fs->cfg.vfs, h->n->node);
+}
+
+/* Completes the open with a handle that reads the stored version, and whose writes fail with `err`.
+ * Frees `c`. */
+static void writer_end_as_reader(struct writer *c, int err)
+{
+    struct zc_files *fs = c->h->fs;
+    struct inode *n = c->h->n;
+    struct handle *h = handle_new(fs);
+    if (!h || zc_vfs_reopen(fs->cfg.vfs, n->node, &h->o) < 0) {
+        if (h)
+            handle_unref(h);
+        writer_end(c, err);
+        return;
+    }
+    zc_autofree char *path = zc_vfs_path(fs->cfg.vfs, n->node);
+    zc_warn("%s: cannot be copied to the cache disk for writing: %s; writes fail until the "
+            "application opens it again",
+            path ? path : "?", strerror(-err));
+    h->write_error = err;
+    h->size = zc_object_size(h->o);
+    h->fetched = zc_object_received(h->o);
+    inode_join(h, n);
+    handle_allow_eviction(h);
+    handle_unref(c->h);
+    struct zc_opened opened = handle_open_result(h, false);
+    opened.serve = ZC_DIRECT; /* only mappings then use the page cache; see zc_file_read */
+    c->fn(c->user, 0, &opened);
+    free(c);
+}
+
 static void write_opened(void *user, int err, struct zc_staged *f)
 {
     struct writer *c = user;
+    if (err < 0 && write_defers_error(c, err)) {
+        writer_end_as_reader(c, err);
+        return;
+    }
     if (err == 0) {
         c->h->staged = f; /* closed when the handle is freed */
         err = write_prepare_passthrough(c, f);

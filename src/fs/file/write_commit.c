@@ -47,6 +47,17 @@ static struct handle *staged_writer(struct zc_files *fs, uint64_t handle)
     return NULL;
 }
 
+/* Returns the error for a change through a handle that staged_writer has refused. */
+static int staged_refusal(struct zc_files *fs, uint64_t handle, int otherwise)
+{
+    struct handle *h = handle_get(fs, handle);
+    if (!h)
+        return otherwise;
+    int err = h->write_error;
+    handle_unref(h);
+    return err ? err : otherwise;
+}
+
 uint64_t zc_file_append_offset(struct zc_files *fs, uint64_t handle, uint64_t off)
 {
     struct handle *h = staged_writer(fs, handle);
@@ -129,7 +140,7 @@ ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off, const 
     struct zc_file_write_args w = {.off = off, .data = p, .len = len};
     struct handle *h = staged_writer(fs, handle);
     if (!h)
-        return -EBADF;
+        return staged_refusal(fs, handle, -EBADF);
     if (by)
         w.by = *by;
     ssize_t n = staged_write(h, &w, true, NULL).result;
@@ -211,7 +222,7 @@ void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_f
                          zc_file_written_fn *fn, void *user)
 {
     struct handle *h = staged_writer(fs, handle);
-    struct zc_file_written out = {.result = h ? -EAGAIN : -EBADF};
+    struct zc_file_written out = {.result = h ? -EAGAIN : staged_refusal(fs, handle, -EBADF)};
     if (h && !deferred_write_precedes(h, w->off))
         out = staged_write(h, w, false, NULL);
     if (h && out.result == -EAGAIN) {
@@ -291,7 +302,7 @@ void zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool gr
 {
     struct handle *h = staged_writer(fs, handle);
     if (!h) {
-        fn(user, -EOPNOTSUPP);
+        fn(user, staged_refusal(fs, handle, -EOPNOTSUPP));
         return;
     }
     staged_resize(h, grows ? RESIZE_GROW : RESIZE_RESERVE, end, user, fn, user);
