@@ -38,7 +38,7 @@ struct zc_index {
     pthread_t thread;
     int64_t sealed_ns, seal_as_of_ns; /* see index.h */
 
-    _Atomic bool lost;        /* a disk read failed, so LMDB must not be called again */
+    _Atomic bool lost;        /* the map is unreadable or gone, so LMDB must not be called */
     _Atomic(char *) map_at;   /* address of LMDB's map; NULL if unknown */
     _Atomic uint64_t touched; /* estimate of bytes faulted in since the map was last trimmed */
 };

@@ -343,8 +343,12 @@ static int writer_grow(struct zc_index *x)
 {
     pthread_rwlock_wrlock(&x->map);
     int rc = index_guarded(x, writer_remap, NULL);
-    if (!rc)
+    if (!rc) {
         x->map_size *= 2;
+    } else if (!x->lost) { /* LMDB has removed the old map first, and cannot restore it */
+        mdb_env_close(zc_steal_ptr(&x->env));
+        x->lost = true;
+    }
     index_find_map(x);
     pthread_rwlock_unlock(&x->map);
     return rc;
@@ -372,8 +376,12 @@ static int writer_batch(struct zc_index *x, struct writer_work *work)
             return 0;
         if (x->lost)
             return -EIO;
-        if (rc == MDB_MAP_FULL && writer_grow(x) == 0)
+        if (rc == MDB_MAP_FULL) {
+            rc = writer_grow(x);
+            if (rc)
+                return index_errno(rc);
             continue;
+        }
         if (tries++ == 0)
             zc_warn("%s: cannot be written: %s", x->path, mdb_strerror(rc));
         if (!writer_patient(x, tries))

@@ -250,6 +250,26 @@ static void test_grows_its_map(void **state)
     index_close(x, false, false);
 }
 
+static void test_a_map_that_cannot_grow_disables_the_index(void **state)
+{
+    enum index_found found;
+    struct zc_digest sum;
+    struct rec_obj o = object(100, true);
+    struct zc_index *x = open_with(*state, 256 * ZC_KIB, &meta, &found);
+    fill(x, 0, 10);
+    assert_int_equal(index_flush(x), 0);
+    x->map_size = (uint64_t)1 << 60; /* no address space has room for the next size */
+    for (unsigned i = 10; i < 20000; i++)
+        index_put_chunk(x, ct_id(i, 100), 0, sum_of(i), &o);
+    assert_int_equal(index_flush(x), -EIO);
+    assert_int_equal(index_get_sum(x, ct_id(0, 100), 0, &sum), -EIO);
+    index_close(x, true, true);
+    x = open_index(*state, &found);
+    assert_int_equal(found, INDEX_UNVERIFIED);
+    assert_true(load(x).objects >= 10);
+    index_close(x, false, false);
+}
+
 /* A process that dies while it writes; its last transactions may be lost, no more. */
 static void test_salvages_after_a_kill(void **state)
 {
@@ -568,6 +588,7 @@ int main(void)
         CT_TEST(test_too_many_listings_go),
         CT_TEST(test_other_settings_start_anew),
         CT_TEST(test_grows_its_map),
+        CT_TEST(test_a_map_that_cannot_grow_disables_the_index),
         CT_TEST(test_salvages_after_a_kill),
         CT_TEST(test_scribbled_files),
         CT_TEST(test_commits_do_not_grow_with_the_index),
