@@ -10,6 +10,7 @@
 #include "control/fleet/warm.h"
 #include "daemon/ctl_body.h"
 #include "base/json.h"
+#include "base/units.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -195,14 +196,22 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
 }
 
 /* Tells what went wrong with a mount's files, and returns the exit status. */
-static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j)
+static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j, bool cluster)
 {
-    char n[32];
+    char n[32], needed[24], available[24];
     zc_warm_add(&j->before, &j->now);
     const struct zc_warm_stats *s = &j->before;
     /* A file's error may be only an errno, and a source's health has the remedy. But that may be
      * about another request or source, so it never replaces the file's error. */
     zc_autofree char *health = s->error[0] ? warm_health(g) : NULL;
+    if (s->cache_full)
+        zc_cli_fail(
+            0,
+            "%s: warming stopped at a full cache: the files need %s, and %s is available%s; "
+            "warm fewer files, or raise --cache-size",
+            g->mnt->point, zc_format_size(s->needed_bytes, needed, sizeof(needed)),
+            zc_format_size(j->now.available_bytes, available, sizeof(available)),
+            cluster ? " on all nodes together" : "");
     if (s->error[0])
         zc_cli_fail(0, "%s: %s", g->mnt->point, s->error);
     if (health)
@@ -245,7 +254,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p)
         return c->err.code ? c->err.code : ZC_EXIT_SIGINT;
     int status = ZC_EXIT_OK;
     for (size_t i = 0; i < p->n; i++)
-        status = ZC_MAX(status, warm_tell_failures(&p->groups[i], &jobs[i]));
+        status = ZC_MAX(status, warm_tell_failures(&p->groups[i], &jobs[i], c->cluster));
     return status;
 }
 

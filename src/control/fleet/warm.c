@@ -61,6 +61,9 @@ json_t *zc_warm_json(const struct zc_warm_stats *s)
                           N(s->files_hit), "bytes_hit", N(s->bytes_hit), "failed", N(s->failed),
                           "gone", N(s->evicted), "mark", N(s->mark), "listed", s->listed,
                           "finished", s->finished, "error", zc_json_string(s->error));
+    json_object_set_new(v, "needed_bytes", json_integer(N(s->needed_bytes)));
+    json_object_set_new(v, "available_bytes", json_integer(N(s->available_bytes)));
+    json_object_set_new(v, "cache_full", json_boolean(s->cache_full));
 #undef N
     return zc_links_json(v, &s->links);
 }
@@ -76,6 +79,9 @@ void zc_warm_unjson(const json_t *v, struct zc_warm_stats *out)
                                   .failed = zc_json_count(v, "failed"),
                                   .evicted = zc_json_count(v, "gone"),
                                   .mark = (unsigned)zc_json_count(v, "mark"),
+                                  .needed_bytes = zc_json_count(v, "needed_bytes"),
+                                  .available_bytes = zc_json_count(v, "available_bytes"),
+                                  .cache_full = zc_json_flag(v, "cache_full"),
                                   .listed = zc_json_flag(v, "listed"),
                                   .finished = zc_json_flag(v, "finished")};
     snprintf(out->error, sizeof(out->error), "%s", zc_json_text(v, "error"));
@@ -98,6 +104,9 @@ void zc_warm_add(struct zc_warm_stats *to, const struct zc_warm_stats *s)
     to->files_hit += s->files_hit;
     to->bytes_hit += s->bytes_hit;
     to->evicted += s->evicted;
+    to->needed_bytes += s->needed_bytes;
+    to->available_bytes += s->available_bytes;
+    to->cache_full |= s->cache_full;
     zc_link_stats_add(&to->links, &s->links);
     warm_add_failed(s, to);
 }

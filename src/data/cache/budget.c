@@ -187,6 +187,7 @@ static bool budget_evict_some(struct zc_cache *c, uint64_t need, uint32_t grows,
         int64_t freed = pieces_cut(c, slot, need);
         if (freed < 0) {
             redownloads_note_eviction(c, slot, NULL);
+            mark_displaced(c, table_slot(&c->table, slot));
             v[n++] = evict_begin(c, slot);
         } else {
             need -= ZC_MIN(need, (uint64_t)freed);

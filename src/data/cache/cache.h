@@ -293,6 +293,8 @@ bool zc_cache_mark(struct zc_cache *c, struct zc_objid id, unsigned number);
 /* Returns how many objects with this mark have left the cache, or -1 if the number is invalid or
  * has expired. */
 int64_t zc_cache_marked_gone(struct zc_cache *c, unsigned number);
+/* Returns how many of those objects were evicted for lack of space; 0 for an invalid number. */
+uint64_t zc_cache_marked_displaced(struct zc_cache *c, unsigned number);
 
 /* ------------------------------------------------------------------ staging files */
 

@@ -153,7 +153,7 @@ struct zc_cache {
     struct cache_mark {
         uint16_t number;
         bool own; /* see zc_cache_mark_own */
-        uint64_t gone;
+        uint64_t gone, displaced;
     } marks[CACHE_MARKS]; /* at number % CACHE_MARKS */
     uint16_t mark_last;
     struct zc_list retired; /* queue of retired objects; see retire.c */
@@ -367,6 +367,8 @@ void free_space_remove_fence(const struct zc_cache *c, const struct zc_cache_fil
 /* mark.c */
 /* Counts an object that leaves the cache against its mark. Called with the lock held. */
 void mark_gone(struct zc_cache *c, const struct slot *s);
+/* Notes that an object is about to leave for lack of space. Called with the lock held. */
+void mark_displaced(struct zc_cache *c, const struct slot *s);
 /* Updates an object's mark after some of its pieces were evicted. `own` is true if this node owns
  * these pieces, and false if other nodes do. Called with the lock held. */
 void mark_cut(struct zc_cache *c, struct slot *s, bool own);

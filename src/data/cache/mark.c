@@ -56,6 +56,22 @@ int64_t zc_cache_marked_gone(struct zc_cache *c, unsigned number)
     return gone;
 }
 
+uint64_t zc_cache_marked_displaced(struct zc_cache *c, unsigned number)
+{
+    pthread_mutex_lock(&c->lock);
+    struct cache_mark *m = mark_find(c, number);
+    uint64_t displaced = m ? m->displaced : 0;
+    pthread_mutex_unlock(&c->lock);
+    return displaced;
+}
+
+void mark_displaced(struct zc_cache *c, const struct slot *s)
+{
+    struct cache_mark *m = mark_find(c, s->mark);
+    if (m)
+        m->displaced++;
+}
+
 void mark_gone(struct zc_cache *c, const struct slot *s)
 {
     struct cache_mark *m = mark_find(c, s->mark);
@@ -67,6 +83,7 @@ void mark_cut(struct zc_cache *c, struct slot *s, bool own)
 {
     const struct cache_mark *m = mark_find(c, s->mark);
     if (m && (own || !m->own)) {
+        mark_displaced(c, s);
         mark_gone(c, s);
         s->mark = 0; /* it is counted once */
     }

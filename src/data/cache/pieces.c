@@ -246,6 +246,7 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     if (r < 0 && !(r == -EAGAIN && pieces_exempt(c, slot)) &&
         !(unchanged && retain_protect(c, slot))) {
         redownloads_note_eviction(c, slot, NULL);
+        mark_displaced(c, s);
         return (int64_t)evict_object(c, slot);
     }
     cache_idle(c, s);

@@ -34,6 +34,7 @@ struct zc_warm_part {
     uint64_t piece; /* piece size in bytes; pieces are aligned to it */
     /* Directory prefetch only: an in-order reader also gets the files that mine() rejects. */
     bool keeps_copies;
+    bool retained;      /* The pieces have their space, so a full cache does not stop the job. */
     int64_t silence_ns; /* A job that is not polled for this long stops fetching. 0: no limit. */
 };
 
@@ -481,6 +482,9 @@ struct zc_warm_stats {
     uint64_t failed;
     uint64_t evicted; /* finished files that have been evicted again, possibly by this job */
     unsigned mark;    /* cache mark to pass to a job that continues this one */
+    /* The cache space that the found files take, and the space that the pins leave. */
+    uint64_t needed_bytes, available_bytes;
+    bool cache_full; /* the files do not fit, so the job downloads no more of them */
     struct zc_link_stats links;
     bool listed, finished;
     char error[300]; /* message of the first failure */

@@ -151,8 +151,10 @@ static void share_download(struct share *s)
 {
     struct zc_pins *p = s->pass->p;
     const char *path = zc_json_text(s->rule, "path");
-    const struct zc_warm_part part = {
-        .mine = fill_wants, .user = p->cache, .piece = zc_cache_piece_size(p->cache)};
+    const struct zc_warm_part part = {.mine = fill_wants,
+                                      .user = p->cache,
+                                      .piece = zc_cache_piece_size(p->cache),
+                                      .retained = true};
     struct zc_warm_stats stats = {0};
     struct zc_warm *job;
     uint64_t before = s->cached;

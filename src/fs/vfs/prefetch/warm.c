@@ -5,6 +5,9 @@
  *
  * A queued file keeps its directory in memory. The walker therefore stays at most WARM_AHEAD files
  * ahead for each file in flight, and the totals of a larger job are known only late.
+ *
+ * Once the cache has no space left but that of the job's own files, further downloads gain nothing.
+ * The remaining files then fail, but are still listed, so that the user learns the needed size.
  */
 #include "base/thread.h"
 #include "base/units.h"
@@ -15,11 +18,15 @@
 #include <string.h>
 
 #define WARM_AHEAD 1024u
+#define WARM_BLOCK 4096 /* the cache rounds each file up to this */
 
 struct zc_warm {
     struct prefetch_engine a;
     /* evictions that the job's mark had counted before the job started */
     int64_t gone_before;
+    uint64_t displaced_before;  /* evictions for lack of space that do not stop the job */
+    _Atomic uint64_t arrived;   /* bytes_done, including the files that have failed */
+    _Atomic bool overflowed;    /* the files in flight have left no space for their own data */
     uint64_t view_ticket;       /* see vfs_views_sync */
     uint64_t capacity;          /* capacity of the cache, in bytes */
     struct zc_warm_stats stats; /* under zc_vfs.prefetch_lock, except for the constant `mark` */
@@ -30,6 +37,7 @@ struct warm_file {
     uint64_t bytes; /* bytes of this job's pieces that are done and counted in the statistics */
     uint64_t hit;   /* the part of `bytes` that was cached already */
     uint64_t came;  /* warm_received() when the job opened the file */
+    bool stopped;   /* the download was ended because the cache is full */
 };
 
 static struct zc_warm *warm_of(struct prefetch_engine *a)
@@ -46,6 +54,14 @@ static uint64_t warm_mine_bytes(const struct prefetch_engine *a, struct zc_objid
     for (uint64_t at = 0; at < size; at += a->part.piece)
         sum += engine_owns_piece(a, id, at) ? ZC_MIN(a->part.piece, size - at) : 0;
     return sum;
+}
+
+static bool warm_is_full(struct zc_warm *w)
+{
+    if (w->a.part.retained)
+        return false;
+    return w->overflowed ||
+           zc_cache_marked_displaced(w->a.v->cache, w->stats.mark) > w->displaced_before;
 }
 
 static bool warm_found(struct prefetch_engine *a, struct engine_run *run)
@@ -67,6 +83,7 @@ static bool warm_found(struct prefetch_engine *a, struct engine_run *run)
     pthread_mutex_lock(&a->v->prefetch_lock);
     w->stats.files_found += counts;
     w->stats.bytes_found += bytes;
+    w->stats.needed_bytes += (bytes + WARM_BLOCK - 1) / WARM_BLOCK * WARM_BLOCK;
     pthread_mutex_unlock(&a->v->prefetch_lock);
     run->bytes = UINT64_MAX; /* fetch the whole file, even if it grows while it is queued */
     return counts || bytes;
@@ -88,11 +105,28 @@ static void warm_progress(struct engine_file *f, uint64_t bytes)
     struct zc_warm *w = warm_of(f->a);
     uint64_t came = warm_received(f->o) - x->came, before = x->hit;
     x->bytes += bytes;
+    w->arrived += bytes;
     x->hit = ZC_MAX(x->hit, x->bytes - ZC_MIN(x->bytes, came));
     pthread_mutex_lock(&w->a.v->prefetch_lock);
     w->stats.bytes_done += bytes;
     w->stats.bytes_hit += x->hit - before;
     pthread_mutex_unlock(&w->a.v->prefetch_lock);
+}
+
+/* Handles a range that has arrived. Files in flight cannot be evicted, so if they alone fill the
+ * cache, further ranges only pass through memory. */
+static void warm_came(struct engine_file *f, uint64_t bytes)
+{
+    struct zc_warm *w = warm_of(f->a);
+    warm_progress(f, bytes);
+    bool overflows = w->arrived > zc_cache_usable_bytes(f->a->v->cache) &&
+                     !zc_object_in_file(f->o, f->pos, bytes);
+    if (overflows)
+        w->overflowed = true;
+    if ((overflows || f->pos + bytes < zc_object_size(f->o)) && warm_is_full(w)) {
+        zc_container_of(f, struct warm_file, f)->stopped = true;
+        f->bytes = 0;
+    }
 }
 
 /* Counts the file as done, or, if it has failed, takes its bytes out of the statistics again. */
@@ -116,7 +150,8 @@ static void warm_count(struct engine_file *f, bool failed)
 
 static void warm_ended(struct engine_file *f, int err)
 {
-    if (err == 0 && !f->a->part.mine && !zc_object_fully_written(f->o))
+    const struct warm_file *x = zc_container_of(f, struct warm_file, f);
+    if (err == 0 && (x->stopped || (!f->a->part.mine && !zc_object_fully_written(f->o))))
         err = -ENOSPC;
     if (err == -ESTALE && f->o)
         zc_vfs_stale(f->a->v, vfs_node(f->d->id, f->index));
@@ -139,6 +174,8 @@ static int warm_open(struct engine_file *f, struct engine_run *run)
         vfs_view_note(v, f->d, f->index, VIEW_REQUESTED);
         return 1;
     }
+    if (r == 0 && warm_is_full(warm_of(f->a)))
+        return -ENOSPC;
     if (f->a->parallel == 1) /* the file may need the space of the previous one */
         zc_fetch_settle(v->fetch);
     if (r == 0)
@@ -157,7 +194,7 @@ static const struct engine_ops warm_ops = {
     .walkers = 1,
     .found = warm_found,
     .open = warm_open,
-    .came = warm_progress,
+    .came = warm_came,
     .ended = warm_ended,
     .close = zc_object_close,
 };
@@ -179,8 +216,11 @@ static void warm_mark(struct zc_warm *w, unsigned mark)
     int64_t gone = zc_cache_marked_gone(cache, mark);
     w->stats.mark = gone < 0 ? zc_cache_mark_new(cache) : mark;
     w->gone_before = ZC_MAX(gone, (int64_t)0);
-    if (w->a.part.mine)
-        zc_cache_mark_own(cache, w->stats.mark);
+    if (!w->a.part.mine)
+        return;
+    zc_cache_mark_own(cache, w->stats.mark);
+    /* The earlier job may have had another share, because the cluster has changed since. */
+    w->displaced_before = zc_cache_marked_displaced(cache, w->stats.mark);
 }
 
 int zc_warm_start(struct zc_vfs *v, const char *const *paths, size_t n, unsigned parallel,
@@ -233,6 +273,8 @@ void zc_warm_poll(struct zc_warm *w, int timeout_ms, struct zc_warm_stats *out)
     int64_t gone = zc_cache_marked_gone(a->v->cache, out->mark);
     if (gone > w->gone_before)
         out->evicted += (uint64_t)(gone - w->gone_before);
+    out->available_bytes = zc_cache_usable_bytes(a->v->cache);
+    out->cache_full = warm_is_full(w);
 }
 
 void zc_warm_end(struct zc_warm *w)

@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`zcache warm` stops downloading when its files do not fit the cache, and for no other eviction."""
+
+import concurrent.futures
+import threading
+
+import pytest
+from servers.oddstore import OddStore, Pattern
+from support.data import MIB
+from support.loopback import Nodes
+from support.zcache import wait_for
+
+CACHE = 16 * MIB
+
+
+class Store(OddStore):
+    """Files of one size, which take `total` bytes together."""
+
+    def __init__(self, size, total):
+        super().__init__({f"{i:04}": Pattern(size) for i in range(total // size)})
+
+    def etag(self, key):
+        return f'"{key}"'
+
+    def mount(self, zc, *options):
+        return zc.mount("s3://data", "--no-dedup", *options, server=self, size=str(CACHE))
+
+
+@pytest.mark.parametrize(("size", "parallel"), [
+    (MIB // 4, 8),
+    pytest.param(5 * MIB, 1, marks=pytest.mark.nightly),
+    pytest.param(10 * MIB, 3, marks=pytest.mark.nightly),  # the files in flight alone exceed the cache
+])
+def test_warm_stops_at_a_full_cache(zc, size, parallel):
+    with Store(size, 10 * CACHE) as store:
+        mount = store.mount(zc)
+        result = zc.fails("warm", "--parallel", parallel, mount, status=1, words="--cache-size")
+        assert store.sent <= CACHE + 2 * parallel * size
+        assert "the files need 160.0 MiB, and 16.0 MiB is available" in result.stderr
+        mount.warm("0010")
+
+
+@pytest.mark.nightly
+def test_each_node_of_a_cluster_stops(zc):
+    with Store(MIB // 4, 10 * CACHE) as store:
+        nodes = [store.mount(zc, "--bind", f"127.0.0.{i}", "--join", "127.0.0.1", "--node-name", f"n{i}")
+                 for i in (1, 2)]
+        Nodes.meet(*nodes)
+        zc.fails("warm", "--cluster", "--parallel", 4, nodes[0], status=1,
+                 words="need 160.0 MiB, and 32.0 MiB is available on all nodes")
+        assert store.sent <= 3 * CACHE
+
+
+@pytest.mark.nightly
+def test_a_freed_file_does_not_stop_the_job(zc):
+    freed = threading.Event()
+
+    class Pausing(Store):
+        def answer(self, request):
+            if request.key == "0002":
+                freed.wait()
+            return super().answer(request)
+
+    with Pausing(MIB, 8 * MIB) as store, concurrent.futures.ThreadPoolExecutor() as pool:
+        mount = store.mount(zc)
+        job = pool.submit(zc.run, "warm", "--parallel", 1, mount)
+        try:
+            wait_for(lambda: mount.status()["cache"]["objects"] == 3)
+            zc.ok("free", mount.join("0000"))
+        finally:
+            freed.set()
+        assert job.result().stdout.startswith("warmed 8 files")
+        assert "; 1 evicted" in job.result().stdout
