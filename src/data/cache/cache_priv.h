@@ -3,7 +3,7 @@
  * Internal declarations of the cache. Its files depend on each other in one direction only:
  *
  *     cache.c, handover.c           opening, closing and handing over the cache
- *     pin.c, object.c               pinned objects
+ *     object_open.c, object.c       pinned objects
  *     budget.c, pieces.c            reservations, and the choice of what to evict
  *     evict.c                       the removal of objects
  *     view/links.c, dedup/content.c the state that a removal must update
@@ -325,7 +325,7 @@ void cache_stop_threads(struct zc_cache *c);
  * held; drops it temporarily. */
 void blocks_drop(struct zc_cache *c, uint32_t slot);
 
-/* pin.c */
+/* object_open.c */
 /* Returns the maximum number of pinned objects, derived from the process's limit on open files. */
 uint32_t pin_limit(void);
 /* Creates an empty backing file for a pinned object whose slot is SLOT_BUSY, under the number of

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* struct zc_cobj, the handle of a pinned object: its allocation, and the accessors that need no lock.
- * pin.c attaches a handle to a slot, and object.c changes and releases it. */
+ * object_open.c attaches a handle to a slot, and object.c changes and releases it. */
 #include "data/cache/cache_priv.h"
 
 #include <string.h>

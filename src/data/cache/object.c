@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Objects held open, until their release; pin.c has how they come to be held.
+ * Objects held open, until their release; object_open.c has how they come to be held.
  *
  * The way of a slot: made BUSY by who opens or makes its file, HELD while somebody has the object,
  * then either nobody's (its chunks in the slot) or gone. All waiting for files is done in the BUSY

@@ -43,7 +43,7 @@ struct slot {
         uint64_t borrower;   /* unpinned and leased (always a complete object) */
         uint32_t next;       /* free slot: the next slot in the free list */
     } u;
-    uint32_t flags;   /* enum slot_flag; the upper 16 bits identify the file (pin.c) */
+    uint32_t flags;   /* enum slot_flag; the upper half identifies the file (object_open.c) */
     uint8_t used;     /* 0 if the slot is free */
     uint8_t retained; /* enum slot_retention */
     uint16_t mark;    /* see zc_cache_mark; 0: none */

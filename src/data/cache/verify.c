@@ -5,7 +5,7 @@
  * terabytes to be read. Nor does an open: of a large object each chunk is checked before its first
  * use.
  *
- * After an orderly end only those are read back whose files were changed since. pin.c looks at the
+ * After an orderly end only those are read back whose files were changed since. object_open.c looks at the
  * file's time at the first use; the thread below does so for all others, because the next seal
  * would be younger than the change.
  */
