@@ -2,11 +2,12 @@
 # plus the list of functions that the linker redirects to the test.
 fault_tests = [
   ['cache_crash', ['../unit/support/cachetest.c'], [cache_dep], []],
-  ['cache_fail', ['../unit/support/cachetest.c'], [cache_dep],
+  ['cache_fail', ['../unit/support/cachetest.c', '../sanitizers/invariants.c'], [cache_dep],
     ['malloc', 'calloc', 'realloc', 'strdup', 'openat64', 'unlinkat', 'ftruncate64', 'fallocate64',
      'fstat64', 'pread64', 'preadv64v2', 'mdb_txn_commit']],
-  ['cache_full', ['../unit/support/cachetest.c'], [cache_dep], 
+  ['cache_full', ['../unit/support/cachetest.c', '../sanitizers/invariants.c'], [cache_dep], 
     ['openat64', 'unlinkat', 'fstatvfs64', 'open64', 'fork', 'mdb_txn_commit']],
+  ['cache_invariants', ['../unit/support/cachetest.c'], [cache_dep], []],
   ['stage_crash', ['../unit/support/cachetest.c', '../unit/support/stagetest.c'], [stage_dep, fetch_dep, cache_dep, backend_dep],
     ['openat64', 'unlinkat', 'renameat', 'rename', 'write', 'pwrite64', 'ftruncate64', 'fsync']],
   ['stage_races', ['../unit/support/cachetest.c', '../unit/support/stagetest.c'],

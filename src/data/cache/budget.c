@@ -334,6 +334,7 @@ bool zc_cache_expects_space(struct zc_cache *c)
 int budget_take(struct zc_cache *c, uint64_t bytes, unsigned files, uint32_t grows, bool copy)
 {
     pthread_mutex_lock(&c->lock);
+    cache_sample_invariants(c);
     bool asked = false, written = grows == ZC_POLICY_MUST && bytes > 0, exhausted = false;
     for (;;) {
         int64_t now = zc_now_ns();

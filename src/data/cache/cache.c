@@ -376,6 +376,8 @@ void zc_cache_begin_shutdown(struct zc_cache *c)
 void cache_stop_threads(struct zc_cache *c)
 {
     pthread_mutex_lock(&c->lock);
+    if (!c->half_open)
+        cache_check_invariants(c);
     c->stop = true;
     pthread_cond_signal(&c->work);
     pthread_cond_broadcast(&c->stopping);

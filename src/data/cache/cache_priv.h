@@ -114,6 +114,7 @@ struct zc_waiver {
     } state;
 };
 
+/* invariants.c states how the table, the policy and the budget must agree. */
 struct zc_cache {
     struct store *store;
     struct zc_index *index;
@@ -181,6 +182,7 @@ struct zc_cache {
     struct disk_health health;
 
     struct zc_cache_stats stats;
+    uint32_t unchecked_calls; /* see cache_sample_invariants; under `lock` */
 
     /* The callback that revokes leases, and the number of calls in progress. Protected by
      * `lock`. */
@@ -266,6 +268,12 @@ struct cache_scan {
 };
 /* Counts a step of such a loop. Called with the lock held; drops it about once per millisecond. */
 void cache_scan_step(struct zc_cache *c, struct cache_scan *scan);
+
+/* invariants.c: both do nothing in release builds. Call them directly after taking the lock. */
+/* Visits every slot. */
+void cache_check_invariants(struct zc_cache *c);
+/* Runs that check so rarely that a call takes constant time on average. */
+void cache_sample_invariants(struct zc_cache *c);
 
 /* file_checks.c */
 /* Tests for exclusive access to a file by taking a kernel write lease (F_SETLEASE). Returns 0 if

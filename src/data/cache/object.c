@@ -342,6 +342,7 @@ static bool release_partial(struct zc_cache *c, struct zc_cobj *o, struct slot *
 void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
 {
     pthread_mutex_lock(&c->lock);
+    cache_sample_invariants(c);
     if (--o->refs > 0) {
         pthread_mutex_unlock(&c->lock);
         return;
