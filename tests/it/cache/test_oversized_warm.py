@@ -71,3 +71,13 @@ def test_a_freed_file_does_not_stop_the_job(zc):
             freed.set()
         assert job.result().stdout.startswith("warmed 8 files")
         assert "; 1 evicted" in job.result().stdout
+
+
+@pytest.mark.nightly
+def test_a_cache_full_of_other_data_does_not_stop_the_job(zc):
+    with Store(MIB // 4, 2 * CACHE) as store:
+        mount = store.mount(zc, "--prefetch", "off")
+        names = sorted(store.objects)
+        for name in 2 * names[56:]:
+            mount.read(name)
+        assert mount.warm(*names[:56]).stdout.startswith("warmed 56 files")
