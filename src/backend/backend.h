@@ -445,6 +445,9 @@ struct zc_req {
     /* PUT, BEGIN: only `set` differs from the replaced version. S3 declines with -ENOTSUP if a
        rewrite would store a second copy or lose a checksum. */
     bool same_bytes;
+    /* BEGIN with `source`, if traits.slow_copies is set: the new file must get every property that
+       COPY would give it, except the mark. The store declines with -ENOTSUP if it cannot. */
+    bool replaces_copy;
     /* PUT: only the store may evaluate `version`, so the request fails rather than fall back to a
        separate check or to an unconditional write. */
     bool strict;
@@ -594,6 +597,7 @@ struct zc_traits {
     bool flat;    /* the store has keys instead of directories: KEYS and COPY instead of RENAME */
     bool atomic_copies; /* COPY is known to check the source's version atomically with the copy */
     bool whole_copies;  /* COPY takes a file of any size, and enforces no_replace */
+    bool slow_copies;   /* each copy request has a limited rate, so concurrent PARTs are faster */
     bool shared_parts;  /* writing a path discards the parts of all its multipart uploads */
 };
 

@@ -23,6 +23,14 @@ from botocore.credentials import Credentials
 from . import s3
 from .foreign import Foreign
 
+AMAZON_URL = "http://s3.mock.amazonaws.com"
+
+
+def as_amazon(url):
+    """The variables with which a mount takes the local proxy at `url` for Amazon S3. zcache recognizes Amazon by the
+    endpoint's name, which the client of an HTTP proxy neither resolves nor connects to."""
+    return {"AWS_ENDPOINT_URL": AMAZON_URL, "http_proxy": url, "no_proxy": "", "NO_PROXY": ""}
+
 
 class Rejection(NamedTuple):
     """An S3 error response. Status 0 closes the connection without a response."""
@@ -49,6 +57,8 @@ class Request(BaseHTTPRequestHandler):
             if "uploads" in self.query:
                 return "ListMultipartUploads"
             return "ListObjectVersions" if "versions" in self.query else "ListObjects"
+        if "annotation" in self.query:
+            return "ListObjectAnnotations"
         copies = "x-amz-copy-source" in self.headers
         if "uploadId" in self.query:
             return {"PUT": "UploadPartCopy" if copies else "UploadPart", "POST": "CompleteMultipartUpload",
@@ -57,6 +67,7 @@ class Request(BaseHTTPRequestHandler):
                 "DELETE": "DeleteObject", "GET": "GetObject", "HEAD": "HeadObject"}[self.command]
 
     def serve(self):
+        self.path = self.path.removeprefix(AMAZON_URL)
         path, _, query = self.path.partition("?")
         self.key = urllib.parse.unquote(path)[1:].partition("/")[2]
         self.query = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
@@ -64,7 +75,9 @@ class Request(BaseHTTPRequestHandler):
         with self.server.proxy.lock:
             rejection = self.server.proxy.filter(self)
         try:
-            if rejection is None:
+            if rejection is None and self.operation == "ListObjectAnnotations":
+                self.list_annotations(self.server.proxy.annotations)
+            elif rejection is None:
                 with self.server.proxy.forwarding:
                     self.forward(body)
             elif isinstance(rejection, Foreign):
@@ -80,6 +93,12 @@ class Request(BaseHTTPRequestHandler):
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
+    def list_annotations(self, names):
+        """Only Amazon S3 has this operation."""
+        entries = "".join(f"<AnnotationEntry><AnnotationName>{n}</AnnotationName></AnnotationEntry>" for n in names)
+        text = f"<ListObjectAnnotationsOutput><Annotations>{entries}</Annotations></ListObjectAnnotationsOutput>"
+        self.respond(200, [("x-amz-request-id", "1"), ("Content-Length", str(len(text)))], text.encode())
+
     def forward(self, body):
         if len(body) < int(self.headers["Content-Length"] or 0):  # the server would wait for the rest
             raise ConnectionAbortedError
@@ -94,7 +113,11 @@ class Request(BaseHTTPRequestHandler):
         response = upstream.getresponse()
         data = response.read()
         upstream.close()
+        self.response_headers = response.headers  # on_response may change them
         self.server.proxy.on_response(self, response.status)
+        self.relay(response, data)
+
+    def relay(self, response, data):
         headers = [h for h in response.getheaders() if h[0].lower() not in ("transfer-encoding", "connection")]
         if response.getheader("Content-Length") is None:
             headers.append(("Content-Length", str(len(data))))
@@ -116,6 +139,7 @@ class FilterProxy:
         self.upstream, self.lock, self.filter = upstream, threading.Lock(), lambda request: None
         self.forwarding = contextlib.nullcontext()  # with a lock here, the server gets one request at a time
         self.on_response = lambda request, status: None  # sees the server's response before the client does
+        self.annotations = []  # the names that every object reports
         self.port = s3.free_port()
         self.url = f"http://127.0.0.1:{self.port}"
 

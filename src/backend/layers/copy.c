@@ -11,6 +11,7 @@
  *   5. Without multipart uploads or on HDFS, one GET and one PUT, for a small file only.
  *
  * A store with traits.whole_copies always starts with COPY, and stores the request's mark, if any.
+ * With traits.slow_copies, method 1 is preceded by a concurrent copy of the file's original parts.
  * A copy of a file onto itself, which changes its attributes, uses only method 2.
  */
 #include "backend/layers/move.h"
@@ -142,10 +143,23 @@ static void copy_without_parts(struct move_copy *c)
         copy_through_memory(c);
 }
 
+/* Starts COPY after the store has rejected the upload that was to replace it, so that such an upload
+ * needs no permission or feature beyond those of COPY. Returns false if the error stands. */
+static bool copy_fall_back(struct move_copy *c, int err)
+{
+    if (!c->replaces_copy || zc_error_is_retryable(err) || err == -ECANCELED || err == -EOWNERDEAD)
+        return false;
+    c->replaces_copy = false;
+    copy_whole(c);
+    return true;
+}
+
 static void copy_aborted(void *arg, struct zc_req *req, int err)
 {
     struct move_copy *c = arg;
     copy_clear(c);
+    if (copy_fall_back(c, c->err))
+        return;
     bool empty_part_refused = c->relays && c->attr.size == 0 && c->err == -EIO; /* Garage */
     unsigned tries_max = copy_traits(c)->shared_parts ? COPY_TRIES_SHARED : COPY_TRIES;
     if (c->err == -ENOTSUP || empty_part_refused)
@@ -357,7 +371,7 @@ static void copy_parts(struct move_copy *c)
     c->part = unit;
     if (traits->part_count_max)
         c->part *= c->attr.size / unit / traits->part_count_max + 1;
-    if (c->in_place && copy_original_part(c))
+    if ((c->in_place || c->replaces_copy) && copy_original_part(c))
         c->part = copy_original_part(c);
     c->n_parts = ZC_MAX((c->attr.size + c->part - 1) / c->part, UINT64_C(1));
     c->texts = calloc(c->n_parts, sizeof(*c->texts));
@@ -382,6 +396,8 @@ static void copy_begun(void *arg, struct zc_req *req, int err)
     struct move_copy *c = arg;
     if (err == 0 && !(c->upload = strdup(req->result.text)))
         err = -ENOMEM;
+    if (err < 0 && copy_fall_back(c, err))
+        return;
     if (err == 0)
         copy_parts(c);
     else if (err == -ENOTSUP)
@@ -397,6 +413,7 @@ static void copy_upload(struct move_copy *c)
                          .source = c->from,
                          .version = copy_traits(c)->flat ? c->version : NULL,
                          .same_bytes = c->in_place != NULL,
+                         .replaces_copy = c->replaces_copy,
                          .keep = ZC_KEEP_BYTES};
     if (!copy_traits(c)->copies) {
         c->tried_whole = true;
@@ -405,7 +422,9 @@ static void copy_upload(struct move_copy *c)
     }
     if (c->in_place)
         req.set = *c->in_place;
-    zc_mark_new("", c->upload_mark);
+    /* As after COPY, the file's writer can recognize the copy as its own. */
+    bool keeps_writer = c->replaces_copy && strlen(c->mark) > ZC_MARK_TOKEN;
+    zc_mark_new(keeps_writer ? c->mark : "", c->upload_mark);
     strcpy(req.mark, c->upload_mark);
     move_submit(c->m, &req, copy_begun, c);
 }
@@ -463,13 +482,24 @@ static void copy_whole(struct move_copy *c)
     move_submit(c->m, &req, copy_whole_done, c);
 }
 
+/* Returns true if concurrent copies of the original parts at least halve the time of the copy, and
+ * if that saves more than their further round trips take. */
+static bool copy_gains_from_parts(const struct move_copy *c)
+{
+    const struct zc_traits *traits = copy_traits(c);
+    uint64_t part = traits->slow_copies && !c->is_one_of_many ? copy_original_part(c) : 0;
+    return part && c->attr.size >= 2 * ZC_MAX(part, traits->write_part);
+}
+
 void move_copy(struct move_copy *c)
 {
     c->fd = -1;
     bool is_small = c->attr.size <= copy_traits(c)->put_size_max;
     bool fits = copy_traits(c)->whole_copies || (!c->no_replace && c->attr.size <= COPY_OBJECT_MAX);
     c->tried_whole = !copy_traits(c)->flat || (c->no_replace && is_small) || c->in_place;
-    if (copy_traits(c)->flat && !c->in_place && fits)
+    bool allows_whole = copy_traits(c)->flat && !c->in_place && fits;
+    c->replaces_copy = allows_whole && copy_gains_from_parts(c);
+    if (allows_whole && !c->replaces_copy)
         copy_whole(c);
     else
         copy_upload(c);

@@ -78,6 +78,7 @@ struct move_copy {
     struct zc_attr attr;         /* attributes of the source; on success, those of the copy */
     char mark[ZC_MARK_BYTES];    /* of the file, or "" */
     bool no_replace;
+    bool is_one_of_many; /* so many large files are being copied that parts would gain nothing */
     /* If not NULL, `from` equals `to`, and the copy gives the file these attributes. It then replaces
      * only `version`, and fails with -ENOTSUP unless the store copies parts. */
     const struct zc_set *in_place;
@@ -93,8 +94,9 @@ struct move_copy {
     struct move_each parts;
     uint64_t part; /* part size in bytes */
     size_t n_parts;
-    bool tried_whole; /* COPY was tried, or is not an option */
-    bool relays;      /* the data passes through this machine */
+    bool tried_whole;   /* COPY was tried, or is not an option */
+    bool replaces_copy; /* the multipart upload is only a faster way to the result of COPY */
+    bool relays;        /* the data passes through this machine */
     unsigned tries;
     char upload_mark[ZC_MARK_BYTES];
     char *upload, *lines, **texts;
@@ -154,6 +156,7 @@ struct move {
     struct zc_list link;              /* in move_layer.renames, or empty */
     struct zc_move_progress progress; /* under the layer's lock */
     bool relayed;                     /* a file has passed through this machine; likewise */
+    size_t n_large;                   /* files above traits.put_size_max that this round copies */
     struct move_target target;
     struct move_each each;
     struct move_key *keys; /* every key seen so far; the first `sorted` are ordered by name */

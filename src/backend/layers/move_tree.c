@@ -287,6 +287,7 @@ static void tree_copy(struct move_each *e, size_t i)
                                  .version = k->text,
                                  .class = k->class,
                                  .attr = {.size = k->size, .mode = ZC_ID_UNSET},
+                                 .is_one_of_many = m->n_large >= MOVE_WIDTH,
                                  .done = tree_copied};
     if (!j->from || !j->to) {
         tree_job_end(j, -ENOMEM);
@@ -309,6 +310,10 @@ static void tree_all_copied(struct move_each *e)
 
 static void tree_copy_all(struct move *m, size_t keys)
 {
+    uint64_t small_max = m->base.layer->inner->traits.put_size_max;
+    m->n_large = 0;
+    for (size_t i = 0; i < m->n_keys; i++)
+        m->n_large += m->keys[i].size > small_max && key_needs_copy(m, &m->keys[i]);
     tree_begin_phase(m, "copying", keys);
     m->each = (struct move_each){.m = m, .n = m->n_keys, .one = tree_copy, .all = tree_all_copied};
     move_each(&m->each);

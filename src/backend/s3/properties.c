@@ -9,10 +9,13 @@
  * Some properties describe the old content and are dropped: checksums and times that other tools
  * store as user metadata, and the content encoding if all bytes are new. An archive storage class
  * is dropped too, because the new object would be unreadable.
+ *
+ * A multipart upload that replaces a CopyObject drops and adds nothing, or else is declined.
  */
 #include "backend/s3/properties.h"
 
 #include "base/log.h"
+#include "base/xml.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -68,7 +71,7 @@ static bool meta_keeps(const struct s3_meta *m, const char *name, size_t n, cons
         NULL};
     const size_t own = strlen(META_USER_PREFIX), sse = strlen(META_SSE);
     if (n > own && strncasecmp(name, META_USER_PREFIX, own) == 0)
-        return !s3_one_of(name + own, n - own, content_specific);
+        return m->call.req->replaces_copy || !s3_one_of(name + own, n - own, content_specific);
     if (n == strlen("x-amz-storage-class") && strncasecmp(name, "x-amz-storage-class", n) == 0)
         return !s3_text_archived(value, len) && (len != 8 || memcmp(value, "STANDARD", 8) != 0);
     if (n >= sse && strncasecmp(name, META_SSE, sse) == 0)
@@ -95,6 +98,7 @@ static void meta_header(struct s3_call *c, const char *line, size_t n)
     size_t len, name = s3_line_split(line, n, &value, &len);
     s3_about_header(&m->about, line, n);
     m->protected |= meta_protects(line, n);
+    m->incomplete |= zc_http_header_is(line, n, "x-amz-missing-meta", &value, &len);
     /* a new status line: discard the headers of earlier responses */
     if (n >= 5 && memcmp(line, "HTTP/", 5) == 0) {
         zc_buf_reset(&m->text);
@@ -180,7 +184,7 @@ static void meta_add_attributes(struct s3_meta *m, const struct zc_set *set)
 
 static void meta_end(struct s3_meta *m, int err)
 {
-    const char *type = s3_type_of(m->call.key);
+    const char *type = m->call.req->replaces_copy ? NULL : s3_type_of(m->call.key);
     if (err == 0)
         err = meta_split(m);
     if (err == 0) {
@@ -244,24 +248,72 @@ static int meta_data(struct s3_call *c, const void *p, size_t n)
     return c->body.len + n > S3_ERROR_BODY ? -EBADMSG : zc_buf_add(&c->body, p, n);
 }
 
+/* Reads a subresource of the object, such as its tags, into the call's body. */
+static void meta_get(struct s3_call *c, const char *query, void (*done)(struct s3_call *, int err))
+{
+    c->method = "GET";
+    c->query = query;
+    c->header = NULL;
+    c->accepts_gzip = false;
+    c->wants_sum = false;
+    c->data = meta_data;
+    c->done = done;
+    s3_call_start(c);
+}
+
+static void meta_leave_to_copy(struct s3_meta *m)
+{
+    meta_end(m, zc_error_set(&m->call.message, -ENOTSUP, "only CopyObject preserves the object"));
+}
+
+/* Accepts only the elements of an empty response to ListObjectAnnotations. */
+static int meta_no_annotation(void *user, const char *path, const char *text)
+{
+    if (!strchr(path, '/'))
+        return strstr(path, "Annotations") ? 0 : -EBADMSG;
+    return strstr(path, "/AnnotationEntry") ? -EEXIST : 0;
+}
+
+/* CopyObject also copies annotations, which a HEAD does not reveal. */
+static void meta_annotations_done(struct s3_call *c, int err)
+{
+    if (err == 0)
+        err = zc_xml_read(c->body.p ? c->body.p : "", c->body.len, meta_no_annotation, NULL);
+    if (err == 0 || err == -ECANCELED)
+        meta_end(meta_of(c), err);
+    else
+        meta_leave_to_copy(meta_of(c));
+}
+
+/* Can a multipart upload give its object all that CopyObject would? Amazon gives such an upload a
+ * CRC64NVME checksum, whereas CopyObject keeps the source's algorithm. meta_split replaces tabs. */
+static bool meta_is_reproducible(const struct s3_meta *m)
+{
+    const struct s3_response *a = &m->call.response;
+    bool keeps_checksum = m->call.summed && (!a->sum.name || strcmp(a->sum.name, "crc64nvme") == 0);
+    bool has_tab = m->text.len && memchr(m->text.p, '\t', m->text.len);
+    return keeps_checksum && !has_tab && !m->tags && !m->incomplete && !a->archived;
+}
+
 static void meta_head_done(struct s3_call *c, int err)
 {
     struct s3_meta *m = meta_of(c);
     if (c->req->same_bytes && (m->protected || err == -EACCES)) {
         meta_end(m, zc_error_set(&c->message, -ENOTSUP, "a rewrite would not preserve the object"));
+    } else if (c->req->replaces_copy) {
+        if (err == 0 && !meta_is_reproducible(m))
+            meta_leave_to_copy(m);
+        else if (err == 0 && !c->s3->where.zone[0]) /* directory buckets have no annotations */
+            meta_get(c, "annotation=", meta_annotations_done);
+        else
+            meta_end(m, err);
     } else if (!m->for_copy && (err == -ENOENT || err == -EACCES)) {
         c->message = (struct zc_error){0};
         meta_use_defaults(m);
     } else if (err < 0 || !m->tags || m->for_copy) {
         meta_end(m, err);
     } else {
-        c->method = "GET";
-        c->query = "tagging=";
-        c->header = NULL;
-        c->accepts_gzip = false;
-        c->data = meta_data;
-        c->done = meta_tags_done;
-        s3_call_start(c);
+        meta_get(c, "tagging=", meta_tags_done);
     }
 }
 
@@ -293,8 +345,8 @@ void s3_meta_start(struct s3_meta *m)
     m->text.max = META_TEXT;
     zc_autofree char *known = s3_header_cache_get(
         c->s3->header_cache, c->key, version && version[0] == 'e' ? version + 1 : NULL);
-    c->wants_sum = c->req->same_bytes;
-    if (known && !c->req->same_bytes) {
+    c->wants_sum = c->req->same_bytes || c->req->replaces_copy;
+    if (known && !c->wants_sum) {
         zc_buf_adds(&m->text, known);
         meta_end(m, 0);
         return;

@@ -32,8 +32,9 @@ struct s3_meta {
     /* --- private --- */
     struct zc_buf text;       /* the collected headers, as lines "name: value" */
     char mode[16], mtime[32]; /* values of the headers for zc_req.set */
-    bool protected; /* the object is versioned, or has a checksum that a rewrite would lose */
-    unsigned tags;  /* nonzero if the object has tags */
+    bool protected;  /* the object is versioned, or has a checksum that a rewrite would lose */
+    bool incomplete; /* the object has metadata that the response could not express */
+    unsigned tags;   /* nonzero if the object has tags */
 };
 /* Sends a HEAD for the object. Afterwards the call has the parsed response, and `m` has the
  * object's mark. The properties are cached for the next write to the object. */

@@ -492,6 +492,7 @@ int zc_s3_new(struct zc_net *net, const struct zc_s3_config *cfg, struct zc_back
         return r;
     }
     s->be.traits.atomic_copies = s->capabilities.amazon;
+    s->be.traits.slow_copies = s->capabilities.amazon;
     *out = &s->be;
     return 0;
 }
