@@ -83,7 +83,8 @@ def test_one_of_anything_is_singular(zc, source, work):
                     ["status", "--cluster", "--since", f"{work}/before", node], ["free", data]):
         result = zc.run(*command)
         text = result.stdout
-        assert re.search(r"\b1 [a-z]", text) and not re.search(r"(?<![\w.,])1 (\w\w+[^s ]s\b|left.* they)", text), result
+        assert re.search(r"\b1 [a-z]", text), result
+        assert not re.search(r"(?<![\w.,])1 (\w\w+[^s ]s\b|left.* they)", text), result
 
 
 @pytest.mark.parametrize("time", ["5m", "yesterday"])

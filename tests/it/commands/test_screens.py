@@ -90,7 +90,8 @@ def test_status_fits_a_screen_and_all_shows_the_rows_of_a_pipe(zc, store):
     m.warm("data/0")
     m.read("data/0")
     text = brief(zc, m)
-    assert re.search(r"health healthy cached \S+ 1.0 MiB of 64.0 MiB \(2%\), 1 file hit ratio \S+ 100.0% of 1 open ", text)
+    assert re.search(r"health healthy cached \S+ 1.0 MiB of 64.0 MiB \(2%\), 1 file ", text)
+    assert re.search(r"hit ratio \S+ 100.0% of 1 open ", text)
     assert "unsent none" in text and " bottleneck " in text
     assert "/data s3://bucket/images frozen 1.0 MiB healthy /out s3://bucket/runs writable 0 B healthy" in text
     piped, everything = (re.findall(r"^  (\S.{13})", output, re.M)
@@ -110,6 +111,19 @@ def test_status_shows_refused_uploads_until_they_succeed(zc, store):
     allow()
     zc.ok("staged", "retry", m, staged_id(zc, m))
     assert "DEGRADED" not in brief(zc, m) and store.objects["runs/model.pt"][0][:] == b"weights"
+
+
+@pytest.mark.nightly
+@pytest.mark.needs("root")
+def test_the_file_of_a_killed_writer_is_no_failed_upload(zc, store):
+    store.put("runs/model.pt", b"complete")
+    m = zc.mount(JOB, server=store)
+    writer = "import os, sys; file = open(sys.argv[1], 'wb', 0); file.write(bytes(100)); os.kill(os.getpid(), 9)"
+    subprocess.run(["python3", "-c", writer, m.join("out/model.pt")], check=False)
+    wait_for(lambda: m.status()["stage"]["quarantined"])
+    text = brief(zc, m)
+    assert "quarantine 1 of" in text and "upload failed" not in text and "retry" not in text
+    zc.ok("staged", "drop", m, staged_id(zc, m))
 
 
 @pytest.mark.nightly
@@ -161,7 +175,8 @@ def test_status_shows_a_dead_peer_until_it_returns(zc, store):
 def test_each_mode_is_named(zc, store, tmp_path):
     zc.ok("snapshot", "save", tmp_path / "saved", zc.mount("s3://bucket/images", server=store))
     m = zc.mount(JOB, server=store)
-    modes = {"read-only": [], "snapshot": ["--snapshot", tmp_path / "saved"], "write-back": ["--writable", "--write-back"]}
+    modes = {"read-only": [], "snapshot": ["--snapshot", tmp_path / "saved"],
+             "write-back": ["--writable", "--write-back"]}
     for mode, options in modes.items():
         zc.ok("source", "add", *options, m, f"/{mode}=s3://bucket/{'images' if mode == 'snapshot' else mode}")
     expected = ["frozen", "writable", *modes]
