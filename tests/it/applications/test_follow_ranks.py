@@ -97,7 +97,6 @@ def test_the_wrapper_shows_its_sampler(zc):
     python(zc, "-c", TRANSPARENCY)
 
 
-@pytest.mark.in_gate
 def test_pickles_of_each_release_load_and_can_be_copied_after_use(zc):
     zc.mount(f"file://{zc.logs}")  # with a mount, a used wrapper has a process
     files = sorted(Path(ROOT, "tests/readers/sampler_pickles").iterdir())
