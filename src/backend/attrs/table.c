@@ -196,13 +196,14 @@ struct zc_attrs_value zc_attrs_find(struct zc_attrs *table, uint64_t key,
 {
     const struct attrs_record r = table_read(table, key);
     if (r.sequence && !r.flags)
-        return (struct zc_attrs_value){.revoked = true};
+        return (struct zc_attrs_value){.revoked = true, .made_ns = r.sequence};
     if ((stored->version && !table_has_version(&r, stored)) ||
         zc_shared_mtimes_stored_again(stored->mtime_ns, r.stored_ns))
         return (struct zc_attrs_value){0};
     return (struct zc_attrs_value){.flags = r.flags & ATTRS_FLAGS,
                                    .mtime_ns = r.mtime_ns,
-                                   .mode = (r.flags & ATTRS_MODE) >> ATTRS_MODE_SHIFT};
+                                   .mode = (r.flags & ATTRS_MODE) >> ATTRS_MODE_SHIFT,
+                                   .made_ns = r.sequence};
 }
 
 bool zc_attrs_is_foreign(struct zc_attrs *table, uint64_t key)

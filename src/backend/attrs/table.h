@@ -28,8 +28,9 @@
 struct zc_attrs_value {
     unsigned flags;
     int64_t mtime_ns;
-    uint32_t mode; /* S_IFREG and the permission bits that the file was last given; 0: unknown */
-    bool revoked;  /* from zc_attrs_find: another mount has left a tombstone for the path */
+    uint32_t mode;   /* S_IFREG and the permission bits that the file was last given; 0: unknown */
+    bool revoked;    /* from zc_attrs_find: another mount has left a tombstone for the path */
+    int64_t made_ns; /* from zc_attrs_find: when the record was made, since the epoch */
 };
 
 struct zc_attrs_registry;

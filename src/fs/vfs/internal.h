@@ -184,7 +184,8 @@ struct vfs_dir {
     /* Wall-clock time at which an entry last got a mode or mtime that listings do not report; 0:
      * never. Only this table has those attributes, so it stays in memory. */
     int64_t local_attrs_ns;
-    uint32_t edits; /* number of local namespace changes in this directory */
+    int64_t own_mode_ns; /* wall-clock time at which this mount last gave an entry any mode */
+    uint32_t edits;      /* number of local namespace changes in this directory */
     uint32_t last_mtime_query,
         /* Index of the last subdirectory whose mtime was requested, and the length of the current
          * run of consecutive requests. */

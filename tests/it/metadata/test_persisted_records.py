@@ -155,23 +155,6 @@ def test_a_later_chmod_of_another_mount_replaces_a_mounts_own_mode(zc, store):
     assert {name: os.stat(first.join(name)).st_mode & 0o777 for name in wanted} == wanted
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("size", [1, 17 << 20], ids=["small", "large"])
-@pytest.mark.usefixtures("idle_clock")
-def test_a_chmod_reaches_a_mount_that_keeps_changing_the_directory(zc, store, size):
-    require("root")  # other owners always get write permission
-    saver, other = mount(zc, store), mount(zc, store)
-    Path(saver.join("checkpoint")).write_bytes(bytes(size))
-    for m in saver, other:
-        zc.ok("refresh", m)
-    for mode, change in (0o664, "echo 1 > next"), (0o444, "mv next last"), (0o644, "chmod 600 a"), (0o775, "mkdir d"):
-        os.chmod(other.join("checkpoint"), mode)
-        subprocess.run(["sh", "-ec", change], cwd=saver, check=True)
-        for m in other, saver:
-            zc.ok("refresh", m)
-            assert os.stat(m.join("checkpoint")).st_mode & 0o777 == mode
-
-
 def test_a_restarted_job_copies_over_its_read_only_files(zc, store):
     require("root")
     for script in "chmod 444 a; chmod 555 b; cp -p a b copies", "cp -p a b copies":

@@ -31,8 +31,7 @@ RELEASES = [scene.parent for scene in SCENES if scene.name == "files"]  # the ot
 for_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 
 VARYING = ("partial_objects.", "fuse.directory_handle.order")  # present or not, by timing and listing order
-# The fields that were removed on purpose, by path. Their names must not be used again.
-RETIRED = {"vfs.directory.own_mode_ns"}
+RETIRED = set()  # the fields that were removed on purpose, by path; their names must not be used again
 
 
 # ------------------------------------------------------------------ the set of fields

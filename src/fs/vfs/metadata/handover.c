@@ -15,7 +15,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include <sys/stat.h>
 
 /* ------------------------------------------------------------------ sources */
 
@@ -163,6 +162,7 @@ static void dir_values(struct zc_vfs *v, struct zc_state *s, struct vfs_dir *d)
     ZC_STATE(s, "listed_s", listed_s);
     ZC_STATE(s, "tried_index", d->tried_index);
     ZC_STATE(s, "local_attrs_ns", d->local_attrs_ns);
+    ZC_STATE(s, "own_mode_ns", d->own_mode_ns);
     d->state = listed ? VFS_LISTED : VFS_UNLISTED;
     if (s->loads)
         d->listed_s = listed_s;
@@ -320,8 +320,6 @@ static void dirs_load(struct zc_vfs *v, struct zc_state *s, const struct all_sou
 static void owner_state(struct zc_state *s, struct vfs_owner *o)
 {
     ZC_STATE(s, "mode", o->mode);
-    if (s->loads && o->mode != ZC_ID_UNSET) /* earlier releases mark modes from attribute records */
-        o->mode &= ~(uint32_t)S_IFREG;
     ZC_STATE(s, "uid", o->uid);
     ZC_STATE(s, "gid", o->gid);
     ZC_STATE(s, "archived", o->archived);

@@ -151,8 +151,8 @@ static void set_in_flat_store(struct edit *e)
     vfs_entry_set_local(e->v, e->d, e->index, &set);
     const struct zc_set shown = vfs_entry_local(e->v, e->d, e->index);
     char record[ZC_ATTRS_TEXT];
-    bool recorded = !set_precedes_upload(e) &&
-                    vfs_attrs_record(e->v, e->d, e->index, x->version, set.mode_set, record);
+    bool recorded =
+        !set_precedes_upload(e) && vfs_attrs_record(e->v, e->d, e->index, x->version, record);
     pthread_mutex_unlock(&e->d->lock);
     if (x->attr.kind == ZC_KIND_DIR && set.mtime_set && !x->unlinked)
         vfs_announce_dir_mtime(e->src, e->path, set.mtime_ns);

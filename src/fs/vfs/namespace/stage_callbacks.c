@@ -69,7 +69,7 @@ static char *entry_amend_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t in
     const char *name = vfs_entry_text(d, &d->entries[index]);
     if (!table || zc_attrs_is_foreign(table, zc_attrs_key(d->path, name)))
         return NULL;
-    return vfs_attrs_record(v, d, index, version, false, record) ? vfs_entry_path(d, name) : NULL;
+    return vfs_attrs_record(v, d, index, version, record) ? vfs_entry_path(d, name) : NULL;
 }
 
 bool vfs_staged_promoted(struct zc_stage_source *src, struct zc_staged *f,

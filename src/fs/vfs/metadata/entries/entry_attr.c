@@ -63,8 +63,10 @@ void vfs_entry_set_local(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     bool is_dir = e->flags & VFS_DIR;
     /* Files never get the set-user-ID or set-group-ID bit. */
     struct zc_set mode = {.mode_set = true, .mode = set->mode & (is_dir ? 07777 : 0777)};
-    if (set->mode_set && !vfs_entry_owner(v, e).archived)
+    if (set->mode_set && !vfs_entry_owner(v, e).archived) {
         vfs_entry_set_owner(v, d, index, &mode);
+        d->own_mode_ns = zc_wall_ns();
+    }
     if (set->mtime_set) {
         vfs_entry_set_mtime(d, index, set->mtime_ns);
         e->owner |= VFS_LOCAL_MTIME;
@@ -124,12 +126,15 @@ bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
     if (new_mode)
         mode = executes ? vfs_mode_executable(mode) : mode & ~0111U;
     uint32_t recorded = mode_with_recorded_writers(d->src, mode, shown.uid, value);
-    /* Each upload and chmod on this mount makes a record, so another mount's record is newer. */
+    /* Write permissions that were set on this mount yield only to a record that is certainly newer. */
     bool foreign = value.revoked || zc_attrs_is_foreign(d->src->cfg.attrs, key);
-    if (recorded != mode && !owner.archived && (owner.mode == ZC_ID_UNSET || foreign)) {
+    bool own = vfs_entry_has_own_mode(v, e) && !(foreign && value.made_ns > d->own_mode_ns);
+    if (recorded != mode && !owner.archived && !own && (owner.mode == ZC_ID_UNSET || foreign)) {
         mode = recorded;
         new_mode = true;
     }
+    if (!own && d->src->cfg.persists_attrs)
+        mode |= OWNER_MODE_RECORDED;
     if (new_mode)
         vfs_entry_set_owner(v, d, index, &(struct zc_set){.mode_set = true, .mode = mode});
     if (new_time)

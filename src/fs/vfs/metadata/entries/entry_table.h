@@ -7,6 +7,9 @@
 
 #define OWNERS_MAX VFS_LOCAL_MTIME /* the higher bits of vfs_entry.owner are flags */
 #define OWNER_FLAGS (VFS_EXPLICIT_INO | VFS_LOCAL_MTIME)
+/* Marks a mode in zc_vfs.owners that comes from an attribute record, and not from an application on
+ * this mount. vfs_entry_owner omits it. It is a file type bit, which earlier releases ignore. */
+#define OWNER_MODE_RECORDED 0100000U
 
 /* entry_table.c */
 /* Appends an entry for a name that the table lacks. Returns 0 or a negative errno. */
@@ -22,5 +25,7 @@ void vfs_entry_retire(struct zc_vfs *v, const struct vfs_dir *d, const struct vf
  * memory is short. If the store reports no mode, the previous one stays. */
 uint16_t vfs_owner_intern(struct zc_vfs *v, const struct vfs_dir *d, const struct zc_attr *a,
                           uint32_t was);
+/* Returns true if the entry has a mode that does not come from an attribute record. */
+bool vfs_entry_has_own_mode(struct zc_vfs *v, const struct vfs_entry *e);
 
 #endif

@@ -46,10 +46,24 @@ uint16_t vfs_owner_intern(struct zc_vfs *v, const struct vfs_dir *d, const struc
     return (uint16_t)(i | (was & OWNER_FLAGS));
 }
 
-struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e)
+static struct vfs_owner owner_of(struct zc_vfs *v, const struct vfs_entry *e)
 {
     pthread_mutex_lock(&v->owners_lock);
     struct vfs_owner o = v->owners[e->owner & ~OWNER_FLAGS];
     pthread_mutex_unlock(&v->owners_lock);
     return o;
+}
+
+struct vfs_owner vfs_entry_owner(struct zc_vfs *v, const struct vfs_entry *e)
+{
+    struct vfs_owner o = owner_of(v, e);
+    if (o.mode != ZC_ID_UNSET)
+        o.mode &= ~OWNER_MODE_RECORDED;
+    return o;
+}
+
+bool vfs_entry_has_own_mode(struct zc_vfs *v, const struct vfs_entry *e)
+{
+    uint32_t mode = owner_of(v, e).mode;
+    return mode != ZC_ID_UNSET && !(mode & OWNER_MODE_RECORDED);
 }

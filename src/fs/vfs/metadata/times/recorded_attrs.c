@@ -10,7 +10,7 @@
 #define ATTRS_BATCH 256U /* entries that are updated without releasing the directory's lock */
 
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
-                      bool is_chmod, char text[ZC_ATTRS_TEXT])
+                      char text[ZC_ATTRS_TEXT])
 {
     zc_assert_locked(&d->lock);
     const struct vfs_entry *e = &d->entries[index];
@@ -29,12 +29,9 @@ bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const
     if (local.mode_set)
         value.mode = S_IFREG | (local.mode & 0777);
     new_mode = new_mode || (known.flags & ZC_ATTRS_TIME_SET && value.mode != known.mode);
-    bool persists_mode = is_chmod && local.mode_set && d->src->cfg.persists_attrs;
-    /* Other mounts show unusual write permissions only from a record with ZC_ATTRS_TIME_SET. */
-    if (new_time || (persists_mode && (local.mode & 0220) != 0200))
+    if (new_time)
         value.flags |= ZC_ATTRS_TIME_SET;
-    return (new_mode || new_time || persists_mode) &&
-           zc_attrs_set(d->src->cfg.attrs, key, &stored, value, text);
+    return (new_mode || new_time) && zc_attrs_set(d->src->cfg.attrs, key, &stored, value, text);
 }
 
 bool vfs_attrs_has_mode(const struct vfs_dir *d, const struct vfs_entry *e, uint32_t mode)

@@ -18,10 +18,9 @@ static inline bool vfs_mode_executes(uint32_t mode)
 bool vfs_attrs_apply(struct zc_vfs *v, struct vfs_dir *d, uint32_t index,
                      const struct zc_attr *stored);
 /* Records the attributes that applications have given to an entry, for this version of its file.
- * Returns false if they need no new record, and otherwise its text. With --persist-attributes, a
- * chmod always needs one, to supersede older records that have not arrived yet. Under d->lock. */
+ * Returns false if they need no new record, and otherwise its text. Under d->lock. */
 bool vfs_attrs_record(struct zc_vfs *v, struct vfs_dir *d, uint32_t index, const char *version,
-                      bool is_chmod, char text[ZC_ATTRS_TEXT]);
+                      char text[ZC_ATTRS_TEXT]);
 /* Returns true if the entry's record shows that its file has been given this mode. Under
  * d->lock. */
 bool vfs_attrs_has_mode(const struct vfs_dir *d, const struct vfs_entry *e, uint32_t mode);
