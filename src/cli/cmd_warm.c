@@ -221,9 +221,10 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j,
                     zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped);
     if (s->evicted)
         zc_cli_fail(0,
-                    "%s: %s files were evicted before the end, because the cache is too small "
+                    "%s: %s %s evicted before the end, because the cache is too small "
                     "(--cache-size, --free-space-ratio)",
-                    g->mnt->point, zc_format_count(s->evicted, n, sizeof(n)));
+                    g->mnt->point, zc_format_count(s->evicted, n, sizeof(n)),
+                    s->evicted == 1 ? "file was" : "files were");
     return s->error[0] || s->evicted || s->failed ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }
 

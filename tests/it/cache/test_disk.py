@@ -448,7 +448,7 @@ def test_warm_of_more_than_fits(zc, stores, tree):
     server = stores.get("versitygw")
     m = zc.mount("s3://" + stores.bucket(server, "tree", tree[0]), server=server, size="12MiB")
     some = ["large/ten", "chunk", "chunk-1", "chunk+1"]  # each fits, all do not
-    r = zc.fails("warm", "-p", "1", *map(m.join, some), words="files were evicted.*--cache-size", status=1)
+    r = zc.fails("warm", "-p", "1", *map(m.join, some), words="1 file was evicted.*--cache-size", status=1)
     assert "evicted" in r.stdout
     r = zc.fails("warm", m.path, words="--cache-size", status=1)
     assert m.used() <= 14 * MIB
@@ -469,7 +469,7 @@ def test_warm_of_a_long_list_that_does_not_fit(zc, tree, work):
     long = m.join("odd/" + "n" * 255)  # 8 MiB of them
     with open(listing, "w", encoding="utf-8") as f:
         f.write("\n".join([m.join("chunk"), *[long] * 34000, m.join("chunk-1"), ""]))
-    zc.fails("warm", "-p", "1", "-f", listing, words=": 1 files were evicted", status=1)
+    zc.fails("warm", "-p", "1", "-f", listing, words=": 1 file was evicted", status=1)
 
 
 @pytest.mark.sanitized

@@ -42,4 +42,4 @@ def test_the_next_warm_job_gets_the_space(m: Any) -> None:
 
 
 def test_the_next_file_of_a_warm_job_gets_the_space(zc: Zcache, m: Any) -> None:
-    zc.fails("warm", "--parallel", "1", m, words="1 files were evicted")
+    zc.fails("warm", "--parallel", "1", m, words="1 file was evicted")
