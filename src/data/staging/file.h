@@ -18,6 +18,7 @@
 #include "data/staging/ordering/overwrite.h"
 #include "data/staging/policy/diagnosis.h"
 #include "data/staging/policy/log.h"
+#include "data/staging/policy/transition.h"
 #include "data/staging/policy/working.h"
 #include "data/staging/recovery/fragments.h"
 #include "data/staging/recovery/handover.h"
@@ -26,15 +27,6 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
-
-/* The life cycle of a staged file. The code compares these values, so their order matters. */
-enum stage_state {
-    STAGED_LIVE,        /* visible under its name: being written or uploaded, or still open */
-    STAGED_QUARANTINED, /* has no name, and is uploaded only on the operator's request */
-    STAGED_CACHED,      /* promoted to the cache; this and later states are not in zc_stage.files */
-    STAGED_DISCARDED,   /* unlinked or replaced */
-    STAGED_DROPPED      /* discarded after quarantine; commits still fail with -ESTALE */
-};
 
 /* A file's timestamps, in nanoseconds since the epoch. */
 struct staged_time {
@@ -60,13 +52,13 @@ struct zc_staged {
     pthread_mutex_t lock;           /* covers all members below, unless their types say otherwise */
     struct zc_stage_source *source; /* NULL: inherited, and its source is not mounted */
     char *path;
-    enum stage_state state;
     bool inherited; /* an earlier mount left this file behind */
     unsigned writers;
     struct zc_set set; /* attributes that the next commit sets */
     struct staged_time time;
 
     /* policy/ */
+    enum stage_state state;
     struct staged_working working;
     struct staged_log log;
     struct diagnosis diagnosis;

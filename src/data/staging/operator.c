@@ -125,7 +125,7 @@ static int retry_prepare(struct zc_staged *f)
         return -ENXIO;
     if (file_is_superseded_fragment(f))
         diagnosis_clear(&f->diagnosis);
-    f->state = STAGED_LIVE;
+    file_transition(f, TRANSITION_RESUME);
     working_accept(f);
     precondition_waive(f);
     return 1;
@@ -165,7 +165,7 @@ static bool complete_prepare(struct zc_staged *f)
     if (!file_is_unsent(f) || !(file_is_promised(f) || file_is_finished(f)))
         return false;
     if (f->state == STAGED_QUARANTINED) {
-        f->state = STAGED_LIVE;
+        file_transition(f, TRANSITION_RESUME);
         working_accept(f);
         seal_working_copy(f);
     }

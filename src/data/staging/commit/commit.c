@@ -48,8 +48,7 @@ void commit_schedule(struct zc_staged *f, int64_t due_ns)
 void file_quarantine(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (f->state == STAGED_LIVE)
-        f->state = STAGED_QUARANTINED;
+    file_transition(f, TRANSITION_QUARANTINE);
     f->commit.unname = true;
     f->seal.promise = PROMISE_NONE;
     f->change.wanted = f->change.stored;

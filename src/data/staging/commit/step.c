@@ -270,7 +270,7 @@ bool file_discard_on(struct zc_staged *f, enum publication_event event)
     pthread_mutex_lock(&f->lock);
     bool discards = f->state < STAGED_CACHED && file_verdict(f, event) == VERDICT_DISCARD;
     if (discards)
-        f->state = f->state == STAGED_QUARANTINED ? STAGED_DROPPED : STAGED_DISCARDED;
+        file_transition(f, TRANSITION_DISCARD);
     pthread_mutex_unlock(&f->lock);
     if (!discards)
         return false;

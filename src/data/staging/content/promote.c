@@ -64,7 +64,7 @@ static bool promote_end(struct zc_staged *f, const struct promotion *n)
     if (good && n->wanted)
         good = promote_object_id(f, &id) && zc_digest_eq(id.id, n->id.id);
     if (good)
-        f->state = STAGED_CACHED;
+        file_transition(f, TRANSITION_PROMOTE);
     pthread_mutex_unlock(&f->lock);
     return good;
 }

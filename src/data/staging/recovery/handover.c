@@ -90,12 +90,8 @@ static void set_state(struct zc_state *s, struct zc_set *set)
  * has none. */
 static void file_values(struct zc_state *s, struct zc_staged *f)
 {
-    static const char *const states[] = {
-        [STAGED_LIVE] = "live",       [STAGED_QUARANTINED] = "quarantined",
-        [STAGED_CACHED] = "promoted", [STAGED_DISCARDED] = "discarded",
-        [STAGED_DROPPED] = "dropped", NULL};
     ZC_STATE_CHARS(s, "id", f->id);
-    f->state = zc_state_choice(s, "state", f->state, states);
+    transition_state(s, f);
     diagnosis_state(s, f);
     ZC_STATE(s, "inherited", f->inherited);
     promise_state(s, f);

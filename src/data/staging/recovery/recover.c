@@ -341,7 +341,7 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     if (file_is_confirmed(f) && !sends && !replaced && !file_has_error(f))
         diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, TORN_MESSAGE);
     seal_set_promise(f, sends ? PROMISE_CONFIRMED : PROMISE_NONE);
-    f->state = sends ? STAGED_LIVE : STAGED_QUARANTINED;
+    file_transition(f, sends ? TRANSITION_RESUME : TRANSITION_QUARANTINE);
     order_follow(f);
     pthread_mutex_unlock(&f->lock);
     if (sends) {
