@@ -37,7 +37,9 @@ static bool file_is_incomplete(const struct zc_staged *f)
 
 static bool file_is_pending(const struct zc_staged *f)
 {
-    return f->source && f->state == STAGED_LIVE && (file_is_uploading(f) || !file_has_error(f));
+    bool due = f->commit.due_ns && f->commit.due_ns <= zc_now_ns();
+    return f->source && f->state == STAGED_LIVE &&
+           (due || file_is_uploading(f) || !file_has_error(f));
 }
 
 static int each_one(struct zc_staged *f, int (*fn)(void *user, const struct zc_staged_info *i),
