@@ -171,7 +171,9 @@ static int staged_upload_complete(struct zc_daemon *d, struct zc_error *err)
     int r = 0;
     for (size_t i = 0; i < n && (r == 0 || r == -ENXIO); i++) {
         const char *id = zc_json_text(sorted[i], "id");
-        int one = zc_unsent_is_retried(sorted[i]) ? zc_stage_upload_complete(d->stage, id) : 0;
+        if (!zc_unsent_is_retried(sorted[i]) || zc_unsent_is_held_marker(sorted[i], files))
+            continue;
+        int one = zc_stage_upload_complete(d->stage, id);
         if (one < 0)
             r = staged_explain(one, id, err);
     }

@@ -182,7 +182,7 @@ static int complete_result(struct zc_staged *f)
     bool unsent = file_is_unsent(f);
     if (atomic_load(&f->stage->draining) || atomic_load(&f->stage->stopping))
         r = -ESHUTDOWN;
-    else if ((unsent && file_is_uploading(f)) || promote_is_due(f))
+    else if ((unsent && file_is_uploading(f)) || promote_is_due(f) || f->content.promoting)
         r = -EINPROGRESS;
     else if (unsent && file_has_error(f) && zc_error_is_retryable(f->failures.last_err))
         r = -EIO;

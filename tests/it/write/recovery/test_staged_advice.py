@@ -294,6 +294,26 @@ def test_an_outage_loses_no_empty_file(zc, bucket, end):
 
 
 @nightly
+@pytest.mark.parametrize("mounted", [False, True])
+def test_the_advised_upload_publishes_no_marker_without_its_shards(zc, bucket, mounted):
+    scene = Scene(bucket)
+    for name, data in ("_STARTED", b""), ("part-0", NEW), ("part-1", NEW), ("_SUCCESS", b""):
+        scene.rejected(name, data, old=None)
+    if not mounted:
+        zc.fails("umount", scene.m, status=1)
+    place = scene.m if mounted else scene.directory()
+    bucket.rejections = {"part-0": DENIED}
+    for _ in range(2):
+        zc.fails("staged", "retry", place, env=bucket.proxy.env(), words="_SUCCESS", status=1)
+        assert sorted(bucket.contents()) == ["_STARTED", "part-1"]
+    bucket.rejections.clear()
+    zc.ok("staged", "retry", place, env=bucket.proxy.env())
+    assert bucket.stored_keys()[-2:] == ["part-0", "_SUCCESS"]
+    if mounted:
+        zc.ok("umount", scene.m)
+
+
+@nightly
 def test_a_removal_reports_a_rejected_marker(zc, bucket):
     m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", server=bucket.proxy)
     bucket.rejections["_SUCCESS"] = DENIED
