@@ -78,6 +78,8 @@ void zc_files_allow_direct_io(struct zc_files *fs, bool can);
 void zc_files_set_device(struct zc_files *fs, dev_t device);
 /* The number of closes of written files whose caller was not visible in /proc. */
 uint64_t zc_files_hidden_closes(struct zc_files *fs);
+/* Counts the handles with zc_opened.refuses_writes that have discarded changes of a mapping. */
+uint64_t zc_files_lost_mappings(struct zc_files *fs);
 /* The number of closed files that are still registered for passthrough. */
 unsigned zc_files_kept(struct zc_files *fs);
 
@@ -100,6 +102,8 @@ struct zc_opened {
     bool kept;   /* the backing file was still registered, so the open needed no disk access */
     bool partly; /* the file is not completely cached */
     bool large_window; /* with `partly`: the kernel may read far ahead in it */
+    /* It was opened for update but can only read, so its close may have to report an error. */
+    bool refuses_writes;
 };
 typedef void zc_file_open_fn(void *user, int err, const struct zc_opened *o);
 
@@ -169,6 +173,7 @@ struct zc_file_write_args {
     const void *data; /* needed only until zc_file_write_async returns */
     size_t len;
     bool append; /* write at the end of the file, which the caller believes to be at `off` */
+    bool mapped; /* the writeback of a mapping, whose error no application receives directly */
     struct zc_file_caller by;
 };
 struct zc_file_written {

@@ -43,6 +43,7 @@ static void handle_values(struct handle *h, struct zc_state *s)
     ZC_STATE(s, "size", h->size);
     ZC_STATE(s, "writes", h->writes);
     ZC_STATE(s, "write_error", h->write_error);
+    ZC_STATE(s, "lost_pages", h->lost_pages);
     ZC_STATE(s, "internal", h->internal);
     ZC_STATE(s, "direct", h->direct);
     ZC_STATE(s, "opener", h->opener);
@@ -158,6 +159,7 @@ void zc_files_state(struct zc_files *fs, struct zc_state *s)
 {
     if (!zc_state_require(s, "open_files"))
         return;
+    ZC_STATE(s, "lost_mappings", fs->lost_mappings);
     if (s->loads) {
         for (size_t at = 0; zc_state_next(s, "inode", &at); zc_state_leave(s))
             inode_load(fs, s);

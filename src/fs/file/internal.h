@@ -67,7 +67,8 @@ struct handle {
     bool writes;
     /* Of a handle that was opened for update but can only read: the error of its writes. Else 0. */
     int write_error;
-    bool internal; /* opened with ZC_OPEN_INTERNAL */
+    _Atomic bool lost_pages; /* such a handle has refused the writeback of a mapping */
+    bool internal;           /* opened with ZC_OPEN_INTERNAL */
     /* The process that opened it for writing; 0 if that is unknown or has closed the handle. */
     _Atomic pid_t opener;
     pid_t mapper;         /* that process even after its close, since a mapping may remain; or 0 */
@@ -200,7 +201,7 @@ struct zc_files {
     bool proc_usable;           /* see process_proc_is_usable */
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
-    _Atomic uint64_t hidden_closes;
+    _Atomic uint64_t hidden_closes, lost_mappings;
     _Atomic uint64_t last_direct_reader; /* a handle number; see handle_note_direct_read */
     struct deferred deferred;
     struct handles handles;

@@ -78,6 +78,11 @@ void zc_files_set_device(struct zc_files *fs, dev_t device)
     fs->device = device;
 }
 
+uint64_t zc_files_lost_mappings(struct zc_files *fs)
+{
+    return atomic_load(&fs->lost_mappings);
+}
+
 uint64_t zc_files_hidden_closes(struct zc_files *fs)
 {
     return atomic_load(&fs->hidden_closes);

@@ -145,7 +145,8 @@ static void writer_end_as_reader(struct writer *c, int err)
     handle_allow_eviction(h);
     handle_unref(c->h);
     struct zc_opened opened = handle_open_result(h, false);
-    opened.serve = ZC_DIRECT; /* only mappings then use the page cache; see zc_file_read */
+    opened.refuses_writes = true;
+    opened.serve = ZC_DIRECT; /* the page cache could keep the bytes of a refused write */
     c->fn(c->user, 0, &opened);
     free(c);
 }

@@ -279,12 +279,6 @@ void zc_file_read(struct zc_files *fs, uint64_t handle, uint64_t off, size_t len
         fn(user, -ESTALE, NULL);
         return;
     }
-    /* A mapping must not accept changes that would be lost, so it gets SIGBUS as on a full disk. */
-    if (pages && h->write_error) {
-        fn(user, -EIO, NULL);
-        handle_unref(h);
-        return;
-    }
     struct zc_staged *f = content_of(h);
     if (f)
         read_staged(h, f, off, len, fn, user);

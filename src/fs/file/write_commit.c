@@ -9,6 +9,7 @@
  */
 #include "fs/file/internal.h"
 
+#include "base/log.h"
 #include "base/proc.h"
 
 #include <errno.h>
@@ -218,12 +219,37 @@ static void deferred_write_add(struct deferred_write *d)
         deferred_post(&fs->deferred, &d->job);
 }
 
+/* Refuses a write through a handle that can only read. The kernel considers the pages of a failed
+ * writeback clean, so they must be invalidated, and their application may never see the error. */
+static struct zc_file_written reader_write(struct zc_files *fs, uint64_t handle,
+                                           const struct zc_file_write_args *w)
+{
+    struct zc_file_written out = {.result = staged_refusal(fs, handle, -EBADF)};
+    struct handle *h = w->mapped ? handle_get(fs, handle) : NULL;
+    if (!h)
+        return out;
+    out.inode = h->n->node;
+    out.stale = true;
+    out.stale_from = w->off;
+    if (h->write_error && !atomic_exchange(&h->lost_pages, true)) {
+        zc_autofree char *path = zc_vfs_path(fs->cfg.vfs, out.inode);
+        zc_err("%s: changes through a shared mapping are lost, because the file could not be "
+               "copied to the cache disk: %s; repeat them",
+               path ? path : "?", strerror(-h->write_error));
+        atomic_fetch_add(&fs->lost_mappings, 1);
+    }
+    handle_unref(h);
+    return out;
+}
+
 void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_file_write_args *w,
                          zc_file_written_fn *fn, void *user)
 {
     struct handle *h = staged_writer(fs, handle);
-    struct zc_file_written out = {.result = h ? -EAGAIN : staged_refusal(fs, handle, -EBADF)};
-    if (h && !deferred_write_precedes(h, w->off))
+    struct zc_file_written out = {.result = -EAGAIN};
+    if (!h)
+        out = reader_write(fs, handle, w);
+    else if (!deferred_write_precedes(h, w->off))
         out = staged_write(h, w, false, NULL);
     if (h && out.result == -EAGAIN) {
         struct deferred_write *d = malloc(sizeof(*d) + w->len);
@@ -311,15 +337,18 @@ void zc_file_reserve(struct zc_files *fs, uint64_t handle, uint64_t end, bool gr
 
 /* ------------------------------------------------------------------ commits */
 
-/* Handles fsync on a read-only descriptor, which commits the file as any other descriptor would. */
-static void reader_sync(struct zc_files *fs, uint64_t handle, zc_vfs_done_fn *fn, void *user)
+/* Handles close and fsync on a handle that can only read. Its fsync commits the file as that of any
+ * other descriptor would. */
+static void reader_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
+                          zc_vfs_done_fn *fn, void *user)
 {
     struct handle *h = handle_get(fs, handle);
-    struct zc_staged *f = h ? content_of(h) : NULL;
+    int err = h && atomic_load(&h->lost_pages) ? h->write_error : 0;
+    struct zc_staged *f = h && !err && how == ZC_COMMIT_SYNC ? content_of(h) : NULL;
     if (h)
         handle_unref(h);
     if (!f) {
-        fn(user, 0);
+        fn(user, err);
         return;
     }
     zc_staged_commit(f, ZC_COMMIT_SYNC, fn, user);
@@ -340,10 +369,7 @@ void zc_file_commit(struct zc_files *fs, uint64_t handle, enum zc_commit how,
 {
     struct handle *h = staged_writer(fs, handle);
     if (!h) {
-        if (how == ZC_COMMIT_SYNC)
-            reader_sync(fs, handle, fn, user);
-        else
-            fn(user, 0);
+        reader_commit(fs, handle, how, fn, user);
         return;
     }
     if (h->passthrough)

@@ -120,6 +120,7 @@ bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
     S(deletion_wait_us, COUNTER, COUNT, "microseconds that unlink and rmdir calls have waited")    \
     S(interrupted, COUNTER, COUNT,                                                                 \
       "waiting requests that a signal, an exit or a stop ended early")                             \
+    S(lost_mappings, ERRORS, COUNT, "mapped files whose changes were lost; the log names them")    \
     S(hidden_closes, COUNTER, COUNT,                                                               \
       "closes of written files by processes that the daemon cannot inspect")
 struct zc_fuse_stats {

@@ -23,7 +23,7 @@ static struct fuse_file_info open_info(struct zc_fuse *f, const struct zc_opened
          * The exception is a cache disk that has returned corrupt data. With passthrough the kernel
          * refuses this flag, and drops the pages of earlier opens. */
         .keep_cache = !passed && !zc_fetch_damaged(f->cfg.fetch),
-        .noflush = !o->writes,
+        .noflush = !o->writes && !o->refuses_writes,
     };
 }
 

@@ -20,10 +20,10 @@ static void write_done(void *user, const struct zc_file_written *w)
     struct zc_fuse *f = ops_self(req);
     if (w->result < 0) {
         reply_err(req, ops_errno((int)w->result));
-        return;
+    } else {
+        zc_stat_count(&f->stats.written_bytes, (uint64_t)w->result);
+        reply_write(req, (size_t)w->result);
     }
-    zc_stat_count(&f->stats.written_bytes, (uint64_t)w->result);
-    reply_write(req, (size_t)w->result);
     if (w->stale)
         fuse_expire_pages(f, w->inode, w->stale_from);
 }
@@ -44,6 +44,7 @@ void ops_write_buf(fuse_req_t req, fuse_ino_t ino, struct fuse_bufvec *in, off_t
         /* The kernel's offset for an append is out of date if another process has just opened the
            file with O_TRUNC. */
         .append = fi->flags & O_APPEND && !(fi->flags & O_DIRECT) && !fi->writepage,
+        .mapped = fi->writepage,
         .by = write_caller(req, fi),
     };
     zc_file_write_async(ops_self(req)->files, fi->fh, &w, write_done, req);

@@ -8,8 +8,9 @@ import functools
 import io
 import itertools
 import json
+import mmap
 import os
-import signal
+import re
 import subprocess
 import sys
 import zipfile
@@ -23,6 +24,7 @@ from support.zcache import settle, wait_for
 
 CACHE = 60 * MIB  # so that the smallest file needs a multipart upload
 NEW = b"new\0" * 1000
+MAPS_DIRECT_FILES = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 6)
 
 
 @functools.lru_cache(maxsize=1)
@@ -192,11 +194,39 @@ def test_an_open_for_update_leaves_the_lack_of_space_to_the_changes(zc, director
         assert os.pread(fd, 100, MIB) == archive_of(6 * MIB)[MIB:MIB + 100]
         for call in (os.write, fd, NEW), (os.ftruncate, fd, 0), (os.posix_fallocate, fd, 0, 7 * MIB):
             assert errno_of(*call) == errno.ENOSPC, call[0]
-        mount.read("a.zip")  # the mapping must not get these pages either
-        mapper = subprocess.run(["prlimit", "--core=0", sys.executable, "-Sc",
-                                 f"import mmap; mmap.mmap({fd}, 0)[0] = 1"],
-                                pass_fds=[fd], capture_output=True, text=True, check=False)
-        assert mapper.returncode == -signal.SIGBUS or f"Errno {errno.ENODEV}" in mapper.stderr
+        with mmap.mmap(fd, 0, mmap.MAP_SHARED if MAPS_DIRECT_FILES else mmap.MAP_PRIVATE) as mapping:
+            assert mapping[:100] == archive_of(6 * MIB)[:100]
+        end = mount.read("a.zip")[-70:]
+        assert errno_of(os.pwrite, fd, NEW, os.fstat(fd).st_size - 70) == errno.ENOSPC
+        assert mount.read("a.zip")[-70:] == end
+
+
+@pytest.mark.parametrize("ending", ["munmap", *(pytest.param(ending, marks=pytest.mark.nightly)
+                                                for ending in ("msync", "exit", "upgrade"))])
+def test_lost_changes_of_a_mapping_are_reported(zc, directory, ending):
+    with full_cache(zc, directory) as mount:
+        fd = os.open(mount.join("a.zip"), os.O_RDWR)
+        if not MAPS_DIRECT_FILES:
+            assert errno_of(mmap.mmap, fd, 0) == errno.ENODEV
+            os.close(fd)
+            return
+        try:
+            end = {"msync": "m.flush()", "exit": "os._exit(0)"}.get(ending, "m.close()")
+            job = subprocess.run([sys.executable, "-Sc", f"import mmap, os; m = mmap.mmap({fd}, 0); m[0] = 1; {end}"],
+                                 pass_fds=[fd], capture_output=True, text=True, check=False)
+            assert job.returncode == (1 if ending == "msync" else 0), job.stderr
+            if ending == "upgrade":
+                zc.ok("upgrade", mount.path)
+                mount.pid = mount.status()["pid"]
+            assert errno_of(os.fsync, fd) == errno.ENOSPC
+            wait_for(lambda: os.pread(fd, 2, 0) == b"PK")
+        finally:
+            assert errno_of(os.close, fd) == errno.ENOSPC
+    assert mount.status()["fuse"]["lost_mappings"] == 1
+    assert "changes were lost" in zc.run("status", mount).stdout
+    assert "a.zip: changes through a shared mapping are lost" in zc.log_tail()
+    zc.fails("umount", mount, words="changes to 1 mapped file were lost")
+    mount.ended()
 
 
 @pytest.mark.nightly
