@@ -110,8 +110,12 @@ static struct zc_file_written staged_write(struct handle *h, const struct zc_fil
             zc_staged_write_end(f, off, 0);
         return (struct zc_file_written){.result = -ECANCELED};
     }
-    if (out.result < 0 && out.result != -EAGAIN)
+    /* The kernel has copied such a write into its cached pages, and keeps them if it fails. */
+    bool buffered = !h->direct && !w->mapped;
+    if (out.result < 0 && out.result != -EAGAIN) {
         zc_staged_write_refused(f, off, w->len);
+        out.stale = buffered;
+    }
     if (out.result < 0)
         return out;
     last_close_note_change(h, &w->by);
@@ -132,6 +136,7 @@ static struct zc_file_written staged_write(struct handle *h, const struct zc_fil
     if (h->access)
         zc_stat_count(&h->access->written, n);
     out.stale = off != w->off || (h->direct && !h->passthrough && inode_is_shared(h));
+    out.stale |= buffered && n < w->len;
     return out;
 }
 

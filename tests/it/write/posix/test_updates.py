@@ -249,3 +249,16 @@ def test_zipfile_loses_nothing_if_an_outage_ends_after_its_open(zc, proxy, new_b
     assert members() == ["old"]
     add_member(mount.join("a.zip"))
     assert members() == ["old", "new"]
+
+
+@pytest.mark.nightly
+def test_the_page_cache_forgets_a_refused_write(zc, directory):
+    """The open succeeds, because it copies only the end. The first part does not fit the cache."""
+    directory.put("a", bytes(17 * MIB))
+    mount = directory.mount(zc, "--writable", size="12MiB")
+    with contextlib.suppress(OSError), open(mount.join("a"), "r+b", buffering=0) as file:
+        assert file.read(100) == bytes(100)
+        assert errno_of(os.pwrite, file.fileno(), b"new", 1) == errno.ENOSPC
+    drop_staged(mount)
+    with open(mount.join("a"), "rb") as file:
+        wait_for(lambda: os.pread(file.fileno(), 100, 0) == bytes(100))
