@@ -71,8 +71,10 @@ on_node() {
         shift
     done
 
+    # The command may be a builtin of bash, or a script without "#!".
     supervise --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
-        --bind "[::]:$JOB_PORT" --join "$JOB_SEEDS" --drain-time 0 "${arguments[@]}" "$DATA" "$@"
+        --bind "[::]:$JOB_PORT" --join "$JOB_SEEDS" --drain-time 0 "${arguments[@]}" "$DATA" \
+        -- bash -c '"$@"' bash "${@:2}"
     status=$?
 
     cat "$directory"/*.log >&2 2>/dev/null

@@ -48,6 +48,9 @@ struct run {
     pid_t child;      /* the child that is awaited; 0 once it has exited */
     int child_status; /* as from wait(2) */
     int fatal_signal; /* the signal that has ended the job, or 0 */
+    unsigned n_sigterms;
+    pid_t *orphans; /* the command's processes to which fatal_signal has been forwarded */
+    size_t n_orphans;
 };
 
 /* ------------------------------------------------------------------ the command line */
@@ -154,8 +157,10 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
     siginfo_t exited = {0};
     waitid(P_ALL, 0, &exited, WEXITED | WNOHANG | WNOWAIT);
     run_daemons_poll(&run->daemons, run->signals.fd, exited.si_pid ? 0 : timeout_ms);
-    if (run_signals_next(&run->signals, info))
+    if (run_signals_next(&run->signals, info)) {
+        run->n_sigterms += info->ssi_signo == SIGTERM;
         return true;
+    }
     if (exited.si_pid && waitpid(exited.si_pid, &status, 0) == run->child) {
         run->child = 0;
         run->child_status = status;
@@ -165,16 +170,17 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
 
 /* ------------------------------------------------------------------ after the command */
 
-/* A scheduler's SIGTERM must not cost the uploads. It may reach this process only after the command
- * has died of it, and Slurm sends a second one in a preemption. */
+/* A scheduler's SIGTERM starts a grace period, which the uploads may use. Slurm sends a second one to
+ * all processes in a preemption. */
 static bool run_ends_wait(const struct run *run, int sig)
 {
-    bool stops = sig == SIGINT || sig == SIGQUIT || (sig == SIGTERM && run->forwards);
+    bool stops =
+        sig == SIGINT || sig == SIGQUIT || (sig == SIGTERM && run->forwards && run->n_sigterms > 1);
     return stops && run_signals_is_fatal(sig);
 }
 
 /* Waits while `busy` is true. Returns false if a signal has ended the wait. */
-static bool run_wait_while(struct run *run, bool (*busy)(const struct run *run), const char *what)
+static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const char *what)
 {
     struct signalfd_siginfo info;
     int64_t note_at = zc_now_ns() + RUN_NOTE_NS;
@@ -182,7 +188,7 @@ static bool run_wait_while(struct run *run, bool (*busy)(const struct run *run),
         if (zc_now_ns() >= note_at) {
             note_at = INT64_MAX;
             fprintf(stderr, "zcache: waiting for %s; %sSIGINT ends the wait\n", what,
-                    run->forwards ? "SIGTERM or " : "");
+                    run->forwards ? "a second SIGTERM or " : "");
         }
         if (run_wait(run, RUN_POLL_MS, &info) && run_ends_wait(run, (int)info.ssi_signo))
             return false;
@@ -191,22 +197,52 @@ static bool run_wait_while(struct run *run, bool (*busy)(const struct run *run),
 }
 
 /* Orphans become children of this process. Daemons, including ours, have left its group. */
-static bool run_has_orphans(const struct run *run)
+static bool run_has_orphans(struct run *run)
 {
     return waitpid(0, NULL, WNOHANG) >= 0;
 }
 
-static bool run_has_child(const struct run *run)
+static void run_forward_to_orphan(struct run *run, pid_t pid)
+{
+    for (size_t i = 0; i < run->n_orphans; i++) {
+        if (run->orphans[i] == pid)
+            return;
+    }
+    if (zc_resize(run->orphans, run->n_orphans + 1)) {
+        run->orphans[run->n_orphans++] = pid;
+        kill(pid, run->fatal_signal);
+    }
+}
+
+/* Sends each orphan the signal that has killed the command, once. Returns true while there are any. */
+static bool run_forward_to_orphans(struct run *run)
+{
+    bool found = false;
+    zc_autofree char *children = zc_proc_text("/proc/thread-self/children");
+    for (char *rest = children, *word; (word = strsep(&rest, " ")) && *word;) {
+        siginfo_t state;
+        pid_t pid = (pid_t)strtol(word, NULL, 10);
+        /* /proc may belong to another PID namespace, so the kernel has to confirm the child. */
+        if (waitid(P_PID, (id_t)pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+            getpgid(pid) == getpgrp()) {
+            run_forward_to_orphan(run, pid);
+            found = true;
+        }
+    }
+    return found;
+}
+
+static bool run_has_child(struct run *run)
 {
     return run->child != 0;
 }
 
-static bool run_has_daemon(const struct run *run)
+static bool run_has_daemon(struct run *run)
 {
     return run->daemons.n > 0;
 }
 
-static bool run_is_serving(const struct run *run)
+static bool run_is_serving(struct run *run)
 {
     return run_has_daemon(run) && !run->daemons.report.stopped;
 }
@@ -273,17 +309,21 @@ static int run_mount(struct run *run)
 static int run_command(struct run *run)
 {
     struct signalfd_siginfo info;
+    sigset_t forwarded;
+    sigemptyset(&forwarded);
     run_start_child(run, child_command);
     while (run->child) {
-        if (run_wait(run, -1, &info) && run->forwards)
-            run_signals_forward(&info, run->child);
+        if (run_wait(run, -1, &info) && run->forwards && run_signals_forward(&info, run->child))
+            sigaddset(&forwarded, (int)info.ssi_signo);
     }
     if (WIFEXITED(run->child_status))
         return WEXITSTATUS(run->child_status);
     int sig = run->fatal_signal = WTERMSIG(run->child_status);
-    /* A shell script dies of a scheduler's signal at once, while its program is still saving. */
-    if (!run->forwards && (sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2))
-        run_wait_while(run, run_has_orphans, "the command's other processes");
+    /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
+    bool asks_to_save = sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2;
+    if (asks_to_save && (!run->forwards || sigismember(&forwarded, sig)))
+        run_wait_while(run, run->forwards ? run_forward_to_orphans : run_has_orphans,
+                       "the command's other processes");
     return RUN_EXIT_SIGNAL + sig;
 }
 
@@ -316,6 +356,7 @@ int zc_cmd_run(struct zc_cli *c)
     if (run.signals.fd >= 0)
         close(run.signals.fd);
     free(run.mount_argv);
+    free(run.orphans);
     run_signals_raise(run.fatal_signal);
     return status;
 }

@@ -193,6 +193,18 @@ def test_a_program_saves_after_the_signal_has_killed_its_script(start, bucket):
     assert (job.finish(), stored(bucket)) == (-signal.SIGTERM, CHECKPOINT)
 
 
+@pytest.mark.parametrize("scripts", [1, 2])
+@pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGUSR1, 138)])
+def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(start, bucket, scripts, number, status):
+    job = start(wrapper=["sh", "-c", '"$@"; exit', "sh"] * scripts).ready()
+    job.process.send_signal(number)
+    assert job.do("take()") == number
+    job.wait_for_note("waiting for the command's other processes")
+    assert job.do("pending()") == []
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (status, CHECKPOINT)
+
+
 def test_a_signal_cancels_a_mount_that_waits_for_the_store(start, bucket, work):
     bucket.filter = lambda _: BUSY
     job = start(command=["touch", f"{work}/started"])
@@ -299,6 +311,7 @@ def test_a_signal_ends_the_wait_for_uploads_and_leaves_them_staged(start, bucket
     job.do(f"save({name!r})")
     job.process.stdin.close()
     job.wait_for_note("waiting for uploads")
+    job.signal(signal.SIGTERM, job.pid)
     job.process.send_signal(signal.SIGINT if "--no-forward-signals" in options else signal.SIGTERM)
     assert job.finish() == UNSENT
     assert "zcache: downloaded" in job.errors.splitlines()[-2]
@@ -307,14 +320,15 @@ def test_a_signal_ends_the_wait_for_uploads_and_leaves_them_staged(start, bucket
     assert stored(bucket, name) == CHECKPOINT
 
 
-def test_a_schedulers_repeated_sigterm_does_not_end_the_uploads(start, bucket):
-    job = start("--write-back", "--no-forward-signals").ready()
+@pytest.mark.parametrize(("options", "signals"), [([], 1), (["--no-forward-signals"], 2)])
+def test_a_schedulers_sigterm_does_not_end_the_uploads(start, bucket, options, signals):
+    job = start("--write-back", *options).ready()
     daemon = job.status()["pid"]
     reject_uploads(bucket, BUSY)
     job.do("save()")
     job.process.stdin.close()
     job.wait_for_note("waiting for uploads")
-    job.signal(signal.SIGTERM, daemon, job.pid, daemon, job.pid)
+    job.signal(signal.SIGTERM, *[daemon, job.pid] * signals)
     reject_uploads(bucket, None)
     assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
     assert "uploaded 0 B" not in job.errors

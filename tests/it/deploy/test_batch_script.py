@@ -75,6 +75,14 @@ def test_invalid_arguments_are_refused(submit, arguments):
     assert result(submit(*arguments.split())) == ("", 2)
 
 
+@pytest.mark.parametrize("command", [["./without-interpreter"], ["eval", "cat $DATA/sample"]], ids=["script", "eval"])
+def test_bash_runs_the_command(submit, bucket, work, command):
+    script = Path(work, "without-interpreter")
+    script.write_text('[[ -d $DATA ]] && cat "$DATA/sample"\n')
+    script.chmod(0o755)
+    assert result(submit(bucket.url, *command)) == ("sample", 0)
+
+
 def test_a_link_in_place_of_the_directory_is_refused(submit, bucket, work):
     os.symlink(work, f"{work}/zcache-job-{JOB_ID}")
     assert result(submit(bucket.url, "echo", "started")) == ("", 1)
