@@ -37,6 +37,12 @@ static enum screen_style source_state(const json_t *source, char text[STATE_BYTE
         snprintf(text, STATE_BYTES, "intercepted");
         return SCREEN_YELLOW;
     }
+    /* The counter never falls, so the refusals may be long past. */
+    if (zc_json_count(source, "backend.refused") && zc_json_at(source, "health.failed_uploads")) {
+        snprintf(text, STATE_BYTES, "healthy (%s refused)",
+                 STATUS_COUNT(source, "backend.refused"));
+        return SCREEN_YELLOW;
+    }
     if (zc_json_count(source, "backend.refused")) {
         snprintf(text, STATE_BYTES, "%s refused",
                  STATUS_COUNTED(source, "backend.refused", "request"));

@@ -71,14 +71,21 @@ static bool has_returned(const struct zc_cluster_node *dead, const struct cluste
     return cluster_view_find(now->view, dead->id);
 }
 
-static void deaths_remove_returned(struct zc_cluster_deaths *d, const struct cluster_reading *now)
+/* Any further node by which the cluster has grown replaces the oldest dead one, as after a preemption. */
+static void deaths_remove_replaced(struct cluster_news *news, const struct cluster_reading *now)
 {
+    struct zc_cluster_deaths *d = &news->deaths;
     unsigned n = 0;
     for (unsigned i = 0; i < d->n; i++) {
         if (!has_returned(&d->list[i].node, now))
             d->list[n++] = d->list[i];
     }
-    d->n = n;
+    unsigned expected = news->nodes + (d->n - n);
+    unsigned replaced =
+        news->nodes && now->view->n > expected ? ZC_MIN(now->view->n - expected, n) : 0;
+    d->n = n - replaced;
+    memmove(d->list, d->list + replaced, d->n * sizeof(d->list[0]));
+    news->nodes = now->view->n;
 }
 
 static void news_log(struct cluster_news *news, enum news_kind kind,
@@ -175,7 +182,7 @@ void cluster_news_read(struct cluster_news *news, const struct zc_cluster_member
         i += order <= 0;
         k += order >= 0;
     }
-    deaths_remove_returned(&news->deaths, now);
+    deaths_remove_replaced(news, now);
 }
 
 void cluster_news_flush(struct cluster_news *news, int64_t now_ns)

@@ -19,6 +19,7 @@ struct cluster_news {
     unsigned joined, left, died; /* suppressed changes */
     bool told_own_loopback;
     struct zc_cluster_deaths deaths;
+    unsigned nodes; /* in the previous reading */
 };
 
 /* Logs the differences between two readings. The members must be sorted by name, as cluster_read

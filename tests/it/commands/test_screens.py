@@ -111,6 +111,7 @@ def test_status_shows_refused_uploads_until_they_succeed(zc, store):
     allow()
     zc.ok("staged", "retry", m, staged_id(zc, m))
     assert "DEGRADED" not in brief(zc, m) and store.objects["runs/model.pt"][0][:] == b"weights"
+    assert zc.ok("source", "list", m).stdout.count("healthy") == 3
 
 
 @pytest.mark.nightly

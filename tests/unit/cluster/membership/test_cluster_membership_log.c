@@ -112,7 +112,7 @@ static void started_again(void **state)
 
 static void the_latest_deaths_are_kept_until_the_nodes_return(void **state)
 {
-    struct zc_cluster_member was[21], is[3];
+    struct zc_cluster_member was[21], is[4];
     struct cluster_news news = {0};
     for (unsigned i = 0; i < ZC_ARRAY_SIZE(was); i++)
         member(&was[i], i, 1);
@@ -132,6 +132,13 @@ static void the_latest_deaths_are_kept_until_the_nodes_return(void **state)
     cluster_view_unref(r.view);
     assert_int_equal(news.deaths.n, 14);
     assert_string_equal(news.deaths.list[13].node.name, "n0018");
+
+    member(&is[3], 30, 1); /* a replacement under another name */
+    r = reading(is, 4);
+    cluster_news_read(&news, is, 3, &r, 3);
+    cluster_view_unref(r.view);
+    assert_int_equal(news.deaths.n, 13);
+    assert_string_equal(news.deaths.list[12].node.name, "n0018");
 }
 
 static void hundreds_at_once(void **state)
