@@ -219,6 +219,10 @@ static void print_upload_command(FILE *to, const json_t *files, size_t renames, 
     size_t n = unsent_count_state(files, ZC_UNSENT_COMPLETE);
     if (!n && !renames)
         return;
+    if (n)
+        fputs("  A file that is not needed, or that the store will never accept, can be dropped by "
+              "its ID.\n",
+              to);
     fputs("  This command", to);
     if (renames)
         fprintf(to, " finishes %zu rename%s%s", renames, zc_plural(renames), n ? " and" : "");

@@ -245,6 +245,8 @@ static void failed_save_check(struct zc_staged *f, const struct zc_stage_source 
         return;
     pthread_mutex_lock(&f->lock);
     f->record.finished = false;
+    if (f->content.size == 0) /* nothing is left to keep; see file_needs_record */
+        diagnosis_clear(&f->diagnosis);
     pthread_mutex_unlock(&f->lock);
     file_record(f, false);
 }

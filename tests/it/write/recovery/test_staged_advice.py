@@ -330,3 +330,16 @@ def test_a_rejected_lock_or_exclusive_creation_fails_no_unmount(bucket):
     with pytest.raises(PermissionError):
         Path(m, "claim").touch(exist_ok=False)
     assert m.umount().returncode == 0
+
+
+@nightly
+def test_an_empty_file_that_the_next_job_has_saved_fails_no_unmount(zc, bucket):
+    scene = Scene(bucket)
+    bucket.rejections |= dict.fromkeys(["_SUCCESS", "log"], DENIED)
+    subprocess.run(["bash", "-c", ": > _SUCCESS; : > log"], cwd=scene.m, check=True)
+    zc.fails("umount", scene.m, words="2 files", status=1)
+    bucket.rejections.clear()
+    scene.mount()
+    subprocess.run(["bash", "-c", ": > _SUCCESS; echo done > log"], cwd=scene.m, check=True)
+    assert scene.m.umount().returncode == 0
+    assert bucket.contents() == {"_SUCCESS": b"", "log": b"done\n"}
