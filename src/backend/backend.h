@@ -112,7 +112,7 @@ enum zc_op {
      * ends with -ESTALE, even after some bytes.
      *
      * Arguments: version, off, len, size, lane, about, locator
-     * Results:   none; the callback `data` receives the bytes */
+     * Results:   text (the checksum of a whole object, or NULL); `data` receives the bytes */
     ZC_OP_GET,
     /* Returns the attributes of the file that a write would replace, and its mark if the store
      * keeps marks (traits.marks). -ENOENT if there is no such file. `version` is only compared, for
@@ -161,7 +161,7 @@ enum zc_op {
      *
      * Arguments: version, overwrite_until_ns, strict, fd, off, len, crc32c, mark, headers, keep, set,
      *            same_bytes, shown_mtime_ns, about, latest, publishing
-     * Results:   attr */
+     * Results:   attr, text */
     ZC_OP_PUT,
     /* Appends bytes [off, off + len) of `fd` to a file that has `version` and the size `off`. Readers
      * may see a part of them meanwhile. -ESTALE: the store cannot append to this file, or the outcome
@@ -172,7 +172,7 @@ enum zc_op {
     ZC_OP_APPEND,
     /* Starts a multipart upload.
      *
-     * Arguments: mark, headers, keep, source, set, same_bytes
+     * Arguments: version (as for PUT), mark, headers, keep, source, set, same_bytes, replaces_copy
      * Results:   text (the ID of the upload), part_unit */
     ZC_OP_BEGIN,
     /* Uploads part number `part` (from 0) from `fd`, or has the store copy it from the file `source`,
@@ -215,14 +215,14 @@ enum zc_op {
     /* Copies the file `source` to `path`. -ESTALE: the source does not have `version`. -EPERM: the
      * store cannot copy, and the file is too large to pass through this machine.
      *
-     * Arguments: source, version, size, headers, no_replace
-     * Results:   attr, text */
+     * Arguments: source, version, size, headers, mark, no_replace
+     * Results:   attr; text from a store, or same from layers/move.c */
     ZC_OP_COPY,
     /* Sets the mode, owner and modification time of a file or directory. `version` is compared for
      * result.same, and may be NULL. A flat store copies a file that has `version` onto itself (else
      * -ESTALE), or fails with -ENOTSUP.
      *
-     * Arguments: set, version
+     * Arguments: kind, set, version
      * Results:   for a file: attr, same */
     ZC_OP_SET,
     ZC_OP_N
@@ -353,7 +353,7 @@ struct zc_result {
      * none. In a listing of a tree, each directory's entry has that time. */
     struct zc_attr attr;
     const char *class; /* LOOK: storage class, as in zc_key; NULL if the store has no classes */
-    /* BEGIN, PART: see those operations. COPY, FINISH and LOOK on a store with marks: the version
+    /* See enum zc_op. For PUT, COPY, FINISH and LOOK on a store with marks: the version
        in the form that PUT, FINISH and REMOVE accept as a precondition. It is set even if equal
        versions of this form do not prove equal bytes. */
     const char *text;

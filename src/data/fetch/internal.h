@@ -68,11 +68,10 @@ struct zc_fetch_src {
     struct zc_fetch *fetch;
     struct zc_backend *be;   /* must not be used once `closed` is set */
     const char *credentials; /* likewise; NULL: unknown. Under fetch->lock */
-    char *identity,
-        *legacy_identity; /* `legacy_identity` is the legacy identity; see zc_fetch_src_set_legacy_identity */
-    uint64_t part,
-        /* Usual size of a read-ahead GET, a multiple of the chunk size, and its maximum size. */
-        part_most;
+    char *identity;
+    char *legacy_identity; /* see zc_fetch_src_set_legacy_identity */
+    /* Usual size of a read-ahead GET, a multiple of the chunk size, and its maximum size. */
+    uint64_t part, part_most;
     uint64_t cut;                /* GETs do not cross multiples of this size; 0: no restriction */
     _Atomic bool closed;         /* set under fetch->lock */
     unsigned in_flight;          /* in-flight requests; under fetch->lock */

@@ -128,8 +128,8 @@ struct zc_fuse_stats {
     /* "on", or the reason why passthrough is off, such as "off: --passthrough off". */
     const char *passthrough;
     const char *io_uring; /* always "off: ..." */
-    const struct zc_hist *open_took,
-        *read_took; /* latency histograms; valid as long as the session */
+    /* Latency histograms, which are valid as long as the session. */
+    const struct zc_hist *open_took, *read_took;
 };
 extern const struct zc_stat_table zc_fuse_stat_table;
 void zc_fuse_get_stats(struct zc_fuse *f, struct zc_fuse_stats *out);

@@ -184,12 +184,10 @@ struct vfs_dir {
     /* Wall-clock time at which an entry last got a mode or mtime that listings do not report; 0:
      * never. Only this table has those attributes, so it stays in memory. */
     int64_t local_attrs_ns;
-    int64_t own_mode_ns; /* wall-clock time at which this mount last gave an entry any mode */
-    uint32_t edits;      /* number of local namespace changes in this directory */
-    uint32_t last_mtime_query,
-        /* Index of the last subdirectory whose mtime was requested, and the length of the current
-         * run of consecutive requests. */
-        mtime_query_run;
+    int64_t own_mode_ns;       /* wall-clock time at which this mount last gave an entry any mode */
+    uint32_t edits;            /* number of local namespace changes in this directory */
+    uint32_t last_mtime_query; /* index of the last subdirectory whose mtime was requested */
+    uint32_t mtime_query_run;  /* length of the current run of consecutive such requests */
     struct vfs_order *partial_order; /* readdir order of the listing in progress, or NULL */
     enum vfs_dir_state state;
     uint32_t listed_s;       /* vfs time of the last complete listing */
@@ -305,8 +303,8 @@ struct zc_vfs {
     _Atomic bool open_retry_reserved;
 
     pthread_mutex_t name_locks_mutex; /* a leaf lock */
-    struct zc_list name_locks,
-        name_lock_waiters; /* struct vfs_name_lock: granted and waiting name locks */
+    /* The granted and the waiting struct vfs_name_lock. */
+    struct zc_list name_locks, name_lock_waiters;
     _Atomic unsigned name_lock_count;
 
     /* protects `written`; taken after a directory's lock */

@@ -125,10 +125,9 @@ struct zc_vfs_source_config {
     int64_t ttl_ns;
     int64_t negative_ttl_ns; /* TTL of "no such file", at most ttl_ns; -1: same as ttl_ns */
     uint32_t uid, gid;       /* ZC_ID_UNSET: the owner in the store, or else the daemon's */
-    uint32_t file_mode,
-        /* Permission bits of files and directories. ZC_ID_UNSET: the mode in the store, or else
-         * 0444 and 0555 (0644 and 0755 if `writable`). */
-        dir_mode;
+    /* Permission bits of files and directories. ZC_ID_UNSET: the mode in the store, or else 0444
+     * and 0555 (0644 and 0755 if `writable`). */
+    uint32_t file_mode, dir_mode;
     bool writable, write_back, defer_renames;
     bool clustered;           /* other nodes must see a change when its call returns */
     int64_t write_timeout_ns; /* see struct zc_stage_source */
@@ -473,10 +472,9 @@ void zc_link_stats_add(struct zc_link_stats *to, const struct zc_link_stats *s);
 
 struct zc_warm;
 struct zc_warm_stats {
-    uint64_t files_found,
-        /* Totals so far. They are final once `listed` is set, which happens late in a job with many
-         * files. */
-        bytes_found;
+    /* Totals so far. They are final once `listed` is set, which happens late in a job with many
+     * files. */
+    uint64_t files_found, bytes_found;
     uint64_t files_done, bytes_done; /* cached, whether by this job or earlier */
     uint64_t files_hit, bytes_hit;   /* the part of `done` that was cached already */
     uint64_t failed;
