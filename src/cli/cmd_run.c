@@ -196,10 +196,13 @@ static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const
     return true;
 }
 
-/* Orphans become children of this process. Daemons, including ours, have left its group. */
-static bool run_has_orphans(struct run *run)
+static bool run_is_daemon(const struct run *run, pid_t pid)
 {
-    return waitpid(0, NULL, WNOHANG) >= 0;
+    for (size_t i = 0; i < run->daemons.n; i++) {
+        if (run->daemons.running[i].pid == pid)
+            return true;
+    }
+    return false;
 }
 
 static void run_forward_to_orphan(struct run *run, pid_t pid)
@@ -214,18 +217,20 @@ static void run_forward_to_orphan(struct run *run, pid_t pid)
     }
 }
 
-/* Sends each orphan the signal that has killed the command, once. Returns true while there are any. */
-static bool run_forward_to_orphans(struct run *run)
+/* Returns true while the command has orphans, which become children of this process. If signals are
+ * forwarded, each orphan gets the one that has killed the command. */
+static bool run_watch_orphans(struct run *run)
 {
-    bool found = false;
+    bool found = !run->forwards && waitpid(0, NULL, WNOHANG) >= 0; /* works without /proc */
     zc_autofree char *children = zc_proc_text("/proc/thread-self/children");
     for (char *rest = children, *word; (word = strsep(&rest, " ")) && *word;) {
         siginfo_t state;
         pid_t pid = (pid_t)strtol(word, NULL, 10);
         /* /proc may belong to another PID namespace, so the kernel has to confirm the child. */
         if (waitid(P_PID, (id_t)pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0 &&
-            getpgid(pid) == getpgrp()) {
-            run_forward_to_orphan(run, pid);
+            !run_is_daemon(run, pid)) {
+            if (run->forwards)
+                run_forward_to_orphan(run, pid);
             found = true;
         }
     }
@@ -322,8 +327,7 @@ static int run_command(struct run *run)
     /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
     bool asks_to_save = sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2;
     if (asks_to_save && (!run->forwards || sigismember(&forwarded, sig)))
-        run_wait_while(run, run->forwards ? run_forward_to_orphans : run_has_orphans,
-                       "the command's other processes");
+        run_wait_while(run, run_watch_orphans, "the command's other processes");
     return RUN_EXIT_SIGNAL + sig;
 }
 

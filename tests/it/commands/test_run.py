@@ -193,10 +193,13 @@ def test_a_program_saves_after_the_signal_has_killed_its_script(start, bucket):
     assert (job.finish(), stored(bucket)) == (-signal.SIGTERM, CHECKPOINT)
 
 
-@pytest.mark.parametrize("scripts", [1, 2])
+SCRIPT = ["sh", "-c", '"$@"; exit', "sh"]
+
+
+@pytest.mark.parametrize("wrapper", [SCRIPT, SCRIPT * 2, [*SCRIPT, "setsid"]], ids=["script", "nested", "own-session"])
 @pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGUSR1, 138)])
-def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(start, bucket, scripts, number, status):
-    job = start(wrapper=["sh", "-c", '"$@"; exit', "sh"] * scripts).ready()
+def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(start, bucket, wrapper, number, status):
+    job = start(wrapper=wrapper).ready()
     job.process.send_signal(number)
     assert job.do("take()") == number
     job.wait_for_note("waiting for the command's other processes")
