@@ -47,6 +47,7 @@ def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.F
     def save(state: Any, number: int) -> futures.Future:
         wait()
         path = directory / f"checkpoint-{number:09}.pt"
+        Path(f"{path}.tmp").unlink(missing_ok=True)  # an interrupted save may still have it open
         with open(f"{path}.tmp", "wb") as file:
             torch.save(state, file)
         uploads.append(thread.submit(publish, path))

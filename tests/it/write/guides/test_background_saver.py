@@ -5,10 +5,12 @@
 import contextlib
 import errno
 import io
+import os
 import signal
 import subprocess
 import sys
 import threading
+import types
 from pathlib import Path
 
 import pytest
@@ -221,3 +223,21 @@ def test_a_job_that_waits_for_a_silent_store_can_be_ended(bucket, number):
         wait_for(lambda: job.send_signal(number) or job.poll() is not None, step=0.5)
         job.communicate()
         assert job.returncode != 0 and bucket.contents() == before
+
+
+def test_a_save_that_interrupts_another_is_stored_intact(bucket, monkeypatch):
+    """A signal handler saves and exits. torch.save writes the end of its archive even then."""
+    def write(data, file):
+        os.write(file.fileno(), data)
+        if data == b"\0outer":
+            save(b"\0from the handler", 1).result()
+            os.write(file.fileno(), b"end")
+            raise SystemExit
+
+    monkeypatch.setitem(sys.modules, "torch", types.SimpleNamespace(save=write))
+    names, directory = {}, Path(bucket.mount(), "run")
+    directory.mkdir()
+    exec(RECIPE, names)
+    with pytest.raises(SystemExit), names["background_saver"](directory) as save:
+        save(b"\0outer", 1)
+    assert bucket.contents()[key(1)] == b"\0from the handler"
