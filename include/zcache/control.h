@@ -47,6 +47,8 @@
 /* POST {"paths": [...], "parallel": N} downloads files into the cache. The response is a stream of
  * progress reports, one JSON object per line; the last report has "finished": true. Closing the
  * connection cancels the job. "gone" counts files that were evicted again before the job finished.
+ * "cache_full" means that the job has stopped for that reason; "needed_bytes" and "available_bytes"
+ * give the sizes.
  * A path list that is too long for one request is split into several jobs: each later request
  * passes the first job's "mark": N, so that "gone" also covers the files of the earlier jobs.
  * The members about symbolic links are those of "paths" in zcache-status(1). */
