@@ -140,7 +140,8 @@ class Table(Pattern):
     pytest.param(Pattern, False, 128 * MIB, 8 * MIB, 40, 58, id="scan-after-a-seek"),
     pytest.param(Pattern, True, 0, 32 * MIB + 100, 32, 34, id="first-split"),
     pytest.param(Pattern, True, 64 * MIB, 32 * MIB + 100, 32, 34, id="later-split"),
-    pytest.param(Pattern, True, 30 * MIB, 10 * MIB, 40, 60, id="scan-across-pieces"),
+    pytest.param(Table, True, 62 * MIB, 32 * MIB, 32, 34, id="split-of-row-groups"),
+    pytest.param(Pattern, True, 14 * MIB, 26 * MIB, 56, 76, id="scan-across-pieces"),
 ])
 def test_an_open_without_a_length_is_read_ahead_by_what_the_client_takes(zc, store, content, cluster, offset, length,
                                                                          least_mib, most_mib):
@@ -167,3 +168,24 @@ def test_a_scan_without_a_length_downloads_each_byte_once(zc, store, cache):
     with open_without_length(gateway, "file", 4) as response:
         assert response.read() == data[4:]
     assert store.sent == len(data)
+
+
+@pytest.mark.parametrize("api", ["s3", "webhdfs"])
+def test_two_nodes_that_read_one_column_download_little_more(zc, store, api):
+    data, nodes, length = Table(128 * MIB), Nodes(zc), 128 << 10
+    store.put("table", data)
+    gateways = [(Gateway if api == "s3" else HdfsGateway)(
+        zc, "s3://bucket", "--bind", nodes.address(number), "--join", nodes.address(1), serve=True, server=store)
+        for number in (1, 2)]
+    Nodes.meet(*(gateway.mount for gateway in gateways))
+    for offset in len(data) - length, *range(4, len(data), 32 * MIB):
+        for gateway in gateways:
+            if api == "s3":
+                span = f"bytes={offset}-{offset + length - 1}"
+                body = contextlib.closing(gateway.client().get_object(Bucket="data", Key="table", Range=span)["Body"])
+            else:
+                body = open_without_length(gateway, "table", offset)
+            with body as stream:
+                assert stream.read(length) == data[offset:offset + length]
+    settle([gateway.mount for gateway in gateways])
+    assert store.sent <= (2 if api == "s3" else 16) * MIB

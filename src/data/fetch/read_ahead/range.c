@@ -12,7 +12,7 @@
  *
  * An open-ended range has only a start: Hadoop's client closes the connection at its next seek. Its
  * window gets no head start, and grows with the bytes that the reader takes. In a cluster, a task
- * runs on the node that has its piece, so the window starts over at the end of the first piece.
+ * runs on the node that has its piece, so the window starts over at the end of that piece.
  */
 #include "data/fetch/read_ahead/range.h"
 
@@ -48,6 +48,16 @@ static uint64_t range_window(const struct zc_range *range, uint64_t position)
     return o->uses_memory ? ZC_MIN(window, o->fetch->cfg.memory / 2) : window;
 }
 
+/* Returns true if the range is, so far, a short read. A cluster takes any other request for part of
+ * a scan: the owner downloads whole chunks, and whole pieces once two nodes read the same footer.
+ * Data in memory is exempt, because exact blocks are not protected as unread read-ahead. */
+static bool range_is_exact(const struct zc_range *range, uint64_t window)
+{
+    const struct fetch_object *o = range->o->shared;
+    return !range->continues && !o->uses_memory &&
+           ZC_MIN(window, range->to - range->from) < o->fetch->cfg.chunk_size;
+}
+
 void zc_range_advance(struct zc_range *range, uint64_t position)
 {
     uint64_t chunk = range->o->shared->fetch->cfg.chunk_size;
@@ -64,7 +74,8 @@ void zc_range_advance(struct zc_range *range, uint64_t position)
         to = to < end ? to - to % unit : end;
         if (to > position + window && range->requested > position)
             break;
-        zc_object_prefetch(range->o, range->requested, to - range->requested, ZC_PRIO_AHEAD);
+        fetch_prefetch(range->o, range->requested, to - range->requested, ZC_PRIO_AHEAD,
+                       range_is_exact(range, window) ? FETCH_EXACT : 0);
         range->requested = to;
     }
     if (position == range->to && range->continues) /* else the close would cancel the read-ahead */
@@ -135,7 +146,8 @@ struct zc_range zc_range_begin_open_ended(struct zc_object *o, uint64_t off, uin
     struct zc_range range = {.o = o, .from = off, .to = off, .requested = off, .open_ended = true};
     prefix_record(&range); /* as an empty range, because it promises no bytes */
     range.to = size;
-    range.pause = piece_size ? ZC_MIN(off - off % piece_size + piece_size, size) : size;
+    uint64_t middle = off + piece_size / 2; /* a row group may start before its task's piece */
+    range.pause = piece_size ? ZC_MIN((middle / piece_size + 1) * piece_size, size) : size;
     range.half = off + size / 2 + 1;
     zc_range_advance(&range, off);
     return range;
