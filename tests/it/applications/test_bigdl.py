@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that BigDL, the successor of Analytics Zoo, trains from a mount as docs/guide/bigdl.md describes."""
+"""Tests that BigDL, the successor of Analytics Zoo, trains from a mount as docs/guide/spark.md describes."""
 
 import hashlib
 import io
