@@ -5,6 +5,7 @@ into the user's cache on first use.
 `python3 -m servers.alluxio`, run in tests/, only downloads it."""
 
 import os
+import signal
 import subprocess
 import time
 
@@ -20,25 +21,23 @@ def client_jar():
     return maven.jar("org.alluxio", CLIENT, VERSION)
 
 
-def spark_settings(master, node):
-    """Returns the Spark settings for a job on `node`, which runs an Alluxio worker."""
-    return {"spark.driver.extraClassPath": f"{client_jar()}:{s3a.spark_classpath()}",
-            "spark.driver.extraJavaOptions": f"-Dalluxio.master.hostname={master} -Dalluxio.user.hostname={node}",
-            "spark.hadoop.fs.alluxio.impl": "alluxio.hadoop.FileSystem"}
+def client_options(master, node):
+    """Returns the JVM options of a client, with which it finds the worker on its own node."""
+    return [f"-Dalluxio.master.hostname={master}", f"-Dalluxio.user.hostname={node}"]
 
 
 class Alluxio:
-    """An Alluxio master and one worker per node. They are ready when the constructor returns, and close() kills
-    them."""
+    """An Alluxio master and its workers. They are ready when the constructor returns, and close() kills them."""
 
     def __init__(self, folder, endpoint, bucket, nodes):
-        """`nodes` is a list of (address, command prefix that runs a program on that node). The first node also runs the
-        master."""
+        """`nodes` is a list of (address, command prefix that runs a program on that node). The first node runs the
+        master, and the others run workers."""
         self.folder, self.processes = folder, []
         self.master = nodes[0][0]
         tier = "alluxio.worker.tieredstore.level0"
         self.settings = {
             "alluxio.home": folder, "alluxio.master.hostname": self.master, "alluxio.master.journal.type": "UFS",
+            "alluxio.master.update.check.enabled": "false", "com.amazonaws.sdk.disableEc2Metadata": "true",
             "alluxio.security.authorization.permission.enabled": "false",
             "alluxio.master.mount.table.root.ufs": f"s3://{bucket}/", "alluxio.underfs.s3.endpoint": endpoint,
             "alluxio.underfs.s3.region": s3.REGION, "alluxio.underfs.s3.disable.dns.buckets": "true",
@@ -55,7 +54,7 @@ class Alluxio:
             if done.returncode:
                 raise RuntimeError(f"Alluxio cannot make its journal: {done.stderr[-2000:]}")
             self._start(prefix, "alluxio.master.AlluxioMaster")
-            for i, (where, prefix) in enumerate(nodes):
+            for i, (where, prefix) in enumerate(nodes[1:]):
                 self._start(prefix, "alluxio.worker.AlluxioWorker", **{
                     "alluxio.worker.hostname": where, f"{tier}.dirs.path": os.path.join(folder, f"worker{i}")})
             self._wait()
@@ -71,7 +70,8 @@ class Alluxio:
     def _start(self, prefix, program, **settings):
         with open(os.path.join(self.folder, f"log{len(self.processes)}"), "wb") as log:
             self.processes.append(subprocess.Popen(self._command(prefix, program, **settings), stdout=log, stderr=log,
-                                                   stdin=subprocess.DEVNULL, preexec_fn=hdfs.die_with_us))
+                                                   stdin=subprocess.DEVNULL, preexec_fn=hdfs.die_with_us,
+                                                   start_new_session=True))
 
     def _wait(self, seconds=300):
         """Waits until every worker logs that it has started, which it does after registering with the master."""
@@ -88,7 +88,8 @@ class Alluxio:
 
     def close(self):
         for p in self.processes:
-            p.kill()
+            if p.poll() is None:
+                os.killpg(p.pid, signal.SIGKILL)  # the command prefix may have forked
         for p in self.processes:
             p.wait()
 

@@ -69,10 +69,17 @@ class Lan:
             run(["tc", "-n", where, "qdisc", "replace", "dev", device, "parent", "1:10", "bfifo", "limit", "1m"])
         self.shaped.add(machine)
 
+    def route_over_fabric(self, node: int) -> None:
+        """Move the traffic between one node and the other nodes to the unlimited network."""
+        for other in set(range(len(self.nodes))) - {node}:
+            for source, target in (node, other), (other, node):
+                run(["ip", "-n", self.nodes[source], "route", "add", address(target), "via",
+                     f"{FABRIC_NETWORK}.{11 + target}", "src", address(source)])
+
     @staticmethod
-    def carried(machine: str, way: str) -> int:
+    def carried(machine: str, way: str, device: str = "wire") -> int:
         """Return the bytes that a machine has received ("rx") or sent ("tx") on its link."""
-        return json.loads(run(["ip", "-n", machine, "-s", "-j", "link", "show", "dev", "wire"]))[0]["stats64"][way][
+        return json.loads(run(["ip", "-n", machine, "-s", "-j", "link", "show", "dev", device]))[0]["stats64"][way][
             "bytes"]
 
     def close(self) -> None:
