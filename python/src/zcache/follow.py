@@ -125,6 +125,20 @@ def _set_random_state(sampler: Any, state: dict[str, Any]) -> None:
             each.set_epoch(epoch)
 
 
+def _packed(state: dict[str, Any]) -> dict[str, Any]:
+    """Returns a random state with only the keys of release 0.7.0, because torch.distributed.checkpoint refuses a
+    checkpoint that lacks a key. It does not look into tuples, and random.setstate() accepts any last member."""
+    version, words, gauss = state["python"]
+    return {"python": (version, words, (gauss, state.get("epochs"), state.get("ranks"))), "torch": state["torch"],
+            "generators": state["generators"]}
+
+
+def _unpacked(state: dict[str, Any]) -> dict[str, Any]:
+    version, words, last = state["python"]
+    gauss, epochs, ranks = last if isinstance(last, (list, tuple)) else (last, None, None)
+    return {**state, "python": (version, words, gauss), **({"epochs": epochs, "ranks": ranks} if epochs else {})}
+
+
 class _Epoch(Generic[Index]):
     """The iterator for one epoch. It reads indices ahead, but its state reflects only those that it has yielded.
 
@@ -134,7 +148,8 @@ class _Epoch(Generic[Index]):
     def __init__(self, owner: Follow[Index], command: _Command | None) -> None:
         self._owner = owner
         self._command = command
-        self._locality = next((each for each in _nested(owner.wrapped) if _is_named(each, "LocalitySampler")), None)
+        self._locality = next((each for each in _nested(owner.wrapped)
+                               if hasattr(type(each), "_yielded_for_other_rank")), None)
         self._started = False
         if _is_stateful(owner.wrapped):
             self._restart()
@@ -198,13 +213,14 @@ class _Epoch(Generic[Index]):
 
     def _count(self) -> dict[str, Any]:
         if not self._started:
-            return {"given": 0, "sum": 0, "random": [_random_state(self._owner.wrapped)]}
-        return {"given": self._given, "sum": self._sum, "random": self._random}
+            return {"given": 0, "sum": 0, "random": [_packed(_random_state(self._owner.wrapped)) for _ in range(2)]}
+        return {"given": self._given, "sum": self._sum, "random": [_packed(self._random[at]) for at in (0, -1)]}
 
     def _skip(self, state: dict[str, Any]) -> None:
         sampler = self._owner.wrapped
         if set(state) != {"given", "sum", "random"}:
             raise ValueError(f"this state was not saved by follow() around a {type(sampler).__name__}")
+        state = {**state, "random": list(map(_unpacked, state["random"]))}
         now, start = _random_state(sampler), state["random"][0]
         _set_random_state(sampler, start if state["given"] else {**start, "epochs": []})
         self._restart()

@@ -90,6 +90,8 @@ class LocalitySampler(DistributedSampler):
 
     command: the zcache program, if it is not in PATH under that name."""
 
+    _epoch_is_unread = False  # no pass has started since set_epoch()
+
     def __init__(self, dataset: Sized, paths: Sequence[Paths] | Callable[[int], Paths], batch_size: int, *,
                  shuffle: bool = True, seed: int = 0, drop_last: bool = False, group: Any = None,
                  num_replicas: int | None = None, rank: int | None = None, all_ranks: bool = False,
@@ -163,7 +165,7 @@ class LocalitySampler(DistributedSampler):
         return self.all_ranks and (self._cursor[1] - 1) // self.batch_size % self.num_replicas != self.rank
 
     def set_epoch(self, epoch: int) -> None:
-        self.epoch, self._epoch_is_set = int(epoch), True
+        self.epoch, self._epoch_is_set, self._epoch_is_unread = int(epoch), True, True
         if self.epoch == self._cursor[0]:
             return
         # Lightning creates its iterator first, so the cursor stays that of a live iterator.
@@ -194,7 +196,7 @@ class LocalitySampler(DistributedSampler):
     def _indices(self, cursor: list[int]) -> Iterator[int]:
         if cursor[1] == len(self):
             return
-        self._resumes = False
+        self._resumes = self._epoch_is_unread = False
         for block in self._blocks(cursor[0], cursor[1] // self._step_size()):
             for index in block.flatten().tolist():
                 cursor[1] += 1
@@ -242,7 +244,7 @@ class LocalitySampler(DistributedSampler):
             raise ValueError("this state was not saved by a LocalitySampler")
         epoch, position = state["epoch"], state["position"]
         is_finished = not state["left"] or (state["left"] < state["batch_size"] and _torchdata.drops(state["left"]))
-        if position and not is_finished and not (self._epoch_is_set and self.epoch > epoch):
+        if position and not is_finished and not (self._epoch_is_unread and self.epoch > epoch):
             self._check_position(state)
         elif self._epoch_is_set and self.epoch != epoch:  # between epochs, the application's choice stands
             epoch, position = self.epoch, 0

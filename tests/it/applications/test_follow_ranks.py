@@ -160,8 +160,15 @@ original, resumed = create("counting", 0), create("counting", 0)
 next(first := iter(original))
 (second := iter(resumed)).load_state_dict(first.state_dict())
 assert [list(second), list(resumed)] == [list(first), list(original)]
+
+# torch.distributed.checkpoint loads only a checkpoint with the keys of a new loader's state.
+for state in first.state_dict(), iter(create("samples", 0)).state_dict():
+    assert list(map(sorted, state["random"])) == [["generators", "python", "torch"]] * 2
+
+assert list(follow(type("LocalitySampler", (list,), {})([1, 2]), str)) == [1, 2]
 """
 
 
 def test_a_saved_epoch_applies_only_to_the_interrupted_pass(zc):
+    zc.mount(f"file://{zc.logs}")
     python(zc, "-c", SAVED_EPOCH)

@@ -235,6 +235,16 @@ with mock.patch.dict(os.environ, WORLD_SIZE="2"):
             iter(zcache.LocalitySampler(range(9), str, 2, all_ranks=all_ranks))
 with pytest.raises(ValueError, match="needs a rank"):
     zcache.LocalitySampler(range(9), str, 2, num_replicas=2)
+
+# A job rolls back to an earlier epoch's checkpoint without restarting.
+rolled_back = zcache.LocalitySampler(range(24), str, 2, num_replicas=2, rank=0)
+list(itertools.islice(interrupted := iter(rolled_back), 8))
+checkpoint, rest = rolled_back.state_dict(), list(interrupted)
+rolled_back.set_epoch(1)
+next(iter(rolled_back))
+rolled_back.load_state_dict(checkpoint)
+rolled_back.set_epoch(0)
+assert list(rolled_back) == rest
 """
 
 
