@@ -58,8 +58,12 @@ def in_lockstep(loader: Iterable[Any], device: str) -> Iterator[tuple[Any, float
         yield batch, dist.get_world_size() / active_ranks(True)
     if batch is None:
         raise ValueError(f"rank {dist.get_rank()} has no samples: use more shards or fewer ranks")
-    while active_ranks(False):
-        yield batch, 0.0  # the other ranks wait for this rank's gradients
+    while active_ranks(False):  # the other ranks wait for this rank's gradients
+        yield batch, 0.0
+        for batch in loader:  # repeating one batch would skew batch normalization
+            if not active_ranks(False):
+                return
+            yield batch, 0.0
 
 
 def train_epoch(model: nn.Module, optimizer: torch.optim.Optimizer, loader: Iterable[Any], device: str) -> int:

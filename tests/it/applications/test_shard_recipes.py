@@ -7,9 +7,11 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from servers import s3
+from support.guides import Guide
 from support.paths import ROOT, python_of
 from support.ranks import environment
 
@@ -69,3 +71,13 @@ def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, suffi
         assert set(epoch["labels"][0]) == set(epochs[0]["labels"][0]), "a shard moved to another rank"
     assert len(set(epochs[0]["steps"])) == 2, "the ranks need no lockstep"
     assert len({tuple(epoch["labels"][0]) for epoch in epochs}) == 3, "an epoch repeats its order"
+
+
+@pytest.mark.nightly
+def test_an_idle_rank_repeats_its_data_and_not_one_batch():
+    """A weight of 0 does not stop the running statistics of batch normalization."""
+    [recipe] = [block for block in Guide("training").blocks("python") if "def in_lockstep" in block]
+    names = {"dist": mock.Mock(get_world_size=lambda: 2), "torch": mock.Mock()}
+    names["torch"].tensor.side_effect = [2] * 3 + [1] * 6 + [0]  # the active ranks of each step
+    exec("from __future__ import annotations\n" + recipe, names)
+    assert list(names["in_lockstep"]("abc", "cpu")) == list(zip("abccabcca", [1] * 3 + [0] * 6))
