@@ -168,7 +168,7 @@ static void bodies_in_frames(void **state)
 static void errors_of_the_store(void **state)
 {
     assert_int_equal(gateway_error_of_write(-EFBIG), GATEWAY_TOO_LARGE);
-    assert_int_equal(gateway_error_of_upload(-EFBIG), GATEWAY_TOO_LARGE);
+    assert_int_equal(gateway_error_of_upload(NULL, -EFBIG), GATEWAY_TOO_LARGE);
     assert_int_equal(gateway_error_of_write(-EIO), GATEWAY_INTERNAL);
 }
 
