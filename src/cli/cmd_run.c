@@ -7,6 +7,7 @@
  */
 #include "cli/cli.h"
 #include "cli/run_daemons.h"
+#include "cli/run_orphans.h"
 #include "cli/run_signals.h"
 
 #include "base/path.h"
@@ -49,8 +50,7 @@ struct run {
     int child_status; /* as from wait(2) */
     int fatal_signal; /* the signal that has ended the job, or 0 */
     unsigned n_sigterms;
-    pid_t *orphans; /* the command's processes to which fatal_signal has been forwarded */
-    size_t n_orphans;
+    struct run_orphans orphans;
 };
 
 /* ------------------------------------------------------------------ the command line */
@@ -149,6 +149,12 @@ static void run_start_child(struct run *run, int (*body)(const struct run *run))
     }
 }
 
+/* Returns true for the signals with which schedulers request a last save. */
+static bool run_requests_save(int sig)
+{
+    return sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2;
+}
+
 /* Waits for the next event, and returns true if it is a signal. A child is reaped only after the
  * signals and messages that have preceded its exit. */
 static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *info)
@@ -159,6 +165,8 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
     run_daemons_poll(&run->daemons, run->signals.fd, exited.si_pid ? 0 : timeout_ms);
     if (run_signals_next(&run->signals, info)) {
         run->n_sigterms += info->ssi_signo == SIGTERM;
+        if (run_requests_save((int)info->ssi_signo))
+            run_orphans_set_signal(&run->orphans, (int)info->ssi_signo);
         return true;
     }
     if (exited.si_pid && waitpid(exited.si_pid, &status, 0) == run->child) {
@@ -196,45 +204,13 @@ static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const
     return true;
 }
 
-static bool run_is_daemon(const struct run *run, pid_t pid)
-{
-    for (size_t i = 0; i < run->daemons.n; i++) {
-        if (run->daemons.running[i].pid == pid)
-            return true;
-    }
-    return false;
-}
-
-static void run_forward_to_orphan(struct run *run, pid_t pid)
-{
-    for (size_t i = 0; i < run->n_orphans; i++) {
-        if (run->orphans[i] == pid)
-            return;
-    }
-    if (zc_resize(run->orphans, run->n_orphans + 1)) {
-        run->orphans[run->n_orphans++] = pid;
-        kill(pid, run->fatal_signal);
-    }
-}
-
-/* Returns true while the command has orphans, which become children of this process. If signals are
- * forwarded, each orphan gets the one that has killed the command. */
+/* Returns true while the command has orphans. If the sender has signalled them itself, only their
+ * process group tells them from daemons. */
 static bool run_watch_orphans(struct run *run)
 {
-    bool found = !run->forwards && waitpid(0, NULL, WNOHANG) >= 0; /* works without /proc */
-    zc_autofree char *children = zc_proc_text("/proc/thread-self/children");
-    for (char *rest = children, *word; (word = strsep(&rest, " ")) && *word;) {
-        siginfo_t state;
-        pid_t pid = (pid_t)strtol(word, NULL, 10);
-        /* /proc may belong to another PID namespace, so the kernel has to confirm the child. */
-        if (waitid(P_PID, (id_t)pid, &state, WEXITED | WNOHANG | WNOWAIT) == 0 &&
-            !run_is_daemon(run, pid)) {
-            if (run->forwards)
-                run_forward_to_orphan(run, pid);
-            found = true;
-        }
-    }
-    return found;
+    if (run->forwards)
+        return run_orphans_signal(&run->orphans, &run->daemons);
+    return waitpid(0, NULL, WNOHANG) >= 0;
 }
 
 static bool run_has_child(struct run *run)
@@ -325,8 +301,7 @@ static int run_command(struct run *run)
         return WEXITSTATUS(run->child_status);
     int sig = run->fatal_signal = WTERMSIG(run->child_status);
     /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
-    bool asks_to_save = sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2;
-    if (asks_to_save && (!run->forwards || sigismember(&forwarded, sig)))
+    if (run_requests_save(sig) && (!run->forwards || sigismember(&forwarded, sig)))
         run_wait_while(run, run_watch_orphans, "the command's other processes");
     return RUN_EXIT_SIGNAL + sig;
 }
@@ -360,7 +335,7 @@ int zc_cmd_run(struct zc_cli *c)
     if (run.signals.fd >= 0)
         close(run.signals.fd);
     free(run.mount_argv);
-    free(run.orphans);
+    run_orphans_free(&run.orphans);
     run_signals_raise(run.fatal_signal);
     return status;
 }

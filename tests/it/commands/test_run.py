@@ -208,6 +208,17 @@ def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(star
     assert (job.finish(), stored(bucket)) == (status, CHECKPOINT)
 
 
+def test_orphans_get_later_signals_and_detached_helpers_get_none(start, bucket, work):
+    job = start(wrapper=["sh", "-c", '(sleep 900 & echo $! >helper); "$@"; exit', "sh"], cwd=work).ready()
+    helper = int(Path(work, "helper").read_text())
+    for number in signal.SIGUSR1, signal.SIGTERM:
+        job.process.send_signal(number)
+        assert job.do("take()") == number
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (138, CHECKPOINT) and alive(helper)
+    os.kill(helper, signal.SIGKILL)
+
+
 def test_a_signal_cancels_a_mount_that_waits_for_the_store(start, bucket, work):
     bucket.filter = lambda _: BUSY
     job = start(command=["touch", f"{work}/started"])
