@@ -24,6 +24,7 @@ struct deletion {
     struct gateway_req *r;
     bool recursive;
     atomic_uint permits;
+    atomic_int error; /* The error of any removal, which stops all threads. */
 };
 
 /* The concurrent removal of one directory entry. */
@@ -60,6 +61,8 @@ static int delete_wait(struct gateway_req *r, struct gateway_call *call, const s
 static void removal_done(void *user, int err)
 {
     struct removal *one = user;
+    if (err < 0 && err != -ENOENT)
+        one->deletion->error = err;
     one->deletion->permits++;
     gateway_call_end(&one->call, err);
 }
@@ -118,9 +121,13 @@ static int delete_children(struct deletion *deletion, const struct zc_node *dir)
     for (unsigned n = 0; e == 0 && (e = gateway_readdir(&d)) == 1; n++) {
         struct removal *one = &pending[n % DELETE_AT_ONCE];
         e = removal_end(one);
+        if (e == 0)
+            e = deletion->error;
         if (e == 0 && !removal_begin(one, deletion, dir, &d))
             e = delete_entry(deletion, dir, d.name, &d.node);
     }
+    if (e < 0)
+        deletion->error = e;
     for (unsigned i = 0; i < DELETE_AT_ONCE; i++) {
         int failed = removal_end(&pending[i]);
         e = e < 0 ? e : failed;

@@ -73,6 +73,19 @@ def test_a_refused_removal_fails_the_deletion_which_can_be_repeated(zc, shape):
         assert store.contents() == NEIGHBOUR
 
 
+def test_a_refused_removal_stops_the_other_threads(zc):
+    with Store("full-partitions") as store, ThreadPoolExecutor() as pool:
+        store.protected = "table/_first"
+        store.put(store.protected, b"rows")
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", "--max-connections", "80", server=store)
+        deletion = pool.submit(gateway.exception, "/table", "DELETE", method="DELETE", recursive="true")
+        try:
+            wait_for(lambda: gateway.mount.status()["backend"]["errors"])
+        finally:
+            store.release.set()
+        assert deletion.result() == DENIED and len(store.held) < len(SHAPES["full-partitions"])
+
+
 def test_a_client_that_repeats_a_running_deletion_succeeds(zc):
     with Store("nested") as store, ThreadPoolExecutor() as pool:
         gateway = HdfsGateway(zc, "s3://bucket", "--writable", server=store)
