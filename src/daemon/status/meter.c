@@ -18,7 +18,8 @@ struct meter {
     struct zc_layer layer;
     struct zc_meter_stats stats;
     struct zc_hist took[METER_N];
-    _Atomic int64_t logged_ns; /* when a denied request was last logged */
+    _Atomic int64_t logged_ns;     /* when a denied request was last logged */
+    atomic_bool refusing[ZC_OP_N]; /* no request of this operation has succeeded since a denial */
 };
 
 struct meter_req {
@@ -78,6 +79,8 @@ static void meter_done(struct zc_layer_req *base, int err)
         zc_hist_count(&m->took[kind], zc_now_ns() - req->began_ns);
     if (err == -EAGAIN)
         zc_stat_count(&m->stats.throttled, 1);
+    if (err == -EACCES || (err == 0 && m->refusing[base->in.op]))
+        m->refusing[base->in.op] = err == -EACCES;
     if (err == -EACCES)
         meter_refused(m, &base->in);
     zc_layer_end(base, err);
@@ -107,6 +110,15 @@ static struct meter *meter_of_backend(struct zc_backend *be)
 const struct zc_meter_stats *zc_meter_stats(struct zc_backend *be)
 {
     return &meter_of_backend(be)->stats;
+}
+
+bool zc_meter_is_refusing(struct zc_backend *be)
+{
+    for (size_t op = 0; op < ZC_OP_N; op++) {
+        if (meter_of_backend(be)->refusing[op])
+            return true;
+    }
+    return false;
 }
 
 json_t *zc_meter_latency(struct zc_backend *be)

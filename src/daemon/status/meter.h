@@ -39,6 +39,8 @@ void zc_cost_add(const struct zc_backend_stats *store, const struct zc_fetch_src
 int zc_meter_new(struct zc_backend *inner, struct zc_backend **out);
 /* Returns the statistics of a backend that zc_meter_new created. Any thread may call it. */
 const struct zc_meter_stats *zc_meter_stats(struct zc_backend *meter);
+/* Returns true if the store has denied some operation, and has not carried it out since. */
+bool zc_meter_is_refusing(struct zc_backend *meter);
 /* Returns the latency histograms by request type, as {"get": {"counts": [...], "sum_s": S}, ...}.
  * See struct zc_hist. */
 json_t *zc_meter_latency(struct zc_backend *meter);

@@ -343,7 +343,8 @@ static json_t *status_source(const struct zc_daemon_source *s)
     zc_cost_add(&requests, &v.fetch, &cost);
     zc_retry_get_health(s->be, &h);
     snprintf(at, sizeof(at), "/%s", s->plan->at);
-    json_t *health = json_pack("{s:b s:I}", "ok", h.failures == 0, "failures", N(h.failures));
+    json_t *health = json_pack("{s:b s:I s:b}", "ok", h.failures == 0, "failures", N(h.failures),
+                               "refusing", zc_meter_is_refusing(s->meter));
     if (health && h.failures) {
         json_object_set_new(health, "since_s", json_real((double)(zc_now_ns() - h.since_ns) / 1e9));
         json_object_set_new(health, "error", zc_json_string(h.text));

@@ -112,6 +112,10 @@ def test_status_shows_refused_uploads_until_they_succeed(zc, store):
     zc.ok("staged", "retry", m, staged_id(zc, m))
     assert "DEGRADED" not in brief(zc, m) and store.objects["runs/model.pt"][0][:] == b"weights"
     assert zc.ok("source", "list", m).stdout.count("healthy") == 3
+    refuse_uploads(store)
+    with pytest.raises(PermissionError):  # leaves no staged file
+        os.open(m.join("out/claim"), os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    assert zc.ok("source", "list", m).stdout.count("healthy") == 2
 
 
 @pytest.mark.nightly
