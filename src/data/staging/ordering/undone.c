@@ -49,6 +49,8 @@ static const char *undone_below(const struct undone *u, const struct zc_stage_so
 
 void zc_stage_forget_undone(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
 {
+    if (!s)
+        return;
     pthread_mutex_lock(&s->undone.lock);
     zc_list_each_safe (struct undone, u, &s->undone.entries, link) {
         if (strcmp(u->path, path) == 0 && strcmp(u->identity, src->identity) == 0)
@@ -60,6 +62,8 @@ void zc_stage_forget_undone(struct zc_stage *s, const struct zc_stage_source *sr
 void zc_stage_move_undone(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
                           const char *to)
 {
+    if (!s)
+        return;
     zc_stage_forget_undone(s, src, to);
     pthread_mutex_lock(&s->undone.lock);
     zc_list_each (struct undone, u, &s->undone.entries, link) {
@@ -78,6 +82,8 @@ void zc_stage_move_undone(struct zc_stage *s, const struct zc_stage_source *src,
 void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const char *path,
                           const struct zc_attr *attr)
 {
+    if (!s)
+        return;
     struct undone *u = malloc(sizeof(*u));
     zc_autofree char *identity = strdup(src->identity), *copy = strdup(path);
     if (!u || !identity || !copy) {
