@@ -194,7 +194,7 @@ def test_json_is_described(zc, tree, stores, new_bucket):
     # Values, commands, joining words, and what there is only when something failed or a large file is loading.
     other = {"on", "in", "alive", "suspect", "dead", "left", "zcache", "free", "warm", "and", "since_s", "error",
              "alone", "or", "split", "bytes_per_s", "left_s", "threads", "filling", "degraded",
-             "last_foreign_response", "age_s", "paused_s"}
+             "last_foreign_response", "age_s", "paused_s", "reason", "upload_error"}
     other |= {"awaited", "held", "lost", "holder"}  # a lock file's states, and another mount's host
     other |= {"from", "to", "elapsed_s", "phase", "keys", "done"}  # only during a directory rename
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
@@ -281,7 +281,8 @@ def test_scripts_that_are_called_wrongly(work):
 
 
 def manual_pages():
-    return ["SECURITY.md", "examples/image_folder.py", *glob.glob("docs/**/*.*", root_dir=ROOT, recursive=True)]
+    return ["SECURITY.md", "examples/demo", *glob.glob("examples/*.*", root_dir=ROOT),
+            *glob.glob("docs/**/*.*", root_dir=ROOT, recursive=True)]
 
 
 def test_scripts_install(zc, work):

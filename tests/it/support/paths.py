@@ -15,7 +15,8 @@ RUNS = os.path.realpath(os.environ.get("ZCACHE_IT_DIR") or os.path.join(s3.CACHE
 def cover(directory, source="-t tmpfs none", keep=()):
     """Returns shell commands that mount `source` on a system directory. The tests' downloads, their working directories
     and the directories in `keep` stay visible, if the user has put them below it."""
-    below = sorted({path for path in map(os.path.realpath, [s3.CACHE, RUNS, *keep]) if path.startswith(directory + "/")})
+    needed = map(os.path.realpath, [s3.CACHE, RUNS, *keep])
+    below = sorted({path for path in needed if path.startswith(directory + "/")})
     commands = f"mount {source} {shlex.quote(directory)}"
     for fd, path in enumerate(map(shlex.quote, below), 3):
         commands = (f"mkdir -p {path} && {{ {commands} && mkdir -p {path} && "
