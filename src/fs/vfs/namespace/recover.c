@@ -63,6 +63,12 @@ static int recover_move(void *user, const char *from, const char *to, const char
 
 /* ------------------------------------------------------------------ staged files */
 
+/* Returns true for a name that no entry can have, which only a damaged record contains. */
+static bool recover_is_invalid(const char *name)
+{
+    return !*name || strlen(name) >= ZC_NAME_BYTES;
+}
+
 /* Returns the subdirectory `name` of d, pinned, or NULL. If it is not cached, it gets an
  * invalidated entry, which the first lookup fills in. While that lookup fails, the entry's mode
  * keeps other users out of a directory whose permissions are unknown. */
@@ -73,7 +79,7 @@ static struct vfs_dir *recover_subdirectory(struct zc_vfs *v, struct vfs_dir *d,
                                     .uid = ZC_ID_UNSET,
                                     .gid = ZC_ID_UNSET,
                                     .version = ""};
-    if (!*name || strlen(name) >= ZC_NAME_BYTES) /* a damaged record */
+    if (recover_is_invalid(name))
         return NULL;
     pthread_mutex_lock(&d->lock);
     uint32_t index = vfs_dir_find(d, name);
@@ -103,7 +109,7 @@ static int recover_entry(struct zc_vfs_source *s, struct zc_staged *f, char *pat
             return -ENOTDIR;
     }
     zc_staged_attr(f, &a.size, &a.mtime_ns);
-    int r = edit_add_entry(v, d, name, &a, f, NULL);
+    int r = recover_is_invalid(name) ? -EINVAL : edit_add_entry(v, d, name, &a, f, NULL);
     vfs_dir_unpin(v, d);
     return r;
 }
