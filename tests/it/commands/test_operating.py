@@ -281,8 +281,8 @@ def test_two_installations(zc, work):
     root, helper = os.path.join(work, "root"), os.path.join(work, "root/sbin/mount.zcache")
     tree = os.path.join(work, "tree")
     os.makedirs(tree + "/build")
-    subprocess.run(["cp", "-r", "scripts", "man", "docs", "SECURITY.md", "completions", "deploy", tree], cwd=ROOT,
-                   check=True)
+    subprocess.run(["cp", "-r", "scripts", "man", "docs", "examples", "SECURITY.md", "completions", "deploy", tree],
+                   cwd=ROOT, check=True)
     shutil.copy(zc.binary, tree + "/build/zcache")
     shutil.copytree(os.path.dirname(zc.binary) + "/man", tree + "/build/man")
 
