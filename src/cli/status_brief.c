@@ -65,7 +65,7 @@ void status_brief_print(const json_t *v, size_t left_behind)
 
     screen_section(&s, SCREEN_MINOR);
     screen_newline(&s);
-    screen_section(&s, SCREEN_MAJOR);
+    screen_section(&s, SCREEN_MINOR);
     status_sources_table(&s, json_object_get(v, "sources"));
 
     screen_section(&s, SCREEN_MINOR);
