@@ -16,6 +16,7 @@
  */
 #include "data/fetch/read_ahead/range.h"
 
+#include "data/cache/pieces.h"
 #include "data/fetch/internal.h"
 #include "data/fetch/read_ahead/format_hint.h"
 
@@ -32,11 +33,11 @@ static uint64_t open_ended_window(const struct zc_range *range, uint64_t positio
 {
     uint64_t start = position < range->pause ? range->from : range->pause;
     uint64_t taken = position - start, window = ZC_MAX(taken, OPEN_STEP_MIN);
-    if (start == 0)
-        return window + RANGE_GAIN * taken;
-    if (taken <= OPEN_SCAN_MIN || fetch_format_hint(range->o) == FORMAT_COLUMNAR)
+    if (start > 0 && fetch_format_hint(range->o) == FORMAT_COLUMNAR)
         return window;
-    return window + RANGE_GAIN * (taken - OPEN_SCAN_MIN);
+    /* Each block location that the gateway reports starts at a piece, and so does its task. */
+    bool starts_split = start == range->from && start % ZC_CACHE_PIECE == 0;
+    return window + RANGE_GAIN * (starts_split ? taken : taken - ZC_MIN(taken, OPEN_SCAN_MIN));
 }
 
 static uint64_t range_window(const struct zc_range *range, uint64_t position)
