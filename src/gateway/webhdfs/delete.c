@@ -157,6 +157,24 @@ static int delete_entry(struct deletion *deletion, const struct zc_node *dir, co
     return is_dir && e == -EEXIST ? -ENOTEMPTY : e;
 }
 
+static int delete_ignore_scope(void *user, const struct zc_vfs_scope *scope)
+{
+    return 0;
+}
+
+/* Repeats a deletion with new listings, after the store has shown that the cached ones lack names. */
+static int delete_again(struct deletion *deletion, const struct zc_node *dir, const char *name,
+                        const struct zc_node *node)
+{
+    struct zc_vfs *vfs = deletion->r->g->cfg.vfs;
+    zc_autofree char *path = zc_vfs_path(vfs, node->id);
+    const char *paths[] = {path};
+    if (!path || zc_vfs_expire_paths(vfs, paths, 1, false, delete_ignore_scope, NULL, NULL) < 0)
+        return -ENOTEMPTY;
+    deletion->error = 0;
+    return delete_entry(deletion, dir, name, node);
+}
+
 /* Handles DELETE of the root. As in HDFS, neither the root nor its content is removed. */
 static int delete_root(struct gateway_req *r, const struct zc_node *root, bool all)
 {
@@ -187,6 +205,8 @@ int webhdfs_delete(struct gateway_req *r)
         return e;
     struct deletion deletion = {.r = r, .recursive = all, .permits = DELETE_AT_ONCE};
     e = delete_entry(&deletion, &dir, name, &node);
+    if (e == -ENOTEMPTY && all)
+        e = delete_again(&deletion, &dir, name, &node);
     webhdfs_invalidate(r, dir.id, name, node.kind == ZC_KIND_DIR);
     return e < 0 ? e : webhdfs_respond_boolean(r, true);
 }

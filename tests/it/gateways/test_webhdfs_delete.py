@@ -2,11 +2,15 @@
 """Recursive deletions through the WebHDFS gateway, with which Spark overwrites a table."""
 
 import os
+import re
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers.writestore import Refusal, WriteStore
+from support.guides import Guide
+from support.users import AS_USER, USER
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
 
@@ -71,6 +75,51 @@ def test_a_refused_removal_fails_the_deletion_which_can_be_repeated(zc, shape):
         store.protected = None
         assert delete_table(gateway)
         assert store.contents() == NEIGHBOUR
+
+
+OTHER_CLIENTS_CHANGES = {
+    "new-file": ["part-new"],
+    "new-partition": ["day=new/hour=0/part"],
+    "appended-partitions": [f"day={i}/part-new" for i in range(3)],
+    "replaced-file": ["day=1/part"],
+}
+
+
+@pytest.mark.parametrize("change", OTHER_CLIENTS_CHANGES)
+@pytest.mark.parametrize("kind", ["s3", "directory"])
+def test_files_that_the_cached_listings_lack_are_deleted_too(zc, tmp_path, kind, change):
+    def put(name, content):
+        store.put(f"table/{name}", content)
+        (tmp_path / "table" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "table" / name).write_bytes(content)
+
+    with WriteStore(NEIGHBOUR) as store:
+        for day in range(3):
+            put(f"day={day}/part", b"rows")
+        source = "s3://bucket" if kind == "s3" else f"file://{tmp_path}"
+        gateway = HdfsGateway(zc, source, "--writable", "--metadata-ttl", "1h", server=store)
+        assert len(list(os.walk(gateway.mount.join("table")))) == 4
+        for name in OTHER_CLIENTS_CHANGES[change]:
+            put(name, b"later rows")
+        assert delete_table(gateway)
+        assert store.contents() == NEIGHBOUR if kind == "s3" else not (tmp_path / "table").exists()
+
+
+@pytest.mark.needs("root")
+def test_another_user_overwrites_a_table_with_the_options_of_the_spark_guide(zc):
+    def as_user(method, target, *more):
+        subprocess.run([*AS_USER, "curl", "-qfsSL", "--noproxy", "*", "-X", method, *more,
+                        f"http://127.0.0.1:{gateway.port}/webhdfs/v1/table{target}"], check=True)
+
+    [options] = re.findall(r"`(--gid GID .*?)`", Guide("spark").text)
+    with WriteStore({"table/old": b"old"}) as store:
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", "--allow-other",
+                              *options.replace("GID", str(USER)).split(), server=store)
+        as_user("DELETE", "?op=DELETE&recursive=true")
+        as_user("PUT", "/_temporary/0?op=MKDIRS&permission=755")
+        as_user("PUT", "/_temporary/0/part?op=CREATE&permission=644", "--data-binary", "rows")
+        as_user("PUT", "/_temporary/0/part?op=RENAME&destination=/table/part")
+        assert {name: content for name, content in store.contents().items() if content} == {"table/part": b"rows"}
 
 
 def test_a_refused_removal_stops_the_other_threads(zc):
