@@ -165,7 +165,8 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
     run_daemons_poll(&run->daemons, run->signals.fd, exited.si_pid ? 0 : timeout_ms);
     if (run_signals_next(&run->signals, info)) {
         run->n_sigterms += info->ssi_signo == SIGTERM;
-        if (run_requests_save((int)info->ssi_signo))
+        bool from_command = run->child && (pid_t)info->ssi_pid == run->child;
+        if (run_requests_save((int)info->ssi_signo) && !from_command)
             run_orphans_set_signal(&run->orphans, (int)info->ssi_signo);
         return true;
     }
@@ -204,13 +205,9 @@ static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const
     return true;
 }
 
-/* Returns true while the command has orphans. If the sender has signalled them itself, only their
- * process group tells them from daemons. */
 static bool run_watch_orphans(struct run *run)
 {
-    if (run->forwards)
-        return run_orphans_signal(&run->orphans, &run->daemons);
-    return waitpid(0, NULL, WNOHANG) >= 0;
+    return run_orphans_find(&run->orphans, &run->daemons, run->forwards);
 }
 
 static bool run_has_child(struct run *run)
@@ -286,24 +283,38 @@ static int run_mount(struct run *run)
     return ZC_EXIT_OK;
 }
 
+/* Forwards signals until the command exits. A signal to all processes may orphan some before this
+ * process learns of it, so the bystanders are also recorded periodically beforehand. */
+static void run_supervise_command(struct run *run)
+{
+    struct signalfd_siginfo info;
+    int64_t note_at = 0;
+    while (run->child) {
+        if (!run->orphans.signal && zc_now_ns() >= note_at) {
+            run_orphans_note_bystanders(&run->orphans, run->child);
+            note_at = zc_now_ns() + RUN_POLL_MS * ZC_NS_PER_MS;
+        }
+        if (run_wait(run, RUN_POLL_MS, &info) && run->forwards) {
+            run_orphans_note_bystanders(&run->orphans, run->child);
+            run_signals_forward(&info, run->child);
+        }
+    }
+}
+
 /* Returns the command's exit status. */
 static int run_command(struct run *run)
 {
-    struct signalfd_siginfo info;
-    sigset_t forwarded;
-    sigemptyset(&forwarded);
+    run_orphans_note_bystanders(&run->orphans, 0);
     run_start_child(run, child_command);
-    while (run->child) {
-        if (run_wait(run, -1, &info) && run->forwards && run_signals_forward(&info, run->child))
-            sigaddset(&forwarded, (int)info.ssi_signo);
-    }
-    if (WIFEXITED(run->child_status))
-        return WEXITSTATUS(run->child_status);
-    int sig = run->fatal_signal = WTERMSIG(run->child_status);
+    run_supervise_command(run);
+    int sig = run->fatal_signal = WIFSIGNALED(run->child_status) ? WTERMSIG(run->child_status) : 0;
     /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
-    if (run_requests_save(sig) && (!run->forwards || sigismember(&forwarded, sig)))
+    if (run_requests_save(sig) && (!run->forwards || run->orphans.signal))
         run_wait_while(run, run_watch_orphans, "the command's other processes");
-    return RUN_EXIT_SIGNAL + sig;
+    else if (run->orphans.signal && run_orphans_find(&run->orphans, &run->daemons, false))
+        fprintf(stderr, "zcache: the command has left processes running, whose saves cannot reach "
+                        "the store; a script should start its program with 'exec'\n");
+    return sig ? RUN_EXIT_SIGNAL + sig : WEXITSTATUS(run->child_status);
 }
 
 static int run_job(struct run *run)

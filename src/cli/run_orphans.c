@@ -55,15 +55,27 @@ void run_orphans_free(struct run_orphans *o)
     free(o->signalled.at);
 }
 
+void run_orphans_note_bystanders(struct run_orphans *o, pid_t command)
+{
+    siginfo_t exited = {0};
+    struct run_pids children = orphans_read_children();
+    if (command)
+        waitid(P_PID, (id_t)command, &exited, WEXITED | WNOHANG | WNOWAIT);
+    if (exited.si_pid) { /* the list may include its orphans */
+        free(children.at);
+        return;
+    }
+    free(o->bystanders.at);
+    o->bystanders = children;
+}
+
 void run_orphans_set_signal(struct run_orphans *o, int sig)
 {
-    if (!o->signal)
-        o->bystanders = orphans_read_children();
     o->signal = sig;
     o->signalled.n = 0;
 }
 
-bool run_orphans_signal(struct run_orphans *o, const struct run_daemons *daemons)
+bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool forward)
 {
     bool found = false;
     struct run_pids children = orphans_read_children();
@@ -71,7 +83,7 @@ bool run_orphans_signal(struct run_orphans *o, const struct run_daemons *daemons
         pid_t pid = children.at[i];
         if (pids_contain(&o->bystanders, pid) || orphans_is_daemon(daemons, pid))
             continue;
-        if (!pids_contain(&o->signalled, pid) && pids_add(&o->signalled, pid))
+        if (forward && !pids_contain(&o->signalled, pid) && pids_add(&o->signalled, pid))
             kill(pid, o->signal);
         found = true;
     }

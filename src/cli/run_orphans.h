@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The orphans of `zcache run`: processes that it adopts, as a subreaper, when a forwarded signal kills
- * its command. For use by one thread. */
+/* The orphans of `zcache run`: processes that it adopts, as a subreaper, when a signal kills its
+ * command. For use by one thread. */
 #ifndef ZC_CLI_RUN_ORPHANS_H
 #define ZC_CLI_RUN_ORPHANS_H
 
@@ -16,10 +16,11 @@ struct run_orphans {
 };
 
 void run_orphans_free(struct run_orphans *o);
-/* Sets the signal. The first call must precede the command's death: the children at that time, such as
- * the daemon of another mount, are bystanders and no orphans. */
+/* Records the present children, such as the daemon of another mount, as bystanders and no orphans. It
+ * does nothing if `command` has exited. Before the command starts, `command` is 0. */
+void run_orphans_note_bystanders(struct run_orphans *o, pid_t command);
 void run_orphans_set_signal(struct run_orphans *o, int sig);
-/* Sends the signal to the orphans that have not got it yet. Returns true while there are orphans. */
-bool run_orphans_signal(struct run_orphans *o, const struct run_daemons *daemons);
+/* Returns true if there are orphans. With `forward`, it sends the signal to those that lack it. */
+bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool forward);
 
 #endif

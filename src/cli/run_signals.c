@@ -54,13 +54,13 @@ static bool signals_sent_to_group(const struct signalfd_siginfo *info)
     return info->ssi_signo == SIGINT || info->ssi_signo == SIGQUIT || info->ssi_signo == SIGWINCH;
 }
 
-bool run_signals_forward(const struct signalfd_siginfo *info, pid_t command)
+void run_signals_forward(const struct signalfd_siginfo *info, pid_t command)
 {
     if ((pid_t)info->ssi_pid == command) /* as by `kill 0` in a script */
-        return false;
+        return;
     if (signals_sent_to_group(info) && getpgid(command) == getpgrp())
-        return false;
-    return kill(command, (int)info->ssi_signo) == 0;
+        return;
+    kill(command, (int)info->ssi_signo);
 }
 
 /* A shell ends its loop, and systemd sees a clean stop, only if the process dies of the signal. */

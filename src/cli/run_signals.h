@@ -23,9 +23,8 @@ void run_signals_restore(const struct run_signals *s);
 bool run_signals_next(const struct run_signals *s, struct signalfd_siginfo *info);
 /* Returns true if the signal would terminate a process that has the inherited dispositions. */
 bool run_signals_is_fatal(int sig);
-/* Sends a signal to the command, unless its origin shows that the command has received it too.
- * Returns true if the signal was sent. */
-bool run_signals_forward(const struct signalfd_siginfo *info, pid_t command);
+/* Sends a signal to the command, unless its origin shows that the command has received it too. */
+void run_signals_forward(const struct signalfd_siginfo *info, pid_t command);
 /* Ends this process by SIGINT or SIGTERM. Returns for other signals, and in process 1. */
 void run_signals_raise(int sig);
 

@@ -185,18 +185,52 @@ def test_the_job_has_the_terminal_and_gets_its_signals_once(start, bucket):
     assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
 
 
-def test_a_program_saves_after_the_signal_has_killed_its_script(start, bucket):
-    job = start("--no-forward-signals", wrapper=["sh", "-c", '"$@"; exit', "sh"]).ready()
+SCRIPT = ["sh", "-c", '"$@"; exit', "sh"]
+with_scripts = pytest.mark.parametrize("wrapper", [SCRIPT, SCRIPT * 2, [*SCRIPT, "setsid"]],
+                                       ids=["script", "nested", "own-session"])
+
+
+@with_scripts
+@pytest.mark.parametrize("options", [["--no-forward-signals"], []], ids=["as-advised", "forwarding"])
+def test_a_program_saves_after_the_signal_has_killed_its_script(start, bucket, wrapper, options):
+    job = start(*options, wrapper=wrapper).ready()
+    program = job.do("os.getpid()")
+    [script] = set(children(job.pid)) - {job.status()["pid"]}
+    os.kill(job.pid, signal.SIGSTOP)  # The script dies before `run` reads its own signal.
+    wait_for(lambda: "State:\tT" in Path(f"/proc/{job.pid}/status").read_text())
     os.killpg(job.pid, signal.SIGTERM)
+    wait_for(lambda: program in children(job.pid) and not alive(script))
+    os.kill(job.pid, signal.SIGCONT)
     job.wait_for_note("waiting for the command's other processes")
     job.do("save()")
     assert (job.finish(), stored(bucket)) == (-signal.SIGTERM, CHECKPOINT)
 
 
-SCRIPT = ["sh", "-c", '"$@"; exit', "sh"]
+def test_an_inherited_child_does_not_keep_the_mount_of_a_killed_command(start):
+    job = start("--no-forward-signals", prefix=["bash", "-c", 'exec > >(cat); exec "$@"', "bash"],
+                command=["sh", "-c", "kill $$"])
+    assert job.finish() == -signal.SIGTERM
 
 
-@pytest.mark.parametrize("wrapper", [SCRIPT, SCRIPT * 2, [*SCRIPT, "setsid"]], ids=["script", "nested", "own-session"])
+def test_a_script_that_exits_before_its_signalled_program_gets_a_warning(start):
+    job = start(wrapper=["bash", "-c", """trap 'kill $!; exit 3' TERM; "$@" <&0 & wait""", "bash"]).ready()
+    job.process.terminate()
+    job.wait_for_note("has left processes running")
+    assert job.finish() == 3
+
+
+@pytest.mark.parametrize("to_all", [False, True])
+def test_the_guides_log_survives_the_signal(start, bucket, work, to_all):
+    [redirection] = re.findall(r"`(> >.*tee log.)`", Guide("mounting").text)
+    job = start(*["--no-forward-signals"] * to_all, wrapper=["bash", "-c", f'exec "$@" {redirection}', "bash"],
+                cwd=work).ready()
+    (os.killpg if to_all else os.kill)(job.pid, signal.SIGTERM)
+    assert job.do("take() and save()") == MIB
+    assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
+    wait_for(lambda: Path(work, "log").read_text() == f"ready\n{MIB}\n")
+
+
+@with_scripts
 @pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGUSR1, 138)])
 def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(start, bucket, wrapper, number, status):
     job = start(wrapper=wrapper).ready()
