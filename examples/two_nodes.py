@@ -37,7 +37,7 @@ def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.F
 
     def publish(path: Path) -> None:
         os.replace(f"{path}.tmp", path)  # returns when the store has the file
-        for old in sorted(directory.glob("checkpoint-*.pt"))[:-2]:
+        for old in sorted(each for each in directory.glob("checkpoint-*.pt") if each <= path)[:-2]:
             old.unlink()
 
     def wait() -> None:

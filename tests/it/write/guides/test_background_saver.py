@@ -241,3 +241,11 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket, monkeypatch):
     with pytest.raises(SystemExit), names["background_saver"](directory) as save:
         save(b"\0outer", 1)
     assert bucket.contents()[key(1)] == b"\0from the handler"
+
+
+def test_a_save_after_a_rollback_does_not_delete_itself(bucket, saver):
+    put_two(bucket)
+    with saver(Path(bucket.mount(), "run")) as save:
+        for number in 7, 8, 3:
+            save(weights(number, 10), number)
+    assert_stored(bucket, [3, 7, 8], 10)
