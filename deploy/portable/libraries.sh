@@ -2,8 +2,8 @@
 # shellcheck shell=bash
 # The toolchain and the static libraries of the portable executable. Sourced by scripts/release.
 #
-# The compiler and the glibc 2.28 to link against come from conda-forge. The libraries are compiled from Debian 12's
-# source packages, security updates included: the test suite runs with these versions, and apt verifies them.
+# The compiler and the glibc 2.28 to link against come from conda-forge. The libraries are compiled from Debian's
+# source packages, security updates included, which apt verifies.
 #
 # The caller sets $arch (x86_64 or aarch64); $work, a directory that is kept between runs; and $point_release (true or
 # false), which allows an older source where the mirror lacks the newest.
@@ -16,6 +16,14 @@ sources=$work/sources
 
 # In build order.
 source_packages=(openssl curl nettle libtasn1-6 gnutls28 libmicrohttpd expat jansson lmdb xxhash nghttp2)
+
+# The test suite runs with Debian 12's versions. Debian 13's OpenSSL and curl need less CPU time for a download.
+debian_release_of() { # PACKAGE
+    case $1 in
+    openssl | curl) echo trixie ;;
+    *) echo bookworm ;;
+    esac
+}
 
 case $arch in
 x86_64) conda_platform=linux-64 debian_arch=amd64 ;;
@@ -31,10 +39,11 @@ install_toolchain() {
         "gcc_impl_$conda_platform=14.3" "sysroot_$conda_platform=2.28"
 }
 
-# debian_apt ARGUMENT...: apt-get for Debian 12 and the target architecture. It takes the mirrors from this machine's
-# configuration, but has its own state, so the machine's package lists stay as they are.
+# debian_apt RELEASE ARGUMENT...: apt-get for that release of Debian and the target architecture. It takes the mirrors
+# from this machine's configuration, but has its own state, so the machine's package lists stay as they are.
 debian_apt() {
-    local state=$work/apt-$debian_arch uri label suite kind
+    local release=$1 state=$work/apt-$1-$debian_arch uri label suite kind
+    shift
     if [ ! -s "$state/sources.list" ]; then
         mkdir -p "$state"/{lists/partial,archives/partial,empty}
         : >"$state/status"
@@ -42,8 +51,8 @@ debian_apt() {
         apt-get indextargets --format '$(REPO_URI) $(LABEL)' 'Created-By: Packages' 'Origin: Debian' | sort -u |
             while read -r uri label; do
                 case $label in
-                Debian) suite=bookworm ;;
-                Debian-Security) suite=bookworm-security ;;
+                Debian) suite=$release ;;
+                Debian-Security) suite=$release-security ;;
                 *) continue ;;
                 esac
                 for kind in deb deb-src; do
@@ -58,30 +67,32 @@ debian_apt() {
         -o Acquire::Languages=none -o Acquire::Retries=3 "$@"
 }
 
-# download_source PACKAGE[/SUITE]: leaves that source package, and no other version of it, in $sources/PACKAGE.
+# download_source RELEASE PACKAGE[/SUITE]: leaves that source package, and no other version of it, in $sources/PACKAGE.
 download_source() {
-    local directory=$sources/${1%/*} description
-    description=$(debian_apt source --only-source --print-uris "$1" | awk '$2 ~ /\.dsc$/ { print $2 }')
+    local directory=$sources/${2%/*} description
+    description=$(debian_apt "$1" source --only-source --print-uris "$2" | awk '$2 ~ /\.dsc$/ { print $2 }')
     [ ! -f "$directory/$description" ] || return 0
     rm -rf "$work/download"
     mkdir -p "$work/download" "$sources"
-    (cd "$work/download" && debian_apt source --only-source --download-only "$1" >/dev/null) || return 1
+    (cd "$work/download" && debian_apt "$1" source --only-source --download-only "$2" >/dev/null) || return 1
     rm -rf "$directory"
     mv "$work/download" "$directory"
 }
 
 fetch_source() { # PACKAGE
-    ! download_source "$1" || return 0
+    local release
+    release=$(debian_release_of "$1")
+    ! download_source "$release" "$1" || return 0
     $point_release || die "the mirror lacks the newest source of $1: use another mirror, or give --point-release"
     say "taking $1 from the last point release, without later security updates"
-    download_source "$1/bookworm" || die "the mirror has no source of $1"
+    download_source "$release" "$1/$release" || die "the mirror has no source of $1"
 }
 
 # Only headers: those of a newer kernel than glibc 2.28 knew, and those of Kerberos, which is loaded at run time.
 install_headers() {
     local packages=$prefix/packages package
     mkdir -p "$packages" "$prefix/include" "$prefix/lib/pkgconfig"
-    (cd "$packages" && debian_apt download linux-libc-dev krb5-multidev comerr-dev)
+    (cd "$packages" && debian_apt bookworm download linux-libc-dev krb5-multidev comerr-dev)
     for package in "$packages"/*.deb; do
         dpkg-deb -x "$package" "$packages"
     done
@@ -109,19 +120,24 @@ describe() {
 }
 
 # The machine's openssl.cnf is not read: it belongs to another OpenSSL, and may name modules that this one cannot load.
+# Users therefore cannot lower the security level, and level 2 would refuse private authorities with keys of 1024 bits.
 build_openssl() {
     ./Configure "linux-$arch" --prefix="$prefix" --libdir=lib --openssldir=/etc/ssl enable-ec_nistp_64_gcc_128 \
-        no-shared no-module no-dso no-engine no-autoload-config no-tests no-comp no-ssl3
+        no-shared no-module no-dso no-engine no-autoload-config no-tests no-apps no-docs no-comp no-ssl3 no-quic \
+        -DOPENSSL_TLS_SECURITY_LEVEL=1
     make build_libs
     make install_dev
 }
 
-# Without a built-in path of the CA bundle: zcache looks for the bundle at run time.
+# Without a built-in path of the CA bundle: zcache looks for the bundle at run time. The unused headers API would copy
+# every header of a response, and the unity build lets the compiler inline across curl's files.
 build_curl() {
     cmake_install . -DHTTP_ONLY=ON -DBUILD_CURL_EXE=OFF -DCURL_USE_OPENSSL=ON -DOPENSSL_USE_STATIC_LIBS=ON \
         -DOPENSSL_ROOT_DIR="$prefix" -DCURL_DISABLE_OPENSSL_AUTO_LOAD_CONFIG=ON -DCURL_CA_BUNDLE=none \
         -DCURL_CA_PATH=none -DCURL_ZLIB=OFF -DCURL_USE_LIBPSL=OFF -DCURL_USE_LIBSSH2=OFF -DUSE_LIBIDN2=OFF \
-        -DENABLE_THREADED_RESOLVER=ON -DHAVE_POLL_FINE=1 # not detected when cross-compiling; select() fails past 1024
+        -DCURL_BROTLI=OFF -DCURL_ZSTD=OFF -DUSE_NGHTTP2=OFF -DENABLE_THREADED_RESOLVER=ON -DENABLE_CURL_MANUAL=OFF \
+        -DBUILD_{LIBCURL_DOCS,MISC_DOCS,EXAMPLES}=OFF -DCURL_DISABLE_{HEADERS_API,COOKIES,HSTS,ALTSVC}=ON \
+        -DCMAKE_UNITY_BUILD=ON
     describe libcurl "$version" "-lcurl -lssl -lcrypto -pthread"
 }
 
@@ -185,7 +201,7 @@ build_xxhash() {
     describe libxxhash "$version" -lxxhash
 }
 
-# For the CSI driver. It is built after curl, which must not use it: zcache speaks HTTP/1.1 to stores.
+# For the CSI driver. curl is built without it, because zcache speaks HTTP/1.1 to stores.
 build_nghttp2() {
     autoreconf --install
     configure_static --enable-lib-only
@@ -214,7 +230,8 @@ build_library() { # PACKAGE
 build_libraries() {
     local package recipe
     install_toolchain
-    debian_apt update
+    debian_apt bookworm update
+    debian_apt trixie update
     for package in "${source_packages[@]}"; do
         fetch_source "$package"
     done

@@ -124,7 +124,7 @@ def wait_for_port(port, process=None, seconds=30, host="127.0.0.1"):
     raise RuntimeError(f"nothing listens on port {port}")
 
 
-def make_authority(folder, names=("127.0.0.1",)):
+def make_authority(folder, names=("127.0.0.1",), authority_key=None):
     """A certificate authority and a server's certificate made by it -> (ca, cert, key)."""
     os.makedirs(folder, exist_ok=True)
     ca, ca_key = os.path.join(folder, "ca.pem"), os.path.join(folder, "ca.key")
@@ -136,8 +136,9 @@ def make_authority(folder, names=("127.0.0.1",)):
         f.write("subjectAltName=" + ",".join(
             ("IP:" if re.fullmatch(r"[0-9.]+", n) else "DNS:") + n for n in names) + "\n")
     ec = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    signer = ["-newkey", authority_key, "-nodes"] if authority_key else ec
     for command in (
-        ["req", "-x509", *ec, "-days", "60", "-subj", "/CN=zcache test authority", "-keyout", ca_key,
+        ["req", "-x509", *signer, "-days", "60", "-subj", "/CN=zcache test authority", "-keyout", ca_key,
          "-out", ca, "-addext", "keyUsage=critical,keyCertSign"],
         ["req", *ec, "-subj", "/CN=zcache test server", "-keyout", key, "-out", req],
         ["x509", "-req", "-in", req, "-CA", ca, "-CAkey", ca_key, "-CAcreateserial", "-days", "60",

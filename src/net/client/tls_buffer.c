@@ -11,8 +11,8 @@
 
 #include <openssl/ssl.h>
 
-/* OpenSSL 3.0 moves the rest of its buffer to the front after each record, so a larger buffer costs
- * more than it saves. */
+/* OpenSSL 3.0 and 3.5 move the rest of the buffer to its front after each record, so a larger buffer
+ * costs more than it saves. */
 #define TLS_BUFFER_RECORDS ((size_t)4)
 #define TLS_BUFFER_MIN_BODY (32 * ZC_KIB)
 

@@ -125,6 +125,22 @@ def test_certificates_are_verified_with_the_ca_bundle_of_rhel(bare, work, stores
     assert bare.read_through_a_mount(source, env) == DATA
 
 
+@pytest.mark.parametrize("variable", ["AWS_CA_BUNDLE", "SSL_CERT_FILE"])
+@pytest.mark.parametrize("key", ["rsa:1024", "rsa:2048", "rsa-pss", "ed25519"])
+def test_private_authorities_are_trusted(bare, work, key, variable):
+    """OpenSSL 3.5 refuses the shortest key by default, which released executables accept."""
+    shutil.copy(unpack("zcache-*-x86_64.tar.gz", work) / "bin/zcache", bare.root / "usr/bin")
+    store = pathlib.Path(work, "store")
+    shutil.copy(s3.make_authority(store / "certs", authority_key=key)[0], bare.root / "ca.pem")
+    (store / "data/bucket").mkdir(parents=True)
+    with s3.Versitygw(store) as server:  # without TLS, because Python refuses that key too
+        server.client().put_object(Bucket="bucket", Key="sample", Body=DATA)
+    with s3.Versitygw(store, tls=True) as server:
+        env = server.env()
+        del env["AWS_CA_BUNDLE"]
+        assert bare.read_through_a_mount("s3://bucket", {**env, variable: "/ca.pem"}) == DATA
+
+
 class DemandsKerberos(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(401)
