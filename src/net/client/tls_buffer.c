@@ -34,8 +34,12 @@ void net_tls_buffer_start(struct zc_http_priv *p)
 {
     SSL *ssl = p->loop->net->system_ca.usable ? tls_session(p) : NULL;
     p->tls_buffered = ssl && p->req->expect >= TLS_BUFFER_MIN_BODY;
-    if (ssl)
-        SSL_set_read_ahead(ssl, p->tls_buffered);
+    if (!ssl)
+        return;
+    SSL_set_read_ahead(ssl, p->tls_buffered);
+    /* Some servers end a body by closing without close_notify. curl still detects a truncated body that
+     * has a length or chunks. During the handshake, the option would hide that an error is transient. */
+    SSL_set_options(ssl, SSL_OP_IGNORE_UNEXPECTED_EOF);
 }
 
 /* Whether curl waits for the socket while OpenSSL may hold a complete record. If the last read

@@ -637,7 +637,8 @@ int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result
                  "cannot load the system's certificate authorities from %s%s",
                  ca->bundle_from_variable ? "SSL_CERT_FILE=" : "",
                  ca->bundle ? ca->bundle : ca->directory);
-    bool unknown = result == CURLE_ABORTED_BY_CALLBACK && err == -ECONNRESET;
+    bool unknown = (result == CURLE_ABORTED_BY_CALLBACK || result == CURLE_SEND_FAIL_REWIND) &&
+                   err == -ECONNRESET;
     if (err < 0)
         snprintf(p->req->why, sizeof(p->req->why), "%s",
                  p->cancelled ? "cancelled"
@@ -649,6 +650,8 @@ int net_transfer_end(struct net_loop *l, struct zc_http_priv *p, CURLcode result
     curl_multi_remove_handle(l->multi, e->curl);
     if (p->pushes)
         net_sockets_forget(l, p);
-    transfer_release(l, p, true);
+    /* If curl 8.14 cannot rewind a body for a second attempt, every later request on that handle fails.
+       After an error, only the handle of a GET or HEAD is therefore kept. */
+    transfer_release(l, p, result == CURLE_OK || e->method[0] != '\0');
     return err;
 }
