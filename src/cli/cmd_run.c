@@ -311,9 +311,6 @@ static int run_command(struct run *run)
     /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
     if (run_requests_save(sig) && (!run->forwards || run->orphans.signal))
         run_wait_while(run, run_watch_orphans, "the command's other processes");
-    else if (run->orphans.signal && run_orphans_find(&run->orphans, &run->daemons, false))
-        fprintf(stderr, "zcache: the command has left processes running, whose saves cannot reach "
-                        "the store; a script should start its program with 'exec'\n");
     return sig ? RUN_EXIT_SIGNAL + sig : WEXITSTATUS(run->child_status);
 }
 

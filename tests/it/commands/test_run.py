@@ -212,13 +212,6 @@ def test_an_inherited_child_does_not_keep_the_mount_of_a_killed_command(start):
     assert job.finish() == -signal.SIGTERM
 
 
-def test_a_script_that_exits_before_its_signalled_program_gets_a_warning(start):
-    job = start(wrapper=["bash", "-c", """trap 'kill $!; exit 3' TERM; "$@" <&0 & wait""", "bash"]).ready()
-    job.process.terminate()
-    job.wait_for_note("has left processes running")
-    assert job.finish() == 3
-
-
 @pytest.mark.parametrize("to_all", [False, True])
 def test_the_guides_log_survives_the_signal(start, bucket, work, to_all):
     [redirection] = re.findall(r"`(> >.*tee log.)`", Guide("mounting").text)
