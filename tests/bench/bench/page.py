@@ -5,6 +5,7 @@
     {SECTION/LINE.zcache}    the absolute value of zcache, for a line that is a ratio
     {SECTION/LINE.baseline}  the absolute value of the baseline
     {SECTION/LINE.range}     the lowest and the highest round, even of a result that repeats
+    {SECTION/LINE.median}    the median, even of a result that does not repeat
     {SECTION/LINE~OTHER}     the line's result, marked as noise if its rounds overlap those of the other line
     {SECTION}                the section's version, machine, number of rounds and command
 
@@ -14,16 +15,16 @@ as the range of its rounds.
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
 
 The README's section on performance has a template of its own, which draws on several sections. It also has {release}
-and {cores}.
+and {cores}, and {SECTION/LINE.verdict~OTHER}, which compares two times in words.
 """
 
 import re
 import textwrap
 from typing import Any
 
-from .measure import show
+from .measure import TOLERANCE, show
 
-RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range))?(?:~([\w-]+))?\}")
+RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range|median|verdict))?(?:~([\w-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
 NOISE = "†"
 MISSING = "not measured"
@@ -46,7 +47,7 @@ def cell(line: dict[str, Any], field: str | None) -> str:
 
     # The two halves of widely scattered rounds can agree by chance.
     is_scattered = line["kind"] == "ratio" and line["max"] > MAX_SPREAD * line["min"]
-    if (line["repeats"] and not is_scattered and not field) or text("min", "") == text("max", ""):
+    if field == "median" or (line["repeats"] and not is_scattered and not field) or text("min", "") == text("max", ""):
         return text("median", line["unit"])
     return f"{text('min', '')} to {text('max', line['unit'])}"
 
@@ -57,11 +58,21 @@ def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
     return line["kind"] == "ratio" and line["min"] < 1 < line["max"]
 
 
+def verdict(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
+    """Two times tie if their rounds overlap, or if they differ no more than a system may differ from itself."""
+    shorter, longer = sorted([ours["median"], theirs["median"]])
+    if is_noise(ours, theirs) or longer <= (1 + TOLERANCE) * shorter:
+        return "a tie"
+    return f"{longer / shorter:.1f} times as {'fast' if ours['median'] == shorter else 'slow'}"
+
+
 def result(match: re.Match[str], lines: dict[str, Any]) -> str:
     """The text for a match of RESULT, given the lines of its section by name."""
     _, name, field, other = match.groups()
     if name not in lines:
         return MISSING
+    if field == "verdict":
+        return verdict(lines[name], lines[other])
     return cell(lines[name], field) + NOISE * (not field and is_noise(lines[name], lines.get(other)))
 
 

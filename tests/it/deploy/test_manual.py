@@ -132,10 +132,35 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
     assert len(measured) == expected
 
 
+@pytest.mark.parametrize("ours, theirs, expected", [
+    ((1, 2, 3), (4, 5, 6), "2 s, 2.5 times as fast"),
+    ((4, 5, 6), (1, 2, 3), "5 s, 2.5 times as slow"),
+    ((1, 2, 4.5), (4, 5, 6), "2 s, a tie"),
+    ((4.7, 4.8, 4.9), (5, 5.1, 5.2), "4.8 s, a tie"),
+])
+def test_the_readme_gives_one_figure_and_calls_a_tie_a_tie(monkeypatch, ours, theirs, expected):
+    monkeypatch.syspath_prepend(TREE / "tests/bench")
+    lines = [{"name": name, "kind": "value", "unit": "s", "min": low, "median": median, "max": high, "repeats": False}
+             for name, (low, median, high) in {"a": ours, "b": theirs}.items()]
+    page = importlib.import_module("bench.page")
+    assert page.fill("{x/a.median}, {x/a.verdict~b}", {"lines": lines}, "", False) == expected
+
+
+def printed_times(template, text):
+    """Maps each result in the template's tables to the numbers that `text` has in its place: one, or a range."""
+    placeholder, times = r"\{(\w+/[\w-]+)[^}]*\}", {}
+    for row in re.findall(r"^\|.*\{.*", (TREE / "tests/bench" / template).read_text("utf-8"), re.MULTILINE):
+        parts = re.split(placeholder, row)
+        filled = re.search("^" + "([^|;]*)".join(map(re.escape, parts[::2])) + "$", text, re.MULTILINE)
+        for name, cell in zip(parts[1::2], filled.groups() if filled else ()):
+            times.setdefault(name, [float(number) for number in re.findall(r"[\d.]+", cell.replace(",", ""))])
+    return times
+
+
 def assert_repeats_the_results(readme, published):
-    rows = re.findall(r"^\|.*\d s \|$", readme, re.MULTILINE)
-    results = [".*".join(re.escape(f"| {cell.strip()}") for cell in row.split("|")[2:-1]) for row in rows]
-    assert rows and [row for row, pattern in zip(rows, results) if not re.search(pattern, published)] == []
+    headlines, results = printed_times("report-readme.md", readme), printed_times("report.md", published)
+    assert len(headlines) == 2 * len(re.findall(r"^\|.*\d s \|", readme, re.MULTILINE)) > 0
+    assert [name for name, [time] in headlines.items() if not min(results[name]) <= time <= max(results[name])] == []
 
 
 @pytest.mark.in_gate
@@ -151,7 +176,7 @@ def test_only_a_complete_benchmark_run_replaces_the_figures_of_the_readme(monkey
                                  for name in ("tests/bench/report.md", "tests/bench/report-readme.md", "README.md"))
     identity = {"version": "zcache 9 (abc)", "cores": 5, "processor": "x", "memory": 1, "kernel": "6.1", "disk": "xfs"}
     records = {}
-    for value, (section, name, *_) in enumerate(page.RESULT.findall(template)):
+    for value, (section, name, *_) in enumerate(page.RESULT.findall(template), 1):
         line = {"name": name, "kind": "value", "unit": "s", "runs": 3, "repeats": True}
         line |= dict.fromkeys(["min", "median", "max", "ours_median", "theirs_median"], value)
         records.setdefault(section, {"identity": identity, "lines": []})["lines"].append(line)
@@ -160,7 +185,7 @@ def test_only_a_complete_benchmark_run_replaces_the_figures_of_the_readme(monkey
     figures = page.by_heading(new)["## Performance"]
     assert "from zcache 9 on 5 cores" in figures
     assert new == readme.replace(page.by_heading(readme)["## Performance"], figures)
-    del records["saving"]
+    del records["pause"]
     assert page.render_readme(summary, records, readme) == readme
 
 
