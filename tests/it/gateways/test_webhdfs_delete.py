@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from servers.writestore import Refusal, WriteStore
 from support.guides import Guide
+from support.sources import HdfsStore
 from support.users import AS_USER, USER
 from support.webhdfs import HdfsGateway
 from support.zcache import wait_for
@@ -103,6 +104,17 @@ def test_files_that_the_cached_listings_lack_are_deleted_too(zc, tmp_path, kind,
             put(name, b"later rows")
         assert delete_table(gateway)
         assert store.contents() == NEIGHBOUR if kind == "s3" else not (tmp_path / "table").exists()
+
+
+@pytest.mark.parametrize("change", OTHER_CLIENTS_CHANGES)
+def test_files_that_the_cached_listings_lack_are_deleted_from_hdfs(zc, hdfs_cluster, change):
+    store = HdfsStore(hdfs_cluster, f"/stale-listings-{change}")
+    store.put_many({"out/neighbour": b"kept", **{f"out/table/day={day}/part": b"rows" for day in range(3)}})
+    gateway = HdfsGateway(zc, store.url("out"), "--writable", "--metadata-ttl", "1h", env=store.env)
+    assert len(list(os.walk(gateway.mount.join("table")))) == 4
+    store.put_many({f"out/table/{name}": b"later rows" for name in OTHER_CLIENTS_CHANGES[change]})
+    assert delete_table(gateway)
+    assert store.names("out") == ["neighbour"]
 
 
 @pytest.mark.needs("root")
