@@ -7,6 +7,7 @@ import collections
 import os
 import pathlib
 import random
+import re
 import tempfile
 
 import pytest
@@ -47,6 +48,8 @@ REGRESSIONS = {"96df7a11": """
     defer_renames-renaming-same-progress_file"""}
 CLUSTERS_AT_ONCE = 16  # in the layout `single`
 REQUEST_MARGIN = 1.2  # timing decides whether a short-lived file is uploaded
+# One temporary name of git, zip and rsync in 180 has only lowercase letters, and is uploaded like any other name.
+WORD_LIKE_NAME = re.compile(r"[ /](tmp_obj_|zi|\.\w+\.bin\.)[a-z]{6} \(")
 
 
 def chosen(cases, patterns=os.environ.get("DIFFERENTIAL_CASES", "*")):
@@ -96,10 +99,18 @@ def run_cases(zc, stores, reference, cases, layout="several"):
     return {run.case: Outcome(reference, run) for run in batch.run()}
 
 
+def run_comparably(zc, stores, reference, cases):
+    """Repeats the faultless cases that drew a word-like name, so that all builds get the same kind of names."""
+    outcomes = run_cases(zc, stores, reference, cases)
+    again = [case for case, outcome in outcomes.items()
+             if not outcome.faults and any(map(WORD_LIKE_NAME.search, outcome.run.bucket.trace))]
+    return outcomes | run_comparably(zc, stores, reference, again) if again else outcomes
+
+
 def run_on_release(release, work, stores, reference, cases):
     zc = Zcache(release_binary(release), os.path.join(work, release))
     try:
-        return run_cases(zc, stores, reference, cases) if cases else {}
+        return run_comparably(zc, stores, reference, cases) if cases else {}
     finally:
         zc.finish()
 
@@ -135,7 +146,7 @@ def test_restarts_in_a_volume_differ_only_as_accepted(zc, stores, reference):
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(CASES), lambda case: f"{case.mode}-{case.store}-{case.ending}"))
 def test_all_restarts_differ_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
-    outcomes = run_cases(zc, stores, reference, cases)
+    outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
     for release, modes in RELEASES.items():
         # A release can be better only where this build differs from ext4.
@@ -170,7 +181,7 @@ def excess_requests(release, outcomes, earlier):
 @pytest.mark.full
 @pytest.mark.parametrize("cases", batches(chosen(NEIGHBOUR_CASES), lambda case: f"{case.mode}-{case.neighbour}"))
 def test_all_neighbours_interfere_only_as_accepted_and_no_release_is_better(zc, stores, reference, cases):
-    outcomes = run_cases(zc, stores, reference, cases)
+    outcomes = run_comparably(zc, stores, reference, cases)
     found = faults(outcomes)
     for release in [*REGRESSIONS, "f0487b21", "6103374a", "6f89fe6b"]:
         if (release, cases[0].neighbour) == ("96df7a11", "versioned"):
