@@ -118,6 +118,8 @@ bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);
     S(read_bytes, COUNTER, BYTES, "bytes that these reads returned")                               \
     S(written_bytes, COUNTER, BYTES, "bytes that applications wrote")                              \
     S(deletion_wait_us, COUNTER, COUNT, "microseconds that unlink and rmdir calls have waited")    \
+    S(rename_wait_us, COUNTER, COUNT, "microseconds that rename calls have waited")                \
+    S(fsync_wait_us, COUNTER, COUNT, "microseconds that fsync calls have waited")                  \
     S(interrupted, COUNTER, COUNT,                                                                 \
       "waiting requests that a signal, an exit or a stop ended early")                             \
     S(lost_mappings, ERRORS, COUNT, "mapped files whose changes were lost; the log names them")    \

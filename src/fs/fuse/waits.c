@@ -178,9 +178,13 @@ bool fuse_wait_end(struct zc_fuse *f, const void *key)
         return true;
     bool orphan = w->entry.state == PENDING_ORPHAN;
     zc_wait_charge(&w->wait, NULL);
-    if (!orphan && (w->call.opcode == FUSE_UNLINK || w->call.opcode == FUSE_RMDIR))
-        zc_stat_count(&f->stats.deletion_wait_us,
-                      (uint64_t)(zc_now_ns() - w->call.since_ns) / 1000);
+    uint64_t waited_us = orphan ? 0 : (uint64_t)(zc_now_ns() - w->call.since_ns) / 1000;
+    if (w->call.opcode == FUSE_UNLINK || w->call.opcode == FUSE_RMDIR)
+        zc_stat_count(&f->stats.deletion_wait_us, waited_us);
+    if (w->call.opcode == FUSE_RENAME || w->call.opcode == FUSE_RENAME2)
+        zc_stat_count(&f->stats.rename_wait_us, waited_us);
+    if (w->call.opcode == FUSE_FSYNC)
+        zc_stat_count(&f->stats.fsync_wait_us, waited_us);
     if (orphan && w->change)
         fuse_orphan_end(f, w->change);
     free(w->change);
