@@ -3,6 +3,7 @@
 
 import concurrent.futures
 import threading
+from pathlib import Path
 
 import pytest
 from servers.oddstore import OddStore, Pattern
@@ -81,3 +82,35 @@ def test_a_cache_full_of_other_data_does_not_stop_the_job(zc):
         for name in 2 * names[56:]:
             mount.read(name)
         assert mount.warm(*names[:56]).stdout.startswith("warmed 56 files")
+
+
+@pytest.fixture
+def paused_store():
+    """A data set of half the cache, whose fifth file arrives only after `resume` is set."""
+    class Pausing(Store):
+        paused, resume = threading.Event(), threading.Event()
+
+        def answer(self, request):
+            if request.key == "0004":
+                self.paused.set()
+                self.resume.wait()
+            return super().answer(request)
+
+    with Pausing(MIB, CACHE // 2) as store:
+        yield store
+        store.resume.set()
+
+
+@pytest.mark.nightly
+def test_another_jobs_checkpoint_does_not_stop_the_job(zc, paused_store, tmp_path):
+    mount = zc.mount(["/data=s3://data", f"/out=file://{tmp_path}"], "--no-dedup", "--writable", server=paused_store,
+                     size=str(CACHE))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        job = pool.submit(zc.run, "warm", "--parallel", 1, mount.join("data"))
+        try:
+            wait_for(paused_store.paused.is_set)
+            Path(mount, "out/last.pt").write_bytes(bytes(CACHE - 3 * MIB))
+            Path(mount, "out/last.pt").unlink()
+        finally:
+            paused_store.resume.set()
+    assert job.result().stdout.startswith("warmed 8 files") and " evicted" in job.result().stdout

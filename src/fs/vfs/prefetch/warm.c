@@ -26,6 +26,7 @@ struct zc_warm {
     int64_t gone_before;
     uint64_t displaced_before;  /* evictions for lack of space that do not stop the job */
     _Atomic uint64_t arrived;   /* bytes_done, including the files that have failed */
+    _Atomic uint64_t needed;    /* stats.needed_bytes, for readers without the lock */
     _Atomic bool overflowed;    /* the files in flight have left no space for their own data */
     uint64_t view_ticket;       /* see vfs_views_sync */
     uint64_t capacity;          /* capacity of the cache, in bytes */
@@ -60,8 +61,10 @@ static bool warm_is_full(struct zc_warm *w)
 {
     if (w->a.part.retained)
         return false;
+    /* If the files fit, another job has displaced some, and the others are still worth fetching. */
     return w->overflowed ||
-           zc_cache_marked_displaced(w->a.v->cache, w->stats.mark) > w->displaced_before;
+           (w->needed > zc_cache_usable_bytes(w->a.v->cache) &&
+            zc_cache_marked_displaced(w->a.v->cache, w->stats.mark) > w->displaced_before);
 }
 
 static bool warm_found(struct prefetch_engine *a, struct engine_run *run)
@@ -84,6 +87,7 @@ static bool warm_found(struct prefetch_engine *a, struct engine_run *run)
     w->stats.files_found += counts;
     w->stats.bytes_found += bytes;
     w->stats.needed_bytes += (bytes + WARM_BLOCK - 1) / WARM_BLOCK * WARM_BLOCK;
+    w->needed = w->stats.needed_bytes;
     pthread_mutex_unlock(&a->v->prefetch_lock);
     run->bytes = UINT64_MAX; /* fetch the whole file, even if it grows while it is queued */
     return counts || bytes;
