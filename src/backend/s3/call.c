@@ -372,7 +372,7 @@ static bool call_keys_suspect(const struct s3_call *c)
     static const char *const codes[] = {"400", "AccessDenied", "InvalidArgument", "Unauthorized",
                                         NULL};
     const char *code = s3_call_error_code(c);
-    if (!s3_one_of(code, strlen(code), codes))
+    if (c->optional || !s3_one_of(code, strlen(code), codes))
         return false;
     return atomic_load(&c->keys->accepted) || s3_keys_expired(c->keys) ||
            zc_wall_ns() - c->keys->loaded_ns > CALL_NEW_KEYS_NS ||

@@ -178,8 +178,9 @@ struct s3_call {
     struct s3_body *request_body;      /* the request body, or NULL */
     const struct s3_sign_header *more; /* additional headers */
     size_t n_more;
-    bool slow;        /* the store may take minutes to respond */
-    bool copies;      /* the request is a server-side copy (copy.c) */
+    bool slow;     /* the store may take minutes to respond */
+    bool optional; /* a policy may well deny the request, which says nothing of the credentials */
+    bool copies;   /* the request is a server-side copy (copy.c) */
     bool begins_sums; /* the request starts a multipart upload with part checksums (parts.c) */
     /* Receives each header line of the response. May be NULL. */
     void (*header)(struct s3_call *, const char *line, size_t n);

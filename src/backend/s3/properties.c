@@ -285,6 +285,12 @@ static void meta_annotations_done(struct s3_call *c, int err)
         meta_leave_to_copy(meta_of(c));
 }
 
+static void meta_list_annotations(struct s3_call *c)
+{
+    c->optional = true;
+    meta_get(c, "annotation=", meta_annotations_done);
+}
+
 /* Can a multipart upload give its object all that CopyObject would? Amazon gives such an upload a
  * CRC64NVME checksum, whereas CopyObject keeps the source's algorithm. meta_split replaces tabs. */
 static bool meta_is_reproducible(const struct s3_meta *m)
@@ -304,7 +310,7 @@ static void meta_head_done(struct s3_call *c, int err)
         if (err == 0 && !meta_is_reproducible(m))
             meta_leave_to_copy(m);
         else if (err == 0 && !c->s3->where.zone[0]) /* directory buckets have no annotations */
-            meta_get(c, "annotation=", meta_annotations_done);
+            meta_list_annotations(c);
         else
             meta_end(m, err);
     } else if (!m->for_copy && (err == -ENOENT || err == -EACCES)) {

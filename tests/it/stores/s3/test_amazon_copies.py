@@ -4,6 +4,7 @@
 
 import contextlib
 import io
+import json
 import os
 import random
 import threading
@@ -140,6 +141,22 @@ def test_a_rename_needs_no_request_but_copy_object(bucket, data, operation, reje
     bucket.proxy.filter = lambda request: rejection if request.operation == operation else bucket.filter(request)
     with expect_one_copy_object(bucket, data):
         rename(mount(bucket))
+
+
+@pytest.mark.nightly
+def test_a_denied_list_of_annotations_renews_no_credentials(zc, bucket, data, server, fast_clock):
+    keys = {"Version": 1, "AccessKeyId": server.env()["AWS_ACCESS_KEY_ID"],
+            "SecretAccessKey": server.env()["AWS_SECRET_ACCESS_KEY"], "Expiration": "2100-01-01T00:00:00Z"}
+    login, logins, config = (Path(zc.work, name) for name in ("login", "logins", "config"))
+    login.write_text(f"echo >> {logins}; echo '{json.dumps(keys)}'\n")
+    config.write_text(f"[default]\ncredential_process = /bin/sh {login}\n")
+    bucket.proxy.filter = lambda request: (DENIED if request.operation == "ListObjectAnnotations"
+                                           else bucket.filter(request))
+    with expect_one_copy_object(bucket, data):
+        top = mount(bucket, AWS_CONFIG_FILE=str(config), AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY="")
+        fast_clock.wait(31)  # newer credentials are not renewed
+        rename(top)
+    assert logins.read_text() == "\n"
 
 
 def test_a_denied_target_fails_the_rename_and_keeps_the_source(bucket, data):
