@@ -10,10 +10,14 @@
  * Each concurrent removal needs one of the request's permits. Without a permit, the thread that
  * found the entry removes it itself. No thread thus waits for a permit, and a tree of any shape
  * puts a bounded number of requests before those of the source's other users.
+ *
+ * Unlike the deletion in HDFS, this one is not atomic. It therefore makes a single pass, and starts
+ * no removal after its client has left, because the next job may already be writing into the tree.
  */
 #include "gateway/webhdfs/webhdfs.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <string.h>
 #include <strings.h>
 
@@ -22,6 +26,7 @@
 /* The state that the threads of one request share. */
 struct deletion {
     struct gateway_req *r;
+    int socket; /* The client's connection. */
     bool recursive;
     atomic_uint permits;
     atomic_int error; /* The error of any removal, which stops all threads. */
@@ -39,6 +44,15 @@ struct removal {
 
 static int delete_entry(struct deletion *deletion, const struct zc_node *dir, const char *name,
                         const struct zc_node *node);
+
+/* Returns the error that stops the deletion, or 0. */
+static int delete_check(struct deletion *deletion)
+{
+    struct pollfd client = {.fd = deletion->socket, .events = POLLRDHUP};
+    if (!deletion->error && poll(&client, 1, 0) > 0)
+        deletion->error = -ECANCELED;
+    return deletion->error;
+}
 
 static bool delete_take_permit(struct deletion *deletion)
 {
@@ -122,7 +136,7 @@ static int delete_children(struct deletion *deletion, const struct zc_node *dir)
         struct removal *one = &pending[n % DELETE_AT_ONCE];
         e = removal_end(one);
         if (e == 0)
-            e = deletion->error;
+            e = delete_check(deletion);
         if (e == 0 && !removal_begin(one, deletion, dir, &d))
             e = delete_entry(deletion, dir, d.name, &d.node);
     }
@@ -134,7 +148,7 @@ static int delete_children(struct deletion *deletion, const struct zc_node *dir)
     }
     /* The removals hold no references to their inodes, so the directory stays open until here. */
     gateway_closedir(deletion->r->g, &d, false);
-    return e;
+    return e < 0 ? e : delete_check(deletion);
 }
 
 static int delete_entry(struct deletion *deletion, const struct zc_node *dir, const char *name,
@@ -162,17 +176,13 @@ static int delete_ignore_scope(void *user, const struct zc_vfs_scope *scope)
     return 0;
 }
 
-/* Repeats a deletion with new listings, after the store has shown that the cached ones lack names. */
-static int delete_again(struct deletion *deletion, const struct zc_node *dir, const char *name,
-                        const struct zc_node *node)
+/* Expires the cached listings of a tree, which may lack the files of other clients. */
+static int delete_expire_listings(struct zc_vfs *vfs, const struct zc_node *tree)
 {
-    struct zc_vfs *vfs = deletion->r->g->cfg.vfs;
-    zc_autofree char *path = zc_vfs_path(vfs, node->id);
+    zc_autofree char *path = zc_vfs_path(vfs, tree->id);
     const char *paths[] = {path};
-    if (!path || zc_vfs_expire_paths(vfs, paths, 1, false, delete_ignore_scope, NULL, NULL) < 0)
-        return -ENOTEMPTY;
-    deletion->error = 0;
-    return delete_entry(deletion, dir, name, node);
+    int e = path ? zc_vfs_expire_paths(vfs, paths, 1, false, delete_ignore_scope, NULL, NULL) : 0;
+    return e == -ENOENT ? 0 : e;
 }
 
 /* Handles DELETE of the root. As in HDFS, neither the root nor its content is removed. */
@@ -201,12 +211,13 @@ int webhdfs_delete(struct gateway_req *r)
         return delete_root(r, &node, all);
     if (e == 0)
         e = webhdfs_parent(r, r->key, false, &dir, &name);
+    if (e == 0 && all && node.kind == ZC_KIND_DIR)
+        e = delete_expire_listings(r->g->cfg.vfs, &node);
     if (e < 0)
         return e;
-    struct deletion deletion = {.r = r, .recursive = all, .permits = DELETE_AT_ONCE};
+    struct deletion deletion = {
+        .r = r, .socket = zc_server_socket(r->q), .recursive = all, .permits = DELETE_AT_ONCE};
     e = delete_entry(&deletion, &dir, name, &node);
-    if (e == -ENOTEMPTY && all)
-        e = delete_again(&deletion, &dir, name, &node);
     webhdfs_invalidate(r, dir.id, name, node.kind == ZC_KIND_DIR);
     return e < 0 ? e : webhdfs_respond_boolean(r, true);
 }

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Recursive deletions through the WebHDFS gateway, with which Spark overwrites a table."""
 
+import contextlib
 import os
 import re
+import socket
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from servers.writestore import Refusal, WriteStore
@@ -157,3 +160,21 @@ def test_a_client_that_repeats_a_running_deletion_succeeds(zc):
             store.release.set()
         assert True in [deletion.result() for deletion in deletions]
         assert store.contents() == NEIGHBOUR
+
+
+@pytest.mark.parametrize("shape", ["flat", "partitions"])
+def test_a_deletion_whose_client_has_left_spares_the_next_jobs_files(zc, shape):
+    with Store(shape) as store:
+        gateway = HdfsGateway(zc, "s3://bucket", "--writable", "--max-connections", "80", server=store)
+        written = ["table/new", "table/" + max(SHAPES[shape])]
+        try:
+            with socket.create_connection(("127.0.0.1", gateway.port)) as client:
+                client.sendall(b"DELETE /webhdfs/v1/table?op=DELETE&recursive=true HTTP/1.1\r\nHost: a\r\n\r\n")
+                wait_for(lambda: len(store.held) >= 32)
+            for path in written:
+                Path(gateway.mount, path).write_bytes(b"next job")
+        finally:
+            store.release.set()
+        with contextlib.suppress(AssertionError):  # the wait ends early only if a file disappears
+            wait_for(lambda: not set(written) <= set(store.contents()), 2)
+        assert [store.contents().get(path) for path in written] == [b"next job"] * 2
