@@ -27,6 +27,13 @@ bool log_is_event_file(const char *path)
     return strncmp(slash ? slash + 1 : path, prefix, strlen(prefix)) == 0;
 }
 
+/* Returns true for the binary record stream of an experiment tracker: TensorBoard or Weights & Biases. */
+static bool log_is_tracker_file(const char *path)
+{
+    const char *dot = strrchr(path, '.');
+    return log_is_event_file(path) || (dot && strcmp(dot, ".wandb") == 0);
+}
+
 bool log_is_journal(const char *path)
 {
     const char *suffix = strrchr(path, '-');
@@ -72,7 +79,7 @@ static enum log_evidence log_evidence_after(const struct zc_staged *f, uint64_t 
         return LOG_ESTABLISHED;
     if (off + len > LOG_BULK_BYTES)
         return LOG_NONE;
-    if (log_is_event_file(f->path))
+    if (log_is_tracker_file(f->path))
         return LOG_GRADUAL;
     if (log_is_document(f->path) || memchr(p, '\0', len))
         return LOG_NONE;

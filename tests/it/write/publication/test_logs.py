@@ -29,6 +29,7 @@ LOGGERS = {
     "slurm": '''exec $PY -c "import os; os.write(os.open('$F', os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND),
                 b'step 1'); $HOLD"''',
     "events.out.tfevents.1.host": "exec > $F; printf '\\030\\0\\0\\0step 1'; exec sleep 600",
+    "run-k3x9q2ab.wandb": "set -C; exec > $F; printf ':W&B\\0step 1'; exec sleep 600",
 }
 # These files resemble logs, but must not be uploaded while they are open.
 NO_LOGS = {

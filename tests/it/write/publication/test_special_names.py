@@ -55,4 +55,4 @@ def test_a_kill_withholds_documents_and_publishes_binary_journals_and_events(zc,
     subprocess.run([sys.executable, "-ISc", job + "os.kill(os.getpid(), 9)"], cwd=m.path, check=False)
     drop_fragments(m)
     assert set(os.listdir(store / "text")) == set(names) - set(KINDS["document"])
-    assert set(os.listdir(store / "binary")) == {*KINDS["journal"], *KINDS["TensorBoard"]}
+    assert set(os.listdir(store / "binary")) == {*KINDS["journal"], *KINDS["TensorBoard"], *KINDS["wandb"]}
