@@ -68,7 +68,7 @@ static void store_get(struct zc_backend *be, struct zc_req *req)
     g->req = req;
     double normal =
         sqrt(-2 * log(uniform(chunk, 2 * n + 1))) * cos(2 * M_PI * uniform(chunk, 2 * n + 2));
-    double ms = 30 * exp(normal * log(121.0 / 30) / 2.3263);
+    double ms = (sim.set.store_ms ? sim.set.store_ms : 30) * exp(normal * log(121.0 / 30) / 2.3263);
     sim_after((int64_t)(ms * 1e6) + SIM_STORE_SEGMENT_NS, store_sends, g);
 }
 
@@ -283,9 +283,18 @@ static bool server_directory(struct sim_attempt *t)
 {
     struct zc_peer *p = &t->asked->peer;
     uint8_t refer[ZC_NODE_ID];
-    if (t->chunk->present || t->chunk->in_flight || t->req.reach != ZC_REACH_STORE ||
-        !peer_directory_refer(&p->directory, &t->req, zc_cluster_key(t->a.object, t->a.off),
-                              p->cfg.cluster, sim_now(), refer))
+    uint64_t key = zc_cluster_key(t->a.object, t->a.off);
+    struct zc_cluster_node holder;
+    if (t->chunk->present || t->req.reach != ZC_REACH_STORE)
+        return false;
+    /* An owner that reads the chunk itself still refers other nodes to its holder. */
+    bool refers =
+        t->chunk->in_flight
+            ? !t->req.direct && peer_holders_find(&p->directory.holders, key, refer) &&
+                  zc_cluster_find(p->cfg.cluster, refer, &holder) && !holder.is_self &&
+                  holder.index != t->asker->number
+            : peer_directory_refer(&p->directory, &t->req, key, p->cfg.cluster, sim_now(), refer);
+    if (!refers)
         return false;
     memcpy(t->a.answer.refers, refer, sizeof(refer));
     t->a.answer.n_refers = 1;

@@ -80,14 +80,15 @@ struct sim_node {
 
 struct sim_set { /* the parameters of one simulation */
     unsigned chunks, window;
-    bool no_peers, no_referral, shuffled, strangers;
+    bool no_peers, no_referral, shuffled;
     unsigned dead, slow;
+    unsigned store_ms; /* the store's median time to first byte, if it is not 30 ms */
     uint64_t seed;
 };
 
 struct sim_result {
     unsigned gets, most, reads, failed;
-    uint64_t hedges, referred, late, direct, asked, former;
+    uint64_t referred, late, direct, asked, former;
     double p50, p99, last, total; /* ms */
 };
 

@@ -343,7 +343,7 @@ def test_a_node_that_gossips_but_cannot_be_asked(make, data):
     cluster = make(3)
     nodes = cluster.start_all()
     paths = sorted(p for p in data.sums if p.startswith(("small/3/", "small/5/", "large/0")))
-    read_all(nodes[:2], data, paths=paths)  # the third has what it owns
+    cluster.zc.ok("warm", "--cluster", *map(nodes[0].join, paths))  # the third has what it owns
 
     def given():
         """By the third, for all that the first reads again: how much that is, the ring and chance decide."""

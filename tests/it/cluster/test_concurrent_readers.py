@@ -41,7 +41,6 @@ def start_readers(zc, store, count):
     nodes.meet(*mounts)
     for m in mounts:
         os.listdir(m.join("held"))
-        m.read("first")  # Only an owner that is reading lets other nodes download its files.
     return mounts
 
 
@@ -57,7 +56,7 @@ def test_all_nodes_wait_for_one_download(zc, idle_clock, opened):
     """The nodes start in turn, so a file's owner is the first reader, a later one, or the last one. With `opened`, all
     nodes open the files once the downloads have begun, so an owner may have a file open without reading it."""
     held = {f"held/{i}": Pattern((LARGE if opened else SMALL) + i) for i in range(FILES)}
-    with HeldStore({**held, "first": Pattern(100)}) as store, ThreadPoolExecutor(4 * FILES) as pool, \
+    with HeldStore(held) as store, ThreadPoolExecutor(4 * FILES) as pool, \
             contextlib.ExitStack() as files:
         mounts = start_readers(zc, store, 4)
         reads = []
@@ -87,7 +86,7 @@ def test_nodes_that_open_a_file_at_the_same_moment_download_it_once(zc):
             barrier.wait()
             assert m.read(name) == pattern[:]
 
-    with HeldStore({**held, "first": Pattern(100)}) as store, ThreadPoolExecutor(3) as pool:
+    with HeldStore(held) as store, ThreadPoolExecutor(3) as pool:
         store.release.set()
         mounts = start_readers(zc, store, 3)
         list(pool.map(read_all, mounts))

@@ -230,6 +230,15 @@ void peer_spread_crowd(struct zc_peer *p, struct zc_digest object)
         spread_read_ahead(p, object);
 }
 
+bool peer_spread_is_crowded(struct peer_spread *s, struct zc_digest object)
+{
+    pthread_mutex_lock(&s->lock);
+    const struct spread_file *f = file_find(s, object);
+    bool crowded = f && f->crowd;
+    pthread_mutex_unlock(&s->lock);
+    return crowded;
+}
+
 /* ------------------------------------------------------------------ startup and shutdown */
 
 void peer_spread_init(struct peer_spread *s)

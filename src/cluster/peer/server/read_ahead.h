@@ -49,6 +49,8 @@ void peer_spread_read(struct zc_peer *p, const struct peer_spread_object *o, uin
                       const uint8_t node[ZC_NODE_ID]);
 /* Records that so many nodes are reading this object that an owner refers them to each other. */
 void peer_spread_crowd(struct zc_peer *p, struct zc_digest object);
+/* Returns true if several nodes are reading the object. */
+bool peer_spread_is_crowded(struct peer_spread *s, struct zc_digest object);
 /* Stops all read-ahead and waits for in-flight pieces. Call it after zc_fetch_shutdown. */
 void peer_spread_end(struct peer_spread *s);
 void peer_spread_free(struct peer_spread *s);

@@ -39,7 +39,8 @@ unsigned peer_referral_place(struct zc_list *children, const struct peer_request
     struct peer_child *best[PEER_REFERS];
     unsigned n = referral_children(children, r, object, best);
     *child = NULL;
-    if (n >= PEER_CHILDREN && !r->direct) {
+    unsigned most = r->len >= PEER_BULK_BYTES ? PEER_BULK_CHILDREN : PEER_CHILDREN;
+    if (n >= most && !r->direct) {
         n = ZC_MIN(n, (unsigned)PEER_REFERS);
         best[0]->sent++;
         for (unsigned i = 0; i < n; i++)

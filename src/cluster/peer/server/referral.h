@@ -4,7 +4,7 @@
  * to them.
  *
  * A node serves a piece to a few concurrent requesters and refers all further requesters to those
- * receivers. A cold piece thus reaches n nodes through a tree of depth about log4(n), and popular
+ * receivers. A cold piece thus reaches n nodes through a tree of logarithmic depth, and popular
  * data is not limited by one node's link. A referral is only a hint: the named node may no longer
  * have the data, and the requester then asks again.
  *
@@ -19,6 +19,9 @@
 #include "cluster/peer/wire.h"
 
 #define PEER_CHILDREN 4 /* fan-out: requesters beyond this number are referred to the receivers */
+/* A long range waits for the sender's uplink and not for referrals, so its tree is narrower. */
+#define PEER_BULK_CHILDREN 2
+#define PEER_BULK_BYTES ZC_MIB
 
 /* A node that is currently receiving a byte range, and to which other requesters can be
  * referred. */

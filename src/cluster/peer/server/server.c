@@ -249,7 +249,8 @@ static void server_object(struct peer_server *s, struct zc_server_req *q, struct
                                     .path = r->path,
                                     .version = r->version,
                                     .size = r->size};
-    if (r->reach == ZC_REACH_STORE && r->has_node && !r->exact && r->prio != ZC_PRIO_WARM)
+    bool reads = r->reach == ZC_REACH_STORE || r->reach == ZC_REACH_IN_FLIGHT;
+    if (reads && r->has_node && !r->exact && r->prio != ZC_PRIO_WARM)
         peer_spread_read(s->p, &of, r->off, r->node);
     char refer[PEER_REFERS * (ZC_DIGEST_HEX + 1)] = "";
     if (here == 0 && (held || server_waits_there(s, r, of.id))) {
