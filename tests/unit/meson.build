@@ -117,6 +117,7 @@ unit_tests = [
   ['data/fetch', 'fetch_overflow', ['cachetest.c', '../../sanitizers/invariants.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_read_ahead', ['cachetest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_relay', [], [fetch_dep]],
+  ['data/fetch', 'fetch_throttle', [], [fetch_dep]],
   ['data/fetch', 'fetch_rename', ['cachetest.c', '../../sanitizers/invariants.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_writes', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],
   ['data/fetch', 'fetch_reopen', ['cachetest.c', 'fetchtest.c'], [fetch_dep, cache_dep, backend_dep]],

@@ -95,6 +95,7 @@ void zc_fetch_free(struct zc_fetch *f)
     zc_worker_free(&f->writer);
     pthread_mutex_destroy(&f->disk_lock);
     zc_list_drain (struct zc_fetch_src, s, &f->srcs, link) {
+        fetch_throttle_free(&s->throttle);
         free(s->identity);
         free(s->legacy_identity);
         free(s);
@@ -118,6 +119,7 @@ int zc_fetch_src_new(struct zc_fetch *f, struct zc_backend *be, const char *iden
     }
     s->fetch = f;
     s->be = be;
+    fetch_throttle_init(&s->throttle);
     s->cut = be->cut;
     s->part = ZC_MAX(be->traits.part_size / f->cfg.chunk_size, 1u) * f->cfg.chunk_size;
     s->part_most = be->traits.part_size_max;

@@ -31,6 +31,7 @@ fetch_lib = static_library('zc_fetch',
   'reclaim.c',
   'rename.c',
   'request.c',
+  'throttle.c',
   'verify.c',
   'waiters.c',
   include_directories: inc, dependencies: [base_dep])

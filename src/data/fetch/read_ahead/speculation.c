@@ -164,6 +164,7 @@ bool zc_object_begin_prefetch(struct zc_object *o)
     struct fetch_object *shared = o->shared;
     if (!shared->cobj || fetch_disk_is_slow(shared->fetch))
         return false;
+    shared->prefetched = true;
     zc_cobj_set_prefetched(shared->fetch->cache, shared->cobj);
     zc_stat_count(&o->src->stats.early_bytes, shared->size);
     return true;

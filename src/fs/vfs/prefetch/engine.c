@@ -137,8 +137,9 @@ static void file_finish(struct engine_file *f, bool came)
         pthread_mutex_lock(&a->v->prefetch_lock);
     }
     a->in_flight--;
-    /* Wake the worker only now and then, so that it starts files in batches. */
-    if (a->queued && (a->in_flight == a->parallel * 7 / 8 || a->in_flight == 0))
+    /* Wake the worker only now and then, so that it starts files in batches, unless it has
+     * a lower limit than `parallel` at present. */
+    if (a->queued && (a->held_back || a->in_flight == a->parallel * 7 / 8 || a->in_flight == 0))
         engine_wake(a);
     if (engine_is_idle(a))
         pthread_cond_broadcast(&a->changed);
@@ -267,6 +268,7 @@ static bool engine_step(struct prefetch_engine *a)
     if (!run || a->in_flight >= a->parallel)
         return false;
     enum engine_decision turn = a->ops->turn ? a->ops->turn(a, run) : ENGINE_START;
+    a->held_back = turn == ENGINE_WAIT;
     if (turn == ENGINE_WAIT || (turn == ENGINE_START && !file_start(a, run)))
         return false;
     run->from++;

@@ -114,6 +114,7 @@ struct prefetch_engine {
     unsigned queued, in_flight, held_n;
     uint64_t held_bytes;
     bool cancelled;
+    bool held_back;                /* `turn` has told the first file of the queue to wait */
     unsigned drops;                /* number of engine_drain calls in progress */
     unsigned drains;               /* number of engine_drain calls so far */
     struct zc_timed_wait at_limit; /* runs while `parallel` keeps a file from starting */

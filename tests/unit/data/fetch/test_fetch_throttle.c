@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests of the prefetch throttle on a simulated path. Each download waits for the store, and then shares
+ * the link equally with the others. Readers and prefetch always have a further file. */
+#include "data/fetch/throttle.h"
+#include "unit.h"
+
+#define STEP_NS (2 * ZC_NS_PER_MS)
+#define SLOTS 128
+#define PREFETCH_MAX 32U
+#define FILE_BYTES 100000
+
+struct path {
+    unsigned readers;
+    double latency_ms, mbit;
+    double setup_ms; /* added to the first downloads, as for TLS handshakes */
+};
+
+struct download {
+    bool active, prefetch;
+    int64_t first_byte_ns;
+    uint64_t left;
+};
+
+struct model {
+    struct fetch_throttle throttle;
+    struct download slots[SLOTS];
+    unsigned in_flight[2], started;
+    uint64_t bytes[2], random;
+    int64_t now_ns;
+};
+
+/* Returns a factor between 0.25 and 2.5, with a mean of 1. */
+static double model_scatter(struct model *m)
+{
+    m->random = m->random * 6364136223846793005ULL + 1442695040888963407ULL;
+    double uniform = (double)(m->random >> 40) / (double)(1 << 24);
+    return 0.25 + 2.25 * uniform * uniform;
+}
+
+static void model_start(struct model *m, const struct path *path, bool prefetch)
+{
+    struct download *d = m->slots;
+    while (d->active)
+        d++;
+    double ms = path->latency_ms * model_scatter(m);
+    ms += m->started++ < path->readers ? path->setup_ms : 0;
+    *d = (struct download){.active = true,
+                           .prefetch = prefetch,
+                           .first_byte_ns = m->now_ns + (int64_t)(ms * 1e6),
+                           .left = (uint64_t)(FILE_BYTES * model_scatter(m))};
+    m->in_flight[prefetch]++;
+    fetch_throttle_begin(&m->throttle, prefetch, m->now_ns);
+}
+
+static void model_transfer(struct model *m, const struct path *path)
+{
+    unsigned receiving = 0;
+    for (const struct download *d = m->slots; d < m->slots + SLOTS; d++)
+        receiving += d->active && d->first_byte_ns < m->now_ns;
+    for (struct download *d = m->slots; receiving && d < m->slots + SLOTS; d++) {
+        if (!d->active || d->first_byte_ns >= m->now_ns)
+            continue;
+        uint64_t bytes = ZC_MIN(d->left, (uint64_t)(path->mbit / 8000 * STEP_NS / receiving));
+        d->left -= bytes;
+        m->bytes[d->prefetch] += bytes;
+        fetch_throttle_arrived(&m->throttle, bytes);
+        d->active = d->left > 0;
+        if (d->active)
+            continue;
+        m->in_flight[d->prefetch]--;
+        fetch_throttle_end(&m->throttle, d->prefetch, m->now_ns);
+    }
+}
+
+/* Runs for so many seconds, and counts only their bytes. Prefetch begins after the first files. */
+static void model_run(struct model *m, const struct path *path, unsigned seconds, bool prefetches)
+{
+    m->bytes[0] = m->bytes[1] = 0;
+    for (int64_t end_ns = m->now_ns + seconds * ZC_NS_PER_S; m->now_ns < end_ns;) {
+        while (m->in_flight[0] < path->readers)
+            model_start(m, path, false);
+        while (prefetches && m->started >= 2 * path->readers && m->in_flight[1] < PREFETCH_MAX &&
+               fetch_throttle_admits(&m->throttle))
+            model_start(m, path, true);
+        m->now_ns += STEP_NS;
+        model_transfer(m, path);
+    }
+}
+
+static void model_init(struct model *m, uint64_t seed)
+{
+    *m = (struct model){.random = seed, .now_ns = ZC_NS_PER_S};
+    fetch_throttle_init(&m->throttle);
+}
+
+static const struct path full = {4, 1, 20}, distant = {4, 30, 10000};
+
+static const struct scenario {
+    const char *name;
+    const struct path *before; /* the path of an earlier phase, if any */
+    struct path path;
+    /* The least bytes for the readers, and in all, relative to those without prefetch. */
+    double readers, total;
+} scenarios[] = {
+    {"a full link", NULL, {4, 1, 20}, 0.85, 0.95},
+    {"a full link to a distant store", NULL, {4, 60, 20}, 0.85, 0.95},
+    {"a full link after slow handshakes", NULL, {4, 1, 20, 1000}, 0.8, 0.95},
+    {"a link that one reader fills", NULL, {1, 1, 20}, 0.75, 0.95},
+    {"a link that many readers fill", NULL, {64, 30, 400}, 0.85, 0.95},
+    {"a link that has become full", &distant, {4, 30, 20}, 0.6, 0.95},
+    {"a link that is a third full", NULL, {4, 60, 160}, 0.35, 2.4},
+    {"latency", NULL, {4, 30, 10000}, 0.9, 8},
+    {"latency with one reader", NULL, {1, 30, 10000}, 0.9, 25},
+    {"latency with many readers", NULL, {64, 30, 100000}, 0.9, 1.35},
+    {"latency after a full link", &full, {4, 30, 10000}, 0.9, 7},
+    {"latency that has grown", &distant, {4, 150, 10000}, 0.85, 3},
+    {"no readers", NULL, {0, 30, 10000}},
+};
+
+static void run_scenario(const struct scenario *sc, uint64_t seed)
+{
+    struct model with, without;
+    model_init(&with, seed);
+    model_init(&without, seed);
+    if (sc->before)
+        model_run(&with, sc->before, 5, true);
+    model_run(&with, &sc->path, 20, true);
+    model_run(&without, &sc->path, 20, false);
+    double alone = (double)without.bytes[0], readers = (double)with.bytes[0];
+    double total = readers + (double)with.bytes[1];
+    if (readers < sc->readers * alone || total < sc->total * alone)
+        fail_msg("%s, seed %u: readers %.2f, total %.2f", sc->name, (unsigned)seed, readers / alone,
+                 total / alone);
+    if (sc->path.readers == 0)
+        assert_true(with.throttle.limit >= PREFETCH_MAX);
+    fetch_throttle_free(&with.throttle);
+    fetch_throttle_free(&without.throttle);
+}
+
+static void prefetch_gets_the_spare_bandwidth(void **state)
+{
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(scenarios); i++) {
+        for (uint64_t seed = 1; seed <= 3; seed++)
+            run_scenario(&scenarios[i], seed);
+    }
+}
+
+static void a_pause_ends_when_the_readers_stop(void **state)
+{
+    struct model m;
+    model_init(&m, 1);
+    model_run(&m, &full, 10, true);
+    assert_true(m.throttle.pause > 0);
+    model_run(&m, &(struct path){0, 30, 10000}, 2, true);
+    assert_true(m.throttle.limit >= PREFETCH_MAX);
+    fetch_throttle_free(&m.throttle);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(prefetch_gets_the_spare_bandwidth),
+        cmocka_unit_test(a_pause_ends_when_the_readers_stop),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
