@@ -2,6 +2,7 @@
 """A simulated LAN: network namespaces connected to a switch by rate-limited links. The nodes also share
 a second, unlimited network on their interface FABRIC, as GPU servers do for their collectives."""
 
+import ctypes
 import json
 import os
 import subprocess
@@ -11,11 +12,20 @@ from .machine import run
 NETWORK = "10.203.0"
 STORE = f"{NETWORK}.2"
 FABRIC, FABRIC_NETWORK = "fabric", "10.203.1"
+QUEUE_MS = 30
+SHORTEST_QUEUE = 16 << 10  # bytes; TCP needs room for its initial window
 
 
 def inside(machine: str) -> list[str]:
     """Return the command prefix that runs a command on `machine`, with this process's files and mounts."""
     return ["nsenter", f"--net=/run/netns/{machine}"]
+
+
+def enter(machine: str) -> None:
+    """Move the calling thread, and the threads that it starts, to `machine`."""
+    with open(f"/run/netns/{machine}", "rb") as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+            raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {machine}")
 
 
 def address(i: int) -> str:
@@ -26,7 +36,7 @@ class Lan:
     """A network of one store and several nodes."""
 
     def __init__(self, nodes: int) -> None:
-        self.name, self.made, self.shaped = f"zclan{os.getpid()}", [], set()  # type: str, list[str], set[str]
+        self.name, self.made = f"zclan{os.getpid()}", []  # type: str, list[str]
         try:
             self.switch = self._add("switch")
             for device in "wire", FABRIC:
@@ -58,16 +68,21 @@ class Lan:
         run(["ip", "-n", machine, "link", "set", device, "up"])
         run(["ip", "-n", self.switch, "link", "set", port, "master", f"{device}-hub", "up"])
 
-    def shape(self, machine: str, mbit: float) -> None:
-        """Limit a machine's link in both directions. The queue is bounded like a switch's, because an unbounded
-        queue would hide packet loss."""
+    def shape(self, machine: str, mbit: float, queue_ms: float = QUEUE_MS) -> None:
+        """Limit a machine's link in both directions. Its queues are sized in time, so that scaling the link down does
+        not scale its delay up."""
+        queue = max(int(mbit * 125 * queue_ms), SHORTEST_QUEUE)
+        burst = max(min(64 << 10, queue // 2), int(mbit * 250))  # at least 2 ms, for the kernel's timers
         for where, device in (machine, "wire"), (self.switch, self._port(machine, "wire")):
-            if machine not in self.shaped:
-                run(["tc", "-n", where, "qdisc", "add", "dev", device, "root", "handle", "1:", "htb", "default", "10"])
-            run(["tc", "-n", where, "class", "replace", "dev", device, "parent", "1:", "classid", "1:10", "htb",
-                 "rate", f"{mbit}mbit", "burst", "64k", "cburst", "64k", "quantum", "60000"])
-            run(["tc", "-n", where, "qdisc", "replace", "dev", device, "parent", "1:10", "bfifo", "limit", "1m"])
-        self.shaped.add(machine)
+            run(["tc", "-n", where, "qdisc", "replace", "dev", device, "root", "tbf", "rate", f"{mbit}mbit",
+                 "burst", str(burst), "limit", str(queue)])
+
+    def set_congestion_control(self, name: str) -> None:
+        for machine in self.store, *self.nodes:
+            run(["ip", "-n", machine, "route", "replace", f"{NETWORK}.0/24", "dev", "wire", "congctl", name])
+
+    def unplug(self, machine: str) -> None:
+        run(["ip", "-n", self.switch, "link", "set", self._port(machine, "wire"), "nomaster"])
 
     def route_over_fabric(self, node: int) -> None:
         """Move the traffic between one node and the other nodes to the unlimited network."""
