@@ -16,6 +16,12 @@
 #define WAITED(cause) "'waits': {'" cause "': {'elapsed_s': 11}}, "
 #define SOURCE(members) "'sources': [{}, {'source': 's3://b', " members "}], "
 #define CACHE(used) "'cache': {'capacity_bytes': 1000, 'used_bytes': " #used "}"
+/* Saves of n small files have waited for 11 seconds, of which `seconds` in one kind of call. */
+#define CALLS(n, call, seconds)                                                                    \
+    SOURCE("'options': {'writable': true}")                                                        \
+    "'waits': {'uploads': {'elapsed_s': 11, 'total_s': 11, 'count': " #n                           \
+    "}}, 'stage': {'commits': " #n "}, "                                                           \
+    "'fuse': {'" call "_wait_us': " #seconds "000000}"
 #define QUEUED "'at_limit': {'connections_s': 6}, 'options': {'max-connections': 64}"
 
 static const struct {
@@ -44,6 +50,12 @@ static const struct {
      "snapshot", "save"},
     {WAITED("uploads") SOURCE("'options': {'writable': true}") CACHE(0), "uploads", "write-back",
      "--write-back"},
+    {CALLS(3, "rename", 10), "uploads", "", "background thread"},
+    {CALLS(3, "fsync", 10), "uploads", "", "background thread"},
+    {CALLS(3, "rename", 1), "uploads", "write-back", "close waits"},
+    {CALLS(100, "rename", 10), "uploads", "defer-renames", "--write-back --defer-renames"},
+    {CALLS(100, "fsync", 10), "uploads", "", "background thread"},
+    {CALLS(100, "rename", 1), "uploads", "write-back", "each small file"},
     {WAITED("uploads") "'at_limit': {'upload_parts_s': 9}", "uploads", "max-upload-parts", "raise"},
     {WAITED("store") "'at_limit': {'prefetch_files_s': 9}", "store", "prefetch-files", "raise"},
     {WAITED("listings") "'at_limit': {'dropped_directories': 1}", "listings", "metadata-memory",
