@@ -177,6 +177,22 @@ def test_status_shows_a_dead_peer_until_it_returns(zc, store):
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize("columns", [80, 140])
+def test_the_status_of_a_cluster_fits_the_terminal_and_keeps_all_values(zc, store, columns):
+    nodes = Nodes(zc)
+    first, second, third = (nodes.start(i, "s3://bucket", server=store) for i in (1, 2, 3))
+    nodes.meet(first, second, third)
+    third.umount()
+    wait_for(lambda: first.status()["cluster"]["nodes"] == second.status()["cluster"]["nodes"] == 2)
+    text = plain(show(zc, "status", "--cluster", first, columns=columns))
+    assert_fits(text, columns, 20)
+    values = zc.ok("status", "--cluster", first).stdout.split()
+    assert {word for word in values if not re.search(r"\d", word)} <= set(text.split())
+    assert len(re.findall(r"^  n2 .*", text, re.M)) == (2 if columns == 80 else 1)
+    assert re.search(r"^  n2 +127\S+:\d+ +alive +[\d.]+%", text, re.M)
+
+
+@pytest.mark.nightly
 def test_each_mode_is_named(zc, store, tmp_path):
     zc.ok("snapshot", "save", tmp_path / "saved", zc.mount("s3://bucket/images", server=store))
     m = zc.mount(JOB, server=store)
