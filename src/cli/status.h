@@ -96,6 +96,8 @@ void status_stage_print(struct screen *s, const json_t *v);
 /* These print the cached part and download rate of a file, or of each large download. */
 void status_file_print(struct screen *s, const json_t *file);
 void status_loading_print(struct screen *s, const json_t *v);
+/* Returns true if a node is alone, although --join names others and they have not left in order. */
+bool status_is_isolated(const json_t *v);
 /* Prints the size of the mount's cluster, if it has one. */
 void status_cluster_row(struct screen *s, const json_t *v);
 /* Suggests --frozen after a day without a change. Only the user can know that none will come. */

@@ -90,7 +90,7 @@ static void health_of_cluster(const json_t *v, const struct health *h)
 {
     if (*zc_json_text(v, "cluster.rejection"))
         report(h, DEGRADED, "%s", zc_json_text(v, "cluster.rejection"));
-    else if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
+    else if (status_is_isolated(v))
         report(h, DEGRADED, "no other node of the cluster is reachable");
     health_of_nodes(v, h);
 }

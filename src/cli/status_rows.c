@@ -276,10 +276,17 @@ void status_loading_print(struct screen *s, const json_t *v)
     }
 }
 
+bool status_is_isolated(const json_t *v)
+{
+    const json_t *trouble = zc_json_at(v, "cluster.trouble"); /* missing in early releases */
+    return zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join") &&
+           (!trouble || json_array_size(trouble) > 0);
+}
+
 void status_cluster_row(struct screen *s, const json_t *v)
 {
     const char *node = zc_json_text(v, "cluster.node");
-    if (zc_json_count(v, "cluster.nodes") == 1 && *zc_json_text(v, "options.join"))
+    if (status_is_isolated(v))
         screen_row(s, "cluster", "this node, %s, alone: no other node is reachable", node);
     else if (json_object_get(v, "cluster"))
         screen_row(s, "cluster", "%s; this one, %s, owns %.1f%%",

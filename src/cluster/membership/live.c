@@ -63,6 +63,7 @@ struct cluster_live {
     bool decided;     /* under lock: the weight is announced */
 
     struct zc_cluster_deaths deaths; /* under lock: a copy from nodes_news */
+    bool last_has_left;              /* likewise */
 };
 
 /* ------------------------------------------------------------------ what others say */
@@ -123,6 +124,7 @@ static void live_read(struct cluster_live *l)
     cluster_news_read(&l->nodes_news, l->c->members, l->c->n_members, &r, zc_now_ns());
     pthread_mutex_lock(&l->lock);
     l->deaths = l->nodes_news.deaths;
+    l->last_has_left = l->nodes_news.last_has_left;
     pthread_mutex_unlock(&l->lock);
     cluster_publish(l->c, &r);
     if (zc_cluster_digest(l->c) != before) {
@@ -161,7 +163,7 @@ static void live_lonely(struct cluster_live *l)
     if (l->lonely || zc_now_ns() - l->started_ns < LIVE_LONELY_NS)
         return;
     l->lonely = true;
-    if (!l->alone && zc_cluster_count(l->c) <= 1)
+    if (!l->alone && !l->nodes_news.last_has_left && zc_cluster_count(l->c) <= 1)
         zc_warn("cluster: no node of --join has answered yet, so this node owns all data and keeps "
                 "retrying. The others must be running, have the same --cluster-key, and be "
                 "reachable over UDP and TCP");
@@ -431,7 +433,7 @@ unsigned zc_cluster_trouble(struct zc_cluster *c, char lines[][ZC_CLUSTER_LINE],
     pthread_mutex_lock(&l->lock);
     if (l->member)
         n = zc_member_trouble(l->member, lines, max);
-    bool quit = l->quit;
+    bool quit = l->quit, misses_others = !l->alone && !l->last_has_left;
     pthread_mutex_unlock(&l->lock);
     if (quit && n < max)
         snprintf(
@@ -440,7 +442,7 @@ unsigned zc_cluster_trouble(struct zc_cluster *c, char lines[][ZC_CLUSTER_LINE],
             "upgrade of it failed");
     else if (n < max && zc_cluster_rejection(c, lines[n]))
         n++;
-    else if (!l->alone && zc_cluster_count(c) <= 1 && n < max)
+    else if (misses_others && zc_cluster_count(c) <= 1 && n < max)
         snprintf(lines[n++], ZC_CLUSTER_LINE,
                  "no node of --join answers, so this one owns everything: others must be up, have "
                  "the same --cluster-key, and be reached over UDP and TCP");

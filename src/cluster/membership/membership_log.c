@@ -100,6 +100,7 @@ static void news_log(struct cluster_news *news, enum news_kind kind,
         [NEWS_DIED] = {ZC_LOG_WARN, "does not answer any more and counts as dead"},
     };
     char address[INET6_ADDRSTRLEN];
+    news->last_has_left = kind == NEWS_LEFT;
     if (kind == NEWS_DIED)
         deaths_add(&news->deaths, n, now_ns);
     if (kinds[kind].level > zc_log_level_now)

@@ -18,6 +18,7 @@ struct cluster_news {
     int64_t until_ns;            /* rate limiter: when its budget will be full again */
     unsigned joined, left, died; /* suppressed changes */
     bool told_own_loopback;
+    bool last_has_left; /* the latest change is that a node has left in order */
     struct zc_cluster_deaths deaths;
     unsigned nodes; /* in the previous reading */
 };
