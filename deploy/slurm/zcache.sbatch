@@ -29,9 +29,21 @@ signalled_processes() {
     fi
 }
 
+# Returns the status of the background process $1. A trap that interrupts the wait sets $interrupted.
+await() {
+    local status
+    interrupted=yes
+    while [ "$interrupted" ]; do
+        interrupted=
+        wait "$1"
+        status=$?
+    done
+    return "$status"
+}
+
 # Runs `zcache run`, so that its command gets Slurm's signals without duplicates. This shell stays to clean up.
 supervise() {
-    local signal pid status interrupted=yes signals=(HUP INT QUIT TERM USR1 USR2 ALRM URG XCPU)
+    local signal pid status signals=(HUP INT QUIT TERM USR1 USR2 ALRM URG XCPU)
     if [ "$JOB_SIGNALLED" = all ]; then
         trap : "${signals[@]}"
         zcache run --no-forward-signals "$@"
@@ -45,11 +57,8 @@ supervise() {
         done
         # A preemption sends SIGTERM twice, and the second one would end the wait for uploads.
         trap 'trap "" TERM; interrupted=yes; kill -TERM "$pid" 2>/dev/null' TERM
-        while [ "$interrupted" ]; do
-            interrupted=
-            wait "$pid"
-            status=$?
-        done
+        await "$pid"
+        status=$?
     fi
     trap "" "${signals[@]}"
     return "$status"
@@ -73,7 +82,7 @@ on_node() {
 
     # The command may be a builtin of bash, or a script without "#!".
     supervise --cache-dir "$directory/cache" --log-directory "$directory" --cluster-key "$directory/key" \
-        --bind "[::]:$JOB_PORT" --join "$JOB_SEEDS" --drain-time 0 "${arguments[@]}" "$DATA" \
+        --bind "[::]:$JOB_PORT" "$JOB_CLUSTER" --drain-time 0 "${arguments[@]}" "$DATA" \
         -- bash -c '"$@"' bash "${@:2}"
     status=$?
 
@@ -104,10 +113,25 @@ fi
 # Each job has its own key and its own two ports, so jobs can share a node.
 JOB_KEY=$(head -c 32 /dev/urandom | base64)
 JOB_PORT=$((20000 + SLURM_JOB_ID % 5000 * 2))
-JOB_SEEDS=$(scontrol show hostnames | head -n 3 | sed "s/$/:$JOB_PORT/" | paste -sd ,)
+JOB_CLUSTER=--join=$(scontrol show hostnames | head -n 3 | sed "s/$/:$JOB_PORT/" | paste -sd ,)
+if [[ $SLURM_JOB_NUM_NODES = 1 && $* != *--join* ]]; then
+    JOB_CLUSTER=--advertise=127.0.0.1 # There is no other node to miss.
+fi
 JOB_SIGNALLED=$(signalled_processes) || exit
-export JOB_KEY JOB_PORT JOB_SEEDS JOB_SIGNALLED
+export JOB_KEY JOB_PORT JOB_CLUSTER JOB_SIGNALLED
 
-trap : TERM # The job ends with this shell, which must therefore outlast the command's last save.
-srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" --ntasks-per-node=1 --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" \
-    ${UNSHARE:+unshare -Urm} bash -c "$(declare -f supervise on_node)"'; on_node "$@"' bash "$@"
+# The job ends with this shell, which must therefore outlast the command's last save. srun kills its tasks if it
+# gets SIGTERM, so it leaves this process group unless it has a terminal, and scancel passes signals on instead.
+forwarded=(TERM USR1 USR2 ALRM URG XCPU) detach=
+if [ "${ENVIRONMENT-}" = BATCH ]; then
+    forwarded+=(HUP INT QUIT) detach=setsid
+fi
+trap 'interrupted=yes' HUP INT QUIT
+for signal in "${forwarded[@]}"; do
+    # shellcheck disable=SC2064
+    trap "interrupted=yes; scancel --signal=$signal $SLURM_JOB_ID 2>/dev/null" "$signal"
+done
+(trap - INT QUIT && exec $detach srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" --ntasks-per-node=1 \
+    --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" ${UNSHARE:+unshare -Urm} \
+    bash -c "$(declare -f await supervise on_node)"'; on_node "$@"' bash "$@") <&0 &
+await $!

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""deploy/slurm/zcache.sbatch on one node, with stand-ins for srun and scontrol. test_slurm.py has a real Slurm."""
+"""deploy/slurm/zcache.sbatch on one node, with stand-ins for Slurm's commands. test_slurm.py has a real Slurm."""
 
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -17,7 +18,8 @@ pytestmark = pytest.mark.needs("fuse")
 
 JOB_ID = os.getpid()
 STAND_INS = {
-    "srun": 'while [ "${1#--}" != "$1" ]; do shift; done; export TASK=$$; exec setsid "$@"',
+    "srun": 'while [ "${1#--}" != "$1" ]; do shift; done; export TASK=$$; echo $$ >"$LOCAL_DISK/task"; exec setsid "$@"',
+    "scancel": 'echo "$*" >>"$LOCAL_DISK/scancel"; kill -"${1#--signal=}" "$(cat "$LOCAL_DISK/task")"',
     "scontrol": 'if [ "$2" = config ]; then echo "ProctrackType = proctrack/$TRACKING"; else echo 127.0.0.1; fi',
 }
 # Prints its task's PID, and then each signal until SIGTERM. Its status is the number of the next signal.
@@ -115,3 +117,20 @@ def test_signals_are_forwarded_only_if_slurm_signals_just_the_task(submit, bucke
         send(int(task), signal.SIGXCPU)
     assert result(job) == ("", signal.SIGTERM if to_all else signal.SIGXCPU)
     assert has_option == str(to_all)
+
+
+def test_signals_to_the_batch_shell_reach_the_command(submit, bucket, work):
+    job = submit(bucket.url, sys.executable, "-uISc", SIGNALLED)
+    print("input", file=job.stdin, flush=True)
+    job.stdout.readline()
+    for number in signal.SIGUSR1, signal.SIGTERM:
+        job.send_signal(number)
+        assert int(job.stdout.readline()) == number
+    job.send_signal(signal.SIGXCPU)
+    assert result(job) == ("", signal.SIGXCPU)
+    assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 {JOB_ID}"
+
+
+def test_a_job_on_one_node_is_healthy(submit, bucket):
+    output, status = result(submit(bucket.url, "sh", "-c", 'zcache status "$DATA"'))
+    assert status == 0 and re.search("health +healthy", output)

@@ -246,3 +246,33 @@ def test_a_preempted_job_saves_and_resumes_after_its_requeue(slurm):
     assert slurm.output(job).count("Terminated: ignored") >= 2
     assert slurm.finish(job) == "COMPLETED"
     assert slurm.output(job).count("resumes after SIGUSR1 SIGTERM") == 2
+
+
+# Saves after its first signal, and records that signal and any others of the next three seconds.
+WARNED = """
+import os, pathlib, signal
+signals, received = {signal.SIGUSR1, signal.SIGTERM}, []
+signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+print("is training", flush=True)
+while info := signal.sigtimedwait(signals, 3 if received else 300):
+    received.append(signal.Signals(info.si_signo).name)
+pathlib.Path(os.environ["DATA"], f"{os.environ['SLURM_JOB_ID']}-{os.uname().nodename}").write_text(" ".join(received))
+"""
+
+
+@pytest.mark.parametrize(("name", "sender"), [("USR1", "--batch"), ("TERM", "--batch"), ("USR1", "--full"),
+                                              ("TERM", "--full"), ("USR1", "time limit")])
+def test_a_signal_to_the_batch_shell_lets_every_node_save(slurm, name, sender):
+    """Slurm checks the time limit only twice a minute, and then sends the signal that is due."""
+    options = ["--time=10", f"--signal=B:{name}@60"] * (sender == "time limit")
+    job = slurm.run("sbatch", "--parsable", "--nodes=2", *options, "zcache.sbatch", "--writable", "s3://data", "--",
+                    "/usr/bin/python3", "-c", WARNED)
+    wait_for(lambda: slurm.output(job).count("is training") == 2)
+    if options:
+        slurm.run("scontrol", "update", f"jobid={job}", "TimeLimit=2")
+    else:
+        slurm.run("scancel", sender, f"--signal={name}", job)
+    assert slurm.finish(job) == "COMPLETED"
+    for node in NODES:
+        received = pathlib.Path(slurm.store.data, f"data/{job}-{node}").read_text().split()
+        assert received in ([f"SIG{name}"], [f"SIG{name}"] * (2 if sender == "--full" else 1))
