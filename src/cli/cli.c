@@ -27,9 +27,10 @@ const struct zc_command zc_commands[] = {
                 "             /data=s3://my-bucket/imagenet /out=s3://my-bucket/runs /mnt/job"},
     {"run", "[OPTIONS] SOURCE... MOUNTPOINT -- COMMAND...",
      "mount, run a command, wait for its uploads and unmount",
-     "Takes the sources and options of 'zcache mount'. The mount lasts until COMMAND has exited, "
-     "so a job can still save after SIGTERM or Ctrl-C. The exit status is that of COMMAND, or 74 "
-     "if COMMAND has succeeded but the store lacks a written file, or 125 if the mount has failed.",
+     "Takes the sources and options of 'zcache mount'. The mount lasts until COMMAND and its "
+     "other processes have exited, so a job can still save after SIGTERM or Ctrl-C. The exit "
+     "status is that of COMMAND, or 74 if COMMAND has succeeded but the store lacks a written "
+     "file, or 125 if the mount has failed.",
      &zc_run_table, zc_cmd_run, .parses = true},
     {"serve", "[OPTIONS] SOURCE... [@NAME]",
      "run a gateway or cache node without FUSE or privileges",

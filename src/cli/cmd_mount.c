@@ -3,6 +3,7 @@
 #include "cli/cli.h"
 #include "cli/mount_job.h"
 #include "control/client/ctl_path.h"
+#include "control/client/job.h"
 #include "control/client/target.h"
 
 #include "base/path.h"
@@ -16,6 +17,7 @@
 
 static void mount_job_free(struct mount_job *j)
 {
+    mount_unlock_point(j);
     zc_plan_free(&j->plan);
     free(j->point);
     free(j->cache_dir);

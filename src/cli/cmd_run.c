@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `zcache run`: a mount that lasts as long as one command.
+ * `zcache run`: a mount that lasts as long as one job, which is a command and all its processes.
  *
  * This process runs `zcache mount` and then the command as its children, and supervises the daemon
- * (daemon/daemon.h). It never accesses a live mount itself, so a signal can end each of its waits.
+ * (control/client/job.h). It sends no request to a live mount, so a signal can end each of its waits.
  */
 #include "cli/cli.h"
 #include "cli/run_daemons.h"
 #include "cli/run_orphans.h"
 #include "cli/run_signals.h"
+#include "cli/upload_progress.h"
 
 #include "base/path.h"
 #include "base/proc.h"
+#include "base/units.h"
 #include "config/options/mountopts.h"
 #include "control/client/client.h"
 #include "control/client/place.h"
@@ -31,36 +33,48 @@
 
 #define RUN_NOTE_NS (2 * ZC_NS_PER_S) /* a wait is announced after this time */
 #define RUN_POLL_MS 500
-#define RUN_NO_FORWARD "no-forward-signals"
+#define RUN_LINGER_NS (60 * ZC_NS_PER_S)
 
 /* The options besides those of `zcache mount`. */
+struct run_options {
+    bool no_forward_signals;
+    int64_t linger;
+};
 static const struct zc_opt run_rows[] = {
-    {RUN_NO_FORWARD, 0, ZC_OPT_FLAG, 0, NULL,
+    {"no-forward-signals", 0, ZC_OPT_FLAG, offsetof(struct run_options, no_forward_signals), NULL,
      "Pass no signals on to the command, because their sender, such as systemd, signals every "
      "process of the job."},
+    {"linger", 0, ZC_OPT_DURATION, offsetof(struct run_options, linger), "TIME",
+     "How long a writable mount stays for the processes that the command leaves behind, or "
+     "'indefinite'. Default: 60s.",
+     .flags = ZC_OPT_ENDLESS},
 };
 const struct zc_opt_table zc_run_table = {run_rows, ZC_ARRAY_SIZE(run_rows)};
 
 struct run {
+    char **arguments; /* all that follow "zcache run" */
     char **mount_argv, **command;
     bool forwards;
+    int64_t linger_ns;
     struct run_signals signals;
     struct run_daemons daemons;
-    pid_t child;      /* the child that is awaited; 0 once it has exited */
-    int child_status; /* as from wait(2) */
-    int fatal_signal; /* the signal that has ended the job, or 0 */
+    pid_t child;       /* the child that is awaited; 0 once it has exited */
+    int child_status;  /* as from wait(2) */
+    int64_t exited_ns; /* when the command has exited */
+    int fatal_signal;  /* the signal that has ended the job, or 0 */
     unsigned n_sigterms;
     struct run_orphans orphans;
+    int64_t progress_ns; /* of the last line about uploads */
 };
 
 /* ------------------------------------------------------------------ the command line */
 
 /* Rejects the arguments of `zcache mount` that do not suit a job. That command checks the rest. */
-static int run_parse_mount(struct zc_cli *c, struct run *run, int argc)
+static int run_parse_mount(struct zc_cli *c, struct run *run, int argc, char **argv)
 {
     struct zc_mount_opts options;
     zc_mount_opts_init(&options);
-    if (zc_opt_parse(zc_mount_table, true, argc, c->argv, &options, &c->args, &c->err) < 0) {
+    if (zc_opt_parse(zc_mount_table, true, argc, argv, &options, &c->args, &c->err) < 0) {
         if (!run->command)
             zc_error_prefix(&c->err, "'--' and a COMMAND are missing");
         return ZC_EXIT_USAGE;
@@ -77,26 +91,56 @@ static int run_parse_mount(struct zc_cli *c, struct run *run, int argc)
     return ZC_EXIT_OK;
 }
 
+/* Returns how many arguments, from `word` on, form one option of run_rows: 0, 1 or 2. */
+static int run_option_length(const char *word)
+{
+    for (const struct zc_opt *o = run_rows; o < run_rows + ZC_ARRAY_SIZE(run_rows); o++) {
+        size_t n = strlen(o->name);
+        if (strncmp(word, "--", 2) != 0 || strncmp(word + 2, o->name, n) != 0)
+            continue;
+        if (word[n + 2] == '=')
+            return 1;
+        if (word[n + 2] == '\0')
+            return o->arg ? 2 : 1;
+    }
+    return 0;
+}
+
+static int run_parse_own(struct zc_cli *c, struct run *run, int argc, char **argv)
+{
+    struct run_options options = {.linger = RUN_LINGER_NS};
+    struct zc_opt_args args = {0};
+    int r = zc_opt_parse(zc_run_table, false, argc, argv, &options, &args, &c->err);
+    zc_opt_args_free(&args);
+    run->forwards = !options.no_forward_signals;
+    run->linger_ns = options.linger;
+    return r;
+}
+
+/* Divides the arguments among this command, `zcache mount` and the job's command. */
 static int run_parse(struct zc_cli *c, struct run *run)
 {
-    int end = 1, argc = 1;
-    run->forwards = true;
-    for (; end < c->argc && strcmp(c->argv[end], "--") != 0; end++) {
-        if (strcmp(c->argv[end], "--" RUN_NO_FORWARD) == 0)
-            run->forwards = false;
-        else
-            c->argv[argc++] = c->argv[end];
-    }
-    run->command = end + 1 < c->argc ? c->argv + end + 1 : NULL;
-    run->mount_argv = calloc((size_t)argc + 3, sizeof(*run->mount_argv));
-    if (!run->mount_argv)
+    zc_autofree char **own = calloc((size_t)c->argc + 1, sizeof(*own));
+    char **mount = run->mount_argv = calloc((size_t)c->argc + 3, sizeof(*mount));
+    if (!own || !mount)
         return -ENOMEM;
-    run->mount_argv[0] = "zcache";
-    run->mount_argv[1] = "mount";
-    run->mount_argv[2] = run->daemons.argument;
-    for (int i = 1; i < argc; i++)
-        run->mount_argv[i + 2] = c->argv[i];
-    return run_parse_mount(c, run, argc);
+    int end = 1, n_own = 0, n_mount = 0;
+    own[n_own++] = c->argv[0];
+    mount[n_mount++] = "zcache";
+    mount[n_mount++] = "mount";
+    mount[n_mount++] = run->daemons.argument;
+    for (int pending = 0; end < c->argc && strcmp(c->argv[end], "--") != 0; end++) {
+        pending = pending > 1 ? 1 : run_option_length(c->argv[end]);
+        if (pending)
+            own[n_own++] = c->argv[end];
+        else
+            mount[n_mount++] = c->argv[end];
+    }
+    run->arguments = c->argv + 1;
+    run->command = end + 1 < c->argc ? c->argv + end + 1 : NULL;
+    if (run_parse_own(c, run, n_own, own) < 0)
+        return ZC_EXIT_USAGE;
+    return run_parse_mount(c, run, n_mount - 2, mount + 2);
 }
 
 /* ------------------------------------------------------------------ child processes */
@@ -149,10 +193,11 @@ static void run_start_child(struct run *run, int (*body)(const struct run *run))
     }
 }
 
-/* Returns true for the signals with which schedulers request a last save. */
+/* Returns true for the signals after which a job may make a last save: those of schedulers, Ctrl-C and
+ * a hang-up. */
 static bool run_requests_save(int sig)
 {
-    return sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2;
+    return sig == SIGTERM || sig == SIGUSR1 || sig == SIGUSR2 || sig == SIGINT || sig == SIGHUP;
 }
 
 /* Waits for the next event, and returns true if it is a signal. A child is reaped only after the
@@ -167,7 +212,7 @@ static bool run_wait(struct run *run, int timeout_ms, struct signalfd_siginfo *i
         run->n_sigterms += info->ssi_signo == SIGTERM;
         bool from_command = run->child && (pid_t)info->ssi_pid == run->child;
         if (run_requests_save((int)info->ssi_signo) && !from_command)
-            run_orphans_set_signal(&run->orphans, (int)info->ssi_signo);
+            run_orphans_set_signal(&run->orphans, info);
         return true;
     }
     if (exited.si_pid && waitpid(exited.si_pid, &status, 0) == run->child) {
@@ -188,16 +233,18 @@ static bool run_ends_wait(const struct run *run, int sig)
     return stops && run_signals_is_fatal(sig);
 }
 
-/* Waits while `busy` is true. Returns false if a signal has ended the wait. */
-static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const char *what)
+/* Waits while `busy` is true. Once the wait has lasted a moment, it calls `note` repeatedly, the first
+ * time with `first` set. Returns false if a signal has ended the wait. */
+static bool run_wait_while(struct run *run, bool (*busy)(struct run *run),
+                           void (*note)(struct run *run, bool first))
 {
     struct signalfd_siginfo info;
     int64_t note_at = zc_now_ns() + RUN_NOTE_NS;
-    while (busy(run)) {
+    for (bool first = true; busy(run);) {
         if (zc_now_ns() >= note_at) {
-            note_at = INT64_MAX;
-            fprintf(stderr, "zcache: waiting for %s; %sSIGINT ends the wait\n", what,
-                    run->forwards ? "a second SIGTERM or " : "");
+            note(run, first);
+            first = false;
+            note_at = zc_now_ns() + RUN_NOTE_NS;
         }
         if (run_wait(run, RUN_POLL_MS, &info) && run_ends_wait(run, (int)info.ssi_signo))
             return false;
@@ -205,9 +252,25 @@ static bool run_wait_while(struct run *run, bool (*busy)(struct run *run), const
     return true;
 }
 
-static bool run_watch_orphans(struct run *run)
+static void run_announce_wait(const struct run *run, const char *what)
 {
-    return run_orphans_find(&run->orphans, &run->daemons, run->forwards);
+    fprintf(stderr, "zcache: waiting for %s; %sSIGINT ends the wait\n", what,
+            run->forwards ? "a second SIGTERM or " : "");
+}
+
+static void run_note_daemon(struct run *run, bool first)
+{
+    if (first)
+        run_announce_wait(run, run->child ? "the daemon to respond" : "the daemon to exit");
+}
+
+static void run_note_uploads(struct run *run, bool first)
+{
+    pid_t pid;
+    if (first)
+        run_announce_wait(run, "uploads and the unmount");
+    zc_autofree char *sock = zc_target_daemon(geteuid(), run->daemons.report.point, &pid);
+    upload_progress_report(sock, &run->progress_ns);
 }
 
 static bool run_has_child(struct run *run)
@@ -223,6 +286,53 @@ static bool run_has_daemon(struct run *run)
 static bool run_is_serving(struct run *run)
 {
     return run_has_daemon(run) && !run->daemons.report.stopped;
+}
+
+static bool run_is_writable(const struct run *run)
+{
+    return *run->daemons.report.staging_dir;
+}
+
+static bool run_serves_writers(struct run *run)
+{
+    return run_is_writable(run) && run_is_serving(run);
+}
+
+static bool run_watch_orphans(struct run *run)
+{
+    bool lingers = run_serves_writers(run) && zc_now_ns() - run->exited_ns < run->linger_ns;
+    bool found = run_orphans_find(&run->orphans, &run->daemons, lingers);
+    if (run->forwards)
+        run_orphans_forward(&run->orphans);
+    return found;
+}
+
+static void run_note_orphans(struct run *run, bool first)
+{
+    zc_autobuf struct zc_buf what = {0};
+    if (!first)
+        return;
+    zc_buf_adds(&what, "the command's other processes: ");
+    run_orphans_describe(&run->orphans, &what);
+    bool unlimited = run_orphans_find(&run->orphans, &run->daemons, false);
+    if (!unlimited && run->linger_ns != INT64_MAX)
+        zc_buf_addf(&what, ", for up to %g s (--linger)", (double)run->linger_ns / 1e9);
+    if (!what.failed)
+        run_announce_wait(run, what.p);
+}
+
+/* Keeps the mount for the rest of the job, and names the processes that lose it. */
+static void run_await_orphans(struct run *run)
+{
+    zc_autobuf struct zc_buf names = {0};
+    bool timed_out = run_wait_while(run, run_watch_orphans, run_note_orphans);
+    if (!run_serves_writers(run) || !run_orphans_find(&run->orphans, &run->daemons, true))
+        return;
+    run_orphans_describe(&run->orphans, &names);
+    fprintf(stderr,
+            "zcache: warning: unmounting '%s' under %s, whose later files go to the local disk%s\n",
+            run->daemons.report.point, names.p ? names.p : "other processes",
+            timed_out ? "; --linger sets how long the mount stays" : "");
 }
 
 /* Kills the daemon. Its staged files stay on the cache disk, as after a crash. */
@@ -250,13 +360,14 @@ static void run_remove_dead_mount(const struct run *run)
 /* This also waits for the removal of the cache, which the end of a container or job would cut off. */
 static void run_unmount(struct run *run)
 {
+    run_point_release(&run->daemons.point);
     if (run_is_serving(run))
         run_start_child(run, child_flush_releases);
-    bool responds = run_wait_while(run, run_has_child, "the daemon to respond");
+    bool responds = run_wait_while(run, run_has_child, run_note_daemon);
     run_daemons_stop(&run->daemons);
-    if (!responds || !run_wait_while(run, run_is_serving, "uploads and the unmount"))
+    if (!responds || !run_wait_while(run, run_is_serving, run_note_uploads))
         run_abandon_uploads(run);
-    if (run_wait_while(run, run_has_daemon, "the daemon to exit") && !run->daemons.report.stopped)
+    if (run_wait_while(run, run_has_daemon, run_note_daemon) && !run->daemons.report.stopped)
         run_remove_dead_mount(run);
 }
 
@@ -284,34 +395,65 @@ static int run_mount(struct run *run)
 }
 
 /* Forwards signals until the command exits. A signal to all processes may orphan some before this
- * process learns of it, so the bystanders are also recorded periodically beforehand. */
+ * process learns of it, so the detached processes are also recorded periodically beforehand. */
 static void run_supervise_command(struct run *run)
 {
     struct signalfd_siginfo info;
     int64_t note_at = 0;
     while (run->child) {
-        if (!run->orphans.signal && zc_now_ns() >= note_at) {
-            run_orphans_note_bystanders(&run->orphans, run->child);
+        if (!run->orphans.signal.ssi_signo && zc_now_ns() >= note_at) {
+            run_orphans_note_detached(&run->orphans, run->child);
             note_at = zc_now_ns() + RUN_POLL_MS * ZC_NS_PER_MS;
         }
         if (run_wait(run, RUN_POLL_MS, &info) && run->forwards) {
-            run_orphans_note_bystanders(&run->orphans, run->child);
+            run_orphans_note_detached(&run->orphans, run->child);
             run_signals_forward(&info, run->child);
         }
     }
 }
 
-/* Returns the command's exit status. */
+/* Runs the job, and returns the command's exit status. */
 static int run_command(struct run *run)
 {
-    run_orphans_note_bystanders(&run->orphans, 0);
+    run_orphans_start(&run->orphans);
     run_start_child(run, child_command);
     run_supervise_command(run);
+    run->exited_ns = zc_now_ns();
     int sig = run->fatal_signal = WIFSIGNALED(run->child_status) ? WTERMSIG(run->child_status) : 0;
-    /* A shell script dies of a scheduler's signal at once, but its program still has to save. */
-    if (run_requests_save(sig) && (!run->forwards || run->orphans.signal))
-        run_wait_while(run, run_watch_orphans, "the command's other processes");
+    /* A script or launcher dies of the job's signal at once, but its program still has to save. A
+     * command that has handled the signal has decided itself which processes get it. */
+    if (run_requests_save(sig) && (!run->forwards || run->orphans.signal.ssi_signo))
+        run->orphans.fatal_signal = sig;
+    else
+        run->orphans.signal.ssi_signo = 0;
+    run_await_orphans(run);
     return sig ? RUN_EXIT_SIGNAL + sig : WEXITSTATUS(run->child_status);
+}
+
+/* Guards the new mount. Returns the exit status. */
+static int run_guard_point(struct run *run)
+{
+    const char *point = run->daemons.report.point;
+    if (run_is_writable(run) && run_point_hides_output(point, run->arguments))
+        return RUN_EXIT_NO_MOUNT;
+    run_point_hold(&run->daemons.point, point);
+    if (run_is_writable(run))
+        run_point_watch(&run->daemons.point, point);
+    return ZC_EXIT_OK;
+}
+
+/* Returns true unless a process outside the job has taken a writable mount away. */
+static bool run_check_mount(const struct run *run)
+{
+    const struct run_daemons *all = &run->daemons;
+    if (!run_is_writable(run) || all->job_unmounts ||
+        !(all->report.stopped || run_point_is_detached(&all->point)))
+        return true;
+    zc_cli_fail(0,
+                "'%s' was unmounted while the job ran, so the job's later files have gone to the "
+                "local disk or into another mount there",
+                all->report.point);
+    return false;
 }
 
 static int run_job(struct run *run)
@@ -321,21 +463,25 @@ static int run_job(struct run *run)
         return zc_cli_fail(RUN_EXIT_NO_MOUNT, "%s", err.text);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     int status = run_mount(run);
+    if (status == ZC_EXIT_OK)
+        status = run_guard_point(run);
     if (status != ZC_EXIT_OK) {
         run_daemons_stop(&run->daemons);
-        run_wait_while(run, run_has_daemon, "the daemon to exit");
+        run_wait_while(run, run_has_daemon, run_note_daemon);
         return status;
     }
     status = run_command(run);
+    bool saved = run_check_mount(run);
     run_unmount(run);
-    bool saved = run_report_check_saves(&run->daemons.report);
+    saved &= run_report_check_saves(&run->daemons.report);
+    saved &= run_point_check_bare(&run->daemons.point, run->daemons.report.point);
     run_report_print_summary(&run->daemons.report);
     return status == ZC_EXIT_OK && !saved ? RUN_EXIT_UNSENT : status;
 }
 
 int zc_cmd_run(struct zc_cli *c)
 {
-    struct run run = {.signals.fd = -1, .daemons.listener = -1};
+    struct run run = {.signals.fd = -1, .daemons = RUN_DAEMONS_INIT};
     int status = run_parse(c, &run);
     if (status == ZC_EXIT_OK && !c->args.help)
         status = run_job(&run);

@@ -11,8 +11,10 @@
 #include "cli/holders.h"
 #include "cli/mounts.h"
 #include "cli/unsent.h"
+#include "cli/upload_progress.h"
 #include "control/client/ctl_path.h"
 #include "control/client/exit_note.h"
+#include "control/client/job.h"
 #include "control/client/place.h"
 #include "control/client/target.h"
 
@@ -99,33 +101,6 @@ struct umount_job {
     int exit;
 };
 
-/* Does the store lack something that programs wrote? Then the daemon goes on until it has that. Tells
-   how much, now and then. */
-static bool umount_unsent(const char *sock, int64_t now, int64_t *told)
-{
-    const json_t *file;
-    size_t i, n = 0;
-    uint64_t bytes = 0, sent = 0;
-    char left[24];
-    json_auto_t *v = sock ? zc_client_json(sock, ZCACHE_CONTROL_STAGED, NULL, NULL) : NULL;
-    json_array_foreach(json_object_get(v, "files"), i, file)
-    {
-        /* A recovered or failed file waits for the operator, unless the daemon is uploading it. */
-        if ((zc_json_flag(file, "left") || json_object_get(file, "error")) &&
-            !zc_json_flag(file, "uploading"))
-            continue;
-        n++;
-        bytes += zc_json_count(file, "size");
-        sent += zc_json_count(file, "sent");
-    }
-    if (n && now - *told >= UMOUNT_TELL_NS) {
-        *told = now;
-        fprintf(stderr, "zcache: waiting for uploads: %zu file%s, %s left\n", n, n == 1 ? "" : "s",
-                zc_format_size(bytes - ZC_MIN(sent, bytes), left, sizeof(left)));
-    }
-    return n > 0 || zc_json_flag(v, "saving_attributes");
-}
-
 static int64_t umount_drain_ns(const struct zc_cli *c)
 {
     return umount_patient(c) ? c->timeout : UMOUNT_DRAIN_NS;
@@ -172,7 +147,7 @@ static enum umount_end umount_wait(const struct umount_job *d, const struct zc_c
         now = zc_now_ns();
         if (now - asked >= UMOUNT_SILENCE_NS) {
             asked = now;
-            if (umount_unsent(d->sock, now, &told) && !patient)
+            if (upload_progress_report(d->sock, &told) && !patient)
                 end = now + timeout;
         }
         bool removing = zc_cache_removing(d->pid);
@@ -444,6 +419,7 @@ static int umount_attempt(const char *path, const struct zc_cli *c, struct umoun
     if (asks && !silent)
         j->status = zc_client_json(j->sock, ZCACHE_CONTROL_STATUS, NULL, NULL);
     zc_exit_note_take(j->sock, NULL); /* of an earlier daemon */
+    zc_job_release_mount(j->pid);
     j->drains = c->drain && j->pid != 0 && !silent;
     r = j->drains ? umount_drain(j->point, j->pid, j->pidfd, c) : umount_stop(j, c, &err);
     if (r == -EBUSY && umount_moved(j->sock, j->pid)) {

@@ -2,6 +2,7 @@
 #include "cli/holders.h"
 
 #include "base/proc.h"
+#include "control/client/job.h"
 #include "control/client/mntinfo.h"
 
 #include <stdio.h>
@@ -24,7 +25,11 @@ static void holder_add(struct zc_buf *out, pid_t pid, const char *path)
 {
     zc_autofree char *comm = zc_proc_text("/proc/%d/comm", (int)pid);
     const char *name = comm ? comm : "?";
-    zc_buf_addf(out, "  %d (%.*s): %s\n", (int)pid, (int)strcspn(name, "\n"), name, path);
+    zc_autofree char *job = zc_job_command(pid);
+    if (job)
+        zc_buf_addf(out, "  %d (zcache run): the job '%s'\n", (int)pid, job);
+    else
+        zc_buf_addf(out, "  %d (%.*s): %s\n", (int)pid, (int)strcspn(name, "\n"), name, path);
 }
 
 /* Where the process has the device's file system mounted; NULL: nowhere. Caller frees. */

@@ -11,12 +11,16 @@ struct mount_job {
     bool helper; /* mount(8) runs this command */
     struct zc_plan plan;
     char *point, *cache_dir, *log_dir, *log_file;
+    int point_lock; /* from zc_place_lock, until the daemon is ready; else 0 */
     struct zc_daemon_config cfg;
 };
 
 /* Validates the mount point or server name and the local files, and completes `j->cfg`. Sends no
  * request to a store. Returns 0 or a negative errno. */
 int mount_prepare(struct mount_job *j, const char *point, struct zc_error *err);
+
+/* Lets other commands mount at the mount point, which mount_prepare has locked. */
+void mount_unlock_point(struct mount_job *j);
 
 /* Prepares and starts the daemon. Blocks until it is ready or, in the daemon's own process, until
  * it has stopped. Returns an exit status, or a negative errno with `err` set. */

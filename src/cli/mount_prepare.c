@@ -233,6 +233,10 @@ static int mount_point(struct mount_job *j, const char *point, struct zc_error *
     j->cfg.kept = j->cfg.handover_fd > 0;
     if (j->cfg.handover_fd) /* nobody serves the mount: a look at it would wait */
         return ZC_MIN(j->cfg.handover_fd, 0);
+    r = zc_place_lock(j->point, err);
+    if (r < 0)
+        return r;
+    j->point_lock = r;
     r = zc_place_check(j->point, &j->cfg.earlier, err);
     if (r > 0)
         fprintf(stderr, "zcache: note: the dead mount at '%s' was removed\n", j->point);
@@ -246,6 +250,13 @@ static int mount_point(struct mount_job *j, const char *point, struct zc_error *
     if (r >= 0 && j->plan.args.context && geteuid() != 0)
         r = zc_error_set(err, -EPERM, "-o context: only root may label a mount");
     return r;
+}
+
+void mount_unlock_point(struct mount_job *j)
+{
+    if (j->point_lock)
+        close(j->point_lock);
+    j->point_lock = 0;
 }
 
 /* Takes the name of a server in place of a mount point. */
@@ -307,5 +318,8 @@ int mount_prepare(struct mount_job *j, const char *point, struct zc_error *err)
     j->cfg.mountpoint = j->point;
     j->cfg.cache_dir = j->cache_dir;
     j->cfg.log_file = j->log_file;
+    /* A container that has `zcache run` as its process 1 collects standard error as its log. */
+    j->cfg.logs_to_supervisor =
+        j->cfg.supervisor && !j->log_file && (getppid() == 1 || access("/dev/log", W_OK) < 0);
     return 0;
 }

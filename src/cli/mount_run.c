@@ -31,7 +31,8 @@
 
 static int mount_open_log(struct mount_job *j, struct zc_error *err)
 {
-    int r = !j->log_file && j->plan.o.foreground ? 0 : zc_log_open(j->log_file);
+    bool to_stderr = j->cfg.logs_to_supervisor || (!j->log_file && j->plan.o.foreground);
+    int r = to_stderr ? 0 : zc_log_open(j->log_file);
     if (r < 0)
         return zc_error_set(err, r, "cannot write the log '%s': %s", j->log_file, strerror(-r));
     zc_log_crashes(!j->plan.o.foreground);
@@ -52,20 +53,28 @@ static int mount_say(int fd, char what, const char *words)
     return TEMP_FAILURE_RETRY(write(fd, msg, sizeof(msg))) > 0 ? 0 : -1;
 }
 
+/* The daemon's end of the pipe. */
+struct mount_pipe {
+    int fd; /* -1 once the daemon is ready */
+    struct mount_job *job;
+};
+
 static void mount_waiting_pipe(void *user, const char *line)
 {
-    mount_say(*(int *)user, 'W', line);
+    const struct mount_pipe *to = user;
+    mount_say(to->fd, 'W', line);
 }
 
 /* An automounter knows by the process group who mounts for it, and has all others who look at the
    mount point wait until that is done: so the daemon leaves the group only now. */
 static int mount_ready_pipe(void *user, const char *words)
 {
-    int *fd = user;
+    struct mount_pipe *to = user;
     setsid();
-    int r = mount_say(*fd, 'R', words);
-    close(*fd);
-    *fd = -1;
+    mount_unlock_point(to->job);
+    /* The log has the same warnings. */
+    int r = mount_say(to->fd, 'R', to->job->cfg.logs_to_supervisor ? "" : words);
+    close(zc_steal_fd(&to->fd));
     return r;
 }
 
@@ -81,8 +90,9 @@ static void mount_warn_of_unsent(const struct mount_job *j)
 
 static int mount_ready_foreground(void *user, const char *words)
 {
-    const struct mount_job *j = user;
+    struct mount_job *j = user;
     const struct zc_plan *p = &j->plan;
+    mount_unlock_point(j);
     zc_notify("READY=1\nSTATUS=%s at %s", zc_plan_is_single(p) ? p->s[0]->text : "several sources",
               j->point);
     mount_warn_of_unsent(j);
@@ -90,7 +100,7 @@ static int mount_ready_foreground(void *user, const char *words)
 }
 
 /* A daemon holds nothing of who started it: no folder, later no terminal, and of the descriptors
-   only its pipe and the device or socket that it may have been handed (-1: none). */
+   only its pipe, and its lock or the device or socket that it may have been handed (-1: none). */
 static void mount_detach(int pipe, int device)
 {
     if (chdir("/") < 0)
@@ -110,28 +120,31 @@ static void mount_detach(int pipe, int device)
 static int mount_child(struct mount_job *j, int fd)
 {
     struct zc_error err = {0};
-    mount_detach(fd, j->cfg.handover_fd ? j->cfg.handover_fd : j->cfg.device);
+    struct mount_pipe to = {fd, j};
+    int handed = j->cfg.handover_fd ? j->cfg.handover_fd : j->cfg.device;
+    mount_detach(fd, j->point_lock ? j->point_lock : handed);
     if (!j->cfg.handover_fd ||
         j->cfg.kept) /* a service that mounts; one that is upgraded stays the service */
         unsetenv("NOTIFY_SOCKET");
     j->cfg.waiting = mount_waiting_pipe;
-    j->cfg.waiting_user = &fd;
+    j->cfg.waiting_user = &to;
     int r = mount_open_log(j, &err);
     if (r == 0)
-        r = zc_daemon_run(&j->cfg, mount_ready_pipe, &fd, &err);
+        r = zc_daemon_run(&j->cfg, mount_ready_pipe, &to, &err);
     j->cfg.waiting_user = NULL;
     if (r == -ERESTART)
         _exit(MOUNT_EXIT_RESTART);
     if (r < 0) {
         const char *words = err.text[0] ? err.text : strerror(-r);
-        zc_err("%s", words);
-        if (fd >= 0)
-            mount_say(fd, 'E', words);
+        if (to.fd < 0 || !j->cfg.logs_to_supervisor)
+            zc_err("%s", words);
+        if (to.fd >= 0)
+            mount_say(to.fd, 'E', words);
     }
     if (r < 0 && j->cfg.handover_fd) /* see zc_daemon_run */
         _exit(ZC_EXIT_FAIL);
-    if (fd >= 0)
-        close(fd);
+    if (to.fd >= 0)
+        close(to.fd);
     return r < 0 ? ZC_EXIT_FAIL : ZC_EXIT_OK;
 }
 
@@ -233,7 +246,7 @@ static void mount_notes(const struct mount_job *j)
                 "zcache: note: only root can read this mount; --allow-other lets %s and "
                 "others read it\n",
                 user);
-    if (!j->log_file && access("/dev/log", W_OK) < 0)
+    if (!j->log_file && !j->cfg.logs_to_supervisor && access("/dev/log", W_OK) < 0)
         fputs(
             "zcache: note: there is no system log here, so warnings are lost; --log-directory DIR "
             "keeps them\n",
@@ -270,6 +283,7 @@ static int mount_fork(struct mount_job *j)
         return mount_child(j, fds[1]);
     }
     close(fds[1]);
+    mount_unlock_point(j); /* the daemon has it */
     struct sigaction sa = {.sa_handler = mount_interrupted};
     mount_child_pid = pid;
     sigaction(SIGINT, &sa, NULL);

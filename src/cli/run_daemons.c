@@ -3,7 +3,8 @@
  * supervisor leaves no file. Such a name has no permissions, so both sides check the peer's user. */
 #include "cli/run_daemons.h"
 
-#include "daemon/daemon.h"
+#include "base/fd_message.h"
+#include "control/client/job.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -18,7 +19,7 @@ int run_daemons_listen(struct run_daemons *all, struct zc_error *err)
     struct sockaddr_un at = {.sun_family = AF_UNIX};
     socklen_t size = sizeof(at);
     int sock = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    *all = (struct run_daemons){.listener = sock};
+    all->listener = sock;
     /* For an empty address, the kernel chooses a free name of five hexadecimal digits. */
     if (sock < 0 || bind(sock, (const struct sockaddr *)&at, sizeof(at.sun_family)) < 0 ||
         listen(sock, RUN_DAEMONS_MAX) < 0 || getsockname(sock, (struct sockaddr *)&at, &size) < 0)
@@ -34,20 +35,35 @@ void run_daemons_free(struct run_daemons *all)
         close(all->running[i].sock);
     if (all->listener >= 0)
         close(all->listener);
+    run_point_free(&all->point);
     run_report_free(&all->report);
 }
 
-/* Takes the pending messages of a daemon. Returns false if the daemon has exited. */
-static bool daemons_receive(int sock, struct run_report *report)
+/* Takes the pending messages of a connection. Returns false if it has ended, or is no daemon's. */
+static bool daemons_receive(struct run_daemons *all, int sock)
 {
     char message[ZC_SUPERVISOR_MESSAGE_MAX];
-    for (;;) {
-        ssize_t n = recv(sock, message, sizeof(message) - 1, MSG_DONTWAIT);
-        if (n <= 0)
-            return n < 0 && errno == EAGAIN;
-        message[n] = '\0';
-        run_report_add_message(report, message);
+    int fds[ZC_FD_MESSAGE_MAX_FDS];
+    while (poll(&(struct pollfd){.fd = sock, .events = POLLIN}, 1, 0) == 1) {
+        int n = zc_fd_message_receive(sock, message, sizeof(message), fds);
+        /* The exit of a daemon that has not read its message resets the connection once, ahead of
+         * the messages that it has sent. */
+        if (n == -ECANCELED)
+            n = zc_fd_message_receive(sock, message, sizeof(message), fds);
+        if (n < 0)
+            return false;
+        if (message[0] == ZC_SUPERVISOR_BARE && n > 0 && all->point.bare < 0)
+            all->point.bare = fds[--n];
+        while (n > 0)
+            close(fds[--n]);
+        if (message[0] == ZC_SUPERVISOR_RELEASE) {
+            all->job_unmounts = true;
+            run_point_release(&all->point);
+            return false;
+        }
+        run_report_add_message(&all->report, message);
     }
+    return true;
 }
 
 /* Accepts one connection. Returns false if none is pending. */
@@ -58,8 +74,10 @@ static bool daemons_accept(struct run_daemons *all)
     zc_autoclose int sock = accept4(all->listener, NULL, NULL, SOCK_CLOEXEC);
     if (sock < 0)
         return false;
-    if (getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.uid == geteuid() &&
-        peer.pid > 0 && all->n < RUN_DAEMONS_MAX && daemons_receive(sock, &all->report)) {
+    if (getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
+        (peer.uid == geteuid() || peer.uid == 0) && peer.pid > 0 && all->n < RUN_DAEMONS_MAX &&
+        daemons_receive(all, sock)) {
+        zc_fd_message_send(sock, (char[]){ZC_SUPERVISOR_STDERR, 0}, &(int){STDERR_FILENO}, 1);
         if (all->stopping)
             shutdown(sock, SHUT_WR);
         all->running[all->n++] = (struct run_daemon){zc_steal_fd(&sock), peer.pid};
@@ -74,7 +92,7 @@ void run_daemons_poll(struct run_daemons *all, int other, int timeout_ms)
         fds[i + 2] = (struct pollfd){all->running[i].sock, POLLIN};
     poll(fds, all->n + 2, timeout_ms);
     for (size_t i = all->n; i-- > 0;) {
-        if (daemons_receive(all->running[i].sock, &all->report))
+        if (daemons_receive(all, all->running[i].sock))
             continue;
         close(all->running[i].sock);
         all->running[i] = all->running[--all->n];

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The connections of `zcache run` to the daemons of its mount; see the supervisor protocol in
- * daemon/daemon.h. For use by one thread. */
+ * control/client/job.h. For use by one thread. */
 #ifndef ZC_CLI_RUN_DAEMONS_H
 #define ZC_CLI_RUN_DAEMONS_H
 
+#include "cli/run_point.h"
 #include "cli/run_report.h"
 
 #define RUN_DAEMONS_MAX 8 /* at the same time; an upgrade has two */
@@ -17,8 +18,15 @@ struct run_daemons {
     } running[RUN_DAEMONS_MAX];
     size_t n;
     bool stopping;
+    bool job_unmounts; /* a process of the job has announced an unmount */
+    struct run_point point;
     struct run_report report;
 };
+
+#define RUN_DAEMONS_INIT                                                                           \
+    {                                                                                              \
+        .listener = -1, .point = RUN_POINT_INIT                                                    \
+    }
 
 /* Returns 0, or a negative errno with a message. Call run_daemons_free in either case. */
 int run_daemons_listen(struct run_daemons *all, struct zc_error *err);

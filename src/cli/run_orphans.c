@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The orphans of `zcache run`. They are found in /proc, because a launcher such as torchrun gives its
- * workers their own process groups. */
+ * workers their own process groups. Every process of the job is, or descends from, such a child. */
 #include "cli/run_orphans.h"
 
-#include "base/buf.h"
 #include "base/proc.h"
+#include "cli/run_signals.h"
 
 #include <string.h>
 #include <sys/wait.h>
+
+#define ORPHANS_SHOWN 8
 
 static bool pids_contain(const struct run_pids *pids, pid_t pid)
 {
@@ -51,42 +53,87 @@ static bool orphans_is_daemon(const struct run_daemons *daemons, pid_t pid)
 
 void run_orphans_free(struct run_orphans *o)
 {
-    free(o->bystanders.at);
+    free(o->inherited.at);
+    free(o->detached.at);
+    free(o->awaited.at);
     free(o->signalled.at);
 }
 
-void run_orphans_note_bystanders(struct run_orphans *o, pid_t command)
+void run_orphans_start(struct run_orphans *o)
+{
+    o->inherited = orphans_read_children();
+}
+
+void run_orphans_note_detached(struct run_orphans *o, pid_t command)
 {
     siginfo_t exited = {0};
     struct run_pids children = orphans_read_children();
-    if (command)
-        waitid(P_PID, (id_t)command, &exited, WEXITED | WNOHANG | WNOWAIT);
-    if (exited.si_pid) { /* the list may include its orphans */
+    waitid(P_PID, (id_t)command, &exited, WEXITED | WNOHANG | WNOWAIT);
+    if (exited.si_pid) { /* the list may include its programs */
         free(children.at);
         return;
     }
-    free(o->bystanders.at);
-    o->bystanders = children;
+    free(o->detached.at);
+    o->detached = children;
 }
 
-void run_orphans_set_signal(struct run_orphans *o, int sig)
+void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo *info)
 {
-    o->signal = sig;
+    o->signal = *info;
     o->signalled.n = 0;
 }
 
-bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool forward)
+/* Returns true if a process ignores a signal of the terminal, as after a script's "&" or nohup. */
+static bool orphans_is_in_background(pid_t pid, int sig)
 {
-    bool found = false;
+    static const char field[] = "\nSigIgn:";
+    if (sig != SIGINT && sig != SIGHUP)
+        return false;
+    zc_autofree char *status = zc_proc_text("/proc/%d/status", (int)pid);
+    const char *mask = status ? strstr(status, field) : NULL;
+    return mask && strtoull(mask + strlen(field), NULL, 16) >> (sig - 1) & 1;
+}
+
+/* Returns true if a process has lost its parent to the job's signal, and may be saving. Its session
+ * does not matter, because torchrun gives each worker its own. */
+static bool orphans_is_program(const struct run_orphans *o, pid_t pid)
+{
+    return o->fatal_signal && !pids_contain(&o->detached, pid) &&
+           !orphans_is_in_background(pid, o->fatal_signal);
+}
+
+bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool linger)
+{
     struct run_pids children = orphans_read_children();
+    o->awaited.n = 0;
     for (size_t i = 0; i < children.n; i++) {
         pid_t pid = children.at[i];
-        if (pids_contain(&o->bystanders, pid) || orphans_is_daemon(daemons, pid))
+        if (pids_contain(&o->inherited, pid) || orphans_is_daemon(daemons, pid))
             continue;
-        if (forward && !pids_contain(&o->signalled, pid) && pids_add(&o->signalled, pid))
-            kill(pid, o->signal);
-        found = true;
+        if (orphans_is_program(o, pid) || (linger && getsid(pid) == getsid(0)))
+            pids_add(&o->awaited, pid);
     }
     free(children.at);
-    return found;
+    return o->awaited.n > 0;
+}
+
+void run_orphans_forward(struct run_orphans *o)
+{
+    for (size_t i = 0; i < o->awaited.n && o->signal.ssi_signo; i++) {
+        pid_t pid = o->awaited.at[i];
+        if (!pids_contain(&o->detached, pid) && !pids_contain(&o->signalled, pid) &&
+            pids_add(&o->signalled, pid))
+            run_signals_forward(&o->signal, pid);
+    }
+}
+
+void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out)
+{
+    for (size_t i = 0; i < o->awaited.n && i < ORPHANS_SHOWN; i++) {
+        zc_autofree char *name = zc_proc_text("/proc/%d/comm", (int)o->awaited.at[i]);
+        zc_buf_addf(out, "%s%d (%.*s)", i ? ", " : "", (int)o->awaited.at[i],
+                    name ? (int)strcspn(name, "\n\r\033") : 0, name ? name : "");
+    }
+    if (o->awaited.n > ORPHANS_SHOWN)
+        zc_buf_addf(out, " and %zu more", o->awaited.n - ORPHANS_SHOWN);
 }

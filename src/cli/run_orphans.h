@@ -1,26 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The orphans of `zcache run`: processes that it adopts, as a subreaper, when a signal kills its
- * command. For use by one thread. */
+/* The orphans of `zcache run`: the processes of its job that it has adopted as a subreaper. For use by
+ * one thread. */
 #ifndef ZC_CLI_RUN_ORPHANS_H
 #define ZC_CLI_RUN_ORPHANS_H
 
+#include "base/buf.h"
 #include "cli/run_daemons.h"
+
+#include <sys/signalfd.h>
 
 /* Initialize it to zero. */
 struct run_orphans {
     struct run_pids {
         pid_t *at;
         size_t n;
-    } bystanders, signalled;
-    int signal; /* the signal that each orphan is to get; 0 until one is set */
+    } inherited;                    /* children from before the command, which are not its job */
+    struct run_pids detached;       /* those and all that were adopted while the command ran */
+    struct run_pids awaited;        /* the result of run_orphans_find */
+    struct run_pids signalled;      /* those that have got `signal` */
+    struct signalfd_siginfo signal; /* the job's last signal; ssi_signo is 0 if there is none */
+    int fatal_signal;               /* set by the caller if that signal has killed the command */
 };
 
 void run_orphans_free(struct run_orphans *o);
-/* Records the present children, such as the daemon of another mount, as bystanders and no orphans. It
- * does nothing if `command` has exited. Before the command starts, `command` is 0. */
-void run_orphans_note_bystanders(struct run_orphans *o, pid_t command);
-void run_orphans_set_signal(struct run_orphans *o, int sig);
-/* Returns true if there are orphans. With `forward`, it sends the signal to those that lack it. */
-bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool forward);
+/* Records the present children as inherited. Call it before the command starts. */
+void run_orphans_start(struct run_orphans *o);
+/* Records the present children as detached, unless the command has exited. */
+void run_orphans_note_detached(struct run_orphans *o, pid_t command);
+void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo *info);
+/* Finds the processes for which the mount has to stay after the command's exit, and returns true if
+ * there are any. These are the programs of a killed command and, with `linger`, all other orphans in
+ * this session. */
+bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool linger);
+/* Passes the job's last signal on, once, to the awaited processes that are not detached. */
+void run_orphans_forward(struct run_orphans *o);
+/* Appends the IDs and names of the first awaited processes. */
+void run_orphans_describe(const struct run_orphans *o, struct zc_buf *out);
 
 #endif

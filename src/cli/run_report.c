@@ -6,7 +6,7 @@
 #include "base/units.h"
 #include "cli/cli.h"
 #include "cli/unsent.h"
-#include "daemon/daemon.h"
+#include "control/client/job.h"
 #include "daemon/status/status.h"
 
 #include <errno.h>

@@ -234,6 +234,18 @@ static int daemon_doors(struct zc_daemon *d, struct zc_error *err)
     return r;
 }
 
+/* Uploads the remaining files. The time counts as a wait, because the end of a job waits for it. */
+static void daemon_finish_uploads(struct zc_daemon *d)
+{
+    struct zc_stage_stats stage;
+    struct zc_timed_wait wait = {0};
+    zc_stage_get_stats(d->stage, &stage);
+    if (stage.unsent > stage.quarantined)
+        zc_wait_charge(&wait, &zc_fetch_waits(d->fetch)->uploads);
+    zc_stage_drain(d->stage);
+    zc_wait_charge(&wait, NULL);
+}
+
 static void daemon_teardown(struct zc_daemon *d)
 {
     zc_pins_stop(d->pins);
@@ -245,7 +257,7 @@ static void daemon_teardown(struct zc_daemon *d)
     if (d->vfs)
         zc_vfs_flush_markers(d->vfs);
     if (d->stage)
-        zc_stage_drain(d->stage); /* the control socket tells for what the unmount waits */
+        daemon_finish_uploads(d); /* the control socket tells for what the unmount waits */
     zc_attributes_stop(d);
     d->losses = d->lost_attrs;
     zc_frontend_report_losses(d, &d->losses);

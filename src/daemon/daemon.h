@@ -5,6 +5,7 @@
 #define ZC_DAEMON_DAEMON_H
 
 #include "config/source/plan.h"
+#include "control/client/job.h"
 
 struct zc_daemon_config {
     const struct zc_plan *plan; /* finalized, with resolved paths */
@@ -16,7 +17,9 @@ struct zc_daemon_config {
     const char *log_file;  /* absolute path; NULL if the log is not a file */
     int handover_fd; /* socket to the daemon whose mount and cache this daemon takes over, or 0 */
     bool kept;       /* that socket leads to the keeper, because the previous daemon has exited */
-    const char *supervisor; /* the name of the supervisor's socket, or NULL */
+    const char
+        *supervisor; /* the name of the supervisor's socket (control/client/job.h), or NULL */
+    bool logs_to_supervisor; /* standard error becomes that of the supervisor, and is the log */
     /* Receives one line about a long wait before the mount is ready, on any thread; may be NULL. */
     void (*waiting)(void *user, const char *line);
     void *waiting_user;
@@ -31,19 +34,6 @@ struct zc_daemon_config {
 
 /* The environment variable that passes the number of the handover socket to the new daemon. */
 #define ZC_HANDOVER_VARIABLE "ZCACHE_FORMER"
-
-/* The supervisor protocol. `zcache run` listens on a SOCK_SEQPACKET socket, and passes its abstract
- * name in the first argument of `zcache mount`, as does an upgrade. Each daemon stays connected until
- * it exits. It ignores SIGTERM and SIGINT from kill(2), and instead stops when the supervisor shuts
- * the connection down or dies. Only daemons send messages: one of these letters, and a text. */
-#define ZC_SUPERVISOR_ARGUMENT "--supervisor="
-#define ZC_SUPERVISOR_MESSAGE_MAX 16384
-enum zc_supervisor_message {
-    ZC_SUPERVISOR_MOUNTED = 'M',  /* the mount point */
-    ZC_SUPERVISOR_STAGING = 'D',  /* the staging directory of a writable mount */
-    ZC_SUPERVISOR_COUNTERS = 'C', /* a part of the daemon's last status, as JSON */
-    ZC_SUPERVISOR_STOPPED = 'S', /* the mount and its uploads have ended; an error message, or "" */
-};
 
 /* The socket on which `zcache keep` listens, if its user may create it. */
 #define ZC_KEEPER_SOCKET "/run/zcache-keeper/socket"

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "control/client/place.h"
 
+#include "base/digest.h"
 #include "base/mount.h"
 #include "base/proc.h"
 #include "base/text.h"
 #include "control/client/client.h"
+#include "control/client/job.h"
 #include "control/client/target.h"
 
 #include <errno.h>
@@ -14,8 +16,10 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 
 #define PLACE_ENDING_NS (2 * ZC_NS_PER_S)
@@ -116,6 +120,46 @@ int zc_place_unmount(const char *point, enum zc_unmount how, struct zc_error *er
     return r < 0 ? zc_error_set(err, r, "cannot unmount '%s': %s", point, strerror(-r)) : 0;
 }
 
+/* ------------------------------------------------------------------ locking */
+
+static bool place_lock_is_of_this_user(const struct sockaddr_un *at)
+{
+    struct ucred holder;
+    socklen_t size = sizeof(holder);
+    zc_autoclose int sock = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    return connect(sock, (const struct sockaddr *)at, sizeof(*at)) == 0 &&
+           getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &holder, &size) == 0 &&
+           holder.uid == geteuid();
+}
+
+/* The lock is an abstract socket address, which leaves no file behind. A flock on the mount point would
+ * also exclude other machines and containers that share the directory. */
+int zc_place_lock(const char *point, struct zc_error *err)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    char hex[ZC_DIGEST_HEX + 1];
+    zc_digest_hex(hex, zc_digest_of(zc_proc_namespace(getpid(), "mnt"), point, strlen(point)));
+    snprintf(at.sun_path + 1, sizeof(at.sun_path) - 1, "zcache-mount-%u-%s", geteuid(), hex);
+    zc_autoclose int sock = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int64_t start = zc_now_ns();
+    while (bind(sock, (const struct sockaddr *)&at, sizeof(at)) < 0) {
+        int64_t waited = zc_now_ns() - start;
+        if (errno != EADDRINUSE)
+            return 0;
+        if (waited >= PLACE_ENDING_NS && place_lock_is_of_this_user(&at))
+            return zc_error_set(err, -EBUSY,
+                                "another zcache command is mounting at '%s' right now: use another "
+                                "mount point",
+                                point);
+        /* Any user can bind the address, which must not keep this user from mounting. */
+        if (waited >= 2 * PLACE_ENDING_NS)
+            return 0;
+        usleep(20 * 1000);
+    }
+    listen(sock, SOMAXCONN);
+    return ZC_MAX(fcntl(sock, F_DUPFD_CLOEXEC, STDERR_FILENO + 1), 0);
+}
+
 /* ------------------------------------------------------------------ checking */
 
 /* Has its daemon ended? Not by stat(2), which the kernel answers from what it remembers. The kernel
@@ -137,6 +181,13 @@ static bool place_dead(const char *point, const struct zc_mnt *m)
 static int place_taken(const char *point, const struct zc_mnt *m, pid_t pid, struct zc_error *err)
 {
     char who[40] = "";
+    pid_t supervisor = pid > 0 ? zc_job_supervisor(pid) : 0;
+    zc_autofree char *job = supervisor ? zc_job_command(supervisor) : NULL;
+    if (job)
+        return zc_error_set(err, -EBUSY,
+                            "'%s' is already a zcache mount (%s), of the running job '%s' (process "
+                            "%d): use another mount point, or wait until that job has ended",
+                            point, m->source, job, (int)supervisor);
     if (pid > 0)
         snprintf(who, sizeof(who), ", process %d", (int)pid);
     return zc_error_set(err, -EBUSY,

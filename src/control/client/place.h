@@ -13,6 +13,11 @@
  * set to that daemon's PID if it still serves its mount to other processes, else to 0. */
 int zc_place_check(const char *point, pid_t *earlier, struct zc_error *err);
 
+/* Excludes this user's other commands from mounting at `point`, from zc_place_check until the new
+ * daemon is ready. Blocks for a few seconds at most. Returns a descriptor, whose last close unlocks, 0 if
+ * the system offers no such lock, or -EBUSY with a message. */
+int zc_place_lock(const char *point, struct zc_error *err);
+
 enum zc_unmount {
     ZC_UNMOUNT_IDLE,   /* fail if the mount is in use */
     ZC_UNMOUNT_DETACH, /* open files keep working */

@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The daemon's side of the supervisor protocol, which daemon/daemon.h describes. */
+/* The daemon's side of the supervisor protocol, which control/client/job.h describes. */
 #include "daemon/process/supervisor.h"
 
 #include "base/fd_message.h"
 #include "base/json.h"
 #include "base/text.h"
 #include "base/thread.h"
+#include "control/client/job.h"
 #include "daemon/internal.h"
 #include "daemon/status/status.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/un.h>
+
+#define SUPERVISOR_STDERR_MS 2000 /* a supervisor of an earlier release sends none */
 
 struct zc_supervisor {
     int sock;
@@ -21,19 +25,23 @@ struct zc_supervisor {
     _Atomic bool ending;
 };
 
-static int supervisor_connect(const char *name)
+static void supervisor_take_stderr(const struct zc_daemon *d, int sock)
 {
-    struct sockaddr_un at = {.sun_family = AF_UNIX};
-    struct ucred peer;
-    socklen_t peer_size = sizeof(peer);
-    size_t length = strnlen(name, sizeof(at.sun_path) - 1);
-    memcpy(at.sun_path + 1, name, length);
-    socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + length);
-    zc_autoclose int sock = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    if (sock < 0 || connect(sock, (const struct sockaddr *)&at, size) < 0 ||
-        getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &peer_size) < 0)
-        return -errno;
-    return peer.uid == geteuid() ? zc_steal_fd(&sock) : -EPERM;
+    char text[8];
+    int fds[ZC_FD_MESSAGE_MAX_FDS];
+    int timeout_ms = d->cfg->handover_fd ? SUPERVISOR_STDERR_MS : -1;
+    if (poll(&(struct pollfd){.fd = sock, .events = POLLIN}, 1, timeout_ms) == 1 &&
+        zc_fd_message_receive(sock, text, sizeof(text), fds) == 1) {
+        dup2(fds[0], STDERR_FILENO);
+        close(fds[0]);
+    }
+}
+
+static void supervisor_send_bare_directory(const struct zc_daemon *d, int sock)
+{
+    zc_autoclose int bare = open(d->cfg->mountpoint, O_PATH | O_CLOEXEC);
+    if (bare >= 0)
+        zc_fd_message_send(sock, (char[]){ZC_SUPERVISOR_BARE, 0}, &bare, 1);
 }
 
 /* Waits for an upgrade in progress, and returns true if it has replaced this daemon. The lock is
@@ -66,10 +74,14 @@ int zc_supervisor_start(struct zc_daemon *d, struct zc_error *err)
 {
     if (!d->cfg->supervisor)
         return 0;
-    int sock = supervisor_connect(d->cfg->supervisor);
+    int sock = zc_job_connect(d->cfg->supervisor, geteuid());
     if (sock < 0)
         return zc_error_set(err, sock, "cannot reach the 'zcache run' command of this mount: %s",
                             strerror(-sock));
+    if (d->cfg->logs_to_supervisor)
+        supervisor_take_stderr(d, sock);
+    if (!d->cfg->handover_fd)
+        supervisor_send_bare_directory(d, sock);
     int r = -ENOMEM;
     d->supervisor = calloc(1, sizeof(*d->supervisor));
     if (d->supervisor) {

@@ -62,12 +62,12 @@ def is_asleep_without_signals(pid):
 class Job:
     """One `zcache run` in its own session. Its command is JOB, unless `command` is given."""
 
-    def __init__(self, zc, bucket, *options, command=None, wrapper=(), prefix=(), place=None, **popen):
+    def __init__(self, zc, bucket, *options, command=None, wrapper=(), prefix=(), place=None, logs=True, **popen):
         self.zc, self.place = zc, place or zc.place()
         self.point, self.cache = self.place
         self.log = Path(f"{self.point}.stderr")
         command = command or [*wrapper, sys.executable, "-ISc", JOB, self.point]
-        arguments = ["--writable", "--cache-dir", self.cache, "--log-directory", zc.logs, *options, bucket.url]
+        arguments = ["--writable", "--cache-dir", self.cache, *["--log-directory", zc.logs] * logs, *options, bucket.url]
         program = ["env", "--default-signal", *prefix, zc.binary, "run"]
         with self.log.open("w") as log:
             self.process = subprocess.Popen([*program, *arguments, self.point, "--", *command],
@@ -212,12 +212,13 @@ def test_an_inherited_child_does_not_keep_the_mount_of_a_killed_command(start):
     assert job.finish() == -signal.SIGTERM
 
 
-@pytest.mark.parametrize("to_all", [False, True])
-def test_the_guides_log_survives_the_signal(start, bucket, work, to_all):
+@pytest.mark.parametrize(("to_all", "number"), [(False, signal.SIGTERM), (True, signal.SIGTERM), (True, signal.SIGINT),
+                                                (True, signal.SIGHUP)])
+def test_the_guides_log_survives_the_signal(start, bucket, work, to_all, number):
     [redirection] = re.findall(r"`(> >.*tee log.)`", Guide("mounting").text)
     job = start(*["--no-forward-signals"] * to_all, wrapper=["bash", "-c", f'exec "$@" {redirection}', "bash"],
                 cwd=work).ready()
-    (os.killpg if to_all else os.kill)(job.pid, signal.SIGTERM)
+    (os.killpg if to_all else os.kill)(job.pid, number)
     assert job.do("take() and save()") == MIB
     assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
     wait_for(lambda: Path(work, "log").read_text() == f"ready\n{MIB}\n")
@@ -236,7 +237,8 @@ def test_a_forwarded_signal_reaches_the_program_of_a_script_that_dies_of_it(star
 
 
 def test_orphans_get_later_signals_and_detached_helpers_get_none(start, bucket, work):
-    job = start(wrapper=["sh", "-c", '(sleep 900 & echo $! >helper); "$@"; exit', "sh"], cwd=work).ready()
+    job = start("--linger=1", wrapper=["sh", "-c", '(sleep 900 & echo $! >helper); "$@"; exit', "sh"],
+                cwd=work).ready()
     helper = int(Path(work, "helper").read_text())
     for number in signal.SIGUSR1, signal.SIGTERM:
         job.process.send_signal(number)
@@ -288,16 +290,45 @@ def test_a_failed_mount_starts_no_command(start, bucket, work):
 
 
 def test_a_second_job_leaves_the_mount_of_the_first_alone(zc, start):
-    job = start().ready()
-    zc.fails("run", f"file://{zc.logs}", job.point, "--", "true", status=NO_MOUNT, words="already a zcache mount")
+    job = start(wrapper=["env", "EXPERIMENT=first"]).ready()
+    for command, status in (["run", f"file://{zc.logs}", job.point, "--", "true"], NO_MOUNT), \
+                           (["mount", f"file://{zc.logs}", job.point], 1):
+        refusal = zc.run(*command)
+        assert refusal.returncode == status and "zcache umount" not in refusal.stderr
+        assert re.search(f"job 'env EXPERIMENT=first .*process {job.pid}.*another mount point", refusal.stderr)
     assert (job.do("read()"), job.finish()) == (2 * MIB, 0)
+
+
+@pytest.mark.parametrize("kinds", ["run run run", "mount mount mount", "run mount foreground"])
+def test_one_of_several_simultaneous_mounts_wins(zc, bucket, kinds):
+    bucket.write({"sample": b"sample"})
+    point, cache = zc.place()
+    options = ["--cache-dir", cache, "--log-directory", zc.logs, bucket.url, point]
+    commands = {"run": ["run", *options, "--", "cat"], "mount": ["mount", *options],
+                "foreground": ["mount", "-f", *options]}
+    bucket.filter = lambda _: BUSY  # No command can finish its start before the others have looked at the mount point.
+    with contextlib.ExitStack() as stack:
+        stack.callback(zc.run, "umount", point)
+        processes = [subprocess.Popen([zc.binary, *commands[kind]], env={**zc.env, **bucket.env()}, text=True,
+                                      stdin=subprocess.PIPE, stderr=subprocess.PIPE) for kind in kinds.split()]
+        for process in processes:
+            stack.enter_context(process)
+            stack.callback(process.terminate)
+        wait_for(lambda: sum(process.poll() is not None for process in processes) == 2)
+        for loser in filter(lambda process: process.poll() is not None, processes):
+            assert loser.returncode and "another zcache command is mounting" in loser.stderr.read()
+        bucket.filter = lambda _: None
+        wait_for(lambda: zc.run("status", point).returncode == 0)
+        assert len(mounts_below(point)) == 1 and Path(point, "sample").read_bytes() == b"sample"
+    assert not mounts_below(point)
 
 
 @pytest.mark.parametrize(("arguments", "message"), [
     ("", "takes a SOURCE"), ("file:///etc m true", "'--' and a COMMAND"), ("file:///etc m --", "'--' and a COMMAND"),
     ("file:///etc m train --epochs 3", "'--' and a COMMAND"), ("file:///etc -- true", "MOUNTPOINT"),
     ("-f file:///etc m -- true", "--foreground"), ("file:///etc /dev/fd/3 -- true", "needs a directory"),
-    ("--cache-size=much file:///etc m -- true", "much")])
+    ("--cache-size=much file:///etc m -- true", "much"), ("--linger long file:///etc m -- true", "long"),
+    ("file:///etc m --linger -- true", "--linger")])
 def test_invalid_arguments_are_explained(zc, work, arguments, message):
     zc.fails("run", *arguments.split(), status=2, words=message, cwd=work)
     assert not os.path.exists(f"{work}/m")
@@ -375,6 +406,17 @@ def test_a_schedulers_sigterm_does_not_end_the_uploads(start, bucket, options, s
     assert "uploaded 0 B" not in job.errors
 
 
+def test_the_last_wait_shows_its_progress_and_cause_and_is_counted(start, bucket):
+    job = start().ready()
+    reject_uploads(bucket, BUSY)
+    job.do("save('last.tmp')")
+    job.process.stdin.close()
+    wait_for(lambda: re.search(r"waiting for uploads: 1 file, .* left; the store fails: .*SlowDown", job.errors))
+    reject_uploads(bucket, None)
+    assert job.finish() == 0
+    assert float(re.search(r"([\d.]+) s for uploads", job.errors.splitlines()[-1])[1]) >= 1
+
+
 @pytest.mark.parametrize("with_daemon", [False, True])
 def test_the_interrupted_save_of_an_earlier_job_does_not_fail_the_next(start, with_daemon):
     job = start().ready()
@@ -407,18 +449,133 @@ def finish_despite_leftover(job):
         job.wait_for_note(f"{leftover}\n")
         assert job.finish() == 0
         assert alive(leftover)
+        assert re.search(rf"under {leftover} \(python.*later files go to the local disk; --linger", job.errors)
     finally:
         os.kill(leftover, signal.SIGKILL)
 
 
-def test_a_process_that_is_left_behind_does_not_block_the_unmount(start):
-    finish_despite_leftover(start().ready())
+def test_a_process_that_is_left_behind_delays_the_unmount_only_until_the_limit(start):
+    finish_despite_leftover(start("--linger", "1s").ready())
 
 
-def test_a_job_may_unmount_by_itself(zc, start):
-    job = start().ready()
-    zc.ok("umount", "--force", job.point)
+# Runs the job's program in the background, as a launcher does that waits for rank 0 alone.
+LEAVING_SCRIPT = 'exec 3<&0; "$@" <&3 & exit 3'
+
+
+@pytest.mark.parametrize("options", [pytest.param([], marks=pytest.mark.in_gate), ["--linger=indefinite"]])
+def test_a_process_that_outlives_the_command_gets_signals_and_saves(start, bucket, options):
+    job = start(*options, wrapper=["sh", "-c", LEAVING_SCRIPT, "sh"]).ready()
+    job.wait_for_note(f"waiting for the command's other processes: {job.do('os.getpid()')} (python")
+    assert ("for up to 60 s (--linger)" in job.errors) == (not options)
+    job.process.terminate()
+    assert job.do("take()") == signal.SIGTERM
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (3, CHECKPOINT)
+    assert "local disk" not in job.errors
+
+
+@pytest.mark.parametrize(("helper", "options"), [("setsid", []), ("env", ["--writable=no"])],
+                         ids=["daemon", "read-only"])
+def test_a_daemon_or_a_mere_reader_does_not_delay_the_unmount(start, work, helper, options):
+    job = start("--linger=indefinite", *options, command=["sh", "-c", f"{helper} sleep 900 & echo $! >pid"], cwd=work)
     assert job.finish() == 0
+    os.kill(int(Path(work, "pid").read_text()), signal.SIGKILL)  # raises an exception unless it has survived
+
+
+def test_ctrl_c_waits_for_the_program_without_a_limit_but_not_for_a_background_helper(start, bucket, work):
+    launcher = [sys.executable, "-c", "import subprocess, sys; subprocess.Popen(sys.argv[1:]).wait()"]
+    wrapper = ["sh", "-c", 'sleep 900 & echo $! >helper; exec "$@"', "sh", *launcher]
+    job = start("--linger=0", "--no-forward-signals", wrapper=wrapper, cwd=work).ready()
+    os.killpg(job.pid, signal.SIGINT)
+    job.wait_for_note("waiting for the command's other processes")
+    job.do("save()")
+    assert (job.finish(), stored(bucket)) == (-signal.SIGINT, CHECKPOINT)
+    os.kill(int(Path(work, "helper").read_text()), signal.SIGKILL)
+
+
+def test_sigint_ends_the_wait_for_other_processes(start):
+    job = start("--linger=indefinite", wrapper=["sh", "-c", LEAVING_SCRIPT, "sh"]).ready()
+    job.wait_for_note("waiting for the command's other processes")
+    job.process.send_signal(signal.SIGINT)
+    assert job.process.wait(120) == 3 and "later files go to the local disk" in job.errors
+
+
+# ------------------------------------------------------------ the mount point
+
+
+@pytest.mark.parametrize("option", ["", "--force", "--lazy"])
+def test_a_job_may_unmount_by_itself(zc, start, option):
+    job = start().ready()
+    assert job.do(f"save() and os.system('{zc.binary} umount {option} ' + point)") == 0
+    assert not mounts_below(job.point)
+    assert job.finish() == 0
+
+
+@pytest.mark.parametrize("options", [[], ["--writable=no"]], ids=["writable", "read-only"])
+def test_the_mount_of_an_idle_job_is_busy(zc, start, options):
+    job = start(*options, wrapper=["env", "EXPERIMENT=first"]).ready()
+    zc.fails("umount", job.point, words=rf"{job.pid} \(zcache run\): the job 'env EXPERIMENT=first")
+    assert subprocess.run(["fusermount3", "-u", job.point], check=False).returncode
+    assert (job.do("read()"), job.finish()) == (2 * MIB, 0)
+
+
+@pytest.mark.parametrize(("options", "status"), [([], UNSENT), (["--writable=no"], 0)], ids=["writable", "read-only"])
+@pytest.mark.parametrize("command", ["zcache umount --force", "zcache umount --lazy", "fusermount3 -uz"])
+def test_a_forced_unmount_fails_a_writable_job(zc, start, command, options, status):
+    job = start(*options).ready()
+    subprocess.run([*command.replace("zcache", zc.binary).split(), job.point], env=zc.env, check=True)
+    assert job.finish() == status
+    assert ("was unmounted while the job ran" in job.errors) == bool(status)
+
+
+def run_in_shell(zc, bucket, work, line, *options):
+    """Runs a shell's command line, in which RUN mounts at "m n" and `zcache` is the program under test."""
+    run = shlex.join(["zcache", "run", "--cache-dir=cache", f"--log-directory={zc.logs}", *options, bucket.url, "m n"])
+    Path(work, "m n").mkdir(exist_ok=True)
+    env = {**zc.env, **bucket.env(), "PATH": f"{work}/bin:{zc.env['PATH']}"}
+    if not os.path.exists(f"{work}/bin"):
+        os.mkdir(f"{work}/bin")
+        os.symlink(os.path.abspath(zc.binary), f"{work}/bin/zcache")
+    return subprocess.run(["bash", "-o", "pipefail", "-c", line.replace("RUN", run)], env=env, cwd=work, text=True,
+                          capture_output=True, check=False, timeout=120)
+
+
+@pytest.mark.parametrize(("redirection", "expected"), [
+    (">FILE", b"out\n"), (">>FILE", b"old\nout\n"), (">FILE 2>&1", b"out\nerr\n"), ("2>FILE", b"err\n"),
+    ("12>FILE", b"")])
+def test_a_hidden_redirection_is_refused_with_a_command_that_works(zc, bucket, work, redirection, expected):
+    name = "it's $x.csv"
+    bucket.write({name: b"old\n"})
+    redirection = redirection.replace("FILE", shlex.quote(f"m n/{name}"))
+    refusal = run_in_shell(zc, bucket, work, f"RUN -- sh -c 'touch ran; echo out; echo err >&2' {redirection}",
+                           "--writable")
+    assert refusal.returncode == NO_MOUNT and not os.path.exists(f"{work}/ran") and not mounts_below(work)
+    [advice] = re.findall(r"^  (zcache run .*)", refusal.stderr + Path(work, "m n", name).read_text(), re.M)
+    assert run_in_shell(zc, bucket, work, advice).returncode == 0
+    assert stored(bucket, name) == expected
+
+
+@pytest.mark.parametrize(("name", "own", "status"), [("new", 0, UNSENT), ("old", 0, UNSENT), ("new", 3, 3), ("", 0, 0)])
+def test_results_in_the_bare_directory_fail_the_job(zc, start, name, own, status):
+    """A `tee` in the same pipeline can open its file before the mount."""
+    place = zc.place()
+    Path(place[0], "d").mkdir()
+    Path(place[0], "d/old").write_text("old")
+    bare = os.open(place[0], os.O_RDONLY)
+    job = start(place=place, wrapper=["sh", "-c", f'"$@"; exit {own}', "sh"]).ready()
+    if name:
+        with open(os.open(f"d/{name}", os.O_WRONLY | os.O_CREAT | os.O_APPEND, dir_fd=bare), "w") as file:
+            file.write("results")
+    os.close(bare)
+    job.process.stdin.close()
+    assert job.process.wait(120) == status
+    assert re.findall(r"1 file went to the local disk.*\n  d/(.*)", job.errors) == [name] * bool(name)
+
+
+@pytest.mark.parametrize(("redirection", "options"), [("<", ["--writable"]), (">", [])], ids=["input", "read-only"])
+def test_a_harmless_descriptor_of_a_hidden_file_is_accepted(zc, bucket, work, redirection, options):
+    result = run_in_shell(zc, bucket, work, f"touch 'm n/f'; RUN -- echo results {redirection}'m n/f'", *options)
+    assert result.returncode == 0, result.stderr
 
 
 @pytest.mark.needs("root")
@@ -481,6 +638,18 @@ def test_as_process_1_it_forwards_signals_reaps_orphans_and_allows_upgrades(zc, 
     assert (job.finish(), stored(bucket, "last.tmp"), os.listdir(job.cache)) == (0, CHECKPOINT, [])
 
 
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("upgraded", [False, True])
+def test_in_a_container_the_daemons_warnings_go_to_standard_error(zc, start, bucket, upgraded):
+    job = start("--write-back", prefix=["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"], logs=False).ready()
+    if upgraded:
+        assert job.do(f"os.system('{zc.binary} upgrade --program {zc.binary} >&2 ' + point)") == 0
+    reject_uploads(bucket, DENIED)
+    job.do("save()")
+    wait_for(lambda: re.search(r"Z (warn|error) .*last.pt", job.errors))
+    assert job.finish() == UNSENT and "warnings are lost" not in job.errors
+
+
 @pytest.mark.needs("root", "mtab")
 def test_an_ordinary_user_runs_a_job(open_place, start, bucket):  # noqa: F811
     place = open_place.place()
@@ -490,7 +659,8 @@ def test_an_ordinary_user_runs_a_job(open_place, start, bucket):  # noqa: F811
         mknod -m 666 "$0" c 10 229; mount --bind "$0" /dev/fuse
         {shlex.join(AS_USER)} "$@"
         ! grep -F {shlex.quote(place[0])} /proc/self/mounts"""
-    job = start(zc=open_place, place=place, prefix=["unshare", "-m", "sh", "-ec", script, f"{open_place.work}/fuse"])
+    job = start("--linger=0", zc=open_place, place=place,
+                prefix=["unshare", "-m", "sh", "-ec", script, f"{open_place.work}/fuse"])
     assert job.ready().do("os.getuid()") == USER
     [daemon] = set(children(job.do("os.getppid()"))) - {job.do("os.getpid()")}
     job.signal(signal.SIGTERM, daemon)
@@ -510,7 +680,10 @@ def test_jobs_share_their_caches_in_a_cluster(zc, start, work, drains):
     wait_for(lambda: all(job.status()["cluster"]["nodes"] == 2 for job in jobs))
     jobs[0].do("save()")
     assert jobs[1].do("read('last.pt')") == MIB
-    assert [job.finish() for job in jobs] == [0, 0]
+    assert jobs[0].finish() == 0
+    wait_for(lambda: jobs[1].status()["cluster"]["nodes"] == 1)
+    assert "healthy" in (text := zc.ok("status", jobs[1].point).stdout) and "reachable" not in text
+    assert jobs[1].finish() == 0
     assert "1.0 MiB from other nodes" in jobs[1].errors
     assert ("draining for" in zc.log_tail()) == drains
 
