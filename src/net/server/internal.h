@@ -40,7 +40,10 @@ struct server_loops;
 struct server_loop_conn {
     struct zc_list link;
     struct server_loop *loop; /* NULL if the connection has a dedicated thread */
+    struct MHD_Connection *conn;
     int fd;
+    gnutls_session_t tls;          /* NULL without TLS */
+    struct zc_list handshake_link; /* in a list of struct server_handshakes, or unlinked */
     /* Two times (zc_now_ns); both are 0 while a request is in progress. */
     int64_t idle_ns;     /* the connection has been idle since this time */
     int64_t deadline_ns; /* deadline for the headers of the next request */
@@ -71,5 +74,19 @@ void server_loop_add(struct server_loops *a, struct server_loop_conn *c,
                      struct MHD_Connection *conn, unsigned s);
 void server_loop_idle(struct server_loop_conn *c, unsigned s);
 void server_loop_remove(struct server_loop_conn *c);
+
+/* handshake.c: keeps handshakes that wait for their clients from using the CPU. The functions run on
+ * the loop's thread, outside MHD_run. */
+struct server_handshakes {
+    struct zc_list running, suspended; /* struct server_loop_conn */
+    int events; /* readable when the client of a suspended handshake has sent data or has left */
+};
+int server_handshakes_init(struct server_handshakes *all); /* 0 or a negative errno */
+/* Suspends the running handshakes that wait for data, and unlinks the complete ones. */
+void server_handshakes_suspend(struct server_handshakes *all);
+/* Resumes the handshakes whose sockets are readable. */
+void server_handshakes_resume(struct server_handshakes *all);
+/* Resumes all handshakes, because libmicrohttpd cannot stop with a suspended connection. */
+void server_handshakes_end(struct server_handshakes *all);
 
 #endif

@@ -30,6 +30,7 @@
 #define LOOP_MAX_WAIT_MS 60000
 #define LOOP_FULL_MS 100 /* delay before retrying accept when out of descriptors or memory */
 #define LOOP_QUIESCE_MS 20
+#define LOOP_BUSY_NS ZC_NS_PER_MS          /* a busy loop looks for new clients this often */
 #define LOOP_FIRST_NS (500 * ZC_NS_PER_MS) /* grace period before a new connection is idle */
 
 struct server_loop {
@@ -42,6 +43,7 @@ struct server_loop {
     bool drained; /* under the lock: the server is quiescing and this loop has no connections */
     /* Only the loop's thread uses the remaining members. */
     struct zc_list conns;
+    struct server_handshakes handshakes;
     unsigned n;
     bool full; /* the last accept failed for lack of descriptors or memory */
     int64_t swept_ns;
@@ -70,7 +72,12 @@ void server_loop_add(struct server_loops *a, struct server_loop_conn *c,
     while (l->mhd != mhd)
         l++;
     in = MHD_get_connection_info(conn, MHD_CONNECTION_INFO_CONNECTION_FD);
-    *c = (struct server_loop_conn){.loop = l, .fd = in->connect_fd};
+    *c = (struct server_loop_conn){.loop = l, .conn = conn, .fd = in->connect_fd};
+    in = MHD_get_connection_info(conn, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+    c->tls = in ? in->tls_session : NULL;
+    zc_list_init(&c->handshake_link);
+    if (c->tls)
+        zc_list_push_back(&l->handshakes.running, &c->handshake_link);
     server_loop_idle(c, silent_s);
     c->idle_ns += LOOP_FIRST_NS;
     zc_list_push_back(&l->conns, &c->link);
@@ -80,6 +87,7 @@ void server_loop_add(struct server_loops *a, struct server_loop_conn *c,
 void server_loop_remove(struct server_loop_conn *c)
 {
     zc_list_del(&c->link);
+    zc_list_del(&c->handshake_link);
     c->loop->n--;
 }
 
@@ -155,7 +163,8 @@ static void loop_wait(struct server_loop *l)
     bool accepts = !a->quiescing && !l->full && l->n < a->max_conns;
     struct pollfd p[] = {{.fd = l->events, .events = POLLIN},
                          {.fd = l->wake, .events = POLLIN},
-                         {.fd = accepts ? a->listener : -1, .events = POLLIN}};
+                         {.fd = accepts ? a->listener : -1, .events = POLLIN},
+                         {.fd = l->handshakes.events, .events = POLLIN}};
     MHD_UNSIGNED_LONG_LONG ms, max_ms = loop_max_wait_ms(l);
     eventfd_t ignored;
     if (MHD_get_timeout(l->mhd, &ms) != MHD_YES || ms > max_ms)
@@ -167,6 +176,20 @@ static void loop_wait(struct server_loop *l)
         eventfd_read(l->wake, &ignored);
     if (p[2].revents)
         loop_accept(l);
+    if (p[3].revents)
+        server_handshakes_resume(&l->handshakes);
+}
+
+/* Runs libmicrohttpd while it has work. One call sends only one TLS record on each connection, which
+ * does not pay for a call of loop_wait. */
+static void loop_run(struct server_loop *l)
+{
+    int64_t until_ns = zc_now_ns() + LOOP_BUSY_NS;
+    MHD_UNSIGNED_LONG_LONG ms;
+    do {
+        MHD_run(l->mhd);
+        server_handshakes_suspend(&l->handshakes);
+    } while (MHD_get_timeout(l->mhd, &ms) == MHD_YES && ms == 0 && zc_now_ns() < until_ns);
 }
 
 static void *loop_main(void *arg)
@@ -179,7 +202,7 @@ static void *loop_main(void *arg)
     pthread_setname_np(pthread_self(), l->all->thread_name);
     while (!l->all->stopping) {
         loop_wait(l);
-        MHD_run(l->mhd);
+        loop_run(l);
         loop_sweep(l);
     }
     return NULL;
@@ -261,7 +284,7 @@ struct server_loops *server_loops_new(unsigned n, unsigned connections, const ch
     pthread_mutex_init(&a->lock, NULL);
     zc_cond_init(&a->changed);
     for (unsigned i = 0; i < n; i++) {
-        a->at[i] = (struct server_loop){.all = a, .wake = -1};
+        a->at[i] = (struct server_loop){.all = a, .wake = -1, .handshakes.events = -1};
         zc_list_init(&a->at[i].conns);
     }
     return a;
@@ -271,7 +294,7 @@ static int loop_start(struct server_loop *l, struct MHD_Daemon *mhd)
 {
     l->mhd = mhd;
     l->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (!mhd || l->wake < 0)
+    if (!mhd || l->wake < 0 || server_handshakes_init(&l->handshakes) < 0)
         return -ENOMEM;
     l->events = MHD_get_daemon_info(mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
     l->started = pthread_create(&l->thread, NULL, loop_main, l) == 0;
@@ -300,6 +323,7 @@ void server_loops_free(struct server_loops *a)
         struct server_loop *l = &a->at[i];
         if (l->started)
             pthread_join(l->thread, NULL);
+        server_handshakes_end(&l->handshakes);
         if (l->mhd)
             MHD_stop_daemon(l->mhd);
         if (l->wake >= 0)

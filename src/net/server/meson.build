@@ -1,5 +1,6 @@
 http_lib = static_library('zc_http',
   'cert.c',
+  'handshake.c',
   'listen.c',
   'loop.c',
   'paged_response.c',
