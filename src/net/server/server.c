@@ -497,11 +497,25 @@ static void server_file_free(void *arg)
     free(f);
 }
 
+/* Returns a copy of a range of a file, or NULL. */
+static char *server_file_copy(int fd, uint64_t off, size_t len)
+{
+    zc_autofree char *p = malloc(len);
+    return p && pread(fd, p, len, (off_t)off) == (ssize_t)len ? zc_steal_ptr(&p) : NULL;
+}
+
 /* Responds with a file range over TLS, in large blocks. It cannot use sendfile(2), and
  * libmicrohttpd's own fallback would read, encrypt and send only 4 KiB at a time. */
 static int server_file_tls(struct zc_server_req *q, unsigned status, int fd, uint64_t off,
                            uint64_t len)
 {
+    /* A single block needs no stream, whose buffer libmicrohttpd would first fill with zeros. */
+    char *block = len <= SERVER_FILE_BLOCK ? server_file_copy(fd, off, len) : NULL;
+    if (block) {
+        close(fd);
+        zc_server_bytes(q, status, NULL, block, len);
+        return q->response ? 0 : -ENOMEM;
+    }
     struct server_file *f = malloc(sizeof(*f));
     if (!f) {
         close(fd);
