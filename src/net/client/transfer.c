@@ -45,6 +45,10 @@
    answer of at most that age. curl 8.16 to 8.21 cache a failed lookup for half as long. */
 #define TRANSFER_NAMES_S 2L
 #define TRANSFER_LOOKUPS 16u
+/* OpenSSL prefers AES-256, which has 14 rounds instead of 10. The key exchange has a strength of 128
+   bits either way. */
+#define TRANSFER_TLS13_CIPHERS                                                                     \
+    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
 static void transfer_moved(struct zc_http_priv *p)
 {
@@ -393,6 +397,7 @@ static void transfer_tls_more(struct net_easy *e, const struct zc_net_tls *t)
     curl_easy_setopt(c, CURLOPT_PINNEDPUBLICKEY, t->pinned);
     curl_easy_setopt(c, CURLOPT_SSLVERSION,
                      t->tls13 ? (long)CURL_SSLVERSION_TLSv1_3 : (long)CURL_SSLVERSION_DEFAULT);
+    curl_easy_setopt(c, CURLOPT_TLS13_CIPHERS, t->tls13 ? TRANSFER_TLS13_CIPHERS : NULL);
 }
 
 static bool transfer_tls_has_more(const struct zc_net_tls *t)

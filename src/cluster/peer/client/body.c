@@ -25,11 +25,25 @@ static size_t hit_piece(const struct peer_body *b)
     return (size_t)ZC_MIN((at / grid + 1) * grid - at, b->answer->len - b->pos);
 }
 
+/* Returns the seed of the checksum of the unit that begins at b->pos. */
+static uint64_t body_seed(const struct peer_body *b)
+{
+    if (b->answer->state == PEER_STATE_HIT)
+        return b->seed;
+    return peer_frame_seed(b->answer->object, b->answer->off + b->pos);
+}
+
+/* Returns the checksum of a complete unit, which body_keep has hashed if it lies in the buffer. */
+static struct zc_digest body_checksum(const struct peer_body *b, const uint8_t *p, size_t n)
+{
+    return p == b->piece ? zc_hasher_digest(b->hasher) : zc_digest_of(body_seed(b), p, n);
+}
+
 static int hit_check(struct peer_body *b, const uint8_t *p, size_t n)
 {
     uint64_t i = (b->answer->off + b->pos) / b->answer->grid - b->answer->off / b->answer->grid;
     struct zc_digest sum =
-        peer_hit_checksum(zc_digest_of(b->seed, p, n), b->answer->object, b->answer->off + b->pos);
+        peer_hit_checksum(body_checksum(b, p, n), b->answer->object, b->answer->off + b->pos);
     if (!zc_digest_eq(sum, b->answer->sums[i]))
         return body_bad(b);
     return body_deliver(b, p, n);
@@ -38,7 +52,6 @@ static int hit_check(struct peer_body *b, const uint8_t *p, size_t n)
 /* A frame is whole, its bytes at p. */
 static int frame_take(struct peer_body *b, const uint8_t *p)
 {
-    struct zc_digest sum;
     switch (b->frame.kind) {
     case PEER_FRAME_TICK:
         b->tick_ns = zc_now_ns();
@@ -53,9 +66,7 @@ static int frame_take(struct peer_body *b, const uint8_t *p)
     }
     if (b->frame.len > b->answer->len - b->pos)
         return body_bad(b);
-    sum =
-        zc_digest_of(peer_frame_seed(b->answer->object, b->answer->off + b->pos), p, b->frame.len);
-    if (!zc_digest_eq(sum, b->frame.sum))
+    if (!zc_digest_eq(body_checksum(b, p, b->frame.len), b->frame.sum))
         return body_bad(b);
     return body_deliver(b, p, b->frame.len);
 }
@@ -77,12 +88,18 @@ static size_t body_wants(const struct peer_body *b)
     return b->ended ? 0 : b->in_frame ? b->frame.len : PEER_FRAME_HEAD;
 }
 
-/* Keeps n bytes more of `want`. */
+/* Buffers n more bytes of a unit of `want` bytes. They are hashed at once, because a whole chunk
+ * would have left the processor's cache by its end. */
 static int body_keep(struct peer_body *b, const uint8_t *p, size_t n, size_t want)
 {
     if (b->cap < want && !zc_resize(b->piece, want))
         return -ENOMEM;
     b->cap = ZC_MAX(b->cap, want);
+    if (!b->hasher && !(b->hasher = zc_hasher_new(0)))
+        return -ENOMEM;
+    if (b->have == 0)
+        zc_hasher_reset(b->hasher, body_seed(b));
+    zc_hasher_add(b->hasher, p, n);
     memcpy(b->piece + b->have, p, n);
     b->have += n;
     return 0;
@@ -127,4 +144,5 @@ void peer_body_free(struct peer_body *b)
 {
     free(b->piece);
     b->piece = NULL;
+    zc_hasher_free(zc_steal_ptr(&b->hasher));
 }

@@ -24,6 +24,7 @@ struct peer_body {
     /* The buffer for the incomplete unit. */
     uint8_t *piece;
     size_t have, cap;
+    struct zc_hasher *hasher; /* has seen the bytes in `piece` */
     struct peer_frame frame;
     bool in_frame;
 };
