@@ -21,8 +21,8 @@
 
 struct peer_relay;
 
-/* Returns how long a round of notices waits for acknowledgments: long enough for a node with all
- * CPUs busy, and for a new connection to every node. */
+/* Returns how long a round of notices waits for any node, which allows for a new connection to
+ * each. A relay waits no longer, because a writer asks the remaining nodes itself. */
 static inline int64_t peer_round_timeout_ns(struct zc_cluster *cluster)
 {
     return (500 + 2 * (int64_t)zc_cluster_count(cluster)) * ZC_NS_PER_MS;

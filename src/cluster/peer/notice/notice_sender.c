@@ -5,9 +5,10 @@
  * Changes are batched into rounds, one at a time, and a writer waits for the end of its round. In a
  * large cluster, a round first goes to a relay (notice_relay.h). The sender then notifies each node
  * that has not acknowledged through the relay: in a small cluster all nodes, and otherwise earlier
- * releases and nodes that the relay does not know or reach. A round ends when they have responded,
- * or after peer_round_timeout_ns. Rounds without a relay are paced, so that a node receives at most
- * a few hundred notices per second even if all nodes write constantly.
+ * releases and nodes that the relay does not know or reach. A round ends when they have responded.
+ * It waits peer_round_timeout_ns for any node, and NOTIFY_PATIENCE_NS for one that gossip considers
+ * alive, which is probably only short of CPU time. Rounds without a relay are paced, so that a node
+ * receives at most a few hundred notices per second even if all nodes write constantly.
  *
  * A node that misses the deadline is retried, but writers do not wait for it until it responds or
  * restarts. Its missed changes are accumulated in one notice. A node that gossip has declared dead
@@ -38,8 +39,9 @@
 /* A relay may need this many round timeouts: for its current round, a pause and the next round. */
 #define NOTIFY_RELAY_TIMEOUTS 3
 #define NOTIFY_AVOID_NS (30 * ZC_NS_PER_S) /* a failed relay is not used for this long */
-#define NOTIFY_CONNECT_NS ZC_NS_PER_S
-#define NOTIFY_DEADLINE_NS (3 * ZC_NS_PER_S)
+#define NOTIFY_PATIENCE_NS (3 * ZC_NS_PER_S)
+/* The limit of a request, including its handshake. A round gives up first, and reports the node. */
+#define NOTIFY_DEADLINE_NS (2 * NOTIFY_PATIENCE_NS)
 #define NOTIFY_BUSY_NS (5 * ZC_NS_PER_MS)    /* retry delay for a busy node */
 #define NOTIFY_RETRY_NS (100 * ZC_NS_PER_MS) /* retry delay for a silent node; check for joins */
 #define NOTIFY_LEGACY_NS (60 * ZC_NS_PER_S)  /* retry delay for a release without notices */
@@ -89,6 +91,7 @@ struct peer_tell {
     struct notify_node **nodes; /* indexed by zc_cluster_node.index */
     unsigned n_nodes;
     unsigned n_awaited; /* nodes whose response the round still waits for */
+    int64_t check_ns;   /* when the round next looks for nodes that it should give up */
     int64_t end_ns;     /* deadline of the current round */
     int64_t next_ns;    /* earliest start of the next round */
     int64_t retry_ns;   /* when a round is due to resend missed changes; 0: never */
@@ -231,7 +234,6 @@ static int notify_send(struct notify_node *n)
                                .tls = n->tls.cert_pem ? &n->tls : NULL,
                                .body = n->body.p,
                                .body_len = n->body.len,
-                               .connect_timeout_ns = NOTIFY_CONNECT_NS,
                                .deadline_ns = zc_now_ns() + NOTIFY_DEADLINE_NS,
                                .direct = true,
                                .loop = NOTIFY_LOOP,
@@ -389,7 +391,8 @@ static void notify_directly(struct peer_tell *t, int64_t now_ns)
         notify_retry_at(t, now_ns + NOTIFY_RETRY_NS);
     if (fresh.len && !t->relays_tried)
         t->next_ns = now_ns + ZC_MIN(zc_cluster_count(c), NOTIFY_DIRECT_NODES) * NOTIFY_GAP_NS;
-    t->end_ns = now_ns + peer_round_timeout_ns(c);
+    t->check_ns = now_ns + peer_round_timeout_ns(c);
+    t->end_ns = now_ns + NOTIFY_PATIENCE_NS;
 }
 
 /* Selects the responsive node with the lowest ID, on which all writers normally agree. Returns NULL
@@ -483,23 +486,28 @@ static void notify_round(struct peer_tell *t, int64_t now_ns)
         notify_directly(t, now_ns);
 }
 
-/* Ends a round at its deadline, and marks the nodes that have not responded as late. */
-static void notify_time_out(struct peer_tell *t)
+/* Stops waiting for the silent nodes that gossip does not consider alive, or for all of them at the
+ * round's deadline. They are marked as late. */
+static void notify_time_out(struct peer_tell *t, int64_t now_ns)
 {
     for (unsigned i = 0; i < t->n_nodes; i++) {
         struct notify_node *n = t->nodes[i];
         struct zc_cluster_node node;
         if (!n || !n->awaited)
             continue;
+        bool is_member = zc_cluster_find(t->p->cfg.cluster, n->id, &node);
+        if (is_member && !node.suspect && now_ns < t->end_ns)
+            continue;
         n->late = true;
         n->awaited = false;
+        t->n_awaited--;
         zc_stat_count(&t->p->stats.notices_late, 1);
-        if (zc_cluster_find(t->p->cfg.cluster, n->id, &node))
+        if (is_member)
             zc_info("cluster: %s has not acknowledged a change in time; it may show outdated "
                     "files until it responds",
                     node.name);
     }
-    t->n_awaited = 0;
+    t->check_ns = now_ns + NOTIFY_RETRY_NS;
 }
 
 /* Runs the state machine: ends the current round if possible, starts the next round if it is due,
@@ -507,8 +515,8 @@ static void notify_time_out(struct peer_tell *t)
 static void notify_run(struct peer_tell *t)
 {
     int64_t now = zc_now_ns();
-    if (t->n_awaited && now >= t->end_ns)
-        notify_time_out(t);
+    if (t->n_awaited && now >= t->check_ns)
+        notify_time_out(t, now);
     if (!t->n_awaited && !t->relay) {
         notify_release(&t->waiters);
         bool resends = t->retry_ns && now >= t->retry_ns;
@@ -520,7 +528,7 @@ static void notify_run(struct peer_tell *t)
     if (!t->n_awaited)
         notify_release(&t->waiters);
     if (t->n_awaited)
-        notify_wake_at(t, t->end_ns, now);
+        notify_wake_at(t, t->check_ns, now);
     else if (!zc_list_empty(&t->queue))
         notify_wake_at(t, t->next_ns, now);
     else if (t->retry_ns)

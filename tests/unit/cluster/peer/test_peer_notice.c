@@ -233,15 +233,24 @@ static void a_change_sends_one_notice_to_each_peer(void **state)
     assert_int_equal(pt_stats(w).notices_out, 2);
 }
 
-/* A writer waits only briefly for a late node, and only once. That node still receives all changes
+static void a_change_waits_for_a_busy_node(void **state)
+{
+    struct pt_world *w = *state;
+    w->fakes[1].late_ms = 1000;
+    w->fakes[1].mode = FAKE_LATE;
+    assert_true(change(w, "x") >= 900);
+    assert_int_equal(pt_stats(w).notices_late, 0);
+}
+
+/* A writer waits three seconds for a late node, and only once. That node still receives all changes
  * eventually. */
 static void a_late_node_delays_only_the_first_change(void **state)
 {
     struct pt_world *w = *state;
     char path[8];
-    w->fakes[1].late_ms = 2000;
+    w->fakes[1].late_ms = 4500;
     w->fakes[1].mode = FAKE_LATE;
-    assert_in_range(change(w, "0"), 40, 1500);
+    assert_in_range(change(w, "0"), 3000, 4000);
     for (unsigned i = 1; i < 10; i++) {
         snprintf(path, sizeof(path), "%u", i);
         change(w, path);
@@ -508,6 +517,7 @@ int main(void)
         cmocka_unit_test(a_shortened_notice_keeps_the_latest_times_of_directories),
         cmocka_unit_test(the_last_writer_is_found_by_path_or_directory),
         PT_TEST(a_change_sends_one_notice_to_each_peer),
+        PT_TEST(a_change_waits_for_a_busy_node),
         PT_TEST(a_late_node_delays_only_the_first_change),
         PT_TEST(a_node_that_responds_with_404_gets_no_further_notices),
         PT_TEST(a_notice_to_a_busy_node_is_resent),
