@@ -8,6 +8,10 @@
  *
  * After any failure the wrapper lists the store, so errors always come from its own credentials.
  *
+ * A walk revalidates dozens of directories at once, and each concurrent request needs a connection.
+ * So many TLS handshakes would outlast the time limit of the requests, and make a busy owner look
+ * dead. The requests to an owner therefore have a window, which grows as in TCP's slow start.
+ *
  * The location of a file (ZC_OP_LOCATE) comes from the owner of its path in the same way. Otherwise
  * every node that downloads a piece would ask the store, whose rate limit may not allow that.
  */
@@ -25,18 +29,30 @@
 #define LISTS_PATIENCE_NS (3 * ZC_NS_PER_S) /* no request to an owner starts after this time */
 #define LISTS_AVOID_NS (10 * ZC_NS_PER_S)   /* for a node that refuses or does not respond */
 #define LISTS_POLL_NS (2 * ZC_NS_PER_MS)    /* for a page that this node is already listing */
+#define LISTS_FIRST_WINDOW 2U
+#define LISTS_IDLE_NS (30 * ZC_NS_PER_S) /* after this time, the connections may have been closed */
+
+/* The requests to one owner. */
+struct lists_node {
+    int64_t avoid_until_ns, responded_ns;
+    unsigned in_flight;
+    unsigned growth; /* of the window, beyond LISTS_FIRST_WINDOW */
+};
 
 struct lists {
     struct zc_layer layer;
     struct zc_peer *p;
     struct listing_source source;
     int64_t mounted_ns;
-    int64_t *avoid_until_ns; /* indexed by zc_cluster_node.index; under the layer's lock */
-    unsigned n_avoid;
+    /* Under the layer's lock. */
+    struct lists_node *nodes; /* indexed by zc_cluster_node.index */
+    unsigned n_nodes;
+    struct zc_list queue; /* struct lists_req that wait for a response from their owner */
 };
 
 struct lists_req {
     struct zc_layer_req base;
+    struct zc_list link; /* in lists.queue */
     struct listing_query query;
     int64_t oldest_ns; /* the page must have been listed at or after this time */
     int64_t sent_ns, give_up_ns;
@@ -67,18 +83,20 @@ static bool lists_wants(struct zc_layer *layer, const struct zc_req *req)
     return (lists || locates) && zc_cluster_count(lists_of(layer)->p->cfg.cluster) >= 2;
 }
 
-static void lists_avoid(struct lists *l, uint32_t index)
+/* Avoids the owner after a failed request, unless it has answered another request meanwhile. */
+static void lists_avoid(struct lists *l, const struct lists_req *r)
 {
+    uint32_t index = r->owner.index;
     pthread_mutex_lock(&l->layer.lock);
-    if (zc_grow(l->avoid_until_ns, l->n_avoid, index + 1))
-        l->avoid_until_ns[index] = zc_now_ns() + LISTS_AVOID_NS;
+    if (zc_grow(l->nodes, l->n_nodes, index + 1) && l->nodes[index].responded_ns < r->sent_ns)
+        l->nodes[index].avoid_until_ns = zc_now_ns() + LISTS_AVOID_NS;
     pthread_mutex_unlock(&l->layer.lock);
 }
 
 static bool lists_may_ask(struct lists *l, const struct zc_cluster_node *node, int64_t now_ns)
 {
     pthread_mutex_lock(&l->layer.lock);
-    bool avoided = node->index < l->n_avoid && now_ns < l->avoid_until_ns[node->index];
+    bool avoided = node->index < l->n_nodes && now_ns < l->nodes[node->index].avoid_until_ns;
     pthread_mutex_unlock(&l->layer.lock);
     return !avoided && !node->suspect && node->features & ZC_FEATURE_METADATA &&
            !peer_health_is_excluded(&l->p->health, node->index, now_ns);
@@ -96,6 +114,48 @@ static bool lists_select_owner(struct lists *l, struct lists_req *r)
         }
     }
     return false;
+}
+
+/* Takes a place in the owner's window. Returns 1, 0 if the request was queued instead, or -ENOMEM. */
+static int lists_window_enter(struct lists *l, struct lists_req *r)
+{
+    int entered = -ENOMEM;
+    pthread_mutex_lock(&l->layer.lock);
+    if (zc_grow(l->nodes, l->n_nodes, r->owner.index + 1)) {
+        struct lists_node *node = &l->nodes[r->owner.index];
+        if (r->sent_ns - node->responded_ns > LISTS_IDLE_NS)
+            node->growth = 0;
+        entered = node->in_flight < LISTS_FIRST_WINDOW + node->growth;
+        if (entered)
+            node->in_flight++;
+        else
+            zc_list_push_back(&l->queue, &r->link);
+    }
+    pthread_mutex_unlock(&l->layer.lock);
+    return entered;
+}
+
+/* Gives up a place in the owner's window. All requests that wait for this owner start over, because
+ * some may have been cancelled or may choose another owner. */
+static void lists_window_leave(struct lists *l, uint32_t index, bool responded)
+{
+    struct zc_list ready = ZC_LIST_INIT(ready);
+    pthread_mutex_lock(&l->layer.lock);
+    zc_list_each_safe (struct lists_req, r, &l->queue, link) {
+        if (r->owner.index == index) {
+            zc_list_del(&r->link);
+            zc_list_push_back(&ready, &r->link);
+        }
+    }
+    struct lists_node *node = &l->nodes[index];
+    node->in_flight--;
+    if (responded) {
+        node->responded_ns = zc_now_ns();
+        node->growth += !zc_list_empty(&ready);
+    }
+    pthread_mutex_unlock(&l->layer.lock);
+    zc_list_drain (struct lists_req, r, &ready, link)
+        zc_layer_wait(&r->base, 0, lists_ask);
 }
 
 static void lists_from_store(struct lists_req *r)
@@ -138,13 +198,15 @@ static void lists_handle_response(struct lists_req *r, const struct zc_buf *resp
 static void lists_responded(void *user, const struct zc_buf *response)
 {
     struct lists_req *r = user;
+    struct lists *l = lists_of(r->base.layer);
     zc_buf_free(&r->body);
-    if (response) {
+    if (!response)
+        lists_avoid(l, r);
+    lists_window_leave(l, r->owner.index, response != NULL);
+    if (response)
         lists_handle_response(r, response);
-        return;
-    }
-    lists_avoid(lists_of(r->base.layer), r->owner.index);
-    zc_layer_wait(&r->base, 0, lists_ask);
+    else
+        zc_layer_wait(&r->base, 0, lists_ask);
 }
 
 static void lists_ask(struct zc_layer_req *base)
@@ -163,6 +225,11 @@ static void lists_ask(struct zc_layer_req *base)
         lists_handle_response(r, &response);
         return;
     }
+    int entered = lists_window_enter(l, r);
+    if (entered < 0)
+        lists_from_store(r);
+    if (entered <= 0)
+        return;
     peer_listing_encode_query(&r->query, &r->body);
     const struct peer_post post = {.target = PEER_LISTING_TARGET,
                                    .body = &r->body,
@@ -172,6 +239,7 @@ static void lists_ask(struct zc_layer_req *base)
                                    .user = r};
     if (peer_post_start(l->p, &r->owner, &post) < 0) {
         zc_buf_free(&r->body);
+        lists_window_leave(l, r->owner.index, false);
         lists_from_store(r);
     }
 }
@@ -202,7 +270,7 @@ static void lists_got_location(void *user, const struct zc_buf *response)
         r->located(r->located_arg, response->len > 1 ? response->p : NULL);
         return;
     }
-    lists_avoid(lists_of(r->base.layer), r->owner.index);
+    lists_avoid(lists_of(r->base.layer), r);
     lists_ask_location(r);
 }
 
@@ -277,7 +345,7 @@ static void lists_close(struct zc_layer *layer)
 static void lists_free(struct zc_layer *layer)
 {
     free(lists_of(layer)->source.identity);
-    free(lists_of(layer)->avoid_until_ns);
+    free(lists_of(layer)->nodes);
 }
 
 int zc_peer_share_listings(struct zc_peer *p, struct zc_backend *inner, const char *identity,
@@ -295,6 +363,7 @@ int zc_peer_share_listings(struct zc_peer *p, struct zc_backend *inner, const ch
     if (!l)
         return -ENOMEM;
     l->p = p;
+    zc_list_init(&l->queue);
     l->mounted_ns = zc_now_ns();
     l->source = (struct listing_source){.store = inner,
                                         .identity = zc_steal_ptr(&copy),

@@ -12,6 +12,8 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 
 #define NODES 12
@@ -252,6 +254,31 @@ static void a_stalled_node_is_waited_for_once_and_catches_up(void **state)
     assert_int_equal(nodes[WRITER].peer->stats.notices_late, 1);
     nodes[5].stalls = false;
     AWAIT(nodes[5].has_second);
+}
+
+static void a_busy_node_is_waited_for_longer_than_the_relay_waits(void **state)
+{
+    struct change c;
+    int64_t until_ns = zc_now_ns() + 3 * peer_round_timeout_ns(nodes[WRITER].cluster);
+    nodes[5].stalls = true;
+    change_start(&c, WRITER, "s", 0);
+    AWAIT(zc_now_ns() >= until_ns);
+    bool returned_early = c.done;
+    nodes[5].stalls = false;
+    AWAIT(c.done);
+    assert_false(returned_early);
+    assert_true(nodes[5].changes > 0);
+    assert_int_equal(nodes[WRITER].peer->stats.notices_late, 0);
+}
+
+static void a_suspect_node_is_waited_for_briefly(void **state)
+{
+    int64_t began_ns = zc_now_ns();
+    nodes[5].stalls = members[5].suspect = true;
+    set_views();
+    expect_barriers(WRITER, 5);
+    assert_true(zc_now_ns() - began_ns < 3 * ZC_NS_PER_S);
+    assert_int_equal(nodes[WRITER].peer->stats.notices_late, 1);
 }
 
 static void concurrent_writers_share_a_round(void **state)
@@ -500,6 +527,74 @@ static void a_silent_owner_is_bypassed(void **state)
     assert_int_equal(nodes[ranked(2)].peer->stats.listing_pages_in, 1);
 }
 
+/* To the requester, an owner that is busy with handshakes is silent too. */
+static void a_burst_of_listings_opens_two_connections_before_the_first_response(void **state)
+{
+    struct listing burst[32];
+    unsigned connections = 0;
+    disconnect(ranked(0), true);
+    outlast_travel_time();
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(burst); i++)
+        list_start(&burst[i], ranked(2));
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(burst); i++)
+        assert_int_equal(list_wait(&burst[i]), 1);
+    assert_int_equal(store_lists, 1);
+    assert_int_equal(fcntl(dead_socket, F_SETFL, O_NONBLOCK), 0);
+    for (int fd; (fd = accept(dead_socket, NULL, NULL)) >= 0; connections++)
+        close(fd);
+    assert_int_equal(connections, 2);
+}
+
+/* Plays an owner that leaves the listing to the requester. */
+static void answer_missing(int fd)
+{
+    static const char response[] =
+        "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n\2";
+    char request[1024];
+    assert_true(read(fd, request, sizeof(request)) > 0);
+    assert_int_equal(write(fd, response, sizeof(response) - 1), sizeof(response) - 1);
+}
+
+static void an_owner_that_answers_other_requests_is_asked_again(void **state)
+{
+    struct listing first, second;
+    disconnect(ranked(0), true);
+    list_start(&first, ranked(2));
+    zc_autoclose int answered = accept(dead_socket, NULL, NULL);
+    list_start(&second, ranked(2));
+    zc_autoclose int silent = accept(dead_socket, NULL, NULL);
+    answer_missing(answered);
+    assert_int_equal(list_wait(&first), 1);
+    struct pollfd again = {.fd = dead_socket, .events = POLLIN};
+    AWAIT(second.done || poll(&again, 1, 0) == 1);
+    assert_false(second.done);
+    zc_autoclose int retried = accept(dead_socket, NULL, NULL);
+    answer_missing(retried);
+    assert_int_equal(list_wait(&second), 1);
+}
+
+/* The store holds the page, so each request in the window waits at the owner. */
+static void the_window_for_listings_grows_while_the_owner_responds(void **state)
+{
+    struct listing burst[8];
+    struct peer_replies *held = &nodes[ranked(0)].peer->replies;
+    size_t most = 0;
+    outlast_travel_time();
+    list_and_hold(&burst[0]);
+    for (size_t i = 1; i < ZC_ARRAY_SIZE(burst); i++)
+        list_start(&burst[i], ranked(1));
+    while (most < ZC_ARRAY_SIZE(burst) && !burst[0].done) {
+        pthread_mutex_lock(&held->lock);
+        most = ZC_MAX(most, zc_list_count(&held->suspended));
+        pthread_mutex_unlock(&held->lock);
+        usleep(1000);
+    }
+    store_answer(store_held, 1);
+    for (size_t i = 0; i < ZC_ARRAY_SIZE(burst); i++)
+        assert_int_equal(list_wait(&burst[i]), 1);
+    assert_int_equal(most, ZC_ARRAY_SIZE(burst));
+}
+
 static void *remove_source(void *be)
 {
     zc_backend_free(be);
@@ -561,6 +656,8 @@ int main(void)
         T(an_exited_relay_is_replaced),
         T(a_silent_relay_is_waited_for_once),
         T(a_stalled_node_is_waited_for_once_and_catches_up),
+        T(a_busy_node_is_waited_for_longer_than_the_relay_waits),
+        T(a_suspect_node_is_waited_for_briefly),
         T(concurrent_writers_share_a_round),
         T(a_burst_of_renames_loses_no_path),
         T(a_relay_can_stop_during_a_round),
@@ -573,6 +670,9 @@ int main(void)
         T(listings_stay_with_their_credentials),
         T(a_page_from_replaced_credentials_is_discarded),
         T(a_silent_owner_is_bypassed),
+        T(a_burst_of_listings_opens_two_connections_before_the_first_response),
+        T(an_owner_that_answers_other_requests_is_asked_again),
+        T(the_window_for_listings_grows_while_the_owner_responds),
         T(an_owner_can_remove_its_source_during_a_listing),
         T(the_network_outlives_listings_for_other_nodes),
     };
