@@ -19,6 +19,7 @@
 #include "cluster/ring/ring.h"
 #include "cluster/gossip/member.h"
 #include "cluster/peer/peer.h"
+#include "data/fetch/read_ahead/range.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -188,6 +189,8 @@ static int cluster_peers(struct zc_daemon *d, const struct zc_cluster_addresses 
         r = cluster_derive(d, tls, err);
     if (r < 0)
         return r;
+    if (o->prefetch == ZC_AUTO)
+        zc_range_enable_peer_sampling(d->fetch);
     struct zc_peer_config peer = {
         .cluster = d->cluster,
         .fetch = d->fetch,

@@ -10,6 +10,7 @@
  * again.
  */
 #include "cluster/peer/peer_priv.h"
+#include "data/fetch/read_ahead/range.h"
 
 #include <errno.h>
 #include <string.h>
@@ -271,8 +272,12 @@ void peer_stream_answer(struct peer_server *s, struct zc_server_req *q, struct z
     pthread_mutex_lock(&s->lock);
     zc_list_push_back(&s->streams, &st->link);
     pthread_mutex_unlock(&s->lock);
+    bool seeks = r->exact && r->reach == ZC_REACH_STORE && r->prio == ZC_PRIO_DEMAND &&
+                 !zc_object_is_arriving(o, r->off, r->len, r->reach);
     if (st->reach >= ZC_REACH_OWNER)
         zc_object_prefetch_for_peer(o, r->off, r->len, r->reach, r->prio, r->exact);
+    if (seeks) /* after the request for the record, which must not wait behind its whole piece */
+        zc_range_note_for_peer(o, r->off, r->len);
     int e = stream_want(st);
     if (e == 1)
         st->tick = false; /* the bytes are the first word */

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #define HEADER_BYTES 9
-#define TRAILER_BYTES 4
 
 /* Bits of zc_object.format. */
 enum { SEEN_HEADER = 1, SEEN_TRAILER = 2, IS_MODEL = 4, IS_COLUMNAR = 8 };
@@ -43,7 +42,8 @@ enum format_hint fetch_format_hint(struct zc_object *o)
         return FORMAT_UNKNOWN;
     if (!(known & SEEN_HEADER) && peek(o, bytes, 0, HEADER_BYTES))
         found |= SEEN_HEADER | (is_safetensors(bytes) ? IS_MODEL : 0);
-    if (!(known & SEEN_TRAILER) && peek(o, bytes, o->shared->size - TRAILER_BYTES, TRAILER_BYTES))
+    if (!(known & SEEN_TRAILER) &&
+        peek(o, bytes, o->shared->size - FORMAT_TRAILER_BYTES, FORMAT_TRAILER_BYTES))
         found |= SEEN_TRAILER | (is_columnar(bytes) ? IS_COLUMNAR : 0);
     if (found)
         known = atomic_fetch_or(&o->shared->format, found) | found;
@@ -52,4 +52,9 @@ enum format_hint fetch_format_hint(struct zc_object *o)
     if (!(known & SEEN_HEADER))
         return FORMAT_PENDING;
     return known & IS_MODEL ? FORMAT_MODEL : FORMAT_UNKNOWN;
+}
+
+bool fetch_format_has_trailer(const struct zc_object *o)
+{
+    return atomic_load(&o->shared->format) & SEEN_TRAILER;
 }

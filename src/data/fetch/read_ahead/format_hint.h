@@ -4,7 +4,11 @@
 #ifndef ZC_FETCH_FORMAT_HINT_H
 #define ZC_FETCH_FORMAT_HINT_H
 
+#include <stdbool.h>
+
 struct zc_object;
+
+#define FORMAT_TRAILER_BYTES 4
 
 enum format_hint {
     FORMAT_PENDING, /* the first bytes have not arrived */
@@ -17,5 +21,7 @@ enum format_hint {
  * are already present are examined, so the hint may change later. May wait for the cache disk.
  * Any thread, without locks. */
 enum format_hint fetch_format_hint(struct zc_object *o);
+/* Returns true if fetch_format_hint has seen the last FORMAT_TRAILER_BYTES, which identify a table. */
+bool fetch_format_has_trailer(const struct zc_object *o);
 
 #endif

@@ -165,6 +165,31 @@ void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len)
         fetch_note_seek(o, off, len, SAMPLING_RANGE);
 }
 
+void zc_range_enable_peer_sampling(struct zc_fetch *f)
+{
+    sampling_count_peers(f->sampling);
+}
+
+/* Other nodes' reads earn nothing for the speculation budget, so these downloads are not charged to it.
+ * Each seek pays for ZC_FETCH_MISS_COST bytes. */
+void zc_range_note_for_peer(struct zc_object *via, uint64_t off, uint64_t len)
+{
+    const struct fetch_object *o = via->shared;
+    const unsigned how = FETCH_OWNER | FETCH_REST | FETCH_DISK_ONLY;
+    if (len >= SAMPLE_MAX || off == 0 || off + len >= o->size || o->nchunks < 2 ||
+        fetch_format_hint(via) == FORMAT_COLUMNAR)
+        return;
+    /* Only the footer tells a table from samples, and readers ask another owner for it. */
+    bool is_no_table = fetch_format_has_trailer(via);
+    struct sampling_download download =
+        sampling_note_peer_seek(o, off, len, is_no_table ? ZC_CACHE_PIECE : 0);
+    if (is_no_table)
+        fetch_prefetch(via, download.off, download.len, ZC_PRIO_AHEAD, how);
+    else if (download.is_candidate)
+        fetch_prefetch(via, o->size - FORMAT_TRAILER_BYTES, FORMAT_TRAILER_BYTES, ZC_PRIO_AHEAD,
+                       how | FETCH_EXACT);
+}
+
 bool zc_range_consumes_object(struct zc_range *range, uint64_t position)
 {
     if (!range->half || position < range->half)

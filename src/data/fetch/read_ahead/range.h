@@ -26,6 +26,10 @@ struct zc_range zc_range_begin_open_ended(struct zc_object *o, uint64_t off, uin
 /* Records a range of any length before it is read. Many short, scattered ranges of an object start
  * the download of all of it. */
 void zc_range_note(struct zc_object *o, uint64_t off, uint64_t len);
+/* Records that another node has asked this one, as the owner, for a random read of uncached data.
+ * After zc_range_enable_peer_sampling, many such reads of a piece start the download of all of it. */
+void zc_range_note_for_peer(struct zc_object *o, uint64_t off, uint64_t len);
+void zc_range_enable_peer_sampling(struct zc_fetch *f);
 /* Continues the download for a reader that has reached `position`. */
 void zc_range_advance(struct zc_range *range, uint64_t position);
 /* Returns true if a reader at `position` has read more than half of the object, or is expected to.

@@ -10,9 +10,13 @@
  * cache, together with an estimate of the files that have not been visited yet. The file's own
  * directory must fit too, with the siblings that may be used. Once some files have proved to be
  * sampled, the others need less evidence.
+ *
+ * In a cluster, the owner of a piece is the only node that sees the seeks of all readers. The piece
+ * then has a record of its own, as if it were a file.
  */
 #include "data/fetch/read_ahead/sampling.h"
 
+#include "data/cache/pieces.h"
 #include "data/fetch/internal.h"
 
 #define FILES_MAX 32768U
@@ -31,7 +35,7 @@
 
 struct sampled_file {
     struct zc_list hash_link, age_link;
-    uint64_t id, size;  /* id: the low half of the object's */
+    uint64_t id, size;  /* id: the low half of the object's, or a hash of that and the piece */
     uint64_t end;       /* of the last read */
     uint64_t requested; /* the offset up to which the download has been started */
     uint64_t visits;    /* handles and ranges */
@@ -48,6 +52,7 @@ struct fetch_sampling {
     /* The files with `early_bytes` in each bucket. Cached opens read this without the lock. */
     atomic_uint unclaimed[FETCH_BUCKETS];
     int64_t used_ns;
+    _Atomic bool counts_peers;
     /* Totals of the files. `repeat_visits` omits the files with a single visit. */
     uint64_t files, bytes, visits, repeat_visits, proven;
 };
@@ -117,8 +122,8 @@ static void table_set_early_bytes(struct fetch_sampling *t, struct sampled_file 
     file->early_bytes = bytes;
 }
 
-/* Removes an object's record from the table for an update, or creates it. NULL without memory. */
-static struct sampled_file *table_take(struct fetch_sampling *t, const struct fetch_object *o)
+/* Removes a record from the table for an update, or creates it. NULL without memory. */
+static struct sampled_file *table_take(struct fetch_sampling *t, uint64_t id, uint64_t size)
 {
     int64_t now = zc_now_ns();
     zc_list_each_safe (struct sampled_file, old, &t->by_age, age_link) {
@@ -129,14 +134,14 @@ static struct sampled_file *table_take(struct fetch_sampling *t, const struct fe
         free(old);
     }
     t->used_ns = now;
-    struct sampled_file *file = table_find(t, o->cached_id.id.lo);
+    struct sampled_file *file = table_find(t, id);
     if (file)
         table_remove(t, file);
     else
         file = calloc(1, sizeof(*file));
     if (file) {
-        file->id = o->cached_id.id.lo;
-        file->size = o->size;
+        file->id = id;
+        file->size = size;
     }
     return file;
 }
@@ -190,30 +195,61 @@ void zc_object_allow_sampling(struct zc_object *o, uint64_t bytes)
     o->shared->may_sample = bytes <= zc_cache_usable_bytes(o->shared->fetch->cache);
 }
 
-struct sampling_download sampling_note_seek(const struct fetch_object *o, uint64_t off,
-                                            uint64_t len, enum sampling_seek seek, uint64_t budget)
+/* The part of an object that has one record: all of it, or a piece. */
+struct sampled_part {
+    uint64_t id, off, size;
+    bool from_store;
+};
+
+static struct sampling_download part_note_seek(const struct fetch_object *o,
+                                               struct sampled_part part, uint64_t off, uint64_t len,
+                                               enum sampling_seek seek, uint64_t budget)
 {
     const struct zc_fetch *f = o->fetch;
     struct fetch_sampling *t = f->sampling;
     struct sampling_download download = {0};
     uint64_t capacity = zc_cache_usable_bytes(f->cache);
-    bool has_space = zc_cache_fits(f->cache, o->size,
+    bool has_space = zc_cache_fits(f->cache, part.size,
                                    ZC_SPACE_UNWARMED | (o->data_set_fits ? ZC_SPACE_ABANDONED : 0));
     pthread_mutex_lock(&t->lock);
-    struct sampled_file *file = table_take(t, o);
+    struct sampled_file *file = table_take(t, part.id, part.size);
     if (file) {
         if (off < file->end || off - file->end > len) /* otherwise it continues a scan */
             file_note_seek(file, seek);
         file->end = off + len;
-        file->from_store = file->from_store || o->received[0];
+        file->from_store = file->from_store || part.from_store;
         table_insert(t, file);
-        download.off = file->requested;
+        download.off = part.off + file->requested;
+        download.is_candidate = file->score >= FOLLOWER_SCORE;
         if (file_is_sampled(t, file, has_space) && table_fits(t, capacity) &&
-            file->size - download.off <= budget)
+            file->size - file->requested <= budget)
             download.len = file_advance(file, 2 * f->cfg.ahead);
     }
     pthread_mutex_unlock(&t->lock);
     return download;
+}
+
+struct sampling_download sampling_note_seek(const struct fetch_object *o, uint64_t off,
+                                            uint64_t len, enum sampling_seek seek, uint64_t budget)
+{
+    struct sampled_part whole = {o->cached_id.id.lo, 0, o->size, o->received[0] > 0};
+    return part_note_seek(o, whole, off, len, seek, budget);
+}
+
+void sampling_count_peers(struct fetch_sampling *t)
+{
+    t->counts_peers = true;
+}
+
+struct sampling_download sampling_note_peer_seek(const struct fetch_object *o, uint64_t off,
+                                                 uint64_t len, uint64_t budget)
+{
+    if (!o->fetch->sampling->counts_peers)
+        return (struct sampling_download){0};
+    uint64_t start = off - off % ZC_CACHE_PIECE;
+    struct sampled_part piece = {zc_hash64(o->cached_id.id.lo, &start, sizeof(start)), start,
+                                 ZC_MIN(ZC_CACHE_PIECE, o->size - start), true};
+    return part_note_seek(o, piece, off, len, SAMPLING_FIRST, budget);
 }
 
 void sampling_note_close(const struct fetch_object *o)
