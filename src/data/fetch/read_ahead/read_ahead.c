@@ -7,8 +7,9 @@
  * a wrong guess to what the application has read.
  *
  * 1. A scan is a stream that starts at the beginning of the file, or moves backward as memcpy does
- *    in a mapping. Its window is SCAN_HEAD_START plus SCAN_GAIN times its length. A scan from the
- *    beginning gets no head start if the source's previous one left it unused.
+ *    in a mapping. Its window is SCAN_HEAD_START plus SCAN_GAIN times its length. If the source's
+ *    previous scan from the beginning ended early, the next one is expected to end at the same
+ *    offset. Its window stops there, and starts over without a head start if the reader continues.
  * 2. Any other stream may be a single record, such as a tensor or a row group. It is expected to be
  *    as long as the records before it, and that much is requested at once. If it turns out to be
  *    longer, its window equals the excess, and finally grows like that of a scan.
@@ -35,6 +36,8 @@
 #define SCAN_HEAD_START (8 * ZC_MIB)
 /* A shorter stream at the beginning of a file may only be checking the file's type. */
 #define SCAN_MIN_LENGTH (96 * ZC_KIB)
+/* A longer scan predicts nothing, because a wrong prediction would drain too large a window. */
+#define SCAN_SHORT_LENGTH (24 * ZC_MIB)
 #define RECORD_MIN_LENGTH ZC_MIB /* a shorter record takes too few reads to gain from rule 2 */
 #define RECORD_MAX_LENGTH (64 * ZC_MIB) /* a stream becomes a scan this far past its expected end */
 /* Requests of this size or more are aligned, so that they cover whole chunks. */
@@ -100,6 +103,7 @@ struct zc_streams {
     bool scans;           /* a stream has scanned from the file's beginning */
     _Atomic bool sampled; /* sampling.c has counted one of its seeks */
     bool in_memory;       /* it counts in zc_fetch.memory_streams */
+    uint64_t scan_end;    /* the source's short_scan_end at the first read */
     unsigned resumes;     /* as in struct fetch_bookmark */
     uint64_t position;    /* where the latest read ended */
     bool vouched;         /* the file is a table that is expected to be read whole */
@@ -276,18 +280,30 @@ static void streams_set_in_memory(struct zc_streams *s, bool in_memory)
     s->in_memory = in_memory;
 }
 
+/* Returns the window of a scan from the beginning of the file, of which `certain` bytes are read. */
+static uint64_t scan_window(const struct zc_streams *s, const struct stream *stream,
+                            uint64_t certain)
+{
+    uint64_t window = SCAN_HEAD_START + SCAN_GAIN * stream->length;
+    if (!s->scan_end)
+        return window;
+    if (stream->read.to < s->scan_end)
+        return ZC_MIN(window, s->scan_end - stream->read.to);
+    return SCAN_GAIN * excess_over(certain, excess_over(s->scan_end, stream_slack(stream)));
+}
+
 /* Returns the number of bytes to keep requested ahead of a stream. */
 static uint64_t stream_window(const struct zc_streams *s, const struct stream *stream)
 {
     uint64_t certain = excess_over(stream->length, stream_slack(stream));
     uint64_t excess = excess_over(certain, stream->expected);
-    bool from_start = stream_scans_from_start(s, stream);
     uint64_t window = 0;
-    if (stream_moves_backward(s, stream) ||
-        (from_start && !atomic_load(&streams_source(s)->head_start_unused)))
+    if (stream_moves_backward(s, stream))
         window = SCAN_HEAD_START + SCAN_GAIN * stream->length;
-    else if (from_start || s->resumes >= RESUMES_MIN)
+    else if (s->resumes >= RESUMES_MIN)
         window = SCAN_GAIN * certain;
+    else if (stream_scans_from_start(s, stream))
+        window = scan_window(s, stream, certain);
     else
         window =
             excess / s->policy->excess_divisor + SCAN_GAIN * excess_over(excess, RECORD_MAX_LENGTH);
@@ -472,9 +488,9 @@ void zc_streams_free(struct zc_streams *s)
     if (!s)
         return;
     for (const struct stream *stream = s->streams; stream < s->streams + s->slots; stream++) {
+        bool ended_early = s->bytes < ZC_MIN(SCAN_SHORT_LENGTH, s->o->shared->size / 2);
         if (stream_scans_from_start(s, stream))
-            atomic_store(&streams_source(s)->head_start_unused,
-                         s->bytes < ZC_MIN(SCAN_HEAD_START, s->o->shared->size) / 2);
+            streams_source(s)->short_scan_end = ended_early ? stream->read.to : 0;
     }
     streams_set_in_memory(s, false);
     if (--s->o->shared->streams == 0)
@@ -494,7 +510,8 @@ struct zc_access zc_streams_record(struct zc_streams *s, uint64_t off, uint64_t 
         streams_resume(s, range);
     pthread_mutex_lock(&s->lock);
     bool passes_half = s->bytes <= half && s->bytes + len > half;
-    s->reads++;
+    if (s->reads++ == 0)
+        s->scan_end = streams_source(s)->short_scan_end;
     struct stream *stream = stream_find(s, range);
     if (!stream || (misses && stream_cut_behind(s, stream, range))) {
         stream = stream_start(s, range);

@@ -591,6 +591,35 @@ static void heads_of_many_files_cost_at_most_ten_times_their_size(void **state)
     }
 }
 
+/* The netCDF library reads 4 MiB of each file to detect its format. */
+static void equal_heads_of_further_files_cost_little_more_than_their_size(void **state)
+{
+    for (uint64_t head = ZC_MIB; head <= 16 * ZC_MIB; head *= 2) {
+        for (uint64_t size = 3 * head; size <= 48 * head; size *= 4) {
+            struct program *p = program_new(PLAIN, size, 2);
+            program_add_range(p, 0, head);
+            struct cost first = play(*state, p, LATENCY), next = play_next(*state, p, LATENCY);
+            assert_true(next.downloaded <= 1.1 * (double)head);
+            assert_true(next.time <= first.time + 3 * LATENCY);
+            free(p);
+        }
+    }
+}
+
+static void a_head_delays_the_next_whole_file_by_a_few_round_trips(void **state)
+{
+    struct program *cat = program_cat(512 * ZC_MIB);
+    struct cost usual = play(*state, cat, LATENCY);
+    for (uint64_t length = ZC_MIB; length <= 128 * ZC_MIB; length *= 2) {
+        struct program *head = program_new(PLAIN, ZC_GIB, 2);
+        program_add_range(head, 0, length);
+        play(*state, head, LATENCY);
+        assert_true(play_next(*state, cat, LATENCY).time <= usual.time + 8 * LATENCY);
+        free(head);
+    }
+    free(cat);
+}
+
 static void a_whole_file_restores_the_head_start(void **state)
 {
     struct program *head = program_new(PLAIN, ZC_GIB, 2), *cat = program_cat(32 * ZC_MIB);
@@ -653,6 +682,8 @@ int main(void)
         cmocka_unit_test(perturbed_traces_cost_at_most_a_quarter_more),
         cmocka_unit_test(a_scan_survives_a_request_that_overtakes),
         cmocka_unit_test(heads_of_many_files_cost_at_most_ten_times_their_size),
+        cmocka_unit_test(equal_heads_of_further_files_cost_little_more_than_their_size),
+        cmocka_unit_test(a_head_delays_the_next_whole_file_by_a_few_round_trips),
         cmocka_unit_test(a_whole_file_restores_the_head_start),
         cmocka_unit_test(random_records_have_a_bounded_cost),
     };

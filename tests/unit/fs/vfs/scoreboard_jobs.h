@@ -91,6 +91,7 @@
 {"shards-shuffled", read_files, {{64}, 8 * M}, {0}, EPOCHS},
 {"shard-reopened", read_reopening, {{1}, 64 * M}, {.length = 128 * K}, EPOCHS},
 {"heads-of-shards", read_files, {{24}, 24 * M}, {.order = IN_ORDER, .length = 256 * K}, 0},
+{"heads-of-netcdf-files", read_files, {{16}, 48 * M}, {.order = IN_ORDER, .length = 4 * M}, 0},
 
 /* Records of large files. */
 {"open-table", read_records, {{4}, 96 * M}, {1000, .length = 32 * K, .keeps_open = true}, EPOCHS},
