@@ -92,6 +92,8 @@ struct peer_attempt_ops {
      * (`answer` has its length), -ENOENT for 404, -EBUSY for 409 and 503, -EXDEV for a referral,
      * -EBADMSG for an invalid response, or a network error. */
     void (*done)(struct peer_attempt *, int err);
+    /* The caller cancels the attempt if its node is late. Otherwise a short silence ends it. */
+    bool watches;
 };
 
 struct peer_attempt {

@@ -2,11 +2,13 @@
 """Tests that a cluster does not download content again which it has cached under another name."""
 
 import os
+import signal
 
 import pytest
 from servers.writestore import WriteStore
 from support.content import ChecksumStore, total
 from support.data import MIB, make_bytes
+from support.idle_clock import no_timer_of
 from support.loopback import Nodes
 from support.zcache import settle, wait_for
 
@@ -125,3 +127,17 @@ def test_files_that_another_client_has_moved_are_recognized_by_their_checksums(z
             store.delete(f"old/{name}")
         assert all(os.listdir(m) == ["new"] for m in mounts)
         assert downloaded_by_reading(mounts, below("new", LARGE)) == 0
+
+
+def test_a_hung_node_that_has_the_old_name_delays_a_read_only_briefly(zc):
+    with WriteStore(below("old", FILES)) as store:
+        mounts = warm_cluster(zc, "s3://bucket", "--writable", server=store)
+        files = rename_directory(mounts)
+        settle(mounts)
+        os.kill(mounts[2].pid, signal.SIGSTOP)
+        try:
+            for path, data in files.items():
+                with no_timer_of(5):
+                    assert mounts[0].read(path) == data
+        finally:
+            os.kill(mounts[2].pid, signal.SIGCONT)

@@ -53,7 +53,8 @@ static void remote_done(struct zc_http *http, int err)
     bool found = err == 0 && http->status == 200 &&
                  reuse_record_decode(call->response.p, call->response.len, &record) &&
                  zc_digest_eq(record.key, call->key);
-    if (call->fn && err == -ETIMEDOUT)
+    if (call->fn && err == -ETIMEDOUT &&
+        peer_health_is_late(&call->p->health, call->node_index, QUERY_NS, zc_now_ns()))
         peer_health_late(&call->p->health, call->node_index, zc_now_ns());
     if (call->fn)
         call->fn(call->user, found ? &record : NULL);
