@@ -12,6 +12,7 @@ from .machine import run
 NETWORK = "10.203.0"
 STORE = f"{NETWORK}.2"
 FABRIC, FABRIC_NETWORK = "fabric", "10.203.1"
+FRAME = 1514
 QUEUE_MS = 30
 SHORTEST_QUEUE = 16 << 10  # bytes; TCP needs room for its initial window
 
@@ -47,6 +48,7 @@ class Lan:
             for i, node in enumerate(self.nodes):
                 self._connect(node, "wire", address(i))
                 self._connect(node, FABRIC, f"{FABRIC_NETWORK}.{11 + i}")
+            self.set_congestion_control("cubic")  # the default of most systems
         except BaseException:
             self.close()
             raise
@@ -96,6 +98,13 @@ class Lan:
         """Return the bytes that a machine has received ("rx") or sent ("tx") on its link."""
         return json.loads(run(["ip", "-n", machine, "-s", "-j", "link", "show", "dev", device]))[0]["stats64"][way][
             "bytes"]
+
+    @staticmethod
+    def delivered(machine: str) -> int:
+        """Return the bytes that a machine has sent, less the full-sized packets that it had to send again."""
+        names, values = (line.split() for line in run([*inside(machine), "cat", "/proc/net/snmp"]).splitlines()
+                         if line.startswith("Tcp:"))
+        return Lan.carried(machine, "tx") - int(values[names.index("RetransSegs")]) * FRAME
 
     def close(self) -> None:
         for machine in reversed(self.made):
