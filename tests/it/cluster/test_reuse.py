@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that a cluster does not download content again which it has cached under another name."""
 
+import json
 import os
 import signal
 
@@ -129,15 +130,24 @@ def test_files_that_another_client_has_moved_are_recognized_by_their_checksums(z
         assert downloaded_by_reading(mounts, below("new", LARGE)) == 0
 
 
+def owners(mount, paths):
+    located = json.loads(mount.zc.ok("locate", "--json", *map(mount.join, paths)).stdout)["files"]
+    return [file["node"] for file in located]
+
+
 def test_a_hung_node_that_has_the_old_name_delays_a_read_only_briefly(zc):
-    with WriteStore(below("old", FILES)) as store:
-        mounts = warm_cluster(zc, "s3://bucket", "--writable", server=store)
-        files = rename_directory(mounts)
+    files = {str(i): make_bytes(5000 + i, i) for i in range(100)}
+    with WriteStore(below("old", files)) as store:
+        reader, _, hung = mounts = warm_cluster(zc, "s3://bucket", "--writable", server=store)
+        before = owners(reader, below("old", files))
+        os.rename(reader.join("old"), reader.join("new"))
         settle(mounts)
-        os.kill(mounts[2].pid, signal.SIGSTOP)
+        # The reader owns the new name, so only the reuse of the old name asks the hung node.
+        name = dict(zip(zip(before, owners(reader, below("new", files))), files))["n3", "n1"]
+        os.kill(hung.pid, signal.SIGSTOP)
         try:
-            for path, data in files.items():
-                with no_timer_of(5):
-                    assert mounts[0].read(path) == data
+            with no_timer_of(5):
+                assert reader.read(f"new/{name}") == files[name]
         finally:
-            os.kill(mounts[2].pid, signal.SIGCONT)
+            os.kill(hung.pid, signal.SIGCONT)
+        assert reader.status()["cluster"]["peer"]["failed"] == 1
