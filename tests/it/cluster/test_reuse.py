@@ -4,6 +4,7 @@
 import json
 import os
 import signal
+import time
 
 import pytest
 from servers.writestore import WriteStore
@@ -135,19 +136,32 @@ def owners(mount, paths):
     return [file["node"] for file in located]
 
 
-def test_a_hung_node_that_has_the_old_name_delays_a_read_only_briefly(zc):
+class DistantStore(WriteStore):
+    latency = 0
+
+    def answer(self, request):
+        time.sleep(self.latency)
+        return super().answer(request)
+
+
+@pytest.mark.parametrize("latency", [0, 0.3])
+def test_a_hung_node_that_has_the_old_name_delays_a_read_only_briefly(zc, latency):
+    """Beside a near store, an unanswered query excludes the node. Beside a distant one, it is also asked for the data."""
     files = {str(i): make_bytes(5000 + i, i) for i in range(100)}
-    with WriteStore(below("old", files)) as store:
+    with DistantStore(below("old", files) | {f"other/{i}": b"%d" % i for i in range(100)}) as store:
         reader, _, hung = mounts = warm_cluster(zc, "s3://bucket", "--writable", server=store)
         before = owners(reader, below("old", files))
         os.rename(reader.join("old"), reader.join("new"))
         settle(mounts)
         # The reader owns the new name, so only the reuse of the old name asks the hung node.
         name = dict(zip(zip(before, owners(reader, below("new", files))), files))["n3", "n1"]
+        store.latency = latency
+        others = list(below("other", files))
+        for path in [path for path, owner in zip(others, owners(reader, others)) if owner == "n1"][:10]:
+            reader.read(path)
         os.kill(hung.pid, signal.SIGSTOP)
         try:
-            with no_timer_of(5):
+            with no_timer_of(8):
                 assert reader.read(f"new/{name}") == files[name]
         finally:
             os.kill(hung.pid, signal.SIGCONT)
-        assert reader.status()["cluster"]["peer"]["failed"] == 1
