@@ -207,7 +207,7 @@ enum zc_op {
      * -EXDEV: the store cannot rename it, and the caller has to copy it. `version` is only compared,
      * for result.same, and may be NULL.
      *
-     * Arguments: kind, to, moved
+     * Arguments: kind, to, moved, old_names
      *            for a file: version, no_replace
      *            for a directory: resumes, shown_mtime_ns, copied, subdirs
      * Results:   for a file: attr, same */
@@ -294,6 +294,12 @@ struct zc_copied {
    is the old path. Calls never overlap. */
 struct zc_subdirs {
     void (*fn)(struct zc_subdirs *, const char *path);
+};
+
+/* Callback for each file whose old name stays although its rename succeeds, because a store without
+   renames has not deleted it. Calls never overlap. */
+struct zc_old_names {
+    void (*fn)(struct zc_old_names *, const char *path, const char *version);
 };
 
 /* Callback that refreshes a write request, because the application may have changed the file since
@@ -470,11 +476,12 @@ struct zc_req {
        epoch. 0: it has done none of these. The cluster's other nodes give this time to the parent
        directory. Stores ignore it. */
     int64_t named_ns;
-    struct zc_moved *moved;     /* RENAME; may be NULL */
-    struct zc_copied *copied;   /* RENAME of a directory; may be NULL */
-    struct zc_subdirs *subdirs; /* RENAME of a directory; may be NULL */
-    struct zc_about *about;     /* GET, PUT; may be NULL */
-    struct zc_latest *latest;   /* PUT, APPEND; may be NULL */
+    struct zc_old_names *old_names; /* RENAME; may be NULL */
+    struct zc_moved *moved;         /* RENAME; may be NULL */
+    struct zc_copied *copied;       /* RENAME of a directory; may be NULL */
+    struct zc_subdirs *subdirs;     /* RENAME of a directory; may be NULL */
+    struct zc_about *about;         /* GET, PUT; may be NULL */
+    struct zc_latest *latest;       /* PUT, APPEND; may be NULL */
 
     bool health_check;     /* LIST: the result is unused, and the request must reach the store */
     bool extends_manifest; /* LIST: the request has no result; see manifest.h */

@@ -52,24 +52,40 @@ static void listing_print_files(const json_t *files)
         unsent_print_file(stdout, json_array_get(files, i));
 }
 
-static void listing_warn_undone(const json_t *reply, const char *mount)
+/* Names the files in one array of lost changes. `before` and `after` surround their number. */
+static void listing_warn_of(const json_t *lost, const char *before, const char *after,
+                            const char *mount, const char *remedy)
 {
-    const json_t *undone = json_object_get(reply, "undone_deletions");
-    size_t n = json_array_size(undone);
+    size_t n = json_array_size(lost);
     if (n == 0)
         return;
     fflush(stdout);
-    fprintf(stderr, "zcache: warning: the store still has %zu file%s that applications deleted in ",
-            n, zc_plural(n));
+    fprintf(stderr, "zcache: warning: %s %zu file%s %s in ", before, n, zc_plural(n), after);
     unsent_print_word(stderr, mount);
-    fputs("; once it has their earlier saves, delete these again:\n", stderr);
+    fprintf(stderr, "; %s:\n", remedy);
     for (size_t i = 0; i < n; i++) {
         fputs("    ", stderr);
-        unsent_print_word(stderr, zc_json_text(json_array_get(undone, i), "path"));
+        unsent_print_word(stderr, zc_json_text(json_array_get(lost, i), "path"));
         fputs(" of ", stderr);
-        unsent_print_text(stderr, zc_json_text(json_array_get(undone, i), "source"));
+        unsent_print_text(stderr, zc_json_text(json_array_get(lost, i), "source"));
         fputc('\n', stderr);
     }
+}
+
+static void listing_warn_of_losses(const json_t *reply, const char *mount)
+{
+    listing_warn_of(json_object_get(reply, "lost_writes"), "the store lacks failed writes to",
+                    "written", mount, "repeat the changes, or delete the files");
+    listing_warn_of(
+        json_object_get(reply, "undone_deletions"), "the store still has",
+        "that applications deleted or renamed", mount,
+        "once it has their earlier saves and allows it, run 'zcache refresh' and delete "
+        "these again");
+}
+
+static size_t listing_count_lost_writes(const struct staged_listing *l)
+{
+    return json_array_size(json_object_get(l->reply, "lost_writes"));
 }
 
 /* Adds the members of one array in a mount's reply to the listing, each with its "mountpoint". */
@@ -156,10 +172,11 @@ static int list_mount(struct zc_cli *c, const char *mount, struct staged_listing
         return 0;
     listing_print_files(files);
     if (json_array_size(files) == 0)
-        puts(l->incomplete || listing_count_others(l) ? "this mount lists no staged files"
-                                                      : STAGED_NONE);
+        puts(l->incomplete || listing_count_others(l) || listing_count_lost_writes(l)
+                 ? "this mount lists no staged files"
+                 : STAGED_NONE);
     unsent_advise(files, mount, legacy);
-    listing_warn_undone(l->reply, mount);
+    listing_warn_of_losses(l->reply, mount);
     unsent_warn(&l->others);
     return 0;
 }
@@ -182,7 +199,7 @@ static void listing_print_others(const struct staged_listing *l, json_t *searche
     for (size_t i = 0; i < l->others.n; i++)
         n += json_array_size(l->others.dirs[i].files) + unsent_count(&l->others.dirs[i]);
     unsent_print_all(&l->others);
-    if (n || l->incomplete)
+    if (n || l->incomplete || listing_count_lost_writes(l))
         return;
     fputs(STAGED_NONE, stdout);
     json_object_foreach(searched, cache_dir, value)
@@ -227,9 +244,10 @@ static void listing_add_mount(const struct zc_cli *c, const struct zc_mounted *m
         zc_cli_fail(0, "warning: the staged files of %s are unknown: %s", m->at, err.text);
     }
     listing_merge(l, v, "files", m->at);
+    listing_merge(l, v, "lost_writes", m->at);
     listing_merge(l, v, "undone_deletions", m->at);
     if (!c->json)
-        listing_warn_undone(v, m->at);
+        listing_warn_of_losses(v, m->at);
     if (c->json || json_array_size(files) == 0)
         return;
     fputs("in the mount ", stdout);
@@ -307,6 +325,8 @@ int staged_list(struct zc_cli *c, const char *word, const char *dir)
     if (c->check && n)
         return zc_cli_fail(ZC_EXIT_FAIL, "the store does not have %zu staged file%s", n,
                            n == 1 ? "" : "s");
+    if (c->check && listing_count_lost_writes(&l))
+        return zc_cli_fail(ZC_EXIT_FAIL, "the store lacks writes that have failed");
     if (c->check && l.incomplete)
         return zc_cli_fail(ZC_EXIT_FAIL, "the store may lack staged files that cannot be listed");
     return ZC_EXIT_OK;

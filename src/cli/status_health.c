@@ -147,6 +147,9 @@ void status_find_problems(const json_t *v, const char *mount, json_t *problems)
         report(&h, DEGRADED, "the store still has %s; see 'zcache staged list %s'",
                STATUS_COUNTED(v, "stage.undone_deletions", "deleted file"),
                zc_json_text(v, "mountpoint"));
+    if (zc_json_count(v, "stage.lost_writes"))
+        report(&h, DEGRADED, "writes to %s are lost; see 'zcache staged list %s'",
+               STATUS_COUNTED(v, "stage.lost_writes", "file"), zc_json_text(v, "mountpoint"));
     health_of_cluster(v, &h);
     if (has_damaged_view(v))
         report(&h, DEGRADED,

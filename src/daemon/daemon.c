@@ -260,8 +260,7 @@ static void daemon_teardown(struct zc_daemon *d)
         daemon_finish_uploads(d); /* the control socket tells for what the unmount waits */
     zc_attributes_stop(d);
     d->losses = d->lost_attrs;
-    zc_frontend_report_losses(d, &d->losses);
-    if (zc_daemon_report_undone(d, NULL, d->losses.code, &d->losses) < 0 && d->ctl)
+    if (zc_daemon_report_losses(d, NULL, d->losses.code, &d->losses) < 0 && d->ctl)
         zc_ctl_leave_note(d->ctl, d->losses.text);
     zc_locks_stop(d->locks); /* after the uploads that the locks protect */
     zc_supervisor_send_counters(d);

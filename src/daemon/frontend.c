@@ -5,7 +5,6 @@
 #include "daemon/frontend.h"
 
 #include "base/host.h"
-#include "base/plural.h"
 #include "fs/file/file.h"
 #include "fs/vfs/view.h"
 
@@ -105,17 +104,6 @@ void zc_frontend_get_stats(struct zc_daemon *d, struct zc_fuse_stats *out)
                                       .io_uring = ZC_FRONTEND_NO_MOUNT,
                                       .open_took = &d->server->latencies.open,
                                       .read_took = &d->server->latencies.read};
-}
-
-void zc_frontend_report_losses(struct zc_daemon *d, struct zc_error *losses)
-{
-    size_t n = d->fuse ? zc_files_lost_mappings(zc_fuse_files(d->fuse)) : 0;
-    if (n == 0)
-        return;
-    const struct zc_error earlier = *losses;
-    zc_error_set(losses, -EIO,
-                 "%s%schanges to %zu mapped file%s were lost; the log has the names and causes",
-                 earlier.text, earlier.code ? ". Also, " : "", n, zc_plural(n));
 }
 
 bool zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns)

@@ -17,8 +17,6 @@ int zc_frontend_loop(struct zc_daemon *d);
 void zc_frontend_exit(struct zc_daemon *d);
 struct zc_files *zc_frontend_files(struct zc_daemon *d);
 void zc_frontend_get_stats(struct zc_daemon *d, struct zc_fuse_stats *out);
-/* Adds the lost changes of mappings to the error of the unmount. Call it before zc_frontend_stop. */
-void zc_frontend_report_losses(struct zc_daemon *d, struct zc_error *losses);
 
 /* These do nothing if the front end has not started. */
 bool zc_frontend_wait_for_invalidations(struct zc_daemon *d, int64_t wait_ns);

@@ -599,13 +599,6 @@ static int source_check_unsent(struct zc_daemon *d, const struct zc_daemon_sourc
         return zc_error_set(err, r,
                             "/%.300s is removed, but its staged files cannot be counted: %s",
                             s->plan->at, strerror(-r));
-    unsigned discarded = zc_vfs_source_discarded(s->vfs);
-    if (discarded)
-        return zc_error_set(err, -EIO,
-                            "/%.300s is removed, but the store does not have %u empty file%s that "
-                            "it has rejected; the log has the names, so create any that you need "
-                            "again. 'zcache staged list' shows other unsent files",
-                            s->plan->at, discarded, discarded == 1 ? "" : "s");
     if (count.n == 0)
         return 0;
     return zc_error_set(
@@ -642,7 +635,7 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     r = source_check_unsent(d, s, err);
     if (r == 0)
         zc_staging_forget(d, s);
-    r = zc_daemon_report_undone(d, s, r < 0 ? r : saved, err);
+    r = zc_daemon_report_losses(d, s, r < 0 ? r : saved, err);
     zc_daemon_source_close(s);
     return r;
 }

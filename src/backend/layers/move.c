@@ -9,7 +9,7 @@
  *
  * The lower layers retry each request, so an error that arrives here is final. Before the new name
  * exists, an error fails the rename. After that the rename has succeeded, and a failure to remove
- * the old name is only logged.
+ * the old name is reported through zc_req.old_names.
  */
 #include "backend/layers/move.h"
 
@@ -31,9 +31,13 @@ static struct move *move_of(struct zc_layer_req *base)
 static void file_removed(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
-    if (err < 0 && err != -ESTALE)
+    const struct zc_req *in = &m->base.in;
+    if (err < 0 && err != -ESTALE && err != -ENOENT) {
         zc_warn("%s/%s was renamed, but its old name could not be removed: %s",
-                m->base.layer->be.url, m->base.in.path, m->why.text);
+                m->base.layer->be.url, in->path, m->why.text);
+        if (in->old_names)
+            in->old_names->fn(in->old_names, in->path, m->same && in->version ? in->version : "");
+    }
     move_end(m, 0);
 }
 

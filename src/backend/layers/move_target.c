@@ -207,9 +207,14 @@ void move_target_verify(struct move *m, move_step_fn *done)
 static void unlock_done(void *arg, struct zc_req *req, int err)
 {
     struct move *m = arg;
-    if (err < 0 && err != -ECANCELED && err != -ESTALE)
+    struct zc_old_names *old_names = m->base.in.old_names;
+    if (err < 0 && err != -ECANCELED && err != -ESTALE) {
         zc_warn("%s/%s: cannot remove the lock object of a directory rename: %s; delete it",
                 m->base.layer->be.url, m->target.lock_path, strerror(-err));
+        /* To applications, the lock is one more file that should not be there. */
+        if (old_names && m->target.claimed && !m->failed)
+            old_names->fn(old_names, m->target.lock_path, "");
+    }
     m->target.done(m, err == -ECANCELED ? err : 0);
 }
 

@@ -42,6 +42,7 @@ struct move_key {
     int64_t mtime_ns;
     char *copied; /* the source version that was copied, or NULL */
     char *made;   /* version of the copy, in the form that REMOVE takes; "" if unknown */
+    bool stays;   /* step 2 has listed the key, and has not removed it */
 };
 
 struct tree_job {
@@ -50,6 +51,7 @@ struct tree_job {
     char *from, *to;
 };
 
+static struct move_key *tree_search(struct move *m, const char *name);
 static void tree_list(struct move *m);
 static void tree_listed(struct move *m);
 static void tree_remove_file(struct move_each *e, size_t i);
@@ -159,6 +161,18 @@ static void tree_remove_all(struct move *m)
 
 /* ---- failure ---- */
 
+static void tree_report_old_names(struct move *m)
+{
+    const struct zc_req *in = &m->base.in;
+    for (size_t i = 0; i < m->n_keys && in->old_names; i++) {
+        const struct move_key *k = &m->keys[i];
+        if (!k->stays || key_is_marker(k) || move_is_lock_key(k->name))
+            continue;
+        zc_autofree char *path = key_path(k, in->path);
+        in->old_names->fn(in->old_names, path ? path : in->path, k->was ? k->was : "");
+    }
+}
+
 /* Handles a final error of the store. The rename succeeds if old keys were already removed, and is
  * otherwise left to the next mount or rolled back. */
 static void tree_fail(struct move *m, int err)
@@ -167,10 +181,12 @@ static void tree_fail(struct move *m, int err)
     if (m->removes) {
         zc_warn("%s/%s was renamed, but some of its old keys could not be removed: %s",
                 m->base.layer->be.url, in->path, m->why.text[0] ? m->why.text : strerror(-err));
-        if (err == -ECANCELED)
+        if (err == -ECANCELED) {
             tree_end(m, err);
-        else
-            move_target_unlock(m, tree_end);
+            return;
+        }
+        tree_report_old_names(m);
+        move_target_unlock(m, tree_end);
     } else if (in->resumes || err == -ECANCELED) { /* the next mount resumes the rename */
         tree_end(m, err);
     } else {
@@ -324,9 +340,13 @@ static void tree_copy_all(struct move *m, size_t keys)
 static void tree_removed(void *arg, struct zc_req *req, int err)
 {
     struct move *m = zc_container_of((struct move_each *)arg, struct move, each);
+    bool gone = !m->failed && req->path && (err == 0 || err == -ENOENT);
+    struct move_key *k = gone ? tree_search(m, req->path + strlen(m->base.in.path) + 1) : NULL;
     free((char *)req->path);
     pthread_mutex_lock(move_lock(m));
     m->removed += err == 0;
+    if (k)
+        k->stays = false;
     pthread_mutex_unlock(move_lock(m));
     tree_advance(m, 1);
     /* Only an unreachable store stops the loop. If the key was rewritten, a directory is not empty
@@ -416,10 +436,16 @@ static void tree_sort(struct move *m)
     m->sorted = m->n_keys;
 }
 
+static struct move_key *tree_search(struct move *m, const char *name)
+{
+    const struct move_key key = {.name = (char *)name};
+    return m->sorted ? bsearch(&key, m->keys, m->sorted, sizeof(key), key_order) : NULL;
+}
+
+/* Adds the key if the map lacks it. */
 static struct move_key *tree_find(struct move *m, const char *name)
 {
-    struct move_key key = {.name = (char *)name}, *k;
-    k = m->sorted ? bsearch(&key, m->keys, m->sorted, sizeof(key), key_order) : NULL;
+    struct move_key key = {0}, *k = tree_search(m, name);
     if (k)
         return k;
     if (!zc_grow(m->keys, m->room, m->n_keys + 1))
@@ -494,6 +520,8 @@ static void tree_moved(void *arg)
         tree_note_directories(m);
     m->removes = true;
     m->removed = 0;
+    for (size_t i = 0; i < m->n_keys; i++)
+        m->keys[i].stays = m->keys[i].text != NULL;
     tree_remove_all(m);
 }
 

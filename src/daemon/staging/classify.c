@@ -44,21 +44,6 @@ int zc_unsent_compare_age(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-bool zc_unsent_is_held_marker(const json_t *file, const json_t *files)
-{
-    if (zc_json_count(file, "size"))
-        return false;
-    for (size_t i = 0; i < json_array_size(files); i++) {
-        const json_t *save = json_array_get(files, i);
-        if (zc_json_count(save, "size") && zc_unsent_is_retried(save) &&
-            zc_json_is(save, "source", zc_json_text(file, "source")) &&
-            zc_unsent_compare_age(&save, &file) <= 0 &&
-            access(zc_json_text(save, "file"), F_OK) == 0)
-            return true;
-    }
-    return false;
-}
-
 static bool classify_may_reach_store(const json_t *file)
 {
     enum zc_unsent_state state = zc_unsent_state_of(file);

@@ -43,36 +43,35 @@ static json_t *staged_files(struct zc_daemon *d)
     return zc_unsent_classify(files) == 0 ? json_incref(files) : NULL;
 }
 
-/* ------------------------------------------------------------------ undone deletions */
+/* ------------------------------------------------------------------ lost changes */
 
-static void staged_add_undone(void *list, const char *identity, const char *path)
+static void staged_add_loss(void *reply, const char *identity, const char *path,
+                            enum zc_loss_kind kind)
 {
-    json_array_append_new(list, json_pack("{s:o s:o}", "source", zc_json_string(identity), "path",
-                                          zc_json_string(path)));
+    const char *name = kind == ZC_LOSS_DELETION ? "undone_deletions" : "lost_writes";
+    if (!json_object_get(reply, name))
+        json_object_set_new(reply, name, json_array());
+    json_array_append_new(
+        json_object_get(reply, name),
+        json_pack("{s:o s:o}", "source", zc_json_string(identity), "path", zc_json_string(path)));
 }
 
-/* Returns the list of undone deletions, or NULL if there are none. */
-static json_t *staged_undone(struct zc_daemon *d)
-{
-    json_auto_t *list = json_array();
-    if (d->stage)
-        zc_stage_each_undone(d->stage, staged_add_undone, list);
-    return json_array_size(list) ? json_incref(list) : NULL;
-}
-
-int zc_daemon_report_undone(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
+int zc_daemon_report_losses(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
                             struct zc_error *err)
 {
-    struct zc_error undone = {0}, earlier = *err;
-    if (!d->stage ||
-        zc_stage_report_undone(d->stage, source ? source->identity : NULL, &undone) == 0)
+    struct zc_error losses = {0}, earlier = *err;
+    if (!d->stage)
+        return r;
+    if (!source && !d->cfg->resume.staging_dir) /* `zcache staged retry` discards no file */
+        zc_stage_discard_rejected(d->stage);
+    if (zc_stage_report_losses(d->stage, source ? source->identity : NULL, &losses) == 0)
         return r;
     if (r < 0)
-        return zc_error_set(err, r, "%s. Also, %s", earlier.text, undone.text);
+        return zc_error_set(err, r, "%s. Also, %s", earlier.text, losses.text);
     if (source)
-        return zc_error_set(err, undone.code, "/%.300s is removed, but %s", source->plan->at,
-                            undone.text);
-    *err = undone;
+        return zc_error_set(err, losses.code, "/%.300s is removed, but %s", source->plan->at,
+                            losses.text);
+    *err = losses;
     return err->code;
 }
 
@@ -156,7 +155,7 @@ int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *
     return staged_explain(d->stage ? zc_stage_drop(d->stage, id) : -ENOENT, id, err);
 }
 
-/* Uploads the complete files one by one, oldest first, so that a marker follows its shards. An outage
+/* Uploads the complete files one by one, oldest first, as the order of retries requires. An outage
  * ends that, because each further file would wait for its own timeout. */
 static int staged_upload_complete(struct zc_daemon *d, struct zc_error *err)
 {
@@ -171,7 +170,7 @@ static int staged_upload_complete(struct zc_daemon *d, struct zc_error *err)
     int r = 0;
     for (size_t i = 0; i < n && (r == 0 || r == -ENXIO); i++) {
         const char *id = zc_json_text(sorted[i], "id");
-        if (!zc_unsent_is_retried(sorted[i]) || zc_unsent_is_held_marker(sorted[i], files))
+        if (!zc_unsent_is_retried(sorted[i]))
             continue;
         int one = zc_stage_upload_complete(d->stage, id);
         if (one < 0)
@@ -193,7 +192,9 @@ json_t *zc_daemon_staged(struct zc_daemon *d, const struct zc_ctl_body *req, str
     json_auto_t *list = r == 0 ? staged_files(d) : NULL;
     if (!list)
         return NULL;
-    return json_pack("{s:O s:o* s:O* s:o*}", "files", list, "undone_deletions", staged_undone(d),
-                     "replaced", replaced, "saving_attributes",
-                     d->saving_attrs ? json_true() : NULL);
+    json_t *reply = json_pack("{s:O s:O* s:o*}", "files", list, "replaced", replaced,
+                              "saving_attributes", d->saving_attrs ? json_true() : NULL);
+    if (reply && d->stage)
+        zc_stage_each_loss(d->stage, staged_add_loss, reply);
+    return reply;
 }

@@ -15,9 +15,9 @@ int zc_daemon_staged_retry(struct zc_daemon *d, const char *id, json_t **replace
 /* Discards a file. Returns 0, or a negative errno with a message. */
 int zc_daemon_staged_drop(struct zc_daemon *d, const char *id, struct zc_error *err);
 
-/* Adds the undone deletions of a removed source to the result `r` of its removal, and to the message in
+/* Adds the lost changes of a removed source to the result `r` of its removal, and to the message in
  * *err. `source` is NULL for an unmount. Returns the new result. */
-int zc_daemon_report_undone(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
+int zc_daemon_report_losses(struct zc_daemon *d, const struct zc_daemon_source *source, int r,
                             struct zc_error *err);
 
 #endif

@@ -40,9 +40,6 @@ int zc_unsent_classify_legacy(json_t *files);
 enum zc_unsent_state zc_unsent_state_of(const json_t *file);
 /* Returns true if `zcache staged retry` without IDs uploads such a file. */
 bool zc_unsent_is_retried(const json_t *file);
-/* Returns true if that command must leave out an empty file, because an earlier one of its `files` is
- * still staged after the attempt to upload it. The empty file may mark that save as complete. */
-bool zc_unsent_is_held_marker(const json_t *file, const json_t *files);
 /* Lets qsort(3) order pointers to such files, oldest first. */
 int zc_unsent_compare_age(const void *a, const void *b);
 

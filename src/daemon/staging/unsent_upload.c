@@ -75,7 +75,6 @@ static int groups_add(void *user, const struct zc_staged_info *file)
 struct upload_choice {
     const json_t **files; /* rows of zc_unsent_dir.files */
     size_t n;
-    const json_t *all; /* that whole list */
 };
 
 static void choice_free(struct upload_choice *choice)
@@ -94,7 +93,6 @@ static bool choice_includes(const json_t *file, char *const *ids)
 
 static int choice_make(const json_t *files, char *const *ids, struct upload_choice *out)
 {
-    out->all = files;
     out->files = calloc(json_array_size(files) + 1, sizeof(json_t *));
     if (!out->files)
         return -ENOMEM;
@@ -299,8 +297,7 @@ static int upload_confirm(const struct zc_unsent_request *req, const struct uplo
 {
     for (size_t i = 0; i < choice->n; i++) {
         const char *id = choice_id(choice, i, group);
-        bool uploads = id && !zc_unsent_is_held_marker(choice->files[i], choice->all);
-        int r = uploads ? zc_stage_confirm(req->dir, id) : 0;
+        int r = id ? zc_stage_confirm(req->dir, id) : 0;
         if (r < 0)
             return zc_error_set(err, r, "cannot update %s/%s.rec: %s", req->dir, id, strerror(-r));
     }
@@ -333,46 +330,6 @@ static void upload_group(const struct zc_unsent_request *req, const struct uploa
         else if (replaced)
             req->replaced(req->user, id, replaced);
     }
-}
-
-static bool marker_is_released(const json_t *file, const json_t *before)
-{
-    if (zc_json_count(file, "size") || zc_unsent_is_held_marker(file, before))
-        return false;
-    /* An older save of a path can look like the newest once that has been uploaded. */
-    for (size_t i = 0; i < json_array_size(before); i++) {
-        if (zc_json_is(json_array_get(before, i), "id", zc_json_text(file, "id")))
-            return zc_unsent_is_retried(json_array_get(before, i));
-    }
-    return false;
-}
-
-/* Uploads the empty files that upload_confirm has left out, if their earlier saves have arrived since.
- * `before` lists the files before those uploads. */
-static int upload_markers(const struct zc_unsent_request *req, const struct upload_groups *groups,
-                          const json_t *before, struct zc_error *err)
-{
-    zc_autounsent struct zc_unsent left = {0};
-    __attribute__((cleanup(choice_free))) struct upload_choice choice = {0};
-    int r = zc_unsent_read(req->dir, &left, err);
-    if (r < 0 || left.n == 0)
-        return r;
-    if (choice_make(left.dirs[0].files, req->ids, &choice) < 0)
-        return zc_error_set(err, -ENOMEM, "out of memory");
-    size_t n = 0;
-    for (size_t i = 0; i < choice.n; i++) {
-        if (marker_is_released(choice.files[i], before))
-            choice.files[n++] = choice.files[i];
-    }
-    choice.n = n;
-    for (size_t g = 0; g < groups->n; g++) {
-        bool needed = false;
-        for (size_t i = 0; i < n && !needed; i++)
-            needed = choice_id(&choice, i, &groups->at[g]) != NULL;
-        if (needed)
-            upload_group(req, &groups->at[g], &choice);
-    }
-    return 0;
 }
 
 /* ------------------------------------------------------------------ requests */
@@ -434,7 +391,7 @@ int zc_unsent_upload(const struct zc_unsent_request *req, struct zc_error *err)
         if (group_is_needed(&groups.at[i], &choice))
             upload_group(req, &groups.at[i], &choice);
     }
-    return *req->ids ? 0 : upload_markers(req, &groups, choice.all, err);
+    return 0;
 }
 
 int zc_unsent_drop(const struct zc_unsent_request *req, struct zc_error *err)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The stage, and the declarations that all parts of the staging module share. This directory has the
- * stage's life cycle, the creation of files and the commands of `zcache staged`. The parts are:
+ * stage's life cycle, the creation of files, the commands of `zcache staged` and the record of lost
+ * changes. The parts are:
  *
  *     policy/     decisions without requests: which changes are published, and in which order
  *     content/    the bytes: writes, cache space, non-resident spans, and promotion to the cache
@@ -20,7 +21,7 @@
 
 #include "base/worker.h"
 #include "data/staging/file.h"
-#include "data/staging/ordering/undone.h"
+#include "data/staging/losses.h"
 #include "data/staging/policy/creations.h"
 #include "data/staging/policy/history.h"
 #include "data/staging/policy/series.h"
@@ -72,7 +73,7 @@ struct zc_stage {
     struct stage_creations creations;
     struct stage_order order;
     struct stage_fragments fragments;
-    struct stage_undone undone;
+    struct stage_losses losses;
     /* Handover state. */
     struct zc_stage_source **sources; /* in the order in which they were saved or loaded */
     uint32_t sources_n;

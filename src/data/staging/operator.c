@@ -171,6 +171,7 @@ static bool complete_prepare(struct zc_staged *f)
         working_accept(f);
         seal_working_copy(f);
     }
+    order_hold_retry(f);
     return true;
 }
 

@@ -94,7 +94,7 @@ static void stage_scan(struct zc_stage *s)
                      !zc_list_empty(&f->commit.pausers);
         bool record = !f->record.exists && file_is_unsent(f) && file_needs_record(f);
         due = due && (!f->inherited || left++ < STAGE_RECOVERY_BATCH);
-        ordered = ordered || order_waits(f->order.state);
+        ordered = ordered || order_waits(f->order.state) || order_holds_retry(f);
         bool fragment = fragment_is_current(f);
         pthread_mutex_unlock(&f->lock);
         if (fragment)
@@ -155,7 +155,7 @@ int zc_stage_new(const struct zc_stage_config *cfg, struct zc_stage **out)
     creations_init(&s->creations);
     order_init(&s->order);
     fragments_init(&s->fragments);
-    undone_init(&s->undone);
+    losses_init(&s->losses);
     zc_worker_init(&s->worker, "zc-stage");
     s->tick.run = stage_tick;
     s->sync.run = stage_sync;
@@ -244,7 +244,7 @@ void zc_stage_drain(struct zc_stage *s)
     finish_wait(s, NULL);
     zc_worker_end(&s->fragments.worker); /* its requests must not outlast the cluster */
     fragments_check_now(s, NULL);
-    undone_settle(s, NULL);
+    losses_settle(s, NULL);
 }
 
 /* ------------------------------------------------------------------ removing a source */
@@ -298,46 +298,73 @@ static bool leave_has_commit(struct zc_staged *f)
 
 static bool leave_is_rejected_empty_file(const struct zc_staged *f)
 {
-    return f->state == STAGED_LIVE && f->content.size == 0 && !file_replaces_data(f) &&
-           outcome_is_rejection(f);
+    if (f->content.size > 0 || file_replaces_data(f) || f->overwrite.previous)
+        return false;
+    /* Recovery resumes a file that an outage has left, and quarantines a rejected one. */
+    if (f->state == STAGED_QUARANTINED)
+        return f->inherited && file_is_finished(f);
+    return f->state == STAGED_LIVE && outcome_is_rejection(f);
 }
 
 /* Returns true if the source has saves to resume, other than empty files that the store has
  * rejected. Such a file may be the marker of those saves. By itself it has no data, and would only
- * hold back the next job's deletions, as a lock file beside a read-only data set does. */
+ * hold back the next job's deletions and fail its unmount, as a probe beside a read-only data set does. */
 static bool leave_has_saves(const struct files *all, const struct zc_stage_source *src)
 {
     bool found = false;
     for (size_t i = 0; i < all->n && !found; i++) {
         struct zc_staged *f = all->at[i];
         pthread_mutex_lock(&f->lock);
-        found = f->source == src && f->state == STAGED_LIVE && f->seal.promise != PROMISE_NONE &&
+        bool promised = f->state == STAGED_LIVE && f->seal.promise != PROMISE_NONE;
+        found = f->source == src && (promised || (file_is_unsent(f) && file_is_finished(f))) &&
                 !leave_is_rejected_empty_file(f);
         pthread_mutex_unlock(&f->lock);
     }
     return found;
 }
 
-/* Forgets the save of an empty file, which is then discarded when it loses its name. */
-static void leave_give_up(struct zc_staged *f)
+/* Discards the source's rejected empty files, unless they may mark other saves. */
+static void leave_give_up(const struct files *all, struct zc_stage_source *src)
 {
-    zc_assert_locked(&f->lock);
-    seal_set_promise(f, PROMISE_NONE);
-    diagnosis_clear(&f->diagnosis);
-    f->source->discarded++;
-    zc_warn("%s/%s is discarded with its source, because it is empty and the store has rejected "
-            "it; create it again if you need it",
-            f->source->be->url, f->path);
+    if (leave_has_saves(all, src))
+        return;
+    for (size_t i = 0; i < all->n; i++) {
+        struct zc_staged *f = all->at[i];
+        pthread_mutex_lock(&f->lock);
+        bool discards = f->source == src && file_is_unsent(f) && file_needs_record(f) &&
+                        leave_is_rejected_empty_file(f);
+        if (discards) {
+            zc_stage_note_loss(f->stage, src, f->path, ZC_LOSS_EMPTY_FILE);
+            file_quarantine(f);
+        }
+        pthread_mutex_unlock(&f->lock);
+        if (discards)
+            zc_staged_discard(f);
+    }
+}
+
+void zc_stage_discard_rejected(struct zc_stage *s)
+{
+    autofiles all = files_get(s);
+    const struct zc_stage_source *done = NULL;
+    for (size_t i = 0; i < all.n; i++) {
+        struct zc_staged *f = all.at[i];
+        pthread_mutex_lock(&f->lock);
+        struct zc_stage_source *src = leave_is_rejected_empty_file(f) ? f->source : NULL;
+        pthread_mutex_unlock(&f->lock);
+        if (src && src != done) {
+            leave_give_up(&all, src);
+            done = src;
+        }
+    }
 }
 
 /* Detaches an unsent file from a source that is being removed: the file loses its name, and is
  * treated like one that an earlier mount left. Returns false if the file has no unsent bytes. */
-static bool leave_behind(struct zc_staged *f, bool resumes)
+static bool leave_behind(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
     bool unsent = file_is_unsent(f);
-    if (!resumes && file_needs_record(f) && leave_is_rejected_empty_file(f))
-        leave_give_up(f);
     if (unsent) {
         f->inherited = true;
         record_note_left_behind(f);
@@ -375,10 +402,9 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
     finish_begin(s, src);
     finish_wait(s, src);
     fragments_check_now(s, src);
-    undone_settle(s, src);
     leave_stop_uploads(s, src);
     autofiles all = files_get(s);
-    bool resumes = leave_has_saves(&all, src);
+    leave_give_up(&all, src);
     /* Newest first, because a file that loses its name passes it to its previous save. */
     for (size_t i = all.n; i-- > 0;) {
         struct zc_staged *f = all.at[i];
@@ -386,12 +412,13 @@ void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src)
             continue;
         while (leave_has_commit(f)) /* a retry has begun since the drain */
             nanosleep(&pause, NULL);
-        if (!leave_behind(f, resumes))
+        if (!leave_behind(f))
             continue;
         while (!leave_try_finish(f))
             nanosleep(&pause, NULL);
     }
     finish_wait(s, src); /* for the promotion of the files that such retries have stored */
+    losses_settle(s, src);
     while (atomic_load(&src->requests))
         nanosleep(&pause, NULL);
     atomic_store(&src->removal, ZC_REMOVAL_NONE); /* the caller may add the source again */
@@ -440,7 +467,7 @@ void zc_stage_free(struct zc_stage *s)
     recover_free(s);
     stage_history_free(&s->history);
     creations_free(&s->creations);
-    undone_free(&s->undone);
+    losses_free(&s->losses);
     free(s->sources);
     free(s->uploaded.ids);
     if (s->dirfd >= 0) {
@@ -477,7 +504,9 @@ void zc_stage_get_stats(struct zc_stage *s, struct zc_stage_stats *out)
 {
     *out = (struct zc_stage_stats){0};
     zc_stats_add(&zc_stage_stat_table, &s->stats, out);
-    zc_stat_count(&out->undone_deletions, undone_count(&s->undone));
+    zc_stat_count(&out->undone_deletions, zc_stage_count_losses(s, ZC_LOSS_DELETION));
+    zc_stat_count(&out->lost_writes, zc_stage_count_losses(s, ZC_LOSS_WRITE) +
+                                         zc_stage_count_losses(s, ZC_LOSS_MAPPING));
     pthread_mutex_lock(&s->lock);
     zc_list_each (struct zc_staged, f, &s->files, link) {
         pthread_mutex_lock(&f->lock);

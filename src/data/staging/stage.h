@@ -75,7 +75,6 @@ struct zc_stage_source {
         _Atomic uint64_t sent_bytes; /* the backend's counter at the last poll */
     } uploads;
     _Atomic enum zc_removal removal; /* private to this module */
-    unsigned discarded;              /* see zc_stage_detach_source */
 
     /* Callbacks that let the vfs update the names of staged files. */
     /* The file has been promoted to the cache as the version in `attr`, and accepts no more
@@ -122,8 +121,10 @@ int zc_stage_drain_source(struct zc_stage *s, struct zc_stage_source *src);
 void zc_stage_hide_source(struct zc_stage_source *src);
 /* Last step: blocks until the stage has stopped using the source. Files that the store has refused
  * stay on disk until the source is added again. If all of them are empty files that the store has
- * rejected, they are discarded instead, and counted in src->discarded. */
+ * rejected, they are discarded instead, and recorded as lost. */
 void zc_stage_detach_source(struct zc_stage *s, struct zc_stage_source *src);
+/* Does the same with the rejected empty files of all sources, after zc_stage_drain. */
+void zc_stage_discard_rejected(struct zc_stage *s);
 /* Cancels all uploads. Unsent files stay on disk with their recovery records. Returns their
  * number, without superseded fragments. */
 unsigned zc_stage_stop(struct zc_stage *s);
@@ -256,8 +257,12 @@ void zc_staged_write_end_with(struct zc_staged *f, uint64_t off, const void *p, 
                               bool appends);
 
 /* Notes that an application's write of [off, off + len) has failed. The file is not published
- * until that range has been written or truncated away. */
+ * until that range has been written or truncated away. If it has no other changes, its close records
+ * the write as lost. */
 void zc_staged_write_refused(struct zc_staged *f, uint64_t off, uint64_t len);
+/* Notes that an application has written the bytes that the range has anyway. That replaces a refused
+ * write there, but is no change. */
+void zc_staged_write_unchanged(struct zc_staged *f, uint64_t off, uint64_t len);
 /* Notes that a shared mapping of an adopted file has modified any of its bytes. */
 void zc_staged_mapped_write(struct zc_staged *f);
 
@@ -482,30 +487,47 @@ int zc_stage_retry(struct zc_stage *s, const char *id, zc_staged_fn *fn, void *u
 /* Uploads the last seal of a `confirmed` or `finished` file as recovery would, so that a newer version
  * in the store stays. Waits for the store. Returns 0 if the upload has succeeded or was refused, which
  * zc_stage_each shows, -ENXIO if its source is not mounted, -EIO after an outage, or -ESHUTDOWN.
- * Ignores any other id. */
+ * Like any retry, it follows earlier failed saves (order.c). Ignores any other id. */
 int zc_stage_upload_complete(struct zc_stage *s, const char *id);
 /* Deletes the unsent file with this id. Returns -ENOENT, or -EBUSY while the file is being
  * written. */
 int zc_stage_drop(struct zc_stage *s, const char *id);
 
-/* ------------------------------------------------------------------ undone deletions */
+/* ------------------------------------------------------------------ lost changes */
 
-/* Notes that the store keeps the version in `attr`, although an unlink of it has succeeded. */
+/* A change that neither reached the store nor remains staged. */
+enum zc_loss_kind {
+    ZC_LOSS_WRITE,      /* a refused write, whose error its application may have dropped */
+    ZC_LOSS_MAPPING,    /* the same for a shared mapping of a file that could not be staged */
+    ZC_LOSS_DELETION,   /* the store keeps a file whose unlink or rename has succeeded */
+    ZC_LOSS_EMPTY_FILE, /* the store has rejected an empty file, which is discarded */
+    ZC_LOSS_KINDS
+};
+/* Records and logs a lost change other than a deletion. */
+void zc_stage_note_loss(struct zc_stage *s, struct zc_stage_source *src, const char *path,
+                        enum zc_loss_kind kind);
+/* Records lost mappings that the previous daemon has handed over only as a count. */
+void zc_stage_note_unnamed_losses(struct zc_stage *s, uint64_t count);
+/* Records that the store keeps the version in `attr` at a path that an application has unlinked or
+ * renamed. In this and the next three functions, `s` may be NULL. */
 void zc_stage_note_undone(struct zc_stage *s, struct zc_stage_source *src, const char *path,
                           const struct zc_attr *attr);
-/* Notes that this mount has deleted or replaced the file at `path` in the store. */
-void zc_stage_forget_undone(struct zc_stage *s, const struct zc_stage_source *src,
+/* Note that this mount has deleted or replaced a file, and that it has removed a directory. */
+void zc_stage_forget_losses(struct zc_stage *s, const struct zc_stage_source *src,
                             const char *path);
-/* Notes a rename in the store. The undone deletions in a directory move with it. */
-void zc_stage_move_undone(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
+void zc_stage_forget_losses_below(struct zc_stage *s, const struct zc_stage_source *src,
+                                  const char *dir);
+/* Notes a rename, which the lost writes of a file and all lost changes in a directory follow. */
+void zc_stage_move_losses(struct zc_stage *s, const struct zc_stage_source *src, const char *from,
                           const char *to);
-/* Calls fn for each undone deletion. It runs under a leaf lock. */
-void zc_stage_each_undone(struct zc_stage *s,
-                          void (*fn)(void *user, const char *identity, const char *path),
-                          void *user);
-/* Reports and forgets the undone deletions of a detached source, or if `identity` is NULL, those of a
+size_t zc_stage_count_losses(struct zc_stage *s, enum zc_loss_kind kind);
+/* Calls fn for each lost change. It runs under a leaf lock. */
+typedef void zc_stage_loss_fn(void *user, const char *identity, const char *path,
+                              enum zc_loss_kind kind);
+void zc_stage_each_loss(struct zc_stage *s, zc_stage_loss_fn *fn, void *user);
+/* Reports and forgets the lost changes of a detached source, or if `identity` is NULL, those of a
  * drained stage. Returns 0 if there are none, and otherwise -EIO with a message. */
-int zc_stage_report_undone(struct zc_stage *s, const char *identity, struct zc_error *err);
+int zc_stage_report_losses(struct zc_stage *s, const char *identity, struct zc_error *err);
 
 /* ------------------------------------------------------------------ crash recovery */
 
@@ -551,6 +573,7 @@ unsigned zc_stage_abandoned_moves(const struct zc_stage *s);
     S(superseded, GAUGE, COUNT, "incomplete files that later changes have made obsolete")          \
     S(superseded_bytes, GAUGE, BYTES, "the size of these files")                                   \
     S(undone_deletions, GAUGE, COUNT, "files that applications deleted, but the store still has")  \
+    S(lost_writes, GAUGE, COUNT, "files that lack a refused write, and are not staged")            \
     S(fragments_dropped, ERRORS, COUNT, "incomplete files deleted to make space for a write")      \
     S(commits, COUNTER, COUNT, "files that the store took")                                        \
     S(commit_bytes, COUNTER, BYTES, "the size of these files")                                     \

@@ -78,7 +78,7 @@ void zc_files_allow_direct_io(struct zc_files *fs, bool can);
 void zc_files_set_device(struct zc_files *fs, dev_t device);
 /* The number of closes of written files whose caller was not visible in /proc. */
 uint64_t zc_files_hidden_closes(struct zc_files *fs);
-/* Counts the handles with zc_opened.refuses_writes that have discarded changes of a mapping. */
+/* Counts the files of which a handle with zc_opened.refuses_writes has lost mapped changes. */
 uint64_t zc_files_lost_mappings(struct zc_files *fs);
 /* The number of closed files that are still registered for passthrough. */
 unsigned zc_files_kept(struct zc_files *fs);

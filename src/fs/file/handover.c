@@ -155,11 +155,25 @@ static void inodes_save(struct zc_files *fs, struct zc_state *s)
     }
 }
 
+/* Release 0.8.0 has only a count of lost writes, which must fail the unmount after a handover in either
+ * direction. The stage has loaded the entries that have names. */
+static void files_losses_state(struct zc_files *fs, struct zc_state *s)
+{
+    struct zc_stage *stage = zc_vfs_stage(fs->cfg.vfs);
+    uint64_t named = zc_files_lost_mappings(fs);
+    if (stage)
+        named += zc_stage_count_losses(stage, ZC_LOSS_WRITE);
+    uint64_t count = named;
+    ZC_STATE(s, "lost_mappings", count);
+    if (stage && count > named)
+        zc_stage_note_unnamed_losses(stage, count - named);
+}
+
 void zc_files_state(struct zc_files *fs, struct zc_state *s)
 {
     if (!zc_state_require(s, "open_files"))
         return;
-    ZC_STATE(s, "lost_mappings", fs->lost_mappings);
+    files_losses_state(fs, s);
     if (s->loads) {
         for (size_t at = 0; zc_state_next(s, "inode", &at); zc_state_leave(s))
             inode_load(fs, s);

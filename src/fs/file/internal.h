@@ -13,6 +13,7 @@
  *       deferred.c  threads for operations that block
  *       caller.c    signals and exits of waiting callers
  *       write_commit.c    writes and commits of staged files
+ *       write_refusal.c   writes that cannot be staged
  *       open_write.c     opens for writing
  *       open.c      read-only opens, and release
  *       read.c      reads
@@ -201,7 +202,7 @@ struct zc_files {
     bool proc_usable;           /* see process_proc_is_usable */
     _Atomic pid_t last_process; /* the result of the last lookup of a thread in /proc */
     _Atomic uint64_t thread_cache[FILE_THREAD_CACHE]; /* recent lookups, indexed by thread ID */
-    _Atomic uint64_t hidden_closes, lost_mappings;
+    _Atomic uint64_t hidden_closes;
     _Atomic uint64_t last_direct_reader; /* a handle number; see handle_note_direct_read */
     struct deferred deferred;
     struct handles handles;
@@ -351,6 +352,11 @@ void deferred_init(struct deferred *d);
 void deferred_post(struct deferred *d, struct zc_job *job);
 /* Cancels queued and future jobs, and waits for the running ones. May be called again. */
 void deferred_stop(struct deferred *d);
+
+/* write_refusal.c: completes a write that could not begin with the error in `out`, or with success if the
+ * file has these bytes already. May wait for a download, but does not block. */
+void write_refuse(struct handle *h, const struct zc_file_write_args *w, struct zc_file_written out,
+                  zc_file_written_fn *fn, void *user);
 
 /* write_commit.c */
 enum resize_mode {

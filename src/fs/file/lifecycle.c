@@ -80,7 +80,8 @@ void zc_files_set_device(struct zc_files *fs, dev_t device)
 
 uint64_t zc_files_lost_mappings(struct zc_files *fs)
 {
-    return atomic_load(&fs->lost_mappings);
+    struct zc_stage *stage = zc_vfs_stage(fs->cfg.vfs);
+    return stage ? zc_stage_count_losses(stage, ZC_LOSS_MAPPING) : 0;
 }
 
 uint64_t zc_files_hidden_closes(struct zc_files *fs)

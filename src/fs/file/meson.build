@@ -16,6 +16,7 @@ file_sources = files(
   'process.c',
   'read.c',
   'readahead.c',
-  'write_commit.c')
+  'write_commit.c',
+  'write_refusal.c')
 file_lib = static_library('zc_file', file_sources, include_directories: inc, dependencies: [base_dep])
 file_dep = declare_dependency(link_with: file_lib, dependencies: [vfs_dep, base_dep])

@@ -9,7 +9,6 @@
  */
 #include "fs/file/internal.h"
 
-#include "base/log.h"
 #include "base/proc.h"
 
 #include <errno.h>
@@ -96,9 +95,11 @@ static ssize_t staged_pwrite(int fd, uint64_t off, const char *p, size_t len)
     return (ssize_t)done;
 }
 
-/* Without may_block, the result is -EAGAIN if the write would have to wait. */
+/* Without may_block, the result is -EAGAIN if the write would have to wait. Sets *refused if the write
+ * could not begin, which the caller must note. */
 static struct zc_file_written staged_write(struct handle *h, const struct zc_file_write_args *w,
-                                           bool may_block, const struct deferred_request *request)
+                                           bool may_block, const struct deferred_request *request,
+                                           bool *refused)
 {
     struct zc_staged *f = h->staged;
     uint64_t off = w->append ? zc_staged_size(f) : w->off;
@@ -113,7 +114,7 @@ static struct zc_file_written staged_write(struct handle *h, const struct zc_fil
     /* The kernel has copied such a write into its cached pages, and keeps them if it fails. */
     bool buffered = !h->direct && !w->mapped;
     if (out.result < 0 && out.result != -EAGAIN) {
-        zc_staged_write_refused(f, off, w->len);
+        *refused = true;
         out.stale = buffered;
     }
     if (out.result < 0)
@@ -149,7 +150,10 @@ ssize_t zc_file_write(struct zc_files *fs, uint64_t handle, uint64_t off, const 
         return staged_refusal(fs, handle, -EBADF);
     if (by)
         w.by = *by;
-    ssize_t n = staged_write(h, &w, true, NULL).result;
+    bool refused = false;
+    ssize_t n = staged_write(h, &w, true, NULL, &refused).result;
+    if (refused)
+        zc_staged_write_refused(h->staged, off, len);
     handle_unref(h);
     return n;
 }
@@ -191,10 +195,10 @@ static void deferred_write_run(struct zc_job *job, bool cancelled)
     struct zc_list *all = &d->h->n->deferred_writes;
     struct zc_file_written out = {.result = -ECANCELED};
     struct deferred_request request = {{request_is_cancelled}, &fs->cfg, d->user};
-    bool wanted = request_is_wanted(&request, false);
+    bool wanted = request_is_wanted(&request, false), refused = false;
     zc_stage_set_cancel(&request.cancel);
     if (wanted && !cancelled)
-        out = staged_write(d->h, &d->args, true, &request);
+        out = staged_write(d->h, &d->args, true, &request, &refused);
     else if (wanted)
         zc_staged_write_refused(d->h->staged, d->args.off, d->args.len);
     zc_stage_set_cancel(NULL);
@@ -202,8 +206,11 @@ static void deferred_write_run(struct zc_job *job, bool cancelled)
     zc_list_del(&d->link);
     struct deferred_write *next = zc_list_empty(all) ? NULL : deferred_write_of(all->next);
     pthread_mutex_unlock(&b->lock);
+    if (refused)
+        write_refuse(d->h, &d->args, out, d->fn, d->user);
     handle_unref(d->h);
-    d->fn(d->user, &out);
+    if (!refused)
+        d->fn(d->user, &out);
     if (next)
         deferred_post(&fs->deferred, &next->job);
 }
@@ -225,38 +232,41 @@ static void deferred_write_add(struct deferred_write *d)
 }
 
 /* Refuses a write through a handle that can only read. The kernel considers the pages of a failed
- * writeback clean, so they must be invalidated, and their application may never see the error. */
-static struct zc_file_written reader_write(struct zc_files *fs, uint64_t handle,
-                                           const struct zc_file_write_args *w)
+ * writeback clean, so they must be invalidated. */
+static void reader_write(struct zc_files *fs, uint64_t handle, const struct zc_file_write_args *w,
+                         zc_file_written_fn *fn, void *user)
 {
-    struct zc_file_written out = {.result = staged_refusal(fs, handle, -EBADF)};
-    struct handle *h = w->mapped ? handle_get(fs, handle) : NULL;
-    if (!h)
-        return out;
+    struct handle *h = handle_get(fs, handle);
+    struct zc_file_written out = {.result = -EBADF};
+    if (!h) {
+        fn(user, &out);
+        return;
+    }
     out.inode = h->n->node;
-    out.stale = true;
+    out.stale = w->mapped;
     out.stale_from = w->off;
-    if (h->write_error && !atomic_exchange(&h->lost_pages, true)) {
-        zc_autofree char *path = zc_vfs_path(fs->cfg.vfs, out.inode);
-        zc_err("%s: changes through a shared mapping are lost, because the file could not be "
-               "copied to the cache disk: %s; repeat them",
-               path ? path : "?", strerror(-h->write_error));
-        atomic_fetch_add(&fs->lost_mappings, 1);
+    if (h->write_error) {
+        out.result = h->write_error;
+        write_refuse(h, w, out, fn, user);
+    } else {
+        fn(user, &out);
     }
     handle_unref(h);
-    return out;
 }
 
 void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_file_write_args *w,
                          zc_file_written_fn *fn, void *user)
 {
     struct handle *h = staged_writer(fs, handle);
+    if (!h) {
+        reader_write(fs, handle, w, fn, user);
+        return;
+    }
     struct zc_file_written out = {.result = -EAGAIN};
-    if (!h)
-        out = reader_write(fs, handle, w);
-    else if (!deferred_write_precedes(h, w->off))
-        out = staged_write(h, w, false, NULL);
-    if (h && out.result == -EAGAIN) {
+    bool refused = false;
+    if (!deferred_write_precedes(h, w->off))
+        out = staged_write(h, w, false, NULL, &refused);
+    if (out.result == -EAGAIN) {
         struct deferred_write *d = malloc(sizeof(*d) + w->len);
         if (d) {
             *d = (struct deferred_write){
@@ -268,9 +278,11 @@ void zc_file_write_async(struct zc_files *fs, uint64_t handle, const struct zc_f
         out.result = -ENOMEM;
         zc_staged_write_refused(h->staged, w->off, w->len);
     }
-    if (h)
-        handle_unref(h);
-    fn(user, &out);
+    if (refused)
+        write_refuse(h, w, out, fn, user);
+    handle_unref(h);
+    if (!refused)
+        fn(user, &out);
 }
 
 /* ------------------------------------------------------------------ size changes */

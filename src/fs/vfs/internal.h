@@ -121,6 +121,7 @@ struct zc_vfs_source {
     struct zc_job attrs_job;         /* zc_vfs_apply_attrs */
     _Atomic bool root_asking;
     _Atomic bool refusal_logged;      /* see vfs_refuse_write */
+    _Atomic bool closed;              /* the removal is ending its downloads, or has done so */
     _Atomic bool removed;             /* set under vfs->ops_lock */
     unsigned ops;                     /* operations in progress; under vfs->ops_lock */
     struct zc_vfs_source_stats stats; /* counters of this source */

@@ -153,12 +153,9 @@ int zc_vfs_source_add(struct zc_vfs *v, const struct zc_vfs_source_config *cfg,
 /* Removes a source. On return its path is gone, and its pending operations have failed with
  * -ESTALE. Blocks for at most a second if no request is in flight. Fails with -EBUSY and a message
  * while files of the source are open, unless `force` is set: then those files can still read their
- * cached bytes, and get -ESTALE for the rest. *s stays allocated until zc_vfs_free, but may only be
- * passed to zc_vfs_source_discarded. */
+ * cached bytes, and get -ESTALE for the rest. *s stays allocated until zc_vfs_free. */
 int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
                          struct zc_error *err);
-/* Returns the number of confirmed empty files that the removal of this source has discarded. */
-unsigned zc_vfs_source_discarded(const struct zc_vfs_source *s);
 
 #define ZC_VFS_SOURCE_STATS(S) S(listings, COUNTER, COUNT, "directories that were listed")
 struct zc_vfs_source_stats {
@@ -355,6 +352,11 @@ void zc_vfs_stale(struct zc_vfs *v, uint64_t node);
 char *zc_vfs_path(struct zc_vfs *v, uint64_t node);
 
 /* ------------------------------------------------------------------ writes */
+
+/* Returns NULL if the mount is not writable. */
+struct zc_stage *zc_vfs_stage(const struct zc_vfs *v);
+/* Records that a write to an inode without a staged file is lost, unless the file is deleted. */
+void zc_vfs_note_loss(struct zc_vfs *v, uint64_t node, enum zc_loss_kind kind);
 
 /*
  * A file that is open for writing, or whose bytes the store does not have yet, is a staged file

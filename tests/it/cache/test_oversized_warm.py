@@ -114,3 +114,16 @@ def test_another_jobs_checkpoint_does_not_stop_the_job(zc, paused_store, tmp_pat
         finally:
             paused_store.resume.set()
     assert job.result().stdout.startswith("warmed 8 files") and " evicted" in job.result().stdout
+
+
+@pytest.mark.nightly
+def test_the_removal_of_its_source_is_not_blamed_on_the_store(zc, paused_store):
+    mount = zc.mount(["/data=s3://data"], server=paused_store)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        job = pool.submit(zc.run, "warm", "--parallel", 1, mount.join("data"))
+        try:
+            wait_for(paused_store.paused.is_set)
+            zc.ok("source", "remove", "--force", mount, "/data")
+        finally:
+            paused_store.resume.set()
+    assert "its source was removed" in job.result().stderr

@@ -158,6 +158,19 @@ def test_undone_deletion(zc, bucket, scene):
     check(scene, "vfs.staging.undone_deletion.version")
 
 
+def test_lost_write(zc, bucket, scene):
+    """A write through a descriptor that can only read, because the store has refused the file's download."""
+    source, proxy, _ = bucket
+    m = zc.mount(source, "--writable", "--prefetch", "off", server=proxy)
+    proxy.filter = lambda request: Rejection(403, "AccessDenied") if request.operation == "GetObject" else None
+    with open(m.join("d/last"), "r+b", buffering=0) as file, pytest.raises(OSError):
+        file.write(b"new")
+    proxy.filter = lambda request: None
+    record(m, scene)
+    os.unlink(m.join("d/last"))
+    check(scene, "vfs.staging.lost_write.mapped")
+
+
 def test_view(zc, work, scene):
     """A mount that its kernel view covers."""
     record(zc.mount(fill(work, SCENE)[0], "--frozen", "--kernel-view=auto"), scene)

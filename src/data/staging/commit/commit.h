@@ -169,6 +169,8 @@ bool upload_is_elsewhere(const struct zc_staged *f);
 const struct stage_upload *upload_unfinished(const struct zc_staged *f);
 /* Returns true if the last commit has failed for a reason other than an outage or a full store. */
 bool outcome_is_rejection(const struct zc_staged *f);
+/* Returns true if the error may end by itself, so that the commit is worth a retry. */
+bool error_is_outage(int err);
 /* Returns true if a save that found the store full should be tried again. */
 bool outcome_may_fit(const struct zc_staged *f);
 

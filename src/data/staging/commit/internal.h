@@ -109,8 +109,6 @@ void outcome_attributes_failed(struct zc_staged *f, int err, const char *why);
 void outcome_skipped(struct zc_staged *f);
 void outcome_declined(struct zc_staged *f);
 void outcome_log_conflict(struct zc_staged *f);
-/* Returns true if the error may end by itself, so that the commit is worth a retry. */
-bool error_is_outage(int err);
 
 /* Updates the file with the response to a request that writes. */
 void response_take(struct zc_staged *f, struct stage_request *r, int err);

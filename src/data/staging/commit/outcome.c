@@ -25,6 +25,7 @@ bool error_is_outage(int err)
 void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_attr *attr)
 {
     commit_advance(f, ON_STORED);
+    losses_note_upload(f);
     f->change.stored = changes;
     f->change.prior_offset = UINT64_MAX;
     f->remote.committed_ns = zc_now_ns();
@@ -43,7 +44,6 @@ void outcome_succeeded(struct zc_staged *f, uint64_t changes, const struct zc_at
         f->seal.promise = PROMISE_NONE;
     file_set_attr(f, attr);
     history_note_upload(f);
-    zc_stage_forget_undone(f->stage, f->source, f->path);
     precondition_set_base(f, f->remote.version);
     f->precondition.fingerprint[0] = '\0';
     f->precondition.base.empty = attr->size == 0;
@@ -103,7 +103,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
 {
     zc_assert_locked(&f->lock);
     bool ours = err == -ECANCELED && (file_is_discarded(f) || atomic_load(&f->stage->stopping));
-    bool uploaded = file_is_committing(f) && !commit_phase_reconciles(f->commit.phase);
+    bool begun = file_is_committing(f),
+         uploaded = begun && !commit_phase_reconciles(f->commit.phase);
     int64_t spent_ns = uploaded && f->commit.begun_ns ? zc_now_ns() - f->commit.begun_ns : 0;
     /* the store lost the upload, which had the only copy of some bytes */
     if (err == -ENOENT && upload_has_only_copy(f))
@@ -124,6 +125,8 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     f->failures.count++;
     f->failures.last_err = err;
     f->failures.last_ns = zc_now_ns();
+    if (!begun) /* or outcome_may_fit would repeat it at once */
+        f->failures.deletions = atomic_load(&f->source->deletions);
     f->failures.full_retry_ns = zc_now_ns() + ZC_MAX(FULL_RETRY_NS, FULL_RETRY_REST * spent_ns);
     const char *cause = why && why[0] ? why : strerror(-err);
     diagnosis_set(&f->diagnosis, DIAGNOSIS_FAILURE, cause);
@@ -131,6 +134,7 @@ void outcome_failed(struct zc_staged *f, int err, const char *why)
     bool retries = file_has_seal(f) && error_is_outage(err);
     if (!file_is_confirmed(f))
         f->seal.promise = retries ? PROMISE_RETRY : PROMISE_NONE;
+    position_note_failure(f);
     if (!zc_error_is_retryable(err))
         outcome_note_rejection(f, err);
     if (retries)

@@ -30,6 +30,20 @@ void seal_revoke(struct zc_staged *f)
     f->seal.promise = PROMISE_NONE;
 }
 
+/* Records a refused write as lost if its writer is done, and no fragment stays staged to show it: the file
+ * is unchanged, an intact log, or empty. */
+static void seal_note_loss(struct zc_staged *f, enum publication_event event, enum verdict verdict)
+{
+    bool continues = event == EVENT_SYNC || event == EVENT_TIMER;
+    bool stays = verdict == VERDICT_QUARANTINE && f->content.size > 0;
+    if (!working_lacks_write(f) || continues || stays || !f->source)
+        return;
+    /* A new temporary file vanishes, and the next attempt may choose another name for it. */
+    bool vanishes = verdict == VERDICT_QUARANTINE && !f->precondition.base.exists;
+    zc_autofree char *final = vanishes ? stage_final_path(f->path) : NULL;
+    zc_stage_note_loss(f->stage, f->source, final ? final : f->path, ZC_LOSS_WRITE);
+}
+
 enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
 {
     zc_assert_locked(&f->lock);
@@ -37,6 +51,7 @@ enum verdict seal_decide(struct zc_staged *f, enum publication_event event)
         return VERDICT_WAIT;
     enum verdict verdict = file_verdict(f, event);
     uint64_t requested = f->change.requested;
+    seal_note_loss(f, event, verdict);
     if (verdict == VERDICT_PUBLISH)
         seal_working_copy(f);
     else if (verdict == VERDICT_WAIT && (event == EVENT_SYNC || event == EVENT_CLOSE))

@@ -122,7 +122,8 @@ static void commit_release_previous(struct zc_staged *f, struct todo *todo)
  * it pauses a file, since it may pause those too. A comparison only reads, and writers wait for it. */
 static bool commit_is_in_order(const struct zc_staged *f)
 {
-    return !order_waits(f->order.state) || f->commit.pause || file_awaits_comparison(f);
+    bool waits = order_waits(f->order.state) || order_holds_retry(f);
+    return !waits || f->commit.pause || file_awaits_comparison(f);
 }
 
 static void commit_decide(struct zc_staged *f, struct todo *todo)
@@ -259,7 +260,11 @@ void commit_start_background(struct zc_staged *f)
         commit_request(f);
     else if (live && !file_is_committing(f)) /* other files may be waiting for this one */
         outcome_failed(f, -EIO, strerror(-r));
+    bool held = order_holds_retry(f);
     pthread_mutex_unlock(&f->lock);
+    if (held)
+        zc_worker_post(&f->stage->worker, &f->stage->order.job,
+                       atomic_load(&f->stage->order.next_ns));
     commit_step(f);
 }
 
@@ -269,6 +274,10 @@ bool file_discard_on(struct zc_staged *f, enum publication_event event)
 {
     pthread_mutex_lock(&f->lock);
     bool discards = f->state < STAGED_CACHED && file_verdict(f, event) == VERDICT_DISCARD;
+    /* Unlike a killed writer, one that has missed an error may end with status 0. */
+    if (discards && event == EVENT_NO_SPACE && working_lacks_write(f) && f->source &&
+        !file_is_superseded_fragment(f))
+        zc_stage_note_loss(f->stage, f->source, f->path, ZC_LOSS_WRITE);
     if (discards)
         file_transition(f, TRANSITION_DISCARD);
     pthread_mutex_unlock(&f->lock);

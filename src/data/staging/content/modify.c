@@ -63,6 +63,13 @@ void zc_staged_write_refused(struct zc_staged *f, uint64_t off, uint64_t len)
     pthread_mutex_unlock(&f->lock);
 }
 
+void zc_staged_write_unchanged(struct zc_staged *f, uint64_t off, uint64_t len)
+{
+    pthread_mutex_lock(&f->lock);
+    working_note_repair(f, off, off + len);
+    pthread_mutex_unlock(&f->lock);
+}
+
 void zc_staged_mapped_write(struct zc_staged *f)
 {
     atomic_fetch_add(&f->content.pins, 1);

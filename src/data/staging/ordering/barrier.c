@@ -192,14 +192,17 @@ static enum obstacle barrier_check_file(const struct barrier *b, struct zc_stage
     return OBSTACLE_FAILURE;
 }
 
-/* The change does not wait for the saves of its own names, but its obstacles may (order.c). */
-static void barrier_retry_own_saves(const struct barrier *b)
+/* The change does not wait for the saves of its own names, but its obstacles may (order.c). If these are
+ * retries, they may also wait for any other failed save in its tree. */
+static void barrier_retry_predecessors(const struct barrier *b, bool whole_tree)
 {
     zc_assert_locked(&b->stage->lock);
+    const struct zc_stage_change *c = &b->change;
     zc_list_each (struct zc_staged, f, &b->stage->files, link) {
         pthread_mutex_lock(&f->lock);
         if (f->source == b->source && f->failures.last_ns < b->since_ns &&
-            change_names(&b->change, f->path))
+            (change_names(c, f->path) ||
+             (whole_tree && path_beside(f->path, c->to ? c->to : c->from))))
             order_retry(f);
         pthread_mutex_unlock(&f->lock);
     }
@@ -208,20 +211,21 @@ static void barrier_retry_own_saves(const struct barrier *b)
 static enum obstacle barrier_check(const struct barrier *b)
 {
     enum obstacle worst = OBSTACLE_NONE;
-    bool ordered = false;
+    bool ordered = false, retries = false;
     pthread_mutex_lock(&b->stage->lock);
     zc_list_each (struct zc_staged, f, &b->stage->files, link) {
         pthread_mutex_lock(&f->lock);
         enum obstacle obstacle = barrier_check_file(b, f);
         ordered = ordered || (obstacle != OBSTACLE_NONE && order_waits(f->order.state));
+        retries = retries || (obstacle == OBSTACLE_UPLOAD && order_is_retry(f));
         pthread_mutex_unlock(&f->lock);
         worst = ZC_MAX(worst, obstacle);
         /* Many deletions may be deferred, so each watches only the oldest save. */
         if (worst >= OBSTACLE_FAILURE || (worst != OBSTACLE_NONE && b->change.deferred))
             break;
     }
-    if (ordered && !b->change.deferred)
-        barrier_retry_own_saves(b);
+    if ((ordered || retries) && !b->change.deferred)
+        barrier_retry_predecessors(b, retries);
     pthread_mutex_unlock(&b->stage->lock);
     return worst;
 }

@@ -8,6 +8,10 @@
  * That alone would upload the chunks of an array one by one. So files of one series, which are in
  * one directory and whose names differ only in numbers, do not wait for each other.
  *
+ * The retries of failed saves follow the same order, because their writers may have missed the errors:
+ * a retry waits for the earlier failed saves in and below its directory, except those of its series. An
+ * empty file can only be a marker, so it waits for those of the whole source.
+ *
  * A file's position is its order.dirty_ns, which a deferred rename sets, and which recovery records
  * and the handover state contain. Files wait only for earlier positions, so they cannot deadlock.
  * One pass decides for all files, because a search for each would take quadratic time.
@@ -27,6 +31,9 @@ struct order_file {
     int64_t position;
     uint64_t source, series; /* hashes */
     bool waits, blocks, renamed, kept;
+    bool retries, empty, inherited; /* retries: see order_holds_retry */
+    bool failed_save;               /* later retries follow it */
+    bool quarantined;               /* it is a failed save that an earlier mount has left */
     int err; /* its upload has failed, and is not being retried at the moment */
 };
 
@@ -41,8 +48,9 @@ struct order_obstacles {
 
 /* The files in and below one directory that a pass has visited, or the kept saves of one path. */
 struct order_directory {
-    uint64_t key;                          /* 0: the slot is free */
-    struct order_obstacles saves, renames; /* all files, and the renamed ones among them */
+    uint64_t key;                                 /* 0: the slot is free */
+    struct order_obstacles saves, renames;        /* all files, and the renamed ones among them */
+    struct order_obstacles failures, quarantined; /* the failed saves, by order_file.quarantined */
 };
 
 struct order_pass {
@@ -88,8 +96,12 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
     zc_assert_locked(&f->lock);
     /* A file that was renamed during the snapshot may depend on saves that the snapshot lacks. */
     bool waits = order_waits(f->order.state) && f->order.dirty_ns <= latest_ns;
-    if (f->state != STAGED_LIVE || !f->source || file_is_leaving(f) ||
-        !(waits || file_is_confirmed(f)))
+    bool live = f->state == STAGED_LIVE, retries = live && order_holds_retry(f);
+    bool failed_save = live ? file_has_error(f) && file_has_seal(f) && !commit_is_periodic(f)
+                            : file_is_unsent(f) && file_is_finished(f);
+    waits = waits && live;
+    bool blocks = live && file_is_confirmed(f);
+    if (!f->source || file_is_leaving(f) || !(waits || blocks || retries || failed_save))
         return true;
     char *path = strdup(f->path);
     if (!path)
@@ -102,7 +114,12 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
                                                      .waits = waits,
                                                      .renamed = order_is_renamed(f->order.state),
                                                      .kept = f->overwrite.kept,
-                                                     .blocks = file_is_confirmed(f),
+                                                     .blocks = blocks,
+                                                     .retries = retries,
+                                                     .empty = f->content.size == 0,
+                                                     .inherited = f->inherited,
+                                                     .failed_save = failed_save && f->content.size,
+                                                     .quarantined = !live,
                                                      .err = order_error(f)};
     return true;
 }
@@ -137,7 +154,7 @@ static bool order_prepare(struct order_pass *pass)
     for (struct order_file *file = pass->files; file < pass->files + pass->count; file++) {
         file->series = order_series(file->path);
         if (zc_staged_is_temporary(file->path) || log_is_event_file(file->path))
-            file->blocks = false;
+            file->blocks = file->failed_save = false;
         for (const char *at = file->path; at; at = strchr(at + 1, '/'))
             directories++;
         directories++; /* for order_kept_saves */
@@ -175,9 +192,12 @@ static void order_block_ancestors(struct order_pass *pass, const struct order_fi
         if (len > 0 && file->path[len - 1] != '/')
             continue;
         struct order_directory *d = order_directory_of(pass, file, len);
-        obstacles_add(&d->saves, file);
-        if (file->renamed)
+        if (file->blocks)
+            obstacles_add(&d->saves, file);
+        if (file->blocks && file->renamed)
             obstacles_add(&d->renames, file);
+        if (file->failed_save)
+            obstacles_add(file->quarantined ? &d->quarantined : &d->failures, file);
     }
 }
 
@@ -219,6 +239,50 @@ static void order_decide(struct order_pass *pass, struct order_file *file)
         order_apply(file, failed);
 }
 
+/* Lets a retry begin, or fails it because of the save `failed`. The file keeps its kind of error, so
+ * that it is retried again after an outage, and holds back no further deletions in a full store. */
+static void order_apply_retry(const struct order_file *file, const struct order_file *failed)
+{
+    struct zc_staged *f = file->f;
+    struct zc_error why;
+    pthread_mutex_lock(&f->lock);
+    bool unchanged = f->state == STAGED_LIVE && f->source && order_holds_retry(f) &&
+                     f->order.dirty_ns == file->position && !f->commit.pause;
+    if (unchanged && !failed) {
+        f->order.held_change = 0;
+    } else if (unchanged) {
+        int own = f->failures.last_err;
+        zc_error_set(&why, own && !error_is_outage(own) ? own : -EIO,
+                     "it must follow %.300s, which cannot be uploaded", failed->path);
+        outcome_failed(f, why.code, why.text);
+        record_mark_outdated(f);
+    }
+    pthread_mutex_unlock(&f->lock);
+    commit_step(f);
+}
+
+static const struct order_file *sample_before_retry(const struct order_sample *sample,
+                                                    const struct order_file *file)
+{
+    return file->empty ? sample->first : sample_outside(sample, file->series);
+}
+
+/* Decides about a retry, once all earlier files were visited. The quarantined files of earlier mounts
+ * hold back none of this mount's saves. */
+static void order_decide_retry(struct order_pass *pass, struct order_file *file)
+{
+    const struct order_directory *d =
+        order_directory_of(pass, file, file->empty ? 0 : stage_parent_len(file->path));
+    const struct order_file *failed = sample_before_retry(&d->failures.failed, file);
+    if (!failed && file->inherited)
+        failed = sample_before_retry(&d->quarantined.unsent, file);
+    file->retries = !failed && sample_before_retry(&d->failures.unsent, file);
+    if (failed)
+        file->err = failed->err ? failed->err : -EIO;
+    if (!file->retries)
+        order_apply_retry(file, failed);
+}
+
 static void order_pass(struct zc_stage *s)
 {
     struct order_pass pass = {0};
@@ -230,11 +294,13 @@ static void order_pass(struct zc_stage *s)
         for (struct order_file *file = pass.files; file < pass.files + pass.count; file++) {
             if (file->waits)
                 order_decide(&pass, file);
-            if (file->blocks)
+            if (file->retries)
+                order_decide_retry(&pass, file);
+            if (file->blocks || file->failed_save)
                 order_block_ancestors(&pass, file);
             if (file->blocks && file->kept)
                 obstacles_add(order_kept_saves(&pass, file), file);
-            waiting += file->waits;
+            waiting += file->waits || file->retries;
         }
     }
     atomic_store(&s->order.waiting, waiting); /* the periodic scan finds later ones */
@@ -263,8 +329,8 @@ void order_init(struct stage_order *o)
 void order_retry(struct zc_staged *f)
 {
     zc_assert_locked(&f->lock);
-    if (f->state == STAGED_LIVE && file_is_confirmed(f) && file_has_error(f) &&
-        !order_waits(f->order.state) && !file_is_uploading(f))
+    if (f->state == STAGED_LIVE && (file_is_confirmed(f) || order_is_retry(f)) &&
+        file_has_error(f) && !order_waits(f->order.state) && !file_is_uploading(f))
         commit_schedule(f, zc_now_ns());
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The order of uploads after deferred renames. */
+/* The order of uploads after deferred renames, and of the retries of failed saves. */
 #ifndef ZC_STAGE_ORDER_H
 #define ZC_STAGE_ORDER_H
 
@@ -34,7 +34,8 @@ struct staged_order {
     /* The time of the oldest change that the store lacks, since the epoch. It is also the file's
      * position in the order of uploads. */
     int64_t dirty_ns;
-    int64_t covered_ns; /* the store has all saves that were confirmed before this zc_now_ns() */
+    int64_t covered_ns;   /* the store has all saves that were confirmed before this zc_now_ns() */
+    uint64_t held_change; /* a retry of this seal must follow the earlier failed saves; 0: none */
 };
 
 struct stage_order {
@@ -46,7 +47,7 @@ struct stage_order {
 };
 
 void order_init(struct stage_order *o);
-/* Schedules another upload of a confirmed save that the store has rejected, which would release the
+/* Schedules another upload of a save that has failed, which would release the
  * files that wait for it. Under the file's lock. */
 void order_retry(struct zc_staged *f);
 /* Prevent passes while the caller starts the uploads of many files, one after the other. */
@@ -61,6 +62,14 @@ void position_publish(const struct zc_staged *f);
 void position_note_change(struct zc_staged *f, int64_t at_ns);
 /* Notes that a commit has stored all changes up to this number. */
 void position_note_stored(struct zc_staged *f, uint64_t changes);
+/* Notes that a commit has failed. Without write-back, that calls order_hold_retry. */
+void position_note_failure(struct zc_staged *f);
+/* Makes the next retry of the file's failed save follow the earlier failed saves. */
+void order_hold_retry(struct zc_staged *f);
+/* Returns true if the file's next upload is such a retry. */
+bool order_is_retry(const struct zc_staged *f);
+/* Returns true if that retry is requested and has to wait. A call such as fsync does not. */
+bool order_holds_retry(const struct zc_staged *f);
 /* Undoes order_enqueue. `before` is a copy of the file's earlier state. */
 void position_revert(struct zc_staged *f, const struct staged_order *before);
 /* Returns true for a confirmed save that deferred renames may precede. */

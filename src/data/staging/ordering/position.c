@@ -34,6 +34,35 @@ void position_note_stored(struct zc_staged *f, uint64_t changes)
     f->overwrite.kept = f->overwrite.kept && file_has_seal(f);
 }
 
+void order_hold_retry(struct zc_staged *f)
+{
+    if (file_has_error(f) && file_has_seal(f) && !commit_is_periodic(f) &&
+        !zc_staged_is_temporary(f->path) && !log_is_event_file(f->path))
+        f->order.held_change = f->seal.change;
+}
+
+void position_note_failure(struct zc_staged *f)
+{
+    if (f->source->write_back)
+        return;
+    order_hold_retry(f);
+    /* An index that was opened first may name all files that were saved before its last write. */
+    if (order_is_retry(f) && !f->inherited && f->order.state == ORDER_NONE)
+        f->order.dirty_ns = ZC_MAX(f->order.dirty_ns, f->seal.written_ns);
+    position_publish(f);
+}
+
+bool order_is_retry(const struct zc_staged *f)
+{
+    return f->order.held_change == f->seal.change && file_has_seal(f);
+}
+
+bool order_holds_retry(const struct zc_staged *f)
+{
+    return order_is_retry(f) && f->change.wanted > f->change.stored && !file_is_committing(f) &&
+           zc_list_empty(&f->commit.waiters);
+}
+
 void position_revert(struct zc_staged *f, const struct staged_order *before)
 {
     f->order.state = before->state;

@@ -28,6 +28,8 @@ void order_restore(struct zc_staged *f)
         f->order.state = ORDER_WAITING;
     else
         order_follow(f);
+    if (f->source && !f->source->write_back)
+        order_hold_retry(f);
     f->overwrite.kept = f->record.exists && stagedir_has(dir, f->id, "kept");
 }
 

@@ -2,9 +2,14 @@
 /* The input of the publication policy: the states of a file's working copy and sealed generation. */
 #include "data/staging/internal.h"
 
+bool working_lacks_write(const struct zc_staged *f)
+{
+    return f->working.refused.from < f->working.refused.to;
+}
+
 bool working_is_damaged(const struct zc_staged *f)
 {
-    if (f->working.refused.from == f->working.refused.to)
+    if (!working_lacks_write(f))
         return false;
     /* A refused append leaves no gap, so a log stays valid without it. */
     return !log_is_appended(f) || log_working_state(f) != WORKING_LOG;
@@ -58,7 +63,7 @@ void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end)
         *refused = (struct stage_hole){off, end};
 }
 
-void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end)
+void working_note_repair(struct zc_staged *f, uint64_t off, uint64_t end)
 {
     struct stage_hole *refused = &f->working.refused;
     if (off <= refused->from)
@@ -67,6 +72,11 @@ void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end)
         refused->to = ZC_MIN(refused->to, off);
     if (refused->from >= refused->to)
         *refused = (struct stage_hole){0};
+}
+
+void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end)
+{
+    working_note_repair(f, off, end);
     f->working.phase = PHASE_WRITTEN;
     f->working.from_scratch |= off == 0 && end == UINT64_MAX;
 }

@@ -26,7 +26,9 @@ enum working_state working_state_of(const struct zc_staged *f);
 struct publication_state publication_state_of(const struct zc_staged *f);
 /* Returns the policy's verdict for an event, without applying it. */
 enum verdict file_verdict(const struct zc_staged *f, enum publication_event event);
-/* Returns true if the working copy lacks a refused write. */
+/* Returns true if a write has failed, and was not repeated. */
+bool working_lacks_write(const struct zc_staged *f);
+/* Returns true if that also makes the working copy invalid. */
 bool working_is_damaged(const struct zc_staged *f);
 /* Returns true for a quarantined file whose bytes were neither confirmed nor refused by the store. */
 bool file_is_fragment(const struct zc_staged *f);
@@ -36,6 +38,8 @@ void working_init(struct zc_staged *f, const struct zc_staged_config *cfg);
  * truncation, `end` is UINT64_MAX. */
 void working_note_refusal(struct zc_staged *f, uint64_t off, uint64_t end);
 void working_note_change(struct zc_staged *f, uint64_t off, uint64_t end);
+/* Notes that [off, end) has the bytes that the application wants there, without a change. */
+void working_note_repair(struct zc_staged *f, uint64_t off, uint64_t end);
 /* Notes that the last seal has the content of the working copy. */
 void working_note_seal(struct zc_staged *f);
 /* Notes that an exclusive create has only claimed the name, so that the save is still to come. */

@@ -358,7 +358,7 @@ static bool path_is_below(const char *path, const char *dir)
 void zc_stage_note_change(struct zc_stage *s, const struct zc_stage_source *src, const char *path)
 {
     if (s)
-        undone_note_change(s, src, path);
+        losses_note_change(s, src, path);
     if (!s || !atomic_load(&s->fragments.any))
         return;
     struct stage_fragments *all = &s->fragments;

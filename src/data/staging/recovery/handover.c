@@ -309,7 +309,7 @@ void zc_stage_state(struct zc_stage *s, struct zc_state *st, struct zc_stage_sou
         return;
     (st->loads ? files_load : files_save)(s, st);
     creations_state(&s->creations, st);
-    undone_state(s, st);
+    losses_state(s, st);
     zc_state_leave(st);
 }
 

@@ -343,6 +343,8 @@ static enum verdict recover_one(struct zc_staged *f, struct zc_stage_source *src
     seal_set_promise(f, sends ? PROMISE_CONFIRMED : PROMISE_NONE);
     file_transition(f, sends ? TRANSITION_RESUME : TRANSITION_QUARANTINE);
     order_follow(f);
+    if (sends && !src->write_back)
+        order_hold_retry(f);
     pthread_mutex_unlock(&f->lock);
     if (sends) {
         if (!precedes)

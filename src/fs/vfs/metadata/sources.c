@@ -221,8 +221,10 @@ static int source_close(struct zc_vfs_source *s, bool force)
     int64_t until = zc_now_ns() + SOURCES_CLOSING_NS;
     const struct timespec pause = {.tv_nsec = 20 * ZC_NS_PER_MS};
     int r;
+    atomic_store(&s->closed, true);
     while ((r = zc_fetch_src_close(s->fetch, force)) == -EBUSY && zc_now_ns() < until)
         nanosleep(&pause, NULL);
+    atomic_store(&s->closed, r == 0);
     return r;
 }
 
@@ -262,11 +264,6 @@ int zc_vfs_source_remove(struct zc_vfs *v, struct zc_vfs_source *s, bool force,
     if (r == 0)
         sources_forget(v, s, top, above);
     return r;
-}
-
-unsigned zc_vfs_source_discarded(const struct zc_vfs_source *s)
-{
-    return s->stage.discarded;
 }
 
 int zc_vfs_sources_of(struct zc_vfs *v, const char *path,

@@ -141,6 +141,7 @@ static void edit_leave(struct edit *e)
     free(e->path);
     free(e->to_path);
     free(e->tree_prefix);
+    zc_buf_free(&e->old_names);
 }
 
 void edit_start(const struct edit *what, const char *name, const char *to_name)
@@ -361,8 +362,17 @@ void edit_discard(struct edit *e, struct edit_file *x)
 
 /* ------------------------------------------------------------------ requests to the store */
 
+void edit_note_old_name(struct zc_old_names *hook, const char *path, const char *version)
+{
+    struct edit *e = zc_container_of(hook, struct edit, old_names_hook);
+    zc_buf_add(&e->old_names, path, strlen(path) + 1);
+    zc_buf_add(&e->old_names, version, strlen(version) + 1);
+}
+
 void edit_submit(struct edit *e, void (*done)(struct zc_req *, int))
 {
+    e->old_names_hook.fn = edit_note_old_name;
+    e->req.old_names = e->req.op == ZC_OP_RENAME ? &e->old_names_hook : NULL;
     const char *to = e->req.op == ZC_OP_RENAME ? e->to_path : e->path;
     if (e->req.op == ZC_OP_RENAME || (e->req.op == ZC_OP_SET && e->req.kind == ZC_KIND_FILE))
         e->move = zc_fetch_move_begin(e->v->fetch, e->src->fetch, e->path, to);
@@ -439,14 +449,29 @@ static void edit_note_success(struct edit *e)
         atomic_fetch_add(&e->src->stage.deletions, 1);
     const char *path =
         e->path ? e->path : e->req.path; /* a gateway's request has only the latter */
-    if (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_PUT || e->req.op == ZC_OP_FINISH)
-        zc_stage_forget_undone(e->v->cfg.stage, &e->src->stage, path);
-    if (e->path && e->to_path && e->req.op == ZC_OP_RENAME)
-        zc_stage_move_undone(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
+    if (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_PUT || e->req.op == ZC_OP_FINISH ||
+        e->req.op == ZC_OP_COPY)
+        zc_stage_forget_losses(e->v->cfg.stage, &e->src->stage, path);
     if (e->path && (e->req.op == ZC_OP_REMOVE || e->req.op == ZC_OP_RENAME))
         zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->path);
     if (e->to_path)
         zc_stage_note_change(e->v->cfg.stage, &e->src->stage, e->to_path);
+}
+
+static void edit_record_old_names(struct edit *e)
+{
+    const struct zc_buf *names = &e->old_names;
+    if (names->failed) {
+        zc_stage_note_undone(e->v->cfg.stage, &e->src->stage, e->path,
+                             &(struct zc_attr){.version = ""});
+        return;
+    }
+    for (size_t at = 0; at < names->len;) {
+        const char *path = names->p + at, *version = path + strlen(path) + 1;
+        zc_stage_note_undone(e->v->cfg.stage, &e->src->stage, path,
+                             &(struct zc_attr){.version = version});
+        at += strlen(path) + strlen(version) + 2;
+    }
 }
 
 void edit_end(struct edit *e, int err)
@@ -455,6 +480,7 @@ void edit_end(struct edit *e, int err)
     file_leave(&e->over);
     if (err == 0 && e->req.done)
         edit_note_success(e);
+    edit_record_old_names(e);
     edit_caller_end(e, err);
     if (e->answer)
         e->answer(e, e->d ? vfs_dir_error(e->d, err) : err);

@@ -12,6 +12,7 @@
 #ifndef ZC_VFS_EDIT_H
 #define ZC_VFS_EDIT_H
 
+#include "base/buf.h"
 #include "fs/vfs/metadata/listings/change_log.h"
 #include "fs/vfs/metadata/staged/staged_table.h"
 
@@ -91,6 +92,9 @@ struct edit {
     struct zc_fetch_move *move; /* makes readers wait for this rename; may be NULL */
     struct zc_latest latest;
     struct rename_below *below; /* state of a directory rename */
+    /* The old names that the store keeps after a rename: a path and a version for each. */
+    struct zc_old_names old_names_hook;
+    struct zc_buf old_names;
 
     struct zc_req req; /* the caller of edit_start sets its arguments */
 };
@@ -131,6 +135,8 @@ void edit_discard(struct edit *e, struct edit_file *x);
  * errno for the application. Call it before anything is changed. */
 int edit_name_ok(const struct edit *e, const char *path, enum zc_kind kind);
 
+/* Notes an old name that stays. edit_end records it as an undone deletion. */
+void edit_note_old_name(struct zc_old_names *hook, const char *path, const char *version);
 void edit_submit(struct edit *e, void (*done)(struct zc_req *, int));
 /* Removes the file x, which is at e->req.path, from the store. If x is staged, it must be
  * paused. */

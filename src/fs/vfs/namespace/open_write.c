@@ -9,6 +9,7 @@
  * staging file from then on (fs/file/content.c). A truncating open instead leaves them the old
  * bytes and gets a new inode (zc_vfs_replace_inode).
  */
+#include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/namespace/edit.h"
 
 #include <errno.h>
@@ -239,4 +240,28 @@ int64_t zc_vfs_upload_progress_ns(struct zc_vfs *v, uint64_t node)
     }
     vfs_dir_unpin(v, d);
     return ns;
+}
+
+struct zc_stage *zc_vfs_stage(const struct zc_vfs *v)
+{
+    return v->cfg.stage;
+}
+
+void zc_vfs_note_loss(struct zc_vfs *v, uint64_t node, enum zc_loss_kind kind)
+{
+    uint32_t index;
+    struct vfs_dir *d = vfs_dir_containing(v, node, &index);
+    if (!d)
+        return;
+    pthread_mutex_lock(&d->lock);
+    bool named = index < d->n && !vfs_entry_is_unlinked(&d->entries[index]);
+    zc_autofree char *path =
+        named ? vfs_entry_path(d, vfs_entry_text(d, &d->entries[index])) : NULL;
+    pthread_mutex_unlock(&d->lock);
+    struct vfs_op op; /* keeps the removal of the source from missing the entry */
+    if (path && vfs_op_begin(v, &op, d->src, NULL) == 0) {
+        zc_stage_note_loss(v->cfg.stage, &d->src->stage, path, kind);
+        vfs_op_end(v, &op);
+    }
+    vfs_dir_unpin(v, d);
 }

@@ -22,6 +22,7 @@ struct recovery {
     struct vfs_op op;
     struct vfs_name_lock hold;
     struct zc_req req; /* used for all renames, so that a cancellation ends them all */
+    struct zc_old_names old_names;
     sem_t renamed;
     int err;
 };
@@ -35,6 +36,12 @@ static void recover_renamed(struct zc_req *req, int err)
     sem_post(&r->renamed);
 }
 
+static void recover_note_old_name(struct zc_old_names *hook, const char *path, const char *version)
+{
+    struct zc_vfs_source *s = zc_container_of(hook, struct recovery, old_names)->s;
+    zc_stage_note_undone(s->v->cfg.stage, &s->stage, path, &(struct zc_attr){.version = version});
+}
+
 static int recover_move(void *user, const char *from, const char *to, const char *mark)
 {
     struct recovery *r = user;
@@ -43,6 +50,8 @@ static int recover_move(void *user, const char *from, const char *to, const char
             from, to);
     r->req.path = from;
     r->req.to = to;
+    r->old_names.fn = recover_note_old_name;
+    r->req.old_names = &r->old_names;
     snprintf(r->req.mark, sizeof(r->req.mark), "%s", mark);
     zc_backend_submit(r->s->cfg.be, &r->req);
     while (sem_wait(&r->renamed) < 0)

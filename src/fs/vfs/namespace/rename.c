@@ -61,6 +61,8 @@ static void rename_end(struct edit *e, int err)
 {
     vfs_names_changed(e->v, e->d);
     vfs_names_changed(e->v, e->to);
+    if (err == 0)
+        zc_stage_move_losses(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
     if (err == 0 && e->other[0]) {
         rename_other(e);
         return;
@@ -143,9 +145,12 @@ static void rename_sent(void *user, int err)
 static void rename_old_name_removed(struct zc_req *req, int err)
 {
     struct edit *e = zc_container_of(req, struct edit, req);
-    if (err < 0 && err != -ENOENT && err != -ESTALE)
+    if (err < 0 && err != -ENOENT && err != -ESTALE) {
         zc_warn("%s/%s was renamed, but its old name could not be removed: %s", e->src->cfg.be->url,
                 e->path, req->err.text);
+        bool known = req->version && !e->file.is.doubt[0];
+        edit_note_old_name(&e->old_names_hook, e->path, known ? req->version : "");
+    }
     rename_end(e, rename_entry(e, &e->file.attr));
 }
 

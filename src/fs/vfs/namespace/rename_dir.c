@@ -110,6 +110,7 @@ static void tree_moved(struct zc_job *job, bool ending)
     struct rename_below *b = zc_container_of(job, struct rename_below, job);
     struct edit *e = b->e;
     zc_stage_note_rename(e->v->cfg.stage, &e->src->stage, e->path);
+    zc_stage_move_losses(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
     int r = vfs_dir_rename(e->v, e->d, e->file.index, e->to, e->to_name, &e->file.attr);
     zc_list_each (const struct below_copy, c, &b->copies, link) {
         if (c->to.version[0])

@@ -71,7 +71,8 @@ void engine_fail(struct prefetch_engine *a, const struct vfs_dir *d, uint32_t in
                  const char *why)
 {
     zc_autofree char *path = zc_vfs_path(a->v, vfs_node(d->id, index));
-    if (vfs_dir_removed(d)) /* the removal fails downloads with the error of a changed file */
+    /* The removal fails downloads with the error of a changed file. */
+    if (d->src && atomic_load(&d->src->closed))
         why = "its source was removed from the mount";
     engine_fail_path(a, path ? path : "?", why);
 }

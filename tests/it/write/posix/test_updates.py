@@ -199,6 +199,8 @@ def test_an_open_for_update_leaves_the_lack_of_space_to_the_changes(zc, director
         end = mount.read("a.zip")[-70:]
         assert errno_of(os.pwrite, fd, NEW, os.fstat(fd).st_size - 70) == errno.ENOSPC
         assert mount.read("a.zip")[-70:] == end
+    zc.fails("umount", mount, words="writes to 1 file .* 'a.zip'")
+    mount.ended()
 
 
 @pytest.mark.parametrize("ending", ["munmap", *(pytest.param(ending, marks=pytest.mark.nightly)
@@ -259,6 +261,6 @@ def test_the_page_cache_forgets_a_refused_write(zc, directory):
     with contextlib.suppress(OSError), open(mount.join("a"), "r+b", buffering=0) as file:
         assert file.read(100) == bytes(100)
         assert errno_of(os.pwrite, file.fileno(), b"new", 1) == errno.ENOSPC
-    drop_staged(mount)
     with open(mount.join("a"), "rb") as file:
         wait_for(lambda: os.pread(file.fileno(), 100, 0) == bytes(100))
+    os.unlink(mount.join("a"))

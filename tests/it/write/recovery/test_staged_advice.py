@@ -8,12 +8,12 @@ import copy
 import json
 import os
 import re
-import shlex
 import subprocess
 import urllib.parse
 from pathlib import Path
 
 import pytest
+from support.advice import advised_commands
 from support.data import MIB
 from support.fragments import preempt
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket, staged_files  # noqa: F401
@@ -36,20 +36,12 @@ def states(zc, place):
 
 def follow(bucket, report):
     """Runs each command of a report, for each ID in the line that introduces it. Returns the saved copies."""
-    ids, copies = [], []
-    for line in report.splitlines():
-        if re.match(r"  \d+ files? (is|are) ", line):
-            ids = line.rpartition(":")[2].split()
-        if not line.startswith("    zcache staged "):
-            continue
-        words = shlex.split(line)[1:]
-        for file_id in ids if "ID" in words else [None]:
-            saved = Path(bucket.zc.work, f"saved-{file_id}")
-            result = bucket.zc.run(*({"ID": file_id, "FILE": saved}.get(word, word) for word in words),
-                                   env=bucket.proxy.env())
-            assert result.returncode == 0 or "older than another save" in result.stderr, result.stderr
-            if "FILE" in words:
-                copies.append(saved.read_bytes())
+    copies = []
+    for command in advised_commands(report, bucket.zc.work):
+        result = bucket.zc.run(*command, env=bucket.proxy.env())
+        assert result.returncode == 0 or "older than another save" in result.stderr, result.stderr
+        if command[1] == "save":
+            copies.append(Path(command[-1]).read_bytes())
     return copies
 
 
@@ -337,7 +329,7 @@ def test_an_empty_file_that_the_next_job_has_saved_fails_no_unmount(zc, bucket):
     scene = Scene(bucket)
     bucket.rejections |= dict.fromkeys(["_SUCCESS", "log"], DENIED)
     subprocess.run(["bash", "-c", ": > _SUCCESS; : > log"], cwd=scene.m, check=True)
-    zc.fails("umount", scene.m, words="2 files", status=1)
+    zc.fails("umount", scene.m, words="2 empty files .* '_SUCCESS', 'log'", status=1)
     bucket.rejections.clear()
     scene.mount()
     subprocess.run(["bash", "-c", ": > _SUCCESS; echo done > log"], cwd=scene.m, check=True)

@@ -1,0 +1,219 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""The record of lost changes, and the order of retries. test_fault_enumeration.py searches for further causes."""
+
+import contextlib
+import json
+import os
+import sqlite3
+import subprocess
+from pathlib import Path
+
+import pytest
+from support.data import MIB
+from support.recorded_bucket import BUSY, DENIED, recorded_bucket, staged_files  # noqa: F401
+from support.releases import release_binary
+from support.zcache import Zcache, wait_for
+
+pytestmark = pytest.mark.nightly
+
+RELEASE_0_8 = "b04b1ebd"
+
+
+@pytest.fixture
+def server(stores):
+    return stores.get("versitygw")
+
+
+def lost(m, kind="lost_writes"):
+    return [entry["path"] for entry in json.loads(m.zc.ok("staged", "list", "--json", m).stdout).get(kind, [])]
+
+
+def sh(m, script, check=True):
+    subprocess.run(["bash", "-ec" if check else "-c", script], cwd=m, check=check)
+
+
+@contextlib.contextmanager
+def denying(bucket, *operations):
+    bucket.proxy.filter = lambda request: DENIED if request.operation in operations else None
+    yield
+    bucket.proxy.filter = bucket.filter
+
+
+def lose_write(bucket, m, name):
+    with denying(bucket, "GetObject"), open(m.join(name), "r+b", buffering=0) as file, pytest.raises(OSError):
+        file.write(b"new")
+
+
+def upgrade_to(m, bucket, binary):
+    m.zc.ok("upgrade", "--program", binary, m, env=bucket.proxy.env())
+    m.pid = m.status()["pid"]
+
+
+@pytest.mark.parametrize("end", ["umount", "upgrade", "removal"])
+def test_a_lost_write_is_reported(zc, bucket, end):
+    bucket.put("labels", b"old")
+    m = zc.mount([f"/a=s3://{bucket.name}"], "--writable", "--prefetch", "off", server=bucket.proxy)
+    lose_write(bucket, m, "a/labels")
+    if end == "upgrade":
+        upgrade_to(m, bucket, zc.binary)
+    assert "writes to 1 file are lost" in zc.ok("status", m).stdout
+    for words in [m], ["--cache-dir", m.cache]:
+        listing = zc.fails("staged", "list", "--check", *words, words="labels", status=1)
+        assert "has all files" not in listing.stdout
+    if end == "removal":
+        zc.fails("source", "remove", m, "/a", words="is removed, but writes to 1 file .* 'labels'", status=1)
+    else:
+        zc.fails("umount", m, words="is unmounted, but writes to 1 file .* 'labels'", status=1)
+        m.ended()
+
+
+def test_a_lost_change_fails_zcache_run(zc, bucket):
+    bucket.put("train/a", b"sample")
+    point, cache = zc.place()
+    with denying(bucket, "DeleteObject"):
+        zc.fails("run", "--writable", "--cache-dir", cache, f"s3://{bucket.name}", point, "--",
+                 "mv", f"{point}/train/a", f"{point}/a", env=bucket.proxy.env(), words="'train/a'", status=74)
+
+
+def test_lost_changes_fail_the_unmount_across_a_rollback_and_an_upgrade(zc, bucket):
+    for name in "labels", "sample":
+        bucket.put(name, b"old")
+    m = bucket.mount("--prefetch", "off")
+    lose_write(bucket, m, "labels")
+    with denying(bucket, "DeleteObject"):
+        sh(m, "mv sample moved")
+    upgrade_to(m, bucket, release_binary(RELEASE_0_8))
+    assert m.status()["fuse"]["lost_mappings"] == 1 and lost(m, "undone_deletions") == ["sample"]
+    upgrade_to(m, bucket, zc.binary)
+    zc.fails("umount", m, words=["changes to 1 mapped file were lost", "'sample'"], status=1)
+    m.ended()
+
+
+# A file's directory -> (a command in that directory, the path that is reported afterwards)
+SEQUELS = {
+    "deleted": ("rm f", None),
+    "saved": ("echo new > f", None),
+    "updated": ("echo new 1<> f", None),
+    "replaced": ("echo new > f.tmp; mv f.tmp f", None),
+    "replaced-in-store": ("echo new > g; mv g f", None),
+    "renamed": ("mv f g", "renamed/g"),
+    "opened": (": <> f", "opened/f"),
+    "touched": ("touch f; chmod +x f", "touched/f"),
+    "parent": ("mv ../parent ../moved", "moved/f"),
+}
+
+
+def test_only_a_save_or_a_deletion_ends_the_report_of_a_lost_write(bucket):
+    for name in SEQUELS:
+        bucket.put(f"{name}/f", name.encode())
+    m = bucket.mount("--prefetch", "off")
+    for name, (command, _) in SEQUELS.items():
+        lose_write(bucket, m, f"{name}/f")
+        sh(m.join(name), command)
+    assert lost(m) == sorted(path for _, path in SEQUELS.values() if path)
+    for path in lost(m):
+        os.unlink(m.join(path))
+    assert m.umount().returncode == 0
+
+
+@pytest.mark.parametrize("script, old_names", [
+    ("mv train/a val", ["train/a"]), ("mv train val", ["train/a", "train/sub/b"]),
+    ("echo new > train/a; mv train/a val", ["train/a"]),
+    ("exec 3>> train/a; echo line >&3; mv train/a val", ["train/a"])], ids=["file", "tree", "saved", "open"])
+def test_the_advised_deletion_of_old_names_ends_their_report(zc, bucket, script, old_names):
+    for name in "train/a", "train/sub/b":
+        bucket.put(name, b"old")
+    m = bucket.mount("--metadata-ttl", "1h")
+    with denying(bucket, "DeleteObject"):
+        sh(m, script)
+    assert "zcache refresh" in zc.ok("staged", "list", m).stderr
+    zc.ok("refresh", m)
+    assert lost(m, "undone_deletions") == old_names
+    for name in old_names:
+        os.unlink(m.join(name))
+    assert m.umount().returncode == 0 and not set(old_names) & set(bucket.contents())
+
+
+@pytest.mark.parametrize("rows", [2000, 17000], ids=["not copied", "partly copied"])
+def test_sqlite_rolls_back_in_a_full_cache(zc, bucket, rows):
+    with contextlib.closing(sqlite3.connect(":memory:")) as database:
+        database.execute(f"""create table t as with recursive n(i) as (select 1 union all select i + 1 from n
+                             where i < {rows}) select 'old' as label, zeroblob(1000) from n""")
+        old = database.serialize()
+    bucket.put("db", old)
+    m = bucket.mount(size="12MiB")
+    with open(m.join("filler"), "wb", buffering=0) as filler:
+        os.unlink(filler.name)
+        filler.write(bytes((11 if rows == 2000 else 4) * MIB))
+        update = subprocess.run(["sqlite3", m.join("db"), "update t set label = 'new' where rowid < 20"],
+                                capture_output=True, text=True, check=False)
+    assert "is full" in update.stderr and os.listdir(m) == ["db"] and bucket.contents() == {"db": old}
+    os.unlink(m.join("db"))
+
+
+@pytest.mark.parametrize("rejection", [DENIED, BUSY], ids=["rejection", "outage"])
+@pytest.mark.parametrize("retry", ["mounted", "unmounted", "remounted", "upgraded"])
+def test_no_retry_publishes_a_marker_before_its_data(zc, bucket, rejection, retry):
+    """The index is opened before the checkpoint, but written after it."""
+    names = ["run/step-2/model", "run/index", "run/latest", "_SUCCESS", "other/result"]
+    for name in "run/step-2/config", "run/latest", "other/input":
+        bucket.put(name, b"old")
+    point, cache = zc.place()
+    m = bucket.mount("--write-timeout", "1s", point=point, cache=cache)
+    bucket.rejections = dict.fromkeys(names, rejection)
+    sh(m, """exec 3> run/index; echo data > run/step-2/model; echo step-2 >&3; exec 3>&-
+             echo step-2 > run/latest; : > _SUCCESS; echo 1 > other/result""", check=False)
+    wait_for(lambda: not any(file["writing"] or file["uploading"] for file in staged_files(m).values()))
+    if retry == "upgraded":
+        upgrade_to(m, bucket, zc.binary)
+    if retry in ("unmounted", "remounted"):
+        zc.fails("umount", m, words="5 files", status=1)
+        m.over = True
+    bucket.rejections = {names[0]: DENIED}
+    if retry == "remounted":
+        m = bucket.mount(point=point, cache=cache)
+    place = next(Path(cache).glob("*.staged")) if retry == "unmounted" else m
+    zc.fails("staged", "retry", place, env=bucket.proxy.env(), words="latest.*: it must follow", status=1)
+    assert bucket.stored_keys() == names[-1:]
+    bucket.rejections.clear()
+    zc.ok("staged", "retry", place, env=bucket.proxy.env())
+    assert bucket.stored_keys()[1:] == names[:-1]
+
+
+@pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
+@pytest.mark.parametrize("release", [None, RELEASE_0_8])
+def test_a_rejected_probe_fails_one_unmount(zc, bucket, options, release):
+    point, cache = zc.place()
+    bucket.rejections["probe"] = DENIED
+    statuses = []
+    for number in range(3):
+        earlier = release and number == 0
+        user = Zcache(release_binary(release), zc.work) if earlier else zc
+        m = user.mount(f"s3://{bucket.name}", "--writable", *options, server=bucket.proxy, point=point, cache=cache)
+        sh(m, f"echo 1 > result-{number}" if number else ": > probe")
+        statuses.append(zc.run("umount", m).returncode)
+        m.over = True
+    assert statuses == [1, 1 if release else 0, 0] and sorted(bucket.contents()) == ["result-1", "result-2"]
+
+
+def test_a_deletion_retries_the_failed_saves_that_its_obstacle_follows(bucket):
+    for name in "a", "b":
+        bucket.put(name, b"old")
+    m = bucket.mount()
+    bucket.rejections = dict.fromkeys("ab", DENIED)
+    sh(m, "echo new > a; echo new > b")
+    bucket.rejections.clear()
+    os.unlink(m.join("a"))
+    assert bucket.contents() == {"b": b"new\n"}
+
+
+def test_a_save_that_is_repeated_under_another_temporary_name_fails_no_unmount(bucket):
+    m = bucket.mount(size="12MiB")
+    with open(m.join("filler"), "wb", buffering=0) as filler:
+        os.unlink(filler.name)
+        filler.write(bytes(11 * MIB + MIB // 2))
+        sh(m, "dd if=/dev/zero of=last.tmp.1 bs=1M count=1 status=none", check=False)
+    assert lost(m) == ["last"]
+    sh(m, "echo new > last.tmp.2; mv last.tmp.2 last")
+    assert m.umount().returncode == 0
