@@ -10,4 +10,9 @@
     store.py       the proxy that delays or fails uploads, and records each state of the store
     clock.py       the clock of the daemons and the cases
     compare.py     finds the differences
-    accepted.py    the table of accepted differences"""
+    accepted.py    the table of accepted differences
+
+The fault enumeration uses the same proxy and trees:
+
+    small_programs.py  its programs
+    enumeration.py     runs them with a fault at each request, and checks the store"""

@@ -21,9 +21,11 @@ REFUSALS = {"failing": (503, b"SlowDown"), "denied": (403, b"AccessDenied"),
             "quota": (400, b"XMinioAdminBucketQuotaExceeded")}
 
 
-def _refusal(status, code):
+def _refusal(method, status, code):
     body = b"<Error><Code>%s</Code><Message>rejected</Message></Error>" % code
-    return b"HTTP/1.1 %d Rejected\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)
+    # Without a request ID, zcache takes a response without a body for that of a proxy, and retries.
+    head = b"HTTP/1.1 %d Rejected\r\nx-amz-request-id: 1\r\nContent-Length: %d\r\n\r\n" % (status, len(body))
+    return head if method == "HEAD" else head + body
 
 
 class Bucket:
@@ -55,6 +57,10 @@ class Bucket:
             self.obstructed.set()
             return True
         return self.kind == "failing" and self.obstructed.is_set()
+
+    def rejection(self, method, key, body):
+        """Returns the kind of REFUSALS with which a subclass rejects a request of any node, or None."""
+        return None
 
     def _is_object(self, key):
         if key.startswith(".sgwtmp"):
@@ -95,11 +101,15 @@ class Proxy:
         request = f"node {1 if first else 2}: {'COPY to' if copies else method} {key} ({len(body)} bytes)"
         if key and not matches(key, bucket.slow):  # the number of listings varies between runs of one build
             bucket.requests["write" if writes else method] += 1
+        if kind := bucket.rejection(method, key, body):
+            if (line := f"{request} is rejected ({kind})") not in bucket.trace[-1:]:
+                bucket.trace.append(line)
+            return _refusal(method, *REFUSALS[kind])
         if writes and first and bucket.obstructs(key, body, copies):
             if (line := f"{request} is obstructed") not in bucket.trace:
                 bucket.trace.append(line)
             if bucket.kind in REFUSALS:
-                return _refusal(*REFUSALS[bucket.kind])
+                return _refusal(method, *REFUSALS[bucket.kind])
             await bucket.repaired.wait()
             if client.at_eof() and not copies:  # an upload ends with its connection, but a copy does not
                 raise ConnectionAbortedError
