@@ -2,6 +2,8 @@
 /* See body.h. */
 #include "cluster/peer/client/body.h"
 
+#include "base/shared_buf.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -15,7 +17,10 @@ static int body_deliver(struct peer_body *b, const uint8_t *p, size_t n)
 {
     b->pos += n;
     b->data_ns = zc_now_ns();
-    return b->deliver(b->user, p, n);
+    zc_shared_buf_offer(b->piece);
+    int r = b->deliver(b->user, p, n);
+    zc_shared_buf_offer(NULL);
+    return r;
 }
 
 /* Where the piece ends that begins at b->pos. */
@@ -36,7 +41,9 @@ static uint64_t body_seed(const struct peer_body *b)
 /* Returns the checksum of a complete unit, which body_keep has hashed if it lies in the buffer. */
 static struct zc_digest body_checksum(const struct peer_body *b, const uint8_t *p, size_t n)
 {
-    return p == b->piece ? zc_hasher_digest(b->hasher) : zc_digest_of(body_seed(b), p, n);
+    if (b->piece && p == b->piece->data)
+        return zc_hasher_digest(b->hasher);
+    return zc_digest_of(body_seed(b), p, n);
 }
 
 static int hit_check(struct peer_body *b, const uint8_t *p, size_t n)
@@ -92,15 +99,14 @@ static size_t body_wants(const struct peer_body *b)
  * would have left the processor's cache by its end. */
 static int body_keep(struct peer_body *b, const uint8_t *p, size_t n, size_t want)
 {
-    if (b->cap < want && !zc_resize(b->piece, want))
+    if (b->have == 0 && !zc_shared_buf_renew(&b->piece, want))
         return -ENOMEM;
-    b->cap = ZC_MAX(b->cap, want);
     if (!b->hasher && !(b->hasher = zc_hasher_new(0)))
         return -ENOMEM;
     if (b->have == 0)
         zc_hasher_reset(b->hasher, body_seed(b));
     zc_hasher_add(b->hasher, p, n);
-    memcpy(b->piece + b->have, p, n);
+    memcpy(b->piece->data + b->have, p, n);
     b->have += n;
     return 0;
 }
@@ -123,7 +129,7 @@ int peer_body_data(struct peer_body *b, const void *p, size_t n)
             int r = body_keep(b, at, take, want);
             if (r < 0 || b->have < want)
                 return r;
-            whole = b->piece;
+            whole = b->piece->data;
         }
         at += take;
         b->have = 0;
@@ -142,7 +148,6 @@ bool peer_body_whole(const struct peer_body *b)
 
 void peer_body_free(struct peer_body *b)
 {
-    free(b->piece);
-    b->piece = NULL;
+    zc_shared_buf_unref(zc_steal_ptr(&b->piece));
     zc_hasher_free(zc_steal_ptr(&b->hasher));
 }

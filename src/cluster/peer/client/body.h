@@ -11,6 +11,8 @@
 
 #include "cluster/peer/wire.h"
 
+struct zc_shared_buf;
+
 struct peer_body {
     const struct peer_answer *answer; /* validated headers; must outlive this struct */
     uint64_t seed;                    /* seed of the checksums */
@@ -22,8 +24,8 @@ struct peer_body {
     bool bad;        /* the body is corrupt or does not match the headers */
     bool ended;      /* framed body: the last frame has arrived */
     /* The buffer for the incomplete unit. */
-    uint8_t *piece;
-    size_t have, cap;
+    struct zc_shared_buf *piece;
+    size_t have;
     struct zc_hasher *hasher; /* has seen the bytes in `piece` */
     struct peer_frame frame;
     bool in_frame;

@@ -14,6 +14,7 @@
  */
 #include "data/fetch/disk/relay.h"
 
+#include "base/shared_buf.h"
 #include "base/thread.h"
 
 #include <errno.h>
@@ -49,7 +50,9 @@ struct relay_pool {
 struct relay_piece {
     struct relay_event event;
     size_t len, size;
-    size_t delivered; /* used only by the disk thread */
+    size_t delivered;  /* used only by the disk thread */
+    const char *bytes; /* `data`, or a part of `shared` */
+    struct zc_shared_buf *shared;
     char data[];
 };
 
@@ -67,10 +70,12 @@ static size_t event_deliver(struct relay_event *e, size_t ready, bool last)
     if (e->kind == RELAY_METADATA)
         r->ops->metadata(r, piece->data);
     else if (n && data_err == 0)
-        r->data_err = r->ops->data(r, piece->data + piece->delivered, n);
+        r->data_err = r->ops->data(r, piece->bytes + piece->delivered, n);
     piece->delivered = ready;
-    if (last)
+    if (last) {
+        zc_shared_buf_unref(piece->shared);
         free(piece);
+    }
     return n;
 }
 
@@ -182,7 +187,8 @@ static struct relay_piece *piece_new(struct relay *r, enum relay_kind kind, size
 {
     struct relay_piece *piece = malloc(sizeof(*piece) + size);
     if (piece)
-        *piece = (struct relay_piece){.event = {.relay = r, .kind = kind}, .size = size};
+        *piece = (struct relay_piece){
+            .event = {.relay = r, .kind = kind}, .size = size, .bytes = piece->data};
     return piece;
 }
 
@@ -214,6 +220,23 @@ static size_t relay_piece_size(const struct relay *r, size_t n)
     return (size_t)ZC_MIN(step - r->received % step, r->len - r->received);
 }
 
+/* Returns the next piece of data, which begins with the n bytes at p. If they fill it and lie in a
+ * shared buffer, as a peer's verified chunk does, the piece refers to them and needs no copy. */
+static struct relay_piece *relay_next_piece(struct relay *r, const char *p, size_t n)
+{
+    size_t size = relay_piece_size(r, n);
+    struct zc_shared_buf *shared = size <= n ? zc_shared_buf_take(p, size) : NULL;
+    struct relay_piece *piece = piece_new(r, RELAY_DATA, shared ? 0 : size);
+    if (!piece) {
+        zc_shared_buf_unref(shared);
+    } else if (shared) {
+        piece->shared = shared;
+        piece->bytes = p;
+        piece->size = size;
+    }
+    return piece;
+}
+
 int relay_data(struct relay *r, const void *data, size_t n)
 {
     if (!relay_is_active(r)) {
@@ -224,12 +247,13 @@ int relay_data(struct relay *r, const void *data, size_t n)
         return -ERESTART;
     for (const char *p = data; n;) {
         if (!r->filling)
-            r->filling = piece_new(r, RELAY_DATA, relay_piece_size(r, n));
+            r->filling = relay_next_piece(r, p, n);
         struct relay_piece *piece = r->filling;
         if (!piece)
             return -ENOMEM;
         size_t take = ZC_MIN(n, piece->size - piece->len);
-        memcpy(piece->data + piece->len, p, take);
+        if (!piece->shared)
+            memcpy(piece->data + piece->len, p, take);
         piece->len += take;
         r->received += take;
         p += take;
