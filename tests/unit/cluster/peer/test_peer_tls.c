@@ -418,6 +418,7 @@ struct server {
     const struct zc_peer_tls *tls;
     struct peer_trust *trust; /* the same, as the peers' server shows it */
     _Atomic unsigned connections;
+    _Atomic gnutls_cipher_algorithm_t cipher; /* of the last request */
     pthread_mutex_t lock;
     X509 *shown; /* the last request's client certificate */
 };
@@ -465,6 +466,8 @@ static enum MHD_Result server_answer(void *cls, struct MHD_Connection *c, const 
     const gnutls_datum_t *certs =
         info ? gnutls_certificate_get_peers((gnutls_session_t)info->tls_session, &count) : NULL;
     bool good = count > 0 && zc_peer_tls_trusts(s->tls, certs[0].data, certs[0].size) == 0;
+    if (info)
+        s->cipher = gnutls_cipher_get((gnutls_session_t)info->tls_session);
     pthread_mutex_lock(&s->lock);
     X509_free(s->shown);
     s->shown = NULL;
@@ -585,6 +588,7 @@ static void nodes_of_one_key_speak(void **state)
         assert_int_equal(ask(p->net, &p->server, &tls), 200);
     assert_true(shown(&p->server, &p->b));
     assert_int_equal(p->server.connections, 1);
+    assert_int_equal(p->server.cipher, GNUTLS_CIPHER_AES_128_GCM);
 }
 
 static void strangers_do_not(void **state)
