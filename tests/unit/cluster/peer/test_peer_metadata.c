@@ -562,7 +562,7 @@ static void an_owner_that_answers_other_requests_is_asked_again(void **state)
     list_start(&first, ranked(2));
     zc_autoclose int answered = accept(dead_socket, NULL, NULL);
     list_start(&second, ranked(2));
-    zc_autoclose int silent = accept(dead_socket, NULL, NULL);
+    int silent = accept(dead_socket, NULL, NULL);
     answer_missing(answered);
     assert_int_equal(list_wait(&first), 1);
     struct pollfd again = {.fd = dead_socket, .events = POLLIN};
@@ -570,6 +570,7 @@ static void an_owner_that_answers_other_requests_is_asked_again(void **state)
     assert_false(second.done);
     zc_autoclose int retried = accept(dead_socket, NULL, NULL);
     answer_missing(retried);
+    close(silent);
     assert_int_equal(list_wait(&second), 1);
 }
 
