@@ -121,7 +121,10 @@ def test_the_owner_downloads_a_piece_that_other_nodes_sample(zc, kind, readers, 
 
 
 def server_threads_sleep(m):
-    threads = [(task / "stat").read_text(encoding="ascii").split() for task in Path(f"/proc/{m.pid}/task").iterdir()]
+    threads = []
+    for task in Path(f"/proc/{m.pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # other threads come and go
+            threads.append((task / "stat").read_text(encoding="ascii").split())
     return {fields[2] for fields in threads if fields[1] == "(zc-peer)"} == {"S"}
 
 
