@@ -150,7 +150,7 @@ static int resolve_parent(struct vfs_resolution *r)
 {
     if (r->at.d->id == VFS_ROOT_DIR)
         return resolve_above(r, "..");
-    if (!*r->at.d->path && resolve_is_confined(r))
+    if (strlen(r->at.d->path) <= r->floor && resolve_is_confined(r))
         return -EXDEV;
     pthread_rwlock_rdlock(&r->v->lock);
     struct vfs_dir *parent = r->v->dirs[r->at.d->parent];
@@ -249,6 +249,10 @@ int vfs_resolve(struct vfs_resolution *r, const char *path)
     for (char *rest = copy; rest && err == 0;) {
         const char *name = strsep(&rest, "/");
         size_t shown;
+        if (strcmp(name, ".") == 0) {
+            r->floor = strlen(r->at.d->path);
+            continue;
+        }
         err = resolve_step(r, name);
         if (err == 0 && vfs_place_is_link(r->at) && !vfs_link_is(name, strlen(name), &shown)) {
             r->ends_in_link = !rest;

@@ -31,12 +31,14 @@ struct vfs_resolution {
     unsigned n_links;
     bool ends_in_link; /* the last component of the path is a link */
     unsigned end_link; /* with ends_in_link: the index of that link in `links` */
+    size_t floor; /* for a tenant: the length of the directory's path that links must not leave */
     size_t above; /* above the mount: the bytes of the mount point that lie below the position */
 };
 
 /* Resolves a path relative to the mount. The stored name of a link, with its suffix, stands for the
  * file that stores the link. -EXDEV: a link leaves the mount, or the source of a tenant. -ELOOP.
- * -EINVAL: a link is malformed. Other errors come from lookups and downloads. */
+ * -EINVAL: a link is malformed. Other errors come from lookups and downloads. In a tenant's source,
+ * a component "." of `path` confines links to the directory before it. */
 int vfs_resolve(struct vfs_resolution *r, const char *path);
 /* Like vfs_resolve, for the link at r->at, whose directory the caller has pinned for r. */
 int vfs_resolve_link(struct vfs_resolution *r);

@@ -46,6 +46,7 @@ struct walk {
     const struct vfs_walk_ops *ops;
     void *user;
     struct path_set roots;
+    size_t floor;            /* as in struct vfs_resolution */
     struct walk_link *links; /* the batch of links that are not followed yet */
     size_t n_links, links_cap;
     struct zc_link_stats link_stats;
@@ -178,8 +179,8 @@ static int walk_queue_link(struct walk *k, struct vfs_place link)
     if (!zc_grow(k->links, k->links_cap, k->n_links + 1))
         return -ENOMEM;
     vfs_dir_pin(link.d);
-    k->links[k->n_links++].resolution =
-        (struct vfs_resolution){.v = k->v, .enter = k->ops->enter, .user = k->user, .at = link};
+    k->links[k->n_links++].resolution = (struct vfs_resolution){
+        .v = k->v, .enter = k->ops->enter, .user = k->user, .at = link, .floor = k->floor};
     return k->n_links == WALK_LINK_BATCH ? walk_follow_links(k, 0) : 0;
 }
 
@@ -312,6 +313,7 @@ static int walk_start(struct walk *k, const char *path)
 {
     struct vfs_resolution found = {.v = k->v, .enter = k->ops->enter, .user = k->user};
     int r = 0, err = vfs_resolve(&found, path);
+    k->floor = found.floor;
     if (err == 0) {
         r = walk_add_resolved(k, &found);
     } else if (found.ends_in_link) {
