@@ -101,7 +101,11 @@ static void refresh_relist(struct refresh *x)
 {
     struct zc_daemon *d = x->d;
     struct zc_error err = {0};
-    zc_attributes_reload(d);
+    /* One tenant's refresh must not cause requests of another tenant's source. */
+    json_auto_t *identities = json_object();
+    for (size_t i = 0; i < json_array_size(x->scopes); i++)
+        json_object_set_new(identities, scope_at(x->scopes, i).source, json_true());
+    zc_attributes_reload(d, identities);
     for (size_t i = 0; i < json_array_size(x->scopes); i++) {
         const struct zc_vfs_scope scope = scope_at(x->scopes, i);
         if (zc_vfs_relist(d->vfs, &scope, &err) < 0)

@@ -117,14 +117,14 @@ void zc_attributes_stop(struct zc_daemon *d)
     pthread_mutex_unlock(&d->sources_lock);
 }
 
-void zc_attributes_reload(struct zc_daemon *d)
+void zc_attributes_reload(struct zc_daemon *d, const json_t *identities)
 {
     int64_t until_ns = zc_now_ns() + ATTRIBUTES_WAIT_NS;
     for (bool first = true; zc_now_ns() < until_ns; first = false) {
         bool busy = false;
         pthread_mutex_lock(&d->sources_lock);
         zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
-            if (!s->persist || zc_source_is_frozen(s))
+            if (!s->persist || zc_source_is_frozen(s) || !json_object_get(identities, s->identity))
                 continue;
             if (first)
                 zc_attrs_persist_sync(s->persist);

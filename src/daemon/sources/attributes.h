@@ -12,8 +12,9 @@ void zc_attributes_ready(struct zc_daemon *d);
 /* Saves the records of all sources, and ends those updates. Blocks for a limited time. Reports a
  * loss in d->lost_attrs. */
 void zc_attributes_stop(struct zc_daemon *d);
-/* Reads the persisted records of all sources again. Blocks for a limited time. */
-void zc_attributes_reload(struct zc_daemon *d);
+/* Reads the persisted records of the sources whose identities are the keys of a JSON object again.
+ * Blocks for a limited time. */
+void zc_attributes_reload(struct zc_daemon *d, const json_t *identities);
 
 /* Gives a source its table if it needs one, wraps s->be, and waits a limited time for the persisted
  * records. Returns 0 or a negative errno. */
