@@ -15,6 +15,13 @@
  *
  * Only the mounting user and root may connect. With --allow-other, other users may connect too, and
  * may use all operations except those that free, add or remove something.
+ *
+ * A Kubernetes pod with a control volume has the socket /run/zcache/pod.sock of the CSI driver. It
+ * serves GET status, which returns only "version" and the caller's "sources", and cached, warm, follow,
+ * locate and refresh without "cluster". A path begins with the root of its volume in
+ * /proc/self/mountinfo. A request has at most 512 KiB. After the status 429 or 503, or a lost
+ * connection, try again later. The driver adds "confined": true to its own requests, with which a
+ * component "." of a path keeps a tenant's symbolic links inside the directory before it.
  */
 #ifndef ZCACHE_CONTROL_H
 #define ZCACHE_CONTROL_H

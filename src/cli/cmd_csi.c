@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `zcache csi`: runs the CSI node driver for Kubernetes. */
+/* `zcache csi`: runs the CSI node driver or controller for Kubernetes. */
 #include "cli/cli.h"
 
 #include "base/log.h"
@@ -17,6 +17,8 @@
 static const struct zc_opt csi_rows[] = {
     {"driver-name", 0, ZC_OPT_STRING, AT(driver_name), "NAME",
      "The name by which volumes refer to the driver. Default: zcache.csi."},
+    {"controller", 0, ZC_OPT_PATH, AT(controller), "SOCKET",
+     "Run the controller for dynamic volumes on this socket, instead of a node's driver."},
     {"node-name", 0, ZC_OPT_STRING, AT(node_name), "NAME",
      "The name of this node in Kubernetes. Default: the host name."},
     {"endpoints", 0, ZC_OPT_STRING, AT(endpoints), "URL,...",
@@ -52,7 +54,7 @@ static bool csi_normalize(struct zc_cli *c, const char **path)
 static int csi_start(const struct zc_csi_config *config, struct zc_error *err)
 {
 #ifdef ZC_HAVE_CSI
-    if (geteuid() != 0)
+    if (!config->controller && geteuid() != 0)
         return zc_error_set(err, -EPERM, "the CSI driver mounts volumes, so it must run as root");
     zc_log_set_level(ZC_LOG_INFO);
     return zc_csi_run(config, err);
@@ -75,12 +77,19 @@ int zc_cmd_csi(struct zc_cli *c)
         return ZC_EXIT_USAGE;
     if (c->args.help)
         return ZC_EXIT_OK;
-    if (c->args.n_pos != 1)
-        return zc_cli_usage(c, "csi takes one argument: the mount point of the node's daemon");
-    config.mountpoint = c->args.pos[0];
     if (!csi_name_is_valid(config.driver_name))
         return zc_cli_usage(c,
                             "--driver-name must be a lower-case domain name of at most 63 bytes");
+    if (config.controller) {
+        /* --driver-name and --controller are the first two rows. */
+        if (c->args.n_pos || c->args.given >> 2)
+            return zc_cli_usage(
+                c, "--controller takes no mount point, and no option but --driver-name");
+        return csi_start(&config, &c->err);
+    }
+    if (c->args.n_pos != 1)
+        return zc_cli_usage(c, "csi takes one argument: the mount point of the node's daemon");
+    config.mountpoint = c->args.pos[0];
     const char **paths[] = {&config.mountpoint, &config.kubelet_dir, &config.state_dir};
     for (size_t i = 0; i < ZC_ARRAY_SIZE(paths); i++) {
         if (!csi_normalize(c, paths[i]))

@@ -13,15 +13,19 @@ static const struct zc_opt refresh_rows[] = {
 };
 const struct zc_opt_table zc_refresh_table = {refresh_rows, ZC_ARRAY_SIZE(refresh_rows)};
 
-/* Returns the exit status for one mount. A command line fits in one request. */
+/* Returns the exit status for one mount. */
 static int refresh_mount(const struct zc_cli *c, struct zc_path_group *g)
 {
     struct zc_error err = {.code = -ENOMEM, .text = "out of memory"};
-    zc_autofree char *body = zc_paths_request(g, json_pack("{s:b}", "cluster", c->cluster));
-    json_auto_t *reply =
-        body ? zc_client_json(g->socket, ZCACHE_CONTROL_REFRESH, body, &err) : NULL;
-    if (reply)
-        return ZC_EXIT_OK;
+    for (;;) {
+        zc_autofree char *body = zc_paths_request(g, json_pack("{s:b}", "cluster", c->cluster));
+        json_auto_t *reply =
+            body ? zc_client_json(g->socket, ZCACHE_CONTROL_REFRESH, body, &err) : NULL;
+        if (!reply)
+            break;
+        if (g->sent == g->list.len)
+            return ZC_EXIT_OK;
+    }
     if (err.code == -ENOSYS)
         zc_error_set(&err, -ENOSYS, "the daemon is too old for a refresh: run 'zcache upgrade'");
     return zc_cli_fail(ZC_EXIT_FAIL, "%s: %s", g->mnt->point, err.text);

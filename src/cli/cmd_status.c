@@ -4,6 +4,7 @@
 #include "control/client/client.h"
 #include "cli/cluster_check.h"
 #include "cli/mounts.h"
+#include "cli/pod_status.h"
 #include "cli/progress.h"
 #include "cli/status.h"
 #include "cli/unsent.h"
@@ -139,7 +140,11 @@ static void status_print(const json_t *v)
            zc_json_real(v, "cpu.system_s"));
     status_limits_print(v);
     status_waits_print(NULL, v);
-    json_array_foreach(sources, i, s) zc_status_source_rows(s, several);
+    json_array_foreach(sources, i, s)
+    {
+        zc_status_source_rows(s, several);
+        pod_status_names_row(s);
+    }
 }
 
 static bool status_is_brief(const struct zc_cli *c, const json_t *v)
@@ -296,8 +301,12 @@ int zc_cmd_status(struct zc_cli *c)
         return status_cached(c);
     if (c->cluster && c->args.n_pos == 0)
         return zc_cli_usage(c, "status --cluster takes a MOUNTPOINT");
-    if (c->args.n_pos == 0)
-        return status_all(c);
     int r = zc_mnts_read_with_servers(&mnts, &c->err);
-    return r < 0 ? r : c->cluster ? status_cluster(c, &mnts) : status_one(c, &mnts);
+    if (r < 0)
+        return r;
+    if (c->cluster)
+        return status_cluster(c, &mnts);
+    if (pod_status_applies(c, &mnts))
+        return pod_status(c, &mnts);
+    return c->args.n_pos ? status_one(c, &mnts) : status_all(c);
 }

@@ -4,6 +4,7 @@
    stderr, the summary to stdout. */
 #include "cli/cli.h"
 #include "control/client/client.h"
+#include "control/client/pod.h"
 #include "cli/paths.h"
 #include "cli/progress.h"
 
@@ -21,6 +22,7 @@
 #define WARM_LINE_NS (5 * ZC_NS_PER_S) /* between plain lines */
 #define WARM_BAR_NS (ZC_NS_PER_S / 4)
 #define WARM_STALL_NS (5 * ZC_NS_PER_S)
+#define WARM_RETRY_US 500000
 
 static const struct zc_opt warm_rows[] = {
     {"parallel", 'p', ZC_OPT_UINT, ZC_CLI(parallel), "N",
@@ -55,6 +57,8 @@ struct warm_job {
     size_t from;                      /* where the paths of that one begin in the group's list */
     pid_t pid;                        /* of the daemon that it went to */
     int64_t heard_ns;                 /* its last line */
+    unsigned mark;                    /* with which that request was sent */
+    bool postponed;                   /* its last request must be repeated after a pause */
 };
 
 static void warm_line(struct zc_call *c, const char *line, size_t n)
@@ -62,6 +66,7 @@ static void warm_line(struct zc_call *c, const char *line, size_t n)
     struct warm_job *j = c->user;
     json_auto_t *v = json_loadb(line, n, 0, NULL);
     j->heard_ns = zc_now_ns();
+    j->postponed = false;
     if (v)
         zc_warm_unjson(v, &j->now);
 }
@@ -90,6 +95,9 @@ static char *warm_health(const struct zc_path_group *g)
     size_t i;
     json_array_foreach(json_object_get(v, "sources"), i, source)
     {
+        /* A pod's status has all its volumes, under the paths that the mount table shows. */
+        if (zc_pod_is_socket(g->socket) && !zc_json_is(source, "path", g->mnt->root))
+            continue;
         if (zc_json_at(source, "health.error"))
             return strdup(zc_json_text(source, "health.error"));
     }
@@ -147,6 +155,7 @@ static struct zc_call warm_call(const struct zc_cli *c, struct zc_path_group *g,
                              c->parallel ? json_integer((json_int_t)c->parallel) : NULL, "cluster",
                              c->cluster ? json_true() : NULL, "mark",
                              j->now.mark ? json_integer(j->now.mark) : NULL);
+    j->mark = j->now.mark;
     zc_warm_add(&j->before, &j->now);
     j->now = (struct zc_warm_stats){0};
     j->from = g->sent;
@@ -171,6 +180,24 @@ static bool warm_moved(struct zc_path_group *g, struct warm_job *j, int result)
     return true;
 }
 
+/* Repeats a pod's request while the driver is being replaced or is at a limit. As with a read in that
+ * pod, only the pod's deadline or a signal ends the wait. */
+static bool warm_postponed(struct warm_view *w, size_t i, const struct zc_call *call)
+{
+    struct zc_path_group *g = &w->groups[i];
+    struct warm_job *j = &w->jobs[i];
+    if (call->result != -EAGAIN)
+        return false;
+    if (!j->postponed)
+        fprintf(stderr, "%szcache: %s: waiting: %s\n", w->terminal ? "\r\033[K" : "", g->mnt->point,
+                call->err.text);
+    j->postponed = true;
+    j->now = (struct zc_warm_stats){.mark = j->now.mark ? j->now.mark : j->mark};
+    g->sent = j->from;
+    usleep(WARM_RETRY_US);
+    return true;
+}
+
 /* The next request of each group that has one. False when none has. */
 static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_error *err)
 {
@@ -184,7 +211,7 @@ static bool warm_round(struct warm_view *w, struct zc_call *calls, struct zc_err
         zc_client_run(calls, w->n, warm_tick, w);
     for (size_t i = 0; i < w->n; i++) {
         free((char *)calls[i].body);
-        if (!calls[i].socket || *w->stop ||
+        if (!calls[i].socket || *w->stop || warm_postponed(w, i, &calls[i]) ||
             warm_moved(&w->groups[i], &w->jobs[i], calls[i].result) || err->code)
             continue;
         if (calls[i].result < 0)

@@ -6,6 +6,7 @@
 #include "cli/cli.h"
 #include "cli/paths.h"
 #include "control/client/client.h"
+#include "control/client/pod.h"
 #include <zcache/control.h>
 
 #include <errno.h>
@@ -38,9 +39,11 @@ static int follow_lines(struct zc_paths *p, struct zc_buf *text, bool end, struc
 static int follow_call(struct zc_cli *c, struct zc_path_group *g, bool last)
 {
     uint64_t job = zc_json_count(g->answer, "job");
-    zc_autofree char *body =
-        zc_paths_request(g, json_pack("{s:b s:I}", "last", last, job ? "job" : "parallel",
-                                      (json_int_t)(job ? job : c->parallel)));
+    bool holds = g->sent < g->list.len && zc_pod_is_socket(g->socket) &&
+                 zc_json_count(g->answer, "waiting") >= ZC_POD_FOLLOW_WAITING;
+    json_t *members = json_pack("{s:b s:I}", "last", last && !holds && zc_paths_fit(g),
+                                job ? "job" : "parallel", (json_int_t)(job ? job : c->parallel));
+    zc_autofree char *body = holds ? zc_json_line(members) : zc_paths_request(g, members);
     if (!body)
         return zc_error_set(&c->err, -ENOMEM, "no memory");
     if (g->sent == g->list.len)

@@ -292,6 +292,45 @@ static void add_waits(struct zc_buf *out, const struct zc_mounted_list *l)
     }
 }
 
+/* Appends a sample of a source's Kubernetes names. `pod` may be NULL. */
+static void add_volume(struct zc_buf *out, const char *name, const struct zc_mounted *m,
+                       const json_t *source, const char *pod)
+{
+    add_name(out, name, m, source);
+    /* Prometheus gives the labels "namespace" and "pod" to the pod that it scrapes. */
+    add_label(out, "pod_namespace", zc_json_text(source, "kubernetes.namespace"));
+    add_label(out, "volume", zc_json_text(source, "kubernetes.volume"));
+    add_label(out, "claim", zc_json_text(source, "kubernetes.claim"));
+    if (pod)
+        add_label(out, "pod_name", pod);
+    add_number(out, pod ? 1 : zc_json_real(source, "kubernetes.pod_count"));
+}
+
+/* The names have metrics of their own, so that a new pod does not restart the series of counters. */
+static void add_volumes(struct zc_buf *out, const struct zc_mounted_list *l)
+{
+    static const char count[] = "zcache_volume_pods", info[] = "zcache_volume_pod_info";
+    zc_autobuf struct zc_buf counts = {0}, pods = {0};
+    const json_t *source, *pod;
+    size_t k, n;
+    for (size_t i = 0; i < l->n; i++) {
+        json_array_foreach(json_object_get(l->m[i].v, "sources"), k, source)
+        {
+            if (json_object_get(source, "kubernetes"))
+                add_volume(&counts, count, &l->m[i], source, NULL);
+            json_array_foreach(zc_json_at(source, "kubernetes.pods"), n, pod)
+                add_volume(&pods, info, &l->m[i], source, json_string_value(pod));
+        }
+    }
+    if (!counts.len)
+        return;
+    add_head(out, count, "gauge", "pods on this node that use a Kubernetes volume");
+    zc_buf_add(out, counts.p, counts.len);
+    add_head(out, info, "gauge", "1 for each of up to eight pods that use a Kubernetes volume");
+    zc_buf_add(out, pods.p, pods.len);
+    out->failed |= counts.failed || pods.failed;
+}
+
 /* ------------------------------------------------------------------ latencies */
 
 /* Appends one histogram. `h` has the form {"counts": [...], "sum_s": S}; see status.h. */
@@ -354,6 +393,7 @@ void zc_metrics_text(const struct zc_mounted_list *l, struct zc_buf *out)
         add_metric(out, l, &metrics_own[i]);
     add_origins(out, l);
     add_waits(out, l);
+    add_volumes(out, l);
     add_latencies(out, l);
     for (const struct zc_status_group *g = zc_status_groups; g->name; g++)
         add_table(out, l, g);

@@ -4,6 +4,7 @@
 #include "cli/mounts.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
+#include "control/client/pod.h"
 #include "control/client/target.h"
 #include "daemon/status/status.h"
 
@@ -89,6 +90,8 @@ static void mounted_take(struct zc_mounted *m, const struct zc_call *c)
         m->err = c->err;
         m->state = c->result == -ENOTCONN ? ZC_MOUNT_DEAD : ZC_MOUNT_SILENT;
     }
+    if (m->v)
+        zc_pod_name_sources(m->socket, m->v);
     if (!m->v) {
         m->v = stub_new(m->at, m->source, m->pid);
         json_object_set_new(m->v, "error", zc_json_string(m->err.text));
@@ -148,7 +151,7 @@ static void mounted_unseen(void *user, const char *path)
         if (l->m[i].socket && strcmp(l->m[i].socket, path) == 0)
             return;
     }
-    char *socket = zc_client_pid(path, NULL) ? strdup(path) : NULL;
+    char *socket = !zc_pod_is_socket(path) && zc_client_pid(path, NULL) ? strdup(path) : NULL;
     if (socket)
         mounted_add(l, (struct zc_mounted){.at = socket, .source = "", .socket = socket});
 }

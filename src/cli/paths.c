@@ -4,6 +4,7 @@
 #include "cli/paths.h"
 
 #include "base/text.h"
+#include "control/client/pod.h"
 #include "control/client/target.h"
 #include "daemon/ctl_body.h"
 
@@ -166,13 +167,23 @@ int zc_paths_add_list(struct zc_paths *p, const char *name, struct zc_error *err
     return r;
 }
 
+static size_t paths_body(const struct zc_path_group *g)
+{
+    return zc_pod_is_socket(g->socket) ? ZC_POD_BODY_MAX - ZC_KIB : PATHS_BODY;
+}
+
+bool zc_paths_fit(const struct zc_path_group *g)
+{
+    return g->list.len - g->sent <= paths_body(g);
+}
+
 char *zc_paths_request(struct zc_path_group *g, json_t *take)
 {
     zc_autofree char *more = zc_json_line(take);
     size_t n = g->list.len - g->sent;
     if (!more || n == 0)
         return zc_steal_ptr(&more);
-    const char *from = g->list.p + g->sent, *end = memrchr(from, '\n', ZC_MIN(n, PATHS_BODY));
+    const char *from = g->list.p + g->sent, *end = memrchr(from, '\n', ZC_MIN(n, paths_body(g)));
     g->sent += (size_t)(end + 1 - from);
     return zc_text_format("{\"paths\":[%.*s]%s%s", (int)(end - 1 - from), from,
                           more[1] == '}' ? "" : ",", more + 1);

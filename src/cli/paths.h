@@ -40,6 +40,8 @@ int zc_paths_add_list(struct zc_paths *p, const char *name, struct zc_error *err
  * the object `take`, which it releases. The caller frees the result. Returns NULL if memory is
  * exhausted. */
 char *zc_paths_request(struct zc_path_group *g, json_t *take);
+/* Returns true if the next request takes all unsent paths. */
+bool zc_paths_fit(const struct zc_path_group *g);
 /* Iterates over the paths as they were given, including skipped ones; *at starts at 0. Stores the
  * index of the path's group, or ZC_PATHS_NO_GROUP. Returns NULL at the end. */
 #define ZC_PATHS_NO_GROUP SIZE_MAX

@@ -62,11 +62,13 @@ static json_t *table_rows(const json_t *sources)
         const json_t *source = json_array_get(sources, i);
         char state[STATE_BYTES];
         enum screen_style style = source_state(source, state);
-        json_auto_t *row = json_pack(
-            "{s:s s:s s:s s:s s:s s:i s:i}", headings[PATH], zc_json_text(source, "path"),
-            headings[SOURCE], zc_json_text(source, "source"), headings[MODE], source_mode(source),
-            headings[DOWNLOADED], STATUS_SIZE(source, "backend.bytes"), headings[STATE], state,
-            "style", (int)style, "unhealthy", style != SCREEN_GREEN);
+        const char *name = zc_json_text(source, "kubernetes.name"); /* its path is a hash */
+        json_auto_t *row =
+            json_pack("{s:s s:s s:s s:s s:s s:i s:i}", headings[PATH],
+                      *name ? name : zc_json_text(source, "path"), headings[SOURCE],
+                      zc_json_text(source, "source"), headings[MODE], source_mode(source),
+                      headings[DOWNLOADED], STATUS_SIZE(source, "backend.bytes"), headings[STATE],
+                      state, "style", (int)style, "unhealthy", style != SCREEN_GREEN);
         status_insert_sorted(rows, row, "unhealthy");
     }
     return rows;

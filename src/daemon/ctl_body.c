@@ -42,6 +42,8 @@ static const struct body_member {
      OP(FOLLOW)},
     {"parallel", BODY_NUMBER, AT(parallel), 0, OF_PATHS | OP(FOLLOW), 0, ZC_CTL_PARALLEL_MAX},
     {"cluster", BODY_FLAG, AT(cluster), 0, OF_PATHS | OP(REFRESH)},
+    {"confined", BODY_FLAG, AT(confined), 0,
+     OP(CACHED) | OP(WARM) | OP(FOLLOW) | OP(LOCATE) | OP(REFRESH)},
     {"mark", BODY_NUMBER, AT(mark), 0, OF_PATHS, 0, UINT16_MAX},
     {"division", BODY_OBJECT, AT(division), 0, OP(WARM)},
     {"replicas", BODY_NUMBER, AT(replicas), 0, OP(PIN), 1, ZC_PIN_REPLICAS_MAX},
@@ -57,7 +59,7 @@ static const struct body_member {
 };
 
 /* Takes slashes off both ends. False: it has a component that no path below the mount has. */
-static bool body_trim(const char **path)
+static bool body_trim(const char **path, bool confined)
 {
     char *s = (char *)*path +
               strspn(*path, "/"); /* the tree is ours alone, and a string only gets shorter */
@@ -66,14 +68,14 @@ static bool body_trim(const char **path)
     *path = s;
     while (*s) {
         size_t len = strcspn(s, "/");
-        if (len <= 2 && strspn(s, ".") == len)
+        if (len <= 2 && strspn(s, ".") == len && !(confined && len == 1))
             return false;
         s += len + (s[len] == '/');
     }
     return true;
 }
 
-static int body_text(const struct body_member *m, const json_t *v, const char **out,
+static int body_text(const struct body_member *m, const json_t *v, bool confined, const char **out,
                      struct zc_error *err)
 {
     *out = json_string_value(v);
@@ -82,7 +84,7 @@ static int body_text(const struct body_member *m, const json_t *v, const char **
                             ZC_CTL_PATH_MAX);
     if (m->type == BODY_PROGRAM && **out != '/')
         return zc_error_set(err, -EINVAL, "\"%s\" must be an absolute path", m->name);
-    if ((m->type == BODY_PATH || m->type == BODY_PATHS) && !body_trim(out))
+    if ((m->type == BODY_PATH || m->type == BODY_PATHS) && !body_trim(out, confined))
         return zc_error_set(err, -EINVAL, "path '%.200s' has an empty, '.' or '..' component",
                             json_string_value(v));
     return 0;
@@ -99,7 +101,7 @@ static int body_paths(const struct body_member *m, const json_t *list, struct zc
     if (!b->paths)
         return zc_error_set(err, -ENOMEM, "no memory for %zu paths", b->n);
     for (size_t i = 0; i < b->n && r == 0; i++)
-        r = body_text(m, json_array_get(list, i), &b->paths[i], err);
+        r = body_text(m, json_array_get(list, i), zc_json_flag(b->root, "confined"), &b->paths[i], err);
     return r;
 }
 
@@ -145,7 +147,7 @@ static int body_value(const struct body_member *m, json_t *v, struct zc_ctl_body
         b->options = v;
         return body_options(v, err);
     default:
-        return body_text(m, v, at, err);
+        return body_text(m, v, false, at, err);
     }
 }
 

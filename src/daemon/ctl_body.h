@@ -41,6 +41,7 @@ struct zc_ctl_body {
     size_t n;
     unsigned parallel;
     bool cluster;  /* run on all nodes of the cluster */
+    bool confined; /* paths may have a component ".", which confines links: see vfs_resolve */
     unsigned mark; /* warm: the mark of an earlier job that this job continues */
     /* warm, only between nodes: see control/fleet/warm_share.h */
     json_t *division;

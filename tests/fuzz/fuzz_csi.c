@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the CSI driver from the socket to the files that it would write. The input is used both as
  * the bytes of an HTTP/2 connection and as a bare request message. */
+#include "control/csi/controller.h"
 #include "control/csi/grpc.h"
 #include "control/csi/volume.h"
 
@@ -24,6 +25,10 @@ static int publish(void *user, struct zc_pb_bytes message, struct zc_buf *reply,
     if (r == 0)
         r = csi_volume_from_request(&request, "https://s3.example.org", &v, err);
     if (r == 0)
+        json_decref(csi_volume_names(&v, &request));
+    if (v.is_control)
+        return r;
+    if (r == 0)
         r = csi_volume_add_credentials(&v, &request, "/state", "http://127.0.0.1/", err);
     if (r < 0)
         return r;
@@ -41,6 +46,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     zc_autobuf struct zc_buf out = {0};
     struct zc_error err = {0};
     publish(NULL, (struct zc_pb_bytes){data, size}, &out, &err);
+    csi_controller_create(NULL, (struct zc_pb_bytes){data, size}, &out, &err);
+    csi_controller_validate(NULL, (struct zc_pb_bytes){data, size}, &out, &err);
 
     struct grpc_session *session = grpc_session_new(methods, NULL);
     if (session && grpc_session_feed(session, data, size / 2, &out))

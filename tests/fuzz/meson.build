@@ -57,7 +57,7 @@ fuzz_targets = [
 ]
 
 if csi_dep.found()
-  fuzz_targets += [['csi', [csi_dep]]]
+  fuzz_targets += [['csi', [csi_dep]], ['pod_request', [csi_dep]]]
 endif
 
 if not fuzzing

@@ -4,6 +4,7 @@
 #include "base/buf.h"
 #include "base/pidfd.h"
 #include "control/client/legacy_text.h"
+#include "control/client/pod.h"
 
 #include <curl/curl.h>
 #include <zcache/control.h>
@@ -107,11 +108,20 @@ static int client_silent(struct zc_call *c, pid_t pid)
     return zc_error_set(&c->err, -ETIMEDOUT, "the daemon%s does not answer", who);
 }
 
-/* Converts an error reply. -ENOSYS means a daemon of an earlier release that lacks the operation. */
-static int client_refused(const json_t *reply, long status, struct zc_error *err)
+/* -ENOSYS means a daemon of an earlier release that lacks the operation. -EAGAIN means that the CSI
+ * driver is at a limit, or has no daemon at present. */
+static int client_errno(const struct zc_call *c, long status)
+{
+    if (status == 404)
+        return -ENOSYS;
+    return (status == 429 || status == 503) && zc_pod_is_socket(c->socket) ? -EAGAIN : -EIO;
+}
+
+/* Converts an error reply. */
+static int client_refused(const json_t *reply, int code, struct zc_error *err)
 {
     const char *message = zc_json_text(reply, "error"), *cause = zc_json_text(reply, "cause");
-    int r = zc_error_set(err, status == 404 ? -ENOSYS : -EIO, "%s",
+    int r = zc_error_set(err, code, "%s",
                          *message ? message : "the daemon refused without a reason");
     zc_error_set_cause(err, *cause ? zc_cause_from_name(cause) : zc_legacy_cause(message));
     return r;
@@ -127,11 +137,26 @@ static int client_answered(struct zc_call *c)
         return 0;
     json_auto_t *v = p->in.p ? json_loadb(p->in.p, p->in.len, 0, NULL) : NULL;
     if (p->status != 200)
-        return client_refused(v, p->status, &c->err);
+        return client_refused(v, client_errno(c, p->status), &c->err);
     if (!json_is_object(v))
         return zc_error_set(&c->err, -EBADMSG, "the daemon's answer is not a JSON object");
     c->reply = zc_steal_ptr(&v);
     return 0;
+}
+
+/* The connection to a pod's socket has failed. */
+static int client_lost_driver(struct zc_call *c)
+{
+    const struct client_priv *p = c->priv;
+    long error = 0;
+    curl_easy_getinfo(p->easy, CURLINFO_OS_ERRNO, &error);
+    if (error == EACCES || error == EPERM)
+        return zc_error_set(&c->err, -EACCES,
+                            "a security policy, such as SELinux, forbids connecting to '%s'",
+                            c->socket);
+    return zc_error_set(&c->err, -EAGAIN,
+                        "the zcache pod of this node is restarting, or this pod has too many "
+                        "connections to it");
 }
 
 static void client_finish(struct zc_call *c, CURLcode code)
@@ -146,6 +171,10 @@ static void client_finish(struct zc_call *c, CURLcode code)
     }
     if (c->result < 0) { /* what the caller's bytes() returned */
         zc_error_set(&c->err, c->result, "%s", strerror(-c->result));
+        return;
+    }
+    if (code != CURLE_OPERATION_TIMEDOUT && zc_pod_is_socket(c->socket)) {
+        c->result = client_lost_driver(c);
         return;
     }
     /* A daemon that takes no more calls lets curl believe that it is connected. */

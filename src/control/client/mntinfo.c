@@ -81,6 +81,7 @@ static bool mnt_line(char *line, struct zc_mnt *m)
                          .point = point,
                          .fstype = type,
                          .source = source ? source : "",
+                         .shared = super && strstr(super, "allow_other"),
                          .uid = super ? mnt_user(super) : 0};
     m->ours = strcmp(type, ZC_FSTYPE) == 0 ||
               (strcmp(type, "overlay") == 0 && super && strstr(super, "/" ZC_VIEW_DIR));

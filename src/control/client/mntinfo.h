@@ -22,6 +22,7 @@ struct zc_mnt {
      * The rest of the entry then describes a bind mount of the FUSE mount, and owns `root`. */
     dev_t view;
     bool server; /* the entry stands for a server (servers.h), and owns `point` */
+    bool shared; /* FUSE's allow_other */
     uid_t uid;   /* the mounting user (FUSE's user_id=), or 0 if not given */
 };
 

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "control/client/client.h"
 #include "control/client/ctl_path.h"
+#include "control/client/pod.h"
 
 #include <errno.h>
 #include <libgen.h>
@@ -17,6 +18,9 @@
 #include <sys/stat.h>
 
 #define TARGET_NO_SERVER "this user has no server '%.*s'; 'zcache list' shows the servers"
+#define TARGET_CONTAINER                                                                           \
+    "a container needs the mount at the daemon's own path, and the socket's directory (-v "        \
+    "/run/zcache:/run/zcache)"
 
 char *zc_path_clean(const char *path)
 {
@@ -246,6 +250,28 @@ char *zc_target_daemon(uid_t uid, const char *point, pid_t *pid)
     return zc_steal_ptr(&dead);
 }
 
+static void target_explain_no_socket(const struct zc_mnt *m, struct zc_error *err)
+{
+    bool foreign = geteuid() != 0 && m->uid != geteuid();
+    if (zc_pod_is_volume(m))
+        zc_pod_lacks_socket(m, err);
+    else if (foreign && !m->shared)
+        zc_error_set(
+            err, -EACCES,
+            "the mount at '%s' belongs to user %u, and only that user and root may control it",
+            m->point, (unsigned)m->uid);
+    else if (foreign)
+        zc_error_set(err, -EACCES,
+                     "the control socket of the mount at '%s' is missing, or in a directory that "
+                     "only user %u can enter; " TARGET_CONTAINER,
+                     m->point, (unsigned)m->uid);
+    else
+        zc_error_set(err, -ENOTCONN,
+                     "the daemon of the mount at '%s' does not answer: its control socket is "
+                     "missing; " TARGET_CONTAINER,
+                     m->point);
+}
+
 char *zc_target_socket(const struct zc_mnts *mnts, const struct zc_mnt *m, struct zc_error *err)
 {
     pid_t pid;
@@ -258,15 +284,8 @@ char *zc_target_socket(const struct zc_mnts *mnts, const struct zc_mnt *m, struc
         if (found)
             return found;
     }
-    if (geteuid() != 0 && m->uid != geteuid())
-        zc_error_set(
-            err, -EACCES,
-            "the mount at '%s' belongs to user %u, and only that user and root may control it",
-            m->point, (unsigned)m->uid);
-    else
-        zc_error_set(
-            err, -ENOTCONN,
-            "the daemon of the mount at '%s' does not answer: its control socket is missing",
-            m->point);
-    return NULL;
+    char *pod = zc_pod_is_volume(m) ? zc_pod_socket() : NULL;
+    if (!pod)
+        target_explain_no_socket(m, err);
+    return pod;
 }

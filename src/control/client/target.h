@@ -42,8 +42,8 @@ int zc_target_find(const struct zc_mnts *mnts, const char *path, struct zc_targe
  * frees, or NULL if there is no socket that this user may use. */
 char *zc_target_daemon(uid_t uid, const char *point, pid_t *pid);
 
-/* Returns the control socket of a mount's daemon; for a bind mount, that of the original mount. The
- * caller frees the path. Returns NULL with a message if no socket is found. */
+/* Returns the control socket of a mount's daemon; for a bind mount, that of the original mount, and
+ * in a pod that of its control volume (pod.h). The caller frees the path. Returns NULL with a message if no socket is found. */
 char *zc_target_socket(const struct zc_mnts *mnts, const struct zc_mnt *m, struct zc_error *err);
 
 /* Finds the daemon of a mount whose control socket has been unlinked. Returns its PID, or 0 if no

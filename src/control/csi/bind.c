@@ -93,13 +93,21 @@ static int bind_failed(const char *target, int code, struct zc_error *err)
                         code == ENOSYS ? "the driver needs Linux 5.12 or later" : strerror(code));
 }
 
-int csi_bind(const char *mountpoint, const char *path, const char *target, bool read_only,
-             struct zc_error *err)
+static int bind_attach(int tree, const char *target, bool read_only, struct zc_error *err)
 {
     struct bind_attributes attributes = {
         .set = BIND_ATTR_NOSUID | BIND_ATTR_NODEV | (read_only ? BIND_ATTR_RDONLY : 0),
         .propagation = MS_PRIVATE, /* a pod's mounts must not appear in other pods */
     };
+    if (syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, &attributes, sizeof(attributes)) < 0)
+        return bind_failed(target, errno, err);
+    int r = zc_mount_attach(tree, AT_FDCWD, target);
+    return r < 0 ? bind_failed(target, -r, err) : 0;
+}
+
+int csi_bind(const char *mountpoint, const char *path, const char *target, bool read_only,
+             struct zc_error *err)
+{
     zc_autofree char *from = zc_text_format("%s%s", mountpoint, path);
     if (!from)
         return zc_error_set(err, -ENOMEM, "out of memory");
@@ -107,12 +115,17 @@ int csi_bind(const char *mountpoint, const char *path, const char *target, bool 
     if (tree < 0)
         return bind_failed(target, -tree, err);
     int r = bind_check_tree(tree, mountpoint, from, err);
-    if (r < 0)
+    return r < 0 ? r : bind_attach(tree, target, read_only, err);
+}
+
+int csi_bind_directory(const char *directory, const char *target, struct zc_error *err)
+{
+    zc_automnts struct zc_mnts mounts = {0};
+    int r = zc_mnts_read(&mounts, err);
+    if (r < 0 || zc_mnts_at(&mounts, target))
         return r;
-    if (syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, &attributes, sizeof(attributes)) < 0)
-        return bind_failed(target, errno, err);
-    r = zc_mount_attach(tree, AT_FDCWD, target);
-    return r < 0 ? bind_failed(target, -r, err) : 0;
+    zc_autoclose int tree = zc_mount_clone(AT_FDCWD, directory);
+    return tree < 0 ? bind_failed(target, -tree, err) : bind_attach(tree, target, true, err);
 }
 
 int csi_unbind(const char *target, struct zc_error *err)

@@ -13,6 +13,8 @@ int csi_bind_is_current(const char *mountpoint, const char *target, struct zc_er
  * It may wait for the daemon. Returns 0, or -errno with a message. */
 int csi_bind(const char *mountpoint, const char *path, const char *target, bool read_only,
              struct zc_error *err);
+/* Mounts any directory read-only on `target`, unless that has a mount. */
+int csi_bind_directory(const char *directory, const char *target, struct zc_error *err);
 /* Detaches all mounts on `target`, which need not exist. It does not wait for the daemon. */
 int csi_unbind(const char *target, struct zc_error *err);
 /* Returns true if `target` certainly does not exist. It does not wait for the daemon. */

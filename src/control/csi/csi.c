@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The driver's gRPC services: Identity and Node of CSI, and the kubelet's plugin registration, which
- * makes the node-driver-registrar sidecar unnecessary. The numbers in the replies are the field
+/* The driver's gRPC services: Identity, Node and Controller of CSI, and the kubelet's plugin
+ * registration, which makes the node-driver-registrar sidecar unnecessary. The numbers in the replies are the field
  * numbers of csi.proto and of the kubelet's pluginregistration/v1/api.proto. */
 #include "control/csi/csi.h"
 
 #include "base/log.h"
+#include "base/proc.h"
 #include "base/release.h"
+#include "control/csi/controller.h"
 #include "control/csi/grpc.h"
 #include "control/csi/node.h"
 #include "control/csi/sources.h"
@@ -19,6 +21,7 @@
 
 #define CSI_SWEEP_S 60
 #define CSI_VOLUME_BYTES (UINT64_C(1) << 52) /* a store has no capacity */
+#define CSI_CONTROLLER_SERVICE 1
 #define CSI_UNIT_BYTES 1
 #define CSI_GET_VOLUME_STATS 2
 #define CSI_VOLUME_CONDITION 4
@@ -39,10 +42,14 @@ static int csi_get_plugin_info(void *user, struct zc_pb_bytes request, struct zc
     return 0;
 }
 
-/* The reply is empty, because the driver has no Controller service and no topology. */
+/* CSI requires the same reply from the nodes and the controller. */
 static int csi_get_plugin_capabilities(void *user, struct zc_pb_bytes request, struct zc_buf *reply,
                                        struct zc_error *err)
 {
+    zc_autobuf struct zc_buf service = {0}, capability = {0};
+    zc_pb_add_varint(&service, 1, CSI_CONTROLLER_SERVICE);
+    zc_pb_add_message(&capability, 1, &service);
+    zc_pb_add_message(reply, 1, &capability);
     return 0;
 }
 
@@ -51,7 +58,8 @@ static int csi_probe(void *user, struct zc_pb_bytes request, struct zc_buf *repl
 {
     const struct csi_driver *d = user;
     zc_autobuf struct zc_buf ready = {0};
-    zc_pb_add_varint(&ready, 1, csi_daemon_is_running(d->config.mountpoint));
+    zc_pb_add_varint(&ready, 1,
+                     d->config.controller || csi_daemon_is_running(d->config.mountpoint));
     zc_pb_add_message(reply, 1, &ready);
     return 0;
 }
@@ -165,6 +173,17 @@ static const struct grpc_method csi_methods[] = {
     {0},
 };
 
+static const struct grpc_method csi_controller_methods[] = {
+    {"/csi.v1.Identity/GetPluginInfo", csi_get_plugin_info},
+    {"/csi.v1.Identity/GetPluginCapabilities", csi_get_plugin_capabilities},
+    {"/csi.v1.Identity/Probe", csi_probe},
+    {"/csi.v1.Controller/ControllerGetCapabilities", csi_controller_capabilities},
+    {"/csi.v1.Controller/CreateVolume", csi_controller_create},
+    {"/csi.v1.Controller/DeleteVolume", csi_controller_delete},
+    {"/csi.v1.Controller/ValidateVolumeCapabilities", csi_controller_validate},
+    {0},
+};
+
 static const struct grpc_method csi_registration_methods[] = {
     {"/pluginregistration.Registration/GetInfo", csi_get_registration},
     {"/pluginregistration.Registration/NotifyRegistrationStatus", csi_notify_registration},
@@ -183,38 +202,53 @@ static void *csi_sweep_main(void *arg)
     return NULL;
 }
 
+static int csi_start_node(struct csi_driver *d, struct zc_error *err)
+{
+    const struct zc_csi_config *config = &d->config;
+    pthread_t sweeper;
+    snprintf(d->socket, sizeof(d->socket), "%s/plugins/%s/csi.sock", config->kubelet_dir,
+             config->driver_name);
+    snprintf(d->registration_socket, sizeof(d->registration_socket), "%s/plugins_registry/%s.sock",
+             config->kubelet_dir, config->driver_name);
+    zc_proc_raise_file_limit(); /* for the connections of pods */
+    int r = csi_node_init(&d->node, config, err);
+    if (r == 0)
+        r = grpc_listen(d->socket, csi_methods, d, err);
+    /* The kubelet connects as soon as this socket appears, so it comes second. */
+    if (r == 0)
+        r = grpc_listen(d->registration_socket, csi_registration_methods, d, err);
+    if (r < 0)
+        return r;
+    r = pthread_create(&sweeper, NULL, csi_sweep_main, d);
+    return r == 0 ? 0 : zc_error_set(err, -r, "cannot start a thread: %s", strerror(r));
+}
+
+static int csi_start_controller(struct csi_driver *d, struct zc_error *err)
+{
+    snprintf(d->socket, sizeof(d->socket), "%s", d->config.controller);
+    return grpc_listen(d->socket, csi_controller_methods, d, err);
+}
+
 int zc_csi_run(const struct zc_csi_config *config, struct zc_error *err)
 {
     static struct csi_driver d; /* the threads use it until the process exits */
-    pthread_t sweeper;
     sigset_t signals;
     int received;
     d.config = *config;
-    snprintf(d.socket, sizeof(d.socket), "%s/plugins/%s/csi.sock", config->kubelet_dir,
-             config->driver_name);
-    snprintf(d.registration_socket, sizeof(d.registration_socket), "%s/plugins_registry/%s.sock",
-             config->kubelet_dir, config->driver_name);
     sigemptyset(&signals);
     sigaddset(&signals, SIGTERM);
     sigaddset(&signals, SIGINT);
     pthread_sigmask(SIG_BLOCK, &signals, NULL); /* before any thread is created */
     signal(SIGPIPE, SIG_IGN);
 
-    int r = csi_node_init(&d.node, &d.config, err);
-    if (r == 0)
-        r = grpc_listen(d.socket, csi_methods, &d, err);
-    /* The kubelet connects as soon as this socket appears, so it comes second. */
-    if (r == 0)
-        r = grpc_listen(d.registration_socket, csi_registration_methods, &d, err);
+    int r = config->controller ? csi_start_controller(&d, err) : csi_start_node(&d, err);
     if (r < 0)
         return r;
-    r = pthread_create(&sweeper, NULL, csi_sweep_main, &d);
-    if (r != 0)
-        return zc_error_set(err, -r, "cannot start a thread: %s", strerror(r));
     zc_info("the driver %s listens on %s", config->driver_name, d.socket);
 
     sigwait(&signals, &received);
-    unlink(d.registration_socket);
+    if (!config->controller)
+        unlink(d.registration_socket);
     unlink(d.socket);
     zc_log_flush_suppressed(true);
     _exit(0);

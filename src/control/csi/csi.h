@@ -8,6 +8,7 @@
 
 /* All paths are absolute, normalized and free of symbolic links. */
 struct zc_csi_config {
+    const char *controller; /* the controller's socket; if set, only driver_name is also used */
     const char *mountpoint;
     const char *kubelet_dir;
     const char *state_dir;
@@ -17,7 +18,7 @@ struct zc_csi_config {
     const char *pod_identity_endpoint; /* the URL of the EKS Pod Identity Agent, or NULL */
 };
 
-/* Serves the kubelet until SIGTERM or SIGINT arrives, and then exits the process without waiting
+/* Serves the kubelet or the provisioner until SIGTERM or SIGINT arrives, and then exits the process without waiting
  * for calls in progress, which the kubelet repeats. Returns only if the driver cannot start, with a
  * negative errno and a message. */
 int zc_csi_run(const struct zc_csi_config *config, struct zc_error *err);

@@ -2,14 +2,21 @@
 nghttp2_dep = dependency('libnghttp2', version: '>=1.33', required: get_option('csi'))
 csi_dep = dependency('', required: false)
 if nghttp2_dep.found()
-  csi_uses = [client_dep, source_dep, crypto_dep, nghttp2_dep]
+  csi_uses = [client_dep, http_dep, source_dep, crypto_dep, nghttp2_dep]
   csi_lib = static_library('zc_csi',
     'bind.c',
+    'controller.c',
     'credentials.c',
     'csi.c',
     'grpc_listen.c',
     'grpc_session.c',
+    'names.c',
     'node.c',
+    'pod_caller.c',
+    'pod_limits.c',
+    'pod_request.c',
+    'pod_server.c',
+    'pods.c',
     'request.c',
     'sources.c',
     'state.c',

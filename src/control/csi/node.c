@@ -11,6 +11,7 @@
 #include "base/thread.h"
 #include "control/client/target.h"
 #include "control/csi/bind.h"
+#include "control/csi/names.h"
 #include "control/csi/sources.h"
 
 #include <errno.h>
@@ -73,7 +74,21 @@ int csi_node_init(struct csi_node *node, const struct zc_csi_config *config, str
     zc_cond_init(&node->released);
     zc_list_init(&node->busy);
     csi_warm_init(&node->warmer, config->mountpoint);
-    return csi_state_open(&node->state, config->state_dir, err);
+    pthread_mutex_init(&node->naming, NULL);
+    int r = csi_state_open(&node->state, config->state_dir, err);
+    if (r < 0)
+        return r;
+    csi_names_write(&node->state, config->mountpoint);
+    return csi_pods_init(&node->pods, config->mountpoint, &node->state, err);
+}
+
+/* Shows a change of the records or bind mounts to pods and operators. */
+static void node_changed(struct csi_node *node)
+{
+    node->pods.generation++;
+    pthread_mutex_lock(&node->naming);
+    csi_names_write(&node->state, node->config->mountpoint);
+    pthread_mutex_unlock(&node->naming);
 }
 
 /* Returns the normalized target of a request, or NULL with a message. The caller frees it. */
@@ -99,9 +114,10 @@ static int node_retryable(int r)
     return r >= 0 || r == -EBUSY ? ZC_MIN(r, 0) : -EAGAIN;
 }
 
-static int node_attach(struct csi_node *node, const struct csi_volume *v, const char *target,
+static int node_attach(struct csi_node *node, const struct csi_volume *v, json_t *record,
                        struct zc_error *err)
 {
+    const char *target = zc_json_text(record, "target");
     const char *mountpoint = node->config->mountpoint;
     node_autounlock struct node_lock source_lock = {0};
     int r = node_lock(node, &source_lock, v->path, NODE_LOCK_WAIT_NS, err);
@@ -110,8 +126,8 @@ static int node_attach(struct csi_node *node, const struct csi_volume *v, const 
     /* The directory must exist before its record does, or the sweep would remove the record. */
     if (mkdir(target, 0750) < 0 && errno != EEXIST)
         return zc_error_set(err, -errno, "cannot create '%.400s': %s", target, strerror(errno));
-    r = csi_state_add_target(&node->state, target, v->path, err);
-    if (r == 0)
+    r = csi_state_add_record(&node->state, CSI_RECORD_VOLUME, record, err);
+    if (r >= 0)
         r = csi_state_save_credentials(&node->state, v, err);
     if (r == 0)
         r = csi_source_add(mountpoint, v, err);
@@ -121,7 +137,19 @@ static int node_attach(struct csi_node *node, const struct csi_volume *v, const 
         r = csi_bind(mountpoint, v->path, target, v->read_only, err);
     if (r == 0)
         zc_info("published %s (%s) at %s", v->path, v->source, target);
+    node_changed(node);
     return r;
+}
+
+/* The kubelet publishes mounted volumes periodically, to deliver new credentials. The record keeps the
+ * source in existence, so this needs neither the source's lock nor the daemon. */
+static int node_republish(struct csi_node *node, const struct csi_volume *v, json_t *record,
+                          struct zc_error *err)
+{
+    int r = csi_state_add_record(&node->state, CSI_RECORD_VOLUME, record, err);
+    if (r > 0) /* an earlier release has written the record */
+        node_changed(node);
+    return r < 0 ? r : csi_state_save_credentials(&node->state, v, err);
 }
 
 /* Publishes a locked target. `recorded` is the path of the source in its record, or "". */
@@ -130,21 +158,28 @@ static int node_publish_target(struct csi_node *node, const struct csi_request *
 {
     csi_autovolume struct csi_volume v = {0};
     int r = csi_volume_from_request(request, node->config->endpoints, &v, err);
-    if (r == 0)
+    if (r == 0 && !v.is_control)
         r = csi_volume_add_credentials(&v, request, node->state.volumes,
                                        node->config->pod_identity_endpoint, err);
     if (r < 0)
         return *recorded ? node_retryable(r) : r;
-    if (*recorded && strcmp(recorded, v.path) != 0)
+    if ((*recorded && strcmp(recorded, v.path) != 0) ||
+        (!v.is_control && csi_pods_has(&node->pods, target)))
         return zc_error_set(err, -EEXIST, "'%.400s' is already published with other attributes",
                             target);
+    json_auto_t *record = json_pack("{s:s s:s s:o}", "target", target, "path", v.path, "names",
+                                    csi_volume_names(&v, request));
+    if (!record)
+        return zc_error_set(err, -EAGAIN, "out of memory");
+    if (v.is_control) {
+        r = csi_pods_publish(&node->pods, target, json_object_get(record, "names"), err);
+        return r == -EINVAL ? r : node_retryable(r);
+    }
     r = *recorded ? csi_bind_is_current(node->config->mountpoint, target, err) : 0;
-    /* The kubelet publishes mounted volumes periodically, to deliver new credentials. The record
-     * keeps the source in existence, so this needs neither the source's lock nor the daemon. */
     if (r > 0)
-        r = csi_state_save_credentials(&node->state, &v, err);
+        r = node_republish(node, &v, record, err);
     else if (r == 0)
-        r = node_attach(node, &v, target, err);
+        r = node_attach(node, &v, record, err);
     return node_retryable(r);
 }
 
@@ -161,15 +196,11 @@ int csi_node_publish(struct csi_node *node, const struct csi_request *request, s
     return r < 0 ? node_retryable(r) : node_publish_target(node, request, target, recorded, err);
 }
 
-static size_t node_count_users(json_t *targets, const char *path)
+static size_t node_count_users(const json_t *records, const char *path)
 {
-    const char *target;
-    json_t *value;
     size_t n = 0;
-    json_object_foreach(targets, target, value)
-    {
-        n += strcmp(json_string_value(value), path) == 0;
-    }
+    for (size_t i = 0; i < json_array_size(records); i++)
+        n += zc_json_is(json_array_get(records, i), "path", path);
     return n;
 }
 
@@ -179,23 +210,26 @@ static int node_release(struct csi_node *node, const char *target, struct zc_err
 {
     char path[CSI_PATH_SIZE];
     node_autounlock struct node_lock source_lock = {0};
-    json_auto_t *targets = NULL;
+    json_auto_t *records = NULL;
     int r = csi_state_find_target(&node->state, target, path, err);
-    if (r < 0 || !*path)
+    if (r < 0)
         return r;
+    if (!*path)
+        return csi_pods_remove(&node->pods, target, err);
     r = node_lock(node, &source_lock, path, NODE_LOCK_WAIT_NS, err);
     if (r == 0)
-        r = csi_state_list_targets(&node->state, &targets, err);
-    if (r == 0 && node_count_users(targets, path) == 1) {
+        r = csi_state_list_records(&node->state, CSI_RECORD_VOLUME, &records, err);
+    if (r == 0 && node_count_users(records, path) == 1) {
         csi_warm_remove(&node->warmer, path);
         r = csi_source_remove(node->config->mountpoint, path, err);
         if (r == 0)
             r = csi_state_remove_credentials(&node->state, strrchr(path, '/') + 1, err);
     }
     if (r == 0)
-        r = csi_state_remove_target(&node->state, target, err);
+        r = csi_state_remove_record(&node->state, CSI_RECORD_VOLUME, target, err);
     if (r == 0)
         zc_info("unpublished %s from %s", path, target);
+    node_changed(node);
     return r;
 }
 
@@ -221,6 +255,10 @@ int csi_node_condition(struct csi_node *node, const struct csi_request *request,
 {
     char path[CSI_PATH_SIZE] = "";
     zc_autofree char *target = node_target(node, request, err);
+    if (target && csi_pods_has(&node->pods, target)) {
+        *problem = NULL;
+        return 0;
+    }
     int r = target ? csi_state_find_target(&node->state, target, path, err) : 0;
     if (r == 0 && !*path)
         return zc_error_set(err, -ENOENT, "no volume is published at '%.400s'", request->target);
@@ -254,14 +292,12 @@ static void node_sweep_target(struct csi_node *node, const char *target)
 
 void csi_node_sweep(struct csi_node *node)
 {
-    json_auto_t *targets = NULL;
-    struct zc_error err = {0};
-    const char *target;
-    json_t *path;
-    if (csi_state_list_targets(&node->state, &targets, &err) < 0)
-        zc_warn("%s", err.text);
-    json_object_foreach(targets, target, path)
-    {
-        node_sweep_target(node, target);
+    for (enum csi_record kind = CSI_RECORD_VOLUME; kind <= CSI_RECORD_CONTROL; kind++) {
+        json_auto_t *records = NULL;
+        struct zc_error err = {0};
+        if (csi_state_list_records(&node->state, kind, &records, &err) < 0)
+            zc_warn("%s", err.text);
+        for (size_t i = 0; i < json_array_size(records); i++)
+            node_sweep_target(node, zc_json_text(json_array_get(records, i), "target"));
     }
 }

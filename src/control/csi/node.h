@@ -6,14 +6,16 @@
 
 #include "base/list.h"
 #include "control/csi/csi.h"
-#include "control/csi/state.h"
+#include "control/csi/pods.h"
 #include "control/csi/warm.h"
 
 struct csi_node {
     const struct zc_csi_config *config;
     struct csi_state state;
     struct csi_warmer warmer;
-    pthread_mutex_t lock; /* protects `busy` */
+    struct csi_pods pods;
+    pthread_mutex_t naming; /* serializes csi_names_write */
+    pthread_mutex_t lock;   /* protects `busy` */
     pthread_cond_t released;
     struct zc_list busy; /* the locked targets and sources */
 };

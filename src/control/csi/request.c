@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The decoders for NodePublishVolumeRequest and NodeUnpublishVolumeRequest. The field numbers are
+/* The decoders for the requests of the Node and Controller services. The field numbers are
  * those of csi.proto in https://github.com/container-storage-interface/spec. */
 #include "control/csi/request.h"
 
@@ -18,6 +18,16 @@ enum {
     PUBLISH_CONTEXT = 8,
 };
 enum { UNPUBLISH_VOLUME_ID = 1, UNPUBLISH_TARGET = 2 };
+enum {
+    CREATE_NAME = 1,
+    CREATE_CAPACITY = 2,
+    CREATE_CAPABILITIES = 3,
+    CREATE_PARAMETERS = 4,
+    CREATE_CONTENT_SOURCE = 6,
+    CREATE_MUTABLE_PARAMETERS = 8,
+};
+enum { CAPACITY_REQUIRED = 1, CAPACITY_LIMIT = 2 };
+enum { CONTROLLER_VOLUME_ID = 1, VALIDATE_CAPABILITIES = 3, CONFIRMED_CAPABILITIES = 2 };
 enum { CAPABILITY_MOUNT = 2, CAPABILITY_ACCESS_MODE = 3 };
 enum { MOUNT_FLAGS = 2, MOUNT_GROUP = 3 };
 enum { ACCESS_MODE = 1 };
@@ -94,23 +104,37 @@ static int request_volume(struct zc_pb_bytes message, uint32_t id, uint32_t targ
     return r;
 }
 
+/* Finds the MountVolume of a capability. Returns -ENOTSUP for a capability that volumes lack. */
+static int request_mount(struct zc_pb_bytes capability, struct zc_pb_field *mount,
+                         struct zc_error *err)
+{
+    struct zc_pb_field flags;
+    if (zc_pb_find(capability, CAPABILITY_MOUNT, ZC_PB_DELIMITED, mount) < 0 ||
+        zc_pb_find(mount->bytes, MOUNT_FLAGS, ZC_PB_DELIMITED, &flags) < 0)
+        return request_malformed(err);
+    if (!mount->number)
+        return zc_error_set(err, -ENOTSUP,
+                            "the volume needs the access type 'mount' (volumeMode: Filesystem)");
+    if (flags.number)
+        return zc_error_set(
+            err, -ENOTSUP,
+            "mountOptions are not supported; set options in volumeAttributes, or in "
+            "the parameters of a StorageClass");
+    return 0;
+}
+
 static int request_capability(struct zc_pb_bytes message, struct csi_request *out,
                               struct zc_error *err)
 {
-    struct zc_pb_field capability, mount, flags, access, mode, read_only;
+    struct zc_pb_field capability, mount, access, mode, read_only;
     if (zc_pb_find(message, PUBLISH_CAPABILITY, ZC_PB_DELIMITED, &capability) < 0 ||
-        zc_pb_find(capability.bytes, CAPABILITY_MOUNT, ZC_PB_DELIMITED, &mount) < 0 ||
-        zc_pb_find(mount.bytes, MOUNT_FLAGS, ZC_PB_DELIMITED, &flags) < 0 ||
         zc_pb_find(capability.bytes, CAPABILITY_ACCESS_MODE, ZC_PB_DELIMITED, &access) < 0 ||
         zc_pb_find(access.bytes, ACCESS_MODE, ZC_PB_VARINT, &mode) < 0 ||
         zc_pb_find(message, PUBLISH_READ_ONLY, ZC_PB_VARINT, &read_only) < 0)
         return request_malformed(err);
-    if (!mount.number)
-        return zc_error_set(err, -EINVAL,
-                            "the volume needs the access type 'mount' (volumeMode: Filesystem)");
-    if (flags.number)
-        return zc_error_set(err, -EINVAL,
-                            "mountOptions are not supported; set options in volumeAttributes");
+    int r = request_mount(capability.bytes, &mount, err);
+    if (r < 0)
+        return r == -ENOTSUP ? -EINVAL : r;
     out->read_only = read_only.varint || mode.varint == SINGLE_NODE_READER_ONLY ||
                      mode.varint == MULTI_NODE_READER_ONLY;
     return request_string(mount.bytes, MOUNT_GROUP, NAME_MAX, "fsGroup", &out->group, err);
@@ -140,4 +164,73 @@ void csi_request_free(struct csi_request *request)
     free(request->group);
     json_decref(request->context);
     json_decref(request->secrets);
+}
+
+/* ------------------------------------------------------------------ the Controller service */
+
+/* Checks a repeated field of capabilities, and copies them to `confirmed` unless it is NULL. */
+static int request_capabilities(struct zc_pb_bytes message, uint32_t number,
+                                struct zc_buf *confirmed, struct zc_error *err)
+{
+    struct zc_pb_field field, mount;
+    bool any = false;
+    int r;
+    while ((r = zc_pb_next(&message, &field)) > 0) {
+        if (field.number != number)
+            continue;
+        r = request_mount(field.bytes, &mount, err);
+        if (r < 0)
+            return r;
+        any = true;
+        const struct zc_buf copy = {.p = (char *)field.bytes.p, .len = field.bytes.n};
+        if (confirmed)
+            zc_pb_add_message(confirmed, CONFIRMED_CAPABILITIES, &copy);
+    }
+    if (r < 0)
+        return request_malformed(err);
+    return any ? 0 : zc_error_set(err, -EINVAL, "the request needs volume capabilities");
+}
+
+int csi_decode_create(struct zc_pb_bytes message, struct csi_create *out, struct zc_error *err)
+{
+    struct zc_pb_field capacity, required, limit, content, mutable;
+    if (zc_pb_find(message, CREATE_CAPACITY, ZC_PB_DELIMITED, &capacity) < 0 ||
+        zc_pb_find(capacity.bytes, CAPACITY_REQUIRED, ZC_PB_VARINT, &required) < 0 ||
+        zc_pb_find(capacity.bytes, CAPACITY_LIMIT, ZC_PB_VARINT, &limit) < 0 ||
+        zc_pb_find(message, CREATE_CONTENT_SOURCE, ZC_PB_DELIMITED, &content) < 0 ||
+        zc_pb_find(message, CREATE_MUTABLE_PARAMETERS, ZC_PB_DELIMITED, &mutable) < 0)
+        return request_malformed(err);
+    if (content.number)
+        return zc_error_set(
+            err, -EINVAL, "snapshots and clones are not supported; remove the claim's dataSource");
+    if (mutable.number)
+        return zc_error_set(err, -EINVAL,
+                            "a VolumeAttributesClass is not supported; use the parameters of the "
+                            "StorageClass");
+    out->bytes = required.varint ? required.varint : limit.varint;
+    int r = request_string(message, CREATE_NAME, NAME_MAX, "the name", &out->name, err);
+    if (r == 0 && !*out->name)
+        r = zc_error_set(err, -EINVAL, "the request needs a name");
+    if (r == 0)
+        r = request_capabilities(message, CREATE_CAPABILITIES, NULL, err);
+    if (r == 0)
+        r = request_map(message, CREATE_PARAMETERS, "parameters", &out->parameters, err);
+    return r == -ENOTSUP ? -EINVAL : r;
+}
+
+void csi_create_free(struct csi_create *request)
+{
+    free(request->name);
+    json_decref(request->parameters);
+}
+
+int csi_decode_volume_id(struct zc_pb_bytes message, char **out, struct zc_error *err)
+{
+    int r = request_string(message, CONTROLLER_VOLUME_ID, PATH_MAX - 1, "the volume ID", out, err);
+    return r == 0 && !**out ? zc_error_set(err, -EINVAL, "the request needs a volume ID") : r;
+}
+
+int csi_decode_validate(struct zc_pb_bytes message, struct zc_buf *confirmed, struct zc_error *err)
+{
+    return request_capabilities(message, VALIDATE_CAPABILITIES, confirmed, err);
 }

@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <zcache/control.h>
 
 /* Returns the socket of the running daemon, or NULL. The caller frees the path. */
@@ -23,6 +24,17 @@ bool csi_daemon_is_running(const char *mountpoint)
 {
     zc_autofree char *socket = sources_socket(mountpoint);
     return socket != NULL;
+}
+
+char *csi_daemon_instance(const char *mountpoint, uint64_t *instance)
+{
+    struct stat st;
+    zc_autofree char *socket = sources_socket(mountpoint);
+    if (!socket || stat(socket, &st) < 0)
+        return NULL;
+    /* Each daemon creates its own socket. */
+    *instance = (uint64_t)(st.st_mtim.tv_sec * ZC_NS_PER_S + st.st_mtim.tv_nsec) ^ st.st_ino << 32;
+    return zc_steal_ptr(&socket);
 }
 
 /* Returns 1 if the daemon has a source at `path`, and 0 if not. `socket` may be NULL. */

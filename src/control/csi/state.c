@@ -40,12 +40,17 @@ static int state_read(int dir, const char *name, struct zc_buf *out)
     return n < 0 ? -errno : 0;
 }
 
+static bool state_has(struct csi_state *s, const char *name, const char *p, size_t n)
+{
+    zc_autobuf struct zc_buf old = {0};
+    return state_read(s->dir, name, &old) == 0 && old.len == n && (!n || memcmp(old.p, p, n) == 0);
+}
+
 /* Replaces a file unless it has these contents already, because the daemon reloads credentials
  * whenever their file changes. */
 static int state_write(struct csi_state *s, const char *name, const char *p, size_t n)
 {
-    zc_autobuf struct zc_buf old = {0};
-    if (state_read(s->dir, name, &old) == 0 && old.len == n && (!n || memcmp(old.p, p, n) == 0))
+    if (state_has(s, name, p, n))
         return 0;
     zc_autoclose int fd = openat(s->dir, "new", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
@@ -95,7 +100,8 @@ int csi_state_open(struct csi_state *s, const char *path, struct zc_error *err)
 {
     pthread_mutex_init(&s->lock, NULL);
     s->volumes = zc_text_format("%s/volumes", path);
-    if (!s->volumes)
+    s->sockets = zc_text_format("%s/sockets", path);
+    if (!s->volumes || !s->sockets)
         return zc_error_set(err, -ENOMEM, "out of memory");
     zc_path_make_parents(s->volumes, 0700);
     s->dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -107,9 +113,10 @@ int csi_state_open(struct csi_state *s, const char *path, struct zc_error *err)
                             "another driver uses the state directory '%.300s'; stop it, or use "
                             "another --state-dir",
                             path);
-    int r = state_mkdir(s, "volumes");
-    if (r == 0)
-        r = state_mkdir(s, "targets");
+    static const char *const directories[] = {"volumes", "targets", "controls", "sockets"};
+    int r = 0;
+    for (size_t i = 0; r == 0 && i < ZC_ARRAY_SIZE(directories); i++)
+        r = state_mkdir(s, directories[i]);
     return state_error(r, "create a directory", err);
 }
 
@@ -188,72 +195,87 @@ int csi_state_remove_credentials(struct csi_state *s, const char *key, struct zc
     return state_error(r == -ENOENT ? 0 : r, "remove credentials", err);
 }
 
-/* ------------------------------------------------------------------ targets */
+/* ------------------------------------------------------------------ records */
 
-static void state_record_name(const char *target, char name[STATE_NAME_SIZE])
+static const char *const state_record_dirs[] = {
+    [CSI_RECORD_VOLUME] = "targets", [CSI_RECORD_CONTROL] = "controls"};
+
+static void state_record_name(enum csi_record kind, const char *target, char name[STATE_NAME_SIZE])
 {
     char hash[CSI_KEY_LEN + 1];
     csi_hash(target, hash);
-    snprintf(name, STATE_NAME_SIZE, "targets/%s", hash);
+    snprintf(name, STATE_NAME_SIZE, "%s/%s", state_record_dirs[kind], hash);
 }
 
-/* Adds a record to the JSON object `user`. */
-static int state_collect_target(struct csi_state *s, const char *name, void *user)
+struct state_records {
+    enum csi_record kind;
+    json_t *array;
+};
+
+static int state_collect_record(struct csi_state *s, const char *name, void *user)
 {
+    const struct state_records *records = user;
     zc_autobuf struct zc_buf text = {0};
     int r = state_read(s->dir, name, &text);
     if (r < 0)
         return r;
     json_auto_t *record = text.p ? json_loadb(text.p, text.len, 0, NULL) : NULL;
-    const char *target = csi_text(record, "target"), *path = csi_text(record, "path");
-    if (!target || !path || path[0] != '/' || strlen(path) >= CSI_PATH_SIZE)
+    const char *path = zc_json_text(record, "path");
+    bool valid = records->kind == CSI_RECORD_VOLUME ? *path == '/' && strlen(path) < CSI_PATH_SIZE
+                                                    : *zc_json_text(record, "names.uid");
+    if (!valid || !csi_text(record, "target"))
         return -EUCLEAN;
-    return json_object_set_new(user, target, json_string(path)) < 0 ? -ENOMEM : 0;
+    return json_array_append(records->array, record) < 0 ? -ENOMEM : 0;
 }
 
-int csi_state_add_target(struct csi_state *s, const char *target, const char *path,
+int csi_state_add_record(struct csi_state *s, enum csi_record kind, json_t *record,
                          struct zc_error *err)
 {
     char name[STATE_NAME_SIZE];
-    zc_autofree char *text = zc_json_line(json_pack("{s:s,s:s}", "target", target, "path", path));
-    state_record_name(target, name);
+    zc_autofree char *text = zc_json_line(json_incref(record));
+    if (!text)
+        return state_error(-ENOMEM, "write a record", err);
+    state_record_name(kind, zc_json_text(record, "target"), name);
     pthread_mutex_lock(&s->lock);
-    int r = text ? state_write(s, name, text, strlen(text)) : -ENOMEM;
+    bool changes = !state_has(s, name, text, strlen(text));
+    int r = changes ? state_write(s, name, text, strlen(text)) : 0;
     pthread_mutex_unlock(&s->lock);
-    return state_error(r, "write a record", err);
+    return r < 0 ? state_error(r, "write a record", err) : changes;
 }
 
-int csi_state_remove_target(struct csi_state *s, const char *target, struct zc_error *err)
+int csi_state_remove_record(struct csi_state *s, enum csi_record kind, const char *target,
+                            struct zc_error *err)
 {
     char name[STATE_NAME_SIZE];
-    state_record_name(target, name);
+    state_record_name(kind, target, name);
     pthread_mutex_lock(&s->lock);
     int r = state_unlink(s, name, NULL);
     pthread_mutex_unlock(&s->lock);
     return state_error(r, "remove a record", err);
 }
 
-int csi_state_find_target(struct csi_state *s, const char *target, char path[CSI_PATH_SIZE],
-                          struct zc_error *err)
+int csi_state_list_records(struct csi_state *s, enum csi_record kind, json_t **out,
+                           struct zc_error *err)
 {
-    char name[STATE_NAME_SIZE];
-    json_auto_t *found = json_object();
-    state_record_name(target, name);
+    json_auto_t *all = json_array();
+    struct state_records records = {kind, all};
     pthread_mutex_lock(&s->lock);
-    int r = state_collect_target(s, name, found);
-    pthread_mutex_unlock(&s->lock);
-    const char *text = csi_text(found, target);
-    snprintf(path, CSI_PATH_SIZE, "%s", text ? text : "");
-    return state_error(r == -ENOENT ? 0 : r, "read a record", err);
-}
-
-int csi_state_list_targets(struct csi_state *s, json_t **out, struct zc_error *err)
-{
-    json_auto_t *all = json_object();
-    pthread_mutex_lock(&s->lock);
-    int r = all ? state_each(s, "targets", state_collect_target, all) : -ENOMEM;
+    int r = all ? state_each(s, state_record_dirs[kind], state_collect_record, &records) : -ENOMEM;
     pthread_mutex_unlock(&s->lock);
     if (r == 0)
         *out = zc_steal_ptr(&all);
     return state_error(r, "read the records", err);
+}
+
+int csi_state_find_target(struct csi_state *s, const char *target, char path[CSI_PATH_SIZE],
+                          struct zc_error *err)
+{
+    char name[STATE_NAME_SIZE];
+    json_auto_t *found = json_array();
+    state_record_name(CSI_RECORD_VOLUME, target, name);
+    pthread_mutex_lock(&s->lock);
+    int r = state_collect_record(s, name, &(struct state_records){CSI_RECORD_VOLUME, found});
+    pthread_mutex_unlock(&s->lock);
+    snprintf(path, CSI_PATH_SIZE, "%s", zc_json_text(json_array_get(found, 0), "path"));
+    return state_error(r == -ENOENT ? 0 : r, "read a record", err);
 }

@@ -6,7 +6,10 @@
  *     aws-config             the profiles of all volumes; the daemon's AWS_CONFIG_FILE
  *     volumes/KEY/profile    one volume's section of aws-config
  *     volumes/KEY/NAME       its other files with credentials
- *     targets/HASH           {"target": a pod's directory, "path": its source's path in the mount}
+ *     targets/HASH           {"target": a pod's directory, "path": its source's path in the mount,
+ *                            "names": see csi_volume_names; release 0.8.0 omits and ignores it}
+ *     controls/HASH          {"target", "names"} of a control volume
+ *     sockets/HASH/          the contents of that volume
  *
  * All functions are thread-safe, and return 0 or a negative errno with a message. Files are replaced
  * atomically. */
@@ -20,6 +23,7 @@
 struct csi_state {
     int dir;
     char *volumes;        /* the absolute path of volumes/ */
+    char *sockets;        /* the absolute path of sockets/ */
     pthread_mutex_t lock; /* serializes all access to the directory */
 };
 
@@ -31,13 +35,18 @@ int csi_state_save_credentials(struct csi_state *s, const struct csi_volume *v,
                                struct zc_error *err);
 int csi_state_remove_credentials(struct csi_state *s, const char *key, struct zc_error *err);
 
-int csi_state_add_target(struct csi_state *s, const char *target, const char *path,
+enum csi_record { CSI_RECORD_VOLUME, CSI_RECORD_CONTROL };
+
+/* Writes the record of its member "target". Returns 1 if that has changed the stored record. */
+int csi_state_add_record(struct csi_state *s, enum csi_record kind, json_t *record,
                          struct zc_error *err);
-int csi_state_remove_target(struct csi_state *s, const char *target, struct zc_error *err);
+int csi_state_remove_record(struct csi_state *s, enum csi_record kind, const char *target,
+                            struct zc_error *err);
+/* Returns a new JSON array of all records of a kind. */
+int csi_state_list_records(struct csi_state *s, enum csi_record kind, json_t **out,
+                           struct zc_error *err);
 /* Stores the path of a target's source in `path`, or "" if the target is not recorded. */
 int csi_state_find_target(struct csi_state *s, const char *target, char path[CSI_PATH_SIZE],
                           struct zc_error *err);
-/* Returns a new JSON object that maps each recorded target to the path of its source. */
-int csi_state_list_targets(struct csi_state *s, json_t **out, struct zc_error *err);
 
 #endif

@@ -15,6 +15,8 @@
 #include <string.h>
 
 #define VOLUME_VALUE_MAX 2048
+/* The external-provisioner adds this attribute to the volumes that it creates. */
+#define VOLUME_PROVISIONER "storage.kubernetes.io/csiProvisionerIdentity"
 #define DIGITS "0123456789"
 #define LABEL "abcdefghijklmnopqrstuvwxyz-" DIGITS
 
@@ -287,6 +289,29 @@ static json_t *volume_scope(const char *namespace, const char *shared)
     return shared ? json_sprintf("shared/%s", shared) : json_sprintf("namespace/%s", namespace);
 }
 
+static int volume_check_control(const struct csi_volume *v, const struct csi_request *request,
+                                struct zc_error *err)
+{
+    const char *name;
+    json_t *value;
+    json_object_foreach(request->context, name, value)
+    {
+        if (!volume_starts_with(name, CSI_KUBELET_PREFIX) && strcmp(name, "control") != 0)
+            return zc_error_set(err, -EINVAL,
+                                "a control volume cannot have the attribute '%.100s'; give the "
+                                "pod one volume with only 'control', and others for its data",
+                                name);
+    }
+    if (!csi_is_true(request->context, "control"))
+        return zc_error_set(err, -EINVAL, "the volume attribute 'control' must be \"true\"");
+    if (!v->is_inline)
+        return zc_error_set(err, -EINVAL, "a control volume must be inline");
+    const char *uid = csi_text(request->context, CSI_KUBELET_PREFIX "pod.uid");
+    if (!uid || !*uid)
+        return zc_error_set(err, -EINVAL, "the request lacks the pod's UID");
+    return 0;
+}
+
 int csi_volume_from_request(const struct csi_request *request, const char *endpoints,
                             struct csi_volume *out, struct zc_error *err)
 {
@@ -298,6 +323,9 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
                             "the request has no valid pod information; set podInfoOnMount in the "
                             "CSIDriver object");
     out->is_inline = strcmp(ephemeral, "false") != 0;
+    out->is_control = csi_text(request->context, "control");
+    if (out->is_control)
+        return volume_check_control(out, request, err);
     out->source = csi_text(request->context, "source");
     out->kind = volume_kind(out->source);
     out->warm = csi_text(request->context, "warm");
@@ -311,7 +339,7 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
     json_t *value;
     json_object_foreach(request->context, name, value)
     {
-        if (volume_starts_with(name, CSI_KUBELET_PREFIX))
+        if (volume_starts_with(name, CSI_KUBELET_PREFIX) || strcmp(name, VOLUME_PROVISIONER) == 0)
             continue;
         int r = volume_attribute(out, name, json_string_value(value), err);
         if (r < 0)
@@ -335,6 +363,21 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
         r = volume_set(out, "cache-scope", volume_scope(namespace, csi_text(given, "cache-scope")),
                        err);
     return r < 0 ? r : volume_identify(out, request, namespace, given, err);
+}
+
+json_t *csi_volume_names(const struct csi_volume *v, const struct csi_request *request)
+{
+    /* The kubelet's target is .../NAME/mount, with the name of the PersistentVolume or inline volume. */
+    const char *end = strrchr(request->target, '/'), *name = end;
+    while (name && name > request->target && name[-1] != '/')
+        name--;
+    /* A tenant could put any claim's name into the attributes of an inline volume. */
+    const char *claim = v->is_inline ? NULL : csi_text(request->context, CSI_CLAIM_NAME);
+    return json_pack("{s:s s:s* s:s* s:s% s:s*}", "namespace",
+                     csi_text(request->context, CSI_KUBELET_PREFIX "pod.namespace"), "pod",
+                     csi_text(request->context, CSI_KUBELET_PREFIX "pod.name"), "uid",
+                     csi_text(request->context, CSI_KUBELET_PREFIX "pod.uid"), "volume",
+                     name ? name : "", name ? (size_t)(end - name) : 0, "claim", claim);
 }
 
 void csi_volume_free(struct csi_volume *v)

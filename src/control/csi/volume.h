@@ -8,7 +8,8 @@
 #include "config/source/source.h"
 #include "control/csi/request.h"
 
-#define CSI_KUBELET_PREFIX "csi.storage.k8s.io/" /* context entries that the kubelet sets */
+#define CSI_KUBELET_PREFIX "csi.storage.k8s.io/"     /* context entries that the kubelet sets */
+#define CSI_CLAIM_NAME CSI_KUBELET_PREFIX "pvc/name" /* set by the controller */
 #define CSI_NAMESPACE_MAX 83
 #define CSI_KEY_LEN 32
 #define CSI_PATH_SIZE (CSI_NAMESPACE_MAX + CSI_KEY_LEN + 3)
@@ -30,6 +31,7 @@ struct csi_volume {
     json_t *options;          /* the source's options, for the control socket */
     const struct zc_source_kind *kind;
     bool is_inline;
+    bool is_control;       /* it has a socket instead of a source; only is_inline is also set */
     bool read_only;        /* the bind mount is read-only */
     struct zc_buf profile; /* a section of the AWS config file; empty if there is none */
     struct csi_file files[CSI_FILES_MAX];
@@ -47,6 +49,9 @@ int csi_volume_from_request(const struct csi_request *request, const char *endpo
  * that contains no secret. */
 int csi_volume_add_credentials(struct csi_volume *v, const struct csi_request *request,
                                const char *dir, const char *agent, struct zc_error *err);
+/* Returns {"namespace", "pod", "uid", "volume", "claim"} for a request that csi_volume_from_request has
+ * accepted, without the names that it lacks. Returns NULL if memory is exhausted. */
+json_t *csi_volume_names(const struct csi_volume *v, const struct csi_request *request);
 void csi_volume_free(struct csi_volume *v);
 #define csi_autovolume __attribute__((cleanup(csi_volume_free)))
 

@@ -17,7 +17,7 @@ import grpc
 import pytest
 from servers import aws, s3
 from servers.filterproxy import FilterProxy, Rejection
-from support.kubelet import K8S, MULTI_NODE_READER_ONLY, Node, field
+from support.kubelet import K8S, MULTI_NODE_READER_ONLY, Controller, Node, field
 from support.zcache import mounts_below, wait_for
 
 FILES = {"train/a": b"a" * 1000, "train/b": b"b" * 2000, "test/c": b"c" * 4000}
@@ -77,43 +77,46 @@ def error_of(action, *args):
     return e.value.errno
 
 
-class Controller(grpc.GenericRpcHandler):
-    """csi-sanity gets the volumes for its Node tests from a Controller service, which the driver does not have."""
+class PodInformation(grpc.GenericRpcHandler):
+    """Forwards all calls to the driver, and adds the kubelet's information about a pod, which csi-sanity omits."""
 
-    def __init__(self, context):
-        self.context, self.created = context, 0
+    def __init__(self, node):
+        self.node = node
 
     def service(self, details):
-        def reply(request, _):
-            method = details.method.rpartition("/")[2]
-            self.created += method == "CreateVolume"
-            return {"GetPluginInfo": field(1, "controller"),
-                    "ControllerGetCapabilities": field(1, field(1, field(1, 1))),
-                    "CreateVolume": field(1, field(2, f"volume-{self.created}") + field(3, self.context)),
-                    }.get(method, b"")
-        return grpc.unary_unary_rpc_method_handler(reply)
+        def forward(request, context):
+            if details.method.endswith("/NodePublishVolume"):
+                request += field(8, {K8S + "pod.namespace": "ml", K8S + "ephemeral": "false"})
+            try:
+                return self.node.call(details.method, request)
+            except grpc.RpcError as e:
+                return context.abort(e.code(), e.details())
+        return grpc.unary_unary_rpc_method_handler(forward)
 
 
 @pytest.mark.sanitized
 def test_the_driver_passes_csi_sanity(node, store, work):
     program = os.path.join(s3.BIN, "csi-sanity")
     assert os.path.exists(program), f"{program} is missing: run tests/servers/install"
-    context = {**store.attributes, K8S + "pod.namespace": "ml", K8S + "ephemeral": "false"}
-    controller = grpc.server(concurrent.futures.ThreadPoolExecutor(2), [Controller(context)])
-    controller.add_insecure_port(f"unix:{node.dir}/controller.sock")
-    with open(work + "/secrets.yaml", "w", encoding="ascii") as f:
-        json.dump({"NodePublishVolumeSecret": keys("owner")}, f)
-    controller.start()
+    for name, content in ("secrets", {"NodePublishVolumeSecret": keys("owner")}), ("parameters", store.attributes):
+        with open(f"{work}/{name}.yaml", "w", encoding="ascii") as f:
+            json.dump(content, f)
+    kubelet = grpc.server(concurrent.futures.ThreadPoolExecutor(2), [PodInformation(node)])
+    kubelet.add_insecure_port(f"unix:{node.dir}/kubelet.sock")
+    kubelet.start()
     try:
-        r = subprocess.run(
-            [program, "--csi.endpoint", node.socket, "--csi.controllerendpoint", node.dir + "/controller.sock",
-             "--csi.mountdir", node.dir + "/mount", "--csi.stagingdir", node.dir + "/staging",
-             "--csi.secrets", work + "/secrets.yaml", "--ginkgo.focus", "Identity Service|Node Service",
-             "--ginkgo.no-color"], capture_output=True, text=True, timeout=200, check=False)
+        with Controller(node.zc, node.dir + "/controller.sock") as controller:
+            r = subprocess.run(
+                [program, "--csi.endpoint", node.dir + "/kubelet.sock", "--csi.controllerendpoint", controller.socket,
+                 "--csi.mountdir", node.dir + "/mount", "--csi.stagingdir", node.dir + "/staging",
+                 "--csi.secrets", work + "/secrets.yaml", "--csi.testvolumeparameters", work + "/parameters.yaml",
+                 # The controller has no state, and sizes mean nothing.
+                 "--ginkgo.skip", "already existing name and different capacity", "--ginkgo.no-color"],
+                capture_output=True, text=True, timeout=200, check=False)
     finally:
-        controller.stop(0).wait()
-    # The other tests of these services need capabilities that the driver does not claim.
-    assert r.returncode == 0 and "15 Passed | 0 Failed" in r.stdout, r.stdout + r.stderr
+        kubelet.stop(0).wait()
+    # The other tests need capabilities that the driver does not claim.
+    assert r.returncode == 0 and "31 Passed | 0 Failed" in r.stdout, r.stdout + r.stderr
     assert node.is_clean()
 
 

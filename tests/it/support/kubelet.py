@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A stand-in for the kubelet, which runs `zcache csi` and calls it with the gRPC project's client library."""
 
+import contextlib
+import glob
 import os
 import shutil
 import signal
@@ -31,14 +33,35 @@ def field(number, value):
     return varint(number << 3 | 2) + varint(len(data)) + data
 
 
+def fields(message):
+    """Decodes a protobuf message into a list of (number, integer or bytes)."""
+    def number():
+        nonlocal message
+        size = next(i for i, byte in enumerate(message) if byte < 128) + 1
+        value, message = sum((byte & 127) << 7 * i for i, byte in enumerate(message[:size])), message[size:]
+        return value
+    found = []
+    while message:
+        tag, value = number(), number()
+        if tag & 7 == 2:
+            value, message = message[:value], message[value:]
+        found.append((tag >> 3, value))
+    return found
+
+
+def call(socket, method, request):
+    with grpc.insecure_channel("unix:" + socket, CHANNEL) as channel:
+        return channel.unary_unary(method)(request, timeout=200)
+
+
 class Volume:
     """One pod's use of a volume. Its attributes can be changed between calls."""
 
     def __init__(self, target, attributes, secrets, namespace="ml", claim=None, group="", read_only=False,
-                 mode=MULTI_NODE_MULTI_WRITER, mount_options=()):
+                 mode=MULTI_NODE_MULTI_WRITER, mount_options=(), pod="pod"):
         self.target, self.secrets, self.id = target, secrets, claim or target
         self.context = {**attributes, K8S + "pod.namespace": namespace, K8S + "ephemeral": "false" if claim else "true",
-                        K8S + "serviceAccount.name": "default"}
+                        K8S + "serviceAccount.name": "default", K8S + "pod.name": pod, K8S + "pod.uid": "uid-" + pod}
         mount = b"".join(field(2, option) for option in mount_options) + field(3, group)
         self.access = field(5, field(2, mount) + field(3, field(1, mode))) + field(6, int(read_only))
 
@@ -104,8 +127,7 @@ class Node:
         assert status == 0, self.zc.log_tail()
 
     def call(self, method, request, socket=None):
-        with grpc.insecure_channel("unix:" + (socket or self.socket), CHANNEL) as channel:
-            return channel.unary_unary(method)(request, timeout=200)
+        return call(socket or self.socket, method, request)
 
     def status(self, method, request, socket=None):
         """Returns the name of a call's status, and its error message."""
@@ -118,8 +140,9 @@ class Node:
     def volume(self, attributes, secrets, **kw):
         """Returns a volume of a new pod."""
         self.pods += 1
-        os.makedirs(f"{self.dir}/pods/{self.pods}")
-        return Volume(f"{self.dir}/pods/{self.pods}/mount", attributes, secrets, **kw)
+        directory = f"{self.dir}/pods/{self.pods}/{kw.get('claim') or 'data'}"
+        os.makedirs(directory)
+        return Volume(directory + "/mount", attributes, secrets, **{"pod": f"pod-{self.pods}", **kw})
 
     def try_publish(self, volume):
         return self.status("/csi.v1.Node/NodePublishVolume", volume.publish_request())
@@ -141,5 +164,43 @@ class Node:
     def is_clean(self):
         """Is nothing left of any volume?"""
         config = self.state + "/aws-config"
-        return not (self.sources() or mounts_below(self.dir) or os.listdir(self.state + "/volumes")
-                    or os.listdir(self.state + "/targets") or os.path.exists(config) and os.path.getsize(config))
+        return not (self.sources() or mounts_below(self.dir) or glob.glob(self.state + "/*/*")
+                    or os.path.exists(config) and os.path.getsize(config))
+
+
+class Controller:
+    """`zcache csi --controller`, and the calls that the external-provisioner makes."""
+
+    FILESYSTEM = field(2, b"") + field(3, field(1, MULTI_NODE_MULTI_WRITER))
+
+    def __init__(self, zc, socket):
+        self.zc, self.socket = zc, socket
+
+    def __enter__(self):
+        with open(os.path.join(self.zc.logs, "controller"), "ab") as log:
+            self.process = subprocess.Popen([self.zc.binary, "csi", "--controller", self.socket], env=self.zc.env,
+                                            stdin=subprocess.DEVNULL, stderr=log)
+
+        def listens():
+            assert self.process.poll() is None, self.zc.log_tail()
+            with contextlib.suppress(grpc.RpcError):
+                return call(self.socket, "/csi.v1.Identity/Probe", b"") == field(1, field(1, 1))
+        wait_for(listens, message="the controller does not listen")
+        return self
+
+    def __exit__(self, *_):
+        self.process.terminate()
+        assert self.process.wait(60) == 0, self.zc.log_tail()
+
+    def create(self, parameters, namespace="ml", claim="runs", capability=FILESYSTEM, more=b""):
+        """Returns the size, ID and attributes of the claim's volume."""
+        name = f"pvc-{namespace}-{claim}"
+        metadata = {K8S + "pvc/namespace": namespace, K8S + "pvc/name": claim, K8S + "pv/name": name}
+        request = (field(1, name) + field(2, field(1, 1 << 30)) + field(3, capability)
+                   + field(4, {**(metadata if namespace else {}), **parameters}) + more)
+        [(_, volume)] = fields(call(self.socket, "/csi.v1.Controller/CreateVolume", request))
+        (_, size), (_, handle), *entries = fields(volume)
+        return size, handle.decode(), dict([value.decode() for _, value in fields(entry)] for _, entry in entries)
+
+    def delete(self, handle):
+        call(self.socket, "/csi.v1.Controller/DeleteVolume", field(1, handle))

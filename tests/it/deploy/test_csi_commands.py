@@ -1,0 +1,303 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests of commands in a pod, with the real driver, daemon and store. tests/kube/guide.py uses a real cluster."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import threading
+
+import pytest
+from servers import s3
+from servers.filterproxy import FilterProxy
+from support.kubelet import K8S, Node
+from support.pods import Container
+from support.users import AS_USER, open_place  # noqa: F401
+from support.zcache import wait_for
+
+KEYS = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
+TRAIN = {f"ours/train/{i}": b"%d" % i * 1000 for i in range(8)}
+FILES = {**TRAIN, "ours/test/private": b"private", "theirs/secret": b"secret"}
+
+
+class Cluster:
+    """A node and its store, which records downloads and holds them while `flowing` is clear."""
+
+    def __init__(self, node, proxy, bucket, stack):
+        self.node, self.proxy, self.bucket, self.stack = node, proxy, bucket, stack
+        self.downloads, self.requests, self.flowing = [], [], threading.Event()
+        self.flowing.set()
+        proxy.filter, proxy.lock = self.record, contextlib.nullcontext()  # a held request must not hold others
+        stack.callback(self.flowing.set)
+
+    def record(self, request):
+        self.requests.append(request.key or request.query.get("prefix", ""))
+        if request.operation == "GetObject":
+            self.downloads.append(request.key)
+            self.flowing.wait(120)
+
+    def put(self, key, data):
+        self.proxy.upstream.client().put_object(Bucket=self.bucket, Key=key, Body=data)
+
+    def volume(self, pod, prefix="ours", namespace="ml", attributes=None, **kw):
+        attributes = {"source": f"s3://{self.bucket}/{prefix}", "endpoint-url": self.proxy.url, "metadata-ttl": "1h",
+                      **(attributes or {})}
+        return self.node.publish(self.node.volume(attributes, KEYS, namespace=namespace, pod=pod, **kw))
+
+    def control(self, pod, namespace="ml"):
+        return self.node.publish(self.node.volume({"control": "true"}, {}, namespace=namespace, pod=pod))
+
+    def container(self, control, **mounts):
+        container = Container(self.node, control, **mounts)
+        self.stack.callback(container.stop)
+        return container
+
+    def pod(self, name, prefix="ours", namespace="ml", **kw):
+        return self.container(self.control(name, namespace), data=self.volume(name, prefix, namespace, **kw).target)
+
+    def start(self, container, *command):
+        process = self.stack.enter_context(container.start(*command))
+        self.stack.callback(process.kill)
+        return process
+
+
+@pytest.fixture
+def cluster(open_place, stores, new_bucket):  # noqa: F811
+    server = stores.get("versitygw")
+    with FilterProxy(server) as proxy, Node(open_place, proxy.url) as node, contextlib.ExitStack() as stack:
+        yield Cluster(node, proxy, new_bucket(server, FILES), stack)
+
+
+def read_until(process, words):
+    seen = ""
+    while words not in seen:
+        line = process.stdout.readline()
+        assert line, seen
+        seen += line
+
+
+@pytest.mark.in_gate
+@pytest.mark.sanitized
+def test_a_pod_warms_its_volume_and_sees_the_result(cluster):
+    control, volume = cluster.control("warm"), cluster.volume("warm")
+    pod = cluster.container(control, data=volume.target)
+    assert "/train: 0 B of" in pod.run("zcache", "status", "/mnt/data/train")
+    assert "8 files" in pod.run("zcache", "warm", "/mnt/data/train")
+    assert sorted(cluster.downloads) == sorted(TRAIN)
+    assert "(100.0%), 8 of 8 files complete" in pod.run("zcache", "status", "--cached", "/mnt/data/train")
+    assert "/mnt/data: trian: No such file" in pod.run("zcache", "warm", "/mnt/data/trian", status=1)
+    cluster.pod("reader").run("sh", "-c", "cat /mnt/data/train/*")
+    assert len(cluster.downloads) == len(TRAIN)
+
+    assert f"s3://{cluster.bucket}/ours" in pod.run("zcache", "status")
+    [status] = json.loads(pod.run("zcache", "status", "--json"))
+    assert status["mountpoint"] == "/mnt/data" and status["sources"][0]["backend"]["gets"] == len(TRAIN)
+    assert "owner\t-\t-\t/mnt/data/train/0" in pod.run("zcache", "locate", "/mnt/data/train/0")
+    cluster.put("ours/train/new", b"new")
+    assert "new" not in pod.run("ls", "/mnt/data/train")
+    pod.run("zcache", "refresh", "/mnt/data/train")
+    assert "new" in pod.run("ls", "/mnt/data/train")
+
+
+def test_a_long_list_takes_several_requests(cluster):
+    pod, name = cluster.pod("list"), "/mnt/data/train/0\n"
+    assert pod.run("zcache", "locate", "-f", "-", text=name * 15_000).count("owner") == 15_000
+    assert "15,001 files" in pod.run("zcache", "warm", "-f", "-", text=name * 15_000 + "/mnt/data/train/1\n")
+    assert sorted(cluster.downloads) == ["ours/train/0", "ours/train/1"]
+
+
+def test_follow_prefetches_in_a_pod(cluster):
+    script = """if True:
+        import sys, zcache
+        paths = [f"/mnt/data/train/{i}" for i in range(8)]
+        sampler = zcache.follow(range(8), paths)
+        next(iter(sampler))
+        sys.stdin.read()"""
+    cluster.start(cluster.pod("follow"), "/usr/bin/python3", "-Bc", script)
+    wait_for(lambda: set(cluster.downloads) == set(TRAIN), message="nothing is prefetched")
+
+
+@pytest.mark.in_gate
+@pytest.mark.sanitized
+def test_a_pod_gets_nothing_of_other_pods(cluster):
+    victim = cluster.pod("victim", "theirs", "victims", attributes={"persist-attributes": "true", "writable": "true"})
+    neighbour, pod = cluster.pod("neighbour", "ours/test"), cluster.pod("curious")
+    own, theirs = pod.roots["data"], victim.roots["data"]
+    [(_, job)] = victim.requests(("follow", {}))
+    cluster.requests.clear()
+
+    paths = [theirs, theirs + "/secret", theirs + "/missing", "/victims", "/nobody/" + "0" * 32, "", "/", "/ml",
+             neighbour.roots["data"], own + "x", f"{own}/../..{theirs}", f"{own}/./train", f"{own}//train"]
+    refusals = pod.requests(*[(route, {"paths": [own, path]}) for path in paths
+                              for route in ("cached", "warm", "follow", "locate", "refresh")])
+    [(status, text)] = set(refusals)
+    assert status == 403 and "not in a volume" in text
+    forbidden = ["sources", "staged", "pins", "snapshot", "cluster", "../v1/sources"]
+    posted = ["status", "free", "pin", "unpin", "sources/add", "sources/remove", "sources/snapshot", "staged/retry",
+              "staged/drop", "upgrade", "cluster"]
+    answers = pod.requests(*[(route, None) for route in forbidden], *[(route, {"paths": [own]}) for route in posted],
+                           ("warm", {"paths": [own], "cluster": True}), ("refresh", {"paths": [own], "cluster": True}))
+    assert {status for status, _ in answers} == {403}
+    malformed = ["", "[]", "{}", "[" * 3000, {"paths": []}, {"paths": [1]}, {"paths": [own + "/" + "x" * 5000]},
+                 *({"paths": [own], **more} for more in ({"division": {}}, {"confined": False}, {"parallel": 257},
+                                                         {"mark": -1}, {"job": 1}))]
+    assert {status for status, _ in pod.requests(*[("warm", body) for body in malformed])} == {400}
+    for status, text in pod.requests(*[("follow", {"job": n, "last": True}) for n in (1, json.loads(job)["job"])]):
+        assert status == 500 and "no such job" in text
+    assert cluster.requests == []
+
+    answers = pod.requests(("status", None), *[(route, {"paths": [own]}) for route in ("cached", "warm", "refresh")])
+    assert {status for status, _ in answers} == {200}
+    assert not re.search("victim|theirs|ours/test|profile|/run/|available", str(answers))
+    assert [source["path"] for source in json.loads(answers[0][1])["sources"]] == [own]
+    assert not [key for key in cluster.requests if key.startswith("theirs")]
+
+    # Neither half suffices: the volume of another pod, or the socket of another pod.
+    mixed = cluster.container(pod.control, data=cluster.volume("victim", "theirs", "victims").target)
+    assert "not in a volume" in mixed.run("zcache", "warm", "/mnt/data", status=1)
+    with pod.idle_connections(1) as [outsider]:
+        outsider.sendall(b"GET /v1/status HTTP/1.0\r\n\r\n")
+        assert b" 403 " in outsider.recv(100)
+
+
+def test_links_stay_in_the_volume_and_in_the_sub_path(cluster):
+    theirs = cluster.pod("victim", "theirs", "victims").roots["data"]
+    links = {"sibling": "../test", "tenant": "../../.." + theirs, "absolute": cluster.node.point + theirs,
+             "deep/chain": "../sibling/private", "deep/inside": "../0"}
+    for name, target in links.items():
+        cluster.put(f"ours/train/{name}.rclonelink", target.encode())
+    control, volume = cluster.control("user"), cluster.volume("user")
+    part = cluster.container(control, data=volume.join("train"), file=volume.join("train/1"))
+    root = part.roots["data"].removesuffix("/train")
+
+    output = part.run("zcache", "warm", "/mnt/data/deep/inside", "/mnt/file")
+    assert {key for key in cluster.downloads if "rclonelink" not in key} == {"ours/train/0", "ours/train/1"}, output
+    assert "symbolic links not followed: 4" in part.run("zcache", "warm", "/mnt/data")
+    for path in "sibling/private", "sibling/missing", "tenant/secret", "absolute/secret":
+        for command in "warm", "refresh", "status":
+            assert "outside the mount" in part.run("zcache", command, "/mnt/data/" + path, status=1)
+        assert "outside the mount" in part.run("zcache", "locate", "/mnt/data/" + path, status=1)
+    assert [status for status, _ in part.requests(*[("cached", {"paths": [root + rest]})
+                                                    for rest in ("", "/test", "/train")])] == [403, 403, 200]
+    assert not re.search("s3://|backend", part.run("zcache", "status", "--json"))
+    assert "subPath" in part.run("zcache", "status", "/mnt/data")
+    assert not {"ours/test/private", "theirs/secret"} & set(cluster.downloads)
+
+    cluster.container(control, data=volume.target).run("zcache", "warm", "/mnt/data/train")
+    assert "ours/test/private" in cluster.downloads and "theirs/secret" not in cluster.downloads
+
+
+def test_floods_are_refused_and_starve_no_other_pod(cluster):
+    flooder, neighbour = cluster.pod("flooder"), cluster.pod("neighbour")
+    announced = [("warm", "", {"Content-Length": str(1 << 30)}), ("warm", "", {"Transfer-Encoding": "chunked"})]
+    assert [status for status, _ in flooder.requests(*announced)] == [413, 413]
+    assert [status for status, _ in flooder.requests(*[("follow", {})] * 33)] == [200] * 32 + [429]
+    assert neighbour.requests(("follow", {}))[0][0] == 200
+    with flooder.idle_connections(60) as connections:
+        assert connections[-1].recv(1) == b""
+        neighbour.run("zcache", "warm", "/mnt/data/test")
+
+
+def test_further_warm_ups_of_a_namespace_wait_and_others_do_not(cluster):
+    first, second, third = (cluster.pod(name) for name in ("first", "second", "third"))
+    other = cluster.pod("other", "theirs", "others")
+    cluster.flowing.clear()
+    running = [cluster.start(pod, "zcache", "warm", f"/mnt/data/train/{i}")
+               for i, pod in enumerate([first, first, second, second])]
+    wait_for(lambda: len(set(cluster.downloads)) == 4)
+    for pod, limit in (first, "this pod already runs 2"), (third, "this namespace already runs 4"):
+        running.append(cluster.start(pod, "zcache", "warm", "/mnt/data/train"))
+        read_until(running[-1], limit)
+    running.append(cluster.start(other, "zcache", "warm", "/mnt/data"))
+    wait_for(lambda: "theirs/secret" in cluster.downloads)
+    cluster.flowing.set()
+    assert [process.wait(120) for process in running] == [0] * 7
+    assert set(TRAIN) <= set(cluster.downloads)
+
+
+@pytest.mark.sanitized
+@pytest.mark.parametrize("replaced", ["driver", "daemon"])
+def test_a_warm_up_survives_a_replacement(cluster, replaced):
+    pod = cluster.pod("warm")
+    cluster.flowing.clear()
+    warm = cluster.start(pod, "zcache", "warm", "--parallel", "1", "/mnt/data/train")
+    wait_for(lambda: cluster.downloads)
+    if replaced == "driver":
+        cluster.node.kill()
+        read_until(warm, "is restarting")
+        assert "is restarting" in pod.run("zcache", "status", "/mnt/data", status=1)
+        cluster.node.start()
+    else:
+        cluster.node.zc.ok("upgrade", "--program", successor(cluster.node.zc), cluster.node.point)
+        read_until(warm, "waiting")
+    cluster.flowing.set()
+    assert warm.wait(120) == 0 and "8 files" in warm.stdout.read()
+    assert "(100.0%)" in pod.run("zcache", "status", "/mnt/data/train")
+
+
+def successor(zc):
+    subprocess.run(["cp", zc.binary, zc.binary + "-next"], check=True)
+    return zc.binary + "-next"
+
+
+@pytest.mark.sanitized
+def test_control_volumes_are_validated_and_leave_nothing(cluster):
+    node = cluster.node
+    control, volume = cluster.control("one"), cluster.volume("one")
+    node.publish(control)
+    for attributes, kw, message in [({"control": "true"}, {"pod": "one"}, "only one control volume"),
+                                    ({"control": "yes"}, {}, 'must be "true"'),
+                                    ({"control": "true", "source": "s3://b"}, {}, "cannot have the attribute"),
+                                    ({"control": "true"}, {"claim": "c"}, "must be inline")]:
+        status, said = node.try_publish(node.volume(attributes, {}, **kw))
+        assert status == "INVALID_ARGUMENT" and message in said, said
+    assert os.listdir(control.target) == ["pod.sock"]
+    with pytest.raises(OSError, match="Read-only"):
+        os.unlink(control.join("pod.sock"))
+
+    cluster.flowing.clear()
+    cluster.start(cluster.container(control, data=volume.target), "zcache", "warm", "/mnt/data")
+    wait_for(lambda: cluster.downloads)
+    node.unpublish(control)  # does not wait for the store
+    cluster.stack.close()
+    node.unpublish(volume)
+    assert node.is_clean()
+
+
+def test_a_command_that_cannot_work_names_the_cause(cluster):
+    volume = cluster.volume("plain")
+    plain = cluster.container(None, data=volume.target)
+    for command in "warm", "status", "refresh", "locate":
+        output = plain.run("zcache", command, "/mnt/data", status=1)
+        assert "has no control socket" in output and "root" not in output
+    volume_line, mount_line = re.findall(r"^    - (.*)", output, re.M)
+    assert '{control: "true"}' in volume_line and "mountPath: /run/zcache" in mount_line
+
+    pod = cluster.pod("pod")
+    for command in "warm", "status", "refresh":
+        assert "one pod on each node" in pod.run("zcache", command, "--cluster", "/mnt/data", status=1)
+    for command in "free", "pin":
+        assert "a pod may run only" in pod.run("zcache", command, "/mnt/data", status=1)
+
+    hidden = ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs none /run/zcache; exec "$@"', "sh", *AS_USER]
+    cluster.node.zc.fails("warm", cluster.node.point, prefix=hidden, words="-v /run/zcache:/run/zcache")
+
+
+def test_operators_see_namespaces_claims_and_pods(cluster):
+    node, claim = cluster.node, {K8S + "pvc/name": "runs"}
+    volumes = [cluster.volume(f"train-{i}", attributes=claim, claim="pvc-1") for i in range(10)]
+    cluster.volume("notebook", namespace="lab", attributes=claim)  # an inline volume cannot pose as a claim
+    text = node.zc.ok("status", node.point).stdout
+    assert re.search(r"namespace ml, claim runs, 10 pods: (train-\d(, )?){8} and others", text), text
+    assert "namespace lab, volume data, 1 pod: notebook" in text
+
+    def samples(name):
+        lines = node.zc.ok("metrics").stdout.splitlines()
+        return sorted(line.partition("pod_namespace=")[2] for line in lines
+                      if line.startswith(f'{name}{{mountpoint="{node.point}"'))
+    assert samples("zcache_volume_pods") == ['"lab",volume="data",claim=""} 1', '"ml",volume="pvc-1",claim="runs"} 10']
+    assert len(samples("zcache_volume_pod_info")) == 9
+    for volume in volumes[1:]:
+        node.unpublish(volume)
+    assert samples("zcache_volume_pod_info")[1:] == ['"ml",volume="pvc-1",claim="runs",pod_name="train-0"} 1']
