@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # The chart's values. docs/guide/kubernetes.md explains the installation, and `man zcache-csi` the volumes.
+# A value of the wrong type is an error, and an unknown value causes a warning.
 
 # The image that deploy/container/Containerfile builds, such as registry.example.org/zcache:1. Required.
 image: ""
+imagePullPolicy: ""
 imagePullSecrets: []
 
 # The endpoints that inline volumes may name or be redirected to, such as https://s3.example.org.
@@ -35,6 +37,25 @@ podIdentityEndpoint: ""
 metrics:
   enabled: true
   port: 9836
+  resources: {} # default: requests of 10m and 32Mi
+  # A PodMonitor for the Prometheus Operator, with the labels by which your Prometheus selects it.
+  podMonitor:
+    enabled: false
+    interval: ""
+    labels: {}
+
+# The controller gives each claim of a StorageClass its own prefix. Enable it once all nodes run this release.
+controller:
+  enabled: false
+  provisionerImage: "" # default: registry.k8s.io/sig-storage/csi-provisioner:v5.3.0
+  replicas: 1
+  resources: {} # of each of its two containers; default: requests of 10m and 32Mi
+  priorityClassName: ""
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+# StorageClasses for the controller, as a list of {name, parameters, reclaimPolicy, annotations}.
+storageClasses: []
 
 # The scheduler counts only the requests, so the pod fits on a small node. The daemon sizes its buffers by the node: about
 # 128Mi per processor, up to an eighth of the node's memory or of the limit. A low limit therefore limits throughput.
@@ -44,12 +65,22 @@ resources:
     memory: 512Mi
   limits:
     memory: 64Gi
+# The resources of the CSI driver's container. Default: requests of 10m and 32Mi.
+driverResources: {}
 
-# Volumes work only on the nodes that run zcache.
+# The placement of the daemons and their keepers. Volumes work only on the nodes that run zcache.
 nodeSelector:
   kubernetes.io/os: linux
 tolerations:
   - operator: Exists
+affinity: {}
+priorityClassName: system-node-critical
+# How the daemons are replaced. A node can run only one, so maxSurge is refused.
+updateStrategy:
+  type: RollingUpdate
+# Puts the daemons on the nodes' network, where the ports 7946, 7947 and that of the metrics must be free.
+hostNetwork: false
+dnsPolicy: "" # default with hostNetwork: ClusterFirstWithHostNet, because the daemons find each other by a Service
 podAnnotations: {}
 # Further labels of the daemon's pods. Workload identity on AKS needs azure.workload.identity/use: "true".
 podLabels: {}

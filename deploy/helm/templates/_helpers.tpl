@@ -1,7 +1,29 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */ -}}
 
+{{- /* With --reuse-values, Helm omits the defaults that the installed chart lacked. So any value may be missing. */ -}}
+
 {{- define "zcache.image" -}}
-{{ required "set the value 'image' to the zcache image in your registry" .Values.image }}
+image: {{ required "set the value 'image' to the zcache image in your registry" .Values.image }}
+{{- with .Values.imagePullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- end }}
+
+{{- /* The resources of a small container, from a value that may be empty. */ -}}
+{{- define "zcache.resources" -}}
+resources:
+  {{- . | default (dict "requests" (dict "cpu" "10m" "memory" "32Mi")) | toYaml | nindent 2 }}
+{{- end }}
+
+{{- /* Copies some values to a pod, from a list of a map and the names of its members. */ -}}
+{{- define "zcache.copy" -}}
+{{- $values := first . }}
+{{- range $name := rest . }}
+{{- with get $values $name }}
+{{ $name }}:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "zcache.hostDir" -}}
@@ -25,13 +47,9 @@
 
 {{- /* The settings that put a daemon and a keeper on the same nodes. */ -}}
 {{- define "zcache.placement" -}}
-priorityClassName: system-node-critical # applications would block if this pod could not be scheduled
-{{- range $name := list "nodeSelector" "tolerations" "imagePullSecrets" }}
-{{- with index $.Values $name }}
-{{ $name }}:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- end }}
+# Applications would block if this pod could not be scheduled.
+priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" }}
+{{- include "zcache.copy" (list .Values "nodeSelector" "tolerations" "affinity" "imagePullSecrets") }}
 {{- end }}
 
 {{- define "zcache.conf" -}}
@@ -41,3 +59,12 @@ priorityClassName: system-node-critical # applications would block if this pod c
 {{ $name }} = {{ $value }}
 {{- end }}
 {{ end }}
+
+{{- /* A map whose values are all strings. Helm would print a large number with an exponent. */ -}}
+{{- define "zcache.strings" -}}
+{{- $strings := dict }}
+{{- range $name, $value := . }}
+{{- $_ := set $strings $name (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- toYaml $strings }}
+{{- end }}

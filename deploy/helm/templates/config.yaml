@@ -8,6 +8,10 @@ metadata:
 data:
   cluster.key: {{ coalesce .Values.clusterKey $installed (randBytes 32) | b64enc | quote }}
 ---
+{{- /* `helm template` prints no notes. */}}
+{{- range include "zcache.warnings" . | splitList "\n" | compact }}
+# {{ . }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

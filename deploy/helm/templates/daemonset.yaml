@@ -1,5 +1,9 @@
 {{- /* SPDX-License-Identifier: Apache-2.0 */ -}}
 {{- $image := include "zcache.image" . }}
+{{- $strategy := .Values.updateStrategy | default (dict "type" "RollingUpdate") }}
+{{- if not (has ($strategy.rollingUpdate | default dict | dig "maxSurge" 0 | toString) (list "0" "0%")) }}
+{{- fail "remove maxSurge from the value 'updateStrategy': a node can run only one daemon" }}
+{{- end }}
 {{- $host := include "zcache.hostDir" . }}
 {{- $kubelet := .Values.kubeletDir | clean }}
 apiVersion: apps/v1
@@ -10,9 +14,9 @@ spec:
   selector:
     matchLabels:
       app: {{ .Release.Name }}
-  # Nodes are updated one at a time. Applications on a node block while its pod is replaced: see keeper.yaml.
+  # Applications on a node block while its pod is replaced: see keeper.yaml.
   updateStrategy:
-    type: RollingUpdate
+    {{- toYaml $strategy | nindent 4 }}
   template:
     metadata:
       labels:
@@ -39,12 +43,18 @@ spec:
       # The daemon must see the processes of other pods. Otherwise it cannot tell a killed writer from one that closes
       # its file, and an incomplete checkpoint replaces the good one. A read-only mount does not need this.
       hostPID: true
+      {{- if .Values.hostNetwork }}
+      hostNetwork: true
+      {{- end }}
+      {{- with .Values.dnsPolicy | default (ternary "ClusterFirstWithHostNet" "" (not (not .Values.hostNetwork))) }}
+      dnsPolicy: {{ . }}
+      {{- end }}
       {{- include "zcache.placement" . | nindent 6 }}
       # A terminating daemon may have to wait for the store.
       terminationGracePeriodSeconds: 900
       containers:
         - name: zcache
-          image: {{ $image }}
+          {{- $image | nindent 10 }}
           {{- if .Values.csi }}
           # The mount contains the volumes of all tenants, so only root on the node may enter its parent directory.
           command: [sh, -ec, 'chmod 700 /zcache; exec zcache "$@"', sh]
@@ -111,7 +121,7 @@ spec:
               mountPath: /run/zcache-csi
               readOnly: true
         - name: csi
-          image: {{ $image }}
+          {{- $image | nindent 10 }}
           args:
             - csi
             - --driver-name={{ .Values.driverName }}
@@ -132,10 +142,7 @@ spec:
                   fieldPath: spec.nodeName
           securityContext:
             privileged: true
-          resources:
-            requests:
-              cpu: 10m
-              memory: 32Mi
+          {{- include "zcache.resources" .Values.driverResources | nindent 10 }}
           volumeMounts:
             - name: mounts
               mountPath: /zcache
@@ -154,7 +161,7 @@ spec:
         {{- end }}
         {{- if .Values.metrics.enabled }}
         - name: metrics
-          image: {{ $image }}
+          {{- $image | nindent 10 }}
           args: [metrics, --listen, "0.0.0.0:{{ .Values.metrics.port }}"]
           ports:
             - name: metrics
@@ -163,10 +170,7 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop: [ALL]
-          resources:
-            requests:
-              cpu: 10m
-              memory: 32Mi
+          {{- include "zcache.resources" .Values.metrics.resources | nindent 10 }}
           volumeMounts:
             - name: mounts
               mountPath: /zcache

@@ -21,7 +21,7 @@ spec:
       {{- include "zcache.placement" . | nindent 6 }}
       containers:
         - name: keeper
-          image: {{ include "zcache.image" . }}
+          {{- include "zcache.image" . | nindent 10 }}
           args: [keep{{ with .Values.keeperLimit }}, --limit, {{ quote . }}{{ end }}]
           securityContext:
             privileged: true # needed to unmount on the node

@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The daemon's pod as Helm renders it. `tests/servers/install --full` installs Helm."""
+"""The chart as Helm renders it. `tests/servers/install --full` installs Helm."""
 
+import json
+import re
+import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 import yaml
@@ -10,13 +14,13 @@ from support.guides import Guide
 from support.paths import ROOT
 
 pytestmark = pytest.mark.full
+CHART = ROOT + "/deploy/helm"
 NO_AWS = {"AWS_EC2_METADATA_DISABLED": "true"}
 NO_OTHERS = {"NO_GCE_CHECK": "true", "AZURE_TOKEN_CREDENTIALS": "EnvironmentCredential,WorkloadIdentityCredential"}
 
 
-def render(values):
-    command = [s3.BIN + "/helm", "template", "zcache", ROOT + "/deploy/helm", "--set", "image=zcache", "--values", "-",
-               "--show-only", "templates/daemonset.yaml"]
+def render(values, chart=CHART, only=("--show-only", "templates/daemonset.yaml")):
+    command = [s3.BIN + "/helm", "template", "zcache", chart, "--set", "image=zcache", "--values", "-", *only]
     return subprocess.run(command, input=values, capture_output=True, text=True, check=False)
 
 
@@ -44,8 +48,86 @@ def test_instance_metadata_is_disabled_for_the_selected_clouds(value, expected):
     assert {entry["name"]: entry["value"] for entry in env if entry["name"] != "AWS_CONFIG_FILE"} == expected
 
 
-@pytest.mark.parametrize("values, remedy", [("instanceMetadata: nnoe", "all, none or except-aws"),
-                                            ("podLabels: {app: mine}", "remove 'app'")])
+@pytest.mark.parametrize("values, remedy", [
+    ("instanceMetadata: nnoe", "all, none or except-aws"),
+    ("podLabels: {app: mine}", "remove 'app'"),
+    ("updateStrategy: {rollingUpdate: {maxSurge: 1}}", "remove maxSurge"),
+    ("storageClasses: [{name: a, parameters: {}}]", "needs 'controller.enabled'"),
+    ("metrics: {enabled: false, podMonitor: {enabled: true}}", "needs 'metrics.enabled'"),
+    ('hostNetwork: "false"', "hostNetwork"),
+    ("tolerations: {operator: Exists}", "tolerations"),
+    ("controller: {replicas: two}", "replicas"),
+])
 def test_a_bad_value_is_refused_with_a_remedy(values, remedy):
     result = render(values)
     assert result.returncode != 0 and remedy in result.stderr
+
+
+def objects(values, chart=CHART):
+    result = render(values, chart=chart, only=())
+    assert result.returncode == 0, result.stderr
+    return {(entry["kind"], entry["metadata"]["name"]): entry for entry in yaml.safe_load_all(result.stdout) if entry}
+
+
+def test_the_usual_values_of_a_driver_take_effect():
+    values = {"affinity": {"nodeAffinity": {"a": "b"}}, "priorityClassName": "high", "hostNetwork": True,
+              "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "10%", "maxSurge": 0}},
+              "imagePullPolicy": "Always", "driverResources": {"limits": {"memory": "1Gi"}},
+              "metrics": {"resources": {"limits": {"memory": "2Gi"}},
+                          "podMonitor": {"enabled": True, "interval": "30s", "labels": {"release": 1}}}}
+    rendered = objects(json.dumps(values))
+    daemons, keepers = (rendered["DaemonSet", name]["spec"] for name in ("zcache", "zcache-keeper"))
+    assert daemons["updateStrategy"] == values["updateStrategy"] and keepers["updateStrategy"] == {"type": "OnDelete"}
+    for spec in daemons["template"]["spec"], keepers["template"]["spec"]:
+        assert (spec["affinity"], spec["priorityClassName"]) == (values["affinity"], "high")
+        assert {container["imagePullPolicy"] for container in spec["containers"]} == {"Always"}
+    spec = daemons["template"]["spec"]
+    assert (spec["hostNetwork"], spec["dnsPolicy"]) == (True, "ClusterFirstWithHostNet")
+    _, driver, metrics = spec["containers"]
+    assert (driver["resources"], metrics["resources"]) == (values["driverResources"], values["metrics"]["resources"])
+    monitor = rendered["PodMonitor", "zcache"]
+    assert monitor["metadata"]["labels"] == {"release": "1"} and monitor["spec"]["selector"] == daemons["selector"]
+    assert monitor["spec"]["podMetricsEndpoints"] == [{"port": metrics["ports"][0]["name"], "interval": "30s"}]
+
+
+def test_the_controller_and_its_classes_exist_only_on_request():
+    plain = objects("{}")
+    rendered = objects("""{controller: {enabled: true, replicas: 2, nodeSelector: {a: b}},
+                           storageClasses: [{name: runs, parameters: {source: "s3://b", writable: true, uid: 1000000}}]}""")
+    assert {kind for kind, _ in rendered.keys() - plain.keys()} == {
+        "Deployment", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "StorageClass"}
+    deployment = rendered["Deployment", "zcache-controller"]["spec"]
+    assert (deployment["replicas"], deployment["template"]["spec"]["nodeSelector"]) == (2, {"a": "b"})
+    assert rendered["StorageClass", "runs"]["parameters"] == {"source": "s3://b", "writable": "true", "uid": "1000000"}
+
+
+def test_only_unknown_values_cause_warnings():
+    values = """{afinity: {}, metrics: {prot: 1, podMonitor: {label: {}}}, options: {frozen: true}, global: {a: 1},
+                 controller: {enabled: true, image: x}, storageClasses: [{name: a, parameters: {}, default: true}]}"""
+    install = [s3.BIN + "/helm", "install", "zcache", CHART, "--dry-run=client", "--set", "image=zcache", "--values", "-"]
+    notes = subprocess.check_output(install, input=values, text=True, env={"KUBECONFIG": "/dev/null"})
+    for text in notes.partition("NOTES:")[2], render(values, only=()).stdout:
+        assert re.findall(r'WARNING: the value "(.*)" is unknown', text) == [
+            "afinity", "metrics.prot", "metrics.podMonitor.label", "controller.image", "storageClasses[].default"]
+    assert "WARNING" not in render("{}", only=()).stdout
+
+
+def test_the_schema_has_every_value():
+    def check(values, schema):
+        assert values.keys() == schema["properties"].keys()
+        for name, member in schema["properties"].items():
+            if "properties" in member:
+                check(values[name], member)
+    check(*(yaml.safe_load(Path(CHART, name).read_text("utf-8")) for name in ("values.yaml", "values.schema.json")))
+
+
+def test_the_values_of_the_last_release_give_the_same_objects(tmp_path):
+    """With --reuse-values, Helm uses the defaults of the installed chart instead of the new ones."""
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", "b04b1ebd:deploy/helm"])
+    (tmp_path / "old").mkdir()
+    subprocess.run(["tar", "-x", "-C", tmp_path / "old"], input=archive, check=True)
+    shutil.copy(tmp_path / "old/values.yaml", shutil.copytree(CHART, tmp_path / "reused"))
+    lenient = """{clusterKey: a2V5, endpoints: "https://a", keeperLimit: 60, instanceMetadata: false, tolerations: null,
+                  metrics: {enabled: "true", port: "9000"}, options: {chunk-size: 4096, frozen: true}, unknown: 1}"""
+    for values in "clusterKey: a2V5", lenient:
+        assert objects(values) == objects(values, tmp_path / "reused") == objects(values, tmp_path / "old")
