@@ -94,7 +94,7 @@ podman_here() {
 
 limits=(--ulimit nofile=1024:1024 --ulimit nproc=4096:4096) # podman's defaults may exceed this machine's limits
 
-new_image() { # SUITE NAME: builds the latest commit's image on a minimal Debian, as docs/guide/kubernetes.md says
+new_image() { # SUITE NAME: builds the latest commit's image on a minimal Debian, as docs/guide/containers.md says
     local dir
     command -v podman runc >/dev/null || apt-get install -qq -y --no-install-recommends podman runc >/dev/null
     say "$1: image"

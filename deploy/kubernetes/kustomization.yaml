@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# kubectl apply -k deploy/kubernetes: one mount and one cache for each node. See docs/guide/kubernetes.md.
+# kubectl apply -k deploy/kubernetes: one mount and one cache for each node. See docs/guide/kubernetes-manifests.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: zcache

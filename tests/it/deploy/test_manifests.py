@@ -16,6 +16,7 @@ import urllib.request
 import pytest
 from servers import s3
 from support import manifests
+from support.guides import Guide
 from support.manifests import Container, Node
 from support.zcache import wait_for
 
@@ -134,9 +135,9 @@ def test_generated_manifests_are_current(name):
 
 
 def test_the_commands_of_the_guide_give_no_usage_error(zc):
-    """zcache knows each command and option that docs/guide/kubernetes.md has."""
-    with open(os.path.join(manifests.ROOT, "docs", "guide", "kubernetes.md"), encoding="utf-8") as f:
-        found = list(manifests.commands(f.read()))
+    """zcache knows each command and option that the guides for containers have."""
+    found = [command for page in ("kubernetes", "kubernetes-manifests", "containers")
+             for command in manifests.commands(Guide(page).text)]
     assert len(found) >= 3
     for command, file in found:
         path = os.path.join(manifests.FOLDER, file) if file else "/dev/null"
