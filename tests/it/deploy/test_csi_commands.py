@@ -13,11 +13,13 @@ from servers import s3
 from servers.filterproxy import FilterProxy
 from support.kubelet import K8S, Node
 from support.pods import Container
+from support.releases import release_binary
 from support.users import AS_USER, open_place  # noqa: F401
 from support.zcache import wait_for
 
 KEYS = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
 TRAIN = {f"ours/train/{i}": b"%d" % i * 1000 for i in range(8)}
+WITHOUT_CONTROL_VOLUMES = "b04b1ebd"  # release 0.8.0
 FILES = {**TRAIN, "ours/test/private": b"private", "theirs/secret": b"secret"}
 
 
@@ -43,6 +45,7 @@ class Cluster:
     def volume(self, pod, prefix="ours", namespace="ml", attributes=None, **kw):
         attributes = {"source": f"s3://{self.bucket}/{prefix}", "endpoint-url": self.proxy.url, "metadata-ttl": "1h",
                       **(attributes or {})}
+        attributes = {name: value for name, value in attributes.items() if value}
         return self.node.publish(self.node.volume(attributes, KEYS, namespace=namespace, pod=pod, **kw))
 
     def control(self, pod, namespace="ml"):
@@ -63,9 +66,12 @@ class Cluster:
 
 
 @pytest.fixture
-def cluster(open_place, stores, new_bucket):  # noqa: F811
+def cluster(open_place, stores, new_bucket, request):  # noqa: F811
+    """An indirect parameter gives further options of the daemon."""
     server = stores.get("versitygw")
-    with FilterProxy(server) as proxy, Node(open_place, proxy.url) as node, contextlib.ExitStack() as stack:
+    with FilterProxy(server) as proxy, \
+            Node(open_place, proxy.url, mount_options=getattr(request, "param", ())) as node, \
+            contextlib.ExitStack() as stack:
         yield Cluster(node, proxy, new_bucket(server, FILES), stack)
 
 
@@ -301,3 +307,39 @@ def test_operators_see_namespaces_claims_and_pods(cluster):
     for volume in volumes[1:]:
         node.unpublish(volume)
     assert samples("zcache_volume_pod_info")[1:] == ['"ml",volume="pvc-1",claim="runs",pod_name="train-0"} 1']
+
+
+def test_volumes_survive_a_rollback_of_the_driver_and_get_their_names_back(cluster):
+    node, current = cluster.node, cluster.node.zc.binary
+
+    def replace_driver(binary):
+        node.kill()
+        node.zc.binary = binary
+        try:
+            node.start()
+        finally:
+            node.zc.binary = current
+
+    control, first = cluster.control("first"), cluster.volume("first")
+    replace_driver(release_binary(WITHOUT_CONTROL_VOLUMES))
+    second = cluster.volume("second")
+    assert node.publish(first).read("train/0") == TRAIN["ours/train/0"]
+    node.unpublish(first)
+    node.unpublish(control)
+    replace_driver(current)
+    assert "pod: " not in node.zc.ok("status", node.point).stdout
+    node.publish(second)
+    assert "1 pod: second" in node.zc.ok("status", node.point).stdout
+    node.unpublish(second)
+    wait_for(node.is_clean, message="the control volume's socket stays")
+
+
+@pytest.mark.parametrize("cluster", [["--kernel-view", "auto"]], indirect=True)
+def test_commands_work_through_the_kernel_view(cluster):
+    control, volume = cluster.control("frozen"), cluster.volume("frozen", attributes={"frozen": "true", "metadata-ttl": None})
+    pod = cluster.container(control, data=volume.target, part=volume.join("train"))
+    assert pod.run("stat", "-fc", "%T", "/mnt/data") == "overlayfs\n"
+    assert "8 files" in pod.run("zcache", "warm", "/mnt/part")
+    assert "(100.0%)" in pod.run("zcache", "status", "/mnt/data/train")
+    assert len(json.loads(pod.run("zcache", "status", "--json"))) == 2
+    assert "never change" in pod.run("zcache", "refresh", "/mnt/data", status=1)

@@ -83,8 +83,8 @@ class Volume:
 class Node:
     """A daemon without sources, and its driver. Leaving the `with` block stops the driver and detaches all volumes."""
 
-    def __init__(self, zc, endpoint, env=None, driver_options=()):
-        self.driver_options = driver_options
+    def __init__(self, zc, endpoint, env=None, driver_options=(), mount_options=()):
+        self.driver_options, self.mount_options = driver_options, mount_options
         self.zc, self.endpoint, self.pods, self.process = zc, endpoint, 0, None
         self.dir = tempfile.mkdtemp(prefix="kubelet.", dir="/run/zcache")  # the path of a socket must be short
         self.state = self.dir + "/state"
@@ -95,7 +95,7 @@ class Node:
 
     def mount(self):
         self.daemon = self.zc.mount([], "--config", "/dev/null", "--writable", "--allow-other", "--prefetch", "off",
-                                    env=self.env, point=self.point, cache=self.cache)
+                                    *self.mount_options, env=self.env, point=self.point, cache=self.cache)
 
     def start(self):
         with open(os.path.join(self.zc.logs, "csi"), "ab") as log:
