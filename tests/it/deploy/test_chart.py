@@ -93,7 +93,7 @@ def test_the_usual_values_of_a_driver_take_effect():
 def test_the_controller_and_its_classes_exist_only_on_request():
     plain = objects("{}")
     rendered = objects("""{controller: {enabled: true, replicas: 2, nodeSelector: {a: b}},
-                           storageClasses: [{name: runs, parameters: {source: "s3://b", writable: true, uid: 1000000}}]}""")
+        storageClasses: [{name: runs, parameters: {source: "s3://b", writable: true, uid: 1000000}}]}""")
     assert {kind for kind, _ in rendered.keys() - plain.keys()} == {
         "Deployment", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "StorageClass"}
     deployment = rendered["Deployment", "zcache-controller"]["spec"]
@@ -104,7 +104,7 @@ def test_the_controller_and_its_classes_exist_only_on_request():
 def test_only_unknown_values_cause_warnings():
     values = """{afinity: {}, metrics: {prot: 1, podMonitor: {label: {}}}, options: {frozen: true}, global: {a: 1},
                  controller: {enabled: true, image: x}, storageClasses: [{name: a, parameters: {}, default: true}]}"""
-    install = [s3.BIN + "/helm", "install", "zcache", CHART, "--dry-run=client", "--set", "image=zcache", "--values", "-"]
+    install = [s3.BIN + "/helm", "install", "zcache", CHART, "--dry-run=client", "--set", "image=zcache", "-f", "-"]
     notes = subprocess.check_output(install, input=values, text=True, env={"KUBECONFIG": "/dev/null"})
     for text in notes.partition("NOTES:")[2], render(values, only=()).stdout:
         assert re.findall(r'WARNING: the value "(.*)" is unknown', text) == [

@@ -336,8 +336,8 @@ def test_volumes_survive_a_rollback_of_the_driver_and_get_their_names_back(clust
 
 @pytest.mark.parametrize("cluster", [["--kernel-view", "auto"]], indirect=True)
 def test_commands_work_through_the_kernel_view(cluster):
-    control, volume = cluster.control("frozen"), cluster.volume("frozen", attributes={"frozen": "true", "metadata-ttl": None})
-    pod = cluster.container(control, data=volume.target, part=volume.join("train"))
+    volume = cluster.volume("frozen", attributes={"frozen": "true", "metadata-ttl": None})
+    pod = cluster.container(cluster.control("frozen"), data=volume.target, part=volume.join("train"))
     assert pod.run("stat", "-fc", "%T", "/mnt/data") == "overlayfs\n"
     assert "8 files" in pod.run("zcache", "warm", "/mnt/part")
     assert "(100.0%)" in pod.run("zcache", "status", "/mnt/data/train")
