@@ -191,9 +191,14 @@ static bool write_needs_new_inode(struct zc_files *fs, uint64_t node)
            !zc_vfs_expects_writer(fs->cfg.vfs, node);
 }
 
-static bool write_overwrites_all(int flags)
+/* Whether the open begins a save, which needs no copy in the mount's page cache. zipfile, HDF5 and
+ * mkstemp open theirs with O_RDWR, and with O_TRUNC or O_EXCL. Databases, which read their pages
+ * again, pass neither flag. */
+static bool write_overwrites_all(int flags, bool created)
 {
-    return flags & O_TRUNC && (flags & O_ACCMODE) == O_WRONLY;
+    if ((flags & O_ACCMODE) == O_RDONLY)
+        return false;
+    return flags & O_TRUNC || (created && (flags & O_EXCL || (flags & O_ACCMODE) == O_WRONLY));
 }
 
 void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool spare_readers,
@@ -205,7 +210,7 @@ void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool sp
     if (r == 0)
         r = zc_vfs_admit_write(fs->cfg.vfs, node);
     if (r == 0 && !inode_join_writer(c->h, n, spare_readers && write_needs_new_inode(fs, node),
-                                     write_overwrites_all(flags))) {
+                                     write_overwrites_all(flags, false))) {
         zc_vfs_replace_inode(fs->cfg.vfs, node);
         r = -ESTALE;
     }
@@ -231,7 +236,7 @@ static void write_created(void *user, int err, const struct zc_node *node, struc
     struct inode *n = err == 0 ? inode_pin(fs, node->id) : NULL;
     if (n) {
         c->node = *node;
-        inode_join_writer(c->h, n, false, write_overwrites_all(c->flags | O_TRUNC));
+        inode_join_writer(c->h, n, false, write_overwrites_all(c->flags, true));
         inode_unpin(fs, n);
     } else if (err == 0) {
         zc_staged_close(f);
