@@ -12,53 +12,14 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
-from concurrent import futures
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import torch
+import zcache
 from torch import nn
 from torch.utils.data import DataLoader
 from torchvision import transforms
 from torchvision.datasets import ImageFolder
-
-
-@contextmanager
-def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.Future]]:
-    """Yields save(state, number), which returns before the upload ends. The next save and the end of the
-    block wait for that upload, and raise its error. Keep only checkpoints in the directory."""
-    uploads: list[futures.Future] = []
-
-    def publish(path: Path) -> None:
-        os.replace(f"{path}.tmp", path)  # returns when the store has the file
-        for old in sorted(each for each in directory.glob("checkpoint-*.pt") if each <= path)[:-2]:
-            old.unlink()
-
-    def wait() -> None:
-        while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
-            uploads.pop().result()
-
-    def save(state: Any, number: int) -> futures.Future:
-        wait()
-        path = directory / f"checkpoint-{number:09}.pt"
-        Path(f"{path}.tmp").unlink(missing_ok=True)  # an interrupted save may still have it open
-        with open(f"{path}.tmp", "wb") as file:
-            torch.save(state, file)
-        uploads.append(thread.submit(publish, path))
-        return uploads[-1]
-
-    with futures.ThreadPoolExecutor(1) as thread:
-        try:
-            yield save
-        finally:
-            wait()
-
-
-def load_newest(directory: Path) -> dict[str, Any] | None:
-    paths = sorted(directory.glob("checkpoint-*.pt"))
-    return torch.load(paths[-1], map_location="cpu") if paths else None
 
 
 def downloaded_bytes(path: Path) -> int | None:
@@ -88,15 +49,15 @@ def main() -> None:
     model = nn.Sequential(nn.Flatten(), nn.Linear(3 * 32 * 32, len(data.classes))).to(device)  # put your model here
     optimizer = torch.optim.Adam(model.parameters())
 
-    args.output.mkdir(parents=True, exist_ok=True)
     finished = 0
-    if state := load_newest(args.output):
+    if newest := zcache.newest_checkpoint(args.output):
+        state = torch.load(newest, map_location="cpu")
         model.load_state_dict(state["model"])
         optimizer.load_state_dict(state["optimizer"])
         finished = state["epoch"]
         print(f"resuming after epoch {finished}")
 
-    with background_saver(args.output) as save:
+    with zcache.background_saver(args.output) as save:
         for epoch in range(finished + 1, args.epochs + 1):
             start, before = time.monotonic(), downloaded_bytes(args.data)
             for images, labels in loader:

@@ -13,13 +13,14 @@ files with the columns "image" and "label".
 import argparse
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import numpy
 import torch
 import torch.distributed as dist
+import zcache
 from torch import nn
 from torch.utils.data import DataLoader
 
@@ -46,30 +47,10 @@ def parquet_samples(shards: list[str]) -> Any:
     return data.map(transform, remove_columns="image")
 
 
-def in_lockstep(loader: Iterable[Any], device: str) -> Iterator[tuple[Any, float]]:
-    """Yields a batch and the weight of its loss, until all ranks have finished."""
-    def active_ranks(is_active: bool) -> int:
-        count = torch.tensor(int(is_active), device=device)
-        dist.all_reduce(count)
-        return int(count)
-
-    batch = None
-    for batch in loader:
-        yield batch, dist.get_world_size() / active_ranks(True)
-    if batch is None:
-        raise ValueError(f"rank {dist.get_rank()} has no samples: use more shards or fewer ranks")
-    while active_ranks(False):  # the other ranks wait for this rank's gradients
-        yield batch, 0.0
-        for batch in loader:  # repeating one batch would skew batch normalization
-            if not active_ranks(False):
-                return
-            yield batch, 0.0
-
-
 def train_epoch(model: nn.Module, optimizer: torch.optim.Optimizer, loader: Iterable[Any], device: str) -> int:
     """Returns the number of samples of all ranks."""
     samples = torch.tensor(0, device=device)
-    for batch, weight in in_lockstep(loader, device):
+    for batch, weight in zcache.in_lockstep(loader, device):
         optimizer.zero_grad()
         loss = nn.functional.cross_entropy(model(batch["pixels"].to(device)), batch["label"].to(device))
         (weight * loss).backward()

@@ -12,9 +12,6 @@ Run these commands on both nodes, with --node_rank 1 on the second:
 
 import argparse
 import os
-from collections.abc import Callable, Iterator
-from concurrent import futures
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -29,42 +26,11 @@ from torchvision.datasets import ImageFolder
 BATCH_SIZE = 32
 
 
-@contextmanager
-def background_saver(directory: Path) -> Iterator[Callable[[Any, int], futures.Future]]:
-    """Yields save(state, number), which returns before the upload ends. The next save and the end of the
-    block wait for that upload, and raise its error. Keep only checkpoints in the directory."""
-    uploads: list[futures.Future] = []
-
-    def publish(path: Path) -> None:
-        os.replace(f"{path}.tmp", path)  # returns when the store has the file
-        for old in sorted(each for each in directory.glob("checkpoint-*.pt") if each <= path)[:-2]:
-            old.unlink()
-
-    def wait() -> None:
-        while futures.wait(uploads).done:  # an interrupted wait leaves the upload in the list
-            uploads.pop().result()
-
-    def save(state: Any, number: int) -> futures.Future:
-        wait()
-        path = directory / f"checkpoint-{number:09}.pt"
-        Path(f"{path}.tmp").unlink(missing_ok=True)  # an interrupted save may still have it open
-        with open(f"{path}.tmp", "wb") as file:
-            torch.save(state, file)
-        uploads.append(thread.submit(publish, path))
-        return uploads[-1]
-
-    with futures.ThreadPoolExecutor(1) as thread:
-        try:
-            yield save
-        finally:
-            wait()
-
-
 def load_newest(directory: Path) -> dict[str, Any] | None:
     """Lets rank 0 choose the checkpoint, so that all ranks resume from the same one."""
     newest = [""]
     if dist.get_rank() == 0:
-        newest = [max((path.name for path in directory.glob("checkpoint-*.pt")), default="")]
+        newest = [path.name if (path := zcache.newest_checkpoint(directory)) else ""]
     dist.broadcast_object_list(newest, src=0)
     return torch.load(directory / newest[0], map_location="cpu") if newest[0] else None
 
@@ -93,8 +59,6 @@ def main() -> None:
     model = nn.parallel.DistributedDataParallel(network.to(device))
     optimizer = torch.optim.Adam(model.parameters())
 
-    if dist.get_rank() == 0:
-        args.output.mkdir(parents=True, exist_ok=True)
     step = 0
     if state := load_newest(args.output):
         model.load_state_dict(state["model"])
@@ -102,7 +66,7 @@ def main() -> None:
         step = state["step"]
         print(f"rank {dist.get_rank()}: resuming after step {step}", flush=True)
 
-    with background_saver(args.output) as save:
+    with zcache.background_saver(args.output) as save:
         for epoch in range(step // len(batches), args.epochs):
             sampler.set_epoch(epoch)
             remaining = list(batches)[step % len(batches):]  # skips finished steps without reading their files

@@ -51,7 +51,8 @@ def job_sources(bucket):
 def with_libraries(zc):
     """Adds WebDataset and transformers to Debian's Python."""
     [libraries] = glob.glob(s3.CACHE + "/examples/lib/python3*/site-packages")
-    return {**environment(zc), "PYTHONPATH": libraries}
+    env = environment(zc)
+    return {**env, "PYTHONPATH": env["PYTHONPATH"] + ":" + libraries}
 
 
 def python(env, *arguments, interpreter=sys.executable):
@@ -256,6 +257,7 @@ import glob, random, torch, torchvision
 from torch.utils.data import DataLoader, RandomSampler
 rank, world_size, transform = 0, 1, torchvision.transforms.ToTensor()
 data = torchvision.datasets.ImageFolder("/mnt/data/train", transform)
+directory, model = "checkpoints", torch.nn.Linear(2, 2)
 """
 
 
@@ -266,5 +268,6 @@ def test_the_python_code_of_the_guide_is_from_an_example_or_runs(zc, store, new_
     script = PRELUDE + "".join(block + "assert sum(len(labels) for _, labels in loader) == 4\n" * ("loader =" in block)
                                for block in blocks)
     script = script.replace("/mnt/data", m.path).replace("range(90)", "range(2)")
-    python({**environment(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "RANK": "0",
+    script = script.replace('"checkpoints"', repr(zc.work + "/checkpoints"))
+    python({**with_libraries(zc), "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(s3.free_port()), "RANK": "0",
             "WORLD_SIZE": "1"}, "-c", script)

@@ -4,6 +4,7 @@
 import glob
 import json
 import re
+import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -11,7 +12,6 @@ from unittest import mock
 
 import pytest
 from servers import s3
-from support.guides import Guide
 from support.paths import ROOT, python_of
 from support.ranks import environment
 
@@ -76,8 +76,10 @@ def test_two_ranks_keep_their_uneven_shards_and_train_like_one_process(zc, suffi
 @pytest.mark.nightly
 def test_an_idle_rank_repeats_its_data_and_not_one_batch():
     """A weight of 0 does not stop the running statistics of batch normalization."""
-    [recipe] = [block for block in Guide("training").blocks("python") if "def in_lockstep" in block]
-    names = {"dist": mock.Mock(get_world_size=lambda: 2), "torch": mock.Mock()}
-    names["torch"].tensor.side_effect = [2] * 3 + [1] * 6 + [0]  # the active ranks of each step
-    exec("from __future__ import annotations\n" + recipe, names)
-    assert list(names["in_lockstep"]("abc", "cpu")) == list(zip("abccabcca", [1] * 3 + [0] * 6))
+    torch = mock.Mock(distributed=mock.Mock(get_world_size=lambda: 2))
+    torch.tensor.side_effect = [2] * 3 + [1] * 6 + [0]  # the active ranks of each step
+    in_lockstep = runpy.run_path(f"{ROOT}/python/src/zcache/_lockstep.py")["in_lockstep"]
+    with mock.patch.dict(sys.modules, {"torch": torch, "torch.distributed": torch.distributed}):
+        assert list(in_lockstep("abc", "cpu")) == list(zip("abccabcca", [1] * 3 + [0] * 6))
+        with pytest.raises(ValueError, match="has no samples"):
+            next(in_lockstep("", "cpu"))

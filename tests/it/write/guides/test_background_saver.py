@@ -1,35 +1,38 @@
 # SPDX-License-Identifier: Apache-2.0
 # ruff: noqa: F811 (parameters name imported fixtures)
-"""The background_saver of docs/guide/saving.md, with stores that stall or fail and jobs that are interrupted."""
+"""zcache.background_saver, with stores that stall or fail and jobs that are interrupted."""
 
 import contextlib
 import errno
 import io
 import os
+import select
 import signal
 import subprocess
 import sys
 import threading
-import types
 from pathlib import Path
 
 import pytest
 from support.data import MIB
 from support.guides import Guide
-from support.paths import ROOT
+from support.paths import ROOT, python_of
 from support.recorded_bucket import BUSY, DENIED, recorded_bucket  # noqa: F401
 from support.zcache import HANG_S, wait_for
 
+sys.path.insert(0, f"{ROOT}/python/src")
+from zcache import background_saver, newest_checkpoint  # noqa: E402
+
 pytestmark = pytest.mark.nightly
 
-[RECIPE] = [block for block in Guide("saving").blocks("python") if "def background_saver" in block]
+SOURCE = Path(ROOT, "python/src/zcache/_saver.py")
 SIZES = {"small": 1000, "multipart": 20 * MIB}
 
-# Saves checkpoint 3, and sends itself a signal before a given line of the recipe. Line 0 is the middle of the file's
+# Saves checkpoint 3, and sends itself a signal before a given line of the saver. Line 0 is the middle of the file's
 # data. Importing PyTorch for each line would take minutes, so a function replaces it.
 JOB = """
-import os, pathlib, signal, sys, threading, types
-recipe, directory, line, signals = sys.argv[1], pathlib.Path(sys.argv[2]), int(sys.argv[3]), [int(sys.argv[4])]
+import os, pathlib, signal, sys, threading
+source, directory, line, signals = sys.argv[1], pathlib.Path(sys.argv[2]), int(sys.argv[3]), [int(sys.argv[4])]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 def reach(number):
     if number == line and signals:
@@ -40,30 +43,23 @@ def write_twice(data, file):
     reach(0)
     os.write(file.fileno(), data)
 def trace(frame, event, _):
-    if frame.f_code.co_filename == "recipe":
+    if frame.f_code.co_filename == source:
         reach(frame.f_lineno)
         return trace
-sys.modules["torch"] = types.SimpleNamespace(save=write_twice)
-exec(compile(recipe, "recipe", "exec"))
+sys.path.insert(0, str(pathlib.Path(source).parents[1]))
+from zcache import background_saver
 sys.settrace(trace)
 threading.settrace(trace)
-with background_saver(directory) as save:
+with background_saver(directory, write_twice) as save:
     save(b"3\\0", 3)
 """
-STEPS = ["with open(", "torch.save(", "thread.submit(", "return uploads", "os.replace(", "for old in", "old.unlink(",
-         "uploads.pop("]
+STEPS = ["with open(", "    write(state, file)", "thread.submit(", "return uploads", "os.replace(", "for old in",
+         "_name(old, suffix)", "uploads.pop("]
 
 
 @pytest.fixture
 def server(stores):
     return stores.get("versitygw")
-
-
-@pytest.fixture
-def saver():
-    names = {}
-    exec(RECIPE, names)
-    return names["background_saver"]
 
 
 def key(number, directory="run"):
@@ -110,17 +106,12 @@ def silent_uploads(bucket):
         released.set()
 
 
-@pytest.mark.parametrize("example", ["image_folder.py", "two_nodes.py"])
-def test_the_examples_contain_the_recipe(example):
-    assert RECIPE[RECIPE.index("@contextmanager"):] in Path(ROOT, "examples", example).read_text("utf-8")
-
-
 @pytest.mark.parametrize("options", [[], ["--write-back"]], ids=["default", "write-back"])
 @pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
-def test_training_and_logs_continue_during_the_upload(bucket, saver, size, options):
+def test_training_and_logs_continue_during_the_upload(bucket, size, options):
     put_two(bucket)
     top = Path(bucket.mount(*options))
-    with saver(top / "run") as save:
+    with background_saver(top / "run") as save:
         for number in 3, 4:
             with silent_uploads(bucket) as arrived:
                 model = weights(number, size)
@@ -141,11 +132,11 @@ def test_training_and_logs_continue_during_the_upload(bucket, saver, size, optio
 @pytest.mark.parametrize("rejection, error", [(DENIED, errno.EACCES), (BUSY, errno.EIO)], ids=["refusal", "outage"])
 @pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
 @pytest.mark.usefixtures("idle_clock")
-def test_a_failed_upload_stops_the_job_and_deletes_nothing(bucket, saver, size, rejection, error, then):
+def test_a_failed_upload_stops_the_job_and_deletes_nothing(bucket, size, rejection, error, then):
     before = put_two(bucket)
     m = bucket.mount("--write-timeout", "2s")
     reject(bucket, 3, rejection)
-    with pytest.raises(OSError) as raised, saver(Path(m, "run")) as save:
+    with pytest.raises(OSError) as raised, background_saver(Path(m, "run")) as save:
         save(weights(3, size), 3)
         if then == "save":
             save(weights(4, size), 4)
@@ -155,10 +146,10 @@ def test_a_failed_upload_stops_the_job_and_deletes_nothing(bucket, saver, size, 
     bucket.rejections.clear()
 
 
-def test_a_job_can_repeat_a_refused_save(bucket, saver):
+def test_a_job_can_repeat_a_refused_save(bucket):
     put_two(bucket)
     reject(bucket, 3, DENIED)
-    with saver(Path(bucket.mount(), "run")) as save:
+    with background_saver(Path(bucket.mount(), "run")) as save:
         save(weights(3, 10), 3)
         with pytest.raises(PermissionError):
             save(weights(3, 10), 3)
@@ -168,20 +159,21 @@ def test_a_job_can_repeat_a_refused_save(bucket, saver):
     assert_stored(bucket, [3, 4], 10)
 
 
-def test_a_checkpoint_can_be_larger_than_the_cache(bucket, saver):
+def test_a_checkpoint_can_be_larger_than_the_cache(bucket):
     put_two(bucket)
-    with saver(Path(bucket.mount(size="64MiB"), "run")) as save:
+    with background_saver(Path(bucket.mount(size="64MiB"), "run")) as save:
         for number in 3, 4:
             save(weights(number, 72 * MIB), number)
     assert_stored(bucket, [3, 4], 72 * MIB)
 
 
 def line_of(step):
-    return RECIPE[:RECIPE.index(step)].count("\n") + 1
+    text = SOURCE.read_text("utf-8")
+    return text[:text.index(step)].count("\n") + 1
 
 
 def start_job(directory, line=-1, number=0):
-    return subprocess.Popen([sys.executable, "-Ic", JOB, RECIPE, directory, str(line), str(int(number))],
+    return subprocess.Popen([sys.executable, "-IBc", JOB, SOURCE, directory, str(line), str(int(number))],
                             stdout=subprocess.PIPE, text=True)
 
 
@@ -225,7 +217,7 @@ def test_a_job_that_waits_for_a_silent_store_can_be_ended(bucket, number):
         assert job.returncode != 0 and bucket.contents() == before
 
 
-def test_a_save_that_interrupts_another_is_stored_intact(bucket, monkeypatch):
+def test_a_save_that_interrupts_another_is_stored_intact(bucket):
     """A signal handler saves and exits. torch.save writes the end of its archive even then."""
     def write(data, file):
         os.write(file.fileno(), data)
@@ -234,18 +226,92 @@ def test_a_save_that_interrupts_another_is_stored_intact(bucket, monkeypatch):
             os.write(file.fileno(), b"end")
             raise SystemExit
 
-    monkeypatch.setitem(sys.modules, "torch", types.SimpleNamespace(save=write))
-    names, directory = {}, Path(bucket.mount(), "run")
-    directory.mkdir()
-    exec(RECIPE, names)
-    with pytest.raises(SystemExit), names["background_saver"](directory) as save:
+    with pytest.raises(SystemExit), background_saver(Path(bucket.mount(), "run"), write) as save:
         save(b"\0outer", 1)
     assert bucket.contents()[key(1)] == b"\0from the handler"
 
 
-def test_a_save_after_a_rollback_does_not_delete_itself(bucket, saver):
+def test_a_save_after_a_rollback_does_not_delete_itself(bucket):
     put_two(bucket)
-    with saver(Path(bucket.mount(), "run")) as save:
+    with background_saver(Path(bucket.mount(), "run")) as save:
         for number in 7, 8, 3:
             save(weights(number, 10), number)
     assert_stored(bucket, [3, 7, 8], 10)
+
+
+def write_bytes(data, file):
+    file.write(data)
+
+
+@pytest.mark.parametrize("keep, kept", [(1, [10**9]), (3, [8, 10**9 - 1, 10**9]), (None, [0, 8, 10**9 - 1, 10**9])])
+def test_a_local_directory_keeps_the_last_checkpoints_and_all_other_files(tmp_path, keep, kept):
+    top = tmp_path / "new/run"
+    assert newest_checkpoint(top) is None
+    others = ["checkpoint-1.bin", "checkpoint-best.bin", "checkpoint-000000001.pt", "checkpoint-9999999999.bin.tmp"]
+    with background_saver(str(top), write_bytes, keep=keep, suffix=".bin") as save:
+        save(b"0", 0).result()
+        for name in others:
+            (top / name).touch()
+        for number in 8, 10**9 - 1, 10**9:
+            save(b"%d" % number, number)
+    assert set(os.listdir(top)) == {*others, *(f"checkpoint-{number:09}.bin" for number in kept)}
+    assert newest_checkpoint(top, suffix=".bin").read_bytes() == b"1000000000"
+    assert newest_checkpoint(top) == top / "checkpoint-000000001.pt"
+
+
+def test_only_other_file_systems_get_an_fsync_and_before_anything_is_deleted(bucket, tmp_path, monkeypatch):
+    def record(descriptor):
+        path = Path(os.readlink(f"/proc/self/fd/{descriptor}"))
+        synced.append((path.name, (top / "checkpoint-000000001.pt").exists()))
+
+    local = [("checkpoint-000000002.pt.tmp", True), (tmp_path.name, True)]
+    for top, expected in (tmp_path, local), (Path(bucket.mount()), []):
+        synced = []
+        with monkeypatch.context() as patch, background_saver(top, write_bytes, keep=1) as save:
+            save(b"1", 1).result()
+            patch.setattr(os, "fsync", record)
+            save(b"2", 2)
+        assert synced == expected and os.listdir(top) == ["checkpoint-000000002.pt"]
+
+
+def test_a_failed_write_is_no_checkpoint_and_a_failed_listing_is_no_fresh_start(tmp_path):
+    with pytest.raises(TypeError), background_saver(tmp_path, write_bytes, keep=1) as save:
+        save(b"1", 1)
+        save("not bytes", 2)
+    assert newest_checkpoint(tmp_path).read_bytes() == b"1"
+    with pytest.raises(NotADirectoryError):
+        newest_checkpoint(newest_checkpoint(tmp_path))
+
+
+@pytest.mark.parametrize("arguments, number, error", [
+    ({"keep": 0}, 1, ValueError), ({"keep": 1.5}, 1, TypeError), ({"write": 3}, 1, TypeError),
+    ({"suffix": "pt"}, 1, ValueError), ({"suffix": ".pt.tmp"}, 1, ValueError), ({"suffix": "./a"}, 1, ValueError),
+    ({}, -1, ValueError), ({}, 1.0, TypeError)])
+def test_invalid_arguments_write_nothing(tmp_path, arguments, number, error):
+    with pytest.raises(error), background_saver(tmp_path, **{"write": write_bytes, **arguments}) as save:
+        save(b"", number)
+    assert not os.listdir(tmp_path)
+
+
+def test_the_package_and_a_saver_with_its_own_function_need_no_pytorch(tmp_path):
+    script = """import sys; from zcache import *
+with background_saver(".", lambda state, file: file.write(state)) as save: save(b"", 1)
+assert newest_checkpoint(".") and in_lockstep and "torch" not in sys.modules"""
+    subprocess.run([sys.executable, "-Bc", script], cwd=tmp_path, env={"PYTHONPATH": SOURCE.parents[1]}, check=True)
+
+
+def test_the_guides_safetensors_save_returns_while_the_store_is_silent(bucket):
+    """The current safetensors is installed without PyTorch, so its functions for NumPy stand in."""
+    [recipe] = [block for block in Guide("saving").blocks("python") if "safetensors" in block]
+    script = ("import numpy, sys, types\ndirectory, tensors = sys.argv[1], {'weights': numpy.arange(1 << 20)}\n"
+              "model = types.SimpleNamespace(state_dict=lambda: tensors)\n" + recipe.replace(".torch", ".numpy") +
+              "    print('training continues', flush=True)\n"
+              "loaded = safetensors.numpy.load_file(zcache.newest_checkpoint(directory, suffix='.safetensors'))\n"
+              "assert (loaded['weights'] == tensors['weights']).all()\n")
+    command = [python_of("writers"), "-Bc", script, Path(bucket.mount(), "run")]
+    with silent_uploads(bucket) as arrived:
+        job = subprocess.Popen(command, env={"PYTHONPATH": SOURCE.parents[1]}, stdout=subprocess.PIPE, text=True)
+        assert arrived.wait(HANG_S) and select.select([job.stdout], [], [], HANG_S)[0]
+        assert job.stdout.readline() == "training continues\n" and not bucket.contents()
+    job.communicate()
+    assert job.returncode == 0 and list(bucket.contents()) == ["run/checkpoint-000000001.safetensors"]
