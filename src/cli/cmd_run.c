@@ -7,6 +7,7 @@
  */
 #include "cli/cli.h"
 #include "cli/run_daemons.h"
+#include "cli/run_hub.h"
 #include "cli/run_orphans.h"
 #include "cli/run_signals.h"
 #include "cli/upload_progress.h"
@@ -156,6 +157,7 @@ static int child_mount(const struct run *run)
 
 static int child_command(const struct run *run)
 {
+    run_hub_environment(run->daemons.report.point);
     run_signals_restore(&run->signals);
     /* A working directory that predates the mount refers to the local disk below it. */
     zc_autofree char *cwd = getcwd(NULL, 0);

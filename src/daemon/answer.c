@@ -303,7 +303,7 @@ static int wanted_path(void *user, const char *path)
     size_t n = strlen(path);
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (const struct zc_daemon_source, s, &d->sources, link) {
-        const char *at = s->plan->at;
+        const char *at = s->root;
         size_t at_len = strlen(at);
         if (n <= at_len && memcmp(at, path, n) == 0 && (n == 0 || !at[n] || at[n] == '/'))
             wanted_add(w, s->identity, "");
@@ -338,7 +338,7 @@ static json_t *wanted_below(struct zc_daemon *d, const char *path)
     json_t *below = json_array();
     pthread_mutex_lock(&d->sources_lock);
     zc_list_each (struct zc_daemon_source, src, &d->sources, link) {
-        const char *at = src->plan->at;
+        const char *at = src->root;
         if (strlen(at) > n && memcmp(at, path, n) == 0 && (n == 0 || at[n] == '/'))
             json_array_append_new(below, json_string(at));
     }

@@ -339,10 +339,9 @@ static json_t *cluster_places(struct zc_daemon *d)
     pthread_mutex_lock(&d->sources_lock);
     for (struct zc_list *it = d->sources.prev; it != &d->sources; it = it->prev) {
         const struct zc_daemon_source *s = zc_list_entry(it, struct zc_daemon_source, link);
-        json_object_set_new_nocheck(places, s->identity, json_string_nocheck(s->plan->at));
+        json_object_set_new_nocheck(places, s->identity, json_string_nocheck(s->root));
         if (s->legacy_identity)
-            json_object_set_new_nocheck(places, s->legacy_identity,
-                                        json_string_nocheck(s->plan->at));
+            json_object_set_new_nocheck(places, s->legacy_identity, json_string_nocheck(s->root));
     }
     pthread_mutex_unlock(&d->sources_lock);
     return places;

@@ -80,7 +80,7 @@ static int daemon_cache(struct zc_daemon *d, struct zc_error *err)
     zc_autofree char *identity = NULL;
     /* Several sources come and go, and their paths change; the mount point remains. */
     const char *name = o->cache_name ? o->cache_name : d->cfg->mountpoint;
-    if (!o->cache_name && zc_plan_is_single(d->cfg->plan))
+    if (!o->cache_name && zc_plan_has_own_cache(d->cfg->plan))
         identity = zc_identity_cache_name(d->opened[0]->identity, d->opened[0]->plan->src.commit,
                                           d->opened[0]->plan->src.revision);
     else

@@ -44,7 +44,10 @@ struct zc_daemon_source {
     struct zc_attrs *attrs;            /* see attributes.h; may be NULL */
     struct zc_attrs_persist *persist;  /* NULL without --persist-attributes */
     struct zc_lease_store *leases;     /* see locks.h; NULL without --global-locks */
+    char *root; /* the path of its files in the mount: plan->at, or below that with --hub-cache */
     struct zc_vfs_source *vfs;
+    struct zc_backend *refs_be; /* see hub_cache.h; both are NULL without --hub-cache */
+    struct zc_vfs_source *refs;
     int64_t since_ns;
     bool leaving;        /* is being removed; zc_daemon.sources_lock protects this and the rest */
     struct zc_req probe; /* the health probe; see zc_daemon_sources_probe */

@@ -11,6 +11,7 @@
 #include "daemon/internal.h"
 #include "daemon/sources/alias.h"
 #include "daemon/sources/attributes.h"
+#include "daemon/sources/hub_cache.h"
 #include "daemon/sources/identity.h"
 #include "daemon/view/kernel_view.h"
 #include "daemon/sources/lazy_probe.h"
@@ -180,6 +181,8 @@ static int source_reach(struct zc_daemon *d, struct zc_daemon_source *s, bool la
         r = source_probe(d, s, err);
     if (r == 0)
         r = source_identity(s, store.service, err);
+    if (r == 0 && !(s->root = zc_hub_cache_root(s)))
+        r = zc_error_set(err, -ENOMEM, "no memory");
     if (r == 0)
         r = zc_lease_store_open(d, s, lazy, err);
     return r == 0 && s->plan->o.snapshot ? source_snapshot(s, err) : r;
@@ -311,8 +314,11 @@ void zc_daemon_source_close(struct zc_daemon_source *s)
         zc_lazy_probe_stop(s->lazy);
     if (s->top || s->be)
         zc_backend_free(s->top ? s->top : s->be);
+    if (s->refs_be)
+        zc_backend_free(s->refs_be);
     if (s->net)
         zc_net_free(s->net);
+    free(s->root);
     free(s->identity);
     free(s->credentials);
     free(s->legacy_identity);
@@ -389,7 +395,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
     if (!location)
         return zc_error_set(err, -ENOMEM, "no memory");
     struct zc_vfs_source_config cfg = {
-        .at = s->plan->at,
+        .at = s->root,
         .be = s->top ? s->top : s->be,
         .identity = s->identity,
         .legacy_identity = s->legacy_identity,
@@ -419,7 +425,7 @@ static int source_show(struct zc_daemon *d, struct zc_daemon_source *s, struct z
         .frozen = o->frozen,
         .snapshot = s->snapshot,
     };
-    int r = zc_vfs_source_add(d->vfs, &cfg, &s->vfs, err);
+    int r = zc_hub_cache_add(d, s, &cfg, err);
     if (r < 0)
         return r;
     zc_staging_record(d, s);
@@ -617,6 +623,8 @@ int zc_daemon_source_remove(struct zc_daemon *d, const char *at, bool force, str
     int r = zc_views_check_removal(d, s, force, err);
     if (r == 0)
         r = zc_vfs_source_remove(d->vfs, s->vfs, force, err);
+    if (r == 0)
+        zc_hub_cache_remove_refs(d, s);
     pthread_mutex_lock(&d->sources_lock);
     s->leaving = false;
     if (r == 0)

@@ -35,4 +35,12 @@ const char *zc_hub_endpoint(struct zc_backend *be);
  * 0, 1 if the Hub has rejected it and requests are anonymous, or a negative errno with a message. */
 int zc_hub_token_origin(struct zc_backend *be, char *out, size_t size, struct zc_error *err);
 
+/* Creates the backend for the directory `refs` of the client's cache. Its files `main` and
+ * zc_hub_extra_ref(revision) contain the commit of `hub`, which must be resolved. It sends no requests.
+ * Returns 0 or -ENOMEM. */
+int zc_hub_refs_new(struct zc_net *net, const struct zc_backend *hub, const char *revision,
+                    struct zc_backend **out);
+/* Returns the revision if the client needs a file in `refs` for it besides `main`, and else NULL. */
+const char *zc_hub_extra_ref(const char *revision);
+
 #endif

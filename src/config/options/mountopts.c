@@ -168,6 +168,10 @@ static const struct zc_opt mount_rows[] = {
     {"hf-endpoint", 0, ZC_OPT_STRING, AT(hf_endpoint), "URL",
      "URL of a mirror. Default: HF_ENDPOINT, the Hub itself.",
      .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HUB},
+    {"hub-cache", 0, ZC_OPT_FLAG, AT(hub_cache), NULL,
+     "Present models in the layout of the Hub client's cache, so that applications load them by "
+     "name.",
+     .flags = ZC_OPT_SOURCE | ZC_OPT_KINDS, .group = GROUP_HUB},
     {"uid", 0, ZC_OPT_USER, AT(uid), "USER",
      "Owner of all files. Default: the owner in the store, or the mounting user.",
      .flags = ZC_OPT_SOURCE, .group = GROUP_ACCESS},

@@ -24,6 +24,7 @@ struct zc_mount_opts {
     const char *hdfs_login, *hdfs_proxy_user;
     /* the Hugging Face Hub */
     const char *hf_endpoint, *hf_token;
+    bool hub_cache;
     /* The mount. The members from uid to max_connections, except max_threads, can also be set per
      * source. */
     const char *config;

@@ -4,6 +4,7 @@
 #include "base/at.h"
 #include "base/path.h"
 #include "config/options/limits.h"
+#include "config/source/hub_cache.h"
 #include "config/source/plan_internal.h"
 
 #include <errno.h>
@@ -119,6 +120,8 @@ int zc_plan_add_word(struct zc_plan *p, const char *word, struct zc_error *err)
                             (int)(eq - word), word, (int)(eq - word), word, eq + 1);
     struct zc_plan_source *s;
     int r = source_new(word, eq ? (size_t)(eq - word) : 0, eq ? eq + 1 : word, &s, err);
+    if (r == 0 && p->o.hub_cache && (r = hub_cache_place(s, err)) < 0)
+        zc_plan_source_free(s);
     return r < 0 ? r : plan_add(p, s, err);
 }
 
@@ -228,6 +231,8 @@ static void source_settle_snapshot(struct zc_plan_source *s)
 static bool source_may_inherit(const struct zc_plan *p, const struct zc_plan_source *s,
                                const struct zc_opt *o, bool alone)
 {
+    if (strcmp(o->name, "hub-cache") == 0)
+        return hub_cache_suits(s);
     if (!(o->flags & ZC_OPT_WRITES) || !s->src.kind->own_writable)
         return zc_source_opt_fits(o, s->src.kind);
     return source_says(s, "writable") ||
@@ -295,6 +300,8 @@ static int source_finish(const struct zc_plan *p, struct zc_plan_source *s, bool
         s->o.max_connections = zc_limits_connections(&p->o, s->src.kind->scales);
     zc_opt_rows given = s->args.given | (alone ? p->args.given : 0);
     int r = zc_source_opts_finish(&s->o, given, &s->src, err);
+    if (r == 0 && s->o.hub_cache)
+        r = hub_cache_check(s, err);
     if (r < 0)
         source_say_where(p, s, err);
     return r;
@@ -516,7 +523,11 @@ int zc_plan_finish(struct zc_plan *p, uid_t euid, struct zc_error *err)
         const struct zc_opt *o = &zc_source_table.opts[i];
         if (!(p->args.given & ~used & (zc_opt_rows)1 << i) || !(o->flags & ZC_OPT_KINDS))
             continue;
-        int r = zc_error_option(err, o->name, "has no effect on any of the sources");
+        int r = zc_error_option(err, o->name, "has no effect on any of the sources%s",
+                                strcmp(o->name, "hub-cache") == 0
+                                    ? ": write a model as hf://ORG/NAME, without a path, or at a "
+                                      "path that ends in /models--ORG--NAME"
+                                    : "");
         if (p->option_line[i])
             zc_error_prefix(err, "%.300s:%u", p->file, p->option_line[i]);
         return r;

@@ -37,8 +37,8 @@ struct zc_plan {
 void zc_plan_init(struct zc_plan *p);
 void zc_plan_free(struct zc_plan *p);
 
-/* Adds a source given as SOURCE or /PATH=SOURCE. Fails with -EINVAL or -EEXIST and an error
- * message. */
+/* Adds a source given as SOURCE or /PATH=SOURCE. With --hub-cache, a model has a default path.
+ * Fails with -EINVAL or -EEXIST and an error message. */
 int zc_plan_add_word(struct zc_plan *p, const char *word, struct zc_error *err);
 /* Reads a configuration file, which need not name a source. Options that `args` lists as given on
  * the command line take precedence. Error messages begin with "file:line: ". */
@@ -76,6 +76,13 @@ int zc_plan_resolve(struct zc_plan *p, struct zc_error *err);
 static inline bool zc_plan_is_single(const struct zc_plan *p)
 {
     return p->n == 1 && !*p->s[0]->at;
+}
+
+/* Returns true if the mount's cache is named after its only source, and not after the mount point.
+ * A model then finds its kept cache with and without --hub-cache. */
+static inline bool zc_plan_has_own_cache(const struct zc_plan *p)
+{
+    return zc_plan_is_single(p) || (p->n == 1 && p->s[0]->o.hub_cache);
 }
 
 #endif

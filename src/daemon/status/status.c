@@ -260,14 +260,14 @@ static json_t *status_options(struct zc_daemon *d)
 
 struct status_loading {
     json_t *list;
-    const char *at; /* the source's path within the mount */
+    const char *root; /* zc_daemon_source.root */
 };
 
 static void status_loads(void *user, const struct zc_loading *x)
 {
     const struct status_loading *to = user;
     char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s%s%s", to->at, to->at[1] ? "/" : "", x->path);
+    snprintf(path, sizeof(path), "/%s%s%s", to->root, *to->root ? "/" : "", x->path);
     json_t *v = json_pack("{s:o s:I s:I}", "path", zc_json_string(path), "bytes", N(x->size),
                           "cached_bytes", N(x->cached));
     if (x->downloading)
@@ -357,7 +357,7 @@ static json_t *status_source(const struct zc_daemon_source *s)
                             json_pack("{s:f s:o}", "age_s",
                                       (double)(zc_now_ns() - h.foreign_ns) / 1e9, "error",
                                       zc_json_string(h.foreign_text)));
-    struct status_loading loading = {json_array(), at};
+    struct status_loading loading = {json_array(), s->root};
     zc_vfs_source_progress(s->vfs, status_loads, &loading);
     json_t *fetch = zc_status_add_stats(json_object(), &zc_fetch_src_stat_table, &v.fetch);
     json_t *backend = zc_status_add_stats(json_object(), &zc_backend_stat_table, &requests);

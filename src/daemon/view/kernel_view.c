@@ -260,7 +260,7 @@ static int views_add(struct zc_views *all, const struct zc_daemon_source *s, enu
 {
     struct zc_daemon *d = all->d;
     struct zc_error err = {0};
-    const char *at = s ? s->plan->at : "";
+    const char *at = s ? s->root : "";
     const char *obstacle = state == VIEW_PREPARED ? views_refusal(d, takeover) : views_obstacle(d);
     struct view *w = calloc(1, sizeof(*w) + strlen(at) + 1);
     if (!w)
@@ -482,7 +482,7 @@ static const struct zc_daemon_source *views_next_source(struct zc_views *all)
     const struct zc_daemon_source *found = NULL;
     pthread_mutex_lock(&all->d->sources_lock);
     zc_list_each (struct zc_daemon_source, s, &all->d->sources, link) {
-        if (!found && source_wants_overlay(s) && !s->leaving && !views_overlap(all, s->plan->at))
+        if (!found && source_wants_overlay(s) && !s->leaving && !views_overlap(all, s->root))
             found = s;
     }
     pthread_mutex_unlock(&all->d->sources_lock);
@@ -552,13 +552,13 @@ static int views_prepare_sources(struct zc_views *all)
     if (d->handover_fd)
         zc_mnts_read(&mounts, NULL);
     zc_list_each (struct zc_daemon_source, s, &d->sources, link) {
-        zc_autofree char *point = zc_text_format("%s/%s", d->cfg->mountpoint, s->plan->at);
+        zc_autofree char *point = zc_text_format("%s/%s", d->cfg->mountpoint, s->root);
         const struct zc_mnt *m = point ? zc_mnts_at(&mounts, point) : NULL;
         bool inherited = m && m->view, frozen = source_wants_overlay(s);
-        bool has_layers = d->handover_fd && views_have_layers(d, s->plan->at);
+        bool has_layers = d->handover_fd && views_have_layers(d, s->root);
         if ((inherited || has_layers || (frozen && views_requested(d))) &&
-            views_add(all, *s->plan->at ? s : NULL, inherited ? VIEW_INHERITED : VIEW_PREPARED,
-                      frozen, d->handover_fd) < 0)
+            views_add(all, *s->root ? s : NULL, inherited ? VIEW_INHERITED : VIEW_PREPARED, frozen,
+                      d->handover_fd) < 0)
             return -ENOMEM;
     }
     return 0;

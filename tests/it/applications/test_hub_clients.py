@@ -1,14 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 """Hugging Face's own libraries against the mock of the Hub, and on hf:// mounts of it."""
 
+import contextlib
+import glob
 import json
 import os
 import pathlib
 import subprocess
 
 import pytest
-from support.hub import client_env, model_files
+from servers import s3
+from support.hub import client_env, contents, model_directory, model_files
+from support.loopback import Nodes
 from support.paths import ROOT, python_of
+from support.zcache import settle
 
 pytestmark = pytest.mark.full
 
@@ -54,6 +59,45 @@ def test_a_mounted_model_has_the_output_of_a_downloaded_one_and_skips_other_form
     mounted, downloaded = python("writers-full", client_env(hub, work), script, stdin=f"{m}\nplain/copy\n")
     assert mounted == downloaded
     assert m.status()["backend"]["bytes"] <= 1.05 * sum(map(len, files.values()))
+
+
+@contextlib.contextmanager
+def model_loader(env):
+    """Yields load(embedder, language_model, adapter), which returns the hashes of their outputs."""
+    [libraries] = glob.glob(s3.CACHE + "/model-clients/lib/python3*/site-packages")
+    with subprocess.Popen([python_of("writers-full"), os.path.join(ROOT, "tests/readers/models_by_name.py")], text=True,
+                          env=env | {"PYTHONPATH": libraries}, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as job:
+        def load(*models):
+            print(*models, file=job.stdin, flush=True)
+            return job.stdout.readline().split()
+
+        yield load
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.usefixtures("idle_clock")
+def test_two_nodes_load_models_and_an_adapter_by_name_with_one_download(zc, work, hub):
+    names = embedder, base, adapter = "sentence-transformers/all-MiniLM-L6-v2", "distilbert/distilgpt2", "org/adapter"
+    cache = pathlib.Path(work, "link")  # the client reads HF_HUB_CACHE only once
+    env = client_env(hub, work) | {"HF_HUB_CACHE": str(cache), "HF_HUB_OFFLINE": "1", "BASE_NAME": base}
+    with model_loader(env) as load:
+        local = load(model_directory(embedder), model_directory(base), work + "/adapter")
+        assert len(set(local)) == 3, "a load has failed, or the adapter has no effect"
+        files = {embedder: model_files(embedder), base: model_files(base), adapter: contents(work + "/adapter")}
+        sources = [f"hf://{name}@{hub.commit(name, files[name])}" for name in names]
+        cluster = Nodes(zc)
+        nodes = [cluster.start(number, sources, "--hub-cache", server=hub) for number in (1, 2)]
+        cluster.meet(*nodes)
+        for node in nodes:
+            cache.unlink(missing_ok=True)
+            cache.symlink_to(node)
+            assert load(*names) == local
+        settle(nodes)
+        assert 0 < hub.sent <= sum(len(data) for model in files.values() for data in model.values())
+        requests, before = dict(hub.counts), nodes[1].status()
+        assert load(*names) == local and hub.counts == requests
+    if before["passthrough"] == "on":
+        assert nodes[1].status()["fuse"]["read_bytes"] == before["fuse"]["read_bytes"]
 
 
 def test_datasets_reads_every_row_of_mounted_parquet_files(zc, work, hub):

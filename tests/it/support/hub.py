@@ -36,9 +36,14 @@ def redirect_to(hub):
     return lambda request: Foreign(308, "", (("Location", hub.url + request.path),))
 
 
-def model_files(name):
-    """Returns the files of a real model that `tests/servers/install --full` has downloaded."""
+def model_directory(name):
+    """Returns the directory of a real model that `tests/servers/install --full` has downloaded."""
     [top] = pathlib.Path(s3.CACHE, "huggingface/hub", "models--" + name.replace("/", "--"), "snapshots").iterdir()
+    return top
+
+
+def model_files(name):
+    top = model_directory(name)
     return {str(path.relative_to(top)): path.read_bytes() for path in top.rglob("*") if path.is_file()}
 
 

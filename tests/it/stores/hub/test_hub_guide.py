@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The commands, volumes and error messages of docs/guide/hub.md, against the mock of the Hub."""
 
+import os
 import pathlib
 import re
 import shlex
@@ -15,11 +16,13 @@ from support.paths import ROOT, python_of
 
 PAGE = pathlib.Path(ROOT, "docs/guide/hub.md").read_text(encoding="utf-8")
 FILES = {"config.json": b"{}", "model.safetensors": b"weights"}
+APP = """import huggingface_hub
+print(huggingface_hub.hf_hub_download("openai-community/gpt2", "config.json").partition("/snapshots/")[0])"""
 
 
 @pytest.fixture(autouse=True)
 def repositories(hub):
-    for name in ("openai-community/gpt2", "my-org/my-model", "my-org/gated"):
+    for name in ("openai-community/gpt2", "my-org/my-model", "my-org/gated", "distilbert/distilgpt2"):
         hub.commit(name, FILES)
     hub.commit("datasets/stanfordnlp/imdb", {"plain_text/" + name: data for name, data in FILES.items()})
     hub.restrict("my-org/my-model", "private", "secret")
@@ -34,6 +37,11 @@ def test_each_command_succeeds(zc, hub, work, monkeypatch):
         if words[:2] == ["zcache", "mount"]:
             m = zc.mount(words[-2], *words[2:-2], point=words[-1], cache=zc.place()[1], server=hub)
             assert m.read("config.json") == b"{}"
+        elif words[:2] == ["zcache", "run"]:
+            pathlib.Path("app.py").write_text(APP)
+            path = os.path.dirname(python_of("hub-client")) + ":" + zc.env["PATH"]
+            env = {"HF_ENDPOINT": hub.url, "PATH": path, "ZCACHE_CACHE_DIR": zc.place()[1]}
+            assert zc.ok(*words[1:], env=env).stdout == f"{work}/hub/models--openai-community--gpt2\n"
         elif words[0] == "zcache":
             zc.ok(*words[1:], env=hub.env())
         else:
@@ -48,7 +56,9 @@ def test_each_volume_is_readable(zc, hub):
         for text in volumes:
             secrets = {"HF_TOKEN": "secret"} if "nodePublishSecretRef" in text else {}
             volume = node.volume(dict(re.findall(r'([\w-]+): "(.*?)"', text)), secrets)
-            assert node.publish(volume).read("model.safetensors") == b"weights"
+            node.publish(volume)
+            top = f"snapshots/{volume.read('refs/main').decode()}/" if "hub-cache" in text else ""
+            assert volume.read(top + "model.safetensors") == b"weights"
 
 
 def test_each_listed_error_has_the_quoted_message(zc, hub):
