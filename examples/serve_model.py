@@ -3,7 +3,7 @@
 """Serves a Hugging Face language model from a bucket. The body of a POST is the prompt, and the response continues it.
 
     pip install transformers
-    zcache mount --frozen --keep-cache s3://my-bucket/models /mnt/models
+    zcache mount --keep-cache s3://my-bucket/models /mnt/models
     python serve_model.py /mnt/models/gpt2
     curl -d 'Once upon a time' http://localhost:8000
 """

@@ -44,8 +44,21 @@ def save_lightning(directory, training):
 
 
 def load_lightning(path):
+    import lightning.pytorch as pl
     import torch
-    return torch.load(f"{path}.ckpt")["state_dict"]["layer.weight"]
+
+    class Model(pl.LightningModule):
+        def training_step(self, *_):
+            pass
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(self.parameters())
+
+    model = Model()
+    model.layer = torch.nn.Linear(WIDTH, WIDTH)
+    pl.Trainer(max_epochs=3, accelerator="cpu", logger=False, enable_progress_bar=False,
+               enable_checkpointing=False).fit(model, torch.utils.data.DataLoader([0]), ckpt_path=f"{path}.ckpt")
+    return model.layer.weight
 
 
 def save_distributed(directory, training):
@@ -68,14 +81,20 @@ def load_distributed(path):
     return state["weights"]
 
 
+def orbax_options(**settings):
+    import orbax.checkpoint as ocp
+
+    return ocp.CheckpointManagerOptions(step_prefix="checkpoint", **settings,
+                                        temporary_path_class=ocp.path.atomicity.CommitFileTemporaryPath)
+
+
 def save_orbax(directory, training):
     import jax.numpy as jnp
     import numpy as np
     import orbax.checkpoint as ocp
 
     noise = np.random.default_rng(0).random(WIDTH * WIDTH)  # keeps the compressed file large
-    options = ocp.CheckpointManagerOptions(max_to_keep=1, step_prefix="checkpoint")
-    with ocp.CheckpointManager(directory, options=options) as manager:
+    with ocp.CheckpointManager(directory, options=orbax_options(max_to_keep=1)) as manager:
         for step in 1, 2:
             manager.save(step, args=ocp.args.StandardSave({"weights": jnp.full(WIDTH, step), "noise": noise}))
         training()
@@ -84,35 +103,50 @@ def save_orbax(directory, training):
 
 def load_orbax(path):
     """Loads the checkpoint that orbax considers the newest."""
+    import numpy as np
     import orbax.checkpoint as ocp
 
-    options = ocp.CheckpointManagerOptions(step_prefix="checkpoint")
-    with ocp.CheckpointManager(os.path.dirname(path), options=options) as manager:
+    with ocp.CheckpointManager(os.path.dirname(path), options=orbax_options()) as manager:
+        if manager.latest_step() is None:
+            return np.empty(0)
         return manager.restore(manager.latest_step(), args=ocp.args.StandardRestore())["weights"]
 
 
-def save_trainer(directory, training):
+def make_trainer(directory, callback, **settings):
     import torch
     import transformers
 
+    model = transformers.GPT2LMHeadModel(transformers.GPT2Config(vocab_size=8 * WIDTH, n_embd=64, n_layer=1, n_head=1))
+    arguments = transformers.TrainingArguments(directory, use_cpu=True, report_to="none", **settings)
+    samples = [dict.fromkeys(["input_ids", "labels"], torch.arange(2))]
+    return transformers.Trainer(model, arguments, train_dataset=samples, callbacks=[callback])
+
+
+def save_trainer(directory, training):
+    import transformers
+
     class Callback(transformers.TrainerCallback):
-        def on_step_end(self, _arguments, state, _control, **_):
+        def on_step_end(self, _arguments, state, _control, model, **_):
             set_weights(model, state.global_step)
 
-    model = transformers.GPT2LMHeadModel(transformers.GPT2Config(vocab_size=8 * WIDTH, n_embd=64, n_layer=1, n_head=1))
-    arguments = transformers.TrainingArguments(directory, max_steps=2, save_steps=1, use_cpu=True, report_to="none",
-                                               save_total_limit=None)
-    samples = [dict.fromkeys(["input_ids", "labels"], torch.arange(2))]
-    transformers.Trainer(model, arguments, train_dataset=samples, callbacks=[Callback()]).train()
+    make_trainer(directory, Callback(), max_steps=2, save_steps=1).train()
     training()
 
 
 def load_trainer(path):
+    """Resumes from the checkpoint that the Trainer considers the newest. Its step counters count as weights."""
     import torch
     import transformers
 
-    assert torch.load(f"{path}/optimizer.pt")["state"]
-    return transformers.GPT2LMHeadModel.from_pretrained(path).lm_head.weight
+    resumed = []
+
+    class Callback(transformers.TrainerCallback):
+        def on_train_begin(self, _arguments, state, _control, model, optimizer, lr_scheduler, **_):
+            steps = [float(each["step"]) for each in optimizer.state.values()] or [0]
+            resumed.extend([*model.lm_head.weight.unique().tolist(), *steps, lr_scheduler.last_epoch, state.global_step])
+
+    make_trainer(os.path.dirname(path), Callback(), max_steps=3, save_strategy="no").train(resume_from_checkpoint=True)
+    return torch.tensor(resumed)
 
 
 def save_keras(directory, training):

@@ -225,7 +225,7 @@ def test_a_served_model_answers_like_its_local_copy(zc, store, new_bucket, work,
     local = Path(work, "model")
     expected = python(env, "-c", MAKE_MODEL, local, interpreter=interpreter)
     bucket = new_bucket(store, {f"gpt2/{path.name}": path.read_bytes() for path in local.iterdir()})
-    m = zc.mount(f"s3://{bucket}", "--frozen", server=store)
+    m = zc.mount(f"s3://{bucket}", server=store)
     command = [interpreter, EXAMPLES / "serve_model.py", m.join("gpt2"), "--port", "0"]
     client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as server:

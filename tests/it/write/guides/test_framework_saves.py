@@ -3,11 +3,16 @@
 """Each row of the table of frameworks in docs/guide/saving.md, in the real framework."""
 
 import contextlib
+import functools
+import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import threading
+import time
+from concurrent import futures
 from pathlib import Path
 
 import pytest
@@ -24,22 +29,27 @@ NAMES = {"Lightning": "lightning", "Distributed checkpoints": "distributed", "or
          "Hugging Face Trainer": "trainer", "Keras": "keras"}
 TABLE = Guide("saving").text.partition("| Framework |")[2].partition("\n\n")[0]
 ROWS = [[cell.strip() for cell in line.split("|")[1:-1]] for line in TABLE.splitlines()[2:]]
+# The file that an incomplete checkpoint lacks.
+LAST_FILES = {"Distributed checkpoints": ".metadata", "Hugging Face Trainer": "trainer_state.json"}
 OUTCOMES = {"stored": None, "denied": DENIED, "full": Rejection(403, "QuotaExceeded")}
 
 
 class Job:
-    def __init__(self, process, options, reporter):
-        self.process, self.options, self.reporter = process, options.strip("`").split(), reporter
+    def __init__(self, process, title, options, reporter):
+        self.process, self.title, self.options, self.reporter = process, title, options.strip("`").split(), reporter
 
     def reports(self, rejection):
         is_ignored = rejection == DENIED and "unless access is denied" in self.reporter
-        return rejection and not is_ignored and "zcache umount" not in self.reporter
+        return rejection and not is_ignored and not self.reporter.startswith("`zcache umount`")
 
     def reply(self):
         return self.process.stdout.readline().strip()
 
-    def call(self, *request):
+    def send(self, *request):
         print(json.dumps(request), file=self.process.stdin, flush=True)
+
+    def call(self, *request):
+        self.send(*request)
         return self.reply()
 
 
@@ -57,7 +67,7 @@ def job(request, tmp_path_factory):
     env = {"PATH": os.defpath, "HOME": home, "HF_HUB_OFFLINE": "1", "JAX_PLATFORMS": "cpu", "OMP_NUM_THREADS": "1"}
     with subprocess.Popen([python_of("arrays" if title == "orbax" else "writers-full"), PROGRAM, NAMES[title]],
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env, cwd=home) as process:
-        yield Job(process, options, reporter)
+        yield Job(process, title, options, reporter)
         process.kill()
 
 
@@ -75,13 +85,84 @@ def test_training_continues_during_the_upload_and_the_store_keeps_a_checkpoint(b
 
     bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold_second_weights
     m = bucket.mount(*job.options, "--write-timeout", "1h", keep=True)
-    assert job.call("save", m.join("run")) == "training"
-    assert arrived.wait(HANG_S) and not released.is_set()
+    job.send("save", m.join("run"))
+    pauses = job.title == "Hugging Face Trainer"
+    assert pauses or job.reply() == "training"
+    assert arrived.wait(10 * HANG_S) and not released.is_set()  # The time can include the imports.
     released.set()
+    assert not pauses or rejection or job.reply() == "training"
     assert job.reply() == ("failed" if job.reports(rejection) else "finished")
     status = m.umount().returncode
     if not job.reports(rejection):
         assert bool(status) == bool(rejection)
     m.ended()
     newest = "1" if rejection else "2"
-    assert job.call("load", bucket.mount().join(f"run/checkpoint-{newest}")) == newest
+    run = Path(bucket.mount(), "run")
+    if pauses and rejection:  # The Trainer would resume from the half checkpoint.
+        assert not (run / "checkpoint-2" / LAST_FILES[job.title]).exists()
+        shutil.rmtree(run / "checkpoint-2")
+    assert job.call("load", str(run / f"checkpoint-{newest}")) == newest
+
+
+def states_of_the_store(bucket, action):
+    """Runs `action`, and returns the store's contents before each change, as the loss of the node would leave them.
+
+    The store completes one change at a time, after a pause and the newest first, so that uploads overtake each other
+    wherever the mount allows that."""
+    held, states = [], []
+
+    @functools.cache
+    def download(key, _version):
+        return b"" if key.endswith("/") else bucket.client.get_object(Bucket=bucket.name, Key=key)["Body"].read()
+
+    def contents():
+        entries = bucket.client.list_objects_v2(Bucket=bucket.name).get("Contents", [])
+        return {entry["Key"]: download(entry["Key"], entry["ETag"]) for entry in entries}
+
+    def hold_changes(request):
+        if request.command not in ("GET", "HEAD"):
+            held.append(released := threading.Event())
+            released.wait(HANG_S)
+
+    bucket.proxy.lock, bucket.proxy.filter = contextlib.nullcontext(), hold_changes
+    with futures.ThreadPoolExecutor(1) as thread:
+        running = thread.submit(action)
+        while not running.done():
+            count = len(held)
+            time.sleep(0.3)
+            if held and len(held) == count:
+                states.append(contents())
+                held.pop().set()
+    running.result()
+    bucket.proxy.filter = lambda _: None
+    return [state for state, _ in itertools.groupby([*states, contents()])]
+
+
+def test_a_job_resumes_correctly_or_fails_after_losing_its_node_at_any_upload(bucket, job, tmp_path):
+    m = bucket.mount(*job.options, "--write-timeout", "1h")
+
+    def train():
+        assert (job.call("save", m.join("run")), job.reply()) == ("training", "finished")
+        assert m.umount().returncode == 0
+
+    states = states_of_the_store(bucket, train)
+    results = []
+    for number, state in enumerate(states):
+        for key, data in state.items():
+            os.makedirs(os.path.dirname(f"{tmp_path}/{number}/{key}"), exist_ok=True)
+            if not key.endswith("/"):
+                Path(tmp_path, str(number), key).write_bytes(data)
+        run = Path(tmp_path, str(number), "run")
+        result = "none"
+        for newest in sorted(run.glob("checkpoint*"), reverse=True):
+            if not re.fullmatch(r"checkpoint.\d(\.ckpt|\.keras)?", newest.name):  # a temporary name
+                continue
+            result = job.call("load", str(run / f"checkpoint-{newest.stem[-1]}")) or "none"
+            print(number, newest.name, result, sorted(state))
+            if result != "failed":
+                break
+            assert job.title in LAST_FILES and not (newest / LAST_FILES[job.title]).exists()
+            shutil.rmtree(newest)  # as the guide advises
+            result = "none"
+        results.append(result)
+    assert [result for result, _ in itertools.groupby(results)] in (["none", "1", "2"], ["none", "2"])

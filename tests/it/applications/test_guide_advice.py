@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: F811 (parameters name imported fixtures)
+"""The guide's advice on serving new models, on sweeps, on compilers' caches and on separate sources."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from support.guides import Guide
+from support.loopback import Nodes
+from support.paths import ROOT
+from support.recorded_bucket import recorded_bucket  # noqa: F401
+
+pytestmark = pytest.mark.needs("fuse")
+
+
+@pytest.fixture
+def server(stores):
+    return stores.get("versitygw")
+
+
+@pytest.mark.parametrize("page", ["docs/guide/model-serving.md", "examples/serve_model.py"])
+def test_a_served_directory_shows_a_new_model(zc, bucket, page):
+    options = re.search(r"zcache mount (.*?)s3://my-bucket/models", Path(ROOT, page).read_text("utf-8"))[1].split()
+    bucket.put("llama/v1/config.json", b"v1")
+    m = zc.mount(f"s3://{bucket.name}", *options, server=bucket.proxy, keep=True)
+    assert Path(m, "llama/v1/config.json").read_bytes() == b"v1" and os.listdir(m.join("llama")) == ["v1"]
+    bucket.put("llama/v2/config.json", b"v2")
+    zc.ok("refresh", m)
+    assert Path(m, "llama/v2/config.json").read_bytes() == b"v2"
+
+
+def start_version(directory):
+    """Chooses a name as Lightning's loggers do."""
+    number = max(int(name.removeprefix("version_")) for name in os.listdir(directory)) + 1
+    os.makedirs(f"{directory}/version_{number}", exist_ok=True)
+    Path(directory, f"version_{number}/metrics.csv").write_text("loss\n")
+    return number
+
+
+@pytest.mark.parametrize(("setup", "numbers"), [("separate", [1, 1]), ("minimal", [1, 2]), ("cluster", [1, 2])])
+def test_the_jobs_of_a_sweep_see_each_others_names(zc, bucket, setup, numbers):
+    bucket.put("logs/version_0/metrics.csv", b"loss\n")
+    options = ["--metadata-ttl", "minimal" if setup == "minimal" else "1h"]
+    if setup == "cluster":
+        nodes = Nodes(zc)
+        mounts = [nodes.start(i, f"s3://{bucket.name}", "--writable", *options, server=bucket.proxy) for i in (1, 2)]
+        nodes.meet(*mounts)
+    else:
+        mounts = [bucket.mount(*options) for _ in range(2)]
+    assert [os.listdir(m.join("logs")) for m in mounts] == [["version_0"]] * 2
+    assert [start_version(m.join("logs")) for m in mounts] == numbers
+
+
+def test_the_hits_of_a_shared_ccache_upload_nothing(bucket, work):
+    [(variable, value)] = re.findall(r"`(CCACHE_\w+)=(\S+)`", Guide("applications").text)
+    Path(work, "a.c").write_text("int a;\n")
+
+    def compile_on_new_machine(name):
+        m = bucket.mount()
+        env = {"PATH": os.defpath, "CCACHE_DIR": f"{work}/{name}", variable: value.replace("/mnt/data", m.path)}
+        subprocess.run(["ccache", "cc", "-c", "a.c", "-o", f"{name}.o"], cwd=work, env=env, check=True)
+        assert m.umount().returncode == 0
+        return Path(work, f"{name}.o").read_bytes(), len(bucket.keys_of("PutObject"))
+
+    first = compile_on_new_machine("first")
+    assert first[1] > 0 and compile_on_new_machine("second") == first
+    assert bucket.keys_of("GetObject")
+
+
+@pytest.mark.parametrize("separate", [False, True])
+def test_a_shared_log_expires_the_listings_of_a_data_set_only_in_the_same_source(zc, bucket, separate):
+    for key in "data/cat/1", "data/dog/1", "log":
+        bucket.put(key, b"old")
+    url = f"s3://{bucket.name}"
+    sources = [f"/data={url}/data", f"/out={url}"] if separate else url
+    m = zc.mount(sources, "--metadata-ttl=1h", "--negative-metadata-ttl=minimal", server=bucket.proxy)
+    log = Path(m, "out/log" if separate else "log")
+
+    def listings_of_an_epoch():
+        before = m.status()["backend"]["lists"]
+        assert len(list(Path(m, "data").glob("*/*"))) == 2
+        return m.status()["backend"]["lists"] - before
+
+    assert "log" in os.listdir(log.parent) and listings_of_an_epoch() > 0
+    bucket.put("log.1", b"rotated")
+    assert log.with_suffix(".1").read_bytes() == b"rotated"
+    assert (listings_of_an_epoch() == 0) == separate
