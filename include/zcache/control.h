@@ -107,7 +107,8 @@
  * mount left behind. A file with "left" or "error" may be uploading too. In a mount of several
  * sources, "credentials" has the options that select the credentials of the file's source.
  * "state" is one of the states in zcache-staged(1); daemons before 0.8.0 omit it.
- * "undone_deletions": [{"source", "path"}...] is present if unlinked files stay in the store.
+ * "undone_deletions": [{"source", "path"}...] is present if unlinked or renamed files stay in the
+ * store, and "lost_writes", of the same form, if failed writes have left no staged file.
  * "saving_attributes" is present beside "files" while an unmount waits for --persist-attributes. */
 #define ZCACHE_CONTROL_STAGED "/v1/staged"
 
