@@ -14,6 +14,7 @@ from support.layouts import VOLUME_OPTIONS
 from support.paths import ROOT
 from support.recipes import data_set, examples, objects, run_in_sandbox
 from support.users import open_place  # noqa: F401
+from support.zcache import wait_for
 
 KEYS = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
 # The capabilities that containerd gives every container.
@@ -107,3 +108,26 @@ def test_a_pod_writes_beside_a_read_only_volume(node, server, new_bucket):
     for run in 1, 2:  # a restarted container keeps the emptyDir
         assert run_in_sandbox(node.zc, script) == f"user 1000, run {run}\n"
     assert objects(server, bucket) == data_set()
+
+
+def test_the_sidecar_serves_its_pod_without_privileges(open_place, server, new_bucket):  # noqa: F811
+    bucket = new_bucket(server, {"imagenet/labels.txt": b"cat dog"})
+    [manifest] = examples("kubernetes", "Without FUSE or privileges", bucket)
+    cache = pathlib.Path(open_place.work, "empty-dir")
+    cache.mkdir()
+    manifest = manifest.replace("9000", str(s3.free_port())).replace("/cache/", f"{cache}/")
+    pod = yaml.safe_load(manifest)["spec"]
+    [sidecar], [reader] = pod["initContainers"], pod["containers"]
+    user = {"user": pod["securityContext"]["runAsUser"], "group": 0, "cwd": "/",
+            "env": {**server.env(), "PATH": open_place.work + ":/usr/bin:/bin", "ZCACHE_RUN_DIR": f"{cache}/run",
+                    "AWS_EC2_METADATA_DISABLED": "true"}}
+    cache.chmod(0o1777)  # the daemon refuses a socket below a directory in which others can rename files
+    with subprocess.Popen(sidecar["command"], **user) as daemon:
+        try:
+            probe = sidecar["startupProbe"]["exec"]["command"]
+            wait_for(lambda: daemon.poll() is not None or subprocess.call(probe, **user) == 0, step=0.2)
+            assert daemon.poll() is None
+            assert subprocess.check_output(reader["command"], **user) == b"b'cat dog'\n"
+        finally:
+            daemon.terminate()
+    assert daemon.returncode == 0
