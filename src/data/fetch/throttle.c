@@ -36,6 +36,12 @@ static struct throttle_sample *throttle_advance(struct fetch_throttle *t, int64_
     return s;
 }
 
+/* Returns true if a reader has waited during most of the round. */
+static bool throttle_readers_wait(const struct fetch_throttle *t)
+{
+    return 2 * t->round.reader_ns >= t->round.busy_ns;
+}
+
 /* Returns the share of the round's prefetch that has added throughput. It exceeds 1 if the round's
  * downloads were faster than those of the baseline. */
 static double throttle_efficiency(const struct fetch_throttle *t)
@@ -44,7 +50,11 @@ static double throttle_efficiency(const struct fetch_throttle *t)
     if (round->reader_ns == 0 || baseline->bytes == 0 || baseline->reader_ns == 0)
         return 1;
     double needed_ns = round->bytes / baseline->bytes * baseline->reader_ns;
-    return ZC_MAX((needed_ns - round->reader_ns) / round->prefetch_ns, 0.0);
+    double reader_ns = round->reader_ns;
+    /* On a full link, the last of several readers could have the bandwidth of them all. */
+    if (throttle_readers_wait(t))
+        reader_ns = ZC_MAX(reader_ns, round->busy_ns * baseline->reader_ns / baseline->busy_ns);
+    return ZC_MAX((needed_ns - reader_ns) / round->prefetch_ns, 0.0);
 }
 
 /* Reduces the weight of the baseline's downloads. */
@@ -52,6 +62,7 @@ static void throttle_age_baseline(struct fetch_throttle *t, unsigned divisor)
 {
     const struct throttle_sample *s = &t->baseline;
     t->baseline = (struct throttle_sample){.bytes = s->bytes / divisor,
+                                           .busy_ns = s->busy_ns / divisor,
                                            .reader_ns = s->reader_ns / divisor,
                                            .downloads = s->downloads / divisor};
 }
@@ -70,7 +81,8 @@ static void throttle_judge(struct fetch_throttle *t)
     const struct throttle_sample *round = &t->round;
     double efficiency = throttle_efficiency(t), readers = round->reader_ns / round->busy_ns;
     double limit = 2 * ZC_MIN(efficiency, 1.0) * round->prefetch_ns / round->busy_ns;
-    if (t->pause && readers >= 1) /* the rest of the prefetch that caused the pause */
+    bool waiting = throttle_readers_wait(t);
+    if (t->pause && waiting) /* the rest of the prefetch that caused the pause */
         return;
     t->pause = 0;
     /* A full link gives almost exactly 0, whereas a store's latencies scatter the result around 1. */
@@ -82,7 +94,7 @@ static void throttle_judge(struct fetch_throttle *t)
     }
     /* Efficient prefetch may have had too few files to reach its limit. */
     t->limit = efficiency < 0.5 ? (unsigned)limit : ZC_MAX(t->limit, (unsigned)(limit + 0.5));
-    if (efficiency >= 0.75 && readers >= 1)
+    if (efficiency >= 0.75 && waiting)
         t->pause_rounds = (t->pause_rounds + 1) / 2;
     /* The first baseline includes the setup of connections, and any baseline can become too low. A
      * full link would then pass for a partly used one. Load never makes downloads faster, so such a
@@ -90,7 +102,7 @@ static void throttle_judge(struct fetch_throttle *t)
     if (efficiency > 1.5)
         t->baseline.bytes =
             t->baseline.reader_ns * round->bytes / (round->reader_ns + round->prefetch_ns);
-    if (efficiency < 0.75 && readers >= 1 && t->doubts++ % THROTTLE_DOUBTS == 0)
+    if (efficiency < 0.75 && waiting && t->doubts++ % THROTTLE_DOUBTS == 0)
         throttle_pause(t, 1);
 }
 

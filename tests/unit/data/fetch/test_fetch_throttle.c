@@ -108,11 +108,13 @@ static const struct scenario {
     {"a link that one reader fills", NULL, {1, 1, 20}, 0.75, 0.95},
     {"a link that many readers fill", NULL, {64, 30, 400}, 0.85, 0.95},
     {"a link that has become full", &distant, {4, 30, 20}, 0.6, 0.95},
+    {"the last reader of a full link", &full, {1, 1, 20}, 0.75, 0.95},
     {"a link that is a third full", NULL, {4, 60, 160}, 0.35, 2.4},
     {"latency", NULL, {4, 30, 10000}, 0.9, 8},
     {"latency with one reader", NULL, {1, 30, 10000}, 0.9, 25},
     {"latency with many readers", NULL, {64, 30, 100000}, 0.9, 1.35},
     {"latency after a full link", &full, {4, 30, 10000}, 0.9, 7},
+    {"latency with fewer readers", &distant, {1, 30, 10000}, 0.85, 25},
     {"latency that has grown", &distant, {4, 150, 10000}, 0.85, 3},
     {"no readers", NULL, {0, 30, 10000}},
 };
