@@ -146,7 +146,7 @@ class DistantStore(WriteStore):
 
 @pytest.mark.parametrize("latency", [0, 0.3])
 def test_a_hung_node_that_has_the_old_name_delays_a_read_only_briefly(zc, latency):
-    """Beside a near store, an unanswered query excludes the node. Beside a distant one, it is also asked for the data."""
+    """Beside a near store, an unanswered query excludes the node. Beside a distant one, it does not."""
     files = {str(i): make_bytes(5000 + i, i) for i in range(100)}
     with DistantStore(below("old", files) | {f"other/{i}": b"%d" % i for i in range(100)}) as store:
         reader, _, hung = mounts = warm_cluster(zc, "s3://bucket", "--writable", server=store)

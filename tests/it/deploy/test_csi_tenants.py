@@ -175,12 +175,11 @@ def test_a_peer_downloads_only_for_its_own_credentials(zc, store, other):
     a, b = (nodes.start(i, [f"/v={store.url}"], "--cache-scope", "ml", "--prefetch", "off", "--profile", who,
                         env=store.env) for i, who in ((1, other), (2, "bob")))
     nodes.meet(a, b)
-    for name, data in SMALL.items():
-        assert b.read("v/" + name) == data
+    zc.ok("warm", b.join("v/set"))  # A reader would download the files itself.
     assert store.signers("GetObject") == {"bob"}
     assert (a.status()["backend"]["gets"] > 0) == (other == "bob")
     for name, data in SMALL.items():
-        assert a.read("v/" + name) == data
+        assert a.read("v/" + name) == b.read("v/" + name) == data
     assert len(store.downloads()) == len(SMALL)
 
 
