@@ -143,7 +143,8 @@ def load_trainer(path):
     class Callback(transformers.TrainerCallback):
         def on_train_begin(self, _arguments, state, _control, model, optimizer, lr_scheduler, **_):
             steps = [float(each["step"]) for each in optimizer.state.values()] or [0]
-            resumed.extend([*model.lm_head.weight.unique().tolist(), *steps, lr_scheduler.last_epoch, state.global_step])
+            resumed.extend([*model.lm_head.weight.unique().tolist(), *steps])
+            resumed.extend([lr_scheduler.last_epoch, state.global_step])
 
     make_trainer(os.path.dirname(path), Callback(), max_steps=3, save_strategy="no").train(resume_from_checkpoint=True)
     return torch.tensor(resumed)

@@ -67,7 +67,8 @@ class Job:
         self.point, self.cache = self.place
         self.log = Path(f"{self.point}.stderr")
         command = command or [*wrapper, sys.executable, "-ISc", JOB, self.point]
-        arguments = ["--writable", "--cache-dir", self.cache, *["--log-directory", zc.logs] * logs, *options, bucket.url]
+        arguments = ["--writable", "--cache-dir", self.cache, *["--log-directory", zc.logs] * logs, *options,
+                     bucket.url]
         program = ["env", "--default-signal", *prefix, zc.binary, "run"]
         with self.log.open("w") as log:
             self.process = subprocess.Popen([*program, *arguments, self.point, "--", *command],
@@ -641,7 +642,8 @@ def test_as_process_1_it_forwards_signals_reaps_orphans_and_allows_upgrades(zc, 
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("upgraded", [False, True])
 def test_in_a_container_the_daemons_warnings_go_to_standard_error(zc, start, bucket, upgraded):
-    job = start("--write-back", prefix=["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"], logs=False).ready()
+    job = start("--write-back", prefix=["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"],
+                logs=False).ready()
     if upgraded:
         assert job.do(f"os.system('{zc.binary} upgrade --program {zc.binary} >&2 ' + point)") == 0
     reject_uploads(bucket, DENIED)

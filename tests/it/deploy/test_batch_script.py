@@ -18,7 +18,8 @@ pytestmark = pytest.mark.needs("fuse")
 
 JOB_ID = os.getpid()
 STAND_INS = {
-    "srun": 'while [ "${1#--}" != "$1" ]; do shift; done; export TASK=$$; echo $$ >"$LOCAL_DISK/task"; exec setsid "$@"',
+    "srun": 'while [ "${1#--}" != "$1" ]; do shift; done\n'
+            'export TASK=$$; echo $$ >"$LOCAL_DISK/task"; exec setsid "$@"',
     "scancel": 'echo "$*" >>"$LOCAL_DISK/scancel"; kill -"${1#--signal=}" "$(cat "$LOCAL_DISK/task")"',
     "scontrol": 'if [ "$2" = config ]; then echo "ProctrackType = proctrack/$TRACKING"; else echo 127.0.0.1; fi',
 }
