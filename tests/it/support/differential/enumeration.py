@@ -39,7 +39,7 @@ from .store import Bucket, Proxy
 from .trees import DIRECTORY, matches, read_tree, write_tree
 
 STORE_FAULTS = ["refusal", "outage", "blackout"]
-FREE_KIB = [0, 600]
+FREE_KIB = [0, 64, 600, 4096]  # no file fits; no write does; a journal does; the end of a large file does
 FULL_CACHE_BYTES = 12 * MIB
 RUNS_AT_ONCE = 8  # most of them wait for a timeout
 SHORT_TIMEOUTS = ["--read-timeout", "1s", "--write-timeout", "1s"]
@@ -64,8 +64,11 @@ class FaultyBucket(Bucket):
         self.case, self.count, self.armed = case, 0, False
         self.failing = None  # the method that started the fault
         self.has_space = True  # for more than markers
+        self.removed = False  # the proxy may still have requests of the daemons that have exited
 
     def rejection(self, method, key, body):
+        if self.removed:
+            return "denied"
         if self.armed:
             self.count += 1
             if self.case.fault in STORE_FAULTS and self.count == self.case.number:
@@ -153,8 +156,7 @@ class FaultRun:
         return True
 
     def _check_result(self, when):
-        ignored = self.program.ignored_requests
-        if ignored and re.search(ignored + ".* is rejected", "\n".join(self.trace)):
+        if self.program.limit and re.search(self.program.limit, "\n".join(self.trace)):
             return
         if paths := differing(files_of(self.bucket.states[-1]), self.expected):
             self.faults.append(f"{when}, but the store differs in {paths}")
@@ -228,7 +230,7 @@ class FaultRun:
 
     def run(self):
         self._observe()
-        del self.lab.proxy.buckets[self.bucket.root.name]
+        self.bucket.removed = True
         self.bucket.states.clear()
         shutil.rmtree(self.bucket.root)
         return self
@@ -242,8 +244,8 @@ class FaultLab:
         self.built_binary = os.environ.get("ZCACHE") or f"{ROOT}/build/zcache"  # a release has no helpers beside it
         self.input = pathlib.Path(tempfile.mkdtemp(prefix="input-", dir=zc.work))
         write_tree(self.input, {"data": b"n" * DATA_BYTES, "db": database("new", 100)})
-        self.loop = asyncio.new_event_loop()
-        self.listener = self.loop.run_until_complete(asyncio.start_server(self.proxy.serve, "127.0.0.1", 0))
+        self.loop, self.connections = asyncio.new_event_loop(), set()
+        self.listener = self.loop.run_until_complete(asyncio.start_server(self._serve, "127.0.0.1", 0))
         self.env = server.env() | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.listener.sockets[0].getsockname()[1]}"}
         self.thread = threading.Thread(target=self.loop.run_forever)
 
@@ -257,9 +259,16 @@ class FaultLab:
         self.thread.join()
         self.loop.close()
 
+    async def _serve(self, reader, writer):
+        task = asyncio.current_task()
+        self.connections.add(task)  # the loop has only a weak reference
+        task.add_done_callback(self.connections.discard)
+        with contextlib.suppress(asyncio.CancelledError):
+            await self.proxy.serve(reader, writer)
+
     async def _stop_proxy(self):
         self.listener.close()
-        connections = asyncio.all_tasks() - {asyncio.current_task()}
+        connections = list(self.connections)
         for task in connections:
             task.cancel()
         await asyncio.gather(*connections, return_exceptions=True)

@@ -26,8 +26,7 @@ class SmallProgram(NamedTuple):
     data: str = ""  # glob patterns of the files that it stands for
     # It creates the marker by a plain save even if it has missed an error, which the manual lists as a limit.
     marks_blindly: bool = False
-    # It ignores the errors of calls other than write and close if a request like this fails, which is a limit too.
-    ignored_requests: str = ""
+    limit: str = ""  # matches the trace of a run that meets another of those limits, so that its result may differ
 
     def steps(self):
         return [line.strip() for line in self.script.strip().splitlines()]
@@ -58,11 +57,16 @@ def old_database():
 
 UPDATE = "update t set label = 'fix' where rowid <= 20"
 LARGE = 17 * MIB  # an open for update copies only the end of such a file
+# SQLite reports that failure and leaves a hot journal, as after a crash. The job ignores both.
+STORE_FAILS_IN_COMMIT = r"(?s)PUT db-journal [^\n]*: 200.* is rejected .*\|\| true: 0 Error"
+# Nothing tells the second append from a retry of the first.
+APPEND_FOLLOWS_FAILED_ONE = r"(?s)No space left on device.*careless append log 10: 0 \n"
 
 SMALL_PROGRAMS = {program.name: program for program in [
     SmallProgram("copy", tree("old"), 'cp "$IN/data" old\ncp "$IN/data" new'),
     SmallProgram("careless_save", tree("old"), f"careless save old {MIB}\ncareless save new {MIB}"),
-    SmallProgram("careless_append", tree("log"), f"careless append log {MIB}\ncareless append log 10"),
+    SmallProgram("careless_append", tree("log"), f"careless append log {MIB}\ncareless append log 10",
+                 limit=APPEND_FOLLOWS_FAILED_ONE),
     SmallProgram("careless_update", tree("labels", size=MIB), "careless update labels 5000"),
     SmallProgram("careless_large_update", tree("labels", size=LARGE), "careless update labels 5000"),
     SmallProgram("careless_probe", tree("data/train"), "careless save data/probe 0"),
@@ -72,7 +76,7 @@ SMALL_PROGRAMS = {program.name: program for program in [
     SmallProgram("sqlite_rebuild", old_database, f"""
         sqlite3 -bail db "{UPDATE}" || true
         cp "$IN/db" db.new; mv db.new db
-        sqlite3 -bail db 'select count(*) from t'""", ignored_requests="(PUT|DELETE) db(-journal)? "),
+        sqlite3 -bail db 'select count(*) from t'""", limit=STORE_FAILS_IN_COMMIT),
     SmallProgram("move_files", tree("train/a", "train/b"), "mkdir val\nmv train/a val"),
     SmallProgram("move_directory", tree("train/a", "train/b"), "mv train val"),
     SmallProgram("move_saved_file", tree("old"), 'cp "$IN/data" new\nmv new old'),
