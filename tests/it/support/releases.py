@@ -12,7 +12,7 @@ from servers import s3
 from support.paths import ROOT
 
 RELEASES = ["0984e47", "a56782e", "0761e2d", "851bbc6", "20f968e", "ff52028e", "96df7a11", "2b46af5d", "f0487b21",
-            "6103374a", "6f89fe6b"]
+            "6103374a", "6f89fe6b", "b04b1ebd"]
 PREVIOUS = RELEASES[-1]
 WITHOUT_LOCATE = "6103374a"  # the last release that lacks `zcache locate`
 
