@@ -37,6 +37,11 @@ SESSION = ["setsid", "--ctty", "env", "--default-signal", "sh", "-c", 'trap : IN
            "sh", "-c", 'trap : HUP INT; "$@"; echo $? >status.tmp; mv status.tmp status', "sh"]
 
 
+@pytest.fixture
+def server(stores):
+    return stores.get("versitygw")
+
+
 def descendants(pid):
     """Returns parents before their children."""
     found = []
