@@ -320,8 +320,8 @@ static void server_answers(void *arg, bool ends)
     }
     if (server_directory(t))
         return;
-    t->a.answer.n_refers =
-        peer_referral_place(&t->asked->children, &t->req, t->a.object, &child, t->a.answer.refers);
+    t->a.answer.n_refers = peer_referral_place(&t->asked->children, SIM_NODES, &t->req, t->a.object,
+                                               &child, t->a.answer.refers);
     if (t->a.answer.n_refers) {
         zc_stat_count(&t->asked->peer.stats.referred, 1);
         server_say(t, 307);

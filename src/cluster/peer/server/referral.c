@@ -32,14 +32,16 @@ static unsigned referral_children(const struct zc_list *children, const struct p
     return n;
 }
 
-unsigned peer_referral_place(struct zc_list *children, const struct peer_request *r,
+unsigned peer_referral_place(struct zc_list *children, unsigned nodes, const struct peer_request *r,
                              struct zc_digest object, struct peer_child **child,
                              uint8_t refer[PEER_REFERS][ZC_NODE_ID])
 {
     struct peer_child *best[PEER_REFERS];
     unsigned n = referral_children(children, r, object, best);
     *child = NULL;
-    unsigned most = r->len >= PEER_BULK_BYTES ? PEER_BULK_CHILDREN : PEER_CHILDREN;
+    unsigned most = PEER_CHILDREN;
+    if (r->len >= PEER_BULK_BYTES)
+        most = nodes <= PEER_CHAIN_NODES ? 1 : PEER_BULK_CHILDREN;
     if (n >= most && !r->direct) {
         n = ZC_MIN(n, (unsigned)PEER_REFERS);
         best[0]->sent++;

@@ -19,9 +19,11 @@
 #include "cluster/peer/wire.h"
 
 #define PEER_CHILDREN 4 /* fan-out: requesters beyond this number are referred to the receivers */
-/* A long range waits for the sender's uplink and not for referrals, so its tree is narrower. */
-#define PEER_BULK_CHILDREN 2
+/* A long range waits for the sender's uplink and not for referrals, so its tree is narrower. In a
+ * cluster of up to PEER_CHAIN_NODES it is a chain, in which no node sends more than it receives. */
 #define PEER_BULK_BYTES ZC_MIB
+#define PEER_BULK_CHILDREN 2
+#define PEER_CHAIN_NODES 8
 
 /* A node that is currently receiving a byte range, and to which other requesters can be
  * referred. */
@@ -37,8 +39,8 @@ struct peer_child {
  * it, returns 0 and appends a new receiver, *child, to `children`; the caller later unlinks and
  * frees it (*child is NULL if memory is exhausted). To refer it, sets *child to NULL and returns
  * the number of node IDs in `refer`. These nodes receive the same data, and the node with the
- * fewest referrals comes first. */
-unsigned peer_referral_place(struct zc_list *children, const struct peer_request *r,
+ * fewest referrals comes first. `nodes` is the size of the cluster. */
+unsigned peer_referral_place(struct zc_list *children, unsigned nodes, const struct peer_request *r,
                              struct zc_digest object, struct peer_child **child,
                              uint8_t refer[PEER_REFERS][ZC_NODE_ID]);
 

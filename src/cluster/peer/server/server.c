@@ -155,8 +155,9 @@ static void server_place(struct peer_server *s, const struct peer_request *r,
     *child = NULL;
     if (!r->has_node)
         return;
+    unsigned nodes = zc_cluster_count(s->p->cfg.cluster);
     pthread_mutex_lock(&s->lock);
-    unsigned n = peer_referral_place(&s->children, r, object, child, ids);
+    unsigned n = peer_referral_place(&s->children, nodes, r, object, child, ids);
     pthread_mutex_unlock(&s->lock);
     for (unsigned i = 0; i < n; i++) {
         if (i)
