@@ -104,7 +104,7 @@ void zc_fuse_free(struct zc_fuse *f);
 #define ZC_FUSE_NEGATIVE_NS ZC_NS_PER_S
 
 /* Waits until all invalidations queued by the vfs (zc_vfs_invalidate) have been sent to the kernel,
- * but at most 300 ms or `wait_ns`, whichever is longer. While this mount is changing a name, the
+ * but at most 1 s or `wait_ns`, whichever is longer. While this mount is changing a name, the
  * wait ends after `wait_ns`: that operation holds a directory lock that the kernel may need, and may
  * itself be waiting for the caller. Returns true if all were sent. */
 bool zc_fuse_wait_for_invalidations(struct zc_fuse *f, int64_t wait_ns);

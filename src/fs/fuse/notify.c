@@ -22,7 +22,7 @@
 #define NOTIFY_PRUNE 9 /* FUSE_NOTIFY_PRUNE of linux/fuse.h */
 /* Long enough for a lookup in the store or a busy scheduler, and shorter than the time that another
  * node waits for its notice to be acknowledged. */
-#define EXPIRE_WAIT_NS (300 * ZC_NS_PER_MS)
+#define EXPIRE_WAIT_NS ZC_NS_PER_S
 
 /* A queued invalidation: of the entry `name` in the directory `node`, or without a name, of the
  * pages of the file `node` from `off` on, or with `dir_there` of the attributes of `node`. */
