@@ -71,6 +71,13 @@ def test_pages_named_in_messages_and_man_pages_exist():
             assert (TREE / name.replace("\\", "")).exists(), path
 
 
+@pytest.mark.in_gate
+def test_the_functions_on_the_way_of_a_request_exist():
+    named = set(matches(r"\b[a-z]+(?:_[a-z]+)+\b", TREE / "docs/design/requests.md"))
+    defined = {name for path in files("src/**/*.c") for name in matches(r"^\w[^(;]*[ *](\w+)\(", path)}
+    assert len(named) > 50 and not named - defined
+
+
 def test_named_man_pages_exist():
     pages = {path.name.removesuffix(".in") for path in files("man/*")}
     for path in files("man/*", "src/**/*.[ch]", "*.md", "docs/**/*.md"):
