@@ -191,14 +191,11 @@ static bool write_needs_new_inode(struct zc_files *fs, uint64_t node)
            !zc_vfs_expects_writer(fs->cfg.vfs, node);
 }
 
-/* Whether the open begins a save, which needs no copy in the mount's page cache. zipfile, HDF5 and
- * mkstemp open theirs with O_RDWR, and with O_TRUNC or O_EXCL. Databases, which read their pages
- * again, pass neither flag. */
-static bool write_overwrites_all(int flags, bool created)
+/* Whether the open may bypass the page cache. An open with O_RDWR may not, even for a save: the kernel
+ * hides mappings from the daemon, and a mapping's writeback would undo a direct write to its page. */
+static bool write_overwrites_all(int flags)
 {
-    if ((flags & O_ACCMODE) == O_RDONLY)
-        return false;
-    return flags & O_TRUNC || (created && (flags & O_EXCL || (flags & O_ACCMODE) == O_WRONLY));
+    return flags & O_TRUNC && (flags & O_ACCMODE) == O_WRONLY;
 }
 
 void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool spare_readers,
@@ -210,7 +207,7 @@ void write_open(struct zc_files *fs, uint64_t node, int flags, pid_t by, bool sp
     if (r == 0)
         r = zc_vfs_admit_write(fs->cfg.vfs, node);
     if (r == 0 && !inode_join_writer(c->h, n, spare_readers && write_needs_new_inode(fs, node),
-                                     write_overwrites_all(flags, false))) {
+                                     write_overwrites_all(flags))) {
         zc_vfs_replace_inode(fs->cfg.vfs, node);
         r = -ESTALE;
     }
@@ -236,7 +233,7 @@ static void write_created(void *user, int err, const struct zc_node *node, struc
     struct inode *n = err == 0 ? inode_pin(fs, node->id) : NULL;
     if (n) {
         c->node = *node;
-        inode_join_writer(c->h, n, false, write_overwrites_all(c->flags, true));
+        inode_join_writer(c->h, n, false, write_overwrites_all(c->flags | O_TRUNC));
         inode_unpin(fs, n);
     } else if (err == 0) {
         zc_staged_close(f);
