@@ -96,6 +96,7 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
     if not callable(write):
         raise TypeError(f"write must be a function of the state and a binary file, but is {write!r}")
     top = Path(directory).absolute()
+    top.mkdir(parents=True, exist_ok=True)  # only once: after an unmount, a save must not go to the bare mount point
     uploads: list[futures.Future[None]] = []
 
     def publish(temporary: Path, number: int) -> None:
@@ -113,7 +114,6 @@ def background_saver(directory: str | os.PathLike[str], write: Callable[[Any, Bi
         if number < 0:
             raise ValueError(f"the number of a checkpoint must not be negative, but is {number}")
         wait()
-        top.mkdir(parents=True, exist_ok=True)
         temporary = top / (_name(number, suffix) + ".tmp")
         temporary.unlink(missing_ok=True)  # an interrupted save may still have it open
         with open(temporary, "wb") as file:

@@ -274,6 +274,16 @@ def test_only_other_file_systems_get_an_fsync_and_before_anything_is_deleted(buc
         assert synced == expected and os.listdir(top) == ["checkpoint-000000002.pt"]
 
 
+def test_a_save_after_an_unmount_fails_instead_of_going_to_the_bare_mount_point(zc, tmp_path):
+    m = zc.mount(f"file://{tmp_path}", "--writable")
+    with background_saver(m.join("run"), lambda state, file: file.write(state)) as save:
+        save(b"one", 1).result()
+        assert m.umount().returncode == 0
+        with pytest.raises(FileNotFoundError):
+            save(b"two", 2)
+    assert os.listdir(m.path) == []
+
+
 def test_a_failed_write_is_no_checkpoint_and_a_failed_listing_is_no_fresh_start(tmp_path):
     with pytest.raises(TypeError), background_saver(tmp_path, write_bytes, keep=1) as save:
         save(b"1", 1)
