@@ -31,7 +31,7 @@ IMAGES = ["localhost/zcache:1", "localhost/zcache:2"]
 PREVIOUS = "localhost/zcache:previous"
 SANDBOX = "localhost/sandbox:1"
 CONTROLLERS = ("daemonset,serviceaccount,persistentvolume-binder,pvc-protection,pv-protection,garbagecollector,"
-               "nodelifecycle,resourcequota")
+               "nodelifecycle,resourcequota,job,root-ca-certificate-publisher-controller")
 
 # Process 1 of a node. The kubelet would set the sysctls for the whole machine, so plain files cover them.
 BOOT = """
@@ -68,6 +68,9 @@ sandbox_image = "{sandbox}"
 restrict_oom_score_adj = true
 disable_cgroup = true
 disable_apparmor = true
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+runtime_type = "io.containerd.runc.v2"
+base_runtime_spec = "{dir}/container.json"
 [plugins."io.containerd.grpc.v1.cri".cni]
 bin_dir = "{tools}/debian/usr/lib/cni"
 conf_dir = "{dir}/cni"
@@ -120,6 +123,11 @@ def write_images(path, binary, images):
             add_member(root, "bin/" + applet, type=tarfile.SYMTYPE, linkname="busybox")
         add_member(root, "etc/passwd", b"root:x:0:0::/root:/bin/sh\n")
         add_member(root, "tmp", type=tarfile.DIRTYPE, mode=0o1777)
+    write_layer(path, layer, images, ["PATH=/bin"])
+
+
+def write_layer(path, layer, images, env):
+    """Writes images that have one layer, the tar file in the BytesIO `layer`."""
     rootfs = {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer.getvalue()).hexdigest()]}
     architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
     manifest = []
@@ -127,7 +135,7 @@ def write_images(path, binary, images):
         add_member(archive, "layer.tar", layer.getvalue())
         for names, command in images:
             config = {"architecture": architecture, "os": "linux", "rootfs": rootfs,
-                      "config": {"Entrypoint": command, "Env": ["PATH=/bin"]}}
+                      "config": {"Entrypoint": command, "Env": env}}
             add_member(archive, command[0] + ".json", json.dumps(config).encode())
             manifest.append({"Config": command[0] + ".json", "RepoTags": names, "Layers": ["layer.tar"]})
         add_member(archive, "manifest.json", json.dumps(manifest).encode())
@@ -204,8 +212,17 @@ class Cluster:
                 return self.api("/readyz")
         wait_for(ready, "the API server is not ready")
         common = ["--kubeconfig", "kubeconfig", "--leader-elect=false", "--secure-port=0"]
-        self.start("kube-controller-manager", *common, "--controllers", CONTROLLERS)
+        self.start("kube-controller-manager", *common, "--controllers", CONTROLLERS,
+                   "--root-ca-file", "certificates/apiserver.crt")
         self.start("kube-scheduler", *common)
+
+    def container_defaults(self):
+        """Gives containers this machine's programs below /machine, so that the image for workloads can be small."""
+        spec = json.loads(self.run("ctr", "oci", "spec"))
+        spec["mounts"] += [{"destination": "/machine" + path, "source": path, "type": "bind", "options": ["bind", "ro"]}
+                           for path in ("/usr", "/etc/alternatives")]
+        del spec["process"]["rlimits"]
+        return spec
 
     def start_node(self, number):
         name = f"node-{number}"
@@ -214,6 +231,7 @@ class Cluster:
             os.makedirs(f"{directory}/{below}")
         write(directory + "/kubelet.json", KUBELET)
         write(directory + "/containerd.toml", CONTAINERD.format(sandbox=SANDBOX, tools=TOOLS, dir=directory))
+        write(directory + "/container.json", self.container_defaults())
         write(directory + "/cni/bridge.conflist", {"cniVersion": "1.0.0", "name": "pods", "plugins": [{
             "type": "bridge", "bridge": "cni0", "isGateway": True, "ipam": {
                 "type": "host-local", "ranges": [[{"subnet": f"10.214.{number}.0/24"}]],
@@ -232,15 +250,26 @@ class Cluster:
         process.stdin.write("the network is connected\n")
         process.stdin.flush()
 
+    def addresses(self, name):
+        """Resolves the chart's headless service and the pods with a subdomain. Returns None for any other name."""
+        if name == "zcache.zcache.svc.cluster.local":
+            return [pod["status"]["podIP"] for pod in self.pods("zcache") if "podIP" in pod["status"]]
+        if not (found := re.fullmatch(r"([\w-]+)\.([\w-]+)\.([\w-]+)\.svc\.cluster\.local", name)):
+            return None
+        return [pod["status"]["podIP"] for pod in self.api(f"/api/v1/namespaces/{found[3]}/pods")["items"]
+                if (pod["spec"].get("hostname"), pod["spec"].get("subdomain")) == found.group(1, 2)
+                and "podIP" in pod["status"]] or None
+
     def serve_dns(self, server):
-        """Resolves the chart's headless service to the addresses of its pods, and no other name."""
-        service = b"".join(bytes([len(label)]) + label for label in b"zcache.zcache.svc.cluster.local.".split(b"."))
         while True:
             query, client = server.recvfrom(512)
-            end = query.index(0, 12) + 1
-            known, addresses = query[12:end] == service, []
-            if known and query[end:end + 2] == b"\0\1":
-                addresses = [pod["status"]["podIP"] for pod in self.pods("zcache") if "podIP" in pod["status"]]
+            end, labels = 12, []
+            while query[end]:
+                labels.append(query[end + 1:end + 1 + query[end]].decode())
+                end += 1 + query[end]
+            end += 1
+            found = self.addresses(".".join(labels))
+            known, addresses = found is not None, found if found and query[end:end + 2] == b"\0\1" else []
             header = query[:2] + struct.pack(">5H", 0x8580 if known else 0x8583, 1, len(addresses), 0, 0)
             records = [struct.pack(">3HIH", 0xC00C, 1, 1, 1, 4) + socket.inet_aton(a) for a in addresses]
             server.sendto(header + query[12:end + 4] + b"".join(records), client)

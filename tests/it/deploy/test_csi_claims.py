@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of dynamic volumes with the real controller and driver. tests/kube/guide.py adds the real provisioner."""
+"""Tests of dynamic volumes with the real controller and driver."""
 
 import subprocess
 
