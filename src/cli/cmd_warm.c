@@ -180,13 +180,14 @@ static bool warm_moved(struct zc_path_group *g, struct warm_job *j, int result)
     return true;
 }
 
-/* Repeats a pod's request while the driver is being replaced or is at a limit. As with a read in that
- * pod, only the pod's deadline or a signal ends the wait. */
+/* Repeats a pod's request while the driver is being replaced, silent or at a limit. As with a read in
+ * that pod, only the pod's deadline or a signal ends the wait. */
 static bool warm_postponed(struct warm_view *w, size_t i, const struct zc_call *call)
 {
     struct zc_path_group *g = &w->groups[i];
     struct warm_job *j = &w->jobs[i];
-    if (call->result != -EAGAIN)
+    bool starved = call->result == -ETIMEDOUT && zc_pod_is_socket(g->socket);
+    if (call->result != -EAGAIN && !starved)
         return false;
     if (!j->postponed)
         fprintf(stderr, "%szcache: %s: waiting: %s\n", w->terminal ? "\r\033[K" : "", g->mnt->point,

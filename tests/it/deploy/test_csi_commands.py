@@ -343,3 +343,14 @@ def test_commands_work_through_the_kernel_view(cluster):
     assert "(100.0%)" in pod.run("zcache", "status", "/mnt/data/train")
     assert len(json.loads(pod.run("zcache", "status", "--json"))) == 2
     assert "never change" in pod.run("zcache", "refresh", "/mnt/data", status=1)
+
+
+def test_a_warm_up_waits_for_a_driver_that_gets_no_cpu(cluster):
+    pod = cluster.pod("warm")
+    s3.freeze(cluster.node.process.pid)
+    try:
+        warm = cluster.start(pod, "zcache", "warm", "/mnt/data/train")
+        read_until(warm, "waiting")
+    finally:
+        s3.thaw(cluster.node.process.pid)
+    assert warm.wait(120) == 0 and "8 files" in warm.stdout.read()
