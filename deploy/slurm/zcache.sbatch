@@ -126,10 +126,12 @@ forwarded=(TERM USR1 USR2 ALRM URG XCPU) detach=
 if [ "${ENVIRONMENT-}" = BATCH ]; then
     forwarded+=(HUP INT QUIT) detach=setsid
 fi
+# The last task of an array has the array's ID, which scancel would take for all tasks.
+job=${SLURM_ARRAY_TASK_ID:+${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID}
 trap 'interrupted=yes' HUP INT QUIT
 for signal in "${forwarded[@]}"; do
     # shellcheck disable=SC2064
-    trap "interrupted=yes; scancel --signal=$signal $SLURM_JOB_ID 2>/dev/null" "$signal"
+    trap "interrupted=yes; scancel --signal=$signal ${job:-$SLURM_JOB_ID} 2>/dev/null" "$signal"
 done
 (trap - INT QUIT && exec $detach srun --export=ALL --ntasks="$SLURM_JOB_NUM_NODES" --ntasks-per-node=1 \
     --cpus-per-task="${SLURM_CPUS_PER_TASK:-1}" ${UNSHARE:+unshare -Urm} \

@@ -49,10 +49,10 @@ def submit(zc, bucket, work):
     env = {**zc.env, **bucket.env(), "PATH": f"{programs}:{zc.env['PATH']}", "LOCAL_DISK": work,
            "SLURM_CONF": f"{work}/slurm.conf", "SLURM_JOB_ID": str(JOB_ID), "SLURM_JOB_NUM_NODES": "1"}
 
-    def start(*arguments, tracking="cgroup"):
+    def start(*arguments, tracking="cgroup", **variables):
         return subprocess.Popen(["env", "--default-signal", "bash", f"{ROOT}/deploy/slurm/zcache.sbatch", *arguments],
-                                env={**env, "TRACKING": tracking}, cwd=work, text=True, stdin=subprocess.PIPE,
-                                stdout=subprocess.PIPE)
+                                env={**env, "TRACKING": tracking, **variables}, cwd=work, text=True,
+                                stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
     return start
 
@@ -120,8 +120,11 @@ def test_signals_are_forwarded_only_if_slurm_signals_just_the_task(submit, bucke
     assert has_option == str(to_all)
 
 
-def test_signals_to_the_batch_shell_reach_the_command(submit, bucket, work):
-    job = submit(bucket.url, sys.executable, "-uISc", SIGNALLED)
+@pytest.mark.parametrize(("variables", "name"), [
+    ({}, JOB_ID), ({"SLURM_ARRAY_JOB_ID": str(JOB_ID), "SLURM_ARRAY_TASK_ID": "2"}, f"{JOB_ID}_2")
+], ids=["job", "array"])
+def test_signals_to_the_batch_shell_reach_only_its_own_command(submit, bucket, work, variables, name):
+    job = submit(bucket.url, sys.executable, "-uISc", SIGNALLED, **variables)
     print("input", file=job.stdin, flush=True)
     job.stdout.readline()
     for number in signal.SIGUSR1, signal.SIGTERM:
@@ -129,7 +132,7 @@ def test_signals_to_the_batch_shell_reach_the_command(submit, bucket, work):
         assert int(job.stdout.readline()) == number
     job.send_signal(signal.SIGXCPU)
     assert result(job) == ("", signal.SIGXCPU)
-    assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 {JOB_ID}"
+    assert Path(work, "scancel").read_text().splitlines()[0] == f"--signal=USR1 {name}"
 
 
 def test_a_job_on_one_node_is_healthy(submit, bucket):
