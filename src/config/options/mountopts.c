@@ -442,7 +442,7 @@ static const struct zc_opt mount_rows[] = {
      .flags = ZC_OPT_NO_O | ZC_OPT_NO_FILE},
 };
 
-#define MOUNT_SOURCE_ROWS 51
+#define MOUNT_SOURCE_ROWS 52
 const struct zc_opt_table zc_mount_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
                                             .hidden = ZC_OPT_OBSOLETE};
 const struct zc_opt_table zc_serve_table = {mount_rows, ZC_ARRAY_SIZE(mount_rows), mount_groups,
