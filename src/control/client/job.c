@@ -84,12 +84,25 @@ pid_t zc_job_supervisor(pid_t daemon)
     return command ? parent : 0;
 }
 
+/* The program's name is no evidence: a link can give zcache any, and other programs also have a
+ * command "run". */
+static bool job_has_daemon(pid_t parent)
+{
+    zc_autofree char *text = zc_proc_text("/proc/%d/task/%d/children", (int)parent, (int)parent);
+    for (char *rest = text, *word; (word = strsep(&rest, " ")) && *word;) {
+        struct job_arguments child;
+        job_read_arguments((pid_t)strtol(word, NULL, 10), &child);
+        if (job_socket_name(&child))
+            return true;
+    }
+    return false;
+}
+
 char *zc_job_command(pid_t supervisor)
 {
     struct job_arguments all;
     job_read_arguments(supervisor, &all);
-    if (strncmp(basename(job_argument(&all, 0)), "zcache", strlen("zcache")) != 0 ||
-        strcmp(job_argument(&all, 1), "run") != 0)
+    if (strcmp(job_argument(&all, 1), "run") != 0 || !job_has_daemon(supervisor))
         return NULL;
     const char *dashes = memmem(all.text, all.length, "\0--\0", 4);
     size_t start = dashes ? (size_t)(dashes - all.text) + 4 : all.length;
