@@ -69,6 +69,24 @@ static bool output_is_hidden(int fd, const char *point, char path[PATH_MAX])
            S_ISREG(st.st_mode) && st.st_nlink > 0;
 }
 
+/* Prints a command that creates the directory of each hidden file, which the store may lack. */
+static void output_print_directories(FILE *to, const char *point)
+{
+    char path[PATH_MAX], last[PATH_MAX] = "";
+    DIR *all = opendir("/proc/self/fd");
+    for (int fd; (fd = zc_proc_next(&all));) {
+        if (!output_is_hidden(fd, point, path))
+            continue;
+        *strrchr(path, '/') = '\0';
+        if (strcmp(path, point) == 0 || strcmp(path, last) == 0)
+            continue;
+        fputs("mkdir -p ", to);
+        unsent_print_word(to, path);
+        fputs(" && ", to);
+        memcpy(last, path, sizeof(last));
+    }
+}
+
 /* Prints the redirection that opens the file of a descriptor again. */
 static void output_print_redirection(FILE *to, int fd, const char *path)
 {
@@ -107,6 +125,7 @@ bool run_point_hides_output(const char *point, char *const *arguments)
     FILE *out = open_memstream(&script, &length);
     if (!out)
         return false;
+    output_print_directories(out, point);
     fputs("exec \"$@\"", out);
     DIR *all = opendir("/proc/self/fd");
     for (int fd; (fd = zc_proc_next(&all));) { /* all but standard input, in ascending order */
