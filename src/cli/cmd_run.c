@@ -414,6 +414,13 @@ static void run_supervise_command(struct run *run)
     }
 }
 
+/* Returns true if --linger does not apply to the programs of a command that `sig` has killed. Servers
+ * survive a hang-up, which leaves no terminal from which to end the wait. */
+static bool run_waits_without_limit(const struct run *run, int sig)
+{
+    return sig == SIGINT ? run_is_writable(run) : sig != SIGHUP;
+}
+
 /* Runs the job, and returns the command's exit status. */
 static int run_command(struct run *run)
 {
@@ -424,10 +431,10 @@ static int run_command(struct run *run)
     int sig = run->fatal_signal = WIFSIGNALED(run->child_status) ? WTERMSIG(run->child_status) : 0;
     /* A script or launcher dies of the job's signal at once, but its program still has to save. A
      * command that has handled the signal has decided itself which processes get it. */
-    if (run_requests_save(sig) && (!run->forwards || run->orphans.signal.ssi_signo))
-        run->orphans.fatal_signal = sig;
-    else
+    if (!run_requests_save(sig) || (run->forwards && !run->orphans.signal.ssi_signo))
         run->orphans.signal.ssi_signo = 0;
+    else if (run_waits_without_limit(run, sig))
+        run->orphans.fatal_signal = sig;
     run_await_orphans(run);
     return sig ? RUN_EXIT_SIGNAL + sig : WEXITSTATUS(run->child_status);
 }
@@ -453,7 +460,8 @@ static bool run_check_mount(const struct run *run)
         return true;
     zc_cli_fail(0,
                 "'%s' was unmounted while the job ran, so the job's later files have gone to the "
-                "local disk or into another mount there",
+                "local disk or into another mount there; if the job itself unmounts, it must use "
+                "'zcache umount'",
                 all->report.point);
     return false;
 }

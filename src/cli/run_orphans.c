@@ -83,23 +83,22 @@ void run_orphans_set_signal(struct run_orphans *o, const struct signalfd_siginfo
     o->signalled.n = 0;
 }
 
-/* Returns true if a process ignores a signal of the terminal, as after a script's "&" or nohup. */
-static bool orphans_is_in_background(pid_t pid, int sig)
+/* Returns true unless a process has called setsid, or ignores SIGINT as after a script's "&". */
+static bool orphans_takes_ctrl_c(pid_t pid)
 {
     static const char field[] = "\nSigIgn:";
-    if (sig != SIGINT && sig != SIGHUP)
-        return false;
     zc_autofree char *status = zc_proc_text("/proc/%d/status", (int)pid);
     const char *mask = status ? strstr(status, field) : NULL;
-    return mask && strtoull(mask + strlen(field), NULL, 16) >> (sig - 1) & 1;
+    bool ignores = mask && strtoull(mask + strlen(field), NULL, 16) >> (SIGINT - 1) & 1;
+    return !ignores && getsid(pid) == getsid(0);
 }
 
-/* Returns true if a process has lost its parent to the job's signal, and may be saving. Its session
- * does not matter, because torchrun gives each worker its own. */
+/* Returns true if a process has lost its parent to the job's signal, and may be saving. A scheduler's
+ * signal is meant for every session, because torchrun gives each worker its own. */
 static bool orphans_is_program(const struct run_orphans *o, pid_t pid)
 {
     return o->fatal_signal && !pids_contain(&o->detached, pid) &&
-           !orphans_is_in_background(pid, o->fatal_signal);
+           (o->fatal_signal != SIGINT || orphans_takes_ctrl_c(pid));
 }
 
 bool run_orphans_find(struct run_orphans *o, const struct run_daemons *daemons, bool linger)

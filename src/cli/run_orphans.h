@@ -19,7 +19,7 @@ struct run_orphans {
     struct run_pids awaited;        /* the result of run_orphans_find */
     struct run_pids signalled;      /* those that have got `signal` */
     struct signalfd_siginfo signal; /* the job's last signal; ssi_signo is 0 if there is none */
-    int fatal_signal;               /* set by the caller if that signal has killed the command */
+    int fatal_signal;               /* the command's, if its programs are awaited without limit */
 };
 
 void run_orphans_free(struct run_orphans *o);

@@ -494,6 +494,28 @@ def test_ctrl_c_waits_for_the_program_without_a_limit_but_not_for_a_background_h
     os.kill(int(Path(work, "helper").read_text()), signal.SIGKILL)
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize("options", [["--linger=1"], ["--writable=no"]], ids=["writable", "read-only"])
+@pytest.mark.parametrize(("number", "status", "session"), [
+    (signal.SIGINT, -signal.SIGINT, ["setsid"]), (signal.SIGHUP, 129, ["setsid"]), (signal.SIGHUP, 129, [])],
+    ids=["ctrl-c-daemon", "hang-up-daemon", "hang-up-server"])
+def test_a_terminals_signal_ends_the_run_and_spares_its_servers(start, options, number, status, session):
+    launcher = [sys.executable, "-c", "import subprocess, sys; subprocess.Popen(sys.argv[1:]).wait()"]
+    job = start(*options, wrapper=[*launcher, *session]).ready()
+    os.killpg(job.pid, number)
+    assert job.process.wait(120) == status
+    assert job.do("pending()") == ([] if session else [number])
+
+
+@pytest.mark.nightly
+def test_a_helper_delays_a_terminated_job_only_until_the_limit(start, bucket, work):
+    job = start("--linger=1", wrapper=["sh", "-c", 'sleep 900 & echo $! >helper; exec "$@"', "sh"], cwd=work).ready()
+    job.process.terminate()
+    assert job.do("take() and save()") == MIB
+    assert (job.finish(), stored(bucket)) == (0, CHECKPOINT)
+    os.kill(int(Path(work, "helper").read_text()), signal.SIGKILL)  # raises an exception unless it has survived
+
+
 def test_sigint_ends_the_wait_for_other_processes(start):
     job = start("--linger=indefinite", wrapper=["sh", "-c", LEAVING_SCRIPT, "sh"]).ready()
     job.wait_for_note("waiting for the command's other processes")
@@ -509,6 +531,15 @@ def test_a_job_may_unmount_by_itself(zc, start, option):
     job = start().ready()
     assert job.do(f"save() and os.system('{zc.binary} umount {option} ' + point)") == 0
     assert not mounts_below(job.point)
+    assert job.finish() == 0
+
+
+@pytest.mark.nightly
+def test_a_job_is_recognized_under_any_name_of_the_program(zc, start, work):
+    os.symlink(os.path.abspath(zc.binary), f"{work}/zc")
+    job = start(prefix=["sh", "-c", 'shift; exec "$0" "$@"', f"{work}/zc"]).ready()
+    zc.fails("umount", job.point, words=rf"{job.pid} \(zcache run\)")
+    assert job.do(f"os.system('{zc.binary} umount ' + point)") == 0
     assert job.finish() == 0
 
 
@@ -554,6 +585,15 @@ def test_a_hidden_redirection_is_refused_with_a_command_that_works(zc, bucket, w
     [advice] = re.findall(r"^  (zcache run .*)", refusal.stderr + Path(work, "m n", name).read_text(), re.M)
     assert run_in_shell(zc, bucket, work, advice).returncode == 0
     assert stored(bucket, name) == expected
+
+
+@pytest.mark.nightly
+def test_the_advised_command_creates_the_directories_of_its_output(zc, bucket, work):
+    line = "mkdir -p 'm n'/{a/b,c}; RUN -- sh -c 'echo out; echo err >&2' >'m n/a/b/out' 2>'m n/c/err'"
+    assert run_in_shell(zc, bucket, work, line, "--writable").returncode == NO_MOUNT
+    [advice] = re.findall(r"^  (zcache run .*)", Path(work, "m n/c/err").read_text(), re.M)
+    assert run_in_shell(zc, bucket, work, advice).returncode == 0
+    assert (stored(bucket, "a/b/out"), stored(bucket, "c/err")) == (b"out\n", b"err\n")
 
 
 @pytest.mark.parametrize(("name", "own", "status"), [("new", 0, UNSENT), ("old", 0, UNSENT), ("new", 3, 3), ("", 0, 0)])
