@@ -9,6 +9,7 @@
 #define THROTTLE_ROUND 8U      /* downloads in the shortest round */
 #define THROTTLE_BASELINE 32U  /* the baseline loses half its weight at this number of downloads */
 #define THROTTLE_PAUSE_MAX 16U /* rounds */
+#define THROTTLE_NEGLIGIBLE 16 /* prefetch may always have one byte in so many */
 #define THROTTLE_DOUBTS 32U    /* rounds of low efficiency between two checks of the baseline */
 
 void fetch_throttle_init(struct fetch_throttle *t)
@@ -29,7 +30,9 @@ static struct throttle_sample *throttle_advance(struct fetch_throttle *t, int64_
     struct throttle_sample *s = t->prefetches ? &t->round : &t->baseline;
     double elapsed = (double)ZC_MAX(now_ns - t->changed_ns, (int64_t)0);
     t->changed_ns = ZC_MAX(t->changed_ns, now_ns);
-    s->bytes += (double)atomic_exchange_explicit(&t->arrived, 0, memory_order_relaxed);
+    double prefetched = (double)atomic_exchange(&t->arrived[true], 0);
+    s->bytes += prefetched + (double)atomic_exchange(&t->arrived[false], 0);
+    s->prefetch_bytes += prefetched;
     s->busy_ns += t->reads + t->prefetches ? elapsed : 0;
     s->reader_ns += elapsed * t->reads;
     s->prefetch_ns += elapsed * t->prefetches;
@@ -47,7 +50,11 @@ static bool throttle_readers_wait(const struct fetch_throttle *t)
 static double throttle_efficiency(const struct fetch_throttle *t)
 {
     const struct throttle_sample *round = &t->round, *baseline = &t->baseline;
-    if (round->reader_ns == 0 || baseline->bytes == 0 || baseline->reader_ns == 0)
+    if (round->reader_ns == 0 || round->bytes == 0 || baseline->bytes == 0 ||
+        baseline->reader_ns == 0)
+        return 1;
+    /* Small files beside a scan add no measurable throughput, but cannot take much from it either. */
+    if (THROTTLE_NEGLIGIBLE * round->prefetch_bytes < round->bytes)
         return 1;
     double needed_ns = round->bytes / baseline->bytes * baseline->reader_ns;
     double reader_ns = round->reader_ns;
@@ -57,21 +64,18 @@ static double throttle_efficiency(const struct fetch_throttle *t)
     return ZC_MAX((needed_ns - reader_ns) / round->prefetch_ns, 0.0);
 }
 
-/* Reduces the weight of the baseline's downloads. */
-static void throttle_age_baseline(struct fetch_throttle *t, unsigned divisor)
+/* Returns true if the round's throughput is far below the baseline's. A full link would have kept it, so
+ * the files, the store or the load on the processors have changed. */
+static bool throttle_baseline_is_stale(const struct fetch_throttle *t)
 {
-    const struct throttle_sample *s = &t->baseline;
-    t->baseline = (struct throttle_sample){.bytes = s->bytes / divisor,
-                                           .busy_ns = s->busy_ns / divisor,
-                                           .reader_ns = s->reader_ns / divisor,
-                                           .downloads = s->downloads / divisor};
+    return 3 * t->round.bytes * t->baseline.busy_ns < 2 * t->baseline.bytes * t->round.busy_ns;
 }
 
 /* Stops prefetch for a number of rounds, in which the readers provide a new baseline. */
 static void throttle_pause(struct fetch_throttle *t, unsigned rounds)
 {
     t->pause = rounds * ZC_MAX(THROTTLE_ROUND, 2 * t->reads);
-    throttle_age_baseline(t, 4);
+    t->baseline = (struct throttle_sample){0};
 }
 
 /* Adjusts the limit to the round's result. */
@@ -88,6 +92,10 @@ static void throttle_judge(struct fetch_throttle *t)
     /* A full link gives almost exactly 0, whereas a store's latencies scatter the result around 1. */
     if (efficiency < 0.25 && limit < ZC_MAX(readers, 1.0)) {
         t->limit = THROTTLE_FIRST_LIMIT;
+        if (throttle_baseline_is_stale(t)) {
+            throttle_pause(t, 1);
+            return;
+        }
         throttle_pause(t, t->pause_rounds);
         t->pause_rounds = ZC_MIN(4 * t->pause_rounds, THROTTLE_PAUSE_MAX);
         return;
@@ -102,7 +110,8 @@ static void throttle_judge(struct fetch_throttle *t)
     if (efficiency > 1.5)
         t->baseline.bytes =
             t->baseline.reader_ns * round->bytes / (round->reader_ns + round->prefetch_ns);
-    if (efficiency < 0.75 && waiting && t->doubts++ % THROTTLE_DOUBTS == 0)
+    bool doubts = efficiency < 0.75 && waiting && t->doubts++ % THROTTLE_DOUBTS == 0;
+    if (doubts || (waiting && t->baseline.bytes == 0))
         throttle_pause(t, 1);
 }
 
@@ -121,8 +130,12 @@ static void throttle_count_in_round(struct fetch_throttle *t)
 static void throttle_count_in_baseline(struct fetch_throttle *t)
 {
     zc_assert_locked(&t->lock);
-    if (++t->baseline.downloads >= ZC_MAX(THROTTLE_BASELINE, 4 * t->reads))
-        throttle_age_baseline(t, 2);
+    struct throttle_sample *s = &t->baseline;
+    if (++s->downloads >= ZC_MAX(THROTTLE_BASELINE, 4 * t->reads))
+        *s = (struct throttle_sample){.bytes = s->bytes / 2,
+                                      .busy_ns = s->busy_ns / 2,
+                                      .reader_ns = s->reader_ns / 2,
+                                      .downloads = s->downloads / 2};
     if (t->pause && --t->pause == 0)
         t->round = (struct throttle_sample){0};
 }

@@ -27,7 +27,7 @@ struct zc_fetch_src;
 
 /* Sums over the intervals in which prefetch was in flight, or over those in which it was not. */
 struct throttle_sample {
-    double bytes;
+    double bytes, prefetch_bytes;  /* the first includes the second */
     double busy_ns;                /* time with any download in flight */
     double reader_ns, prefetch_ns; /* the durations of all such downloads */
     unsigned downloads;
@@ -35,9 +35,9 @@ struct throttle_sample {
 
 struct fetch_throttle {
     pthread_mutex_t lock;
-    _Atomic uint64_t arrived;   /* bytes that no sample includes yet */
-    unsigned reads, prefetches; /* downloads in flight */
-    int64_t changed_ns;         /* when one of these numbers last changed */
+    _Atomic uint64_t arrived[2]; /* bytes that no sample includes yet; [1] is for prefetch */
+    unsigned reads, prefetches;  /* downloads in flight */
+    int64_t changed_ns;          /* when one of these numbers last changed */
     struct throttle_sample baseline, round;
     unsigned limit;        /* on `prefetches` */
     unsigned pause;        /* downloads of readers that must end before prefetch resumes */
@@ -53,9 +53,9 @@ void fetch_throttle_end(struct fetch_throttle *t, bool prefetch, int64_t now_ns)
 /* Returns true if a further prefetch may start. One may always start on an idle link. */
 bool fetch_throttle_admits(struct fetch_throttle *t);
 
-static inline void fetch_throttle_arrived(struct fetch_throttle *t, uint64_t bytes)
+static inline void fetch_throttle_arrived(struct fetch_throttle *t, bool prefetch, uint64_t bytes)
 {
-    atomic_fetch_add_explicit(&t->arrived, bytes, memory_order_relaxed);
+    atomic_fetch_add_explicit(&t->arrived[prefetch], bytes, memory_order_relaxed);
 }
 
 /* fetch_throttle_admits for a source. */

@@ -13,6 +13,7 @@ struct path {
     unsigned readers;
     double latency_ms, mbit;
     double setup_ms; /* added to the first downloads, as for TLS handshakes */
+    bool large;      /* the readers' files are a hundred times as large */
 };
 
 struct download {
@@ -48,6 +49,8 @@ static void model_start(struct model *m, const struct path *path, bool prefetch)
                            .prefetch = prefetch,
                            .first_byte_ns = m->now_ns + (int64_t)(ms * 1e6),
                            .left = (uint64_t)(FILE_BYTES * model_scatter(m))};
+    if (!prefetch && path->large)
+        d->left *= 100;
     m->in_flight[prefetch]++;
     fetch_throttle_begin(&m->throttle, prefetch, m->now_ns);
 }
@@ -63,7 +66,7 @@ static void model_transfer(struct model *m, const struct path *path)
         uint64_t bytes = ZC_MIN(d->left, (uint64_t)(path->mbit / 8000 * STEP_NS / receiving));
         d->left -= bytes;
         m->bytes[d->prefetch] += bytes;
-        fetch_throttle_arrived(&m->throttle, bytes);
+        fetch_throttle_arrived(&m->throttle, d->prefetch, bytes);
         d->active = d->left > 0;
         if (d->active)
             continue;
@@ -93,7 +96,8 @@ static void model_init(struct model *m, uint64_t seed)
     fetch_throttle_init(&m->throttle);
 }
 
-static const struct path full = {4, 1, 20}, distant = {4, 30, 10000};
+static const struct path full = {4, 1, 20}, distant = {4, 30, 10000},
+                         model = {4, 30, 10000, .large = true};
 
 static const struct scenario {
     const char *name;
@@ -101,6 +105,7 @@ static const struct scenario {
     struct path path;
     /* The least bytes for the readers, and in all, relative to those without prefetch. */
     double readers, total;
+    double prefetched; /* likewise for prefetch */
 } scenarios[] = {
     {"a full link", NULL, {4, 1, 20}, 0.85, 0.95},
     {"a full link to a distant store", NULL, {4, 60, 20}, 0.85, 0.95},
@@ -115,6 +120,8 @@ static const struct scenario {
     {"latency with many readers", NULL, {64, 30, 100000}, 0.9, 1.35},
     {"latency after a full link", &full, {4, 30, 10000}, 0.9, 7},
     {"latency with fewer readers", &distant, {1, 30, 10000}, 0.85, 25},
+    {"small files after a model", &model, {4, 300, 10000}, 0.75, 3.5},
+    {"small files beside a scan", NULL, {4, 30, 10000, .large = true}, 0.85, 0.85, 0.025},
     {"latency that has grown", &distant, {4, 150, 10000}, 0.85, 3},
     {"no readers", NULL, {0, 30, 10000}},
 };
@@ -130,7 +137,8 @@ static void run_scenario(const struct scenario *sc, uint64_t seed)
     model_run(&without, &sc->path, 20, false);
     double alone = (double)without.bytes[0], readers = (double)with.bytes[0];
     double total = readers + (double)with.bytes[1];
-    if (readers < sc->readers * alone || total < sc->total * alone)
+    if (readers < sc->readers * alone || total < sc->total * alone ||
+        total - readers < sc->prefetched * alone)
         fail_msg("%s, seed %u: readers %.2f, total %.2f", sc->name, (unsigned)seed, readers / alone,
                  total / alone);
     if (sc->path.readers == 0)
