@@ -127,7 +127,8 @@ const struct zc_command zc_commands[] = {
      "the next 'zcache mount' at that mount point takes it over. Applications block meanwhile, and "
      "their files stay open. SOCKET defaults to " ZC_KEEPER_SOCKET ", where daemons look for it.",
      &zc_keep_table, zc_cmd_keep},
-    {"csi", "[OPTIONS] MOUNTPOINT | --controller SOCKET", "run the CSI driver for Kubernetes volumes",
+    {"csi", "[OPTIONS] MOUNTPOINT | --controller SOCKET",
+     "run the CSI driver for Kubernetes volumes",
      "Runs the CSI node driver until it is stopped. For each volume it adds a source to the mount "
      "at MOUNTPOINT, and bind-mounts that source into the pods. The controller "
      "gives claims their prefixes. The Helm chart runs this command.",

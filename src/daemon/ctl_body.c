@@ -101,7 +101,8 @@ static int body_paths(const struct body_member *m, const json_t *list, struct zc
     if (!b->paths)
         return zc_error_set(err, -ENOMEM, "no memory for %zu paths", b->n);
     for (size_t i = 0; i < b->n && r == 0; i++)
-        r = body_text(m, json_array_get(list, i), zc_json_flag(b->root, "confined"), &b->paths[i], err);
+        r = body_text(m, json_array_get(list, i), zc_json_flag(b->root, "confined"), &b->paths[i],
+                      err);
     return r;
 }
 

@@ -121,8 +121,8 @@ static int client_errno(const struct zc_call *c, long status)
 static int client_refused(const json_t *reply, int code, struct zc_error *err)
 {
     const char *message = zc_json_text(reply, "error"), *cause = zc_json_text(reply, "cause");
-    int r = zc_error_set(err, code, "%s",
-                         *message ? message : "the daemon refused without a reason");
+    int r =
+        zc_error_set(err, code, "%s", *message ? message : "the daemon refused without a reason");
     zc_error_set_cause(err, *cause ? zc_cause_from_name(cause) : zc_legacy_cause(message));
     return r;
 }
