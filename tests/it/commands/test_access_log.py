@@ -161,7 +161,7 @@ def test_a_full_disk_keeps_whole_lines(zc, source, work):
 
 
 def test_bytes_from_another_node_are_logged_as_peer_bytes(zc, source, work):
-    """Each of two nodes owns about half of the files. The log attributes a file that the other node owns to the peer,
+    """The other node has read half of the files. The log attributes such a file to the peer,
     unless the peer was too slow and the file came from the store."""
     log, names = os.path.join(work, "access.log"), iter([f"n{i}" for i in range(400)])
     for i in range(400):
@@ -175,8 +175,11 @@ def test_bytes_from_another_node_are_logged_as_peer_bytes(zc, source, work):
 
     def both():
         nonlocal opens
-        for _ in range(10):
-            b.read(next(names))
+        for i in range(10):
+            name = next(names)
+            if i % 2:
+                a.read(name)
+            b.read(name)
         opens += 10
         got = lines(log, opens)
         assert {(disk, peer + store) for _, disk, peer, store, *_ in got} == {(0, 20_000)}

@@ -197,6 +197,7 @@ def test_json_is_described(zc, tree, stores, new_bucket):
              "last_foreign_response", "age_s", "paused_s", "reason", "upload_error"}
     other |= {"awaited", "held", "lost", "holder"}  # a lock file's states, and another mount's host
     other |= {"from", "to", "elapsed_s", "phase", "keys", "done"}  # only during a directory rename
+    other |= {"kubernetes", "namespace", "claim", "volume", "pods", "pod_count"}  # only for the CSI driver's sources
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
     assert printed - bold == set(), "not in the page"
     assert bold - printed - other == set(), "not printed"
