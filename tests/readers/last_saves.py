@@ -24,6 +24,9 @@ def train_in_lightning():
 
     class Model(pl.LightningModule):
         def training_step(self, *_):
+            # Lightning's handler starts a collective, so the ranks deadlock if one of them runs it twice.
+            handler, first = signal.getsignal(signal.SIGTERM), iter([True])
+            signal.signal(signal.SIGTERM, lambda *arguments: next(first, False) and handler(*arguments))
             train(self.global_rank)
             return self.layer(torch.ones(1)).sum()
 
