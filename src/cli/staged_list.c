@@ -75,7 +75,8 @@ static void listing_warn_of(const json_t *lost, const char *before, const char *
 static void listing_warn_of_losses(const json_t *reply, const char *mount)
 {
     listing_warn_of(json_object_get(reply, "lost_writes"), "the store lacks failed writes to",
-                    "written", mount, "repeat the changes, or delete the files");
+                    "written", mount,
+                    "repeat the changes, or give them up: 'touch' each file and delete it");
     listing_warn_of(
         json_object_get(reply, "undone_deletions"), "the store still has",
         "that applications deleted or renamed", mount,

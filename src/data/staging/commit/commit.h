@@ -169,6 +169,10 @@ bool upload_is_elsewhere(const struct zc_staged *f);
 const struct stage_upload *upload_unfinished(const struct zc_staged *f);
 /* Returns true if the last commit has failed for a reason other than an outage or a full store. */
 bool outcome_is_rejection(const struct zc_staged *f);
+/* Returns staged_rejection.known_ns for the file's seal, or INT64_MAX if that was not rejected. */
+int64_t outcome_rejection_known_ns(const struct zc_staged *f);
+/* Makes the file's seal count as rejected from `known_ns` on, at the latest. */
+void outcome_share_rejection(struct zc_staged *f, int64_t known_ns);
 /* Returns true if the error may end by itself, so that the commit is worth a retry. */
 bool error_is_outage(int err);
 /* Returns true if a save that found the store full should be tried again. */

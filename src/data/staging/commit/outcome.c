@@ -88,6 +88,21 @@ bool outcome_may_fit(const struct zc_staged *f)
            zc_now_ns() >= f->failures.full_retry_ns;
 }
 
+int64_t outcome_rejection_known_ns(const struct zc_staged *f)
+{
+    const struct staged_rejection *rejection = &f->failures.rejection;
+    return file_has_seal(f) && rejection->change == f->seal.change ? rejection->known_ns
+                                                                   : INT64_MAX;
+}
+
+void outcome_share_rejection(struct zc_staged *f, int64_t known_ns)
+{
+    if (known_ns < outcome_rejection_known_ns(f))
+        f->failures.rejection = (struct staged_rejection){f->seal.change, known_ns};
+    if (!file_is_confirmed(f)) /* the next mount must not resume it without the rejected save */
+        f->seal.promise = PROMISE_NONE;
+}
+
 /* Notes a failure that is no timeout. -EIO may be an unknown rejection or an outage, so only its
  * duration counts. */
 static void outcome_note_rejection(struct zc_staged *f, int err)

@@ -38,10 +38,10 @@ static void seal_note_loss(struct zc_staged *f, enum publication_event event, en
     bool stays = verdict == VERDICT_QUARANTINE && f->content.size > 0;
     if (!working_lacks_write(f) || continues || stays || !f->source)
         return;
-    /* A new temporary file vanishes, and the next attempt may choose another name for it. */
+    /* A new temporary file vanishes, so its rename reports the loss, and no unlink could end the entry. */
     bool vanishes = verdict == VERDICT_QUARANTINE && !f->precondition.base.exists;
-    zc_autofree char *final = vanishes ? stage_final_path(f->path) : NULL;
-    zc_stage_note_loss(f->stage, f->source, final ? final : f->path, ZC_LOSS_WRITE);
+    if (!vanishes || !zc_staged_is_temporary(f->path))
+        zc_stage_note_loss(f->stage, f->source, f->path, ZC_LOSS_WRITE);
 }
 
 enum verdict seal_decide(struct zc_staged *f, enum publication_event event)

@@ -217,6 +217,11 @@ bool zc_staged_set(struct zc_staged *f, const struct zc_set *set)
 bool zc_staged_request_attributes(struct zc_staged *f)
 {
     pthread_mutex_lock(&f->lock);
+    /* The retry of a failed save sets the attributes, and must keep its place in the order. */
+    if (order_is_retry(f) && !file_is_committing(f)) {
+        pthread_mutex_unlock(&f->lock);
+        return false;
+    }
     /* Otherwise the file has bytes whose commit has not started, and that sets the attributes. */
     bool uploads =
         f->state == STAGED_LIVE && f->content.size <= f->source->be->traits.put_size_max &&

@@ -31,10 +31,12 @@ struct order_file {
     int64_t position;
     uint64_t source, series; /* hashes */
     bool waits, blocks, renamed, kept;
-    bool retries, empty, inherited; /* retries: see order_holds_retry */
-    bool failed_save;               /* later retries follow it */
-    bool quarantined;               /* it is a failed save that an earlier mount has left */
-    int err; /* its upload has failed, and is not being retried at the moment */
+    bool retries, empty; /* retries: see order_holds_retry */
+    bool revived;        /* a command has taken it out of an earlier mount's quarantine */
+    bool failed_save;    /* later retries follow it */
+    bool quarantined;    /* it is a failed save that an earlier mount has left */
+    int err;             /* its upload has failed, and is not being retried at the moment */
+    int64_t known_ns;    /* see outcome_rejection_known_ns */
 };
 
 /* Up to two files of different series, which suffice to find a file outside any given series. */
@@ -117,10 +119,11 @@ static bool order_collect_file(struct order_pass *pass, struct zc_staged *f, int
                                                      .blocks = blocks,
                                                      .retries = retries,
                                                      .empty = f->content.size == 0,
-                                                     .inherited = f->inherited,
+                                                     .revived = f->inherited && !blocks,
                                                      .failed_save = failed_save && f->content.size,
                                                      .quarantined = !live,
-                                                     .err = order_error(f)};
+                                                     .err = order_error(f),
+                                                     .known_ns = outcome_rejection_known_ns(f)};
     return true;
 }
 
@@ -240,7 +243,8 @@ static void order_decide(struct order_pass *pass, struct order_file *file)
 }
 
 /* Lets a retry begin, or fails it because of the save `failed`. The file keeps its kind of error, so
- * that it is retried again after an outage, and holds back no further deletions in a full store. */
+ * that it is retried again after an outage, and holds back no further deletions in a full store. Behind
+ * a rejected or quarantined save it counts as rejected too, or it would stop the deletions of the whole source. */
 static void order_apply_retry(const struct order_file *file, const struct order_file *failed)
 {
     struct zc_staged *f = file->f;
@@ -255,6 +259,8 @@ static void order_apply_retry(const struct order_file *file, const struct order_
         zc_error_set(&why, own && !error_is_outage(own) ? own : -EIO,
                      "it must follow %.300s, which cannot be uploaded", failed->path);
         outcome_failed(f, why.code, why.text);
+        if (failed->quarantined || !error_is_outage(failed->err))
+            outcome_share_rejection(f, failed->quarantined ? 0 : failed->known_ns);
         record_mark_outdated(f);
     }
     pthread_mutex_unlock(&f->lock);
@@ -268,13 +274,13 @@ static const struct order_file *sample_before_retry(const struct order_sample *s
 }
 
 /* Decides about a retry, once all earlier files were visited. The quarantined files of earlier mounts
- * hold back none of this mount's saves. */
+ * hold back no automatic retry: a resumed save counts as confirmed, so it would stop all deletions. */
 static void order_decide_retry(struct order_pass *pass, struct order_file *file)
 {
     const struct order_directory *d =
         order_directory_of(pass, file, file->empty ? 0 : stage_parent_len(file->path));
     const struct order_file *failed = sample_before_retry(&d->failures.failed, file);
-    if (!failed && file->inherited)
+    if (!failed && file->revived)
         failed = sample_before_retry(&d->quarantined.unsent, file);
     file->retries = !failed && sample_before_retry(&d->failures.unsent, file);
     if (failed)

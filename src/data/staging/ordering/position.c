@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The position of one file in the order of uploads, which order.c explains. */
 #include "data/staging/internal.h"
+#include "data/staging/retry.h"
 
 void position_init(struct zc_staged *f)
 {
@@ -61,6 +62,14 @@ bool order_holds_retry(const struct zc_staged *f)
 {
     return order_is_retry(f) && f->change.wanted > f->change.stored && !file_is_committing(f) &&
            zc_list_empty(&f->commit.waiters);
+}
+
+int64_t zc_staged_retry_position(struct zc_staged *f)
+{
+    pthread_mutex_lock(&f->lock);
+    int64_t position = order_is_retry(f) ? f->order.dirty_ns : 0;
+    pthread_mutex_unlock(&f->lock);
+    return position;
 }
 
 void position_revert(struct zc_staged *f, const struct staged_order *before)

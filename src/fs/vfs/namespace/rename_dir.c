@@ -2,7 +2,8 @@
 /*
  * Renames of directories:
  *
- *     1. The staged files below the directory are paused and uploaded.
+ *     1. The staged files below the directory are paused and uploaded. Failed saves come last and one
+ *        by one, so that no marker reaches the store without its data.
  *     2. The store renames the directory. On S3 that takes one copy per file, so a record on
  *        disk lets the next mount resume it after a crash.
  *     3. The staged files are resumed under their new paths.
@@ -13,6 +14,7 @@
  * version for the same bytes, though, so base versions are translated to the versions of the
  * copies.
  */
+#include "data/staging/retry.h"
 #include "fs/vfs/metadata/entries/entries.h"
 #include "fs/vfs/namespace/edit.h"
 
@@ -34,6 +36,7 @@ struct below_file {
     struct rename_below *b;
     struct zc_staged *f; /* a reference */
     bool paused;
+    int64_t retry_position; /* of a failed save that is still to be sent; otherwise 0 */
 };
 
 struct rename_below {
@@ -170,6 +173,16 @@ static void tree_copied(struct zc_copied *copied, const char *path, const char *
 
 /* ------------------------------------------------------------------ before the store's rename */
 
+static struct below_file *below_next_retry(struct rename_below *b)
+{
+    struct below_file *next = NULL;
+    zc_list_each (struct below_file, one, &b->files, link) {
+        if (one->retry_position && (!next || one->retry_position < next->retry_position))
+            next = one;
+    }
+    return next;
+}
+
 static void below_sent(void *user, int err)
 {
     struct rename_below *b = user;
@@ -178,6 +191,7 @@ static void below_sent(void *user, int err)
         b->err = err;
     if (atomic_fetch_sub(&b->left, 1) > 1)
         return;
+    struct below_file *retry = below_next_retry(b);
     if (b->err) {
         tree_end(e, b->err);
     } else if (atomic_load(&e->caller.gone)) {
@@ -187,6 +201,10 @@ static void below_sent(void *user, int err)
     } else if (b->again) {
         below_end(e, false);
         edit_restart(e);
+    } else if (retry) {
+        retry->retry_position = 0;
+        b->left = 1;
+        zc_staged_send(retry->f, NULL, &e->caller, below_sent, b);
     } else {
         if (e->src->keys_only && e->v->cfg.stage)
             b->note = zc_stage_move_begin(e->v->cfg.stage, &e->src->stage, e->path, e->to_path);
@@ -205,7 +223,8 @@ static void below_paused(void *user, int err)
     one->paused = err == 0;
     if (err == -ESTALE)
         one->b->again = true;
-    if (err == 0)
+    one->retry_position = one->paused ? zc_staged_retry_position(one->f) : 0;
+    if (one->paused && !one->retry_position)
         zc_staged_send(one->f, NULL, &one->b->e->caller, below_sent, one->b);
     else
         below_sent(one->b, err == -ESTALE ? 0 : err);

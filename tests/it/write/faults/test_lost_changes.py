@@ -118,7 +118,7 @@ def test_only_a_save_or_a_deletion_ends_the_report_of_a_lost_write(bucket):
 
 
 @pytest.mark.parametrize("script, old_names", [
-    ("mv train/a val", ["train/a"]), ("mv train val", ["train/a", "train/sub/b"]),
+    ("mv train/a val", ["train/a"]), ("mv train val", ["train/a", "train/sub/b", "val/.zcache-rename"]),
     ("echo new > train/a; mv train/a val", ["train/a"]),
     ("exec 3>> train/a; echo line >&3; mv train/a val", ["train/a"])], ids=["file", "tree", "saved", "open"])
 def test_the_advised_deletion_of_old_names_ends_their_report(zc, bucket, script, old_names):
@@ -208,12 +208,77 @@ def test_a_deletion_retries_the_failed_saves_that_its_obstacle_follows(bucket):
     assert bucket.contents() == {"b": b"new\n"}
 
 
-def test_a_save_that_is_repeated_under_another_temporary_name_fails_no_unmount(bucket):
+@pytest.mark.parametrize("name, reported", [("last.tmp", []), ("tmp_x_a8Fk2q", []), ("new", ["new"])])
+def test_a_refused_first_write_is_reported_only_under_a_final_name(zc, bucket, name, reported):
+    bucket.put("last", b"intact")
     m = bucket.mount(size="12MiB")
     with open(m.join("filler"), "wb", buffering=0) as filler:
         os.unlink(filler.name)
-        filler.write(bytes(11 * MIB + MIB // 2))
-        sh(m, "dd if=/dev/zero of=last.tmp.1 bs=1M count=1 status=none", check=False)
-    assert lost(m) == ["last"]
-    sh(m, "echo new > last.tmp.2; mv last.tmp.2 last")
-    assert m.umount().returncode == 0
+        fd = os.open(m.join(name), os.O_WRONLY | os.O_CREAT)
+        filler.write(bytes(11 * MIB))
+        with pytest.raises(OSError):
+            for _ in range(MIB // 4096 + 1):
+                filler.write(bytes(4096))
+        for call in lambda: os.write(fd, b"n" * MIB), lambda: os.close(fd):
+            with pytest.raises(OSError):
+                call()
+        sh(m, f"! mv {name} last")
+        filler.truncate(0)
+    assert lost(m) == reported
+    for path in reported:
+        assert "'touch' each file and delete it" in zc.ok("staged", "list", m).stderr
+        sh(m, f"touch {path}; rm {path}")
+    assert m.umount().returncode == 0 and bucket.contents() == {"last": b"intact"}
+
+
+@pytest.mark.parametrize("command", ["! mv run done", "chmod +x run/latest run/_SUCCESS", "touch -h run/_SUCCESS"])
+def test_no_change_of_names_or_attributes_publishes_a_marker_before_its_data(bucket, command):
+    names = ["run/shard", "run/latest", "run/_SUCCESS"]
+    bucket.put("run/config", b"old")
+    m = bucket.mount()
+    bucket.rejections = dict.fromkeys(names, DENIED)
+    sh(m, "echo data > run/shard; echo shard > run/latest; : > run/_SUCCESS", check=False)
+    wait_for(lambda: not any(file["writing"] or file["uploading"] for file in staged_files(m).values()))
+    bucket.rejections = {names[0]: DENIED}
+    sh(m, command)
+    assert bucket.stored_keys() == []
+    bucket.rejections.clear()
+    sh(m, "mv run done")
+    assert bucket.stored_keys()[:3] == names and bucket.contents()["done/latest"] == b"shard\n"
+
+
+@pytest.mark.parametrize("remount", ["never", "after both", "after each"])
+def test_a_retry_behind_a_rejected_save_stops_no_deletion_or_rename_elsewhere(zc, bucket, remount):
+    def mount(**place):
+        return zc.mount(f"s3://{bucket.name}", "--writable", "--write-timeout", "2s", server=bucket.proxy, **place)
+
+    def mount_again(old):
+        zc.fails("umount", old, words="does not have", status=1)
+        old.over = True
+        return mount(cache=cache, point=point)
+
+    def refuse(request):
+        if request.operation == "PutObject":
+            return DENIED if request.key.startswith("data/") else BUSY if outage else None
+        return None
+
+    for name in "data/train", "run/step-0":
+        bucket.put(name, b"old")
+    point, cache = zc.place()
+    m, outage, bucket.proxy.filter = mount(cache=cache, point=point), True, refuse
+    for name in "data/index", "metrics":
+        with pytest.raises(OSError):
+            Path(m.join(name)).write_bytes(b"new")
+        if remount == "after each" or (remount, name) == ("after both", "metrics"):
+            m = mount_again(m)
+    outage = False
+    if remount == "after each":  # the save of an earlier job holds back nothing
+        wait_for(lambda: "metrics" in bucket.contents())
+    else:
+        wait_for(lambda: "must follow data/index" in zc.ok("staged", "list", m).stdout)
+    sh(m, "rm run/step-0; echo weights > final.tmp; mv final.tmp final")
+    stored = {name for name in bucket.contents() if not name.endswith("/")}
+    assert stored == {"data/train", "final"} | ({"metrics"} if remount == "after each" else set())
+    bucket.proxy.filter = bucket.filter
+    zc.ok("staged", "retry", m)
+    assert {"data/index", "metrics"} <= set(bucket.contents())
