@@ -280,7 +280,7 @@ static void status_loads(void *user, const struct zc_loading *x)
 json_t *zc_daemon_files_json(struct zc_daemon *d, const struct zc_ctl_body *req,
                              struct zc_error *err)
 {
-    struct status_loading to = {json_array(), "/"};
+    struct status_loading to = {json_array(), ""};
     for (size_t i = 0; i < req->n; i++) {
         struct zc_loading x;
         if (zc_vfs_progress(d->vfs, req->paths[i], &x) == 0)
