@@ -236,7 +236,7 @@ def make_read_only(disk):
     """As the kernel does with a disk that fails."""
     r = subprocess.run(["mount", "-o", "remount,ro,abort", disk], check=False, capture_output=True)
     if r.returncode != 0:
-        with open("/proc/self/mountinfo", encoding="ascii", errors="replace") as f:
+        with open("/proc/thread-self/mountinfo", encoding="ascii", errors="replace") as f:
             device = next(re.search(r" - ext4 (\S+)", line).group(1) for line in f if disk + " " in line)
         subprocess.run(["sh", "-c", f"echo 1 > /sys/fs/ext4/{os.path.basename(device)}/trigger_fs_error"],
                        check=True)

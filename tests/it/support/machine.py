@@ -95,12 +95,13 @@ def _isolate_network():
 
 
 def _isolate_mounts():
+    """A worker of xdist does not always run on its main thread, whose namespace /proc/self shows."""
     return _unshare(CLONE_NEWNS) and _succeeds("mount", "--make-rprivate", "/")
 
 
 def _hide_daemons():
     """A copy of another daemon's mount would keep that daemon from exiting, and `umount --all` would find it."""
-    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as f:
+    with open("/proc/thread-self/mountinfo", encoding="utf-8", errors="surrogateescape") as f:
         points = [line.split(" ")[4] for line in f if " - fuse.zcache " in line or "zcache-view" in line]
     for point in reversed(points):
         _succeeds("umount", "-ilc", re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), point))

@@ -32,7 +32,7 @@ DEFAULT_FREE_SPACE_RATIO = {"ZCACHE_FREE_SPACE_RATIO": ""}
 def mounts_below(folder):
     """Mount points below a folder, deepest first."""
     found = []
-    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as f:
+    with open("/proc/thread-self/mountinfo", encoding="utf-8", errors="surrogateescape") as f:
         for line in f:
             point = re.sub(r"\\([0-7]{3})", lambda m: chr(int(m.group(1), 8)), line.split(" ")[4])
             if point == folder or point.startswith(folder + "/"):
