@@ -14,6 +14,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+import sys
 import tempfile
 
 import pytest
@@ -80,6 +81,7 @@ def pytest_xdist_make_scheduler(config, log):
 
 def pytest_configure(config):
     environment.reset()
+    sys.modules["grpc"] = None  # Refuses the import; support/grpc_client.py gives the reason.
     os.environ["GOGC"] = "800"  # versitygw's heap is so small that it would collect after each body
     machine.isolate(runs_tests=hasattr(config, "workerinput") or not config.getoption("numprocesses", None))
 

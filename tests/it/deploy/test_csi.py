@@ -13,10 +13,10 @@ import socket
 import subprocess
 import threading
 
-import grpc
 import pytest
 from servers import aws, s3
 from servers.filterproxy import FilterProxy, Rejection
+from support.grpc_client import forwarding
 from support.kubelet import K8S, MULTI_NODE_READER_ONLY, Controller, Node, field
 from support.zcache import mounts_below, wait_for
 
@@ -77,23 +77,6 @@ def error_of(action, *args):
     return e.value.errno
 
 
-class PodInformation(grpc.GenericRpcHandler):
-    """Forwards all calls to the driver, and adds the kubelet's information about a pod, which csi-sanity omits."""
-
-    def __init__(self, node):
-        self.node = node
-
-    def service(self, details):
-        def forward(request, context):
-            if details.method.endswith("/NodePublishVolume"):
-                request += field(8, {K8S + "pod.namespace": "ml", K8S + "ephemeral": "false"})
-            try:
-                return self.node.call(details.method, request)
-            except grpc.RpcError as e:
-                return context.abort(e.code(), e.details())
-        return grpc.unary_unary_rpc_method_handler(forward)
-
-
 @pytest.mark.sanitized
 def test_the_driver_passes_csi_sanity(node, store, work):
     program = os.path.join(s3.BIN, "csi-sanity")
@@ -101,20 +84,17 @@ def test_the_driver_passes_csi_sanity(node, store, work):
     for name, content in ("secrets", {"NodePublishVolumeSecret": keys("owner")}), ("parameters", store.attributes):
         with open(f"{work}/{name}.yaml", "w", encoding="ascii") as f:
             json.dump(content, f)
-    kubelet = grpc.server(concurrent.futures.ThreadPoolExecutor(2), [PodInformation(node)])
-    kubelet.add_insecure_port(f"unix:{node.dir}/kubelet.sock")
-    kubelet.start()
-    try:
-        with Controller(node.zc, node.dir + "/controller.sock") as controller:
-            r = subprocess.run(
-                [program, "--csi.endpoint", node.dir + "/kubelet.sock", "--csi.controllerendpoint", controller.socket,
-                 "--csi.mountdir", node.dir + "/mount", "--csi.stagingdir", node.dir + "/staging",
-                 "--csi.secrets", work + "/secrets.yaml", "--csi.testvolumeparameters", work + "/parameters.yaml",
-                 # The controller has no state, and sizes mean nothing.
-                 "--ginkgo.skip", "already existing name and different capacity", "--ginkgo.no-color"],
-                capture_output=True, text=True, timeout=200, check=False)
-    finally:
-        kubelet.stop(0).wait()
+    # csi-sanity omits the kubelet's information about a pod.
+    pod = field(8, {K8S + "pod.namespace": "ml", K8S + "ephemeral": "false"})
+    with forwarding(node.dir + "/kubelet.sock", node.socket, "/csi.v1.Node/NodePublishVolume", pod), \
+            Controller(node.zc, node.dir + "/controller.sock") as controller:
+        r = subprocess.run(
+            [program, "--csi.endpoint", node.dir + "/kubelet.sock", "--csi.controllerendpoint", controller.socket,
+             "--csi.mountdir", node.dir + "/mount", "--csi.stagingdir", node.dir + "/staging",
+             "--csi.secrets", work + "/secrets.yaml", "--csi.testvolumeparameters", work + "/parameters.yaml",
+             # The controller has no state, and sizes mean nothing.
+             "--ginkgo.skip", "already existing name and different capacity", "--ginkgo.no-color"],
+            capture_output=True, text=True, timeout=200, check=False)
     # The other tests need capabilities that the driver does not claim.
     assert r.returncode == 0 and "31 Passed | 0 Failed" in r.stdout, r.stdout + r.stderr
     assert node.is_clean()

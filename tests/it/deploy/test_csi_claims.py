@@ -3,9 +3,9 @@
 
 import subprocess
 
-import grpc
 import pytest
 from servers import s3
+from support.grpc_client import CallError
 from support.kubelet import K8S, Controller, Node, field
 from support.recipes import objects
 
@@ -90,9 +90,10 @@ def test_a_mistake_fails_the_claim_with_its_reason(controller):
              ({}, {"more": field(6, field(1, field(1, "snapshot")))}, "snapshots and clones"),
              ({}, {"more": field(8, {"iops": "1"})}, "VolumeAttributesClass")]
     for parameters, kw, reason in cases:
-        with pytest.raises(grpc.RpcError) as e:
+        with pytest.raises(CallError) as e:
             controller.create({**SOURCE, **parameters}, **kw)
-        assert e.value.code().name == "INVALID_ARGUMENT" and reason in e.value.details(), (parameters, kw)
+        status, message = e.value.args
+        assert status == "INVALID_ARGUMENT" and reason in message, (parameters, kw)
 
 
 def test_the_controller_takes_no_options_of_a_node(zc):

@@ -9,14 +9,11 @@ import signal
 import subprocess
 import tempfile
 
-import grpc
+from support.grpc_client import CallError, call
 from support.zcache import mounts_below, wait_for
 
 K8S = "csi.storage.k8s.io/"
 MULTI_NODE_READER_ONLY, MULTI_NODE_MULTI_WRITER = 3, 5
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # the library's fork handlers would run in other tests' children
-# A channel ignores proxies in the environment, and does not inherit an earlier channel's reconnection delay.
-CHANNEL = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
 
 
 def varint(n):
@@ -47,11 +44,6 @@ def fields(message):
             value, message = message[:value], message[value:]
         found.append((tag >> 3, value))
     return found
-
-
-def call(socket, method, request):
-    with grpc.insecure_channel("unix:" + socket, CHANNEL) as channel:
-        return channel.unary_unary(method)(request, timeout=200)
 
 
 class Volume:
@@ -133,8 +125,8 @@ class Node:
         """Returns the name of a call's status, and its error message."""
         try:
             self.call(method, request, socket)
-        except grpc.RpcError as e:
-            return e.code().name, e.details()
+        except CallError as e:
+            return e.args
         return "OK", ""
 
     def volume(self, attributes, secrets, **kw):
@@ -183,7 +175,7 @@ class Controller:
 
         def listens():
             assert self.process.poll() is None, self.zc.log_tail()
-            with contextlib.suppress(grpc.RpcError):
+            with contextlib.suppress(CallError):
                 return call(self.socket, "/csi.v1.Identity/Probe", b"") == field(1, field(1, 1))
         wait_for(listens, message="the controller does not listen")
         return self
