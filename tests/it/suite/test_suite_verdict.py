@@ -148,6 +148,13 @@ def test_tests_that_do_not_run_fail_the_suite(tree, name, text):
     assert status == 1 and lines[-1].endswith(" passed, 1 failed")
 
 
+def test_a_crashed_worker_ends_and_fails_the_suite(tree):
+    (tree / "tests/it/area/test_tiny.py").write_text("import os, pytest\npytestmark = pytest.mark.default\n" + "".join(
+        f"class Test{i}:\n    def test_it(self):\n        {'os._exit(1)' if i == 5 else 'pass'}\n" for i in range(10)))
+    status, lines = shell(tree, "IT_TIMEOUT=120 scripts/test")
+    assert status == 1 and lines[-1].endswith(" passed, 1 failed") and lines[-2].endswith("::Test5::test_it")
+
+
 @pytest.mark.parametrize("foreground", [False, True])
 def test_a_crashed_daemon_fails_its_test(zc, work, foreground):
     """Also when the test has finished with the mount, and so would not notice."""
