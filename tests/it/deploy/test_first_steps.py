@@ -2,6 +2,7 @@
 """Tests of a new user's first steps: installation with pip, the quickstart's demonstration, the README and the first
 three pages of the guide."""
 
+import io
 import os
 import pathlib
 import re
@@ -12,17 +13,23 @@ import subprocess
 import pytest
 from servers.s3 import free_port
 from support.guides import EMPTY_MNT_AND_CACHE, Guide, code_blocks
+from support.loop_disk import loop_disk  # noqa: F401
 from support.loopback import Nodes
 from support.paths import ROOT
 
 VERSION = pathlib.Path(ROOT, "VERSION").read_text().strip()
 README = pathlib.Path(ROOT, "README.md").read_text()
 EXAMPLES = [block for block in code_blocks(README, "sh") if re.search(r"^zcache ", block, re.M)]
+SAMPLES = [f"imagenet/train/{kind}/{i}.jpg" for kind in ("cat", "dog") for i in range(100)]
 TRAIN = """
 import pathlib, sys
 assert pathlib.Path(sys.argv[1], "train/1.jpg").read_bytes() == b"image"
 if "--output" in sys.argv:
     pathlib.Path(sys.argv[-1], "model").write_bytes(b"weights")
+"""
+SWEEP_JOB = """
+import os, pathlib, sys
+pathlib.Path(sys.argv[2]).write_text(" ".join(os.listdir(sys.argv[1])))
 """
 # Gives an example an empty /mnt, a default cache directory and the names of its nodes, all in its own namespace.
 SANDBOX = EMPTY_MNT_AND_CACHE + """
@@ -62,22 +69,22 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
 def paste(zc, stores, new_bucket, work, shipped_defaults):
     """Returns a function that runs the chosen shell blocks of a guide in one shell, and returns their output."""
     store, home, nodes = stores.get("versitygw"), pathlib.Path(work), Nodes(zc)
-    files = {f"imagenet/train/{kind}/{i}.jpg": os.urandom(1000) for kind in ("cat", "dog") for i in range(100)}
-    bucket = new_bucket(store, files)
+    bucket = new_bucket(store, {key: os.urandom(1000) for key in SAMPLES})
     (home / "hosts").write_text(f"127.0.0.1 localhost\n{nodes.address(1)} node1\n{nodes.address(2)} node2\n")
     (home / "cache").symlink_to(shipped_defaults)
     shutil.copy(zc.binary, home / "zcache")  # the checkout may be below /mnt
     env = {**zc.env, **store.env(), "PATH": f"{work}:{zc.env['PATH']}", "no_proxy": "*"}
 
-    def run_blocks(page, omit=(), replace=None):
+    def run_blocks(page, omit=(), replace=None, variables=None):
         guide = Guide(page, {**(replace or {}), "my-bucket": bucket, "/nvme": "/var/cache"})
         blocks = [block for block in guide.blocks("commands") if not block.startswith(omit)]
         script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", "".join(blocks))
-        result = run("unshare", "-m", "bash", "-ec", script, cwd=work, env=env)
+        result = run("unshare", "-m", "bash", "-ec", script, cwd=work, env=env | (variables or {}))
         assert result.returncode == 0, result.stdout
         return result.stdout
 
     run_blocks.read = lambda key: store.client().get_object(Bucket=bucket, Key=key)["Body"].read()
+    run_blocks.write = lambda key, data: store.client().put_object(Bucket=bucket, Key=key, Body=data)
     return run_blocks
 
 
@@ -94,25 +101,67 @@ def test_getting_started_works_as_pasted(paste, work, has_bucket):
 
 @pytest.mark.needs("root")
 def test_the_commands_on_caching_work_as_pasted(paste):
-    output = paste("caching")
+    job_mount = Guide("training").blocks("commands")[0].partition("python3")[0]
+    output = paste("caching", replace={"zcache snapshot save": job_mount + "zcache snapshot save"})
     assert "warmed 200 files" in output and "/train: complete" in output and "freed 200 files" in output
-    assert "removed" in output, output
+    assert "removed" in output and "200 files in 4 directories" in output, output
 
 
 @pytest.mark.needs("root")
-def test_the_commands_on_training_work_as_pasted(zc, paste, work):
-    """test_examples.py runs the programs."""
-    pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
+def test_the_example_cache_fits_the_disk_that_the_guide_names(loop_disk, zc):  # noqa: F811
+    text = Guide("caching").text
+    [cache_gib], [disk_gib] = re.findall(r"`--cache-size` \| (\d+) GiB", text), re.findall(r"disk of (\d+) GiB", text)
+    disk = loop_disk("ext4", disk_gib + "G", mkfs=["-E", "lazy_itable_init=1,lazy_journal_init=1"])
+    mount = zc.mount("file://" + zc.logs, size=cache_gib + "GiB", cache=disk.cache)
+    assert f"0 B of {cache_gib}.0 GiB" in zc.ok("status", mount).stdout
+
+
+@pytest.mark.needs("root")
+def test_the_jobs_of_the_sweep_share_one_mount(paste, work):
+    pathlib.Path(work, "train.py").write_text(SWEEP_JOB)
+    paste("applications", omit=("mkdir", "umount"), replace={"examples/image_folder.py": "train.py"})
+    assert [paste.read(f"runs/epochs-{epochs}") for epochs in (10, 20, 40)] == [b"cat dog"] * 3
+
+
+def on_both_nodes(zc):
+    """Returns the replacement that runs the training guide's cluster mount twice. /mnt/second is the second node's."""
     first, second = Nodes(zc).address(1), Nodes(zc).address(2)
     [mount] = re.findall(r"^zcache mount --join.*\n.*\n", Guide("training").text, re.M)
-    both_nodes = f"""zcache umount /mnt/job; mkdir /mnt/second
+    return {mount: f"""mkdir /mnt/second
         {mount.replace("/mnt/job", f"--bind {second} --cache-dir /var/cache/second /mnt/second &")}
         {mount.replace("/mnt/job", f"--bind {first} /mnt/job")}
         wait $!
         for _ in $(seq 600); do zcache status --cluster /mnt/job >/dev/null && break; sleep 0.1; done
-    """
-    output = paste("training", omit=("torchrun",), replace={"examples/image_folder.py": "train.py", mount: both_nodes})
+    """}
+
+
+@pytest.mark.needs("root")
+def test_the_commands_on_training_work_as_pasted(zc, paste, work):
+    pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
+    output = paste("training", omit=("torchrun",), replace={"examples/image_folder.py": "train.py", **on_both_nodes(zc)})
     assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
+
+
+@pytest.mark.full
+@pytest.mark.needs("root")
+def test_the_training_guide_trains_on_two_nodes_and_resumes(zc, paste, work):
+    """Runs the page with its real programs, and then repeats torchrun for one more epoch."""
+    from PIL import Image
+    image = io.BytesIO()
+    Image.new("RGB", (8, 8)).save(image, "JPEG")
+    for key in SAMPLES:
+        paste.write(key, image.getvalue())
+    shutil.copytree(ROOT + "/examples", work + "/examples")
+    shutil.copytree(ROOT + "/python/src/zcache", work + "/package/zcache")
+    [command] = [block for block in Guide("training").blocks("commands") if block.startswith("torchrun")]
+    first = command.replace("torchrun", f"torchrun --redirects 1 --tee 1 --master_port {free_port()}").strip()
+    second = first.replace("--node_rank 0", "--node_rank 1").replace("/mnt/job", "/mnt/second")
+    job = f"{second} &\n{first}\nwait $!\n"
+    output = paste("training", replace={command: job + job.replace("--epochs 3", "--epochs 4"), **on_both_nodes(zc)},
+                   variables={"PYTHONPATH": work + "/package", "TMPDIR": "/var/cache", "OMP_NUM_THREADS": "1",
+                              "GLOO_SOCKET_IFNAME": "lo"})
+    assert sorted(re.findall(r"rank (\d): resuming after step 12", output)) == ["0", "1"], output
+    assert paste.read("runs/first/checkpoint-000000003.pt") and paste.read("runs/second/checkpoint-000000016.pt")
 
 
 @pytest.mark.needs("root")
