@@ -5,7 +5,6 @@
     {SECTION/LINE.zcache}    the absolute value of zcache, for a line that is a ratio
     {SECTION/LINE.baseline}  the absolute value of the baseline
     {SECTION/LINE.range}     the lowest and the highest round, even of a result that repeats
-    {SECTION/LINE.median}    the median, even of a result that does not repeat
     {SECTION/LINE~OTHER}     the line's result, marked as noise if its rounds overlap those of the other line
     {SECTION}                the section's version, machine, number of rounds and command
 
@@ -14,8 +13,9 @@ as the range of its rounds.
 
 Each second-level heading covers at most one section. Without new results, it keeps its published text.
 
-The README's section on performance has a template of its own, which draws on several sections. It also has {release}
-and {cores}, and {SECTION/LINE.verdict~OTHER}, which compares two times in words.
+The README's section on performance has a template of its own, which draws on several sections. Its figures are those
+of the page, and a line without new results keeps its published text. {SECTION/LINE.verdict~OTHER} compares two times in
+words.
 """
 
 import re
@@ -24,7 +24,7 @@ from typing import Any
 
 from .measure import TOLERANCE, show
 
-RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range|median|verdict))?(?:~([\w-]+))?\}")
+RESULT = re.compile(r"\{(\w+)/([\w-]+)(?:\.(zcache|baseline|range|verdict))?(?:~([\w-]+))?\}")
 SECTION = re.compile(r"^\{(\w+)\}$", re.M)
 NOISE = "†"
 MISSING = "not measured"
@@ -37,19 +37,25 @@ def with_unit(value: float, unit: str) -> str:
     return number + (unit if unit in ("", "%") else f" {unit}")
 
 
+def bounds(line: dict[str, Any]) -> tuple[float, float]:
+    """The range to publish: the median alone if the result repeats, and otherwise its lowest and highest round."""
+    # The two halves of widely scattered rounds can agree by chance.
+    is_scattered = line["kind"] == "ratio" and line["max"] > MAX_SPREAD * line["min"]
+    return (line["median"],) * 2 if line["repeats"] and not is_scattered else (line["min"], line["max"])
+
+
 def cell(line: dict[str, Any], field: str | None) -> str:
     if field in ("zcache", "baseline"):
         return with_unit(line["ours_median" if field == "zcache" else "theirs_median"], line["unit"])
     is_number = line["kind"] == "ratio" or not line["unit"]
 
-    def text(key: str, unit: str) -> str:
-        return f"{line[key]:.2f}" if is_number else with_unit(line[key], unit)
+    def text(value: float, unit: str) -> str:
+        return f"{value:.2f}" if is_number else with_unit(value, unit)
 
-    # The two halves of widely scattered rounds can agree by chance.
-    is_scattered = line["kind"] == "ratio" and line["max"] > MAX_SPREAD * line["min"]
-    if field == "median" or (line["repeats"] and not is_scattered and not field) or text("min", "") == text("max", ""):
-        return text("median", line["unit"])
-    return f"{text('min', '')} to {text('max', line['unit'])}"
+    low, high = (line["min"], line["max"]) if field == "range" else bounds(line)
+    if text(low, "") == text(high, ""):
+        return text(high, line["unit"])
+    return f"{text(low, '')} to {text(high, line['unit'])}"
 
 
 def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
@@ -60,10 +66,11 @@ def is_noise(line: dict[str, Any], other: dict[str, Any] | None) -> bool:
 
 def verdict(ours: dict[str, Any], theirs: dict[str, Any]) -> str:
     """Two times tie if their rounds overlap, or if they differ no more than a system may differ from itself."""
-    shorter, longer = sorted([ours["median"], theirs["median"]])
-    if is_noise(ours, theirs) or longer <= (1 + TOLERANCE) * shorter:
+    shorter, longer = sorted([ours, theirs], key=lambda line: line["median"])
+    if is_noise(ours, theirs) or longer["median"] <= (1 + TOLERANCE) * shorter["median"]:
         return "a tie"
-    return f"{longer / shorter:.1f} times as {'fast' if ours['median'] == shorter else 'slow'}"
+    factors = dict.fromkeys(f"{a / b:.1f}" for a, b in zip(bounds(longer), reversed(bounds(shorter)), strict=True))
+    return f"{' to '.join(factors)} times as {'fast' if ours is shorter else 'slow'}"
 
 
 def result(match: re.Match[str], lines: dict[str, Any]) -> str:
@@ -143,11 +150,15 @@ def render(template: str, records: dict[str, Any], commands: dict[str, str], cha
 
 
 def render_readme(template: str, records: dict[str, Any], readme: str) -> str:
-    """Replaces the template's section of the README, but only if `records` has all of its results."""
+    """Replaces the template's section of the README."""
     lines = {section: {line["name"]: line for line in record["lines"]} for section, record in records.items()}
-    if any(name not in lines.get(section, {}) for section, name, *_ in RESULT.findall(template)):
-        return readme
-    identity = next(iter(records.values()))["identity"]
-    text = RESULT.sub(lambda match: result(match, lines[match[1]]), template)
-    text = text.format(release=identity["version"].partition(" (")[0], cores=identity["cores"])
+
+    def render_row(row: str) -> str:
+        if any(name not in lines.get(section, {}) for section, name, *_ in RESULT.findall(row)):
+            pattern = ".*".join(map(re.escape, RESULT.sub("\0", row).split("\0")))
+            if published := re.search(f"^{pattern}$", readme, re.M):
+                return published[0]
+        return RESULT.sub(lambda match: result(match, lines.get(match[1], {})), row)
+
+    text = "\n".join(map(render_row, template.splitlines()))
     return "\n\n".join((by_heading(readme) | by_heading(text)).values()) + "\n"

@@ -1,93 +1,103 @@
 # SPDX-License-Identifier: Apache-2.0
-"""SVG charts: trial durations with one panel per comparison and one line per access method, and grouped bars."""
+"""The SVG charts of the benchmarks page. They are drawn from a section's saved results, by the names of its lines."""
 
-import dataclasses
 import html
+import itertools
+import re
+from collections.abc import Iterator
+from typing import Any
 
-WIDTH, HEIGHT, LEFT, TOP, BOTTOM = 300, 300, 46, 66, 38
-INK, GRID = "#333", "#ddd"
+from .page import bounds, cell
+
+Lines = dict[str, dict[str, Any]]
+
+INK, GRID, GREY = "#333", "#ddd", "#999"
+BLUE, ORANGE, GREEN, PINK = "#0072b2", "#e69f00", "#009e73", "#cc79a7"
+MARGIN = 16
+STEPS = {"first": "First epoch of shards", "cached": "Cached epoch of shards", "small": "Cached epoch of small files",
+         "overflow": "Shards, twice the cache's size", "model": "Uncached model load"}
+SYSTEMS = {"zcache": ("zcache", BLUE), "mountpoint": ("mountpoint-s3", ORANGE), "rclone": ("rclone", GREEN),
+           "s3fs": ("s3fs", PINK), "local": ("local disk", GREY)}
+STORES = {"torch-wide": "Wide link to the store", "torch": "Narrow link to the store"}
+READERS = {"direct": ("S3 connector", GREY), "zcache": ("zcache", BLUE),
+           "locality": ("zcache with LocalitySampler", GREEN)}
+BOLD, DASHED = 'font-weight="bold"', 'stroke-width="2" stroke-dasharray="3 4"'
 
 
-@dataclasses.dataclass
-class Way:
-    name: str
-    colour: str
-    trials: list[list[float]]  # each node's time in seconds, per trial
-
-
-@dataclasses.dataclass
-class Panel:
-    title: str
-    ways: list[Way]
-
-
-def text(x: float, y: float, words: str, size: int = 12, anchor: str = "start", more: str = "") -> str:
-    return f'<text x="{x:.1f}" y="{y:.1f}" font-size="{size}" text-anchor="{anchor}" {more}>{html.escape(words)}</text>'
+def text(x: float, y: float, words: str, anchor: str = "start", more: str = "") -> str:
+    return f'<text x="{x:.1f}" y="{y:.1f}" text-anchor="{anchor}" {more}>{html.escape(words)}</text>'
 
 
 def line(x1: float, y1: float, x2: float, y2: float, colour: str, more: str = "") -> str:
     return f'<line x1="{x1:.1f}" y1="{y1:.1f}" x2="{x2:.1f}" y2="{y2:.1f}" stroke="{colour}" {more}/>'
 
 
-def step(most: float) -> float:
-    """Return the grid spacing: 1, 2 or 5 times a power of ten, chosen to give at most six grid lines."""
-    for power in range(-2, 6):
-        for n in (1, 2, 5):
-            if most <= 6 * n * 10.0 ** power:
-                return n * 10.0 ** power
-    return most
+def document(width: int, height: int, shapes: list[str]) -> str:
+    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" '
+                      f'font-family="sans-serif" font-size="12" fill="{INK}">',
+                      f'<rect width="{width}" height="{height}" fill="white"/>', *shapes, "</svg>", ""])
 
 
-def panel(p: Panel, left: float) -> list[str]:
-    most = max(s for way in p.ways for trial in way.trials for s in trial)
-    count = max(len(way.trials) for way in p.ways)
-    apart, out = step(most), [text(left + LEFT, TOP - 12, p.title, 13, more='font-weight="bold"')]
+def bars(lines: Lines, step: str, left: float, top: float) -> Iterator[str]:
+    results = [lines[f"{step}-{system}"] for system in SYSTEMS]
+    start, scale = left + 92, 110 / max(result["max"] for result in results)
+    yield text(left, top, STEPS[step], more=BOLD)
+    for row, (result, (name, colour)) in enumerate(zip(results, SYSTEMS.values(), strict=True), 1):
+        y, (low, high) = top + 20 * row, bounds(result)
+        yield text(start - 6, y, name, "end")
+        yield line(start, y - 4, start + scale * high, y - 4, colour, 'stroke-width="14" stroke-opacity="0.4"')
+        yield line(start, y - 4, start + scale * low, y - 4, colour, 'stroke-width="14"')
+        yield text(start + scale * high + 5, y, cell(result, None))
+
+
+def training(lines: Lines) -> str:
+    places = [(MARGIN + 296 * column, 26 + 136 * row) for row in range(2) for column in range(3)]
+    shapes = [shape for step, place in zip(STEPS, places, strict=False) for shape in bars(lines, step, *place)]
+    notes = ["Shorter is better.", "Each step has its own scale.", "A pale end is the range of rounds",
+             "that disagree."]
+    left, top = places[-1]
+    shapes += [text(left, top + 20 * row, note) for row, note in enumerate(notes, 1)]
+    return document(912, 280, shapes)
+
+
+def grid_step(most: float) -> float:
+    """Returns 1, 2 or 5 times a power of ten, for at most six grid lines."""
+    return next(step for power in itertools.count(-2) for n in (1, 2, 5) if most <= 6 * (step := n * 10.0 ** power))
+
+
+def curves(lines: Lines, store: str, left: float) -> Iterator[str]:
+    series = {reader: [lines[name]["median"] for name in lines if re.fullmatch(rf"{store}-{reader}-\d+", name)]
+              for reader in READERS}
+    most, count = max(map(max, series.values())), len(series["zcache"])
+    width, top, bottom, step = 330, 70, 250, grid_step(most)
+
+    def x(epoch: int) -> float:
+        return left + width * (epoch + 0.5) / count
 
     def y(seconds: float) -> float:
-        return HEIGHT - BOTTOM - (HEIGHT - BOTTOM - TOP) * seconds / most
+        return bottom - (bottom - top) * seconds / most
 
-    def x(trial: int) -> float:
-        return left + LEFT + (WIDTH - LEFT - 20) * (trial + 0.5) / count
-
-    for i in range(int(most / apart) + 1):
-        out += [line(left + LEFT, y(i * apart), left + WIDTH - 20, y(i * apart), GRID),
-                text(left + LEFT - 6, y(i * apart) + 4, f"{i * apart:g}", 11, "end")]
-    out += [text(x(i), HEIGHT - BOTTOM + 16, str(i + 1), 11, "middle") for i in range(count)]
-    for way in p.ways:
-        means = [sum(trial) / len(trial) for trial in way.trials]
-        points = " ".join(f"{x(i):.1f},{y(mean):.1f}" for i, mean in enumerate(means))
-        out.append(f'<polyline points="{points}" fill="none" stroke="{way.colour}" stroke-width="2"/>')
-        for i, (trial, mean) in enumerate(zip(way.trials, means)):
-            out += [line(x(i), y(min(trial)), x(i), y(max(trial)), way.colour, 'stroke-width="5" stroke-opacity="0.3"'),
-                    f'<circle cx="{x(i):.1f}" cy="{y(mean):.1f}" r="3.5" fill="{way.colour}"/>']
-    return out
+    yield text(left, top - 16, STORES[store], more=BOLD)
+    for seconds in (i * step for i in range(int(most / step) + 1)):
+        yield line(left, y(seconds), left + width, y(seconds), GRID)
+        yield text(left - 6, y(seconds) + 4, f"{seconds:g} s", "end")
+    yield from (text(x(i), bottom + 18, f"epoch {i + 1}", "middle") for i in range(count))
+    for times, (_, colour) in zip(series.values(), READERS.values(), strict=True):
+        points = [(x(i), y(seconds)) for i, seconds in enumerate(times)]
+        yield from (line(*a, *b, colour, 'stroke-width="2"') for a, b in itertools.pairwise(points))
+        yield from (f'<circle cx="{a:.1f}" cy="{b:.1f}" r="3.5" fill="{colour}"/>' for a, b in points)
+        if len(times) < count:
+            yield line(*points[-1], x(count - 1), points[-1][1], colour, DASHED)
+            yield text(x(count - 1), points[-1][1] - 7, "extrapolated", "end")
 
 
-def draw(title: str, panels: list[Panel]) -> str:
-    out = [shape for i, p in enumerate(panels) for shape in panel(p, i * WIDTH)]
-    out.append(text(LEFT, HEIGHT - 6, "trial; seconds: mean of the nodes, and a bar from the first to the last", 11))
-    return chart(title, {way.name: way.colour for p in panels for way in p.ways}, WIDTH * len(panels), out)
-
-
-def draw_bars(title: str, colours: dict[str, str], groups: dict[str, list[float]]) -> str:
-    """Each group has one value for each entry of the legend `colours`."""
-    bar, base, out = 34, HEIGHT - BOTTOM, []
-    pitch, scale = bar * (len(colours) + 1), (base - TOP) / max(map(max, groups.values()))
-    for g, (name, values) in enumerate(groups.items()):
-        out.append(text(LEFT + g * pitch + bar * len(values) / 2, base + 18, name, 12, "middle"))
-        for i, (value, colour) in enumerate(zip(values, colours.values())):
-            x, y = LEFT + g * pitch + bar * (i + 0.5), base - scale * value
-            out += [line(x, base, x, y, colour, f'stroke-width="{bar - 4}"'),
-                    text(x, y - 4, f"{value:.1f}", 11, "middle")]
-    return chart(title, colours, LEFT + pitch * len(groups), out)
-
-
-def chart(title: str, colours: dict[str, str], width: int, shapes: list[str]) -> str:
-    out, at = [text(LEFT, 20, title, 14)], LEFT
-    for name, colour in colours.items():
-        out += [line(at, 35, at + 22, 35, colour, 'stroke-width="6"'), text(at + 28, 39, name)]
+def epochs(lines: Lines) -> str:
+    shapes, at = [], MARGIN
+    for name, colour in READERS.values():
+        shapes += [line(at, 20, at + 22, 20, colour, 'stroke-width="6"'), text(at + 28, 24, name)]
         at += 50 + 7 * len(name)
-    out += shapes
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {HEIGHT}" width="{width}" '
-                      f'font-family="sans-serif" fill="{INK}">',
-                      f'<rect width="{width}" height="{HEIGHT}" fill="white"/>', *out, "</svg>", ""])
+    shapes += [shape for i, store in enumerate(STORES) for shape in curves(lines, store, 52 + 390 * i)]
+    return document(790, 280, shapes)
+
+
+CHARTS = {"training": training, "epochs": epochs}  # by section, which also names the file

@@ -56,8 +56,9 @@ def test_the_examples_of_the_readme_work_as_pasted(zc, stores, hub, work, shippe
     (home / "cache").symlink_to(shipped_defaults)
     shutil.copy(zc.binary, home / "zcache")
     env = {**zc.env, **store.env(), **hub.env(), "PATH": f".:{zc.env['PATH']}", "no_proxy": "*"}
-    assert len(EXAMPLES) >= 4
-    for example in EXAMPLES:
+    mount, job, *others = EXAMPLES
+    assert len(others) >= 4
+    for example in mount + job, *others:
         script = SANDBOX + re.sub(r"(\w+)=\.\.\.", r"\1=$\1", example)
         result = run("unshare", "-m", "bash", "-exc", script, cwd=work, env=env)
         assert result.returncode == 0, result.stdout
@@ -138,7 +139,8 @@ def on_both_nodes(zc):
 @pytest.mark.needs("root")
 def test_the_commands_on_training_work_as_pasted(zc, paste, work):
     pathlib.Path(work, "train.py").write_text('import os, sys; assert os.listdir(sys.argv[1]) == ["cat", "dog"]')
-    output = paste("training", omit=("torchrun",), replace={"examples/image_folder.py": "train.py", **on_both_nodes(zc)})
+    output = paste("training", omit=("torchrun",),
+                   replace={"examples/image_folder.py": "train.py", **on_both_nodes(zc)})
     assert "all nodes answer, and see the same nodes and sources" in output and "during the last" in output
 
 

@@ -139,35 +139,37 @@ def test_rounds_are_added_until_the_baseline_agrees_with_itself(monkeypatch, bas
     assert len(measured) == expected
 
 
-@pytest.mark.parametrize("ours, theirs, expected", [
-    ((1, 2, 3), (4, 5, 6), "2 s, 2.5 times as fast"),
-    ((4, 5, 6), (1, 2, 3), "5 s, 2.5 times as slow"),
-    ((1, 2, 4.5), (4, 5, 6), "2 s, a tie"),
-    ((4.7, 4.8, 4.9), (5, 5.1, 5.2), "4.8 s, a tie"),
+@pytest.mark.parametrize("ours, theirs, repeats, expected", [
+    ((1, 2, 3), (4, 5, 6), True, "2 s, 2.5 times as fast"),
+    ((1, 2, 3), (4, 5, 6), False, "1 to 3 s, 1.3 to 6.0 times as fast"),
+    ((4, 5, 6), (1, 2, 3), True, "5 s, 2.5 times as slow"),
+    ((1, 2, 4.5), (4, 5, 6), False, "1 to 4.5 s, a tie"),
+    ((4.7, 4.8, 4.9), (5, 5.1, 5.2), True, "4.8 s, a tie"),
 ])
-def test_the_readme_gives_one_figure_and_calls_a_tie_a_tie(monkeypatch, ours, theirs, expected):
+def test_a_verdict_claims_no_more_than_its_figures(monkeypatch, ours, theirs, repeats, expected):
     monkeypatch.syspath_prepend(TREE / "tests/bench")
-    lines = [{"name": name, "kind": "value", "unit": "s", "min": low, "median": median, "max": high, "repeats": False}
+    lines = [{"name": name, "kind": "value", "unit": "s", "min": low, "median": median, "max": high, "repeats": repeats}
              for name, (low, median, high) in {"a": ours, "b": theirs}.items()]
     page = importlib.import_module("bench.page")
-    assert page.fill("{x/a.median}, {x/a.verdict~b}", {"lines": lines}, "", False) == expected
+    assert page.fill("{x/a}, {x/a.verdict~b}", {"lines": lines}, "", False) == expected
 
 
 def printed_times(template, text):
-    """Maps each result in the template's tables to the numbers that `text` has in its place: one, or a range."""
-    placeholder, times = r"\{(\w+/[\w-]+)[^}]*\}", {}
-    for row in re.findall(r"^\|.*\{.*", (TREE / "tests/bench" / template).read_text("utf-8"), re.MULTILINE):
+    """Maps each result of the template to the numbers that `text` has in its place: one, or a range."""
+    placeholder, times = r"\{(\w+/[\w-]+(?:\.\w+)?)[^}]*\}", {}
+    for row in re.findall(r"^.*\{.*", (TREE / "tests/bench" / template).read_text("utf-8"), re.MULTILINE):
         parts = re.split(placeholder, row)
-        filled = re.search("^" + "([^|;]*)".join(map(re.escape, parts[::2])) + "$", text, re.MULTILINE)
+        filled = re.search("^" + "([^|;\n]*)".join(map(re.escape, parts[::2])) + "$", text, re.MULTILINE)
         for name, cell in zip(parts[1::2], filled.groups() if filled else ()):
-            times.setdefault(name, [float(number) for number in re.findall(r"[\d.]+", cell.replace(",", ""))])
+            times.setdefault(name, []).append(re.findall(r"[\d.]+", cell.replace(",", "")))
     return times
 
 
 def assert_repeats_the_results(readme, published):
     headlines, results = printed_times("report-readme.md", readme), printed_times("report.md", published)
-    assert len(headlines) == 2 * len(re.findall(r"^\|.*\d s \|", readme, re.MULTILINE)) > 0
-    assert [name for name, [time] in headlines.items() if not min(results[name]) <= time <= max(results[name])] == []
+    times = [(name, time) for name, printed in headlines.items() if ".verdict" not in name for time in printed]
+    assert len(times) == len(re.findall(r"\d s\b", readme.partition("## Performance")[2].partition("\n## ")[0])) > 0
+    assert [name for name, time in times if time not in results[name]] == []
 
 
 @pytest.mark.in_gate
@@ -176,7 +178,7 @@ def test_the_readme_repeats_the_published_results():
                                  for name in ("README.md", "docs/reference/benchmarks.md")))
 
 
-def test_only_a_complete_benchmark_run_replaces_the_figures_of_the_readme(monkeypatch):
+def test_a_benchmark_run_replaces_only_its_own_figures_in_the_readme(monkeypatch):
     monkeypatch.syspath_prepend(TREE / "tests/bench")
     page = importlib.import_module("bench.page")
     template, summary, readme = ((TREE / name).read_text("utf-8")
@@ -190,10 +192,10 @@ def test_only_a_complete_benchmark_run_replaces_the_figures_of_the_readme(monkey
     new = page.render_readme(summary, records, readme)
     assert_repeats_the_results(new, page.render(template, records, dict.fromkeys(records, "command"), set(), ""))
     figures = page.by_heading(new)["## Performance"]
-    assert "from zcache 9 on 5 cores" in figures
     assert new == readme.replace(page.by_heading(readme)["## Performance"], figures)
-    del records["pause"]
-    assert page.render_readme(summary, records, readme) == readme
+    partly = page.render_readme(summary, {"spark": records["spark"]}, readme)
+    changed = set(partly.splitlines()) - set(readme.splitlines())
+    assert changed == {row for row in figures.splitlines() if "Spark" in row} != set()
 
 
 @pytest.mark.needs("root")
