@@ -107,9 +107,32 @@ def temporary():
         yield Path(path)
 
 
-def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary):
+def test_the_loader_of_the_readme_yields_the_same_batches_as_on_a_local_disk(zc, store, new_bucket, work):
+    files = image_folder(20)
+    mount = zc.mount(*job_sources(new_bucket(store, files)), server=store)
+    for name, data in files.items():
+        path = Path(work, "local", name.replace("imagenet", "data"))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(data)
+    [loader] = code_blocks(Path(ROOT, "README.md").read_text("utf-8"), "python")
+    program = f"""import torch, torchvision
+from torch.utils.data import DataLoader
+from torchvision.datasets import ImageFolder
+torch.manual_seed(0)
+transform = torchvision.transforms.ToTensor()
+{loader}
+for images, labels in loader:
+    print(labels.tolist(), images.sum((1, 2, 3)).tolist())"""
+    mounted, local = (python(environment(zc), "-c", program.replace("/mnt/job", top))
+                      for top in (mount.path, work + "/local"))
+    assert mounted == local and mounted.count(",") == 2 * 19
+
+
+@pytest.mark.parametrize("has_mount_point", [False, True])
+def test_the_demo_needs_no_account_and_leaves_nothing_behind(zc, temporary, has_mount_point):
     env = {**environment(zc), "TMPDIR": str(temporary), "AWS_PROFILE": "missing", "ZCACHE_WRITE_BACK": "yes"}
-    output = python(env, EXAMPLES / "demo", "--images", 100)
+    (temporary / "job").mkdir()
+    output = python(env, EXAMPLES / "demo", "--images", 100, *["--mount-point", temporary / "job"] * has_mount_point)
     assert [size > 0 for size in downloads(output).values()] == [True, False, False], output
     [shown] = [block for block in code_blocks(Path(ROOT, "README.md").read_text("utf-8"), "text") if "epoch 1" in block]
     assert re.sub(r"\d[\d,.]*", "N", output) == re.sub(r"\d[\d,.]*", "N", shown)
