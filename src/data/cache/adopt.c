@@ -18,6 +18,7 @@ int zc_cache_reserve_external(struct zc_cache *c, uint64_t bytes)
     int r = budget_take(c, bytes, 0, ZC_POLICY_MUST, false);
     if (r < 0)
         return r;
+    c->external += bytes;
     /* The caller writes these bytes immediately, so statvfs accounts for them. */
     c->unwritten -= bytes;
     view_note_demand(c, ZC_POLICY_MUST, bytes);
@@ -30,7 +31,7 @@ void zc_cache_release_external(struct zc_cache *c, uint64_t bytes)
     if (c->handed_over)
         return;
     pthread_mutex_lock(&c->lock);
-    budget_give(c, bytes);
+    budget_give_external(c, bytes);
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->lock);
 }
@@ -74,7 +75,7 @@ int zc_cache_adopt(struct zc_cache *c, const struct zc_cache_file *f)
         c->complete++;
         c->used += s->bytes;
         c->free_bytes -= (int64_t)s->bytes;
-        budget_give(c, f->taken);
+        budget_give_external(c, f->taken);
         zc_policy_resize(c->policy, slot, s->bytes);
         zc_policy_touch(c->policy, slot);
         content_add(c, slot, f->source);

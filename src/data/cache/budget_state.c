@@ -18,6 +18,12 @@ void budget_give(struct zc_cache *c, uint64_t bytes)
     c->free_bytes += (int64_t)bytes;
 }
 
+void budget_give_external(struct zc_cache *c, uint64_t bytes)
+{
+    c->external -= bytes;
+    budget_give(c, bytes);
+}
+
 uint64_t zc_cache_usable_bytes(const struct zc_cache *c)
 {
     uint64_t usable = c->usable, retained = c->retained_bytes;

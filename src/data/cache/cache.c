@@ -286,6 +286,7 @@ int zc_cache_open(const struct zc_cache_config *cfg, struct zc_cache **out, stru
     pthread_mutex_init(&c->view.tree_lock, NULL);
     health_init(&c->health);
     zc_worker_init(&c->sync.worker, "zc-syncfs");
+    zc_list_init(&c->handles);
     zc_list_init(&c->retired);
     zc_list_init(&c->waivers);
     zc_cond_init(&c->changed);

@@ -49,6 +49,7 @@ struct zc_cobj {
     unsigned shift; /* chunk size = 1 << shift */
     _Atomic int state;
     /* The remaining members are protected by the cache's lock. */
+    struct zc_list link; /* in zc_cache.handles, until the handle has returned its charge */
     uint32_t refs, present;
     bool recorded;           /* the index has a record of the object */
     _Atomic bool unverified; /* the user must verify each chunk before using it */
@@ -144,6 +145,12 @@ struct zc_cache {
     struct redownloads redownloads;
     uint64_t capacity, used, evicting; /* evicting: the part of `used` being evicted */
     uint64_t pinned_copies;            /* the sum of zc_cobj.copies */
+    /* The next four members account for the charges that no slot shows. Only invariants.c reads
+     * them. */
+    struct zc_list handles; /* every struct zc_cobj that is pinned, also if it was dropped */
+    uint64_t external;      /* the part of `used` for staging files and the view's directories */
+    uint64_t creating;      /* the part of `used` for empty objects that have no handle yet */
+    uint64_t cutting;       /* the part of `evicting` in objects that stay (pieces.c) */
     uint64_t complete, unverified;
     uint64_t max_objects;
     uint32_t max_partial_chunks; /* limit on table.n_partial_chunks */
@@ -270,7 +277,7 @@ struct cache_scan {
 void cache_scan_step(struct zc_cache *c, struct cache_scan *scan);
 
 /* invariants.c: both do nothing in release builds. Call them directly after taking the lock. */
-/* Visits every slot. */
+/* Visits every slot, handle and retained piece. */
 void cache_check_invariants(struct zc_cache *c);
 /* Runs that check so rarely that a call takes constant time on average. */
 void cache_sample_invariants(struct zc_cache *c);
@@ -302,6 +309,8 @@ void cobj_free(struct zc_cobj *o);
 /* budget_state.c */
 /* Returns bytes to the budget. Called with the lock held. */
 void budget_give(struct zc_cache *c, uint64_t bytes);
+/* Likewise for bytes that were reserved with zc_cache_reserve_external. */
+void budget_give_external(struct zc_cache *c, uint64_t bytes);
 /* Reports that a write into reserved space failed with `err` (ENOSPC or EDQUOT). Called without the
  * lock. */
 void budget_full(struct zc_cache *c, int err);

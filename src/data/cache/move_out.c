@@ -31,6 +31,7 @@ int zc_cobj_yield(struct zc_cache *c, struct zc_cobj *o, int dir, const char *na
     pthread_mutex_lock(&c->lock);
     if (r == 0) { /* on failure, releasing the object returns these bytes to the budget */
         *taken = o->committed;
+        c->external += o->committed;
         o->committed = 0;
     }
     cache_forget(c, slot, o->recorded);

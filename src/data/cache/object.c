@@ -370,6 +370,7 @@ void zc_cobj_release(struct zc_cache *c, struct zc_cobj *o)
     }
     if (o->slot != SLOT_NONE && table_slot(&c->table, o->slot)->retained == RETAIN_SOME)
         retain_mark(c, o->slot);
+    zc_list_del(&o->link);
     pthread_cond_broadcast(&c->changed);
     pthread_mutex_unlock(&c->lock);
     cobj_free(o);

@@ -53,6 +53,7 @@ bool zc_cache_hit_file_limit(struct zc_cache *c)
 static void cobj_attach(struct zc_cache *c, struct zc_cobj *o, uint32_t slot)
 {
     struct slot *s = table_slot(&c->table, slot);
+    zc_list_push_back(&c->handles, &o->link);
     c->pinned++;
     o->opened = s->flags & SLOT_OPENED;
     o->copies = zc_policy_copied(c->policy, slot);
@@ -369,10 +370,12 @@ int zc_cache_pin(struct zc_cache *c, struct zc_objid id, const char *source, con
         r = budget_take(c, block, 1, ZC_POLICY_NEW, true);
         if (r < 0)
             return r;
+        c->creating += block;
         r = pin_find(c, id, false, source, path, &o);
         bool made = r == 0;
         if (made)
             r = pin_new(c, id, source, path, size, &o);
+        c->creating -= block;
         c->unwritten -= block;
         if (r < 0 || !made)
             budget_give(c, block);

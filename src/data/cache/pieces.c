@@ -233,11 +233,13 @@ int64_t pieces_cut(struct zc_cache *c, uint32_t slot, uint64_t need)
     /* prevents readers from reusing the lease */
     s->flags = (s->flags | SLOT_BUSY) & ~(uint32_t)SLOT_LEASED;
     c->evicting += frees;
+    c->cutting += frees;
     pthread_mutex_unlock(&c->lock);
     if (cut.v.lent)
         cache_recall(c, cut.v.borrower);
     int r = cut_file(c, &cut);
     pthread_mutex_lock(&c->lock);
+    c->cutting -= frees;
     c->evicting -= frees;
     if (r == 0)
         cut_done(c, &cut);

@@ -23,6 +23,22 @@ int zc_retained_compare(const void *a, const void *b)
     return (x->tag > y->tag) - (x->tag < y->tag);
 }
 
+uint64_t zc_retained_charge(const struct zc_retained *piece)
+{
+    return cache_blocks(piece->bytes);
+}
+
+uint64_t retain_total_charge(const struct zc_retained *pieces, size_t n)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (!i || pieces[i].piece != pieces[i - 1].piece ||
+            !zc_digest_eq(pieces[i].id.id, pieces[i - 1].id.id))
+            bytes += zc_retained_charge(&pieces[i]);
+    }
+    return bytes;
+}
+
 /* Returns the object's first listed piece whose number is at least `from`, or NULL. */
 static const struct zc_retained *retain_search(const struct zc_cache *c, struct zc_objid id,
                                                uint32_t from)

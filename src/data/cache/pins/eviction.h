@@ -7,6 +7,11 @@
 #include "data/cache/cache.h"
 #include "data/cache/table.h"
 
+struct zc_retained;
+
+/* Returns the cache space of sorted pieces, in which a piece with several tags counts once. This
+ * function alone needs no lock. */
+uint64_t retain_total_charge(const struct zc_retained *pieces, size_t n);
 /* Returns true if the piece that contains `off` is retained. */
 bool retain_has(const struct zc_cache *c, struct zc_objid id, uint64_t off);
 /* Returns true if any piece of the object is retained. */

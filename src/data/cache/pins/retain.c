@@ -5,11 +5,6 @@
 
 #include "data/cache/cache_priv.h"
 
-uint64_t zc_retained_charge(const struct zc_retained *piece)
-{
-    return cache_blocks(piece->bytes);
-}
-
 uint64_t zc_cache_retain_limit(struct zc_cache *c)
 {
     pthread_mutex_lock(&c->lock);
@@ -61,12 +56,7 @@ static void retain_expire_waivers(struct zc_cache *c)
 
 void zc_cache_retain(struct zc_cache *c, const struct zc_retained *pieces, size_t n)
 {
-    uint64_t bytes = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (!i || pieces[i].piece != pieces[i - 1].piece ||
-            !zc_digest_eq(pieces[i].id.id, pieces[i - 1].id.id))
-            bytes += zc_retained_charge(&pieces[i]);
-    }
+    uint64_t bytes = retain_total_charge(pieces, n);
     pthread_mutex_lock(&c->lock);
     bool affects_slots = n || c->n_retained;
     c->retained = pieces;

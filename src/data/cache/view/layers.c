@@ -32,7 +32,8 @@ static void layers_uncharge_directory(struct zc_cache *c)
     pthread_mutex_lock(&c->lock);
     if (c->view.directories) {
         c->view.directories--;
-        budget_give(c, CACHE_BLOCK);
+        if (!c->handed_over) /* zc_cache_reserve_external charges nothing after a handover */
+            budget_give_external(c, CACHE_BLOCK);
     }
     pthread_mutex_unlock(&c->lock);
 }
