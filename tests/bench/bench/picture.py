@@ -40,7 +40,7 @@ def document(width: int, height: int, shapes: list[str]) -> str:
 
 def bars(lines: Lines, step: str, left: float, top: float) -> Iterator[str]:
     results = [lines[f"{step}-{system}"] for system in SYSTEMS]
-    start, scale = left + 92, 110 / max(result["max"] for result in results)
+    start, scale = left + 92, 100 / max(result["max"] for result in results)
     yield text(left, top, STEPS[step], more=BOLD)
     for row, (result, (name, colour)) in enumerate(zip(results, SYSTEMS.values(), strict=True), 1):
         y, (low, high) = top + 20 * row, bounds(result)
