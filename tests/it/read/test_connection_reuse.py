@@ -1,0 +1,29 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Downloads open no more connections than they use at a time, since each one costs a TLS handshake."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from servers.oddstore import OddStore
+from support.zcache import settle
+
+
+@pytest.mark.parametrize("readers", [1, 3, 5])
+def test_each_reader_needs_one_connection(zc, readers):
+    steps = [[f"{step}-{reader}" for reader in range(readers)] for step in range(6)]
+    together, connections = threading.Barrier(readers), set()
+
+    def note(request):
+        if request.command == "GET" and request.key:
+            connections.add(request.client_address)
+            together.wait()
+
+    with OddStore({name: name.encode() for names in steps for name in names}) as store, \
+            ThreadPoolExecutor(readers) as pool:
+        mount = zc.mount("s3://bucket", "--prefetch", "off", "--metadata-ttl", "1h", server=store)
+        store.answer = note
+        for names in steps:
+            assert list(pool.map(mount.read, names)) == [name.encode() for name in names]
+            settle([mount])
+    assert len(connections) == readers
