@@ -384,6 +384,7 @@ static int source_connect(struct zc_daemon *d, struct zc_daemon_source *s, struc
         return zc_error_set(err, -ENOMEM, "no memory");
     if (d->peer && source_join_cluster(d, s) < 0)
         return zc_error_set(err, -ENOMEM, "no memory");
+    zc_layers_log(s->top ? s->top : s->be);
     zc_manifest_loader_start(s);
     return 0;
 }

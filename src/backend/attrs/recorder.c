@@ -145,7 +145,8 @@ static void recorder_done(struct zc_layer_req *base, int err)
 
 int zc_attrs_wrap(struct zc_attrs *table, bool all_times, struct zc_backend **be)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct recorder),
+    static const struct zc_layer_ops ops = {.name = "attributes",
+                                            .size = sizeof(struct recorder),
                                             .req_size = sizeof(struct recorder_req),
                                             .wants = recorder_wants,
                                             .init = recorder_init,

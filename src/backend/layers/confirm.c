@@ -379,6 +379,7 @@ static void confirm_promote(struct zc_layer_req *base)
 }
 
 static const struct zc_layer_ops confirm_ops = {
+    .name = "confirm",
     .size = sizeof(struct confirm),
     .req_size = sizeof(struct confirm_req),
     .wants = confirm_wants,

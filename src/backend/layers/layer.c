@@ -2,6 +2,9 @@
 /* The wrapper framework: forwards requests to the inner backend, and results to the caller. */
 #include "backend/layers/layer.h"
 
+#include "backend/layers/layers.h"
+#include "base/buf.h"
+#include "base/log.h"
 #include "net/client/net.h"
 
 #include <assert.h>
@@ -309,4 +312,15 @@ void *zc_layer_new(const struct zc_layer_ops *ops, struct zc_backend *inner, str
     pthread_mutex_init(&layer->lock, NULL);
     atomic_store_explicit(&layer->refs, 1, memory_order_relaxed);
     return layer;
+}
+
+void zc_layers_log(struct zc_backend *be)
+{
+    zc_autobuf struct zc_buf names = {0};
+    for (; be->ops == &layer_backend; be = layer_of(be)->inner) {
+        if (zc_buf_addf(&names, " %s", layer_of(be)->ops->name) < 0)
+            return;
+    }
+    if (names.len)
+        zc_debug("%s has the layers%s", be->url, names.p);
 }

@@ -24,8 +24,9 @@ struct zc_layer_req;
 
 /* The hooks of a wrapper. Every function may be NULL, which selects the pass-through default. */
 struct zc_layer_ops {
-    size_t size;     /* size of the wrapper's struct; its first member is a struct zc_layer */
-    size_t req_size; /* size of its per-request struct, which starts with a struct zc_layer_req */
+    const char *name; /* as in the table of layers in docs/design/backends.md */
+    size_t size;      /* size of the wrapper's struct; its first member is a struct zc_layer */
+    size_t req_size;  /* size of its per-request struct, which starts with a struct zc_layer_req */
     /* Returns true if the wrapper handles this request. Otherwise `inner` receives the caller's
      * request directly. */
     bool (*wants)(struct zc_layer *, const struct zc_req *);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Backend wrappers. Each holds another backend and adds one behaviour. Freeing a wrapper also frees
- * the backend that it holds. */
+ * the backend that it holds. docs/design/backends.md gives their order. */
 #ifndef ZC_BACKEND_LAYERS_H
 #define ZC_BACKEND_LAYERS_H
 
@@ -8,6 +8,9 @@
 #include "base/wait.h"
 
 struct zc_net;
+
+/* Logs the names of the wrappers of `be` at the debug level, from the outermost to the innermost. */
+void zc_layers_log(struct zc_backend *be);
 
 struct zc_retry_config {
     /* Maximum number of attempts that reach the store (AWS_MAX_ATTEMPTS for S3). With 0, only the
@@ -79,9 +82,9 @@ struct zc_move_config {
     const _Atomic unsigned *window; /* see zc_limit_get_window; may be NULL */
     uint64_t memory_target;         /* bytes; may be 0 */
 };
-/* Creates the wrapper that copies files, and emulates renames in stores that have none (move.c). It
- * is the outermost wrapper of a writable source, with the confirm wrapper as `inner`. Callers must
- * serialize changes of each name, as the name locks of the vfs do. */
+/* Creates the wrapper that copies files, and emulates renames in stores that have none (move.c).
+ * Writable sources use it, with the confirm wrapper as `inner`. Callers must serialize changes of
+ * each name, as the name locks of the vfs do. */
 int zc_move_new(struct zc_backend *inner, struct zc_net *net, const struct zc_move_config *cfg,
                 struct zc_backend **out);
 /* Returns the number of keys above which the rename of a directory fails with -EXDEV. */

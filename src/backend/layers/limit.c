@@ -368,6 +368,7 @@ static void limit_promote(struct zc_layer_req *base)
 }
 
 static const struct zc_layer_ops limit_ops = {
+    .name = "limit",
     .size = sizeof(struct limit),
     .req_size = sizeof(struct limit_req),
     .wants = limit_wants,

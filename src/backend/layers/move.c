@@ -156,6 +156,7 @@ static void move_cancel(struct zc_layer_req *base)
 }
 
 static const struct zc_layer_ops move_ops = {
+    .name = "move",
     .size = sizeof(struct move_layer),
     .req_size = sizeof(struct move),
     .wants = move_wants,

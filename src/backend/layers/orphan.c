@@ -167,6 +167,7 @@ static void orphan_cancel(struct zc_layer_req *base)
 }
 
 static const struct zc_layer_ops orphan_ops = {
+    .name = "orphan",
     .size = sizeof(struct zc_layer),
     .req_size = sizeof(struct orphan_req),
     .wants = orphan_wants,

@@ -464,6 +464,7 @@ static int retry_probe(struct zc_layer *layer, struct zc_error *err)
 }
 
 static const struct zc_layer_ops retry_ops = {
+    .name = "retry",
     .size = sizeof(struct retry),
     .req_size = sizeof(struct retry_req),
     .init = retry_init,

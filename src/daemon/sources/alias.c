@@ -97,7 +97,8 @@ static void alias_done(struct zc_layer_req *base, int err)
 
 int zc_alias_wrap(struct zc_daemon *d, struct zc_daemon_source *s)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct alias_layer),
+    static const struct zc_layer_ops ops = {.name = "alias",
+                                            .size = sizeof(struct alias_layer),
                                             .req_size = sizeof(struct alias_req),
                                             .wants = alias_wants,
                                             .done = alias_done};

@@ -143,7 +143,8 @@ static int lazy_probe_now(struct zc_layer *layer, struct zc_error *err)
 
 int zc_lazy_probe_new(struct zc_backend *store, struct zc_net *net, struct zc_backend **out)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct lazy_probe),
+    static const struct zc_layer_ops ops = {.name = "lazy-probe",
+                                            .size = sizeof(struct lazy_probe),
                                             .req_size = sizeof(struct lazy_req),
                                             .wants = lazy_wants,
                                             .init = lazy_init,

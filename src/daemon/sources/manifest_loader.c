@@ -354,7 +354,8 @@ uint64_t zc_manifest_loader_principal(const struct zc_daemon_source *s)
 
 int zc_manifest_loader_wrap(struct zc_daemon *d, struct zc_daemon_source *s)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct zc_manifest_loader),
+    static const struct zc_layer_ops ops = {.name = "manifest",
+                                            .size = sizeof(struct zc_manifest_loader),
                                             .req_size = sizeof(struct loader_req),
                                             .wants = loader_wants,
                                             .init = loader_init,

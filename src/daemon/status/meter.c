@@ -87,6 +87,7 @@ static void meter_done(struct zc_layer_req *base, int err)
 }
 
 static const struct zc_layer_ops meter_ops = {
+    .name = "meter",
     .size = sizeof(struct meter),
     .req_size = sizeof(struct meter_req),
     .begin = meter_begin,

@@ -351,7 +351,8 @@ static void lists_free(struct zc_layer *layer)
 int zc_peer_share_listings(struct zc_peer *p, struct zc_backend *inner, const char *identity,
                            bool any_credentials, struct zc_backend **out)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct lists),
+    static const struct zc_layer_ops ops = {.name = "listings",
+                                            .size = sizeof(struct lists),
                                             .req_size = sizeof(struct lists_req),
                                             .wants = lists_wants,
                                             .begin = lists_begin,

@@ -316,6 +316,7 @@ static void writes_free(struct zc_layer *layer)
 }
 
 static const struct zc_layer_ops writes_ops = {
+    .name = "notices",
     .size = sizeof(struct writes),
     .req_size = sizeof(struct write_req),
     .wants = writes_wants,

@@ -236,7 +236,8 @@ static void layer_free(struct zc_layer *layer)
 
 int zc_reuse_wrap(const struct zc_reuse_source *source, struct zc_backend **be)
 {
-    static const struct zc_layer_ops ops = {.size = sizeof(struct reuse_layer),
+    static const struct zc_layer_ops ops = {.name = "reuse",
+                                            .size = sizeof(struct reuse_layer),
                                             .req_size = sizeof(struct reuse_req),
                                             .wants = layer_wants,
                                             .begin = layer_begin,
