@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The programs and Python environments that the benchmarks install on first use.
+"""The programs and the Python environment that the benchmarks install on first use.
 
-The environments for DLIO and for the data loaders (1.8 GB) extend the system's packages, because Debian's PyTorch is a
-fraction of the size of PyPI's. rclone and s3fs come from conda-forge, which has newer releases than Debian."""
+The environment for DLIO and the model loaders extends the system's packages, because Debian's PyTorch is a fraction of
+the size of PyPI's. rclone and s3fs come from conda-forge, which has newer releases than Debian."""
 
 import os
 import pathlib
@@ -18,30 +18,20 @@ PACKAGES = [
     'pandas==3.1.2; python_version >= "3.12"', "hydra-core==1.3.2", "mpi4py==4.1.2", "mpich==5.0.2",
     "safetensors==0.4.5"]
 DLIO = "dlio-benchmark==2.0.0"  # installed without its dependencies, which include CUDA libraries
-LOADERS = ["av==13.1.0", "pyarrow==18.1.0", "webdataset==0.2.100"]
 RIVALS = ["rclone=1.73.3", "s3fs-fuse=1.97"]  # tests/bench/report.md names these versions
 
 
-def environment(folder: pathlib.Path, packages: list[str], without_dependencies: list[str]) -> str:
-    """Installs an environment if necessary, and returns the path of its interpreter."""
-    interpreter, stamp = os.fspath(folder / "bin" / "python"), folder / "installed"
-    wanted = str([*packages, *without_dependencies])
+def python() -> str:
+    """Installs the environment if necessary, and returns the path of its interpreter."""
+    interpreter, stamp = os.fspath(FOLDER / "bin" / "python"), FOLDER / "installed"
+    wanted = str([*PACKAGES, DLIO])
     if not stamp.exists() or stamp.read_text() != wanted:
-        run(["/usr/bin/python3", "-m", "venv", "--system-site-packages", folder])
+        run(["/usr/bin/python3", "-m", "venv", "--system-site-packages", FOLDER])
         install = [interpreter, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
-        run([*install, *packages])
-        if without_dependencies:
-            run([*install, "--no-deps", *without_dependencies])
+        run([*install, *PACKAGES])
+        run([*install, "--no-deps", DLIO])
         stamp.write_text(wanted)
     return interpreter
-
-
-def python() -> str:
-    return environment(FOLDER, PACKAGES, [DLIO])
-
-
-def loaders_python() -> str:
-    return environment(FOLDER.with_name("loaders"), LOADERS, [])
 
 
 def rival(program: str) -> str:

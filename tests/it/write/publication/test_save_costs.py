@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that the store receives each saved byte once, and does not copy it. tests/bench/saves runs the frameworks
-whose system calls these tests repeat."""
+"""Tests that the store receives each saved byte once, and does not copy it. They repeat the system calls of
+training frameworks and copying tools."""
 
 import contextlib
 import os
