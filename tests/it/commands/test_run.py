@@ -3,6 +3,7 @@
 
 import base64
 import contextlib
+import copy
 import json
 import os
 import re
@@ -19,7 +20,7 @@ from support.data import MIB
 from support.filtered_bucket import BUSY, DENIED
 from support.guides import Guide, run_commands
 from support.keeper import keeper  # noqa: F401
-from support.releases import release_binary
+from support.releases import PREVIOUS, release_binary
 from support.users import AS_USER, USER, open_place  # noqa: F401
 from support.watched_bucket import watched_bucket  # noqa: F401
 from support.zcache import alive, mounts_below, wait_for
@@ -657,6 +658,38 @@ def test_an_upgrade_keeps_the_protection_and_the_counters(zc, start, bucket):
     transferred, waited = job.errors.splitlines()[-2:]
     assert transferred == "zcache: downloaded 2.0 MiB, uploaded 2.0 MiB"
     assert waited.startswith(f"zcache: the job waited {before['waits']['store']['elapsed_s']:.1f} s for the store")
+
+
+@pytest.mark.parametrize(("ending", "expected"), [("success", 0), ("failure", 3), ("refusal", UNSENT)])
+@pytest.mark.parametrize("builds", ["old-new", "old-new-old", "new-old", "new-old-new"])
+def test_a_jobs_mount_changes_between_the_previous_release_and_this_build(zc, start, bucket, builds, ending, expected):
+    """The first build remains the supervisor of the daemons of the others."""
+    binaries = [{"old": release_binary(PREVIOUS), "new": zc.binary}[build] for build in builds.split("-")]
+    supervisor = copy.copy(zc)
+    supervisor.binary = binaries[0]
+    job = start(zc=supervisor, logs=False).ready()
+    job.do("(log := os.open(point + '/log', os.O_WRONLY | os.O_CREAT))")
+    for step, binary in enumerate(binaries):
+        if step:
+            zc.ok("upgrade", "--program", binary, job.point)
+        daemon = job.status()["pid"]
+        assert os.path.samefile(f"/proc/{daemon}/exe", binary)
+        job.signal(signal.SIGTERM, daemon)
+        os.kill(job.pid, signal.SIGTERM)
+        assert job.do("take()") == signal.SIGTERM
+        assert job.do(f"[read(), save('{step}.pt'), os.write(log, b'{step}')]") == [2 * MIB, MIB, 1]
+    job.do("os.close(log)")
+    reject_uploads(bucket, DENIED if ending == "refusal" else None)
+    job.do("save('last.tmp')")  # Only the unmount uploads it.
+    if ending == "failure":
+        print("sys.exit(3)", file=job.process.stdin, flush=True)
+    assert job.finish() == expected
+    if ending == "refusal":
+        assert stored(bucket, "last.tmp") is None
+        follow_remedy(job, bucket)
+    assert stored(bucket, "log") == b"012"[:len(binaries)]
+    for name in "last.tmp", *(f"{step}.pt" for step in range(len(binaries))):
+        assert stored(bucket, name) == CHECKPOINT, name
 
 
 def test_a_release_without_run_cannot_take_the_mount_over(zc, start):

@@ -5,8 +5,10 @@ cluster protocol must work with this build. All releases but the previous one be
 
 import copy
 import os
+import random
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -62,6 +64,16 @@ def for_releases(releases):
     return pytest.mark.parametrize("release", cases, indirect=True)
 
 
+for_plain_and_key = pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
+
+
+def key_option(work):
+    key = Path(work, "key")
+    key.touch(0o600)
+    key.write_text("A" * 43 + "=\n", encoding="ascii")
+    return ["--cluster-key", key]
+
+
 def reads_all_files(mount):
     return all(mount.read(name) == data for name, data in FILES.items())
 
@@ -93,15 +105,12 @@ def test_a_release_punches_no_holes_in_deduplicated_files(zc, release, tmp_path)
 
 @for_releases(RELEASES)
 @pytest.mark.parametrize("old_one", [1, 2], ids=["is-joined", "joins"])
-@pytest.mark.parametrize("secret", [False, True], ids=["plain", "key"])
+@for_plain_and_key
 def test_a_released_and_a_current_node_share_cached_data(zc, release, store, work, old_one, secret):
     """A released node and a current node agree on the hash ring, and the second node reads the first node's cached
     data."""
     source, env, faults, _ = store
-    key = os.path.join(work, "key")
-    with open(os.open(key, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as f:
-        f.write("A" * 43 + "=\n")
-    options = ["--cluster-key", key] * secret
+    options = key_option(work) * secret
     nodes = [Nodes(release if i == old_one else zc).start(i, source, *options, env=env) for i in (1, 2)]
     Nodes.meet(*nodes)
     assert reads_all_files(nodes[0])
@@ -110,6 +119,35 @@ def test_a_released_and_a_current_node_share_cached_data(zc, release, store, wor
     assert nodes[1].status()["cluster"]["peer"]["bytes_in"] > 0
     assert nodes[old_one - 1].umount().returncode == 0
     wait_for(lambda: nodes[2 - old_one].status()["cluster"]["nodes"] == 1)
+
+
+@pytest.mark.nightly
+@for_releases([PREVIOUS])
+@for_plain_and_key
+@pytest.mark.usefixtures("idle_clock")
+def test_a_mixed_cluster_returns_the_right_bytes_of_each_version(zc, release, store, work, secret):
+    """All nodes read at once, so each build owns, relays and receives data of the other. Each build overwrites once."""
+    def read(node, files):
+        rng = random.Random(node.path)
+        with open(node.join("records"), "rb", buffering=0) as records:
+            for offset in rng.sample(range(len(files["records"])), 40):
+                assert os.pread(records.fileno(), 70_000, offset) == files["records"][offset:offset + 70_000]
+        return [name for name, data in files.items() if node.read(name) != data]
+
+    source, env, _, _ = store
+    options = ["--writable", "--metadata-ttl", "1h", *key_option(work) * secret]
+    nodes = [Nodes(release if i % 2 else zc).start(i, source, *options, env=env) for i in range(1, 5)]
+    Nodes.meet(*nodes)
+    sizes = {"model": 130 << 20, "records": 40 << 20} | {f"d/{i}": 100_000 for i in range(20)}
+    for version, writer in enumerate(nodes[:2]):
+        files = {name: make_bytes(size, f"{version}{name}") for name, size in sizes.items()}
+        for name, data in files.items():
+            Path(writer, name).write_bytes(data)
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            assert list(pool.map(read, nodes, [files] * len(nodes))) == [[]] * len(nodes)
+    for node in nodes:
+        peer = node.status()["cluster"]["peer"]
+        assert peer["bytes_in"] and peer["bytes_out"], peer
 
 
 @for_releases(RELEASES[:5])
