@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from servers import s3
+from support.kubelet import K8S, Node
 from support.paths import ROOT
 from support.zcache import alive, mounts_below, wait_for
 
@@ -185,6 +186,11 @@ def test_json_is_described(zc, tree, stores, new_bucket):
     with open(locking.join("a.lock"), "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         printed |= names_in({"locks": locking.status()["locks"]})
+    with Node(zc, store.url) as node:
+        attributes = {"source": f"s3://{new_bucket(store)}", "endpoint-url": store.url, K8S + "pvc/name": "runs"}
+        keys = {"AWS_ACCESS_KEY_ID": s3.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY}
+        node.publish(node.volume(attributes, keys, claim="pvc-1"))
+        printed |= names_in(json.loads(zc.ok("status", "--json", node.point).stdout)["sources"])
     with open(os.path.dirname(zc.binary) + "/man/zcache-status.1", encoding="ascii") as f:
         text = f.read()
     page = text[text.index(".SH JSON"):text.index(".SH SEE ALSO")]
@@ -197,7 +203,6 @@ def test_json_is_described(zc, tree, stores, new_bucket):
              "last_foreign_response", "age_s", "paused_s", "reason", "upload_error"}
     other |= {"awaited", "held", "lost", "holder"}  # a lock file's states, and another mount's host
     other |= {"from", "to", "elapsed_s", "phase", "keys", "done"}  # only during a directory rename
-    other |= {"kubernetes", "namespace", "claim", "volume", "pods", "pod_count"}  # only for the CSI driver's sources
     printed.discard("hidden_writers")  # only in containers; the page describes it in prose
     assert printed - bold == set(), "not in the page"
     assert bold - printed - other == set(), "not printed"
