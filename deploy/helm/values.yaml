@@ -55,6 +55,7 @@ controller:
   tolerations: []
   affinity: {}
 # StorageClasses for the controller, as a list of {name, parameters, reclaimPolicy, annotations}.
+# Quote the parameters file-mode and dir-mode.
 storageClasses: []
 
 # The scheduler counts only the requests, so the pod fits on a small node. The daemon sizes its buffers by the node: about

@@ -57,6 +57,8 @@ def test_instance_metadata_is_disabled_for_the_selected_clouds(value, expected):
     ('hostNetwork: "false"', "hostNetwork"),
     ("tolerations: {operator: Exists}", "tolerations"),
     ("controller: {replicas: two}", "replicas"),
+    ("nodeSelector: [a]", "nodeSelector"),
+    ("{controller: {enabled: true}, storageClasses: [{name: a, parameters: {file-mode: 0644}}]}", "want string"),
 ])
 def test_a_bad_value_is_refused_with_a_remedy(values, remedy):
     result = render(values)
@@ -129,5 +131,7 @@ def test_the_values_of_the_last_release_give_the_same_objects(tmp_path):
     shutil.copy(tmp_path / "old/values.yaml", shutil.copytree(CHART, tmp_path / "reused"))
     lenient = """{clusterKey: a2V5, endpoints: "https://a", keeperLimit: 60, instanceMetadata: false, tolerations: null,
                   metrics: {enabled: "true", port: "9000"}, options: {chunk-size: 4096, frozen: true}, unknown: 1}"""
-    for values in "clusterKey: a2V5", lenient:
+    names = "tolerations nodeSelector env imagePullSecrets podAnnotations endpoints resources affinity".split()
+    emptied = [json.dumps({"clusterKey": "a2V5", **dict.fromkeys(names, empty)}) for empty in ("", [], {})]
+    for values in "clusterKey: a2V5", lenient, *emptied, "{clusterKey: a2V5, podLabels: [], updateStrategy: []}":
         assert objects(values) == objects(values, tmp_path / "reused") == objects(values, tmp_path / "old")
