@@ -15,17 +15,23 @@
 
 #define CONTROLLER_CREATE_DELETE_VOLUME 1
 #define CONTROLLER_ID_PREFIX "zcache-"
+#define CONTROLLER_CHECKED_PATH "parameters" /* begins the messages of the daemon's checks */
 #define CONTROLLER_NAME_CHARACTERS                                                                 \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-="
+
+/* The claims that a variable of subDir tells apart. */
+#define SEPARATES_NAMESPACES 1u
+#define SEPARATES_NAMES 2u /* within a namespace */
+#define SEPARATES_ALL (SEPARATES_NAMESPACES | SEPARATES_NAMES)
 
 /* The variables of subDir, and the parameters in which the provisioner passes their values. */
 static const struct controller_variable {
     const char *name, *parameter;
-    bool separates; /* claims of different namespaces never have the same value */
+    unsigned separates;
 } controller_variables[] = {
-    {"${pvc.metadata.namespace}", CSI_KUBELET_PREFIX "pvc/namespace", true},
-    {"${pvc.metadata.name}", CSI_CLAIM_NAME, false},
-    {"${pv.metadata.name}", CSI_KUBELET_PREFIX "pv/name", true},
+    {"${pvc.metadata.namespace}", CSI_KUBELET_PREFIX "pvc/namespace", SEPARATES_NAMESPACES},
+    {"${pvc.metadata.name}", CSI_CLAIM_NAME, SEPARATES_NAMES},
+    {"${pv.metadata.name}", CSI_KUBELET_PREFIX "pv/name", SEPARATES_ALL},
 };
 
 /* ------------------------------------------------------------------ the prefix */
@@ -39,7 +45,8 @@ static bool controller_is_name(const char *text)
 /* Appends one component of subDir to the URL. A variable must fill its component: joined by a hyphen,
  * the names "a-b" and "c" would collide with "a" and "b-c". */
 static int controller_add_component(struct zc_buf *url, const char *component,
-                                    const json_t *parameters, bool *separates, struct zc_error *err)
+                                    const json_t *parameters, unsigned *separates,
+                                    struct zc_error *err)
 {
     const char *name = component;
     for (size_t i = 0; i < ZC_ARRAY_SIZE(controller_variables); i++) {
@@ -77,7 +84,8 @@ static int controller_add_prefix(struct zc_buf *url, const struct csi_create *re
                                  const struct zc_source_kind *kind, struct zc_error *err)
 {
     const char *pattern = csi_text(request->parameters, "subDir");
-    bool separates = !pattern, whole = pattern && strcmp(pattern, ".") == 0;
+    bool whole = pattern && strcmp(pattern, ".") == 0;
+    unsigned separates = pattern ? 0 : SEPARATES_ALL;
     zc_autofree char *components = strdup(pattern ? pattern : request->name);
     if (!components)
         return zc_error_set(err, -ENOMEM, "out of memory");
@@ -93,11 +101,11 @@ static int controller_add_prefix(struct zc_buf *url, const struct csi_create *re
             return r;
     }
     /* The provisioner hides the parameters that name the Secret, so this applies to every class. */
-    if (!separates && !csi_is_true(request->parameters, "shared"))
+    if (separates != SEPARATES_ALL && !csi_is_true(request->parameters, "shared"))
         return zc_error_set(err, -EINVAL,
-                            "claims of different namespaces would get the same objects; add "
-                            "${pvc.metadata.namespace} or ${pv.metadata.name} to subDir, or allow "
-                            "that with shared: \"true\"");
+                            "different claims would get the same objects; add "
+                            "${pvc.metadata.namespace}/${pvc.metadata.name} or ${pv.metadata.name} "
+                            "to subDir, or allow that with shared: \"true\"");
     return url->failed ? zc_error_set(err, -ENOMEM, "out of memory") : 0;
 }
 
@@ -129,32 +137,38 @@ static int controller_add_parameter(json_t *attributes, const char *name, const 
                : 0;
 }
 
-/* Applies the checks of the daemon that need neither credentials nor the mount's options. */
-static int controller_check_source(const struct csi_volume *v, struct zc_error *err)
+static void controller_source_free(struct zc_plan_source **source)
 {
-    struct zc_plan_source *source = NULL;
+    zc_plan_source_free(*source);
+}
+#define controller_autosource __attribute__((cleanup(controller_source_free)))
+
+/* Applies the checks of a daemon that has no defaults for its sources, and returns the source. */
+static int controller_check_source(const struct csi_volume *v, struct zc_plan_source **out,
+                                   struct zc_error *err)
+{
+    controller_autosource struct zc_plan_source *source = NULL;
+    struct zc_plan mount;
     const char *name;
     json_t *value;
-    int r = zc_plan_source_new(v->path, v->source, &source, err);
+    int r = zc_plan_source_new(CONTROLLER_CHECKED_PATH, v->source, &source, err);
     json_object_foreach(v->options, name, value)
     {
         if (r == 0)
             r = zc_opt_set(zc_source_table, name, json_string_value(value), &source->o,
                            &source->args, err);
     }
+    zc_plan_init(&mount);
     if (r == 0)
-        r = zc_source_opts_fit(source->args.given, source->src.kind, err);
-    if (r == 0 && source->src.kind->read_only && source->o.writable)
-        r = zc_error_set(err, -EINVAL, "%s:// sources cannot be writable",
-                         source->src.kind->scheme);
-    if (source)
-        zc_plan_source_free(source);
+        r = zc_plan_source_finish(&mount, source, err);
+    zc_plan_free(&mount);
+    if (r == 0)
+        *out = zc_steal_ptr(&source);
     return r < 0 && r != -ENOMEM ? -EINVAL : r;
 }
 
 /* Validates the attributes as a node will, so that a mistake fails the claim instead of its pods. */
-static int controller_check(json_t *attributes, const struct zc_source_kind **kind,
-                            struct zc_error *err)
+static int controller_check(json_t *attributes, struct zc_plan_source **out, struct zc_error *err)
 {
     csi_autovolume struct csi_volume v = {0};
     json_auto_t *context = json_pack("{s:s s:s}", CSI_KUBELET_PREFIX "pod.namespace", "default",
@@ -172,15 +186,18 @@ static int controller_check(json_t *attributes, const struct zc_source_kind **ki
         return zc_error_set(err, -EINVAL,
                             "set only one of role-arn, pod-identity, no-sign-request and "
                             "node-credentials");
-    *kind = v.kind;
-    return controller_check_source(&v, err);
+    if (strcmp(v.kind->scheme, "s3") != 0 &&
+        (csi_text(context, "role-arn") || csi_is_true(context, "pod-identity")))
+        return zc_error_set(err, -EINVAL, "role-arn and pod-identity apply only to s3:// sources");
+    return controller_check_source(&v, out, err);
 }
 
 static int controller_attributes(const struct csi_create *request, json_t *out,
                                  struct zc_error *err)
 {
     zc_autobuf struct zc_buf url = {0};
-    const struct zc_source_kind *kind;
+    controller_autosource struct zc_plan_source *class = NULL;
+    controller_autosource struct zc_plan_source *claim = NULL;
     const char *name;
     json_t *value;
     json_object_foreach(request->parameters, name, value)
@@ -189,14 +206,22 @@ static int controller_attributes(const struct csi_create *request, json_t *out,
         if (r < 0)
             return r;
     }
-    int r = controller_check(out, &kind, err);
+    int r = controller_check(out, &class, err);
     if (r < 0)
         return r;
     zc_buf_adds(&url, csi_text(out, "source"));
-    r = controller_add_prefix(&url, request, kind, err);
+    r = controller_add_prefix(&url, request, class->src.kind, err);
     if (r == 0 && json_object_set_new(out, "source", json_string(url.p)) < 0)
         r = zc_error_set(err, -ENOMEM, "out of memory");
-    return r < 0 ? r : controller_check(out, &kind, err);
+    if (r == 0)
+        r = controller_check(out, &claim, err);
+    /* The path of a web URL ends at its fragment. */
+    if (r == 0 && !zc_json_is(request->parameters, "subDir", ".") &&
+        strcmp(class->src.prefix, claim->src.prefix) == 0)
+        r = zc_error_set(err, -EINVAL,
+                         "the source hides subDir, so all claims would get the same objects; "
+                         "remove the '#' and the text after it");
+    return r;
 }
 
 /* ------------------------------------------------------------------ the methods */

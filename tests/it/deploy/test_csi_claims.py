@@ -59,11 +59,23 @@ def test_claims_get_separate_prefixes_that_outlive_them(node, controller, server
 def test_sub_dir_is_expanded(controller):
     for parameters, source in [({}, "s3://bucket/claims/pvc-ml-runs"),
                                ({"subDir": f"x/{VOLUME}/{CLAIM}"}, "s3://bucket/claims/x/pvc-ml-runs/runs"),
-                               ({"subDir": NAMESPACE, "source": "gs://bucket/"}, "gs://bucket/ml"),
+                               ({"subDir": f"{NAMESPACE}/{CLAIM}", "source": "gs://bucket/"}, "gs://bucket/ml/runs"),
+                               ({"subDir": NAMESPACE, "shared": "true"}, "s3://bucket/claims/ml"),
                                ({"subDir": CLAIM, "shared": "true"}, "s3://bucket/claims/runs"),
                                ({"subDir": ".", "shared": "true"}, "s3://bucket/claims"),
                                ({"subDir": ".", "shared": "true", "source": "hdfs://nn/data"}, "hdfs://nn/data")]:
         assert controller.create({**SOURCE, **parameters})[2] == {"source": source, K8S + "pvc/name": "runs"}
+
+
+def test_valid_parameters_pass(controller):
+    whole = {"subDir": ".", "shared": "true"}
+    for parameters in ({"frozen": "true"}, {"writable": "true", "write-back": "true", "defer-renames": "true"},
+                       {"writable": "true", "global-locks": "true", "sse": "aws:kms", "sse-kms-key-id": "key"},
+                       {"source": "az://container", "azure-account": "account", "writable": "true"},
+                       {"source": "https://storage.googleapis.com/bucket"},
+                       {"source": "hf://org/model", "hub-cache": "true", **whole},
+                       {"source": "hdfs://nn/data", "hdfs-principal": "me@REALM", "writable": "true", **whole}):
+        assert controller.create({**SOURCE, **parameters})[2].keys() >= parameters.keys() - whole.keys()
 
 
 def test_a_mistake_fails_the_claim_with_its_reason(controller):
@@ -72,7 +84,15 @@ def test_a_mistake_fails_the_claim_with_its_reason(controller):
     cases = [*(({"subDir": text}, {}, "not allowed in subDir") for text in bad_directories),
              ({"subDir": f"{NAMESPACE}/{CLAIM}"}, {"claim": ".."}, "not allowed in subDir"),
              ({"subDir": NAMESPACE}, {"namespace": ""}, "--extra-create-metadata"),
-             *(({"subDir": text}, {}, 'shared: "true"') for text in (CLAIM, ".", "all")),
+             *(({"subDir": text}, {}, 'shared: "true"') for text in (CLAIM, NAMESPACE, f"{NAMESPACE}/a", ".", "all")),
+             ({"source": "https://storage.googleapis.com/bucket/a#b"}, {}, "hides subDir"),
+             ({"source": "https://storage.googleapis.com/bucket/a?b"}, {}, "has a query"),
+             ({"writable": "true", "frozen": "true"}, {}, "exclude each other"),
+             ({"writable": "true", "version-at": "2024-01-01"}, {}, "read-only"),
+             ({"version-at": "x"}, {}, "is not a time"),
+             *(({name: "true"}, {}, "without --writable") for name in ("write-back", "sse", "storage-class")),
+             *(({"endpoint-url": url}, {}, "does not begin with") for url in ("nonsense", "ftp://x")),
+             ({"source": "gs://bucket", "role-arn": "arn"}, {}, "only to s3://"),
              ({"shared": "yes"}, {}, "shared must be"),
              ({"onDelete": "delete"}, {}, "never deletes"),
              ({"source": f"s3://bucket/{NAMESPACE}"}, {}, "only subDir can"),
