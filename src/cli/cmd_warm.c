@@ -229,6 +229,7 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j,
     char n[32], needed[24], available[24];
     zc_warm_add(&j->before, &j->now);
     const struct zc_warm_stats *s = &j->before;
+    bool in_pod = zc_pod_is_socket(g->socket);
     /* A file's error may be only an errno, and a source's health has the remedy. But that may be
      * about another request or source, so it never replaces the file's error. */
     zc_autofree char *health = s->error[0] ? warm_health(g) : NULL;
@@ -236,17 +237,19 @@ static int warm_tell_failures(const struct zc_path_group *g, struct warm_job *j,
         zc_cli_fail(
             0,
             "%s: warming stopped at a full cache: the files need %s, and %s is available%s; "
-            "warm fewer files, or raise --cache-size",
+            "warm fewer files, or %s",
             g->mnt->point, zc_format_size(s->needed_bytes, needed, sizeof(needed)),
             zc_format_size(j->now.available_bytes, available, sizeof(available)),
-            cluster ? " on all nodes together" : "");
+            cluster ? " on all nodes together" : "",
+            in_pod ? "ask an administrator for a larger cache" : "raise --cache-size");
     if (s->error[0])
         zc_cli_fail(0, "%s: %s", g->mnt->point, s->error);
     if (health)
         zc_cli_fail(0, "%s: %s", g->mnt->point, health);
     if (s->links.skipped)
-        zc_cli_fail(0, "%s: symbolic links not followed: %s, such as %s", g->mnt->point,
-                    zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped);
+        zc_cli_fail(0, "%s: symbolic links not followed: %s, such as %s%s", g->mnt->point,
+                    zc_format_count(s->links.skipped, n, sizeof(n)), s->links.first_skipped,
+                    in_pod ? "; in a pod, an absolute link is followed only as an argument" : "");
     if (s->evicted)
         zc_cli_fail(0,
                     "%s: %s %s evicted before the end, because the cache is too small "
@@ -289,7 +292,7 @@ static int warm_run(struct zc_cli *c, struct zc_paths *p)
 
 int zc_cmd_warm(struct zc_cli *c)
 {
-    zc_autopaths struct zc_paths p = {0};
+    zc_autopaths struct zc_paths p = {.resolves_links = true};
     if (c->follow && (c->args.n_pos || c->cluster))
         return zc_cli_usage(c, "--follow takes a LIST, and neither PATHs nor --cluster");
     if (c->follow)

@@ -74,12 +74,37 @@ static int paths_add(struct zc_paths *p, const char *path, struct zc_error *err)
     return paths_record(p, path, (size_t)(g - p->groups), err);
 }
 
+static bool paths_is_in_volume(const struct zc_paths *p, const char *path)
+{
+    struct zc_target t;
+    if (zc_target_find(&p->mnts, path, &t, NULL) < 0)
+        return false;
+    free(t.rel);
+    return zc_pod_is_volume(t.mnt);
+}
+
+/* The daemon does not know where a container has its volumes, so it cannot follow absolute links. */
+static int paths_add_resolved(struct zc_paths *p, const char *path, struct zc_error *err)
+{
+    struct stat st;
+    zc_autofree char *real = realpath(path, NULL);
+    int e = errno;
+    zc_autofree char *clean = real ? NULL : zc_path_clean(path); /* lstat follows "link/" */
+    if (clean && lstat(clean, &st) == 0 && S_ISLNK(st.st_mode))
+        return zc_error_set(err, -e, "cannot follow the link '%s': %s", path, strerror(e));
+    return paths_add(p, real ? real : path, err);
+}
+
 int zc_paths_init(struct zc_paths *p, const struct zc_opt_args *args, struct zc_error *err)
 {
     p->order.max = SIZE_MAX / 4;
     int r = zc_mnts_read_with_servers(&p->mnts, err);
-    for (size_t i = 0; i < args->n_pos && r == 0; i++)
-        r = paths_add(p, args->pos[i], err);
+    for (size_t i = 0; i < args->n_pos && r == 0; i++) {
+        if (p->resolves_links && paths_is_in_volume(p, args->pos[i]))
+            r = paths_add_resolved(p, args->pos[i], err);
+        else
+            r = paths_add(p, args->pos[i], err);
+    }
     return r;
 }
 

@@ -22,6 +22,7 @@ struct zc_paths {
     size_t n;
     size_t line;         /* number of the list's line that was read last */
     bool lenient;        /* skip paths that are not in any mount */
+    bool resolves_links; /* in the arguments that lie in Kubernetes volumes */
     bool keeps_order;    /* record the paths for zc_paths_next */
     struct zc_buf order; /* for each path: the index of its group, its text and a NUL */
 };

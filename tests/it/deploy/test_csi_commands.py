@@ -10,7 +10,7 @@ import threading
 
 import pytest
 from servers import s3
-from servers.filterproxy import FilterProxy
+from servers.filterproxy import FilterProxy, Rejection
 from support.kubelet import K8S, Node
 from support.pods import Container
 from support.releases import release_binary
@@ -194,6 +194,29 @@ def test_links_stay_in_the_volume_and_in_the_sub_path(cluster):
     assert "ours/test/private" in cluster.downloads and "theirs/secret" not in cluster.downloads
 
 
+def test_warm_follows_the_links_in_its_arguments_or_fails(cluster):
+    for name, target in {"latest": "/mnt/data/train", "dangling": "missing", "local": "/etc"}.items():
+        cluster.put(f"ours/{name}.rclonelink", target.encode())
+    pod = cluster.pod("links")
+    assert "1 file" in pod.run("zcache", "warm", "/mnt/data/latest/0")
+    assert "8 files" in pod.run("zcache", "warm", "/mnt/data/latest")
+    assert set(TRAIN) <= set(cluster.downloads)
+    for path in "dangling", "dangling/":
+        assert "cannot follow the link" in pod.run("zcache", "warm", "/mnt/data/" + path, status=1)
+    assert "not in a zcache mount" in pod.run("zcache", "warm", "/mnt/data/local", status=1)
+    assert "only as an argument" in pod.run("zcache", "warm", "/mnt/data")
+
+
+def test_the_errors_of_a_sub_path_do_not_name_its_source(cluster):
+    volume = cluster.volume("part", attributes={"read-timeout": "1s"}, claim="pvc-1")
+    part = cluster.container(cluster.control("part"), data=volume.join("train"))
+    part.run("ls", "/mnt/data")
+    cluster.proxy.filter = lambda request: Rejection(0)
+    output = "".join(part.run("zcache", command, "/mnt/data", status=1) for command in ("refresh", "warm"))
+    output += part.run("zcache", "status", "--json")
+    assert "unreachable" in output and not re.search(f"s3://|{cluster.bucket}|{cluster.proxy.url}", output), output
+
+
 def test_floods_are_refused_and_starve_no_other_pod(cluster):
     flooder, neighbour = cluster.pod("flooder"), cluster.pod("neighbour")
     announced = [("warm", "", {"Content-Length": str(1 << 30)}), ("warm", "", {"Transfer-Encoding": "chunked"})]
@@ -297,6 +320,11 @@ def test_operators_see_namespaces_claims_and_pods(cluster):
     text = node.zc.ok("status", node.point).stdout
     assert re.search(r"namespace ml, claim runs, 10 pods: (train-\d(, )?){8} and others", text), text
     assert "namespace lab, volume data, 1 pod: notebook" in text
+    sources = json.loads(node.zc.ok("status", "--json", node.point).stdout)["sources"]
+    lab, ml = sorted((source["kubernetes"] for source in sources), key=lambda names: names["namespace"])
+    assert lab == {"name": "lab/data", "namespace": "lab", "volume": "data", "pod_count": 1, "pods": ["notebook"]}
+    assert len(set(ml.pop("pods")) & {f"train-{i}" for i in range(10)}) == 8
+    assert ml == {"name": "ml/runs", "namespace": "ml", "volume": "pvc-1", "claim": "runs", "pod_count": 10}
 
     def samples(name):
         lines = node.zc.ok("metrics").stdout.splitlines()

@@ -229,7 +229,8 @@ static void relist_source(struct relist *x, struct zc_vfs_source *s,
         zc_error_set(&x->failure, -EIO,
                      "%s is unreachable, so the old names stay in use: see 'zcache status', and "
                      "try again",
-                     s->identity);
+                     /* A tenant's pod may see only a part of its source, and not its URL. */
+                     s->cfg.tenant_len ? "the store" : s->identity);
 }
 
 int zc_vfs_relist(struct zc_vfs *v, const struct zc_vfs_scope *scope, struct zc_error *err)
